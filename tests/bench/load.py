@@ -1,9 +1,11 @@
 """Load generators: wrk, ab and h2load, as processes on the CPU of the clients, and what they say."""
 
 import json
+import math
 import os
 import re
 import resource
+import signal
 import subprocess
 import time
 
@@ -55,16 +57,23 @@ class Wrk:
             file.write(_SCRIPT % (hosts, "/" + path, "true" if close else "false", prefix))
 
     def run(self, port, connections, seconds, base="http://127.0.0.1"):
-        """base: with https the host in it is the server name that is sent."""
+        """base: with https the host in it is the server name that is sent.
+
+        wrk takes whole seconds only. After SIGINT it reports at its next tick, of which it has ten per second.
+        """
         with machine.pinned(machine.REST_CPUS):
-            result = subprocess.run(
-                ["wrk", "-t", "1", "-c", str(connections), "-d", f"{seconds}s",
+            process = subprocess.Popen(
+                ["wrk", "-t", "1", "-c", str(connections), "-d", f"{math.ceil(seconds)}s",
                  "--timeout", "20s", "-s", self.script, f"{base}:{port}"],
-                capture_output=True, text=True, timeout=seconds + 60, check=False,
+                stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
             )
-        match = re.search(r"^RESULT (.*)$", result.stdout, re.M)
-        if result.returncode != 0 or not match:
-            raise RuntimeError(f"wrk: {result.stdout}{result.stderr}")
+        if seconds < 1:
+            time.sleep(seconds - 0.05)
+            process.send_signal(signal.SIGINT)
+        text = process.communicate(timeout=seconds + 60)[0]
+        match = re.search(r"^RESULT (.*)$", text, re.M)
+        if process.returncode != 0 or not match:
+            raise RuntimeError(f"wrk: {text}")
         answer = json.loads(match.group(1))
         answer["errors"] = sum(answer[name] for name in ERRORS)
         return answer

@@ -95,7 +95,7 @@ static struct {
     double rate;
     size_t count;
     size_t from_port; /* of the first connection; the next ones leave from the next ones. 0: any */
-    uint64_t seconds;
+    double seconds;
     uint64_t timeout_ns;
 } options = {.host = "h0.bench.test",
              .path = "/",
@@ -518,7 +518,7 @@ static void parse(int argc, char **argv)
             options.count = strtoul(optarg, NULL, 10);
             break;
         case 's':
-            options.seconds = strtoul(optarg, NULL, 10);
+            options.seconds = atof(optarg);
             break;
         case 't':
             options.timeout_ns = strtoul(optarg, NULL, 10) * NS_PER_MS;
@@ -531,7 +531,7 @@ static void parse(int argc, char **argv)
         }
     }
     if (options.address.sin_port == 0 || !(options.rate > 0) || options.count == 0 ||
-        options.count > CLIENTS_MAX || options.seconds == 0 || options.timeout_ns == 0) {
+        options.count > CLIENTS_MAX || !(options.seconds > 0) || options.timeout_ns == 0) {
         usage();
     }
 }
@@ -551,7 +551,7 @@ int main(int argc, char **argv)
         fail("epoll_create1");
     }
     start_ns = now_ns() + 10 * NS_PER_MS;
-    end_ns = start_ns + options.seconds * NS_PER_S;
+    end_ns = start_ns + (uint64_t)(options.seconds * (double)NS_PER_S);
     for (size_t i = 0; i < options.count; i++) {
         clients[i].fd = -1;
         clients[i].next_ns = planned(i, 0);
