@@ -97,8 +97,6 @@ static void on_turn_end(struct worker *worker)
     }
     hello_read_fresh(worker);
     io_loop_catch_up(&worker->io);
-    poller_note_in_flight(&worker->io.poller,
-                          worker->exchange_pool.taken_count + worker->tcp_pool.taken_count);
     conn_slots_trim(&worker->slots, worker->client_count);
     worker->turn_ns_of = 0; /* the thread may sleep before the next event */
     qsbr_offline(worker->reader);

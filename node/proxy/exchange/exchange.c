@@ -38,6 +38,7 @@ void exchange_start(struct worker *worker, struct client_side *side,
     exchange->waiter.rank = 0;
     buf_init(&exchange->trailers, WORKER_SCRATCH_BYTES);
     side->exchange = exchange;
+    in_flight_begin(&worker->io.poller.in_flight, &exchange->awaited);
     stat_add(&worker->stats, STAT_REQUESTS, 1);
     if ((request->message.head->present & H1_BIT(H1_CONTENT_TYPE)) != 0) {
         /* gRPC errors have status 200, which must not reach a cache or an auth subrequest. */
@@ -76,6 +77,7 @@ static void exchange_over(struct exchange *exchange)
     if (exchange->upstream != NULL) {
         exchange->upstream->exchange = NULL;
     }
+    in_flight_end(&worker->io.poller.in_flight, &exchange->awaited);
     exchange_account(exchange);
     place_cancel(&exchange->waiter);
     if (UNLIKELY(exchange->wishes)) {
@@ -171,6 +173,7 @@ void exchange_answer_with(struct exchange *exchange, const struct exchange_answe
 void exchange_request_data(struct exchange *exchange, const char *bytes, size_t len)
 {
     struct upstream_side *upstream = exchange->upstream;
+    in_flight_begin(&exchange->worker->io.poller.in_flight, &exchange->awaited);
     exchange->bytes_in += len;
     if (UNLIKELY(exchange->bytes_in > exchange->body_bytes_max) && exchange->body_bytes_max != 0 &&
         !exchange->tunnel) {
@@ -288,6 +291,7 @@ void exchange_response_head(struct exchange *exchange, struct http_message *resp
 
 void exchange_response_data(struct exchange *exchange, const char *bytes, size_t len)
 {
+    in_flight_end(&exchange->worker->io.poller.in_flight, &exchange->awaited);
     if (UNLIKELY(exchange->body_filters != 0)) {
         filters_on_body(exchange, bytes, len);
         return;

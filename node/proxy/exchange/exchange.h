@@ -149,6 +149,7 @@ struct exchange {
     uint64_t connected_ns; /* to it; 0 on a kept connection */
     uint64_t head_ns;      /* of its response */
     uint64_t head_turn;    /* the loop's at head_ns */
+    struct in_flight_mark awaited;
     uint64_t bytes_in;
     uint64_t bytes_out;
     uint16_t status; /* 0: none was sent */

@@ -16,9 +16,13 @@ enum {
     EVENTS_PER_BATCH = 128, /* more come in the next one */
     WATCHED = EPOLLIN | EPOLLRDHUP | EPOLLPRI,
     DENSE_NS = 35 * 1000, /* between events, on average */
-    DENSE_REST_NS = 80 * 1000,
+    EVENTS_PER_REST = 3,  /* events are also dense if a rest collects this many */
+    REST_BASE_NS = 16 * 1000,
+    REST_PER_REQUEST_NS = 3 * 1000,
+    ONE_WAY_REST_NS = 80 * 1000, /* endpoints push data, and no request waits */
     BATCH_IN_FLIGHT_MIN = 6,
-    PEAK_KEPT_MAX = 16, /* falls by one per period, so that a short dip does not end batching */
+    BATCH_IN_FLIGHT_MAX = 60,
+    IN_FLIGHT_WINDOW_NS = 8 * 1000 * 1000,
     SPIN_PER_WORK = 3,
     SPIN_MAX_NS = 50 * 1000,
     BULK_REST_NS = 200 * 1000,
@@ -77,18 +81,26 @@ void poller_rest(struct poller *poll)
     }
 }
 
+/* The other requests keep clients and endpoints busy during a rest, so more allow a longer one. */
+static uint64_t rest_for(uint64_t in_flight)
+{
+    if (in_flight == 0) {
+        return ONE_WAY_REST_NS;
+    }
+    return in_flight < BATCH_IN_FLIGHT_MIN ? 0 : REST_BASE_NS + in_flight * REST_PER_REQUEST_NS;
+}
+
 void poller_choose_pace(struct poller *poll, uint64_t period_ns)
 {
+    uint32_t peak = MIN(poll->in_flight.peak, (uint32_t)BATCH_IN_FLIGHT_MAX);
+    uint64_t rest_ns = rest_for(peak);
     bool is_bulk = poll->bulk != 0 && poll->bulk * 8 >= poll->seen * 7;
-    bool is_dense = poll->seen * DENSE_NS > period_ns;
-    bool can_batch = poll->in_flight_peak >= BATCH_IN_FLIGHT_MIN;
-    poll->rest_ns = is_bulk ? BULK_REST_NS : is_dense && can_batch ? DENSE_REST_NS : 0;
+    bool is_dense = poll->seen * MAX((uint64_t)DENSE_NS, rest_ns / EVENTS_PER_REST) > period_ns;
+    poll->rest_ns = is_bulk ? BULK_REST_NS : is_dense ? rest_ns : 0;
     poll->spins = is_dense && poll->rest_ns == 0;
     poll->seen = 0;
     poll->bulk = 0;
-    if (poll->in_flight_peak != 0) {
-        poll->in_flight_peak = MIN(poll->in_flight_peak - 1, (size_t)PEAK_KEPT_MAX);
-    }
+    poll->in_flight.peak = peak * 7 / 8; /* slowly, so that a short dip does not end batching */
 }
 
 static void note_batch(struct poller *poll, unsigned count)
@@ -96,6 +108,7 @@ static void note_batch(struct poller *poll, unsigned count)
     poll->woken_ns = time_mono_ns();
     poll->seen += count;
     if (poll->woken_ns - poll->counted_ns >= COUNT_NS) {
+        in_flight_advance(&poll->in_flight, poll->woken_ns / IN_FLIGHT_WINDOW_NS);
         poller_choose_pace(poll, poll->woken_ns - poll->counted_ns);
         poll->counted_ns = poll->woken_ns;
     }

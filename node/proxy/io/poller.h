@@ -16,6 +16,7 @@
 #define SKEIN_NODE_PROXY_IO_POLLER_H
 
 #include "node/base/defs.h"
+#include "node/proxy/io/in_flight.h"
 
 #include <sys/epoll.h>
 
@@ -44,8 +45,8 @@ struct poller {
     uint64_t seen;          /* events since */
     uint64_t bulk;          /* of these, those that moved much */
     uint64_t rest_ns;       /* at least so much from one batch to the next */
-    size_t in_flight_peak;  /* of the last few milliseconds */
     uint64_t spin_until_ns; /* poller_dispatch retries an empty poll until then */
+    struct in_flight in_flight;
     bool spins;
 };
 
@@ -61,12 +62,6 @@ bool poller_dispatch(struct poller *poll);
 /* Runs between batches. While events are dense, it either sleeps until the next batch is due or
  * allows the next poller_dispatch to spin. */
 void poller_rest(struct poller *poll);
-
-/* Reports the number of requests and TCP connections in progress. */
-static inline void poller_note_in_flight(struct poller *poll, size_t count)
-{
-    poll->in_flight_peak = MAX(poll->in_flight_peak, count);
-}
 
 /* Sets rest_ns and `spins` from the counts of the last period, and resets the counts. */
 void poller_choose_pace(struct poller *poll, uint64_t period_ns);

@@ -136,6 +136,7 @@ void tcp_end(struct tcp *tcp, enum exchange_end why)
     struct worker *worker = tcp->worker;
     tcp->state = TCP_GONE;
     tcp->why = why;
+    in_flight_end(&worker->io.poller.in_flight, &tcp->awaited);
     count_traffic(tcp);
     struct route_slot *route = route_slot(tcp->rule->route, worker->io.idx);
     if (tcp->failure != REASON_NONE) {
@@ -215,6 +216,11 @@ static bool tcp_move(struct tcp *tcp, struct tcp_flow *flow)
     enum tcp_moved moved = tcp_flow_move(tcp, flow);
     if (flow->bytes != before) {
         tcp->active_ms = worker_now(tcp->worker);
+        if (flow == &tcp->up) {
+            in_flight_begin(&tcp->worker->io.poller.in_flight, &tcp->awaited);
+        } else {
+            in_flight_end(&tcp->worker->io.poller.in_flight, &tcp->awaited);
+        }
     }
     if (LIKELY(moved == TCP_MOVED)) {
         return true;
@@ -413,6 +419,7 @@ struct tcp *tcp_new(struct worker *worker, const struct acceptor *acceptor, int 
     tcp->waiter.on_turn = on_turn;
     tcp->state = TCP_WAITING;
     tcp->accepted_ms = worker_now(worker);
+    in_flight_begin(&worker->io.poller.in_flight, &tcp->awaited);
     worker_client_opened(worker);
     DL_APPEND(worker->tcps, tcp);
     return tcp;

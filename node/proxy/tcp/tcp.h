@@ -105,6 +105,7 @@ struct tcp {
     struct tls_engine *hop_tls;      /* owned; with the node that forwarded it, or NULL */
     struct proxy_timeouts timeouts;
     struct wheel_entry timer;
+    struct in_flight_mark awaited;
     uint64_t accepted_ms;
     uint64_t active_ms; /* the last time that bytes moved */
     struct task end;    /* frees it */

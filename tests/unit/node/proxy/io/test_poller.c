@@ -22,7 +22,6 @@ static void on_events(struct poller_item *item, uint32_t events)
     (void)events;
     struct source *source = CONTAINER_OF(item, struct source, item);
     poller_moved(source->poller, source->bytes);
-    poller_note_in_flight(source->poller, 64);
 }
 
 /* Handle events without a pause until that is the rest between batches; then how long one takes. */
@@ -73,11 +72,10 @@ static void test_rests(void **state)
     poller_deinit(&poller);
 }
 
-static void one_millisecond(struct poller *poll, uint64_t events, size_t in_flight)
+static void one_millisecond(struct poller *poll, uint64_t events, uint32_t in_flight)
 {
     poll->seen = events;
-    poller_note_in_flight(poll, in_flight);
-    poller_note_in_flight(poll, 0);
+    poll->in_flight.peak = MAX(poll->in_flight.peak, in_flight);
     poller_choose_pace(poll, 1000000);
 }
 
@@ -89,7 +87,7 @@ static void test_few_requests_end_the_rests(void **state)
     assert_true(poller.rest_ns != 0 && !poller.spins);
     one_millisecond(&poller, 100, 4);
     assert_true(poller.rest_ns != 0); /* a short dip */
-    for (int i = 0; i < 11; i++) {
+    for (int i = 0; i < 15; i++) {
         one_millisecond(&poller, 100, 4);
     }
     assert_true(poller.rest_ns == 0 && poller.spins);
@@ -101,9 +99,54 @@ static void test_few_requests_end_the_rests(void **state)
     assert_true(poller.rest_ns == 0 && !poller.spins);
 }
 
+static void test_the_rest_grows_with_the_requests_in_flight(void **state)
+{
+    (void)state;
+    static const struct {
+        uint32_t events, in_flight, rest_us;
+    } rows[] = {{100, 5, 0},      {100, 8, 40}, {100, 16, 64}, {100, 60, 196},
+                {100, 9000, 196}, {20, 8, 0},   {20, 60, 196}, {15, 60, 0}};
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
+        struct poller poller = {0};
+        one_millisecond(&poller, rows[i].events, rows[i].in_flight);
+        assert_int_equal(poller.rest_ns, rows[i].rest_us * 1000);
+    }
+}
+
+static void test_long_polls_do_not_delay_a_busy_client(void **state)
+{
+    (void)state;
+    struct poller poller = {0};
+    struct in_flight *all = &poller.in_flight;
+    struct in_flight_mark polls[50] = {0}, busy = {0};
+    for (size_t i = 0; i < ARRAY_LEN(polls); i++) {
+        in_flight_begin(all, &polls[i]);
+        in_flight_begin(all, &polls[i]); /* its body */
+    }
+    assert_int_equal(all->peak, 50);
+    for (uint64_t ms = 0; ms < 40; ms++) {
+        in_flight_begin(all, &busy);
+        in_flight_advance(all, ms / 8);
+        in_flight_end(all, &busy);
+        in_flight_end(all, &busy);
+        assert_int_equal(all->counts[0] + all->counts[1], ms < 16 ? 50 : 0);
+        one_millisecond(&poller, 100, 0);
+    }
+    assert_true(poller.rest_ns == 0 && poller.spins);
+    in_flight_end(all, &polls[0]);
+    in_flight_begin(all, &polls[1]);
+    assert_int_equal(all->counts[0] + all->counts[1], 1);
+    in_flight_advance(all, 1001); /* after a long sleep */
+    in_flight_end(all, &polls[1]);
+    assert_true(all->counts[0] == 0 && all->counts[1] == 0 && all->peak == 0);
+}
+
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(test_rests),
-                                       cmocka_unit_test(test_few_requests_end_the_rests)};
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_rests),
+        cmocka_unit_test(test_the_rest_grows_with_the_requests_in_flight),
+        cmocka_unit_test(test_long_polls_do_not_delay_a_busy_client),
+        cmocka_unit_test(test_few_requests_end_the_rests)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,0 +1,55 @@
+/*
+ * Counts the requests of a worker that began recently and still wait for a response. In a tunnel
+ * or stream, data from the client counts as a request and data from the endpoint as its response.
+ *
+ * The count decides how long the worker may rest (poller.h). Idle tunnels and long polls add no
+ * events to a batch, so a request expires at the end of the window after the one in which it began.
+ * Thread: the worker's.
+ */
+#ifndef SKEIN_NODE_PROXY_IO_IN_FLIGHT_H
+#define SKEIN_NODE_PROXY_IO_IN_FLIGHT_H
+
+#include "node/base/defs.h"
+
+/* Both structures start zeroed. */
+struct in_flight {
+    uint64_t window;
+    uint32_t counts[2]; /* of the current window and the previous one */
+    uint32_t peak;      /* of their sum; the owner lowers it */
+};
+
+struct in_flight_mark {
+    uint64_t expires; /* the first window in which the request no longer counts */
+};
+
+/* Does nothing if the request has ended or expired. */
+static inline void in_flight_end(struct in_flight *all, struct in_flight_mark *mark)
+{
+    if (mark->expires > all->window) {
+        all->counts[mark->expires % 2]--;
+        mark->expires = 0;
+    }
+}
+
+/* Does nothing if the request still counts. */
+static inline void in_flight_begin(struct in_flight *all, struct in_flight_mark *mark)
+{
+    if (mark->expires <= all->window) {
+        mark->expires = all->window + 2;
+        all->counts[all->window % 2]++;
+        all->peak = MAX(all->peak, all->counts[0] + all->counts[1]);
+    }
+}
+
+/* Window numbers never decrease. */
+static inline void in_flight_advance(struct in_flight *all, uint64_t window)
+{
+    if (window - all->window >= 2) {
+        *all = (struct in_flight){.window = window};
+    } else if (window != all->window) {
+        all->window = window;
+        all->counts[window % 2] = 0;
+    }
+}
+
+#endif
