@@ -291,7 +291,7 @@ void exchange_response_head(struct exchange *exchange, struct http_message *resp
 
 void exchange_response_data(struct exchange *exchange, const char *bytes, size_t len)
 {
-    in_flight_end(&exchange->worker->io.poller.in_flight, &exchange->awaited);
+    in_flight_respond(&exchange->worker->io.poller.in_flight, &exchange->awaited, len);
     if (UNLIKELY(exchange->body_filters != 0)) {
         filters_on_body(exchange, bytes, len);
         return;

@@ -41,6 +41,18 @@ static inline void in_flight_begin(struct in_flight *all, struct in_flight_mark 
     }
 }
 
+/* Data came from the endpoint. A large piece is probably not the end of its response. */
+static inline void in_flight_respond(struct in_flight *all, struct in_flight_mark *mark,
+                                     uint64_t bytes)
+{
+    enum { LARGE_BYTES = 16384 };
+    if (bytes < LARGE_BYTES) {
+        in_flight_end(all, mark);
+    } else {
+        in_flight_begin(all, mark);
+    }
+}
+
 /* Window numbers never decrease. */
 static inline void in_flight_advance(struct in_flight *all, uint64_t window)
 {

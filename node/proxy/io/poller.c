@@ -16,12 +16,10 @@ enum {
     EVENTS_PER_BATCH = 128, /* more come in the next one */
     WATCHED = EPOLLIN | EPOLLRDHUP | EPOLLPRI,
     DENSE_NS = 35 * 1000, /* between events, on average */
-    EVENTS_PER_REST = 3,  /* events are also dense if a rest collects this many */
-    REST_BASE_NS = 16 * 1000,
-    REST_PER_REQUEST_NS = 3 * 1000,
-    ONE_WAY_REST_NS = 80 * 1000, /* endpoints push data, and no request waits */
+    REST_PER_REQUEST_NS = 5 * 1000,
+    REST_MAX_NS = 80 * 1000, /* a longer rest saves more CPU, but clients pay for it */
     BATCH_IN_FLIGHT_MIN = 6,
-    BATCH_IN_FLIGHT_MAX = 60,
+    PEAK_KEPT_MAX = 32,
     IN_FLIGHT_WINDOW_NS = 8 * 1000 * 1000,
     SPIN_PER_WORK = 3,
     SPIN_MAX_NS = 50 * 1000,
@@ -85,18 +83,20 @@ void poller_rest(struct poller *poll)
 static uint64_t rest_for(uint64_t in_flight)
 {
     if (in_flight == 0) {
-        return ONE_WAY_REST_NS;
+        return REST_MAX_NS; /* endpoints push data, and no request waits */
     }
-    return in_flight < BATCH_IN_FLIGHT_MIN ? 0 : REST_BASE_NS + in_flight * REST_PER_REQUEST_NS;
+    if (in_flight < BATCH_IN_FLIGHT_MIN) {
+        return 0;
+    }
+    return MIN(in_flight * REST_PER_REQUEST_NS, (uint64_t)REST_MAX_NS);
 }
 
 void poller_choose_pace(struct poller *poll, uint64_t period_ns)
 {
-    uint32_t peak = MIN(poll->in_flight.peak, (uint32_t)BATCH_IN_FLIGHT_MAX);
-    uint64_t rest_ns = rest_for(peak);
+    uint32_t peak = MIN(poll->in_flight.peak, (uint32_t)PEAK_KEPT_MAX);
     bool is_bulk = poll->bulk != 0 && poll->bulk * 8 >= poll->seen * 7;
-    bool is_dense = poll->seen * MAX((uint64_t)DENSE_NS, rest_ns / EVENTS_PER_REST) > period_ns;
-    poll->rest_ns = is_bulk ? BULK_REST_NS : is_dense ? rest_ns : 0;
+    bool is_dense = poll->seen * DENSE_NS > period_ns;
+    poll->rest_ns = is_bulk ? BULK_REST_NS : is_dense ? rest_for(peak) : 0;
     poll->spins = is_dense && poll->rest_ns == 0;
     poll->seen = 0;
     poll->bulk = 0;

@@ -219,7 +219,8 @@ static bool tcp_move(struct tcp *tcp, struct tcp_flow *flow)
         if (flow == &tcp->up) {
             in_flight_begin(&tcp->worker->io.poller.in_flight, &tcp->awaited);
         } else {
-            in_flight_end(&tcp->worker->io.poller.in_flight, &tcp->awaited);
+            in_flight_respond(&tcp->worker->io.poller.in_flight, &tcp->awaited,
+                              flow->bytes - before);
         }
     }
     if (LIKELY(moved == TCP_MOVED)) {

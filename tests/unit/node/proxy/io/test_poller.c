@@ -104,8 +104,8 @@ static void test_the_rest_grows_with_the_requests_in_flight(void **state)
     (void)state;
     static const struct {
         uint32_t events, in_flight, rest_us;
-    } rows[] = {{100, 5, 0},      {100, 8, 40}, {100, 16, 64}, {100, 60, 196},
-                {100, 9000, 196}, {20, 8, 0},   {20, 60, 196}, {15, 60, 0}};
+    } rows[] = {{100, 5, 0},     {100, 8, 40}, {100, 16, 80},
+                {100, 9000, 80}, {100, 0, 80}, {20, 60, 0}};
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         struct poller poller = {0};
         one_millisecond(&poller, rows[i].events, rows[i].in_flight);
@@ -134,7 +134,9 @@ static void test_long_polls_do_not_delay_a_busy_client(void **state)
     }
     assert_true(poller.rest_ns == 0 && poller.spins);
     in_flight_end(all, &polls[0]);
-    in_flight_begin(all, &polls[1]);
+    in_flight_begin(all, &busy);
+    in_flight_respond(all, &busy, 1000);
+    in_flight_respond(all, &polls[1], 65536); /* a download continues */
     assert_int_equal(all->counts[0] + all->counts[1], 1);
     in_flight_advance(all, 1001); /* after a long sleep */
     in_flight_end(all, &polls[1]);
