@@ -23,7 +23,6 @@ EXCLUDED = {
     "test_access_log_and_metrics",  # expects all lines in one node's log
     "test_sessions_resume_and_domains_part",  # needs on-demand activation, which the driver lacks
     "test_answer_survives_an_unread_body",  # replaced below
-    "test_the_end_of_the_handshake_is_acknowledged_at_once",  # a known limit: see docs/limits.md
 }
 
 

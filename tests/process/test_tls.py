@@ -111,7 +111,7 @@ def test_the_end_of_the_handshake_is_acknowledged_at_once(pki):
     """A client with Nagle's algorithm sends its request only after that."""
     def is_acknowledged():
         with stage.connect("a.test").sock as sock:
-            wait_idle(stage.driver.process.pid)
+            wait_idle(getattr(stage.driver, "front", stage.driver).process.pid)
             return fcntl.ioctl(sock, termios.TIOCOUTQ, bytes(4)) == bytes(4)
 
     with Stage(pki) as stage:

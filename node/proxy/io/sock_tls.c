@@ -5,9 +5,9 @@
 
 #include "node/base/mem.h"
 #include "node/proxy/io/io_loop.h"
+#include "node/proxy/io/socket.h"
 
 #include <errno.h>
-#include <netinet/tcp.h>
 
 enum {
     RECORD_BYTES = 16384,
@@ -80,7 +80,7 @@ static void note_open(struct sock *sock)
     /* Nothing responds to the client's Finished, and a client that uses Nagle's algorithm holds its
      * request until that is acknowledged. A delayed ACK would cost it 40 ms. */
     if (!sock->connecting && sock->out.len == 0 && io_loop_of(sock->worker)->plain.len == 0) {
-        (void)setsockopt(sock->fd, IPPROTO_TCP, TCP_QUICKACK, &(int){1}, sizeof(int));
+        io_acknowledge(sock->fd);
     }
     sock_mark_dirty(sock); /* what was staged meanwhile can go */
     sock->connecting = false;

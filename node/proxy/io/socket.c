@@ -39,6 +39,11 @@ void io_set_nodelay(int fd)
     (void)setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &(int){1}, sizeof(int));
 }
 
+void io_acknowledge(int fd)
+{
+    (void)setsockopt(fd, IPPROTO_TCP, TCP_QUICKACK, &(int){1}, sizeof(int));
+}
+
 void io_reset_on_close(int fd)
 {
     const struct linger reset = {.l_onoff = 1, .l_linger = 0};

@@ -313,6 +313,18 @@ static void side_run(struct tcp *tcp, struct tcp_side *side, uint32_t events)
     }
 }
 
+/* The owner sends no response to the client's Finished, so this node would delay its ACK (see
+ * sock_tls.c). Finished is encrypted, but it is among the first flights after the ClientHello. */
+static void acknowledge_handshake(struct tcp *tcp)
+{
+    enum { FLIGHTS_MAX = 3 };
+    if (tcp->through && tcp->down.bytes != 0 && tcp->flights_acknowledged < FLIGHTS_MAX &&
+        tcp->state == TCP_OPEN) {
+        tcp->flights_acknowledged++;
+        io_acknowledge(tcp->client.fd);
+    }
+}
+
 static void on_client_events(struct poller_item *item, uint32_t events)
 {
     struct tcp *tcp = CONTAINER_OF(item, struct tcp, client.item);
@@ -324,6 +336,9 @@ static void on_client_events(struct poller_item *item, uint32_t events)
         tcp_end(tcp, EXCHANGE_END_NONE);
     } else if (LIKELY(tcp->state == TCP_OPEN)) {
         side_run(tcp, &tcp->client, events);
+        if (UNLIKELY(tcp->forwarded)) {
+            acknowledge_handshake(tcp);
+        }
     } else if (tcp->state != TCP_GONE && (events & IO_ERROR) != 0) {
         tcp_end(tcp, EXCHANGE_END_CLIENT); /* it will not be there when the endpoint is */
     }

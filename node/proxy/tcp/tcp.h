@@ -96,6 +96,7 @@ struct tcp {
     bool here : 1;      /* served by this node, whoever owns it (hop.h) */
     bool again : 1;     /* it has waited for that (park.h) */
     bool forwarded : 1; /* on its way to another node */
+    uint8_t flights_acknowledged;
 
     const struct acceptor *acceptor; /* it came by */
     struct tcp_rule *rule;           /* a reference; keeps route and backend */
