@@ -56,6 +56,27 @@ static void put_number(struct pen *pen, uint64_t value)
     put(pen, digits + i, sizeof(digits) - i);
 }
 
+/* Copies the leading bytes that need no escape in either format, and returns their number. */
+static size_t put_unescaped(struct pen *pen, const char *text, size_t len)
+{
+    const uint64_t ones = UINT64_MAX / 255;
+    size_t n = 0;
+    for (uint64_t word; len - n >= sizeof(word); n += sizeof(word)) {
+        memcpy(&word, text + n, sizeof(word));
+        /* Some top bit is set if any of the eight bytes fails the test below. */
+        uint64_t bits = word | (word + ones) | (word - 0x20 * ones) | ((word ^ '"' * ones) - ones) |
+                        ((word ^ '\\' * ones) - ones);
+        if ((bits & 0x80 * ones) != 0) {
+            break;
+        }
+    }
+    while (n < len && text[n] >= 0x20 && text[n] < 0x7f && text[n] != '"' && text[n] != '\\') {
+        n++;
+    }
+    put(pen, text, n);
+    return n;
+}
+
 static void put_hex(struct pen *pen, unsigned byte)
 {
     static const char digits[] = "0123456789abcdef";
@@ -190,12 +211,8 @@ static void put_json_text(struct pen *pen, const char *text, size_t len)
 {
     const unsigned char *at = (const unsigned char *)text;
     put_byte(pen, '"');
-    for (size_t i = 0; i < len;) {
-        if (LIKELY(at[i] >= 0x20 && at[i] < 0x7f && at[i] != '"' && at[i] != '\\')) {
-            put_byte(pen, text[i++]);
-        } else {
-            i += put_json_special(pen, at + i, len - i);
-        }
+    for (size_t i = 0; (i += put_unescaped(pen, text + i, len - i)) < len;) {
+        i += put_json_special(pen, at + i, len - i);
     }
     put_byte(pen, '"');
 }
@@ -411,16 +428,14 @@ static void format_json(struct pen *pen, const struct access_record *record, con
 
 static void put_plain_text(struct pen *pen, const char *text, size_t len)
 {
-    for (size_t i = 0; i < len; i++) {
+    for (size_t i = 0; (i += put_unescaped(pen, text + i, len - i)) < len; i++) {
         unsigned char c = (unsigned char)text[i];
         if (c == '"' || c == '\\') {
             put_byte(pen, '\\');
             put_byte(pen, text[i]);
-        } else if (c < 0x20 || c >= 0x7f) {
+        } else {
             put(pen, "\\x", 2);
             put_hex(pen, c);
-        } else {
-            put_byte(pen, text[i]);
         }
     }
 }

@@ -247,6 +247,25 @@ static void test_escapes(void **state)
     }
 }
 
+static void test_every_byte_at_every_position(void **state)
+{
+    (void)state;
+    for (unsigned byte = 1; byte < 256; byte++) {
+        bool is_plain = byte >= ' ' && byte <= '~' && byte != '"' && byte != '\\';
+        for (size_t at = 1; at < 19; at++) {
+            char text[] = "ABCDEFGHIJKLMNOPQRST";
+            text[at] = (char)byte;
+            begin();
+            put(ACCESS_ITEM_AGENT, text);
+            for (int combined = 0; combined < 2; combined++) {
+                const char *line = format(combined != 0);
+                assert_int_equal(strstr(line, text) != NULL, is_plain);
+                assert_non_null(strstr(line, text + at + 1));
+            }
+        }
+    }
+}
+
 static void test_nul_bytes_end_nothing(void **state)
 {
     (void)state;
@@ -342,6 +361,7 @@ int main(void)
         cmocka_unit_test(test_tls),
         cmocka_unit_test(test_failed_handshakes),
         cmocka_unit_test(test_escapes),
+        cmocka_unit_test(test_every_byte_at_every_position),
         cmocka_unit_test(test_nul_bytes_end_nothing),
         cmocka_unit_test(test_items_find_their_room),
         cmocka_unit_test(test_ends),
