@@ -21,6 +21,12 @@ def spread(values):
     return f"{median(values):.2f} [{quantile(values, .25):.2f} {quantile(values, .75):.2f}]"
 
 
+def interval(values):
+    """A 95% confidence interval of the median, from ranks."""
+    half = min(0.98 / len(values) ** 0.5, 0.5)
+    return quantile(values, 0.5 - half), quantile(values, 0.5 + half)
+
+
 def table(headers, rows):
     """Columns as wide as they need to be; the first is flush left."""
     cells = [headers] + [[str(cell) for cell in row] for row in rows]

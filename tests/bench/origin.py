@@ -10,8 +10,8 @@ import machine
 from support.ports import free_port
 from support.wait import Hopeless, until
 
-NGINX = os.environ.get("SKEIN_NGINX") or shutil.which("nginx") or "/usr/sbin/nginx"
-STREAM_MODULE = os.environ.get("SKEIN_NGINX_STREAM") or "/usr/lib/nginx/modules/ngx_stream_module.so"
+NGINX = shutil.which("nginx") or "/usr/sbin/nginx"
+STREAM_MODULE = "/usr/lib/nginx/modules/ngx_stream_module.so"
 
 # Name to size; 6,459 bytes is the page of the oldest published comparisons of OpenShift's router.
 FILES = {"1k": 1024, "page": 6459, "8k": 8192, "256k": 256 * 1024, "10m": 10_000_000}

@@ -96,6 +96,7 @@ static struct {
     size_t count;
     size_t from_port; /* of the first connection; the next ones leave from the next ones. 0: any */
     double seconds;
+    uint64_t warm_up_ns; /* requests planned in this initial period are counted but not timed */
     uint64_t timeout_ns;
 } options = {.host = "h0.bench.test",
              .path = "/",
@@ -111,6 +112,7 @@ static uint64_t faults[FAULT_COUNT];
 static uint64_t first_fault_ns[FAULT_COUNT];
 static uint64_t idle_closed;
 static uint64_t opened;
+static uint64_t responses;
 static char request[REQUEST_MAX];
 static size_t request_len;
 static uint64_t start_ns;
@@ -176,8 +178,11 @@ static void answered(struct client *client)
         return;
     }
     uint64_t took = now_ns() - client->planned_ns;
-    histogram_add(&times, took);
-    keep_worst(client->planned_ns, took);
+    responses++;
+    if (client->planned_ns - start_ns >= options.warm_up_ns) {
+        histogram_add(&times, took);
+        keep_worst(client->planned_ns, took);
+    }
     client->state = STATE_OPEN;
     if (client->last) {
         disconnect(client);
@@ -429,7 +434,7 @@ static void report(void)
     } parts[] = {{"p50", 0.5}, {"p99", 0.99}, {"p99.9", 0.999}, {"p99.99", 0.9999}};
     uint64_t errors = 0;
     printf("{\"answered\": %llu, \"opened\": %llu, \"idle_closed\": %llu",
-           (unsigned long long)times.total, (unsigned long long)opened,
+           (unsigned long long)responses, (unsigned long long)opened,
            (unsigned long long)idle_closed);
     for (size_t i = 0; i < sizeof(parts) / sizeof(parts[0]); i++) {
         printf(", \"%s\": %.3f", parts[i].name, ms(histogram_quantile(&times, parts[i].part)));
@@ -464,7 +469,8 @@ static void report(void)
 static void usage(void)
 {
     (void)fputs("usage: paced --connect ADDRESS:PORT [--host NAME] [--path PATH] [--rate N]\n"
-                "             [--connections N] [--seconds N] [--timeout-ms N] [--from-port N]\n",
+                "             [--connections N] [--seconds N] [--timeout-ms N] [--from-port N]\n"
+                "             [--warm-up-ms N]\n",
                 stderr);
     exit(64);
 }
@@ -489,15 +495,11 @@ static void parse_address(const char *text)
 static void parse(int argc, char **argv)
 {
     static const struct option names[] = {
-        {"connect", required_argument, NULL, 'a'},
-        {"host", required_argument, NULL, 'h'},
-        {"path", required_argument, NULL, 'p'},
-        {"rate", required_argument, NULL, 'r'},
-        {"connections", required_argument, NULL, 'c'},
-        {"seconds", required_argument, NULL, 's'},
-        {"timeout-ms", required_argument, NULL, 't'},
-        {"from-port", required_argument, NULL, 'f'},
-        {NULL, 0, NULL, 0},
+        {"connect", required_argument, NULL, 'a'},     {"host", required_argument, NULL, 'h'},
+        {"path", required_argument, NULL, 'p'},        {"rate", required_argument, NULL, 'r'},
+        {"connections", required_argument, NULL, 'c'}, {"seconds", required_argument, NULL, 's'},
+        {"timeout-ms", required_argument, NULL, 't'},  {"from-port", required_argument, NULL, 'f'},
+        {"warm-up-ms", required_argument, NULL, 'w'},  {NULL, 0, NULL, 0},
     };
     int option = 0;
     while ((option = getopt_long(argc, argv, "", names, NULL)) != -1) {
@@ -522,6 +524,9 @@ static void parse(int argc, char **argv)
             break;
         case 't':
             options.timeout_ns = strtoul(optarg, NULL, 10) * NS_PER_MS;
+            break;
+        case 'w':
+            options.warm_up_ns = strtoul(optarg, NULL, 10) * NS_PER_MS;
             break;
         case 'f':
             options.from_port = strtoul(optarg, NULL, 10);

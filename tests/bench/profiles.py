@@ -53,6 +53,8 @@ class GrpcNginx(Nginx):
 
 
 class ProductionSkein(Skein):
+    forwarded = "Append"
+
     def start(self):
         self.arguments = ("--log.access", f"{self.folder}/access.log", "--log.accessFormat", "combined")
         super().start()

@@ -30,7 +30,7 @@ def cell(out, name, rounds, goal, judged="cost"):
                  rounds.total(router, "errors")] for router in rounds.names])
     if "baseline" in rounds.names:
         out.note("over the baseline: " + ", ".join(
-            f"{label} {figures.spread(rounds.ratios(key, peers=['baseline']))}" for key, label in FIGURES.items()))
+            f"{label} {figures.spread(rounds.ratios_to('baseline', key))}" for key, label in FIGURES.items()))
     result = {"over_peer": {key: rounds.ratios(key) for key in FIGURES}, "goal": goal, "judged": judged,
               "noisy": rounds.noisy, "rejected": rounds.rejected, "runs": rounds.runs}
     out.data(name, result)
@@ -40,18 +40,19 @@ def cell(out, name, rounds, goal, judged="cost"):
 
 
 def section(out, title, rows):
-    out.section(f"{title}: Skein over the best peer of each round, median [quartiles]",
+    out.section(f"{title}: Skein over the best peer, median [quartiles]",
                 ["cell", *FIGURES.values(), "target", "result", "errors", "rounds"], rows)
 
 
 def markdown(cells):
-    yield "| Cell | CPU | Rate | p50 | p99 | Target | Skein: CPU in microseconds, requests/s, p50 and p99 in ms |"
+    yield "| Cell | CPU | Rate | p50 | p99 | Target; 95% interval | Skein: CPU in microseconds, requests/s, p50 and p99 in ms |"
     yield "| --- " * 7 + "|"
     for name, result in cells.items():
         ratios = " | ".join(f"{figures.median(result['over_peer'][key]):.2f}" for key in FIGURES)
         cost, rate, p50, p99 = (figures.median([run[key] for run in result["runs"]["skein"]]) for key in FIGURES)
         text, met = target(result)
-        yield (f"| {name} | {ratios} | {text}{'' if met else ', **missed**'} | "
+        low, high = figures.interval(result["over_peer"][result["judged"]])
+        yield (f"| {name} | {ratios} | {text}{'' if met else ', **missed**'}; {low:.2f} to {high:.2f} | "
                f"{cost / 1000:.0f}; {round(rate, -2):,.0f}; {p50 / 1000:.2f}; {p99 / 1000:.2f} |")
 
 

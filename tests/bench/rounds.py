@@ -1,11 +1,12 @@
-"""Rounds: every router once, within seconds, in an order that rotates; and what they add up to.
+"""Rounds: every router once, within seconds, in random order; and what they add up to.
 
 A machine's speed drifts by half within minutes, so only runs that stand side by side are compared:
-each round gives the ratio of Skein's cost to that of the better peer in the same round, and the
-result is the median of these ratios with its quartiles. A round in which the host stole time or
+each round gives the ratio of Skein's figure to each peer's, and the result is the median ratio to the
+peer against which Skein does worst. A round in which the host stole time or
 others used the machine is rejected and repeated, up to a limit.
 """
 
+import random
 import time
 
 import figures
@@ -50,12 +51,17 @@ class Rounds:
     def total(self, name, key):
         return sum(run[key] for run in self.runs[name])
 
-    def ratios(self, key="cost", subject="skein", peers=None):
-        """Per round: the subject's value over the best of its peers."""
-        best = max if key == "rate" else min
-        peers = peers or [name for name in self.names if name not in (subject, "baseline")]
-        return [run[key] / best(self.runs[peer][i][key] for peer in peers)
-                for i, run in enumerate(self.runs[subject])]
+    def ratios_to(self, peer, key):
+        return [ours[key] / theirs[key] for ours, theirs in zip(self.runs["skein"], self.runs[peer])]
+
+    def best_peer(self, key):
+        """One peer for all rounds. The best run of each round would beat even an identical router, by luck."""
+        worst = min if key == "rate" else max
+        return worst((name for name in self.names if name not in ("skein", "baseline")),
+                     key=lambda peer: figures.median(self.ratios_to(peer, key)))
+
+    def ratios(self, key="cost"):
+        return self.ratios_to(self.best_peer(key), key)
 
 
 def run_rounds(routers, origin_pids, measure, wanted):
@@ -74,7 +80,7 @@ def run_rounds(routers, origin_pids, measure, wanted):
     rounds = Rounds([router.name for router in routers])
     attempts = 0
     while rounds.count() < wanted and attempts < wanted * 2:
-        order = [routers[(attempts + i) % len(routers)] for i in range(len(routers))]
+        order = random.sample(routers, len(routers))
         window = machine.Window(ours)
         results = {}
         for router in order:

@@ -21,8 +21,10 @@ from support.cluster import SKEIND, Node, make_key
 from support.ports import free_port
 
 HAPROXY = shutil.which("haproxy") or "/usr/sbin/haproxy"
-OTHER_HAPROXY = os.environ.get("SKEIN_HAPROXY")
-H2O = os.environ.get("SKEIN_H2O") or "h2o"
+H2O = shutil.which("h2o") or os.environ.get("SKEIN_H2O") or "h2o"
+OTHER_BUILDS = {program: os.environ[name]
+                for program, name in ((HAPROXY, "SKEIN_HAPROXY"), (NGINX, "SKEIN_NGINX"), (H2O, "SKEIN_H2O"))
+                if os.environ.get(name, "") not in ("", program)}
 MODES = ("plain", "tcp", "edge", "passthrough", "reencrypt")
 PASSTHROUGH_NAME = "localhost"  # what wrk sends as server name; with an address it is none
 ORIGIN_NAME = "origin.test"
@@ -49,6 +51,7 @@ class Router:
     """One process or a tree of them, alone on its CPU."""
 
     name = ""
+    program = None
 
     def __init__(self, plan):
         self.plan = plan
@@ -101,6 +104,7 @@ class Skein(Router):
 
     name = "skein"
     arguments = ()
+    forwarded = "Never"  # like the peers: the origin's time to parse more headers would lower the rate
     tcp_setting = None  # does this build know listen.tcp? asked once
 
     def __init__(self, plan):
@@ -139,6 +143,8 @@ class Skein(Router):
                 objects[-1]["spec"]["tls"] = {"termination": "Edge", "insecure": "Allow"}
         if self.plan.tls:
             objects = self.tls_objects() + objects
+        else:
+            objects.append(self.settings())
         for at in range(0, len(objects), 200):
             self.api.apply(documents(*objects[at:at + 200]))
         self.ports["plain"] = self.node.http_port
@@ -146,13 +152,16 @@ class Skein(Router):
             self.start_tcp()
         return self
 
+    def settings(self, **spec):
+        return {"kind": "Settings", "metadata": {"name": "default"}, "spec": {"forwarded": self.forwarded, **spec}}
+
     def tls_objects(self):
         tls = self.plan.tls
         certificate = {"kind": "Certificate", "metadata": {"name": "bench"},
                        "spec": {"chain": tls.text(tls.cert), "key": tls.text(tls.key)}}
-        settings = {"kind": "Settings", "metadata": {"name": "default"}, "spec": {"tls": {
+        settings = self.settings(tls={
             "defaultCertificate": "default/bench", "profile": "Custom", "minVersion": "1.3",
-            "ciphersuites": [tls.suite], "groups": ["X25519"]}}}
+            "ciphersuites": [tls.suite], "groups": ["X25519"]})
         objects = [certificate, settings]
         for number, host in self.plan.reencrypted():
             objects.append(backend_object(f"t{number}", self.plan.tls_endpoint, pool=POOL))
@@ -276,10 +285,10 @@ class Haproxy(Router):
         self.process.send_signal(signal.SIGUSR2)
 
 
-def with_other_haproxy(kinds):
-    """Adds the build in SKEIN_HAPROXY as a further peer, because no release is the fastest in every cell."""
-    return [*kinds, *(type("OtherHaproxy", (kind,), {"name": f"{kind.name}-other", "program": OTHER_HAPROXY})
-                      for kind in kinds if OTHER_HAPROXY and issubclass(kind, Haproxy))]
+def with_other_builds(kinds):
+    """Adds OTHER_BUILDS as further peers, because no release is the fastest in every cell."""
+    return [*kinds, *(type("Other", (kind,), {"name": f"{kind.name}-other", "program": OTHER_BUILDS[kind.program]})
+                      for kind in kinds if kind.program in OTHER_BUILDS)]
 
 
 class HaproxySplice(Haproxy):
@@ -293,10 +302,12 @@ class Nginx(Router):
     """One worker, connections to upstreams kept."""
 
     name = "nginx"
+    program = NGINX
 
     def config(self):
+        loads_stream = self.program == NGINX and (self.plan.tcp or self.plan.tls)  # other builds link it in
         lines = [
-            f"load_module {STREAM_MODULE};" if self.plan.tcp or self.plan.tls else "", user_line(),
+            f"load_module {STREAM_MODULE};" if loads_stream else "", user_line(),
             "daemon off;", "worker_processes 1;", "worker_rlimit_nofile 20000;",
             "pid nginx.pid;", "error_log /dev/null crit;", "worker_shutdown_timeout 60s;",
             "events { worker_connections 19000; accept_mutex off; }",
@@ -370,7 +381,7 @@ class Nginx(Router):
             self.reasons["tcp"] = f"no {STREAM_MODULE}"
             self.plan = Plan(self.plan.folder, self.plan.hosts, [], self.plan.bulk)
         self.config()
-        self.spawn(NGINX, "-p", self.folder, "-e", "/dev/null", "-c", "nginx.conf")
+        self.spawn(self.program, "-p", self.folder, "-e", "/dev/null", "-c", "nginx.conf")
         return self
 
     def reload(self):
@@ -382,6 +393,7 @@ class H2o(Router):
     """One thread and edge TLS only, for the HTTP/2 cells."""
 
     name = "h2o"
+    program = H2O
 
     def start(self):
         tls = self.plan.tls
@@ -394,7 +406,7 @@ class H2o(Router):
                        "ssl": {"certificate-file": tls.cert, "key-file": tls.key, "ocsp-update-interval": 0}},
             "hosts": {host: {"paths": {"/": {"proxy.reverse.url": f"http://{endpoints[0]}/"}}}
                       for host, endpoints in self.plan.hosts}}
-        self.spawn(H2O, "-c", self.write("h2o.conf", json.dumps(config)))
+        self.spawn(self.program, "-c", self.write("h2o.conf", json.dumps(config)))
         return self
 
 
@@ -424,5 +436,5 @@ def versions():
         run = subprocess.run(command, capture_output=True, text=True, check=False)
         return (run.stdout + run.stderr).strip().split("\n", maxsplit=1)[0]
 
-    peers = [first(peer, "-v") for peer in (HAPROXY, OTHER_HAPROXY, NGINX, H2O) if peer]
+    peers = [first(peer, "-v") for peer in (HAPROXY, NGINX, H2O, *OTHER_BUILDS.values()) if shutil.which(peer)]
     return "; ".join([first(SKEIND, "--version"), *peers])

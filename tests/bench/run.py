@@ -33,7 +33,7 @@ from support.cluster import BIN  # noqa: E402
 
 SECTIONS = ("table", "tls", "scenarios", "bulk", "ab", "memory", "tail", "micro")
 TOOLS = {"wrk": "wrk", "ab": "apache2-utils", "h2load": "nghttp2-client", "nghttpd": "nghttp2-server",
-         routers.HAPROXY: "haproxy", routers.NGINX: "nginx", routers.H2O: "h2o"}
+         routers.HAPROXY: "haproxy", routers.NGINX: "nginx"}
 
 
 class Out:
@@ -103,6 +103,12 @@ def run(args, out, folder):
     cells = wanted_cells(table.CELLS, words)
     tls = wanted_cells(table.TLS_CELLS, words)
     bulk = wanted_cells(table.BULK + table.TLS_BULK, words)
+    names = [*(cell.name for cell in (*cells, *tls, *bulk)), *scenarios.SCENARIOS]
+    for word in words:
+        if not any(word in name for name in names):
+            raise SystemExit(f"no cell has {word!r} in its name")
+    if "tls" in only and any(cell.streams for cell in tls) and not shutil.which(routers.H2O):
+        raise SystemExit("the h2 cells need H2O: install h2o, or set SKEIN_H2O")
     if "table" in only and cells:
         table.run_cells(out, f"{folder}/table", rounds, args.quick, cells)
     if "tls" in only and tls:
@@ -126,6 +132,8 @@ def main(argv):
     args = parse(argv)
     missing = [f"{tool} ({package})" for tool, package in TOOLS.items()
                if not shutil.which(tool) and not os.path.exists(f"/usr/sbin/{tool}")]
+    missing += [path for path in (*routers.OTHER_BUILDS.values(), routers.Baseline.program)
+                if path and not shutil.which(path)]
     if missing:
         raise SystemExit("missing: " + ", ".join(missing))
     for program in ("skeind", "skeinctl", "bench/paced", "bench/lookup_bench", "bench/change_bench"):

@@ -1,6 +1,7 @@
 """Cells that need their own clients or configuration. Each scenario yields rows for report.section()."""
 
 import contextlib
+import http.client
 import json
 import os
 import re
@@ -18,7 +19,7 @@ import report
 import table
 from origin import Origin, listens, make_files
 from rounds import run_rounds
-from routers import POOL, Haproxy, Nginx, Plan, Skein, with_other_haproxy
+from routers import POOL, Haproxy, Nginx, Plan, Skein, with_other_builds
 from support.api import backend, documents, route
 from support.cluster import Cluster
 from support.non_owner import start_sharded
@@ -55,31 +56,46 @@ def h2load(folder, router, headers, path="1k", options=()):
 def fixed_load(out, folder, wanted):
     with table.Field(folder, ROUTERS) as field:
         peers = run_rounds([router for router in field.routers if not isinstance(router, Skein)],
-                           field.origin.pids(), table.measure_wrk(field, KEEP_ALIVE, True), 3)
+                           field.origin.pids(), table.measure_wrk(field, KEEP_ALIVE, True), 9)
         capacity = max(peers.median(name, "rate") for name in peers.names)
         for percent in (10, 50, 80):
             def measure(router, rate=capacity * percent / 100):
-                result = paced_result(start_client(router.ports["plain"], 1, rate))
-                return {**result, "rate": result["units"]}
+                result = paced_result(start_client(router.ports["plain"], 0.3, rate, warm_up_ms=50))
+                return {**result, "rate": result["units"] / 0.3}
 
-            rounds = run_rounds(field.routers, field.origin.pids(), measure, wanted)
+            rounds = run_rounds(field.routers, field.origin.pids(), measure, wanted * table.SHORT_ROUNDS)
             yield report.cell(out, f"fixed-load-{percent}", rounds, 1.0, "p99")
 
 
-def storm(out, folder, wanted):
-    """The latency is that of established connections. CPU and rate refer to the handshakes."""
-    def measure(router):
-        client = start_client(router.ports["plain"], 2)
-        time.sleep(0.15)  # the client opens its connections first
-        with machine.pinned(machine.REST_CPUS):  # ab must not delay the client that measures
-            text = subprocess.run(["chrt", "--idle", "0", "ab", "-q", "-r", "-c", "64", "-t", "2",
-                                   "-H", f"Host: {load.host(0)}", f"https://127.0.0.1:{router.ports['edge']}/1k"],
-                                  capture_output=True, text=True, timeout=60, check=True).stdout
-        handshakes = int(re.search(r"Complete requests:\s+(\d+)", text).group(1))
-        return {**paced_result(client), "units": handshakes, "rate": handshakes / 2}
+def idle_tunnels(out, folder, wanted):
+    """Two busy connections beside 50 idle ones, which must not count as load."""
+    with table.Field(folder, ROUTERS) as field, contextlib.ExitStack() as stack:
+        for router in field.routers * 50:
+            idle = http.client.HTTPConnection("127.0.0.1", router.ports["tcp"], timeout=10)
+            stack.callback(idle.close)
+            idle.request("GET", "/1k")
+            idle.getresponse().read()
+        measure = table.measure_wrk(field, table.Cell("plain", False, 2, 1.0), True)
+        rounds = run_rounds(field.routers, field.origin.pids(), measure, wanted * table.SHORT_ROUNDS)
+        yield report.cell(out, "idle-tunnels", rounds, 1.0, "rate")
 
+
+def measure_storm(router):
+    """The latency is that of established connections. CPU and rate refer to the handshakes."""
+    client = start_client(router.ports["plain"], 1.1, warm_up_ms=100)
+    time.sleep(0.1)  # the client opens its connections first
+    with machine.pinned(machine.REST_CPUS):  # ab must not delay the client that measures
+        text = subprocess.run(["chrt", "--idle", "0", "ab", "-q", "-r", "-c", "64", "-t", "1",
+                               "-H", f"Host: {load.host(0)}", f"https://127.0.0.1:{router.ports['edge']}/1k"],
+                              capture_output=True, text=True, timeout=60, check=True).stdout
+    handshakes = int(re.search(r"Complete requests:\s+(\d+)", text).group(1))
+    return {**paced_result(client), "units": handshakes, "rate": handshakes}
+
+
+def storm(out, folder, wanted):
     with table.Field(folder, ROUTERS, hosts=1, tls=TlsFiles(f"{folder}-tls")) as field:
-        yield report.cell(out, "storm", run_rounds(field.routers, field.origin.pids(), measure, wanted), 0.5, "p99")
+        rounds = run_rounds(field.routers, field.origin.pids(), measure_storm, wanted)
+        yield report.cell(out, "storm", rounds, 0.5, "p99")
 
 
 def grpc_rounds(folder, server, measure, wanted):
@@ -92,7 +108,7 @@ def grpc_rounds(folder, server, measure, wanted):
         stack.callback(origin.kill)
         listens(address)
         plan = Plan(folder, [(load.host(0), [address])], tls=tls, tls_endpoint=address)
-        kinds = with_other_haproxy((profiles.GrpcSkein, profiles.GrpcHaproxy, profiles.GrpcNginx))
+        kinds = with_other_builds((profiles.GrpcSkein, profiles.GrpcHaproxy, profiles.GrpcNginx))
         routers = [kind(plan) for kind in kinds]
         for router in routers:
             stack.callback(router.stop)
@@ -156,7 +172,7 @@ def forwarded(out, folder, wanted):
                                 pids=lambda nodes=nodes: [node.process.pid for node in nodes])
                 for name, nodes in (("skein", (other, owner)), ("direct", (owner,)))]
         measure = table.measure_wrk(SimpleNamespace(folder=folder), KEEP_ALIVE, True)
-        yield report.cell(out, "forwarded", run_rounds(ways, origin.pids(), measure, wanted), 1.9)
+        yield report.cell(out, "forwarded", run_rounds(ways, origin.pids(), measure, wanted * table.SHORT_ROUNDS), 1.9)
 
 
 def burst(out, folder, _):
@@ -180,8 +196,8 @@ def burst(out, folder, _):
     return []
 
 
-SCENARIOS = {"fixed-load": fixed_load, "storm": storm, "grpc-unary": grpc_unary, "grpc-streaming": grpc_streaming,
-             "production": production, "forwarded": forwarded, "burst": burst}
+SCENARIOS = {"fixed-load": fixed_load, "idle-tunnels": idle_tunnels, "storm": storm, "grpc-unary": grpc_unary,
+             "grpc-streaming": grpc_streaming, "production": production, "forwarded": forwarded, "burst": burst}
 
 
 def run(out, folder, wanted, words):

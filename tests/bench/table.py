@@ -9,10 +9,12 @@ import load
 import report
 from origin import Origin, make_files
 from rounds import run_rounds, verdict
-from routers import PASSTHROUGH_NAME, Baseline, H2o, Haproxy, HaproxySplice, Nginx, Plan, Skein, with_other_haproxy
+from routers import PASSTHROUGH_NAME, Baseline, H2o, Haproxy, HaproxySplice, Nginx, Plan, Skein, with_other_builds
 from tlsfiles import SUITE, TlsFiles
 
 HOSTS = 100
+SHORT_SECONDS = 0.2
+SHORT_ROUNDS = 4  # short runs get this many times the rounds
 
 
 @dataclass(frozen=True)
@@ -27,6 +29,11 @@ class Cell:
     key: str = "rsa"
     streams: int = 0  # HTTP/2, with so many at once on a connection
     judged: str = "cost"  # the figure that the goal applies to
+
+    @property
+    def is_short(self):
+        """Runs can be short if the connections are cheap to open."""
+        return self.mode in ("plain", "tcp") and self.connections < 1000
 
     @property
     def name(self):
@@ -113,7 +120,7 @@ class Field:
         self.root = make_files(folder)
         self.origin = Origin(folder, "origin", self.root, tls=tls)
         self.routers = []
-        kinds = with_other_haproxy(kinds)
+        kinds = with_other_builds(kinds)
         plan = Plan(folder, [(load.host(i), [self.origin.address]) for i in range(hosts)],
                     [] if tls else [self.origin.address], bulk, tls, self.origin.tls_address)
         try:
@@ -176,7 +183,7 @@ def measure_h2(field, cell, quick):
 
 def measure_wrk(field, cell, quick):
     wrk = load.Wrk(field.folder, "1k", cell.close, HOSTS, prefix_of(cell.mode))
-    seconds = 1 if quick or cell.connections < 1000 else 2
+    seconds = SHORT_SECONDS if cell.is_short else 1 if quick or cell.connections < 1000 else 2
     if seconds == 2 and cell.close and base_of(cell.mode).startswith("https"):
         seconds = 3  # each connection of wrk begins with a full handshake, and it is to be resumed ones
 
@@ -199,7 +206,7 @@ def run_field(out, field, wanted, quick, cells, rows):
             measure = measure_full(cell, quick)
         else:
             measure = (measure_h2 if cell.streams else measure_wrk)(field, cell, quick)
-        rounds = run_rounds(there, field.origin.pids(), measure, wanted)
+        rounds = run_rounds(there, field.origin.pids(), measure, wanted * (SHORT_ROUNDS if cell.is_short else 1))
         rows.append(report.cell(out, cell.name, rounds, cell.goal, cell.judged))
         for line in missing:
             out.note(f"{cell.name}: not compared with {line}")
@@ -270,7 +277,7 @@ def run_bulk(out, folder, wanted, quick, cells):
         with Field(f"{folder}-{suite}", kinds, bulk=True, hosts=1, tls=tls) as field:
             chosen = [cell for cell in cells if cell.mode == "edge" and cell.suite == suite]
             run_bulk_field(out, field, wanted, quick, chosen, rows)
-    out.section("Bulk: CPU ms per GB (MB/s); ratio to the better peer of a round",
+    out.section("Bulk: CPU ms per GB (MB/s); ratio to the best peer",
                 ["cell", "ratio [quartiles]", "goal", "verdict", "skein", "haproxy",
                  "haproxy+splice", "nginx", "errors", "rounds", "rejected"], rows)
     return rows

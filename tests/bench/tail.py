@@ -19,12 +19,12 @@ RATE, CONNECTIONS = 1000, 50
 P9999_MAX_MS = 20.0
 
 
-def start_client(port, seconds, rate=RATE):
+def start_client(port, seconds, rate=RATE, warm_up_ms=0):
     with machine.pinned(machine.REST_CPUS):
         return subprocess.Popen(
             [os.path.join(BIN, "bench", "paced"), "--connect", f"127.0.0.1:{port}", "--host",
              load.host(0), "--path", "/1k", "--rate", str(rate), "--connections",
-             str(CONNECTIONS), "--seconds", str(seconds)],
+             str(CONNECTIONS), "--seconds", str(seconds), "--warm-up-ms", str(warm_up_ms)],
             stdout=subprocess.PIPE, text=True,
         )
 
