@@ -15,7 +15,7 @@
 struct in_flight {
     uint64_t window;
     uint32_t counts[2]; /* of the current window and the previous one */
-    uint32_t peak;      /* of their sum; the owner lowers it */
+    uint32_t peak;      /* of their sum */
 };
 
 struct in_flight_mark {
@@ -51,6 +51,14 @@ static inline void in_flight_respond(struct in_flight *all, struct in_flight_mar
     } else {
         in_flight_begin(all, mark);
     }
+}
+
+/* Returns the highest count since the last call. */
+static inline uint32_t in_flight_take_peak(struct in_flight *all)
+{
+    uint32_t peak = all->peak;
+    all->peak = all->counts[0] + all->counts[1];
+    return peak;
 }
 
 /* Window numbers never decrease. */

@@ -19,7 +19,6 @@ enum {
     REST_PER_REQUEST_NS = 5 * 1000,
     REST_MAX_NS = 80 * 1000, /* a longer rest saves more CPU, but clients pay for it */
     BATCH_IN_FLIGHT_MIN = 6,
-    PEAK_KEPT_MAX = 32,
     IN_FLIGHT_WINDOW_NS = 8 * 1000 * 1000,
     SPIN_PER_WORK = 3,
     SPIN_MAX_NS = 50 * 1000,
@@ -93,14 +92,13 @@ static uint64_t rest_for(uint64_t in_flight)
 
 void poller_choose_pace(struct poller *poll, uint64_t period_ns)
 {
-    uint32_t peak = MIN(poll->in_flight.peak, (uint32_t)PEAK_KEPT_MAX);
+    uint32_t peak = in_flight_take_peak(&poll->in_flight);
     bool is_bulk = poll->bulk != 0 && poll->bulk * 8 >= poll->seen * 7;
     bool is_dense = poll->seen * DENSE_NS > period_ns;
     poll->rest_ns = is_bulk ? BULK_REST_NS : is_dense ? rest_for(peak) : 0;
     poll->spins = is_dense && poll->rest_ns == 0;
     poll->seen = 0;
     poll->bulk = 0;
-    poll->in_flight.peak = peak * 7 / 8; /* slowly, so that a short dip does not end batching */
 }
 
 static void note_batch(struct poller *poll, unsigned count)

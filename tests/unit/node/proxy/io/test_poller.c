@@ -86,10 +86,6 @@ static void test_few_requests_end_the_rests(void **state)
     one_millisecond(&poller, 100, 64);
     assert_true(poller.rest_ns != 0 && !poller.spins);
     one_millisecond(&poller, 100, 4);
-    assert_true(poller.rest_ns != 0); /* a short dip */
-    for (int i = 0; i < 15; i++) {
-        one_millisecond(&poller, 100, 4);
-    }
     assert_true(poller.rest_ns == 0 && poller.spins);
     poller_rest(&poller);
     assert_true(poller.spin_until_ns != 0 && poller.spin_until_ns <= time_mono_ns() + 50000);
