@@ -520,7 +520,7 @@ static void parse(int argc, char **argv)
             options.count = strtoul(optarg, NULL, 10);
             break;
         case 's':
-            options.seconds = atof(optarg);
+            options.seconds = strtod(optarg, NULL);
             break;
         case 't':
             options.timeout_ns = strtoul(optarg, NULL, 10) * NS_PER_MS;

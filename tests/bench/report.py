@@ -45,7 +45,7 @@ def section(out, title, rows):
 
 
 def markdown(cells):
-    yield "| Cell | CPU | Rate | p50 | p99 | Target; 95% interval | Skein: CPU in microseconds, requests/s, p50 and p99 in ms |"
+    yield "| Cell | CPU | Rate | p50 | p99 | Target; 95% interval | Skein: CPU (us); requests/s; p50, p99 (ms) |"
     yield "| --- " * 7 + "|"
     for name, result in cells.items():
         ratios = " | ".join(f"{figures.median(result['over_peer'][key]):.2f}" for key in FIGURES)
