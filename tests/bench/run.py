@@ -90,7 +90,10 @@ def parse(argv):
                         help="priority of everything that is started: -15 on a machine that others use")
     parser.add_argument("--json", default="", help="write every number to this file")
     parser.add_argument("--keep", action="store_true", help="keep the working folder")
-    return parser.parse_args(argv)
+    args = parser.parse_args(argv)
+    if args.rounds < 1:
+        parser.error("--rounds must be at least 1")
+    return args
 
 
 def run(args, out, folder):
@@ -103,10 +106,12 @@ def run(args, out, folder):
     cells = wanted_cells(table.CELLS, words)
     tls = wanted_cells(table.TLS_CELLS, words)
     bulk = wanted_cells(table.BULK + table.TLS_BULK, words)
-    names = [*(cell.name for cell in (*cells, *tls, *bulk)), *scenarios.SCENARIOS]
+    sections = {"table": table.CELLS, "tls": table.TLS_CELLS, "bulk": table.BULK + table.TLS_BULK}
+    names = [cell.name for section in only for cell in sections.get(section, ())]
+    names += scenarios.SCENARIOS if "scenarios" in only else ()
     for word in words:
         if not any(word in name for name in names):
-            raise SystemExit(f"no cell has {word!r} in its name")
+            raise SystemExit(f"--cells {word} matches nothing in the selected sections. Choices: {', '.join(names)}")
     if "tls" in only and any(cell.streams for cell in tls) and not shutil.which(routers.H2O):
         raise SystemExit("the h2 cells need H2O: install h2o, or set SKEIN_H2O")
     if "table" in only and cells:
