@@ -70,7 +70,10 @@ class Wrk:
         if seconds < 1:
             time.sleep(seconds - 0.05)
             process.send_signal(signal.SIGINT)
-        text = process.communicate(timeout=seconds + 60)[0]
+        try:
+            text = process.communicate(timeout=seconds + 60)[0]
+        finally:
+            process.kill()
         match = re.search(r"^RESULT (.*)$", text, re.M)
         if process.returncode != 0 or not match:
             raise RuntimeError(f"wrk: {text}")
