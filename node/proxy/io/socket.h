@@ -17,11 +17,10 @@ ssize_t io_send(int fd, const void *bytes, size_t len);
 /* For bytes that a shutdown or close follows immediately: they share a segment with the FIN. */
 ssize_t io_send_last(int fd, const void *bytes, size_t len);
 
-/* These three report no failure: the connection either still works or fails its next read. */
+/* These report no failure: the connection either still works or fails its next read. */
 void io_shutdown_write(int fd);
 void io_set_nodelay(int fd);
-/* Sends a delayed ACK now. */
-void io_acknowledge(int fd);
+void io_acknowledge(int fd); /* sends a delayed ACK now */
 void io_reset_on_close(int fd);
 
 /* Returns and clears the pending errno of the socket, or 0. */
