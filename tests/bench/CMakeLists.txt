@@ -1,16 +1,17 @@
 # Programs of the bench, and the gates among them that hold on any machine. The gates count
 # instructions of optimised code, so they belong to release builds.
-foreach(program paced steps)
+foreach(program paced relay steps)
   add_executable(${program} ${program}.c)
   target_link_libraries(${program} PRIVATE skein_flags)
 endforeach()
+target_link_libraries(relay PRIVATE PkgConfig::openssl)
 add_executable(lookup_bench lookup_bench.c)
 target_link_libraries(lookup_bench PRIVATE node_proxy)
 add_executable(change_bench change_bench.c)
 target_link_libraries(change_bench PRIVATE node_app)
 add_executable(place_bench place_bench.c)
 target_link_libraries(place_bench PRIVATE node_place)
-set_target_properties(paced steps lookup_bench change_bench place_bench
+set_target_properties(paced relay steps lookup_bench change_bench place_bench
   PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/bench)
 
 find_program(SKEIN_PYTHON NAMES /usr/bin/python3 python3)

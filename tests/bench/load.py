@@ -56,8 +56,9 @@ class Wrk:
         with open(self.script, "w", encoding="ascii") as file:
             file.write(_SCRIPT % (hosts, "/" + path, "true" if close else "false", prefix))
 
-    def run(self, port, connections, seconds, base="http://127.0.0.1"):
+    def run(self, port, connections, seconds, base="http://127.0.0.1", meanwhile=dict):
         """base: with https the host in it is the server name that is sent.
+        meanwhile: runs during the load, and returns figures that are added to wrk's.
 
         wrk takes whole seconds only. After SIGINT it reports at its next tick, of which it has ten per second.
         """
@@ -67,10 +68,12 @@ class Wrk:
                  "--timeout", "20s", "-s", self.script, f"{base}:{port}"],
                 stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
             )
-        if seconds < 1:
-            time.sleep(seconds - 0.05)
-            process.send_signal(signal.SIGINT)
         try:
+            end = time.monotonic() + seconds - 0.05
+            more = meanwhile()
+            if seconds < 1:
+                time.sleep(max(end - time.monotonic(), 0))
+                process.send_signal(signal.SIGINT)
             text = process.communicate(timeout=seconds + 60)[0]
         finally:
             process.kill()
@@ -79,7 +82,8 @@ class Wrk:
             raise RuntimeError(f"wrk: {text}")
         answer = json.loads(match.group(1))
         answer["errors"] = sum(answer[name] for name in ERRORS)
-        return answer
+        answer["rate"] = answer["requests"] * 1e6 / answer["us"]
+        return {**answer, **more}
 
 
 def ab(port, path, connections, requests, base="http://127.0.0.1", host_header=None):
@@ -110,9 +114,10 @@ def ab(port, path, connections, requests, base="http://127.0.0.1", host_header=N
     }
 
 
-def h2load(folder, port, connections, streams, requests, path="1k", options=()):
+def h2load(folder, port, connections, streams, requests, path="1k", options=(), http1=False):
     """HTTP/2 over TLS, with so many streams at once on each connection; all for one host."""
     log = os.path.join(folder, "h2load.log")
+    protocol, options = ("http/1.1", [*options, "--h1"]) if http1 else ("h2", options)
     with machine.pinned(machine.REST_CPUS):
         result = subprocess.run(
             ["h2load", "-t", "1", "-c", str(connections), "-m", str(streams), "-n", str(requests),
@@ -122,7 +127,7 @@ def h2load(folder, port, connections, streams, requests, path="1k", options=()):
         )
     served = re.search(r"^status codes: (\d+) 2xx", result.stdout, re.M)
     rate = re.search(r"^finished in \S+, ([\d.]+) req/s", result.stdout, re.M)
-    if result.returncode != 0 or not served or "Application protocol: h2\n" not in result.stdout:
+    if result.returncode != 0 or not served or f"Application protocol: {protocol}\n" not in result.stdout:
         raise RuntimeError(f"h2load: {result.stdout[-2000:]}{result.stderr[-2000:]}")
     with open(log, encoding="ascii") as file:  # began, status, microseconds
         times = sorted(int(line.split()[2]) for line in file)

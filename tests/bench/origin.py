@@ -1,5 +1,7 @@
 """What stands behind the routers: one nginx with static files, and small ones that can be killed."""
 
+import contextlib
+import http.client
 import os
 import shutil
 import signal
@@ -38,6 +40,7 @@ http {{
         {tls}
         root {root};
         default_type application/octet-stream;
+        location = /status {{ stub_status; }}
     }}
 }}
 """
@@ -108,6 +111,12 @@ class Origin:
 
     def pids(self):
         return machine.tree(self.process.pid)
+
+    def requests(self):
+        """The number of requests so far."""
+        with contextlib.closing(http.client.HTTPConnection(self.address, timeout=20)) as connection:
+            connection.request("GET", "/status")
+            return int(connection.getresponse().read().splitlines()[2].split()[2])
 
     def kill(self):
         self.process.send_signal(signal.SIGKILL)

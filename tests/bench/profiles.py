@@ -8,6 +8,9 @@ from support.api import backend, documents, route
 ROUTES = 10000
 RATE_LIMIT = 1000000  # per client and second: counted, but never reached
 EDGE = {"termination": "Edge"}
+# The headers that Skein adds by default, besides X-Forwarded-For. Fewer would make the origin faster for a peer.
+FORWARDED = {"X-Forwarded-Host": "{host}", "X-Forwarded-Port": "{port}", "X-Forwarded-Proto": "https",
+             "Forwarded": "for={client};host={host};proto=https"}
 
 
 def edit(router, name, replacements):
@@ -76,6 +79,9 @@ class ProductionHaproxy(Haproxy):
         frontend = ("log stdout format raw local0\noption httplog\noption forwardfor\n"
                     "stick-table type ip size 100k expire 10s store http_req_rate(1s)\nhttp-request track-sc0 src\n"
                     f"http-request deny deny_status 429 if {{ sc_http_req_rate(0) gt {RATE_LIMIT} }}\n")
+        for name, value in FORWARDED.items():
+            value = value.format(host="%[req.hdr(host)]", port=self.ports["edge"], client="%[src]")
+            frontend += f"http-request add-header {name} {value}\n"
         servers = ("cookie pod insert indirect dynamic\ndynamic-cookie-key bench\n"
                    "option httpchk GET /1k\ndefault-server check inter 5s\n")
         additions = {"frontend edge\n": frontend, **{f"backend b{i}\n": servers for i in range(len(self.plan.hosts))}}
@@ -90,9 +96,12 @@ class ProductionNginx(Nginx):
             return ""
         tls = self.plan.tls
         hosts = "".join(f"{name} u{target};\n" for name, target in production_routes(self.plan))
+        values = {"host": "$host", "port": self.ports["edge"], "client": "$remote_addr"}
+        forwarded = "".join(f'proxy_set_header {name} "{value.format(**values)}";\n'
+                            for name, value in FORWARDED.items())
         return (f"map_hash_max_size 65536; map_hash_bucket_size 128; map $host $target {{ {hosts} }}\n"
                 f"limit_req_zone $binary_remote_addr zone=clients:10m rate={RATE_LIMIT}r/s;\n"
-                "proxy_set_header X-Forwarded-For $proxy_add_x_forwarded_for;\n"
+                f"proxy_set_header X-Forwarded-For $proxy_add_x_forwarded_for;\n{forwarded}"
                 f"server {{ listen 127.0.0.1:{self.ports['edge']} ssl http2 backlog=4096;\n"
                 f"{tls_lines(tls, tls.cert, tls.key)} access_log access.log combined buffer=64k;\n"
                 f"location / {{ limit_req zone=clients burst={RATE_LIMIT} nodelay; proxy_pass http://$target; }} }}")

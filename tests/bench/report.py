@@ -33,6 +33,9 @@ def cell(out, name, rounds, goal, judged="cost"):
             f"{label} {figures.spread(rounds.ratios_to('baseline', key))}" for key, label in FIGURES.items()))
     result = {"over_peer": {key: rounds.ratios(key) for key in FIGURES}, "goal": goal, "judged": judged,
               "noisy": rounds.noisy, "rejected": rounds.rejected, "runs": rounds.runs}
+    if "floor" in rounds.names:
+        result["floor"] = rounds.ratios_to(rounds.best_peer("cost"), "cost", "floor")
+        out.note(f"CPU of the floor over the best peer: {figures.spread(result['floor'])}")
     out.data(name, result)
     text, met = target(result)
     return [name, *map(figures.spread, result["over_peer"].values()), text, ("met" if met else "MISSED") + noisy,
@@ -45,10 +48,12 @@ def section(out, title, rows):
 
 
 def markdown(cells):
-    yield "| Cell | CPU | Rate | p50 | p99 | Target; 95% interval | Skein: CPU (us); requests/s; p50, p99 (ms) |"
-    yield "| --- " * 7 + "|"
+    yield "| Cell | CPU | Floor | Rate | p50 | p99 | Target; 95% interval | Skein: CPU (us); requests/s; p50, p99 (ms) |"
+    yield "| --- " * 8 + "|"
     for name, result in cells.items():
-        ratios = " | ".join(f"{figures.median(result['over_peer'][key]):.2f}" for key in FIGURES)
+        columns = [result["over_peer"][key] for key in FIGURES]
+        columns.insert(1, result.get("floor"))
+        ratios = " | ".join(f"{figures.median(column):.2f}" if column else "" for column in columns)
         cost, rate, p50, p99 = (figures.median([run[key] for run in result["runs"]["skein"]]) for key in FIGURES)
         text, met = target(result)
         low, high = figures.interval(result["over_peer"][result["judged"]])

@@ -51,13 +51,13 @@ class Rounds:
     def total(self, name, key):
         return sum(run[key] for run in self.runs[name])
 
-    def ratios_to(self, peer, key):
-        return [ours[key] / theirs[key] for ours, theirs in zip(self.runs["skein"], self.runs[peer])]
+    def ratios_to(self, peer, key, name="skein"):
+        return [ours[key] / theirs[key] for ours, theirs in zip(self.runs[name], self.runs[peer])]
 
     def best_peer(self, key):
         """One peer for all rounds. The best run of each round would beat even an identical router, by luck."""
         worst = min if key == "rate" else max
-        return worst((name for name in self.names if name not in ("skein", "baseline")),
+        return worst((name for name in self.names if name not in ("skein", "baseline", "floor")),
                      key=lambda peer: figures.median(self.ratios_to(peer, key)))
 
     def ratios(self, key="cost"):
@@ -67,7 +67,7 @@ class Rounds:
 def run_rounds(routers, origin_pids, measure, wanted):
     """measure(router) runs the load once and gives a dict with "units" (what cost is divided by).
 
-    Adds "cost": nanoseconds of the router's CPU per unit.
+    Adds "cost", nanoseconds of the router's CPU per unit, unless measure() does.
     """
     def ours():
         pids = list(origin_pids)
@@ -88,7 +88,7 @@ def run_rounds(routers, origin_pids, measure, wanted):
             result = measure(router)
             time.sleep(SETTLE_SECONDS)
             spent = machine.cpu_ns(router.pids()) - before
-            result["cost"] = spent / result["units"] if result["units"] > 0 else float("inf")
+            result.setdefault("cost", spent / result["units"] if result["units"] > 0 else float("inf"))
             results[router.name] = result
         rounds.add(results, *window.end())
         attempts += 1

@@ -17,7 +17,7 @@ import machine
 from origin import NGINX, STREAM_MODULE, listens, tls_lines, user_line
 from support.api import documents, route
 from support.api import backend as backend_object
-from support.cluster import SKEIND, Node, make_key
+from support.cluster import BIN, SKEIND, Node, make_key
 from support.ports import free_port
 
 HAPROXY = shutil.which("haproxy") or "/usr/sbin/haproxy"
@@ -407,6 +407,25 @@ class H2o(Router):
             "hosts": {host: {"paths": {"/": {"proxy.reverse.url": f"http://{endpoints[0]}/"}}}
                       for host, endpoints in self.plan.hosts}}
         self.spawn(self.program, "-c", self.write("h2o.conf", json.dumps(config)))
+        return self
+
+
+class Floor(Router):
+    """relay.c, which only moves bytes. It runs in the same rounds but is no peer."""
+
+    name = "floor"
+
+    def start(self):
+        endpoint, tls = self.plan.hosts[0][1][0], self.plan.tls
+        targets = {"plain": ("plain", endpoint), "tcp": ("tcp", endpoint)}
+        if tls:
+            targets.update(edge=("edge", endpoint), passthrough=("tcp", self.plan.tls_endpoint),
+                           reencrypt=("reencrypt", self.plan.tls_endpoint))
+        arguments = []
+        for name, (mode, address) in targets.items():
+            self.ports[name] = free_port()
+            arguments += [mode, str(self.ports[name]), address.rsplit(":", 1)[1]]
+        self.spawn(os.path.join(BIN, "bench/relay"), tls.bundle if tls else "-", *arguments)
         return self
 
 

@@ -141,7 +141,7 @@ def main(argv):
                 if path and not shutil.which(path)]
     if missing:
         raise SystemExit("missing: " + ", ".join(missing))
-    for program in ("skeind", "skeinctl", "bench/paced", "bench/lookup_bench", "bench/change_bench"):
+    for program in ("skeind", "skeinctl", "bench/paced", "bench/relay", "bench/lookup_bench", "bench/change_bench"):
         if not os.path.exists(os.path.join(BIN, program)):
             raise SystemExit(f"missing: {os.path.join(BIN, program)}: build it, or set SKEIN_BIN")
     machine.raise_file_limit()

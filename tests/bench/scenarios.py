@@ -19,7 +19,7 @@ import report
 import table
 from origin import Origin, listens, make_files
 from rounds import run_rounds
-from routers import POOL, Haproxy, Nginx, Plan, Skein, with_other_builds
+from routers import POOL, Floor, Haproxy, Nginx, Plan, Skein, with_other_builds
 from support.api import backend, documents, route
 from support.cluster import Cluster
 from support.non_owner import start_sharded
@@ -98,7 +98,7 @@ def storm(out, folder, wanted):
         yield report.cell(out, "storm", rounds, 0.5, "p99")
 
 
-def grpc_rounds(folder, server, measure, wanted):
+def grpc_rounds(folder, server, measure, wanted, more=()):
     """Starts the command `server` with a port as its last argument, and the routers in front of it."""
     tls, port = TlsFiles(f"{folder}/tls"), free_port()
     address = f"127.0.0.1:{port}"
@@ -108,7 +108,7 @@ def grpc_rounds(folder, server, measure, wanted):
         stack.callback(origin.kill)
         listens(address)
         plan = Plan(folder, [(load.host(0), [address])], tls=tls, tls_endpoint=address)
-        kinds = with_other_builds((profiles.GrpcSkein, profiles.GrpcHaproxy, profiles.GrpcNginx))
+        kinds = with_other_builds((profiles.GrpcSkein, profiles.GrpcHaproxy, profiles.GrpcNginx, *more))
         routers = [kind(plan) for kind in kinds]
         for router in routers:
             stack.callback(router.stop)
@@ -138,7 +138,8 @@ def grpc_streaming(out, folder, wanted):
             return json.loads(subprocess.check_output(
                 [*GRPC_ECHO, "call", str(router.ports["edge"]), router.plan.tls.ca, load.host(0)], timeout=120))
 
-    yield report.cell(out, "grpc-streaming", grpc_rounds(folder, [*GRPC_ECHO, "serve"], measure, wanted), 0.8)
+    rounds = grpc_rounds(folder, [*GRPC_ECHO, "serve"], measure, wanted, [Floor])
+    yield report.cell(out, "grpc-streaming", rounds, 0.8)
 
 
 def production(out, folder, wanted):

@@ -2,14 +2,17 @@
 same with large objects, as CPU per GB."""
 
 import os
+import time
 from dataclasses import dataclass
 
 import figures
 import load
+import machine
 import report
 from origin import Origin, make_files
 from rounds import run_rounds, verdict
-from routers import PASSTHROUGH_NAME, Baseline, H2o, Haproxy, HaproxySplice, Nginx, Plan, Skein, with_other_builds
+from routers import (PASSTHROUGH_NAME, Baseline, Floor, H2o, Haproxy, HaproxySplice, Nginx, Plan, Skein,
+                     with_other_builds)
 from tlsfiles import SUITE, TlsFiles
 
 HOSTS = 100
@@ -34,6 +37,11 @@ class Cell:
     def is_short(self):
         """Runs can be short if the connections are cheap to open."""
         return self.mode in ("plain", "tcp") and self.connections < 1000
+
+    @property
+    def has_floor(self):
+        """The relay cannot demultiplex HTTP/2. For a single stream, it gets HTTP/1.1 requests instead."""
+        return self.judged == "cost" and self.streams <= 1 and not self.full
 
     @property
     def name(self):
@@ -174,24 +182,38 @@ def measure_full(cell, quick):
 def measure_h2(field, cell, quick):
     def measure(router):
         answer = load.h2load(field.folder, router.ports[cell.mode], cell.connections, cell.streams,
-                             10000 if quick else 40000)
+                             10000 if quick else 20000, http1=isinstance(router, Floor))
         answer["units"] = answer["requests"]
         return answer
 
     return measure
 
 
+def steady_state(origin, router, warm_up, seconds):
+    """CPU per request and rate after the warm-up, in which wrk's connections make their first, full handshake."""
+    pids = router.pids()
+    time.sleep(warm_up)
+    first = origin.requests(), machine.cpu_ns(pids), time.monotonic()
+    time.sleep(seconds)
+    last = origin.requests(), machine.cpu_ns(pids), time.monotonic()
+    requests, cpu_ns, seconds = (after - before for before, after in zip(first, last))
+    return {"cost": cpu_ns / requests, "rate": requests / seconds}
+
+
 def measure_wrk(field, cell, quick):
     wrk = load.Wrk(field.folder, "1k", cell.close, HOSTS, prefix_of(cell.mode))
-    seconds = SHORT_SECONDS if cell.is_short else 1 if quick or cell.connections < 1000 else 2
-    if seconds == 2 and cell.close and base_of(cell.mode).startswith("https"):
-        seconds = 3  # each connection of wrk begins with a full handshake, and it is to be resumed ones
+    tls = base_of(cell.mode).startswith("https")
+    if cell.connections >= 1000:
+        seconds, warm_up = (4, 3) if tls else (1 if quick else 2, 0.4)
+    else:
+        seconds, warm_up = (0.8, 0.3) if tls else (SHORT_SECONDS, 0)
 
     def measure(router):
-        answer = wrk.run(router.ports[cell.mode], cell.connections, seconds, base_of(cell.mode))
-        answer["units"] = answer["requests"]
-        answer["rate"] = answer["requests"] * 1e6 / answer["us"]
-        return answer
+        def meanwhile():
+            return steady_state(field.origin, router, warm_up, seconds - warm_up - 0.1) if warm_up else {}
+
+        answer = wrk.run(router.ports[cell.mode], cell.connections, seconds, base_of(cell.mode), meanwhile)
+        return {**answer, "units": answer["requests"]}
 
     return measure
 
@@ -199,6 +221,7 @@ def measure_wrk(field, cell, quick):
 def run_field(out, field, wanted, quick, cells, rows):
     for cell in cells:
         there, missing = field.serving(cell.mode)
+        there = [router for router in there if cell.has_floor or not isinstance(router, Floor)]
         if not comparable(there):
             unavailable(out, cell, missing, rows)
             continue
@@ -214,7 +237,7 @@ def run_field(out, field, wanted, quick, cells, rows):
 
 def run_cells(out, folder, wanted, quick, cells):
     rows = []
-    with Field(folder, (Skein, Haproxy, Nginx)) as field:
+    with Field(folder, (Skein, Haproxy, Nginx, Floor)) as field:
         run_field(out, field, wanted, quick, cells, rows)
     report.section(out, "Table", rows)
     return rows
@@ -227,7 +250,7 @@ def run_tls(out, folder, wanted, quick, cells):
         chosen = [cell for cell in cells if cell.key == key and bool(cell.streams) == http2]
         if chosen:
             tls = TlsFiles(f"{folder}-files-{key}-{http2}", key)
-            kinds = (Skein, Haproxy, Nginx, H2o) if http2 else (Skein, Haproxy, Nginx)
+            kinds = (Skein, Haproxy, Nginx, Floor, *([H2o] if http2 else []))
             with Field(f"{folder}-{key}-{http2}", kinds, tls=tls) as field:
                 run_field(out, field, wanted, quick, chosen, rows)
     report.section(out, f"TLS 1.3, {SUITE}, X25519, RSA 2048 (p256: P-256); close: resumed", rows)
