@@ -57,7 +57,10 @@ static void dry_run_free(struct dry_run *run)
 {
     struct worker *worker = &run->worker;
     filters_on_close(&run->exchange);
-    host_unref(run->exchange.host);
+    if (local_refs_leave(&worker->refs, run->exchange.host)) {
+        host_unref(run->exchange.host);
+    }
+    local_refs_trim(&worker->refs);
     if (run->exchange.head != NULL) {
         chunk_put(&worker->io.chunks, run->exchange.head);
     }

@@ -74,6 +74,7 @@ static void on_timeout(struct worker *worker, struct wheel_entry *entry)
 
 static bool on_tick(struct worker *worker)
 {
+    local_refs_trim(&worker->refs);
     if (worker->accepting_paused) {
         worker_accept_again(worker);
     }
@@ -355,6 +356,7 @@ void thread_deinit(struct worker *worker)
     if (!worker->stopping) {
         thread_stop(worker); /* its thread never ran */
     }
+    local_refs_trim(&worker->refs);
     password_queue_free(worker);
     jwks_cache_free(worker);
     io_loop_deinit(&worker->io);

@@ -1,7 +1,7 @@
 /*
- * Lets the concurrent requests of one worker share a single reference to an object. The atomic
- * count, whose cache line all workers would contend for, then changes only for the first and the
- * last of them. An object lives exactly as long as it would with one reference per request.
+ * Lets the requests of one worker share a single reference to an object, and keeps that reference
+ * until the next local_refs_trim. The atomic count, whose cache line all workers would contend for,
+ * then changes at most twice between two trims, however many requests there are.
  * Thread: the worker's.
  */
 #ifndef SKEIN_NODE_PROXY_BASE_LOCAL_REFS_H
@@ -9,14 +9,15 @@
 
 #include "node/base/defs.h"
 
-enum { LOCAL_REFS_BITS = 6 };
+enum { LOCAL_REFS_BITS = 9 };
 
 struct local_ref {
-    const void *object;
-    size_t users; /* 0: the slot is free */
+    void *object; /* one reference; NULL: the slot is free */
+    void (*release)(void *object);
+    size_t users;
 };
 
-/* Starts zeroed. An object whose slot is occupied by another gets one reference per user. */
+/* Starts zeroed. An object whose slot is in use for another gets one reference per user. */
 struct local_refs {
     struct local_ref slots[1 << LOCAL_REFS_BITS];
 };
@@ -26,21 +27,45 @@ static inline struct local_ref *local_refs_slot(struct local_refs *refs, const v
     return &refs->slots[(uintptr_t)object * UINT64_C(0x9e3779b97f4a7c15) >> (64 - LOCAL_REFS_BITS)];
 }
 
-/* Adds a user. Returns true if the caller must take a reference. */
-MUST_CHECK static inline bool local_refs_enter(struct local_refs *refs, const void *object)
+static inline void local_ref_trim(struct local_ref *slot)
+{
+    if (slot->users == 0 && slot->object != NULL) {
+        slot->release(slot->object);
+        slot->object = NULL;
+    }
+}
+
+/* Adds a user. Returns true if the caller must take a reference, which `release` may later drop. */
+MUST_CHECK static inline bool local_refs_enter(struct local_refs *refs, void *object,
+                                               void (*release)(void *object))
 {
     struct local_ref *slot = local_refs_slot(refs, object);
-    if (slot->users == 0) {
-        slot->object = object;
+    if (LIKELY(slot->object == object)) {
+        slot->users++;
+        return false;
     }
-    return slot->object != object || slot->users++ == 0;
+    local_ref_trim(slot);
+    if (slot->object == NULL) {
+        *slot = (struct local_ref){.object = object, .release = release, .users = 1};
+    }
+    return true;
 }
 
 /* Removes a user. Returns true if the caller must release a reference. */
 MUST_CHECK static inline bool local_refs_leave(struct local_refs *refs, const void *object)
 {
     struct local_ref *slot = local_refs_slot(refs, object);
-    return slot->object != object || slot->users == 0 || --slot->users == 0;
+    bool shared = slot->object == object && slot->users != 0;
+    slot->users -= shared;
+    return !shared;
+}
+
+/* Releases the objects that have no users. */
+static inline void local_refs_trim(struct local_refs *refs)
+{
+    for (size_t i = 0; i < ARRAY_LEN(refs->slots); i++) {
+        local_ref_trim(&refs->slots[i]);
+    }
 }
 
 #endif

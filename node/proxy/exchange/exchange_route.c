@@ -101,6 +101,11 @@ static enum reason admit(struct exchange *exchange, const struct exchange_reques
     return filters_on_request(exchange, request, path, answer);
 }
 
+static void release_host(void *host)
+{
+    host_unref(host);
+}
+
 /* Sets the host and the rule, and checks what precedes the filters. */
 static enum reason find_rule(struct exchange *exchange, const struct exchange_request *request,
                              const struct settings *settings, struct uri_path *path,
@@ -140,7 +145,7 @@ static enum reason find_rule(struct exchange *exchange, const struct exchange_re
     if (rule == NULL) {
         return REASON_NO_ROUTE;
     }
-    if (local_refs_enter(&exchange->worker->refs, host)) {
+    if (local_refs_enter(&exchange->worker->refs, host, release_host)) {
         host_ref(host);
     }
     exchange->host = host;

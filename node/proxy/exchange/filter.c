@@ -107,6 +107,11 @@ static enum reason run_phase(enum filter_phase phase, struct exchange *exchange,
     return reason;
 }
 
+static void release_base(void *base)
+{
+    policy_base_unref(base);
+}
+
 void filters_on_arrival(struct exchange *exchange, const struct exchange_request *request,
                         struct policy_base *base)
 {
@@ -116,7 +121,7 @@ void filters_on_arrival(struct exchange *exchange, const struct exchange_request
     ASSERT(reason == REASON_NONE); /* only an owner may reject a request */
     /* All workers share the reference count, so it is touched only when necessary. */
     if ((phases[FILTER_REQUEST] | phases[FILTER_RESPONSE] | phases[FILTER_LOCAL_RESPONSE]) != 0) {
-        if (local_refs_enter(&exchange->worker->refs, base)) {
+        if (local_refs_enter(&exchange->worker->refs, base, release_base)) {
             policy_base_ref(base);
         }
         exchange->base = base;

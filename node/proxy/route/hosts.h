@@ -39,7 +39,7 @@ struct host {
     struct catalog *catalog;
     struct rules rules;
     struct host_tls *tls; /* NULL: it has no rule for TLS */
-    struct refcnt refs;   /* the table's, and one for each exchange under way */
+    struct refcnt refs;   /* the table's, and those of workers (local_refs.h) */
     uint8_t name_len;
     bool wildcard; /* name lacks the first star then: ".example.com", "*.example.com" or "" */
     char name[];
