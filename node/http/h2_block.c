@@ -35,6 +35,22 @@ void h2_block_deinit(struct h2_block *block)
     h2_block_begin(block);
 }
 
+static void move_memory(struct buf *to, struct buf *from)
+{
+    if (to->data == NULL) {
+        to->data = from->data;
+        to->size = from->size;
+        buf_init(from, from->cap_bytes);
+    }
+}
+
+void h2_block_move_memory(struct h2_block *to, struct h2_block *from)
+{
+    move_memory(&to->text, &from->text);
+    move_memory(&to->index, &from->index);
+    move_memory(&to->cookies, &from->cookies);
+}
+
 void h2_block_begin(struct h2_block *block)
 {
     buf_reset(&block->text);

@@ -43,6 +43,10 @@ void h2_block_init(struct h2_block *block, size_t bytes_max);
 /* Frees the memory. The block can be used again. */
 void h2_block_deinit(struct h2_block *block);
 
+/* Gives the memory of `from` to `to` if that has none. Otherwise both keep theirs. Moving
+ * invalidates the results in `from`. */
+void h2_block_move_memory(struct h2_block *to, struct h2_block *from);
+
 /* Starts a new block, which invalidates the results of the last one. */
 void h2_block_begin(struct h2_block *block);
 /* Adds a field. Errors are reported when the block is finished. */

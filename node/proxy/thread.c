@@ -361,6 +361,7 @@ void thread_deinit(struct worker *worker)
     jwks_cache_free(worker);
     io_loop_deinit(&worker->io);
     ASSERT(worker->clients == NULL && worker->upstreams == NULL && worker->tcps == NULL);
+    h2_block_deinit(&worker->spare_block);
     buf_deinit(&worker->head_out);
     buf_deinit(&worker->lines);
     buf_deinit(&worker->value);

@@ -712,6 +712,29 @@ def test_frames_that_mean_nothing_here_are_ignored(world):
     assert len(origin.requests) == 1
 
 
+def test_incomplete_header_blocks_stay_with_their_connections(world):
+    """The connections of a worker take turns at using the memory for header blocks."""
+    driver, origin = world(workers=1)
+    peers = [h2.dial(driver.port) for _ in range(3)]
+    for turn in range(3):
+        started = []
+        for number, peer in enumerate(peers[1:]):
+            peer.ping()
+            fields = [(":method", "GET"), (":scheme", "http"), (":path", f"/{number}"), (":authority", "a.test"),
+                      ("cookie", f"a={number}"), ("cookie", f"b={turn}")]
+            block = peer.encoder.encode(fields[:-1])
+            stream = peer.streams[peer.next] = h2.Stream(peer.next, 0, h2.WINDOW)
+            peer.next += 2
+            peer.send(h2.frame(h2.HEADERS, h2.END_STREAM, stream.number, block))
+            started.append((peer, stream, peer.encoder.encode(fields[-1:])))
+            assert peers[0].ask("/other", fields=[("cookie", "c=" + "x" * 3000)])[0] == 200
+        for number, (peer, stream, rest) in enumerate(started):
+            peer.send(h2.frame(h2.CONTINUATION, h2.END_HEADERS, stream.number, rest))
+            assert peer.answer(stream)[0] == 200
+            line, fields, _ = origin.requests[-1]
+            assert (line, fields["cookie"]) == (f"GET /{number} HTTP/1.1", f"a={number}; b={turn}")
+
+
 def test_settings_change_on_the_way(world):
     """A window that shrinks below nothing, and a table that goes and comes back."""
 

@@ -97,6 +97,8 @@ static int on_begin_headers(nghttp2_session *session, const nghttp2_frame *frame
         return NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE;
     }
     client->h2->head_size = 0;
+    client->h2->in_block = true;
+    h2_block_move_memory(&client->h2->head, &worker_of(client)->spare_block);
     h2_block_begin(&client->h2->head);
     if (frame->headers.cat == NGHTTP2_HCAT_REQUEST) {
         struct h2_stream *stream = h2_stream_new(client, frame->hd.stream_id);
@@ -165,6 +167,7 @@ static int on_frame_recv(nghttp2_session *session, const nghttp2_frame *frame, v
     } else if (frame->hd.type == NGHTTP2_PING && (frame->hd.flags & NGHTTP2_FLAG_ACK) != 0) {
         say_last(client);
     }
+    client->h2->in_block = false; /* no other frame may interrupt a header block */
     return 0;
 }
 
@@ -372,6 +375,10 @@ void h2_input(struct client *client, const char *bytes, size_t len)
     h2->inside = true;
     ssize_t n = receive(h2, (const uint8_t *)bytes, len);
     h2->inside = false;
+    if (!h2->in_block) { /* a connection holds memory only for an incomplete header block */
+        h2_block_move_memory(&worker_of(client)->spare_block, &h2->head);
+        h2_block_deinit(&h2->head);
+    }
     if (n < 0) { /* nothing can be said to it */
         bool is_flood = n == NGHTTP2_ERR_FLOODED || n == NGHTTP2_ERR_TOO_MANY_CONTINUATIONS;
         stat_add(&worker_of(client)->stats, is_flood ? STAT_H2_FLOOD : STAT_H2_FAULT, !h2->flooded);

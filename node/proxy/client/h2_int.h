@@ -35,6 +35,7 @@ struct h2 {
     size_t head_size;      /* of the incoming header block so far, written as HTTP/1.1 */
     uint16_t exchanges;    /* streams with `charged` */
     uint16_t wide_streams;
+    bool in_block : 1;   /* `head` is incomplete */
     bool pushing : 1;    /* inside h2_push */
     bool has_closed : 1; /* some streams wait for h2_release_closed */
     bool flooded : 1;    /* the flood budget ran out */

@@ -15,6 +15,7 @@
 #include "node/base/regex.h"
 #include "node/base/rng.h"
 #include "node/http/h1_head.h"
+#include "node/http/h2_block.h"
 #include "node/http/status.h"
 #include "node/proxy/base/local_refs.h"
 #include "node/proxy/base/pool.h"
@@ -114,6 +115,7 @@ struct worker {
     struct tls_lib *tls;     /* its OpenSSL */
     struct tls_ctx *hop_ctx; /* both are created on first use (hop_tls.h) */
     struct tls_target *hop_target;
+    struct h2_block spare_block; /* memory for the next header block of an HTTP/2 client */
     struct buf head_out;
     struct buf lines; /* that policies add to a head */
     struct buf value; /* of a variable or target that has to be put together */
