@@ -333,6 +333,7 @@ static void on_client_events(struct poller_item *item, uint32_t events)
         /* It has the whole answer and was closed. That is how most TLS connections end, and what
          * came last would only make the endpoint answer with a reset, too. */
         tcp->reset = true;
+        tcp_side_close(tcp, &tcp->client, false); /* the peer has reset it already */
         tcp_end(tcp, EXCHANGE_END_NONE);
     } else if (LIKELY(tcp->state == TCP_OPEN)) {
         side_run(tcp, &tcp->client, events);
