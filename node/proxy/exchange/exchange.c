@@ -39,6 +39,9 @@ void exchange_start(struct worker *worker, struct client_side *side,
     buf_init(&exchange->trailers, WORKER_SCRATCH_BYTES);
     side->exchange = exchange;
     in_flight_begin(&worker->io.poller.in_flight, &exchange->awaited);
+    if (request->established) {
+        handshake_pace_request(&worker->handshake_pace, exchange, request->routed_ns);
+    }
     stat_add(&worker->stats, STAT_REQUESTS, 1);
     if ((request->message.head->present & H1_BIT(H1_CONTENT_TYPE)) != 0) {
         /* gRPC errors have status 200, which must not reach a cache or an auth subrequest. */
@@ -78,6 +81,7 @@ static void exchange_over(struct exchange *exchange)
         exchange->upstream->exchange = NULL;
     }
     in_flight_end(&worker->io.poller.in_flight, &exchange->awaited);
+    handshake_pace_response(&worker->handshake_pace, exchange);
     exchange_account(exchange);
     place_cancel(&exchange->waiter);
     if (UNLIKELY(exchange->wishes)) {

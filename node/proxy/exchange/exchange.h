@@ -226,6 +226,7 @@ struct exchange_request {
     enum exchange_arrival arrival;
     const struct hop_note *note;   /* with ARRIVED_NOTED */
     struct binding_list *bindings; /* of the client connection */
+    bool established;              /* it is not the first request after a TLS handshake */
 };
 
 /* A request that never became an exchange. */

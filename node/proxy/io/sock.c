@@ -226,7 +226,11 @@ static void on_events(struct poller_item *item, uint32_t events)
         if (UNLIKELY((events & ~(uint32_t)(EPOLLIN | EPOLLOUT)) != 0)) {
             sock->wary = true;
         }
-        sock_read(sock);
+        if (UNLIKELY(!sock_tls_is_open(sock)) && !sock->connecting && !sock->closing) {
+            sock_read_later(sock); /* after the established connections of this batch */
+        } else {
+            sock_read(sock);
+        }
     }
     io_loop_flush(io);
 }

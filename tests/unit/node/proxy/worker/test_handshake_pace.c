@@ -37,11 +37,55 @@ static void test_a_stall_does_not_block_handshakes(void **state)
     assert_int_equal(handshake_pace_allowance(&pace, 9006 * ms, true), 1);
 }
 
+static void test_a_handshake_waits_briefly_for_a_response(void **state)
+{
+    (void)state;
+    int request, other;
+    struct handshake_pace pace = {.accepted = 1};
+    handshake_pace_record(&pace, 0, 3 * ms);
+    handshake_pace_request(&pace, &request, 3 * ms);
+    handshake_pace_response(&pace, &other);
+    assert_int_equal(handshake_pace_allowance(&pace, 4 * ms - 1, false), 0);
+    assert_int_equal(handshake_pace_allowance(&pace, 4 * ms, false), 1);
+    handshake_pace_response(&pace, &request);
+    assert_int_equal(handshake_pace_allowance(&pace, 3 * ms, false), 1);
+    handshake_pace_request(&pace, &request, 6 * ms); /* requests cannot starve handshakes */
+    assert_int_equal(handshake_pace_allowance(&pace, 6 * ms, false), 1);
+}
+
+/* Returns how many of 160 handshakes waited. */
+static int count_waits(struct handshake_pace *pace, bool responds)
+{
+    int waits = 0;
+    for (int i = 0; i < 160; i++) {
+        uint64_t now = pace->ended_ns;
+        handshake_pace_request(pace, &waits, now);
+        bool waited = handshake_pace_allowance(pace, now, false) == 0;
+        waits += waited;
+        if (waited && responds) {
+            handshake_pace_response(pace, &waits);
+        }
+        pace->accepted = 1;
+        handshake_pace_record(pace, now, now + ms);
+    }
+    return waits;
+}
+
+static void test_slow_endpoints_end_the_waits(void **state)
+{
+    (void)state;
+    struct handshake_pace pace = {.cost_ns = ms};
+    assert_int_equal(count_waits(&pace, false), 13);
+    assert_int_equal(count_waits(&pace, true), 160);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_handshakes_yield_for_as_long_as_they_took),
         cmocka_unit_test(test_cheap_handshakes_run_in_groups),
+        cmocka_unit_test(test_a_handshake_waits_briefly_for_a_response),
+        cmocka_unit_test(test_slow_endpoints_end_the_waits),
         cmocka_unit_test(test_a_stall_does_not_block_handshakes),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
