@@ -48,7 +48,8 @@ def section(out, title, rows):
 
 
 def markdown(cells):
-    yield "| Cell | CPU | Floor | Rate | p50 | p99 | Target; 95% interval | Skein: CPU (us); requests/s; p50, p99 (ms) |"
+    yield ("| Cell | CPU | Floor | Rate | p50 | p99 | Target; 95% interval "
+           "| Skein: CPU (us); requests/s; p50, p99 (ms) |")
     yield "| --- " * 8 + "|"
     for name, result in cells.items():
         columns = [result["over_peer"][key] for key in FIGURES]
