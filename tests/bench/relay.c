@@ -1,11 +1,12 @@
 /*
  * The benchmark's floor: the least that a proxy on epoll and OpenSSL can do for a cell's traffic.
- * It has no parser, routes, timeouts, counters or back-pressure, and batches events as Skein does.
+ * It has no parser, routes, timeouts, counters or back-pressure, and batches dense events as a
+ * busy Skein worker does.
  *
  *   relay PEM_FILE MODE PORT ORIGIN_PORT [MODE PORT ORIGIN_PORT]...
  *
- * MODE is tcp, plain, edge or reencrypt. Except in tcp mode, "Connection: close" ends the client's
- * connection after one response and keeps the origin's connection for the next client.
+ * MODE is tcp, plain, edge or reencrypt. Except in tcp mode, the origin's connection of an HTTP/1.1
+ * client is reused for the next client, and "Connection: close" ends the client's connection.
  */
 #include <arpa/inet.h>
 #include <errno.h>
@@ -34,9 +35,9 @@ enum {
 static struct side {
     SSL *ssl;
     int other; /* 0: none */
-    bool open, watched, is_origin;
+    bool open, watched, is_origin, is_http1, closes;
     struct side *listener;
-    size_t owed; /* bytes of the last response that the client still expects */
+    size_t owed; /* bytes that an origin has yet to send for the last request */
     /* Only for listeners: */
     const char *mode;
     struct sockaddr_in origin;
@@ -167,40 +168,64 @@ static bool replace(size_t len, const char *old, const char *new)
     return at != NULL && memcpy(at, new, strlen(old)) != NULL;
 }
 
-static void respond_and_close(struct side *origin, struct side *client, size_t len)
+static void pool(struct side *origin)
 {
-    (void)replace(len, "keep-alive", "     close");
-    client->owed -= len < client->owed ? len : client->owed;
-    side_send(client, len, client->owed == 0);
-    if (client->owed == 0) {
-        side_close(client);
-        origin->other = 0;
-        origin->idle = origin->listener->idle;
-        origin->listener->idle = origin;
+    origin->other = 0;
+    origin->idle = origin->listener->idle;
+    origin->listener->idle = origin;
+}
+
+static void respond(struct side *origin, size_t len)
+{
+    struct side *client = &sides[origin->other];
+    origin->owed -= len < origin->owed ? len : origin->owed;
+    if (client->closes) {
+        (void)replace(len, "keep-alive", "     close");
     }
+    if (client->open) {
+        side_send(client, len, client->closes && origin->owed == 0);
+    }
+    if (origin->owed == 0 && client->closes) {
+        side_close(client);
+    }
+    if (origin->owed == 0 && !client->open) {
+        pool(origin);
+    }
+}
+
+static void request(struct side *client, size_t len)
+{
+    if (client->other == 0) {
+        client->other = fd_of(take_origin(client));
+        sides[client->other].other = fd_of(client);
+        client->is_http1 = !has_mode(client, "tcp") && memcmp(bytes, "GET ", 4) == 0;
+        client->closes = client->is_http1 && replace(len, "n: close", "m: close");
+    }
+    sides[client->other].owed = BODY_BYTES;
+    side_send(&sides[client->other], len, false);
+}
+
+static void end(struct side *side)
+{
+    struct side *other = &sides[side->other];
+    need(!side->is_origin || side->other != 0, "the origin closed a pooled connection");
+    if (side->is_http1 && other->owed == 0) {
+        pool(other);
+    } else if (side->is_http1) {
+        other->other = 0; /* it is pooled after its response */
+    } else if (other->open) {
+        side_close(other);
+    }
+    side_close(side);
 }
 
 static void relay(struct side *side)
 {
     ssize_t len = side_read(side);
     if (len < 0) {
-        need(!side->is_origin || side->other != 0, "the origin closed an idle connection");
-        if (side->other != 0) {
-            side_close(&sides[side->other]);
-        }
-        side_close(side);
-    } else if (len > 0 && side->other == 0) {
-        need(!side->is_origin, "data on an idle connection");
-        side->other = fd_of(take_origin(side));
-        sides[side->other].other = fd_of(side);
-        if (!has_mode(side, "tcp") && replace((size_t)len, "n: close", "m: close")) {
-            side->owed = BODY_BYTES;
-        }
-    }
-    if (len > 0 && sides[side->other].owed != 0) {
-        respond_and_close(side, &sides[side->other], (size_t)len);
+        end(side);
     } else if (len > 0) {
-        side_send(&sides[side->other], (size_t)len, false);
+        (side->is_origin ? respond : request)(side, (size_t)len);
     }
 }
 
@@ -213,7 +238,7 @@ static void accept_one(struct side *listener)
         SSL_set_accept_state(side->ssl);
     }
     relay(side);
-    if (side->open && side->owed == 0) {
+    if (side->open && !side->closes) {
         watch(side, EPOLLIN);
     }
 }
