@@ -58,7 +58,8 @@ def markdown(cells):
         cost, rate, p50, p99 = (figures.median([run[key] for run in result["runs"]["skein"]]) for key in FIGURES)
         text, met = target(result)
         low, high = figures.interval(result["over_peer"][result["judged"]])
-        yield (f"| {name} | {ratios} | {text}{'' if met else ', **missed**'}; {low:.2f} to {high:.2f} | "
+        yield (f"| {name}{' (noisy)' if result['noisy'] else ''} | {ratios} | "
+               f"{text}{'' if met else ', **missed**'}; {low:.2f} to {high:.2f} | "
                f"{cost / 1000:.0f}; {round(rate, -2):,.0f}; {p50 / 1000:.2f}; {p99 / 1000:.2f} |")
 
 
@@ -84,8 +85,11 @@ def chart(cells):
 
 
 def main(results, svg):
-    with open(results, encoding="ascii") as file:
-        cells = {name: result for name, result in json.load(file).items() if "over_peer" in result}
+    try:
+        with open(results, encoding="ascii") as file:
+            cells = {name: result for name, result in json.load(file).items() if "over_peer" in result}
+    except (OSError, ValueError) as error:
+        sys.exit(f"cannot read the results in {results}: {error}")
     print("\n".join(markdown(cells)))
     with open(svg, "w", encoding="ascii") as file:
         file.write("\n".join(chart({name: result for name, result in cells.items() if "nginx" in result["runs"]})))

@@ -79,7 +79,7 @@ def parse(argv):
     parser = argparse.ArgumentParser(description=__doc__,
                                      formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--quick", action="store_true", help="3 rounds of 1 s, small counts")
-    parser.add_argument("--rounds", type=int, default=15)
+    parser.add_argument("--rounds", type=int, default=15, help="per cell; up to as many more replace noisy ones")
     parser.add_argument("--cells", default="", help="words; a cell needs one of them in its name")
     parser.add_argument("--only", default="", help=f"sections: {','.join(SECTIONS)}")
     parser.add_argument("--peers", action="store_true",
@@ -137,7 +137,8 @@ def main(argv):
     args = parse(argv)
     missing = [f"{tool} ({package})" for tool, package in TOOLS.items()
                if not shutil.which(tool) and not os.path.exists(f"/usr/sbin/{tool}")]
-    missing += [path for path in (*routers.OTHER_BUILDS.values(), routers.Baseline.program)
+    missing += [f"{path} (named by a SKEIN_* variable, but not an executable file)"
+                for path in (*routers.OTHER_BUILDS.values(), routers.Baseline.program)
                 if path and not shutil.which(path)]
     if missing:
         raise SystemExit("missing: " + ", ".join(missing))
