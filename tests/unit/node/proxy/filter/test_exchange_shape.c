@@ -410,6 +410,7 @@ static int set_up(void **state)
 static int tear_down(void **state)
 {
     (void)state;
+    local_refs_trim(&worker->refs);
     buf_deinit(&worker->head_out);
     buf_deinit(&worker->lines);
     buf_deinit(&worker->value);
