@@ -90,6 +90,11 @@ def listeners_of(pid, port):
     with open("/proc/net/tcp", encoding="ascii") as file:
         rows = [line.split() for line in file][1:]
     wanted = {f"socket:[{row[9]}]" for row in rows if row[3] == "0A" and row[1].endswith(f":{port:04X}")}
+    return sockets_of(pid, wanted)
+
+
+def sockets_of(pid, wanted):
+    """Copies the sockets of another process whose links in /proc/PID/fd are in `wanted`."""
     libc = ctypes.CDLL(None, use_errno=True)
     process = libc.syscall(_PIDFD_OPEN, pid, 0)
     found = []

@@ -693,7 +693,6 @@ struct client *client_begin(struct worker *worker, const struct client_origin *o
     memset(client, 0, sizeof(*client));
     client->place = place;
     sock_init(&client->sock, worker, &client_sock_ops, origin->fd);
-    client->sock.inherited = origin->watched;
     client->side.ops = &client_side_ops;
     client->state = CLIENT_IDLE;
     client->addr = *origin->peer;

@@ -104,7 +104,6 @@ void client_accept_noted(struct worker *worker, struct acceptor *acceptor, int f
 struct client_origin {
     struct acceptor *acceptor;
     int fd;
-    bool watched; /* by poller, for somebody who needs it no more */
     const struct addr *peer;
     const struct addr *local; /* as above */
     bool noted;               /* it is another node, see client_accept_noted */

@@ -164,12 +164,7 @@ bool poller_listen(struct poller *poll, int fd, struct poller_item *item)
 
 void poller_remove(struct poller *poll, int fd, struct poller_item *item)
 {
-    (void)epoll_ctl(poll->fd, EPOLL_CTL_DEL, fd, NULL); /* it is watched */
-    poller_forget(poll, item);
-}
-
-void poller_forget(struct poller *poll, const struct poller_item *item)
-{
+    (void)epoll_ctl(poll->fd, EPOLL_CTL_DEL, fd, NULL); /* fails only if it is not watched */
     for (struct epoll_event *event = poll->next; event != poll->end; event++) {
         if (event->data.ptr == item) {
             event->data.ptr = NULL;

@@ -2,14 +2,15 @@
  * Readiness of a worker's sockets: one edge-triggered epoll set, which libuv watches as a single
  * descriptor (io_loop.h).
  *
- * A socket costs one system call to register, one more when it is full for the first time, and none
- * ever after: no changes of masks for back-pressure, no removal before it is closed. Events tell of
- * changes only, so who handles one remembers what it told and reads until there is nothing more.
+ * A socket costs one system call to register, one when it is full for the first time, and one to
+ * remove. Back-pressure needs none. Events report only changes, so a handler remembers them and
+ * reads until nothing is left.
  *
  * The poller paces its batches by load; see docs/design/io.md.
  *
- * Whoever closes a socket that is watched has its item forgotten, as an event of the same batch may
- * still wait for it; after that the item's memory is free to go.
+ * The owner of a watched socket must call poller_remove before it closes the socket or passes it
+ * on. close() is not enough: the kernel keeps reporting events while any copy of the descriptor
+ * exists, and a child process holds copies of all descriptors until its exec.
  * Thread: the worker's.
  */
 #ifndef SKEIN_NODE_PROXY_IO_POLLER_H
@@ -76,7 +77,7 @@ static inline size_t poller_batch_size(const struct poller *poll)
 void poller_moved(struct poller *poll, size_t bytes);
 
 /* Watch the socket for input and ends, and for room when asked for; what is true already is told as
- * well. Closing it ends that. False: no memory, or too many are watched (errno). */
+ * well. False: no memory, or too many are watched (errno). */
 MUST_CHECK bool poller_add(struct poller *poll, int fd, struct poller_item *item, bool room);
 
 /* The same of one that is watched: tells anew what is true, in the next turn of the loop. */
@@ -85,11 +86,7 @@ void poller_change(struct poller *poll, int fd, struct poller_item *item, bool r
 /* A listening socket, which workers may share: told as long as something waits. */
 MUST_CHECK bool poller_listen(struct poller *poll, int fd, struct poller_item *item);
 
-/* Before the socket goes to another owner, or is to be watched no more. */
+/* Stops watching, and drops the item's events from the current batch, so the item can be freed. */
 void poller_remove(struct poller *poll, int fd, struct poller_item *item);
-
-/* Its socket is closed, or will be before anything else happens. Harmless when it was not watched.
- */
-void poller_forget(struct poller *poll, const struct poller_item *item);
 
 #endif

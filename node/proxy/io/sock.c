@@ -33,7 +33,7 @@ void sock_init(struct sock *sock, struct worker *worker, const struct sock_ops *
     sock->sent = 0;
     sock->failed = 0;
     sock->stall_mark = 0;
-    sock->watched = sock->inherited = sock->readable = sock->wary = sock->paused = false;
+    sock->watched = sock->readable = sock->wary = sock->paused = false;
     sock->eof = sock->dirty = false;
     sock->late = sock->fresh = sock->ready = sock->start = sock->unread = false;
     sock->connecting = sock->writing = sock->told_room = sock->full = sock->want_drain = false;
@@ -119,11 +119,6 @@ static void sock_watch(struct sock *sock)
     }
     struct poller *poll = &io_loop_of(sock->worker)->poller;
     sock->told_room = sock->writing;
-    if (sock->inherited) {
-        poller_change(poll, sock->fd, &sock->item, sock->told_room);
-        sock->watched = true;
-        return;
-    }
     sock->watched = poller_add(poll, sock->fd, &sock->item, sock->told_room);
     if (!sock->watched) {
         sock_fail(sock, errno);
@@ -679,7 +674,7 @@ void sock_close(struct sock *sock)
     sock->closing = true;
     sock_unlist(sock);
     if (sock->watched) {
-        poller_forget(&io->poller, &sock->item);
+        poller_remove(&io->poller, sock->fd, &sock->item);
     }
     if (io->reading == sock) {
         io->reading = NULL;

@@ -73,9 +73,8 @@ struct sock {
     int fd;
     int failed; /* errno of a direct write, told by the next settle */
     bool watched : 1;
-    bool inherited : 1; /* watched for its former owner so far */
-    bool readable : 1;  /* as far as is known */
-    bool wary : 1;      /* an end, an error or urgent data: a short read does not mean no more */
+    bool readable : 1; /* as far as is known */
+    bool wary : 1;     /* an end, an error or urgent data: a short read does not mean no more */
     bool paused : 1;
     bool eof : 1; /* nothing more is read */
     bool dirty : 1;

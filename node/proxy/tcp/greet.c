@@ -88,7 +88,7 @@ static int greet_end(struct greet *greet)
     greet->fd = -1;
     DL_DELETE(worker->greets, greet);
     wheel_clear(&worker->io.wheel, &greet->timer);
-    poller_forget(&worker->io.poller, &greet->item);
+    poller_remove(&worker->io.poller, fd, &greet->item);
     worker_client_closed(worker);
     worker_defer(worker, &greet->end, on_end);
     return fd;
@@ -109,7 +109,6 @@ static void on_events(struct poller_item *item, uint32_t events)
     struct addr peer = greet->peer;
     int fd = greet_end(greet);
     if (rc == RC_OK) {
-        poller_remove(&worker->io.poller, fd, item);
         const struct greeting greeting = greet->greeting;
         greet->greeting.tls = NULL;
         hand_over(worker, acceptor, fd, &peer, &greeting);

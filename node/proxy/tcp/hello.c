@@ -47,7 +47,9 @@ static int hello_end(struct hello *hello)
     hello->fd = -1;
     DL_DELETE(worker->hellos, hello);
     wheel_clear(&worker->io.wheel, &hello->timer);
-    poller_forget(&worker->io.poller, &hello->item);
+    if (hello->watched) {
+        poller_remove(&worker->io.poller, fd, &hello->item);
+    }
     worker_client_closed(worker);
     chunkq_clear(&worker->io.chunks, &hello->in);
     worker_defer(worker, &hello->end, on_end);
@@ -64,9 +66,8 @@ struct arrival {
     size_t len;
     const char *server_name; /* of its hello; NULL: not known, "": none */
     uint64_t start_ns;
-    bool watched; /* already; closing it ends that */
-    bool here;    /* served by this node, whoever owns it */
-    bool again;   /* it has waited for that */
+    bool here;  /* served by this node, whoever owns it */
+    bool again; /* it has waited for that */
 };
 
 /* Say why, as far as the socket takes it at once, and close without losing it to a reset: what the
@@ -152,7 +153,6 @@ static void terminate(struct worker *worker, const struct arrival *arrival,
     }
     const struct client_origin origin = {.acceptor = arrival->acceptor,
                                          .fd = arrival->fd,
-                                         .watched = arrival->watched,
                                          .peer = arrival->peer,
                                          .local = arrival->local};
     client_accept_tls(worker, &origin, &secure, arrival->bytes, arrival->len);
@@ -197,7 +197,6 @@ static void decide(struct worker *worker, const struct arrival *arrival)
     }
     const struct tcp_origin origin = {.acceptor = arrival->acceptor,
                                       .fd = arrival->fd,
-                                      .watched = arrival->watched,
                                       .peer = arrival->peer,
                                       .local = arrival->local,
                                       .server_name = name,
@@ -273,8 +272,7 @@ static struct arrival arrive(struct hello *hello, struct addr *peer, struct addr
     struct arrival arrival = {.acceptor = hello->acceptor,
                               .peer = peer,
                               .local = hello->has_local ? local : NULL,
-                              .start_ns = hello->start_ns,
-                              .watched = hello->watched};
+                              .start_ns = hello->start_ns};
     arrival.fd = hello_end(hello);
     return arrival;
 }

@@ -110,7 +110,9 @@ void tcp_side_close(struct tcp *tcp, struct tcp_side *side, bool reset)
     if (side->fd < 0) {
         return;
     }
-    poller_forget(&tcp->worker->io.poller, &side->item);
+    if (side->watched) {
+        poller_remove(&tcp->worker->io.poller, side->fd, &side->item);
+    }
     if (UNLIKELY(reset)) {
         io_reset_on_close(side->fd);
     }

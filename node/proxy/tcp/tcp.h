@@ -134,7 +134,6 @@ void tcp_accept(struct worker *worker, const struct acceptor *acceptor, int fd,
 struct tcp_origin {
     const struct acceptor *acceptor;
     int fd;
-    bool watched; /* by poller, for somebody who is not there any more */
     const struct addr *peer;
     const struct addr *local;   /* NULL: ask the socket */
     const char *server_name;    /* of its ClientHello; NULL or "": none */

@@ -164,10 +164,6 @@ void tcp_accept_through(struct worker *worker, const struct tcp_origin *origin,
 {
     struct tcp *tcp = begin(worker, origin, rule);
     tcp->through = true;
-    if (origin->watched) {
-        tcp->client.watched = true;
-        poller_change(&worker->io.poller, origin->fd, &tcp->client.item, false);
-    }
     tcp_flow_keep(tcp, bytes, len);
     serve(tcp);
 }

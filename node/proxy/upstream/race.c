@@ -42,12 +42,12 @@ static void race_end(struct race *race)
     struct worker *worker = race->worker;
     ASSERT(race->exchange == NULL);
     if (race->fd >= 0) {
+        poller_remove(&worker->io.poller, race->fd, &race->item);
         (void)close(race->fd); /* a socket: nothing to be told about */
         race->fd = -1;
     }
     DL_DELETE(worker->races, race);
     worker->extra_files--;
-    poller_forget(&worker->io.poller, &race->item);
     wheel_clear(&worker->io.wheel, &race->timer);
     worker_defer(worker, &race->end, on_end);
 }

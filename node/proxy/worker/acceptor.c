@@ -208,7 +208,6 @@ void acceptor_abandon(struct acceptor *acceptor)
     acceptor->worker->tcp_listeners -=
         acceptor->tcp != NULL || acceptor->table != PROXY_TABLE_DEFAULT;
     DL_DELETE(acceptor->worker->listening, acceptor);
-    /* Closing does not end it where others hold the socket. */
     poller_remove(&acceptor->worker->io.poller, acceptor->fd, &acceptor->item);
     worker_defer(acceptor->worker, &acceptor->gone, on_gone);
     /* At once: what is queued from here on would be reset by the close. */
