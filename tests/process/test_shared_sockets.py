@@ -90,3 +90,4 @@ def test_a_closed_socket_leaves_the_epoll_set(node, case):
             copy.shutdown(socket.SHUT_RDWR)
         client.close()
         until(lambda: not inodes & registered(pid), "the closed sockets have left the epoll set", 5)
+        assert node.get("unknown.test").status in (404, 503), "a node that has crashed has no epoll set either"
