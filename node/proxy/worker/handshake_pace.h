@@ -65,7 +65,7 @@ static inline uint64_t handshake_pace_allowance(const struct handshake_pace *pac
     uint64_t group = MAX(HANDSHAKE_GROUP_NS / cost_ns, (uint64_t)1);
     group = MIN(group, (uint64_t)HANDSHAKE_GROUP_MAX);
     if (earned >= group) {
-        return earned;
+        return has_other_events ? earned : group; /* an idle worker has no backlog to make up */
     }
     return has_other_events || handshake_pace_waits(pace, now_ns, group * cost_ns) ? 0 : group;
 }

@@ -17,6 +17,7 @@ static void test_handshakes_yield_for_as_long_as_they_took(void **state)
     assert_int_equal(handshake_pace_allowance(&pace, 101 * ms, true), 0);
     assert_int_equal(handshake_pace_allowance(&pace, 103 * ms, true), 1);
     assert_int_equal(handshake_pace_allowance(&pace, 107 * ms, true), 3);
+    assert_int_equal(handshake_pace_allowance(&pace, 107 * ms, false), 1); /* it was idle */
 }
 
 static void test_cheap_handshakes_run_in_groups(void **state)
