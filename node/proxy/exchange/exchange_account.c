@@ -118,9 +118,6 @@ void exchange_account(struct exchange *exchange)
         counter_add(&stats->bytes_in, exchange->bytes_in);
         counter_add(&stats->bytes_out, exchange->bytes_out);
         histogram_add(&stats->duration, bucket, took_ns);
-        if (LIKELY(!exchange->forwarded)) {
-            record_flow(exchange, klass, bucket);
-        }
         if (exchange->tunnel) {
             counter_add(&stats->tunnels, UINT64_MAX); /* one less */
         }
@@ -148,6 +145,9 @@ void exchange_account(struct exchange *exchange)
         if (klass < 5 && exchange->head_ns != 0) {
             endpoint_note_good(exchange->endpoint, worker->io.idx, exchange->head_ns / 1000000);
         }
+    }
+    if (LIKELY(!exchange->is_subrequest && !exchange->forwarded)) {
+        record_flow(exchange, klass, bucket); /* last: its atomic exchange waits for all misses */
     }
     if (UNLIKELY(exchange->grpc)) {
         exchange_grpc_account(exchange);

@@ -5,6 +5,7 @@
 
 #include "node/base/check.h"
 #include "node/base/timesrc.h"
+#include "node/proxy/base/prefetch.h"
 
 #include <errno.h>
 #include <sys/epoll.h>
@@ -14,6 +15,7 @@
 
 enum {
     EVENTS_PER_BATCH = 128, /* more come in the next one */
+    OWNER_BYTES = 384, /* what a handler typically reads of the object that begins with its item */
     WATCHED = EPOLLIN | EPOLLRDHUP | EPOLLPRI,
     DENSE_NS = 35 * 1000, /* between events, on average */
     REST_PER_REQUEST_NS = 5 * 1000,
@@ -133,6 +135,9 @@ bool poller_dispatch(struct poller *poll)
     while (poll->next != poll->end) {
         const struct epoll_event *event = poll->next++;
         struct poller_item *item = event->data.ptr;
+        if (poll->next != poll->end && poll->next->data.ptr != NULL) {
+            prefetch(poll->next->data.ptr, OWNER_BYTES);
+        }
         if (LIKELY(item != NULL)) {
             item->on_events(item, event->events);
         }

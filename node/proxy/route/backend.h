@@ -33,14 +33,8 @@ struct set_token {
 /* Immutable once published. */
 struct endpoint_set {
     struct qsbr_node retired;
-    struct backend *backend;     /* outlives it */
-    struct proxy_backend policy; /* hash_name is the set's own, tls a reference */
-    uint32_t count;              /* all that are configured */
-    uint32_t usable_count;       /* those in front: with a weight and not draining */
-    uint32_t weight_total;       /* of the usable ones */
-    bool even;                   /* the usable ones weigh the same */
-    bool ordered;                /* the usable ones are backups, of which only one serves */
-    uint32_t schedule_len;       /* round robin: order of turns, indices into entries */
+    struct backend *backend; /* outlives it */
+    uint32_t schedule_len;   /* round robin: order of turns, indices into entries */
     uint32_t *schedule;
     uint64_t *identities; /* BALANCE_HASH: of the usable ones, close together */
     uint32_t token_mask;
@@ -49,6 +43,14 @@ struct endpoint_set {
     /* The usable backup endpoints, for balancing only. NULL if there are none, or if there are no
      * others: then they count as this set's usable ones. */
     struct endpoint_set *backups;
+
+    /* Requests read the fields from here on, so they are adjacent. */
+    struct proxy_backend policy; /* hash_name is the set's own, tls a reference */
+    uint32_t count;              /* all that are configured */
+    uint32_t usable_count;       /* those in front: with a weight and not draining */
+    uint32_t weight_total;       /* of the usable ones */
+    bool even;                   /* the usable ones weigh the same */
+    bool ordered;                /* the usable ones are backups, of which only one serves */
     struct set_entry entries[];
 };
 
@@ -63,9 +65,10 @@ struct backend_times {
 struct backend_slot {
     _Alignas(CACHE_LINE) uint64_t turn; /* round robin */
     struct traffic traffic;
+    struct counter reused;
+    struct retry_budget budget;
     struct counter connect_errors;
     struct counter response_errors;
-    struct counter reused;
     struct counter retries;
     struct counter retries_refused; /* the budget was used up */
     struct counter queued;
@@ -75,7 +78,6 @@ struct backend_slot {
     struct counter tls_full;       /* handshakes with endpoints, by how they ended */
     struct counter tls_resumed;
     struct counter tls_failed;
-    struct retry_budget budget;
 
     /* Who is called on this worker, and its task or mail; guarded by the queue's lock. */
     struct waiter *called;
@@ -103,8 +105,7 @@ struct backend {
     struct catalog *catalog;
     char *name;
     struct refcnt refs;
-    _Atomic(struct endpoint_set *) set; /* never NULL */
-    _Atomic bool panic;                 /* so few are available that all are used */
+    _Atomic bool panic;   /* so few are available that all are used */
     uint32_t available;   /* usable endpoints neither down nor ejected; under the lock */
     pthread_mutex_t lock; /* a leaf: the queue, ejection, `panic` */
     struct queue queue;
@@ -112,6 +113,7 @@ struct backend {
     unsigned series_share;    /* enum series_share (catalog.h) */
     _Atomic bool touched;     /* it was asked for; else there is nothing to sum up */
     size_t slot_count;
+    _Atomic(struct endpoint_set *) set;     /* never NULL */
     _Atomic(struct backend_slot *) slots[]; /* by worker; see backend_slot */
 };
 

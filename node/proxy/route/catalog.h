@@ -32,12 +32,12 @@ enum series_share {
 struct route {
     UT_hash_handle hh;
     char *name;
-    uint64_t identity;       /* a hash of the name */
     uint32_t users;          /* rules that carry it; control thread */
     uint32_t taken_requests; /* that catalog_take_traffic has told, as its connections */
     struct catalog *catalog;
     _Atomic unsigned share; /* enum series_share; decided by whoever has the first request */
     uint32_t taken_connections;
+    uint64_t identity;                    /* a hash of the name */
     _Atomic(struct route_slot *) slots[]; /* NULL: that worker has seen no request for it */
 };
 

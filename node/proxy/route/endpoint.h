@@ -84,7 +84,6 @@ struct endpoint {
     _Alignas(CACHE_LINE) struct addr addr;
     uint32_t slot_count;
     char text[ADDR_TEXT_MAX];
-    uint64_t identity; /* of its address: the same on every node */
     struct endpoint_faults faults;
     _Atomic bool gone;
     /* As the backend says; written by the control thread. */
@@ -93,6 +92,7 @@ struct endpoint {
     _Atomic uint32_t requests_max; /* of one connection; 0: no limit */
     _Atomic uint64_t token_head;   /* first 8 bytes of its token; a torn read is a wrong cookie, */
     _Atomic uint32_t token_tail;   /* which is issued again */
+    uint64_t identity;             /* of its address: the same on every node */
     _Atomic(struct endpoint_slot *) slots[]; /* by worker; see endpoint_slot */
 };
 

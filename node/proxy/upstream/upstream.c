@@ -5,6 +5,7 @@
 #include "node/proxy/upstream/upstream.h"
 
 #include "node/base/mem.h"
+#include "node/proxy/base/prefetch.h"
 #include "node/proxy/io/sock_tls.h"
 #include "node/proxy/upstream/mux.h"
 #include "node/proxy/upstream/race.h"
@@ -267,6 +268,7 @@ static void on_data(struct sock *sock, const char *bytes, size_t len)
 {
     struct upstream *up = of_sock(sock);
     if (up->state == UPSTREAM_BUSY) {
+        prefetch(up->side.exchange, offsetof(struct exchange, attempt.tried));
         upstream_input(up, bytes, len);
     } else if (up->state == UPSTREAM_TUNNEL && up->side.exchange != NULL) {
         exchange_response_data(up->side.exchange, bytes, len);
