@@ -34,8 +34,8 @@ def cell(out, name, rounds, goal, judged="cost"):
     result = {"over_peer": {key: rounds.ratios(key) for key in FIGURES}, "goal": goal, "judged": judged,
               "noisy": rounds.noisy, "rejected": rounds.rejected, "runs": rounds.runs}
     if "floor" in rounds.names:
-        result["floor"] = rounds.ratios_to(rounds.best_peer("cost"), "cost", "floor")
-        out.note(f"CPU of the floor over the best peer: {figures.spread(result['floor'])}")
+        result["floor"] = rounds.ratios_to(rounds.best_peer(judged), judged, "floor")
+        out.note(f"{FIGURES[judged]} of the floor over the best peer: {figures.spread(result['floor'])}")
     out.data(name, result)
     text, met = target(result)
     return [name, *map(figures.spread, result["over_peer"].values()), text, ("met" if met else "MISSED") + noisy,

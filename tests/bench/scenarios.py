@@ -54,8 +54,8 @@ def h2load(folder, router, headers, path="1k", options=()):
 
 
 def fixed_load(out, folder, wanted):
-    with table.Field(folder, ROUTERS) as field:
-        peers = run_rounds([router for router in field.routers if not isinstance(router, Skein)],
+    with table.Field(folder, (*ROUTERS, Floor)) as field:
+        peers = run_rounds([router for router in field.routers if not isinstance(router, (Skein, Floor))],
                            field.origin.pids(), table.measure_wrk(field, KEEP_ALIVE, True), 9)
         capacity = max(peers.median(name, "rate") for name in peers.names)
         for percent in (10, 50, 80):
