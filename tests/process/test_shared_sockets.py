@@ -7,7 +7,6 @@ covers: node/proxy/io/poller.c
 """
 
 import contextlib
-import os
 import re
 import socket
 from pathlib import Path
@@ -33,7 +32,9 @@ def node(tmp_path_factory):
         listeners = [{"kind": "Listener", "metadata": {"name": protocol.lower() + "-extra"},
                       "spec": {"port": node.ports[protocol], "protocol": protocol, "proxyProtocol": protocol == "Http"}}
                      for protocol in ("Https", "Http")]
-        node.api.apply({"items": [*listeners, backend("ws", stack.enter_context(TunnelOrigin()).address),
+        settings = {"kind": "Settings", "metadata": {"name": "default"},
+                    "spec": {"timeouts": {"clientHeader": "5m", "tlsInspect": "1m"}}}
+        node.api.apply({"items": [settings, *listeners, backend("ws", stack.enter_context(TunnelOrigin()).address),
                                   route("ws", "ws.test", "ws"), tcp_route("ws", node.ports["tcp"], "ws")]}, "?wait=all")
         node.api.list("listeners")  # a read makes the node activate what it has received
         yield node
@@ -78,16 +79,17 @@ def test_a_closed_socket_leaves_the_epoll_set(node, case):
     before = registered(pid)
 
     def watched():
-        return (registered(pid) - before) & connections(ports)
+        inodes = (registered(pid) - before) & connections(ports)
+        return inodes if len(inodes) == count else None
 
     with contextlib.ExitStack() as stack:
         client = stack.enter_context(connect(node))
-        until(lambda: len(watched()) == count, "the worker watches its sockets")
-        copies = [stack.enter_context(copy) for copy in sockets_of(pid, {f"socket:[{inode}]" for inode in watched()})]
-        inodes = {os.fstat(copy.fileno()).st_ino for copy in copies}
-        assert len(inodes) == count
+        inodes = until(watched, "the worker watches its sockets")
+        copies = [stack.enter_context(copy) for copy in sockets_of(pid, {f"socket:[{inode}]" for inode in inodes})]
+        assert len(copies) == count
         for copy in copies:
-            copy.shutdown(socket.SHUT_RDWR)
+            with contextlib.suppress(OSError):  # the end of the first socket can close the second
+                copy.shutdown(socket.SHUT_RDWR)
         client.close()
         until(lambda: not inodes & registered(pid), "the closed sockets have left the epoll set", 5)
         assert node.get("unknown.test").status in (404, 503), "a node that has crashed has no epoll set either"
