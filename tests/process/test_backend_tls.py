@@ -1,13 +1,18 @@
 """A node whose backends speak TLS: objects, live change, health checks."""
 
+import contextlib
+import socket
+import ssl
+
 import pytest
 
-from support.api import backend, documents, route
+from support.api import backend, documents, route, tcp_route
 from support.client import get, request
 from support.pki import PAST, Pki, TlsScript, server_context
 from support.ports import free_port
 from support.proxy_driver import Script
-from support.wait import until
+from support.threads import stopped
+from support.wait import SLOW, until
 
 NAME = "origin.test"
 CHECK = {"interval": "100ms", "intervalDown": "100ms", "timeout": "5s", "rise": 1, "fall": 1}
@@ -130,6 +135,34 @@ def test_a_port_of_a_tcp_route_speaks_tls_to_its_backend(node, unique, pki, orig
     assert len(origin.requests) <= served + 1
     text_of_metrics = node.api.call("GET", "/metrics", expect=200).text
     assert 'skein_upstream_tls_failures_total{reason="certificate_name"} 0' not in text_of_metrics
+
+
+def test_a_greeting_that_fills_the_clients_socket_arrives_whole(node, unique, pki):
+    """In TLS 1.2 the server ends the handshake, so its data can arrive before the worker watches the client."""
+    greeting, port = bytes(range(256)) * 230, free_port()
+    incoming, outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
+    tls = server_context(pki.leaf(NAME), ssl.TLSVersion.TLSv1_2).wrap_bio(incoming, outgoing, server_side=True)
+    with socket.create_server(("127.0.0.1", 0)) as listener, socket.socket() as client:
+        for sock in (listener, client):
+            sock.settimeout(10 * SLOW)
+        client.setsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG, 256)  # keeps the node's send buffer small
+        client.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 2048)
+        put(node, unique, f"127.0.0.1:{listener.getsockname()[1]}", tls=demands(pki), healthCheck={"type": "None"},
+            more=[tcp_route("t", port, "web", namespace=unique)])
+        node.api.list("tcproutes")  # a read makes the node activate what it has received
+        client.connect((node.tcp_host, port))
+        with listener.accept()[0] as server:
+            server.settimeout(10 * SLOW)
+            while tls.version() is None:
+                server.sendall(outgoing.read())
+                assert incoming.write(server.recv(65536)), "the node has closed the connection"
+                with contextlib.suppress(ssl.SSLWantReadError):
+                    tls.do_handshake()
+            tls.write(greeting)
+            with stopped(node.process):
+                server.sendall(outgoing.read())
+            with client.makefile("rb") as reader:
+                assert reader.read(len(greeting)) == greeting
 
 
 @pytest.mark.parametrize("kind", ["Tcp", "Http"])

@@ -7,13 +7,12 @@ covers: node/proxy/io/sock.c
 
 import contextlib
 import json
-import signal
 import socket
 import ssl
-from pathlib import Path
 
 from support.ports import free_port
 from support.segments import Queues
+from support.threads import stopped
 from support.wait import SLOW, until
 
 
@@ -36,19 +35,6 @@ def begin_handshake(sock, path):
             incoming.write(data)
     tls.write(request(path))
     return outgoing.read()
-
-
-@contextlib.contextmanager
-def stopped(process):
-    def states():
-        return {path.read_text().rsplit(") ", 1)[1][0] for path in Path(f"/proc/{process.pid}/task").glob("*/stat")}
-
-    process.send_signal(signal.SIGSTOP)
-    try:
-        until(lambda: states() == {"T"}, "all threads have stopped")
-        yield
-    finally:
-        process.send_signal(signal.SIGCONT)
 
 
 def test_an_established_connection_overtakes_a_handshake(make_cluster, tmp_path):

@@ -1,10 +1,12 @@
-"""Waits for the threads of a node to finish the work that they have begun."""
+"""Waits for the threads of a node to finish their work, or stops them."""
 
 import contextlib
 import os
+import signal
 import time
+from pathlib import Path
 
-from support.wait import SLOW
+from support.wait import SLOW, until
 
 
 def _is_busy(task):
@@ -26,3 +28,17 @@ def wait_idle(pid):
         with contextlib.suppress(OSError):  # the thread has exited
             while _is_busy(f"/proc/{pid}/task/{thread}") and time.monotonic() < deadline:
                 time.sleep(0.001)
+
+
+@contextlib.contextmanager
+def stopped(process):
+    """Suspends the process, so that all that arrives meanwhile falls into one batch of events."""
+    def states():
+        return {path.read_text().rpartition(") ")[2][0] for path in Path(f"/proc/{process.pid}/task").glob("*/stat")}
+
+    process.send_signal(signal.SIGSTOP)
+    try:
+        until(lambda: states() == {"T"}, "all threads have stopped")
+        yield
+    finally:
+        process.send_signal(signal.SIGCONT)

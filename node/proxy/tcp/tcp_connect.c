@@ -36,11 +36,11 @@ void tcp_connect_failed(struct tcp *tcp, enum lost lost, int error)
     }
 }
 
-static bool watch_client(struct tcp *tcp)
+/* The side may have filled up before it was watched. False: errno says why it failed. */
+static bool watch(struct tcp *tcp, struct tcp_side *side)
 {
-    struct tcp_side *side = &tcp->client;
-    side->watched =
-        side->watched || poller_add(&tcp->worker->io.poller, side->fd, &side->item, false);
+    side->watched = side->watched || poller_add(&tcp->worker->io.poller, side->fd, &side->item,
+                                                side->waits_for_room);
     return side->watched;
 }
 
@@ -48,10 +48,7 @@ static bool watch_client(struct tcp *tcp)
 static int await_shake(struct tcp *tcp)
 {
     struct worker *worker = tcp->worker;
-    struct tcp_side *upstream = &tcp->upstream;
-    upstream->watched =
-        upstream->watched || poller_add(&worker->io.poller, upstream->fd, &upstream->item, false);
-    if (!upstream->watched) {
+    if (!watch(tcp, &tcp->upstream)) {
         return errno;
     }
     if (tcp->timer.deadline_ms == 0) {
@@ -103,11 +100,7 @@ void tcp_start(struct tcp *tcp)
         tcp_run(tcp, &tcp->down);
     }
     /* Only now: what was there already needs no event. */
-    if (tcp->state == TCP_OPEN && !upstream->watched) {
-        upstream->watched =
-            poller_add(&worker->io.poller, upstream->fd, &upstream->item, upstream->waits_for_room);
-    }
-    if (tcp->state == TCP_OPEN && (!upstream->watched || !watch_client(tcp))) {
+    if (tcp->state == TCP_OPEN && (!watch(tcp, upstream) || !watch(tcp, &tcp->client))) {
         tcp_end(tcp, EXCHANGE_END_RESOURCE);
     }
 }
@@ -115,10 +108,8 @@ void tcp_start(struct tcp *tcp)
 /* The connect is under way: wait for it. */
 static int await_connect(struct tcp *tcp)
 {
-    struct tcp_side *upstream = &tcp->upstream;
-    upstream->watched = poller_add(&tcp->worker->io.poller, upstream->fd, &upstream->item, true);
-    upstream->waits_for_room = true;
-    if (!upstream->watched) {
+    tcp->upstream.waits_for_room = true;
+    if (!watch(tcp, &tcp->upstream)) {
         return errno;
     }
     worker_deadline(tcp->worker, &tcp->timer, tcp->timeouts.connect_ms);
@@ -193,7 +184,7 @@ static bool find_place(struct tcp *tcp)
         return true;
     case PLACE_WAITING:
         tcp->state = TCP_WAITING;
-        if (!watch_client(tcp)) { /* it may go away meanwhile */
+        if (!watch(tcp, &tcp->client)) { /* it may go away meanwhile */
             tcp_fail(tcp, REASON_OVERLOAD);
         }
         return false;
