@@ -17,10 +17,9 @@ enum {
     EVENTS_PER_BATCH = 128, /* more come in the next one */
     OWNER_BYTES = 384, /* what a handler typically reads of the object that begins with its item */
     WATCHED = EPOLLIN | EPOLLRDHUP | EPOLLPRI,
-    DENSE_NS = 35 * 1000, /* between events, on average */
-    REST_PER_REQUEST_NS = 5 * 1000,
-    REST_MAX_NS = 80 * 1000, /* a longer rest saves more CPU, but clients pay for it */
-    BATCH_IN_FLIGHT_MIN = 6,
+    DENSE_NS = 35 * 1000,     /* between events, on average */
+    REST_NS = 80 * 1000,      /* a longer rest saves more CPU, but clients pay for it */
+    BATCH_IN_FLIGHT_MIN = 20, /* with fewer, a rest lowers the request rate */
     IN_FLIGHT_WINDOW_NS = 8 * 1000 * 1000,
     SPIN_PER_WORK = 3,
     SPIN_MAX_NS = 50 * 1000,
@@ -80,16 +79,11 @@ void poller_rest(struct poller *poll)
     }
 }
 
-/* The other requests keep clients and endpoints busy during a rest, so more allow a longer one. */
+/* Many requests keep clients and endpoints busy during a rest. With none, endpoints push data for
+ * which no request waits. */
 static uint64_t rest_for(uint64_t in_flight)
 {
-    if (in_flight == 0) {
-        return REST_MAX_NS; /* endpoints push data, and no request waits */
-    }
-    if (in_flight < BATCH_IN_FLIGHT_MIN) {
-        return 0;
-    }
-    return MIN(in_flight * REST_PER_REQUEST_NS, (uint64_t)REST_MAX_NS);
+    return in_flight == 0 || in_flight >= BATCH_IN_FLIGHT_MIN ? REST_NS : 0;
 }
 
 void poller_choose_pace(struct poller *poll, uint64_t period_ns)

@@ -95,12 +95,12 @@ static void test_few_requests_end_the_rests(void **state)
     assert_true(poller.rest_ns == 0 && !poller.spins);
 }
 
-static void test_the_rest_grows_with_the_requests_in_flight(void **state)
+static void test_a_rest_needs_many_requests_in_flight(void **state)
 {
     (void)state;
     static const struct {
         uint32_t events, in_flight, rest_us;
-    } rows[] = {{100, 5, 0},     {100, 8, 40}, {100, 16, 80},
+    } rows[] = {{100, 8, 0},     {100, 19, 0}, {100, 20, 80},
                 {100, 9000, 80}, {100, 0, 80}, {20, 60, 0}};
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         struct poller poller = {0};
@@ -141,10 +141,9 @@ static void test_long_polls_do_not_delay_a_busy_client(void **state)
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_rests),
-        cmocka_unit_test(test_the_rest_grows_with_the_requests_in_flight),
-        cmocka_unit_test(test_long_polls_do_not_delay_a_busy_client),
-        cmocka_unit_test(test_few_requests_end_the_rests)};
+    const struct CMUnitTest tests[] = {cmocka_unit_test(test_rests),
+                                       cmocka_unit_test(test_a_rest_needs_many_requests_in_flight),
+                                       cmocka_unit_test(test_long_polls_do_not_delay_a_busy_client),
+                                       cmocka_unit_test(test_few_requests_end_the_rests)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
