@@ -197,8 +197,25 @@ def burst(out, folder, _):
     return []
 
 
+def sizing(out, folder, wanted):
+    """Each round runs all kinds of traffic, so that a change in the machine's speed affects them alike."""
+    cells = [*(table.Cell(mode, False, 64, 1.0) for mode in ("plain", "edge", "reencrypt")),
+             table.Cell("edge", False, 16, 1.0, streams=10), table.Cell("edge", True, 64, 1.0),
+             table.Cell("edge", True, 64, 1.0, full=True)]
+    with table.Field(folder, (Skein,), tls=TlsFiles(f"{folder}-tls")) as field:
+        skein = field.routers[0]
+        kinds = [SimpleNamespace(name=cell.name, pids=skein.pids, measure=table.measure_cell(field, cell, False))
+                 for cell in cells]
+        rounds = run_rounds(kinds, field.origin.pids(), lambda kind: kind.measure(skein), wanted)
+    out.section("Sizing", ["traffic", "requests per CPU second", "errors"],
+                [[name, f"{1e9 / rounds.median(name, 'cost'):,.0f}", rounds.total(name, "errors")]
+                 for name in rounds.names])
+    return []
+
+
 SCENARIOS = {"fixed-load": fixed_load, "idle-tunnels": idle_tunnels, "storm": storm, "grpc-unary": grpc_unary,
-             "grpc-streaming": grpc_streaming, "production": production, "forwarded": forwarded, "burst": burst}
+             "grpc-streaming": grpc_streaming, "production": production, "forwarded": forwarded, "burst": burst,
+             "sizing": sizing}
 
 
 def run(out, folder, wanted, words):

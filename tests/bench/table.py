@@ -218,6 +218,12 @@ def measure_wrk(field, cell, quick):
     return measure
 
 
+def measure_cell(field, cell, quick):
+    if cell.full:
+        return measure_full(cell, quick)
+    return (measure_h2 if cell.streams else measure_wrk)(field, cell, quick)
+
+
 def run_field(out, field, wanted, quick, cells, rows):
     for cell in cells:
         there, missing = field.serving(cell.mode)
@@ -225,10 +231,7 @@ def run_field(out, field, wanted, quick, cells, rows):
         if not comparable(there):
             unavailable(out, cell, missing, rows)
             continue
-        if cell.full:
-            measure = measure_full(cell, quick)
-        else:
-            measure = (measure_h2 if cell.streams else measure_wrk)(field, cell, quick)
+        measure = measure_cell(field, cell, quick)
         rounds = run_rounds(there, field.origin.pids(), measure, wanted * (SHORT_ROUNDS if cell.is_short else 1))
         rows.append(report.cell(out, cell.name, rounds, cell.goal, cell.judged))
         for line in missing:
