@@ -8,10 +8,10 @@
 #include "node/proxy/tcp/hello.h"
 #include "node/proxy/tcp/listener_port.h"
 #include "node/proxy/tcp/tcp.h"
+#include "node/proxy/tcp/tcp_port.h"
 #include "node/proxy/worker/proxy_int.h"
 
 #include <unistd.h>
-#include <utlist.h>
 
 void hop_refuse(struct worker *worker, int fd, int rc)
 {
@@ -21,18 +21,6 @@ void hop_refuse(struct worker *worker, int fd, int rc)
                                            : STAT_HOP_HEADER;
     stat_add(&worker->stats, stat, 1);
     (void)close(fd); /* nobody is there to be told */
-}
-
-/* The one that this worker listens on this port with; NULL: none. */
-static struct acceptor *acceptor_of_port(struct worker *worker, uint16_t port)
-{
-    struct acceptor *acceptor;
-    DL_FOREACH (worker->listening, acceptor) {
-        if (acceptor->tcp != NULL && acceptor->port == port) {
-            return acceptor;
-        }
-    }
-    return NULL;
 }
 
 /* Nodes apply a change of Settings at different times, so plaintext is reported but accepted. */
@@ -72,7 +60,7 @@ void hop_arrived(struct worker *worker, struct acceptor *acceptor, int fd, const
         hello_accept(worker, port, fd, &header->source, &header->destination);
         return;
     case HOP_TCP:
-        port = acceptor_of_port(worker, addr_port(&header->destination));
+        port = tcp_port_acceptor(worker, addr_port(&header->destination));
         if (port != NULL) {
             const struct tcp_origin origin = {.acceptor = port,
                                               .fd = fd,

@@ -22,6 +22,29 @@ static void rule_retire(struct qsbr_node *node)
     tcp_rule_unref(CONTAINER_OF(node, struct tcp_rule, retired));
 }
 
+/* ---- the registry ---- */
+
+/* Workers read the registry directly. They could accept a forwarded connection before they have
+ * read the mail that opens its port, or after a drain has closed the port's listeners. */
+struct tcp_port_page {
+    _Atomic(struct tcp_port *) ports[TCP_PORTS_PER_PAGE];
+};
+
+static struct tcp_port *port_find(struct proxy *proxy, uint16_t number)
+{
+    struct tcp_port_page *page = proxy->tcp_ports[number / TCP_PORTS_PER_PAGE];
+    return page != NULL ? page->ports[number % TCP_PORTS_PER_PAGE] : NULL;
+}
+
+static void port_publish(struct proxy *proxy, uint16_t number, struct tcp_port *port)
+{
+    _Atomic(struct tcp_port_page *) *page = &proxy->tcp_ports[number / TCP_PORTS_PER_PAGE];
+    if (*page == NULL) {
+        *page = mem_new(sizeof(struct tcp_port_page));
+    }
+    (*page)->ports[number % TCP_PORTS_PER_PAGE] = port;
+}
+
 /* ---- ports ---- */
 
 void tcp_port_ref(struct tcp_port *port)
@@ -133,7 +156,7 @@ static int port_open(struct proxy *proxy, uint16_t number, struct tcp_rule *rule
     }
     refcnt_init(&port->refs);
     atomic_init(&port->rule, rule);
-    HASH_ADD(hh, proxy->tcp_ports, port, sizeof(port->port), port);
+    port_publish(proxy, number, port);
     post(proxy, WORKER_MAIL_TCP_OPEN, port);
     return RC_OK;
 }
@@ -146,13 +169,6 @@ static void port_swap(struct proxy *proxy, struct tcp_port *port, struct tcp_rul
     if (other) {
         post(proxy, WORKER_MAIL_TCP_CUT, port);
     }
-}
-
-static struct tcp_port *port_find(struct proxy *proxy, uint16_t number)
-{
-    struct tcp_port *port = NULL;
-    HASH_FIND(hh, proxy->tcp_ports, &number, sizeof(number), port);
-    return port;
 }
 
 int tcp_port_set(struct proxy *proxy, uint16_t port, const struct proxy_tcp *tcp,
@@ -183,7 +199,6 @@ int tcp_port_set(struct proxy *proxy, uint16_t port, const struct proxy_tcp *tcp
 
 static void port_forget(struct proxy *proxy, struct tcp_port *port)
 {
-    HASH_DEL(proxy->tcp_ports, port);
     DL_APPEND(proxy->tcp_closing, port);
     tcp_port_unref(port);
 }
@@ -206,6 +221,7 @@ void tcp_port_remove(struct proxy *proxy, uint16_t port)
         if (!proxy->draining) {
             port_stop(proxy, found); /* only this thread has them closed, so they are open */
         }
+        port_publish(proxy, port, NULL); /* first, so that the mail closes every connection */
         post(proxy, WORKER_MAIL_TCP_CLOSE, found);
         port_forget(proxy, found);
     }
@@ -213,9 +229,14 @@ void tcp_port_remove(struct proxy *proxy, uint16_t port)
 
 void tcp_ports_deinit(struct proxy *proxy)
 {
-    struct tcp_port *port, *next;
-    HASH_ITER (hh, proxy->tcp_ports, port, next) {
-        port_forget(proxy, port);
+    for (size_t i = 0; i < ARRAY_LEN(proxy->tcp_ports); i++) {
+        struct tcp_port_page *page = atomic_exchange(&proxy->tcp_ports[i], NULL);
+        for (size_t j = 0; page != NULL && j < TCP_PORTS_PER_PAGE; j++) {
+            if (page->ports[j] != NULL) {
+                port_forget(proxy, page->ports[j]);
+            }
+        }
+        mem_free(page);
     }
 }
 
@@ -224,6 +245,13 @@ void tcp_ports_deinit(struct proxy *proxy)
 static struct acceptor *acceptors_of(struct worker *worker, struct tcp_port *port)
 {
     return &port->acceptors[worker->io.idx * port->addr_count];
+}
+
+struct acceptor *tcp_port_acceptor(struct worker *worker, uint16_t number)
+{
+    worker_online(worker);
+    struct tcp_port *port = port_find(worker->proxy, number);
+    return port != NULL ? acceptors_of(worker, port) : NULL;
 }
 
 static void worker_open_port(struct worker *worker, struct tcp_port *port)

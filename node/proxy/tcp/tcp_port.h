@@ -18,7 +18,6 @@
 #ifndef SKEIN_NODE_PROXY_TCP_TCP_PORT_H
 #define SKEIN_NODE_PROXY_TCP_TCP_PORT_H
 
-#include "node/base/hashtable.h"
 #include "node/proxy/io/worker_mail.h"
 #include "node/proxy/route/tcp_rule.h"
 #include "node/proxy/worker/acceptor.h"
@@ -33,7 +32,6 @@ struct tcp_mail {
 
 struct tcp_port {
     struct qsbr_node retired;
-    UT_hash_handle hh;     /* by port, in proxy->tcp_ports */
     struct tcp_port *prev; /* utlist: proxy->tcp_closing */
     struct tcp_port *next;
     struct refcnt refs;
@@ -61,6 +59,10 @@ void tcp_port_ref(struct tcp_port *port);
 void tcp_port_unref(struct tcp_port *port);
 
 /* ---- on the worker ---- */
+
+/* Returns the worker's acceptor for a forwarded connection, or NULL if no route has the port. The
+ * acceptor need not be listening. */
+struct acceptor *tcp_port_acceptor(struct worker *worker, uint16_t number);
 
 /* Takes over the message. */
 void tcp_port_mail(struct worker *worker, struct tcp_mail *message);

@@ -41,6 +41,8 @@ struct hop_ring {
     struct hop_keys keys;
 };
 
+enum { TCP_PORTS_PER_PAGE = 256 };
+
 struct proxy {
     struct catalog catalog;
     _Atomic(struct tls_settings *) tls;  /* NULL: nobody has said yet; TLS clients are refused */
@@ -61,7 +63,7 @@ struct proxy {
     struct proxy_keeper keeper;
     struct addr *tcp_addrs; /* where TCP ports open; their own port is 0 */
     size_t tcp_count;
-    struct tcp_port *tcp_ports;   /* uthash by port */
+    _Atomic(struct tcp_port_page *) tcp_ports[(UINT16_MAX + 1) / TCP_PORTS_PER_PAGE];
     struct tcp_port *tcp_closing; /* utlist: removed, and not gone yet */
     struct cidr_set
         *proxy_trusted; /* whose connections begin with a PROXY header; NULL: nobody's */
