@@ -150,6 +150,7 @@ struct exchange {
     uint64_t head_ns;      /* of its response */
     uint64_t head_turn;    /* the loop's at head_ns */
     struct in_flight_mark awaited;
+    uint64_t pace_mark; /* see handshake_pace_request */
     uint64_t bytes_in;
     uint64_t bytes_out;
     uint16_t status; /* 0: none was sent */

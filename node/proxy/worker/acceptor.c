@@ -121,7 +121,7 @@ static void on_events(struct poller_item *item, uint32_t events)
     acceptor->last_turn = worker->io.turn;
     if (acceptor->tls) {
         uint64_t allowance = handshake_pace_allowance(&worker->handshake_pace, uv_hrtime(),
-                                                      poller_batch_size(&worker->io.poller) > 1);
+                                                      poller_batch_size(&worker->io.poller) - 1);
         if (allowance == 0) {
             return; /* the listener is level-triggered */
         }

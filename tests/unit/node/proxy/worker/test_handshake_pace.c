@@ -13,11 +13,13 @@ static void test_handshakes_yield_for_as_long_as_they_took(void **state)
     struct handshake_pace pace = {.accepted = 2};
     handshake_pace_record(&pace, 96 * ms, 100 * ms);
     assert_int_equal(pace.accepted, 0);
-    assert_int_equal(handshake_pace_allowance(&pace, 100 * ms, false), 1);
-    assert_int_equal(handshake_pace_allowance(&pace, 101 * ms, true), 0);
-    assert_int_equal(handshake_pace_allowance(&pace, 103 * ms, true), 1);
-    assert_int_equal(handshake_pace_allowance(&pace, 107 * ms, true), 3);
-    assert_int_equal(handshake_pace_allowance(&pace, 107 * ms, false), 1); /* it was idle */
+    assert_int_equal(handshake_pace_allowance(&pace, 100 * ms, 0), 1);
+    assert_int_equal(handshake_pace_allowance(&pace, 101 * ms, 1), 0);
+    assert_int_equal(handshake_pace_allowance(&pace, 103 * ms, 1), 1);
+    assert_int_equal(handshake_pace_allowance(&pace, 107 * ms, 128), 3);
+    assert_int_equal(handshake_pace_allowance(&pace, 107 * ms, 32), 2);
+    assert_int_equal(handshake_pace_allowance(&pace, 107 * ms, 31), 1); /* it was stalled */
+    assert_int_equal(handshake_pace_allowance(&pace, 107 * ms, 0), 1);  /* it was idle */
 }
 
 static void test_cheap_handshakes_run_in_groups(void **state)
@@ -25,9 +27,17 @@ static void test_cheap_handshakes_run_in_groups(void **state)
     (void)state;
     struct handshake_pace pace = {.accepted = 10};
     handshake_pace_record(&pace, 0, ms);
-    assert_int_equal(handshake_pace_allowance(&pace, ms, false), 4);
-    assert_int_equal(handshake_pace_allowance(&pace, ms * 13 / 10, true), 0);
-    assert_int_equal(handshake_pace_allowance(&pace, ms * 14 / 10, true), 4);
+    assert_int_equal(handshake_pace_allowance(&pace, ms, 0), 4);
+    assert_int_equal(handshake_pace_allowance(&pace, ms * 13 / 10, 1), 0);
+    assert_int_equal(handshake_pace_allowance(&pace, ms * 14 / 10, 1), 4);
+}
+
+static void test_rsa_handshakes_run_alone_on_a_fast_cpu(void **state)
+{
+    (void)state;
+    struct handshake_pace pace = {.accepted = 1};
+    handshake_pace_record(&pace, 0, ms * 4 / 10);
+    assert_int_equal(handshake_pace_allowance(&pace, ms, 0), 1);
 }
 
 static void test_a_stall_does_not_block_handshakes(void **state)
@@ -35,23 +45,25 @@ static void test_a_stall_does_not_block_handshakes(void **state)
     (void)state;
     struct handshake_pace pace = {.accepted = 1};
     handshake_pace_record(&pace, 0, 9000 * ms);
-    assert_int_equal(handshake_pace_allowance(&pace, 9006 * ms, true), 1);
+    assert_int_equal(handshake_pace_allowance(&pace, 9006 * ms, 1), 1);
 }
 
-static void test_a_handshake_waits_briefly_for_a_response(void **state)
+static void test_a_handshake_waits_for_all_recent_responses(void **state)
 {
     (void)state;
-    int request, other;
     struct handshake_pace pace = {.accepted = 1};
+    uint64_t old = handshake_pace_request(&pace);
     handshake_pace_record(&pace, 0, 3 * ms);
-    handshake_pace_request(&pace, &request, 3 * ms);
-    handshake_pace_response(&pace, &other);
-    assert_int_equal(handshake_pace_allowance(&pace, 4 * ms - 1, false), 0);
-    assert_int_equal(handshake_pace_allowance(&pace, 4 * ms, false), 1);
-    handshake_pace_response(&pace, &request);
-    assert_int_equal(handshake_pace_allowance(&pace, 3 * ms, false), 1);
-    handshake_pace_request(&pace, &request, 6 * ms); /* requests cannot starve handshakes */
-    assert_int_equal(handshake_pace_allowance(&pace, 6 * ms, false), 1);
+    assert_int_equal(handshake_pace_allowance(&pace, 3 * ms, 0), 1);
+    uint64_t first = handshake_pace_request(&pace);
+    uint64_t second = handshake_pace_request(&pace);
+    handshake_pace_response(&pace, 0);
+    handshake_pace_response(&pace, old);
+    handshake_pace_response(&pace, second);
+    assert_int_equal(handshake_pace_allowance(&pace, 6 * ms - 1, 0), 0);
+    assert_int_equal(handshake_pace_allowance(&pace, 6 * ms, 0), 1); /* half of the time */
+    handshake_pace_response(&pace, first);
+    assert_int_equal(handshake_pace_allowance(&pace, 4 * ms, 0), 1);
 }
 
 /* Returns how many of 160 handshakes waited. */
@@ -60,11 +72,11 @@ static int count_waits(struct handshake_pace *pace, bool responds)
     int waits = 0;
     for (int i = 0; i < 160; i++) {
         uint64_t now = pace->ended_ns;
-        handshake_pace_request(pace, &waits, now);
-        bool waited = handshake_pace_allowance(pace, now, false) == 0;
+        uint64_t mark = handshake_pace_request(pace);
+        bool waited = handshake_pace_allowance(pace, now, 0) == 0;
         waits += waited;
         if (waited && responds) {
-            handshake_pace_response(pace, &waits);
+            handshake_pace_response(pace, mark);
         }
         pace->accepted = 1;
         handshake_pace_record(pace, now, now + ms);
@@ -85,7 +97,8 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_handshakes_yield_for_as_long_as_they_took),
         cmocka_unit_test(test_cheap_handshakes_run_in_groups),
-        cmocka_unit_test(test_a_handshake_waits_briefly_for_a_response),
+        cmocka_unit_test(test_rsa_handshakes_run_alone_on_a_fast_cpu),
+        cmocka_unit_test(test_a_handshake_waits_for_all_recent_responses),
         cmocka_unit_test(test_slow_endpoints_end_the_waits),
         cmocka_unit_test(test_a_stall_does_not_block_handshakes),
     };
