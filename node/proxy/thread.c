@@ -23,6 +23,8 @@
 #include "node/proxy/worker/proxy_int.h"
 #include "node/proxy/worker/wish.h"
 
+#include <pthread.h>
+#include <stdio.h>
 #include <utlist.h>
 
 enum {
@@ -336,6 +338,9 @@ void thread_init(struct worker *worker)
 static void thread_main(void *arg)
 {
     struct worker *worker = arg;
+    char name[16];
+    (void)snprintf(name, sizeof(name), "worker-%u", (unsigned)(uint16_t)worker->io.idx);
+    (void)pthread_setname_np(pthread_self(), name); /* for top -H and profilers */
     io_loop_run(&worker->io);
     qsbr_offline(worker->reader);
 }

@@ -51,6 +51,10 @@ def test_http2_connections_spread_evenly(driver, stack):
             wire.send(PREFACE)
             assert wire.exactly(9)[3] == SETTINGS
         assert connections_by_worker(driver) == [each] * WORKERS
+        series = driver.metrics()
+        assert [series[f'skein_worker_connections{{worker="{i}"}}'] for i in range(WORKERS)] == [each] * WORKERS
+    names = {path.read_text().strip() for path in Path(f"/proc/{driver.process.pid}/task").glob("*/comm")}
+    assert names >= {f"worker-{i}" for i in range(WORKERS)}
 
 
 def test_a_burst_of_connections_is_served_and_released(driver, stack):

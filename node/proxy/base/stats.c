@@ -106,6 +106,17 @@ static void format_durations(struct stats *const *blocks, size_t count, struct b
     text_histogram(out, metric, &no_labels, &sum);
 }
 
+static void format_workers(struct stats *const *blocks, size_t count, struct buf *out)
+{
+    static const char metric[] = "skein_worker_connections";
+    text_family(out, metric, "gauge", "Open client connections of each worker thread");
+    for (size_t i = 0; i < count; i++) {
+        char worker[24];
+        (void)snprintf(worker, sizeof(worker), "%zu", i);
+        text_sample(out, metric, TEXT_LABELS("worker", worker), counter_read(&blocks[i]->clients));
+    }
+}
+
 void stats_format(struct stats *const *blocks, size_t count, struct buf *out)
 {
     static const struct {
@@ -136,6 +147,7 @@ void stats_format(struct stats *const *blocks, size_t count, struct buf *out)
         text_family(out, plain[i].metric, plain[i].type, plain[i].help);
         put_sum(blocks, count, plain[i].offset, plain[i].metric, "", out);
     }
+    format_workers(blocks, count, out);
     format_durations(blocks, count, out);
 }
 
