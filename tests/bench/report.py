@@ -6,6 +6,7 @@
 prints the results of `run.py --json` as a Markdown table and draws their chart.
 """
 
+import argparse
 import json
 import sys
 
@@ -18,13 +19,15 @@ def target(result):
     """Returns the text of a cell's target and whether the cell meets it."""
     judged, goal = result["judged"], result["goal"]
     ratio = round(figures.median(result["over_peer"][judged]), 2)
-    return f"{FIGURES[judged]} {goal:.2f}", ratio >= goal if judged == "rate" else ratio <= goal
+    if judged == "rate":
+        return f"rate at least {goal:.2f}", ratio >= goal
+    return f"{FIGURES[judged]} at most {goal:.2f}", ratio <= goal
 
 
-def cell(out, name, rounds, goal, judged="cost"):
+def cell(out, name, rounds, goal, judged="cost", unit="request"):
     """Prints and stores the figures of one cell, and returns its row for section()."""
     noisy = " (noisy)" if rounds.noisy else ""
-    out.detail(name + noisy, ["router", "CPU us/request", "requests/s", "p50 us", "p99 us", "errors"],
+    out.detail(name + noisy, ["router", f"CPU us/{unit}", f"{unit}s/s", "p50 us", "p99 us", "errors"],
                [[router, f"{rounds.median(router, 'cost') / 1000:.2f}",
                  *(f"{rounds.median(router, key):.0f}" for key in ("rate", "p50", "p99")),
                  rounds.total(router, "errors")] for router in rounds.names])
@@ -48,18 +51,17 @@ def section(out, title, rows):
 
 
 def markdown(cells):
-    yield ("| Cell | CPU | Floor | Rate | p50 | p99 | Target; 95% interval "
+    yield ("| Cell | CPU | Rate | p50 | p99 | Target | 95% interval | Floor "
            "| Skein: CPU (us); requests/s; p50, p99 (ms) |")
-    yield "| --- " * 8 + "|"
+    yield "| --- " * 9 + "|"
     for name, result in cells.items():
-        columns = [result["over_peer"][key] for key in FIGURES]
-        columns.insert(1, result.get("floor"))
-        ratios = " | ".join(f"{figures.median(column):.2f}" if column else "" for column in columns)
+        ratios = " | ".join(f"{figures.median(result['over_peer'][key]):.2f}" for key in FIGURES)
+        floor = f"{figures.median(result['floor']):.2f}" if "floor" in result else ""
         cost, rate, p50, p99 = (figures.median([run[key] for run in result["runs"]["skein"]]) for key in FIGURES)
         text, met = target(result)
         low, high = figures.interval(result["over_peer"][result["judged"]])
         yield (f"| {name}{' (noisy)' if result['noisy'] else ''} | {ratios} | "
-               f"{text}{'' if met else ', **missed**'}; {low:.2f} to {high:.2f} | "
+               f"{text}{'' if met else ', **missed**'} | {low:.2f} to {high:.2f} | {floor} | "
                f"{cost / 1000:.0f}; {round(rate, -2):,.0f}; {p50 / 1000:.2f}; {p99 / 1000:.2f} |")
 
 
@@ -96,4 +98,7 @@ def main(results, svg):
 
 
 if __name__ == "__main__":
-    sys.exit(main(*sys.argv[1:]) if len(sys.argv) == 3 else __doc__)
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("results")
+    parser.add_argument("svg")
+    main(**vars(parser.parse_args()))

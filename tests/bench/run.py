@@ -1,8 +1,8 @@
 #!/usr/bin/python3
 """Skein beside HAProxy and nginx on this machine: see README.md.
 
-    tests/bench/run.py                      everything, about 45 minutes
-    tests/bench/run.py --quick              everything briefly, to see that it works
+    tests/bench/run.py                      everything, two hours or more
+    tests/bench/run.py --quick              every cell with few rounds, to see that it works
     tests/bench/run.py --cells plain,tcp    cells whose names contain one of these words
     tests/bench/run.py --only table,bulk    sections
 
@@ -30,6 +30,7 @@ import table  # noqa: E402
 import tail  # noqa: E402
 import tlsfiles  # noqa: E402
 from support.cluster import BIN  # noqa: E402
+from support.wait import Hopeless  # noqa: E402
 
 SECTIONS = ("table", "tls", "scenarios", "bulk", "ab", "memory", "tail", "micro")
 TOOLS = {"wrk": "wrk", "ab": "apache2-utils", "h2load": "nghttp2-client", "nghttpd": "nghttp2-server",
@@ -78,8 +79,9 @@ def wanted_cells(cells, words):
 def parse(argv):
     parser = argparse.ArgumentParser(description=__doc__,
                                      formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--quick", action="store_true", help="3 rounds of 1 s, small counts")
-    parser.add_argument("--rounds", type=int, default=15, help="per cell; up to as many more replace noisy ones")
+    parser.add_argument("--quick", action="store_true", help="as --rounds 3, with small counts")
+    parser.add_argument("--rounds", type=int, default=15,
+                        help="per cell, times 4 if its runs are short; up to as many more replace noisy ones")
     parser.add_argument("--cells", default="", help="words; a cell needs one of them in its name")
     parser.add_argument("--only", default="", help=f"sections: {','.join(SECTIONS)}")
     parser.add_argument("--peers", action="store_true",
@@ -137,9 +139,9 @@ def main(argv):
     args = parse(argv)
     missing = [f"{tool} ({package})" for tool, package in TOOLS.items()
                if not shutil.which(tool) and not os.path.exists(f"/usr/sbin/{tool}")]
-    missing += [f"{path} (named by a SKEIN_* variable, but not an executable file)"
-                for path in (*routers.OTHER_BUILDS.values(), routers.Baseline.program)
-                if path and not shutil.which(path)]
+    missing += [f"{path} (named by {name}, but not an executable file)"
+                for name in ("SKEIN_HAPROXY", "SKEIN_NGINX", "SKEIN_H2O", "SKEIN_BASELINE")
+                if (path := os.environ.get(name)) and not shutil.which(path)]
     if missing:
         raise SystemExit("missing: " + ", ".join(missing))
     for program in ("skeind", "skeinctl", "bench/paced", "bench/relay", "bench/lookup_bench", "bench/change_bench"):
@@ -157,6 +159,8 @@ def main(argv):
     tlsfiles.configure(folder)
     try:
         run(args, out, folder)
+    except Hopeless as error:
+        raise SystemExit(f"a router or origin cannot start: {error}") from error
     finally:
         if not args.keep:
             shutil.rmtree(folder, ignore_errors=True)

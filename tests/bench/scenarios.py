@@ -95,7 +95,7 @@ def measure_storm(router):
 def storm(out, folder, wanted):
     with table.Field(folder, ROUTERS, hosts=1, tls=TlsFiles(f"{folder}-tls")) as field:
         rounds = run_rounds(field.routers, field.origin.pids(), measure_storm, wanted)
-        yield report.cell(out, "storm", rounds, 0.5, "p99")
+        yield report.cell(out, "storm", rounds, 0.5, "p99", "handshake")
 
 
 def grpc_rounds(folder, server, measure, wanted, more=()):
