@@ -80,7 +80,7 @@ void forwarding_metrics(const struct catalog *catalog, struct buf *out)
                             "Forwarded requests and connections that failed"},
         [FORWARD_ON_DEMAND] =
             {"skein_forward_on_demand_total",
-             "Requests and connections that reached no owner and waited to be served on demand"},
+             "Requests and connections served on demand after waiting for their route to load"},
         [FORWARD_RECEIVED] =
             {"skein_forward_disowned_total",
              "Requests and connections forwarded to this node for a host that it does not own"},
