@@ -578,8 +578,12 @@ void proxy_drain(struct proxy *proxy)
 
 bool proxy_is_drained(const struct proxy *proxy)
 {
-    return atomic_load(&proxy->workers_draining) == proxy->worker_count &&
-           spread_is_settled(proxy) && proxy_connections(proxy) == 0;
+    bool drained =
+        atomic_load(&proxy->workers_draining) == proxy->worker_count && spread_is_settled(proxy);
+    for (size_t i = 0; drained && i < proxy->worker_count; i++) {
+        drained = !atomic_load(&proxy->workers[i]->has_clients);
+    }
+    return drained;
 }
 
 uint64_t proxy_connections(const struct proxy *proxy)

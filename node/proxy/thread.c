@@ -101,6 +101,7 @@ static void on_turn_end(struct worker *worker)
     hello_read_fresh(worker);
     io_loop_catch_up(&worker->io);
     conn_slots_trim(&worker->slots, worker->client_count);
+    worker_note_empty(worker);
     worker->turn_ns_of = 0; /* the thread may sleep before the next event */
     qsbr_offline(worker->reader);
     if (worker->access != NULL) {

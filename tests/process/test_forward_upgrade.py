@@ -16,6 +16,7 @@ from support.cluster import Cluster
 from support.non_owner import start_sharded
 from support.ports import free_port
 from support.segments import Queues
+from support.threads import wait_idle
 from support.upgrade import Generations, TunnelOrigin, echoes, open_tunnel
 from support.wait import SLOW, until
 
@@ -30,7 +31,8 @@ class Pair:
         with mock.patch.object(cluster[0], "arguments", return_value=arguments):
             self.owner, self.front = start_sharded(cluster)
         origin = stack.enter_context(TunnelOrigin())
-        self.owner.api.apply(documents(backend("b", origin.address), tcp_route("t", self.port, "b")), "?wait=all")
+        self.owner.api.apply(documents({"kind": "Settings", "spec": {"timeouts": {"clientHeader": "2m"}}},
+                                       backend("b", origin.address), tcp_route("t", self.port, "b")), "?wait=all")
         self.processes = stack.enter_context(contextlib.closing(Generations(self.owner.data)))
 
     def connect(self):
@@ -65,6 +67,7 @@ def test_the_hop_header_arrives_after_the_old_process_has_closed_its_ports(stack
 
     pair.processes.upgrade()
     until(lambda: "upgraded; finishing open connections" in pair.owner.log(), "the old process drains")
+    wait_idle(pair.processes[0].pid)
     for ends in ((front, owner), (owner, front)):
         threading.Thread(target=copy, args=ends, daemon=True).start()
     with tunnel.result() as sock:

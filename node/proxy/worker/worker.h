@@ -96,7 +96,8 @@ struct worker {
     struct race *races;          /* utlist: second connects under way */
     uv_timer_t race_timer;       /* runs while something is connecting */
     struct splice_pool pipes;
-    uint64_t client_count; /* of all kinds */
+    uint64_t client_count;    /* of all kinds */
+    _Atomic bool has_clients; /* see worker_note_empty */
     struct conn_slots slots;
     struct handshake_pace handshake_pace;
     uint64_t idle_count;
@@ -226,6 +227,7 @@ void worker_shed_elsewhere(struct worker *worker);
 static inline void worker_client_opened(struct worker *worker)
 {
     worker->client_count++;
+    atomic_store_explicit(&worker->has_clients, true, memory_order_relaxed);
     counter_set(&worker->stats.clients, worker->client_count);
 }
 void worker_accept_again(struct worker *worker);
@@ -235,6 +237,15 @@ static inline void worker_client_closed(struct worker *worker)
     counter_set(&worker->stats.clients, worker->client_count);
     if (UNLIKELY(worker->accepting_paused)) {
         worker_accept_again(worker);
+    }
+}
+
+/* Call at the end of a turn. Within a turn the count can be 0 while a connection passes from one
+ * stage to the next, and a drain must not end then. */
+static inline void worker_note_empty(struct worker *worker)
+{
+    if (UNLIKELY(worker->client_count == 0)) {
+        atomic_store_explicit(&worker->has_clients, false, memory_order_release);
     }
 }
 
