@@ -151,6 +151,7 @@ def test_the_last_one_stays(pair):
     until(lambda: may_leave(pair), "both count")
     assert drain(pair[0], "r1").status in (200, 201)
     until(lambda: ready(pair[1]) == 1, "one is left")
+    pair.wait_in_step()  # the Node object can arrive after the change of readiness
     answer = drain(pair[1], "r2")
     assert answer.status == 409 and "last node in service" in answer.text
     assert "skeinctl undrain r1" in pair[1].ctl("cluster").stdout
