@@ -888,13 +888,26 @@ def wait_agreement(cluster, timeout=60):
     assert same(), "exports differ among nodes that are in step"
 
 
+def _listed_routes(node):
+    """A node that never met a replaced member shows that member's id in place of its name."""
+    text = json.dumps(node.api.list("routes"))
+    return json.loads(re.sub(r" on \S+ was concurrent", " was concurrent", text))
+
+
 def check_routes(cluster, origins):
     """Each node serves what is admitted, and nothing else."""
-    lists = [node.api.list("routes") for node in cluster]
-    for other, node in zip(lists, cluster):
-        assert other == lists[0], f"{node.name} shows other routes than {cluster[0].name}"
+
+    def agreed():
+        first, *others = [_listed_routes(node) for node in cluster]
+        for other, node in zip(others, cluster.nodes[1:]):
+            differing = [item for item in first + other if item not in first or item not in other]
+            assert other == first, f"{node.name} differs from {cluster[0].name}: {differing}"
+        return first
+
+    # Nodes record conflicts for seconds after the last write, and each one can add a warning.
+    routes = until(agreed, "all nodes show the same routes", 30)
     serving = {}
-    for item in lists[0]:
+    for item in routes:
         if item["status"]["admitted"]:
             host = item["spec"]["host"]
             assert host not in serving, f"two routes are admitted for {host}"
