@@ -95,6 +95,10 @@ static void start_handshakes(struct worker *worker)
 static void on_turn_end(struct worker *worker)
 {
     client_read_fresh(worker);
+    if (UNLIKELY(worker->io.handshakes.pending != 0 || worker->held != NULL)) {
+        handshake_thread_watch(&worker->io);
+        acceptor_release_held(worker);
+    }
     if (UNLIKELY(worker->handshake_pace.accepted != 0)) {
         start_handshakes(worker);
     }
@@ -315,6 +319,7 @@ void thread_init(struct worker *worker)
                                                      .on_accept = on_accept,
                                                      .on_closed = on_acceptor_closed};
     io_loop_init(&worker->io, &loop_ops);
+    worker->io.handshakes.stats = &worker->stats;
     divide_files(worker);
     worker->acceptor_ops = &acceptor_ops;
     worker->overload.list = list_holders;

@@ -270,6 +270,8 @@ static int outcome(struct tls_engine *eng, int result)
         return RC_AGAIN;
     case SSL_ERROR_WANT_WRITE:
         return RC_FULL;
+    case SSL_ERROR_WANT_X509_LOOKUP:
+        return RC_BUSY;
     case SSL_ERROR_ZERO_RETURN:
         eng->state = TLS_ENDED;
         return RC_CLOSED;
@@ -459,6 +461,53 @@ void tls_engine_end(struct tls_engine *eng)
     enter(eng);
     (void)SSL_shutdown(eng->ssl); /* one alert; lost when cipher is full, as on a cut connection */
     tls_err_clear();
+}
+
+/* ---- a step on another thread ---- */
+
+/* The engine's BIO and cipher buffer are shared by all connections of its thread. */
+struct tls_step {
+    struct tls_engine *eng;
+    BIO *shared_bio;
+    struct buf *shared_cipher;
+    struct buf cipher;
+};
+
+struct tls_step *tls_step_begin(struct tls_engine *eng)
+{
+    BIO *bio = tls_engine_bio();
+    if (bio == NULL) {
+        return NULL;
+    }
+    struct tls_step *step = mem_new(sizeof(*step));
+    step->eng = eng;
+    step->shared_bio = SSL_get_rbio(eng->ssl);
+    step->shared_cipher = eng->cipher;
+    buf_init(&step->cipher, eng->cipher->cap_bytes);
+    (void)BIO_up_ref(step->shared_bio);
+    SSL_set_bio(eng->ssl, bio, bio);
+    eng->cipher = &step->cipher;
+    eng->cipher_mark = 0;
+    return step;
+}
+
+void tls_step_run(struct tls_step *step)
+{
+    enter(step->eng);
+    (void)handshake(step->eng); /* a failure stays in the engine's state */
+}
+
+struct tls_engine *tls_step_end(struct tls_step *step)
+{
+    struct tls_engine *eng = step->eng;
+    SSL_set_bio(eng->ssl, step->shared_bio, step->shared_bio);
+    eng->cipher = step->shared_cipher;
+    if (step->cipher.len != 0) {
+        (void)buf_put(eng->cipher, step->cipher.data, step->cipher.len); /* the caps are equal */
+    }
+    buf_deinit(&step->cipher);
+    mem_free(step);
+    return eng;
 }
 
 enum tls_state tls_engine_state(const struct tls_engine *eng)

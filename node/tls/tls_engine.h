@@ -70,6 +70,7 @@ MUST_CHECK int tls_engine_start(struct tls_engine *eng);
  * RC_FULL    plain or cipher is at its cap: drain it and call again with the rest of in
  * RC_CLOSED  close_notify came; nothing follows it
  * RC_PEER    protocol failure or a key that does not fit; state FAILED
+ * RC_BUSY    only with tls_accept.pauses: a costly step is next; call again, or use a tls_step
  *
  * After every result send what cipher holds. Allocates: one record at most.
  */
@@ -93,6 +94,20 @@ void tls_engine_ticket(struct tls_engine *eng);
 
 /* Append close_notify to cipher, once; nothing can be written after it. */
 void tls_engine_end(struct tls_engine *eng);
+
+/*
+ * After RC_BUSY: lets another thread run the key exchange and signature of a server's handshake.
+ * Between begin and end, the engine must not be used or freed.
+ *
+ * tls_step_begin  returns NULL if there is no memory
+ * tls_step_run    is optional, and is the only call that another thread may make
+ * tls_step_end    frees the step and moves its output to cipher, which must be empty. The next
+ *                 tls_engine_feed reports a failure, or runs the step if that has not happened.
+ */
+struct tls_step;
+struct tls_step *tls_step_begin(struct tls_engine *eng);
+void tls_step_run(struct tls_step *step);
+struct tls_engine *tls_step_end(struct tls_step *step);
 
 enum tls_state tls_engine_state(const struct tls_engine *eng);
 

@@ -34,6 +34,8 @@ struct tls_session {
     bool tickets;              /* server: in the domain */
     bool h2;                   /* server: may be agreed on */
     bool acme;                 /* server: selects acme-tls/1 */
+    bool pauses;               /* server: see tls_accept */
+    bool paused;               /* server: the certificate callback has stopped the handshake */
     uint8_t domain[TLS_DIGEST_BYTES];
 };
 

@@ -44,6 +44,8 @@ struct tls_accept {
     const uint8_t *domain;
     bool h2;   /* ALPN: h2 is taken before http/1.1 */
     bool acme; /* ALPN: select acme-tls/1, which the client has offered */
+    /* A full handshake stops with RC_BUSY before its key exchange and signature. */
+    bool pauses;
 };
 
 /*

@@ -183,18 +183,38 @@ static int on_alpn(SSL *ssl, const unsigned char **out, unsigned char *out_len,
     return SSL_TLSEXT_ERR_OK;
 }
 
+/* OpenSSL calls this for a full handshake only, after it has looked at the ticket. The callbacks
+ * that follow until the flight is written may run on another thread, so they must not use the
+ * tls_lib's caches. */
+static int on_certificate(SSL *ssl, void *arg)
+{
+    (void)arg;
+    struct tls_session *own = SSL_get_app_data(ssl);
+    own->paused = own->pauses && !own->paused;
+    return own->paused ? -1 : 1;
+}
+
+static bool is_leaf_of(const struct tls_pair *pair, const X509 *leaf)
+{
+    unsigned char *der = NULL;
+    int len = leaf != NULL ? i2d_X509(leaf, &der) : 0;
+    bool same = len > 0 && (size_t)len == pair->chain_len[0] &&
+                memcmp(der, pair->chain[0], (size_t)len) == 0;
+    OPENSSL_free(der);
+    return same;
+}
+
 /* The response for the leaf that was chosen, if there is one. */
 static int on_status(SSL *ssl, void *arg)
 {
     (void)arg;
     const struct tls_session *own = SSL_get_app_data(ssl);
     const X509 *leaf = SSL_get_certificate(ssl);
-    const struct tls_item *item = own->cert != NULL ? tls_lib_cert(own->lib, own->cert) : NULL;
-    for (size_t i = 0; item != NULL && i < item->pair_count; i++) {
+    for (size_t i = 0; own->cert != NULL && i < own->cert->pair_count; i++) {
         const struct tls_pair *pair = &own->cert->pairs[i];
         if (pair->ocsp == NULL ||
             !tls_period_has(pair->stapled, (int64_t)(time_wall_ms() / 1000)) ||
-            X509_cmp(item->pairs[i].leaf, leaf) != 0) {
+            !is_leaf_of(pair, leaf)) {
             continue;
         }
         void *copy = OPENSSL_memdup(pair->ocsp, pair->ocsp_len);
@@ -241,6 +261,7 @@ SSL_CTX *tls_make_server(struct tls_lib *lib, const struct tls_policy *policy)
     }
     (void)SSL_CTX_set_session_cache_mode(ctx, SSL_SESS_CACHE_OFF); /* returns the old mode */
     (void)SSL_CTX_set_tlsext_ticket_key_evp_cb(ctx, tls_ticket_callback);
+    SSL_CTX_set_cert_cb(ctx, on_certificate, NULL);
     SSL_CTX_set_alpn_select_cb(ctx, on_alpn, NULL);
     (void)SSL_CTX_set_tlsext_status_cb(ctx, on_status);
     if (lib->config.keylog_fd >= 0) {

@@ -77,6 +77,10 @@
     X(STAT_TLS_FAILED, "skein_tls_handshakes_total", "result=\"failed\"", "")                      \
     X(STAT_TLS_PAUSED, "skein_tls_handshake_pauses_total", "",                                     \
       "Times that accepting paused at limits.handshakes")                                          \
+    X(STAT_TLS_OFFLOADED, "skein_tls_handshakes_offloaded_total", "",                              \
+      "ClientHellos that a worker's low-priority handshake thread processed")                      \
+    X(STAT_TLS_STARVED, "skein_tls_handshake_takeovers_total", "",                                 \
+      "Times that a worker took over because its handshake thread got too little CPU time")        \
     X(STAT_TLS_HELLO_FAULT, "skein_tls_hello_faults_total", "reason=\"malformed\"",                \
       "Connections on TLS listeners that ended before a handshake")                                \
     X(STAT_TLS_HELLO_NONE, "skein_tls_hello_faults_total", "reason=\"empty\"", "")                 \

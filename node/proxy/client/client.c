@@ -212,7 +212,6 @@ static void begin_exchange(struct client *client, const char *bytes,
         .note = note,
         .table = client->noted ? note->table : client->acceptor->table,
         .bindings = &client->bindings,
-        .established = client->tls == NULL || !client->tls->fresh,
     };
     if (UNLIKELY(head->host.len == 0)) {
         exchange_start_without_host(worker, &client->side, &request);

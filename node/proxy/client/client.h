@@ -120,6 +120,10 @@ struct client_secure {
 void client_accept_tls(struct worker *worker, const struct client_origin *origin,
                        const struct client_secure *secure, const char *bytes, size_t len);
 
+/* Is the oldest client connection plaintext, or TLS and older than a second? If not, the handshake
+ * thread would only add context switches. */
+bool client_any_established(struct worker *worker);
+
 /* Before the next poll: read those that were accepted in this turn. */
 void client_read_fresh(struct worker *worker);
 

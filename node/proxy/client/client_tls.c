@@ -32,25 +32,27 @@ void client_tls_opened(struct client *client)
 void client_tls_closed(struct client *client)
 {
     const struct client_tls *tls = client->tls;
-    const struct tls_engine *eng = tls->engine;
     if (!tls->counted) {
         return;
     }
-    enum shake_failure failure = tls->failure;
-    if (failure == SHAKE_NONE) {
-        failure = shake_of(tls_engine_failure(eng), tls_engine_peer_alert(eng));
+    struct shake_end end = {
+        .acceptor = client->acceptor,
+        .client = &client->addr,
+        .server_name = tls->server_name,
+        .failure = tls->failure != SHAKE_NONE ? tls->failure : SHAKE_CLOSED,
+        .start_ns = tls->start_ns,
+    };
+    if (!client->sock.tls->offloaded) {
+        const struct tls_engine *eng = tls->engine;
+        const char *verify = tls_engine_verify_text(eng);
+        end.tls = tls;
+        end.why = verify[0] != '\0' ? verify : tls_engine_error(eng);
+        if (tls->failure == SHAKE_NONE) {
+            end.failure = shake_of(tls_engine_failure(eng), tls_engine_peer_alert(eng));
+        }
     }
-    const char *verify = tls_engine_verify_text(eng);
     end_handshake(client, STAT_TLS_FAILED);
-    shake_failed(client->sock.worker, &(const struct shake_end){
-                                          .acceptor = client->acceptor,
-                                          .client = &client->addr,
-                                          .tls = tls,
-                                          .server_name = tls->server_name,
-                                          .why = verify[0] != '\0' ? verify : tls_engine_error(eng),
-                                          .failure = failure,
-                                          .start_ns = tls->start_ns,
-                                      });
+    shake_failed(client->sock.worker, &end);
 }
 
 void client_give_up(struct client *client, enum shake_failure failure)
@@ -67,6 +69,14 @@ void client_tls_first_request(struct client *client)
     client->tls->fresh = false;
     worker_deadline(client->sock.worker, &client->timer,
                     MIN(client->client_ms, (uint32_t)CLIENT_TICKET_MS));
+}
+
+bool client_any_established(struct worker *worker)
+{
+    enum { ESTABLISHED_NS = 1000 * 1000 * 1000 };
+    const struct client *oldest = worker->clients;
+    return oldest != NULL &&
+           (oldest->tls == NULL || worker_turn_ns(worker) - oldest->tls->start_ns > ESTABLISHED_NS);
 }
 
 static struct client_tls *make(struct worker *worker, const struct client_secure *secure)

@@ -231,7 +231,6 @@ void h2_stream_request(struct h2_stream *stream, bool body)
         .table = client->acceptor->table,
         .arrival = client->over ? ARRIVED_OVER : ARRIVED_DIRECTLY,
         .bindings = &client->bindings,
-        .established = stream->id > 1,
     };
     exchange_start(worker, &stream->side, &request);
     if (stream->side.exchange != NULL) {

@@ -39,9 +39,6 @@ void exchange_start(struct worker *worker, struct client_side *side,
     buf_init(&exchange->trailers, WORKER_SCRATCH_BYTES);
     side->exchange = exchange;
     in_flight_begin(&worker->io.poller.in_flight, &exchange->awaited);
-    if (request->established) {
-        exchange->pace_mark = handshake_pace_request(&worker->handshake_pace);
-    }
     stat_add(&worker->stats, STAT_REQUESTS, 1);
     if ((request->message.head->present & H1_BIT(H1_CONTENT_TYPE)) != 0) {
         /* gRPC errors have status 200, which must not reach a cache or an auth subrequest. */
@@ -81,7 +78,6 @@ static void exchange_over(struct exchange *exchange)
         exchange->upstream->exchange = NULL;
     }
     in_flight_end(&worker->io.poller.in_flight, &exchange->awaited);
-    handshake_pace_response(&worker->handshake_pace, exchange->pace_mark);
     exchange_account(exchange);
     place_cancel(&exchange->waiter);
     if (UNLIKELY(exchange->wishes)) {

@@ -150,7 +150,6 @@ struct exchange {
     uint64_t head_ns;      /* of its response */
     uint64_t head_turn;    /* the loop's at head_ns */
     struct in_flight_mark awaited;
-    uint64_t pace_mark; /* see handshake_pace_request */
     uint64_t bytes_in;
     uint64_t bytes_out;
     uint16_t status; /* 0: none was sent */
@@ -227,7 +226,6 @@ struct exchange_request {
     enum exchange_arrival arrival;
     const struct hop_note *note;   /* with ARRIVED_NOTED */
     struct binding_list *bindings; /* of the client connection */
-    bool established;              /* it is not the first request after a TLS handshake */
 };
 
 /* A request that never became an exchange. */

@@ -198,6 +198,7 @@ void io_loop_init(struct io_loop *io, const struct io_loop_ops *ops)
     io->tasks.end = &io->tasks.first;
     io->last.end = &io->last.first;
     poller_init(&io->poller);
+    handshake_thread_init(io);
     wheel_init(&io->wheel, io->now_ms);
     rng_init(&io->rng, rng_secret_u64());
     buf_init(&io->cipher, SOCK_TLS_CIPHER_MAX);
@@ -240,6 +241,7 @@ void io_loop_stop(struct io_loop *io)
 void io_loop_deinit(struct io_loop *io)
 {
     loop_close_clean(&io->loop);
+    handshake_thread_deinit(io);
     poller_deinit(&io->poller);
     buf_deinit(&io->cipher);
     buf_deinit(&io->plain);

@@ -9,6 +9,7 @@
 #include "node/base/buf.h"
 #include "node/base/rng.h"
 #include "node/net/mailbox.h"
+#include "node/proxy/io/handshake_thread.h"
 #include "node/proxy/io/poller.h"
 #include "node/proxy/io/sock.h"
 #include "node/proxy/io/wheel.h"
@@ -60,6 +61,7 @@ struct io_loop {
     uv_timer_t ticker;
     struct mailbox box;
     atomic_bool has_mail; /* only a hint to return to libuv early */
+    struct handshake_thread handshakes;
 };
 
 /* A worker begins with its loop. Below node/proxy/worker the rest of it is opaque. */

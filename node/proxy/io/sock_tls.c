@@ -62,7 +62,11 @@ void sock_tls_free(struct sock *sock)
 {
     if (sock->tls != NULL) {
         chunkq_clear(&io_loop_of(sock->worker)->chunks, &sock->tls->plain);
-        tls_engine_free(sock->tls->engine);
+        if (UNLIKELY(sock->tls->offloaded)) {
+            handshake_thread_abandon(io_loop_of(sock->worker), sock);
+        } else {
+            tls_engine_free(sock->tls->engine);
+        }
         MEM_FREE(sock->tls);
     }
 }
@@ -103,6 +107,7 @@ void sock_tls_input(struct sock *sock, const char *bytes, size_t len)
     struct io_loop *io = io_loop_of(sock->worker);
     struct buf *plain = &io->plain;
     int rc = RC_FULL;
+    ASSERT(!tls->offloaded);
     for (size_t off = 0; rc == RC_FULL && !sock->closing;) {
         size_t used = 0;
         rc = tls_engine_feed(tls->engine, (const uint8_t *)bytes + off, len - off, &used, plain);
@@ -110,6 +115,14 @@ void sock_tls_input(struct sock *sock, const char *bytes, size_t len)
         stage_cipher(sock);
         note_open(sock);
         deliver(sock, plain);
+        if (UNLIKELY(rc == RC_BUSY)) {
+            if (off == len && handshake_thread_take(io, sock)) {
+                tls->offloaded = true;
+                sock_pause(sock);
+                return;
+            }
+            rc = RC_FULL;
+        }
     }
     if (sock->closing) {
         return;
@@ -127,6 +140,14 @@ void sock_tls_input(struct sock *sock, const char *bytes, size_t len)
         sock->write_dead = true;
         sock->ops->on_error(sock, EPROTO);
     }
+}
+
+void sock_tls_continue(struct sock *sock)
+{
+    sock->tls->offloaded = false;
+    stage_cipher(sock);
+    sock_resume(sock);
+    sock_tls_input(sock, "", 0);
 }
 
 /* ---- out ---- */

@@ -31,6 +31,7 @@ struct sock_tls {
     bool opened : 1;           /* the handshake is done, and the owner knows */
     bool end : 1;              /* close_notify is wanted behind what is staged */
     bool ended : 1;            /* it was said */
+    bool offloaded : 1;        /* the handshake thread has the engine, so nothing may use it */
 };
 
 /*
@@ -53,6 +54,9 @@ static inline bool sock_tls_is_open(const struct sock *sock)
 {
     return sock->tls == NULL || sock->tls->opened;
 }
+
+/* For the handshake thread, which has returned the engine. */
+void sock_tls_continue(struct sock *sock);
 
 /* ---- for sock.c ---- */
 

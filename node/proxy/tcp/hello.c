@@ -142,6 +142,7 @@ static void terminate(struct worker *worker, const struct arrival *arrival,
         .policy = plan->policy,
         .cert = plan->cert,
         .acme = plan->acme,
+        .pauses = worker->tcps != NULL || client_any_established(worker),
         .domain = plan->tickets ? domain : NULL,
         .h2 =
             host_offers_http2(plan->host != NULL ? plan->host->tls : NULL, worker_defaults(worker)),

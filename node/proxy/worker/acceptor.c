@@ -107,6 +107,14 @@ static bool accept_one(struct acceptor *acceptor)
     return true;
 }
 
+/* A level-triggered listener would keep the worker busy, which starves the handshake thread. */
+static void hold(struct acceptor *acceptor)
+{
+    acceptor->held = true;
+    LL_PREPEND2(acceptor->worker->held, acceptor, next_held);
+    poller_remove(&acceptor->worker->io.poller, acceptor->fd, &acceptor->item);
+}
+
 static void on_events(struct poller_item *item, uint32_t events)
 {
     (void)events; /* an error shows in accept */
@@ -120,6 +128,10 @@ static void on_events(struct poller_item *item, uint32_t events)
     acceptor->budget = follows ? MIN(acceptor->budget * 2, (uint32_t)ACCEPTS_PER_EVENT) : 1;
     acceptor->last_turn = worker->io.turn;
     if (acceptor->tls) {
+        if (handshake_thread_is_full(&worker->io.handshakes)) {
+            hold(acceptor);
+            return;
+        }
         uint64_t allowance = handshake_pace_allowance(&worker->handshake_pace, uv_hrtime(),
                                                       poller_batch_size(&worker->io.poller) - 1);
         if (allowance == 0) {
@@ -192,6 +204,16 @@ void acceptor_resume(struct acceptor *acceptor)
     }
 }
 
+void acceptor_release_held(struct worker *worker)
+{
+    while (worker->held != NULL && !handshake_thread_is_full(&worker->io.handshakes)) {
+        struct acceptor *acceptor = worker->held;
+        worker->held = acceptor->next_held;
+        acceptor->held = false;
+        acceptor_watch(acceptor);
+    }
+}
+
 /* HTTP's are embedded in what outlives the loop. */
 static void on_gone(struct task *task)
 {
@@ -208,6 +230,9 @@ void acceptor_abandon(struct acceptor *acceptor)
     acceptor->worker->tcp_listeners -=
         acceptor->tcp != NULL || acceptor->table != PROXY_TABLE_DEFAULT;
     DL_DELETE(acceptor->worker->listening, acceptor);
+    if (acceptor->held) {
+        LL_DELETE2(acceptor->worker->held, acceptor, next_held);
+    }
     poller_remove(&acceptor->worker->io.poller, acceptor->fd, &acceptor->item);
     worker_defer(acceptor->worker, &acceptor->gone, on_gone);
     /* At once: what is queued from here on would be reset by the close. */

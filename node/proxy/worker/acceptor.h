@@ -26,6 +26,7 @@ struct acceptor {
     struct worker *worker;
     struct acceptor *prev; /* utlist: the worker's */
     struct acceptor *next;
+    struct acceptor *next_held;
     struct tcp_port *tcp; /* NULL: for HTTP; a reference from start until it is closed */
     uint64_t table;       /* the route table of its connections */
     enum proxy_greeting greeting;
@@ -38,6 +39,7 @@ struct acceptor {
     uint32_t patience;        /* events to take one connection each: looking for more failed */
     uint64_t last_turn;       /* of the loop, that had an event */
     bool paused;
+    bool held; /* not watched, because the handshake thread has enough work */
     bool closed;
 
     struct shake_counts *shakes; /* owned by who made it; NULL: it has no TLS */
@@ -65,6 +67,9 @@ void acceptor_start(struct acceptor *acceptor, struct worker *worker);
 void acceptor_defer(struct acceptor *acceptor, bool on);
 void acceptor_pause(struct acceptor *acceptor);
 void acceptor_resume(struct acceptor *acceptor);
+
+/* Call at the end of a turn while worker->held is not empty. */
+void acceptor_release_held(struct worker *worker);
 
 /* Accept what is queued already (up to the limit), then close. Idempotent. */
 void acceptor_close(struct acceptor *acceptor);

@@ -83,6 +83,7 @@ struct worker {
     size_t acceptor_count;
     struct listener_slot *closed_slots;
     struct acceptor *listening;  /* utlist: all that accept, those of TCP ports too */
+    struct acceptor *held;       /* utlist: those that wait for the handshake thread */
     bool accepting_paused;       /* some of them are paused */
     struct client *clients;      /* utlist: all that are open */
     struct upstream *upstreams;  /* utlist: all that are open */

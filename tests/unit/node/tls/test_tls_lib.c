@@ -11,6 +11,7 @@
 #include "node/tls/tls_lib_int.h"
 
 #include <openssl/ssl.h>
+#include <pthread.h>
 
 enum { CIPHER_CAP = 200000, PLAIN_CAP = 100000 };
 
@@ -326,6 +327,63 @@ static void test_connections_do_not_mix(void **state)
     }
     tls_target_unref(target);
     end(&stage);
+}
+
+static void *run_step(void *step)
+{
+    tls_step_run(step);
+    return NULL;
+}
+
+/* Feeds the ClientHello, and has another thread run the step unless it is `skipped`. */
+static int respond_in_a_step(struct pair *pair, bool skipped)
+{
+    size_t used = 0;
+    pthread_t thread;
+    assert_int_equal(hand_over(&pair->to_server, pair->server, &pair->server_plain, 0), RC_BUSY);
+    struct tls_step *step = tls_step_begin(pair->server);
+    if (!skipped) {
+        assert_int_equal(pthread_create(&thread, NULL, run_step, step), 0);
+        assert_int_equal(pthread_join(thread, NULL), 0);
+    }
+    assert_int_equal(pair->to_client.len, 0);
+    assert_ptr_equal(tls_step_end(step), pair->server);
+    assert_int_equal(pair->to_client.len == 0, skipped);
+    return tls_engine_feed(pair->server, NULL, 0, &used, &pair->server_plain);
+}
+
+static void test_only_full_handshakes_pause(void **state)
+{
+    (void)state;
+    for (int i = 0; i < 4; i++) {
+        struct stage stage;
+        struct pair pair;
+        struct tls_resume resume = {0};
+        begin(&stage);
+        stage.suites = i < 2 ? NULL : "ECDHE+AESGCM";
+        struct tls_target *target = target_of(&stage, "a.test", TLS_VERIFY_FULL, NULL);
+        struct tls_accept accept = plain_accept(&stage);
+        accept.pauses = true;
+        open_pair(&pair, &stage, 0, &accept, target, &resume);
+        assert_int_equal(respond_in_a_step(&pair, i % 2 == 0), RC_OK);
+        talk(&pair);
+        close_pair(&pair);
+
+        open_pair(&pair, &stage, 0, &accept, target, &resume);
+        assert_int_equal(hand_over(&pair.to_server, pair.server, &pair.server_plain, 0), RC_OK);
+        talk(&pair);
+        close_pair(&pair);
+
+        stage.suites = "ECDHE-RSA-AES128-GCM-SHA256"; /* the certificate has an ECDSA key */
+        open_pair(&pair, &stage, 0, &accept, target, NULL);
+        assert_int_equal(respond_in_a_step(&pair, i % 2 == 0), RC_PEER);
+        assert_int_equal(hand_over(&pair.to_client, pair.client, &pair.client_plain, 0), RC_PEER);
+        assert_int_equal(tls_engine_peer_alert(pair.client), SSL_AD_HANDSHAKE_FAILURE);
+        close_pair(&pair);
+        tls_resume_clear(&resume);
+        tls_target_unref(target);
+        end(&stage);
+    }
 }
 
 static void test_trust(void **state)
@@ -649,6 +707,7 @@ int main(void)
         cmocka_unit_test(test_bytes_may_be_split_anywhere),
         cmocka_unit_test(test_the_protocol_is_what_both_speak),
         cmocka_unit_test(test_connections_do_not_mix),
+        cmocka_unit_test(test_only_full_handshakes_pause),
         cmocka_unit_test(test_trust),
         cmocka_unit_test(test_a_ticket_of_one_node_resumes_on_another),
         cmocka_unit_test(test_one_ticket_serves_connections_of_the_same_time),

@@ -48,58 +48,12 @@ static void test_a_stall_does_not_block_handshakes(void **state)
     assert_int_equal(handshake_pace_allowance(&pace, 9006 * ms, 1), 1);
 }
 
-static void test_a_handshake_waits_for_all_recent_responses(void **state)
-{
-    (void)state;
-    struct handshake_pace pace = {.accepted = 1};
-    uint64_t old = handshake_pace_request(&pace);
-    handshake_pace_record(&pace, 0, 3 * ms);
-    assert_int_equal(handshake_pace_allowance(&pace, 3 * ms, 0), 1);
-    uint64_t first = handshake_pace_request(&pace);
-    uint64_t second = handshake_pace_request(&pace);
-    handshake_pace_response(&pace, 0);
-    handshake_pace_response(&pace, old);
-    handshake_pace_response(&pace, second);
-    assert_int_equal(handshake_pace_allowance(&pace, 6 * ms - 1, 0), 0);
-    assert_int_equal(handshake_pace_allowance(&pace, 6 * ms, 0), 1); /* half of the time */
-    handshake_pace_response(&pace, first);
-    assert_int_equal(handshake_pace_allowance(&pace, 4 * ms, 0), 1);
-}
-
-/* Returns how many of 160 handshakes waited. */
-static int count_waits(struct handshake_pace *pace, bool responds)
-{
-    int waits = 0;
-    for (int i = 0; i < 160; i++) {
-        uint64_t now = pace->ended_ns;
-        uint64_t mark = handshake_pace_request(pace);
-        bool waited = handshake_pace_allowance(pace, now, 0) == 0;
-        waits += waited;
-        if (waited && responds) {
-            handshake_pace_response(pace, mark);
-        }
-        pace->accepted = 1;
-        handshake_pace_record(pace, now, now + ms);
-    }
-    return waits;
-}
-
-static void test_slow_endpoints_end_the_waits(void **state)
-{
-    (void)state;
-    struct handshake_pace pace = {.cost_ns = ms};
-    assert_int_equal(count_waits(&pace, false), 13);
-    assert_int_equal(count_waits(&pace, true), 160);
-}
-
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_handshakes_yield_for_as_long_as_they_took),
         cmocka_unit_test(test_cheap_handshakes_run_in_groups),
         cmocka_unit_test(test_rsa_handshakes_run_alone_on_a_fast_cpu),
-        cmocka_unit_test(test_a_handshake_waits_for_all_recent_responses),
-        cmocka_unit_test(test_slow_endpoints_end_the_waits),
         cmocka_unit_test(test_a_stall_does_not_block_handshakes),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,0 +1,196 @@
+"""Frequent full TLS handshakes run on a low-priority thread, and clients see no difference.
+
+covers: node/proxy/io/handshake_thread.c
+"""
+
+import base64
+import contextlib
+import os
+import socket
+import ssl
+import subprocess
+import sys
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import pytest
+from cryptography.hazmat.primitives.asymmetric import rsa
+
+from support.wait import SLOW, until
+from support.x509 import Site, edge, issue, ocsp_response
+
+HOST = "a.example.test"
+OFFLOADED = "skein_tls_handshakes_offloaded_total"
+TAKEOVERS = "skein_tls_handshake_takeovers_total"
+pytestmark = [pytest.mark.smoke, pytest.mark.alone]  # other tests would starve the thread
+
+
+@pytest.fixture(name="site")
+def fixture_site(make_cluster, make_origin):
+    site = Site(make_cluster(1, workers=1)[0], make_origin("origin"))
+    site.leaf = issue(HOST, site.intermediate, key=rsa.generate_private_key(65537, 2048))
+    site.apply(site.leaf.document(), settings())
+    return site
+
+
+@pytest.fixture(name="established")
+def fixture_established(site):
+    with socket.create_connection(("127.0.0.1", site.node.http_port), 10 * SLOW) as sock:
+        sock.sendall(b"GET / HTTP/1.1\r\nHost: other.test\r\n\r\n")
+        assert sock.recv(4096).startswith(b"HTTP/1.1 404")
+        yield
+
+
+def settings(**spec):
+    return {"kind": "Settings", "metadata": {"name": "default"}, "spec": {"timeouts": {"client": "10m"}, **spec}}
+
+
+def context_for(site, version=ssl.TLSVersion.TLSv1_3, alpn=("http/1.1",)):
+    context = ssl.create_default_context(cadata=site.root.pem)
+    context.minimum_version = context.maximum_version = version
+    context.set_alpn_protocols(alpn)
+    return context
+
+
+def connect(site, context, session=None):
+    with socket.create_connection(("127.0.0.1", site.port), 20 * SLOW) as sock:
+        return context.wrap_socket(sock, server_hostname=HOST, session=session)
+
+
+def fetch(site, context, session=None):
+    with connect(site, context, session) as sock:
+        sock.sendall(f"GET / HTTP/1.1\r\nHost: {HOST}\r\nConnection: close\r\n\r\n".encode())
+        with sock.makefile("rb") as reader:
+            assert reader.read().startswith(b"HTTP/1.1 200")
+        assert sock.session_reused == (session is not None)
+        return sock.session
+
+
+def repeat_until(site, metric, action, growth=5, clients=16):
+    """Runs the action from several clients at once until the metric has grown. A busy machine takes longer."""
+    goal = site.node.api.metric(metric) + growth
+    deadline = time.monotonic() + 120 * SLOW
+    with ThreadPoolExecutor(clients) as pool:
+        while site.node.api.metric(metric) < goal:
+            assert time.monotonic() < deadline, f"{metric} did not reach {goal}"
+            list(pool.map(lambda _: action(), range(2 * clients)))
+
+
+def threads(node):
+    tasks = Path(f"/proc/{node.process.pid}/task")
+    return {path.read_text().strip(): int(path.parent.name) for path in tasks.glob("*/comm")}
+
+
+@contextlib.contextmanager
+def in_background(action):
+    """Repeats the action from 16 clients and ignores its connection errors."""
+    done = threading.Event()
+
+    def run():
+        while not done.is_set():
+            try:
+                action()
+            except OSError:
+                done.wait(0.001)
+
+    with ThreadPoolExecutor(16) as pool:
+        clients = [pool.submit(run) for _ in range(16)]
+        try:
+            yield
+        finally:
+            done.set()
+    for client in clients:
+        client.result()
+
+
+@contextlib.contextmanager
+def starved(node):
+    """Puts the handshake thread on a CPU that a normal process keeps busy."""
+    cpu = {min(os.sched_getaffinity(0))}
+    spin = "import time\nend = time.time() + 120\nwhile time.time() < end: pass"
+    with subprocess.Popen([sys.executable, "-c", spin]) as rival:
+        try:
+            os.sched_setaffinity(rival.pid, cpu)
+            os.sched_setaffinity(threads(node)["handshake-0"], cpu)
+            yield
+        finally:
+            rival.kill()
+
+
+def test_a_single_client_needs_no_thread(site):
+    context = context_for(site)
+    for _ in range(20):
+        fetch(site, context)
+    assert site.node.api.metric(OFFLOADED) == 0
+    assert "handshake-0" not in threads(site.node)
+
+
+@pytest.mark.usefixtures("established")
+@pytest.mark.parametrize("version", [ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3], ids=["1.2", "1.3"])
+def test_mtls_alpn_and_resumption(site, version):
+    client = issue("client", site.root)
+    site.apply(settings(tls={"clientAuth": {"policy": "Required", "ca": site.root.pem}}), edge(tickets=True))
+    context, http2 = context_for(site, version), context_for(site, version, ["h2", "http/1.1"])
+    for each in (context, http2):
+        each.load_cert_chain(site.file("client.pem", client.chain + client.key_pem))
+
+    def visit():
+        fetch(site, context, fetch(site, context))
+        with connect(site, http2) as sock:
+            assert sock.selected_alpn_protocol() == "h2"
+            assert sock.recv(9)[3] == 4  # SETTINGS
+
+    repeat_until(site, OFFLOADED, visit)
+    assert site.node.api.metrics()['skein_tls_handshakes_total{result="failed"}'] == 0
+    ids = threads(site.node)
+    nice = os.getpriority(os.PRIO_PROCESS, site.node.process.pid)
+    assert os.getpriority(os.PRIO_PROCESS, ids["worker-0"]) == nice
+    assert os.getpriority(os.PRIO_PROCESS, ids["handshake-0"]) == min(nice + 15, 19)
+
+
+@pytest.mark.usefixtures("established")
+def test_stapling_after_a_hello_retry_request(site):
+    der = ocsp_response(site.leaf, site.intermediate, site.intermediate)
+    site.apply(site.leaf.document(ocsp=base64.b64encode(der).decode()))
+    command = ["openssl", "s_client", "-status", "-msg", "-groups", "ffdhe2048:P-256", "-servername", HOST,
+               f"127.0.0.1:{site.port}"]
+
+    def visit():
+        text = subprocess.run(command, input="", capture_output=True, text=True, check=True, timeout=60).stdout
+        assert text.count("ClientHello") == 2 and "Cert Status: good" in text
+
+    repeat_until(site, OFFLOADED, visit, clients=1)
+
+
+@pytest.mark.usefixtures("established")
+def test_a_failure_on_the_thread_reaches_the_client(site):
+    context = context_for(site, ssl.TLSVersion.TLSv1_2)
+    context.set_ciphers("ECDHE-ECDSA-AES128-GCM-SHA256")  # the certificate has an RSA key
+
+    def visit():
+        with pytest.raises(ssl.SSLError, match="ALERT_HANDSHAKE_FAILURE"):
+            connect(site, context)
+
+    repeat_until(site, OFFLOADED, visit)
+    until(lambda: site.node.api.metric("skein_listener_tls_handshakes") == 0, "no handshake is left")
+    assert site.node.api.metrics()['skein_tls_handshakes_total{result="failed"}'] >= site.node.api.metric(OFFLOADED)
+
+
+@pytest.mark.usefixtures("established")
+def test_the_worker_takes_over_from_a_starved_thread(site):
+    context = context_for(site)
+    repeat_until(site, OFFLOADED, lambda: fetch(site, context), 1)
+    with starved(site.node):
+        repeat_until(site, TAKEOVERS, lambda: fetch(site, context), 2)
+    repeat_until(site, OFFLOADED, lambda: fetch(site, context))
+
+
+@pytest.mark.usefixtures("established")
+def test_a_node_stops_while_jobs_are_pending(site):
+    context = context_for(site)
+    with in_background(lambda: connect(site, context).close()):
+        until(lambda: site.node.api.metric(OFFLOADED) >= 5, "the thread is busy", 120)
+        site.node.end()
+    assert site.node.faults() is None
