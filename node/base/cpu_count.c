@@ -87,11 +87,27 @@ size_t cpu_count_quota(const char *membership, const char *mount)
     return lowest;
 }
 
-size_t cpu_count(void)
+static size_t allowed_cpus(void)
 {
     cpu_set_t set;
     long allowed = sched_getaffinity(0, sizeof(set), &set) == 0 ? CPU_COUNT(&set)
                                                                 : sysconf(_SC_NPROCESSORS_ONLN);
-    size_t quota = cpu_count_quota("/proc/self/cgroup", "/sys/fs/cgroup");
-    return allowed > 0 ? MIN((size_t)allowed, quota) : 1;
+    return allowed > 0 ? (size_t)allowed : 1;
+}
+
+static size_t own_quota(void)
+{
+    return cpu_count_quota("/proc/self/cgroup", "/sys/fs/cgroup");
+}
+
+size_t cpu_count(void)
+{
+    size_t allowed = allowed_cpus(), quota = own_quota();
+    return MIN(allowed, quota);
+}
+
+bool cpu_count_is_throttled(size_t threads)
+{
+    size_t allowed = allowed_cpus();
+    return own_quota() < MIN(allowed, threads);
 }

@@ -5,10 +5,14 @@
 #ifndef SKEIN_NODE_BASE_CPU_COUNT_H
 #define SKEIN_NODE_BASE_CPU_COUNT_H
 
+#include <stdbool.h>
 #include <stddef.h>
 
 /* The smaller of the CPU affinity and the cgroup quota; at least 1. */
 size_t cpu_count(void);
+
+/* Would so many busy threads exhaust the cgroup quota? The kernel then stops all threads. */
+bool cpu_count_is_throttled(size_t threads);
 
 /*
  * The lowest CPU quota of a process's cgroup (v1 or v2) and its ancestors, rounded up to whole

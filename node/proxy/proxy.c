@@ -30,8 +30,8 @@
 #include <unistd.h>
 
 enum {
-    FILES_RESERVED = 256, /* for everything but traffic */
-    FILES_PER_WORKER = 8, /* its event loop and HTTP listeners */
+    FILES_RESERVED = 256,  /* for everything but traffic */
+    FILES_PER_WORKER = 10, /* its event loop and HTTP listeners */
     FILES_WANTED = 1 << 20,
     FILES_MIN = 40,
 };
@@ -399,6 +399,7 @@ int proxy_start(const struct proxy_config *config, struct proxy **ret_proxy, str
     (void)signal(SIGPIPE, SIG_IGN); /* libuv writes without MSG_NOSIGNAL; errors tell */
     for (size_t i = 0; i < workers; i++) {
         worker_make(proxy, i, files / 5 / workers, fds);
+        proxy->workers[i]->io.handshakes.disabled = cpu_count_is_throttled(2 * workers);
     }
 out:
     mem_free(fds);

@@ -5,7 +5,8 @@
  *
  * Thread: a library and its connections belong to one thread; descriptions (policy, target, cert)
  * may be shared. Nothing blocks; building a context or parsing a certificate costs less than a
- * handshake.
+ * handshake. The one exception is a tls_step (tls_engine.h), which runs some callbacks of a
+ * server's handshake on another thread.
  */
 #ifndef SKEIN_NODE_TLS_TLS_LIB_H
 #define SKEIN_NODE_TLS_TLS_LIB_H

@@ -5,6 +5,7 @@ covers: node/proxy/io/handshake_thread.c
 
 import base64
 import contextlib
+import copy
 import os
 import socket
 import ssl
@@ -18,6 +19,8 @@ from pathlib import Path
 import pytest
 from cryptography.hazmat.primitives.asymmetric import rsa
 
+from support.mounts import own_mounts
+from support.ports import free_port
 from support.wait import SLOW, until
 from support.x509 import Site, edge, issue, ocsp_response
 
@@ -68,6 +71,21 @@ def fetch(site, context, session=None):
         return sock.session
 
 
+def hello_sender(site):
+    """Returns an action that costs the node far more than the test, so that jobs are always pending."""
+    wire = ssl.MemoryBIO()
+    with contextlib.suppress(ssl.SSLWantReadError):
+        context_for(site).wrap_bio(ssl.MemoryBIO(), wire, server_hostname=HOST).do_handshake()
+    hello = wire.read()
+
+    def send():
+        with socket.create_connection(("127.0.0.1", site.port), 20 * SLOW) as sock:
+            sock.sendall(hello)
+            sock.recv(1)
+
+    return send
+
+
 def repeat_until(site, metric, action, growth=5, clients=16):
     """Runs the action from several clients at once until the metric has grown. A busy machine takes longer."""
     goal = site.node.api.metric(metric) + growth
@@ -109,7 +127,7 @@ def in_background(action):
 def starved(node):
     """Puts the handshake thread on a CPU that a normal process keeps busy."""
     cpu = {min(os.sched_getaffinity(0))}
-    spin = "import time\nend = time.time() + 120\nwhile time.time() < end: pass"
+    spin = f"import time\nend = time.time() + {120 * SLOW}\nwhile time.time() < end: pass"
     with subprocess.Popen([sys.executable, "-c", spin]) as rival:
         try:
             os.sched_setaffinity(rival.pid, cpu)
@@ -125,6 +143,28 @@ def test_a_single_client_needs_no_thread(site):
         fetch(site, context)
     assert site.node.api.metric(OFFLOADED) == 0
     assert "handshake-0" not in threads(site.node)
+
+
+@own_mounts
+@pytest.mark.parametrize("cpus", [1, 2])
+def test_a_cpu_quota_must_have_room_for_the_thread(make_cluster, make_origin, tmp_path, cpus):
+    cgroups, node = tmp_path / "cgroups", make_cluster(1, workers=1)[0]
+    (cgroups / "cpu").mkdir(parents=True)
+    for name, text in (("cpu.max", f"{cpus}00000 100000"), ("cpu/cpu.cfs_quota_us", f"{cpus}00000"),
+                       ("cpu/cpu.cfs_period_us", "100000")):
+        (cgroups / name).write_text(text)
+    wrapper = tmp_path / "skeind"
+    wrapper.write_text(f"""#!/bin/sh
+        exec unshare -m sh -c 'mount --bind {cgroups} /sys/fs/cgroup && exec "$@"' - {node.program} "$@" """)
+    wrapper.chmod(0o755)
+    node.program = str(wrapper)
+    site = Site(node, make_origin("origin"))
+    context = context_for(site)
+    with socket.create_connection(("127.0.0.1", node.http_port), 10 * SLOW) as sock:
+        sock.sendall(b"GET")
+        for _ in range(50):
+            fetch(site, context)
+    assert ("handshake-0" in threads(node)) == (cpus >= min(2, len(os.sched_getaffinity(0))))
 
 
 @pytest.mark.usefixtures("established")
@@ -188,9 +228,28 @@ def test_the_worker_takes_over_from_a_starved_thread(site):
 
 
 @pytest.mark.usefixtures("established")
-def test_a_node_stops_while_jobs_are_pending(site):
-    context = context_for(site)
-    with in_background(lambda: connect(site, context).close()):
+def test_connections_time_out_while_their_jobs_are_pending(site):
+    site.apply(settings(timeouts={"client": "10m", "clientHeader": "1ms"}))
+    timeouts = f'skein_listener_tls_failures_total{{listener="127.0.0.1:{site.port}",reason="timeout"}}'
+    with in_background(hello_sender(site)):
         until(lambda: site.node.api.metric(OFFLOADED) >= 5, "the thread is busy", 120)
+        until(lambda: site.node.api.metrics().get(timeouts, 0) >= 20, "handshakes time out", 120)
+    site.apply(settings())
+    fetch(site, context_for(site))
+    until(lambda: site.node.api.metric("skein_listener_tls_handshakes") == 0, "no handshake is left")
+
+
+@pytest.mark.usefixtures("established")
+def test_a_listener_and_the_node_stop_while_jobs_are_pending(site):
+    standard = hello_sender(copy.copy(site))
+    site.port = free_port()
+    spec = {"port": site.port, "protocol": "Https", "addresses": ["127.0.0.1"]}
+    site.apply({"kind": "Listener", "metadata": {"name": "extra"}, "spec": spec},
+               {**edge(), "spec": {**edge()["spec"], "listeners": ["default", "extra"]}})
+    with in_background(standard), in_background(hello_sender(site)):
+        repeat_until(site, OFFLOADED, lambda: time.sleep(0.01), clients=1)
+        until(lambda: fetch(site, context_for(site)), "the Listener serves")
+        site.node.api.call("DELETE", "/v1/listeners/extra", expect=200)
+        repeat_until(site, OFFLOADED, lambda: time.sleep(0.01), clients=1)
         site.node.end()
     assert site.node.faults() is None

@@ -5,7 +5,6 @@ name can be given other addresses while it runs.
 """
 
 import os
-import shutil
 import subprocess
 
 import pytest
@@ -15,18 +14,10 @@ from support.checked import Checked
 from support.client import Load
 from support.cluster import SKEIND, Cluster, _sanitizer_options
 from support.ports import free_port
+from support.mounts import can_mount, own_mounts
 from support.wait import until
 
 CHECK = {"type": "Http", "path": "/healthz", "interval": "100ms", "timeout": "5s"}
-
-
-def _can_unshare():
-    run = subprocess.run(["unshare", "-m", "mount", "--bind", "/etc/hosts", "/etc/hosts"],
-                         capture_output=True, check=False) if shutil.which("unshare") else None
-    return run is not None and run.returncode == 0
-
-
-own_hosts = pytest.mark.skipif(not _can_unshare(), reason="needs a mount namespace of its own")
 
 
 @pytest.fixture(scope="module")
@@ -35,7 +26,7 @@ def cluster_of_one(tmp_path_factory):
     node = cluster[0]
     node.hosts = os.path.join(cluster.folder, "hosts")
     write_hosts(node, {})
-    if _can_unshare():
+    if can_mount():
         start_with_hosts(node)
     else:
         node.start()
@@ -119,7 +110,7 @@ def test_localhost_and_a_name_that_is_not(node, unique, make_checked):
     assert node.api.metrics()['skein_dns_lookups_total{result="failed"}'] >= 1
 
 
-@own_hosts
+@own_mounts
 def test_a_name_has_many_addresses_and_they_change(node, unique, make_checked):
     port = free_port()
     origins = [make_checked(f"origin-{i}", host=f"127.0.0.{i}", port=port) for i in (2, 3, 4)]
@@ -155,7 +146,7 @@ def test_a_name_has_many_addresses_and_they_change(node, unique, make_checked):
     assert not load.lost, load.lost[:5]
 
 
-@own_hosts
+@own_mounts
 def test_a_hold_ends(node, unique, make_checked):
     origin = make_checked()
     name = f"held.{unique[:20].strip('-')}.test"
@@ -171,7 +162,7 @@ def test_a_hold_ends(node, unique, make_checked):
     until(lambda: node.get(host).status == 200, "it serves again", 20)
 
 
-@own_hosts
+@own_mounts
 def test_weight_and_state_go_to_each_address(node, unique, make_checked):
     port = free_port()
     two, three = (make_checked(f"origin-{i}", host=f"127.0.0.{i}", port=port) for i in (2, 3))
@@ -193,7 +184,7 @@ def test_weight_and_state_go_to_each_address(node, unique, make_checked):
     assert two.count and three.count
 
 
-@own_hosts
+@own_mounts
 def test_names_are_there_after_a_restart(cluster_of_one, node, unique, make_checked):
     origin = make_checked()
     name = f"again.{unique[:20].strip('-')}.test"
@@ -208,7 +199,7 @@ def test_names_are_there_after_a_restart(cluster_of_one, node, unique, make_chec
     assert answers == [200] * 5, "the first requests found no address"
 
 
-@own_hosts
+@own_mounts
 def test_peers_are_found_by_their_names(make_cluster):
     """A name that comes later, one of many addresses, and two nodes that both have moved."""
     cluster = make_cluster(2)
@@ -233,7 +224,7 @@ def test_peers_are_found_by_their_names(make_cluster):
     cluster.wait_ready()
 
 
-@own_hosts
+@own_mounts
 def test_container_name_with_underscores(node, unique, make_origin):
     port = make_origin("web").address.rsplit(":", 1)[1]
     write_hosts(node, {"shop_web_1": ["127.0.0.1"]})

@@ -38,6 +38,7 @@ void client_tls_closed(struct client *client)
     struct shake_end end = {
         .acceptor = client->acceptor,
         .client = &client->addr,
+        .began = true,
         .server_name = tls->server_name,
         .failure = tls->failure != SHAKE_NONE ? tls->failure : SHAKE_CLOSED,
         .start_ns = tls->start_ns,
@@ -45,7 +46,6 @@ void client_tls_closed(struct client *client)
     if (!client->sock.tls->offloaded) {
         const struct tls_engine *eng = tls->engine;
         const char *verify = tls_engine_verify_text(eng);
-        end.tls = tls;
         end.why = verify[0] != '\0' ? verify : tls_engine_error(eng);
         if (tls->failure == SHAKE_NONE) {
             end.failure = shake_of(tls_engine_failure(eng), tls_engine_peer_alert(eng));

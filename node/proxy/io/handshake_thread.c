@@ -141,6 +141,7 @@ void handshake_thread_watch(struct io_loop *io)
     for (uint32_t i = 0; i < HANDSHAKE_JOBS_MAX; i++) {
         if (claim(job_at(thread, i))) {
             finish(io, job_at(thread, i));
+            (void)eventfd_write(thread->done_fd, 1); /* a further turn, for the next job */
             return;
         }
     }
@@ -154,7 +155,8 @@ bool handshake_thread_take(struct io_loop *io, struct sock *sock)
     if (thread->pending == 0) {
         (void)check_share(thread, now_ns); /* nothing watched the last job's lag */
     }
-    if (!handshake_share_offloads(&thread->share, now_ns, thread->pending == 0) ||
+    if (thread->disabled ||
+        !handshake_share_offloads(&thread->share, now_ns, thread->pending == 0) ||
         atomic_load(&job->state) != HANDSHAKE_JOB_FREE) {
         return false;
     }

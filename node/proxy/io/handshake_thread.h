@@ -42,7 +42,8 @@ struct handshake_thread {
     struct handshake_share share;
     struct stats *stats; /* the worker's; it sets this before its loop runs */
     struct poller_item item;
-    int done_fd; /* an eventfd */
+    int done_fd;   /* an eventfd */
+    bool disabled; /* a CPU quota ignores priorities, and would stop the worker too */
     bool started;
     atomic_bool stopping;
     uv_sem_t queued;

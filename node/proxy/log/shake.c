@@ -91,7 +91,7 @@ void shake_failed(struct worker *worker, const struct shake_end *end)
     struct shake_counts *counts = end->acceptor->shakes;
     if (counts != NULL) {
         counter_add(&counts->failed[end->failure], 1);
-        if (end->tls != NULL) {
+        if (end->began) {
             counter_add(&counts->under_way, UINT64_MAX); /* one less */
         }
     }

@@ -54,7 +54,6 @@ struct shake_counts {
 };
 
 struct acceptor;
-struct client_tls;
 struct worker;
 
 const char *shake_label(enum shake_failure failure);
@@ -73,9 +72,9 @@ void shake_done(struct acceptor *acceptor, const char *version, bool resumed, ui
 struct shake_end {
     struct acceptor *acceptor;
     const struct addr *client;
-    const struct client_tls *tls; /* NULL: it never began */
-    const char *server_name;      /* NULL or "": none is known */
-    const char *why;              /* a line for people; NULL: the reason says it all */
+    bool began;              /* shake_begin has counted it */
+    const char *server_name; /* NULL or "": none is known */
+    const char *why;         /* a line for people; NULL: the reason says it all */
     enum shake_failure failure;
     uint64_t start_ns; /* of the ClientHello, or of the accept; 0: not known */
 };
