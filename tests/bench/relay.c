@@ -209,6 +209,12 @@ static void end(struct side *side)
 {
     struct side *other = &sides[side->other];
     need(!side->is_origin || side->other != 0, "the origin closed a pooled connection");
+    if (side->is_origin && has_mode(side, "tcp")) {
+        /* A close would turn the client's next bytes into a reset, which can cut the response. */
+        shutdown(side->other, SHUT_WR);
+        epoll_ctl(poll_fd, EPOLL_CTL_DEL, fd_of(side), NULL);
+        return;
+    }
     if (side->is_http1 && other->owed == 0) {
         pool(other);
     } else if (side->is_http1) {
