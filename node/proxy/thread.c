@@ -95,7 +95,7 @@ static void start_handshakes(struct worker *worker)
 static void on_turn_end(struct worker *worker)
 {
     client_read_fresh(worker);
-    if (UNLIKELY(worker->io.handshakes.pending != 0 || worker->held != NULL)) {
+    if (UNLIKELY(handshake_thread_has_jobs(&worker->io.handshakes) || worker->held != NULL)) {
         handshake_thread_watch(&worker->io);
         acceptor_release_held(worker);
     }

@@ -497,7 +497,7 @@ void tls_step_run(struct tls_step *step)
     (void)handshake(step->eng); /* a failure stays in the engine's state */
 }
 
-struct tls_engine *tls_step_end(struct tls_step *step)
+void tls_step_end(struct tls_step *step)
 {
     struct tls_engine *eng = step->eng;
     SSL_set_bio(eng->ssl, step->shared_bio, step->shared_bio);
@@ -507,7 +507,6 @@ struct tls_engine *tls_step_end(struct tls_step *step)
     }
     buf_deinit(&step->cipher);
     mem_free(step);
-    return eng;
 }
 
 enum tls_state tls_engine_state(const struct tls_engine *eng)

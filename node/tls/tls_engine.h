@@ -107,7 +107,7 @@ void tls_engine_end(struct tls_engine *eng);
 struct tls_step;
 struct tls_step *tls_step_begin(struct tls_engine *eng);
 void tls_step_run(struct tls_step *step);
-struct tls_engine *tls_step_end(struct tls_step *step);
+void tls_step_end(struct tls_step *step);
 
 enum tls_state tls_engine_state(const struct tls_engine *eng);
 

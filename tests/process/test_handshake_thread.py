@@ -7,6 +7,7 @@ import base64
 import contextlib
 import copy
 import os
+import select
 import socket
 import ssl
 import subprocess
@@ -15,16 +16,21 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from cryptography.hazmat.primitives.asymmetric import rsa
 
+from support.api import backend, documents
 from support.mounts import own_mounts
+from support.non_owner import start_sharded
 from support.ports import free_port
+from support.threads import stopped
 from support.wait import SLOW, until
 from support.x509 import Site, edge, issue, ocsp_response
 
 HOST = "a.example.test"
+HANDSHAKE = b"\x16"  # the type of a TLS record
 OFFLOADED = "skein_tls_handshakes_offloaded_total"
 TAKEOVERS = "skein_tls_handshake_takeovers_total"
 pytestmark = [pytest.mark.smoke, pytest.mark.alone]  # other tests would starve the thread
@@ -71,12 +77,25 @@ def fetch(site, context, session=None):
         return sock.session
 
 
-def hello_sender(site):
-    """Returns an action that costs the node far more than the test, so that jobs are always pending."""
+def client_hello(site):
     wire = ssl.MemoryBIO()
     with contextlib.suppress(ssl.SSLWantReadError):
         context_for(site).wrap_bio(ssl.MemoryBIO(), wire, server_hostname=HOST).do_handshake()
-    hello = wire.read()
+    return wire.read()
+
+
+def burst(site, stack, count):
+    """Returns connections that have sent a ClientHello."""
+    hello = client_hello(site)
+    socks = [stack.enter_context(socket.create_connection(("127.0.0.1", site.port), 60 * SLOW)) for _ in range(count)]
+    for sock in socks:
+        sock.sendall(hello)
+    return socks
+
+
+def hello_sender(site):
+    """Returns an action that costs the node far more than the test, so that jobs are always pending."""
+    hello = client_hello(site)
 
     def send():
         with socket.create_connection(("127.0.0.1", site.port), 20 * SLOW) as sock:
@@ -225,6 +244,38 @@ def test_the_worker_takes_over_from_a_starved_thread(site):
     with starved(site.node):
         repeat_until(site, TAKEOVERS, lambda: fetch(site, context), 2)
     repeat_until(site, OFFLOADED, lambda: fetch(site, context))
+
+
+@pytest.mark.usefixtures("established")
+def test_clients_that_gave_up_cost_no_signature(site):
+    with contextlib.ExitStack() as stack:
+        with stopped(site.node.process):
+            socks = burst(site, stack, 200)
+            for sock in socks[1::2]:
+                sock.shutdown(socket.SHUT_WR)
+        assert all(sock.recv(1) == HANDSHAKE for sock in socks[::2])
+        assert sum(sock.recv(1) == b"" for sock in socks[1::2]) >= 25  # those that found others waiting
+
+
+def test_a_forwarded_burst_does_not_hold_up_other_clients(make_cluster, make_origin):
+    owner, front = start_sharded(make_cluster(2, workers=1))
+    leaf = issue(HOST, root := issue("root"), key=rsa.generate_private_key(65537, 4096))
+    owner.api.apply(documents(backend("b", make_origin("origin").address), leaf.document(), edge(),
+                              settings(timeouts={"client": "10m", "clientHeader": "10m"})), "?wait=all")
+    direct, forwarded = (SimpleNamespace(root=root, port=node.https_port) for node in (owner, front))
+    until(lambda: fetch(forwarded, context_for(forwarded)), "the host is forwarded")
+    context = context_for(direct)
+    with contextlib.ExitStack() as stack:
+        stack.enter_context(socket.create_connection(("127.0.0.1", owner.http_port))).sendall(b"GET")
+        with stopped(front.process):
+            socks = burst(forwarded, stack, 600)
+        until(lambda: owner.api.metric("skein_worker_connections") >= 550, "the owner has read the burst", 60)
+        fetch(direct, context)
+        poller = select.poll()
+        for sock in socks:
+            poller.register(sock, select.POLLIN)
+        assert len(poller.poll(0)) < 450, "the direct client was served last"
+        assert all(sock.recv(1) == HANDSHAKE for sock in socks)
 
 
 @pytest.mark.usefixtures("established")

@@ -757,6 +757,8 @@ void client_drain_all(struct worker *worker)
     DL_FOREACH_SAFE (worker->clients, client, next) {
         if (client->state == CLIENT_H2) {
             h2_part(client);
+        } else if (client->sock.tls != NULL && client->sock.tls->job != NULL) {
+            continue; /* it waits for this node, and keeps its timeout */
         } else if (client->state == CLIENT_IDLE && client->start_ns == 0) {
             worker_deadline(worker, &client->timer, CLIENT_LINGER_MS); /* it is about to ask */
         } else if (client->state == CLIENT_IDLE &&

@@ -43,7 +43,7 @@ void client_tls_closed(struct client *client)
         .failure = tls->failure != SHAKE_NONE ? tls->failure : SHAKE_CLOSED,
         .start_ns = tls->start_ns,
     };
-    if (!client->sock.tls->offloaded) {
+    if (client->sock.tls->job == NULL) {
         const struct tls_engine *eng = tls->engine;
         const char *verify = tls_engine_verify_text(eng);
         end.why = verify[0] != '\0' ? verify : tls_engine_error(eng);
@@ -109,6 +109,7 @@ void client_accept_tls(struct worker *worker, const struct client_origin *origin
     shake_begin(origin->acceptor);
     atomic_fetch_add_explicit(&worker->proxy->handshakes, 1, memory_order_relaxed);
     sock_start_tls(&client->sock, secure->engine, TLS_SERVER);
+    client->sock.tls->forwarded = origin->acceptor->hop;
     sock_tls_input(&client->sock, bytes, len);
     sock_start(&client->sock);
 }

@@ -32,16 +32,18 @@ struct handshake_share {
     uint32_t doublings;
 };
 
-/* Call once for each full handshake. Returns true if the thread should run it. */
-static inline bool handshake_share_offloads(struct handshake_share *share, uint64_t now_ns,
-                                            bool thread_is_idle)
+/* Call once for each full handshake. */
+static inline bool handshake_share_is_frequent(struct handshake_share *share, uint64_t now_ns)
 {
     bool frequent = now_ns < share->frequent_until_ns;
     share->frequent_until_ns = now_ns + HANDSHAKE_FREQUENT_NS;
-    if (thread_is_idle) {
-        share->progress_ns = now_ns;
-    }
-    return frequent && now_ns >= share->takeover_until_ns;
+    return frequent;
+}
+
+/* The thread was idle and has got a job. */
+static inline void handshake_share_wake(struct handshake_share *share, uint64_t now_ns)
+{
+    share->progress_ns = now_ns;
 }
 
 static inline void handshake_share_done(struct handshake_share *share, uint64_t done_ns,

@@ -4,6 +4,7 @@
 #include "node/proxy/io/handshake_thread.h"
 
 #include "node/base/check.h"
+#include "node/base/mem.h"
 #include "node/base/timesrc.h"
 #include "node/proxy/io/io_loop.h"
 #include "node/proxy/io/sock_tls.h"
@@ -15,11 +16,20 @@
 #include <sys/resource.h>
 #include <time.h>
 #include <unistd.h>
+#include <utlist.h>
 
 /* This leaves about 3% of a contended CPU. With 10, Linux often lets the thread run until the next
  * timer tick although the worker has woken. With SCHED_IDLE, a lock of the allocator or of OpenSSL
  * that the starved thread holds could block the worker for hundreds of milliseconds. */
 enum { NICE_INCREMENT = 15 };
+
+struct handshake_job {
+    struct handshake_job *prev; /* utlist: the backlog; NULL: the job has left it */
+    struct handshake_job *next;
+    struct sock *sock; /* NULL: it has closed, and the job owns the engine */
+    struct tls_engine *engine;
+    bool forwarded;
+};
 
 /* ---- the thread ---- */
 
@@ -38,10 +48,10 @@ static uint64_t thread_cpu_ns(void)
     return (uint64_t)used.tv_sec * 1000000000 + (uint64_t)used.tv_nsec;
 }
 
-static bool claim(struct handshake_job *job)
+static bool claim(struct handshake_slot *slot)
 {
-    enum handshake_job_state expected = HANDSHAKE_JOB_QUEUED;
-    return atomic_compare_exchange_strong(&job->state, &expected, HANDSHAKE_JOB_RUNNING);
+    enum handshake_slot_state expected = HANDSHAKE_SLOT_QUEUED;
+    return atomic_compare_exchange_strong(&slot->state, &expected, HANDSHAKE_SLOT_RUNNING);
 }
 
 static void thread_main(void *arg)
@@ -58,13 +68,13 @@ static void thread_main(void *arg)
         if (atomic_load(&thread->stopping)) {
             return;
         }
-        struct handshake_job *job = &thread->jobs[i % HANDSHAKE_JOBS_MAX];
-        if (claim(job)) {
-            tls_step_run(job->step);
-            job->cpu_ns = thread_cpu_ns() - cpu_ns;
-            cpu_ns += job->cpu_ns;
-            job->done_ns = time_mono_ns();
-            atomic_store(&job->state, HANDSHAKE_JOB_DONE);
+        struct handshake_slot *slot = &thread->slots[i % HANDSHAKE_SLOTS];
+        if (claim(slot)) {
+            tls_step_run(slot->step);
+            slot->cpu_ns = thread_cpu_ns() - cpu_ns;
+            cpu_ns += slot->cpu_ns;
+            slot->done_ns = time_mono_ns();
+            atomic_store(&slot->state, HANDSHAKE_SLOT_DONE);
             (void)eventfd_write(thread->done_fd, 1); /* its 64-bit count cannot fill up */
         }
     }
@@ -72,38 +82,64 @@ static void thread_main(void *arg)
 
 /* ---- the worker's side ---- */
 
-/* Returns the jobs from the oldest to the newest. */
-static struct handshake_job *job_at(struct handshake_thread *thread, uint32_t index)
+/* Returns the slots from the oldest to the newest. */
+static struct handshake_slot *slot_at(struct handshake_thread *thread, uint32_t index)
 {
-    return &thread->jobs[(thread->next + index) % HANDSHAKE_JOBS_MAX];
+    return &thread->slots[(thread->next_slot + index) % HANDSHAKE_SLOTS];
 }
 
-/* The step may have run or not. */
+static void leave_backlog(struct handshake_thread *thread, struct handshake_job *job)
+{
+    DL_DELETE(thread->backlog[job->forwarded], job);
+    job->prev = NULL;
+}
+
+/* Returns NULL if both backlogs are empty. */
+static struct handshake_job *pop_backlog(struct handshake_thread *thread)
+{
+    struct handshake_job *job = thread->backlog[thread->forwarded_is_next];
+    job = job != NULL ? job : thread->backlog[!thread->forwarded_is_next];
+    if (job != NULL) {
+        leave_backlog(thread, job);
+        thread->forwarded_is_next = !job->forwarded;
+    }
+    return job;
+}
+
+/* Continues the handshake, which runs the costly step unless the thread has done so. */
 static void finish(struct io_loop *io, struct handshake_job *job)
 {
-    struct tls_engine *engine = tls_step_end(job->step);
-    struct sock *sock = job->sock;
-    job->sock = NULL;
-    atomic_store(&job->state, HANDSHAKE_JOB_FREE);
-    io->handshakes.pending--;
-    if (sock == NULL) {
-        buf_reset(&io->cipher);
-        tls_engine_free(engine);
+    io->handshakes.pending[job->forwarded]--;
+    if (job->sock == NULL) {
+        tls_engine_free(job->engine);
     } else {
-        sock_tls_continue(sock);
+        sock_tls_continue(job->sock);
         io_loop_flush(io);
     }
+    mem_free(job);
+}
+
+static void finish_slot(struct io_loop *io, struct handshake_slot *slot)
+{
+    struct handshake_job *job = slot->job;
+    tls_step_end(slot->step);
+    if (job->sock == NULL) {
+        buf_reset(&io->cipher);
+    }
+    atomic_store(&slot->state, HANDSHAKE_SLOT_FREE);
+    io->handshakes.slots_used--;
+    finish(io, job);
 }
 
 static void collect(struct io_loop *io)
 {
     struct handshake_thread *thread = &io->handshakes;
-    for (uint32_t i = 0; i < HANDSHAKE_JOBS_MAX; i++) {
-        struct handshake_job *job = job_at(thread, i);
-        if (atomic_load(&job->state) == HANDSHAKE_JOB_DONE) {
-            handshake_share_done(&thread->share, job->done_ns, job->cpu_ns);
+    for (uint32_t i = 0; i < HANDSHAKE_SLOTS; i++) {
+        struct handshake_slot *slot = slot_at(thread, i);
+        if (atomic_load(&slot->state) == HANDSHAKE_SLOT_DONE) {
+            handshake_share_done(&thread->share, slot->done_ns, slot->cpu_ns);
             stat_add(thread->stats, STAT_TLS_OFFLOADED, 1);
-            finish(io, job);
+            finish_slot(io, slot);
         }
     }
 }
@@ -121,66 +157,103 @@ static void take_over(struct handshake_thread *thread, uint64_t now_ns)
     stat_add(thread->stats, STAT_TLS_STARVED, 1);
 }
 
-/* Returns whether the worker runs the handshakes. */
-static bool check_share(struct handshake_thread *thread, uint64_t now_ns)
+static bool worker_runs_jobs(struct handshake_thread *thread, uint64_t now_ns)
 {
-    if (handshake_share_is_starved(&thread->share, now_ns, thread->pending == 0)) {
+    if (handshake_share_is_starved(&thread->share, now_ns, thread->slots_used == 0)) {
         take_over(thread, now_ns);
     }
-    return handshake_share_is_taken_over(&thread->share, now_ns);
+    return thread->disabled || handshake_share_is_taken_over(&thread->share, now_ns);
+}
+
+/* Returns false if the system lacks the resources. */
+static bool fill_ring(struct io_loop *io, uint64_t now_ns)
+{
+    struct handshake_thread *thread = &io->handshakes;
+    thread->started = thread->started || uv_thread_create(&thread->thread, thread_main, io) == 0;
+    struct handshake_job *job;
+    while (thread->started && atomic_load(&slot_at(thread, 0)->state) == HANDSHAKE_SLOT_FREE &&
+           (job = pop_backlog(thread)) != NULL) {
+        struct handshake_slot *slot = slot_at(thread, 0);
+        slot->job = job;
+        slot->step = tls_step_begin(job->engine);
+        if (slot->step == NULL) {
+            DL_PREPEND(thread->backlog[job->forwarded], job);
+            return false;
+        }
+        if (thread->slots_used++ == 0) {
+            handshake_share_wake(&thread->share, now_ns);
+        }
+        thread->next_slot++;
+        atomic_store(&slot->state, HANDSHAKE_SLOT_QUEUED);
+        uv_sem_post(&thread->queued);
+    }
+    return thread->started;
+}
+
+/* Passes jobs to the thread, or asks for a further turn in which the worker runs one. */
+static void schedule(struct io_loop *io, uint64_t now_ns)
+{
+    struct handshake_thread *thread = &io->handshakes;
+    if (!worker_runs_jobs(thread, now_ns)) {
+        if (fill_ring(io, now_ns)) {
+            return;
+        }
+        take_over(thread, now_ns);
+    }
+    (void)eventfd_write(thread->done_fd, 1); /* its 64-bit count cannot fill up */
+}
+
+/* Returns false if no job waits. */
+static bool run_on_worker(struct io_loop *io)
+{
+    struct handshake_thread *thread = &io->handshakes;
+    for (uint32_t i = 0; i < HANDSHAKE_SLOTS; i++) {
+        if (claim(slot_at(thread, i))) {
+            finish_slot(io, slot_at(thread, i));
+            return true;
+        }
+    }
+    struct handshake_job *job = pop_backlog(thread);
+    if (job != NULL) {
+        finish(io, job);
+    }
+    return job != NULL;
 }
 
 void handshake_thread_watch(struct io_loop *io)
 {
-    struct handshake_thread *thread = &io->handshakes;
     uint64_t now_ns = time_mono_ns();
     collect(io); /* if the worker itself was delayed, the thread is not to blame */
-    if (!check_share(thread, now_ns)) {
-        return;
-    }
-    for (uint32_t i = 0; i < HANDSHAKE_JOBS_MAX; i++) {
-        if (claim(job_at(thread, i))) {
-            finish(io, job_at(thread, i));
-            (void)eventfd_write(thread->done_fd, 1); /* a further turn, for the next job */
-            return;
-        }
+    if (!worker_runs_jobs(&io->handshakes, now_ns) || run_on_worker(io)) {
+        schedule(io, now_ns);
     }
 }
 
 bool handshake_thread_take(struct io_loop *io, struct sock *sock)
 {
     struct handshake_thread *thread = &io->handshakes;
-    struct handshake_job *job = job_at(thread, 0);
     uint64_t now_ns = time_mono_ns();
-    if (thread->pending == 0) {
-        (void)check_share(thread, now_ns); /* nothing watched the last job's lag */
-    }
-    if (thread->disabled ||
-        !handshake_share_offloads(&thread->share, now_ns, thread->pending == 0) ||
-        atomic_load(&job->state) != HANDSHAKE_JOB_FREE) {
+    if (!handshake_share_is_frequent(&thread->share, now_ns)) {
         return false;
     }
-    thread->started = thread->started || uv_thread_create(&thread->thread, thread_main, io) == 0;
-    job->step = thread->started ? tls_step_begin(sock->tls->engine) : NULL;
-    if (job->step == NULL) {
-        take_over(thread, now_ns);
-        return false;
-    }
+    struct handshake_job *job = mem_new(sizeof(*job));
     job->sock = sock;
-    thread->next++;
-    thread->pending++;
-    atomic_store(&job->state, HANDSHAKE_JOB_QUEUED);
-    uv_sem_post(&thread->queued);
+    job->engine = sock->tls->engine;
+    job->forwarded = sock->tls->forwarded;
+    sock->tls->job = job;
+    DL_APPEND(thread->backlog[job->forwarded], job);
+    thread->pending[job->forwarded]++;
+    schedule(io, now_ns);
     return true;
 }
 
 void handshake_thread_abandon(struct io_loop *io, const struct sock *sock)
 {
-    for (uint32_t i = 0; i < HANDSHAKE_JOBS_MAX; i++) {
-        struct handshake_job *job = &io->handshakes.jobs[i];
-        if (job->sock == sock) {
-            job->sock = NULL;
-        }
+    struct handshake_job *job = sock->tls->job;
+    job->sock = NULL;
+    if (job->prev != NULL) {
+        leave_backlog(&io->handshakes, job);
+        finish(io, job);
     }
 }
 
@@ -202,12 +275,13 @@ void handshake_thread_deinit(struct io_loop *io)
         uv_sem_post(&thread->queued);
         (void)uv_thread_join(&thread->thread); /* fails only for misuse */
     }
-    for (uint32_t i = 0; i < HANDSHAKE_JOBS_MAX; i++) {
-        if (atomic_load(&thread->jobs[i].state) != HANDSHAKE_JOB_FREE) {
-            ASSERT(thread->jobs[i].sock == NULL);
-            finish(io, &thread->jobs[i]);
+    for (uint32_t i = 0; i < HANDSHAKE_SLOTS; i++) {
+        if (atomic_load(&thread->slots[i].state) != HANDSHAKE_SLOT_FREE) {
+            ASSERT(thread->slots[i].job->sock == NULL);
+            finish_slot(io, &thread->slots[i]);
         }
     }
+    ASSERT(!handshake_thread_has_jobs(thread));
     uv_sem_destroy(&thread->queued);
     (void)close(thread->done_fd); /* it holds no data */
 }

@@ -3,7 +3,10 @@
  *
  * That step costs as much as dozens of requests. On its own thread, the kernel interrupts it as
  * soon as the worker has an event. The two threads exchange jobs without a lock, because the worker
- * must not wait for a thread that may get no CPU time. handshake_share.h decides when it is used.
+ * must not wait for a thread that may get no CPU time.
+ *
+ * Frequent handshakes wait in a backlog and pass to the thread through a small ring. While the
+ * thread is starved (handshake_share.h) or disabled, the worker runs one of them per turn.
  * Thread: the worker's.
  */
 #ifndef SKEIN_NODE_PROXY_IO_HANDSHAKE_THREAD_H
@@ -17,28 +20,35 @@
 #include <uv.h>
 
 enum {
-    HANDSHAKE_JOBS_MAX = 32,
-    HANDSHAKE_JOBS_ENOUGH = 8, /* the rest is for ClientHellos that arrive after their accept */
+    HANDSHAKE_SLOTS = 8,
+    /* With so many jobs, further connections wait in the kernel, where they cost no memory and
+     * their timeouts have not begun. The cluster port gets more, as it also carries plaintext. */
+    HANDSHAKE_DIRECT_ENOUGH = 8,
+    HANDSHAKE_FORWARDED_ENOUGH = 512,
 };
 
-enum handshake_job_state {
-    HANDSHAKE_JOB_FREE = 0,
-    HANDSHAKE_JOB_QUEUED,
-    HANDSHAKE_JOB_RUNNING, /* whichever thread sets this owns `step` */
-    HANDSHAKE_JOB_DONE,
+enum handshake_slot_state {
+    HANDSHAKE_SLOT_FREE = 0,
+    HANDSHAKE_SLOT_QUEUED,
+    HANDSHAKE_SLOT_RUNNING, /* whichever thread sets this owns `step` */
+    HANDSHAKE_SLOT_DONE,
 };
 
-struct handshake_job {
-    _Atomic enum handshake_job_state state;
-    struct sock *sock; /* NULL: it has closed, and the job owns the engine */
+struct handshake_slot {
+    _Atomic enum handshake_slot_state state;
+    struct handshake_job *job;
     struct tls_step *step;
     uint64_t done_ns;
     uint64_t cpu_ns;
 };
 
 struct handshake_thread {
-    uint32_t pending; /* jobs that are not free */
-    uint32_t next;    /* the jobs form a ring */
+    /* Both are indexed by sock_tls.forwarded. The two backlogs take turns. */
+    uint32_t pending[2];              /* jobs in the backlog or in the ring */
+    struct handshake_job *backlog[2]; /* utlist */
+    bool forwarded_is_next;
+    uint32_t next_slot;
+    uint32_t slots_used;
     struct handshake_share share;
     struct stats *stats; /* the worker's; it sets this before its loop runs */
     struct poller_item item;
@@ -48,7 +58,7 @@ struct handshake_thread {
     atomic_bool stopping;
     uv_sem_t queued;
     uv_thread_t thread;
-    struct handshake_job jobs[HANDSHAKE_JOBS_MAX];
+    struct handshake_slot slots[HANDSHAKE_SLOTS];
 };
 
 /* The thread itself starts with the first job. */
@@ -60,16 +70,22 @@ void handshake_thread_deinit(struct io_loop *io);
  * Returns false if the caller has to continue the handshake itself. */
 bool handshake_thread_take(struct io_loop *io, struct sock *sock);
 
-/* The socket is being freed before sock_tls_continue. Its engine is freed with the job. */
+/* The socket is being freed before sock_tls_continue. The job takes its engine. */
 void handshake_thread_abandon(struct io_loop *io, const struct sock *sock);
 
-/* Call at the end of each turn while jobs are pending. Runs one if the thread is starved. */
+/* Call at the end of each turn while there are jobs. */
 void handshake_thread_watch(struct io_loop *io);
 
-/* While this is true, new TLS connections should wait in the kernel's accept queue. */
-static inline bool handshake_thread_is_full(const struct handshake_thread *thread)
+static inline bool handshake_thread_has_jobs(const struct handshake_thread *thread)
 {
-    return thread->pending >= HANDSHAKE_JOBS_ENOUGH;
+    return (thread->pending[0] | thread->pending[1]) != 0;
+}
+
+/* While this is true, new connections of that kind should wait in the kernel's accept queue. */
+static inline bool handshake_thread_is_full(const struct handshake_thread *thread, bool forwarded)
+{
+    return thread->pending[forwarded] >=
+           (forwarded ? HANDSHAKE_FORWARDED_ENOUGH : HANDSHAKE_DIRECT_ENOUGH);
 }
 
 #endif

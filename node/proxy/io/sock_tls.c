@@ -62,7 +62,7 @@ void sock_tls_free(struct sock *sock)
 {
     if (sock->tls != NULL) {
         chunkq_clear(&io_loop_of(sock->worker)->chunks, &sock->tls->plain);
-        if (UNLIKELY(sock->tls->offloaded)) {
+        if (UNLIKELY(sock->tls->job != NULL)) {
             handshake_thread_abandon(io_loop_of(sock->worker), sock);
         } else {
             tls_engine_free(sock->tls->engine);
@@ -101,13 +101,33 @@ static void deliver(struct sock *sock, struct buf *plain)
     buf_reset(plain);
 }
 
+static bool has_hung_up(const struct sock *sock)
+{
+    char byte;
+    ssize_t n = recv(sock->fd, &byte, 1, MSG_PEEK | MSG_DONTWAIT);
+    return n == 0 || (n < 0 && errno == ECONNRESET);
+}
+
+/* Returns false if the costly step of a server's handshake is to run now. */
+static bool defer_handshake(struct sock *sock)
+{
+    struct io_loop *io = io_loop_of(sock->worker);
+    if (handshake_thread_has_jobs(&io->handshakes) && has_hung_up(sock)) {
+        sock_fail(sock, ECONNRESET); /* it gave up in the accept queue, and others still wait */
+    } else if (!handshake_thread_take(io, sock)) {
+        return false;
+    }
+    sock_pause(sock);
+    return true;
+}
+
 void sock_tls_input(struct sock *sock, const char *bytes, size_t len)
 {
     struct sock_tls *tls = sock->tls;
     struct io_loop *io = io_loop_of(sock->worker);
     struct buf *plain = &io->plain;
     int rc = RC_FULL;
-    ASSERT(!tls->offloaded);
+    ASSERT(tls->job == NULL);
     for (size_t off = 0; rc == RC_FULL && !sock->closing;) {
         size_t used = 0;
         rc = tls_engine_feed(tls->engine, (const uint8_t *)bytes + off, len - off, &used, plain);
@@ -116,9 +136,7 @@ void sock_tls_input(struct sock *sock, const char *bytes, size_t len)
         note_open(sock);
         deliver(sock, plain);
         if (UNLIKELY(rc == RC_BUSY)) {
-            if (off == len && handshake_thread_take(io, sock)) {
-                tls->offloaded = true;
-                sock_pause(sock);
+            if (off == len && defer_handshake(sock)) {
                 return;
             }
             rc = RC_FULL;
@@ -144,7 +162,7 @@ void sock_tls_input(struct sock *sock, const char *bytes, size_t len)
 
 void sock_tls_continue(struct sock *sock)
 {
-    sock->tls->offloaded = false;
+    sock->tls->job = NULL;
     stage_cipher(sock);
     sock_resume(sock);
     sock_tls_input(sock, "", 0);

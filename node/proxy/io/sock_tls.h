@@ -26,12 +26,13 @@ enum {
 
 struct sock_tls {
     struct tls_engine *engine; /* owned */
+    struct handshake_job *job; /* while this is set, nothing may use the engine */
     struct chunkq plain;       /* staged, in clear */
     uint64_t sent;             /* bytes in clear that were encrypted, ever */
     bool opened : 1;           /* the handshake is done, and the owner knows */
     bool end : 1;              /* close_notify is wanted behind what is staged */
     bool ended : 1;            /* it was said */
-    bool offloaded : 1;        /* the handshake thread has the engine, so nothing may use it */
+    bool forwarded : 1;        /* the client came through another node */
 };
 
 /*

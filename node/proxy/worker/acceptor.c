@@ -127,11 +127,12 @@ static void on_events(struct poller_item *item, uint32_t events)
     }
     acceptor->budget = follows ? MIN(acceptor->budget * 2, (uint32_t)ACCEPTS_PER_EVENT) : 1;
     acceptor->last_turn = worker->io.turn;
+    if ((acceptor->tls || acceptor->hop) &&
+        handshake_thread_is_full(&worker->io.handshakes, acceptor->hop)) {
+        hold(acceptor);
+        return;
+    }
     if (acceptor->tls) {
-        if (handshake_thread_is_full(&worker->io.handshakes)) {
-            hold(acceptor);
-            return;
-        }
         uint64_t allowance = handshake_pace_allowance(&worker->handshake_pace, uv_hrtime(),
                                                       poller_batch_size(&worker->io.poller) - 1);
         if (allowance == 0) {
@@ -206,11 +207,15 @@ void acceptor_resume(struct acceptor *acceptor)
 
 void acceptor_release_held(struct worker *worker)
 {
-    while (worker->held != NULL && !handshake_thread_is_full(&worker->io.handshakes)) {
-        struct acceptor *acceptor = worker->held;
-        worker->held = acceptor->next_held;
-        acceptor->held = false;
-        acceptor_watch(acceptor);
+    for (struct acceptor **link = &worker->held; *link != NULL;) {
+        struct acceptor *acceptor = *link;
+        if (handshake_thread_is_full(&worker->io.handshakes, acceptor->hop)) {
+            link = &acceptor->next_held;
+        } else {
+            *link = acceptor->next_held;
+            acceptor->held = false;
+            acceptor_watch(acceptor);
+        }
     }
 }
 

@@ -347,7 +347,7 @@ static int respond_in_a_step(struct pair *pair, bool skipped)
         assert_int_equal(pthread_join(thread, NULL), 0);
     }
     assert_int_equal(pair->to_client.len, 0);
-    assert_ptr_equal(tls_step_end(step), pair->server);
+    tls_step_end(step);
     assert_int_equal(pair->to_client.len == 0, skipped);
     return tls_engine_feed(pair->server, NULL, 0, &used, &pair->server_plain);
 }

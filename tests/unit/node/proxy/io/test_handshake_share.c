@@ -13,7 +13,7 @@ static int run_jobs(struct handshake_share *share, uint64_t *now, int count, uin
                     uint64_t cpu_ns)
 {
     for (int i = 0; i < count; i++) {
-        (void)handshake_share_offloads(share, *now, true);
+        handshake_share_wake(share, *now);
         *now += wall_ns;
         if (handshake_share_is_starved(share, *now, false)) {
             return i;
@@ -27,9 +27,9 @@ static void test_rare_handshakes_stay_on_the_worker(void **state)
 {
     (void)state;
     struct handshake_share share = {0};
-    assert_false(handshake_share_offloads(&share, 1000 * ms, true));
-    assert_true(handshake_share_offloads(&share, 1049 * ms, true));
-    assert_false(handshake_share_offloads(&share, 1099 * ms, true));
+    assert_false(handshake_share_is_frequent(&share, 1000 * ms));
+    assert_true(handshake_share_is_frequent(&share, 1049 * ms));
+    assert_false(handshake_share_is_frequent(&share, 1099 * ms));
     assert_false(handshake_share_is_starved(&share, 9000 * ms, true));
 }
 
@@ -47,7 +47,7 @@ static void test_slow_keys_are_not_starvation(void **state)
     (void)state;
     struct handshake_share share = {0};
     uint64_t now = 1000 * ms;
-    (void)handshake_share_offloads(&share, now, true);
+    handshake_share_wake(&share, now);
     now += 40 * ms;
     handshake_share_done(&share, now, 40 * ms);
     assert_int_equal(run_jobs(&share, &now, 100, 50 * ms, 40 * ms), 100);
@@ -57,12 +57,12 @@ static void test_new_jobs_do_not_hide_a_stuck_one(void **state)
 {
     (void)state;
     struct handshake_share share = {0};
-    (void)handshake_share_offloads(&share, 1000 * ms, true);
-    (void)handshake_share_offloads(&share, 1020 * ms, false);
+    handshake_share_wake(&share, 1000 * ms);
+    assert_false(handshake_share_is_frequent(&share, 1020 * ms));
     assert_false(handshake_share_is_starved(&share, 1025 * ms, false));
     assert_true(handshake_share_is_starved(&share, 1026 * ms, false));
     handshake_share_take_over(&share, 1026 * ms);
-    assert_false(handshake_share_offloads(&share, 1030 * ms, false));
+    assert_true(handshake_share_is_taken_over(&share, 1030 * ms));
     assert_false(handshake_share_is_starved(&share, 1200 * ms, false));
     handshake_share_done(&share, 1200 * ms, ms);
     assert_false(handshake_share_is_starved(&share, 1300 * ms, true));
@@ -77,8 +77,8 @@ static void test_takeovers_double_until_the_thread_recovers(void **state)
     for (size_t i = 0; i < ARRAY_LEN(lengths); i++) {
         handshake_share_take_over(&share, now);
         now += lengths[i] * ms;
-        assert_false(handshake_share_offloads(&share, now - 1, true));
-        assert_true(handshake_share_offloads(&share, now, true));
+        assert_true(handshake_share_is_taken_over(&share, now - 1));
+        assert_false(handshake_share_is_taken_over(&share, now));
     }
     assert_int_equal(run_jobs(&share, &now, 50, ms, ms), 50);
     handshake_share_take_over(&share, now);
