@@ -9,11 +9,13 @@
 #include "node/proxy/io/io_loop.h"
 #include "node/proxy/io/sock_tls.h"
 
+#include <errno.h>
 #include <pthread.h>
 #include <sched.h>
 #include <stdio.h>
 #include <sys/eventfd.h>
 #include <sys/resource.h>
+#include <sys/socket.h>
 #include <time.h>
 #include <unistd.h>
 #include <utlist.h>
@@ -94,16 +96,32 @@ static void leave_backlog(struct handshake_thread *thread, struct handshake_job 
     job->prev = NULL;
 }
 
-/* Returns NULL if both backlogs are empty. */
+static bool has_hung_up(const struct sock *sock)
+{
+    char byte;
+    ssize_t n = recv(sock->fd, &byte, 1, MSG_PEEK | MSG_DONTWAIT);
+    return n == 0 || (n < 0 && errno == ECONNRESET);
+}
+
+/* Drops the jobs of clients that gave up waiting. Returns NULL if both backlogs are empty. */
 static struct handshake_job *pop_backlog(struct handshake_thread *thread)
 {
-    struct handshake_job *job = thread->backlog[thread->forwarded_is_next];
-    job = job != NULL ? job : thread->backlog[!thread->forwarded_is_next];
-    if (job != NULL) {
+    for (;;) {
+        struct handshake_job *job = thread->backlog[thread->forwarded_is_next];
+        job = job != NULL ? job : thread->backlog[!thread->forwarded_is_next];
+        if (job == NULL) {
+            return NULL;
+        }
         leave_backlog(thread, job);
-        thread->forwarded_is_next = !job->forwarded;
+        if (!has_hung_up(job->sock)) {
+            thread->forwarded_is_next = !job->forwarded;
+            return job;
+        }
+        job->sock->tls->job = NULL;
+        sock_fail(job->sock, ECONNRESET);
+        thread->pending[job->forwarded]--;
+        mem_free(job);
     }
-    return job;
 }
 
 /* Continues the handshake, which runs the costly step unless the thread has done so. */
@@ -157,11 +175,8 @@ static void take_over(struct handshake_thread *thread, uint64_t now_ns)
     stat_add(thread->stats, STAT_TLS_STARVED, 1);
 }
 
-static bool worker_runs_jobs(struct handshake_thread *thread, uint64_t now_ns)
+static bool worker_runs_jobs(const struct handshake_thread *thread, uint64_t now_ns)
 {
-    if (handshake_share_is_starved(&thread->share, now_ns, thread->slots_used == 0)) {
-        take_over(thread, now_ns);
-    }
     return thread->disabled || handshake_share_is_taken_over(&thread->share, now_ns);
 }
 
@@ -222,11 +237,16 @@ static bool run_on_worker(struct io_loop *io)
 
 void handshake_thread_watch(struct io_loop *io)
 {
+    struct handshake_thread *thread = &io->handshakes;
     uint64_t now_ns = time_mono_ns();
     collect(io); /* if the worker itself was delayed, the thread is not to blame */
-    if (!worker_runs_jobs(&io->handshakes, now_ns) || run_on_worker(io)) {
-        schedule(io, now_ns);
+    if (handshake_share_is_starved(&thread->share, now_ns, thread->slots_used == 0)) {
+        take_over(thread, now_ns);
     }
+    if (!worker_runs_jobs(thread, now_ns) || run_on_worker(io)) {
+        schedule(io, time_mono_ns());
+    }
+    io_loop_flush(io);
 }
 
 bool handshake_thread_take(struct io_loop *io, struct sock *sock)

@@ -66,7 +66,7 @@ void handshake_thread_init(struct io_loop *io);
 /* Waits for the thread. All sockets have been freed. */
 void handshake_thread_deinit(struct io_loop *io);
 
-/* Takes the engine of a socket whose handshake has paused; sock_tls_continue follows later.
+/* Takes the engine of a socket whose handshake has paused; sock_tls_continue or an error follows.
  * Returns false if the caller has to continue the handshake itself. */
 bool handshake_thread_take(struct io_loop *io, struct sock *sock);
 

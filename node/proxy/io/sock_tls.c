@@ -101,26 +101,6 @@ static void deliver(struct sock *sock, struct buf *plain)
     buf_reset(plain);
 }
 
-static bool has_hung_up(const struct sock *sock)
-{
-    char byte;
-    ssize_t n = recv(sock->fd, &byte, 1, MSG_PEEK | MSG_DONTWAIT);
-    return n == 0 || (n < 0 && errno == ECONNRESET);
-}
-
-/* Returns false if the costly step of a server's handshake is to run now. */
-static bool defer_handshake(struct sock *sock)
-{
-    struct io_loop *io = io_loop_of(sock->worker);
-    if (handshake_thread_has_jobs(&io->handshakes) && has_hung_up(sock)) {
-        sock_fail(sock, ECONNRESET); /* it gave up in the accept queue, and others still wait */
-    } else if (!handshake_thread_take(io, sock)) {
-        return false;
-    }
-    sock_pause(sock);
-    return true;
-}
-
 void sock_tls_input(struct sock *sock, const char *bytes, size_t len)
 {
     struct sock_tls *tls = sock->tls;
@@ -136,7 +116,8 @@ void sock_tls_input(struct sock *sock, const char *bytes, size_t len)
         note_open(sock);
         deliver(sock, plain);
         if (UNLIKELY(rc == RC_BUSY)) {
-            if (off == len && defer_handshake(sock)) {
+            if (off == len && handshake_thread_take(io, sock)) {
+                sock_pause(sock);
                 return;
             }
             rc = RC_FULL;
