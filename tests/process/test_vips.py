@@ -53,6 +53,7 @@ def test_what_nobody_can_hold(cluster):
 
     put(nodes[0], "bad", {"address": "203.0.113.0/24"}, expect=422)
     put(nodes[0], "bad", {"address": "front.example.com"}, expect=422)
+    cluster.wait_in_step()
     for name in ("front", "second", "third"):
         nodes[2].api.call("DELETE", f"/v1/virtualaddresses/{name}", expect=(200, 204))
     until(lambda: not [name for name in nodes[0].api.metrics() if name.startswith("skein_vip_owner{")],
