@@ -35,13 +35,13 @@ def driver(request, stack):
 
 
 def connections_by_worker(driver):
-    """Each worker has one epoll set, in which only connections are edge-triggered. Omits idle workers."""
+    """Each worker has one epoll set, in which its connections and one eventfd are edge-triggered."""
     counts = []
     for path in Path(f"/proc/{driver.process.pid}/fdinfo").iterdir():
         with contextlib.suppress(FileNotFoundError):
             masks = re.findall(r"^tfd:\s+\d+ events:\s+(\w+)", path.read_text(encoding="ascii"), re.M)
             counts.append(sum(int(mask, 16) & EPOLLET != 0 for mask in masks))
-    return [count for count in counts if count]
+    return [count - 1 for count in counts if count]
 
 
 def test_http2_connections_spread_evenly(driver, stack):
