@@ -1,0 +1,19 @@
+/*
+ * Base64url without padding, as JOSE and ACME use it (RFC 4648 section 5, RFC 7515 section 2).
+ * Thread: any; all functions are pure.
+ */
+#ifndef SKEIN_NODE_BASE_BASE64URL_H
+#define SKEIN_NODE_BASE_BASE64URL_H
+
+#include "node/base/defs.h"
+
+/* Returns NUL-terminated text, which the caller frees with mem_free. */
+char *base64url_encode(const void *bytes, size_t len);
+
+/* Accepts only what base64url_encode produces: no padding, no whitespace and no stray bits in the
+ * last character. Also fails if the result exceeds `room` bytes. A failure may leave bytes in out.
+ */
+MUST_CHECK bool base64url_decode(const char *text, size_t len, uint8_t *out, size_t room,
+                                 size_t *ret_len);
+
+#endif
