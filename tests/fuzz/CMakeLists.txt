@@ -2,6 +2,19 @@
 #   /* unit: node_http */
 # With SKEIN_FUZZ (clang, preset fuzz) each is a libFuzzer program. In all other builds replay.c runs the
 # stored inputs of corpus/<what> through it as an ordinary test, so that what was found once stays found.
+
+# Two further units, which README.md describes. Only libFuzzer calls the mutations.
+add_library(fuzz_node STATIC support/live_node.c support/sandbox.c support/traffic.c)
+target_link_libraries(fuzz_node PUBLIC node_app)
+add_library(fuzz_mutate INTERFACE)
+add_library(fuzz_mutate_objects OBJECT support/mutate_json.c support/mutate_pem.c)
+target_link_libraries(fuzz_mutate_objects PUBLIC proto PkgConfig::openssl)
+if(SKEIN_FUZZ)
+  target_link_libraries(fuzz_mutate INTERFACE fuzz_mutate_objects $<TARGET_OBJECTS:fuzz_mutate_objects>)
+  target_compile_options(fuzz_node PRIVATE -fno-sanitize=fuzzer-no-link)
+  target_compile_options(fuzz_mutate_objects PRIVATE -fno-sanitize=fuzzer-no-link)
+endif()
+
 file(GLOB fuzz_targets CONFIGURE_DEPENDS RELATIVE ${CMAKE_CURRENT_SOURCE_DIR}
   ${CMAKE_CURRENT_SOURCE_DIR}/fuzz_*.c)
 foreach(file ${fuzz_targets})
@@ -37,5 +50,5 @@ foreach(file ${fuzz_targets})
   target_compile_options(${name} PRIVATE -Wno-missing-prototypes)
   target_link_libraries(${name} PRIVATE ${units} skein_llhttp)
   skein_link_cold(${name})
-  set_tests_properties(${name} PROPERTIES TIMEOUT 300)
+  set_tests_properties(${name} PROPERTIES TIMEOUT 300 SKIP_RETURN_CODE 77)
 endforeach()

@@ -11,6 +11,7 @@
 #include <sys/stat.h>
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
+int LLVMFuzzerInitialize(int *argc, char ***argv) __attribute__((weak));
 
 enum { INPUT_MAX = 8 << 20 };
 
@@ -65,6 +66,9 @@ static int run_path(const char *path)
 int main(int argc, char **argv)
 {
     int total = 0;
+    if (LLVMFuzzerInitialize != NULL) {
+        (void)LLVMFuzzerInitialize(&argc, &argv);
+    }
     for (int i = 1; i < argc; i++) {
         int run = run_path(argv[i]);
         if (run < 0) {

@@ -1,0 +1,113 @@
+/* unit: admin_kube fuzz_mutate */
+/*
+ * Kubernetes objects through the translators: as a file for `skeinctl import`, and as events for
+ * the controller's model and ledger. When the objects are deleted, nothing of them may remain.
+ */
+#include "tests/fuzz/support/target.h"
+
+#include "admin/import/kubernetes.h"
+#include "admin/kube/ledger.h"
+#include "node/base/check.h"
+#include "node/base/log.h"
+#include "node/base/mem.h"
+#include "proto/manifest.h"
+
+#include <string.h>
+
+struct results {
+    struct ledger ledger;
+    json_t *groups, *statuses;
+};
+
+static void on_group(void *arg, const char *key, json_t *documents)
+{
+    struct results *results = arg;
+    ledger_desire(&results->ledger, key, documents);
+    (void)(json_array_size(documents) > 0 ? json_object_set_new(results->groups, key, json_true())
+                                          : json_object_del(results->groups, key));
+}
+
+static void on_status(void *arg, const char *id)
+{
+    (void)json_array_append_new(((struct results *)arg)->statuses, json_string(id));
+}
+
+static void on_event(void *arg UNUSED, json_t *involved, const char *reason, const char *message)
+{
+    ASSERT(json_is_object(involved) && reason != NULL && message != NULL);
+}
+
+/* The controller takes the kind from the path that it watches, so it knows no others. */
+static const char *watched_kind(const json_t *object)
+{
+    const char *kind = json_string_value(json_object_get(object, "kind"));
+    bool is_watched = kind != NULL && strchr(kind, '/') == NULL &&
+                      (sources_kind_bit(kind) != 0 || strcmp(kind, "Shard") == 0);
+    return is_watched ? kind : NULL;
+}
+
+static void run_controller(const json_t *objects)
+{
+    struct results results = {.groups = json_object(), .statuses = json_array()};
+    const struct kube_sink sink = {
+        .arg = &results, .group = on_group, .status = on_status, .event = on_event};
+    struct kube *kube = kube_model_new(&(struct kube_options){
+        .domain = "apps.test", .address_pool = "192.0.2.1,192.0.2.2", .nginx_class = true});
+    ledger_init(&results.ledger, "default");
+    for (size_t i = 0; i < json_array_size(objects); i++) {
+        json_t *object = json_array_get(objects, i);
+        if (watched_kind(object) != NULL) {
+            kube_model_put(kube, watched_kind(object), object);
+        }
+    }
+    kube_model_update(kube, &sink);
+    for (size_t i = 0; i < json_array_size(results.statuses); i++) {
+        const char *id = json_string_value(json_array_get(results.statuses, i));
+        json_decref(kube_model_status(kube, id, "2024-01-01T00:00:00Z"));
+    }
+    size_t count = 0;
+    mem_free(ledger_plan(&results.ledger, &count));
+    for (size_t i = 0; i < json_array_size(objects); i++) {
+        const json_t *object = json_array_get(objects, i);
+        if (watched_kind(object) != NULL) {
+            kube_model_delete(kube, watched_kind(object), object);
+        }
+    }
+    kube_model_update(kube, &sink);
+    ASSERT(json_object_size(results.groups) == 0);
+    ledger_deinit(&results.ledger);
+    kube_free(kube);
+    json_decref(results.groups);
+    json_decref(results.statuses);
+}
+
+static void run_import(const char *text, size_t len)
+{
+    struct import import;
+    import_init(&import, "apps.test", "default");
+    (void)import_detect(text, len);
+    struct kube *kube = kube_new(&import);
+    if (kube_read(kube, "objects.yaml", text, len)) {
+        kube_translate(kube);
+    }
+    kube_free(kube);
+    for (void *at = json_object_iter(import.notes); at != NULL;
+         at = json_object_iter_next(import.notes, at)) {
+        ASSERT(strpbrk(json_object_iter_key(at), "\033\r\n") == NULL);
+    }
+    import_deinit(&import);
+}
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
+{
+    json_t *objects = NULL;
+    size_t *lines = NULL;
+    log_mute(true);
+    run_import((const char *)data, size);
+    if (manifest_parse((const char *)data, size, &objects, &lines, NULL) == RC_OK) {
+        run_controller(objects);
+        json_decref(objects);
+        mem_free(lines);
+    }
+    return 0;
+}
