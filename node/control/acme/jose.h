@@ -10,9 +10,10 @@
 json_t *jose_generate_key(void); /* P-256 */
 json_t *jose_public_key(const json_t *key);
 char *jose_thumbprint(const json_t *key);
-char *jose_base64url(const void *bytes, size_t len);
 
-/* Returns a flattened JWS. Takes the reference to `header`. A NULL payload is signed as empty. */
-json_t *jose_sign(json_t *key, json_t *header, const json_t *payload);
+/* Both return a flattened JWS and take the reference to `header`. A NULL payload is signed as
+ * empty. The first uses ES256, and the second HS256 with a secret in base64url. */
+json_t *jose_sign(const json_t *key, json_t *header, const json_t *payload);
+json_t *jose_sign_hmac(const char *secret, json_t *header, const json_t *payload);
 
 #endif

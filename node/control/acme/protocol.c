@@ -3,6 +3,7 @@
  */
 #include "node/control/acme/protocol.h"
 
+#include "node/base/base64url.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
 #include "node/control/acme/jose.h"
@@ -26,13 +27,10 @@ static json_t *contact_of(const Skein__Acme *config)
 
 static json_t *sign_binding(const Skein__AcmeEab *eab, const json_t *account, const char *url)
 {
-    json_t *secret =
-        json_pack("{s:s,s:s%}", "kty", "oct", "k", eab->hmac_key, strcspn(eab->hmac_key, "="));
     json_t *header = json_pack("{s:s,s:s,s:s}", "alg", "HS256", "kid", eab->key_id, "url", url);
     json_t *public_key = jose_public_key(json_object_get(account, "key"));
-    json_t *binding = jose_sign(secret, header, public_key);
+    json_t *binding = jose_sign_hmac(eab->hmac_key, header, public_key);
     json_decref(public_key);
-    json_decref(secret);
     return binding;
 }
 
@@ -99,7 +97,7 @@ static bool create_order(struct acme_session *session, json_t *record)
     if (tls_request_generate(host, &request, &err) != RC_OK) {
         return session_fail(session, ACME_REJECTED, "%s", err.text);
     }
-    char *csr = jose_base64url(request.der, request.der_len);
+    char *csr = base64url_encode(request.der, request.der_len);
     (void)json_object_set_new(record, "order",
                               json_pack("{s:s,s:s,s:s,s:s}", "url", session->location, "account",
                                         field_text(session->account, "url"), "key", request.key,
