@@ -5,6 +5,7 @@
  */
 #include "store/internal.h"
 
+#include "node/base/atomic_file.h"
 #include "node/base/timesrc.h"
 
 #include <errno.h>
@@ -148,22 +149,6 @@ int file_make_private(const char *dir, const char *name, bool *ret_created, stru
     return rc;
 }
 
-static int write_all(int fd, const char *text, size_t len)
-{
-    while (len > 0) {
-        ssize_t done = write(fd, text, len);
-        if (done < 0 && errno == EINTR) {
-            continue;
-        }
-        if (done <= 0) {
-            return RC_IO;
-        }
-        text += done;
-        len -= (size_t)done;
-    }
-    return RC_OK;
-}
-
 int folder_sync(const char *dir, struct err_info *err)
 {
     int fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
@@ -179,34 +164,12 @@ int file_replace(const char *dir, const char *name, const char *text, size_t len
                  struct err_info *err)
 {
     char path[STORE_PATH_MAX];
-    char temp_name[64];
-    char temp[STORE_PATH_MAX];
-    (void)snprintf(temp_name, sizeof(temp_name), "%s.new", name); /* names are short constants */
     int rc = path_join(dir, name, path, err);
-    if (rc == RC_OK) {
-        rc = path_join(dir, temp_name, temp, err);
-    }
     if (rc != RC_OK) {
         return rc;
     }
-    int fd = open(temp, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW, 0600);
-    if (fd < 0) {
-        return fail(err, "cannot create", temp);
-    }
-    if (write_all(fd, text, len) != RC_OK || fsync(fd) != 0) {
-        rc = fail(err, "cannot write", temp);
-    }
-    if (close(fd) != 0 && rc == RC_OK) {
-        rc = fail(err, "cannot write", temp);
-    }
-    if (rc == RC_OK && rename(temp, path) != 0) {
-        rc = fail(err, "cannot replace", path);
-    }
-    if (rc != RC_OK) {
-        (void)unlink(temp); /* the old file is untouched; a leftover would be overwritten */
-        return rc;
-    }
-    return folder_sync(dir, err);
+    rc = atomic_file_write(path, text, len, 0600, ATOMIC_FILE_REPLACE, err);
+    return rc == RC_OK ? RC_OK : err_prefix(err, rc == RC_NO_SPACE ? rc : RC_IO, "cannot write");
 }
 
 /* Rename if it is there. */

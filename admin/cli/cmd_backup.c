@@ -3,11 +3,11 @@
  */
 #include "admin/cli/cli.h"
 
+#include "node/base/atomic_file.h"
 #include "node/base/mem.h"
 #include "store/store.h"
 
 #include <errno.h>
-#include <fcntl.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -18,7 +18,8 @@ static const char DATA_DIR[] = "/var/lib/skein"; /* as node.dataDir */
 /* ---- backup ---- */
 
 struct sink {
-    FILE *file;
+    struct atomic_file file;
+    struct err_info err; /* of a failed write */
     uint64_t bytes;
 };
 
@@ -26,7 +27,7 @@ static bool write_bytes(void *arg, const char *bytes, size_t len)
 {
     struct sink *sink = arg;
     sink->bytes += len;
-    return fwrite(bytes, 1, len, sink->file) == len;
+    return atomic_file_append(&sink->file, bytes, len, &sink->err) == RC_OK;
 }
 
 static int fetch(struct cli *cli, struct sink *sink)
@@ -40,8 +41,8 @@ static int fetch(struct cli *cli, struct sink *sink)
         return CLI_USAGE;
     }
     int rc = client_stream(client, &request, write_bytes, sink, &answer, &err);
-    if (ferror(sink->file) != 0) {
-        return cli_fail(cli, CLI_REFUSED, "cannot write the backup: %s", strerror(errno));
+    if (sink->err.text[0] != '\0') {
+        return cli_fail(cli, CLI_REFUSED, "cannot write the backup: %s", sink->err.text);
     }
     if (rc != RC_OK) {
         return cli_print_failure(cli, rc, &err);
@@ -55,15 +56,12 @@ static int fetch(struct cli *cli, struct sink *sink)
 int cmd_backup(struct cli *cli)
 {
     const char *path = cli->args.words[1];
-    char part[PATH_BYTES_MAX];
-    int len = snprintf(part, sizeof(part), "%s.part", path);
-    if (len >= (int)sizeof(part)) {
+    if (strlen(path) >= PATH_BYTES_MAX) {
         return cli_fail(cli, CLI_USAGE, "%.80s...: the name is too long", path);
     }
-    int fd = open(part, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
-    struct sink sink = {.file = fd >= 0 ? fdopen(fd, "w") : NULL};
-    if (sink.file == NULL) {
-        return cli_fail(cli, CLI_REFUSED, "%s: %s", part, strerror(errno));
+    struct sink sink = {0};
+    if (atomic_file_open(path, 0600, ATOMIC_FILE_REPLACE, &sink.file, &sink.err) != RC_OK) {
+        return cli_fail(cli, CLI_REFUSED, "%s", sink.err.text);
     }
     int code = fetch(cli, &sink);
     if (code == CLI_OK) { /* restore would replay the WAL of the file that is overwritten */
@@ -73,13 +71,12 @@ int cmd_backup(struct cli *cli)
         }
         mem_free(wal);
     }
-    if (code == CLI_OK && (fflush(sink.file) != 0 || fsync(fd) != 0 || rename(part, path) != 0)) {
-        code = cli_fail(cli, CLI_REFUSED, "%s: %s", path, strerror(errno));
-    }
-    (void)fclose(sink.file); /* what mattered was flushed and synced */
     if (code != CLI_OK) {
-        (void)unlink(part);
+        atomic_file_discard(&sink.file);
         return code;
+    }
+    if (atomic_file_commit(&sink.file, &sink.err) != RC_OK) {
+        return cli_fail(cli, CLI_REFUSED, "%s", sink.err.text);
     }
     fprintf(cli->out,
             "Wrote the backup %s (%llu bytes). Keep the cluster's key file too, in a separate "

@@ -6,12 +6,14 @@
 
 #include "admin/cli/table.h"
 #include "admin/cli/terminal.h"
+#include "node/base/atomic_file.h"
 #include "node/base/mem.h"
 
 #include <errno.h>
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 enum { PATH_BYTES_MAX = 16 * 1024, CELL_BYTES_MAX = 256, LINE_BYTES_MAX = 4 << 20 };
@@ -342,8 +344,31 @@ static bool write_bytes(void *arg, const char *bytes, size_t len)
     return buf_put(arg, bytes, len) == RC_OK;
 }
 
+/* RC_UNSUPPORTED: the file can only be written in place, as a pipe or a bind mount can. */
+static int replace_export(const char *path, const struct buf *text, struct err_info *err)
+{
+    if (strncmp(path, "/dev/", 5) == 0 && strncmp(path, "/dev/shm/", 9) != 0) {
+        return RC_UNSUPPORTED; /* /dev/stdout may lead to a file that the shell has open */
+    }
+    if (access(path, W_OK) != 0 && errno != ENOENT) {
+        return RC_UNSUPPORTED; /* a read-only file stays protected */
+    }
+    mode_t mask = umask(0);
+    (void)umask(mask);
+    return atomic_file_write(path, text->data, text->len, 0666 & ~mask, ATOMIC_FILE_UPDATE, err);
+}
+
 static int save_export(struct cli *cli, const struct buf *text)
 {
+    struct err_info err = {0};
+    int rc = cli->args.out != NULL ? replace_export(cli->args.out, text, &err) : RC_UNSUPPORTED;
+    if (rc == RC_OK) {
+        return CLI_OK;
+    }
+    if (rc != RC_UNSUPPORTED) {
+        return cli_fail(cli, rc == RC_NO_SPACE ? CLI_REFUSED : CLI_USAGE, "cannot write %s",
+                        err.text);
+    }
     /* An older node writes bidi controls into YAML blocks, where an escape would change the data.
      */
     FILE *out = isatty(fileno(cli->raw_out)) == 1 ? cli->out : cli->raw_out;

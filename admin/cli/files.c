@@ -6,13 +6,13 @@
  */
 #include "admin/cli/cli.h"
 
+#include "node/base/atomic_file.h"
 #include "node/base/mem.h"
 #include "proto/export_header.h"
 #include "proto/manifest.h"
 
 #include <dirent.h>
 #include <errno.h>
-#include <fcntl.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -63,21 +63,12 @@ int cli_read_file(struct cli *cli, const char *path, size_t max, struct buf *ret
 
 int cli_write_new_file(struct cli *cli, const char *path, const char *text, unsigned mode)
 {
-    int fd = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
-    if (fd < 0 && errno == EEXIST) {
+    struct err_info err = {0};
+    int rc = atomic_file_write(path, text, strlen(text), mode, ATOMIC_FILE_CREATE, &err);
+    if (rc == RC_EXISTS) {
         return cli_fail(cli, CLI_REFUSED, "%s exists and is never overwritten", path);
     }
-    if (fd < 0) {
-        return cli_fail(cli, CLI_REFUSED, "%s: %s", path, strerror(errno));
-    }
-    size_t len = strlen(text);
-    bool good = fchmod(fd, mode) == 0 && write(fd, text, len) == (ssize_t)len && fsync(fd) == 0;
-    int error = errno;
-    if (close(fd) != 0 || !good) {
-        (void)unlink(path);
-        return cli_fail(cli, CLI_REFUSED, "%s: %s", path, strerror(error));
-    }
-    return CLI_OK;
+    return rc == RC_OK ? CLI_OK : cli_fail(cli, CLI_REFUSED, "%s", err.text);
 }
 
 int cli_read_text(struct cli *cli, struct buf *ret_text)

@@ -4,8 +4,10 @@
 #include "node/app/admin_tls.h"
 
 #include "node/base/addr.h"
+#include "node/base/atomic_file.h"
 #include "node/base/log.h"
 #include "node/base/mem.h"
+#include "node/base/timesrc.h"
 #include "node/tls/crypto.h"
 #include "node/tls/tls_cert.h"
 #include "node/tls/tls_policy.h"
@@ -18,6 +20,8 @@
 #include <unistd.h>
 
 enum { CA_FILE_MAX = 1 << 20, ADDRESSES_MAX = 16 };
+
+static const char OWN_ISSUER[] = "CN=skein default,O=Skein"; /* of tls_cert_generate */
 
 struct texts {
     char *chain;
@@ -63,20 +67,6 @@ static int read_text(const char *path, size_t max, char **ret_text, struct err_i
     text[len] = '\0';
     *ret_text = text;
     return RC_OK;
-}
-
-/* A file that never was readable by others. */
-static int write_text(const char *path, const char *text, struct err_info *err)
-{
-    int fd = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
-    size_t len = strlen(text);
-    bool good =
-        fd >= 0 && fchmod(fd, 0600) == 0 && write(fd, text, len) == (ssize_t)len && fsync(fd) == 0;
-    int rc = good ? RC_OK : err_set(err, RC_IO, "%s: %s", path, strerror(errno));
-    if (fd >= 0) {
-        (void)close(fd);
-    }
-    return rc;
 }
 
 static bool is_self_signed(const struct settings *settings)
@@ -183,25 +173,70 @@ static void gather_names(const struct settings *settings, struct names *names)
     }
 }
 
-/* Made once: the key first, so that a certificate without its key is never found. */
-static int make_self_signed(const struct settings *settings, char *const paths[ADMIN_TLS_FILES],
-                            struct err_info *err)
+static int64_t now_seconds(void)
 {
-    if (access(paths[0], F_OK) == 0) {
-        return RC_OK;
+    return (int64_t)(time_wall_ms() / 1000);
+}
+
+static bool is_missing(const char *path)
+{
+    return access(path, F_OK) != 0 && errno == ENOENT;
+}
+
+/* The node creates only regular files, so anything else belongs to the operator. */
+static bool is_foreign(const char *path)
+{
+    struct stat facts;
+    return lstat(path, &facts) == 0 && !S_ISREG(facts.st_mode);
+}
+
+/*
+ * Whether the pair in the data folder must be generated. cause stays empty if there was none.
+ * Only a start repairs damage: a running node has a good pair, which its clients may have pinned.
+ */
+static bool must_generate(char *const paths[ADMIN_TLS_FILES], bool is_start, struct err_info *cause)
+{
+    if (is_missing(paths[0])) {
+        return true;
     }
-    struct names names;
-    char *chain = NULL, *key = NULL;
-    gather_names(settings, &names);
-    int rc = tls_cert_generate(names.texts, names.count, &chain, &key, err);
-    rc = rc != RC_OK ? rc : write_text(paths[1], key, err);
-    rc = rc != RC_OK ? rc : write_text(paths[0], chain, err);
-    if (key != NULL) {
-        crypto_wipe(key, strlen(key));
+    if (is_foreign(paths[0]) || is_foreign(paths[1])) {
+        return false;
     }
-    mem_free(key);
-    mem_free(chain);
-    return rc;
+    struct texts texts = {0};
+    struct tls_cert *cert = NULL;
+    int rc = read_text(paths[0], TLS_CERT_PEM_MAX, &texts.chain, cause);
+    rc = rc != RC_OK ? rc : read_text(paths[1], TLS_CERT_PEM_MAX, &texts.key, cause);
+    const struct tls_cert_source source = {.chain = texts.chain, .key = texts.key};
+    rc = rc != RC_OK ? rc : tls_cert_read(&source, 1, &cert, cause);
+    texts_deinit(&texts);
+    if (rc != RC_OK) {
+        return is_start && (rc == RC_INVALID || is_missing(paths[1]));
+    }
+    const struct tls_cert_info *info = tls_cert_info(cert);
+    bool has_expired = info->not_after <= now_seconds() && strcmp(info->issuer, OWN_ISSUER) == 0;
+    tls_cert_unref(cert);
+    (void)err_set(cause, RC_INVALID, "it has expired");
+    return has_expired;
+}
+
+/* The certificate goes first and comes last, so an interruption never leaves a mismatched pair. */
+static void store_generated(char *const paths[ADMIN_TLS_FILES], const struct texts *texts,
+                            const struct err_info *cause)
+{
+    if (cause->text[0] != '\0') {
+        log_warn("the self-signed admin certificate is unusable; generating a new one",
+                 "file=%s reason=\"%s\"", paths[0], cause->text);
+    }
+    struct err_info err = {0};
+    if (atomic_file_set_aside(paths[0], &err) != RC_OK ||
+        atomic_file_set_aside(paths[1], &err) != RC_OK ||
+        atomic_file_write(paths[1], texts->key, strlen(texts->key), 0600, ATOMIC_FILE_CREATE,
+                          &err) != RC_OK ||
+        atomic_file_write(paths[0], texts->chain, strlen(texts->chain), 0600, ATOMIC_FILE_CREATE,
+                          &err) != RC_OK) {
+        log_error("cannot store the self-signed admin certificate; it lasts until the next start",
+                  "reason=\"%s\"", err.text);
+    }
 }
 
 /* ---- loading ---- */
@@ -254,45 +289,72 @@ static void tell(const struct settings *settings, const struct admin_tls *tls)
     }
 }
 
-int admin_tls_load(const struct settings *settings, struct admin_tls_watch *watch,
-                   struct admin_tls *ret_tls, struct err_info *err)
+enum load_purpose { LOAD_CHECK, LOAD_START, LOAD_RELOAD };
+
+static void take_stamps(char *const paths[ADMIN_TLS_FILES], struct admin_tls_watch *watch)
+{
+    for (size_t i = 0; i < ADMIN_TLS_FILES; i++) {
+        watch->stamps[i] = stamp_of(paths[i]);
+    }
+}
+
+static int load(const struct settings *settings, enum load_purpose purpose,
+                struct admin_tls_watch *watch, struct admin_tls *ret_tls, struct err_info *err)
 {
     char *paths[ADMIN_TLS_FILES];
     struct texts texts = {0};
-    struct admin_tls_watch seen = {.seconds = 0};
+    struct err_info cause = {0};
+    int rc = RC_OK;
     paths_of(settings, paths);
-    int rc = is_self_signed(settings) ? make_self_signed(settings, paths, err) : RC_OK;
-    for (size_t i = 0; i < ADMIN_TLS_FILES; i++) {
-        seen.stamps[i] = stamp_of(paths[i]); /* before reading: a change meanwhile is seen later */
+    /* Before reading, so that a change meanwhile is seen later. A failure is logged only once. */
+    take_stamps(paths, watch);
+    watch->seconds = 0;
+    watch->reload_s = 0;
+    bool generates =
+        is_self_signed(settings) && must_generate(paths, purpose != LOAD_RELOAD, &cause);
+    if (generates) {
+        struct names names;
+        gather_names(settings, &names);
+        rc = tls_cert_generate(names.texts, names.count, &texts.chain, &texts.key, err);
     }
     rc = rc != RC_OK ? rc : read_texts(paths, &texts, err);
     rc = rc != RC_OK ? rc : make(settings, &texts, ret_tls, err);
-    *watch = seen; /* also when it failed: told once a change */
-    if (rc == RC_OK) {
-        tell(settings, ret_tls);
+    if (rc == RC_OK && generates && purpose != LOAD_CHECK) {
+        store_generated(paths, &texts, &cause);
+        take_stamps(paths, watch);
     }
     texts_deinit(&texts);
     paths_free(paths);
     return rc;
 }
 
+static void put_in_use(const struct settings *settings, const struct admin_tls *tls,
+                       struct admin_tls_watch *watch)
+{
+    const struct tls_cert_info *info = tls_cert_info(tls->cert);
+    watch->valid = (struct tls_period){info->not_before, info->not_after};
+    if (is_self_signed(settings) && info->not_after > now_seconds()) {
+        watch->reload_s = info->not_after;
+    }
+    tell(settings, tls);
+}
+
+int admin_tls_load(const struct settings *settings, struct admin_tls_watch *watch,
+                   struct admin_tls *ret_tls, struct err_info *err)
+{
+    int rc = load(settings, LOAD_START, watch, ret_tls, err);
+    if (rc == RC_OK) {
+        put_in_use(settings, ret_tls, watch);
+    }
+    return rc;
+}
+
 int admin_tls_check(const struct settings *settings, struct err_info *err)
 {
-    char *paths[ADMIN_TLS_FILES];
-    struct texts texts = {0};
+    struct admin_tls_watch watch = {0};
     struct admin_tls tls = {0};
-    int rc = RC_OK;
-    paths_of(settings, paths);
-    if (is_self_signed(settings) && access(paths[0], F_OK) != 0) {
-        struct names names;
-        gather_names(settings, &names);
-        rc = tls_cert_generate(names.texts, names.count, &texts.chain, &texts.key, err);
-    }
-    rc = rc != RC_OK ? rc : read_texts(paths, &texts, err);
-    rc = rc != RC_OK ? rc : make(settings, &texts, &tls, err);
+    int rc = load(settings, LOAD_CHECK, &watch, &tls, err);
     admin_tls_deinit(&tls);
-    texts_deinit(&texts);
-    paths_free(paths);
     return rc;
 }
 
@@ -305,7 +367,11 @@ void admin_tls_deinit(struct admin_tls *tls)
 
 bool admin_tls_is_due(const struct settings *settings, struct admin_tls_watch *watch)
 {
-    if (++watch->seconds < ADMIN_TLS_LOOK_S) {
+    int64_t now_s = now_seconds();
+    if (watch->reload_s != 0 && now_s >= watch->reload_s) {
+        return true;
+    }
+    if (++watch->seconds < ADMIN_TLS_LOOK_S && tls_period_has(watch->valid, now_s)) {
         return false;
     }
     char *paths[ADMIN_TLS_FILES];
@@ -322,17 +388,34 @@ bool admin_tls_is_due(const struct settings *settings, struct admin_tls_watch *w
     return differs;
 }
 
+/* A certificate that is not valid yet does not replace one that is. */
+static int defer_if_early(const struct admin_tls *tls, struct admin_tls_watch *watch,
+                          struct err_info *err)
+{
+    int64_t now_s = now_seconds();
+    int64_t from_s = tls_cert_info(tls->cert)->not_before;
+    if (from_s <= now_s || !tls_period_has(watch->valid, now_s)) {
+        return RC_OK;
+    }
+    char text[TIME_TEXT_MAX];
+    watch->reload_s = MIN(from_s, watch->valid.until_s);
+    return err_set(err, RC_AGAIN, "the new certificate is not valid before %s",
+                   time_format_wall((uint64_t)from_s * 1000, text));
+}
+
 void admin_tls_reload(const struct settings *settings, struct admin_tls_watch *watch,
                       struct admin *admin)
 {
     struct err_info err = {0};
-    struct admin_tls tls;
-    int rc = admin_tls_load(settings, watch, &tls, &err);
-    if (rc == RC_OK) {
-        rc = admin_set_tls(admin, &tls, &err);
-        admin_tls_deinit(&tls);
-    }
-    if (rc != RC_OK) {
+    struct admin_tls tls = {0};
+    int rc = load(settings, LOAD_RELOAD, watch, &tls, &err);
+    bool is_early = rc == RC_OK && defer_if_early(&tls, watch, &err) != RC_OK;
+    if (is_early) {
+        log_info("the admin API keeps its certificate", "reason=\"%s\"", err.text);
+    } else if (rc == RC_OK && admin_set_tls(admin, &tls, &err) == RC_OK) {
+        put_in_use(settings, &tls, watch);
+    } else {
         log_error("the admin API keeps its certificate", "reason=\"%s\"", err.text);
     }
+    admin_tls_deinit(&tls);
 }

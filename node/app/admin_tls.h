@@ -1,6 +1,7 @@
 /*
  * What the admin API shows over TLS: certificate and key from files, or one that signs itself, made
- * at the first start and kept in the data folder.
+ * at the first start and kept in the data folder. That one is generated again if it has expired, or
+ * if a start finds it damaged.
  *
  * The files are read again on SIGHUP, and when they have changed (looked at once a minute), so that
  * a renewed certificate needs no restart. What cannot be used then is told in the log, and the one
@@ -11,6 +12,7 @@
 
 #include "admin/server/admin.h"
 #include "node/control/config/settings.h"
+#include "node/tls/tls_notice.h"
 
 enum { ADMIN_TLS_FILES = 3, ADMIN_TLS_LOOK_S = 60 };
 
@@ -22,6 +24,8 @@ struct admin_tls_watch {
         uint64_t changed_ns;
     } stamps[ADMIN_TLS_FILES]; /* certificate, key, clientCa */
     uint32_t seconds;
+    struct tls_period valid; /* of the certificate in use */
+    int64_t reload_s;        /* Unix time of a reload without a change of the files; 0: none */
 };
 
 /* settings->admin_tls_* say that there is TLS. The references in ret_tls are the caller's; free
@@ -33,7 +37,8 @@ void admin_tls_deinit(struct admin_tls *tls);
 /* Fails as admin_tls_load does, but writes no file. */
 MUST_CHECK int admin_tls_check(const struct settings *settings, struct err_info *err);
 
-/* Whether a file is another than when it was loaded. Called every second, looks every minute. */
+/* Whether to reload. Call it every second. It examines the files every minute, and on every call
+ * while the certificate in use is not valid. */
 bool admin_tls_is_due(const struct settings *settings, struct admin_tls_watch *watch);
 
 /* Load again and hand it to the server; says in the log what came of it. */

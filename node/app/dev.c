@@ -4,11 +4,13 @@
 #include "node/app/dev.h"
 
 #include "node/app/node.h"
+#include "node/base/atomic_file.h"
 #include "node/base/mem.h"
 #include "node/base/paths.h"
 #include "node/tls/key_file.h"
 
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 static bool is_dev_file(const char *path, const char *name)
@@ -41,10 +43,25 @@ int dev_prepare(const struct settings *settings, struct err_info *err)
     if (make_folder(err) != RC_OK) {
         return NODE_EXIT_DISK;
     }
-    if (!is_dev_file(path, PATHS_KEY_NAME) || access(path, F_OK) == 0) {
+    if (!is_dev_file(path, PATHS_KEY_NAME)) {
         return NODE_EXIT_OK;
     }
-    struct key_ring ring = {.count = 1};
+    struct key_ring ring;
+    struct err_info cause = {0};
+    struct stat info;
+    bool is_damaged = key_file_load(path, &ring, &cause) == RC_INVALID && lstat(path, &info) == 0 &&
+                      S_ISREG(info.st_mode);
+    key_ring_wipe(&ring);
+    if (is_damaged) {
+        log_warn("the development key is damaged; generating a new one", "reason=\"%s\"",
+                 cause.text);
+        if (atomic_file_set_aside(path, err) != RC_OK) {
+            return NODE_EXIT_KEY;
+        }
+    } else if (access(path, F_OK) == 0) {
+        return NODE_EXIT_OK;
+    }
+    ring.count = 1;
     key_generate(ring.keys[0]);
     int rc = key_file_replace(path, &ring, err);
     key_ring_wipe(&ring);

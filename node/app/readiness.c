@@ -4,13 +4,12 @@
 #include "node/app/readiness.h"
 
 #include "node/app/node.h"
+#include "node/base/atomic_file.h"
 #include "node/base/log.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
 #include "node/control/status/status.h"
 
-#include <errno.h>
-#include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
@@ -24,13 +23,10 @@ void readiness_load(struct node *node)
     if (gossip_revision(gossip_net_core(node->net)) > 0) {
         (void)unlink(marker); /* usually absent */
     } else if (node->has_forgotten) {
-        int fd = open(marker, O_WRONLY | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600);
-        if (fd < 0 || fsync(fd) != 0) {
+        struct err_info err = {0};
+        if (atomic_file_write(marker, "", 0, 0600, ATOMIC_FILE_REPLACE, &err) != RC_OK) {
             log_warn("cannot record the loss of the database", "file=%s reason=\"%s\"", marker,
-                     strerror(errno));
-        }
-        if (fd >= 0) {
-            (void)close(fd);
+                     err.text);
         }
     } else {
         node->has_forgotten = access(marker, F_OK) == 0;

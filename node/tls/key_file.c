@@ -4,6 +4,7 @@
  */
 #include "node/tls/key_file.h"
 
+#include "node/base/atomic_file.h"
 #include "node/base/check.h"
 #include "node/base/mem.h"
 #include "node/base/rng.h"
@@ -14,7 +15,6 @@
 #include <fcntl.h>
 #include <openssl/evp.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -210,67 +210,13 @@ out:
     return rc;
 }
 
-/* ---- replacing ---- */
-
-/* Fill a file that nobody knows of yet, with the owner and mode of the one that it replaces. */
-static int fill(int fd, const struct key_ring *ring, const struct stat *old)
-{
-    char text[KEY_FILE_TEXT_MAX];
-    struct stat st;
-    key_file_format(ring, text, sizeof(text));
-    size_t len = strlen(text);
-    bool good = fstat(fd, &st) == 0;
-    if (good && old != NULL && (st.st_uid != old->st_uid || st.st_gid != old->st_gid)) {
-        good = fchown(fd, old->st_uid, old->st_gid) == 0;
-    }
-    good = good && fchmod(fd, old != NULL ? old->st_mode & 07777 : 0600) == 0 &&
-           write(fd, text, len) == (ssize_t)len && fsync(fd) == 0;
-    crypto_wipe(text, sizeof(text));
-    return good ? RC_OK : RC_IO;
-}
-
-/* The new name must be on the disk too. */
-static int sync_folder(const char *path)
-{
-    const char *slash = strrchr(path, '/');
-    char *folder = slash == NULL   ? mem_strdup(".")
-                   : slash == path ? mem_strdup("/")
-                                   : mem_strndup(path, (size_t)(slash - path));
-    int fd = open(folder, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    int rc = fd >= 0 && fsync(fd) == 0 ? RC_OK : RC_IO;
-    int error = errno;
-    if (fd >= 0) {
-        (void)close(fd); /* was only read */
-    }
-    mem_free(folder);
-    errno = error;
-    return rc;
-}
-
 int key_file_replace(const char *path, const struct key_ring *ring, struct err_info *err)
 {
-    struct stat old;
-    char *real = realpath(path, NULL); /* NULL: there is none yet */
-    const char *target = real != NULL ? real : path;
-    bool exists = real != NULL && stat(real, &old) == 0;
-    char *fresh = mem_printf("%s.XXXXXX", target);
-    int fd = mkostemp(fresh, O_CLOEXEC);
-    int rc = fd >= 0 ? fill(fd, ring, exists ? &old : NULL) : RC_IO;
-    if (rc == RC_OK && (rename(fresh, target) != 0 || sync_folder(target) != RC_OK)) {
-        rc = RC_IO;
-    }
-    if (rc != RC_OK) {
-        rc = err_set(err, RC_IO, "cannot replace the key file %s: %s", path, strerror(errno));
-    }
-    if (fd >= 0) {
-        (void)close(fd); /* it was synced */
-    }
-    if (fd >= 0 && rc != RC_OK) {
-        (void)unlink(fresh); /* unless it has its name already */
-    }
-    mem_free(fresh);
-    free(real); /* realpath's */
-    return rc;
+    char text[KEY_FILE_TEXT_MAX];
+    key_file_format(ring, text, sizeof(text));
+    int rc = atomic_file_write(path, text, strlen(text), 0600, ATOMIC_FILE_UPDATE, err);
+    crypto_wipe(text, sizeof(text));
+    return rc == RC_OK ? RC_OK : err_prefix(err, RC_IO, "cannot replace the key file");
 }
 
 void key_ring_wipe(struct key_ring *ring)

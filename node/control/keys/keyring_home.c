@@ -30,6 +30,9 @@ int keyring_load(const struct keyring_home *home, struct key_ring *ret_ring, boo
     if (found) {
         rc = key_file_load(beside, &ring, err);
     }
+    if (found && rc == RC_INVALID) { /* keyFile has retired keys, which must not come back */
+        (void)err_prefix(err, rc, "the rotated keys are damaged (copy them from another node)");
+    }
     if (rc == RC_OK) {
         *ret_ring = ring;
         *ret_beside = found;
