@@ -40,13 +40,16 @@ static int parse_address(struct cli *cli, const char *what, const char *text,
                          char out[ENDPOINT_ADDRESS_MAX])
 {
     struct err_info err = {0};
-    if (endpoint_address_canonical(text, out, &err) == RC_OK) {
-        return CLI_OK;
-    }
-    bool bare_ipv6 = *text != '[' && strchr(text, ':') != NULL;
-    char *full = mem_printf(bare_ipv6 ? "[%s]:%d" : "%s:%d", text, GOSSIP_PORT);
-    int rc = endpoint_address_canonical(full, out, NULL);
+    const char *colon = strrchr(text, ':');
+    bool bare_ipv6 = *text != '[' && colon != strchr(text, ':');
+    bool has_port = colon != NULL && !bare_ipv6 && strchr(colon, ']') == NULL;
+    char *full = has_port ? mem_strdup(text)
+                          : mem_printf(bare_ipv6 ? "[%s]:%d" : "%s:%d", text, GOSSIP_PORT);
+    int rc = endpoint_address_canonical(full, out, &err);
     mem_free(full);
+    if (rc == RC_OK && colon == NULL && *text == '_' && strstr(text, "._tcp.") != NULL) {
+        rc = err_set(&err, RC_INVALID, "\"%.80s\" is an SRV name; use a host name", text);
+    }
     return rc == RC_OK ? CLI_OK : cli_fail(cli, CLI_USAGE, "%s: %s", what, err.text);
 }
 

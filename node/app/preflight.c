@@ -8,6 +8,7 @@
 #include "node/app/node.h"
 #include "node/base/log.h"
 #include "node/base/mem.h"
+#include "node/control/config/peers.h"
 #include "node/net/listener.h"
 #include "node/tls/tls_host.h"
 #include "store/check.h"
@@ -214,6 +215,23 @@ static int check_gossip(struct preflight *check)
     return gossip_net_check_config(&config, check->err) == RC_OK ? NODE_EXIT_OK : NODE_EXIT_USAGE;
 }
 
+/* Earlier releases accepted these addresses, so a node that has run before must still start. */
+static int check_peer_addresses(struct preflight *check)
+{
+    if (peers_check_unicast(check->settings, check->resolved, check->err) == RC_OK) {
+        return NODE_EXIT_OK;
+    }
+    char *database = mem_printf("%s/skein.db", check->settings->data_dir);
+    bool has_run = access(database, F_OK) == 0;
+    mem_free(database);
+    if (!has_run) {
+        return NODE_EXIT_USAGE;
+    }
+    log_warn("a new node would refuse this setting", "reason=\"%s\"", check->err->text);
+    *check->err = (struct err_info){0};
+    return NODE_EXIT_OK;
+}
+
 static int bind_error(const struct preflight_port *port)
 {
     const int on = 1;
@@ -314,7 +332,7 @@ int preflight_run(const struct settings *settings, const struct settings_resolve
                   const struct inherited *inherited, struct err_info *err)
 {
     static int (*const steps[])(struct preflight *) = {
-        check_openssl,      check_keys,  check_data_folder, check_gossip,
+        check_openssl,      check_keys,  check_data_folder, check_gossip,  check_peer_addresses,
         check_admin_socket, check_ports, check_access_log,  check_key_log,
     };
     struct preflight check = {

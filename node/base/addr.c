@@ -3,6 +3,8 @@
  */
 #include "node/base/addr.h"
 
+#include "node/base/mem.h"
+
 #include <arpa/inet.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -167,4 +169,33 @@ bool addr_is_any(const struct addr *addr)
         return IN6_IS_ADDR_UNSPECIFIED(&addr->in6.sin6_addr);
     }
     return addr->sa.sa_family == AF_INET && addr->in4.sin_addr.s_addr == 0;
+}
+
+const char *addr_non_unicast(const struct addr *addr)
+{
+    struct addr plain;
+    addr_from_sockaddr(&addr->sa, &plain);
+    bool is_v4 = plain.sa.sa_family == AF_INET;
+    if (addr_is_any(&plain)) {
+        return "the unspecified address";
+    }
+    if (is_v4 && plain.in4.sin_addr.s_addr == htonl(INADDR_BROADCAST)) {
+        return "the broadcast address";
+    }
+    bool is_multicast = is_v4 ? IN_MULTICAST(ntohl(plain.in4.sin_addr.s_addr))
+                              : IN6_IS_ADDR_MULTICAST(&plain.in6.sin6_addr);
+    return is_multicast ? "a multicast address" : NULL;
+}
+
+char *authority_without_dot(const char *authority)
+{
+    if (authority == NULL) {
+        return NULL;
+    }
+    char *copy = mem_strdup(authority);
+    char *end = strchrnul(copy, ':');
+    if (end > copy + 1 && end[-1] == '.') {
+        memmove(end - 1, end, strlen(end) + 1);
+    }
+    return copy;
 }

@@ -46,4 +46,12 @@ void addr_from_sockaddr(const struct sockaddr *sa, struct addr *ret_addr);
 bool addr_is_loopback(const struct addr *addr);
 bool addr_is_any(const struct addr *addr);
 
+/* "the unspecified address", "a multicast address" or "the broadcast address", also in its
+ * IPv4-mapped form. NULL: the address can name one machine. The port is ignored. */
+const char *addr_non_unicast(const struct addr *addr);
+
+/* A copy of "name" or "name:port" without the final dot of an absolute name, for SNI, certificate
+ * checks and Host. NULL gives NULL. Use mem_free. */
+char *authority_without_dot(const char *authority);
+
 #endif

@@ -6,6 +6,8 @@
 #include "node/base/log.h"
 #include "node/base/mem.h"
 
+#include <arpa/inet.h>
+#include <ifaddrs.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -53,6 +55,77 @@ int peer_parse(const char *text, char ret_host[PEER_HOST_MAX], struct addr *ret_
     return RC_OK;
 }
 
+static bool is_subnet_broadcast(const struct addr *addr)
+{
+    struct addr plain;
+    struct ifaddrs *list = NULL;
+    addr_from_sockaddr(&addr->sa, &plain);
+    if (plain.sa.sa_family != AF_INET || getifaddrs(&list) != 0) {
+        return false;
+    }
+    bool is_broadcast = false;
+    bool is_own = false;
+    for (const struct ifaddrs *at = list; at != NULL; at = at->ifa_next) {
+        struct addr own;
+        struct addr mask;
+        if (at->ifa_addr == NULL || at->ifa_addr->sa_family != AF_INET || at->ifa_netmask == NULL) {
+            continue;
+        }
+        addr_from_sockaddr(at->ifa_addr, &own);
+        addr_from_sockaddr(at->ifa_netmask, &mask);
+        in_addr_t hosts = ~mask.in4.sin_addr.s_addr;
+        is_own |= own.in4.sin_addr.s_addr == plain.in4.sin_addr.s_addr;
+        is_broadcast |= ntohl(hosts) > 1 && /* a /31 and a /32 have none */
+                        (own.in4.sin_addr.s_addr | hosts) == plain.in4.sin_addr.s_addr;
+    }
+    freeifaddrs(list);
+    return is_broadcast && !is_own;
+}
+
+static int check_unicast(const char *setting, const struct addr *addr, struct err_info *err)
+{
+    const char *kind = addr_non_unicast(addr);
+    if (kind == NULL && is_subnet_broadcast(addr)) {
+        kind = "the broadcast address of a local network";
+    }
+    char text[ADDR_TEXT_MAX];
+    return kind == NULL
+               ? RC_OK
+               : err_set(err, RC_INVALID, "%s: %s is %s; use the unicast address of a node",
+                         setting, addr_format(addr, text), kind);
+}
+
+int peers_check_unicast(const struct settings *settings, const struct settings_resolved *resolved,
+                        struct err_info *err)
+{
+    int rc = RC_OK;
+    for (size_t i = 0; i < settings->cluster_join.count && rc == RC_OK; i++) {
+        char host[PEER_HOST_MAX];
+        struct addr addr;
+        uint16_t port = 0;
+        rc = peer_parse(settings->cluster_join.items[i], host, &addr, &port, err);
+        /* getaddrinfo reads names such as "0" and "224.1" as addresses. */
+        if (rc == RC_OK && host[0] != '\0' && inet_aton(host, &addr.in4.sin_addr) != 0) {
+            addr.sa.sa_family = AF_INET;
+            addr_set_port(&addr, port);
+        }
+        rc = rc != RC_OK ? rc : check_unicast("cluster.join", &addr, err);
+    }
+    /* Peers are told these three, unless they are wildcards. */
+    const struct {
+        const char *setting;
+        const struct addr *addr;
+    } bound[] = {{"cluster.bind", &resolved->cluster_bind},
+                 {"cluster.beatBind", &resolved->cluster_beat},
+                 {"listen.cluster", &resolved->hop}};
+    for (size_t i = 0; i < ARRAY_LEN(bound) && rc == RC_OK; i++) {
+        if (!addr_is_any(bound[i].addr)) {
+            rc = check_unicast(bound[i].setting, bound[i].addr, err);
+        }
+    }
+    return rc != RC_OK ? rc : check_unicast("cluster.advertise", &resolved->cluster_advertise, err);
+}
+
 static void tell(const struct peers *peers)
 {
     struct addr addrs[PEERS_ADDRS_MAX];
@@ -64,6 +137,9 @@ static void tell(const struct peers *peers)
             resolver_view(peer->watch, &view);
         }
         for (size_t k = 0; k < view.count && count < PEERS_ADDRS_MAX; k++) {
+            if (peer->watch != NULL && addr_non_unicast(&view.addrs[k]) != NULL) {
+                continue;
+            }
             addrs[count] = view.addrs[k];
             addr_set_port(&addrs[count++], peer->port);
         }
@@ -83,6 +159,14 @@ static void on_changed(void *arg)
     } else if (!failing) {
         log_info("the name of a peer to join resolves", "peer=%s addresses=%zu", peer->text,
                  view.count);
+    }
+    for (size_t i = 0; i < view.count && !failing; i++) {
+        char text[ADDR_TEXT_MAX];
+        const char *kind = addr_non_unicast(&view.addrs[i]);
+        if (kind != NULL) {
+            log_warn("an address of a peer to join is ignored", "peer=%s reason=\"%s is %s\"",
+                     peer->text, addr_format_ip(&view.addrs[i], text), kind);
+        }
     }
     peer->failing = failing;
     tell(peer->peers);

@@ -13,13 +13,18 @@
 
 enum {
     PEERS_ADDRS_MAX = 64,
-    PEER_HOST_MAX = 254, /* bytes of a name, NUL included */
+    PEER_HOST_MAX = 255, /* bytes of a name, with its final dot and NUL */
 };
 
 /* "name:port" or "address:port"; ret_host is "" for an address, and ret_addr unset for a name.
  * RC_INVALID says what is accepted. */
 MUST_CHECK int peer_parse(const char *text, char ret_host[PEER_HOST_MAX], struct addr *ret_addr,
                           uint16_t *ret_port, struct err_info *err);
+
+/* RC_INVALID if a setting that names a node, this one or a peer, has an address that cannot: the
+ * unspecified, a multicast or a broadcast address. */
+MUST_CHECK int peers_check_unicast(const struct settings *settings,
+                                   const struct settings_resolved *resolved, struct err_info *err);
 
 struct peers;
 

@@ -48,10 +48,17 @@ static bool find_peer(const struct settings *settings, const struct settings_res
          i++) {
         char host[PEER_HOST_MAX];
         uint16_t port;
-        size_t found;
-        if (peer_parse(settings->cluster_join.items[i], host, ret_addr, &port, NULL) == RC_OK &&
-            resolver_system.lookup(NULL, host, ret_addr, 1, &found, NULL) == RC_OK) {
-            addr_set_port(ret_addr, port);
+        struct addr found[RESOLVER_ADDRS_MAX];
+        size_t count = 0;
+        if (peer_parse(settings->cluster_join.items[i], host, ret_addr, &port, NULL) != RC_OK ||
+            resolver_system.lookup(NULL, host, found, ARRAY_LEN(found), &count, NULL) != RC_OK) {
+            continue;
+        }
+        for (size_t k = 0; k < count && ret_addr->sa.sa_family == AF_UNSPEC; k++) {
+            if (addr_non_unicast(&found[k]) == NULL) {
+                *ret_addr = found[k];
+                addr_set_port(ret_addr, port);
+            }
         }
     }
     return ret_addr->sa.sa_family != AF_UNSPEC;
