@@ -14,7 +14,7 @@
 #include <stdio.h>
 #include <string.h>
 
-enum { KEY_MAX = OBJECT_ID_MAX + 256, LOOK_EVERY_S = 10 };
+enum { KEY_MAX = OBJECT_ID_MAX + 256, LOOK_EVERY_S = 10, WAKE_AHEAD_S = 2 };
 
 /* ---- life ---- */
 
@@ -83,9 +83,18 @@ void certs_set_standard(struct routing *routing, const char *id)
     certs_release(routing, before);
 }
 
+static void on_timer_closed(uv_handle_t *handle)
+{
+    mem_free(handle);
+}
+
 void certs_deinit(struct routing *routing)
 {
     struct cert *cert, *next;
+    if (routing->certs.timer != NULL) {
+        uv_close((uv_handle_t *)routing->certs.timer, on_timer_closed);
+        routing->certs.timer = NULL;
+    }
     certs_release(routing, routing->certs.standard);
     routing->certs.standard = NULL;
     tls_watch_deinit(&routing->certs.watch);
@@ -192,12 +201,61 @@ void routing_certs_tick(struct routing *routing)
     certs->looked_s = now_s;
     certs_watch(routing, now_s);
     tls_watch_log(routing, now_s);
-    const struct cert *cert;
-    for (cert = certs->by_id; cert != NULL; cert = cert->hh.next) {
-        if (cert->tls != NULL && cert_is_valid(cert, now_s) != cert_is_valid(cert, before_s)) {
-            mark_users(routing, cert);
-            mark_covered(routing, cert);
+}
+
+/* ---- the clock ---- */
+
+/* Records the validity at now_s, and ends the steady period where the validity changes. */
+static void track_validity(struct certs *certs, struct cert *cert, int64_t now_s)
+{
+    const struct tls_cert_info *info = tls_cert_info(cert->tls);
+    const int64_t edges[] = {info->not_before, info->not_after};
+    for (size_t i = 0; i < ARRAY_LEN(edges); i++) {
+        if (edges[i] <= now_s) {
+            certs->steady.from_s = MAX(certs->steady.from_s, edges[i]);
+        } else {
+            certs->steady.until_s = MIN(certs->steady.until_s, edges[i]);
         }
+    }
+    cert->was_valid = cert_is_valid(cert, now_s);
+}
+
+/* The timer only ends the loop's wait. The flush of the next turn does the work. */
+static void on_timer(uv_timer_t *timer)
+{
+    (void)timer;
+}
+
+void certs_observe(struct routing *routing, uv_loop_t *loop)
+{
+    routing->certs.timer = mem_new(sizeof(*routing->certs.timer));
+    (void)uv_timer_init(loop, routing->certs.timer); /* cannot fail */
+    uv_unref((uv_handle_t *)routing->certs.timer);
+}
+
+void certs_follow_clock(struct routing *routing)
+{
+    struct certs *certs = &routing->certs;
+    int64_t now_ms = (int64_t)time_wall_ms();
+    int64_t now_s = now_ms / 1000;
+    if (!tls_period_has(certs->steady, now_s)) {
+        certs->steady = (struct tls_period){INT64_MIN, INT64_MAX};
+        for (struct cert *cert = certs->by_id; cert != NULL; cert = cert->hh.next) {
+            bool was_valid = cert->was_valid;
+            if (cert->tls != NULL) {
+                track_validity(certs, cert, now_s);
+            }
+            if (cert->was_valid != was_valid) {
+                mark_users(routing, cert);
+                mark_covered(routing, cert);
+            }
+        }
+    }
+    /* The loop turns at least once a second, so a timer is needed only for the last stretch. */
+    if (certs->timer != NULL && certs->steady.until_s <= now_s + WAKE_AHEAD_S) {
+        uv_update_time(certs->timer->loop);
+        (void)uv_timer_start(certs->timer, on_timer,
+                             (uint64_t)(certs->steady.until_s * 1000 - now_ms), 0);
     }
 }
 
@@ -223,6 +281,7 @@ static void cert_read(struct routing *routing, struct cert *cert)
                   err.text);
         return;
     }
+    track_validity(&routing->certs, cert, (int64_t)(time_wall_ms() / 1000));
     names_add(routing, cert);
     mark_covered(routing, cert);
 }

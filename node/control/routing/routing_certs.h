@@ -15,6 +15,8 @@
 #include "node/tls/tls_trial.h"
 #include "proto/object.h"
 
+#include <uv.h>
+
 struct host;
 struct pool;
 struct route;
@@ -25,6 +27,7 @@ struct cert {
     const struct object *object; /* NULL: missing */
     struct tls_cert *tls;        /* NULL: missing, or cannot be used */
     char *fault;                 /* why it cannot be used; NULL: it can, or is missing */
+    bool was_valid;              /* when its users were last marked */
     struct cert_name *names;     /* that it is found by */
     size_t name_count;
     struct route *routes;     /* that name it */
@@ -77,8 +80,10 @@ struct certs {
     struct log_limit expiry_log;
     struct tls_watch watch;
     struct tls_trial_cache trials;
-    char *policy_warning; /* about the TLS policy of Settings; NULL: none */
-    int64_t looked_s;     /* which ones were valid was looked at then; unix time */
+    char *policy_warning;     /* about the TLS policy of Settings; NULL: none */
+    int64_t looked_s;         /* when expiry warnings were last logged; unix time */
+    struct tls_period steady; /* no certificate becomes valid or invalid within this period */
+    uv_timer_t *timer;        /* wakes the loop when that period ends; NULL: no loop */
 };
 
 #define CERT_STANDARD "default/skein-default"
@@ -123,6 +128,13 @@ struct host_family *family_find(const struct routing *routing, const char *wildc
 
 /* Which one is for no server name; NULL: CERT_STANDARD. */
 void certs_set_standard(struct routing *routing, const char *id);
+
+/* From now on, the loop turns whenever a certificate becomes valid or expires. */
+void certs_observe(struct routing *routing, uv_loop_t *loop);
+
+/* Marks the users of certificates whose validity has changed with the wall clock, in either
+ * direction. O(1) if there are none. Call it before each flush. */
+void certs_follow_clock(struct routing *routing);
 
 /* When nothing uses certificates any more. */
 void certs_deinit(struct routing *routing);

@@ -157,7 +157,7 @@ static void watched_add(struct routing *routing, struct pool *pool, const struct
     const char *host = node->host != NULL ? endpoint_spec(node->object)->address : NULL;
     const struct resolver_target *target = srv_target(node, addr);
     host = target != NULL ? target->authority : host;
-    watched->host = host != NULL ? mem_strdup(host) : NULL;
+    watched->host = authority_without_dot(host);
     pool->verdicts[PROXY_HEALTH_UNKNOWN]++;
     HASH_ADD(hh, pool->watched, addr, sizeof(watched->addr), watched);
     share_watch(routing, watched);
@@ -309,6 +309,7 @@ void routing_observe(struct routing *routing, uv_loop_t *loop, const struct reso
     ASSERT(routing->prober == NULL && routing->proxy == NULL);
     routing->prober = prober_new(loop, &prober_ops);
     routing->resolver = resolver_new(loop, ops, ctx);
+    certs_observe(routing, loop);
 }
 
 static void metrics_verdicts(const struct routing *routing, struct buf *out)

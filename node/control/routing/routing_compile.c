@@ -565,6 +565,7 @@ static void flush_ownership(struct routing *routing)
 
 void routing_flush(struct routing *routing)
 {
+    certs_follow_clock(routing);
     grants_flush(routing);
     flush_ownership(routing); /* also before there is a proxy: who lost a host is told then */
     if (routing->settings_marked && routing->proxy != NULL) {

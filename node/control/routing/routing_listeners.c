@@ -100,7 +100,8 @@ bool table_covers(const struct route_table *table, const char *host)
 {
     const Skein__ListenerSpec *spec = table_spec(table);
     for (size_t i = 0; spec != NULL && i < spec->n_certificates; i++) {
-        if (table->certs[i]->tls != NULL && tls_cert_covers(table->certs[i]->tls, host)) {
+        if (table->certs[i]->tls != NULL && table->certs[i]->was_valid &&
+            tls_cert_covers(table->certs[i]->tls, host)) {
             return true;
         }
     }

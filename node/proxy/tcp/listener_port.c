@@ -5,6 +5,7 @@
 
 #include "node/base/cidr.h"
 #include "node/base/mem.h"
+#include "node/base/timesrc.h"
 #include "node/proxy/io/listen.h"
 #include "node/proxy/io/socket.h"
 #include "node/proxy/log/shake.h"
@@ -82,16 +83,25 @@ struct tls_cert *listener_certificate(struct worker *worker, uint64_t table, con
     if (certs == NULL) {
         return NULL;
     }
-    struct tls_cert *wildcard = NULL;
-    for (size_t i = 0; i < certs->count; i++) {
-        if (has_exact_name(certs->items[i], name)) {
-            return certs->items[i];
+    /* A valid certificate wins, then an exact name, then the first in the list. */
+    enum { COVERS = 1, EXACT = 2, VALID = 4 };
+    int64_t now_s = (int64_t)(time_wall_ms() / 1000);
+    struct tls_cert *best = certs->fallback;
+    unsigned best_rank = 0;
+    for (size_t i = 0; i < certs->count && best_rank != (COVERS | EXACT | VALID); i++) {
+        struct tls_cert *cert = certs->items[i];
+        if (!tls_cert_covers(cert, name)) {
+            continue;
         }
-        if (wildcard == NULL && tls_cert_covers(certs->items[i], name)) {
-            wildcard = certs->items[i];
+        const struct tls_cert_info *info = tls_cert_info(cert);
+        unsigned rank = COVERS | (has_exact_name(cert, name) ? EXACT : 0U) |
+                        (info->not_before <= now_s && now_s < info->not_after ? VALID : 0U);
+        if (rank > best_rank) {
+            best = cert;
+            best_rank = rank;
         }
     }
-    return wildcard != NULL ? wildcard : certs->fallback;
+    return best;
 }
 
 /* ---- opening ---- */
