@@ -13,6 +13,8 @@
 #include <stdio.h>
 #include <string.h>
 
+enum { DNS_TEXT_BYTES = NAME_LONG_MAX_BYTES + 2 }; /* with the final dot and NUL */
+
 static bool is_lower_alnum(char c)
 {
     return (c >= 'a' && c <= 'z') || (c >= '0' && c <= '9');
@@ -309,19 +311,35 @@ static bool looks_like_v4(const char *host)
 {
     const char *last = strrchr(host, '.');
     last = last != NULL ? last + 1 : host;
-    return last[strspn(last, "0123456789")] == '\0';
+    return *last != '\0' && last[strspn(last, "0123456789")] == '\0';
+}
+
+/* A host name in lower case. A final dot stays, because it turns off the resolver's search list. */
+static bool dns_name_canonical(const char *text, size_t len, char out[DNS_TEXT_BYTES])
+{
+    bool is_absolute = len > 0 && text[len - 1] == '.';
+    len -= is_absolute;
+    if (!copy_lower(text, len, out) || !is_host_name(out, len) || looks_like_v4(out)) {
+        return false;
+    }
+    if (is_absolute) {
+        memcpy(out + len, ".", 2);
+    }
+    return true;
 }
 
 /* _service._tcp.name, without a port (RFC 2782). */
 static bool srv_canonical(const char *text, char out[ENDPOINT_ADDRESS_MAX])
 {
-    char name[NAME_LONG_MAX_BYTES + 1];
-    size_t len = strlen(text);
-    if (text[0] != '_' || !copy_lower(text, len, name) || !is_host_name(name, len) ||
-        strncmp(strchrnul(name, '.'), "._tcp.", 6) != 0 || looks_like_v4(name)) {
+    char name[DNS_TEXT_BYTES];
+    if (text[0] != '_' || !dns_name_canonical(text, strlen(text), name)) {
         return false;
     }
-    memcpy(out, name, len + 1);
+    const char *rest = strchrnul(name, '.');
+    if (strncmp(rest, "._tcp.", 6) != 0 || rest[6] == '\0') {
+        return false;
+    }
+    memcpy(out, name, strlen(name) + 1);
     return true;
 }
 
@@ -341,24 +359,23 @@ int endpoint_address_canonical(const char *text, char out[ENDPOINT_ADDRESS_MAX],
         return err_set(err, RC_INVALID,
                        "\"%.80s\" is not an SRV name such as _http._tcp.name.example", text);
     }
-    if (host_len == 0 || host_len > NAME_LONG_MAX_BYTES) {
+    if (host_len == 0 || host_len >= DNS_TEXT_BYTES) {
         return address_error(text, err);
     }
     if (!u64_parse(colon + 1, strlen(colon + 1), &port) || colon[1] == '0' || port > 65535) {
         return err_set(err, RC_INVALID, "\"%.80s\" has no port from 1 to 65535", text);
     }
-    char host[NAME_LONG_MAX_BYTES + 1];
-    (void)copy_lower(text, host_len, host); /* the length was checked */
-    char canonical[NAME_LONG_MAX_BYTES + 1];
+    char host[DNS_TEXT_BYTES];
+    memcpy(host, text, host_len);
+    host[host_len] = '\0';
+    char canonical[DNS_TEXT_BYTES];
     int rc = RC_OK;
     if (host[0] == '[' && host[host_len - 1] == ']') {
         host[host_len - 1] = '\0';
         rc = ip_canonical(text, host + 1, true, canonical, err);
     } else if (looks_like_v4(host)) {
         rc = ip_canonical(text, host, false, canonical, err);
-    } else if (is_host_name(host, host_len)) {
-        memcpy(canonical, host, host_len + 1);
-    } else {
+    } else if (!dns_name_canonical(host, host_len, canonical)) {
         return address_error(text, err);
     }
     if (rc == RC_OK) {

@@ -74,7 +74,8 @@ MUST_CHECK int path_canonical(const char *text, bool exact, char *out, struct er
 
 enum { ENDPOINT_ADDRESS_MAX = 262 }; /* name:port, NUL included */
 
-/* "10.1.0.4:8080", "[2001:db8::1]:8080" (RFC 5952), "name.example:8080". Port 1 to 65535. */
+/* "10.1.0.4:8080", "[2001:db8::1]:8080" (RFC 5952), "name.example:8080". Port 1 to 65535.
+ * A name keeps its final dot: "name.example.:8080" is another endpoint than "name.example:8080". */
 MUST_CHECK int endpoint_address_canonical(const char *text, char out[ENDPOINT_ADDRESS_MAX],
                                           struct err_info *err);
 

@@ -61,6 +61,7 @@ static const char *url_backend(struct source *source, const json_t *host, const 
                                         .port = url->port};
     const char *short_name = kube_printf(kube, "%s.%s.svc", service.name, service.namespace_);
     bool in_cluster = text_is(url->name, short_name) ||
+                      text_is(url->name, kube_printf(kube, "%s.cluster.local.", short_name)) ||
                       text_is(url->name, kube_printf(kube, "%s.cluster.local", short_name));
     /* An annotation must not make the controller grant access to another namespace's Backend. */
     if (in_cluster && (!kube->live || text_is(service.namespace_, home))) {

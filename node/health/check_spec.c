@@ -3,6 +3,7 @@
  */
 #include "node/health/check_spec.h"
 
+#include "node/base/addr.h"
 #include "node/base/check.h"
 #include "node/base/mem.h"
 
@@ -75,7 +76,9 @@ static int compile_request(const struct check_config *config, struct check_spec 
     spec->has_host = config->host != NULL;
     struct buf out;
     buf_init(&out, CHECK_REQUEST_BYTES_MAX);
-    (void)buf_printf(&out, "%s %s HTTP/1.1\r\nHost: %s", method, path, host);
+    char *authority = authority_without_dot(host);
+    (void)buf_printf(&out, "%s %s HTTP/1.1\r\nHost: %s", method, path, authority);
+    mem_free(authority);
     int rc = out.full ? RC_INVALID : RC_OK;
     spec->before_host = buf_take(&out, NULL);
     buf_init(&out, CHECK_REQUEST_BYTES_MAX);
@@ -95,7 +98,9 @@ static void compile_h2_request(const struct check_config *config, struct check_s
     spec->http2 = true;
     spec->fields = mem_array(CHECK_FIELDS_MAX, sizeof(*spec->fields));
     add_field(spec, ":scheme", config->tls != NULL ? "https" : "http");
-    add_field(spec, ":authority", config->host);
+    char *authority = authority_without_dot(config->host);
+    add_field(spec, ":authority", authority);
+    mem_free(authority);
     if (config->type == CHECK_GRPC) {
         spec->service = mem_strdup(config->service != NULL ? config->service : "");
         add_field(spec, ":method", "POST");

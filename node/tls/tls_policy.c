@@ -4,6 +4,7 @@
  */
 #include "node/tls/tls_policy.h"
 
+#include "node/base/addr.h"
 #include "node/base/buf.h"
 #include "node/base/check.h"
 #include "node/base/mem.h"
@@ -345,7 +346,7 @@ static struct tls_target *make_target(const struct tls_target_spec *spec, struct
     target->policy = policy;
     target->verify = spec->verify;
     target->ca = spec->ca != NULL ? pem_canonical(spec->ca) : NULL;
-    target->server_name = spec->server_name != NULL ? mem_strdup(spec->server_name) : NULL;
+    target->server_name = authority_without_dot(spec->server_name);
     target->client_cert = spec->client_cert;
     uint64_t cert_id = 0;
     if (spec->client_cert != NULL) {
@@ -379,7 +380,8 @@ int tls_target_new(const struct tls_target_spec *spec, struct tls_target **ret_t
         return err_set(err, RC_INVALID,
                        "full verification of the endpoint's certificate requires a server name");
     }
-    if (spec->server_name != NULL && strlen(spec->server_name) > 253) {
+    if (spec->server_name != NULL && strlen(spec->server_name) > 253 &&
+        strcmp(spec->server_name + 253, ".") != 0) {
         return err_set(err, RC_INVALID, "a server name has at most 253 bytes");
     }
     int rc = spec->ca != NULL ? tls_ca_check(spec->ca, err) : RC_OK;

@@ -134,6 +134,9 @@ static void addresses(void **state)
         {"Name.Example:8080", "name.example:8080", false},
         {"localhost:80", "localhost:80", false},
         {"1a.2b:80", "1a.2b:80", false},
+        {"Name.Example.:9001", "name.example.:9001", false},
+        {"localhost.:80", "localhost.:80", false},
+        {"_HTTP._tcp.Name.", "_http._tcp.name.", false},
     };
     static const char *const bad[] = {
         "",
@@ -167,8 +170,21 @@ static void addresses(void **state)
         "[::ffff:0.0.0.0]:80",
         "http://a:80",
         "a/b:80",
+        ".:80",
+        "a..:80",
+        "10.1.0.4.:80",
+        "a.example.",
+        "_http._tcp.",
+        "_http._tcp.a..",
     };
     char out[ENDPOINT_ADDRESS_MAX];
+    char longest[ENDPOINT_ADDRESS_MAX + 1];
+    for (int last = 60; last <= 61; last++) { /* 253 and 254 bytes before the final dot */
+        (void)snprintf(longest, sizeof(longest), "%063d.%063d.%063d.a%0*d.:65535", 0, 0, 0, last,
+                       0);
+        assert_int_equal(endpoint_address_canonical(longest, out, NULL),
+                         last == 60 ? RC_OK : RC_INVALID);
+    }
     for (size_t i = 0; i < ARRAY_LEN(good); i++) {
         assert_int_equal(endpoint_address_canonical(good[i].text, out, NULL), RC_OK);
         assert_string_equal(out, good[i].canonical);
