@@ -90,6 +90,9 @@ static const struct feature {
     {"0.2.0", "TcpRoute", "to.namespace", NULL},
     {"0.2.0", "TcpRoute", "to.respond", NULL},
     {"0.2.0", "VirtualAddress", "shard", LONG_LABEL},
+    {"0.3.0", "Endpoint", "address", "*.:*"}, /* a name with a final dot */
+    {"0.3.0", "Endpoint", "address", "*."},
+    {"0.3.0", "Route", "cors.allowOrigins", "*.:*"},
 };
 
 bool version_is_older(const char *version, const char *other)
