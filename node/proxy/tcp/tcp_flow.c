@@ -99,12 +99,13 @@ static void flow_hold(struct tcp *tcp, struct tcp_flow *flow, const char *bytes,
 bool tcp_flow_put(struct tcp *tcp, struct tcp_flow *flow, const char *bytes, size_t len)
 {
     struct chunk *before = flow->held;
+    uint32_t waiting = before != NULL ? before->end - before->start : 0;
+    if (waiting + len > HELD_BYTES_MAX) {
+        return false; /* the peer floods the TLS engine with messages that it must reply to */
+    }
     if (before != NULL) {
-        if (before->end - before->start + len > HELD_BYTES_MAX) {
-            return false; /* it asks for new keys without end and reads no answer */
-        }
-        struct chunk *both = chunk_take(&tcp->worker->io.chunks, before->end - before->start + len);
-        both->end = before->end - before->start;
+        struct chunk *both = chunk_take(&tcp->worker->io.chunks, waiting + len);
+        both->end = waiting;
         memcpy(both->bytes, before->bytes + before->start, both->end);
         memcpy(both->bytes + both->end, bytes, len);
         both->end += (uint32_t)len;
