@@ -115,7 +115,6 @@ UNTESTED = {
     "node/app/members.c": "figures of a running cluster: tests/process/test_members.py",
     "node/app/replica.c": "wiring of the parts: tests/process",
     "node/app/admin_ops.c": "wiring of the parts: tests/process",
-    "node/control/keys/keyring.c": "wiring of the parts: tests/process/test_keys.py",
     "node/control/keys/keyring_write.c": "wiring of the parts: tests/process/test_keys.py",
     "node/control/keys/keyring_show.c": "wiring of the parts: tests/process/test_keys.py",
     "node/control/keys/tickets.c": "wiring of the parts: tests/process/test_tickets.py",

@@ -148,7 +148,11 @@ static void publish(struct keyring *keyring)
     fact.problem = problem[0] != '\0' ? problem : NULL;
     size_t len = skein__facts__keys_fact__pack(&fact, value); /* fits by KEYRING_PROBLEM_MAX */
     int rc = gossip_fact_set(keyring->parts.core, FACT_KEYS, "", 0, value, len, gossip_net_now());
-    ASSERT(rc == RC_OK);
+    if (rc != RC_OK && !keyring->unpublished) {
+        log_warn("cannot report the cluster keys to other nodes, so a rotation has to wait",
+                 "reason=\"%s\"", "this node reports too many health check results");
+    }
+    keyring->unpublished = rc != RC_OK;
 }
 
 bool keyring_all_have(const struct keyring *keyring, uint32_t id, bool sealing)
@@ -289,6 +293,9 @@ void keyring_turn(struct keyring *keyring, bool may_write)
         return;
     }
     keyring->looked_ms = now_ms;
+    if (keyring->unpublished) {
+        publish(keyring);
+    }
     keyring_refresh(keyring);
     if (!follow_rows(keyring, now_ms) && may_write) {
         keyring_write(keyring, now_ms);

@@ -29,7 +29,8 @@ struct keyring {
     size_t had_count;
     bool unsure; /* one of these changed: is all of it found by who has the first key alone? */
     bool loaded;
-    bool stale; /* rows came since */
+    bool stale;       /* rows came since */
+    bool unpublished; /* the node's facts had no room for the list of keys */
     uint64_t looked_ms;
     struct clock_jump clock;
     uint32_t newest_id;      /* of the rotation in progress */
