@@ -4,6 +4,7 @@
 #include "proto/route_auth.h"
 
 #include "node/base/mem.h"
+#include "node/base/public_key.h"
 
 #include <string.h>
 
@@ -40,6 +41,18 @@ void route_services(const Skein__RouteSpec *spec, struct route_services *ret_ser
     } else if (auth->jwt != NULL && auth->jwt->jwks_from != NULL) {
         add_service(ret_services, auth->jwt->jwks_from->namespace_, auth->jwt->jwks_from->backend);
     }
+}
+
+const char *route_identity_header(const Skein__RouteAuth *auth, size_t index)
+{
+    if (auth != NULL && auth->basic != NULL) {
+        return index == 0 ? auth->basic->user_header : NULL;
+    }
+    if (auth != NULL && auth->forward != NULL && index < auth->forward->n_response_headers) {
+        return auth->forward->response_headers[index];
+    }
+    bool has_claim = auth != NULL && auth->jwt != NULL && index < auth->jwt->n_claim_headers;
+    return has_claim ? auth->jwt->claim_headers[index]->header : NULL;
 }
 
 static char **find_secret(const ProtobufCMessage *message)
@@ -95,6 +108,10 @@ const char *route_auth_warning(const Skein__RouteSpec *spec)
     if (lacks_keys(auth->jwt)) {
         return "auth.jwt has no jwks, jwksFrom or secret, so every request gets 401; exports omit "
                "secrets";
+    }
+    if (auth->jwt != NULL && auth->jwt->secret != NULL && public_key_in_text(auth->jwt->secret)) {
+        return "auth.jwt.secret is a public key, with which anyone could sign tokens, so every "
+               "request gets 401; use jwks or jwksFrom";
     }
     if (auth->jwt != NULL && auth->jwt->jwks_from != NULL && auth->jwt->n_audiences == 0) {
         return "auth.jwt.audiences is empty, so tokens issued for other applications are accepted";

@@ -18,6 +18,9 @@ struct route_services {
 
 void route_services(const Skein__RouteSpec *spec, struct route_services *ret_services);
 
+/* Returns the name of an identity header, or NULL after the last one. auth may be NULL. */
+const char *route_identity_header(const Skein__RouteAuth *auth, size_t index);
+
 /* The two hooks of struct kind. */
 ProtobufCMessage *route_without_secrets(const ProtobufCMessage *message);
 void route_keep_secrets(ProtobufCMessage *now, const ProtobufCMessage *before);

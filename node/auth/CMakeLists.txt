@@ -1,2 +1,2 @@
-pkg_check_modules(credentials REQUIRED IMPORTED_TARGET cjose apr-util-1)
-skein_unit(node_auth CONVERSION LINK node_base PkgConfig::credentials PkgConfig::jansson PkgConfig::openssl)
+pkg_check_modules(credentials REQUIRED IMPORTED_TARGET apr-util-1)
+skein_unit(node_auth CONVERSION LINK node_base PkgConfig::credentials PkgConfig::openssl)

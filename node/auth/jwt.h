@@ -10,25 +10,33 @@
 enum { JWT_BYTES_MAX = 16384, JWT_KEYS_MAX = 64 };
 
 struct jwt_keys;
-struct json_t;
+struct json_node;
 
-/* Reads the RSA and EC signature keys of a JWKS and skips all others. Fails if there is none. */
+/* Reads the public signature keys of a JWKS and skips all others. Fails only if the text is no
+ * JWKS. On success, err is empty or warns that the set has no usable key or too many keys. */
+MUST_CHECK int jwt_keys_read(const char *text, size_t len, struct jwt_keys **ret_keys,
+                             struct err_info *err);
+/* The same, but also fails if no key is usable. */
 MUST_CHECK int jwt_keys_parse(const char *text, size_t len, struct jwt_keys **ret_keys,
                               struct err_info *err);
 /* Returns a set with one HMAC key, or an empty set if secret is NULL. */
 struct jwt_keys *jwt_keys_from_secret(const char *secret);
-void jwt_keys_free(struct jwt_keys *keys); /* NULL is accepted */
+size_t jwt_keys_count(const struct jwt_keys *keys); /* NULL is accepted */
+void jwt_keys_free(struct jwt_keys *keys);          /* NULL is accepted */
 
 struct jwt_rules {
     char *issuer;     /* NULL: any */
     char **audiences; /* ends with NULL; empty: any */
+    char **claims;    /* those that the caller reads, which must be unambiguous; ends with NULL */
     uint32_t skew_ms;
 };
 
+/* Only a valid token has claims. Release them with jwt_result_deinit. */
 struct jwt_result {
-    const char *error;     /* static text without quotes; NULL: the token is valid */
-    bool needs_keys;       /* a newer key set might accept the token */
-    struct json_t *claims; /* only of a valid token; release with jwt_result_deinit */
+    const char *error; /* static text without quotes; NULL: the token is valid */
+    bool needs_keys;   /* a newer key set might accept the token */
+    char *payload;
+    struct json_node *claims;
 };
 
 /* keys may be NULL. */
@@ -36,7 +44,8 @@ struct jwt_result jwt_validate(const char *token, size_t len, const struct jwt_k
                                const struct jwt_rules *rules, uint64_t wall_ms);
 void jwt_result_deinit(struct jwt_result *result);
 
-/* Appends the text of a claim; dots in the name select nested claims. False: it is absent. */
+/* Appends the text of a claim, which may contain any byte. A dot in the name is part of a member's
+ * name or selects a nested claim. False: the claim is absent, is not Unicode or does not fit. */
 bool jwt_put_claim(const struct jwt_result *result, const char *name, struct buf *out);
 
 #endif

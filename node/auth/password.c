@@ -3,26 +3,40 @@
  */
 #include "node/auth/password.h"
 
+#include "node/base/base64url.h"
 #include "node/base/mem.h"
 
 #include <apr_md5.h>
 #include <openssl/crypto.h>
-#include <openssl/evp.h>
 #include <string.h>
+
+/* Basic credentials use padded base64, whose last two digits differ from those of base64url. */
+static bool decode_base64(const char *text, size_t len, char *out, size_t room, size_t *ret_len)
+{
+    char digits[2 * sizeof(struct login)];
+    if (len == 0 || len % 4 != 0 || len > sizeof(digits) || memchr(text, '-', len) != NULL ||
+        memchr(text, '_', len) != NULL) {
+        return false;
+    }
+    len -= text[len - 1] != '=' ? 0 : text[len - 2] != '=' ? 1 : 2;
+    for (size_t i = 0; i < len; i++) {
+        digits[i] = (char)(text[i] == '+' ? '-' : text[i] == '/' ? '_' : text[i]);
+    }
+    bool valid = base64url_decode(digits, len, (uint8_t *)out, room, ret_len);
+    mem_wipe(digits, len);
+    return valid;
+}
 
 bool login_decode(const char *text, size_t len, struct login *ret_login)
 {
-    char plain[sizeof(*ret_login) + 4] = "";
+    char plain[sizeof(*ret_login) + 1] = "";
+    size_t decoded = 0;
     memset(ret_login, 0, sizeof(*ret_login));
-    if (len == 0 || len % 4 != 0 || len / 4 * 3 >= sizeof(plain)) {
-        return false;
-    }
-    int decoded = EVP_DecodeBlock((unsigned char *)plain, (const unsigned char *)text, (int)len);
-    decoded -= (text[len - 1] == '=') + (text[len - 2] == '=');
+    bool valid = decode_base64(text, len, plain, sizeof(plain) - 1, &decoded);
     size_t plain_len = strlen(plain);
     size_t user_len = strcspn(plain, ":");
-    bool valid = (int)plain_len == decoded && user_len < plain_len &&
-                 user_len <= HTPASSWD_FIELD_MAX && plain_len - user_len - 1 <= HTPASSWD_FIELD_MAX;
+    valid = valid && plain_len == decoded && user_len < plain_len &&
+            user_len <= HTPASSWD_FIELD_MAX && plain_len - user_len - 1 <= HTPASSWD_FIELD_MAX;
     if (valid) {
         memcpy(ret_login->user, plain, user_len);
         memcpy(ret_login->password, plain + user_len + 1, plain_len - user_len - 1);

@@ -103,7 +103,13 @@ static void check_forward(struct faults *faults, const Skein__ForwardAuth *forwa
     faults_leave(faults, mark);
 }
 
-/* The data plane checks the numbers of each key when it activates the route. */
+static bool has_member(const json_t *key, const char *name)
+{
+    const json_t *value = json_object_get(key, name);
+    return value != NULL && !json_is_null(value);
+}
+
+/* The node checks the numbers of each key before it stores the route. */
 static void check_jwks(struct faults *faults, const char *text)
 {
     size_t len = strlen(text);
@@ -114,9 +120,9 @@ static void check_jwks(struct faults *faults, const char *text)
     bool secret = false;
     for (size_t i = 0; i < json_array_size(keys); i++) {
         const json_t *key = json_array_get(keys, i);
-        secret = secret || json_object_get(key, "d") != NULL || json_object_get(key, "k") != NULL;
+        secret = secret || has_member(key, "d") || has_member(key, "k");
         usable = usable || json_string_length(json_object_get(key, "n")) >= RSA_2048_CHARS ||
-                 json_is_string(json_object_get(key, "y"));
+                 json_is_string(json_object_get(key, "x"));
     }
     if (!json_is_array(keys) || json_array_size(keys) > JWKS_KEYS_MAX) {
         fault_field(faults, "jwks",
@@ -126,7 +132,7 @@ static void check_jwks(struct faults *faults, const char *text)
         fault_field(faults, "jwks",
                     "contains a private or symmetric key, but this field is public");
     } else if (!usable) {
-        fault_field(faults, "jwks", "has no EC key and no RSA key of at least 2048 bits");
+        fault_field(faults, "jwks", "has no EC or OKP key and no RSA key of at least 2048 bits");
     }
     json_decref(document);
 }

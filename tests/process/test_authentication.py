@@ -5,6 +5,8 @@ covers: node/proxy/exchange/suspension.c node/proxy/exchange/subrequest.c node/p
 covers: node/proxy/filter/auth.c node/proxy/filter/auth_basic.c node/proxy/filter/auth_forward.c
 covers: node/proxy/filter/auth_jwt.c node/proxy/filter/jwks_cache.c node/proxy/filter/password_queue.c
 covers: node/proxy/filter/mirror.c node/control/compile/compile_auth.c
+covers: node/auth/json_index.c node/auth/jwks.c node/auth/jws.c node/base/public_key.c
+covers: node/proxy/exchange/identity.c node/proxy/route/guarded_headers.c
 """
 
 import asyncio

@@ -4,6 +4,8 @@
 #include "node/control/compile/check_tls.h"
 
 #include "node/auth/jwt.h"
+#include "node/base/pem.h"
+#include "node/base/public_key.h"
 #include "node/control/compile/cert_checks.h"
 #include "node/control/compile/compile.h"
 #include "node/control/compile/compile_tls.h"
@@ -131,6 +133,22 @@ static void check_jwks(const Skein__RouteSpec *spec, struct faults *faults)
     jwt_keys_free(keys);
 }
 
+/* Not part of object_validate, so that a stored route stays admitted and responds with 401. */
+static void check_jwt_secret(const Skein__RouteSpec *spec, struct faults *faults)
+{
+    const char *text =
+        spec->auth != NULL && spec->auth->jwt != NULL ? spec->auth->jwt->secret : NULL;
+    struct pem_span span;
+    if (text != NULL && public_key_in_text(text)) {
+        fault_field(faults, "auth.jwt.secret",
+                    "is a public key or certificate, with which anyone could sign tokens; "
+                    "use jwks or jwksFrom for public keys");
+    } else if (text != NULL && pem_find_key(text, strlen(text), &span)) {
+        fault_field(faults, "auth.jwt.secret",
+                    "is a private key, not an HMAC secret; put its public key into jwks");
+    }
+}
+
 static void check_backend(const Skein__BackendSpec *spec, struct faults *faults)
 {
     struct tls_target *target = NULL;
@@ -177,6 +195,7 @@ bool check_tls(struct cert_checks *checks, const struct kind *kind, const Protob
     } else if (kind->descriptor == &skein__route__descriptor) {
         check_route(spec, faults);
         check_jwks(spec, faults);
+        check_jwt_secret(spec, faults);
     } else if (kind->descriptor == &skein__backend__descriptor) {
         check_backend(spec, faults);
     } else if (kind->descriptor == &skein__settings__descriptor) {

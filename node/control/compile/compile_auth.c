@@ -4,6 +4,7 @@
 #include "node/control/compile/compile_auth.h"
 
 #include "node/base/mem.h"
+#include "node/base/public_key.h"
 #include "node/proxy/api/proxy_auth.h"
 #include "node/tls/crypto.h"
 #include "proto/validate.h"
@@ -51,7 +52,9 @@ static void compile_jwt(const Skein__JwtAuth *from, struct compile_store *store,
     auth->jwt.claims = compile_texts(claims, from->n_claim_headers);
     auth->jwt.audiences = compile_texts(from->audiences, from->n_audiences);
     auth->jwt.jwks = from->jwks;
-    auth->jwt.secret = from->secret;
+    /* An older node may have stored a public key. Without a secret, no token is valid. */
+    auth->jwt.secret =
+        from->secret != NULL && public_key_in_text(from->secret) ? NULL : from->secret;
     auth->jwt.issuer = from->issuer;
     auth->jwt.cookie = from->cookie;
     auth->jwt.skew_ms = (uint32_t)duration_ms(from->clock_skew, CLOCK_SKEW_MS);

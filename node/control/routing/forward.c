@@ -237,7 +237,8 @@ void forward_member(struct forward *forward, uint64_t id, const struct addr *dat
 /* ---- hosts and ports ---- */
 
 int forward_host(struct forward *forward, struct forward_set *set, uint64_t table, const char *host,
-                 unsigned kinds, const struct proxy_timeouts *timeouts, struct err_info *err)
+                 unsigned kinds, const struct proxy_timeouts *timeouts, struct proxy_texts identity,
+                 struct err_info *err)
 {
     ASSERT(forward->proxy != NULL);
     const struct proxy_target target = {.backend = set->backend, .weight = 1};
@@ -251,6 +252,7 @@ int forward_host(struct forward *forward, struct forward_set *set, uint64_t tabl
         .tls = {.termination = (kinds & FORWARD_TLS) != 0 ? PROXY_PASSTHROUGH : PROXY_PLAIN},
         .forward = set->shard->counts,
         .forward_refuse = set->refuse,
+        .forward_identity = identity,
     };
     return proxy_host_set(forward->proxy, table, host, &rule, 1, NULL, err);
 }

@@ -7,6 +7,9 @@
 #include "node/control/routing/routing_tls.h"
 
 #include "node/base/mem.h"
+#include "proto/route_auth.h"
+
+#include <strings.h>
 
 #include <string.h>
 
@@ -90,6 +93,40 @@ static unsigned ways_of(const struct host *host, unsigned protocols,
     return ways;
 }
 
+enum { IDENTITY_HEADERS_MAX = 256 };
+
+struct identity_names {
+    const char *items[IDENTITY_HEADERS_MAX];
+    size_t count;
+};
+
+static void add_identity_name(struct identity_names *names, const char *name)
+{
+    for (size_t i = 0; i < names->count; i++) {
+        if (strcasecmp(names->items[i], name) == 0) {
+            return;
+        }
+    }
+    if (names->count == IDENTITY_HEADERS_MAX) {
+        names->items[0] = ""; /* stands for every name */
+    } else {
+        names->items[names->count++] = name;
+    }
+}
+
+/* A non-owner does not match routes, so it uses the identity headers of all of them. */
+static void list_identity_names(const struct host *host, struct identity_names *names)
+{
+    for (const struct route *route = host->routes; route != NULL; route = route->next) {
+        const Skein__RouteAuth *auth =
+            route->admitted && !route->refused ? route_spec(route->object)->auth : NULL;
+        const char *name = NULL;
+        for (size_t i = 0; (name = route_identity_header(auth, i)) != NULL; i++) {
+            add_identity_name(names, name);
+        }
+    }
+}
+
 struct forwarded_host {
     struct routing *routing;
     const struct host *host;
@@ -104,8 +141,11 @@ static int set_forward(void *arg, uint64_t table, unsigned protocols, struct err
     if (ways == 0) {
         return proxy_host_set(to->routing->proxy, table, to->host->name, NULL, 0, NULL, err);
     }
+    struct identity_names names = {0};
+    list_identity_names(to->host, &names);
     return forward_host(to->routing->sharding.forward, to->set, table, to->host->name, ways,
-                        &timeouts, err);
+                        &timeouts, (struct proxy_texts){.items = names.items, .count = names.count},
+                        err);
 }
 
 void host_forward(struct routing *routing, struct host *host)

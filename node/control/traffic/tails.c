@@ -91,7 +91,7 @@ bool tails_add(struct tails *tails, size_t tail, const char *line, size_t len)
         session->bytes >= BYTES_MAX) {
         return false;
     }
-    json_t *record = json_loadb(line, len, 0, NULL);
+    json_t *record = json_loadb(line, len, JSON_ALLOW_NUL, NULL);
     /* A long request may have begun under an earlier session with the same number. */
     if (strcmp(rpc_json_text(record, "host"), rpc_json_text(session->params, "host")) == 0 &&
         flow_in_namespace(rpc_json_text(record, "route"),

@@ -112,6 +112,8 @@ struct proxy_rule {
      * clients are handed over by their server name. The rule takes a reference. */
     struct proxy_forward *forward;
     bool forward_refuse; /* clients are told that this is the wrong node */
+    /* With forward: the owners' identity headers, which the access log omits. "" is any name. */
+    struct proxy_texts forward_identity;
 };
 
 /* What a TCP port does. */

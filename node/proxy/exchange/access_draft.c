@@ -5,6 +5,7 @@
  */
 #include "node/http/h1_salvage.h"
 #include "node/proxy/exchange/exchange.h"
+#include "node/proxy/exchange/identity.h"
 #include "node/proxy/log/access_log.h"
 #include "node/proxy/route/policy.h"
 #include "node/proxy/worker/proxy_int.h"
@@ -101,32 +102,49 @@ static void take_known_fields(struct exchange *exchange, const struct h1_head *h
     }
 }
 
-/* The values of all fields of this name as one, joined by a comma (RFC 9110 5.3). */
+/* The values of all fields of one name, joined by a comma (RFC 9110 5.3). */
+struct captured_value {
+    size_t len;
+    bool any;
+    char text[CAPTURE_LENGTH_MAX];
+};
+
+static void join_value(struct captured_value *value, const struct capture *capture,
+                       const char *text, size_t len)
+{
+    if (value->any && value->len + 2U < capture->max_length) {
+        memcpy(value->text + value->len, ", ", 2);
+        value->len += 2;
+    }
+    value->any = true;
+    size_t n = MIN(len, capture->max_length - value->len);
+    memcpy(value->text + value->len, text, n);
+    value->len += n;
+}
+
+static void put_captured(struct exchange *exchange, enum access_item_id id,
+                         const struct capture *capture, const struct captured_value *value)
+{
+    if (value->any) {
+        draft_put(exchange, id, &(const struct access_text){capture->name, capture->name_len},
+                  &(const struct access_text){value->text, value->len}, ACCESS_DRAFT_MAX);
+    }
+}
+
 static void capture_field(struct exchange *exchange, enum access_item_id id,
                           const struct h1_head *head, const char *bytes,
                           const struct capture *capture)
 {
-    char text[CAPTURE_LENGTH_MAX];
-    size_t len = 0;
-    bool any = false;
-    for (uint32_t i = 0; i < head->field_count && len < capture->max_length; i++) {
+    struct captured_value value;
+    value.len = 0;
+    value.any = false;
+    for (uint32_t i = 0; i < head->field_count; i++) {
         const struct h1_field *field = &head->fields[i];
-        if (!name_is(field, bytes, capture->name, capture->name_len)) {
-            continue;
+        if (name_is(field, bytes, capture->name, capture->name_len)) {
+            join_value(&value, capture, bytes + field->value.off, field->value.len);
         }
-        if (any && len + 2U < capture->max_length) {
-            memcpy(text + len, ", ", 2);
-            len += 2;
-        }
-        any = true;
-        size_t n = MIN((size_t)field->value.len, capture->max_length - len);
-        memcpy(text + len, bytes + field->value.off, n);
-        len += n;
     }
-    if (any) {
-        draft_put(exchange, id, &(const struct access_text){capture->name, capture->name_len},
-                  &(const struct access_text){text, len}, ACCESS_DRAFT_MAX);
-    }
+    put_captured(exchange, id, capture, &value);
 }
 
 /* The value of the cookie in one Cookie field, "a=b; c=d" (RFC 6265 4.2.1); NULL: not in it. */
@@ -246,6 +264,51 @@ void access_follow(struct exchange *exchange, const struct exchange_request *req
     }
 }
 
+static void capture_verified(struct exchange *exchange, struct http_fields added,
+                             const struct captures *captures)
+{
+    for (uint16_t i = 0; captures != NULL && i < captures->request_count; i++) {
+        const struct capture *capture = &captures->request[i];
+        if (!identity_is_vouched(exchange, capture->name, capture->name_len) ||
+            is_taken(exchange, ACCESS_ITEM_VERIFIED_FIELD, capture)) {
+            continue;
+        }
+        struct captured_value value = {0};
+        struct http_field field;
+        for (struct http_fields rest = added; http_fields_next(&rest, &field);) {
+            if (field.name_len == capture->name_len &&
+                strncasecmp(field.name, capture->name, field.name_len) == 0) {
+                join_value(&value, capture, field.value, field.value_len);
+            }
+        }
+        put_captured(exchange, ACCESS_ITEM_VERIFIED_FIELD, capture, &value);
+    }
+}
+
+void access_capture_verified(struct exchange *exchange, struct http_fields added)
+{
+    capture_verified(exchange, added, worker_settings(exchange->worker)->captures);
+    if (exchange->policy != NULL) {
+        capture_verified(exchange, added, exchange->policy->captures);
+    }
+}
+
+/* The captures of Settings were taken before the route was known, so they may be forged. */
+static void replace_forged_captures(struct exchange *exchange)
+{
+    struct chunk *chunk = exchange->log;
+    struct access_item *item;
+    for (size_t at = 0;
+         (item = unconst(access_item_next(chunk->bytes, chunk->end, &at))) != NULL;) {
+        if (item->id == ACCESS_ITEM_VERIFIED_FIELD) {
+            item->id = ACCESS_ITEM_REQUEST_FIELD;
+        } else if (item->id == ACCESS_ITEM_REQUEST_FIELD &&
+                   identity_is_vouched(exchange, access_item_name(item), item->name_len)) {
+            item->id = ACCESS_ITEM_NONE;
+        }
+    }
+}
+
 static void capture_response(struct exchange *exchange, const struct h1_head *head,
                              const char *bytes, const struct captures *captures)
 {
@@ -287,6 +350,15 @@ void access_note(struct exchange *exchange, enum access_item_id id, const char *
         return;
     }
     draft_text(exchange, id, text, len, id == ACCESS_ITEM_CAUSE ? ACCESS_CAUSE_MAX : ACCESS_ID_MAX);
+}
+
+void access_note_user(struct exchange *exchange, const char *name, size_t len)
+{
+    if (exchange->log != NULL && len != 0) {
+        /* It goes beyond ACCESS_DRAFT_MAX, so that long headers cannot crowd it out. */
+        draft_put(exchange, ACCESS_ITEM_USER, &(const struct access_text){0},
+                  &(const struct access_text){name, MIN(len, (size_t)ACCESS_USER_MAX)}, DRAFT_LAST);
+    }
 }
 
 /* ---- the end ---- */
@@ -408,6 +480,9 @@ void access_end(struct exchange *exchange, uint64_t end_ns)
     };
     record.phase = record.end != EXCHANGE_END_NONE ? (uint8_t)phase_of(exchange) : 0;
     access_note(exchange, ACCESS_ITEM_REQUEST_ID, exchange->request_id, exchange->request_id_len);
+    if (exchange->rule != NULL) {
+        replace_forged_captures(exchange);
+    }
     put_name(exchange, ACCESS_ITEM_STICKY, sticky_text(exchange));
     put_name(exchange, ACCESS_ITEM_ROUTE,
              exchange->rule != NULL ? exchange->rule->route->name : NULL);

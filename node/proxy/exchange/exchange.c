@@ -10,6 +10,7 @@
 #include "node/proxy/exchange/exchange_forward.h"
 #include "node/proxy/exchange/exchange_grpc.h"
 #include "node/proxy/exchange/filter.h"
+#include "node/proxy/exchange/identity.h"
 #include "node/proxy/exchange/suspension.h"
 #include "node/proxy/log/access_log.h"
 #include "node/proxy/worker/proxy_int.h"
@@ -193,7 +194,7 @@ void exchange_request_data(struct exchange *exchange, const char *bytes, size_t 
     upstream->ops->data(upstream, bytes, len);
 }
 
-void exchange_request_end(struct exchange *exchange, struct http_fields trailers)
+static inline void end_request(struct exchange *exchange, struct http_fields trailers)
 {
     exchange->request_done = true;
     if (trailers.len != 0 && exchange->replayable &&
@@ -207,6 +208,26 @@ void exchange_request_end(struct exchange *exchange, struct http_fields trailers
         exchange->upstream->ops->end(exchange->upstream, trailers);
     } else { /* it waits for a place: read on, to see the client go away */
         exchange->client->ops->hold(exchange->client, false);
+    }
+}
+
+static __attribute__((noinline)) void end_with_trailers(struct exchange *exchange,
+                                                        struct http_fields trailers)
+{
+    struct buf kept;
+    buf_init(&kept, trailers.len);
+    (void)buf_put(&kept, trailers.data, trailers.len);
+    identity_strip_trailers(exchange, &kept);
+    end_request(exchange, http_fields_of(&kept));
+    buf_deinit(&kept);
+}
+
+void exchange_request_end(struct exchange *exchange, struct http_fields trailers)
+{
+    if (UNLIKELY(trailers.len != 0)) {
+        end_with_trailers(exchange, trailers);
+    } else {
+        end_request(exchange, HTTP_NO_FIELDS);
     }
 }
 

@@ -7,6 +7,8 @@
 #include "node/proxy/exchange/exchange_loop.h"
 #include "node/proxy/exchange/exchange_tls.h"
 #include "node/proxy/exchange/filter.h"
+#include "node/proxy/exchange/identity.h"
+#include "node/proxy/log/access_log.h"
 
 enum {
     CHUNK_HEAD_BYTES = 900, /* what is taken for a head whose size is not known yet */
@@ -82,6 +84,12 @@ static enum reason edit_request(struct exchange *exchange, const struct exchange
     if ((exchange->policy != NULL || base != NULL || loop_is_possible(head, how)) &&
         !loop_count_hop(head, request->message.bytes, added, how)) {
         return REASON_LOOP;
+    }
+    if (UNLIKELY(exchange->trailers.len != 0)) { /* they arrived before this node had the route */
+        identity_strip_trailers(exchange, &exchange->trailers);
+    }
+    if (exchange->log != NULL) {
+        access_capture_verified(exchange, http_fields_of(added));
     }
     how->extra = added->data;
     how->extra_len = added->len;

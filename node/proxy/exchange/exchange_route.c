@@ -187,6 +187,7 @@ enum reason exchange_route(struct exchange *exchange, const struct exchange_requ
         reason = find_rule(exchange, request, settings, &path, answer);
     }
     if (reason != REASON_NONE) {
+        filters_on_refusal(exchange, request, reason);
         return reason;
     }
     const struct rule *rule = exchange->rule;

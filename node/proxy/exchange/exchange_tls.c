@@ -4,9 +4,9 @@
 #include "node/proxy/exchange/exchange_tls.h"
 
 #include "node/base/mem.h"
-#include "node/http/header_alias.h"
 #include "node/proxy/exchange/filter.h"
 #include "node/proxy/exchange/https_port.h"
+#include "node/proxy/exchange/identity.h"
 #include "node/proxy/log/tls_info.h"
 #include "node/proxy/worker/proxy_int.h"
 #include "node/tls/tls_subject.h"
@@ -139,16 +139,6 @@ enum reason exchange_check_scheme(struct exchange *exchange, const struct exchan
 
 /* ---- what the endpoint learns ---- */
 
-static void drop_came(struct h1_head *head, const char *bytes)
-{
-    for (uint32_t i = 0; i < head->field_count; i++) {
-        struct h1_field *field = &head->fields[i];
-        if (field->name.len >= 5 && header_alias_matches(bytes + field->name.off, "x-ssl", 5)) {
-            field->drop = true;
-        }
-    }
-}
-
 static void put_peer(struct buf *lines, const struct client_tls *tls)
 {
     struct tls_peer peer;
@@ -177,7 +167,7 @@ void exchange_tell_tls(struct exchange *exchange, const struct exchange_request 
                        struct buf *lines)
 {
     const struct client_cert *wanted = exchange->rule->client_cert;
-    drop_came(request->message.head, request->message.bytes);
+    identity_strip_head(exchange, &request->message, true);
     if (wanted == NULL || !wanted->tell || request->tls == NULL || exchange->trace != NULL) {
         return;
     }

@@ -7,6 +7,7 @@
 #include "node/proxy/exchange/filter.h"
 
 #include "node/proxy/api/proxy_explain.h"
+#include "node/proxy/exchange/identity.h"
 #include "node/proxy/exchange/suspension.h"
 
 #include <stdarg.h>
@@ -93,7 +94,8 @@ static enum reason run_phase(enum filter_phase phase, struct exchange *exchange,
     pending &= ~(filter_set)0 << filter->row; /* a resumed phase skips the rows that have run */
     enum reason reason = REASON_NONE;
     filter->exchange = exchange;
-    filter->added = &exchange->worker->lines;
+    /* A refusal already has its fields in worker->lines. */
+    filter->added = phase == FILTER_REFUSAL ? &exchange->worker->value : &exchange->worker->lines;
     while (pending != 0 && reason == REASON_NONE) {
         unsigned row =
             phase < FILTER_RESPONSE ? (unsigned)__builtin_ctz(pending) : last_row(pending);
@@ -128,12 +130,26 @@ void filters_on_arrival(struct exchange *exchange, const struct exchange_request
     }
 }
 
+void filters_on_refusal(struct exchange *exchange, const struct exchange_request *request,
+                        enum reason reason)
+{
+    const struct rule *rule = exchange->rule;
+    if (rule == NULL || rule->policy == NULL || rule->forward != NULL ||
+        reason == REASON_NO_ROUTE || reason == REASON_MISDIRECTED) {
+        return;
+    }
+    exchange->policy = rule->policy;
+    buf_reset(&exchange->worker->value);
+    (void)run_phase(FILTER_REFUSAL, exchange, NULL, &(struct filter){.request = request});
+}
+
 enum reason filters_on_request(struct exchange *exchange, const struct exchange_request *request,
                                const struct uri_path *path, struct exchange_answer *answer)
 {
     struct filter filter = {.request = request, .path = path, .answer = answer};
     filter.row = exchange->suspension != NULL ? exchange->suspension->row : 0;
     buf_reset(&exchange->worker->lines);
+    identity_strip_head(exchange, &request->message, false);
     enum reason reason = run_phase(FILTER_REQUEST, exchange, exchange->base, &filter);
     if (reason != REASON_NONE && !filter.added->full) {
         answer->fields = http_fields_of(filter.added);

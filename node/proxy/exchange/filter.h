@@ -13,7 +13,7 @@ struct filter {
     struct exchange *exchange;
     const void *config; /* the route's if it has one for this filter, else that of Settings */
     unsigned row;
-    const struct exchange_request *request; /* ARRIVAL, REQUEST, FORWARD, SEND */
+    const struct exchange_request *request; /* in the phases before RESPONSE */
     const struct uri_path *path;            /* REQUEST, FORWARD: the path that was matched */
     struct h1_out *out;                     /* FORWARD, SEND: how the request is sent */
     struct http_message *response;          /* RESPONSE */
@@ -58,6 +58,9 @@ void filter_trace(struct proxy_trace *trace, bool is_cause, const char *fmt, ...
 /* Also sets exchange->base if the later phases need it. */
 void filters_on_arrival(struct exchange *exchange, const struct exchange_request *request,
                         struct policy_base *base);
+/* The rule may be unknown. Sets exchange->policy if the refusal is a response of the route. */
+void filters_on_refusal(struct exchange *exchange, const struct exchange_request *request,
+                        enum reason reason);
 enum reason filters_on_request(struct exchange *exchange, const struct exchange_request *request,
                                const struct uri_path *path, struct exchange_answer *answer);
 /* Appends to worker->lines. base may be NULL. */

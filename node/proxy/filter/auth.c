@@ -4,9 +4,7 @@
 #include "node/proxy/filter/auth.h"
 
 #include "node/base/mem.h"
-#include "node/proxy/log/access_log.h"
 
-#include <ctype.h>
 #include <strings.h>
 
 const struct proxy_auth *auth_spec(const struct filter_source *from, enum proxy_auth_method method)
@@ -61,7 +59,8 @@ struct template_value auth_credentials(const struct filter *filter, const char *
     const struct template_value none = {.at = ""};
     const struct http_message *request = &filter->request->message;
     const struct h1_field *field = h1_find(request->head, H1_AUTHORIZATION);
-    if (field == NULL || h1_find_next(request->head, field) != NULL) {
+    /* A non-owner removes a field that Connection lists, and the endpoint never gets it. */
+    if (field == NULL || field->hop || h1_find_next(request->head, field) != NULL) {
         return none;
     }
     const char *value = request->bytes + field->value.off;
@@ -73,38 +72,6 @@ struct template_value auth_credentials(const struct filter *filter, const char *
         skip++;
     }
     return (struct template_value){.at = value + skip, .len = field->value.len - skip};
-}
-
-/* CGI and its descendants turn punctuation in a header name into underscores. */
-static int fold(char byte)
-{
-    return isalnum((unsigned char)byte) ? tolower((unsigned char)byte) : '_';
-}
-
-bool auth_is_identity(const struct auth_config *config, const char *name, size_t len)
-{
-    for (char *const *header = config->headers; *header != NULL; header++) {
-        bool same = strlen(*header) == len;
-        for (size_t i = 0; i < len && same; i++) {
-            same = fold(name[i]) == fold((*header)[i]);
-        }
-        if (same) {
-            return true;
-        }
-    }
-    return false;
-}
-
-void auth_strip_identity(const struct filter *filter, const struct auth_config *config)
-{
-    const struct http_message *request = &filter->request->message;
-    for (uint32_t i = 0; i < request->head->field_count; i++) {
-        struct h1_field *field = &request->head->fields[i];
-        if (auth_is_identity(config, request->bytes + field->name.off, field->name.len)) {
-            field->drop = true;
-            field->value.len = 0; /* header templates also read dropped fields */
-        }
-    }
 }
 
 enum reason auth_reject(const struct filter *filter, enum reason reason, const char *cause)

@@ -6,7 +6,9 @@
 #define SKEIN_NODE_PROXY_FILTER_AUTH_H
 
 #include "node/proxy/api/proxy_auth.h"
+#include "node/proxy/exchange/identity.h"
 #include "node/proxy/exchange/suspension.h"
+#include "node/proxy/log/access_log.h"
 
 struct auth_config {
     char **headers;               /* the identity headers; ends with NULL */
@@ -24,11 +26,6 @@ void auth_free_list(char **list);
 
 /* Returns the credentials of the only Authorization header if it has this scheme, else length 0. */
 struct template_value auth_credentials(const struct filter *filter, const char *scheme);
-
-/* Returns whether an application could take this name for one of the identity headers. */
-bool auth_is_identity(const struct auth_config *config, const char *name, size_t len);
-/* In FORWARD: removes the client's copies of the identity headers. */
-void auth_strip_identity(const struct filter *filter, const struct auth_config *config);
 
 /* Reports the cause to the access log and to explain, and returns the reason. */
 enum reason auth_reject(const struct filter *filter, enum reason reason, const char *cause);

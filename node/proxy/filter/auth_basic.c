@@ -49,6 +49,8 @@ static enum reason act_on_result(const struct filter *filter, const struct passw
 {
     switch (check->result) {
     case PASSWORD_CORRECT:
+        access_note_user(filter->exchange, check->input.login.user,
+                         strlen(check->input.login.user));
         return REASON_NONE;
     case PASSWORD_PENDING:
         filter_suspend(filter, QUEUE_TIMEOUT_MS, REASON_AUTH_UNAVAILABLE);
@@ -93,7 +95,7 @@ static enum reason on_forward(struct filter *filter)
 {
     const struct basic_config *config = filter->config;
     const struct password_check *check = filter_state(filter, NULL);
-    auth_strip_identity(filter, &config->auth);
+    identity_strip_head(filter->exchange, &filter->request->message, true);
     if (!config->keep_authorization) {
         filter->out->drop |= H1_BIT(H1_AUTHORIZATION);
     }

@@ -2,10 +2,10 @@
  * Route auth.forward: lets a service such as oauth2-proxy or Authelia decide on each request.
  */
 #include "node/base/mem.h"
-#include "node/http/header_alias.h"
 #include "node/proxy/exchange/subrequest.h"
 #include "node/proxy/filter/auth.h"
 #include "node/proxy/filter/filter_table.h"
+#include "node/proxy/worker/proxy_int.h"
 
 #include <ctype.h>
 #include <stdio.h>
@@ -86,21 +86,21 @@ static bool build_url(const struct filter *filter, struct original_url *ret_url)
 }
 
 /* Excludes what the service trusts a proxy to set, and what concerns only the requested content. */
-static bool is_copied(const struct auth_config *config, const struct h1_field *field,
+static bool is_copied(const struct exchange *exchange, const struct h1_field *field,
                       const char *name)
 {
-    static const char *const prefixes[] = {"x-forwarded-",    "x-original-", "x-real-ip", "x-ssl-",
+    static const char *const prefixes[] = {"x-forwarded-",    "x-original-", "x-real-ip", "x-ssl",
                                            "x-auth-request-", "content-",    "if-",       "range"};
     const uint64_t omitted = H1_BIT(H1_HOST) | H1_BIT(H1_FORWARDED) | H1_BIT(H1_EXPECT) |
                              H1_BIT(H1_TRANSFER_ENCODING) | H1_BIT(H1_ACCEPT_ENCODING);
     for (size_t i = 0; i < ARRAY_LEN(prefixes); i++) {
         size_t len = strlen(prefixes[i]);
-        if (field->name.len >= len && header_alias_matches(name, prefixes[i], len)) {
+        if (field->name.len >= len && guarded_name_matches(name, prefixes[i], len)) {
             return false;
         }
     }
     return !field->hop && !field->drop && (omitted & H1_BIT(field->id)) == 0 &&
-           (field->id == H1_AUTHORIZATION || !auth_is_identity(config, name, field->name.len));
+           (field->id == H1_AUTHORIZATION || !identity_is_vouched(exchange, name, field->name.len));
 }
 
 static void add_span(struct buf *list, const char *name, const char *value, size_t len)
@@ -130,11 +130,16 @@ static void describe_request(const struct filter *filter, const struct original_
     http_fields_add(list, "X-Original-URL", url->whole);
     http_fields_add(list, "X-Forwarded-For", client);
     http_fields_add(list, "X-Real-IP", client);
+    const struct policy_base *base = worker_settings(filter->exchange->worker)->base;
+    if (base != NULL && base->request_id_header != NULL) {
+        add_span(list, base->request_id_header, filter->exchange->request_id,
+                 filter->exchange->request_id_len);
+    }
     for (uint32_t i = 0; i < head->field_count; i++) {
         const struct h1_field *at = &head->fields[i];
         const struct http_field field = {bytes + at->name.off, at->name.len, bytes + at->value.off,
                                          at->value.len};
-        if (is_copied(&config->auth, at, field.name)) {
+        if (is_copied(filter->exchange, at, field.name)) {
             http_fields_put(list, &field);
         }
     }
@@ -232,7 +237,42 @@ static enum reason deny(const struct filter *filter, const struct subrequest *re
         answer->body = response->body.data;
         answer->body_len = response->body.len;
     }
+    if (answer->body == NULL || filter->exchange->grpc) { /* the node writes its own body */
+        http_fields_remove(filter->added, "Content-Encoding", strlen("Content-Encoding"), false);
+    }
+    if (filter->exchange->grpc) {
+        http_fields_remove(filter->added, "grpc-status", strlen("grpc-status"), true);
+        http_fields_remove(filter->added, "grpc-message", strlen("grpc-message"), false);
+    }
     return auth_reject(filter, REASON_UNAUTHORIZED, cause);
+}
+
+static bool ends_with_word(const char *name, const char *word)
+{
+    size_t len = strlen(name);
+    size_t skip = len - MIN(len, strlen(word));
+    return strcasecmp(name + skip, word) == 0 &&
+           (skip == 0 || !isalnum((unsigned char)name[skip - 1]));
+}
+
+/* Chooses by name, because other responseHeaders may carry tokens, which must not be logged. */
+static void log_user(const struct filter *filter, const struct subrequest *response)
+{
+    static const char *const words[] = {"user",    "username", "user-name", "login",
+                                        "user-id", "userid",   "uid",       "subject",
+                                        "sub",     "identity", "principal", "email"};
+    const struct forward_auth_config *config = filter->config;
+    for (size_t i = 0; i < ARRAY_LEN(words) && filter->exchange->log != NULL; i++) {
+        for (char *const *name = config->auth.headers; *name != NULL; name++) {
+            struct http_field field;
+            if (ends_with_word(*name, words[i]) &&
+                http_fields_find(http_fields_of(&response->fields), *name, &field) &&
+                field.value_len != 0) {
+                access_note_user(filter->exchange, field.value, field.value_len);
+                return;
+            }
+        }
+    }
 }
 
 static enum reason on_request(struct filter *filter)
@@ -250,14 +290,18 @@ static enum reason on_request(struct filter *filter)
         return auth_reject(filter, REASON_AUTH_UNAVAILABLE, reason_row(response->failure)->text);
     }
     state->allowed = response->status / 100 == 2;
-    return state->allowed ? REASON_NONE : deny(filter, response, &url);
+    if (!state->allowed) {
+        return deny(filter, response, &url);
+    }
+    log_user(filter, response);
+    return REASON_NONE;
 }
 
 static enum reason on_forward(struct filter *filter)
 {
     const struct forward_auth_config *config = filter->config;
     const struct forward_auth_state *state = filter_state(filter, NULL);
-    auth_strip_identity(filter, &config->auth);
+    identity_strip_head(filter->exchange, &filter->request->message, true);
     for (char *const *name = config->auth.headers; state != NULL && *name != NULL; name++) {
         copy_fields(state->subrequest, *name, filter->added);
     }

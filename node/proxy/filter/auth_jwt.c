@@ -10,10 +10,9 @@
 
 struct jwt_config {
     struct auth_config auth;
-    struct jwt_rules rules;
-    struct jwt_keys *keys; /* NULL: they are fetched */
+    struct jwt_rules rules; /* has one claim for each identity header */
+    struct jwt_keys *keys;  /* NULL: they are fetched */
     struct jwks_source source;
-    char **claims; /* one for each identity header */
     char *cookie;
 };
 
@@ -34,8 +33,8 @@ static int compile(const struct filter_source *from, void **ret_config, struct e
     auth_config_init(&config->auth, spec);
     config->rules = (struct jwt_rules){.issuer = auth_copy_text(spec->jwt.issuer),
                                        .audiences = auth_copy_list(spec->jwt.audiences),
+                                       .claims = auth_copy_list(spec->jwt.claims),
                                        .skew_ms = spec->jwt.skew_ms};
-    config->claims = auth_copy_list(spec->jwt.claims);
     config->cookie = auth_copy_text(spec->jwt.cookie);
     if (spec->jwt.jwks != NULL) {
         return jwt_keys_parse(spec->jwt.jwks, strlen(spec->jwt.jwks), &config->keys, err);
@@ -54,7 +53,7 @@ static void free_config(void *arg)
     struct jwt_config *config = arg;
     auth_config_deinit(&config->auth);
     auth_free_list(config->rules.audiences);
-    auth_free_list(config->claims);
+    auth_free_list(config->rules.claims);
     jwt_keys_free(config->keys);
     mem_free(config->rules.issuer);
     mem_free(config->source.id);
@@ -76,6 +75,15 @@ static struct template_value find_token(const struct filter *filter)
     return (struct template_value){.at = value->data, .len = value->len};
 }
 
+static void log_subject(struct exchange *exchange, const struct jwt_result *result)
+{
+    struct buf *subject = &exchange->worker->value;
+    buf_reset(subject);
+    if (exchange->log != NULL && jwt_put_claim(result, "sub", subject)) {
+        access_note_user(exchange, subject->data, subject->len);
+    }
+}
+
 static enum reason validate(const struct filter *filter, struct template_value token)
 {
     const struct jwt_config *config = filter->config;
@@ -89,6 +97,7 @@ static enum reason validate(const struct filter *filter, struct template_value t
         config->keys != NULL ? config->keys : jwks_get(filter->exchange, &config->source);
     state->result = jwt_validate(token.at, token.len, keys, &config->rules, time_wall_ms());
     if (state->result.error == NULL) {
+        log_subject(filter->exchange, &state->result);
         return REASON_NONE;
     }
     if (state->result.needs_keys && may_wait && jwks_wait(&state->waiter, &config->source)) {
@@ -125,22 +134,32 @@ static enum reason on_request(struct filter *filter)
     return validate(filter, token);
 }
 
+/* A recipient trims a header, which would turn the user "admin " into "admin". */
+static bool fits_in_header(const struct buf *value)
+{
+    return h1_is_field_value(value->data, value->len) && strchr(" \t", value->data[0]) == NULL &&
+           strchr(" \t", value->data[value->len - 1]) == NULL;
+}
+
 static enum reason on_forward(struct filter *filter)
 {
     const struct jwt_config *config = filter->config;
     const struct jwt_state *state = filter_state(filter, NULL);
     struct buf *value = &filter->exchange->worker->value;
-    auth_strip_identity(filter, &config->auth);
-    for (size_t i = 0; state != NULL && config->claims[i] != NULL; i++) {
+    identity_strip_head(filter->exchange, &filter->request->message, true);
+    for (size_t i = 0; state != NULL && config->rules.claims[i] != NULL; i++) {
+        const char *claim = config->rules.claims[i];
+        const char *header = config->auth.headers[i];
         buf_reset(value);
-        if (!jwt_put_claim(&state->result, config->claims[i], value) || value->len == 0) {
-            continue;
-        }
-        /* A recipient trims a header, which would turn the user "admin " into "admin". */
-        if (!value->full && h1_is_field_value(value->data, value->len) &&
-            strchr(" \t", value->data[0]) == NULL &&
-            strchr(" \t", value->data[value->len - 1]) == NULL) {
-            http_fields_add(filter->added, config->auth.headers[i], value->data);
+        if (!jwt_put_claim(&state->result, claim, value) || value->len == 0) {
+            FILTER_STEP(filter->exchange, "%s is not set: the token has no text in the claim %s",
+                        header, claim);
+        } else if (!fits_in_header(value)) {
+            FILTER_STEP(filter->exchange,
+                        "%s is not set: the claim %s has a control character or an outer space",
+                        header, claim);
+        } else {
+            http_fields_add(filter->added, header, value->data);
         }
     }
     return REASON_NONE;

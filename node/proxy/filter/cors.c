@@ -15,6 +15,8 @@
 
 enum { CORS_LINES_MAX = 32768, CORS_ECHO_MAX = 4096 };
 
+static const char field_prefix[] = "access-control-";
+
 struct cors {
     bool any;
     bool credentials;
@@ -230,8 +232,7 @@ void cors_put(const struct cors *cors, const struct h1_head *request, const char
 
 void cors_drop(struct h1_head *response, const char *bytes, struct buf *lines)
 {
-    static const char prefix[] = "access-control-";
-    h1_drop_prefix(response, bytes, prefix, sizeof(prefix) - 1, lines);
+    h1_drop_prefix(response, bytes, field_prefix, strlen(field_prefix), lines);
 }
 
 /* ---- the filters ---- */
@@ -271,9 +272,31 @@ static enum reason on_response(struct filter *filter)
     return add_saved_fields(filter);
 }
 
+/* Removes Vary if it only repeats what the policy adds. */
+static void remove_vary_origin(struct buf *list)
+{
+    struct http_field field;
+    for (struct http_fields rest = http_fields_of(list); http_fields_next(&rest, &field);) {
+        if (field.name_len == 4 && strncasecmp(field.name, "Vary", 4) == 0 &&
+            (field.value_len != 6 || strncasecmp(field.value, "Origin", 6) != 0)) {
+            return;
+        }
+    }
+    http_fields_remove(list, "Vary", 4, false);
+}
+
+/* An auth service's denial or a fixed response may bring fields of its own. */
 static enum reason on_local_response(struct filter *filter)
 {
-    return filter->answer->reason != REASON_PREFLIGHT ? add_saved_fields(filter) : REASON_NONE;
+    const struct cors *cors = filter->config;
+    if (filter->answer->reason == REASON_PREFLIGHT) {
+        return REASON_NONE;
+    }
+    http_fields_remove(filter->added, field_prefix, strlen(field_prefix), true);
+    if (!cors->any) {
+        remove_vary_origin(filter->added);
+    }
+    return add_saved_fields(filter);
 }
 
 static enum reason on_preflight(struct filter *filter)
@@ -291,12 +314,13 @@ FILTER(cors) = {
     .name = "cors",
     .compile = compile,
     .free = free_config,
-    .on = {[FILTER_REQUEST] = on_request,
+    .on = {[FILTER_REFUSAL] = on_request,
+           [FILTER_REQUEST] = on_request,
            [FILTER_RESPONSE] = on_response,
            [FILTER_LOCAL_RESPONSE] = on_local_response},
 };
 
-/* A row of its own, because preflights count against the rate limit. */
+/* A row of its own, because access lists apply to preflights. */
 FILTER(cors_preflight) = {
     .name = "cors preflight",
     .compile = compile,

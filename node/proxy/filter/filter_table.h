@@ -13,13 +13,13 @@
     X(access_log) /* before any filter that rejects */                                             \
     X(header_case)                                                                                 \
     X(error_pages)                                                                                 \
-    X(access)                                                                                      \
     X(compression) /* sees the response after all edits */                                         \
     X(sticky)                                                                                      \
     X(hsts)                                                                                        \
-    X(cors) /* before the limits, so that a browser can read a 429 */                              \
+    X(cors) /* before any filter that rejects, so that a browser can read the rejection */         \
+    X(access)                                                                                      \
+    X(cors_preflight) /* a browser sends no request after a refused preflight */                   \
     X(rate_limit)                                                                                  \
-    X(cors_preflight)                                                                              \
     X(body_limit) /* before any filter that waits while the body arrives */                        \
     X(auth_basic) /* after preflights, which carry no credentials */                               \
     X(auth_forward)                                                                                \

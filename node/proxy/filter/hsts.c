@@ -20,8 +20,10 @@ static int compile(const struct filter_source *from, void **ret_config, struct e
 
 static enum reason on_local_response(struct filter *filter)
 {
+    static const char name[] = "Strict-Transport-Security";
     if (filter->exchange->secure) {
-        http_fields_add(filter->added, "Strict-Transport-Security", filter->config);
+        http_fields_remove(filter->added, name, strlen(name), false); /* an auth service's */
+        http_fields_add(filter->added, name, filter->config);
     }
     return REASON_NONE;
 }

@@ -79,7 +79,7 @@ static int read_keys(const struct subrequest *response, struct jwt_keys **ret_ke
     if (response->body.full || response->body.len == 0) {
         return err_set(err, RC_INVALID, "the response is empty or above %d bytes", JWKS_BYTES_MAX);
     }
-    return jwt_keys_parse(response->body.data, response->body.len, ret_keys, err);
+    return jwt_keys_read(response->body.data, response->body.len, ret_keys, err);
 }
 
 static void on_fetched(struct subrequest *subrequest)
@@ -91,6 +91,12 @@ static void on_fetched(struct subrequest *subrequest)
     bool failed = read_keys(subrequest, &keys, &err) != RC_OK;
     entry->attempted_ms = worker_now(worker);
     if (!failed) {
+        /* A set without usable keys is no outage: the provider has withdrawn the previous ones. */
+        if (err.text[0] != '\0' &&
+            (entry->keys == NULL || jwt_keys_count(entry->keys) != jwt_keys_count(keys))) {
+            log_warn("a JWKS cannot verify all tokens", "source=\"%s\" reason=\"%s\"", entry->id,
+                     err.text);
+        }
         jwt_keys_free(entry->keys);
         entry->keys = keys;
         entry->fetched_ms = entry->attempted_ms;
@@ -118,7 +124,8 @@ static bool is_usable(const struct jwks_entry *entry, const struct jwks_source *
 static void fetch(struct jwks_entry *entry, const struct exchange *parent,
                   const struct jwks_source *source)
 {
-    uint32_t pause_ms = is_usable(entry, source) ? REFETCH_MS : RETRY_MS;
+    bool has_keys = is_usable(entry, source) && jwt_keys_count(entry->keys) != 0;
+    uint32_t pause_ms = has_keys ? REFETCH_MS : RETRY_MS;
     if (entry->fetching || (entry->attempted_ms != 0 && entry->used_ms - entry->attempted_ms <
                                                             MIN(pause_ms, source->refresh_ms))) {
         return;

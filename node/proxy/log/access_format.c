@@ -227,6 +227,7 @@ static void put_json_items(struct pen *pen, const char *items, size_t len)
         [ACCESS_ITEM_ROUTE] = ",\"route\":",         [ACCESS_ITEM_BACKEND] = ",\"backend\":",
         [ACCESS_ITEM_ENDPOINT] = ",\"endpoint\":",   [ACCESS_ITEM_CAUSE] = ",\"cause\":",
         [ACCESS_ITEM_FORWARDED] = ",\"forwarded\":", [ACCESS_ITEM_GRPC_STATUS] = ",\"grpcStatus\":",
+        [ACCESS_ITEM_USER] = ",\"user\":",
     };
     const struct access_item *item;
     for (size_t at = 0; (item = access_item_next(items, len, &at)) != NULL;) {
@@ -452,6 +453,26 @@ static void put_plain_item(struct pen *pen, const struct access_record *record, 
     }
 }
 
+/* This field has no quotes, so it also escapes what would end it or start the time. */
+static void put_user(struct pen *pen, const struct access_record *record, const char *items)
+{
+    const struct access_item *item = find_item(items, record->items_len, ACCESS_ITEM_USER);
+    if (item == NULL) {
+        put_byte(pen, '-');
+        return;
+    }
+    const char *text = access_item_value(item);
+    for (size_t i = 0; i < item->len; i++) {
+        if (text[i] == ' ' || text[i] == '[' || text[i] == '"' ||
+            (text[i] == '-' && item->len == 1)) {
+            put(pen, "\\x", 2);
+            put_hex(pen, (unsigned char)text[i]);
+        } else {
+            put_plain_text(pen, text + i, 1);
+        }
+    }
+}
+
 static void put_quoted_item(struct pen *pen, const struct access_record *record, const char *items,
                             enum access_item_id id)
 {
@@ -567,7 +588,9 @@ static void format_combined(struct pen *pen, const struct access_record *record,
 {
     char end[END_TEXT_MAX];
     put_ip(pen, &record->client);
-    put_text(pen, " - - ");
+    put_text(pen, " - ");
+    put_user(pen, record, items);
+    put_byte(pen, ' ');
     put_common_time(pen, record->wall_ms, style);
     put_byte(pen, ' ');
     put_request_line(pen, record, items);

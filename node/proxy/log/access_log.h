@@ -11,6 +11,7 @@
 #define SKEIN_NODE_PROXY_LOG_ACCESS_LOG_H
 
 #include "node/base/errors.h"
+#include "node/http/message.h"
 #include "node/proxy/log/access_record.h"
 #include "node/proxy/log/exchange_end.h"
 #include "node/proxy/route/access_capture.h"
@@ -77,6 +78,10 @@ void access_follow(struct exchange *exchange, const struct exchange_request *req
 void access_response(struct exchange *exchange, const struct h1_head *head, const char *bytes);
 /* A text found on the way, such as the request id; replaces an earlier one. NULL removes it. */
 void access_note(struct exchange *exchange, enum access_item_id id, const char *text, size_t len);
+/* Records the identity that the route's authentication has verified. exchange->log may be NULL. */
+void access_note_user(struct exchange *exchange, const char *name, size_t len);
+/* Captures the headers that the node vouches for from the fields that it adds to the request. */
+void access_capture_verified(struct exchange *exchange, struct http_fields added);
 /* The exchange is over. */
 void access_end(struct exchange *exchange, uint64_t end_ns);
 /* What TLS with the client came to, in front of what else is put; at most ACCESS_TLS_ROOM bytes. */

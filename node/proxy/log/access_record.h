@@ -22,6 +22,7 @@ enum {
     ACCESS_AGENT_MAX = 256,
     ACCESS_REFERER_MAX = 512,
     ACCESS_ID_MAX = 128,
+    ACCESS_USER_MAX = 256,
     ACCESS_CAUSE_MAX = 320,
     ACCESS_NAME_MAX = 512, /* of routes and backends */
     ACCESS_SUBJECT_MAX = 512,
@@ -69,10 +70,12 @@ enum access_item_id {
     ACCESS_ITEM_TLS_SUBJECT, /* of the client's certificate */
     ACCESS_ITEM_FORWARDED,   /* sent, received or on_demand: between nodes */
     ACCESS_ITEM_GRPC_STATUS,
+    ACCESS_ITEM_USER,         /* as the route's authentication verified it */
     ACCESS_ITEM_SINGLE_COUNT, /* the rest have names and may repeat */
     ACCESS_ITEM_REQUEST_FIELD = ACCESS_ITEM_SINGLE_COUNT,
     ACCESS_ITEM_RESPONSE_FIELD,
     ACCESS_ITEM_COOKIE,
+    ACCESS_ITEM_VERIFIED_FIELD, /* only in a draft: a request field that the node has set */
 };
 
 struct access_item {

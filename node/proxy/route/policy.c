@@ -125,6 +125,20 @@ static void at_once_new(struct policy *policy, const char *route, uint32_t max,
     }
 }
 
+static void guard_identity(struct policy *policy, const struct proxy_texts *names)
+{
+    for (size_t i = 0; i < names->count; i++) {
+        guarded_headers_add(&policy->guarded, names->items[i], GUARD_IDENTITY);
+    }
+}
+
+struct policy *policy_new_forwarding(const struct proxy_texts *identity)
+{
+    struct policy *policy = identity->count != 0 ? mem_new(sizeof(*policy)) : NULL;
+    guard_identity(policy, identity);
+    return policy;
+}
+
 static int policy_fill(struct policy *policy, struct catalog *catalog, const char *route,
                        const struct proxy_policy *from, struct err_info *err)
 {
@@ -134,6 +148,12 @@ static int policy_fill(struct policy *policy, struct catalog *catalog, const cha
     policy->auth_id = from->auth != NULL ? from->auth->id | 1 : 0;
     policy->access_log_off = from->access_log_off;
     policy->captures = captures_new(&from->captures);
+    guarded_headers_add_edits(&policy->guarded, &from->request);
+    if (from->auth != NULL) {
+        guard_identity(policy, &from->auth->headers);
+        guarded_headers_add(&policy->guarded, "Authorization", GUARD_TRAILERS);
+        guarded_headers_add(&policy->guarded, "Cookie", GUARD_TRAILERS);
+    }
     at_once_new(policy, route, from->connections_max, catalog);
     int rc = networks("allowFrom", &from->allow_from, &policy->allow, err);
     rc = rc != RC_OK ? rc : networks("denyFrom", &from->deny_from, &policy->deny, err);
@@ -173,6 +193,7 @@ void policy_free(struct policy *policy)
     filter_chain_deinit(&policy->chain);
     pages_free(&policy->pages);
     mem_free(policy->captures);
+    guarded_headers_deinit(&policy->guarded);
     mem_free(policy);
 }
 
@@ -197,6 +218,11 @@ static int base_fill(struct policy_base *base, const struct proxy_defaults *from
         base->limiter = policy_limiter(catalog);
         limit_init(&base->per_client, limit_id(base->limiter, "client", 6), 0, 0, 0,
                    from->connections_per_client_max);
+    }
+    guarded_headers_add_edits(&base->guarded, &from->request);
+    if (from->unique_id_header != NULL) {
+        guarded_headers_add(&base->guarded, from->unique_id_header, GUARD_IDENTITY);
+        base->request_id_header = mem_strdup(from->unique_id_header);
     }
     int rc = networks("trustedProxies", &from->trusted_proxies, &base->trusted, err);
     rc = rc != RC_OK ? rc : pages_new(&from->error_pages, &base->pages, err);
@@ -244,5 +270,7 @@ void policy_base_unref(struct policy_base *base)
     cidr_set_free(base->trusted);
     filter_chain_deinit(&base->chain);
     pages_free(&base->pages);
+    guarded_headers_deinit(&base->guarded);
+    mem_free(base->request_id_header);
     mem_free(base);
 }

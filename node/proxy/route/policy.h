@@ -21,6 +21,7 @@
 #include "node/proxy/base/shared.h"
 #include "node/proxy/route/access_capture.h"
 #include "node/proxy/route/filter_chain.h"
+#include "node/proxy/route/guarded_headers.h"
 
 struct catalog;
 
@@ -55,6 +56,7 @@ struct policy {
     bool access_log_off;
     uint64_t auth_id;          /* proxy_auth.id; 0: no authentication */
     struct captures *captures; /* for the access log; NULL: none */
+    struct guarded_headers guarded;
 };
 
 /* Of Settings. */
@@ -65,6 +67,8 @@ struct policy_base {
     struct policy_pages pages;
     struct limiter *limiter; /* the node's; with per_client */
     struct limit per_client; /* connections; at_once 0: no limit */
+    struct guarded_headers guarded;
+    char *request_id_header; /* NULL: none */
 };
 
 /* Compile the policy of a route, which may be a TCP one; *ret_policy is NULL when it asks for
@@ -73,6 +77,9 @@ struct policy_base {
 MUST_CHECK int policy_new(struct catalog *catalog, const char *route,
                           const struct proxy_policy *from, struct policy **ret_policy,
                           struct err_info *err);
+/* For a rule that forwards: a policy without filters that only names the owners' identity headers,
+ * or NULL if there are none. */
+struct policy *policy_new_forwarding(const struct proxy_texts *identity);
 void policy_free(struct policy *policy); /* NULL is accepted */
 
 /* The same of Settings, with one reference. */

@@ -317,7 +317,7 @@ static void rule_init(struct rule *rule, struct catalog *catalog, const struct p
     rule->forwarded = from->forwarded;
     rule->targets = room->targets;
     room->targets += from->target_count;
-    rule->policy = policy;
+    rule->policy = from->forward != NULL ? policy_new_forwarding(&from->forward_identity) : policy;
     rule->termination = from->tls.termination;
     rule->insecure = from->tls.insecure;
     rule->redirect_status = from->tls.redirect_status != 0 ? from->tls.redirect_status : 308;

@@ -70,8 +70,10 @@ static size_t fake_forward_idx(const char *host)
 }
 
 int forward_host(struct forward *forward, struct forward_set *set, uint64_t table, const char *host,
-                 unsigned ways, const struct proxy_timeouts *timeouts, struct err_info *err)
+                 unsigned ways, const struct proxy_timeouts *timeouts, struct proxy_texts identity,
+                 struct err_info *err)
 {
+    (void)identity;
     assert_int_equal(table, PROXY_TABLE_DEFAULT);
     (void)forward;
     (void)err;
@@ -93,7 +95,8 @@ int forward_tcp(struct forward *forward, struct forward_set *set, uint16_t port,
     char name[16];
     (void)route;
     (void)snprintf(name, sizeof(name), "tcp:%u", port);
-    return forward_host(forward, set, PROXY_TABLE_DEFAULT, name, 0, timeouts, err);
+    return forward_host(forward, set, PROXY_TABLE_DEFAULT, name, 0, timeouts,
+                        (struct proxy_texts){0}, err);
 }
 
 void forward_activated(struct forward *forward)

@@ -158,14 +158,14 @@ static void test_hosts_and_ports(void **state)
     struct forward_set *set = take("edge", 3, false);
     const struct proxy_timeouts timeouts = {.server_ms = 60000};
     assert_int_equal(forward_host(world.forward, set, PROXY_TABLE_DEFAULT, "a.test", FORWARD_PLAIN,
-                                  &timeouts, &err),
+                                  &timeouts, (struct proxy_texts){0}, &err),
                      RC_OK);
     assert_int_equal(forward_host(world.forward, set, PROXY_TABLE_DEFAULT, "*.b.test",
-                                  FORWARD_PLAIN | FORWARD_TLS, NULL, &err),
+                                  FORWARD_PLAIN | FORWARD_TLS, NULL, (struct proxy_texts){0}, &err),
                      RC_OK);
-    assert_int_equal(
-        forward_host(world.forward, set, PROXY_TABLE_DEFAULT, "No", FORWARD_PLAIN, NULL, &err),
-        RC_INVALID);
+    assert_int_equal(forward_host(world.forward, set, PROXY_TABLE_DEFAULT, "No", FORWARD_PLAIN,
+                                  NULL, (struct proxy_texts){0}, &err),
+                     RC_INVALID);
     /* this one has no TCP addresses */
     assert_int_equal(forward_tcp(world.forward, set, 5432, "x/y", NULL, &err), RC_UNSUPPORTED);
     forward_put(world.forward, set); /* the hosts keep what they need */

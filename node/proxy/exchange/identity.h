@@ -1,0 +1,23 @@
+/*
+ * Keeps the client's copies of the headers that the node vouches for away from the endpoint, the
+ * auth service and the log. Those are the identity headers of `auth`, the request ID, headers that
+ * are set from the client's certificate, and X-SSL* on a route with TLS.
+ * Thread: the worker's. The exchange's rule must be known.
+ */
+#ifndef SKEIN_NODE_PROXY_EXCHANGE_IDENTITY_H
+#define SKEIN_NODE_PROXY_EXCHANGE_IDENTITY_H
+
+#include "node/proxy/exchange/exchange.h"
+
+bool identity_is_vouched(const struct exchange *exchange, const char *name, size_t len);
+
+/* Removes the route's headers so that no lookup by name finds them. Authorization may be an
+ * identity header too, and stays until the request is `authenticated`. */
+void identity_strip_head(const struct exchange *exchange, const struct http_message *request,
+                         bool authenticated);
+
+/* Also removes the headers that the node replaces or deletes, because some servers merge trailers
+ * into the headers. A non-owner leaves the trailers to the owner. */
+void identity_strip_trailers(const struct exchange *exchange, struct buf *trailers);
+
+#endif

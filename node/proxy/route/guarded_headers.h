@@ -1,0 +1,41 @@
+/*
+ * The names of the request headers that a route or Settings control; exchange/identity.h keeps the
+ * client's copies out. Thread: the control thread builds a set, which is immutable from then on.
+ */
+#ifndef SKEIN_NODE_PROXY_ROUTE_GUARDED_HEADERS_H
+#define SKEIN_NODE_PROXY_ROUTE_GUARDED_HEADERS_H
+
+#include "node/proxy/api/proxy_policy.h"
+
+/* Each level includes the restrictions of those before it. */
+enum header_guard {
+    GUARD_NONE,
+    GUARD_TRAILERS, /* the client cannot send it as a trailer */
+    GUARD_IDENTITY, /* the node vouches for it, so the client's value is used nowhere */
+};
+
+struct guarded_header {
+    char *name; /* "": every name */
+    size_t len;
+    enum header_guard guard;
+};
+
+struct guarded_headers {
+    struct guarded_header *items;
+    size_t count;
+    bool has_identity;
+};
+
+void guarded_headers_add(struct guarded_headers *set, const char *name, enum header_guard guard);
+/* Adds the headers that the edits set or delete. One set from a certificate is an identity. */
+void guarded_headers_add_edits(struct guarded_headers *set, const struct proxy_edits *edits);
+void guarded_headers_deinit(struct guarded_headers *set);
+
+/* Returns the highest guard of the headers that an application could take this name for. */
+enum header_guard guarded_headers_find(const struct guarded_headers *set, const char *name,
+                                       size_t len);
+
+/* Compares len bytes as CGI and its descendants do: without case, and all punctuation as equal. */
+bool guarded_name_matches(const char *received, const char *name, size_t len);
+
+#endif
