@@ -43,7 +43,7 @@ struct resolver_watch {
     uint64_t hold_ms;
     void (*changed)(void *arg);
     void *arg;
-    bool expired;                       /* its hold ran out: it has no addresses */
+    bool expired[DNS_FAMILIES];         /* its hold ran out: it has no such addresses */
     bool is_told;                       /* in resolver->told */
     struct resolver_watch *prev, *next; /* of the name */
     struct resolver_watch *told_prev, *told_next;
@@ -55,17 +55,23 @@ struct resolver_name {
     struct agenda_entry moment;
     struct resolver_watch *watches;
     struct resolver_job *job;
-    bool job_awaits_dns; /* the name owns the job; otherwise the pool does */
+    bool job_awaits_dns;     /* the name owns the job; otherwise the pool does */
+    enum name_source source; /* of the job */
     struct dns_query *query;
-    uint64_t ttl_ms;         /* of the last DNS answer; 0: unknown */
-    struct dns_srv *records; /* of an SRV name, in place of addrs */
-    bool pending;            /* no look-up has ended yet */
+    char *origin; /* the absolute name that DNS last had records for; NULL: none */
+    enum dns_outcome outcomes[DNS_FAMILIES]; /* of DNS for this job; DNS_NO_DATA if not awaited */
+    char *dns_failure;                       /* why DNS failed for this job; NULL: it did not */
+    uint64_t ttl_ms;                         /* of the last DNS answer; 0: unknown */
+    struct dns_srv *records;                 /* of an SRV name, in place of addrs */
+    bool pending;                            /* no look-up has ended yet */
     struct addr *addrs;
     size_t count;
-    char *error; /* of the last look-up; NULL: it succeeded */
+    size_t ipv6_count; /* the last ones of addrs */
+    char *error;       /* of the last look-up; NULL: it succeeded */
     uint32_t failures;
-    uint64_t good_ms;    /* when the addresses were found */
-    uint64_t look_up_ms; /* the next one */
+    bool is_held[DNS_FAMILIES];     /* the last look-up did not confirm these addresses */
+    uint64_t good_ms[DNS_FAMILIES]; /* when they were found */
+    uint64_t look_up_ms;            /* the next one */
     UT_hash_handle hh;
 };
 
@@ -134,10 +140,28 @@ static uint64_t with_jitter(struct resolver *resolver, uint64_t ms)
     return ms - part + rng_below(&resolver->rng, 2 * part + 1);
 }
 
-static uint64_t expiry_of(const struct resolver_watch *watch)
+static size_t count_of(const struct resolver_name *name, size_t family)
 {
-    uint64_t good_ms = watch->name->good_ms;
-    return watch->hold_ms < UINT64_MAX - good_ms ? good_ms + watch->hold_ms : UINT64_MAX;
+    return family == 0 ? name->count - name->ipv6_count : name->ipv6_count;
+}
+
+/* When the watch loses the held addresses of a family; UINT64_MAX: never, or it has lost them. */
+static uint64_t expiry_of(const struct resolver_watch *watch, size_t family)
+{
+    uint64_t good_ms = watch->name->good_ms[family];
+    bool is_pending = watch->name->is_held[family] && !watch->expired[family];
+    return is_pending && watch->hold_ms < UINT64_MAX - good_ms ? good_ms + watch->hold_ms
+                                                               : UINT64_MAX;
+}
+
+/* Whether the name has addresses of the family whose hold has not run out for every watch. */
+static bool is_in_use(const struct resolver_name *name, size_t family)
+{
+    const struct resolver_watch *watch = name->watches;
+    while (watch != NULL && watch->expired[family]) {
+        watch = watch->next;
+    }
+    return count_of(name, family) > 0 && (watch != NULL || name->watches == NULL);
 }
 
 /* Put the name where it belongs on the agenda. O(its watches). */
@@ -150,7 +174,8 @@ static void plan(struct resolver_name *name, uint64_t now)
         due = now + MEMORY_MS;
     } else if (name->error != NULL && name->count > 0) {
         DL_FOREACH (name->watches, watch) {
-            due = watch->expired ? due : MIN(due, expiry_of(watch));
+            due = MIN(due, expiry_of(watch, 0));
+            due = MIN(due, expiry_of(watch, 1));
         }
     }
     if (due == UINT64_MAX) {
@@ -167,7 +192,7 @@ static uint64_t interval_of(const struct resolver_name *name)
     DL_FOREACH (name->watches, watch) {
         interval_ms = MIN(interval_ms, watch->interval_ms);
     }
-    if (name->error == NULL || interval_ms <= RESOLVER_RETRY_MS) {
+    if (name->failures == 0 || interval_ms <= RESOLVER_RETRY_MS) {
         return interval_ms;
     }
     uint64_t retry_ms = (uint64_t)RESOLVER_RETRY_MS << MIN(name->failures - 1, (uint32_t)20);
@@ -203,7 +228,7 @@ static void untell(struct resolver_watch *watch)
 static void update_targets(struct resolver_watch *watch)
 {
     if (watch->srv != NULL) {
-        srv_set_update(watch->srv, watch->name->records, watch->expired ? 0 : watch->name->count,
+        srv_set_update(watch->srv, watch->name->records, watch->expired[0] ? 0 : watch->name->count,
                        watch->interval_ms, watch->hold_ms);
     }
 }
@@ -236,6 +261,8 @@ static void name_free(struct resolver_name *name)
     mem_free(name->records);
     mem_free(name->addrs);
     mem_free(name->error);
+    mem_free(name->origin);
+    mem_free(name->dns_failure);
     mem_free(name->host);
     mem_free(name);
 }
@@ -251,6 +278,9 @@ static void look_up(struct resolver_name *name)
 {
     struct resolver *resolver = name->resolver;
     enum name_source source = NAME_SOURCE_NSS;
+    if (is_srv(name) || resolver->uses_dns) {
+        name_sources_refresh(&resolver->sources);
+    }
     if (is_srv(name)) {
         source = NAME_SOURCE_DNS;
     } else if (resolver->uses_dns) {
@@ -262,16 +292,24 @@ static void look_up(struct resolver_name *name)
     struct resolver_job *job = mem_new(sizeof(*job));
     job->name = name;
     job->host = mem_strndup(name->host, len);
-    job->failing = name->failures > 0;
+    job->failing = name->error != NULL;
     name->job = job;
-    name->job_awaits_dns = source == NAME_SOURCE_DNS;
+    name->source = source;
+    memset(name->outcomes, 0, sizeof(name->outcomes));
+    MEM_FREE(name->dns_failure);
     if (source == NAME_SOURCE_HOSTS || source == NAME_SOURCE_NSS) {
         name->ttl_ms = 0;
+        MEM_FREE(name->origin);
     }
-    /* If the source is unknown, getaddrinfo supplies the addresses and DNS only the TTL. */
+    /* If the source is unknown, getaddrinfo supplies the addresses. It hides partial failures, so
+     * it waits for the outcome of DNS if the addresses in use may have come from there. */
+    bool has_origin = name->origin != NULL && (is_in_use(name, 0) || is_in_use(name, 1));
+    name->job_awaits_dns = source == NAME_SOURCE_DNS || has_origin;
     if (name->query == NULL && (source == NAME_SOURCE_DNS || source == NAME_SOURCE_UNKNOWN)) {
         const struct dns_question question = {
             .name = name->host + (is_srv(name) ? strlen(srv_prefix) : 0),
+            .search = &resolver->sources.search,
+            .origin = has_origin ? name->origin : NULL,
             .is_srv = is_srv(name),
             .is_retry = job->failing,
             .family = resolver->sources.family,
@@ -285,59 +323,124 @@ static void look_up(struct resolver_name *name)
     }
 }
 
-static void take_records(struct resolver_name *name, const struct dns_answer *answer)
+static void take_records(struct resolver_name *name, const struct dns_records *records)
 {
-    size_t count = MIN(answer->count, (size_t)RESOLVER_ADDRS_MAX);
-    size_t bytes = count * sizeof(*answer->records);
-    if (count != name->count || (count > 0 && memcmp(name->records, answer->records, bytes) != 0)) {
+    size_t count = MIN(records->count, (size_t)RESOLVER_ADDRS_MAX);
+    size_t bytes = count * sizeof(*records->services);
+    if (count != name->count ||
+        (count > 0 && memcmp(name->records, records->services, bytes) != 0)) {
         mem_free(name->records);
-        name->records = count > 0 ? mem_dup(answer->records, bytes) : NULL;
+        name->records = count > 0 ? mem_dup(records->services, bytes) : NULL;
         name->count = count;
         tell_all(name);
     }
 }
 
-static bool take_addrs(struct resolver_name *name, const struct resolver_job *job)
+static size_t family_of(const struct addr *addr)
 {
-    bool same =
-        (is_srv(name) || name->count == job->count) && !name->pending && name->error == NULL;
-    for (size_t i = 0; same && i < job->count; i++) {
-        same = addr_compare(&name->addrs[i], &job->addrs[i]) == 0;
+    return addr->sa.sa_family == AF_INET6;
+}
+
+/* Whether a successful job lacks the addresses of a family only because a query failed. */
+static bool has_missed(const struct resolver_name *name, const struct resolver_job *job,
+                       size_t family)
+{
+    bool is_same_host = false;
+    for (size_t i = 0; i < job->count; i++) {
+        if (family_of(&job->addrs[i]) == family) {
+            return false;
+        }
+        for (size_t k = 0; k < name->count && name->outcomes[family] == DNS_FOUND; k++) {
+            is_same_host |= addr_compare(&job->addrs[i], &name->addrs[k]) == 0;
+        }
     }
-    if (!same && !is_srv(name)) {
+    /* If getaddrinfo lacks what c-ares found, its query failed, or another NSS module answered. */
+    return is_in_use(name, family) && (name->outcomes[family] == DNS_FAILED || is_same_host);
+}
+
+/* Replaces the addresses, except those that are held. Returns whether they changed. */
+static bool take_addrs(struct resolver_name *name, struct resolver_job *job)
+{
+    struct addr all[2 * RESOLVER_ADDRS_MAX];
+    size_t count = job->count;
+    memcpy(all, job->addrs, count * sizeof(*all));
+    for (size_t i = 0; i < name->count; i++) {
+        if (name->is_held[family_of(&name->addrs[i])]) {
+            all[count++] = name->addrs[i];
+        }
+    }
+    job->count = 0;
+    resolver_job_settle(job, all, count);
+    bool same = name->count == job->count;
+    name->ipv6_count = 0;
+    for (size_t i = 0; i < job->count; i++) {
+        same = same && addr_compare(&name->addrs[i], &job->addrs[i]) == 0;
+        name->ipv6_count += family_of(&job->addrs[i]);
+    }
+    if (!same) {
         mem_free(name->addrs);
         name->addrs = mem_dup(job->addrs, job->count * sizeof(*job->addrs));
         name->count = job->count;
     }
-    MEM_FREE(name->error);
-    name->failures = 0;
-    struct resolver_watch *watch;
-    DL_FOREACH (name->watches, watch) {
-        watch->expired = false;
+    return !same;
+}
+
+/* NULL: no error. Returns whether it changed. */
+static bool take_error(struct resolver_name *name, const char *error)
+{
+    bool same = error != NULL && name->error != NULL ? strcmp(name->error, error) == 0
+                                                     : error == name->error;
+    if (!same) {
+        mem_free(name->error);
+        name->error = error != NULL ? mem_strdup(error) : NULL;
     }
     return !same;
 }
 
-static bool take_failure(struct resolver_name *name, const struct resolver_job *job)
+/* Returns whether the view of the name changed. */
+static bool take_result(struct resolver_name *name, struct resolver_job *job, uint64_t now)
 {
-    bool same = name->error != NULL && strcmp(name->error, job->err.text) == 0;
-    if (!same) {
-        mem_free(name->error);
-        name->error = mem_strdup(job->err.text);
+    static const char *const partial[] = {"the query for A records failed",
+                                          "the query for AAAA records failed"};
+    const char *error = NULL;
+    bool changed = false;
+    for (size_t family = 0; family < DNS_FAMILIES; family++) {
+        name->is_held[family] =
+            job->rc == RC_OK ? has_missed(name, job, family) : count_of(name, family) > 0;
+        if (name->is_held[family]) {
+            error = partial[family];
+            continue;
+        }
+        name->good_ms[family] = now;
+        struct resolver_watch *watch;
+        DL_FOREACH (name->watches, watch) {
+            changed |= watch->expired[family];
+            watch->expired[family] = false;
+        }
     }
-    name->failures += name->failures < UINT32_MAX;
-    return !same;
+    if (job->rc != RC_OK) {
+        error = name->dns_failure != NULL ? name->dns_failure : job->err.text;
+    } else if (!is_srv(name)) {
+        changed |= take_addrs(name, job);
+    }
+    /* A failed query is retried soon even if it has cost no address: it may have hidden some. */
+    bool is_complete =
+        error == NULL && name->outcomes[0] != DNS_FAILED && name->outcomes[1] != DNS_FAILED;
+    name->failures = is_complete ? 0 : name->failures + (name->failures < UINT32_MAX);
+    return take_error(name, error) || changed;
 }
 
 static void expire(struct resolver_name *name, uint64_t now)
 {
-    if (name->error == NULL || name->count == 0) {
-        return;
-    }
     struct resolver_watch *watch;
     DL_FOREACH (name->watches, watch) {
-        if (!watch->expired && expiry_of(watch) <= now) {
-            watch->expired = true;
+        for (size_t family = 0; family < DNS_FAMILIES; family++) {
+            if (expiry_of(watch, family) <= now) {
+                watch->expired[family] = true;
+                tell(watch);
+            }
+        }
+        if (watch->srv != NULL && srv_set_expiry_ms(watch->srv) <= now) {
             tell(watch);
         }
     }
@@ -351,16 +454,14 @@ static void on_done(void *arg, struct resolver_job *job)
     if (name != NULL) {
         uint64_t now = time_mono_ms();
         name->job = NULL;
-        bool changed = job->rc == RC_OK ? take_addrs(name, job) : take_failure(name, job);
-        name->good_ms = job->rc == RC_OK ? now : name->good_ms;
-        changed = changed || name->pending;
+        bool changed = take_result(name, job, now) || name->pending;
         name->pending = false;
         if (changed) {
             tell_all(name);
         }
         if (name->watches != NULL) {
             name->look_up_ms = now + with_jitter(resolver, interval_of(name));
-            if (name->error == NULL && name->ttl_ms > 0) {
+            if (job->rc == RC_OK && name->ttl_ms > 0) {
                 name->look_up_ms = MIN(name->look_up_ms, now + name->ttl_ms);
             }
             expire(name, now);
@@ -390,24 +491,35 @@ static void on_answer(void *arg, struct dns_answer *answer)
     struct resolver_name *name = arg;
     struct resolver_job *job = name->job;
     name->query = NULL;
+    if (answer->outcomes[0] != DNS_FAILED || answer->error == NULL) {
+        mem_free(name->origin);
+        name->origin = answer->error == NULL ? mem_strdup(answer->origin) : NULL;
+    }
     if (answer->error == NULL) {
-        take_ttl(name, answer->ttl_s);
+        take_ttl(name, answer->records.ttl_s);
     }
     if (!name->job_awaits_dns) {
         return;
     }
     ASSERT(job != NULL);
     name->job_awaits_dns = false;
-    if (answer->error != NULL && !is_srv(name)) {
-        resolver_pool_start(name->resolver->pool, job); /* a later NSS module may have the name */
+    memcpy(name->outcomes, answer->outcomes, sizeof(name->outcomes));
+    if (answer->error != NULL && answer->outcomes[0] == DNS_FAILED) {
+        name->dns_failure = mem_strdup(answer->error);
+    }
+    /* Another NSS module may have the name. But when the origin fails, getaddrinfo could replace
+     * its addresses with those of another search domain. */
+    if (!is_srv(name) && !answer->has_origin_failed &&
+        (answer->error != NULL || name->source != NAME_SOURCE_DNS)) {
+        resolver_pool_start(name->resolver->pool, job);
         return;
     }
     if (answer->error != NULL) {
         job->rc = err_set(&job->err, RC_IO, "%s", answer->error);
     } else if (is_srv(name)) {
-        take_records(name, answer);
+        take_records(name, &answer->records);
     } else {
-        resolver_job_settle(job, answer->addrs, answer->count);
+        resolver_job_settle(job, answer->records.addrs, answer->records.count);
     }
     on_done(name->resolver, job);
 }
@@ -558,10 +670,11 @@ void resolver_unwatch(struct resolver_watch *watch)
 void resolver_view(const struct resolver_watch *watch, struct resolver_view *ret_view)
 {
     const struct resolver_name *name = watch->name;
+    size_t skipped = watch->expired[0] ? count_of(name, 0) : 0;
     *ret_view = (struct resolver_view){
         .pending = name->pending,
-        .addrs = name->addrs,
-        .count = watch->expired ? 0 : name->count,
+        .addrs = name->addrs != NULL ? name->addrs + skipped : NULL,
+        .count = name->count - skipped - (watch->expired[1] ? count_of(name, 1) : 0),
         .error = name->error,
     };
     if (watch->srv != NULL) {

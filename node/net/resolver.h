@@ -5,7 +5,7 @@
  * c-ares does not find, go to getaddrinfo on a few threads, which start on demand.
  * Names that failed last time have at most half of the threads: those
  * of a dead server do not keep others from being looked up. What was found stays while look-ups
- * fail, for as long as the watcher wants to hold it.
+ * fail, for as long as the watcher wants to hold it. That applies to IPv4 and IPv6 separately.
  *
  *   look-up   | next one
  *   succeeded | after the shortest interval that its watchers asked for, 10 % of jitter either way

@@ -1,21 +1,35 @@
 /*
  * Each query has its own c-ares channel. It therefore uses the current resolv.conf and a new source
- * port, and it can be cancelled alone.
+ * port, and it can be cancelled alone. c-ares is the transport: servers, retries and TCP. This file
+ * walks the search list and sends the A and AAAA lookups, because ares_search and ares_getaddrinfo
+ * stop at a domain that fails and do not report that one of the two lookups failed.
  */
 #include "node/net/resolver_dns.h"
 
 #include "node/base/mem.h"
 
-/* The successor of ares_search needs c-ares 1.28, and Debian 12 has 1.18. */
+/* The successor of ares_query needs c-ares 1.28, and Debian 12 has 1.18. */
 #define CARES_NO_DEPRECATED
 #include <ares.h>
-#include <ctype.h>
-#include <resolv.h>
-#include <stdlib.h>
 #include <string.h>
 #include <utlist.h>
 
-enum { TIMEOUT_MS = 2000, TRIES = 2, SRV_TARGET_OFFSET = 6 };
+enum {
+    TIMEOUT_MS = 2000,
+    TRIES = 2,
+    ALIAS_LOOKUPS_MAX = 8,
+    TIMEOUTS_MAX = 2, /* in a row; then the servers count as down and search domains are skipped */
+};
+
+/* The lookup of one record type for the current candidate. */
+struct dns_lookup {
+    struct dns_query *query;
+    int type; /* 0: this family is not wanted */
+    enum { LOOKUP_DONE = 0, LOOKUP_DUE, LOOKUP_SENT } state;
+    unsigned aliases;
+    bool has_timed_out;
+    struct dns_reply reply;
+};
 
 struct dns_socket {
     uv_poll_t poll;
@@ -29,6 +43,14 @@ struct dns_query {
     struct dns_client *client;
     struct dns_question question;
     struct dns_answer answer;
+    struct dns_candidates candidates;
+    size_t current;
+    size_t origin; /* the index of question.origin; SIZE_MAX: none */
+    struct dns_lookup lookups[DNS_FAMILIES];
+    unsigned timeouts;
+    bool has_response; /* a server has responded about the current candidate */
+    bool has_name;     /* some candidate exists, without records of the type */
+    char *failure;     /* the first one of the search */
     ares_channel channel;
     uv_timer_t timer;
     struct dns_socket *sockets;
@@ -37,108 +59,133 @@ struct dns_query {
     struct dns_query *prev, *next; /* while it waits */
 };
 
-/* ---- answers ---- */
+/* ---- lookups ---- */
 
-static void set_status(struct dns_query *query, int status)
+static void fail_lookup(struct dns_lookup *lookup, const char *error)
 {
+    lookup->reply.outcome = DNS_FAILED;
+    lookup->reply.error = error;
+}
+
+static void on_response(void *arg, int status, int timeouts, unsigned char *bytes, int len)
+{
+    (void)timeouts;
+    struct dns_lookup *lookup = arg;
+    struct dns_query *query = lookup->query;
+    struct dns_reply *reply = &lookup->reply;
+    lookup->state = LOOKUP_DONE;
+    lookup->has_timed_out = status == ARES_ETIMEOUT;
+    if (bytes != NULL && len > 0) {
+        dns_message_read(bytes, (size_t)len, lookup->type, &query->answer.records, reply);
+    } else if (status == ARES_EBADNAME || status == ARES_ENOTFOUND) {
+        *reply = (struct dns_reply){.outcome = DNS_NO_NAME}; /* c-ares does not send this name */
+    } else if (status == ARES_ECONNREFUSED && query->has_response) {
+        /* c-ares 1.18 has this one status for SERVFAIL, REFUSED, NOTIMP and a failure of TCP. */
+        fail_lookup(lookup, "the name server failed or refused to answer");
+    } else {
+        fail_lookup(lookup, ares_strerror(status));
+    }
+    if (reply->outcome == DNS_NO_NAME && (reply->has_alias || lookup->aliases > 0)) {
+        fail_lookup(lookup, "the target of the CNAME does not exist");
+    } else if (reply->outcome == DNS_ALIAS && ++lookup->aliases > ALIAS_LOOKUPS_MAX) {
+        fail_lookup(lookup, "the CNAME chain is too long");
+    } else if (reply->outcome == DNS_ALIAS) {
+        lookup->state = LOOKUP_DUE;
+    }
+}
+
+/* Sends the lookups that are due. Returns whether any lookup waits for a response. */
+static bool send_lookups(struct dns_query *query)
+{
+    bool is_waiting = false;
+    for (size_t i = 0; i < DNS_FAMILIES; i++) {
+        struct dns_lookup *lookup = &query->lookups[i];
+        if (lookup->state == LOOKUP_DUE) {
+            char *name = lookup->aliases > 0 ? mem_printf("%s.", lookup->reply.name)
+                                             : mem_strdup(query->candidates.names[query->current]);
+            lookup->state = LOOKUP_SENT;
+            ares_query(query->channel, name, ns_c_in, lookup->type, on_response, lookup);
+            mem_free(name);
+        }
+    }
+    /* A socket error in one call may have ended both lookups. */
+    for (size_t i = 0; i < DNS_FAMILIES; i++) {
+        is_waiting |= query->lookups[i].state != LOOKUP_DONE;
+    }
+    return is_waiting;
+}
+
+/* ---- the search ---- */
+
+static void begin_candidate(struct dns_query *query)
+{
+    const struct dns_question *question = &query->question;
+    const int types[DNS_FAMILIES] = {
+        question->is_srv ? ns_t_srv : (question->family != AF_INET6 ? ns_t_a : 0),
+        !question->is_srv && question->family != AF_INET ? ns_t_aaaa : 0,
+    };
+    for (size_t i = 0; i < DNS_FAMILIES; i++) {
+        query->lookups[i] = (struct dns_lookup){
+            .query = query, .type = types[i], .state = types[i] != 0 ? LOOKUP_DUE : LOOKUP_DONE};
+    }
+    query->has_response = false;
+    query->answer.records.ttl_s = INT32_MAX;
+}
+
+static void end_with_records(struct dns_query *query)
+{
+    for (size_t i = 0; i < DNS_FAMILIES; i++) {
+        /* NXDOMAIN for a name that has other records is a server's bug (RFC 4074, section 4.2). */
+        enum dns_outcome outcome = query->lookups[i].reply.outcome;
+        query->answer.outcomes[i] = outcome == DNS_NO_NAME ? DNS_FAILED : outcome;
+    }
+    query->answer.origin = query->candidates.names[query->current];
     query->is_answered = true;
-    query->answer.error = status == ARES_SUCCESS ? NULL : ares_strerror(status);
 }
 
-/* RFC 2181, section 8: a TTL with the highest bit set counts as zero. */
-static void lower_ttl(struct dns_answer *answer, uint32_t ttl_s)
+/* After a failure, NXDOMAIN for other candidates does not prove that the name is gone. */
+static void end_without_records(struct dns_query *query)
 {
-    answer->ttl_s = ttl_s > INT32_MAX ? 0 : MIN(answer->ttl_s, ttl_s);
+    for (size_t i = 0; i < DNS_FAMILIES; i++) {
+        query->answer.outcomes[i] = query->failure != NULL ? DNS_FAILED : DNS_NO_NAME;
+    }
+    query->answer.error = query->failure != NULL
+                              ? query->failure
+                              : ares_strerror(query->has_name ? ARES_ENODATA : ARES_ENOTFOUND);
+    query->is_answered = true;
 }
 
-static void on_addresses(void *arg, int status, int timeouts, struct ares_addrinfo *info)
+/* All lookups of the current candidate are done: ends the search or begins the next candidate. */
+static void evaluate_candidate(struct dns_query *query)
 {
-    (void)timeouts;
-    struct dns_query *query = arg;
-    struct dns_answer *answer = &query->answer;
-    if (info != NULL) {
-        for (const struct ares_addrinfo_cname *at = info->cnames; at != NULL; at = at->next) {
-            lower_ttl(answer, (uint32_t)at->ttl);
+    const char *error = NULL;
+    bool has_timed_out = false;
+    for (size_t i = 0; i < DNS_FAMILIES; i++) {
+        const struct dns_lookup *lookup = &query->lookups[i];
+        if (lookup->reply.outcome == DNS_FOUND) {
+            end_with_records(query);
+            return;
         }
-        for (const struct ares_addrinfo_node *at = info->nodes; at != NULL; at = at->ai_next) {
-            answer->addrs = mem_grow(answer->addrs, answer->count + 1, sizeof(*answer->addrs));
-            addr_from_sockaddr(at->ai_addr, &answer->addrs[answer->count++]);
-            lower_ttl(answer, (uint32_t)at->ai_ttl);
-        }
-        ares_freeaddrinfo(info);
+        error = error == NULL && lookup->reply.outcome == DNS_FAILED ? lookup->reply.error : error;
+        has_timed_out |= lookup->has_timed_out;
+        query->has_name |= lookup->type != 0 && lookup->reply.outcome == DNS_NO_DATA;
     }
-    set_status(query, status == ARES_SUCCESS && answer->count == 0 ? ARES_ENODATA : status);
-}
-
-static int compare_records(const void *a, const void *b)
-{
-    const struct dns_srv *left = a;
-    const struct dns_srv *right = b;
-    int order = left->priority - right->priority;
-    order = order != 0 ? order : strcmp(left->target, right->target);
-    order = order != 0 ? order : left->port - right->port;
-    return order != 0 ? order : left->weight - right->weight;
-}
-
-static uint16_t read_u16(const unsigned char *bytes)
-{
-    return (uint16_t)(bytes[0] << 8 | bytes[1]);
-}
-
-static bool add_record(struct dns_answer *answer, const ns_msg *message, const ns_rr *rr)
-{
-    struct dns_srv record = {0};
-    if (rr->rdlength <= SRV_TARGET_OFFSET ||
-        dn_expand(ns_msg_base(*message), ns_msg_end(*message), rr->rdata + SRV_TARGET_OFFSET,
-                  record.target, DNS_NAME_BYTES - 1) != rr->rdlength - SRV_TARGET_OFFSET) {
-        return false;
+    query->answer.has_origin_failed = error != NULL && query->current == query->origin;
+    if (error != NULL && (query->failure == NULL || query->answer.has_origin_failed)) {
+        mem_free(query->failure);
+        query->failure =
+            mem_printf("%s (query for %s)", error, query->candidates.names[query->current]);
     }
-    record.priority = read_u16(rr->rdata);
-    record.weight = read_u16(rr->rdata + 2);
-    record.port = read_u16(rr->rdata + 4);
-    size_t len = 0;
-    for (; record.target[len] != '\0'; len++) {
-        record.target[len] = (char)tolower((unsigned char)record.target[len]);
+    query->timeouts = has_timed_out && !query->has_response ? query->timeouts + 1 : 0;
+    do {
+        query->current++;
+    } while (query->current < query->candidates.count && query->timeouts >= TIMEOUTS_MAX &&
+             query->current != query->origin && query->current != query->candidates.as_is);
+    if (query->answer.has_origin_failed || query->current == query->candidates.count) {
+        end_without_records(query);
+    } else {
+        begin_candidate(query);
     }
-    /* Targets appear in logs and in the Host header of probes. */
-    bool is_host =
-        len > 0 && strspn(record.target, "abcdefghijklmnopqrstuvwxyz0123456789-_.") == len;
-    if (is_host && record.port != 0) {
-        record.target[len] = '.';
-        answer->records = mem_grow(answer->records, answer->count + 1, sizeof(record));
-        answer->records[answer->count++] = record;
-    }
-    return true;
-}
-
-/* libresolv parses the response because ares_parse_srv_reply omits the TTLs. */
-static int parse_records(struct dns_answer *answer, const unsigned char *bytes, int len)
-{
-    ns_msg message;
-    if (ns_initparse(bytes, len, &message) != 0) {
-        return ARES_EBADRESP;
-    }
-    int status = ARES_ENODATA;
-    for (int i = 0; i < ns_msg_count(message, ns_s_an); i++) {
-        ns_rr rr;
-        if (ns_parserr(&message, ns_s_an, i, &rr) != 0 ||
-            (rr.type == ns_t_srv && !add_record(answer, &message, &rr))) {
-            return ARES_EBADRESP;
-        }
-        lower_ttl(answer, rr.ttl);
-        status = rr.type == ns_t_srv ? ARES_SUCCESS : status;
-    }
-    if (answer->count > 0) {
-        qsort(answer->records, answer->count, sizeof(*answer->records), compare_records);
-    }
-    return status;
-}
-
-static void on_records(void *arg, int status, int timeouts, unsigned char *bytes, int len)
-{
-    (void)timeouts;
-    struct dns_query *query = arg;
-    set_status(query, status == ARES_SUCCESS ? parse_records(&query->answer, bytes, len) : status);
 }
 
 /* ---- events ---- */
@@ -148,6 +195,9 @@ static void on_timer(uv_timer_t *timer);
 /* Runs after each call into c-ares, whose callbacks must not destroy their channel. */
 static void finish_or_wait(struct dns_query *query)
 {
+    while (!query->is_answered && !send_lookups(query)) {
+        evaluate_candidate(query);
+    }
     if (query->is_answered) {
         dns_query_close(query); /* the memory stays until the loop has closed the timer */
         query->question.done(query->question.arg, &query->answer);
@@ -163,6 +213,7 @@ static void finish_or_wait(struct dns_query *query)
 static void on_ready(uv_poll_t *poll, int status, int events)
 {
     const struct dns_socket *sock = poll->data;
+    sock->query->has_response |= status == 0 && (events & UV_READABLE) != 0;
     if (status < 0) {
         /* libuv stops polling after an error. c-ares reads the error from the socket. */
         events = sock->events;
@@ -209,27 +260,25 @@ static void init_library(void)
     (void)ares_library_init(ARES_LIB_INIT_ALL); /* can fail only on Windows */
 }
 
-static void send_question(struct dns_query *query)
+static void open_channel(struct dns_query *query)
 {
     static uv_once_t once = UV_ONCE_INIT;
     uv_once(&once, init_library);
-    char dns_only[] = "b";
     struct ares_options options = {.timeout = TIMEOUT_MS,
                                    .tries = TRIES,
-                                   .lookups = dns_only,
                                    .sock_state_cb = on_socket_state,
                                    .sock_state_cb_data = query};
     int status = ares_init_options(&query->channel, &options,
-                                   ARES_OPT_TIMEOUTMS | ARES_OPT_TRIES | ARES_OPT_LOOKUPS |
-                                       ARES_OPT_SOCK_STATE_CB);
-    if (status != ARES_SUCCESS) {
-        set_status(query, status);
-    } else if (query->question.is_srv) {
-        ares_search(query->channel, query->question.name, ns_c_in, ns_t_srv, on_records, query);
+                                   ARES_OPT_TIMEOUTMS | ARES_OPT_TRIES | ARES_OPT_SOCK_STATE_CB);
+    if (status == ARES_SUCCESS && query->client->servers != NULL) {
+        status = ares_set_servers_ports_csv(query->channel, query->client->servers);
+    }
+    if (status == ARES_SUCCESS) {
+        begin_candidate(query);
     } else {
-        const struct ares_addrinfo_hints hints = {.ai_flags = ARES_AI_NOSORT | ARES_AI_CANONNAME,
-                                                  .ai_family = query->question.family};
-        ares_getaddrinfo(query->channel, query->question.name, NULL, &hints, on_addresses, query);
+        query->failure = mem_strdup(ares_strerror(status));
+        query->answer.has_origin_failed = query->origin != SIZE_MAX;
+        end_without_records(query);
     }
 }
 
@@ -237,7 +286,7 @@ static void on_timer(uv_timer_t *timer)
 {
     struct dns_query *query = timer->data;
     if (query->channel == NULL) {
-        send_question(query);
+        open_channel(query);
     } else {
         ares_process_fd(query->channel, ARES_SOCKET_BAD, ARES_SOCKET_BAD);
     }
@@ -266,7 +315,12 @@ struct dns_query *dns_query_start(struct dns_client *client, const struct dns_qu
     struct dns_query *query = mem_new(sizeof(*query));
     query->client = client;
     query->question = *question;
-    query->answer.ttl_s = INT32_MAX;
+    query->origin = SIZE_MAX;
+    dns_search_expand(question->search, question->name, &query->candidates);
+    for (size_t i = query->candidates.count; i-- > 0 && question->origin != NULL;) {
+        query->origin =
+            strcmp(query->candidates.names[i], question->origin) == 0 ? i : query->origin;
+    }
     (void)uv_timer_init(client->loop, &query->timer); /* cannot fail */
     query->timer.data = query;
     DL_APPEND(client->waiting[question->is_retry], query);
@@ -277,8 +331,10 @@ struct dns_query *dns_query_start(struct dns_client *client, const struct dns_qu
 static void on_query_closed(uv_handle_t *handle)
 {
     struct dns_query *query = handle->data;
-    mem_free(query->answer.addrs);
-    mem_free(query->answer.records);
+    dns_candidates_deinit(&query->candidates);
+    mem_free(query->answer.records.addrs);
+    mem_free(query->answer.records.services);
+    mem_free(query->failure);
     mem_free(query);
 }
 

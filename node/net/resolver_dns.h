@@ -5,10 +5,12 @@
 #define SKEIN_NODE_NET_RESOLVER_DNS_H
 
 #include "node/net/resolver.h"
+#include "node/net/resolver_message.h"
+#include "node/net/resolver_search.h"
 
 enum {
     DNS_RUNNING_MAX = 64, /* further queries wait; retries get at most half */
-    DNS_NAME_BYTES = 256,
+    DNS_FAMILIES = 2,     /* arrays by family have IPv4 or SRV first, then IPv6 */
 };
 
 struct dns_query;
@@ -18,25 +20,25 @@ struct dns_client {
     uv_loop_t *loop;
     struct dns_query *waiting[2]; /* indexed by is_retry */
     unsigned running[2];
-};
-
-struct dns_srv {
-    char target[DNS_NAME_BYTES]; /* in lower case, with the final dot */
-    uint16_t port;
-    uint16_t priority;
-    uint16_t weight;
+    const char *servers; /* "ADDRESS:PORT,..."; NULL: those of resolv.conf */
 };
 
 struct dns_answer {
-    const char *error; /* static; NULL: success */
-    uint32_t ttl_s;    /* the lowest of all records, CNAMEs included */
-    struct addr *addrs;
-    struct dns_srv *records; /* sorted, by priority first; without the target "." */
-    size_t count;            /* of addrs or records */
+    const char *error; /* NULL: some records were found */
+    /* Without an error, one family may still be DNS_FAILED. With one, all are DNS_FAILED if any
+     * query of the search failed. */
+    enum dns_outcome outcomes[DNS_FAMILIES];
+    const char *origin; /* the absolute name that has the records */
+    bool has_origin_failed;
+    struct dns_records records;
 };
 
 struct dns_question {
-    const char *name; /* borrowed until the query ends */
+    const char *name; /* name, search and origin are copied */
+    const struct dns_search *search;
+    /* The origin of the records in use, or NULL. If its query fails, the search ends there, so that
+     * a later search domain cannot replace these records. */
+    const char *origin;
     bool is_srv;
     bool is_retry;
     int family; /* of the addresses, or AF_UNSPEC */

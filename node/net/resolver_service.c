@@ -4,6 +4,7 @@
 #include "node/net/resolver_service.h"
 
 #include "node/base/mem.h"
+#include "node/base/timesrc.h"
 
 #include <string.h>
 
@@ -22,7 +23,9 @@ struct srv_set {
     struct resolver_target targets[RESOLVER_ADDRS_MAX];
     size_t count;
     bool is_waiting;
-    char *error; /* of the first target that fails */
+    uint64_t hold_ms;
+    uint64_t withdrawn_ms; /* when a target of addrs left the records; 0: none did */
+    char *error;           /* of the first target that fails */
 };
 
 static void clear_result(struct srv_set *set)
@@ -30,7 +33,6 @@ static void clear_result(struct srv_set *set)
     while (set->count > 0) {
         mem_free(set->targets[--set->count].authority);
     }
-    MEM_FREE(set->error);
 }
 
 static void add_address(struct srv_set *set, const struct dns_srv *record, struct addr addr)
@@ -65,22 +67,40 @@ static bool must_wait(const struct srv_set *set)
     return pending != UINT32_MAX;
 }
 
+uint64_t srv_set_expiry_ms(const struct srv_set *set)
+{
+    return set->withdrawn_ms != 0 && set->hold_ms < UINT64_MAX - set->withdrawn_ms
+               ? set->withdrawn_ms + set->hold_ms
+               : UINT64_MAX;
+}
+
 static void merge(struct srv_set *set)
 {
     set->is_waiting = must_wait(set);
     if (set->is_waiting) {
         return; /* the previous addresses stay in use */
     }
+    bool has_addresses = false;
+    MEM_FREE(set->error);
+    for (size_t i = 0; i < set->member_count; i++) {
+        struct resolver_view view;
+        resolver_view(set->members[i].watch, &view);
+        has_addresses |= view.count > 0;
+        if (view.error != NULL && set->error == NULL) {
+            set->error = mem_printf("SRV target %s: %s", set->members[i].record.target, view.error);
+        }
+    }
+    if (set->member_count > 0 && !has_addresses && set->withdrawn_ms != 0 &&
+        time_mono_ms() < srv_set_expiry_ms(set)) {
+        return; /* all new targets fail, so the addresses of the previous ones are held */
+    }
+    set->withdrawn_ms = 0;
     clear_result(set);
     for (size_t i = 0; i < set->member_count; i++) {
-        const struct srv_member *member = &set->members[i];
         struct resolver_view view;
-        resolver_view(member->watch, &view);
+        resolver_view(set->members[i].watch, &view);
         for (size_t j = 0; j < view.count && set->count < RESOLVER_ADDRS_MAX; j++) {
-            add_address(set, &member->record, view.addrs[j]);
-        }
-        if (view.error != NULL && set->error == NULL) {
-            set->error = mem_printf("SRV target %s: %s", member->record.target, view.error);
+            add_address(set, &set->members[i].record, view.addrs[j]);
         }
     }
 }
@@ -114,6 +134,7 @@ void srv_set_free(struct srv_set *set)
     if (set != NULL) {
         free_members(set);
         clear_result(set);
+        mem_free(set->error);
         mem_free(set);
     }
 }
@@ -145,6 +166,10 @@ void srv_set_update(struct srv_set *set, const struct dns_srv *records, size_t c
         }
         members[i] = (struct srv_member){records[i], watch};
     }
+    for (size_t i = 0; i < set->member_count && set->count > 0 && set->withdrawn_ms == 0; i++) {
+        set->withdrawn_ms = set->members[i].watch != NULL ? time_mono_ms() : 0;
+    }
+    set->hold_ms = hold_ms;
     free_members(set);
     set->members = members;
     set->member_count = count;

@@ -17,6 +17,10 @@ void srv_set_free(struct srv_set *set); /* NULL is accepted */
 void srv_set_update(struct srv_set *set, const struct dns_srv *records, size_t count,
                     uint64_t interval_ms, uint64_t hold_ms);
 
+/* When the addresses of withdrawn targets, which stay while no new target resolves, are due to go
+ * at the next update. UINT64_MAX: never. */
+uint64_t srv_set_expiry_ms(const struct srv_set *set);
+
 /* Add the targets' addresses and state to the view of the SRV name. */
 void srv_set_view(const struct srv_set *set, struct resolver_view *view);
 

@@ -17,12 +17,11 @@
 enum { REFRESH_MS = 1000, WORDS_BYTES_MAX = 64 * 1024, WORD_BYTES = 260 };
 
 /* Returns the words of the lines that start with prefix, each between single spaces. */
-static char *read_words(const char *path, const char *prefix, bool *is_partial)
+static char *read_words(FILE *file, const char *prefix, bool *is_partial)
 {
     struct buf words;
     buf_init(&words, WORDS_BYTES_MAX);
     (void)buf_putc(&words, ' ');
-    FILE *file = fopen(path, "re");
     char line[4096];
     while (file != NULL && !words.full && fgets(line, sizeof(line), file) != NULL) {
         *is_partial |= strlen(line) == sizeof(line) - 1;
@@ -37,9 +36,6 @@ static char *read_words(const char *path, const char *prefix, bool *is_partial)
         }
     }
     *is_partial |= file == NULL || words.full;
-    if (file != NULL) {
-        (void)fclose(file);
-    }
     size_t len = 0;
     return buf_take(&words, &len);
 }
@@ -76,12 +72,12 @@ static int configured_family(void)
     return v4 ? AF_INET : AF_INET6;
 }
 
-static void refresh(struct name_sources *sources)
+void name_sources_read(struct name_sources *sources, FILE *hosts, FILE *nsswitch, FILE *resolv_conf)
 {
     bool is_partial = false;
     mem_free(sources->hosts);
-    sources->hosts = to_lower(read_words("/etc/hosts", "", &is_partial));
-    char *modules = read_words("/etc/nsswitch.conf", "hosts:", &is_partial);
+    sources->hosts = to_lower(read_words(hosts, "", &is_partial));
+    char *modules = read_words(nsswitch, "hosts:", &is_partial);
     const char *dns = strstr(modules, " dns ");
     if (!is_partial && (dns == modules || strstr(modules, " files dns ") == modules)) {
         sources->others = NAME_SOURCE_DNS;
@@ -91,15 +87,28 @@ static void refresh(struct name_sources *sources)
         sources->others = NAME_SOURCE_NSS;
     }
     mem_free(modules);
+    dns_search_read(&sources->search, resolv_conf);
+}
+
+void name_sources_refresh(struct name_sources *sources)
+{
+    if (time_mono_ms() < sources->expiry_ms) {
+        return;
+    }
+    FILE *files[] = {fopen("/etc/hosts", "re"), fopen("/etc/nsswitch.conf", "re"),
+                     fopen("/etc/resolv.conf", "re")};
+    name_sources_read(sources, files[0], files[1], files[2]);
+    for (size_t i = 0; i < ARRAY_LEN(files); i++) {
+        if (files[i] != NULL) {
+            (void)fclose(files[i]);
+        }
+    }
     sources->family = configured_family();
     sources->expiry_ms = time_mono_ms() + REFRESH_MS;
 }
 
-enum name_source name_sources_find(struct name_sources *sources, const char *host)
+enum name_source name_sources_find(const struct name_sources *sources, const char *host)
 {
-    if (time_mono_ms() >= sources->expiry_ms) {
-        refresh(sources);
-    }
     size_t len = strlen(host);
     len -= len > 0 && host[len - 1] == '.';
     char word[WORD_BYTES];
@@ -112,4 +121,5 @@ enum name_source name_sources_find(struct name_sources *sources, const char *hos
 void name_sources_deinit(struct name_sources *sources)
 {
     mem_free(sources->hosts);
+    dns_search_deinit(&sources->search);
 }

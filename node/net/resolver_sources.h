@@ -5,7 +5,7 @@
 #ifndef SKEIN_NODE_NET_RESOLVER_SOURCES_H
 #define SKEIN_NODE_NET_RESOLVER_SOURCES_H
 
-#include "node/base/defs.h"
+#include "node/net/resolver_search.h"
 
 enum name_source {
     NAME_SOURCE_DNS,     /* DNS is the first source that can have the name */
@@ -20,9 +20,16 @@ struct name_sources {
     char *hosts;             /* the words of the hosts file, between spaces */
     enum name_source others; /* the source of all other names */
     int family;              /* the address family that AI_ADDRCONFIG selects */
+    struct dns_search search;
 };
 
-enum name_source name_sources_find(struct name_sources *sources, const char *host);
+/* Reads the system's files if the copy is too old. */
+void name_sources_refresh(struct name_sources *sources);
+/* The same from streams, which may be NULL. */
+void name_sources_read(struct name_sources *sources, FILE *hosts, FILE *nsswitch,
+                       FILE *resolv_conf);
+
+enum name_source name_sources_find(const struct name_sources *sources, const char *host);
 void name_sources_deinit(struct name_sources *sources);
 
 #endif
