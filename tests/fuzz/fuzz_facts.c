@@ -1,7 +1,8 @@
 /* unit: node_control */
 /*
  * What a member may say of itself, as the parts of a node read it: how it fares, what it carries,
- * its votes on endpoints, and its virtual addresses all the way into the claims.
+ * its keys, listeners and reports, its votes on endpoints, and its virtual addresses all the way
+ * into the claims.
  *
  * The input is a list of facts: member (1), topic (1), length of the key (1) and of the value (2),
  * key, value. Keys of endpoints, Shards and addresses are the number 1, so that inputs meet them.
@@ -11,10 +12,13 @@
 #include "gossip/core/core.h"
 #include "node/base/mem.h"
 #include "node/control/cluster/condition.h"
+#include "node/control/cluster/listeners.h"
 #include "node/control/cluster/votes.h"
 #include "node/control/failover/vips_int.h"
+#include "node/control/keys/keyring_int.h"
 #include "node/control/routing/load.h"
 #include "node/control/routing/routing_int.h"
+#include "node/control/traffic/reports.h"
 
 #include <string.h>
 
@@ -26,6 +30,7 @@ struct world {
     struct gossip *core;
     struct facts *facts;
     struct votes *votes;
+    struct reports reports;
     struct claim_core *claims;
     struct vips_memory memory;
     uint64_t said[PEERS]; /* changes of each peer */
@@ -40,6 +45,9 @@ static void on_fact(void *ctx, uint64_t member, uint16_t topic, const void *key,
     struct world *world = ctx;
     facts_heard(world->facts, member, topic, key, key_len, value, value_len);
     votes_heard(world->votes, member, topic, key, key_len, value, value_len);
+    if (topic == FACT_REPORTS) {
+        reports_heard(&world->reports, member, topic, key, key_len, value, value_len);
+    }
 }
 
 static void on_gossip_event(void *ctx, enum gossip_event event, const struct gossip_member *member,
@@ -132,6 +140,24 @@ static void read_vips(struct world *world, uint64_t member)
     }
 }
 
+static void read_keys(const struct world *world, uint64_t member)
+{
+    struct keyring_said said;
+    keyring_hear(world->core, member, &said);
+    ASSERT(said.count <= KEY_FILE_KEYS_MAX && strlen(said.problem) < sizeof(said.problem));
+}
+
+static void read_listeners(const struct world *world)
+{
+    struct listeners *listeners = listeners_new();
+    const struct addr *to = &gossip_member_at(world->core, 1)->addr;
+    (void)listeners_update(listeners, world->core, &(struct listeners_input){0},
+                           (struct gossip_now){.mono_ms = world->now_ms});
+    ASSERT(listeners_find(listeners, to) <= LISTEN_CLOSED_PORT);
+    (void)listeners_tcp_is_open(listeners, to, false);
+    listeners_free(listeners);
+}
+
 /* ---- saying ---- */
 
 /* One change as the core takes it from whoever passes it on. */
@@ -160,6 +186,7 @@ static void world_init(struct world *world)
     *world = (struct world){.now_ms = 1000};
     world->facts = facts_new();
     world->core = gossip_new(&self, &(struct gossip_settings){0}, &gossip_ops, world, 1);
+    world->reports = (struct reports){world->core, json_object()};
     world->votes = votes_new(world->core, world->facts);
     votes_listen(world->votes, &votes_ops, world);
     world->claims = claim_new(SELF, 1, &claim_ops, NULL);
@@ -177,7 +204,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     world_init(&world);
     while (size >= 5) {
         uint64_t member = SELF + 1 + data[0] % PEERS;
-        struct gossip_fact fact = {.topic = (uint16_t)(1 + data[1] % FACT_LOAD)};
+        struct gossip_fact fact = {.topic = (uint16_t)(1 + data[1] % FACT_REPORTS)};
         size_t key_len = MIN((size_t)data[2] % (FACT_KEY_MAX + 1), size - 5);
         size_t len = (size_t)(data[3] << 8 | data[4]) % (FACT_VALUE_MAX + 1);
         len = MIN(len, size - 5 - key_len);
@@ -188,15 +215,19 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         say(&world, member, &fact);
         read_condition(&world, member);
         read_vips(&world, member);
+        read_keys(&world, member);
         data += 5 + key_len + len;
         size -= 5 + key_len + len;
     }
     read_load(&world);
+    read_listeners(&world);
+    json_decref(reports_about(&world.reports, "a/b"));
     claim_stop(world.claims, world.now_ms);
     claim_free(world.claims);
     vips_memory_deinit(&world.memory);
     votes_free(world.votes);
     gossip_free(world.core);
     facts_free(world.facts);
+    json_decref(world.reports.index);
     return 0;
 }

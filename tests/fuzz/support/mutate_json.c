@@ -83,7 +83,15 @@ static json_t *mutate_string(struct rng *rng, const json_t *value)
     const char *text = json_string_value(value);
     char *bytes = rng_below(rng, 8) != 0 ? mutate_pem(rng, text) : NULL;
     size_t len = bytes != NULL ? strlen(bytes) : json_string_length(value);
-    if (bytes == NULL && len > 0 && rng_below(rng, 6) == 0) {
+    if (bytes == NULL && rng_below(rng, 12) == 0) {
+        /* Long text of two-byte characters, which a truncated message may split. */
+        size_t kept = rng_below(rng, len + 1), size = kept + 2 * boundary(rng, 10);
+        bytes = memcpy(mem_new(size), text, kept);
+        for (size_t i = kept; i < size; i++) {
+            bytes[i] = "\303\251"[(i - kept) % 2];
+        }
+        len = size;
+    } else if (bytes == NULL && len > 0 && rng_below(rng, 6) == 0) {
         size_t size = boundary(rng, 15), period = 1 + rng_below(rng, len);
         bytes = mem_new(size + 1);
         for (size_t i = 0; i < size; i++) {
