@@ -4,7 +4,8 @@
 # by section. The first section that fails ends the run; a summary with times closes it either way.
 #
 #   --quick     gcc release build only: unit tests, structure, processes, deploy
-#   --long      also fuzzes, runs testssl.sh, installs on bare Debian systems and simulates many more seeds
+#   --long      also fuzzes each target for SKEIN_FUZZ_SECONDS (default 60), runs testssl.sh,
+#               installs on bare Debian systems and simulates many more seeds
 #   --no-skips  a section in which a test was skipped fails the run
 set -u -o pipefail
 cd "$(dirname "$0")/.." || exit 1
@@ -20,7 +21,7 @@ for arg in "$@"; do
     --long) mode=long ;;
     --no-skips) no_skips=1 ;;
     -h | --help)
-        sed -n '3,8s/^# \{0,1\}//p' "$0"
+        sed -n '3,9s/^# \{0,1\}//p' "$0"
         exit 0
         ;;
     *)
@@ -156,24 +157,6 @@ lint() { pytest tests/lint && tests/lint/run.py; }
 
 scripts() { bash -n deploy/run.sh && bash -n tests/fresh.sh && deploy/run.sh --once; }
 
-fuzz() {
-    local target found=
-    for target in build/fuzz/fuzz_* build/fuzz/*/fuzz_* build/fuzz/*/*/fuzz_*; do
-        [ -f "$target" ] && [ -x "$target" ] || continue
-        found=1
-        local what=${target##*/fuzz_}
-        mkdir -p "build/fuzz/found/$what"
-        case $what in
-        stream | reply) $python tests/support/streams.py build/fuzz/found/{stream,reply} ;;
-        esac
-        echo "fuzz_$what"
-        "$target" -max_total_time=60 -timeout=10 -rss_limit_mb=2048 -verbosity=0 \
-            -artifact_prefix="build/fuzz/found/$what-" "build/fuzz/found/$what" \
-            "tests/fuzz/corpus/$what" || return 1
-    done
-    [ -n "$found" ] || { echo "no fuzz targets were built" && return 1; }
-}
-
 # simulate FIRST COUNT [ARGUMENT...]: that many seeds, one process per CPU.
 simulate() {
     local first=$1 share=$((($2 + jobs - 1) / jobs)) i pids=() status=0
@@ -207,6 +190,7 @@ section "build release" build release
 section "unit tests" unit release
 section processes processes release 2 "$release_processes" "${parallel[@]}"
 if [ $mode != quick ]; then
+    section "fuzz corpora, valgrind" tests/fuzz/run.sh memcheck build/release
     section "proxycheck, non-owner" proxycheck release --non-owner
     section kubernetes kubernetes release 3 "$release_kubernetes"
     finish_background "sanitizer builds"
@@ -230,7 +214,7 @@ if [ $mode = long ]; then
     section "bare Debian 12 and 13" tests/install/run.py
     section "build clang, tests" build clang
     section "build fuzz" build fuzz
-    section fuzz fuzz
+    section fuzz tests/fuzz/run.sh fuzz build/fuzz
     section "simulator, 200 seeds" simulate 1 200 --nodes 20 --loss 0.2
     section "simulator, many seeds" simulate 1001 2000 --nodes 20 --loss 0.2 --faults 0.6
     section "simulator, 100 nodes" simulate 5001 20 --nodes 100 --loss 0.2

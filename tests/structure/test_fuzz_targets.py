@@ -1,0 +1,22 @@
+"""The table in tests/fuzz/README.md, the fuzz targets and their corpora match each other."""
+
+import re
+from pathlib import Path
+
+FUZZ = Path(__file__).resolve().parents[1] / "fuzz"
+TARGETS = {path.stem.removeprefix("fuzz_") for path in FUZZ.glob("fuzz_*.c")}
+CORPUS_BYTES_MAX = 64 * 1024
+
+
+def test_the_table_names_every_target():
+    rows = [line.split("|") for line in (FUZZ / "README.md").read_text().splitlines() if line.count("|") == 5]
+    named = [re.findall(r"`(\w+)`", row[4]) for row in rows[2:]]
+    assert named and all(named), "every row needs a target"
+    assert {name for names in named for name in names} == TARGETS
+
+
+def test_every_target_has_a_small_corpus():
+    sizes = {folder.name: sum(file.stat().st_size for file in folder.iterdir())
+             for folder in (FUZZ / "corpus").iterdir()}
+    assert set(sizes) == TARGETS
+    assert not {name: size for name, size in sizes.items() if not 0 < size <= CORPUS_BYTES_MAX}
