@@ -92,6 +92,7 @@ static const struct feature {
     {"0.2.0", "VirtualAddress", "shard", LONG_LABEL},
     {"0.3.0", "Endpoint", "address", "*.:*"}, /* a name with a final dot */
     {"0.3.0", "Endpoint", "address", "*."},
+    {"0.3.0", "Route", "auth.jwt.jwks", "*\"OKP\"*"}, /* EdDSA */
     {"0.3.0", "Route", "cors.allowOrigins", "*.:*"},
 };
 
