@@ -26,6 +26,7 @@
 #include "node/http/h1_body.h"
 
 #include "node/http/h1_int.h"
+#include "node/http/header_alias.h"
 
 #include <string.h>
 
@@ -58,22 +59,37 @@ enum {
 
 static const uint64_t chunk_max = UINT64_C(1) << 60;
 
-/* Trailer fields that nobody may merge into a head (RFC 9110 6.5.1). */
-static const uint64_t forbidden_trailers =
-    H1_BIT(H1_AUTHORIZATION) | H1_BIT(H1_CONNECTION) | H1_BIT(H1_CONTENT_ENCODING) |
-    H1_BIT(H1_CONTENT_LENGTH) | H1_BIT(H1_CONTENT_TYPE) | H1_BIT(H1_COOKIE) | H1_BIT(H1_DATE) |
-    H1_BIT(H1_EXPECT) | H1_BIT(H1_FORWARDED) | H1_BIT(H1_HOST) | H1_BIT(H1_HTTP2_SETTINGS) |
-    H1_BIT(H1_IF_MATCH) | H1_BIT(H1_IF_NONE_MATCH) | H1_BIT(H1_KEEP_ALIVE) | H1_BIT(H1_LOCATION) |
-    H1_BIT(H1_MAX_FORWARDS) | H1_BIT(H1_ORIGIN) | H1_BIT(H1_PROXY) | H1_BIT(H1_PROXY_AUTHENTICATE) |
-    H1_BIT(H1_PROXY_AUTHORIZATION) | H1_BIT(H1_PROXY_CONNECTION) | H1_BIT(H1_RETRY_AFTER) |
-    H1_BIT(H1_SET_COOKIE) | H1_BIT(H1_SKEIN_FORWARDED) | H1_BIT(H1_STRICT_TRANSPORT_SECURITY) |
-    H1_BIT(H1_TE) | H1_BIT(H1_TRAILER) | H1_BIT(H1_TRANSFER_ENCODING) | H1_BIT(H1_UPGRADE) |
-    H1_BIT(H1_VIA) | H1_BIT(H1_X_FORWARDED_FOR) | H1_BIT(H1_X_FORWARDED_HOST) |
-    H1_BIT(H1_X_FORWARDED_PORT) | H1_BIT(H1_X_FORWARDED_PROTO) | H1_BIT(H1_X_REQUEST_ID);
+static const uint64_t framing_trailers =
+    H1_BIT(H1_CONNECTION) | H1_BIT(H1_CONTENT_LENGTH) | H1_BIT(H1_KEEP_ALIVE) |
+    H1_BIT(H1_PROXY_CONNECTION) | H1_BIT(H1_TE) | H1_BIT(H1_TRANSFER_ENCODING) | H1_BIT(H1_UPGRADE);
 
-bool h1_trailer_is_allowed(enum h1_name id)
+/* Some servers merge the trailers of a request into its head. */
+static const uint64_t head_only_trailers =
+    H1_BIT(H1_AUTHORIZATION) | H1_BIT(H1_CONTENT_ENCODING) | H1_BIT(H1_CONTENT_TYPE) |
+    H1_BIT(H1_COOKIE) | H1_BIT(H1_DATE) | H1_BIT(H1_EXPECT) | H1_BIT(H1_FORWARDED) |
+    H1_BIT(H1_HOST) | H1_BIT(H1_HTTP2_SETTINGS) | H1_BIT(H1_IF_MATCH) | H1_BIT(H1_IF_NONE_MATCH) |
+    H1_BIT(H1_LOCATION) | H1_BIT(H1_MAX_FORWARDS) | H1_BIT(H1_ORIGIN) | H1_BIT(H1_PROXY) |
+    H1_BIT(H1_PROXY_AUTHENTICATE) | H1_BIT(H1_PROXY_AUTHORIZATION) | H1_BIT(H1_RETRY_AFTER) |
+    H1_BIT(H1_SET_COOKIE) | H1_BIT(H1_SKEIN_FORWARDED) | H1_BIT(H1_STRICT_TRANSPORT_SECURITY) |
+    H1_BIT(H1_TRAILER) | H1_BIT(H1_VIA);
+
+static bool names_client_or_route(const char *name, size_t len)
 {
-    return (forbidden_trailers & H1_BIT(id)) == 0;
+    static const char *const prefixes[] = {"x-forwarded-", "x-ssl", "x-real-ip", "x-request-id"};
+    for (size_t i = 0; i < ARRAY_LEN(prefixes); i++) {
+        size_t prefix_len = strlen(prefixes[i]);
+        if (len >= prefix_len && header_alias_matches(name, prefixes[i], prefix_len)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool h1_trailer_is_allowed(const char *name, size_t len, bool is_response)
+{
+    uint64_t bit = H1_BIT(h1_name_id(name, len));
+    return (framing_trailers & bit) == 0 &&
+           (is_response || ((head_only_trailers & bit) == 0 && !names_client_or_route(name, len)));
 }
 
 static int fail(struct h1_body *body, enum h1_fault fault)
@@ -94,6 +110,7 @@ static void init_chunks(struct h1_body *body, const struct h1_body_limits *limit
         limits->trailer_bytes != 0 ? limits->trailer_bytes : TRAILER_BYTES_DEFAULT;
     body->trailers_left =
         limits->trailer_count != 0 ? limits->trailer_count : TRAILER_COUNT_DEFAULT;
+    body->is_response = limits->is_response;
     body->line_off = 0;
     body->overhead = 0;
     body->digits = 0;
@@ -237,7 +254,7 @@ static void settle_trailer(struct h1_body *body)
     while (name < len && line[name] != ':') {
         name++;
     }
-    if (!h1_trailer_is_allowed(h1_name_id(line, name))) {
+    if (!h1_trailer_is_allowed(line, name, body->is_response)) {
         body->trailers->len = body->line_off;
         body->trailers->data[body->line_off] = '\0';
     }

@@ -20,6 +20,7 @@ struct h1_body_limits {
         overhead_bytes; /* chunk extensions, of one line and beyond those of fair size; 0: 4096 */
     uint32_t trailer_bytes; /* trailer section; 0: 8192 */
     uint32_t trailer_count; /* trailer fields; 0: 64 */
+    bool is_response;       /* see h1_trailer_is_allowed */
 };
 
 struct h1_body {
@@ -40,6 +41,7 @@ struct h1_body {
     uint32_t overhead_max;
     uint32_t trailer_bytes_left;
     uint32_t trailers_left;
+    bool is_response;
 };
 
 /* What one call made of the bytes. */
@@ -52,8 +54,8 @@ struct h1_piece {
 /*
  * Begin a body. limits may be NULL: the defaults. trailers: NULL drops trailer fields after
  * checking them; else the sound ones that may be forwarded are appended as whole lines ("Name:
- * value\r\n"), and when its cap is reached the fault is H1_FAULT_TRAILER_TOO_BIG. Fields that would
- * change framing, routing or authorisation are dropped in any case (RFC 9110 6.5.1).
+ * value\r\n"), and when its cap is reached the fault is H1_FAULT_TRAILER_TOO_BIG. Fields that
+ * h1_trailer_is_allowed refuses are dropped.
  */
 void h1_body_init(struct h1_body *body, enum h1_framing framing, uint64_t content_length,
                   const struct h1_body_limits *limits, struct buf *trailers);
@@ -83,8 +85,9 @@ uint64_t h1_body_run(const struct h1_body *body);
 /* The caller moved `len` (<= h1_body_run) data bytes itself, for instance by splice(2). */
 void h1_body_skip(struct h1_body *body, uint64_t len);
 
-/* Whether a field of this name may be forwarded as a trailer. */
-bool h1_trailer_is_allowed(enum h1_name id);
+/* Whether a field may be forwarded as a trailer. No trailer may describe framing or the connection.
+ * Those of a request must not affect routing or identity either (RFC 9110 6.5.1). */
+bool h1_trailer_is_allowed(const char *name, size_t len, bool is_response);
 
 enum { H1_CHUNK_HEAD_MAX = 18 }; /* 16 hex digits and CRLF */
 

@@ -60,7 +60,7 @@ void h2_block_begin(struct h2_block *block)
     block->priority = (struct h1_span){0};
     block->fault = H1_FAULT_NONE;
     block->seen = 0;
-    block->in_fields = block->trimmed = block->malformed = false;
+    block->in_fields = block->malformed = false;
 }
 
 static enum h1_fault refuse(struct h2_block *block, enum h1_fault fault)
@@ -197,7 +197,7 @@ static void add_regular(struct h2_block *block, const struct http_field *field)
     known = known != NULL ? known : h1_unknown(field->name, field->name_len);
     size_t len = field->value_len;
     end_pseudo(block);
-    if (known->id == H1_COOKIE) { /* RFC 9113 8.2.3 */
+    if (known->id == H1_COOKIE && has(block, H2_METHOD)) { /* RFC 9113 8.2.3 */
         (void)buf_puts(&block->cookies, block->cookies.len != 0 && len != 0 ? "; " : "");
         if (buf_put(&block->cookies, field->value, len) != RC_OK) {
             refuse(block, H1_FAULT_HEAD_TOO_BIG);
@@ -224,8 +224,9 @@ void h2_block_field(struct h2_block *block, const char *name, size_t name_len, c
     if (block->fault != H1_FAULT_NONE) {
         return;
     }
-    trim_value(&field);
-    block->trimmed = block->trimmed || field.value_len != value_len;
+    if (!equals(name, name_len, ":method") && !equals(name, name_len, ":path")) {
+        trim_value(&field); /* as HTTP/1 does, which allows no extra space in its request line */
+    }
     if (!h1_is_field_value(value, value_len)) {
         refuse(block, H1_FAULT_CONTROL_BYTE);
     } else if (name_len != 0 && name[0] == ':') {
@@ -314,9 +315,6 @@ enum h1_fault h2_block_request(struct h2_block *block, const struct h1_limits *l
     if (check_request_pseudo(block) != H1_FAULT_NONE) {
         return block->fault;
     }
-    if (block->trimmed) {
-        return refuse(block, H1_FAULT_CONTROL_BYTE);
-    }
     bool websocket = h2_block_is_websocket(block);
     if (websocket) {
         end_pseudo(block);
@@ -339,7 +337,9 @@ enum h1_fault h2_block_request(struct h2_block *block, const struct h1_limits *l
         return refuse(block, head->fault);
     }
     head->upgrade = websocket;
-    if (head->framing == H1_BODY_NONE && !end_stream && !websocket) {
+    /* HTTP/1 can send trailers only behind chunks. */
+    bool has_trailers = (head->present & H1_BIT(H1_TRAILER)) != 0;
+    if ((head->framing == H1_BODY_NONE || has_trailers) && !end_stream && !websocket) {
         head->framing = H1_BODY_CHUNKED;
     }
     return finish(block, end_stream, head, ret_message);
@@ -379,7 +379,8 @@ enum h1_fault h2_block_response(struct h2_block *block, enum h1_method method, b
     return finish(block, end_stream, head, ret_message);
 }
 
-enum h1_fault h2_block_trailers(struct h2_block *block, struct http_fields *ret_trailers)
+static enum h1_fault finish_trailers(struct h2_block *block, bool is_response,
+                                     struct http_fields *ret_trailers)
 {
     if (block->seen != 0 || block->fault != H1_FAULT_NONE) {
         return refuse_malformed(block, H1_FAULT_TRAILER);
@@ -387,7 +388,7 @@ enum h1_fault h2_block_trailers(struct h2_block *block, struct http_fields *ret_
     size_t len = 0;
     for (size_t i = 0; i < h2_block_count(block); i++) {
         const struct h1_field field = field_at(block, i);
-        if (h1_trailer_is_allowed(field.id)) {
+        if (h1_trailer_is_allowed(block->text.data + field.name.off, field.name.len, is_response)) {
             size_t size = (size_t)field.name.len + field.value.len + 4;
             memmove(block->text.data + len, block->text.data + field.name.off, size);
             len += size;
@@ -395,6 +396,16 @@ enum h1_fault h2_block_trailers(struct h2_block *block, struct http_fields *ret_
     }
     *ret_trailers = (struct http_fields){block->text.data, len};
     return H1_FAULT_NONE;
+}
+
+enum h1_fault h2_block_trailers(struct h2_block *block, struct http_fields *ret_trailers)
+{
+    return finish_trailers(block, false, ret_trailers);
+}
+
+enum h1_fault h2_block_response_trailers(struct h2_block *block, struct http_fields *ret_trailers)
+{
+    return finish_trailers(block, true, ret_trailers);
 }
 
 nghttp2_extpri h2_block_priority(const struct h2_block *block)

@@ -34,7 +34,6 @@ struct h2_block {
     struct buf cookies;
     struct h1_span pseudo[H2_PSEUDO_COUNT];
     unsigned seen;  /* bits of enum h2_pseudo */
-    bool trimmed;   /* a value had white space around it, which only requests are refused for */
     bool in_fields; /* the pseudo-headers are complete */
 };
 
@@ -57,9 +56,9 @@ void h2_block_field(struct h2_block *block, const char *name, size_t name_len, c
 bool h2_block_is_websocket(const struct h2_block *block);
 
 /*
- * One of these three finishes the block. A body without Content-Length gets H1_BODY_CHUNKED.
- * A WebSocket request becomes a GET with `upgrade` set. Trailers lose the fields that must not
- * follow a body.
+ * One of these four finishes the block. A body without Content-Length gets H1_BODY_CHUNKED.
+ * A WebSocket request becomes a GET with `upgrade` set. Trailers lose the fields that
+ * h1_trailer_is_allowed refuses.
  */
 enum h1_fault h2_block_request(struct h2_block *block, const struct h1_limits *limits,
                                bool end_stream, struct h1_head *head,
@@ -67,6 +66,7 @@ enum h1_fault h2_block_request(struct h2_block *block, const struct h1_limits *l
 enum h1_fault h2_block_response(struct h2_block *block, enum h1_method method, bool end_stream,
                                 struct h1_head *head, struct http_message *ret_message);
 enum h1_fault h2_block_trailers(struct h2_block *block, struct http_fields *ret_trailers);
+enum h1_fault h2_block_response_trailers(struct h2_block *block, struct http_fields *ret_trailers);
 
 static inline size_t h2_block_count(const struct h2_block *block)
 {

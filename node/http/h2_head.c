@@ -41,7 +41,8 @@ int h2_write_request(struct buf *out, const struct h1_head *head, const char *by
     put_path(out, head, bytes, how);
     http_fields_put(out, &(const struct http_field){":authority", 10, host.value, host.value_len});
     uint64_t drop = (how->drop & ~H1_BIT(H1_OTHER)) | H1_BIT(H1_HOST) | H1_BIT(H1_CONTENT_LENGTH) |
-                    H1_BIT(H1_TRANSFER_ENCODING) | (how->peer != NULL ? fwd_drop(how->policy) : 0);
+                    H1_BIT(H1_TRANSFER_ENCODING) | (how->peer != NULL ? fwd_drop(how->policy) : 0) |
+                    (how->framing == H1_BODY_CHUNKED ? 0 : H1_BIT(H1_TRAILER));
     for (uint32_t i = 0; i < head->field_count; i++) {
         const struct h1_field *at = &head->fields[i];
         if (!at->hop && !at->drop && (drop >> at->id & 1) == 0) {

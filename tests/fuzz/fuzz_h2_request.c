@@ -23,6 +23,17 @@ struct list {
     size_t count;
 };
 
+static void trim(const char **text, size_t *len)
+{
+    while (*len != 0 && (**text == ' ' || **text == '\t')) {
+        ++*text;
+        --*len;
+    }
+    while (*len != 0 && ((*text)[*len - 1] == ' ' || (*text)[*len - 1] == '\t')) {
+        --*len;
+    }
+}
+
 static void feed(struct h2_block *request, const uint8_t *data, size_t size, struct list *seen)
 {
     static const char *const pseudo[] = {":method", ":scheme", ":path", ":authority"};
@@ -40,6 +51,9 @@ static void feed(struct h2_block *request, const uint8_t *data, size_t size, str
             name = pseudo[which];
             seen->value[which] = value;
             seen->len[which] = value_len;
+            if (which == 3) {
+                trim(&seen->value[which], &seen->len[which]);
+            }
         }
         h2_block_field(request, name, is_pseudo ? strlen(name) : name_len, value, value_len);
         seen->count++;

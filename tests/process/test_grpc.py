@@ -24,6 +24,9 @@ from support.wait import SLOW, until
 TIMEOUT = 20 * SLOW
 OPTIONS = [("grpc.max_metadata_size", 1 << 16), ("grpc.enable_retries", 0), ("grpc.enable_http_proxy", 0)]
 GRPC_TYPE = ("content-type", "application/grpc")
+HTTP_NAMES = tuple((name, "1") for name in (
+    "x-request-id retry-after set-cookie authorization location cookie cookie date via origin forwarded expect "
+    "x-forwarded-for proxy-authenticate strict-transport-security if-match max-forwards").split())
 
 
 class Server:
@@ -38,6 +41,7 @@ class Server:
             "Echo": unary(self.echo),
             "Who": unary(lambda *_: self.address.encode()),
             "Fail": unary(lambda text, context: context.abort(StatusCode.NOT_FOUND, text.decode())),
+            "Trail": unary(self.trail),
             "Hang": unary(self.hang),
             "Split": grpc.unary_stream_rpc_method_handler(lambda text, _: iter(text.split())),
             "Join": grpc.stream_unary_rpc_method_handler(lambda parts, _: b"".join(parts)),
@@ -57,6 +61,12 @@ class Server:
         metadata = [item for item in context.invocation_metadata() if item[0].startswith("m-")]
         context.send_initial_metadata(metadata)
         context.set_trailing_metadata(metadata)
+        return message
+
+    def trail(self, message, context):
+        context.set_trailing_metadata(HTTP_NAMES)
+        if not message:
+            context.abort(StatusCode.UNAVAILABLE, "a trailers-only response")
         return message
 
     def hang(self, _, context):
@@ -146,6 +156,13 @@ def test_the_four_kinds_of_call(link):
     with chat(channel) as (call, outgoing):
         outgoing.put(None)
         assert list(call) == [] and call.code() == StatusCode.OK
+
+
+@pytest.mark.parametrize("message", [b"x", b""], ids=["trailers", "trailers-only"])
+def test_trailing_metadata_may_have_the_names_of_http_headers(link, message):
+    call = link[0].unary_unary("/t/Trail").future(message, timeout=TIMEOUT)
+    assert call.code() == (StatusCode.OK if message else StatusCode.UNAVAILABLE)
+    assert tuple(call.trailing_metadata()) == HTTP_NAMES
 
 
 def test_errors_deadlines_and_cancellation(link):

@@ -99,6 +99,7 @@ class Request:
     def __init__(self, wire, connection, stream):
         self.wire, self.connection, self.stream = wire, connection, stream
         self.fields = {}  # trailers included
+        self.blocks = []  # the head and the trailers, as lists of pairs
         self.body = b""
         self.credit = 0  # the sum of the node's WINDOW_UPDATE frames
         self.reset = None
@@ -110,22 +111,33 @@ class Request:
 class Endpoint(Script):
     """Sends what respond(request) returns for each complete request. It never reopens a stream's window."""
 
+    window = 1 << 30  # of a new connection
+
     def __init__(self, respond=Request.echo, settings=None):
         self.respond = respond
         self.settings = settings or {}
         self.prefixes = []  # the bytes before each preface
         super().__init__()
 
+    def on_frame(self, request, kind, payload):
+        """Runs for each frame, after it has been recorded in `request`."""
+
     def _serve(self, wire, number):
         self.prefixes.append(wire.until(h2.PREFACE)[:-len(h2.PREFACE)])
-        wire.send(h2.settings(self.settings) + h2.frame(h2.SETTINGS, h2.ACK) + h2.window_update(0, 1 << 30))
+        wire.send(h2.settings(self.settings) + h2.frame(h2.SETTINGS, h2.ACK)
+                  + h2.window_update(0, self.window - h2.WINDOW))
         decoder, streams = hpack.Decoder(), {}
         while True:
             size_kind, flags, stream = struct.unpack(">IBI", wire.exactly(9))
             kind, payload = size_kind & 0xff, wire.exactly(size_kind >> 8)
             request = streams.setdefault(stream, Request(wire, number, stream))
             if kind == h2.HEADERS:
-                request.fields.update(decoder.decode(payload))
+                last = flags
+                while not last & h2.END_HEADERS:
+                    size_kind, last, _ = struct.unpack(">IBI", wire.exactly(9))
+                    payload += wire.exactly(size_kind >> 8)
+                request.blocks.append(decoder.decode(payload))
+                request.fields.update(request.blocks[-1])
                 if request not in self.requests:
                     self.requests.append(request)
             elif kind == h2.DATA:
@@ -134,5 +146,6 @@ class Endpoint(Script):
                 request.reset = int.from_bytes(payload, "big")
             elif kind == h2.WINDOW_UPDATE:
                 request.credit += int.from_bytes(payload, "big")
+            self.on_frame(request, kind, payload)
             if kind in (h2.HEADERS, h2.DATA) and flags & h2.END_STREAM:
                 wire.send(self.respond(request) or b"")

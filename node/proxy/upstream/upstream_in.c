@@ -100,13 +100,10 @@ static size_t take_head(struct upstream *up, const char *bytes, size_t len)
     if (UNLIKELY(up->trailers.len != 0)) {
         buf_reset(&up->trailers);
     }
-    /* An owner relays the trailers of gRPC, which carry error details, up to the limits of a head.
-     */
-    static const struct h1_body_limits grpc_limits = {.trailer_bytes = UPSTREAM_HEAD_BYTES_MAX,
-                                                      .trailer_count = WORKER_FIELDS_MAX};
-    h1_body_init(&up->body, head->framing, head->content_length,
-                 head->framing == H1_BODY_CHUNKED && up->side.exchange->grpc ? &grpc_limits : NULL,
-                 &up->trailers);
+    static const struct h1_body_limits body_limits = {.trailer_bytes = UPSTREAM_HEAD_BYTES_MAX,
+                                                      .trailer_count = WORKER_FIELDS_MAX,
+                                                      .is_response = true};
+    h1_body_init(&up->body, head->framing, head->content_length, &body_limits, &up->trailers);
     if (head->status == 101) {
         up->state = UPSTREAM_TUNNEL;
         up->keep = false;
