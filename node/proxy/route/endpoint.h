@@ -33,9 +33,10 @@ struct utls;
 struct endpoint_slot {
     _Alignas(CACHE_LINE) struct upstream *idle; /* utlist, most recently used first */
     uint32_t idle_count;
-    uint32_t idle_ms;  /* how long an idle connection is trusted, as learned */
-    struct utls *tls;  /* utlist: by what targets it was asked over TLS (utls.h) */
-    struct mux *muxes; /* utlist: HTTP/2 connections that have a free stream */
+    uint32_t idle_ms;       /* how long an idle connection is trusted, as learned */
+    struct utls *tls;       /* utlist: by what targets it was asked over TLS (utls.h) */
+    struct mux *muxes;      /* utlist: HTTP/2 connections that have a free stream */
+    struct mux *grpc_muxes; /* uthash by client: those reserved for its streaming calls */
     uint32_t mux_idle_count;
     uint32_t mux_streams_max; /* the stream limit that the endpoint last announced; 0: unknown */
     struct traffic traffic;

@@ -8,6 +8,7 @@
 #ifndef SKEIN_NODE_PROXY_UPSTREAM_MUX_H
 #define SKEIN_NODE_PROXY_UPSTREAM_MUX_H
 
+#include "node/base/hashtable.h"
 #include "node/http/h2_block.h"
 #include "node/http/h2_head.h"
 #include "node/proxy/upstream/upstream_int.h"
@@ -17,6 +18,9 @@ enum {
     MUX_STREAM_WINDOW = 256 * 1024, /* response bytes that may arrive for a paused client */
 };
 
+/* The size of a request body that is still arriving without Content-Length. */
+#define MUX_SIZE_UNKNOWN UINT64_MAX
+
 struct mux {
     struct upstream *up; /* the transport; owned */
     nghttp2_session *session;
@@ -25,23 +29,29 @@ struct mux {
     struct mux_stream *due;     /* utlist: streams with work for the next flush */
     struct mux *prev;           /* utlist: the endpoint slot's, while `listed` */
     struct mux *next;
+    UT_hash_handle hh;  /* the endpoint slot's grpc_muxes, while `hashed` */
+    struct addr client; /* the key */
     struct task flush;
     uint64_t unanswered_ms; /* when a request was sent that no input has followed; 0: none */
     uint32_t stream_count;
     uint32_t open_count; /* streams that have an id */
     uint32_t streams_max;
     uint32_t requests;
+    uint32_t cancelled;     /* streams that the node has reset before their response */
+    uint32_t private_count; /* streams with `is_private` */
+    uint32_t promised;      /* the sum over the streams */
     uint64_t overhead_second;
     uint32_t overhead; /* frames in that second since a request last advanced */
     bool used;         /* a request has been sent */
     bool ready;        /* the endpoint's SETTINGS have arrived */
-    bool listed;       /* it can take another stream */
-    bool idle;         /* it counts in worker->idle_count */
-    bool retired;      /* it takes no more streams and closes after the last one */
-    bool rotated;      /* the endpoint accepted requests before it sent GOAWAY */
-    bool violated;     /* nghttp2 found a connection error */
-    bool flushing;     /* `flush` is queued or running */
-    bool closed;       /* the socket has made its last callback */
+    bool listed;       /* it can take a stream of any client */
+    bool hashed;
+    bool idle;     /* it counts in worker->idle_count */
+    bool retired;  /* it takes no more streams and closes after the last one */
+    bool rotated;  /* the endpoint accepted requests before it sent GOAWAY */
+    bool violated; /* nghttp2 found a connection error */
+    bool flushing; /* `flush` is queued or running */
+    bool closed;   /* the socket has made its last callback */
 };
 
 /* Lives exactly as long as it is attached to an exchange. */
@@ -62,11 +72,14 @@ struct mux_stream {
     size_t uncredited;         /* response bytes for which the window has not been reopened */
     int32_t id;                /* 0: not submitted yet */
     uint32_t error;            /* with `closed` */
+    uint32_t promised; /* unsent body bytes for which the connection's window is set aside */
     uint16_t interims;
     char last_byte; /* withheld until END_STREAM, with `has_last_byte` */
     bool has_last_byte;
     bool has_length;
     bool is_due;
+    bool placed;     /* it has a promise or is private, and stays on this connection */
+    bool is_private; /* its body may stall the connection, which therefore takes no other client */
     bool request_done;
     bool deferred; /* nghttp2 waits for more of the body */
     bool full;     /* the client is paused */
@@ -89,6 +102,12 @@ extern const struct upstream_protocol mux_protocol;
 
 /* Like upstream_adopt. Closes the descriptor if a pooled connection has room. */
 struct upstream_side *mux_adopt(struct exchange *exchange, struct endpoint *endpoint, int fd);
+/* Runs before an unplaced stream is submitted, and may move it to another connection. Returns 0, or
+ * the errno of a failed connect. */
+int mux_place(struct mux_stream *stream);
+/* Adds the stream to a connection, or removes it from its connection. */
+void mux_attach(struct mux *mux, struct mux_stream *stream);
+void mux_detach(struct mux_stream *stream);
 /* Runs after the number of streams, or its limit, has changed. */
 void mux_update_pool(struct mux *mux);
 void mux_retire(struct mux *mux);
@@ -105,7 +124,7 @@ struct mux_stream *mux_find(const struct mux *mux, int32_t id);
 
 /* ---- mux_stream.c: all but the first three may free the stream ---- */
 
-struct upstream_side *mux_stream_new(struct mux *mux);
+struct mux_stream *mux_stream_new(void);
 void mux_stream_schedule(struct mux_stream *stream);
 /* The connection has become ready. */
 void mux_stream_connected(struct mux_stream *stream);

@@ -16,6 +16,7 @@ enum {
     DATA_FRAME_BYTES = 16384 - 9,         /* with its header, one TLS record */
     FIELDS_MAX = WORKER_FIELDS_MAX + 128, /* with those that filters add */
     FIELD_OVERHEAD_BYTES = 32,            /* RFC 9113 6.5.2 */
+    UNREAD_BYTES_MAX = 131072, /* of an aborted request, on a connection that stays in use */
 };
 
 static struct mux_stream *of_side(const struct upstream_side *side)
@@ -40,6 +41,18 @@ static void unschedule(struct mux_stream *stream)
     }
 }
 
+/* The handlers of cancelled streams may go on running and count against the endpoint's limit for
+ * the connection, and an aborted upload may still fill the socket. */
+static void cancel(const struct mux_stream *stream)
+{
+    struct mux *mux = stream->mux;
+    (void)nghttp2_submit_rst_stream(mux->session, NGHTTP2_FLAG_NONE, stream->id, NGHTTP2_CANCEL);
+    if (!stream->head_done &&
+        (++mux->cancelled >= MUX_STREAMS_MAX || stream->sent > UNREAD_BYTES_MAX)) {
+        mux_retire(mux);
+    }
+}
+
 /* Resets the stream unless it is complete in both directions. */
 static void stream_free(struct upstream_side *side)
 {
@@ -54,19 +67,15 @@ static void stream_free(struct upstream_side *side)
         bool complete =
             stream->ended && nghttp2_session_get_stream_local_close(mux->session, stream->id) == 1;
         if (!stream->closed && !complete) {
-            (void)nghttp2_submit_rst_stream(mux->session, NGHTTP2_FLAG_NONE, stream->id,
-                                            NGHTTP2_CANCEL);
+            cancel(stream);
         }
     }
     unschedule(stream);
     wheel_clear(&worker->io.wheel, &stream->timer.entry);
     chunkq_clear(&worker->io.chunks, &stream->body);
     buf_deinit(&stream->trailers);
-    DL_DELETE(mux->streams, stream);
+    mux_detach(stream);
     mem_free(stream);
-    mux->stream_count--;
-    mux_update_pool(mux);
-    mux_flush_soon(mux);
 }
 
 void mux_stream_lose(struct mux_stream *stream, enum lost lost, int error, const char *cause)
@@ -91,7 +100,8 @@ static void lose_response(struct mux_stream *stream, enum lost lost, const char 
 static void set_timeout(struct mux_stream *stream, uint64_t delay_ms)
 {
     struct worker *worker = mux_worker(stream->mux);
-    if (!stream->head_done && stream->attempt_until_ms > worker_now(worker)) {
+    bool uploading = stream->mux->ready && !stream->request_done;
+    if (!stream->head_done && !uploading && stream->attempt_until_ms > worker_now(worker)) {
         delay_ms = MIN(delay_ms, stream->attempt_until_ms - worker_now(worker));
     }
     worker_deadline(worker, &stream->timer.entry, delay_ms);
@@ -180,6 +190,9 @@ static ssize_t read_body(nghttp2_session *session, int32_t id, uint8_t *room, si
         stream->deferred = true;
         return NGHTTP2_ERR_DEFERRED;
     }
+    uint32_t fulfilled = (uint32_t)MIN(len, (size_t)stream->promised);
+    stream->promised -= fulfilled;
+    mux->promised -= fulfilled;
     stream->sent += len;
     mux->overhead = 0;
     note_progress(stream);
@@ -230,12 +243,40 @@ static void submit(struct mux_stream *stream)
     }
     const nghttp2_data_provider body = {.read_callback = read_body};
     bool empty = stream->request_done && stream->body.len == 0 && stream->trailers.len == 0;
-    stream->id =
+    int32_t id =
         nghttp2_submit_request(mux->session, NULL, nv, fields.count, empty ? NULL : &body, stream);
-    ASSERT(stream->id > 0);
+    if (id < 0) {
+        lose_unprocessed(stream);
+        return;
+    }
+    stream->id = id;
     mux->open_count++;
     chunk_put(&mux_worker(mux)->io.chunks, stream->head);
     stream->head = NULL;
+}
+
+/* Schedules the request, or waits for its connection. */
+static void start(struct mux_stream *stream)
+{
+    if (stream->mux->ready) {
+        note_progress(stream);
+        mux_stream_schedule(stream);
+    } else {
+        set_timeout(stream, stream->side.exchange->timeouts.connect_ms);
+    }
+}
+
+static void place(struct mux_stream *stream)
+{
+    const struct mux *before = stream->mux;
+    int error = mux_place(stream);
+    if (error != 0) {
+        mux_stream_lose(stream, attempt_classify(error), error, NULL);
+    } else if (stream->mux == before) {
+        submit(stream);
+    } else {
+        start(stream);
+    }
 }
 
 static void report_closed(struct mux_stream *stream)
@@ -255,6 +296,8 @@ void mux_stream_run(struct mux_stream *stream)
     unschedule(stream);
     if (stream->closed) {
         report_closed(stream);
+    } else if (!stream->placed) {
+        place(stream);
     } else if (stream->id == 0) {
         submit(stream);
     } else if (stream->full && stream->body.len <= BODY_RESUME_BYTES) {
@@ -271,12 +314,7 @@ static void side_request(struct upstream_side *side)
     if (exchange->per_try_ms != 0) {
         stream->attempt_until_ms = worker_now(exchange->worker) + exchange->per_try_ms;
     }
-    if (stream->mux->ready) {
-        note_progress(stream);
-        mux_stream_schedule(stream);
-    } else {
-        set_timeout(stream, exchange->timeouts.connect_ms);
-    }
+    start(stream);
 }
 
 static void resume_body(struct mux_stream *stream)
@@ -307,6 +345,9 @@ static void side_end(struct upstream_side *side, struct http_fields trailers)
     if (trailers.len != 0) {
         buf_init(&stream->trailers, trailers.len);
         (void)buf_put(&stream->trailers, trailers.data, trailers.len);
+    }
+    if (stream->attempt_until_ms != 0) {
+        note_progress(stream);
     }
     resume_body(stream);
 }
@@ -397,7 +438,7 @@ void mux_stream_headers(struct mux_stream *stream, bool end_stream)
     struct http_fields trailers = HTTP_NO_FIELDS;
     stream->any_byte = true;
     enum h1_fault fault = stream->head_done
-                              ? h2_block_trailers(block, &trailers)
+                              ? h2_block_response_trailers(block, &trailers)
                               : h2_block_response(block, exchange->method, end_stream,
                                                   &exchange->worker->response, &message);
     if (fault != H1_FAULT_NONE) {
@@ -442,15 +483,11 @@ static const struct upstream_ops side_ops = {
     .abandon = stream_free,
 };
 
-struct upstream_side *mux_stream_new(struct mux *mux)
+struct mux_stream *mux_stream_new(void)
 {
     struct mux_stream *stream = mem_new(sizeof(*stream));
-    stream->side = (struct upstream_side){.ops = &side_ops, .reused = mux->ready};
-    stream->mux = mux;
+    stream->side.ops = &side_ops;
     stream->timer =
         (struct wheel_timer){.entry = {.kind = WHEEL_CALLBACK}, .on_timeout = on_timeout};
-    DL_APPEND(mux->streams, stream);
-    mux->stream_count++;
-    mux_update_pool(mux);
-    return &stream->side;
+    return stream;
 }
