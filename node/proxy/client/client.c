@@ -415,10 +415,7 @@ static void on_data(struct sock *sock, const char *bytes, size_t len)
         return;
     }
     if (client->state == CLIENT_LINGER) {
-        client->discarded += (uint32_t)MIN(len, (size_t)CLIENT_LINGER_BYTES);
-        if (client->discarded > CLIENT_LINGER_BYTES) {
-            client_close(client);
-        }
+        client_discard(client, len);
         return;
     }
     struct chunk_pool *chunks = &worker_of(client)->io.chunks;

@@ -12,7 +12,7 @@
  *   BUSY     101                                     TUNNEL
  *   BUSY     client gone; response cannot complete   CLOSED
  *   TUNNEL   exchange over                           CLOSED
- *   LINGER   end, time over, too many bytes          CLOSED
+ *   LINGER   end, timeout                            CLOSED
  *   H2       see h2.h                                LINGER, CLOSED
  *
  * One request is served at a time: what is pipelined behind it waits in `in`, bounded, and is taken
@@ -76,7 +76,7 @@ struct client {
     uint32_t client_ms; /* of the exchange under way, or the last one */
     uint32_t keepalive_ms;
     uint32_t tunnel_ms;
-    uint32_t discarded;       /* in LINGER */
+    uint32_t discarded;       /* in LINGER, after an HTTP/2 session */
     uint64_t progress_ms;     /* see client_touch */
     uint64_t start_ns;        /* first byte of this request, or the last one; 0: none came */
     struct chunkq in;         /* an incomplete head, or what is pipelined */

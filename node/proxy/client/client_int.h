@@ -10,8 +10,9 @@ enum {
     CLIENT_PIPELINE_BYTES = 16384, /* kept behind the request under way; more is left unread */
     CLIENT_TRAILER_BYTES_MAX = 8192,
     CLIENT_LINGER_MS = 2000,
-    CLIENT_DRAIN_GRACE_MS = 1000, /* for the next request on a recently used connection */
-    CLIENT_LINGER_BYTES = 1 << 20,
+    CLIENT_DRAIN_GRACE_MS = 1000,    /* for the next request on a recently used connection */
+    CLIENT_DISCARD_IDLE_MS = 5000,   /* between two reads of a request that has its response */
+    CLIENT_DISCARD_TOTAL_MS = 30000, /* for all the rest of that request */
     CLIENT_TICKET_MS = 1000, /* for the first response, before its ticket goes out without it */
 };
 
@@ -71,5 +72,7 @@ struct status_answer client_local_response(struct worker *worker,
 void client_close_soon(struct client *client, bool linger);
 /* closing_soon, and nothing waits any more. */
 void client_all_sent(struct client *client);
+/* Drops input that arrives during a lingering close. May close the connection. */
+void client_discard(struct client *client, size_t len);
 
 #endif

@@ -8,6 +8,8 @@
 #include "node/proxy/route/half_close.h"
 #include "node/proxy/worker/proxy_int.h"
 
+enum { H2_LINGER_BYTES = 1 << 20 };
+
 static struct client *of_side(struct client_side *side)
 {
     return CONTAINER_OF(side, struct client, side);
@@ -51,7 +53,29 @@ void client_all_sent(struct client *client)
         return;
     }
     /* Unread input would make the kernel reset the connection, and the answer be lost. */
-    worker_deadline(worker_of(client), &client->timer, CLIENT_LINGER_MS);
+    bool uploading = client->h2 == NULL && !client->request_done;
+    client_touch(client);
+    worker_deadline(worker_of(client), &client->timer,
+                    uploading ? CLIENT_DISCARD_IDLE_MS : CLIENT_LINGER_MS);
+}
+
+/* Many clients read the response only after they have sent the whole request, so the limits for
+ * HTTP/1 are times and not sizes. An HTTP/2 session has no request left when it ends. */
+void client_discard(struct client *client, size_t len)
+{
+    if (client->h2 != NULL) {
+        client->discarded += (uint32_t)MIN(len, (size_t)H2_LINGER_BYTES);
+        if (client->discarded > H2_LINGER_BYTES) {
+            client_close(client);
+        }
+    } else if (!client->closing_soon) {
+        uint64_t elapsed_ms = worker_now(worker_of(client)) - client->progress_ms;
+        if (elapsed_ms < CLIENT_DISCARD_TOTAL_MS) {
+            worker_deadline(
+                worker_of(client), &client->timer,
+                MIN(CLIENT_DISCARD_TOTAL_MS - elapsed_ms, (uint64_t)CLIENT_DISCARD_IDLE_MS));
+        }
+    }
 }
 
 /* The response is complete: the next request, or the end. */
@@ -271,8 +295,9 @@ void client_put_answer(struct client *client, const struct exchange_answer *what
                  : client->http10 ? STATUS_END_KEEP_ALIVE
                                   : STATUS_END_KEEP;
     buf_reset(&worker->head_out);
-    int rc = status_put_answer(&worker->head_out, &answer);
-    ASSERT(rc == RC_OK); /* there is room for the largest page and all lines */
+    if (status_put_answer(&worker->head_out, &answer) != RC_OK) {
+        client->keep = false; /* nothing was written, so the client sees the connection close */
+    }
     sock_write(&client->sock, worker->head_out.data, worker->head_out.len);
     client_touch(client);
     response_done(client);

@@ -17,7 +17,6 @@ enum {
     H2_WIDE_WINDOW = 1 << 19,       /* of one that is large: a window a round trip is its speed */
     H2_WIDE_STREAMS_MAX = 4,        /* bounds the request bytes that a connection can buffer */
     H2_CONNECTION_WINDOW = 1 << 22, /* reopened on receipt: a stalled stream holds none of it */
-    H2_DISCARD_MS = 5000,           /* for the rest of a request whose response is complete */
     H2_FRAME_BYTES = 16384 - 9,     /* of data: with its header one TLS record */
     H2_LOW_BYTES = SOCK_FULL_BYTES / 2, /* of a response: the endpoint goes on */
 };
@@ -55,12 +54,13 @@ struct h2_stream {
     int32_t id;
     uint32_t client_ms;
     uint64_t progress_ms;
-    uint64_t start_ns;  /* its first byte */
-    uint64_t taken;     /* of the request's body, ever */
-    uint64_t announced; /* the request's Content-Length; UINT64_MAX: none */
-    size_t owed;        /* that the window is not opened for yet */
-    uint64_t left;      /* of the response's body, to come; without a length: very much */
-    const char *lent;   /* what comes behind `out`, borrowed for one call; lent_len bytes */
+    uint64_t start_ns;   /* its first byte */
+    uint64_t discard_ms; /* when `discarding` began */
+    uint64_t taken;      /* of the request's body, ever */
+    uint64_t announced;  /* the request's Content-Length; UINT64_MAX: none */
+    size_t owed;         /* that the window is not opened for yet */
+    uint64_t left;       /* of the response's body, to come; without a length: very much */
+    const char *lent;    /* what comes behind `out`, borrowed for one call; lent_len bytes */
     size_t lent_len;
     struct chunkq out;              /* of the response's body */
     struct h2_websocket *websocket; /* NULL: an ordinary request */

@@ -133,8 +133,9 @@ void h2_release_closed(struct client *client)
 void h2_stream_discard(struct h2_stream *stream)
 {
     stream->discarding = true;
-    stream->client_ms = MIN(stream->client_ms, (uint32_t)H2_DISCARD_MS);
+    stream->client_ms = MIN(stream->client_ms, (uint32_t)CLIENT_DISCARD_IDLE_MS);
     touch(stream);
+    stream->discard_ms = stream->progress_ms;
     h2_arm_stream(stream);
     pay_owed(stream);
 }
@@ -261,6 +262,9 @@ void h2_stream_data(struct h2_stream *stream, const char *bytes, size_t len)
     if (stream->side.exchange != NULL) {
         touch(stream);
         exchange_request_data(stream->side.exchange, bytes, len);
+    } else if (stream->discarding && len != 0) {
+        uint64_t latest_ms = stream->discard_ms + CLIENT_DISCARD_TOTAL_MS - stream->client_ms;
+        stream->progress_ms = MIN(worker_now(worker_of(stream)), latest_ms);
     }
     if (stream->held && stream->side.exchange != NULL) {
         return;
@@ -297,11 +301,12 @@ void h2_stream_end(struct h2_stream *stream, bool has_trailers)
     }
     struct h2_block *block = &stream->client->h2->head;
     struct http_fields trailers = HTTP_NO_FIELDS;
-    if (has_trailers && h2_block_trailers(block, &trailers) != H1_FAULT_NONE) {
-        h2_stream_abort(stream, NGHTTP2_PROTOCOL_ERROR);
-    } else if (has_trailers && (block->text.len > CLIENT_TRAILER_BYTES_MAX ||
-                                h2_block_count(block) > H2_TRAILERS_MAX)) {
+    if (has_trailers &&
+        (block->fault == H1_FAULT_HEAD_TOO_BIG || block->text.len > CLIENT_TRAILER_BYTES_MAX ||
+         h2_block_count(block) > H2_TRAILERS_MAX)) {
         exchange_request_fault(exchange, REASON_HEADERS_TOO_BIG);
+    } else if (has_trailers && h2_block_trailers(block, &trailers) != H1_FAULT_NONE) {
+        h2_stream_abort(stream, NGHTTP2_PROTOCOL_ERROR);
     } else {
         exchange_request_end(exchange, trailers);
     }
@@ -418,15 +423,18 @@ static void side_head(struct client_side *side, const struct http_message *respo
     struct h2_stream *stream = of_side(side);
     nghttp2_nv nv[FIELDS_MAX];
     struct h2_fields fields = {.at = nv, .size = ARRAY_LEN(nv)};
-    const struct h1_head *head = response->head;
+    struct h1_head *head = response->head;
+    bool bare = http_message_is_complete(response);
+    /* A gRPC client would report the Content-Length of the hop between nodes as metadata. */
+    bool trailers_only = bare && side->exchange->grpc;
+    head->length_announced = head->length_announced && !trailers_only;
     const struct h1_out how = {
-        .framing = response->end_stream ? H1_BODY_NONE : head->framing,
+        .framing = response->end_stream || trailers_only ? H1_BODY_NONE : head->framing,
         .content_length = head->content_length,
         .date = (head->present & H1_BIT(H1_DATE)) == 0 ? worker_date(worker_of(stream)) : NULL,
     };
     h2_put_response(&fields, response->head, response->bytes, &how);
     h2_put_fields(&fields, http_fields_of(response->added));
-    bool bare = http_message_is_complete(response);
     /* In HTTP/2, trailers may follow a body of known length. */
     bool ends_at_length = head->framing == H1_BODY_LENGTH && response->version != HTTP_2;
     stream->left = ends_at_length ? head->content_length : UINT64_MAX;
@@ -504,6 +512,9 @@ static void side_answer(struct client_side *side, const struct exchange_answer *
     status_render(&local, list, &body);
     h2_put_fields(&fields, http_fields_of(list));
     stream->ended = true;
+    if (UNLIKELY(!stream->request_done) && local.status < 300 && stream->websocket == NULL) {
+        open_windows(stream);
+    }
     chunkq_put(&worker->io.chunks, &stream->out, body.data, body.len);
     submit(stream, &fields, stream->out.len == 0);
     touch(stream);

@@ -615,9 +615,12 @@ void sock_settle(struct sock *sock)
 
 void sock_finish(struct sock *sock)
 {
-    ASSERT(sock_waiting(sock) == 0);
     if (!sock->finished && !sock->closing) {
         sock->finished = true;
+        if (sock_waiting(sock) != 0) {
+            sock_fail(sock, EPIPE); /* a FIN would make the truncated output look complete */
+            return;
+        }
         if (sock->tls != NULL) {
             sock_end(sock);
             (void)sock_tls_flush(sock); /* a few bytes, with nothing before them */

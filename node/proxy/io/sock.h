@@ -170,7 +170,7 @@ void sock_push(struct sock *sock);
 /* on_drain when nothing waits any more, at the earliest in this event's settle. */
 void sock_want_drain(struct sock *sock);
 
-/* Send FIN, with TLS close_notify before it; nothing may wait. */
+/* Send FIN, with TLS close_notify before it. The socket fails if output still waits. */
 void sock_finish(struct sock *sock);
 
 /* With TLS: nothing is written any more; say so in the record behind what is staged. */
