@@ -125,11 +125,13 @@ int cmd_import(struct cli *cli)
     if (cli->args.file_count == 0) {
         return cli_fail_usage(cli);
     }
-    if (domain != NULL && !name_is_dns(domain, strlen(domain))) {
+    char canonical[NAME_LONG_MAX_BYTES + 1];
+    if (domain != NULL && (host_canonical(domain, canonical, NULL) != RC_OK ||
+                           !name_is_dns(domain, strlen(canonical)))) {
         return cli_fail(cli, CLI_USAGE, "--domain: \"%s\" is not a lowercase DNS name", domain);
     }
     struct import_run run = {.cli = cli};
-    import_init(&run.import, domain, cli_namespace(cli));
+    import_init(&run.import, domain != NULL ? canonical : NULL, cli_namespace(cli));
     run.kube = kube_new(&run.import);
     int code = CLI_OK;
     for (size_t i = 0; i < cli->args.file_count && code == CLI_OK; i++) {

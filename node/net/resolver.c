@@ -29,6 +29,7 @@
 
 enum {
     MEMORY_MS = 30000,
+    DISPUTES_MAX = 3,
     TTL_MIN_MS = 1000,
     TTL_MIN_MS_PER_NAME = 5, /* short TTLs cause at most 200 lookups per second */
 };
@@ -61,9 +62,11 @@ struct resolver_name {
     char *origin; /* the absolute name that DNS last had records for; NULL: none */
     enum dns_outcome outcomes[DNS_FAMILIES]; /* of DNS for this job; DNS_NO_DATA if not awaited */
     char *dns_failure;                       /* why DNS failed for this job; NULL: it did not */
-    uint64_t ttl_ms;                         /* of the last DNS answer; 0: unknown */
-    struct dns_srv *records;                 /* of an SRV name, in place of addrs */
-    bool pending;                            /* no look-up has ended yet */
+    bool is_confirmed;       /* DNS has all addresses in use, and getaddrinfo has yet to respond */
+    unsigned disputes;       /* results of getaddrinfo in a row that had none of them */
+    uint64_t ttl_ms;         /* of the last DNS answer; 0: unknown */
+    struct dns_srv *records; /* of an SRV name, in place of addrs */
+    bool pending;            /* no look-up has ended yet */
     struct addr *addrs;
     size_t count;
     size_t ipv6_count; /* the last ones of addrs */
@@ -297,6 +300,7 @@ static void look_up(struct resolver_name *name)
     name->source = source;
     memset(name->outcomes, 0, sizeof(name->outcomes));
     MEM_FREE(name->dns_failure);
+    name->is_confirmed = false;
     if (source == NAME_SOURCE_HOSTS || source == NAME_SOURCE_NSS) {
         name->ttl_ms = 0;
         MEM_FREE(name->origin);
@@ -341,21 +345,49 @@ static size_t family_of(const struct addr *addr)
     return addr->sa.sa_family == AF_INET6;
 }
 
+/* How many of the name's addresses are in the list. */
+static size_t count_shared(const struct resolver_name *name, const struct addr *addrs, size_t count)
+{
+    size_t shared = 0;
+    for (size_t i = 0; i < name->count; i++) {
+        size_t k = 0;
+        while (k < count && addr_compare(&name->addrs[i], &addrs[k]) != 0) {
+            k++;
+        }
+        shared += k < count;
+    }
+    return shared;
+}
+
 /* Whether a successful job lacks the addresses of a family only because a query failed. */
 static bool has_missed(const struct resolver_name *name, const struct resolver_job *job,
                        size_t family)
 {
-    bool is_same_host = false;
     for (size_t i = 0; i < job->count; i++) {
         if (family_of(&job->addrs[i]) == family) {
             return false;
         }
-        for (size_t k = 0; k < name->count && name->outcomes[family] == DNS_FOUND; k++) {
-            is_same_host |= addr_compare(&job->addrs[i], &name->addrs[k]) == 0;
-        }
     }
-    /* If getaddrinfo lacks what c-ares found, its query failed, or another NSS module answered. */
-    return is_in_use(name, family) && (name->outcomes[family] == DNS_FAILED || is_same_host);
+    /* If getaddrinfo lacks what c-ares found, its query failed, unless another module answered. */
+    return is_in_use(name, family) && (name->outcomes[family] == DNS_FAILED ||
+                                       (name->outcomes[family] == DNS_FOUND && !is_srv(name) &&
+                                        count_shared(name, job->addrs, job->count) > 0));
+}
+
+/*
+ * If getaddrinfo has none of the addresses that DNS has just confirmed, either its own query failed
+ * and it went on to a later search domain, or another NSS module has the name now. Only the second
+ * cause repeats reliably, so the first results of this kind are ignored.
+ */
+static void ignore_if_disputed(struct resolver_name *name, struct resolver_job *job)
+{
+    bool is_disputed =
+        job->rc == RC_OK && name->is_confirmed && count_shared(name, job->addrs, job->count) == 0;
+    name->disputes = is_disputed && name->disputes < DISPUTES_MAX ? name->disputes + 1 : 0;
+    if (name->disputes > 0) {
+        memcpy(job->addrs, name->addrs, name->count * sizeof(*name->addrs));
+        job->count = name->count;
+    }
 }
 
 /* Replaces the addresses, except those that are held. Returns whether they changed. */
@@ -404,6 +436,7 @@ static bool take_result(struct resolver_name *name, struct resolver_job *job, ui
                                           "the query for AAAA records failed"};
     const char *error = NULL;
     bool changed = false;
+    ignore_if_disputed(name, job);
     for (size_t family = 0; family < DNS_FAMILIES; family++) {
         name->is_held[family] =
             job->rc == RC_OK ? has_missed(name, job, family) : count_of(name, family) > 0;
@@ -424,8 +457,8 @@ static bool take_result(struct resolver_name *name, struct resolver_job *job, ui
         changed |= take_addrs(name, job);
     }
     /* A failed query is retried soon even if it has cost no address: it may have hidden some. */
-    bool is_complete =
-        error == NULL && name->outcomes[0] != DNS_FAILED && name->outcomes[1] != DNS_FAILED;
+    bool is_complete = error == NULL && name->disputes == 0 && name->outcomes[0] != DNS_FAILED &&
+                       name->outcomes[1] != DNS_FAILED;
     name->failures = is_complete ? 0 : name->failures + (name->failures < UINT32_MAX);
     return take_error(name, error) || changed;
 }
@@ -511,6 +544,8 @@ static void on_answer(void *arg, struct dns_answer *answer)
      * its addresses with those of another search domain. */
     if (!is_srv(name) && !answer->has_origin_failed &&
         (answer->error != NULL || name->source != NAME_SOURCE_DNS)) {
+        name->is_confirmed = name->count > 0 && count_shared(name, answer->records.addrs,
+                                                             answer->records.count) == name->count;
         resolver_pool_start(name->resolver->pool, job);
         return;
     }

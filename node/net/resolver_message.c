@@ -100,26 +100,33 @@ static int compare_services(const void *a, const void *b)
 static const char *follow_aliases(ns_msg *message, struct dns_records *records,
                                   struct dns_reply *reply)
 {
-    int aliases = 0;
+    static const char too_long[] = "the CNAME chain is too long";
+    ns_rr aliases[ALIASES_MAX + 1];
+    size_t count = 0;
     for (int i = 0; i < ns_msg_count(*message, ns_s_an); i++) {
-        ns_rr rr;
-        if (ns_parserr(message, ns_s_an, i, &rr) != 0) {
+        if (ns_parserr(message, ns_s_an, i, &aliases[count]) != 0) {
             return malformed;
         }
-        if (!is_record_of(&rr, reply->name, ns_t_cname)) {
-            continue;
+        count += aliases[count].type == ns_t_cname;
+        if (count > ALIASES_MAX) {
+            return too_long;
         }
-        if (!read_target(message, &rr, 0, reply->name, sizeof(reply->name))) {
-            return malformed;
-        }
-        if (++aliases > ALIASES_MAX) {
-            return "the CNAME chain is too long";
-        }
-        lower_ttl(records, rr.ttl);
-        reply->has_alias = true;
-        i = -1;
     }
-    return NULL;
+    for (size_t step = 0; step <= count; step++) {
+        const ns_rr *rr = aliases;
+        while (rr < aliases + count && !is_record_of(rr, reply->name, ns_t_cname)) {
+            rr++;
+        }
+        if (rr == aliases + count) {
+            return NULL;
+        }
+        if (!read_target(message, rr, 0, reply->name, sizeof(reply->name))) {
+            return malformed;
+        }
+        lower_ttl(records, rr->ttl);
+        reply->has_alias = true;
+    }
+    return too_long; /* a loop */
 }
 
 /* Evaluates a NOERROR response that has no record of the requested type. */

@@ -50,7 +50,7 @@ class Lab:
     def write(self, name, text):
         (self.folder / name).write_text(text + "\n")
 
-    def start(self, modules="files dns", resolv="nameserver 127.0.0.53", hosts=""):
+    def start(self, modules="files dns", resolv="nameserver 127.0.0.53", *flags, hosts=""):
         script = ""
         for name, text in (("nsswitch.conf", f"hosts: {modules}"), ("resolv.conf", resolv),
                            ("hosts", f"127.0.0.1 localhost\n{hosts}")):
@@ -59,7 +59,7 @@ class Lab:
         environ = {**os.environ, **_sanitizer_options(f"{self.node.folder}/san"), "LD_LIBRARY_PATH": str(self.folder)}
         with open(self.node.log_path, "ab") as log:
             self.node.process = subprocess.Popen(
-                ["unshare", "-m", "sh", "-c", script + 'exec "$0" "$@"', SKEIND, *self.node.arguments()],
+                ["unshare", "-m", "sh", "-c", script + 'exec "$0" "$@"', SKEIND, *self.node.arguments(), *flags],
                 stdout=log, stderr=log, stdin=subprocess.DEVNULL, env=environ)
         self.node.wait_ready()
 
