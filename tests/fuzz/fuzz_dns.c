@@ -20,6 +20,8 @@ enum {
     OPTION_RAW = 4,  /* the question is not inserted */
     OPTION_TCP = 8,  /* UDP responds with truncation, and TCP with the input */
     OPTION_SEARCH = 16,
+    OPTION_TWO_SERVERS = 32,
+    OPTION_UNFRAMED = 64, /* TCP sends the input as it is, without a length */
 };
 enum { HEADER_BYTES = 12, UDP_BYTES = 512, INPUT_MAX = 16384, FLAG_TC = 2 };
 
@@ -108,7 +110,9 @@ static void on_stream(uv_poll_t *poll, int status, int events)
         size_t out = build_response(requests + at + 2, len, response + 2);
         response[0] = (uint8_t)(out >> 8);
         response[1] = (uint8_t)out;
-        (void)send(connection->fd, response, 2 + out, MSG_NOSIGNAL);
+        bool is_framed = (server.options & OPTION_UNFRAMED) == 0;
+        (void)send(connection->fd, is_framed ? response : server.input,
+                   is_framed ? 2 + out : server.input_len, MSG_NOSIGNAL);
         at += 2 + len;
     }
     uv_close((uv_handle_t *)poll, on_connection_closed);
@@ -193,7 +197,11 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     char domain[] = "test";
     const struct dns_search search = {
         .domains = {domain}, .count = (server.options & OPTION_SEARCH) != 0, .ndots = 1};
-    struct dns_client client = {.loop = &server.loop, .servers = server.address};
+    char twice[2 * ADDR_TEXT_MAX];
+    (void)snprintf(twice, sizeof(twice), "%s,%s", server.address, server.address);
+    struct dns_client client = {
+        .loop = &server.loop,
+        .servers = (server.options & OPTION_TWO_SERVERS) != 0 ? twice : server.address};
     struct dns_question question = {
         .name = "web",
         .search = &search,

@@ -193,10 +193,38 @@ static void long_names_are_refused(void **state)
     }
 }
 
+static void a_final_dot_needs_all_members_upgraded(void **state)
+{
+    (void)state;
+    static const struct {
+        const char *address, *version;
+        bool is_refused;
+    } rows[] = {{"a.test.:80", "0.2.0", true},
+                {"_http._tcp.a.test.", "0.2.0", true},
+                {"a.test:80", "0.2.0", false},
+                {"a.test.:80", "0.3.0", false}};
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
+        struct member_version member = {.name = "old"};
+        (void)snprintf(member.version, sizeof(member.version), "%s", rows[i].version);
+        char *text =
+            mem_printf("kind: Endpoint\nspec: {backend: b, address: '%s'}", rows[i].address);
+        const struct kind *kind = NULL;
+        struct object_message *object = object_of(text, &kind);
+        struct faults faults;
+        faults_init(&faults);
+        object_check_features(kind, &object->base, NULL, &member, &faults);
+        assert_int_equal(faults_any(&faults), rows[i].is_refused);
+        faults_deinit(&faults);
+        message_free(&object->base);
+        mem_free(text);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(every_addition_to_the_schema_has_a_row),
+        cmocka_unit_test(a_final_dot_needs_all_members_upgraded),
         cmocka_unit_test(long_names_are_refused),
         cmocka_unit_test(only_new_uses_are_refused),
     };
