@@ -39,6 +39,18 @@ void client_close_soon(struct client *client, bool linger)
     sock_want_drain(&client->sock);
 }
 
+/* Waits for more of a request whose response was sent at progress_ms. */
+static void wait_for_rest(struct client *client)
+{
+    uint64_t now_ms = worker_now(worker_of(client));
+    uint64_t until_ms =
+        client->progress_ms + MIN(client->client_ms, (uint32_t)CLIENT_DISCARD_TOTAL_MS);
+    if (now_ms < until_ms) {
+        worker_deadline(worker_of(client), &client->timer,
+                        MIN(until_ms - now_ms, (uint64_t)CLIENT_DISCARD_IDLE_MS));
+    }
+}
+
 void client_all_sent(struct client *client)
 {
     client->closing_soon = false;
@@ -53,10 +65,12 @@ void client_all_sent(struct client *client)
         return;
     }
     /* Unread input would make the kernel reset the connection, and the answer be lost. */
-    bool uploading = client->h2 == NULL && !client->request_done;
     client_touch(client);
-    worker_deadline(worker_of(client), &client->timer,
-                    uploading ? CLIENT_DISCARD_IDLE_MS : CLIENT_LINGER_MS);
+    if (client->h2 == NULL && !client->request_done) {
+        wait_for_rest(client);
+    } else {
+        worker_deadline(worker_of(client), &client->timer, CLIENT_LINGER_MS);
+    }
 }
 
 /* Many clients read the response only after they have sent the whole request, so the limits for
@@ -69,12 +83,7 @@ void client_discard(struct client *client, size_t len)
             client_close(client);
         }
     } else if (!client->closing_soon) {
-        uint64_t elapsed_ms = worker_now(worker_of(client)) - client->progress_ms;
-        if (elapsed_ms < CLIENT_DISCARD_TOTAL_MS) {
-            worker_deadline(
-                worker_of(client), &client->timer,
-                MIN(CLIENT_DISCARD_TOTAL_MS - elapsed_ms, (uint64_t)CLIENT_DISCARD_IDLE_MS));
-        }
+        wait_for_rest(client);
     }
 }
 

@@ -55,7 +55,7 @@ struct h2_stream {
     uint32_t client_ms;
     uint64_t progress_ms;
     uint64_t start_ns;   /* its first byte */
-    uint64_t discard_ms; /* when `discarding` began */
+    uint64_t discard_until_ms;
     uint64_t taken;      /* of the request's body, ever */
     uint64_t announced;  /* the request's Content-Length; UINT64_MAX: none */
     size_t owed;         /* that the window is not opened for yet */

@@ -133,9 +133,10 @@ void h2_release_closed(struct client *client)
 void h2_stream_discard(struct h2_stream *stream)
 {
     stream->discarding = true;
-    stream->client_ms = MIN(stream->client_ms, (uint32_t)CLIENT_DISCARD_IDLE_MS);
     touch(stream);
-    stream->discard_ms = stream->progress_ms;
+    stream->discard_until_ms =
+        stream->progress_ms + MIN(stream->client_ms, (uint32_t)CLIENT_DISCARD_TOTAL_MS);
+    stream->client_ms = MIN(stream->client_ms, (uint32_t)CLIENT_DISCARD_IDLE_MS);
     h2_arm_stream(stream);
     pay_owed(stream);
 }
@@ -263,7 +264,7 @@ void h2_stream_data(struct h2_stream *stream, const char *bytes, size_t len)
         touch(stream);
         exchange_request_data(stream->side.exchange, bytes, len);
     } else if (stream->discarding && len != 0) {
-        uint64_t latest_ms = stream->discard_ms + CLIENT_DISCARD_TOTAL_MS - stream->client_ms;
+        uint64_t latest_ms = stream->discard_until_ms - stream->client_ms;
         stream->progress_ms = MIN(worker_now(worker_of(stream)), latest_ms);
     }
     if (stream->held && stream->side.exchange != NULL) {
@@ -285,6 +286,11 @@ void h2_stream_end(struct h2_stream *stream, bool has_trailers)
     stream->request_done = true;
     touch(stream);
     if (exchange == NULL) {
+        /* If its own END_STREAM closes the stream, curl 7.88 waits for more input before it
+         * completes a response without Content-Length. */
+        if (stream->discarding && stream->declined) {
+            (void)nghttp2_submit_ping(session_of(stream), NGHTTP2_FLAG_NONE, NULL);
+        }
         return;
     }
     if (UNLIKELY(stream->websocket != NULL)) {

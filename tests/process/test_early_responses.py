@@ -1,0 +1,148 @@
+"""A client that is still uploading receives the response, even if it reads only after its last byte."""
+
+import contextlib
+import http.client
+import ssl
+import subprocess
+import time
+import urllib.error
+import urllib.request
+
+import pytest
+
+from support import h2
+from support.h2_site import Endpoint, data, headers, open_site, reset
+from support.ports import free_port
+from support.proxy_driver import Script, dial
+from support.wait import SLOW, until
+
+MIB = 1 << 20
+CASES = {"auth": 401, "denied": 403, "no-route": 404, "too-large": 413, "rate": 429, "refused": 502, "closed": 502,
+         "no-endpoint": 503, "redirect": 308, "fixed": 200, "endpoint": 422, "h2-endpoint": 422}
+PATHS = ["owner", "owner-tls", "front", "front-tls"]
+
+
+def reject_early(wire, _):
+    wire.head()
+    wire.send("HTTP/1.1 422 No\r\nTransfer-Encoding: chunked\r\nConnection: close\r\n\r\n2\r\nno\r\n0\r\n\r\n")
+
+
+class EarlyEndpoint(Endpoint):
+    def on_frame(self, request, kind, payload):
+        if kind == h2.HEADERS:
+            request.wire.send(headers(request.stream, status=422) + data(request.stream, b"no")
+                              + reset(request.stream, h2.NO_ERROR))
+
+
+@pytest.fixture(scope="module")
+def site(tmp_path_factory):
+    with open_site(tmp_path_factory.mktemp("early")) as opened, contextlib.ExitStack() as stack:
+        early, closing, early2 = (stack.enter_context(contextlib.closing(endpoint)).address for endpoint in (
+            Script(reject_early), Script(lambda wire, _: wire.head()), EarlyEndpoint(lambda _: None)))
+
+        def serve(*addresses, **policy):
+            return opened.serve(*addresses, protocol="Http1", policy=policy)
+
+        opened.hosts = {
+            "auth": serve(early, auth={"basic": {"users": "ann:{PLAIN}pw"}}),
+            "denied": serve(early, denyFrom=["127.0.0.0/8"]),
+            "no-route": serve(early, path="/other"),
+            "too-large": serve(stack.enter_context(contextlib.closing(Script())).address, limits={"bodyBytes": 1024}),
+            "rate": serve(early, rateLimit={"requests": 1, "window": "1h"}),
+            "refused": serve(f"127.0.0.1:{free_port()}"),
+            "closed": serve(closing),
+            "no-endpoint": serve(),
+            "redirect": serve(to=None, redirect={"host": "other.test", "status": 308}),
+            "fixed": serve(to=None, respond={"status": 200, "body": "ok"}),
+            "endpoint": serve(early),
+            "h2-endpoint": opened.serve(early2),
+        }
+        assert opened.owner.get(opened.hosts["rate"]).status == 422
+        for size in (4, 40):
+            (opened.log.parent / str(size)).write_bytes(bytes(size * MIB))
+        yield opened
+
+
+def port_of(site, path):
+    node = getattr(site, path.removesuffix("-tls"))
+    return node.https_port if path.endswith("-tls") else node.http_port
+
+
+def post_with_urllib(site, path, host, body):
+    """urllib always sends `Connection: close`, and chunks for an iterator."""
+
+    class Handler(urllib.request.HTTPHandler):
+        def http_open(self, request):
+            return self.do_open(connect, request)
+
+    def connect(*_, **__):
+        connection = http.client.HTTPConnection("127.0.0.1", port_of(site, path), timeout=20 * SLOW)
+        connection.connect()
+        if path.endswith("-tls"):
+            context = ssl.create_default_context(cadata=site.ca.pem)
+            context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+            connection.sock = context.wrap_socket(connection.sock, server_hostname=host)
+        return connection
+
+    try:
+        response = urllib.request.build_opener(Handler, urllib.request.ProxyHandler({})).open(f"http://{host}/", body)
+    except urllib.error.HTTPError as error:
+        response = error
+    with response:
+        assert response.read()
+        return response.status
+
+
+@pytest.mark.parametrize("path", PATHS)
+@pytest.mark.parametrize("case", CASES)
+def test_urllib(site, path, case):
+    for body in (bytes(4 * MIB), iter([bytes(MIB)] * 4), *([bytes(40 * MIB)] if case in ("auth", "endpoint") else [])):
+        assert post_with_urllib(site, path, site.hosts[case], body) == CASES[case]
+
+
+@pytest.mark.parametrize("path", PATHS)
+@pytest.mark.parametrize("options", ["--http1.1 -HExpect:", "--http1.1 -HExpect:100-continue",
+                                     "--http2-prior-knowledge"])
+def test_curl(site, path, options):
+    port, scheme = port_of(site, path), "https" if path.endswith("-tls") else "http"
+    for case, body in [("auth", "40"), ("endpoint", "40"), *((case, "4") for case in CASES)]:
+        host = site.hosts[case]
+        done = subprocess.run(["curl", "-sSk", "--noproxy", "*", *options.split(), "-o", "/dev/null", "-w",
+                               "%{http_code}", "--data-binary", f"@{site.log.parent / body}", "--resolve",
+                               f"{host}:{port}:127.0.0.1", f"{scheme}://{host}:{port}/"],
+                              capture_output=True, text=True, timeout=20 * SLOW)
+        assert (case, done.stdout, done.stderr) == (case, str(CASES[case]), "")
+
+
+@pytest.mark.parametrize("head,status", [("X: " + "x" * 40000, 431), ("Content-Length: 1", 400), ("Expect: x", 417)],
+                         ids=["431", "400", "417"])
+def test_a_refused_head(site, head, status):
+    with contextlib.closing(dial(site.owner.http_port)) as wire:
+        wire.send(f"POST / HTTP/1.1\r\nHost: a.test\r\nContent-Length: {16 * MIB}\r\n{head}\r\n\r\n")
+        wire.send(bytes(16 * MIB))
+        assert wire.response()[0] == status
+
+
+@pytest.mark.long
+@pytest.mark.timing
+@pytest.mark.parametrize("version", ["1.1", "2"])
+@pytest.mark.parametrize("pause,limit", [(3, 30), (7, 5)], ids=["total", "idle"])
+def test_the_rest_is_discarded_for_a_limited_time(site, version, pause, limit):
+    host, began = site.hosts["auth"], time.monotonic()
+    if version == "2":
+        with contextlib.closing(h2.dial(site.owner.http_port)) as peer:
+            stream = peer.open("/", "POST", host, end=False)
+            assert peer.answer(stream)[0] == 401
+
+            def is_over():
+                peer.send(h2.frame(h2.DATA, 0, stream.number, b"x"))
+                peer.ping()
+                return stream.reset == h2.NO_ERROR
+
+            until(is_over, "the stream is reset", 40, pause)
+    else:
+        with contextlib.closing(dial(site.owner.http_port)) as wire, pytest.raises(ConnectionError):
+            wire.send(f"POST / HTTP/1.1\r\nHost: {host}\r\nContent-Length: {MIB}\r\n\r\n")
+            assert wire.response()[0] == 401
+            until(lambda: wire.send("x") or wire.send("x"), "the connection is reset", 40, pause)
+    assert limit - 1 < time.monotonic() - began < limit + 2 * pause + 1
