@@ -75,6 +75,9 @@ static void peer_start_tls(struct peer *peer, SSL_CTX *ctx)
 /* Returns the number of bytes, 0 at the end of the connection, or -1 if nothing has arrived. */
 static ssize_t peer_read(struct peer *peer, char *bytes, int size)
 {
+    if (peer != &client && options.reads_once && peer->has_read) {
+        return -1;
+    }
     if (peer != &client && options.endpoint_tls != NULL && peer->tls == NULL && !peer->has_read) {
         if (recv(peer->fd, bytes, 1, MSG_PEEK) < 0) {
             return errno == EAGAIN ? -1 : 0;
@@ -96,8 +99,9 @@ static ssize_t peer_read(struct peer *peer, char *bytes, int size)
 static bool peer_write(struct peer *peer)
 {
     struct buf *pending = &peer->pending;
+    bool encrypts = peer->tls != NULL && options.encrypt == NULL;
     if (pending->len == 0 && peer->closes) {
-        if (peer->tls != NULL) {
+        if (encrypts) {
             (void)SSL_shutdown(peer->tls);
         }
         (void)shutdown(peer->fd, SHUT_WR);
@@ -107,8 +111,8 @@ static bool peer_write(struct peer *peer)
     if (pending->len == 0) {
         return false;
     }
-    ssize_t len = peer->tls != NULL ? SSL_write(peer->tls, pending->data, (int)pending->len)
-                                    : send(peer->fd, pending->data, pending->len, MSG_NOSIGNAL);
+    ssize_t len = encrypts ? SSL_write(peer->tls, pending->data, (int)pending->len)
+                           : send(peer->fd, pending->data, pending->len, MSG_NOSIGNAL);
     buf_drop(pending, (size_t)MAX(len, 0));
     return len > 0;
 }
@@ -200,9 +204,11 @@ static void begin(const struct traffic_options *chosen)
 {
     options = *chosen;
     memset(status_line, 0, sizeof(status_line));
+    (void)setsockopt(listener, IPPROTO_TCP, TCP_MAXSEG, &options.segment_bytes, sizeof(int));
     peer_open(&client, live_connect(options.port));
     if (client.is_open && options.client_tls != NULL) {
         peer_start_tls(&client, options.client_tls);
+        settle();
     }
 }
 
@@ -242,9 +248,16 @@ static void peer_act(struct peer *peer, char action, const uint8_t *bytes, size_
     } else if (action == 'X') {
         peer->closes = true;
     } else if (peer->is_open) {
+        bool is_plain = peer->tls == NULL || options.encrypt == NULL;
+        struct buf plain;
+        buf_init(&plain, PENDING_BYTES_MAX);
         for (int i = action == 'c' || action == 'e' ? REPEATS : 1; i > 0; i--) {
-            (void)buf_put(&peer->pending, bytes, len); /* the excess is dropped */
+            (void)buf_put(is_plain ? &peer->pending : &plain, bytes, len); /* drops the excess */
         }
+        if (plain.len > 0) {
+            options.encrypt(peer->tls, &plain, &peer->pending);
+        }
+        buf_deinit(&plain);
     }
 }
 
@@ -268,7 +281,12 @@ static bool is_marker(const uint8_t *at, size_t left)
 
 int traffic_script(enum live_port port, const uint8_t *script, size_t len)
 {
-    begin(&(struct traffic_options){.port = port});
+    return traffic_script_with(&(struct traffic_options){.port = port}, script, len);
+}
+
+int traffic_script_with(const struct traffic_options *chosen, const uint8_t *script, size_t len)
+{
+    begin(chosen);
     ASSERT(client.is_open);
     char action = 'C';
     for (size_t start = 0, steps = 0; start <= len && client.is_open && steps < STEPS_MAX;

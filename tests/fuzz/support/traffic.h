@@ -15,13 +15,17 @@ struct traffic_options {
     const char *server_name; /* with client_tls */
     SSL_CTX *endpoint_tls;   /* if set, endpoints accept TLS as well as plaintext */
     const char *response;    /* if set, endpoints send it after their first read and close */
+    /* If set, it turns the bytes of a script's step into the records that a TLS peer sends. */
+    void (*encrypt)(SSL *tls, const struct buf *bytes, struct buf *out);
+    int segment_bytes; /* small segments keep the node's send buffers small; 0: the default */
+    bool reads_once;   /* endpoints stop reading after their first data */
 };
 
 /* Starts the endpoints. Call it once, after live_node_start. */
 void traffic_init(void);
 
 /* Sends one request, and returns the status of the response or 0. */
-int traffic_request(const struct traffic_options *options, const char *request);
+int traffic_request(const struct traffic_options *chosen, const char *request);
 
 /*
  * Runs a script on one connection. Each marker starts a step, whose bytes end at the next marker:
@@ -34,5 +38,6 @@ int traffic_request(const struct traffic_options *options, const char *request);
  * node. Returns the status of the first response or 0.
  */
 int traffic_script(enum live_port port, const uint8_t *script, size_t len);
+int traffic_script_with(const struct traffic_options *chosen, const uint8_t *script, size_t len);
 
 #endif
