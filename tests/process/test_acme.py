@@ -94,7 +94,7 @@ def fixture_pebble(tmp_path_factory):
 
 @pytest.fixture(name="ca")
 def fixture_ca(pebble):
-    pebble.intercept = lambda request: None
+    pebble.reset()
     return pebble
 
 

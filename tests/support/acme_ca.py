@@ -20,13 +20,50 @@ from support.pki import Pki, server_context
 from support.ports import free_port
 from support.wait import until
 
-EAB = {"keyId": "test", "hmacKey": base64.urlsafe_b64encode(b"a test key for account binding, 42 bytes \xff").decode()}
-Request = collections.namedtuple("Request", "path payload time")
+EAB = {"keyId": "test", "hmacKey": base64.urlsafe_b64encode(b"a test key for account binding: 43 bytes, \xff").decode()}
+Request = collections.namedtuple("Request", "path payload time account")
+RENEWAL_INFO = "/renewal-info/"
 
 
 def problem(status, kind, detail, retry_after=None):
     body = json.dumps({"type": f"urn:ietf:params:acme:error:{kind}", "detail": detail}).encode()
     return status, [("Retry-After", retry_after)] if retry_after else [], body
+
+
+def window(start, end, retry_after="21600", **members):
+    """Renewal information for two Unix times."""
+    start, end = (time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(moment)) for moment in (start, end))
+    body = json.dumps({"suggestedWindow": {"start": start, "end": end}, **members}).encode()
+    return 200, [("Retry-After", retry_after)], body
+
+
+def with_header(response, name, value):
+    status, headers, body = response
+    return status, [header for header in headers if header[0].lower() != name.lower()] + [(name, value)], body
+
+
+def edit(prefix, change):
+    """A value for ca.rewrite that calls change(document) on the successful responses for a path."""
+    def rewrite(request, response):
+        status, headers, body = response
+        if not request.path.startswith(prefix) or status >= 300:
+            return None
+        document = json.loads(body)
+        change(document)
+        return status, headers, json.dumps(document).encode()
+
+    return rewrite
+
+
+def like_step_ca(challenge_status="pending"):
+    """step-ca keeps the authorization pending after a failed validation, and puts the error into the challenge."""
+    def change(authorization):
+        for challenge in authorization["challenges"]:
+            if challenge["status"] == "invalid":
+                authorization["status"], challenge["status"] = "pending", challenge_status
+                challenge["error"]["detail"] = "The server could not connect to validation target"
+
+    return edit("/authZ", change)
 
 
 class Server(socketserver.ThreadingTCPServer):
@@ -63,7 +100,10 @@ class Relay(socketserver.BaseRequestHandler):
 
 
 class Proxy(http.server.BaseHTTPRequestHandler):
-    """Records requests. ca.intercept(request) may block, or return (status, headers, body)."""
+    """Records requests. ca.intercept(request) may block, or return (status, headers, body) in place of Pebble.
+
+    ca.rewrite(request, response) may replace any response. Either may raise OSError to drop the connection.
+    """
 
     disable_nagle_algorithm = True
 
@@ -78,17 +118,31 @@ class Proxy(http.server.BaseHTTPRequestHandler):
     def log_message(self, *_):
         pass
 
+    def ask_pebble(self, body):
+        """Only some versions of Pebble have renewal information, so the proxy provides it."""
+        ca = self.server.ca
+        if self.path.startswith(RENEWAL_INFO):
+            return ca.renewal_info(self.path[len(RENEWAL_INFO):])
+        status, headers, body = ca.fetch(ca.port, self.command, self.path, body, dict(self.headers))
+        if self.path == "/dir":
+            found = {name: url for name, url in json.loads(body).items() if name != "renewalInfo"}
+            if ca.renewal_info:
+                found["renewalInfo"] = f"https://127.0.0.1:{self.server.port}{RENEWAL_INFO[:-1]}"
+            body = json.dumps(found).encode()
+        elif self.path.startswith("/authZ") and status == 200:
+            found = json.loads(body)
+            ca.tokens[found["identifier"]["value"]] = {item["type"]: item["token"] for item in found["challenges"]}
+        return status, headers, body
+
     def do_POST(self):
         ca = self.server.ca
         body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
-        payload = base64.urlsafe_b64decode(json.loads(body)["payload"] + "==").decode() if body else ""
-        request = Request(self.path, payload, time.time())
+        header, payload = (base64.urlsafe_b64decode(json.loads(body)[part] + "==").decode() if body else ""
+                           for part in ("protected", "payload"))
+        request = Request(self.path, payload, time.time(), json.loads(header or "{}").get("kid"))
         ca.requests.append(request)
-        response = ca.intercept(request) or ca.fetch(ca.port, self.command, self.path, body, dict(self.headers))
-        status, headers, body = response
-        if self.path.startswith("/authZ") and status == 200:
-            found = json.loads(body)
-            ca.tokens[found["identifier"]["value"]] = {item["type"]: item["token"] for item in found["challenges"]}
+        response = ca.intercept(request) or self.ask_pebble(body)
+        status, headers, body = ca.rewrite(request, response) or response
         self.send_response_only(status)
         for name, value in headers:
             if name.lower() not in ("content-length", "transfer-encoding"):
@@ -105,7 +159,8 @@ class Ca:
 
     def __init__(self, folder, stack, **options):
         self.stack, self.folder, self.pki = stack, folder, Pki(folder)
-        self.requests, self.tokens, self.intercept = [], {}, lambda request: None
+        self.requests, self.tokens = [], {}
+        self.reset()
         self.lock = threading.Lock()  # Pebble gets one request at a time
         leaf = self.pki.leaf("127.0.0.1")
         self.server_context = server_context(leaf)
@@ -119,7 +174,8 @@ class Ca:
         (folder / "pebble.json").write_text(json.dumps({"pebble": {
             "listenAddress": f"127.0.0.1:{self.port}", "managementListenAddress": f"127.0.0.1:{management}",
             "certificate": leaf.cert, "privateKey": leaf.key, "httpPort": self.http.port, "tlsPort": self.tls.port,
-            "externalAccountBindingRequired": True, "externalAccountMACKeys": {EAB["keyId"]: EAB["hmacKey"]},
+            "externalAccountBindingRequired": True,
+            "externalAccountMACKeys": {EAB["keyId"]: EAB["hmacKey"].rstrip("=")},
             "retryAfter": {"authz": 1, "order": 1}, **options}}))
         self.run("/usr/sbin/dnsmasq", "--no-daemon", "--conf-file=/dev/null", "--no-resolv", "--no-hosts",
                  "--bind-interfaces", "--listen-address=127.0.0.1", f"--port={dns}", "--address=/test/127.0.0.1",
@@ -128,6 +184,10 @@ class Ca:
         for port in (dns, management, self.port):
             until(lambda: socket.create_connection(("127.0.0.1", port)).close() is None, "the CA starts", 90)
         self.root = self.fetch(management, "GET", "/roots/0")[2].decode()
+
+    def reset(self):
+        """Behaves like plain Pebble again. renewal_info(identifier) returns the response about one certificate."""
+        self.intercept, self.rewrite, self.renewal_info = lambda request: None, lambda request, response: None, None
 
     def run(self, *command):
         env = {"PATH": os.environ["PATH"], "PEBBLE_VA_NOSLEEP": "1", "PEBBLE_WFE_NONCEREJECT": "15",

@@ -16,6 +16,8 @@ static void set_config(struct acme *acme, const struct object *settings)
     const Skein__SettingsSpec *spec =
         settings != NULL ? (const void *)settings->message->spec : NULL;
     const Skein__Acme *config = spec != NULL ? spec->acme : NULL;
+    char previous_digest[ACME_DIGEST_SIZE];
+    memcpy(previous_digest, acme->config_digest, ACME_DIGEST_SIZE);
     acme->config = NULL;
     acme->config_digest[0] = acme->account_id[0] = '\0';
     if (config == NULL || config->directory == NULL) {
@@ -27,6 +29,9 @@ static void set_config(struct acme *acme, const struct object *settings)
     acme_digest(packed, len, acme->config_digest);
     mem_wipe(packed, len);
     mem_free(packed);
+    if (strcmp(previous_digest, acme->config_digest) != 0) {
+        acme->renewal_pause_end_ms = acme->renewal_outages = 0;
+    }
 
     /* A binding cannot be changed, so another key identifier needs another account. */
     char digest[ACME_DIGEST_SIZE];
@@ -72,7 +77,7 @@ static void on_timer(uv_timer_t *timer)
 
 static void start_job(struct acme *acme, const struct acme_target *target)
 {
-    for (size_t i = 0; i < ACME_JOBS_MAX; i++) {
+    for (size_t i = 0; i < ACME_ORDERS_MAX; i++) {
         if (acme->jobs[i] == NULL) {
             acme->jobs[i] = acme_job_new(acme, target);
             (void)uv_timer_start(&acme->timer, on_timer, JOB_TICK_MS, JOB_TICK_MS);
@@ -81,26 +86,38 @@ static void start_job(struct acme *acme, const struct acme_target *target)
     }
 }
 
+static void start_renewal_check(struct acme *acme, const struct renewal_queue *queue)
+{
+    if (queue->count > 0 && acme->jobs[ACME_RENEWAL_JOB] == NULL &&
+        time_mono_ms() >= acme->renewal_pause_end_ms) {
+        acme->jobs[ACME_RENEWAL_JOB] =
+            acme_job_new_renewal_check(acme, renewal_queue_batch(queue, acme));
+        (void)uv_timer_start(&acme->timer, on_timer, JOB_TICK_MS, JOB_TICK_MS);
+    }
+}
+
 static bool may_start(const struct acme *acme, const struct acme_target *target, uint64_t now_ms)
 {
     return now_ms >= target->renew_ms && now_ms >= acme_retry_time(acme, target->record) &&
            !acme_is_busy(acme, target->namespace_) &&
-           (target->resumes || acme_quota_wait(acme, target->namespace_, now_ms) == 0);
+           (target->is_exempt || acme_quota_wait(acme, target->namespace_, now_ms) == 0);
 }
 
-/* The lowest rank goes first: the namespace that has ordered least, then renewals, then the host
+/* The lowest rank goes first: renewals, then the namespace that has ordered least, then the host
  * that has failed least. */
 static uint64_t rank_of(const struct acme *acme, const struct acme_target *target, uint64_t now_ms)
 {
     uint64_t failures = field_number(json_object_get(target->record, "retry"), "failures");
     uint64_t is_new = target->not_after_ms == 0;
-    return acme_quota_used(acme, target->namespace_, now_ms) << 32 | is_new << 31 | failures;
+    uint64_t used = target->is_exempt ? 0 : acme_quota_used(acme, target->namespace_, now_ms);
+    return used << 32 | is_new << 31 | MIN(failures, (uint64_t)INT32_MAX);
 }
 
 static void scan(struct acme *acme)
 {
     uint64_t now_ms = time_wall_ms(), best_rank = UINT64_MAX;
     struct acme_target target, best = {0};
+    struct renewal_queue queue = {0};
     json_t *wanted = json_object(), *value;
     const char *route_id;
     json_object_foreach(acme->routes, route_id, value)
@@ -108,6 +125,9 @@ static void scan(struct acme *acme)
         acme_target_of(acme, route_id, &target);
         if (target.denial != NULL) {
             continue;
+        }
+        if (!field_exists(wanted, target.record_id)) {
+            renewal_queue_offer(&queue, acme, &target, now_ms);
         }
         (void)json_object_set_new(wanted, target.record_id,
                                   json_boolean(now_ms >= target.renew_ms));
@@ -126,6 +146,7 @@ static void scan(struct acme *acme)
         } else if (best.route_id != NULL) {
             start_job(acme, &best);
         }
+        start_renewal_check(acme, &queue);
     }
     if (acme->cleanup_writes == 0) {
         acme_clean_up(acme, wanted);

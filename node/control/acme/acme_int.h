@@ -7,9 +7,17 @@
 #include "node/control/acme/records.h"
 #include "proto/acme.h"
 
-enum { ACME_JOBS_MAX = 4, ACME_ID_SIZE = ROW_ID_MAX + 1, ACME_DIGEST_SIZE = 33 };
+enum {
+    ACME_ORDERS_MAX = 4,
+    ACME_RENEWAL_JOB = ACME_ORDERS_MAX, /* the slot for renewal information */
+    ACME_JOBS_MAX,
+    ACME_ID_SIZE = ROW_ID_MAX + 1,
+    ACME_DIGEST_SIZE = 33,
+    RENEWAL_BATCH_MAX = 32,
+};
 
 struct acme_job;
+struct acme_session;
 
 struct acme {
     struct acme_parts parts;
@@ -26,6 +34,10 @@ struct acme {
     unsigned cleanup_writes;
     uint64_t issued;
     uint64_t failed;
+    uint64_t renewal_checks_ok;
+    uint64_t renewal_checks_failed;
+    uint64_t renewal_outages;      /* consecutive batches that found the CA unavailable */
+    uint64_t renewal_pause_end_ms; /* monotonic */
 };
 
 /* ---- policy.c: what is due, and when ---- */
@@ -38,10 +50,15 @@ struct acme_target {
     const char *host;
     char record_id[ACME_ID_SIZE];
     char certificate_id[ACME_ID_SIZE];
+    char renewal_id[ACME_ID_SIZE];
     const json_t *record;  /* may be NULL */
     uint64_t not_after_ms; /* 0 without a certificate */
     uint64_t renew_ms;
-    bool resumes; /* the record has an order of the current account */
+    const char *chain;       /* NULL without a certificate of the current CA */
+    const char *fingerprint; /* of that certificate */
+    const json_t *renewal;   /* the CA's renewal information about it; may be NULL */
+    bool resumes;            /* the record has an unexpired order of the current account */
+    bool is_exempt;          /* the next attempt does not count against the quota */
 };
 
 void acme_digest(const void *bytes, size_t len, char out[ACME_DIGEST_SIZE]);
@@ -62,15 +79,33 @@ uint64_t acme_quota_wait(const struct acme *acme, const char *namespace_, uint64
 /* Adds the record that counts one more order to `changes`. */
 void acme_quota_charge(const struct acme *acme, const char *namespace_, json_t *changes);
 
-/* ---- job.c: one registration or one order ---- */
+/* ---- job.c: one registration, order or batch of renewal checks ---- */
 
 /* A NULL target registers the account. */
 struct acme_job *acme_job_new(struct acme *acme, const struct acme_target *target);
+/* Fetches renewal information. Takes the reference to the result of renewal_queue_batch. */
+struct acme_job *acme_job_new_renewal_check(struct acme *acme, json_t *batch);
 /* Runs the next step if the last one has ended. Returns false when the job is over. */
 bool acme_job_advance(struct acme_job *job);
 void acme_job_free(struct acme_job *job); /* accepts NULL */
 /* Whether a job works for this namespace; "" stands for the account. */
 bool acme_is_busy(const struct acme *acme, const char *namespace_);
+
+/* ---- renewal_queue.c: which certificates the CA is asked about ---- */
+
+/* The most overdue checks of one scan. Starts zeroed. */
+struct renewal_queue {
+    size_t count;
+    const char *route_ids[RENEWAL_BATCH_MAX];
+    uint64_t due_ms[RENEWAL_BATCH_MAX];
+};
+
+void renewal_queue_offer(struct renewal_queue *queue, const struct acme *acme,
+                         const struct acme_target *target, uint64_t now_ms);
+/* Returns the argument for renewal_fetch. */
+json_t *renewal_queue_batch(const struct renewal_queue *queue, const struct acme *acme);
+/* Counts the results of renewal_fetch, and sets the pause before the next batch. */
+void renewal_queue_finish(struct acme *acme, const struct acme_session *session, json_t *batch);
 
 /* ---- cleanup.c ---- */
 

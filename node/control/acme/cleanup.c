@@ -83,6 +83,10 @@ void acme_clean_up(struct acme *acme, const json_t *wanted)
         json_t *change = NULL;
         if (strncmp(id, "quota/", 6) == 0) {
             change = acme_quota_used(acme, id + 6, now_ms) == 0 ? json_null() : NULL;
+        } else if (strncmp(id, "renewal/", 8) == 0) {
+            char host_id[ACME_ID_SIZE];
+            (void)snprintf(host_id, sizeof(host_id), "host/%s", id + 8);
+            change = field_exists(wanted, host_id) ? NULL : json_null();
         } else if (field_exists(record, "host") &&
                    !acme_is_busy(acme, field_text(record, "namespace"))) {
             const json_t *is_due = json_object_get(wanted, id);

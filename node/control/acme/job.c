@@ -1,9 +1,11 @@
 /*
- * One registration or one order. A job alternates between talking to the CA on a thread of its own
- * and replicating the result, so that the cluster has every key before the CA relies on it:
+ * One registration, order or batch of renewal checks. A job alternates between talking to the CA on
+ * a thread of its own and replicating the result, so that the cluster has every key before the CA
+ * relies on it:
  *
  *   account: save the key, register, save the result
  *   order:   charge the quota, prepare, save the order, complete, save the Certificate and result
+ *   renewal: fetch the windows, save them
  *
  * While the thread runs, it owns `session` and `record`.
  */
@@ -12,8 +14,10 @@
 #include "node/base/rng.h"
 #include "node/base/timesrc.h"
 #include "node/control/acme/acme_int.h"
+#include "node/control/acme/chain.h"
 #include "node/control/acme/jose.h"
 #include "node/control/acme/protocol.h"
+#include "node/control/acme/renewal.h"
 
 #include <pthread.h>
 
@@ -22,7 +26,9 @@ enum {
     ORDER_RETRY_MAX_MS = 6 * 3600 * 1000,
     ACCOUNT_RETRY_MS = 10 * 1000,
     ACCOUNT_RETRY_MAX_MS = 15 * 60 * 1000,
+    HOLD_MIN_MS = 10 * 1000,
     RESUMES_MAX = 8,
+    MISSES_MAX = 3, /* attempts that end in 404, after which an order counts as gone */
     WRITE_RETRY_MS = 10 * 1000,
 };
 
@@ -34,8 +40,11 @@ struct acme_job {
     struct acme_session *session;
     json_t *record;
     char *record_id;
-    char *route_id;   /* NULL for the account */
-    char *namespace_; /* "" for the account */
+    char *route_id;        /* NULL unless it is an order */
+    char *namespace_;      /* "" for the account, NULL for renewal checks */
+    bool is_exempt;        /* from the quota */
+    uint64_t renew_ms;     /* when the certificate became due */
+    uint64_t not_after_ms; /* when it expires; 0 without one */
     char config_digest[ACME_DIGEST_SIZE];
     job_step next; /* NULL: the job is over */
     bool writing;
@@ -49,7 +58,9 @@ struct acme_job {
 static void *thread_main(void *arg)
 {
     struct acme_job *job = arg;
-    (void)job->work(job->session, job->record); /* the session has the failure */
+    if (!job->work(job->session, job->record) && job->route_id != NULL) {
+        protocol_diagnose(job->session);
+    }
     job->work_done = true;
     return NULL;
 }
@@ -145,13 +156,17 @@ static void suspend_account(const struct acme_job *job, json_t *account)
     set_retry(job, account, backoff(first_ms, failures_of(job, account), ACCOUNT_RETRY_MAX_MS));
 }
 
+static bool affects_all_orders(enum acme_failure failure)
+{
+    return failure == ACME_UNAVAILABLE || failure == ACME_UNREACHABLE;
+}
+
 static void save_result(struct acme_job *job)
 {
     json_t *changes = json_object();
     const json_t *current = acme_account(job->acme);
-    enum acme_failure failure = job->session->failure;
     /* Another job may already have recorded a longer Retry-After. */
-    if (job->route_id != NULL && (failure == ACME_UNAVAILABLE || failure == ACME_UNREACHABLE) &&
+    if (job->route_id != NULL && affects_all_orders(job->session->failure) &&
         acme_retry_time(job->acme, current) <= time_wall_ms() + job->session->retry_after_ms) {
         json_t *account = json_deep_copy(current);
         suspend_account(job, account);
@@ -162,8 +177,23 @@ static void save_result(struct acme_job *job)
 
 /* ---- the account ---- */
 
+static void register_account(struct acme_job *job);
+
+static void save_next_key(struct acme_job *job)
+{
+    save(job, json_object(), register_account);
+}
+
 static void finish_account(struct acme_job *job)
 {
+    if (job->session->failure == ACME_ACCOUNT_REFUSED && field_exists(job->record, "url") &&
+        !field_exists(job->record, "nextKey") &&
+        json_object_set_new(job->record, "nextKey", jose_generate_key()) == 0) {
+        log_warn("the CA refuses the ACME account; registering a new one",
+                 "account=%s reason=\"%s\"", field_text(job->record, "url"), job->session->error);
+        job->next = save_next_key;
+        return;
+    }
     if (job->session->failure == ACME_OK) {
         field_set_text(job->record, "registered", job->config_digest);
         (void)json_object_del(job->record, "retry");
@@ -194,38 +224,94 @@ static void begin_account(struct acme_job *job)
 
 /* ---- an order ---- */
 
-static void fail_order(struct acme_job *job)
+/* Shortens a delay so that further attempts fit in before a certificate expires. */
+static uint64_t fit_before(uint64_t delay_ms, uint64_t not_after_ms, uint64_t min_ms)
+{
+    uint64_t now_ms = time_wall_ms();
+    uint64_t max_ms = not_after_ms > now_ms ? (not_after_ms - now_ms) / 4 : UINT64_MAX;
+    max_ms = MAX(max_ms, min_ms);
+    return MIN(delay_ms, max_ms);
+}
+
+static bool can_resume(const struct acme_job *job, uint64_t failures)
 {
     enum acme_failure failure = job->session->failure;
-    uint64_t failures = failures_of(job, job->record);
-    uint64_t delay_ms =
-        backoff(retry_interval(job), failures > 0 ? failures - 1 : 0, ORDER_RETRY_MAX_MS);
-    log_warn("ACME order failed", "route=%s host=%s reason=\"%s\"", job->route_id,
-             field_text(job->record, "host"), job->session->error);
-    job->acme->failed++;
-    if (failure == ACME_UNVALIDATED &&
-        job->session->config->challenge == SKEIN__ACME__CHALLENGE__Auto) {
-        bool was_http = field_is(job->record, "type", ACME_HTTP_01);
-        field_set_text(job->record, "type", was_http ? ACME_TLS_ALPN_01 : ACME_HTTP_01);
-        delay_ms = failures == 0 ? 0 : delay_ms;
+    json_t *order = json_object_get(job->record, "order");
+    uint64_t misses = failure == ACME_MISSING ? field_number(order, "misses") + 1 : 0;
+    field_set_number(order, "misses", misses);
+    return failure != ACME_REJECTED && failure != ACME_UNVALIDATED && misses < MISSES_MAX &&
+           (failures + 1) % RESUMES_MAX != 0;
+}
+
+/* Adds earlier validation errors to the message. They are often the cause of the later error. */
+static void add_validation_errors(json_t *retry, json_t *validation)
+{
+    const char *type;
+    json_t *error;
+    json_object_foreach(validation, type, error)
+    {
+        const char *text = field_text(validation, type);
+        if (strstr(field_text(retry, "error"), text) == NULL) {
+            (void)json_object_set_new(
+                retry, "error", json_sprintf("%s; earlier, %s", field_text(retry, "error"), text));
+        }
     }
-    if (failure == ACME_REJECTED || failure == ACME_UNVALIDATED ||
-        (failures + 1) % RESUMES_MAX == 0) {
+    (void)json_object_set_new(retry, "validation", validation);
+}
+
+static void fail_order(struct acme_job *job)
+{
+    const struct acme_session *session = job->session;
+    uint64_t failures = failures_of(job, job->record), first_ms = retry_interval(job);
+    uint64_t delay_ms = backoff(first_ms, failures > 0 ? failures - 1 : 0, ORDER_RETRY_MAX_MS);
+    delay_ms = fit_before(delay_ms, job->not_after_ms, first_ms);
+    log_warn("ACME order failed", "route=%s host=%s reason=\"%s\"", job->route_id,
+             field_text(job->record, "host"), session->error);
+    job->acme->failed++;
+    const json_t *earlier = json_object_get(json_object_get(job->record, "retry"), "validation");
+    json_t *validation =
+        failures > 0 && json_is_object(earlier) ? json_deep_copy(earlier) : json_object();
+    if (session->failure == ACME_UNVALIDATED) {
+        const char *type = field_text(job->record, "type");
+        bool is_first = json_object_size(validation) == 0;
+        field_set_text(validation, type, session->error);
+        if (session->config->challenge == SKEIN__ACME__CHALLENGE__Auto) {
+            field_set_text(job->record, "type", protocol_other_challenge(type));
+            delay_ms = is_first ? 0 : delay_ms;
+        }
+    } else if (affects_all_orders(session->failure) && failures == 0) {
+        delay_ms = 0; /* the host waits for the account instead */
+    }
+    if (!can_resume(job, failures)) {
         (void)json_object_del(job->record, "order");
         (void)json_object_del(job->record, "challenge");
     }
     set_retry(job, job->record, delay_ms);
+    add_validation_errors(json_object_get(job->record, "retry"), validation);
     job->next = save_result;
 }
 
+/* Renewals are exempt from the quota, so a CA that declares each new certificate due must not cause
+ * a loop. The hold after an order doubles for as long as that goes on. */
 static void finish_order(struct acme_job *job)
 {
     log_info("ACME certificate issued", "route=%s host=%s", job->route_id,
              field_text(job->record, "host"));
     job->acme->issued++;
+    const json_t *order = json_object_get(job->record, "order");
+    const json_t *previous = json_object_get(job->record, "issued");
+    bool is_rapid = job->renew_ms != 0 && job->renew_ms <= field_number(previous, "holdUntil");
+    uint64_t rapid = is_rapid ? field_number(previous, "rapid") + 1 : 0;
+    uint64_t hold_ms =
+        fit_before(backoff(retry_interval(job), rapid, UINT64_MAX), field_number(order, "notAfter"),
+                   MIN(retry_interval(job), (uint64_t)HOLD_MIN_MS));
+    json_t *issued = json_pack("{s:s}", "fingerprint", field_text(order, "fingerprint"));
+    field_set_number(issued, "holdUntil", time_wall_ms() + hold_ms);
+    field_set_number(issued, "rapid", rapid);
+    (void)json_object_set_new(job->record, "issued", issued);
     (void)json_object_del(job->record, "order");
     (void)json_object_del(job->record, "challenge");
-    set_retry(job, job->record, retry_interval(job)); /* in case it is due again at once */
+    set_retry(job, job->record, hold_ms);
     job->next = save_result;
 }
 
@@ -295,18 +381,72 @@ static void begin_order(struct acme_job *job)
     (void)json_object_del(job->record, "order");
     (void)json_object_del(job->record, "challenge");
     json_t *changes = json_object();
-    acme_quota_charge(job->acme, job->namespace_, changes);
+    if (!job->is_exempt) {
+        acme_quota_charge(job->acme, job->namespace_, changes);
+    }
     save(job, changes, prepare_order);
+}
+
+/* ---- renewal information ---- */
+
+static void save_windows(struct acme_job *job)
+{
+    await_write(job, records_write(&job->acme->records, json_incref(job->record), on_written, job),
+                NULL);
+}
+
+static void finish_renewal_check(struct acme_job *job)
+{
+    if (!job->work_done) { /* the thread did not start */
+        (void)json_object_clear(job->record);
+    }
+    renewal_queue_finish(job->acme, job->session, job->record);
+    job->next = json_object_size(job->record) > 0 ? save_windows : NULL;
+}
+
+static void begin_renewal_check(struct acme_job *job)
+{
+    start_work(job, renewal_fetch, finish_renewal_check);
 }
 
 /* ---- life cycle ---- */
 
-struct acme_job *acme_job_new(struct acme *acme, const struct acme_target *target)
+static struct acme_job *allocate_job(struct acme *acme)
 {
     struct acme_job *job = mem_new(sizeof(*job));
     job->acme = acme;
     job->session = session_new(acme->config, acme_account(acme));
     memcpy(job->config_digest, acme->config_digest, ACME_DIGEST_SIZE);
+    return job;
+}
+
+struct acme_job *acme_job_new_renewal_check(struct acme *acme, json_t *batch)
+{
+    struct acme_job *job = allocate_job(acme);
+    job->record_id = mem_strdup("renewal");
+    job->record = batch;
+    job->next = begin_renewal_check;
+    return job;
+}
+
+static void describe_predecessor(struct acme_job *job, const struct acme_target *target)
+{
+    job->is_exempt = target->is_exempt;
+    job->renew_ms = target->renew_ms;
+    job->not_after_ms = target->not_after_ms;
+    char *identifier = target->chain != NULL ? acme_chain_identifier(target->chain) : NULL;
+    field_set_text(job->record, "replaces", identifier != NULL ? identifier : "");
+    mem_free(identifier);
+    /* A certificate from version 0.2 stays exempt when the first attempt fails. */
+    if (!field_exists(job->record, "issued") && !target->resumes && target->is_exempt) {
+        (void)json_object_set_new(job->record, "issued",
+                                  json_pack("{s:s}", "fingerprint", target->fingerprint));
+    }
+}
+
+struct acme_job *acme_job_new(struct acme *acme, const struct acme_target *target)
+{
+    struct acme_job *job = allocate_job(acme);
     job->record_id = mem_strdup(target != NULL ? target->record_id : acme->account_id);
     job->namespace_ = mem_strdup(target != NULL ? target->namespace_ : "");
     if (target == NULL) {
@@ -318,6 +458,7 @@ struct acme_job *acme_job_new(struct acme *acme, const struct acme_target *targe
     job->record = target->record != NULL ? json_deep_copy(target->record)
                                          : json_pack("{s:s,s:s}", "namespace", target->namespace_,
                                                      "host", target->host);
+    describe_predecessor(job, target);
     job->next = target->resumes ? prepare_order : begin_order;
     return job;
 }
@@ -375,7 +516,7 @@ void acme_job_free(struct acme_job *job)
 
 bool acme_is_busy(const struct acme *acme, const char *namespace_)
 {
-    for (size_t i = 0; i < ACME_JOBS_MAX; i++) {
+    for (size_t i = 0; i < ACME_ORDERS_MAX; i++) {
         if (acme->jobs[i] != NULL && strcmp(acme->jobs[i]->namespace_, namespace_) == 0) {
             return true;
         }

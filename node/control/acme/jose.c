@@ -7,7 +7,6 @@
 #include "node/base/mem.h"
 #include "node/control/acme/fields.h"
 #include "node/tls/crypto.h"
-#include "proto/scalar.h"
 
 #include <openssl/core_names.h>
 #include <openssl/ec.h>
@@ -160,17 +159,17 @@ json_t *jose_sign(const json_t *key, json_t *header, const json_t *payload)
 
 json_t *jose_sign_hmac(const char *secret, json_t *header, const json_t *payload)
 {
-    uint8_t *key = NULL, mac[SHA256_BYTES];
-    size_t len = 0;
-    /* Settings accept this key with any padding, so the strict decoder would refuse stored ones. */
-    if (header == NULL || base64_decode(secret, strcspn(secret, "="), &key, &len) != RC_OK) {
-        json_decref(header);
-        return NULL;
-    }
+    /* Settings accept padding and stray bits. Zero digits complete the last group instead. */
+    size_t digits = strcspn(secret, "="), padded = (digits + 3) / 4 * 4, len = 0;
+    char *text = mem_printf("%.*sAAA", (int)digits, secret);
+    uint8_t *key = mem_new(padded + 1), mac[SHA256_BYTES];
+    bool ok = header != NULL && base64url_decode(text, padded, key, padded, &len);
     char *input = signing_input(header, payload);
-    crypto_hmac(key, len, input, strlen(input), mac);
-    json_t *jws = flatten(input, mac, sizeof(mac));
-    mem_wipe(key, len);
+    crypto_hmac(key, digits * 3 / 4, input, strlen(input), mac);
+    json_t *jws = ok ? flatten(input, mac, sizeof(mac)) : NULL;
+    mem_wipe(text, digits);
+    mem_wipe(key, padded);
+    mem_free(text);
     mem_free(key);
     mem_free(input);
     return jws;

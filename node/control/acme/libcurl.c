@@ -17,6 +17,7 @@ static const struct {
     {"curl_easy_reset", offsetof(struct libcurl, easy_reset)},
     {"curl_easy_setopt", offsetof(struct libcurl, easy_setopt)},
     {"curl_easy_strerror", offsetof(struct libcurl, easy_strerror)},
+    {"curl_getdate", offsetof(struct libcurl, getdate)},
     {"curl_multi_add_handle", offsetof(struct libcurl, multi_add_handle)},
     {"curl_multi_cleanup", offsetof(struct libcurl, multi_cleanup)},
     {"curl_multi_info_read", offsetof(struct libcurl, multi_info_read)},

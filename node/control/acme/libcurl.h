@@ -18,6 +18,7 @@ struct libcurl {
     __typeof__(curl_easy_reset) *easy_reset;
     __typeof__(curl_easy_setopt) *easy_setopt;
     __typeof__(curl_easy_strerror) *easy_strerror;
+    __typeof__(curl_getdate) *getdate;
     __typeof__(curl_multi_add_handle) *multi_add_handle;
     __typeof__(curl_multi_cleanup) *multi_cleanup;
     __typeof__(curl_multi_info_read) *multi_info_read;

@@ -4,12 +4,14 @@
 #include "node/base/timesrc.h"
 #include "node/control/acme/acme_int.h"
 #include "node/control/acme/eligibility.h"
+#include "node/control/acme/renewal.h"
 #include "node/control/cluster/facts.h"
 #include "node/control/status/status.h"
 #include "node/tls/crypto.h"
 #include "proto/validate.h"
 
 enum { ORDER_COST = 1000, DEFAULT_ORDERS = 30, DEFAULT_WINDOW_MS = 3 * 3600 * 1000 };
+enum { EXPIRED_ATTEMPTS = 3 /* later attempts for an expired certificate use the quota */ };
 
 void acme_digest(const void *bytes, size_t len, char out[ACME_DIGEST_SIZE])
 {
@@ -55,9 +57,27 @@ static void inspect_certificate(const struct acme *acme, struct acme_target *tar
     }
     target->not_after_ms = (uint64_t)view.info->not_after * 1000;
     if (strcmp(issuer, acme->config->directory) == 0) {
-        uint64_t lifetime_ms = (uint64_t)(view.info->not_after - view.info->not_before) * 1000;
-        target->renew_ms = target->not_after_ms - lifetime_ms / 3;
+        const json_t *renewal = json_object_get(acme->records.by_id, target->renewal_id);
+        target->chain = ((const Skein__CertificateSpec *)object->message->spec)->chain;
+        target->fingerprint = view.info->fingerprint;
+        target->renewal = field_is(renewal, "certificate", target->fingerprint) ? renewal : NULL;
+        target->renew_ms = renewal_time(view.info, target->renewal);
     }
+}
+
+/* The quota limits new hosts, and the backoff limits renewals. A tenant can upload a Certificate
+ * with the annotation, so only the certificate that the record names makes an order a renewal. */
+static bool is_renewal(const struct acme_target *target, uint64_t now_ms)
+{
+    const json_t *issued = json_object_get(target->record, "issued");
+    const json_t *retry = json_object_get(target->record, "retry");
+    if (target->fingerprint == NULL ||
+        (now_ms >= target->not_after_ms && field_number(retry, "failures") >= EXPIRED_ATTEMPTS)) {
+        return false;
+    }
+    /* Version 0.2 left only a `retry` without an error after a successful order. */
+    return issued != NULL ? field_is(issued, "fingerprint", target->fingerprint)
+                          : retry != NULL && !field_exists(retry, "error");
 }
 
 void acme_target_of(const struct acme *acme, const char *route_id, struct acme_target *ret_target)
@@ -74,12 +94,17 @@ void acme_target_of(const struct acme *acme, const char *route_id, struct acme_t
         return;
     }
     (void)snprintf(target->record_id, ACME_ID_SIZE, "host/%s/%s", target->namespace_, target->host);
+    (void)snprintf(target->renewal_id, ACME_ID_SIZE, "renewal/%s/%s", target->namespace_,
+                   target->host);
     acme_certificate_id(target->namespace_, target->host, target->certificate_id);
     target->record = json_object_get(acme->records.by_id, target->record_id);
     const json_t *order = json_object_get(target->record, "order");
-    target->resumes =
-        order != NULL && field_is(order, "account", field_text(acme_account(acme), "url"));
+    uint64_t now_ms = time_wall_ms();
+    target->resumes = order != NULL &&
+                      field_is(order, "account", field_text(acme_account(acme), "url")) &&
+                      (!field_exists(order, "expires") || now_ms < field_number(order, "expires"));
     inspect_certificate(acme, target);
+    target->is_exempt = target->resumes || is_renewal(target, now_ms);
 }
 
 static bool can_lead(const struct gossip *core, const struct gossip_member *member)
@@ -123,7 +148,10 @@ uint64_t acme_retry_time(const struct acme *acme, const json_t *record)
     }
     uint64_t backoff_ms =
         field_is(retry, "config", acme->config_digest) ? field_number(retry, "at") : 0;
-    return MAX(backoff_ms, field_number(retry, "retryAfter"));
+    /* Version 0.2 also stored the Retry-After of successful responses. */
+    static const char refusal[] = "the CA responded with ";
+    bool binds = strncmp(field_text(retry, "error"), refusal, strlen(refusal)) == 0;
+    return binds ? MAX(backoff_ms, field_number(retry, "retryAfter")) : backoff_ms;
 }
 
 /* ---- the quota: a token bucket per namespace ---- */

@@ -1,15 +1,27 @@
 /*
- * The steps of RFC 8555 section 7; see the header.
+ * Places an order, has its host validated, and downloads the certificate (RFC 8555 section 7.4).
  */
 #include "node/control/acme/protocol.h"
 
 #include "node/base/base64url.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
+#include "node/control/acme/chain.h"
 #include "node/control/acme/jose.h"
 #include "node/tls/tls_cert.h"
+#include "proto/scalar.h"
 
-enum { TOKEN_MAX = 256, POLL_FIRST_MS = 100, POLL_MAX_MS = 5000, POLL_TOTAL_MS = 120000 };
+enum {
+    TOKEN_MAX = 256,
+    AUTHORIZATIONS_MAX = 8,
+    POLL_FIRST_MS = 100,
+    POLL_MAX_MS = 5000,
+    POLL_TOTAL_MS = 120000,
+    REPLICA_LAG_MS = 10000,
+    CA_RETRIES_MS = 15000,    /* for a CA that reports an error and keeps validating */
+    LOST_RESPONSE_MS = 45000, /* step-ca needs up to 30 s to record a failed validation */
+    CLOCK_SKEW_S = 60,
+};
 
 static void free_secret(char *text)
 {
@@ -17,80 +29,81 @@ static void free_secret(char *text)
     mem_free(text);
 }
 
-/* ---- the account ---- */
-
-static json_t *contact_of(const Skein__Acme *config)
+const char *protocol_other_challenge(const char *type)
 {
-    return config->email != NULL ? json_pack("{s:[s+]}", "contact", "mailto:", config->email)
-                                 : json_pack("{s:[]}", "contact");
+    return strcmp(type, ACME_HTTP_01) == 0 ? ACME_TLS_ALPN_01 : ACME_HTTP_01;
 }
 
-static json_t *sign_binding(const Skein__AcmeEab *eab, const json_t *account, const char *url)
+/* Waits before the next poll. Retry-After is limited, since some CAs send a day with resources
+ * that are ready within seconds. */
+static bool pause_poll(struct acme_session *session, uint64_t *interval_ms)
 {
-    json_t *header = json_pack("{s:s,s:s,s:s}", "alg", "HS256", "kid", eab->key_id, "url", url);
-    json_t *public_key = jose_public_key(json_object_get(account, "key"));
-    json_t *binding = jose_sign_hmac(eab->hmac_key, header, public_key);
-    json_decref(public_key);
-    return binding;
+    uint64_t wait_ms = MAX(*interval_ms, session->poll_after_ms);
+    *interval_ms = MIN(*interval_ms * 2 + POLL_FIRST_MS, (uint64_t)POLL_MAX_MS);
+    return session_pause(session, MIN(wait_ms, (uint64_t)POLL_MAX_MS));
 }
 
-static bool create_account(struct acme_session *session, json_t *account)
+/* Sends a request to a URL that the CA has named. A 404 may come from a replica that lags. */
+static bool post_known(struct acme_session *session, const char *url, json_t *payload)
 {
-    const char *url = field_text(session->directory, "newAccount");
-    const json_t *meta = json_object_get(session->directory, "meta");
-    const Skein__AcmeEab *eab = session->config->eab;
-    if (eab == NULL && json_is_true(json_object_get(meta, "externalAccountRequired"))) {
-        return session_fail(session, ACME_REJECTED,
-                            "the CA requires external account binding; set Settings.acme.eab");
-    }
-    if (eab != NULL && eab->hmac_key == NULL) {
-        return session_fail(session, ACME_REJECTED,
-                            "Settings.acme.eab.hmacKey is missing; exports omit secrets");
-    }
-    json_t *payload = contact_of(session->config);
-    (void)json_object_set_new(payload, "termsOfServiceAgreed", json_true());
-    if (eab != NULL && json_object_set_new(payload, "externalAccountBinding",
-                                           sign_binding(eab, account, url)) != 0) {
-        json_decref(payload);
-        return session_fail(session, ACME_REJECTED, "cannot sign with Settings.acme.eab.hmacKey");
-    }
-    if (!session_post(session, url, payload)) {
-        return false;
-    }
-    if (session->location[0] != '\0') {
-        field_set_text(account, "url", session->location);
-    }
-    return field_exists(account, "url") ||
-           session_fail(session, ACME_REJECTED, "the CA sent no account URL");
+    char *target = mem_strdup(url);
+    uint64_t deadline_ms = time_mono_ms() + REPLICA_LAG_MS, interval_ms = POLL_FIRST_MS;
+    bool ok;
+    do {
+        ok = session_post(session, target, json_incref(payload));
+    } while (session->failure == ACME_MISSING && time_mono_ms() < deadline_ms &&
+             pause_poll(session, &interval_ms));
+    mem_free(target);
+    json_decref(payload);
+    return ok;
 }
 
-bool protocol_register(struct acme_session *session, json_t *account)
+/* Fetches an order or an authorization. A maintenance page with status 200 ends neither. */
+static bool fetch_resource(struct acme_session *session, const char *url)
 {
-    if (!session_open(session)) {
-        return false;
-    }
-    if (field_exists(account, "url")) {
-        if (session_post(session, field_text(account, "url"), contact_of(session->config))) {
-            return true;
-        }
-        const char *type = session_problem_type(session->json);
-        if (strcmp(type, "accountDoesNotExist") != 0 && strcmp(type, "malformed") != 0) {
-            return false;
-        }
-        /* If the CA knows the key after all, it responds with the same account. */
-        (void)json_object_del(account, "url");
-    }
-    return create_account(session, account);
+    return post_known(session, url, NULL) &&
+           (!field_is(session->json, "status", "") ||
+            session_fail(session, ACME_DEFERRED, "the CA's response is not an ACME resource"));
 }
 
 /* ---- before validation ---- */
 
+static bool post_order(struct acme_session *session, const char *host, const char *replaces)
+{
+    return session_post(session, field_text(session->directory, "newOrder"),
+                        json_pack("{s:[{s:s,s:s}],s:s*}", "identifiers", "type", "dns", "value",
+                                  host, "replaces", replaces));
+}
+
+/* CAs refuse `replaces` with alreadyReplaced, unauthorized, malformed, 404 or 500, for example if
+ * another account ordered that certificate. The renewal must not depend on it. */
+static bool place_order(struct acme_session *session, const json_t *record)
+{
+    const char *host = field_text(record, "host"), *replaces = field_text(record, "replaces");
+    if (replaces[0] != '\0' && session_has_renewal_info(session)) {
+        if (post_order(session, host, replaces)) {
+            return true;
+        }
+        if (session->failure != ACME_REJECTED && session->status != 404 && session->status != 409 &&
+            session->status != 500) {
+            return false;
+        }
+    }
+    bool ok = post_order(session, host, NULL);
+    if (session->status == 500) {
+        session->failure = ACME_UNAVAILABLE; /* the CA has not contacted the host yet */
+    }
+    return ok;
+}
+
 static bool create_order(struct acme_session *session, json_t *record)
 {
     const char *host = field_text(record, "host");
-    if (!session_post(session, field_text(session->directory, "newOrder"),
-                      json_pack("{s:[{s:s,s:s}]}", "identifiers", "type", "dns", "value", host))) {
+    if (!place_order(session, record)) {
         return false;
+    }
+    if (session->location[0] == '\0') {
+        return session_fail(session, ACME_REJECTED, "the CA sent no valid order URL");
     }
     struct err_info err = {0};
     struct tls_request request;
@@ -98,10 +111,14 @@ static bool create_order(struct acme_session *session, json_t *record)
         return session_fail(session, ACME_REJECTED, "%s", err.text);
     }
     char *csr = base64url_encode(request.der, request.der_len);
-    (void)json_object_set_new(record, "order",
-                              json_pack("{s:s,s:s,s:s,s:s}", "url", session->location, "account",
-                                        field_text(session->account, "url"), "key", request.key,
-                                        "csr", csr));
+    json_t *order = json_pack("{s:s,s:s,s:s,s:s}", "url", session->location, "account",
+                              field_text(session->account, "url"), "key", request.key, "csr", csr);
+    uint64_t expires_ms = 0;
+    if (wall_parse(field_text(session->json, "expires"), &expires_ms, &err) == RC_OK &&
+        expires_ms > time_wall_ms()) {
+        field_set_number(order, "expires", expires_ms);
+    }
+    (void)json_object_set_new(record, "order", order);
     mem_free(csr);
     mem_free(request.der);
     free_secret(request.key);
@@ -145,23 +162,71 @@ static bool add_challenge(struct acme_session *session, json_t *record, const ch
     return true;
 }
 
-/* Checks the authorization in the last response. */
-static bool check_authorized(struct acme_session *session, const char *type)
+static bool has_problem(const json_t *challenge)
 {
-    if (field_is(session->json, "status", "valid")) {
-        return true;
+    return json_object_size(json_object_get(challenge, "error")) > 0;
+}
+
+/* Reports the authorization in the last response. The CA may have reused one that failed for
+ * another type of challenge. */
+static bool fail_validation(struct acme_session *session, const char *type)
+{
+    const json_t *challenge = find_challenge(session->json, type);
+    if (challenge == NULL) {
+        challenge = find_challenge(session->json, protocol_other_challenge(type));
     }
-    const json_t *problem = json_object_get(find_challenge(session->json, type), "error");
-    return session_fail(session, ACME_UNVALIDATED, "%s validation failed: %s", type,
-                        problem != NULL ? field_text(problem, "detail")
-                                        : field_text(session->json, "status"));
+    char text[ACME_ERROR_SIZE];
+    if (has_problem(challenge)) {
+        return session_fail(session, ACME_UNVALIDATED, "%s validation failed: %s",
+                            field_text(challenge, "type"),
+                            session_problem_text(json_object_get(challenge, "error"), text));
+    }
+    return session_fail(session, ACME_UNVALIDATED,
+                        "%s validation failed: the CA gave no reason (authorization: %.20s)", type,
+                        field_text(session->json, "status"));
+}
+
+/* Prepares a response to a challenge of the pending authorization in the last response. */
+static bool accept_challenge(struct acme_session *session, json_t *record)
+{
+    const char *other = protocol_other_challenge(field_text(record, "type"));
+    if (session->config->challenge == SKEIN__ACME__CHALLENGE__Auto &&
+        find_challenge(session->json, field_text(record, "type")) == NULL &&
+        find_challenge(session->json, other) != NULL) {
+        field_set_text(record, "type", other);
+    }
+    const char *type = field_text(record, "type");
+    const json_t *offer = find_challenge(session->json, type);
+    if (offer == NULL) {
+        return session_fail(session, ACME_UNVALIDATED, "the CA does not offer %s", type);
+    }
+    return add_challenge(session, record, field_text(offer, "token"));
+}
+
+/* Finds the first authorization that is not valid yet. */
+static bool prepare_authorization(struct acme_session *session, json_t *record, const json_t *urls)
+{
+    json_t *order = json_object_get(record, "order");
+    for (size_t i = 0; i < json_array_size(urls) && i < AUTHORIZATIONS_MAX; i++) {
+        (void)json_object_set(order, "authorization", json_array_get(urls, i));
+        if (!fetch_resource(session, field_text(order, "authorization"))) {
+            return false;
+        }
+        if (field_is(session->json, "status", "pending")) {
+            return accept_challenge(session, record);
+        }
+        if (!field_is(session->json, "status", "valid")) {
+            return fail_validation(session, field_text(record, "type"));
+        }
+    }
+    return true;
 }
 
 bool protocol_prepare(struct acme_session *session, json_t *record)
 {
-    json_t *order = json_object_get(record, "order");
+    const json_t *order = json_object_get(record, "order");
     if (!session_open(session) ||
-        !(order != NULL ? session_post(session, field_text(order, "url"), NULL)
+        !(order != NULL ? fetch_resource(session, field_text(order, "url"))
                         : create_order(session, record))) {
         return false;
     }
@@ -170,106 +235,178 @@ bool protocol_prepare(struct acme_session *session, json_t *record)
         !field_is(session->json, "status", "invalid")) {
         return true;
     }
-    order = json_object_get(record, "order");
-    (void)json_object_set(order, "authorization",
-                          json_array_get(json_object_get(session->json, "authorizations"), 0));
-    if (!session_post(session, field_text(order, "authorization"), NULL)) {
+    json_t *urls = json_incref(json_object_get(session->json, "authorizations"));
+    bool ok = prepare_authorization(session, record, urls);
+    json_decref(urls);
+    return ok;
+}
+
+/* ---- validation ---- */
+
+/* A validation without a result is resumed once. After that it counts as failed, so that Auto
+ * tries the other type. */
+static bool stall(struct acme_session *session, json_t *order, const char *type, const char *cause)
+{
+    enum acme_failure failure = field_exists(order, "stalled") ? ACME_UNVALIDATED : ACME_DEFERRED;
+    field_set_number(order, "stalled", 1);
+    return session_fail(session, failure, "%s validation has no result: %s", type, cause);
+}
+
+/* Polls the authorization. `lost` is the failure of the request that started the validation. */
+static bool await_validation(struct acme_session *session, json_t *order, const char *type,
+                             const struct acme_error *lost, uint64_t started_ms)
+{
+    uint64_t interval_ms = 0, problem_ms = 0;
+    while (pause_poll(session, &interval_ms) &&
+           fetch_resource(session, field_text(order, "authorization"))) {
+        if (field_is(session->json, "status", "valid")) {
+            return true;
+        }
+        const json_t *challenge = find_challenge(session->json, type);
+        bool is_pending = field_is(challenge, "status", "pending");
+        uint64_t now_ms = time_mono_ms();
+        problem_ms = problem_ms == 0 && has_problem(challenge) ? now_ms : problem_ms;
+        /* step-ca leaves the authorization pending, and the challenge too unless the host sent a
+         * wrong response. A CA that retries by itself says `processing` (RFC 8555 section 8.2). */
+        if ((!field_is(session->json, "status", "pending") &&
+             !field_is(session->json, "status", "processing")) ||
+            field_is(challenge, "status", "invalid") ||
+            (has_problem(challenge) && (is_pending || now_ms >= problem_ms + CA_RETRIES_MS))) {
+            return fail_validation(session, type);
+        }
+        if (is_pending && lost->failure == ACME_REJECTED) {
+            return session_restore_error(session, lost);
+        }
+        if (is_pending && lost->failure != ACME_OK && now_ms >= started_ms + LOST_RESPONSE_MS) {
+            return stall(session, order, type, lost->text);
+        }
+        if (now_ms >= started_ms + POLL_TOTAL_MS) {
+            return stall(session, order, type, "the CA is still processing it");
+        }
+    }
+    return false;
+}
+
+static bool validate(struct acme_session *session, json_t *order, const char *type)
+{
+    if (!fetch_resource(session, field_text(order, "authorization"))) {
         return false;
     }
-    const char *type = field_text(record, "type");
-    if (!field_is(session->json, "status", "pending")) {
-        return check_authorized(session, type);
-    }
     const json_t *offer = find_challenge(session->json, type);
-    if (offer == NULL) {
-        return session_fail(session, ACME_UNVALIDATED, "the CA does not offer %s", type);
-    }
-    return add_challenge(session, record, field_text(offer, "token"));
-}
-
-/* ---- validation and issuance ---- */
-
-static bool is_in_progress(const json_t *resource)
-{
-    return field_is(resource, "status", "pending") || field_is(resource, "status", "processing");
-}
-
-/* Fetches a resource at least once, and until the CA has finished working on it. */
-static bool poll_resource(struct acme_session *session, const char *url)
-{
-    uint64_t deadline_ms = time_mono_ms() + POLL_TOTAL_MS;
-    uint64_t interval_ms = 0;
-    do {
-        uint64_t wait_ms =
-            MAX(interval_ms, is_in_progress(session->json) ? session->retry_after_ms : 0);
-        if (time_mono_ms() + wait_ms > deadline_ms) {
-            return session_fail(session, ACME_DEFERRED, "the CA is still processing the order");
-        }
-        if (!session_pause(session, wait_ms) || !session_post(session, url, NULL)) {
+    uint64_t started_ms = time_mono_ms();
+    struct acme_error lost = {0};
+    if (field_is(session->json, "status", "pending") && field_is(offer, "status", "pending") &&
+        !post_known(session, field_text(offer, "url"), json_object())) {
+        if (session->retry_after_ms > 0 || session->status == 429 ||
+            session->failure == ACME_MISSING) {
             return false;
         }
-        interval_ms = MIN(interval_ms * 2 + POLL_FIRST_MS, (uint64_t)POLL_MAX_MS);
-    } while (is_in_progress(session->json));
-    return true;
+        /* The CA may be validating anyway. step-ca does so within this request, for longer than
+         * its own server waits, and another node may have sent the same request before. */
+        session_save_error(session, &lost);
+    }
+    session->poll_after_ms = 0; /* the result may be there already */
+    return await_validation(session, order, type, &lost, started_ms);
 }
 
-static bool validate(struct acme_session *session, const char *url, const char *type)
+/* ---- issuance ---- */
+
+static bool is_in_progress(const json_t *order)
 {
-    if (!session_post(session, url, NULL)) {
-        return false;
+    return field_is(order, "status", "pending") || field_is(order, "status", "ready") ||
+           field_is(order, "status", "processing") ||
+           (field_is(order, "status", "valid") && field_is(order, "certificate", ""));
+}
+
+/* Finalizes the order when it is ready, and polls until the last response is its final state. A
+ * replica may still report `ready` after the CA has accepted the request. */
+static bool finalize(struct acme_session *session, const json_t *order)
+{
+    const char *url = field_text(order, "url");
+    uint64_t deadline_ms = time_mono_ms() + POLL_TOTAL_MS, interval_ms = 0;
+    bool is_accepted = false;
+    while (fetch_resource(session, url)) {
+        if (!is_accepted && field_is(session->json, "status", "ready")) {
+            is_accepted = post_known(session, field_text(session->json, "finalize"),
+                                     json_pack("{s:s}", "csr", field_text(order, "csr")));
+            /* orderNotReady: an earlier request has finalized it, or this replica lags. */
+            if (!is_accepted && !session_problem_is(session, "orderNotReady")) {
+                return false;
+            }
+            if (is_accepted && field_is(session->json, "status", "valid") &&
+                !is_in_progress(session->json)) {
+                return true;
+            }
+        } else if (!is_in_progress(session->json)) {
+            return true;
+        }
+        if (time_mono_ms() >= deadline_ms) {
+            return session_fail(session, ACME_DEFERRED, "the CA is still processing the order");
+        }
+        if (!pause_poll(session, &interval_ms)) {
+            return false;
+        }
     }
-    const json_t *offer = find_challenge(session->json, type);
-    if (field_is(offer, "status", "pending") &&
-        !session_post(session, field_text(offer, "url"), json_object())) {
-        return false;
+    return false;
+}
+
+static bool check_validity(struct acme_session *session, const struct tls_cert *cert,
+                           const char *host)
+{
+    const struct tls_cert_info *info = tls_cert_info(cert);
+    int64_t now_s = (int64_t)(time_wall_ms() / 1000);
+    if (!tls_cert_covers(cert, host) || info->not_after <= now_s) {
+        return session_fail(session, ACME_REJECTED,
+                            "the CA sent a certificate that has expired or is for another host");
     }
-    return poll_resource(session, url) && check_authorized(session, type);
+    if (info->not_before > now_s + CLOCK_SKEW_S) {
+        return session_fail(session, ACME_DEFERRED,
+                            "the CA sent a certificate that is not valid yet; check the clocks");
+    }
+    return info->not_before <= now_s ||
+           session_pause(session, (uint64_t)(info->not_before - now_s) * 1000);
 }
 
 /* A chain that clients would refuse must not replace one that works. */
-static bool check_chain(struct acme_session *session, const char *host, const char *key)
+static bool check_chain(struct acme_session *session, json_t *order, const char *host)
 {
-    const struct tls_cert_source source = {.chain = session->body.len > 0 ? session->body.data : "",
-                                           .key = key};
+    char *chain = acme_chain_extract(session->body.len > 0 ? session->body.data : "");
+    if (chain == NULL) {
+        return session_fail(session, ACME_DEFERRED,
+                            "the CA sent an unusable certificate: not a complete PEM chain");
+    }
+    const struct tls_cert_source source = {.chain = chain, .key = field_text(order, "key")};
     struct tls_cert *cert = NULL;
     struct err_info err = {0};
-    if (tls_cert_read(&source, 1, &cert, &err) != RC_OK) {
-        return session_fail(session, ACME_REJECTED, "the CA sent an unusable certificate: %s",
-                            err.text);
+    bool ok = tls_cert_read(&source, 1, &cert, &err) == RC_OK
+                  ? check_validity(session, cert, host)
+                  : session_fail(session, ACME_REJECTED, "the CA sent an unusable certificate: %s",
+                                 err.text);
+    if (ok) {
+        buf_reset(&session->body);
+        (void)buf_puts(&session->body, chain); /* fits: TLS_CERT_PEM_MAX is the lower limit */
+        field_set_text(order, "fingerprint", tls_cert_info(cert)->fingerprint);
+        field_set_number(order, "notAfter", (uint64_t)tls_cert_info(cert)->not_after * 1000);
     }
-    bool usable = tls_cert_covers(cert, host) &&
-                  tls_cert_info(cert)->not_after > (int64_t)(time_wall_ms() / 1000);
     tls_cert_unref(cert);
-    return usable ||
-           session_fail(session, ACME_REJECTED,
-                        "the CA sent a certificate that has expired or is for another host");
+    mem_free(chain);
+    return ok;
 }
 
 bool protocol_complete(struct acme_session *session, json_t *record)
 {
-    const json_t *order = json_object_get(record, "order");
-    const char *url = field_text(order, "url");
-    if (field_exists(record, "challenge") &&
-        !validate(session, field_text(order, "authorization"), field_text(record, "type"))) {
+    json_t *order = json_object_get(record, "order");
+    if ((field_exists(record, "challenge") &&
+         !validate(session, order, field_text(record, "type"))) ||
+        !finalize(session, order)) {
         return false;
-    }
-    if (!poll_resource(session, url)) {
-        return false;
-    }
-    if (field_is(session->json, "status", "ready")) {
-        /* orderNotReady: the node that had this order before has just finalized it. */
-        bool finalized = session_post(session, field_text(session->json, "finalize"),
-                                      json_pack("{s:s}", "csr", field_text(order, "csr"))) ||
-                         strcmp(session_problem_type(session->json), "orderNotReady") == 0;
-        if (!finalized || !poll_resource(session, url)) {
-            return false;
-        }
     }
     if (!field_is(session->json, "status", "valid")) {
+        char text[ACME_ERROR_SIZE];
         return session_fail(session, ACME_REJECTED, "the order has the status '%.20s': %s",
                             field_text(session->json, "status"),
-                            field_text(json_object_get(session->json, "error"), "detail"));
+                            session_problem_text(json_object_get(session->json, "error"), text));
     }
-    return session_post(session, field_text(session->json, "certificate"), NULL) &&
-           check_chain(session, field_text(record, "host"), field_text(order, "key"));
+    return post_known(session, field_text(session->json, "certificate"), NULL) &&
+           check_chain(session, order, field_text(record, "host"));
 }

@@ -12,13 +12,27 @@
 #define ACME_HTTP_01     "http-01"
 #define ACME_TLS_ALPN_01 "tls-alpn-01"
 
-/* Creates or updates the account. `account` is the session's own record. */
+/* ---- account.c ---- */
+
+/* Creates or updates the account. `account` is the session's own record. If the CA refuses its key,
+ * this registers `nextKey`, or fails with ACME_ACCOUNT_REFUSED if there is none. */
 bool protocol_register(struct acme_session *session, json_t *account);
 
-/* Creates or resumes the order of a host record, and adds the challenge if one is needed. */
+/* Call after a step of an order has failed. CAs use the same problem types for a lost account and
+ * for a refused host, so this asks about the account. If it is lost, the failure becomes
+ * ACME_UNAVAILABLE, which leads to a new registration. */
+void protocol_diagnose(struct acme_session *session);
+
+/* ---- protocol.c ---- */
+
+const char *protocol_other_challenge(const char *type);
+
+/* Creates or resumes the order of a host record, and adds the challenge if one is needed. A new
+ * order names the certificate in the member `replaces`, if the CA accepts that. */
 bool protocol_prepare(struct acme_session *session, json_t *record);
 
-/* Has the challenge validated and finalizes the order. The checked chain is then session->body. */
+/* Has the challenge validated and finalizes the order. The checked chain is then session->body,
+ * and the order has its `fingerprint` and `notAfter`. */
 bool protocol_complete(struct acme_session *session, json_t *record);
 
 #endif

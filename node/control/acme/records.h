@@ -1,14 +1,21 @@
 /*
  * The replicated state of ACME: sealed rows that hold JSON objects. Times are Unix milliseconds.
  *
- *   account/DIGEST       key, url, registered (the config that the CA accepted), handovers
+ *   account/DIGEST       key, url, registered (the config that the CA accepted), handovers,
+ *                        nextKey (registered if the CA refuses `key`)
  *   quota/NAMESPACE      used (thousandths of an order), at
- *   host/NAMESPACE/HOST  namespace, host, type (of challenge), unusedSince,
- *                        order {url, account, authorization, key, csr},
- *                        challenge {keyAuthorization, chain, key}
+ *   host/NAMESPACE/HOST  namespace, host, type (of challenge), unusedSince, replaces,
+ *                        order {url, account, authorization, key, csr, expires, stalled, misses},
+ *                        challenge {keyAuthorization, chain, key},
+ *                        issued {fingerprint, holdUntil, rapid (consecutive immediate renewals)}
+ *   renewal/NAMESPACE/HOST  certificate (fingerprint), start, end, explanation, checked, next,
+ *                        config, failures, error
  *
  * Accounts and hosts also have retry {failures, error, at, config, retryAfter, directory}.
  * The backoff `at` holds while `config` is current, and the CA's `retryAfter` while `directory` is.
+ * retry.validation maps challenge types to their last errors.
+ *
+ * Version 0.2 keeps members that it does not know, and ignores records without `host`.
  */
 #ifndef SKEIN_NODE_CONTROL_ACME_RECORDS_H
 #define SKEIN_NODE_CONTROL_ACME_RECORDS_H

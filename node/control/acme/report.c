@@ -39,7 +39,7 @@ static struct progress progress_of(const struct acme *acme, const struct acme_ta
     };
     progress.state = progress.error != NULL ? SKEIN__ROUTE_ACME_STATUS__STATE__Failed
                                             : SKEIN__ROUTE_ACME_STATUS__STATE__Pending;
-    uint64_t wait_ms = target->resumes ? 0 : acme_quota_wait(acme, target->namespace_, now_ms);
+    uint64_t wait_ms = target->is_exempt ? 0 : acme_quota_wait(acme, target->namespace_, now_ms);
     if (wait_ms > 0 && progress.error == NULL) {
         progress.error =
             "the namespace has used its quota of orders (Settings.acme.namespaceOrders)";
@@ -61,6 +61,11 @@ static Skein__Time *time_or_null(uint64_t wall_ms)
     return time;
 }
 
+static char *text_or_null(const json_t *record, const char *name)
+{
+    return field_exists(record, name) ? mem_strdup(field_text(record, name)) : NULL;
+}
+
 static void report_route(const struct acme *acme, const struct object *route)
 {
     struct acme_target target;
@@ -76,6 +81,10 @@ static void report_route(const struct acme *acme, const struct object *route)
     status->next_attempt = time_or_null(progress.next_ms);
     status->has_failures = progress.failures > 0;
     status->failures = (uint32_t)progress.failures;
+    status->renewal_window_start = time_or_null(field_number(target.renewal, "start"));
+    status->renewal_window_end = time_or_null(field_number(target.renewal, "end"));
+    status->renewal_explanation = text_or_null(target.renewal, "explanation");
+    status->renewal_info_error = text_or_null(target.renewal, "error");
     ((Skein__RouteStatus *)route->message->status)->acme = status;
     if (progress.error != NULL) {
         status->message = mem_strdup(progress.error);
@@ -94,8 +103,7 @@ static void report_settings(const struct acme *acme, const struct object *settin
     const json_t *account = acme_account(acme);
     const struct gossip_member *leader = acme_leader(acme);
     status->acme_node = leader != NULL ? mem_strdup(leader->name) : NULL;
-    status->acme_account =
-        field_exists(account, "url") ? mem_strdup(field_text(account, "url")) : NULL;
+    status->acme_account = text_or_null(account, "url");
     if (error_of(account) != NULL) {
         status_warn(settings, mem_printf("ACME: %s", error_of(account)));
     } else if (status->acme_account == NULL && acme->config->eab != NULL &&
@@ -141,6 +149,12 @@ void acme_metrics(const struct acme *acme, struct buf *out)
     text_family(out, "skein_acme_orders_total", "counter", "ACME order attempts by this node.");
     text_sample(out, "skein_acme_orders_total", TEXT_LABELS("result", "issued"), acme->issued);
     text_sample(out, "skein_acme_orders_total", TEXT_LABELS("result", "failed"), acme->failed);
+    text_family(out, "skein_acme_renewal_checks_total", "counter",
+                "Requests for ACME renewal information by this node.");
+    text_sample(out, "skein_acme_renewal_checks_total", TEXT_LABELS("result", "ok"),
+                acme->renewal_checks_ok);
+    text_sample(out, "skein_acme_renewal_checks_total", TEXT_LABELS("result", "failed"),
+                acme->renewal_checks_failed);
     text_gauge(out, "skein_acme_leader", "1 on the node that orders certificates.",
                acme->is_leader && acme->config != NULL);
     text_gauge(out, "skein_acme_challenges", "ACME challenges that this node responds to.",

@@ -7,13 +7,19 @@
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
 #include "node/control/acme/jose.h"
+#include "proto/scalar.h"
 
 #include <stdarg.h>
 
 enum {
     RESPONSE_MAX = 256 * 1024,
-    REQUEST_TIMEOUT_S = 30,
+    GET_TIMEOUT_S = 30,
+    POST_TIMEOUT_S = 90, /* some CAs validate or issue before they respond */
     NONCE_TRIES = 20,
+    QUICK_RETRIES = 2,
+    QUICK_RETRY_MS = 500,
+    QUICK_MAX_MS =
+        5000, /* a request that took longer, or a longer Retry-After, gets no quick retry */
     RETRY_AFTER_MAX_S = 30 * 24 * 3600,
 };
 
@@ -77,7 +83,8 @@ bool session_fail(struct acme_session *session, enum acme_failure failure, const
 bool session_pause(struct acme_session *session, uint64_t duration_ms)
 {
     uint64_t now_ms = time_mono_ms();
-    for (uint64_t end_ms = now_ms + duration_ms; now_ms < end_ms; now_ms = time_mono_ms()) {
+    uint64_t end_ms = session->skips_pauses ? now_ms : now_ms + duration_ms;
+    for (; now_ms < end_ms; now_ms = time_mono_ms()) {
         if (session->cancelled) {
             return session_fail(session, ACME_DEFERRED, "cancelled");
         }
@@ -86,11 +93,51 @@ bool session_pause(struct acme_session *session, uint64_t duration_ms)
     return true;
 }
 
-const char *session_problem_type(const json_t *problem)
+void session_save_error(const struct acme_session *session, struct acme_error *ret_error)
+{
+    ret_error->failure = session->failure;
+    ret_error->retry_after_ms = session->retry_after_ms;
+    memcpy(ret_error->text, session->error, ACME_ERROR_SIZE);
+}
+
+bool session_restore_error(struct acme_session *session, const struct acme_error *error)
+{
+    session->retry_after_ms = error->retry_after_ms;
+    return session_fail(session, error->failure, "%s", error->text);
+}
+
+bool session_is_url(const char *text)
+{
+    size_t len = 0;
+    while (text[len] > ' ' && text[len] <= '~') {
+        len++;
+    }
+    return text[len] == '\0' && len > 8 && len <= ACME_URL_MAX && strncmp(text, "https://", 8) == 0;
+}
+
+/* The type without the ACME prefix. */
+static const char *problem_type(const json_t *problem)
 {
     const char *type = field_text(problem, "type");
     const char *colon = strrchr(type, ':');
     return colon != NULL ? colon + 1 : type;
+}
+
+bool session_problem_is(const struct acme_session *session, const char *type)
+{
+    return session->status >= 400 && strcmp(problem_type(session->json), type) == 0;
+}
+
+const char *session_problem_text(const json_t *problem, char out[ACME_ERROR_SIZE])
+{
+    const char *detail = field_text(problem, "detail");
+    const char *more =
+        field_text(json_array_get(json_object_get(problem, "subproblems"), 0), "detail");
+    bool adds = strstr(detail, more) == NULL;
+    (void)snprintf(out, ACME_ERROR_SIZE, "%s%s%s",
+                   detail[0] != '\0' ? detail : problem_type(problem), adds ? ": " : "",
+                   adds ? more : "");
+    return out;
 }
 
 static size_t on_body(char *bytes, size_t size, size_t count, void *body)
@@ -104,7 +151,8 @@ static void configure(struct acme_session *session, const char *url)
     (void)session->curl.easy_setopt(easy, CURLOPT_URL, url);
     (void)session->curl.easy_setopt(easy, CURLOPT_PROTOCOLS_STR, "https");
     (void)session->curl.easy_setopt(easy, CURLOPT_USERAGENT, "skein/" SKEIN_VERSION);
-    (void)session->curl.easy_setopt(easy, CURLOPT_TIMEOUT, (long)REQUEST_TIMEOUT_S);
+    (void)session->curl.easy_setopt(easy, CURLOPT_TIMEOUT, (long)GET_TIMEOUT_S);
+    (void)session->curl.easy_setopt(easy, CURLOPT_CONNECTTIMEOUT, (long)GET_TIMEOUT_S);
     (void)session->curl.easy_setopt(easy, CURLOPT_NOSIGNAL, 1L);
     (void)session->curl.easy_setopt(easy, CURLOPT_QUICK_EXIT,
                                     1L); /* do not wait for a stuck DNS lookup */
@@ -145,33 +193,70 @@ static void copy_header(const struct acme_session *session, const char *name, ch
     (void)snprintf(out, size, "%s", usable ? header->value : "");
 }
 
-static bool read_response(struct acme_session *session)
+/* CURLINFO_RETRY_AFTER would do, but newer versions of libcurl limit it to six hours. */
+static uint64_t read_retry_after(const struct acme_session *session)
 {
-    long status = 0;
-    curl_off_t wait_s = 0;
-    (void)session->curl.easy_getinfo(session->easy, CURLINFO_RESPONSE_CODE, &status);
-    (void)session->curl.easy_getinfo(session->easy, CURLINFO_RETRY_AFTER, &wait_s);
-    if (wait_s > 0) {
-        session->retry_after_ms = (uint64_t)MIN(wait_s, (curl_off_t)RETRY_AFTER_MAX_S) * 1000;
+    char text[64];
+    copy_header(session, "Retry-After", text, sizeof(text));
+    uint64_t seconds = 0;
+    if (!u64_parse(text, strlen(text), &seconds)) {
+        time_t date = session->curl.getdate(text, NULL);
+        uint64_t now_s = time_wall_ms() / 1000;
+        seconds = date > 0 && (uint64_t)date > now_s ? (uint64_t)date - now_s : 0;
     }
+    return MIN(seconds, (uint64_t)RETRY_AFTER_MAX_S) * 1000;
+}
+
+/* Location may be a path on the server of `url`. */
+static void read_location(struct acme_session *session, const char *url)
+{
+    char text[ACME_URL_MAX + 1];
+    copy_header(session, "Location", text, sizeof(text));
+    size_t origin_len = text[0] == '/' && text[1] != '/' ? 8 + strcspn(url + 8, "/?#") : 0;
+    char *location = mem_printf("%.*s%s", (int)origin_len, url, text);
+    (void)snprintf(session->location, sizeof(session->location), "%s",
+                   session_is_url(location) ? location : "");
+    mem_free(location);
+}
+
+static enum acme_failure classify(const struct acme_session *session)
+{
+    long status = session->status;
+    /* A 500 may concern one host only, so it does not pause the orders of other tenants. */
+    if (status > 500 || session_problem_is(session, "accountDoesNotExist")) {
+        return ACME_UNAVAILABLE;
+    }
+    if (status == 404) {
+        return ACME_MISSING;
+    }
+    /* A response without a problem type comes from a proxy, and says nothing about the order. */
+    bool is_temporary = status == 500 || status == 429 || problem_type(session->json)[0] == '\0' ||
+                        session_problem_is(session, "rateLimited") ||
+                        session_problem_is(session, "badNonce");
+    return is_temporary ? ACME_DEFERRED : ACME_REJECTED;
+}
+
+static bool read_response(struct acme_session *session, const char *url)
+{
+    (void)session->curl.easy_getinfo(session->easy, CURLINFO_RESPONSE_CODE, &session->status);
     copy_header(session, "Replay-Nonce", session->nonce, sizeof(session->nonce));
-    copy_header(session, "Location", session->location, sizeof(session->location));
+    read_location(session, url);
     session->json = json_loadb(session->body.data, session->body.len, 0, NULL);
-    if (status / 100 == 2) {
+    if (session->status / 100 == 2) {
+        session->poll_after_ms = read_retry_after(session);
         return true;
     }
-    const char *type = session_problem_type(session->json);
-    enum acme_failure failure = ACME_REJECTED;
-    if (status >= 500 || strcmp(type, "accountDoesNotExist") == 0) {
-        failure = ACME_UNAVAILABLE;
-    } else if (status == 429 || strcmp(type, "rateLimited") == 0 || strcmp(type, "badNonce") == 0) {
-        failure = ACME_DEFERRED;
+    enum acme_failure failure = classify(session);
+    if (failure != ACME_MISSING && !session_problem_is(session, "badNonce")) {
+        session->retry_after_ms = read_retry_after(session);
     }
+    const char *type = problem_type(session->json);
     if (type[0] == '\0') {
-        return session_fail(session, failure, "the CA responded with %ld", status);
+        return session_fail(session, failure, "the CA responded with %ld", session->status);
     }
-    return session_fail(session, failure, "the CA responded with %ld %.60s: %s", status, type,
-                        field_text(session->json, "detail"));
+    char text[ACME_ERROR_SIZE];
+    return session_fail(session, failure, "the CA responded with %ld %.60s: %s", session->status,
+                        type, session_problem_text(session->json, text));
 }
 
 /* Sends a POST, or a GET if `body` is NULL. */
@@ -188,11 +273,14 @@ static bool request(struct acme_session *session, const char *url, const char *b
     if (body != NULL) {
         (void)session->curl.easy_setopt(session->easy, CURLOPT_HTTPHEADER, headers);
         (void)session->curl.easy_setopt(session->easy, CURLOPT_POSTFIELDS, body);
+        (void)session->curl.easy_setopt(session->easy, CURLOPT_TIMEOUT, (long)POST_TIMEOUT_S);
     }
     buf_reset(&session->body);
     json_decref(session->json);
     session->json = NULL;
-    session->retry_after_ms = 0;
+    session->status = 0;
+    session->retry_after_ms = session->poll_after_ms = 0;
+    session->nonce[0] = '\0';
     session->failure = ACME_OK;
     CURLcode code = perform(session);
     bool ok;
@@ -203,7 +291,7 @@ static bool request(struct acme_session *session, const char *url, const char *b
         ok = session_fail(session, ACME_UNREACHABLE, "cannot reach the CA: %s",
                           cause[0] != '\0' ? cause : session->curl.easy_strerror(code));
     } else {
-        ok = read_response(session);
+        ok = read_response(session, url);
     }
     session->curl.easy_reset(session->easy);
     session->curl.slist_free_all(headers);
@@ -226,12 +314,23 @@ bool session_open(struct acme_session *session)
         return false;
     }
     session->directory = json_incref(session->json);
-    if (field_is(session->json, "newNonce", "") || field_is(session->json, "newAccount", "") ||
-        field_is(session->json, "newOrder", "")) {
+    if (!session_is_url(field_text(session->json, "newNonce")) ||
+        !session_is_url(field_text(session->json, "newAccount")) ||
+        !session_is_url(field_text(session->json, "newOrder"))) {
         return session_fail(session, ACME_UNAVAILABLE,
                             "Settings.acme.directory is not the URL of an ACME directory");
     }
     return true;
+}
+
+bool session_has_renewal_info(const struct acme_session *session)
+{
+    return session_is_url(field_text(session->directory, "renewalInfo"));
+}
+
+bool session_get(struct acme_session *session, const char *url)
+{
+    return request(session, url, NULL);
 }
 
 static bool post_once(struct acme_session *session, const char *url, const json_t *payload)
@@ -260,19 +359,34 @@ static bool post_once(struct acme_session *session, const char *url, const json_
     return ok;
 }
 
+static bool may_pass_quickly(const struct acme_session *session, uint64_t started_ms)
+{
+    bool is_temporary = session->failure == ACME_UNREACHABLE || session->status >= 500 ||
+                        (session->status == 429 && session->retry_after_ms > 0);
+    return is_temporary && session->retry_after_ms <= QUICK_MAX_MS &&
+           time_mono_ms() - started_ms <= QUICK_MAX_MS;
+}
+
 bool session_post(struct acme_session *session, const char *url, json_t *payload)
 {
-    if (strncmp(url, "https://", 8) != 0 || strlen(url) > ACME_URL_MAX) {
+    if (!session_is_url(url)) {
         json_decref(payload);
         return session_fail(session, ACME_REJECTED, "the CA's response lacks a valid https:// URL");
     }
     char *target = mem_strdup(url);
-    unsigned tries = 0;
-    bool ok;
-    do {
+    unsigned nonces = 0, retries = 0;
+    bool ok = false, again = true;
+    while (!ok && again) {
+        uint64_t started_ms = time_mono_ms();
         ok = post_once(session, target, payload);
-    } while (!ok && ++tries < NONCE_TRIES &&
-             strcmp(session_problem_type(session->json), "badNonce") == 0);
+        if (session_problem_is(session, "badNonce")) {
+            again = ++nonces < NONCE_TRIES;
+        } else if (!ok) {
+            again = may_pass_quickly(session, started_ms) && ++retries <= QUICK_RETRIES &&
+                    session_pause(session,
+                                  MAX(session->retry_after_ms, (uint64_t)QUICK_RETRY_MS * retries));
+        }
+    }
     mem_free(target);
     json_decref(payload);
     return ok;

@@ -16,11 +16,22 @@
 
 enum acme_failure {
     ACME_OK = 0,
-    ACME_REJECTED,    /* this order cannot succeed */
-    ACME_UNVALIDATED, /* the same, because the challenge failed */
-    ACME_DEFERRED,    /* this order is rate limited or slow, and can be resumed */
-    ACME_UNAVAILABLE, /* the CA or the account fails for every order */
-    ACME_UNREACHABLE, /* the same, but another node may be able to connect */
+    ACME_REJECTED,        /* this order cannot succeed */
+    ACME_UNVALIDATED,     /* the same, because the challenge failed */
+    ACME_DEFERRED,        /* this order is rate limited or slow, and can be resumed */
+    ACME_MISSING,         /* 404: the resource is gone, or has not reached a replica yet */
+    ACME_UNAVAILABLE,     /* the CA or the account fails for every order */
+    ACME_UNREACHABLE,     /* the same, but another node may be able to connect */
+    ACME_ACCOUNT_REFUSED, /* the CA no longer accepts the account's key */
+};
+
+enum { ACME_ERROR_SIZE = 1024 };
+
+/* A failure that is set aside while further requests clarify it. */
+struct acme_error {
+    enum acme_failure failure;
+    uint64_t retry_after_ms;
+    char text[ACME_ERROR_SIZE];
 };
 
 struct acme_session {
@@ -32,16 +43,19 @@ struct acme_session {
     CURLM *multi; /* NULL if libcurl failed to load; every request then fails */
     CURL *easy;
     atomic_bool cancelled;
+    bool skips_pauses; /* set by fuzz targets, which cannot wait */
     char nonce[1024];
 
     /* The last response. */
+    long status; /* 0: none arrived */
     struct buf body;
     json_t *json;
-    char location[ACME_URL_MAX + 1];
-    uint64_t retry_after_ms;
+    char location[ACME_URL_MAX + 1]; /* a valid URL, or empty */
+    uint64_t retry_after_ms;         /* Retry-After of an error, which is binding */
+    uint64_t poll_after_ms;          /* Retry-After of a success, which is a hint */
 
     enum acme_failure failure;
-    char error[512]; /* printable ASCII */
+    char error[ACME_ERROR_SIZE]; /* printable ASCII */
 };
 
 /* Copies both arguments. */
@@ -54,14 +68,29 @@ void session_cancel(struct acme_session *session);
 /* Fetches the directory. Call it before session_post and session_pause. */
 bool session_open(struct acme_session *session);
 
+bool session_has_renewal_info(const struct acme_session *session);
+
+/* Sends an unsigned GET, once. */
+bool session_get(struct acme_session *session, const char *url);
+
 /* Takes the reference to `payload`; NULL means POST-as-GET. `url` may point into the last response.
- */
+ * Retries after a rejected nonce, and after an error that is likely to pass within seconds. */
 bool session_post(struct acme_session *session, const char *url, json_t *payload);
 
 bool session_pause(struct acme_session *session, uint64_t duration_ms);
 
-/* Returns the type of an error document without the ACME prefix, such as "badNonce". */
-const char *session_problem_type(const json_t *problem);
+/* Whether the text is an https:// URL of printable ASCII and at most ACME_URL_MAX bytes. */
+bool session_is_url(const char *text);
+
+/* Whether the last response is a problem document of this type, such as "badNonce". */
+bool session_problem_is(const struct acme_session *session, const char *type);
+
+/* Returns `out`, filled with a problem's details or else its type. It is not sanitized yet. */
+const char *session_problem_text(const json_t *problem, char out[ACME_ERROR_SIZE]);
+
+void session_save_error(const struct acme_session *session, struct acme_error *ret_error);
+bool session_restore_error(struct acme_session *session,
+                           const struct acme_error *error); /* false */
 
 /* Records a failure and returns false. */
 bool session_fail(struct acme_session *session, enum acme_failure failure, const char *format, ...)

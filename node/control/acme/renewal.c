@@ -1,0 +1,127 @@
+/*
+ * Fetches renewal windows from the CA, and selects the time at which a certificate is renewed.
+ */
+#include "node/control/acme/renewal.h"
+
+#include "node/base/mem.h"
+#include "node/base/timesrc.h"
+#include "node/control/acme/chain.h"
+#include "node/tls/crypto.h"
+#include "proto/scalar.h"
+
+enum { CHECK_MIN_MS = 60 * 1000, CHECK_MAX_MS = 24 * 3600 * 1000 };
+
+uint64_t renewal_check_interval_min(const Skein__Acme *config)
+{
+    const Skein__Duration *interval = config->retry_interval;
+    return interval != NULL ? MIN(interval->ms, (uint64_t)CHECK_MIN_MS) : CHECK_MIN_MS;
+}
+
+static bool read_window(struct acme_session *session, json_t *record)
+{
+    const json_t *window = json_object_get(session->json, "suggestedWindow");
+    uint64_t start_ms = 0, end_ms = 0;
+    struct err_info err = {0};
+    if (wall_parse(field_text(window, "start"), &start_ms, &err) != RC_OK ||
+        wall_parse(field_text(window, "end"), &end_ms, &err) != RC_OK || end_ms <= start_ms) {
+        return session_fail(session, ACME_REJECTED, "the CA sent an invalid renewal window");
+    }
+    field_set_number(record, "start", start_ms);
+    field_set_number(record, "end", end_ms);
+    const char *explanation = field_text(session->json, "explanationURL");
+    (void)json_object_del(record, "explanation");
+    if (session_is_url(explanation)) {
+        field_set_text(record, "explanation", explanation);
+    }
+    return true;
+}
+
+static bool fetch_window(struct acme_session *session, json_t *record)
+{
+    char *identifier = acme_chain_identifier(field_text(record, "chain"));
+    if (identifier == NULL) {
+        return session_fail(session, ACME_REJECTED,
+                            "the certificate has no usable authority key identifier");
+    }
+    const char *base = field_text(session->directory, "renewalInfo");
+    size_t len = strlen(base);
+    char *url = mem_printf("%s%s%s", base, len > 0 && base[len - 1] == '/' ? "" : "/", identifier);
+    bool ok = session_get(session, url) && read_window(session, record);
+    mem_free(url);
+    mem_free(identifier);
+    return ok;
+}
+
+/* RFC 9773 section 4.3.3 tells temporary errors from long-term ones. A 404 is temporary here,
+ * because a replica may not have a new certificate yet. */
+static uint64_t next_check_delay(const struct acme_session *session, uint64_t failures)
+{
+    uint64_t min_ms = renewal_check_interval_min(session->config);
+    uint64_t delay_ms = RENEWAL_CHECK_DEFAULT_MS;
+    if (session->failure == ACME_OK) {
+        delay_ms = session->poll_after_ms != 0 ? session->poll_after_ms : delay_ms;
+    } else if (session->failure != ACME_REJECTED) {
+        delay_ms = MIN(delay_ms, min_ms << MIN(failures, UINT64_C(20)));
+        delay_ms = MAX(delay_ms, session->retry_after_ms);
+    }
+    delay_ms = MAX(delay_ms, min_ms);
+    return MIN(delay_ms, (uint64_t)CHECK_MAX_MS);
+}
+
+/* A failure keeps the previous window. Returns false if the CA should be left alone for now. */
+static bool check_certificate(struct acme_session *session, json_t *record)
+{
+    bool ok = fetch_window(session, record);
+    uint64_t now_ms = time_wall_ms(), failures = field_number(record, "failures");
+    field_set_number(record, "checked", now_ms);
+    field_set_number(record, "next", now_ms + next_check_delay(session, failures));
+    field_set_number(record, "failures", ok ? 0 : failures + 1);
+    (void)json_object_del(record, "chain");
+    (void)json_object_del(record, "error");
+    if (!ok) {
+        field_set_text(record, "error", session->error);
+    }
+    return session->failure != ACME_UNAVAILABLE && session->failure != ACME_UNREACHABLE &&
+           session->status != 429;
+}
+
+bool renewal_fetch(struct acme_session *session, json_t *batch)
+{
+    bool ok = session_open(session) && session_has_renewal_info(session);
+    const char *id;
+    json_t *record;
+    void *next;
+    json_object_foreach_safe(batch, next, id, record)
+    {
+        if (ok) {
+            ok = check_certificate(session, record);
+        } else {
+            (void)json_object_del(batch, id);
+        }
+    }
+    if (ok) {
+        session->failure = ACME_OK; /* errors about single certificates are in their records */
+    }
+    return ok;
+}
+
+uint64_t renewal_time(const struct tls_cert_info *info, const json_t *record)
+{
+    uint64_t not_before_ms = (uint64_t)info->not_before * 1000;
+    uint64_t not_after_ms = (uint64_t)info->not_after * 1000;
+    uint64_t lifetime_ms = not_after_ms - not_before_ms;
+    uint64_t start_ms = field_number(record, "start"), end_ms = field_number(record, "end");
+    if (end_ms <= start_ms || start_ms >= not_after_ms) {
+        return not_after_ms - lifetime_ms / 3;
+    }
+    /* Whatever the CA suggests, a quarter of the lifetime remains for retries. */
+    end_ms = MIN(end_ms, not_after_ms - lifetime_ms / 4);
+    start_ms = MAX(start_ms, not_before_ms);
+    if (end_ms <= start_ms) {
+        return end_ms;
+    }
+    uint8_t digest[SHA256_BYTES];
+    crypto_sha256(info->fingerprint, strlen(info->fingerprint), digest);
+    uint64_t fraction = (uint64_t)digest[0] << 8 | digest[1];
+    return start_ms + ((end_ms - start_ms) * fraction >> 16);
+}
