@@ -123,6 +123,19 @@ def test_a_refused_head(site, head, status):
         assert wire.response()[0] == status
 
 
+@pytest.mark.parametrize("path", ["owner", "front"])
+def test_an_aborted_early_response_arrives_as_far_as_it_goes(site, path):
+    def abort(wire, _):
+        wire.head()
+        wire.send("HTTP/1.1 422 No\r\nContent-Length: 9\r\n\r\nno")
+
+    with contextlib.closing(Script(abort)) as endpoint, contextlib.closing(dial(port_of(site, path))) as wire:
+        host = site.serve(endpoint.address, protocol="Http1")
+        wire.send(f"POST / HTTP/1.1\r\nHost: {host}\r\nContent-Length: {40 * MIB}\r\n\r\n")
+        wire.send(bytes(40 * MIB))
+        assert " 422 " in wire.head()[0] and wire.rest() == b"no"
+
+
 @pytest.mark.long
 @pytest.mark.timing
 @pytest.mark.parametrize("version", ["1.1", "2"])

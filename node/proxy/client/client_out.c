@@ -326,6 +326,10 @@ static void side_answer(struct client_side *side, const struct exchange_answer *
 static void side_cut(struct client_side *side)
 {
     struct client *client = of_side(side);
+    if (client->state == CLIENT_BUSY && !client->request_done && !client->until_close) {
+        client_close_soon(client, true); /* it may not have read the status yet */
+        return;
+    }
     sock_push(&client->sock);
     if (client->until_close && client->state == CLIENT_BUSY) {
         /* A FIN would look like a complete body. */

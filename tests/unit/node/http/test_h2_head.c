@@ -180,6 +180,11 @@ static void test_trailers_are_lines_or_nothing(void **state)
     assert_int_equal(h2_block_trailers(&block, &trailers), H1_FAULT_NONE);
     assert_int_equal(trailers.len, strlen(kept));
     assert_memory_equal(trailers.data, kept, trailers.len);
+    feed(&block, "cookie|c \ncontent-length|1\nhost|b\n");
+    assert_int_equal(h2_block_response_trailers(&block, &trailers), H1_FAULT_NONE);
+    static const char of_response[] = HTTP_FIELD("cookie", "c") HTTP_FIELD("host", "b");
+    assert_int_equal(trailers.len, strlen(of_response));
+    assert_memory_equal(trailers.data, of_response, trailers.len);
     for (size_t i = 0; i < ARRAY_LEN(invalid); i++) {
         feed(&block, invalid[i]);
         assert_int_not_equal(h2_block_trailers(&block, &trailers), H1_FAULT_NONE);
