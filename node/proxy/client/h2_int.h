@@ -54,13 +54,13 @@ struct h2_stream {
     int32_t id;
     uint32_t client_ms;
     uint64_t progress_ms;
-    uint64_t start_ns;   /* its first byte */
+    uint64_t start_ns; /* its first byte */
     uint64_t discard_until_ms;
-    uint64_t taken;      /* of the request's body, ever */
-    uint64_t announced;  /* the request's Content-Length; UINT64_MAX: none */
-    size_t owed;         /* that the window is not opened for yet */
-    uint64_t left;       /* of the response's body, to come; without a length: very much */
-    const char *lent;    /* what comes behind `out`, borrowed for one call; lent_len bytes */
+    uint64_t taken;     /* of the request's body, ever */
+    uint64_t announced; /* the request's Content-Length; UINT64_MAX: none */
+    size_t owed;        /* that the window is not opened for yet */
+    uint64_t left;      /* of the response's body, to come; without a length: very much */
+    const char *lent;   /* what comes behind `out`, borrowed for one call; lent_len bytes */
     size_t lent_len;
     struct chunkq out;              /* of the response's body */
     struct h2_websocket *websocket; /* NULL: an ordinary request */
