@@ -2,6 +2,7 @@
  * Reads JSON Web Key Sets (RFC 7517). A key that is malformed or not meant for signatures is
  * skipped, as section 5 of the RFC asks. The functions that read a key return the reason, or NULL.
  */
+#include "node/auth/edwards.h"
 #include "node/auth/jws.h"
 #include "node/base/base64url.h"
 #include "node/base/mem.h"
@@ -35,9 +36,11 @@ static const struct jwk_curve {
     enum jws_key_type type;
     size_t bytes;
 } curves[] = {
-    {"EC", "P-256", JWS_P256, 32},   {"EC", "P-384", JWS_P384, 48},
-    {"EC", "P-521", JWS_P521, 66},   {"OKP", "Ed25519", JWS_ED25519, 32},
-    {"OKP", "Ed448", JWS_ED448, 57},
+    {"EC", "P-256", JWS_P256, 32},
+    {"EC", "P-384", JWS_P384, 48},
+    {"EC", "P-521", JWS_P521, 66},
+    {"OKP", "Ed25519", JWS_ED25519, ED25519_KEY_BYTES},
+    {"OKP", "Ed448", JWS_ED448, ED448_KEY_BYTES},
 };
 
 /* Serializers write null for members that have no value. */
@@ -128,6 +131,9 @@ static const char *read_point(struct jwk_reader *reader, const struct jwk_curve 
     if (!read_number(reader, "x", &x) || x.len != curve->bytes ||
         (!edwards && (!read_number(reader, "y", &y) || y.len != curve->bytes))) {
         return "a coordinate is not base64url of the curve's size";
+    }
+    if (edwards && !edwards_key_is_valid(x.bytes, x.len)) {
+        return "the point is not on the curve or has a small order";
     }
     if (edwards) {
         key->public_key = EVP_PKEY_new_raw_public_key_ex(NULL, curve->name, NULL, x.bytes, x.len);

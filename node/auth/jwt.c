@@ -10,7 +10,7 @@
 
 #include <string.h>
 
-enum { KEYS_TRIED_MAX = 4, CLAIM_LOOKUPS_MAX = 128 };
+enum { KEYS_TRIED_MAX = 4, CLAIM_LOOKUPS_MAX = 32 };
 
 static const char malformed[] = "the token is malformed or unsupported";
 

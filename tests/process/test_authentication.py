@@ -5,8 +5,6 @@ covers: node/proxy/exchange/suspension.c node/proxy/exchange/subrequest.c node/p
 covers: node/proxy/filter/auth.c node/proxy/filter/auth_basic.c node/proxy/filter/auth_forward.c
 covers: node/proxy/filter/auth_jwt.c node/proxy/filter/jwks_cache.c node/proxy/filter/password_queue.c
 covers: node/proxy/filter/mirror.c node/control/compile/compile_auth.c
-covers: node/auth/json_index.c node/auth/jwks.c node/auth/jws.c node/base/public_key.c
-covers: node/proxy/exchange/identity.c node/proxy/route/guarded_headers.c
 """
 
 import asyncio
@@ -53,9 +51,12 @@ class Handler(BaseHTTPRequestHandler):
         body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
         while "Transfer-Encoding" in self.headers:
             size = int(self.rfile.readline(), 16)
-            body += self.rfile.read(size + 2)[:-2]
             if size == 0:
+                for line in iter(self.rfile.readline, b"\r\n"):
+                    assert line, "the trailers are incomplete"
+                    self.headers["Trailers"] = line.decode().strip().lower()
                 break
+            body += self.rfile.read(size + 2)[:-2]
         return body
 
     def do_GET(self):

@@ -480,9 +480,7 @@ void access_end(struct exchange *exchange, uint64_t end_ns)
     };
     record.phase = record.end != EXCHANGE_END_NONE ? (uint8_t)phase_of(exchange) : 0;
     access_note(exchange, ACCESS_ITEM_REQUEST_ID, exchange->request_id, exchange->request_id_len);
-    if (exchange->rule != NULL) {
-        replace_forged_captures(exchange);
-    }
+    replace_forged_captures(exchange);
     put_name(exchange, ACCESS_ITEM_STICKY, sticky_text(exchange));
     put_name(exchange, ACCESS_ITEM_ROUTE,
              exchange->rule != NULL ? exchange->rule->route->name : NULL);

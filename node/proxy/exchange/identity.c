@@ -7,22 +7,23 @@
 #include "node/proxy/route/policy.h"
 #include "node/proxy/worker/proxy_int.h"
 
-static inline enum header_guard guard_of_route(const struct rule *rule, const char *name,
-                                               size_t len)
+static inline bool is_certificate_header(const struct rule *rule, const char *name, size_t len)
 {
     static const char prefix[] = "x-ssl";
-    if (len >= strlen(prefix) && (name[0] | 0x20) == 'x' && rule->termination != PROXY_PLAIN &&
-        guarded_name_matches(name, prefix, strlen(prefix))) {
-        return GUARD_IDENTITY;
-    }
-    return rule->policy != NULL ? guarded_headers_find(&rule->policy->guarded, name, len)
-                                : GUARD_NONE;
+    return len >= strlen(prefix) && (name[0] | 0x20) == 'x' && rule->termination != PROXY_PLAIN &&
+           guarded_name_matches(name, prefix, strlen(prefix));
 }
 
 static enum header_guard guard_of(const struct exchange *exchange, const char *name, size_t len)
 {
+    const struct rule *rule = exchange->rule;
+    if (rule != NULL && is_certificate_header(rule, name, len)) {
+        return GUARD_IDENTITY;
+    }
+    const struct policy *policy = rule != NULL ? rule->policy : NULL;
     const struct policy_base *base = worker_settings(exchange->worker)->base;
-    enum header_guard of_route = guard_of_route(exchange->rule, name, len);
+    enum header_guard of_route =
+        policy != NULL ? guarded_headers_find(&policy->guarded, name, len) : GUARD_NONE;
     enum header_guard of_settings =
         base != NULL ? guarded_headers_find(&base->guarded, name, len) : GUARD_NONE;
     return MAX(of_route, of_settings);
@@ -37,15 +38,17 @@ void identity_strip_head(const struct exchange *exchange, const struct http_mess
                          bool authenticated)
 {
     const struct rule *rule = exchange->rule;
-    if (rule->termination == PROXY_PLAIN &&
-        (rule->policy == NULL || !rule->policy->guarded.has_identity)) {
+    bool has_identity = rule->policy != NULL && rule->policy->guarded.has_identity;
+    if (rule->termination == PROXY_PLAIN && !has_identity) {
         return;
     }
     for (uint32_t i = 0; i < request->head->field_count; i++) {
         struct h1_field *field = &request->head->fields[i];
-        if (guard_of_route(rule, request->bytes + field->name.off, field->name.len) ==
-                GUARD_IDENTITY &&
-            (authenticated || field->id != H1_AUTHORIZATION)) {
+        const char *name = request->bytes + field->name.off;
+        if (is_certificate_header(rule, name, field->name.len) ||
+            (has_identity && (authenticated || field->id != H1_AUTHORIZATION) &&
+             guarded_headers_find(&rule->policy->guarded, name, field->name.len) ==
+                 GUARD_IDENTITY)) {
             field->drop = true;
             field->name.len = field->value.len = 0; /* templates also read dropped fields */
         }

@@ -2,7 +2,7 @@
  * Keeps the client's copies of the headers that the node vouches for away from the endpoint, the
  * auth service and the log. Those are the identity headers of `auth`, the request ID, headers that
  * are set from the client's certificate, and X-SSL* on a route with TLS.
- * Thread: the worker's. The exchange's rule must be known.
+ * Thread: the worker's. Only identity_is_vouched accepts an exchange without a rule.
  */
 #ifndef SKEIN_NODE_PROXY_EXCHANGE_IDENTITY_H
 #define SKEIN_NODE_PROXY_EXCHANGE_IDENTITY_H
