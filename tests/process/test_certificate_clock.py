@@ -17,7 +17,8 @@ from support.api import backend, documents, route
 from support.cluster import skeinctl
 from support.ports import free_port
 from support.wait import until
-from support.x509 import DAY, PEM, Identity, issue
+from support.x509 import DAY, PEM, Identity, Site, crl, edge as edge_route, issue
+from test_tls_material import stapled
 
 HOST = "a.example.test"
 
@@ -129,3 +130,23 @@ def test_admin_certificate_waits_until_it_is_valid(make_cluster: Any, tmp_path: 
     assert presented(node.admin_port) == old.pem
     clock.move_to(now + DAY + 1)
     until(lambda: presented(node.admin_port) == new.pem, "the new certificate is used")
+
+
+@pytest.mark.timing
+def test_staples_and_crls_expire_with_the_clock(make_cluster: Any, make_origin: Any, tmp_path: pathlib.Path) -> None:
+    clock = Clock(tmp_path)
+
+    class SiteWithClock(Site):
+        def start(self) -> None:
+            self.node.start(extra=["--listen.https", f"127.0.0.1:{self.port}"], env=clock.env).wait_ready()
+
+    site = SiteWithClock(make_cluster(1)[0], make_origin("app"))
+    site.apply(stapled(site, site.intermediate, expires=DAY))
+    for days, text in ((0, "Cert Status: good"), (2, "no response sent"), (0, "Cert Status: good")):
+        clock.move_to(time.time() + days * DAY)
+        assert text in site.s_client()
+    client = issue("client", site.root)
+    site.apply(edge_route(clientAuth={"policy": "Required", "ca": site.root.pem, "crl": crl(site.root, expires=DAY)}))
+    for days, status in ((0, 200), (2, 0), (0, 200)):
+        clock.move_to(time.time() + days * DAY)
+        assert site.curl(client=client) == status
