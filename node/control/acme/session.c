@@ -313,6 +313,7 @@ bool session_open(struct acme_session *session)
     if (!get_shared(session, session->config->directory)) {
         return false;
     }
+    json_decref(session->directory);
     session->directory = json_incref(session->json);
     if (!session_is_url(field_text(session->json, "newNonce")) ||
         !session_is_url(field_text(session->json, "newAccount")) ||
