@@ -2,6 +2,7 @@
 
 import contextlib
 import http.client
+import socket
 import ssl
 import subprocess
 import time
@@ -154,8 +155,13 @@ def test_the_rest_is_discarded_for_a_limited_time(site, version, pause, limit):
 
             until(is_over, "the stream is reset", 40, pause)
     else:
-        with contextlib.closing(dial(site.owner.http_port)) as wire, pytest.raises(ConnectionError):
+        with contextlib.closing(dial(site.owner.http_port)) as wire:
             wire.send(f"POST / HTTP/1.1\r\nHost: {host}\r\nContent-Length: {MIB}\r\n\r\n")
             assert wire.response()[0] == 401
-            until(lambda: wire.send("x") or wire.send("x"), "the connection is reset", 40, pause)
+
+            def is_reset():
+                wire.send("x")
+                return wire.sock.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)
+
+            until(is_reset, "the connection is reset", 40, pause)
     assert limit - 1 < time.monotonic() - began < limit + 2 * pause + 1

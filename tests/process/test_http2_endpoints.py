@@ -244,6 +244,7 @@ def test_a_stalled_endpoint_stops_only_its_own_request(site, own, peer):
     endpoint = own(Endpoint())
     host = site.serve(endpoint.address)
     upload, sent = peer.open("/", "POST", host, end=False), 0
+    wait_requests(endpoint, 1)
     while upload.window > 0:
         sent += upload.window
         peer.write(upload, bytes(upload.window), end=False)

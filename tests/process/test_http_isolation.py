@@ -3,6 +3,7 @@
 import contextlib
 import socket
 import threading
+from unittest import mock
 
 import pytest
 
@@ -126,6 +127,21 @@ def test_a_stalled_upload_delays_no_other_stream_of_its_client(site, own, path, 
     later = peer.open("/", "POST", host, fields, end=False)
     until(lambda: len(endpoint.requests) == 3, "the requests arrive")
     for stream in (earlier, later):
+        peer.write(stream, b"little")
+        assert peer.answer(stream)[2] == b"little"
+
+
+def test_requests_that_wait_for_one_new_connection_are_separated(site, own):
+    endpoint = own(GoEndpoint())
+    host = site.serve(endpoint.address, policy=PATIENT)
+    peer = own(h2.dial(site.owner.http_port))
+    with mock.patch.object(peer, "send") as collect:
+        upload = peer.open("/stall", "POST", host, end=False)
+        others = [peer.open("/", "POST", host, fields, end=False) for fields in ([("content-length", "6")], [])]
+    peer.send(b"".join(call.args[0] for call in collect.call_args_list))
+    peer.write(upload, bytes(MIB + 20000), end=False)
+    endpoint.wait_stalled(1, MIB)
+    for stream in others:
         peer.write(stream, b"little")
         assert peer.answer(stream)[2] == b"little"
 

@@ -78,7 +78,7 @@ struct mux_stream {
     bool has_last_byte;
     bool has_length;
     bool is_due;
-    bool placed;     /* it has a promise or is private, and stays on this connection */
+    bool placed;     /* it has a promise or is private */
     bool is_private; /* its body may stall the connection, which therefore takes no other client */
     bool request_done;
     bool deferred; /* nghttp2 waits for more of the body */
@@ -102,7 +102,7 @@ extern const struct upstream_protocol mux_protocol;
 
 /* Like upstream_adopt. Closes the descriptor if a pooled connection has room. */
 struct upstream_side *mux_adopt(struct exchange *exchange, struct endpoint *endpoint, int fd);
-/* Runs before an unplaced stream is submitted, and may move it to another connection. Returns 0, or
+/* Runs before a stream is submitted, and may move it to another connection. Returns 0, or
  * the errno of a failed connect. */
 int mux_place(struct mux_stream *stream);
 /* Adds the stream to a connection, or removes it from its connection. */

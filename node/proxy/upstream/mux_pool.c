@@ -302,22 +302,31 @@ int mux_place(struct mux_stream *stream)
     struct exchange *exchange = stream->side.exchange;
     struct mux *mux = stream->mux;
     struct endpoint_slot *slot = slot_of(mux);
+    if (stream->is_private || (stream->placed && mux->private_count == 0)) {
+        return 0;
+    }
     uint64_t size = stream->request_done ? stream->body.len : MUX_SIZE_UNKNOWN;
+    if (stream->placed) { /* an earlier request has made the connection private meanwhile */
+        size = stream->promised;
+        mux->promised -= stream->promised;
+        stream->promised = 0;
+    }
     if (can_share(mux, size)) {
         claim(stream, size);
         return 0;
     }
     worker_online(exchange->worker);
-    bool streaming = exchange->grpc && !stream->request_done;
+    bool streaming = exchange->grpc && size == MUX_SIZE_UNKNOWN;
     struct mux *to = streaming ? find_for_client(exchange, slot) : NULL;
-    if (to == NULL && (mux->stream_count != 1 || is_congested(mux))) {
+    bool is_first = mux->open_count == 0 && mux->private_count == 0;
+    if (to == NULL && (!is_first || is_congested(mux))) {
         int error = 0;
         to = find_or_open(exchange, mux->up->endpoint, size, &error);
         if (to == NULL) {
             return error;
         }
     }
-    if (to != NULL) {
+    if (to != NULL && to != mux) {
         move(stream, to);
         mux = to;
     }

@@ -296,10 +296,8 @@ void mux_stream_run(struct mux_stream *stream)
     unschedule(stream);
     if (stream->closed) {
         report_closed(stream);
-    } else if (!stream->placed) {
-        place(stream);
     } else if (stream->id == 0) {
-        submit(stream);
+        place(stream);
     } else if (stream->full && stream->body.len <= BODY_RESUME_BYTES) {
         stream->full = false;
         exchange_upstream_full(stream->side.exchange, false);
