@@ -21,9 +21,14 @@ static void check_json(const struct kind *kind, const ProtobufCMessage *message)
     ProtobufCMessage *back = message_from_json(kind->descriptor, value, &faults);
     /* Not all of it reads back: a value of an enum may have no name, a string may be unset. */
     if (!faults_any(&faults)) {
-        json_t *again = message_to_json(back);
-        ASSERT(json_equal(value, again));
+        /* Reading trims strings, so only what has been read once must stay the same. */
+        json_t *trimmed = message_to_json(back);
+        ProtobufCMessage *reread = message_from_json(kind->descriptor, trimmed, &faults);
+        json_t *again = message_to_json(reread);
+        ASSERT(!faults_any(&faults) && json_equal(trimmed, again));
         json_decref(again);
+        json_decref(trimmed);
+        message_free(reread);
     }
     message_keep_unknown(back, message);
     message_free(back);
