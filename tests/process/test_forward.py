@@ -4,6 +4,7 @@ covers: node/proxy/worker/hop_keys.c
 """
 
 import json
+import select
 import socket
 import ssl
 import threading
@@ -350,6 +351,54 @@ def test_another_owner_serves_when_one_is_killed(made):
             owner.close()
         else:
             owner.process.stdout.close()
+
+
+@pytest.mark.parametrize("body", ["", "x" * 100], ids=["GET", "PUT"])
+def test_a_request_that_owners_read_before_they_closed_gets_one_retry(made, body):
+    received = []
+
+    def die(wire, _):
+        received.append(wire.until(b"HTTP/1.1\r\n"))
+        wire.until(b"\r\n\r\n")
+        wire.close()
+
+    node = made(Node())
+    node.forward(*(f"127.0.0.1:{made(Script(die)).port}" for _ in range(4)))
+    wire = dial(node.port)
+    wire.send(f"PUT / HTTP/1.1\r\nHost: a.test\r\nContent-Length: 100\r\n\r\n{body}" if body
+              else "GET / HTTP/1.1\r\nHost: a.test\r\n\r\n")
+    assert wire.response()[0] == 502
+    assert len(received) == 2 and node.cmd("wish") == ""
+
+
+def test_a_request_that_crosses_the_close_of_an_idle_connection_is_sent_again(made):
+    def close_unread(wire, _):
+        wire.until(b"HTTP/1.1\r\n")
+        wire.until(b"\r\n\r\n")
+        wire.send(OK)
+        select.select([wire.sock], [], [], 10 * SLOW)
+        wire.close()
+
+    node = made(Node())
+    node.forward(f"127.0.0.1:{made(Script(close_unread)).port}")
+    wire = dial(node.port)
+    assert [get(wire)[0] for _ in range(5)] == [200] * 5
+    assert node.metrics()["skein_upstream_stale_total"] == 4
+
+
+def test_a_connection_that_an_owner_read_is_not_retried(made):
+    received = []
+
+    def die(wire, _):
+        received.append(wire.until(b"fatal"))
+        wire.close()
+
+    node = made(Node(tcp=("127.0.0.1:0",)))
+    node.backend("owners", *(made(Script(die)) for _ in range(3)), proxy=3)
+    wire = dial(node.open_port("owners", port=free_port(), forward="edge"))
+    wire.send(b"fatal")
+    assert wire.at_end()
+    assert len(received) == 1 and node.cmd("wish") == ""
 
 
 def test_a_refusing_shard_says_so(made):

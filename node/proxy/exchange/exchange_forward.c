@@ -280,5 +280,5 @@ bool exchange_forward_failed(struct exchange *exchange)
                     failure == REASON_OVERLOAD || failure == REASON_ENDPOINT_TLS;
     bool again = exchange->replayable && !exchange->response_begun && !exchange->interim_sent &&
                  (exchange->idempotent || !exchange->half_sent);
-    return unserved && again && wish_for_it(exchange);
+    return unserved && again && exchange->attempt.owners_lost == 0 && wish_for_it(exchange);
 }

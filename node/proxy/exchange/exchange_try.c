@@ -86,7 +86,8 @@ static struct attempt_context context_of(struct exchange *exchange, struct endpo
 static void give_up(struct exchange *exchange, enum reason reason)
 {
     if (!exchange->forwarded || !exchange_forward_failed(exchange)) {
-        exchange_answer(exchange, reason);
+        exchange_answer(exchange,
+                        exchange->attempt.owners_lost != 0 ? REASON_UPSTREAM_CLOSED : reason);
     }
 }
 

@@ -6,7 +6,10 @@
 #include "node/proxy/io/direct.h"
 
 #include <errno.h>
+#include <linux/sockios.h>
+#include <netinet/in.h>
 #include <netinet/tcp.h>
+#include <sys/ioctl.h>
 #include <sys/socket.h>
 
 ssize_t io_recv(int fd, void *bytes, size_t len)
@@ -55,6 +58,19 @@ int io_socket_error(int fd)
     int error = 0;
     socklen_t len = sizeof(error);
     return getsockopt(fd, SOL_SOCKET, SO_ERROR, &error, &len) == 0 ? error : errno;
+}
+
+size_t io_unacknowledged(int fd)
+{
+    int count = 0;
+    return ioctl(fd, SIOCOUTQ, &count) == 0 && count > 0 ? (size_t)count : 0;
+}
+
+bool io_is_aborted(int fd)
+{
+    struct tcp_info info = {0};
+    socklen_t len = sizeof(info);
+    return getsockopt(fd, IPPROTO_TCP, TCP_INFO, &info, &len) == 0 && info.tcpi_state == TCP_CLOSE;
 }
 
 bool io_local_addr(int fd, struct addr *ret_addr)

@@ -25,6 +25,10 @@ void io_reset_on_close(int fd);
 
 /* Returns and clears the pending errno of the socket, or 0. */
 int io_socket_error(int fd);
+/* Returns how many of the bytes that were sent the peer's kernel has not acknowledged. */
+size_t io_unacknowledged(int fd);
+/* Returns true if a reset or a timeout has ended the connection. */
+bool io_is_aborted(int fd);
 /* On failure returns false and leaves *ret_addr unchanged. */
 bool io_local_addr(int fd, struct addr *ret_addr);
 

@@ -9,7 +9,10 @@
 
 #define NO_STAT STAT_COUNT
 
-enum { DISPLACEMENTS_MAX = 16 };
+enum {
+    DISPLACEMENTS_MAX = 16,
+    OWNERS_LOST_MAX = 2, /* so many nodes can one fatal request reach */
+};
 
 static const struct loss_policy {
     enum reason reason;
@@ -27,6 +30,7 @@ static const struct loss_policy {
     [LOST_CERTIFICATE] = {REASON_ENDPOINT_CERTIFICATE, PROXY_RETRY_CONNECT, NO_STAT, false},
     [LOST_LOCAL] = {REASON_OVERLOAD, PROXY_RETRY_CONNECT, STAT_CONNECT_FAILED, true},
     [LOST_RESET] = {REASON_UPSTREAM_CLOSED, PROXY_RETRY_RESET, NO_STAT, false},
+    [LOST_OWNER] = {REASON_UPSTREAM_CLOSED, PROXY_RETRY_RESET, NO_STAT, false},
     [LOST_REFUSED] = {REASON_UPSTREAM_CLOSED, PROXY_RETRY_CONNECT, NO_STAT, false},
     [LOST_DISPLACED] = {REASON_UPSTREAM_CLOSED, PROXY_RETRY_CONNECT, NO_STAT, true},
 };
@@ -153,7 +157,9 @@ enum attempt_action attempt_failed(struct attempt *attempt, const struct attempt
     attempt->failed_identity = context->endpoint->identity;
     attempt->failed_addr = context->endpoint->addr;
     record(context, failure);
-    bool allowed = failure->retryable && (attempt->retry_on & policy->retry_on) != 0;
+    attempt->owners_lost += failure->lost == LOST_OWNER;
+    bool allowed = failure->retryable && (attempt->retry_on & policy->retry_on) != 0 &&
+                   attempt->owners_lost < OWNERS_LOST_MAX;
     /* An endpoint that shuts down displaces many requests together and then refuses connections. */
     bool budgeted = !policy->local && attempt->displacements == 0;
     return allowed && take_retry(attempt, context, budgeted) ? ATTEMPT_RETRY : ATTEMPT_FAIL;

@@ -22,6 +22,7 @@ enum lost {
     LOST_CERTIFICATE, /* the endpoint's certificate failed verification */
     LOST_LOCAL,       /* this node is out of ports, descriptors or memory */
     LOST_RESET,       /* the endpoint reset the stream */
+    LOST_OWNER,       /* an owner closed after it had read the request, which may have killed it */
     /* In the last two cases the endpoint has not processed the request. */
     LOST_REFUSED,   /* REFUSED_STREAM, or GOAWAY before any request was accepted */
     LOST_DISPLACED, /* a working connection had no room: GOAWAY, or its stream limit */
@@ -33,7 +34,8 @@ struct attempt {
     uint32_t retries_left;
     unsigned retry_on; /* proxy_retry_on bits */
     uint16_t repeats;  /* see attempt_repeat */
-    uint16_t displacements;
+    uint8_t displacements;
+    uint8_t owners_lost; /* failures of the kind LOST_OWNER */
     enum reason failure;                  /* of the latest failed attempt */
     int16_t error;                        /* its errno, or 0 */
     bool has_failed;                      /* the last two fields name its endpoint */

@@ -7,6 +7,7 @@
 #include "node/base/mem.h"
 #include "node/proxy/base/prefetch.h"
 #include "node/proxy/io/sock_tls.h"
+#include "node/proxy/io/socket.h"
 #include "node/proxy/upstream/mux.h"
 #include "node/proxy/upstream/race.h"
 #include "node/proxy/upstream/upool.h"
@@ -96,10 +97,30 @@ static void on_closed(struct sock *sock)
     pool_put(&worker->upstream_pool, up);
 }
 
+/*
+ * Distinguishes a peer that closed an idle connection while the request was on its way from one
+ * that read the request and then died. A kernel resets a connection that is closed with unread
+ * input, and its FIN acknowledges all that arrived before. A request with a body may have been read
+ * in part, so only a FIN that acknowledges none of it counts then.
+ */
+static bool peer_may_have_read(const struct upstream *up)
+{
+    uint64_t sent = sock_sent(&up->sock) - up->sent_before;
+    size_t unacknowledged = io_unacknowledged(up->sock.fd);
+    if (sent == 0 || (up->eof && unacknowledged >= sent)) {
+        return false;
+    }
+    return up->side.exchange->framing != H1_BODY_NONE ||
+           (unacknowledged == 0 && !io_is_aborted(up->sock.fd));
+}
+
 /* The connection is of no use any more; its exchange, if any, learns why. */
 static void lose(struct upstream *up, enum lost lost, int error)
 {
     if (up->side.exchange != NULL) {
+        if (up->side.exchange->forwarded && lost == LOST_CLOSED && peer_may_have_read(up)) {
+            lost = LOST_OWNER;
+        }
         exchange_upstream_lost(up->side.exchange, lost, error, up->any_byte);
     }
     upstream_close(up);
