@@ -182,5 +182,6 @@ int proxy_explain(struct proxy_trace *trace, struct err_info *err)
         evaluate(run, trace);
     }
     dry_run_free(run);
+    crash_attribute(0);
     return rc;
 }

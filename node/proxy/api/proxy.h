@@ -288,6 +288,9 @@ void proxy_free(struct proxy *proxy);
  * setters. */
 void proxy_reclaim(struct proxy *proxy);
 
+/* The identity that crash subjects (node/base/crash_subject.h) use for a Route or a TcpRoute. */
+uint64_t proxy_route_identity(const char *route, bool is_tcp_route);
+
 /* What a route had since this was last asked. */
 struct proxy_traffic {
     const char *route;    /* its name; borrowed for the call */

@@ -170,6 +170,7 @@ enum stat_id {
     X(REASON_QUEUE_TIMEOUT, 503, "queue_timeout", "The request timed out waiting for an endpoint") \
     X(REASON_LOOP, 508, "loop", "The request passed through this router too many times")           \
     X(REASON_ROUTE_FULL, 503, "route_full", "This route is at its limit of concurrent requests")   \
+    X(REASON_ROUTE_BLOCKED, 503, "route_blocked", "This route is temporarily blocked")             \
     X(REASON_AUTH_UNAVAILABLE, 503, "auth_unavailable", "The credentials cannot be checked now")   \
     X(REASON_OVERLOAD, 503, "overload", "This node is out of resources")                           \
     X(REASON_CONNECT_TIMEOUT, 504, "connect_timeout", "No endpoint accepted a connection in time") \

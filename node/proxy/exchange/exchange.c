@@ -39,6 +39,7 @@ void exchange_start(struct worker *worker, struct client_side *side,
     exchange->waiter.rank = 0;
     buf_init(&exchange->trailers, WORKER_SCRATCH_BYTES);
     side->exchange = exchange;
+    crash_attribute(0);
     in_flight_begin(&worker->io.poller.in_flight, &exchange->awaited);
     stat_add(&worker->stats, STAT_REQUESTS, 1);
     if ((request->message.head->present & H1_BIT(H1_CONTENT_TYPE)) != 0) {
@@ -144,6 +145,7 @@ void exchange_answer_with(struct exchange *exchange, const struct exchange_answe
     enum reason reason = answer->reason;
     bool cut = exchange->response_begun;
     struct exchange_answer shaped;
+    crash_attribute(exchange->crash_subject);
     exchange->reason = reason;
     if (cut) {
         stat_add(&exchange->worker->stats, STAT_RESPONSE_CUT, !exchange->is_subrequest);
@@ -174,6 +176,7 @@ void exchange_answer_with(struct exchange *exchange, const struct exchange_answe
 void exchange_request_data(struct exchange *exchange, const char *bytes, size_t len)
 {
     struct upstream_side *upstream = exchange->upstream;
+    crash_attribute(exchange->crash_subject);
     in_flight_begin(&exchange->worker->io.poller.in_flight, &exchange->awaited);
     exchange->bytes_in += len;
     if (UNLIKELY(exchange->bytes_in > exchange->body_bytes_max) && exchange->body_bytes_max != 0 &&
@@ -196,6 +199,7 @@ void exchange_request_data(struct exchange *exchange, const char *bytes, size_t 
 
 static inline void end_request(struct exchange *exchange, struct http_fields trailers)
 {
+    crash_attribute(exchange->crash_subject);
     exchange->request_done = true;
     if (trailers.len != 0 && exchange->replayable &&
         buf_put(&exchange->trailers, trailers.data, trailers.len) != RC_OK) {
@@ -272,6 +276,7 @@ void exchange_interim(struct exchange *exchange, const struct http_message *resp
 void exchange_response_head(struct exchange *exchange, struct http_message *response)
 {
     struct h1_head *head = response->head;
+    crash_attribute(exchange->crash_subject);
     if (UNLIKELY(exchange->upgrade) && exchange->client->ops->check_upgrade != NULL &&
         !exchange->client->ops->check_upgrade(exchange->client, response)) {
         exchange_answer(exchange, REASON_BAD_RESPONSE);
@@ -314,6 +319,7 @@ void exchange_response_data(struct exchange *exchange, const char *bytes, size_t
 {
     in_flight_respond(&exchange->worker->io.poller.in_flight, &exchange->awaited, len);
     if (UNLIKELY(exchange->body_filters != 0)) {
+        crash_attribute(exchange->crash_subject);
         filters_on_body(exchange, bytes, len);
         return;
     }
@@ -323,6 +329,7 @@ void exchange_response_data(struct exchange *exchange, const char *bytes, size_t
 
 void exchange_response_end(struct exchange *exchange, struct http_fields trailers)
 {
+    crash_attribute(exchange->crash_subject);
     if (UNLIKELY(exchange->body_filters != 0) && !filters_on_body_end(exchange)) {
         exchange_answer(exchange, REASON_OVERLOAD);
         return;

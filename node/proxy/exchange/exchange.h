@@ -24,6 +24,7 @@
 #ifndef SKEIN_NODE_PROXY_EXCHANGE_EXCHANGE_H
 #define SKEIN_NODE_PROXY_EXCHANGE_EXCHANGE_H
 
+#include "node/base/crash_subject.h"
 #include "node/http/h1_write.h"
 #include "node/proxy/exchange/binding.h"
 #include "node/proxy/exchange/upstream_protocol.h"
@@ -119,6 +120,7 @@ struct exchange {
 
     struct host *host;         /* a reference; keeps rule, route and backend */
     const struct rule *rule;   /* of host */
+    uint64_t crash_subject;    /* of rule; 0 while there is none, or another node serves it */
     struct backend *backend;   /* of rule */
     struct endpoint *endpoint; /* its in-flight count; kept by the upstream connection */
 

@@ -89,6 +89,8 @@ enum reason exchange_prepare_forward(struct exchange *exchange,
     struct worker *worker = exchange->worker;
     const struct rule *rule = exchange->rule;
     bool here = request->arrival != ARRIVED_DIRECTLY;
+    exchange->crash_subject = 0;
+    crash_attribute(0);
     if (local_refs_leave(&exchange->worker->refs, exchange->base)) {
         policy_base_unref(exchange->base); /* Settings' part is the owner's, too */
     }

@@ -215,12 +215,18 @@ struct rule_choice exchange_match(struct exchange *exchange, const struct exchan
     const struct matchers *matchers = rules_matchers(rules);
     int64_t deadline_ms = 0;
     for (size_t i = 0; i < matchers->count && matchers->items[i].rank >= rank; i++) {
-        enum match_result result = match_request(exchange, request, &matchers->items[i], path);
+        const struct matcher *matcher = &matchers->items[i];
+        uint64_t subject = crash_subject(matcher->rule->route->identity, CRASH_MATCHING);
+        crash_attribute(subject);
+        enum match_result result = crash_is_blocked(subject)
+                                       ? MATCH_UNDECIDED
+                                       : match_request(exchange, request, matcher, path);
+        crash_attribute(0);
         if (result == MATCH_NO && (i + 1) % ROUTES_PER_CHECK == 0 && is_over_budget(&deadline_ms)) {
             result = MATCH_UNDECIDED;
         }
         if (result != MATCH_NO) {
-            return (struct rule_choice){matchers->items[i].rule, result == MATCH_UNDECIDED};
+            return (struct rule_choice){matcher->rule, result == MATCH_UNDECIDED};
         }
     }
     return (struct rule_choice){.rule = indexed};

@@ -150,6 +150,11 @@ static enum reason find_rule(struct exchange *exchange, const struct exchange_re
     }
     exchange->host = host;
     exchange->rule = rule;
+    exchange->crash_subject = crash_subject(rule->route->identity, CRASH_SERVING);
+    crash_attribute(exchange->crash_subject);
+    if (crash_is_blocked(exchange->crash_subject) && rule->forward == NULL) {
+        return REASON_ROUTE_BLOCKED;
+    }
     if (UNLIKELY(choice.undecided)) {
         return REASON_MATCH_LIMIT;
     }
@@ -183,6 +188,7 @@ enum reason exchange_route(struct exchange *exchange, const struct exchange_requ
     if (UNLIKELY(exchange->suspension != NULL)) {
         path = exchange->suspension->path;
         base = exchange->suspension->base;
+        crash_attribute(exchange->crash_subject);
     } else {
         reason = find_rule(exchange, request, settings, &path, answer);
     }

@@ -192,6 +192,7 @@ static struct endpoint *find_place(struct exchange *exchange)
 
 void exchange_try(struct exchange *exchange)
 {
+    crash_attribute(exchange->crash_subject);
     if (exchange->attempt.tried_count == 0 && exchange->waiter.rank == 0) {
         retry_count_request(&slot_of(exchange)->budget, worker_now(exchange->worker));
     }

@@ -155,6 +155,7 @@ struct subrequest *subrequest_new(const struct exchange *parent, const struct pr
         .worker = worker,
         .client = &subrequest->side,
         .rule = &subrequest->rule,
+        .crash_subject = parent->crash_subject,
         .backend = to->backend,
         .hash = affinity_client_key(&parent->client_addr),
         .head = head,

@@ -20,6 +20,7 @@ struct password_queue {
 
     /* While `busy`, the thread owns this copy, so the request can end at any time. */
     struct password_check running;
+    uint64_t crash_subject;
     bool busy;
     uv_thread_t thread;
     struct worker_mail mail;
@@ -34,6 +35,7 @@ static void hash_password(void *arg)
 {
     struct password_queue *queue = arg;
     struct password_input *input = &queue->running.input;
+    crash_attribute(queue->crash_subject);
     bool correct = password_matches(input->login.password, input->hash) && !input->unknown_user;
     queue->running.result = correct ? PASSWORD_CORRECT : PASSWORD_WRONG;
     mem_wipe(input, sizeof(*input));
@@ -44,6 +46,7 @@ static void hash_password(void *arg)
 static bool start_thread(struct password_queue *queue, const struct password_check *check)
 {
     queue->running = *check;
+    queue->crash_subject = check->exchange->crash_subject;
     queue->busy = uv_thread_create(&queue->thread, hash_password, queue) == 0;
     return queue->busy;
 }

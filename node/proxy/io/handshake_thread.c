@@ -4,6 +4,7 @@
 #include "node/proxy/io/handshake_thread.h"
 
 #include "node/base/check.h"
+#include "node/base/crash_subject.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
 #include "node/proxy/io/io_loop.h"
@@ -30,6 +31,7 @@ struct handshake_job {
     struct handshake_job *next;
     struct sock *sock; /* NULL: it has closed, and the job owns the engine */
     struct tls_engine *engine;
+    uint64_t crash_subject;
     bool forwarded;
 };
 
@@ -72,6 +74,7 @@ static void thread_main(void *arg)
         }
         struct handshake_slot *slot = &thread->slots[i % HANDSHAKE_SLOTS];
         if (claim(slot)) {
+            crash_attribute(slot->job->crash_subject);
             tls_step_run(slot->step);
             slot->cpu_ns = thread_cpu_ns() - cpu_ns;
             cpu_ns += slot->cpu_ns;
@@ -259,6 +262,7 @@ bool handshake_thread_take(struct io_loop *io, struct sock *sock)
     struct handshake_job *job = mem_new(sizeof(*job));
     job->sock = sock;
     job->engine = sock->tls->engine;
+    job->crash_subject = sock->tls->crash_subject;
     job->forwarded = sock->tls->forwarded;
     sock->tls->job = job;
     DL_APPEND(thread->backlog[job->forwarded], job);

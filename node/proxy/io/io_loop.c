@@ -4,6 +4,7 @@
 #include "node/proxy/io/io_loop.h"
 
 #include "node/base/check.h"
+#include "node/base/crash_subject.h"
 #include "node/net/loop.h"
 #include "node/proxy/io/sock_tls.h"
 
@@ -41,6 +42,7 @@ void io_loop_flush(struct io_loop *io)
             sock_settle(sock);
             continue;
         }
+        crash_attribute(0);
         if (!run_one(&io->tasks)) {
             return;
         }
@@ -216,8 +218,10 @@ void io_loop_init(struct io_loop *io, const struct io_loop_ops *ops)
 
 void io_loop_run(struct io_loop *io)
 {
+    void *signal_stack = crash_stack_begin();
     poller_begin();
     (void)uv_run(&io->loop, UV_RUN_DEFAULT); /* nothing calls uv_stop, so no handle is left */
+    crash_stack_end(signal_stack);
 }
 
 static void on_box_closed(void *owner)

@@ -4,6 +4,7 @@
 #include "node/proxy/io/poller.h"
 
 #include "node/base/check.h"
+#include "node/base/crash_subject.h"
 #include "node/base/timesrc.h"
 #include "node/proxy/base/prefetch.h"
 
@@ -134,6 +135,7 @@ bool poller_dispatch(struct poller *poll)
         }
         if (LIKELY(item != NULL)) {
             item->on_events(item, event->events);
+            crash_attribute(0);
         }
     }
     poll->batch = poll->next = poll->end = NULL;

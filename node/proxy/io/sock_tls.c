@@ -3,6 +3,7 @@
  */
 #include "node/proxy/io/sock_tls.h"
 
+#include "node/base/crash_subject.h"
 #include "node/base/mem.h"
 #include "node/proxy/io/io_loop.h"
 #include "node/proxy/io/socket.h"
@@ -41,6 +42,7 @@ void sock_start_tls(struct sock *sock, struct tls_engine *engine, enum tls_role 
     ASSERT(sock->tls == NULL);
     sock->tls = mem_new(sizeof(*sock->tls));
     sock->tls->engine = engine;
+    sock->tls->crash_subject = crash_thread_subject;
     if (role == TLS_CLIENT) {
         sock->connecting = true;
         if (tls_engine_start(engine) != RC_OK) {
@@ -81,6 +83,8 @@ static void note_open(struct sock *sock)
         return;
     }
     tls->opened = true;
+    tls->crash_subject = 0;
+    crash_attribute(0);
     /* Nothing responds to the client's Finished, and a client that uses Nagle's algorithm holds its
      * request until that is acknowledged. A delayed ACK would cost it 40 ms. */
     if (!sock->connecting && sock->out.len == 0 && io_loop_of(sock->worker)->plain.len == 0) {
@@ -108,6 +112,7 @@ void sock_tls_input(struct sock *sock, const char *bytes, size_t len)
     struct buf *plain = &io->plain;
     int rc = RC_FULL;
     ASSERT(tls->job == NULL);
+    crash_attribute(tls->crash_subject);
     for (size_t off = 0; rc == RC_FULL && !sock->closing;) {
         size_t used = 0;
         rc = tls_engine_feed(tls->engine, (const uint8_t *)bytes + off, len - off, &used, plain);

@@ -29,6 +29,7 @@ struct sock_tls {
     struct handshake_job *job; /* while this is set, nothing may use the engine */
     struct chunkq plain;       /* staged, in clear */
     uint64_t sent;             /* bytes in clear that were encrypted, ever */
+    uint64_t crash_subject;    /* of the handshake; 0 once that is done */
     bool opened : 1;           /* the handshake is done, and the owner knows */
     bool end : 1;              /* close_notify is wanted behind what is staged */
     bool ended : 1;            /* it was said */

@@ -35,7 +35,7 @@ struct attempt {
     unsigned retry_on; /* proxy_retry_on bits */
     uint16_t repeats;  /* see attempt_repeat */
     uint8_t displacements;
-    uint8_t owners_lost; /* failures of the kind LOST_OWNER */
+    uint8_t owners_lost;                  /* failures of the kind LOST_OWNER */
     enum reason failure;                  /* of the latest failed attempt */
     int16_t error;                        /* its errno, or 0 */
     bool has_failed;                      /* the last two fields name its endpoint */

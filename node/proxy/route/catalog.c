@@ -3,7 +3,6 @@
  */
 #include "node/proxy/route/catalog.h"
 
-#include "node/base/hash.h"
 #include "node/base/mem.h"
 #include "node/proxy/base/limiter.h"
 #include "node/proxy/route/forwarding.h"
@@ -54,7 +53,7 @@ struct route *catalog_route(struct catalog *catalog, const char *name)
         route = mem_new(sizeof(*route) + catalog->slot_count * sizeof(route->slots[0]));
         route->name = mem_strdup(name);
         route->catalog = catalog;
-        route->identity = hash_sip64(0, 0, name, strlen(name));
+        route->identity = proxy_route_identity(name, false);
         atomic_init(&route->share, catalog_metrics_claim(&catalog->route_series));
         HASH_ADD_KEYPTR(hh, catalog->routes, route->name, strlen(route->name), route);
     }

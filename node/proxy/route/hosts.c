@@ -3,6 +3,7 @@
  */
 #include "node/proxy/route/hosts.h"
 
+#include "node/base/crash_subject.h"
 #include "node/base/hash.h"
 #include "node/base/mem.h"
 #include "node/http/uri.h"
@@ -78,17 +79,20 @@ static int tls_make(struct host *host, const struct proxy_rule *rules, size_t co
                     const struct proxy_host_tls *from, struct err_info *err)
 {
     const struct proxy_rule *through = NULL;
-    bool wanted = false;
+    const struct proxy_rule *first = NULL;
     for (size_t i = 0; i < count; i++) {
-        wanted = wanted || rules[i].tls.termination != PROXY_PLAIN;
+        if (first == NULL && rules[i].tls.termination != PROXY_PLAIN) {
+            first = &rules[i];
+        }
         if (through == NULL && rules[i].tls.termination == PROXY_PASSTHROUGH) {
             through = &rules[i];
         }
     }
-    if (!wanted) {
+    if (first == NULL) {
         return RC_OK;
     }
     struct host_tls *tls = mem_new(sizeof(*tls));
+    tls->crash_subject = crash_subject(proxy_route_identity(first->route, false), CRASH_HANDSHAKE);
     if (through != NULL) {
         const struct proxy_tcp tcp = {.route = through->route,
                                       .targets = through->targets,

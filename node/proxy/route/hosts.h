@@ -21,6 +21,7 @@ struct host_tls {
     struct tcp_rule *passthrough; /* a reference: their bytes go on untouched; NULL: they do not */
     struct tls_cert *cert;        /* a reference; NULL: the default one */
     struct tls_policy *policy;    /* a reference; NULL: the default one */
+    uint64_t crash_subject;       /* of handshakes, which count for the first route with TLS */
     bool tickets_off;
     enum proxy_http2 http2;
 };

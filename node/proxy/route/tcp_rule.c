@@ -3,8 +3,11 @@
  */
 #include "node/proxy/route/tcp_rule.h"
 
+#include "node/base/hash.h"
 #include "node/base/mem.h"
 #include "node/proxy/route/catalog.h"
+
+#include <string.h>
 
 void tcp_rule_ref(struct tcp_rule *rule)
 {
@@ -24,6 +27,12 @@ void tcp_rule_unref(struct tcp_rule *rule)
     if (rule != NULL && refcnt_put(&rule->refs)) {
         qsbr_post_mt(&rule->catalog->qsbr, &rule->retired, rule_release);
     }
+}
+
+uint64_t proxy_route_identity(const char *route, bool is_tcp_route)
+{
+    uint64_t identity = hash_sip64(0, 0, route, strlen(route));
+    return is_tcp_route ? tcp_route_identity(identity) : identity;
 }
 
 int tcp_rule_new(struct catalog *catalog, const struct proxy_tcp *tcp, struct tcp_rule **ret_rule,

@@ -30,4 +30,10 @@ MUST_CHECK int tcp_rule_new(struct catalog *catalog, const struct proxy_tcp *tcp
 void tcp_rule_ref(struct tcp_rule *rule);
 void tcp_rule_unref(struct tcp_rule *rule);
 
+/* A TcpRoute can have the name of a Route, and then shares its struct route. */
+static inline uint64_t tcp_route_identity(uint64_t route_identity)
+{
+    return ~route_identity;
+}
+
 #endif

@@ -193,7 +193,16 @@ static void decide(struct worker *worker, const struct arrival *arrival)
         return;
     }
     if (plan.passthrough == NULL) {
-        terminate(worker, arrival, &plan);
+        static const struct hello_refusal blocked = {SHAKE_INTERNAL, STAT_TLS_FAILED,
+                                                     ALERT_INTERNAL,
+                                                     "handshakes for this host crashed nodes"};
+        uint64_t subject = plan.host != NULL ? plan.host->tls->crash_subject : 0;
+        crash_attribute(subject);
+        if (crash_is_blocked(subject)) {
+            refuse(worker, arrival, &blocked);
+        } else {
+            terminate(worker, arrival, &plan);
+        }
         return;
     }
     const struct tcp_origin origin = {.acceptor = arrival->acceptor,

@@ -330,6 +330,7 @@ static void acknowledge_handshake(struct tcp *tcp)
 static void on_client_events(struct poller_item *item, uint32_t events)
 {
     struct tcp *tcp = CONTAINER_OF(item, struct tcp, client.item);
+    crash_attribute(tcp->crash_subject);
     side_note(&tcp->client, events);
     if (UNLIKELY((events & IO_ERROR) != 0) && tcp->state == TCP_OPEN && tcp->down.done) {
         /* It has the whole answer and was closed. That is how most TLS connections end, and what
@@ -367,6 +368,7 @@ static bool go_on_shaking(struct tcp *tcp)
 static void on_upstream_events(struct poller_item *item, uint32_t events)
 {
     struct tcp *tcp = CONTAINER_OF(item, struct tcp, upstream.item);
+    crash_attribute(tcp->crash_subject);
     if (UNLIKELY(tcp->state == TCP_CONNECTING) && tcp->tls != NULL) {
         if (!go_on_shaking(tcp)) {
             return;

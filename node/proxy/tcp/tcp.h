@@ -100,6 +100,7 @@ struct tcp {
 
     const struct acceptor *acceptor; /* it came by */
     struct tcp_rule *rule;           /* a reference; keeps route and backend */
+    uint64_t crash_subject;          /* of the rule */
     struct backend *backend;         /* of the rule */
     struct endpoint *endpoint;       /* a reference, while there is one */
     struct tcp_tls *tls;             /* with it (tcp_tls.h); NULL: in clear */

@@ -120,6 +120,17 @@ static void serve(struct tcp *tcp)
     tcp->start_ns = tcp->logged ? uv_hrtime() : 0;
     stat_add(&worker->stats, STAT_TCP_ACCEPTED, 1);
     const struct rule *rule = tcp_rule_of(tcp->rule);
+    uint64_t identity = tcp->rule->route->identity;
+    tcp->crash_subject =
+        crash_subject(tcp->through ? identity : tcp_route_identity(identity), CRASH_SERVING);
+    if (tcp->through && rule->forward != NULL) {
+        tcp->crash_subject = 0; /* only the owner knows the route */
+    }
+    crash_attribute(tcp->crash_subject);
+    if (crash_is_blocked(tcp->crash_subject)) {
+        tcp_fail(tcp, REASON_ROUTE_BLOCKED);
+        return;
+    }
     if ((rule->policy != NULL || settings->base != NULL) &&
         !tcp_admit(tcp, rule->policy, settings->base)) {
         tcp_end(tcp, EXCHANGE_END_PROXY);

@@ -290,6 +290,7 @@ static void on_data(struct sock *sock, const char *bytes, size_t len)
     struct upstream *up = of_sock(sock);
     if (up->state == UPSTREAM_BUSY) {
         prefetch(up->side.exchange, offsetof(struct exchange, attempt.tried));
+        crash_attribute(up->side.exchange->crash_subject);
         upstream_input(up, bytes, len);
     } else if (up->state == UPSTREAM_TUNNEL && up->side.exchange != NULL) {
         exchange_response_data(up->side.exchange, bytes, len);
