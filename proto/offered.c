@@ -173,6 +173,7 @@ static const struct offer {
     {"Settings", "tls.tickets.life", NULL},
     {"Settings", "closedClient", NULL},
     {"Settings", "encryptForwarding", NULL},
+    {"Settings", "blockCrashingRoutes", NULL},
     {"Settings", "timeouts.clientHeader", NULL},
     {"Settings", "timeouts.keepAlive", NULL},
     {"Settings", "forwarded", NULL},

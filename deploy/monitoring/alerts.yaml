@@ -14,6 +14,16 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The node is not ready or is drained. GET /readyz gives the reason.
+      - alert: SkeinCrashed
+        expr: time() - (skein_last_crash_timestamp_seconds > 0) < 3600
+        labels: {severity: warning}
+        annotations:
+          summary: The node crashed within the last hour. Its log has the route and a backtrace.
+      - alert: SkeinRouteBlocked
+        expr: skein_blocked_routes > 0
+        labels: {severity: critical}
+        annotations:
+          summary: A route is blocked because it crashed nodes. The dashboard and the log name it.
       - alert: SkeinUpgradeFailed
         expr: skein_upgrade_failures_total > 0
         for: 5m

@@ -467,6 +467,11 @@ uint64_t gossip_row_count(const struct gossip *core)
     return core->kv.live_rows;
 }
 
+bool gossip_has_peer_facts(const struct gossip *core)
+{
+    return core->facts_in_step;
+}
+
 bool gossip_in_step(const struct gossip *core)
 {
     return core->in_step;

@@ -1,5 +1,5 @@
 /*
- * Numbers in network byte order. For gossip/net only.
+ * Numbers in network byte order.
  */
 #ifndef SKEIN_GOSSIP_NET_BYTES_H
 #define SKEIN_GOSSIP_NET_BYTES_H

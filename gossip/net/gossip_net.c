@@ -95,6 +95,9 @@ static void on_datagram(void *owner, const struct addr *from, uint8_t *bytes, si
         net->counters.dropped_for_test++;
         return;
     }
+    if (net->intercept != NULL && net->intercept(net->intercept_ctx, bytes, len)) {
+        return;
+    }
     struct gossip_now now = gossip_net_now();
     struct seal_opened opened;
     enum seal_result result = seal_open(net->seal, from, bytes, len, now.mono_ms, &opened);
@@ -110,6 +113,13 @@ static void on_datagram(void *owner, const struct addr *from, uint8_t *bytes, si
     }
     traffic_count(&net->traffic, opened.from_id, TRAFFIC_IN, opened.len);
     gossip_datagram(net->core, from, opened.from_id, &msg, now);
+}
+
+void gossip_net_intercept(struct gossip_net *net,
+                          bool (*take)(void *ctx, const uint8_t *bytes, size_t len), void *ctx)
+{
+    net->intercept = take;
+    net->intercept_ctx = ctx;
 }
 
 /* ---- time ---- */

@@ -73,6 +73,13 @@ void gossip_net_free(struct gossip_net *net);
  * open or under way is disturbed. */
 void gossip_net_set_keys(struct gossip_net *net, const struct key_ring *keys);
 
+/* Offers each datagram to `take` before it is opened. `take` returns true if the datagram is its
+ * own, which it has to authenticate itself. A signal handler cannot seal, so crash reports use
+ * this.
+ */
+void gossip_net_intercept(struct gossip_net *net,
+                          bool (*take)(void *ctx, const uint8_t *bytes, size_t len), void *ctx);
+
 /* Identifier of the key in use, 8 hex digits: equal on all nodes of a cluster, safe to show. */
 const char *gossip_net_key_id(const struct gossip_net *net);
 

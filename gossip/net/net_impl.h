@@ -79,6 +79,8 @@ struct gossip_net {
     unsigned open_parts;  /* dgram, listener, timer, and each link */
     void (*closed)(void *arg);
     void *closed_arg;
+    bool (*intercept)(void *ctx, const uint8_t *bytes, size_t len); /* may be NULL */
+    void *intercept_ctx;
 
     struct link *links; /* uthash, oldest first */
     size_t links_in;

@@ -50,6 +50,7 @@ static void fill_status(struct node *node, const struct object *object)
     acme_status(node->acme, object);
     conflicts_status(node->conflicts, object);
     tier_status(node->tier, object);
+    crash_guard_status(node->crashes, object);
 }
 
 static const struct object *op_find(void *ctx, const struct kind *kind, const char *id)
@@ -520,6 +521,7 @@ static int op_explain(void *ctx, const json_t *question, json_t **ret_json, stru
     rc = explain(node->routing, asked->id, question, ret_json, err);
     if (rc == RC_OK) {
         tier_explain(node->tier, *ret_json);
+        crash_guard_explain(node->crashes, *ret_json);
     }
     return rc;
 }

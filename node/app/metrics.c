@@ -155,6 +155,7 @@ void node_metrics(struct node *node, struct buf *out)
     text_counter(out, "skein_upgrade_failures_total",
                  "In-place upgrades that failed and left this process serving.",
                  node->upgrade.failures);
+    crash_guard_metrics(node->crashes, out);
     metrics_process(out);
     turns_format(
         &node->turns, "skein_control_turn_seconds",

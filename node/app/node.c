@@ -23,6 +23,7 @@
 #include "node/control/compile/cert_checks.h"
 #include "node/control/compile/compile.h"
 #include "node/control/config/peers.h"
+#include "node/control/crash/crash_handler.h"
 #include "node/control/failover/drain.h"
 #include "node/control/keys/default_cert.h"
 #include "node/control/routing/routing_egress.h"
@@ -39,6 +40,7 @@ enum {
     SECOND_MS = 1000,
     DRAIN_TICK_MS = 20,
     NAMES_WAIT_MS = 2000,
+    RESTART_WAIT_MS = 500,   /* for peers, after a crash; clients wait in the listening sockets */
     FIRST_WAIT_MS = 2000,    /* for our own disk */
     FIRST_JOINED_MS = 500,   /* for others, who may be about it */
     HAND_OVER_MS = 3000,     /* for virtual addresses to be taken by others, before we refuse */
@@ -175,6 +177,7 @@ static int open_data_plane(struct node *node, struct err_info *err)
     node->drain.proxy = node->proxy;
     routing_flush(node->routing); /* opens the ports of TcpRoutes */
     takeover_report_readiness(node);
+    crash_guard_turn(node->crashes, true); /* the first request may be fatal */
     rc = takeover_step(node, HANDOFF_SYNCED, err);
     return rc != RC_OK ? rc : proxy_serve(node->proxy, err);
 }
@@ -252,6 +255,23 @@ static bool waits_for_first(struct node *node)
     return time_mono_ms() < node->first_deadline_ms;
 }
 
+/* The request that crashed this node may be waiting again, and peers may have blocked its route. */
+static bool waits_for_crash_history(const struct node *node)
+{
+    return crash_guard_is_restart(node->crashes) && time_mono_ms() < node->join_deadline_ms &&
+           !gossip_has_peer_facts(gossip_net_core(node->net));
+}
+
+static uint32_t join_wait_ms(const struct node *node)
+{
+    if (takeover_is_active(node)) {
+        return (uint32_t)node->takeover.join_wait_ms;
+    }
+    return crash_guard_is_restart(node->crashes)
+               ? MIN(node->settings->join_wait_ms, (uint32_t)RESTART_WAIT_MS)
+               : node->settings->join_wait_ms;
+}
+
 static void consider_serving(struct node *node)
 {
     if (node->phase != NODE_JOINING) {
@@ -273,6 +293,8 @@ static void consider_serving(struct node *node)
     } else if (status_namesake(core, gossip_member_at(core, 0)) != NULL) {
         takeover_abort(node, "node.name: another member has this name; choose another name");
         return; /* who of us may have the name shows when it answers a probe or is declared dead */
+    } else if (waits_for_crash_history(node)) {
+        return;
     } else if (gossip_in_step(core)) {
         why = "in sync with the cluster";
     } else if (time_mono_ms() >= node->join_deadline_ms) {
@@ -281,7 +303,7 @@ static void consider_serving(struct node *node)
     }
     if (why != NULL && !waits_for_first(node) && !waits_for_names(node)) {
         if (is_alone) {
-            log_warn("no peer answered", "waited_ms=%u", node->settings->join_wait_ms);
+            log_warn("no peer answered", "waited_ms=%u", join_wait_ms(node));
         }
         serve(node, why);
     }
@@ -304,6 +326,7 @@ static void on_before_poll(uv_prepare_t *handle)
     if (node->phase == NODE_STOPPING) {
         return;
     }
+    crash_guard_turn(node->crashes, node->phase == NODE_SERVING);
     if (node->upgrade.stage == UPGRADE_RETIRED) {
         routing_flush(node->routing);
         routing_share_turn(node->routing);
@@ -657,11 +680,12 @@ static int start_all(struct node *node, struct err_info *err)
     }
     node->peers = peers_new(&node->loop, &node->settings->cluster_join, &resolver_system, NULL,
                             on_peers_moved, node);
-    node->join_deadline_ms =
-        time_mono_ms() +
-        (takeover_is_active(node) ? node->takeover.join_wait_ms : node->settings->join_wait_ms);
-    (void)uv_prepare_start(&node->before_poll, on_before_poll);           /* cannot fail */
-    (void)uv_timer_start(&node->second, on_second, SECOND_MS, SECOND_MS); /* cannot fail */
+    node->join_deadline_ms = time_mono_ms() + join_wait_ms(node);
+    (void)uv_prepare_start(&node->before_poll, on_before_poll); /* cannot fail */
+    /* The first tick also wakes the loop for a join deadline of less than a second. */
+    uv_update_time(&node->loop);
+    (void)uv_timer_start(&node->second, on_second, MIN(join_wait_ms(node) + 2, (uint32_t)SECOND_MS),
+                         SECOND_MS);
     return RC_OK;
 }
 
@@ -677,6 +701,7 @@ static void cleanup(struct node *node)
     gossip_net_free(node->net);
     node->net = NULL;
     tier_free(node->tier);
+    crash_guard_free(node->crashes);
     tickets_free(node->tickets);
     node->tickets = NULL;
     conflicts_free(node->conflicts);
@@ -709,6 +734,8 @@ int node_run(const struct settings *settings, const struct settings_resolved *re
         .change_count = time_wall_ms(),
         .takeover = {.channel = handoff_from_parent(), .lock_fd = -1},
     };
+    void *signal_stack = crash_stack_begin();
+    crash_handler_install(settings->data_dir);
     init_handles(&node);
     if (!takeover_is_active(&node)) {
         notify_open(&node.notify);
@@ -738,6 +765,7 @@ int node_run(const struct settings *settings, const struct settings_resolved *re
     cleanup(&node);
     notify_close(&node.notify);
     inherited_free(node.inherited);
+    crash_stack_end(signal_stack);
     log_info("stopped", "exit=%d", node.exit_code);
     return node.exit_code;
 }

@@ -28,6 +28,7 @@
 #include "node/control/cluster/votes.h"
 #include "node/control/config/settings.h"
 #include "node/control/conflicts/conflicts.h"
+#include "node/control/crash/crash_guard.h"
 #include "node/control/failover/drain.h"
 #include "node/control/failover/notify.h"
 #include "node/control/failover/vips.h"
@@ -127,6 +128,7 @@ struct node {
     uint8_t hop_keys[PROXY_HOP_KEYS_MAX][PROXY_HOP_KEY_BYTES]; /* for connections between nodes */
     size_t hop_key_count;
     struct tier *tier;
+    struct crash_guard *crashes; /* with net */
     struct rate_sync rate_sync;
     struct admin *admin;
     struct member_seen *members_seen; /* members.c */

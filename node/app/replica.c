@@ -82,6 +82,7 @@ static void on_applied(void *ctx, const struct row *row, const struct row *old)
         routing_change(node->routing, change.now, change.before);
         acme_object_changed(node->acme, &change);
         tier_object_changed(node->tier, &change);
+        crash_guard_object_changed(node->crashes, change.now != NULL ? change.now : change.before);
         vips_object_changed(node->vips, (change.now != NULL ? change.now : change.before)->kind);
         node->change_count++;
         if (node->admin != NULL) {
@@ -140,6 +141,7 @@ static void on_event(void *ctx, enum gossip_event event, const struct gossip_mem
     struct node *node = ctx;
     char address[ADDR_TEXT_MAX] = "-";
     vips_touch(node->vips);
+    crash_guard_members_changed(node->crashes);
     node->members_touched = true;
     if (member != NULL) {
         addr_format(&member->addr, address);

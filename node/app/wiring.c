@@ -93,6 +93,7 @@ static void on_keys_changed(void *ctx, const struct key_ring *ring)
     int rc = routing_use_keys(node->routing, ring, &err);
     rc = rc != RC_OK ? rc : vips_use_keys(node->vips, ring, &err);
     rc = rc != RC_OK ? rc : forward_keys(ring, node->hop_keys, &node->hop_key_count, &err);
+    rc = rc != RC_OK ? rc : crash_guard_use_keys(node->crashes, ring, &err);
     ASSERT(rc == RC_OK); /* the same worked at the start */
     if (node->proxy != NULL) {
         proxy_set_hop_keys(node->proxy, node->hop_keys[0], node->hop_key_count);
@@ -143,6 +144,14 @@ static int start_vips(struct node *node, const struct key_ring *keys, struct err
     return rc;
 }
 
+static int start_crash_guard(struct node *node, const struct key_ring *keys, struct err_info *err)
+{
+    node->crashes = crash_guard_new(node->net, node->objects, node->settings->data_dir);
+    node->fact_handlers[FACT_CRASHES] =
+        (struct node_fact_handler){.heard = crash_guard_heard, .arg = node->crashes};
+    return crash_guard_use_keys(node->crashes, keys, err);
+}
+
 int wiring_start(struct node *node, struct err_info *err)
 {
     const struct keyring_home home = {.key_file = node->settings->cluster_key_file,
@@ -164,6 +173,7 @@ int wiring_start(struct node *node, struct err_info *err)
     rc = rc != RC_OK ? rc : routing_use_keys(node->routing, &keys, err);
     rc = rc != RC_OK ? rc : forward_keys(&keys, node->hop_keys, &node->hop_key_count, err);
     rc = rc != RC_OK ? rc : start_vips(node, &keys, err);
+    rc = rc != RC_OK ? rc : start_crash_guard(node, &keys, err);
     key_ring_wipe(&keys);
     if (rc != RC_OK) {
         return rc;

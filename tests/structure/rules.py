@@ -32,7 +32,7 @@ LEVEL = {
 LAYERS = {
     "node/proxy": ("api", "base", "io", "route", "worker", "log", "exchange", "filter", "upstream", "client", "tcp"),
     "node/control": ("cluster", "config", "compile", "routing", "status", "failover", "keys", "changes", "conflicts",
-                     "traffic", "acme"),
+                     "traffic", "crash", "acme"),
 }
 
 # What a unit may include besides its own files. Nobody may include what is not below it (LEVEL).

@@ -24,6 +24,7 @@ enum fact_topic {
     FACT_LOAD = 7,      /* load.h */
     FACT_LISTENERS = 8, /* listeners.h */
     FACT_REPORTS = 12,  /* traffic/reports.h */
+    FACT_CRASHES = 13,  /* crash/crash_guard.c */
 
     FACT_ACME_ABSTAINS = 20, /* key empty; present while the node cannot order certificates */
 };

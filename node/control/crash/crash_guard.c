@@ -1,0 +1,460 @@
+/*
+ * The history of crashes has three sources: this node's crash files, the datagrams of crashing
+ * nodes, and gossip facts. Every node publishes its whole history as facts, so that a node that
+ * starts later learns it from any peer. Blocks are a function of the history, the routes and the
+ * time, so nodes agree without further messages.
+ */
+#include "node/control/crash/crash_guard.h"
+
+#include "gossip/net/bytes.h"
+#include "node/base/log.h"
+#include "node/base/mem.h"
+#include "node/base/metrics_text.h"
+#include "node/base/timesrc.h"
+#include "node/control/cluster/facts.h"
+#include "node/control/cluster/rpc_json.h"
+#include "node/control/crash/crash_files.h"
+#include "node/control/crash/crash_handler.h"
+#include "node/control/status/status.h"
+#include "node/proxy/api/proxy.h"
+#include "node/tls/crypto.h"
+#include "proto/features.h"
+
+#include <stdio.h>
+#include <string.h>
+
+enum { BLOCKS_MAX = CRASH_HISTORY_MAX / CRASH_LIMIT, RESTART_AGE_MS = 10 * 1000 };
+
+struct block {
+    const struct kind *kind;
+    char id[OBJECT_ID_MAX + 1];
+    uint64_t subject;
+    uint64_t until_ms;
+};
+
+struct block_list {
+    size_t count;
+    struct block items[BLOCKS_MAX];
+};
+
+struct crash_guard {
+    struct gossip *core;
+    struct objects *objects;
+    struct crash_key keys[KEY_FILE_KEYS_MAX];
+    size_t key_count;
+    struct crash_history history;
+    struct crash_history published;
+    struct block_list *blocks;
+    uint64_t own_crash_ms; /* the latest one; 0: none */
+    uint64_t checked_s;    /* when expiry was last checked */
+    bool is_restart;
+    bool serving;
+    bool blocks_stale;
+    bool context_stale;
+    struct log_limit peer_log;
+};
+
+/* ---- from subjects to routes ---- */
+
+static bool is_route(const struct kind *kind)
+{
+    return kind->descriptor == &skein__route__descriptor ||
+           kind->descriptor == &skein__tcp_route__descriptor;
+}
+
+static uint64_t subject_of(const struct object *route)
+{
+    bool tcp = route->kind->descriptor == &skein__tcp_route__descriptor;
+    return crash_subject(proxy_route_identity(route->id, tcp), CRASH_SERVING);
+}
+
+static void each_route(struct objects *objects, bool (*visit)(void *, const struct object *),
+                       void *arg)
+{
+    objects_each(objects, kind_by_name("Route"), NULL, visit, arg);
+    objects_each(objects, kind_by_name("TcpRoute"), NULL, visit, arg);
+}
+
+struct route_search {
+    uint64_t subject;
+    const struct object *found;
+};
+
+static bool match_subject(void *arg, const struct object *route)
+{
+    struct route_search *search = arg;
+    if (crash_same_route(subject_of(route), search->subject)) {
+        search->found = route;
+    }
+    return search->found == NULL;
+}
+
+static char *describe_subject(void *ctx, uint64_t subject)
+{
+    static const char *const phases[CRASH_PHASE_MASK + 1] = {"", ", while matching",
+                                                             ", in a TLS handshake", ""};
+    const struct crash_guard *guard = ctx;
+    struct route_search search = {.subject = subject};
+    if (subject == 0) {
+        return mem_strdup("none");
+    }
+    each_route(guard->objects, match_subject, &search);
+    return search.found == NULL ? mem_strdup("a route that no longer exists")
+                                : mem_printf("%s %s%s", search.found->kind->name, search.found->id,
+                                             phases[subject & CRASH_PHASE_MASK]);
+}
+
+/* ---- the sources of the history ---- */
+
+static bool add_crash(struct crash_guard *guard, const struct crash *crash)
+{
+    bool added = crash_history_add(&guard->history, crash, time_wall_ms());
+    guard->blocks_stale |= added;
+    return added;
+}
+
+static void on_file(void *ctx, const struct crash_report *report, bool is_new)
+{
+    struct crash_guard *guard = ctx;
+    uint64_t crash_ms = report->crashes[0].wall_ms;
+    for (size_t i = 0; i < CRASH_LIMIT; i++) {
+        (void)add_crash(guard, &report->crashes[i]);
+    }
+    guard->own_crash_ms = MAX(guard->own_crash_ms, crash_ms);
+    guard->is_restart |=
+        is_new && report->was_serving && time_wall_ms() - crash_ms < RESTART_AGE_MS;
+}
+
+static bool on_datagram(void *ctx, const uint8_t *bytes, size_t len)
+{
+    struct crash_guard *guard = ctx;
+    struct crash_report report;
+    if (!crash_datagram_open(guard->keys, guard->key_count, bytes, len, &report)) {
+        return false;
+    }
+    const struct crash *crash = &report.crashes[0];
+    if (crash->id == crash_handler_id()) {
+        return true; /* the report is meant for a successor of this process */
+    }
+    bool is_news =
+        crash->subject != 0 ? add_crash(guard, crash) : crash_is_recent(crash, time_wall_ms());
+    for (size_t i = 1; i < CRASH_LIMIT; i++) {
+        (void)add_crash(guard, &report.crashes[i]);
+    }
+    uint32_t suppressed = 0;
+    if (is_news && log_limit_pass(&guard->peer_log, 10, &suppressed)) {
+        char member[GOSSIP_NAME_MAX];
+        char *route = describe_subject(guard, crash->subject);
+        status_node_name(guard->core, report.member, member, sizeof(member));
+        log_error("a member crashed", "member=%s signal=%s route=\"%s\" more=%u", member,
+                  crash_signal_name(report.signal), route, suppressed);
+        mem_free(route);
+    }
+    return true;
+}
+
+void crash_guard_heard(void *guard, uint64_t member, uint16_t topic, const void *key,
+                       size_t key_len, const void *value, size_t value_len)
+{
+    (void)member;
+    (void)topic;
+    (void)key;
+    (void)key_len;
+    if (value_len >= CRASH_BYTES) { /* a later version may append fields */
+        const struct crash crash = crash_decode(value);
+        (void)add_crash(guard, &crash);
+    }
+}
+
+static bool has_crash(const struct crash_history *history, uint64_t id)
+{
+    for (size_t i = 0; i < history->count; i++) {
+        if (history->items[i].id == id) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* The key of a fact is the crash's id. An empty value withdraws the fact. */
+static void set_fact(struct crash_guard *guard, const struct crash *crash, size_t value_len)
+{
+    uint8_t value[CRASH_BYTES];
+    crash_encode(crash, value);
+    int rc = gossip_fact_set(guard->core, FACT_CRASHES, value, sizeof(crash->id), value, value_len,
+                             gossip_net_now());
+    (void)rc; /* if this node has too many facts, its peers publish the same crash */
+}
+
+static void publish_history(struct crash_guard *guard)
+{
+    for (size_t i = 0; i < guard->published.count; i++) {
+        if (!has_crash(&guard->history, guard->published.items[i].id)) {
+            set_fact(guard, &guard->published.items[i], 0);
+        }
+    }
+    guard->published = guard->history;
+    for (size_t i = 0; i < guard->published.count; i++) {
+        set_fact(guard, &guard->published.items[i], CRASH_BYTES);
+    }
+}
+
+/* ---- blocks ---- */
+
+static const struct block *find_block(const struct block_list *list, const struct kind *kind,
+                                      const char *id)
+{
+    for (size_t i = 0; i < list->count; i++) {
+        if (list->items[i].kind == kind && strcmp(list->items[i].id, id) == 0) {
+            return &list->items[i];
+        }
+    }
+    return NULL;
+}
+
+static bool read_setting(void *ret_enabled, const struct object *settings)
+{
+    const Skein__SettingsSpec *spec = (const Skein__SettingsSpec *)settings->message->spec;
+    *(bool *)ret_enabled =
+        spec == NULL || !spec->has_block_crashing_routes || spec->block_crashing_routes;
+    return false;
+}
+
+static bool evaluate_route(void *arg, const struct object *route)
+{
+    struct crash_guard *guard = arg;
+    uint64_t subject = subject_of(route);
+    struct crash latest;
+    if (crash_history_latest(&guard->history, subject, &latest, 1) == 0) {
+        return true;
+    }
+    uint64_t until_ms = crash_blocked_until(&guard->history, subject,
+                                            hlc_wall_ms(route->modified_hlc), time_wall_ms());
+    if (until_ms != 0 && guard->blocks->count < BLOCKS_MAX) {
+        struct block *block = &guard->blocks->items[guard->blocks->count++];
+        *block = (struct block){.kind = route->kind, .subject = subject, .until_ms = until_ms};
+        (void)snprintf(block->id, sizeof(block->id), "%s", route->id);
+    }
+    return true;
+}
+
+/* Every block stops the route's requests. It also stops matching or TLS handshakes, which affects
+ * other routes of the host, only if a crash happened in that phase. */
+static void enforce_blocks(const struct crash_guard *guard)
+{
+    uint64_t subjects[CRASH_BLOCKED_MAX];
+    size_t count = 0;
+    for (size_t i = 0; i < guard->blocks->count; i++) {
+        struct crash crashes[CRASH_LIMIT];
+        uint64_t subject = guard->blocks->items[i].subject;
+        size_t found = crash_history_latest(&guard->history, subject, crashes, CRASH_LIMIT);
+        unsigned phases = 1U << CRASH_SERVING;
+        for (size_t j = 0; j < found; j++) {
+            phases |= 1U << (crashes[j].subject & CRASH_PHASE_MASK);
+        }
+        for (enum crash_phase phase = CRASH_SERVING; phase <= CRASH_HANDSHAKE; phase++) {
+            if ((phases & 1U << phase) != 0) {
+                subjects[count++] = crash_subject(subject, phase);
+            }
+        }
+    }
+    crash_set_blocked(subjects, count);
+}
+
+static void log_changes(const struct block_list *before, const struct block_list *now)
+{
+    for (size_t i = 0; i < now->count; i++) {
+        const struct block *block = &now->items[i];
+        char until[TIME_TEXT_MAX];
+        if (find_block(before, block->kind, block->id) == NULL) {
+            log_error("a route is blocked because it crashed nodes three times in five minutes",
+                      "kind=%s route=%s until=%s hint=\"an edit of the route lifts the block\"",
+                      block->kind->name, block->id, time_format_wall(block->until_ms, until));
+        }
+    }
+    for (size_t i = 0; i < before->count; i++) {
+        const struct block *block = &before->items[i];
+        if (find_block(now, block->kind, block->id) == NULL) {
+            log_info("a route is no longer blocked", "kind=%s route=%s", block->kind->name,
+                     block->id);
+        }
+    }
+}
+
+/* Costs O(routes), but only runs when a crash, a crashed route or Settings have changed. */
+static void update_blocks(struct crash_guard *guard)
+{
+    struct block_list *before = guard->blocks;
+    bool enabled = true;
+    objects_each(guard->objects, kind_by_name("Settings"), NULL, read_setting, &enabled);
+    guard->blocks = mem_new(sizeof(*guard->blocks));
+    if (enabled && guard->history.count >= CRASH_LIMIT) {
+        each_route(guard->objects, evaluate_route, guard);
+    }
+    enforce_blocks(guard);
+    log_changes(before, guard->blocks);
+    mem_free(before);
+}
+
+/* Older versions would log the datagram as an attack. The node's own address is included, because
+ * after an in-place upgrade it belongs to the new process. */
+static void update_context(const struct crash_guard *guard)
+{
+    struct crash_context *context = crash_handler_prepare();
+    context->member = gossip_origin(guard->core).node;
+    context->serving = guard->serving;
+    context->key = guard->keys[0];
+    context->history = guard->history;
+    context->peer_count = 0;
+    for (size_t i = 0; i < MIN(gossip_member_count(guard->core), ARRAY_LEN(context->peers)); i++) {
+        const struct gossip_member *member = gossip_member_at(guard->core, i);
+        if (member->state != MEMBER_LEFT && !version_is_older(member->version, "0.3.0")) {
+            context->peers[context->peer_count++] = member->addr;
+        }
+    }
+    crash_handler_commit();
+}
+
+void crash_guard_turn(struct crash_guard *guard, bool serving)
+{
+    uint64_t now_ms = guard->history.count != 0 ? time_wall_ms() : 0;
+    if (now_ms / 1000 != guard->checked_s) {
+        guard->checked_s = now_ms / 1000;
+        guard->blocks_stale |= crash_history_expire(&guard->history, now_ms);
+        for (size_t i = 0; i < guard->blocks->count; i++) {
+            guard->blocks_stale |= now_ms >= guard->blocks->items[i].until_ms;
+        }
+    }
+    if (guard->blocks_stale || guard->context_stale || serving != guard->serving) {
+        guard->serving = serving;
+        guard->context_stale = false;
+        update_context(guard);
+    }
+    if (guard->blocks_stale) {
+        guard->blocks_stale = false;
+        update_blocks(guard);
+        publish_history(guard);
+    }
+}
+
+void crash_guard_object_changed(struct crash_guard *guard, const struct object *object)
+{
+    struct crash latest;
+    if (guard != NULL && guard->history.count != 0) {
+        guard->blocks_stale |=
+            is_route(object->kind)
+                ? crash_history_latest(&guard->history, subject_of(object), &latest, 1) != 0
+                : object->kind->descriptor == &skein__settings__descriptor;
+    }
+}
+
+void crash_guard_members_changed(struct crash_guard *guard)
+{
+    if (guard != NULL) {
+        guard->context_stale = true;
+    }
+}
+
+/* ---- status, explain and metrics ---- */
+
+static char *describe_block(const struct block *block)
+{
+    char until[TIME_TEXT_MAX];
+    return mem_printf("the route is blocked until %s or until it is edited, because its traffic "
+                      "crashed nodes three times in five minutes",
+                      time_format_wall(block->until_ms, until));
+}
+
+static void add_block(const struct block *block, char ***problems, size_t *count,
+                      Skein__Time **ret_until)
+{
+    *problems = mem_grow(*problems, *count + 1, sizeof(char *));
+    memmove(*problems + 1, *problems, (*count)++ * sizeof(char *));
+    (*problems)[0] = describe_block(block);
+    *ret_until = mem_new(sizeof(**ret_until));
+    skein__time__init(*ret_until);
+    (*ret_until)->has_wall_ms = true;
+    (*ret_until)->wall_ms = block->until_ms;
+}
+
+void crash_guard_status(const struct crash_guard *guard, const struct object *object)
+{
+    const struct block *block = find_block(guard->blocks, object->kind, object->id);
+    if (block != NULL && object->kind->descriptor == &skein__route__descriptor) {
+        Skein__RouteStatus *status = (Skein__RouteStatus *)object->message->status;
+        add_block(block, &status->problems, &status->n_problems, &status->blocked_until);
+    } else if (block != NULL) {
+        Skein__TcpRouteStatus *status = (Skein__TcpRouteStatus *)object->message->status;
+        add_block(block, &status->problems, &status->n_problems, &status->blocked_until);
+    }
+}
+
+void crash_guard_explain(const struct crash_guard *guard, json_t *explanation)
+{
+    bool tcp = strcmp(rpc_json_text(explanation, "scheme"), "tcp") == 0;
+    const struct block *block = find_block(guard->blocks, kind_by_name(tcp ? "TcpRoute" : "Route"),
+                                           rpc_json_text(explanation, "route"));
+    if (block == NULL) {
+        return;
+    }
+    char *text = describe_block(block);
+    json_int_t status = json_integer_value(json_object_get(explanation, "status"));
+    json_t *result = status != 0 ? json_sprintf("%d: %s", (int)status, text)
+                                 : json_sprintf("the connection is closed: %s", text);
+    (void)json_object_set_new(explanation, "result", result);
+    mem_free(text);
+}
+
+void crash_guard_metrics(const struct crash_guard *guard, struct buf *out)
+{
+    text_gauge(out, "skein_last_crash_timestamp_seconds",
+               "Unix time of this node's latest crash, or 0.", guard->own_crash_ms / 1000);
+    text_gauge(out, "skein_blocked_routes", "Routes that are blocked because they crashed nodes.",
+               guard->blocks->count);
+}
+
+/* ---- life cycle ---- */
+
+int crash_guard_use_keys(struct crash_guard *guard, const struct key_ring *ring,
+                         struct err_info *err)
+{
+    static const char label[] = "skein crash report 1";
+    struct crypto *crypto = NULL;
+    int rc = crypto_new(&crypto, err);
+    for (size_t i = 0; rc == RC_OK && i < ring->count; i++) {
+        uint8_t key[sizeof(struct crash_key)];
+        crypto_hkdf(crypto, ring->keys[i], KEY_BYTES, label, strlen(label), key, sizeof(key));
+        guard->keys[i] = (struct crash_key){{get_be64(key), get_be64(key + 8)}};
+        guard->key_count = i + 1;
+        crypto_wipe(key, sizeof(key));
+    }
+    crypto_free(crypto);
+    guard->context_stale = true;
+    return rc;
+}
+
+bool crash_guard_is_restart(const struct crash_guard *guard)
+{
+    return guard->is_restart;
+}
+
+struct crash_guard *crash_guard_new(struct gossip_net *net, struct objects *objects,
+                                    const char *data_dir)
+{
+    struct crash_guard *guard = mem_new(sizeof(*guard));
+    guard->core = gossip_net_core(net);
+    guard->objects = objects;
+    guard->blocks = mem_new(sizeof(*guard->blocks));
+    crash_files_load(data_dir, &(const struct crash_visitor){on_file, describe_subject, guard});
+    gossip_net_intercept(net, on_datagram, guard);
+    return guard;
+}
+
+void crash_guard_free(struct crash_guard *guard)
+{
+    if (guard != NULL) {
+        crypto_wipe(guard->keys, sizeof(guard->keys));
+        mem_free(guard->blocks);
+        mem_free(guard);
+    }
+}

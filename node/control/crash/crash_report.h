@@ -1,0 +1,88 @@
+/*
+ * Crashes as nodes store and exchange them, and the rule for blocking a route.
+ *
+ * No function here allocates, locks or reads a clock, so the signal handler can call all of them.
+ */
+#ifndef SKEIN_NODE_CONTROL_CRASH_CRASH_REPORT_H
+#define SKEIN_NODE_CONTROL_CRASH_CRASH_REPORT_H
+
+#include "node/base/crash_subject.h"
+
+enum {
+    CRASH_LIMIT = 3,                 /* so many crashes of a route ... */
+    CRASH_WINDOW_MS = 5 * 60 * 1000, /* ... within this time block it ... */
+    CRASH_BLOCK_MS = 5 * 60 * 1000,  /* ... for this long after the last one */
+    CRASH_CLOCK_SLACK_MS = 60 * 1000,
+    CRASH_HISTORY_MAX = CRASH_BLOCKED_MAX,
+
+    CRASH_BYTES = 24,
+    CRASH_REPORT_BYTES = 14 + CRASH_LIMIT * CRASH_BYTES,
+    CRASH_DATAGRAM_BYTES = CRASH_REPORT_BYTES + 16,
+};
+
+struct crash {
+    uint64_t id; /* random, one per process; 0: this entry is unused */
+    uint64_t wall_ms;
+    uint64_t subject;
+};
+
+/* What a crashing node writes to its disk and sends to its peers. */
+struct crash_report {
+    uint64_t member;
+    uint8_t signal;
+    bool was_serving;
+    /* This crash, followed by the latest earlier ones of its route. One report is therefore enough
+     * for a node that missed the others. */
+    struct crash crashes[CRASH_LIMIT];
+};
+
+/* The recent crashes that are attributed to a route, newest first. */
+struct crash_history {
+    size_t count;
+    struct crash items[CRASH_HISTORY_MAX];
+};
+
+/* Authenticates datagrams. It is derived from a cluster key. */
+struct crash_key {
+    uint64_t words[2];
+};
+
+void crash_encode(const struct crash *crash, uint8_t out[CRASH_BYTES]);
+struct crash crash_decode(const uint8_t bytes[CRASH_BYTES]);
+
+void crash_report_encode(const struct crash_report *report, uint8_t out[CRASH_REPORT_BYTES]);
+bool crash_report_decode(const uint8_t bytes[CRASH_REPORT_BYTES], struct crash_report *ret_report);
+
+/* A datagram is an encoded report followed by its MAC. Signing fills in the MAC. */
+void crash_datagram_sign(const struct crash_key *key, uint8_t datagram[CRASH_DATAGRAM_BYTES]);
+/* Returns false unless the bytes are a report that one of the keys has signed. */
+bool crash_datagram_open(const struct crash_key *keys, size_t key_count, const uint8_t *bytes,
+                         size_t len, struct crash_report *ret_report);
+
+/* Returns a static text such as "SIGABRT". */
+const char *crash_signal_name(unsigned number);
+
+static inline bool crash_same_route(uint64_t subject, uint64_t other)
+{
+    return crash_subject(subject, CRASH_SERVING) == crash_subject(other, CRASH_SERVING);
+}
+
+/* Whether the crash can still cause or prolong a block. */
+bool crash_is_recent(const struct crash *crash, uint64_t now_ms);
+
+/* Returns false if the crash is known, not recent or without a route. A full history drops its
+ * oldest crash. */
+bool crash_history_add(struct crash_history *history, const struct crash *crash, uint64_t now_ms);
+/* Drops the crashes that are no longer recent. Returns whether there were any. */
+bool crash_history_expire(struct crash_history *history, uint64_t now_ms);
+
+/* Copies the route's latest crashes, newest first, and returns their number. */
+size_t crash_history_latest(const struct crash_history *history, uint64_t subject,
+                            struct crash *ret_crashes, size_t cap);
+
+/* Returns the end of the route's block, or 0 if it has none. An edit after the last crash lifts a
+ * block, but earlier crashes still count, so one further crash restores it. */
+uint64_t crash_blocked_until(const struct crash_history *history, uint64_t subject,
+                             uint64_t edited_ms, uint64_t now_ms);
+
+#endif

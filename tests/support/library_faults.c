@@ -1,0 +1,89 @@
+/*
+ * Preloaded into a node, this gives the distribution's libraries bugs that outside input triggers.
+ *
+ * Input that contains "FATAL-abort" fails an assertion inside OpenSSL, "FATAL-segv" makes zlib read
+ * unmapped memory, and "FATAL-stack" overflows the stack. The input is a response that is being
+ * compressed, the subject of a regular expression, or a password. A TLS handshake with the server
+ * name fatal.test aborts, and so does a connect to the port in SKEIN_FATAL_PORT.
+ */
+#define PCRE2_CODE_UNIT_WIDTH 8
+
+#include <dlfcn.h>
+#include <netinet/in.h>
+#include <openssl/ssl.h>
+#include <pcre2.h>
+#include <stdlib.h>
+#include <string.h>
+#include <zlib.h>
+
+/* The next definition of a function, which is the library's own. */
+#define REAL(name) (__extension__(__typeof__(&(name))) dlsym(RTLD_NEXT, #name))
+
+int apr_password_validate(const char *password, const char *hash);
+
+static void abort_in_openssl(void)
+{
+    REAL(OPENSSL_die)("the input was fatal", __FILE__, __LINE__);
+}
+
+/* NOLINTNEXTLINE(misc-no-recursion) */
+static int overflow_stack(const volatile char *outer)
+{
+    volatile char frame[512] = {outer[0]};
+    return frame[0] == 0 ? 0 : overflow_stack(frame) + frame[1];
+}
+
+static void crash_on_marker(const void *bytes, size_t len)
+{
+    if (memmem(bytes, len, "FATAL-abort", 11) != NULL) {
+        abort_in_openssl();
+    }
+    if (memmem(bytes, len, "FATAL-segv", 10) != NULL) {
+        (void)REAL(adler32)(0, (const Bytef *)8, 1);
+    }
+    if (memmem(bytes, len, "FATAL-stack", 11) != NULL) {
+        (void)overflow_stack("x");
+    }
+}
+
+int deflate(z_streamp strm, int flush)
+{
+    if (strm->avail_in != 0) {
+        crash_on_marker(strm->next_in, strm->avail_in);
+    }
+    return REAL(deflate)(strm, flush);
+}
+
+int pcre2_match(const pcre2_code *code, PCRE2_SPTR subject, PCRE2_SIZE length, PCRE2_SIZE offset,
+                uint32_t options, pcre2_match_data *data, pcre2_match_context *context)
+{
+    crash_on_marker(subject, length);
+    return REAL(pcre2_match_8)(code, subject, length, offset, options, data, context);
+}
+
+int apr_password_validate(const char *password, const char *hash)
+{
+    crash_on_marker(password, strlen(password));
+    return REAL(apr_password_validate)(password, hash);
+}
+
+/* OpenSSL learns the name in the first call, so this aborts on the client's second flight. */
+int SSL_do_handshake(SSL *s)
+{
+    const char *name = REAL(SSL_get_servername)(s, TLSEXT_NAMETYPE_host_name);
+    if (name != NULL && strcmp(name, "fatal.test") == 0) {
+        abort_in_openssl();
+    }
+    return REAL(SSL_do_handshake)(s);
+}
+
+int connect(int fd, __CONST_SOCKADDR_ARG addr, socklen_t len)
+{
+    const char *port = getenv("SKEIN_FATAL_PORT"); /* NOLINT(concurrency-mt-unsafe) */
+    const struct sockaddr_in *to = addr.__sockaddr_in__;
+    if (port != NULL && to->sin_family == AF_INET &&
+        ntohs(to->sin_port) == strtol(port, NULL, 10)) {
+        abort_in_openssl();
+    }
+    return REAL(connect)(fd, addr, len);
+}
