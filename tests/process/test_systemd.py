@@ -76,6 +76,32 @@ def test_upgrade_then_crash(systemd, start):
     assert client.get(80, "web.test").status == 200
 
 
+def test_a_crashed_node_serves_again_and_no_client_is_refused(systemd, start, show):
+    """More crashes than systemd's default start limit allows."""
+    start()
+    pauses = []
+    for count in range(1, 8):
+        wait_stored(systemd, 2 * 2)
+        pid = systemd.show("MainPID")
+        began = time.monotonic()
+        systemd.run("sh", "-c", f"kill -SEGV {pid}; while kill -0 {pid} 2>/dev/null; do sleep 0.005; done")
+        assert client.get(80, "web.test").status == 200
+        pauses.append(time.monotonic() - began)
+        assert systemd.show("NRestarts") == str(count)
+    show(f"from a crash to the next response: at most {max(pauses):.2f} s")
+    assert systemd.show("RestartUSec") == "100ms"
+    assert (systemd.folder / "log/skeind").read_text().count("this node crashed") == 7
+
+
+def test_a_node_that_cannot_start_pauses_between_attempts(systemd):
+    with socket.create_server(("127.0.0.1", 7946)):
+        began = time.monotonic()
+        systemd.systemctl("start", "--no-block", "skeind")
+        until(lambda: int(systemd.show("NRestarts")) >= 2, "systemd tries again", 20, 0.1)
+        assert time.monotonic() - began >= 2
+    until(systemd.api.is_ready, "the node starts once the port is free", 20)
+
+
 def test_restart_with_fewer_workers_and_another_address(systemd, start):
     systemd.configure(workers=4)
     start()

@@ -47,7 +47,7 @@ class Systemd:
         for name in ("basic", "sysinit"):
             (self.units / f"{name}.target").write_text("[Unit]\n")
         (self.units / "skeind.service.d/test.conf").write_text(
-            "[Unit]\nStartLimitIntervalSec=0\n[Service]\nStandardOutput=append:/var/log/skeind\n")
+            "[Service]\nStandardOutput=append:/var/log/skeind\n")
 
     def wait_booted(self):
         def booted():
