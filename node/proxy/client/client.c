@@ -313,6 +313,7 @@ static size_t take_body(struct client *client, const char *bytes, size_t len)
 {
     struct h1_piece piece;
     struct h1_body *body = &client->work->body;
+    crash_attribute(client->side.exchange->crash_subject);
     int rc = h1_body_next(body, bytes, len, &piece);
     if (rc != RC_OK) {
         exchange_request_fault(client->side.exchange, client_fault_reason(body->fault));

@@ -199,7 +199,6 @@ void exchange_request_data(struct exchange *exchange, const char *bytes, size_t 
 
 static inline void end_request(struct exchange *exchange, struct http_fields trailers)
 {
-    crash_attribute(exchange->crash_subject);
     exchange->request_done = true;
     if (trailers.len != 0 && exchange->replayable &&
         buf_put(&exchange->trailers, trailers.data, trailers.len) != RC_OK) {
@@ -228,6 +227,7 @@ static __attribute__((noinline)) void end_with_trailers(struct exchange *exchang
 
 void exchange_request_end(struct exchange *exchange, struct http_fields trailers)
 {
+    crash_attribute(exchange->crash_subject);
     if (UNLIKELY(trailers.len != 0)) {
         end_with_trailers(exchange, trailers);
     } else {

@@ -135,7 +135,8 @@ void filters_on_refusal(struct exchange *exchange, const struct exchange_request
 {
     const struct rule *rule = exchange->rule;
     if (rule == NULL || rule->policy == NULL || rule->forward != NULL ||
-        reason == REASON_NO_ROUTE || reason == REASON_MISDIRECTED) {
+        reason == REASON_NO_ROUTE || reason == REASON_MISDIRECTED ||
+        reason == REASON_ROUTE_BLOCKED) { /* a filter may be what crashes */
         return;
     }
     exchange->policy = rule->policy;
