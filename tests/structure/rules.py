@@ -66,7 +66,7 @@ LIBRARY_HEADERS = {
     r"openssl/.*": {"node/auth", "node/tls", "gossip/net", "node/control", "node/app"},
     r"nghttp2/.*": {"node/health", "node/http", "node/proxy"},
     r"zlib\.h|zstd\.h|brotli/.*": {"node/proxy"},
-    r"cjose/.*|apr_.*": {"node/auth", "node/control"},
+    r"apr_.*": {"node/auth"},
     r"pcre2\.h": {"node/base"},
     r"sqlite3\.h": {"store"},
     r"(google/)?protobuf-c/.*": {"proto", "gossip/net", "admin/server", "admin/cli", "node/control", "node/app"},
