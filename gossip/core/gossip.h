@@ -337,7 +337,6 @@ uint64_t gossip_row_count(const struct gossip *core);  /* live rows */
 bool gossip_in_step(const struct gossip *core);        /* see GOSSIP_EVENT_IN_STEP */
 bool gossip_has_peer_facts(const struct gossip *core); /* it has exchanged facts since its start */
 struct origin gossip_origin(const struct gossip *core);
-
 /* Own wall clock minus the median of the peers' (0 with no peer heard). */
 int64_t gossip_clock_offset_ms(const struct gossip *core);
 
