@@ -101,7 +101,8 @@ static int fail(struct h1_body *body, enum h1_fault fault)
 }
 
 /* What only chunks need. */
-static void init_chunks(struct h1_body *body, const struct h1_body_limits *limits)
+static __attribute__((noinline)) void init_chunks(struct h1_body *body,
+                                                  const struct h1_body_limits *limits)
 {
     static const struct h1_body_limits none = {0};
     limits = limits != NULL ? limits : &none;
