@@ -79,13 +79,14 @@ def _difference(origin, command, read, serve=None):
 
 
 def instructions(origin):
-    """User-space instructions per exchange."""
-    few, many = _difference(
+    """User-space instructions per exchange. A busy machine adds loop turns and timer ticks to a run,
+    so each of the two counts is the lowest of three runs."""
+    few, many = zip(*(_difference(
         origin,
         lambda path: ("valgrind", "--tool=callgrind", "-q", f"--callgrind-out-file={path}"),
         lambda text: int(re.search(r"^(?:summary|totals): (\d+)", text, re.M).group(1)),
-    )
-    return (many - few) / EXCHANGES
+    ) for _ in range(3)))
+    return (min(many) - min(few)) / EXCHANGES
 
 
 def allocations(origin):
