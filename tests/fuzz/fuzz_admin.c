@@ -78,8 +78,9 @@ static void frame_request(const char *text, const char *end, bool is_tenant, str
     if (is_tenant) {
         (void)buf_printf(out, "Authorization: Bearer %s\r\n", tenant_token);
     }
-    const char *gap =
-        text < end && *text == '\n' ? text - 1 : memmem(text, (size_t)(end - text), "\n\n", 2);
+    const char *gap = text >= end     ? NULL
+                      : *text == '\n' ? text - 1
+                                      : memmem(text, (size_t)(end - text), "\n\n", 2);
     const char *body = gap != NULL ? gap + 2 : end;
     (void)buf_printf(out, "Content-Length: %td\r\n", end - body);
     while (text < end && *text != '\n') {
