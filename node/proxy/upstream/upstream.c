@@ -107,7 +107,7 @@ static bool peer_may_have_read(const struct upstream *up)
 {
     uint64_t sent = sock_sent(&up->sock) - up->sent_before;
     size_t unacknowledged = io_unacknowledged(up->sock.fd);
-    if (sent == 0 || (up->eof && unacknowledged >= sent)) {
+    if (sent == 0 || (up->sock.eof && unacknowledged >= sent)) {
         return false;
     }
     return up->side.exchange->framing != H1_BODY_NONE ||
