@@ -258,8 +258,10 @@ struct admin_ops {
                       json_t **ret_json, struct err_info *err);
     /* What these changes would move; NULL: no Shard is among them. */
     json_t *(*preview)(void *ctx, const struct admin_change *changes, size_t count);
-    /* What happens to a request, and why. RC_INVALID, RC_NOT_FOUND. */
-    int (*explain)(void *ctx, const json_t *question, json_t **ret_json, struct err_info *err);
+    /* What happens to a request, and why. scope: the user's namespace, or "".
+     * RC_INVALID, RC_NOT_FOUND. */
+    int (*explain)(void *ctx, const json_t *question, const char *scope, json_t **ret_json,
+                   struct err_info *err);
 
     /* Asks all nodes and merges their responses. Unless it fails, done is called later. */
     int (*tier)(void *ctx, enum admin_tier_query query, json_t *params, admin_json_done done,

@@ -507,7 +507,8 @@ static json_t *op_preview(void *ctx, const struct admin_change *changes, size_t 
     return placement_preview(node->routing, changes, count);
 }
 
-static int op_explain(void *ctx, const json_t *question, json_t **ret_json, struct err_info *err)
+static int op_explain(void *ctx, const json_t *question, const char *scope, json_t **ret_json,
+                      struct err_info *err)
 {
     struct node *node = ctx;
     const struct gossip *core = gossip_net_core(node->net);
@@ -518,7 +519,7 @@ static int op_explain(void *ctx, const json_t *question, json_t **ret_json, stru
         return rc;
     }
     routing_flush(node->routing);
-    rc = explain(node->routing, asked->id, question, ret_json, err);
+    rc = explain(node->routing, asked->id, question, scope, ret_json, err);
     if (rc == RC_OK) {
         tier_explain(node->tier, *ret_json);
         crash_guard_explain(node->crashes, *ret_json);

@@ -88,7 +88,7 @@ void handle_explain(struct call *call)
         rc = err_set(&err, RC_UNSUPPORTED, "this node does not explain");
     }
     if (rc == RC_OK) {
-        rc = view->ops->explain(view->ctx, question, &json, &err);
+        rc = view->ops->explain(view->ctx, question, call->who.namespace_, &json, &err);
     }
     json_decref(question);
     const char *namespace_ = call->who.namespace_;

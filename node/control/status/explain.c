@@ -185,7 +185,8 @@ static const struct route *find_route(struct explanation *explanation,
     while (route->object->id != trace->matched->route) {
         route = route->next;
     }
-    explain_step(explanation, "path %s matches Route %s (%s %s)", question->path, route->object->id,
+    explain_step(explanation, "path %s %s Route %s (%s %s)", question->path,
+                 trace->undecided ? "cannot be compared with" : "matches", route->object->id,
                  path_types[trace->matched->path_type], trace->matched->path);
     put_text(explanation->json, "route", route->object->id);
     put_text(explanation->json, "matchedHost", host->name);
@@ -193,6 +194,20 @@ static const struct route *find_route(struct explanation *explanation,
 }
 
 /* ---- requests and ports ---- */
+
+static const struct host *find_host(const struct routing *routing, const struct question *question,
+                                    unsigned protocol)
+{
+    const struct host *host = routing_find_host(routing, question->table, protocol, question->host);
+    for (const struct route *route = host != NULL ? host->routes : NULL; route != NULL;
+         route = route->next) {
+        if (route->admitted &&
+            strcmp(route->object->message->metadata->namespace_, question->scope) == 0) {
+            return host;
+        }
+    }
+    return question->scope[0] == '\0' ? host : NULL;
+}
 
 static int explain_request(struct explanation *explanation, struct question *question,
                            struct err_info *err)
@@ -224,8 +239,7 @@ static int explain_request(struct explanation *explanation, struct question *que
                      table->error != NULL ? ", which is not open; see its status" : "");
     }
     unsigned protocol = strcmp(question->scheme, "https") == 0 ? BUILTIN_HTTPS : BUILTIN_HTTP;
-    const struct host *host =
-        routing_find_host(explanation->routing, table, protocol, question->host);
+    const struct host *host = find_host(explanation->routing, question, protocol);
     if (host != NULL) {
         trace->host = host->name;
         trace->rules = routing_host_rules(explanation->routing, host, protocol, explanation->store,
@@ -353,8 +367,8 @@ static int answer(const struct routing *routing, uint64_t id, struct question *q
     return RC_OK;
 }
 
-int explain(const struct routing *routing, uint64_t asked, const json_t *json, json_t **ret_json,
-            struct err_info *err)
+int explain(const struct routing *routing, uint64_t asked, const json_t *json, const char *scope,
+            json_t **ret_json, struct err_info *err)
 {
     const Skein__SettingsSpec *settings =
         routing->settings != NULL ? (const Skein__SettingsSpec *)routing->settings->message->spec
@@ -364,6 +378,7 @@ int explain(const struct routing *routing, uint64_t asked, const json_t *json, j
     compile_settings(settings, &store, &defaults);
     struct question question;
     int rc = question_read(json, &defaults, &question, err);
+    question.scope = scope;
     rc = rc != RC_OK ? rc : question_find_listener(routing, &question, err);
     rc = rc != RC_OK ? rc : answer(routing, asked, &question, &store, ret_json, err);
     question_deinit(&question);

@@ -13,9 +13,11 @@
 
 /*
  * question: as ExplainQuestion of api.proto has it; asked: the member that its node means, or this
- * node. RC_INVALID: the question; RC_NOT_FOUND: the member is not placed yet.
+ * node. Unless scope is "", a host counts as absent if that namespace has no route on it, so that a
+ * tenant cannot run other tenants' patterns and filters. RC_INVALID: the question; RC_NOT_FOUND:
+ * the member is not placed yet.
  */
 MUST_CHECK int explain(const struct routing *routing, uint64_t asked, const json_t *question,
-                       json_t **ret_json, struct err_info *err);
+                       const char *scope, json_t **ret_json, struct err_info *err);
 
 #endif

@@ -25,6 +25,7 @@ struct pool;
 struct route;
 
 struct question {
+    const char *scope; /* see explain */
     const struct proxy_defaults *defaults;
     Skein__ExplainQuestion *asked; /* owned; texts below are of it */
     const char *scheme;            /* "http", "https", "tcp"; static */

@@ -3,6 +3,7 @@
  */
 #include "node/proxy/exchange/exchange_match.h"
 
+#include "node/proxy/api/proxy_explain.h"
 #include "node/proxy/exchange/affinity.h"
 #include "node/proxy/exchange/filter.h"
 #include "node/proxy/route/matchers.h"
@@ -224,6 +225,9 @@ struct rule_choice exchange_match(struct exchange *exchange, const struct exchan
         crash_attribute(0);
         if (result == MATCH_NO && (i + 1) % ROUTES_PER_CHECK == 0 && is_over_budget(&deadline_ms)) {
             result = MATCH_UNDECIDED;
+        }
+        if (UNLIKELY(exchange->trace != NULL)) {
+            exchange->trace->undecided = result == MATCH_UNDECIDED;
         }
         if (result != MATCH_NO) {
             return (struct rule_choice){matcher->rule, result == MATCH_UNDECIDED};

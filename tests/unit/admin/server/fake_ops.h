@@ -420,8 +420,8 @@ static inline int fake_hosts(void *ctx, const char *name, const char *after, siz
 }
 
 /* What it was asked. */
-static inline int fake_explain(void *ctx, const json_t *question, json_t **ret_json,
-                               struct err_info *err)
+static inline int fake_explain(void *ctx, const json_t *question, const char *scope UNUSED,
+                               json_t **ret_json, struct err_info *err)
 {
     (void)ctx;
     if (!json_is_object(question)) {

@@ -15,7 +15,7 @@ static int ask(const struct world *world, const char *question, struct err_info 
     assert_non_null(json);
     json_decref(answer);
     answer = NULL;
-    int rc = explain(world->routing, 1, json, &answer, err);
+    int rc = explain(world->routing, 1, json, "", &answer, err);
     json_decref(json);
     return rc;
 }

@@ -16,7 +16,7 @@ static json_t *ask_member(const struct world *world, uint64_t id, const char *qu
     json_t *answer = NULL;
     struct err_info err = {0};
     assert_non_null(json);
-    int rc = explain(world->routing, id, json, &answer, &err);
+    int rc = explain(world->routing, id, json, "", &answer, &err);
     assert_string_equal(err.text, "");
     assert_int_equal(rc, RC_OK);
     json_decref(json);
@@ -34,7 +34,7 @@ static int ask_badly(const struct world *world, const char *question)
     json_t *json = json_loads(question, JSON_DECODE_ANY, &error);
     json_t *answer = NULL;
     struct err_info err = {0};
-    int rc = explain(world->routing, 1, json, &answer, &err);
+    int rc = explain(world->routing, 1, json, "", &answer, &err);
     assert_true(err.text[0] != '\0');
     assert_null(answer);
     json_decref(json);
