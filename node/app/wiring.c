@@ -188,6 +188,7 @@ int wiring_start(struct node *node, struct err_info *err)
     };
     start_acme(node); /* before the sealed rows are read */
     keyring_loaded(node->keyring, &keyring_parts);
+    crash_guard_load(node->crashes);
     rc = start_ownership(node, err);
     if (rc != RC_OK) {
         return rc;

@@ -121,6 +121,7 @@ def test_three_crashes_block_only_their_route_until_an_edit(node, origin, tmp_pa
     assert response.status == 503 and "Retry-After" in response.headers
     assert status_of(node.http_port, "buggy.test", "/sibling") == status_of(node.http_port, "good.test") == 200
     assert is_blocked(node) and not is_blocked(node, "tcproutes")
+    assert "Blocked" in node.ctl("get", "route", "buggy").stdout
     assert "crashed nodes three times" in node.ctl("describe", "route", "buggy").stdout
     told = explain(node, "http://buggy.test/")
     assert told["status"] == 503 and "crashed nodes three times" in told["result"]
@@ -166,7 +167,9 @@ def test_a_crash_in_a_condition_stops_its_evaluation(node):
     crash(node, fatal_request(node, "/v1/FATAL-segv"), 3)
     assert "Route default/pattern, while matching" in node.log()
     assert status_of(node.http_port, "buggy.test", "/v1/FATAL-segv") == 503
-    assert explain(node, "http://buggy.test/v1/FATAL-segv")["status"] == 503
+    told = explain(node, "http://buggy.test/other")
+    assert told["status"] == 503 and "lower precedence" in told["result"]
+    assert any("cannot be compared with Route default/pattern" in step for step in told["steps"])
     assert is_blocked(node, name="pattern") and status_of(node.http_port, "good.test") == 200
 
 
@@ -176,12 +179,20 @@ def test_a_crash_in_explain_counts_for_its_route(node):
     assert explain(node, "http://buggy.test/v1/FATAL-abort")["status"] == 503
 
 
+def test_a_tenant_cannot_run_the_routes_of_others_through_explain(node):
+    node.api.apply(route("pattern", "buggy.test", "echo", path="/v[0-9]+/.*", pathType="Regex"))
+    token = node.ctl("token", "create", "tenant", "--role", "editor", "-n", "other").stdout.strip()
+    node.api.call("POST", "/v1/explain", {"url": "http://buggy.test/v1/FATAL-abort"},
+                  {"Authorization": f"Bearer {token}"}, expect=403)
+
+
 def test_a_crash_on_the_password_thread_counts_for_its_route(node, origin):
     users = subprocess.check_output(["htpasswd", "-nbB", "user", "secret"], text=True)
     node.api.apply(objects(origin, auth={"basic": {"users": users}}))
     send = fatal_request(node, "/", Authorization="Basic " + base64.b64encode(b"user:FATAL-abort").decode())
     crash(node, send, 3)
     assert send() == 503
+    assert node.log().count('route="Route default/buggy"') == 3, "the report names a route whose row is sealed"
 
 
 def test_a_crash_in_a_handshake_stops_the_handshakes_of_its_host(node):
@@ -245,10 +256,15 @@ def test_survivors_block_the_route_although_no_crashed_node_returns(make_cluster
         until(lambda: is_blocked(node), f"{node.name} blocks the route")
         assert status_of(node.http_port, "buggy.test", FATAL) == 503
         assert node.log().count("a member crashed") == 3
-    newcomer = cluster[4]
-    newcomer.end()
-    start_faulty(newcomer, cluster).wait_ready()
-    until(lambda: is_blocked(newcomer), "a node without crash files learns of the block")
+    survivor, newcomer = cluster.nodes[3:]
+    survivor.kill()
+    newcomer.kill()
+    newcomer.wipe()
+    for node in (survivor, newcomer):
+        start_faulty(node, cluster)
+    assert status_of(survivor.wait_ready().http_port, "buggy.test", FATAL) == 503
+    newcomer.wait_ready()
+    until(lambda: is_blocked(newcomer), "a node with an empty disk learns of the block")
 
 
 def test_a_crashed_node_does_not_wait_long_for_absent_peers(make_cluster, origin):

@@ -1,5 +1,5 @@
 /*
- * Reads, logs and prunes crash files at the start of a node.
+ * Reads, logs and prunes crash files at the start of a node, and keeps the history in a file.
  */
 #include "node/control/crash/crash_files.h"
 
@@ -8,6 +8,8 @@
 #include "node/base/timesrc.h"
 
 #include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -15,6 +17,7 @@
 #include <unistd.h>
 
 #define SUFFIX_REPORTED ".txt"
+#define HISTORY_FILE    "%s/crash-history"
 
 struct crash_file {
     char *path;
@@ -150,4 +153,41 @@ void crash_files_load(const char *data_dir, const struct crash_visitor *visitor)
     free(entries);
     mem_free(files);
     mem_free(folder);
+}
+
+/* The file is a sequence of encoded crashes. It is overwritten in place and without fsync, which
+ * would stall gossip. Any mixture of old and new entries is a valid history. */
+void crash_history_save(const char *data_dir, const struct crash_history *history)
+{
+    uint8_t bytes[CRASH_HISTORY_MAX * CRASH_BYTES];
+    for (size_t i = 0; i < history->count; i++) {
+        crash_encode(&history->items[i], bytes + i * CRASH_BYTES);
+    }
+    char *path = mem_printf(HISTORY_FILE, data_dir);
+    int fd = open(path, O_WRONLY | O_CREAT | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK, 0600);
+    if (fd < 0 || write(fd, bytes, history->count * CRASH_BYTES) < 0) {
+        log_warn("cannot save the history of crashes", "file=%s reason=\"%s\"", path,
+                 strerror(errno));
+    }
+    if (fd >= 0) {
+        (void)close(fd);
+    }
+    mem_free(path);
+}
+
+void crash_history_load(const char *data_dir, struct crash_history *history, uint64_t now_ms)
+{
+    uint8_t bytes[CRASH_HISTORY_MAX * CRASH_BYTES];
+    char *path = mem_printf(HISTORY_FILE, data_dir);
+    int fd = open(path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK);
+    mem_free(path);
+    if (fd < 0) {
+        return;
+    }
+    ssize_t len = read(fd, bytes, sizeof(bytes));
+    (void)close(fd);
+    for (ssize_t at = 0; at + CRASH_BYTES <= len; at += CRASH_BYTES) {
+        const struct crash crash = crash_decode(bytes + at);
+        (void)crash_history_add(history, &crash, now_ms);
+    }
 }

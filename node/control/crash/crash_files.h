@@ -33,4 +33,9 @@ bool crash_file_parse(const char *text, struct crash_report *ret_report);
  * read never stops a start. */
 void crash_files_load(const char *data_dir, const struct crash_visitor *visitor);
 
+/* The history, with the crashes of other nodes, is kept in a file so that a block outlives a
+ * restart of all nodes. An error is harmless, because peers usually have the same history. */
+void crash_history_save(const char *data_dir, const struct crash_history *history);
+void crash_history_load(const char *data_dir, struct crash_history *history, uint64_t now_ms);
+
 #endif

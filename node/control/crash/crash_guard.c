@@ -1,5 +1,5 @@
 /*
- * The history of crashes has three sources: this node's crash files, the datagrams of crashing
+ * The history of crashes has three sources: this node's files, the datagrams of crashing
  * nodes, and gossip facts. Every node publishes its whole history as facts, so that a node that
  * starts later learns it from any peer. Blocks are a function of the history, the routes and the
  * time, so nodes agree without further messages.
@@ -30,6 +30,7 @@ struct block {
     char id[OBJECT_ID_MAX + 1];
     uint64_t subject;
     uint64_t until_ms;
+    unsigned phases; /* one bit for each phase that is blocked */
 };
 
 struct block_list {
@@ -40,6 +41,7 @@ struct block_list {
 struct crash_guard {
     struct gossip *core;
     struct objects *objects;
+    const char *data_dir;
     struct crash_key keys[KEY_FILE_KEYS_MAX];
     size_t key_count;
     struct crash_history history;
@@ -51,6 +53,7 @@ struct crash_guard {
     bool serving;
     bool blocks_stale;
     bool context_stale;
+    bool unsaved; /* the history has crashes that its file lacks */
     struct log_limit peer_log;
 };
 
@@ -110,6 +113,7 @@ static bool add_crash(struct crash_guard *guard, const struct crash *crash)
 {
     bool added = crash_history_add(&guard->history, crash, time_wall_ms());
     guard->blocks_stale |= added;
+    guard->unsaved |= added;
     return added;
 }
 
@@ -220,12 +224,14 @@ static bool read_setting(void *ret_enabled, const struct object *settings)
     return false;
 }
 
+/* Every block stops the route's requests. It also stops matching or TLS handshakes, which affects
+ * other routes of the host, only if one of the latest crashes happened in that phase. */
 static bool evaluate_route(void *arg, const struct object *route)
 {
     struct crash_guard *guard = arg;
     uint64_t subject = subject_of(route);
-    struct crash latest;
-    if (crash_history_latest(&guard->history, subject, &latest, 1) == 0) {
+    struct crash latest[CRASH_LIMIT];
+    if (crash_history_latest(&guard->history, subject, latest, CRASH_LIMIT) < CRASH_LIMIT) {
         return true;
     }
     uint64_t until_ms = crash_blocked_until(&guard->history, subject,
@@ -234,27 +240,23 @@ static bool evaluate_route(void *arg, const struct object *route)
         struct block *block = &guard->blocks->items[guard->blocks->count++];
         *block = (struct block){.kind = route->kind, .subject = subject, .until_ms = until_ms};
         (void)snprintf(block->id, sizeof(block->id), "%s", route->id);
+        block->phases = 1U << CRASH_SERVING;
+        for (size_t i = 0; i < CRASH_LIMIT; i++) {
+            block->phases |= 1U << (latest[i].subject & CRASH_PHASE_MASK);
+        }
     }
     return true;
 }
 
-/* Every block stops the route's requests. It also stops matching or TLS handshakes, which affects
- * other routes of the host, only if a crash happened in that phase. */
 static void enforce_blocks(const struct crash_guard *guard)
 {
     uint64_t subjects[CRASH_BLOCKED_MAX];
     size_t count = 0;
     for (size_t i = 0; i < guard->blocks->count; i++) {
-        struct crash crashes[CRASH_LIMIT];
-        uint64_t subject = guard->blocks->items[i].subject;
-        size_t found = crash_history_latest(&guard->history, subject, crashes, CRASH_LIMIT);
-        unsigned phases = 1U << CRASH_SERVING;
-        for (size_t j = 0; j < found; j++) {
-            phases |= 1U << (crashes[j].subject & CRASH_PHASE_MASK);
-        }
+        const struct block *block = &guard->blocks->items[i];
         for (enum crash_phase phase = CRASH_SERVING; phase <= CRASH_HANDSHAKE; phase++) {
-            if ((phases & 1U << phase) != 0) {
-                subjects[count++] = crash_subject(subject, phase);
+            if ((block->phases & 1U << phase) != 0) {
+                subjects[count++] = crash_subject(block->subject, phase);
             }
         }
     }
@@ -335,6 +337,10 @@ void crash_guard_turn(struct crash_guard *guard, bool serving)
         update_blocks(guard);
         publish_history(guard);
     }
+    if (guard->unsaved) {
+        guard->unsaved = false;
+        crash_history_save(guard->data_dir, &guard->history);
+    }
 }
 
 void crash_guard_object_changed(struct crash_guard *guard, const struct object *object)
@@ -360,9 +366,15 @@ void crash_guard_members_changed(struct crash_guard *guard)
 static char *describe_block(const struct block *block)
 {
     char until[TIME_TEXT_MAX];
-    return mem_printf("the route is blocked until %s or until it is edited, because its traffic "
-                      "crashed nodes three times in five minutes",
-                      time_format_wall(block->until_ms, until));
+    return mem_printf(
+        "the route is blocked until %s or until it is edited, because its traffic "
+        "crashed nodes three times in five minutes%s%s",
+        time_format_wall(block->until_ms, until),
+        (block->phases & 1U << CRASH_MATCHING) != 0
+            ? "; it also takes the requests of the host's routes with lower precedence"
+            : "",
+        (block->phases & 1U << CRASH_HANDSHAKE) != 0 ? "; all TLS handshakes for its host fail"
+                                                     : "");
 }
 
 static void add_block(const struct block *block, char ***problems, size_t *count,
@@ -383,9 +395,12 @@ void crash_guard_status(const struct crash_guard *guard, const struct object *ob
     if (block != NULL && object->kind->descriptor == &skein__route__descriptor) {
         Skein__RouteStatus *status = (Skein__RouteStatus *)object->message->status;
         add_block(block, &status->problems, &status->n_problems, &status->blocked_until);
+        status->reason = status->admitted ? SKEIN__ROUTE_STATUS__REASON__Blocked : status->reason;
     } else if (block != NULL) {
         Skein__TcpRouteStatus *status = (Skein__TcpRouteStatus *)object->message->status;
         add_block(block, &status->problems, &status->n_problems, &status->blocked_until);
+        status->reason =
+            status->admitted ? SKEIN__TCP_ROUTE_STATUS__REASON__Blocked : status->reason;
     }
 }
 
@@ -445,9 +460,17 @@ struct crash_guard *crash_guard_new(struct gossip_net *net, struct objects *obje
     guard->core = gossip_net_core(net);
     guard->objects = objects;
     guard->blocks = mem_new(sizeof(*guard->blocks));
-    crash_files_load(data_dir, &(const struct crash_visitor){on_file, describe_subject, guard});
+    guard->data_dir = data_dir;
     gossip_net_intercept(net, on_datagram, guard);
     return guard;
+}
+
+void crash_guard_load(struct crash_guard *guard)
+{
+    crash_history_load(guard->data_dir, &guard->history, time_wall_ms());
+    guard->blocks_stale = true;
+    crash_files_load(guard->data_dir,
+                     &(const struct crash_visitor){on_file, describe_subject, guard});
 }
 
 void crash_guard_free(struct crash_guard *guard)

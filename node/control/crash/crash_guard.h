@@ -12,10 +12,13 @@
 
 struct crash_guard;
 
-/* Reports this node's crash files, so the objects must be loaded. net and objects are borrowed. */
+/* All arguments are borrowed. */
 struct crash_guard *crash_guard_new(struct gossip_net *net, struct objects *objects,
                                     const char *data_dir);
 void crash_guard_free(struct crash_guard *guard); /* NULL is accepted */
+
+/* Reads and logs this node's crash files. Call once all routes are loaded, also the sealed ones. */
+void crash_guard_load(struct crash_guard *guard);
 
 MUST_CHECK int crash_guard_use_keys(struct crash_guard *guard, const struct key_ring *ring,
                                     struct err_info *err);
