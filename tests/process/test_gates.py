@@ -32,6 +32,7 @@ def need(*tools):
         pytest.skip(reason)
 
 
+@pytest.mark.alone
 def test_instructions(origin, show):
     need("valgrind")
     cost = gauge.instructions(origin)
