@@ -5,7 +5,10 @@
 
 #include "node/control/crash/crash_report.h"
 
-enum { MINUTE = 60000, START = 1000 * MINUTE, ROUTE = 0x100, OTHER = 0x200 };
+#define MINUTE UINT64_C(60000)
+#define START  (1000 * MINUTE)
+
+enum { ROUTE = 0x100, OTHER = 0x200 };
 
 static struct crash_history history;
 
