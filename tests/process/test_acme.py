@@ -309,11 +309,13 @@ def test_account_failures_name_their_cause(node, ca):
         ca.intercept = lambda request: response
         apply(node, settings(ca, email=f"ops{number}@example.com"))
         status = reaches(node, "account", "Failed", message)
-    assert seconds(status["nextAttempt"]) >= end - 1
+    assert end - 3601 <= seconds(status["nextAttempt"]) <= time.time() + 3601, "the pause lasts an hour"
     node.kill()
-    apply(start(node).wait_ready(), settings(ca))
-    assert reaches(node, "account", "Failed") == status
+    assert reaches(start(node).wait_ready(), "account", "Failed") == status
     assert "503" in node.api.get("settings", "default", None)["status"]["warnings"][0]
+    ca.reset()
+    apply(node, settings(ca))
+    reaches(node, "account", "Issued")
 
 
 def test_retry_after_delays_the_retry_and_a_challenge_survives_a_restart(node, ca):

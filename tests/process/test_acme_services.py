@@ -22,6 +22,7 @@ from test_acme import apply, handshake, reaches, seconds, settings, site
 
 pytestmark = pytest.mark.xdist_group("acme-services")
 NOT_FOUND = problem(404, "malformed", "not found")
+THROTTLED = (429, [], b"<html>Too Many Requests</html>")
 
 
 def issue(node, ca, name, **changes):
@@ -113,7 +114,8 @@ def test_retry_after_binds_only_with_an_error(node, ca):
     assert seconds(reaches(node, "week", "Failed")["nextAttempt"]) >= ca.orders("week.test")[0].time + 604799
 
 
-@pytest.mark.parametrize("response", [NOT_FOUND, (502, [], b"<html>Bad Gateway</html>")], ids=["404", "502"])
+@pytest.mark.parametrize("response", [NOT_FOUND, (502, [], b"<html>Bad Gateway</html>"), THROTTLED],
+                         ids=["404", "502", "429"])
 def test_brief_errors_at_every_step_keep_the_order(node, ca, response):
     seen = collections.Counter()
 
@@ -233,6 +235,55 @@ def test_errors_about_one_host_leave_the_account_and_other_tenants_alone(node, c
 def test_a_binding_key_may_have_stray_bits(node, ca):
     assert EAB["hmacKey"].endswith("_w==")
     issue(node, ca, "bits", eab={**EAB, "hmacKey": EAB["hmacKey"].replace("_w==", "_x=")})
+
+
+@pytest.mark.parametrize("step", ["/finalize", pytest.param("/order-plz", marks=pytest.mark.long)])
+def test_a_long_retry_after_binds_only_its_order_until_settings_change(node, ca, step):
+    ca.intercept = lambda request: request.path.startswith(step) and problem(
+        503, "serverInternal", "no CAA for private.test", "31536000")
+    apply(node, settings(ca), site("private", "one"))
+    failed = reaches(node, "private", "Failed", "no CAA", "one")
+    assert 80000 < seconds(failed["nextAttempt"]) - time.time() <= 86401
+    ca.reset()
+    assert "private.test" not in apply(node, site("other")).text
+    assert "private.test" not in str([node.api.get("routes", "other"), node.api.get("settings", "default", None)])
+    reaches(node, "other", "Issued")
+    assert reaches(node, "private", "Failed", namespace="one") == failed
+    apply(node, settings(ca, email="new@example.com"))
+    reaches(node, "private", "Issued", namespace="one")
+
+
+def test_only_a_rate_limit_of_the_ca_backs_off(node, ca):
+    responses = [THROTTLED] * 2
+    ca.intercept = lambda request: ("limit.test" in request.payload and problem(429, "rateLimited", "wait")) or (
+        "busy.test" in request.payload and responses and responses.pop())
+    apply(node, site("limit", "one"))
+    issue(node, ca, "busy")
+    assert seconds(reaches(node, "limit", "Failed", "rateLimited", "one")["nextAttempt"]) > time.time() + 100
+    assert len(ca.orders("limit.test")) == 1 and not responses
+
+
+def test_a_new_account_may_be_unknown_to_a_replica(node, ca):
+    lagging = {"order-plz", "authZ"}
+
+    def intercept(request):
+        step = request.path.split("/")[1]
+        if step not in lagging:
+            return None
+        lagging.remove(step)
+        return problem(400, "accountDoesNotExist", "not found")
+
+    ca.intercept = intercept
+    issue(node, ca, "replica")
+    assert not lagging and node.api.metrics()['skein_acme_orders_total{result="failed"}'] == 0
+
+
+def test_apply_warns_of_a_missing_certificate_only_if_none_is_ordered(node, ca):
+    assert "no Certificate" in apply(node, site("early")).text
+    with ca.hold("/dir"):
+        apply(node, settings(ca))
+        assert "no Certificate" not in apply(node, site("ordered")).text
+        assert "no Certificate" in apply(node, site("manual", tls={"acme": False})).text
 
 
 def test_an_account_url_with_control_characters_is_refused(node, ca):

@@ -1,6 +1,7 @@
 /*
  * Creates, updates and replaces the ACME account (RFC 8555 section 7.3).
  */
+#include "node/base/timesrc.h"
 #include "node/control/acme/jose.h"
 #include "node/control/acme/protocol.h"
 
@@ -63,6 +64,7 @@ static bool create_account(struct acme_session *session, json_t *account)
         return session_fail(session, ACME_REJECTED, "the CA sent no valid account URL");
     }
     field_set_text(account, "url", session->location);
+    field_set_number(account, "created", time_wall_ms());
     return true;
 }
 

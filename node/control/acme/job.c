@@ -24,7 +24,9 @@
 enum {
     DEFAULT_RETRY_MS = 5 * 60 * 1000,
     ORDER_RETRY_MAX_MS = 6 * 3600 * 1000,
-    ACCOUNT_RETRY_MS = 10 * 1000,
+    ORDER_WAIT_MAX_MS = 24 * 3600 * 1000, /* limits a Retry-After that is not a rate limit */
+    OUTAGE_RETRY_MS = 10 * 1000,
+    UNKNOWN_ACCOUNT_RETRIES = 3,
     ACCOUNT_RETRY_MAX_MS = 15 * 60 * 1000,
     HOLD_MIN_MS = 10 * 1000,
     RESUMES_MAX = 8,
@@ -133,30 +135,42 @@ static uint64_t failures_of(const struct acme_job *job, const json_t *record)
     return field_is(retry, "config", job->config_digest) ? field_number(retry, "failures") : 0;
 }
 
-static void set_retry(const struct acme_job *job, json_t *record, uint64_t delay_ms)
+static uint64_t outage_interval(const struct acme_job *job)
 {
-    const struct acme_session *session = job->session;
-    uint64_t now_ms = time_wall_ms();
+    return MIN(retry_interval(job), (uint64_t)OUTAGE_RETRY_MS);
+}
+
+static json_t *new_retry(const struct acme_job *job, uint64_t delay_ms)
+{
     json_t *retry = json_pack("{s:s,s:s}", "config", job->config_digest, "directory",
-                              session->config->directory);
-    field_set_number(retry, "at", now_ms + delay_ms);
-    if (session->failure != ACME_OK) {
-        field_set_number(retry, "failures", failures_of(job, record) + 1);
-        field_set_number(retry, "retryAfter", now_ms + session->retry_after_ms);
-        field_set_text(retry, "error", session->error);
+                              job->session->config->directory);
+    field_set_number(retry, "at", time_wall_ms() + delay_ms);
+    return retry;
+}
+
+/* Records the result of the attempt and the delay before the next one. Returns the new member. */
+static json_t *set_retry(const struct acme_job *job, uint64_t delay_ms)
+{
+    json_t *retry = new_retry(job, delay_ms);
+    if (job->session->failure != ACME_OK) {
+        field_set_number(retry, "failures", failures_of(job, job->record) + 1);
+        field_set_text(retry, "error", job->session->error);
     }
-    (void)json_object_set_new(record, "retry", retry);
+    (void)json_object_set_new(job->record, "retry", retry);
+    return retry;
 }
 
 /* Stops all orders until a registration succeeds again. */
-static void suspend_account(const struct acme_job *job, json_t *account)
+static void suspend_account(const struct acme_job *job)
 {
-    uint64_t first_ms = MIN(retry_interval(job), (uint64_t)ACCOUNT_RETRY_MS);
-    (void)json_object_del(account, "registered");
-    set_retry(job, account, backoff(first_ms, failures_of(job, account), ACCOUNT_RETRY_MAX_MS));
+    uint64_t delay_ms =
+        backoff(outage_interval(job), failures_of(job, job->record), ACCOUNT_RETRY_MAX_MS);
+    uint64_t asked_ms = MIN(job->session->retry_after_ms, (uint64_t)ACME_PAUSE_MAX_MS);
+    (void)json_object_del(job->record, "registered");
+    (void)set_retry(job, MAX(delay_ms, asked_ms));
 }
 
-static bool affects_all_orders(enum acme_failure failure)
+static bool suggests_outage(enum acme_failure failure)
 {
     return failure == ACME_UNAVAILABLE || failure == ACME_UNREACHABLE;
 }
@@ -165,11 +179,15 @@ static void save_result(struct acme_job *job)
 {
     json_t *changes = json_object();
     const json_t *current = acme_account(job->acme);
-    /* Another job may already have recorded a longer Retry-After. */
-    if (job->route_id != NULL && affects_all_orders(job->session->failure) &&
-        acme_retry_time(job->acme, current) <= time_wall_ms() + job->session->retry_after_ms) {
+    /* The error of an order may concern only its host. A request for the account, which names no
+     * host, decides whether all orders pause. New orders use up quotas, so a refused one delays
+     * that request. */
+    if (job->route_id != NULL && suggests_outage(job->session->failure) &&
+        field_exists(current, "registered")) {
         json_t *account = json_deep_copy(current);
-        suspend_account(job, account);
+        uint64_t delay_ms = field_exists(job->record, "order") ? 0 : outage_interval(job);
+        (void)json_object_del(account, "registered");
+        (void)json_object_set_new(account, "retry", new_retry(job, delay_ms));
         (void)json_object_set_new(changes, job->acme->account_id, account);
     }
     save(job, changes, NULL);
@@ -199,7 +217,7 @@ static void finish_account(struct acme_job *job)
         (void)json_object_del(job->record, "retry");
     } else {
         log_warn("ACME registration failed", "reason=\"%s\"", job->session->error);
-        suspend_account(job, job->record);
+        suspend_account(job);
     }
     if (job->session->failure == ACME_UNREACHABLE) {
         field_set_number(job->record, "handovers", field_number(job->record, "handovers") + 1);
@@ -259,6 +277,28 @@ static void add_validation_errors(json_t *retry, json_t *validation)
     (void)json_object_set_new(retry, "validation", validation);
 }
 
+/* Whether the host is probably not the cause, so that the next attempt need not wait long. */
+static bool retries_soon(const struct acme_session *session, uint64_t failures)
+{
+    if (session_problem_is(session, "accountDoesNotExist")) {
+        return failures < UNKNOWN_ACCOUNT_RETRIES;
+    }
+    return failures == 0 && (suggests_outage(session->failure) || session_is_throttled(session));
+}
+
+/* A rate limit binds in full. Any other Retry-After must leave time to renew the certificate. */
+static json_t *set_order_retry(const struct acme_job *job, uint64_t delay_ms)
+{
+    const struct acme_session *session = job->session;
+    uint64_t asked_ms = fit_before(MIN(session->retry_after_ms, (uint64_t)ORDER_WAIT_MAX_MS),
+                                   job->not_after_ms, retry_interval(job));
+    json_t *retry = set_retry(job, MAX(delay_ms, asked_ms));
+    if (session->status < 500 && session_problem_is(session, "rateLimited")) {
+        field_set_number(retry, "retryAfter", time_wall_ms() + session->retry_after_ms);
+    }
+    return retry;
+}
+
 static void fail_order(struct acme_job *job)
 {
     const struct acme_session *session = job->session;
@@ -279,15 +319,14 @@ static void fail_order(struct acme_job *job)
             field_set_text(job->record, "type", protocol_other_challenge(type));
             delay_ms = is_first ? 0 : delay_ms;
         }
-    } else if (affects_all_orders(session->failure) && failures == 0) {
-        delay_ms = 0; /* the host waits for the account instead */
+    } else if (retries_soon(session, failures)) {
+        delay_ms = outage_interval(job);
     }
     if (!can_resume(job, failures)) {
         (void)json_object_del(job->record, "order");
         (void)json_object_del(job->record, "challenge");
     }
-    set_retry(job, job->record, delay_ms);
-    add_validation_errors(json_object_get(job->record, "retry"), validation);
+    add_validation_errors(set_order_retry(job, delay_ms), validation);
     job->next = save_result;
 }
 
@@ -311,7 +350,7 @@ static void finish_order(struct acme_job *job)
     (void)json_object_set_new(job->record, "issued", issued);
     (void)json_object_del(job->record, "order");
     (void)json_object_del(job->record, "challenge");
-    set_retry(job, job->record, hold_ms);
+    (void)set_retry(job, hold_ms);
     job->next = save_result;
 }
 

@@ -148,9 +148,11 @@ uint64_t acme_retry_time(const struct acme *acme, const json_t *record)
     }
     uint64_t backoff_ms =
         field_is(retry, "config", acme->config_digest) ? field_number(retry, "at") : 0;
-    /* Version 0.2 also stored the Retry-After of successful responses. */
-    static const char refusal[] = "the CA responded with ";
-    bool binds = strncmp(field_text(retry, "error"), refusal, strlen(refusal)) == 0;
+    /* Version 0.2 stored every Retry-After here, but only a host's rate limit outlasts an edit. */
+    static const char refusal[] = "the CA responded with 4";
+    const char *error = field_text(retry, "error");
+    bool binds = field_exists(record, "host") && strncmp(error, refusal, strlen(refusal)) == 0 &&
+                 strstr(error, " rateLimited") != NULL;
     return binds ? MAX(backoff_ms, field_number(retry, "retryAfter")) : backoff_ms;
 }
 

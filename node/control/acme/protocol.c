@@ -43,19 +43,34 @@ static bool pause_poll(struct acme_session *session, uint64_t *interval_ms)
     return session_pause(session, MIN(wait_ms, (uint64_t)POLL_MAX_MS));
 }
 
-/* Sends a request to a URL that the CA has named. A 404 may come from a replica that lags. */
-static bool post_known(struct acme_session *session, const char *url, json_t *payload)
+/* Whether the last error may come from a replica that lacks a new account or resource. */
+static bool may_lag(const struct acme_session *session, bool is_known)
+{
+    if (session_problem_is(session, "accountDoesNotExist")) {
+        return time_wall_ms() < field_number(session->account, "created") + REPLICA_LAG_MS;
+    }
+    return is_known && session->failure == ACME_MISSING;
+}
+
+static bool post_with_lag(struct acme_session *session, const char *url, json_t *payload,
+                          bool is_known)
 {
     char *target = mem_strdup(url);
     uint64_t deadline_ms = time_mono_ms() + REPLICA_LAG_MS, interval_ms = POLL_FIRST_MS;
     bool ok;
     do {
         ok = session_post(session, target, json_incref(payload));
-    } while (session->failure == ACME_MISSING && time_mono_ms() < deadline_ms &&
+    } while (!ok && may_lag(session, is_known) && time_mono_ms() < deadline_ms &&
              pause_poll(session, &interval_ms));
     mem_free(target);
     json_decref(payload);
     return ok;
+}
+
+/* Sends a request to the URL of a resource that the CA has created. */
+static bool post_known(struct acme_session *session, const char *url, json_t *payload)
+{
+    return post_with_lag(session, url, payload, true);
 }
 
 /* Fetches an order or an authorization. A maintenance page with status 200 ends neither. */
@@ -70,9 +85,10 @@ static bool fetch_resource(struct acme_session *session, const char *url)
 
 static bool post_order(struct acme_session *session, const char *host, const char *replaces)
 {
-    return session_post(session, field_text(session->directory, "newOrder"),
-                        json_pack("{s:[{s:s,s:s}],s:s*}", "identifiers", "type", "dns", "value",
-                                  host, "replaces", replaces));
+    return post_with_lag(session, field_text(session->directory, "newOrder"),
+                         json_pack("{s:[{s:s,s:s}],s:s*}", "identifiers", "type", "dns", "value",
+                                   host, "replaces", replaces),
+                         false);
 }
 
 /* CAs refuse `replaces` with alreadyReplaced, unauthorized, malformed, 404 or 500, for example if

@@ -2,7 +2,7 @@
  * The replicated state of ACME: sealed rows that hold JSON objects. Times are Unix milliseconds.
  *
  *   account/DIGEST       key, url, registered (the config that the CA accepted), handovers,
- *                        nextKey (registered if the CA refuses `key`)
+ *                        nextKey (registered if the CA refuses `key`), created (of `url`)
  *   quota/NAMESPACE      used (thousandths of an order), at
  *   host/NAMESPACE/HOST  namespace, host, type (of challenge), unusedSince, replaces,
  *                        order {url, account, authorization, key, csr, expires, stalled, misses},
@@ -12,7 +12,8 @@
  *                        config, failures, error
  *
  * Accounts and hosts also have retry {failures, error, at, config, retryAfter, directory}.
- * The backoff `at` holds while `config` is current, and the CA's `retryAfter` while `directory` is.
+ * The delay `at` holds while `config` is current, and the rate limit of a host, `retryAfter`, while
+ * `directory` is. Every tenant sees the account's error, so it never comes from an order.
  * retry.validation maps challenge types to their last errors.
  *
  * Version 0.2 keeps members that it does not know, and ignores records without `host`.

@@ -128,6 +128,11 @@ bool session_problem_is(const struct acme_session *session, const char *type)
     return session->status >= 400 && strcmp(problem_type(session->json), type) == 0;
 }
 
+bool session_is_throttled(const struct acme_session *session)
+{
+    return session->status == 429 && !session_problem_is(session, "rateLimited");
+}
+
 const char *session_problem_text(const json_t *problem, char out[ACME_ERROR_SIZE])
 {
     const char *detail = field_text(problem, "detail");
@@ -304,6 +309,7 @@ static bool get_shared(struct acme_session *session, const char *url)
     bool ok = request(session, url, NULL);
     if (!ok && session->failure != ACME_UNREACHABLE) {
         session->failure = ACME_UNAVAILABLE;
+        session->retry_after_ms = MIN(session->retry_after_ms, (uint64_t)ACME_PAUSE_MAX_MS);
     }
     return ok;
 }
@@ -363,6 +369,7 @@ static bool post_once(struct acme_session *session, const char *url, const json_
 static bool may_pass_quickly(const struct acme_session *session, uint64_t started_ms)
 {
     bool is_temporary = session->failure == ACME_UNREACHABLE || session->status >= 500 ||
+                        session_is_throttled(session) ||
                         (session->status == 429 && session->retry_after_ms > 0);
     return is_temporary && session->retry_after_ms <= QUICK_MAX_MS &&
            time_mono_ms() - started_ms <= QUICK_MAX_MS;

@@ -20,12 +20,15 @@ enum acme_failure {
     ACME_UNVALIDATED,     /* the same, because the challenge failed */
     ACME_DEFERRED,        /* this order is rate limited or slow, and can be resumed */
     ACME_MISSING,         /* 404: the resource is gone, or has not reached a replica yet */
-    ACME_UNAVAILABLE,     /* the CA or the account fails for every order */
+    ACME_UNAVAILABLE,     /* the CA or the account may fail for every order */
     ACME_UNREACHABLE,     /* the same, but another node may be able to connect */
     ACME_ACCOUNT_REFUSED, /* the CA no longer accepts the account's key */
 };
 
-enum { ACME_ERROR_SIZE = 1024 };
+enum {
+    ACME_ERROR_SIZE = 1024,
+    ACME_PAUSE_MAX_MS = 3600 * 1000, /* limits a Retry-After that concerns all orders */
+};
 
 /* A failure that is set aside while further requests clarify it. */
 struct acme_error {
@@ -84,6 +87,9 @@ bool session_is_url(const char *text);
 
 /* Whether the last response is a problem document of this type, such as "badNonce". */
 bool session_problem_is(const struct acme_session *session, const char *type);
+
+/* Whether the last response is a 429 that is not a `rateLimited` problem, as proxies send it. */
+bool session_is_throttled(const struct acme_session *session);
 
 /* Returns `out`, filled with a problem's details or else its type. It is not sanitized yet. */
 const char *session_problem_text(const json_t *problem, char out[ACME_ERROR_SIZE]);

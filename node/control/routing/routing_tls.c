@@ -7,16 +7,28 @@
 #include "node/base/timesrc.h"
 #include "node/control/compile/compile.h"
 #include "node/control/compile/compile_tls.h"
+#include "proto/acme.h"
 
 #include <stdio.h>
 #include <string.h>
 
+static const Skein__SettingsSpec *settings_of(const struct routing *routing)
+{
+    return routing->settings != NULL ? (const Skein__SettingsSpec *)routing->settings->message->spec
+                                     : NULL;
+}
+
 static const Skein__SettingsTls *settings_tls(const struct routing *routing)
 {
-    const Skein__SettingsSpec *spec =
-        routing->settings != NULL ? (const Skein__SettingsSpec *)routing->settings->message->spec
-                                  : NULL;
+    const Skein__SettingsSpec *spec = settings_of(routing);
     return spec != NULL ? spec->tls : NULL;
+}
+
+/* ACME reports its own progress and errors in the status of such a route. */
+static bool uses_acme(const struct routing *routing, const struct route *route)
+{
+    const Skein__SettingsSpec *spec = settings_of(routing);
+    return spec != NULL && spec->acme != NULL && acme_is_requested(route_spec(route->object));
 }
 
 static Skein__RouteTls__Termination termination_of(const struct route *route)
@@ -174,7 +186,8 @@ static void settle_certificate(struct routing *routing, struct host *host,
     }
     struct route *route;
     for (route = host->routes; route != NULL; route = route->next) {
-        if (!route->admitted || !is_terminated(route)) {
+        if (!route->admitted || !is_terminated(route) ||
+            (cert == NULL && uses_acme(routing, route))) {
             continue;
         }
         const struct cert *named = route_extra(route)->cert;
