@@ -86,6 +86,7 @@ struct resolver_view {
     const struct addr *addrs; /* sorted, without duplicates, port 0; borrowed until the next turn */
     size_t count;
     const char *error; /* why the last look-up failed; NULL: it did not; borrowed */
+    bool is_partial;   /* the error concerns only IPv4 or only IPv6 */
     /* SRV only: the record of each address. addrs then have ports and are sorted by priority. */
     const struct resolver_target *targets;
 };

@@ -19,6 +19,10 @@ from support.netns import private_network
     ("cluster.join", "[ff02::1]:7946", "multicast"),
     ("cluster.join", "255.255.255.255:7946", "broadcast"),
     ("cluster.join", "127.255.255.255:7946", "broadcast address of a local network"),
+    ("cluster.join", "127.0.0.300:7946", "127.0.0.300"),
+    ("cluster.join", "a..test:7946", "a..test"),
+    ("cluster.join", "a/b.test:7946", "a/b.test"),
+    ("cluster.join", "a" * 64 + ".test:7946", "aaaa"),
     ("cluster.join", "127.0.0.1:0", "address:port"),
     ("cluster.advertise", "[::ffff:0.0.0.0]:7946", "unspecified"),
     ("cluster.advertise", "[::ffff:224.0.0.1]:7946", "multicast"),
@@ -33,6 +37,13 @@ def test_new_node_refuses(make_cluster: Any, setting: str, value: str, cause: st
         for mode in (["--check"], []):
             result = run_skeind(*node.arguments(), f"--{setting}", value, *mode)
             assert result.returncode == 64 and setting in result.stderr and cause in result.stderr, result.stderr
+
+
+def test_unusual_names_are_accepted(make_cluster: Any) -> None:
+    join = ["Peer.Test.:7946", "app_skein_1:7946", "3f2a9c:7946", "127.1:7946"]
+    with private_network():
+        result = run_skeind(*make_cluster(1)[0].arguments(join), "--check")
+    assert result.returncode == 0, result.stderr
 
 
 def test_node_that_has_run_before_still_starts(make_cluster: Any) -> None:

@@ -5,6 +5,7 @@
 
 #include "node/base/log.h"
 #include "node/base/mem.h"
+#include "proto/validate.h"
 
 #include <arpa/inet.h>
 #include <ifaddrs.h>
@@ -95,6 +96,14 @@ static int check_unicast(const char *setting, const struct addr *addr, struct er
                          setting, addr_format(addr, text), kind);
 }
 
+/* Applies the rules of `skeinctl join`. */
+static int check_name(const char *text, struct err_info *err)
+{
+    char canonical[ENDPOINT_ADDRESS_MAX];
+    int rc = endpoint_address_canonical(text, canonical, err);
+    return rc == RC_OK ? RC_OK : err_prefix(err, rc, "cluster.join");
+}
+
 int peers_check_unicast(const struct settings *settings, const struct settings_resolved *resolved,
                         struct err_info *err)
 {
@@ -108,6 +117,8 @@ int peers_check_unicast(const struct settings *settings, const struct settings_r
         if (rc == RC_OK && host[0] != '\0' && inet_aton(host, &addr.in4.sin_addr) != 0) {
             addr.sa.sa_family = AF_INET;
             addr_set_port(&addr, port);
+        } else if (rc == RC_OK && host[0] != '\0') {
+            rc = check_name(settings->cluster_join.items[i], err);
         }
         rc = rc != RC_OK ? rc : check_unicast("cluster.join", &addr, err);
     }
@@ -154,7 +165,8 @@ static void on_changed(void *arg)
     resolver_view(peer->watch, &view);
     bool failing = view.error != NULL;
     if (failing && !peer->failing) {
-        log_warn("the name of a peer to join does not resolve; retrying",
+        log_warn(view.is_partial ? "the name of a peer to join resolves only in part; retrying"
+                                 : "the name of a peer to join does not resolve; retrying",
                  "peer=%s reason=\"%s\" addresses_kept=%zu", peer->text, view.error, view.count);
     } else if (!failing) {
         log_info("the name of a peer to join resolves", "peer=%s addresses=%zu", peer->text,

@@ -22,7 +22,7 @@ MUST_CHECK int peer_parse(const char *text, char ret_host[PEER_HOST_MAX], struct
                           uint16_t *ret_port, struct err_info *err);
 
 /* RC_INVALID if a setting that names a node, this one or a peer, has an address that cannot: the
- * unspecified, a multicast or a broadcast address. */
+ * unspecified, a multicast or a broadcast address, or a malformed name. */
 MUST_CHECK int peers_check_unicast(const struct settings *settings,
                                    const struct settings_resolved *resolved, struct err_info *err);
 

@@ -147,7 +147,7 @@ static void resolve_health(const struct endpoint_node *node, struct routing_heal
         health->health = PROXY_HEALTH_DOWN;
         (void)snprintf(health->message, sizeof(health->message), "%s does not resolve: %s",
                        node->host, view.error);
-    } else if (view.error != NULL && view.targets != NULL) {
+    } else if (view.error != NULL && (view.targets != NULL || view.is_partial)) {
         (void)snprintf(health->message, sizeof(health->message),
                        "a lookup failed, and the known addresses stay in use: %s", view.error);
     } else if (view.error != NULL) {
