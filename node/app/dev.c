@@ -37,31 +37,57 @@ static int make_folder(struct err_info *err)
     return rc;
 }
 
+static bool has_damaged_key(const struct settings *settings, struct err_info *cause)
+{
+    const char *path = settings->cluster_key_file;
+    struct stat info;
+    if (!is_dev_file(path, PATHS_KEY_NAME) || lstat(path, &info) != 0 || !S_ISREG(info.st_mode)) {
+        return false;
+    }
+    struct key_ring ring;
+    int rc = key_file_load(path, &ring, cause);
+    key_ring_wipe(&ring);
+    return rc == RC_INVALID;
+}
+
+bool dev_would_replace_key(const struct settings *settings)
+{
+    struct err_info cause = {0};
+    return settings->dev && has_damaged_key(settings, &cause) && !settings_has_database(settings);
+}
+
 int dev_prepare(const struct settings *settings, struct err_info *err)
 {
     const char *path = settings->cluster_key_file;
     if (make_folder(err) != RC_OK) {
         return NODE_EXIT_DISK;
     }
-    if (!is_dev_file(path, PATHS_KEY_NAME)) {
-        return NODE_EXIT_OK;
-    }
-    struct key_ring ring;
     struct err_info cause = {0};
     struct stat info;
-    bool is_damaged = key_file_load(path, &ring, &cause) == RC_INVALID && lstat(path, &info) == 0 &&
-                      S_ISREG(info.st_mode);
-    key_ring_wipe(&ring);
-    if (is_damaged) {
+    bool is_missing = is_dev_file(path, PATHS_KEY_NAME) && lstat(path, &info) != 0;
+    if (!is_missing && !has_damaged_key(settings, &cause)) {
+        return NODE_EXIT_OK;
+    }
+    if (settings_has_database(settings)) {
+        (void)err_set(err, RC_INVALID,
+                      "--dev: %.160s is %s, and a new key cannot decrypt the database; restore the "
+                      "file, or delete %.160s to start with an empty configuration",
+                      path, is_missing ? "missing" : "damaged", settings->data_dir);
+        return NODE_EXIT_KEY;
+    }
+    if (!is_missing && settings->check_only) {
+        log_warn("the development key is damaged; a start generates a new one", "reason=\"%s\"",
+                 cause.text);
+        return NODE_EXIT_OK;
+    }
+    if (!is_missing) {
         log_warn("the development key is damaged; generating a new one", "reason=\"%s\"",
                  cause.text);
         if (atomic_file_set_aside(path, err) != RC_OK) {
             return NODE_EXIT_KEY;
         }
-    } else if (access(path, F_OK) == 0) {
-        return NODE_EXIT_OK;
     }
-    ring.count = 1;
+    struct key_ring ring = {.count = 1};
     key_generate(ring.keys[0]);
     int rc = key_file_replace(path, &ring, err);
     key_ring_wipe(&ring);

@@ -5,6 +5,7 @@
  */
 #include "node/app/preflight.h"
 
+#include "node/app/dev.h"
 #include "node/app/node.h"
 #include "node/base/log.h"
 #include "node/base/mem.h"
@@ -129,7 +130,7 @@ static int check_keys(struct preflight *check)
     struct key_ring ring;
     bool beside = false;
     int rc = keyring_load(&home, &ring, &beside, check->err);
-    if (rc != RC_OK) {
+    if (rc != RC_OK && !(settings->check_only && dev_would_replace_key(settings))) {
         (void)err_prefix(check->err, rc, "cluster.keyFile");
         const char *remedy = rc == RC_NOT_FOUND ? "run skeind --dev for a local trial, create the "
                                                   "file with skeinctl init or skeinctl join"
@@ -221,10 +222,7 @@ static int check_peer_addresses(struct preflight *check)
     if (peers_check_unicast(check->settings, check->resolved, check->err) == RC_OK) {
         return NODE_EXIT_OK;
     }
-    char *database = mem_printf("%s/skein.db", check->settings->data_dir);
-    bool has_run = access(database, F_OK) == 0;
-    mem_free(database);
-    if (!has_run) {
+    if (!settings_has_database(check->settings)) {
         return NODE_EXIT_USAGE;
     }
     log_warn("a new node would refuse this setting", "reason=\"%s\"", check->err->text);

@@ -3,6 +3,7 @@
 import os
 import pathlib
 import resource
+import shutil
 import signal
 import ssl
 import subprocess
@@ -103,7 +104,7 @@ def test_files_of_the_operator_are_never_replaced(node: Any, how: str) -> None:
 
 
 @pytest.mark.parametrize("length", [0, 240])
-def test_damaged_development_key_is_generated_again(tmp_path_factory: Any, length: int) -> None:
+def test_development_key_is_replaced_only_without_a_database(tmp_path_factory: Any, length: int) -> None:
     state = tmp_path_factory.mktemp("dev")
     key = state / "skein-dev" / "cluster.key"
     env = {**os.environ, "XDG_STATE_HOME": str(state)}
@@ -122,7 +123,24 @@ def test_damaged_development_key_is_generated_again(tmp_path_factory: Any, lengt
 
     run()
     damaged = key.read_text()[:length]
-    key.write_text(damaged)
+    data = key.parent / "data"
+
+    def end(*mode: str) -> Any:
+        before = {path: path.read_bytes() for path in key.parent.glob("cluster.key*")}
+        result = subprocess.run([SKEIND, "--dev", *flags, *mode], env=env, capture_output=True, text=True,
+                                timeout=60, check=False)
+        assert {path: path.read_bytes() for path in key.parent.glob("cluster.key*")} == before
+        return result
+
+    key.unlink()
+    for cause in ("missing", "damaged"):
+        for result in (end("--check"), end()):
+            assert result.returncode == 78 and f"{key} is {cause}" in result.stderr, result.stderr
+            assert f"delete {data}" in result.stderr
+        key.touch(0o600)
+        key.write_text(damaged)
+    shutil.rmtree(data)
+    assert end("--check").returncode == 0
     assert "the development key is damaged" in run()
     assert [path.read_text() for path in key.parent.glob("cluster.key.*")] == ([damaged] if damaged else [])
 

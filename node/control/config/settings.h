@@ -109,4 +109,7 @@ void settings_deinit(struct settings *settings);
 /* The table as text for --help; to be freed with mem_free. */
 char *settings_help(enum reference_format format);
 
+/* Whether the data folder has a database, which means that the node has run before. */
+bool settings_has_database(const struct settings *settings);
+
 #endif

@@ -8,6 +8,7 @@
 #include "admin/server/access.h"
 #include "gossip/core/gossip.h"
 #include "node/base/cidr.h"
+#include "node/base/mem.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -306,4 +307,12 @@ int settings_resolve(const struct settings *settings, struct settings_resolved *
         *ret_resolved = resolved;
     }
     return rc;
+}
+
+bool settings_has_database(const struct settings *settings)
+{
+    char *path = mem_printf("%s/skein.db", settings->data_dir);
+    bool exists = access(path, F_OK) == 0;
+    mem_free(path);
+    return exists;
 }
