@@ -175,6 +175,13 @@ static bool suggests_outage(enum acme_failure failure)
     return failure == ACME_UNAVAILABLE || failure == ACME_UNREACHABLE;
 }
 
+/* A CA that is down needs time, but a lost account can be registered again at once. */
+static uint64_t recovery_delay(const struct acme_job *job)
+{
+    long status = job->session->status;
+    return status == 0 || status == 429 || status >= 500 ? outage_interval(job) : 0;
+}
+
 static void save_result(struct acme_job *job)
 {
     json_t *changes = json_object();
@@ -185,7 +192,7 @@ static void save_result(struct acme_job *job)
     if (job->route_id != NULL && suggests_outage(job->session->failure) &&
         field_exists(current, "registered")) {
         json_t *account = json_deep_copy(current);
-        uint64_t delay_ms = field_exists(job->record, "order") ? 0 : outage_interval(job);
+        uint64_t delay_ms = field_exists(job->record, "order") ? 0 : recovery_delay(job);
         (void)json_object_del(account, "registered");
         (void)json_object_set_new(account, "retry", new_retry(job, delay_ms));
         (void)json_object_set_new(changes, job->acme->account_id, account);
@@ -320,7 +327,7 @@ static void fail_order(struct acme_job *job)
             delay_ms = is_first ? 0 : delay_ms;
         }
     } else if (retries_soon(session, failures)) {
-        delay_ms = outage_interval(job);
+        delay_ms = recovery_delay(job);
     }
     if (!can_resume(job, failures)) {
         (void)json_object_del(job->record, "order");
