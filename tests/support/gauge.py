@@ -5,9 +5,11 @@ starting and ending cost falls out. The load is a fixed one: connections in lock
 sent to all of them before the answers are read.
 """
 
+import contextlib
 import os
 import re
 import shutil
+import signal
 import tempfile
 
 from support.cluster import BIN
@@ -50,15 +52,26 @@ def answer(wire):
     assert wire.exactly(len(BODY)) == BODY
 
 
-def _run(origin, rounds, under, serve):
+@contextlib.contextmanager
+def _stopped(process):
+    process.send_signal(signal.SIGSTOP)
+    os.waitpid(process.pid, os.WUNTRACED)
+    try:
+        yield
+    finally:
+        process.send_signal(signal.SIGCONT)
+
+
+def _run(origin, rounds, under, serve, batched):
     driver = Driver(workers=1, under=under, listen_tls=("127.0.0.1:0",) if serve else ())
     connect = serve(driver) if serve else driver.serve(origin)
     wires = [connect() if connect else dial(driver.port, 60) for _ in range(CONNECTIONS)]
     for wire in wires:
         exchange(wire)
     for _ in range(rounds):
-        for wire in wires:
-            wire.send(REQUEST)
+        with _stopped(driver.process) if batched else contextlib.nullcontext():
+            for wire in wires:
+                wire.send(REQUEST)
         for wire in wires:
             answer(wire)
     for wire in wires:
@@ -66,25 +79,26 @@ def _run(origin, rounds, under, serve):
     driver.close()
 
 
-def _difference(origin, command, read, serve=None):
+def _difference(origin, command, read, serve=None, batched=False):
     """command(path) runs the driver and leaves a report at path, read(text) takes it in."""
     with tempfile.TemporaryDirectory() as folder:
         results = []
         for rounds in (WARM_ROUNDS, WARM_ROUNDS + ROUNDS):
             path = os.path.join(folder, str(rounds))
-            _run(origin, rounds, command(path), serve)
+            _run(origin, rounds, command(path), serve, batched)
             with open(path, encoding="utf-8") as file:
                 results.append(read(file.read()))
         return results
 
 
 def instructions(origin):
-    """User-space instructions per exchange. A busy machine adds loop turns and timer ticks to a run,
-    so each of the two counts is the lowest of three runs."""
+    """User-space instructions per exchange. A turn of the loop costs hundreds, so the requests of a round
+    arrive as one batch, whatever the scheduler does. Each count is the lowest of three runs."""
     few, many = zip(*(_difference(
         origin,
         lambda path: ("valgrind", "--tool=callgrind", "-q", f"--callgrind-out-file={path}"),
         lambda text: int(re.search(r"^(?:summary|totals): (\d+)", text, re.M).group(1)),
+        batched=True,
     ) for _ in range(3)))
     return (min(many) - min(few)) / EXCHANGES
 
