@@ -95,6 +95,7 @@ static const struct feature {
     {"0.3.0", "Route", "auth.jwt.jwks", "*\"OKP\"*"}, /* EdDSA */
     {"0.3.0", "Route", "cors.allowOrigins", "*.:*"},
     {"0.3.0", "Settings", "blockCrashingRoutes", NULL},
+    {"0.3.0", "Settings", "forgetDeadMembersAfter", NULL},
 };
 
 bool version_is_older(const char *version, const char *other)

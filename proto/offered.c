@@ -174,6 +174,7 @@ static const struct offer {
     {"Settings", "closedClient", NULL},
     {"Settings", "encryptForwarding", NULL},
     {"Settings", "blockCrashingRoutes", NULL},
+    {"Settings", "forgetDeadMembersAfter", NULL},
     {"Settings", "timeouts.clientHeader", NULL},
     {"Settings", "timeouts.keepAlive", NULL},
     {"Settings", "forwarded", NULL},

@@ -171,6 +171,8 @@ static void check_rest(struct faults *faults, const Skein__SettingsSpec *spec)
         faults_leave(faults, mark);
     }
     check_text_list(faults, "headerNameCase", spec->header_name_case, spec->n_header_name_case);
+    check_duration(faults, "forgetDeadMembersAfter", spec->forget_dead_members_after, 1000,
+                   365ULL * 86400000);
     if (spec->has_balance && spec->balance == SKEIN__BACKEND_SPEC__BALANCE__Hash) {
         fault_field(faults, "balance", "Hash needs a key, so it can only be set on a Backend");
     }
