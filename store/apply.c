@@ -17,6 +17,12 @@ bool store_is_open_transaction(const struct store *store)
     return sqlite3_get_autocommit(store->db) == 0;
 }
 
+void store_on_progress(struct store *store, void (*progress)(void *arg), void *arg)
+{
+    store->progress = progress;
+    store->progress_arg = arg;
+}
+
 int store_begin(struct store *store, struct err_info *err)
 {
     ASSERT(!store_is_open_transaction(store));
@@ -207,6 +213,9 @@ static int apply_parts(struct store *store, const struct gossip_batch *batch, st
         rc = gone ? drop_entry(store, batch->rows[i], err) : put_entry(store, batch->rows[i], err);
         if (rc == RC_OK) {
             rc = held_row_written(store, batch->rows[i], err);
+        }
+        if (store->progress != NULL) {
+            store->progress(store->progress_arg);
         }
     }
     if (rc == RC_OK && batch->floor != 0) {

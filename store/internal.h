@@ -58,6 +58,8 @@ struct store {
     bool held_for_good;    /* and they are not all known by name: until the next start */
     int refusal;           /* the disk takes no writes, db is a copy in memory: the code */
     struct err_info why;   /* and the reason; RC_OK: db is the one on the disk */
+    void (*progress)(void *arg);
+    void *progress_arg;
 };
 
 /* ---- files.c: the data folder ---- */

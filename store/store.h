@@ -115,6 +115,9 @@ MUST_CHECK int store_apply(struct store *store, const struct gossip_batch *batch
                            struct err_info *err);
 bool store_is_open_transaction(const struct store *store);
 
+/* store_apply calls `progress` after each row, which tells a large batch from a stalled disk. */
+void store_on_progress(struct store *store, void (*progress)(void *arg), void *arg);
+
 /* Durable when it returns 0. Otherwise nothing of the transaction is kept. */
 MUST_CHECK int store_commit(struct store *store, struct err_info *err);
 void store_rollback(struct store *store);

@@ -122,6 +122,8 @@ int unwritable_reopen(struct store *store, struct err_info *err)
         .lock_fd = -1,
         .identity = store->identity,
         .pending = store->identity,
+        .progress = store->progress,
+        .progress_arg = store->progress_arg,
     };
     struct store_identity copied = {0};
     struct store_identity stored = {0};

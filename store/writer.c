@@ -34,6 +34,7 @@ struct job {
     size_t bytes; /* of this block */
     int rc;       /* set from the start: refused, the batch is only its keys */
     bool restart; /* no batch: store_writer_restart */
+    bool exempt;  /* it did not fit, and does not count towards the cap */
     struct gossip_batch batch;
 };
 
@@ -53,6 +54,7 @@ struct store_writer {
     struct job *head;
     struct job *tail;
     size_t queued_bytes; /* waiting and in work */
+    size_t exempt_bytes; /* of these, in the one exempt job; 0: there is none */
     size_t queued_jobs;
     bool stopping;
     bool paused;
@@ -152,8 +154,9 @@ static struct job *job_refused(const struct gossip_batch *batch, int rc)
 
 /* ---- health ---- */
 
-static void moved(struct store_writer *writer)
+static void moved(void *arg)
 {
+    struct store_writer *writer = arg;
     atomic_store_explicit(&writer->moved_ms, time_mono_ms(), memory_order_relaxed);
 }
 
@@ -340,6 +343,7 @@ static void report_jobs(struct store_writer *writer, struct job *jobs)
         jobs = job->next;
         pthread_mutex_lock(&writer->lock);
         writer->queued_bytes -= job->bytes;
+        writer->exempt_bytes -= job->exempt ? job->bytes : 0;
         writer->queued_jobs--;
         pthread_mutex_unlock(&writer->lock);
         atomic_fetch_add_explicit(&writer->jobs, 1, memory_order_relaxed);
@@ -424,6 +428,7 @@ struct store_writer *store_writer_start(struct store *store, size_t cap_bytes, s
 {
     struct store_writer *writer = mem_new(sizeof(*writer));
     writer->store = store;
+    store_on_progress(store, moved, writer);
     writer->done = done;
     writer->ctx = ctx;
     writer->cap_bytes = cap_bytes > 0 ? cap_bytes : WRITER_CAP_BYTES;
@@ -458,6 +463,7 @@ static void push(struct store_writer *writer, struct job *job, uint64_t token)
     }
     writer->tail = job;
     writer->queued_bytes += job->bytes;
+    writer->exempt_bytes += job->exempt ? job->bytes : 0;
     writer->queued_jobs++;
     pthread_cond_signal(&writer->wake);
     pthread_mutex_unlock(&writer->lock);
@@ -472,13 +478,16 @@ void store_writer_submit(struct store_writer *writer, const struct gossip_batch 
     size_t bytes = sizeof(struct job) + measure.used;
 
     pthread_mutex_lock(&writer->lock);
-    bool fits = bytes <= writer->cap_bytes && writer->queued_bytes <= writer->cap_bytes - bytes;
+    bool fits = writer->queued_bytes - writer->exempt_bytes + bytes <= writer->cap_bytes;
+    bool exempt = !fits && writer->exempt_bytes == 0;
     pthread_mutex_unlock(&writer->lock);
 
-    struct job *job = fits ? job_copy(batch, measure.used, false) : job_refused(batch, RC_FULL);
+    struct job *job =
+        fits || exempt ? job_copy(batch, measure.used, false) : job_refused(batch, RC_FULL);
     if (job == NULL) {
         job = job_refused(batch, RC_NO_MEMORY);
     }
+    job->exempt = exempt && job->rc == RC_OK;
     push(writer, job, token);
 }
 
@@ -517,6 +526,7 @@ void store_writer_stop(struct store_writer *writer)
     pthread_mutex_unlock(&writer->lock);
     ASSERT(pthread_join(writer->thread, NULL) == 0);
     ASSERT(writer->head == NULL && writer->queued_jobs == 0);
+    store_on_progress(writer->store, NULL, NULL);
     (void)pthread_cond_destroy(&writer->wake);  /* nobody waits */
     (void)pthread_mutex_destroy(&writer->lock); /* nobody holds it */
     mem_free(writer);

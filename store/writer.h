@@ -3,8 +3,8 @@
  * transaction (group commit: many concurrent writes share one fsync) and reports each in order.
  *
  * Every submitted token gets exactly one call of `done`, in the order of submission, whatever
- * happens to it. The queue is bounded in bytes; a batch above the bound is reported with RC_FULL
- * like any other failure, in its turn.
+ * happens to it. The queue is bounded in bytes, plus one batch of any size, so that a whole
+ * synchronization is one transaction. A further batch that does not fit is reported with RC_FULL.
  */
 #ifndef SKEIN_STORE_WRITER_H
 #define SKEIN_STORE_WRITER_H

@@ -546,6 +546,45 @@ static void test_many_submitters(void **state)
     answers_deinit(&answers);
 }
 
+/* A whole synchronization is one batch. Writes that follow it must not be refused for its size. */
+static void test_batch_above_the_cap(void **state)
+{
+    enum { ROWS = 1500 };
+    struct store *store = open_store(*state);
+    struct sample *samples = mem_array(ROWS, sizeof(*samples));
+    const struct row **rows = mem_array(ROWS, sizeof(*rows));
+    for (size_t i = 0; i < ROWS; i++) {
+        char id[32];
+        snprintf(id, sizeof(id), "large-%zu", i);
+        sample_make(&samples[i], id, PEER + 1, i + 1, i + 1, "value");
+        rows[i] = &samples[i].row;
+    }
+    const struct gossip_batch batch = {.rows = rows, .row_count = ROWS};
+    struct answers answers;
+    answers_init(&answers);
+    struct store_writer *writer = store_writer_start(store, 4000, on_done, &answers);
+    (void)store_writer_pause(writer, true);
+    submit_row(writer, PEER, 1);
+    store_writer_submit(writer, &batch, 2);
+    submit_row(writer, PEER, 3);
+    (void)store_writer_pause(writer, false);
+    answers_wait(&answers, 3);
+    samples[0].row.hlc = 5000;
+    samples[ROWS - 1].row.kind = 0; /* invalid, so none of the batch may be stored */
+    store_writer_submit(writer, &batch, 4);
+    answers_wait(&answers, 4);
+    store_writer_stop(writer);
+    const int expected[] = {RC_OK, RC_OK, RC_OK, RC_INVALID};
+    assert_memory_equal(answers.rcs, expected, sizeof(expected));
+    struct held *held = held_load(store);
+    assert_int_equal(held->row_count, ROWS + 2);
+    assert_int_equal(held_find(held, "large-0")->hlc, 1);
+    held_free(held);
+    store_close(store);
+    mem_free(rows);
+    mem_free(samples);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -553,6 +592,7 @@ int main(void)
         FOLDER_TEST(test_stop_drains),
         FOLDER_TEST(test_all_parts_are_copied),
         FOLDER_TEST(test_cap),
+        FOLDER_TEST(test_batch_above_the_cap),
         FOLDER_TEST(test_bad_batch),
         FOLDER_TEST(test_full_disk),
         FOLDER_TEST(test_health),
