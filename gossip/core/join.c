@@ -14,7 +14,7 @@ enum {
     JOIN_FIRST_MS = 500,
     JOIN_ALONE_MS =
         2000, /* a lone node has nothing else to send, and serves old data if it gives up */
-    JOIN_LAST_MS = 5000, /* who comes back knowing nobody waits for us for node.joinWait, 10 s */
+    JOIN_LAST_MS = 5000, /* well within node.joinWait of a node that returns without peers */
     JOIN_LOOK_MS = 1000, /* between two looks for somebody missing; sync_tick comes by as often */
 };
 
@@ -69,6 +69,7 @@ void join_set(struct gossip *core, const struct addr *join, size_t count)
     core->join_wait_ms = 0;
     core->join_ms = core->now.mono_ms;
     core->join_known_ms = 0;
+    core->join_nonce = 0; /* the indexes have changed */
 }
 
 void join_tick(struct gossip *core)
@@ -98,7 +99,7 @@ void join_tick(struct gossip *core)
     core->join_sent = core->now;
     for (size_t i = 0; i < core->join_count; i++) {
         if (!is_known(core, i)) {
-            struct gossip_part part = {.kind = PART_JOIN, .nonce = core->join_nonce};
+            struct gossip_part part = {.kind = PART_JOIN, .nonce = core->join_nonce + i};
             send_part(core, NULL, &core->join[i], &part);
         }
     }
@@ -134,7 +135,10 @@ void join_on_ask(struct gossip *core, struct member *from, const struct addr *ad
 void join_on_grant(struct gossip *core, struct member *from, const struct addr *addr,
                    const struct gossip_part *part, uint64_t peer_wall_ms)
 {
-    if (part->nonce == core->join_nonce && core->join_nonce != 0) {
+    /* The nonce names the address, because a host with several may respond from another one. */
+    uint64_t asked = part->nonce - core->join_nonce;
+    if (core->join_nonce != 0 && asked < core->join_count) {
+        core->join_answered[asked] = from->pub.id;
         clock_sample(core, from, peer_wall_ms, &core->join_sent);
     }
     if (part->generation > core->self->pub.generation) {
@@ -145,4 +149,17 @@ void join_on_grant(struct gossip *core, struct member *from, const struct addr *
             core->join_answered[i] = from->pub.id;
         }
     }
+}
+
+const struct gossip_member *gossip_join_member(const struct gossip *core, const struct addr *addr)
+{
+    uint64_t answered = who_answered(core, addr);
+    const struct member *found = NULL;
+    for (size_t i = 1; i < core->member_count && (found == NULL || !member_is_up(found)); i++) {
+        const struct member *member = core->members[i];
+        if (member->pub.id == answered || addr_compare(&member->pub.addr, addr) == 0) {
+            found = member;
+        }
+    }
+    return found != NULL ? &found->pub : NULL;
 }
