@@ -596,6 +596,16 @@ uint64_t proxy_connections(const struct proxy *proxy)
     return sum;
 }
 
+uint64_t proxy_connect_failures(const struct proxy *proxy)
+{
+    uint64_t sum = 0;
+    for (size_t i = 0; i < proxy->worker_count; i++) {
+        sum += counter_read(&proxy->workers[i]->stats.values[STAT_CONNECT_FAILED]) +
+               counter_read(&proxy->workers[i]->stats.values[STAT_CONNECT_TIMEOUT]);
+    }
+    return sum;
+}
+
 void proxy_free(struct proxy *proxy)
 {
     if (proxy == NULL) {

@@ -81,6 +81,7 @@ static void pool_compile(struct routing *routing, struct pool *pool)
     pool_make_target(routing, pool);
     struct pool_expansion expansion;
     pool_expand(pool, &expansion);
+    checks_sync(routing, pool, &expansion);
     set_tokens(routing, pool, &expansion);
     const struct object *settings = routing->settings;
     struct proxy_backend policy = compile_backend(
@@ -100,10 +101,10 @@ static void pool_compile(struct routing *routing, struct pool *pool)
                   err.text);
         pool->activation_error = mem_printf("activation failed: %s", err.text);
         expansion.count = 0;
-        rc = backend_set(routing->proxy, pool->backend, &policy, expansion.endpoints, 0, &err);
-    }
-    if (rc == RC_OK) {
-        checks_sync(routing, pool, &expansion);
+        if (backend_set(routing->proxy, pool->backend, &policy, expansion.endpoints, 0, &err) ==
+            RC_OK) {
+            checks_sync(routing, pool, &expansion);
+        }
     }
     mem_free(expansion.endpoints);
     mem_free(expansion.nodes);

@@ -289,7 +289,8 @@ size_t node_name_addresses(const struct endpoint_node *node, struct addr *ret_ad
 
 /* ---- routing_checks.c: active checks ---- */
 
-/* Begin, change and end the checks of the pool's addresses; after backend_set. O(addresses). */
+/* Begins, changes and ends the checks of the pool's addresses, and marks those in the expansion
+ * that are down. Call it before backend_set. O(addresses). */
 void checks_sync(struct routing *routing, struct pool *pool,
                  const struct pool_expansion *expansion);
 /* End them all. The data plane is not told. */

@@ -134,6 +134,7 @@ struct proxy_endpoint {
     uint32_t weight; /* 0: only holders of its sticky cookie */
     bool draining;   /* the same; what it has completes */
     bool backup;     /* used only when no other endpoint can be */
+    bool down;       /* the initial health of a new address; backend_health changes it */
     /* What stands for it in sticky cookies: the same on every node, not to be guessed. */
     uint8_t token[PROXY_TOKEN_BYTES];
     /* Taken as well, while a key is being changed; all zero: none. */
@@ -211,6 +212,9 @@ void backend_health(struct proxy *proxy, struct backend *backend, const struct a
 uint64_t backend_good_ms(const struct proxy *proxy, const struct backend *backend,
                          const struct addr *addr);
 
+/* When a worker last failed to connect to an endpoint. Monotonic; 0: never. */
+uint64_t backend_connect_failed_ms(const struct backend *backend, const struct addr *addr);
+
 /* Addresses with a weight that do not drain, and how many of them are neither down nor ejected.
  * True: these are so few that all are asked (panicPercent). */
 bool backend_availability(const struct backend *backend, uint32_t *ret_usable,
@@ -280,6 +284,9 @@ bool proxy_is_drained(const struct proxy *proxy);
 
 /* Client connections still open on all workers. Any thread. */
 uint64_t proxy_connections(const struct proxy *proxy);
+
+/* Connects to endpoints that failed or timed out since the start. Any thread. */
+uint64_t proxy_connect_failures(const struct proxy *proxy);
 
 /* Stop workers (what is still open is closed) and free everything. NULL is accepted. */
 void proxy_free(struct proxy *proxy);

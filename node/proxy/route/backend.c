@@ -184,12 +184,13 @@ const struct set_entry *set_find_addr(const struct endpoint_set *set, const stru
 }
 
 /* The endpoint that has this address already, with a new reference, or a fresh one. */
-static struct endpoint *entry_endpoint(const struct endpoint_set *old, const struct addr *addr,
-                                       size_t slot_count)
+static struct endpoint *entry_endpoint(const struct endpoint_set *old,
+                                       const struct proxy_endpoint *from, size_t slot_count)
 {
-    const struct set_entry *found = set_find_addr(old, addr);
+    const struct set_entry *found = set_find_addr(old, &from->addr);
     if (found == NULL) {
-        struct endpoint *endpoint = endpoint_new(addr, slot_count);
+        struct endpoint *endpoint = endpoint_new(&from->addr, slot_count);
+        atomic_init(&endpoint->flags, from->down ? ENDPOINT_DOWN : 0);
         if (old->count != 0) {
             endpoint_ramp(endpoint, time_mono_ms()); /* it joins others, who are warm */
         }
@@ -344,7 +345,7 @@ static void set_fill(struct endpoint_set *set, const struct endpoint_set *old,
             }
             made_of[set->count] = from;
             struct set_entry *entry = &set->entries[set->count++];
-            entry->endpoint = entry_endpoint(old, &from->addr, set->backend->slot_count);
+            entry->endpoint = entry_endpoint(old, from, set->backend->slot_count);
             entry->weight = (uint16_t)from->weight;
             entry->usable = unusable == 0;
             entry->standby = standby;

@@ -208,3 +208,13 @@ uint64_t backend_good_ms(const struct proxy *proxy, const struct backend *backen
     }
     return good_ms;
 }
+
+uint64_t backend_connect_failed_ms(const struct backend *backend, const struct addr *addr)
+{
+    const struct set_entry *entry = set_find_addr(backend_endpoints(backend), addr);
+    if (entry == NULL) {
+        return 0;
+    }
+    uint64_t until_ms = atomic_load_explicit(&entry->endpoint->skip_until_ms, memory_order_relaxed);
+    return until_ms - MIN(until_ms, (uint64_t)ENDPOINT_SKIP_MS);
+}
