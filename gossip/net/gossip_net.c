@@ -35,7 +35,7 @@ struct gossip_now gossip_net_now(void)
 static void on_emit(void *ctx, const struct addr *to, const uint8_t *bytes, size_t len)
 {
     struct gossip_net *net = ctx;
-    if (net->state == NET_RUNNING) {
+    if (net->dgram != NULL && net->state == NET_RUNNING) {
         int rc = dgram_send(net->dgram, to, bytes, len);
         (void)rc; /* it may be lost like any other; the socket counts it */
     }
@@ -322,6 +322,10 @@ static int open_sockets(struct gossip_net *net, struct err_info *err)
         .streams_max = LISTENER_STREAMS_MAX, .on_accept = link_on_accept, .owner = net};
     struct dgram_config dgram = {
         .bytes_max = GOSSIP_DATAGRAM_MAX, .on_datagram = on_datagram, .owner = net};
+    if (net->config.isolated) {
+        net->state = NET_RUNNING;
+        return RC_OK;
+    }
     int rc = listener_open_tcp(net->loop, &net->config.bind, &listener, &net->listener, err);
     if (rc != RC_OK) {
         return rc;
@@ -377,6 +381,9 @@ static void on_timer_closed(uv_handle_t *handle)
 
 static void close_sockets(struct gossip_net *net)
 {
+    if (net->config.isolated) {
+        return;
+    }
     listener_close(net->listener, on_part_closed, net);
     net->listener = NULL;
     links_abort(net);

@@ -30,6 +30,7 @@ struct gossip_net_config {
     const struct addr *join; /* copied */
     size_t join_count;
     uint64_t seed; /* of the core's random choices */
+    bool isolated; /* opens no socket; the core must get no members and no addresses to join */
 };
 
 /* Both clocks, taken together, as the core wants them. */

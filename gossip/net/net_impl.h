@@ -27,6 +27,8 @@ struct link {
     uint64_t rpc_until_ms; /* outbound: when to close it */
     uint64_t rpc_first_id; /* outbound: the range of calls that were assigned to it */
     uint64_t rpc_last_id;
+    uint64_t rpc_silent_ms; /* outbound: the first perishable request since the last response */
+    bool rpc_retired;       /* outbound: it gets no new calls */
 };
 
 struct rpc_state {

@@ -45,6 +45,7 @@ struct rpc_method {
 struct rpc_pending {
     struct rpc_message request; /* owns method and body */
     uint64_t deadline_ms;
+    uint32_t silence_max_ms; /* 0: the request is not perishable */
     rpc_done done;
     void *arg;
     struct rpc_result *results; /* body is NULL while a result is outstanding */
@@ -257,6 +258,7 @@ int rpc_on_message(struct gossip_net *net, struct link *link, const uint8_t *byt
     const struct rpc_reply reply = {net, channel_peer_id(link->channel), link->no, message.id};
     traffic_count(&net->traffic, reply.caller, TRAFFIC_IN, len + FRAME_HEAD_BYTES);
     if (!inbound) {
+        link->rpc_silent_ms = 0;
         accept_response(net, reply.caller, &message);
     } else if (link->rpc || adopt(net, link)) {
         dispatch(reply, &message);
@@ -272,7 +274,7 @@ int rpc_on_message(struct gossip_net *net, struct link *link, const uint8_t *byt
 void rpc_on_open(struct gossip_net *net, struct link *link)
 {
     for (const struct rpc_pending *call = net->rpc.calls; call != NULL; call = call->next) {
-        if (call->request.id >= link->rpc_first_id &&
+        if (call->request.id >= link->rpc_first_id && call->request.id <= link->rpc_last_id &&
             outstanding_result(call, channel_peer_id(link->channel)) != NULL) {
             send_message(net, link, &call->request);
         }
@@ -290,22 +292,37 @@ void rpc_on_end(struct gossip_net *net, struct link *link, const char *text)
     }
 }
 
-static void send_request(struct gossip_net *net, const struct rpc_pending *call,
+/* False: the request is perishable, and the member is silent. */
+static bool send_request(struct gossip_net *net, const struct rpc_pending *call,
                          const struct gossip_member *member)
 {
     struct link *link = net->links;
-    while (link != NULL && !(is_usable(link) && channel_peer_id(link->channel) == member->id)) {
+    while (link != NULL && !(is_usable(link) && !link->rpc_retired &&
+                             channel_peer_id(link->channel) == member->id)) {
         link = link->hh.next;
+    }
+    uint64_t now_ms = time_mono_ms();
+    if (link != NULL && call->silence_max_ms != 0 && link->rpc_silent_ms != 0 &&
+        now_ms - link->rpc_silent_ms >= RPC_SILENT_MS) {
+        if (now_ms - link->rpc_silent_ms < call->silence_max_ms) {
+            return false;
+        }
+        link->rpc_retired = true;
+        link = NULL;
     }
     if (link == NULL) {
         link = link_open_rpc(net, &member->addr, member->id);
         link->rpc_first_id = call->request.id;
+    }
+    if (call->silence_max_ms != 0 && link->rpc_silent_ms == 0) {
+        link->rpc_silent_ms = now_ms;
     }
     link->rpc_last_id = call->request.id;
     link->rpc_until_ms = MAX(link->rpc_until_ms, call->deadline_ms + IDLE_MS);
     if (channel_is_open(link->channel)) {
         send_message(net, link, &call->request);
     }
+    return true;
 }
 
 static void add_member(struct gossip_net *net, struct rpc_pending *call,
@@ -327,8 +344,8 @@ static void add_member(struct gossip_net *net, struct rpc_pending *call,
         set_error(call, result, RC_UNSUPPORTED, text);
     } else if (net->state != NET_RUNNING) {
         set_error(call, result, RC_CLOSED, "the requesting node is being upgraded");
-    } else {
-        send_request(net, call, member);
+    } else if (!send_request(net, call, member)) {
+        set_error(call, result, RC_BUSY, "it has not responded to the previous requests");
     }
 }
 
@@ -351,6 +368,7 @@ int rpc_call(struct gossip_net *net, const struct rpc_request *request, rpc_done
         .request = {TYPE_REQUEST, ++net->rpc.last_id, mem_strdup(request->method),
                     copy_body(request->body, request->len), request->len},
         .deadline_ms = time_mono_ms() + request->timeout_ms,
+        .silence_max_ms = request->perishable ? request->timeout_ms : 0,
         .done = done,
         .arg = arg,
         .results =

@@ -22,6 +22,7 @@ enum {
     RPC_METHOD_MAX = 32,
     RPC_BODY_MAX = 1000 * 1000, /* bytes of a request or response */
     RPC_TIMEOUT_MAX_MS = 20000,
+    RPC_SILENT_MS = 300,
 };
 
 /* Identifies a request to respond to. It may be copied, kept for any time, or dropped. */
@@ -61,6 +62,12 @@ struct rpc_request {
     const void *body; /* copied */
     size_t len;
     uint32_t timeout_ms; /* for the whole call; at most RPC_TIMEOUT_MAX_MS */
+    /*
+     * For requests that are handled immediately and do harm when they pile up in a socket. They are
+     * not sent to a member that has left one unanswered for RPC_SILENT_MS; its result is RC_BUSY.
+     * After timeout_ms of silence a new connection is tried, which avoids TCP's backoff.
+     */
+    bool perishable;
 };
 
 /*
