@@ -287,6 +287,8 @@ void gossip_tick(struct gossip *core, struct gossip_now now)
     generation_tick(core);
     stream_tick(core);
     sync_tick(core);
+    catchup_tick(core);
+    transport_tick(core);
     fact_tick(core);
     absence_tick(core);
     collect_tick(core);
@@ -315,6 +317,7 @@ void core_summary(struct gossip *core, struct member *member, const struct gossi
                         summary->known_seq);
     }
     member_check_name(core, member);
+    catchup_on_summary(core, member, summary);
     sync_consider(core, member, summary);
     fact_consider(core, member, summary);
 }

@@ -189,6 +189,7 @@ void clock_sample(struct gossip *core, struct member *member, uint64_t peer_wall
 /* At the start of every event. */
 void clock_event(struct gossip *core);
 uint64_t hlc_next(struct gossip *core, const struct row *over);
+uint64_t generated_hlc(const struct gossip *core, const struct row *over); /* generated.c */
 void hlc_observe(struct gossip *core, uint64_t hlc, const struct origin *origin);
 
 /* ---- rumour.c ---- */

@@ -54,7 +54,7 @@ static size_t summary_size(void)
 {
     /* Numbers change between measuring and sending: the longest ones. */
     return nested(5 * FIX64 + 6 * varint(UINT64_MAX) + varint(UINT32_MAX) + varint(UINT8_MAX) +
-                  2 * (size_t)BOOL);
+                  2 * (varint(UINT8_MAX) + 1) + 2 * (size_t)BOOL); /* + 1: tags above 15 */
 }
 
 size_t msg_row_size(const struct row *row)

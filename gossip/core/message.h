@@ -84,6 +84,8 @@ struct gossip_summary {
     uint64_t fact_epoch; /* of its own ones */
     uint32_t acked_generation; /* of that origin; 0: the receiver is not known */
     uint8_t health;            /* Lifeguard's local health, 0 (good) to 8 */
+    uint8_t catchup;           /* enum catchup_state; 0: the sender is older than 0.3 */
+    uint8_t lost_transports;   /* over which the sender does not reach the receiver; transport.h */
     bool ready;
     bool pull; /* fetch by stream now: what is new fits no datagram */
 };

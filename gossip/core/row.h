@@ -38,6 +38,7 @@ enum row_flags {
     ROW_SECRET = 2,      /* never in a datagram: streams only */
     ROW_QUARANTINED = 4, /* kept, and not in force until a person decides (absence.c) */
     ROW_GONE = 8,        /* in a batch or an op: the key holds nothing any more; never in a table */
+    ROW_GENERATED = 16,  /* in a gossip_change only: it loses to concurrent writes (generated.c) */
 };
 
 struct row {

@@ -34,6 +34,7 @@ void summary_make(struct gossip *core, const struct member *to, struct gossip_su
         .revision = core->kv.revision,
         .wall_ms = core->now.wall_ms,
         .health = (uint8_t)core->health,
+        .catchup = (uint8_t)core->self->catchup.state,
         .ready = core->self->pub.ready,
         .fact_hash = fact_table_hash(core),
         .fact_epoch = core->self->facts.epoch,
@@ -42,6 +43,7 @@ void summary_make(struct gossip *core, const struct member *to, struct gossip_su
         struct origin origin = {to->pub.id, to->pub.generation};
         const struct kv_origin *held = kv_find_origin(&core->kv, origin);
         uint64_t largest = held != NULL ? seqmap_max(&held->writes) : 0;
+        ret_summary->lost_transports = (uint8_t)to->transports.lost;
         ret_summary->acked_generation = origin.generation;
         ret_summary->acked_seq = held != NULL ? held->frontier : 0;
         ret_summary->known_seq = largest > ret_summary->acked_seq ? largest : 0;

@@ -5,6 +5,7 @@
 #ifndef SKEIN_GOSSIP_CORE_STATE_H
 #define SKEIN_GOSSIP_CORE_STATE_H
 
+#include "gossip/core/catchup_int.h"
 #include "gossip/core/collect.h"
 #include "gossip/core/counters.h"
 #include "gossip/core/fact.h"
@@ -108,6 +109,8 @@ struct member {
     uint64_t facts_after_ms;      /* no new session before */
     const struct fact_mark *mark; /* scratch of one turn */
 
+    struct catchup_member catchup;
+    struct transport_check transports;
     bool clock_flagged;
     bool name_flagged;
     uint64_t offset_rtt_ms; /* round trip of the sample that clock_offset_ms came from */
@@ -241,6 +244,7 @@ struct gossip {
     uint64_t join_known_ms; /* members that are up were at all of them then; 0: not all */
     uint64_t join_nonce;
     struct gossip_now join_sent;
+    struct catchup catchup;
 
     /* probing */
     struct probe probe;

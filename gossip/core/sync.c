@@ -314,6 +314,7 @@ static void on_open(struct gossip *core, struct stream *stream, const struct gos
         }
     }
     if (stream->use == STREAM_SYNC) {
+        catchup_sync_opened(from);
         stream->ranges = ranges_new(core, open, &stream->range_count);
         stream->planned = true;
         sync_pump(core, stream);
@@ -391,6 +392,9 @@ static void session_complete(struct gossip *core, struct stream *stream)
     if (stream->bulk) {
         core->pull_rounds = PULL_ROUNDS;
         core_wake(core, core->gossip_next_ms);
+    }
+    if (stream->use == STREAM_SYNC) {
+        catchup_sync_completed(member);
     }
     if (!core->in_step && stream->use == STREAM_SYNC) {
         core->in_step = true;

@@ -181,13 +181,16 @@ static struct row *stage_row(struct gossip *core, const struct gossip_change *ch
         .kind = change->kind,
         .id_len = (uint16_t)change->id_len,
         .value_len = deleted ? 0 : (uint32_t)change->value_len,
-        .flags = change->flags,
+        .flags = change->flags & ~(uint32_t)ROW_GENERATED,
         .hlc = hlc_next(core, held),
         .dot = {core_origin(core), seq},
         .id = change->id,
         .value = deleted ? NULL : change->value,
     };
     row.created_hlc = held != NULL && row_is_live(held) ? held->created_hlc : row.hlc;
+    if ((change->flags & ROW_GENERATED) != 0) {
+        row.hlc = MIN(row.hlc, generated_hlc(core, held));
+    }
     struct dot vector[ROW_VECTOR_MAX];
     size_t vector_len = kv_vector(held, &row.dot, vector);
     return row_copy(&row, vector, vector_len);

@@ -172,6 +172,8 @@ static Skein__Gossip__Summary *put_summary(struct codec_scratch *scratch,
     SET_NONZERO(unstored, summary->unstored);
     SET_NONZERO(acked_generation, summary->acked_generation);
     SET_NONZERO(health, summary->health);
+    SET_NONZERO(catchup, summary->catchup);
+    SET_NONZERO(lost_transports, summary->lost_transports);
     SET_NONZERO(ready, summary->ready);
     SET_NONZERO(pull, summary->pull);
     SET_NONZERO(fact_hash, summary->fact_hash);
@@ -668,6 +670,8 @@ int codec_decode(const uint8_t *bytes, size_t len, struct codec_scratch *scratch
             .unstored = from->unstored,
             .acked_generation = from->acked_generation,
             .health = (uint8_t)MIN(from->health, 8U),
+            .catchup = (uint8_t)MIN(from->catchup, (uint32_t)UINT8_MAX),
+            .lost_transports = (uint8_t)from->lost_transports,
             .ready = from->ready != 0,
             .pull = from->pull != 0,
             .fact_hash = from->fact_hash,
