@@ -55,6 +55,8 @@ bool apply_to_table(struct gossip *core, const struct row *row, bool persist, bo
         if (!MUTANT(MUTANT_OLD_ROWS_KEPT)) {
             mem_free(change.old);
         }
+    } else if (change.effect == KV_VECTOR && row->kind == core->settings.vector_kind) {
+        core->ops->applied(core->ctx, change.row, change.row);
     }
     *ret_changed = *ret_changed || change.effect != KV_SAME;
     return true;

@@ -148,6 +148,7 @@ struct gossip_settings {
     uint32_t guard_rows;         /* [100] more, and more than 1 %, need an operator to vanish */
     uint32_t fact_graves;        /* [1024] removed facts remembered per member; see fact.h */
     uint16_t churn_kind;         /* [none] its tombstones are collected early; see collect.h */
+    uint16_t vector_kind;        /* [none] ops.applied also runs when only such a vector grows */
     uint32_t churn_tombstones;   /* [4096] tombstones of that kind that are kept */
 };
 
@@ -191,8 +192,7 @@ MUST_CHECK int gossip_load_member(struct gossip *core, const struct gossip_membe
 void gossip_start(struct gossip *core, const struct addr *join, size_t join_count,
                   struct gossip_now now);
 
-/* Other addresses to ask from now on: names of peers have moved. What has answered is not asked
- * again for it. At most 64 count. */
+/* Replaces the addresses to ask (at most 64). Those that have answered are not asked again. */
 void gossip_set_join(struct gossip *core, const struct addr *join, size_t join_count,
                      struct gossip_now now);
 

@@ -39,6 +39,9 @@ enum row_flags {
     ROW_QUARANTINED = 4, /* kept, and not in force until a person decides (absence.c) */
     ROW_GONE = 8,        /* in a batch or an op: the key holds nothing any more; never in a table */
     ROW_GENERATED = 16,  /* in a gossip_change only: it loses to concurrent writes (generated.c) */
+    /* In a gossip_change only: the version is dated one tick after the one that it replaces, so
+     * that a repair loses against every later write of a user. */
+    ROW_BACKDATED = 32,
 };
 
 struct row {

@@ -181,7 +181,7 @@ static struct row *stage_row(struct gossip *core, const struct gossip_change *ch
         .kind = change->kind,
         .id_len = (uint16_t)change->id_len,
         .value_len = deleted ? 0 : (uint32_t)change->value_len,
-        .flags = change->flags & ~(uint32_t)ROW_GENERATED,
+        .flags = change->flags & ~(uint32_t)(ROW_GENERATED | ROW_BACKDATED),
         .hlc = hlc_next(core, held),
         .dot = {core_origin(core), seq},
         .id = change->id,
@@ -190,6 +190,8 @@ static struct row *stage_row(struct gossip *core, const struct gossip_change *ch
     row.created_hlc = held != NULL && row_is_live(held) ? held->created_hlc : row.hlc;
     if ((change->flags & ROW_GENERATED) != 0) {
         row.hlc = MIN(row.hlc, generated_hlc(core, held));
+    } else if ((change->flags & ROW_BACKDATED) != 0 && held != NULL) {
+        row.hlc = held->hlc + 1;
     }
     struct dot vector[ROW_VECTOR_MAX];
     size_t vector_len = kv_vector(held, &row.dot, vector);
