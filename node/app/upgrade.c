@@ -224,6 +224,7 @@ static void on_message(struct node *node, const struct handoff_message *message)
         share_network(node);
     } else if (message->type == HANDOFF_SYNCED && upgrade->stage == UPGRADE_JOINING) {
         health_handoff_send(node->routing, &upgrade->channel);
+        rate_sync_hand_over(&node->rate_sync, &upgrade->channel);
         handoff_send_value(&upgrade->channel, HANDOFF_END, 0, -1);
     } else if (message->type == HANDOFF_SERVING && upgrade->stage == UPGRADE_JOINING) {
         commit(node);

@@ -35,6 +35,7 @@ enum handoff_type {
     HANDOFF_VIP_SOCKET = 25,  /* fd; values: start, HTTP port; address: as advertised */
     HANDOFF_VIP_COUNTER = 26, /* values: the last heartbeat counter */
     HANDOFF_VIP_CLAIM = 27,   /* values: key, term, interface index; address */
+    HANDOFF_RATES = 30,       /* fd: a snapshot of cluster-wide rate limits; values: its length */
 };
 
 struct handoff_message {

@@ -40,3 +40,22 @@ bool proxy_rates_merge(struct proxy *proxy, const void *report, size_t len)
     struct cluster_rates *rates = limiter_cluster_rates(policy_limiter(&proxy->catalog), true);
     return cluster_rates_merge(rates, uv_hrtime(), report, len);
 }
+
+bool proxy_rates_exist(const struct proxy *proxy)
+{
+    return existing_rates(proxy) != NULL;
+}
+
+void proxy_rates_snapshot(struct proxy *proxy, struct buf *out)
+{
+    struct cluster_rates *rates = existing_rates(proxy);
+    if (rates != NULL) {
+        cluster_rates_snapshot(rates, uv_hrtime(), out);
+    }
+}
+
+bool proxy_rates_catch_up(struct proxy *proxy, uint64_t age_ms, const void *report, size_t len)
+{
+    struct cluster_rates *rates = limiter_cluster_rates(policy_limiter(&proxy->catalog), true);
+    return cluster_rates_catch_up(rates, uv_hrtime(), age_ms * 1000000, report, len);
+}

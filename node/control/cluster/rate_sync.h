@@ -1,10 +1,14 @@
 /*
  * Exchanges the reports of cluster-wide rate limits with the other nodes. A node sends nothing
- * while no request meets such a limit. Thread: control.
+ * while no request meets such a limit.
+ *
+ * A report is only valid when it is fresh, so a missed one is never delivered later. A member that
+ * has missed reports, or has restarted, gets a snapshot of the buckets instead. Thread: control.
  */
 #ifndef SKEIN_NODE_CONTROL_CLUSTER_RATE_SYNC_H
 #define SKEIN_NODE_CONTROL_CLUSTER_RATE_SYNC_H
 
+#include "node/net/handoff.h"
 #include "node/proxy/api/proxy_rates.h"
 
 #include <uv.h>
@@ -17,6 +21,10 @@ struct rate_sync {
     uv_check_t check;
     uv_async_t urgent;
     struct proxy_rates_alarm alarm;
+    struct rate_peer *peers; /* the other members, ordered by id */
+    size_t peer_count;
+    uint64_t tick_ms;    /* when the timer last ran */
+    uint64_t stalled_ms; /* how long this thread stood still before that; 0: it did not */
     uint64_t delivered;
     uint64_t failed;
     uint64_t truncated;
@@ -27,5 +35,9 @@ void rate_sync_start(struct rate_sync *sync, uv_loop_t *loop, struct gossip_net 
 /* Call after the workers have ended, also if it was never started. */
 void rate_sync_stop(struct rate_sync *sync);
 void rate_sync_metrics(const struct rate_sync *sync, struct buf *out);
+
+/* In an in-place upgrade, the old process passes its buckets to the new one. */
+void rate_sync_hand_over(const struct rate_sync *sync, struct handoff *channel);
+void rate_sync_take_over(const struct rate_sync *sync, const struct handoff_message *message);
 
 #endif

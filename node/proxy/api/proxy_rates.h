@@ -31,4 +31,14 @@ void proxy_rates_report_urgent(struct proxy *proxy, struct buf *out);
 /* Applies another node's report. False: it is malformed. */
 bool proxy_rates_merge(struct proxy *proxy, const void *report, size_t len);
 
+/* False until the node has had a cluster-wide limit, or a report on one. */
+bool proxy_rates_exist(const struct proxy *proxy);
+
+/* Appends the level of each bucket that needs over a second to refill, until `out` is full. */
+void proxy_rates_snapshot(struct proxy *proxy, struct buf *out);
+
+/* Applies the levels of a snapshot, or of a report that is up to age_ms old, without charging for
+ * its requests. False: it is malformed. */
+bool proxy_rates_catch_up(struct proxy *proxy, uint64_t age_ms, const void *report, size_t len);
+
 #endif

@@ -17,9 +17,10 @@
 #define PERIOD_NS (PROXY_RATES_PERIOD_MS * UINT64_C(1000000))
 /* Refusals are counted per epoch. A key that other nodes use may also overdraw by one epoch,
  * because their charges arrive in batches. */
-#define EPOCH_NS     (3 * PERIOD_NS)
-#define DEBT_NS      (100 * PERIOD_NS)
-#define DURATION_MAX (UINT64_C(1) << 61) /* 73 years; sums cannot overflow */
+#define EPOCH_NS        (3 * PERIOD_NS)
+#define DEBT_NS         (100 * PERIOD_NS)
+#define SNAPSHOT_MIN_NS (10 * PERIOD_NS)    /* a smaller backlog disappears by itself */
+#define DURATION_MAX    (UINT64_C(1) << 61) /* 73 years; sums cannot overflow */
 
 enum { WAYS = 8, WORD_BITS = 64, BUSY_REQUESTS = 8, REPORTS_PER_DOUBLING = 4 };
 enum priority { PRIORITY_URGENT, PRIORITY_BUSY, PRIORITY_REPEATED, PRIORITY_NEW, PRIORITY_COUNT };
@@ -200,6 +201,23 @@ bool cluster_rates_take(struct cluster_rates *rates, const struct limit *limit, 
 
 /* ---- reports ---- */
 
+static void put_entry(uint64_t entry[FIELD_COUNT], struct buf *out)
+{
+    for (size_t i = 0; i < FIELD_COUNT; i++) {
+        entry[i] = htobe64(entry[i]);
+    }
+    (void)buf_put(out, entry, CLUSTER_RATE_ENTRY_BYTES); /* the caller checked the room */
+}
+
+static void get_entry(const void *report, size_t at, uint64_t entry[FIELD_COUNT])
+{
+    memcpy(entry, (const char *)report + at, CLUSTER_RATE_ENTRY_BYTES);
+    for (size_t i = 0; i < FIELD_COUNT; i++) {
+        uint64_t value = be64toh(entry[i]);
+        entry[i] = i == FIELD_KEY ? value : MIN(value, DURATION_MAX);
+    }
+}
+
 static void report_bucket(struct bucket *bucket, uint64_t now_ns, struct buf *out)
 {
     bucket->requests = 0;
@@ -214,10 +232,7 @@ static void report_bucket(struct bucket *bucket, uint64_t now_ns, struct buf *ou
     };
     if (entry[FIELD_SPENT] != 0 || entry[FIELD_REFUSED] != 0) {
         add_refusals(bucket, entry[FIELD_REFUSED], now_ns);
-        for (size_t i = 0; i < FIELD_COUNT; i++) {
-            entry[i] = htobe64(entry[i]);
-        }
-        (void)buf_put(out, entry, sizeof(entry)); /* the caller checked the room */
+        put_entry(entry, out);
     }
 }
 
@@ -282,6 +297,7 @@ static void merge_entry(struct bucket *bucket, const uint64_t entry[FIELD_COUNT]
         full_ns = floor_ns != 0 ? MAX(full_ns, now_ns + floor_ns) : full_ns;
         full_ns = MIN(full_ns, now_ns + backlog_max(entry[FIELD_DEPTH]));
     } while (!atomic_compare_exchange_weak(&bucket->full_ns, &seen, full_ns));
+    bucket->depth_ns = entry[FIELD_DEPTH];
     bucket->shared_until_ns = now_ns + 2 * EPOCH_NS;
     add_refusals(bucket, entry[FIELD_REFUSED], now_ns);
 }
@@ -294,12 +310,49 @@ bool cluster_rates_merge(struct cluster_rates *rates, uint64_t now_ns, const voi
     }
     for (size_t at = 0; at < len; at += CLUSTER_RATE_ENTRY_BYTES) {
         uint64_t entry[FIELD_COUNT];
-        memcpy(entry, (const char *)report + at, sizeof(entry));
-        for (size_t i = 0; i < FIELD_COUNT; i++) {
-            uint64_t value = be64toh(entry[i]);
-            entry[i] = i == FIELD_KEY ? value : MIN(value, DURATION_MAX);
-        }
+        get_entry(report, at, entry);
         merge_entry(find_bucket(rates, entry[FIELD_KEY]), entry, now_ns);
+    }
+    return true;
+}
+
+/* ---- snapshots ---- */
+
+/* The order of the table differs between nodes, so truncated snapshots complement each other. */
+void cluster_rates_snapshot(struct cluster_rates *rates, uint64_t now_ns, struct buf *out)
+{
+    for (size_t i = 0; i < rates->slots && out->cap_bytes - out->len >= CLUSTER_RATE_ENTRY_BYTES;
+         i++) {
+        const struct bucket *bucket = &rates->buckets[i];
+        uint64_t backlog_ns = excess(bucket->full_ns, now_ns);
+        if (backlog_ns > SNAPSHOT_MIN_NS) {
+            uint64_t entry[FIELD_COUNT] = {[FIELD_KEY] = bucket->key,
+                                           [FIELD_BACKLOG] = backlog_ns,
+                                           [FIELD_DEPTH] = bucket->depth_ns};
+            put_entry(entry, out);
+        }
+    }
+}
+
+bool cluster_rates_catch_up(struct cluster_rates *rates, uint64_t now_ns, uint64_t age_ns,
+                            const void *report, size_t len)
+{
+    if (len % CLUSTER_RATE_ENTRY_BYTES != 0) {
+        return false;
+    }
+    for (size_t at = 0; at < len; at += CLUSTER_RATE_ENTRY_BYTES) {
+        uint64_t entry[FIELD_COUNT];
+        get_entry(report, at, entry);
+        uint64_t backlog_ns = excess(MIN(entry[FIELD_BACKLOG], entry[FIELD_DEPTH]), age_ns);
+        if (backlog_ns == 0) {
+            continue;
+        }
+        struct bucket *bucket = find_bucket(rates, entry[FIELD_KEY]);
+        uint64_t seen = bucket->full_ns;
+        while (!atomic_compare_exchange_weak(&bucket->full_ns, &seen,
+                                             MAX(seen, now_ns + backlog_ns))) {
+        }
+        bucket->depth_ns = entry[FIELD_DEPTH];
     }
     return true;
 }

@@ -10,8 +10,10 @@
  *   than is paid back.
  * - While several nodes use a key and requests are being refused, a request passes with probability
  *   tokens / recent refusals. Otherwise every node would spend each new token.
- * - A node that refuses requests also corrects copies that are fuller than its own. This repairs
- *   lost reports, restarts and partitions.
+ * - A node that refuses requests also corrects copies that are fuller than its own.
+ *
+ * A node that has missed reports gets a snapshot instead. It only raises a copy to the sender's
+ * level, at most to an empty bucket, so it never causes debt and may be applied twice.
  *
  * Pure: time is passed in, and reports contain only durations, so clocks need not agree.
  * Thread: any for take, which neither locks nor allocates; one thread for the rest.
@@ -41,5 +43,8 @@ void cluster_rates_report_urgent(struct cluster_rates *rates, uint64_t now_ns, s
 bool cluster_rates_report(struct cluster_rates *rates, uint64_t now_ns, struct buf *out);
 bool cluster_rates_merge(struct cluster_rates *rates, uint64_t now_ns, const void *report,
                          size_t len);
+void cluster_rates_snapshot(struct cluster_rates *rates, uint64_t now_ns, struct buf *out);
+bool cluster_rates_catch_up(struct cluster_rates *rates, uint64_t now_ns, uint64_t age_ns,
+                            const void *report, size_t len);
 
 #endif
