@@ -26,6 +26,7 @@ void store_on_progress(struct store *store, void (*progress)(void *arg), void *a
 int store_begin(struct store *store, struct err_info *err)
 {
     ASSERT(!store_is_open_transaction(store));
+    unwritable_finish_migration(store);
     store->pending = store->identity;
     return store->refusal == RC_OK ? sql_run(store, STMT_BEGIN, err)
                                    : err_set(err, store->refusal, "%s", store->why.text);

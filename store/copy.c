@@ -22,6 +22,7 @@ struct store_copy {
 
 int store_copy_begin(struct store *store, struct store_copy **ret_copy, struct err_info *err)
 {
+    unwritable_finish_migration(store); /* it replaces the connection that the copy reads */
     struct store_copy *copy = mem_new(sizeof(*copy));
     int code =
         sqlite3_open_v2(":memory:", &copy->db,

@@ -187,6 +187,12 @@ static bool exists(const char *path)
     return lstat(path, &st) == 0;
 }
 
+bool store_is_isolated(const char *dir)
+{
+    char path[STORE_PATH_MAX];
+    return path_join(dir, STORE_ISOLATED_FILE, path, NULL) == RC_OK && exists(path);
+}
+
 /* "20260131T100000000Z": no byte that a shell or another file system minds. */
 static void compact_time(uint64_t wall_ms, char out[TIME_TEXT_MAX])
 {

@@ -47,17 +47,19 @@ enum store_stmt {
 struct store {
     char *dir;
     int lock_fd;
-    bool copied; /* the folder, from where another node may still use it */
+    bool copied;   /* the folder, from where another node may still use it */
+    bool isolated; /* see store_is_isolated */
     sqlite3 *db;
     sqlite3_stmt *stmts[STMT_COUNT];
     struct store_identity identity; /* as committed */
     struct store_identity pending;  /* as the open transaction has it */
     bool key_removed;   /* a row replaced one with a private key, which the files may still hold */
     bool frontier_held; /* rows of peers are missing on disk: held.c */
-    uint32_t missing_adds; /* rows remembered by held.c since it began to hold */
-    bool held_for_good;    /* and they are not all known by name: until the next start */
-    int refusal;           /* the disk takes no writes, db is a copy in memory: the code */
-    struct err_info why;   /* and the reason; RC_OK: db is the one on the disk */
+    uint32_t missing_adds;  /* rows remembered by held.c since it began to hold */
+    bool held_for_good;     /* and they are not all known by name: until the next start */
+    int refusal;            /* the disk takes no writes, db is a copy in memory: the code */
+    struct err_info why;    /* and the reason; RC_OK: db is the one on the disk */
+    bool migration_pending; /* the refusal only keeps the file in its older format */
     void (*progress)(void *arg);
     void *progress_arg;
 };
@@ -89,6 +91,8 @@ MUST_CHECK int folder_sync(const char *dir, struct err_info *err);
  * ret_name. */
 MUST_CHECK int database_set_aside(const char *dir, const char *why, uint64_t wall_ms,
                                   char ret_name[128], struct err_info *err);
+
+#define STORE_ISOLATED_FILE "isolated"
 
 /* ---- open.c ---- */
 
@@ -125,6 +129,12 @@ MUST_CHECK int unwritable_open(struct store *store, int refusal, struct store_op
  */
 MUST_CHECK int unwritable_reopen(struct store *store, struct err_info *err);
 
+/* Replaces the connection with a copy in memory, so that the file keeps its older format. */
+MUST_CHECK int unwritable_defer_migration(struct store *store, struct err_info *err);
+
+/* Runs a pending migration. After a failure the store refuses writes until store_try succeeds. */
+void unwritable_finish_migration(struct store *store);
+
 /* ---- sql.c: statements and errors ---- */
 
 /* Map a result of SQLite to RC_*; db (may be NULL) and errno, which the caller has set to 0 before
@@ -155,11 +165,17 @@ extern const char *const store_migrations[]; /* [i] leads from version i to i + 
 extern const size_t store_migration_count;
 
 /*
- * Bring the database to version `count`, each step in a transaction of its own.
+ * Bring the database to version `count`, all steps or none.
  * RC_UNSUPPORTED: it is newer. RC_CORRUPT: it belongs to another application.
  */
 MUST_CHECK int migrate(sqlite3 *db, const char *const *migrations, size_t count,
                        struct err_info *err);
+
+/*
+ * Reports whether an older release wrote the database, and leaves it unchanged. `rehearse` also
+ * runs the migration and rolls it back, which finds a disk that is too full. Errors as migrate.
+ */
+MUST_CHECK int migration_probe(sqlite3 *db, bool rehearse, bool *ret_needed, struct err_info *err);
 
 /* ---- identity.c: the marker and the decision ---- */
 

@@ -62,7 +62,7 @@ static int visit_entry(sqlite3_stmt *stmt, const struct store_visitor *visitor, 
         entry_sum(&row, stamp.bytes, vector.bytes, vector.len) != column_u64(stmt, 8)) {
         return damaged(err, what);
     }
-    return visitor != NULL ? visitor->row(ctx, &row, err) : RC_OK;
+    return visitor->row != NULL ? visitor->row(ctx, &row, err) : RC_OK;
 }
 
 static int visit_frontier(sqlite3_stmt *stmt, const struct store_visitor *visitor, void *ctx,
@@ -74,7 +74,7 @@ static int visit_frontier(sqlite3_stmt *stmt, const struct store_visitor *visito
     if (frontier_sum(&dot) != column_u64(stmt, 3)) {
         return damaged(err, "the frontier");
     }
-    return visitor != NULL ? visitor->frontier(ctx, &dot, err) : RC_OK;
+    return visitor->frontier != NULL ? visitor->frontier(ctx, &dot, err) : RC_OK;
 }
 
 static int visit_floor(sqlite3_stmt *stmt, const struct store_visitor *visitor, void *ctx,
@@ -84,7 +84,7 @@ static int visit_floor(sqlite3_stmt *stmt, const struct store_visitor *visitor, 
     if (floor_sum(floor) != column_u64(stmt, 1)) {
         return damaged(err, "the floor");
     }
-    return visitor != NULL ? visitor->floor(ctx, floor, err) : RC_OK;
+    return visitor->floor != NULL ? visitor->floor(ctx, floor, err) : RC_OK;
 }
 
 static bool copy_text(struct column column, char *out, size_t size)
@@ -118,7 +118,7 @@ static int visit_member(sqlite3_stmt *stmt, const struct store_visitor *visitor,
     if (member_sum(&member) != column_u64(stmt, 7)) {
         return damaged(err, "a member");
     }
-    return visitor != NULL ? visitor->member(ctx, &member, err) : RC_OK;
+    return visitor->member != NULL ? visitor->member(ctx, &member, err) : RC_OK;
 }
 
 typedef int (*visit_fn)(sqlite3_stmt *stmt, const struct store_visitor *visitor, void *ctx,
@@ -141,7 +141,6 @@ static int visit_all(struct store *store, enum store_stmt which, visit_fn visit,
     return rc;
 }
 
-/* visitor NULL: decode only. */
 static int visit_everything(struct store *store, const struct store_visitor *visitor, void *ctx,
                             struct err_info *err)
 {
@@ -161,10 +160,12 @@ static int visit_everything(struct store *store, const struct store_visitor *vis
 int store_load(struct store *store, const struct store_visitor *visitor, void *ctx,
                struct err_info *err)
 {
-    return visit_everything(store, visitor, ctx, err);
+    struct store_visitor wanted = *visitor;
+    wanted.member = store->isolated ? NULL : visitor->member;
+    return visit_everything(store, &wanted, ctx, err);
 }
 
 int store_verify(struct store *store, struct err_info *err)
 {
-    return visit_everything(store, NULL, NULL, err);
+    return visit_everything(store, &(const struct store_visitor){0}, NULL, err);
 }

@@ -177,6 +177,25 @@ int database_open(struct store *store, struct store_identity *ret_stored, bool *
     return rc == RC_OK ? database_check(store, ret_stored, ret_fresh, err) : rc;
 }
 
+/* As database_open, but a file in an older format stays as it is until the first write. */
+static int open_deferring_migration(struct store *store, bool rehearse,
+                                    struct store_identity *ret_stored, bool *ret_fresh,
+                                    struct err_info *err)
+{
+    bool older = false;
+    int rc = database_connect(store, err);
+    rc = rc != RC_OK ? rc : migration_probe(store->db, rehearse, &older, err);
+    rc = rc != RC_OK || !older ? rc : unwritable_defer_migration(store, err);
+    rc = rc != RC_OK ? rc : database_check(store, ret_stored, ret_fresh, err);
+    if (older && (rc != RC_OK || *ret_fresh)) { /* an empty file has nothing to protect */
+        database_close(store);
+        store->migration_pending = false;
+        store->refusal = RC_OK;
+        return rc != RC_OK ? rc : database_open(store, ret_stored, ret_fresh, err);
+    }
+    return rc;
+}
+
 void database_close(struct store *store)
 {
     if (store->db == NULL) {
@@ -291,8 +310,9 @@ static int open_any(struct store *store, const char *condemned, struct store_ope
     struct store_opened opened = {0};
     struct store_identity stored = {0};
     struct err_info reason = {0};
-    int rc = condemned != NULL ? err_set(&reason, RC_CORRUPT, "%s", condemned)
-                               : database_open(store, &stored, &opened.created, &reason);
+    int rc = condemned != NULL
+                 ? err_set(&reason, RC_CORRUPT, "%s", condemned)
+                 : open_deferring_migration(store, false, &stored, &opened.created, &reason);
     if (rc == RC_CORRUPT) {
         database_close(store);
         rc = set_aside(store, reason.text, &opened, &reason);
@@ -330,6 +350,7 @@ int store_open(const char *dir, struct store **ret_store, struct store_opened *r
     int rc = folder_lock(dir, &store->lock_fd, &store->copied, err);
     if (rc == RC_OK) {
         struct err_info reason = {0};
+        store->isolated = store_is_isolated(dir);
         rc = open_any(store, NULL, ret_opened, &reason);
         if (rc == RC_IO || rc == RC_NO_SPACE) {
             rc = unwritable_open(store, rc, ret_opened, &reason);
@@ -364,8 +385,9 @@ int store_open_shared(const char *dir, int lock_fd, struct store **ret_store,
     bool fresh = false;
     store->lock_fd = lock_fd;
     store->dir = mem_strdup(dir);
+    store->isolated = store_is_isolated(dir);
     int rc = check_same_lock(store, err);
-    rc = rc != RC_OK ? rc : database_open(store, &store->identity, &fresh, err);
+    rc = rc != RC_OK ? rc : open_deferring_migration(store, true, &store->identity, &fresh, err);
     if (rc == RC_OK && fresh) {
         rc = err_set(err, RC_CORRUPT, "the database of the running node is missing");
     }
@@ -398,6 +420,7 @@ int store_restart_empty(struct store *store, const char *reason, struct store_op
     store->frontier_held = false;
     store->held_for_good = false;
     store->missing_adds = 0;
+    store->migration_pending = false;
     store->refusal = RC_OK;
     struct err_info why = {0};
     int rc = open_any(store, condemned, ret_opened, &why);

@@ -108,28 +108,54 @@ static int copy_database(const char *file, const char *work, struct err_info *er
     return rc;
 }
 
-/* Everything that a start would look at; *ret_stored is who wrote it. */
-static int check(const char *work, const char *file, struct store_identity *ret_stored,
-                 uint64_t *ret_entries, struct err_info *err)
+/* Names what people mistake for a backup. NULL: it is none of these. */
+static const char *other_format(const char *work)
 {
-    struct store copy = {.dir = unconst(work), .lock_fd = -1};
+    static const struct {
+        const char *magic;
+        const char *advice;
+    } formats[] = {
+        {"\x1f\x8b", "it is compressed with gzip; decompress it first"},
+        {"\x28\xb5\x2f\xfd", "it is compressed with zstd; decompress it first"},
+        {"\xfd\x37zXZ", "it is compressed with xz; decompress it first"},
+        {"BZh", "it is compressed with bzip2; decompress it first"},
+        {"PK\x03\x04", "it is a ZIP archive; extract it first"},
+        {"#", "it is text; load an export with skeinctl apply"},
+        {"{", "it is text; load an export with skeinctl apply"},
+    };
+    char path[STORE_PATH_MAX];
+    char head[8] = "";
+    int fd =
+        path_join(work, "skein.db", path, NULL) == RC_OK ? open(path, O_RDONLY | O_CLOEXEC) : -1;
+    bool has_head = fd >= 0 && read(fd, head, sizeof(head)) > 0;
+    if (fd >= 0) {
+        (void)close(fd);
+    }
+    for (size_t i = 0; has_head && i < ARRAY_LEN(formats); i++) {
+        if (memcmp(head, formats[i].magic, strlen(formats[i].magic)) == 0) {
+            return formats[i].advice;
+        }
+    }
+    return NULL;
+}
+
+/* Copies the file to copy->dir and opens it there with every check of a start. *ret_stored is the
+ * node that wrote it. Call database_close also after a failure. */
+static int open_copy(struct store *copy, const char *file, struct store_identity *ret_stored,
+                     struct err_info *err)
+{
+    int rc = copy_database(file, copy->dir, err);
+    if (rc != RC_OK) {
+        return rc;
+    }
     struct err_info reason = {0};
     bool fresh = false;
-    int64_t entries = 0;
-    int rc = database_open(&copy, ret_stored, &fresh, &reason);
+    const char *advice = other_format(copy->dir);
+    rc = advice != NULL ? err_set(&reason, RC_CORRUPT, "%s", advice)
+                        : database_open(copy, ret_stored, &fresh, &reason);
     if (rc == RC_OK && fresh) {
         rc = err_set(&reason, RC_CORRUPT, "it is empty");
     }
-    if (rc == RC_OK) {
-        rc = sql_int(copy.db, "SELECT count(*) FROM entry", &entries, &reason);
-    }
-    database_close(&copy);
-    char log[STORE_PATH_MAX];
-    if (rc == RC_OK && path_join(work, "skein.db-wal", log, NULL) == RC_OK &&
-        access(log, F_OK) == 0) { /* SQLite removes it once the database has all of it */
-        rc = err_set(&reason, RC_IO, "%.300s could not be merged into the database", log);
-    }
-    *ret_entries = (uint64_t)entries;
     if (rc == RC_UNSUPPORTED) {
         return err_set(err, rc, "%.200s was written by a newer version: restore it with that one",
                        file);
@@ -139,10 +165,53 @@ static int check(const char *work, const char *file, struct store_identity *ret_
                                  file, reason.text);
 }
 
-static int write_marker(const char *dir, const struct store_identity *stored, struct err_info *err)
+static int collect_member(void *ctx, const struct gossip_member *member, struct err_info *err)
+{
+    struct store_restored *restored = ctx;
+    (void)err;
+    restored->members = mem_grow(restored->members, restored->member_count + 1, sizeof(*member));
+    restored->members[restored->member_count++] = *member;
+    return RC_OK;
+}
+
+/* Leaves a checked database without a WAL in the folder `work`. */
+static int prepare(const char *work, const char *file, struct store_identity *ret_stored,
+                   struct store_restored *restored, struct err_info *err)
+{
+    static const struct store_visitor visitor = {.member = collect_member};
+    struct store copy = {.dir = unconst(work), .lock_fd = -1};
+    int64_t entries = 0;
+    int rc = open_copy(&copy, file, ret_stored, err);
+    rc = rc != RC_OK ? rc : sql_int(copy.db, "SELECT count(*) FROM entry", &entries, err);
+    rc = rc != RC_OK ? rc : store_load(&copy, &visitor, restored, err);
+    if (rc == RC_OK && restored->isolated) {
+        rc = sql_exec(copy.db, "DELETE FROM member", err);
+    }
+    database_close(&copy);
+    char log[STORE_PATH_MAX];
+    if (rc == RC_OK && path_join(work, "skein.db-wal", log, NULL) == RC_OK &&
+        access(log, F_OK) == 0) { /* SQLite removes it once the database has all of it */
+        rc = err_set(err, RC_IO, "%.300s could not be merged into the database", log);
+    }
+    restored->entries = (uint64_t)entries;
+    return rc;
+}
+
+static int mark_isolated(const char *dir, struct err_info *err)
+{
+    static const char text[] =
+        "skeinctl restore --isolated created this file. While it exists, the node talks to no\n"
+        "cluster. Without it, a node that has a cluster's key can join that cluster and change "
+        "it.\n";
+    return file_replace(dir, STORE_ISOLATED_FILE, text, strlen(text), err);
+}
+
+/* Also removes this node from the list of members. */
+static int write_marker(const char *dir, const struct store_identity *stored,
+                        struct store_restored *restored, struct err_info *err)
 {
     struct store_identity marker = {0};
-    int rc = marker_read(dir, &marker, err);
+    int rc = restored->isolated ? RC_NOT_FOUND : marker_read(dir, &marker, err);
     if (rc == RC_NOT_FOUND || rc == RC_CORRUPT) {
         marker = (struct store_identity){.node = rng_secret_u64() | 1, .generation = 1};
     } else if (rc != RC_OK) {
@@ -150,6 +219,13 @@ static int write_marker(const char *dir, const struct store_identity *stored, st
     } else if (marker.node == stored->node && marker.generation <= stored->generation) {
         marker.generation = stored->generation + 1;
     }
+    size_t others = 0;
+    for (size_t i = 0; i < restored->member_count; i++) {
+        if (restored->members[i].id != marker.node) {
+            restored->members[others++] = restored->members[i];
+        }
+    }
+    restored->member_count = others;
     return marker_write(dir, &marker, err);
 }
 
@@ -180,21 +256,21 @@ static int replace(const char *dir, const char *work, struct store_restored *res
 /* Who runs the node owns the folder; we may be root. */
 static int give_away(const char *dir, struct err_info *err)
 {
-    static const char *const names[] = {"skein.db", "identity", "lock"};
+    static const char *const names[] = {"skein.db", "identity", "lock", STORE_ISOLATED_FILE};
     char path[STORE_PATH_MAX];
     struct stat folder;
     int rc = stat(dir, &folder) == 0 ? RC_OK : fail(err, "read the owner of", dir);
     for (size_t i = 0; rc == RC_OK && geteuid() == 0 && i < ARRAY_LEN(names); i++) {
         rc = path_join(dir, names[i], path, err);
-        if (rc == RC_OK && lchown(path, folder.st_uid, folder.st_gid) != 0) {
+        if (rc == RC_OK && lchown(path, folder.st_uid, folder.st_gid) != 0 && errno != ENOENT) {
             rc = fail(err, "set the owner of", path);
         }
     }
     return rc;
 }
 
-int store_restore(const char *dir, const char *file, struct store_restored *ret_restored,
-                  struct err_info *err)
+int store_restore(const char *dir, const char *file, bool isolate,
+                  struct store_restored *ret_restored, struct err_info *err)
 {
     char work[STORE_PATH_MAX];
     int lock_fd = -1;
@@ -210,18 +286,45 @@ int store_restore(const char *dir, const char *file, struct store_restored *ret_
         goto out;
     }
     drop_work(work);
-    rc = mkdir(work, 0700) == 0 ? copy_database(file, work, err) : fail(err, "create", work);
-    rc = rc == RC_OK ? check(work, file, &stored, &restored.entries, err) : rc;
-    rc = rc == RC_OK ? write_marker(dir, &stored, err) : rc;
+    restored.isolated = isolate || store_is_isolated(dir);
+    rc = mkdir(work, 0700) == 0 ? prepare(work, file, &stored, &restored, err)
+                                : fail(err, "create", work);
+    /* First, so that an interruption never leaves the copy in a folder that is not isolated. */
+    rc = rc == RC_OK && restored.isolated ? mark_isolated(dir, err) : rc;
+    rc = rc == RC_OK ? write_marker(dir, &stored, &restored, err) : rc;
     rc = rc == RC_OK ? replace(dir, work, &restored, err) : rc;
     rc = rc == RC_OK ? give_away(dir, err) : rc;
     drop_work(work);
     if (rc == RC_OK) {
         *ret_restored = restored;
+    } else {
+        mem_free(restored.members);
     }
 out:
     if (lock_fd >= 0) {
         (void)close(lock_fd); /* releases the lock */
     }
+    return rc;
+}
+
+int store_read_backup(const char *file, const struct store_visitor *visitor, void *ctx,
+                      struct err_info *err)
+{
+    char work[STORE_PATH_MAX];
+    const char *parent = getenv("TMPDIR");
+    parent = parent != NULL && *parent != '\0' ? parent : "/tmp";
+    int rc = path_join(parent, "skein-backup-XXXXXX", work, err);
+    if (rc != RC_OK) {
+        return rc;
+    }
+    if (mkdtemp(work) == NULL) {
+        return fail(err, "create a temporary folder (see TMPDIR) in", parent);
+    }
+    struct store copy = {.dir = work, .lock_fd = -1};
+    struct store_identity stored = {0};
+    rc = open_copy(&copy, file, &stored, err);
+    rc = rc != RC_OK ? rc : store_load(&copy, visitor, ctx, err);
+    database_close(&copy);
+    drop_work(work);
     return rc;
 }

@@ -11,6 +11,7 @@
  *   identity                    start marker: node id and generation, outside the database
  *   lock                        held with flock(2) while a process uses the folder; says whose it
  *                               is and where it lies, so that a copy of the folder is noticed
+ *   isolated                    present: the node must not talk to any cluster
  *   skein.db.damaged-<time>...  a database that failed its check, kept for people to look at
  *   skein.db.replaced-<time>... what store_restore found there
  */
@@ -79,13 +80,20 @@ MUST_CHECK int store_open(const char *dir, struct store **ret_store,
 MUST_CHECK int store_restart_empty(struct store *store, const char *reason,
                                    struct store_opened *ret_opened, struct err_info *err);
 
+/*
+ * True while the file has the format of an older release. The store then reads a migrated copy in
+ * memory, and its first transaction migrates the file. Until then that release can still open it.
+ */
+bool store_is_migration_pending(const struct store *store);
+
 /* Fold the write-ahead log into the database, close, release the folder. NULL is accepted. */
 void store_close(struct store *store);
 
 /* As of the last commit. */
 struct store_identity store_identity(const struct store *store);
 
-/* Pointers are valid for the call. A result other than 0 ends the load and is returned. */
+/* Pointers are valid for the call. A result other than 0 ends the load and is returned. A callback
+ * may be NULL. */
 struct store_visitor {
     int (*row)(void *ctx, const struct row *row, struct err_info *err);
     int (*frontier)(void *ctx, const struct dot *dot, struct err_info *err);
@@ -152,11 +160,17 @@ MUST_CHECK int store_copy_step(struct store_copy *copy, struct err_info *err);
 const uint8_t *store_copy_bytes(const struct store_copy *copy, size_t *ret_len);
 void store_copy_free(struct store_copy *copy); /* NULL is accepted */
 
+/* Whether the folder was restored in isolation. Such a store never loads members. */
+bool store_is_isolated(const char *dir);
+
 /* ---- a copy put back, while no node uses the folder ---- */
 
 struct store_restored {
     uint64_t entries;
     char kept[128]; /* the new name of the database that was there; "": there was none */
+    bool isolated;  /* as requested, or because the folder already was */
+    struct gossip_member *members; /* those in the copy, except for this node; mem_free */
+    size_t member_count;
 };
 
 /*
@@ -165,13 +179,23 @@ struct store_restored {
  * The node keeps its identity, or gets a new one, and begins a new generation at its next start:
  * so it may be an old copy, and one copy may go to several nodes.
  *
+ * With `isolate`, and in a folder that is isolated already, the node gets a new identity, the
+ * members are dropped, and the folder is marked as isolated.
+ *
  * RC_BUSY         a node uses the folder
  * RC_CORRUPT      the file is damaged, or no copy of a node's database
  * RC_UNSUPPORTED  it was written by a newer version
  * RC_NOT_FOUND, RC_IO, RC_NO_SPACE  err names the file
  */
-MUST_CHECK int store_restore(const char *dir, const char *file, struct store_restored *ret_restored,
-                             struct err_info *err);
+MUST_CHECK int store_restore(const char *dir, const char *file, bool isolate,
+                             struct store_restored *ret_restored, struct err_info *err);
+
+/*
+ * As store_load, from a copy of any node's database. The file and its folder are only read; the
+ * checks run on a second copy under TMPDIR. Errors as store_restore.
+ */
+MUST_CHECK int store_read_backup(const char *file, const struct store_visitor *visitor, void *ctx,
+                                 struct err_info *err);
 
 /* ---- in-place upgrades ---- */
 

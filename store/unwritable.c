@@ -6,6 +6,9 @@
  * as ever; store_begin refuses, so nothing is durable, nothing is acknowledged and no number of a
  * write is used. store_try comes here until the files can be opened, and then the store goes over
  * to them: they hold what the copy holds, for nobody else has the folder.
+ *
+ * A database in an older format is opened the same way, and only the copy is migrated. The first
+ * write migrates the file, so a node that never starts to serve leaves it as it was.
  */
 #include "store/internal.h"
 
@@ -56,27 +59,54 @@ static int open_files(const char *dir, sqlite3 **ret_files, struct err_info *err
     return code == SQLITE_OK ? RC_OK : sql_fail(*ret_files, code, err, "cannot open the database");
 }
 
-static int copy_files(struct store *store, struct err_info *err)
+/* Opens store->db as a copy of `files` in memory. */
+static int copy_to_memory(struct store *store, sqlite3 *files, struct err_info *err)
 {
-    sqlite3 *files = NULL;
-    int rc = open_files(store->dir, &files, err);
-    int code = SQLITE_OK;
-    if (rc == RC_OK) {
-        code =
-            sqlite3_open_v2(":memory:", &store->db,
-                            SQLITE_OPEN_READWRITE | SQLITE_OPEN_CREATE | SQLITE_OPEN_NOMUTEX, NULL);
-    }
-    if (rc == RC_OK && code == SQLITE_OK) {
+    int code =
+        sqlite3_open_v2(":memory:", &store->db,
+                        SQLITE_OPEN_READWRITE | SQLITE_OPEN_CREATE | SQLITE_OPEN_NOMUTEX, NULL);
+    if (code == SQLITE_OK) {
         errno = 0;
         sqlite3_backup *backup = sqlite3_backup_init(store->db, "main", files, "main");
         (void)sqlite3_backup_step(backup, -1); /* finish repeats its error */
         code = backup != NULL ? sqlite3_backup_finish(backup) : sqlite3_errcode(store->db);
     }
-    if (rc == RC_OK && code != SQLITE_OK) {
-        rc = sql_fail(store->db, code, err, "cannot read the database");
-    }
+    return code == SQLITE_OK ? sql_exec(store->db, "PRAGMA temp_store = MEMORY", err)
+                             : sql_fail(store->db, code, err, "cannot read the database");
+}
+
+static int copy_files(struct store *store, struct err_info *err)
+{
+    sqlite3 *files = NULL;
+    int rc = open_files(store->dir, &files, err);
+    rc = rc != RC_OK ? rc : copy_to_memory(store, files, err);
     (void)sqlite3_close(files); /* only read; accepts NULL */
-    return rc == RC_OK ? sql_exec(store->db, "PRAGMA temp_store = MEMORY", err) : rc;
+    return rc;
+}
+
+int unwritable_defer_migration(struct store *store, struct err_info *err)
+{
+    sqlite3 *files = store->db;
+    store->migration_pending = true;
+    store->refusal = RC_AGAIN;
+    int rc = copy_to_memory(store, files, err);
+    (void)sqlite3_close(files); /* it has no statements */
+    return rc;
+}
+
+void unwritable_finish_migration(struct store *store)
+{
+    if (store->migration_pending) {
+        struct err_info why = {0};
+        store->migration_pending = false;
+        store->refusal = unwritable_reopen(store, &why);
+        store->why = why;
+    }
+}
+
+bool store_is_migration_pending(const struct store *store)
+{
+    return store->migration_pending;
 }
 
 int unwritable_open(struct store *store, int refusal, struct store_opened *ret_opened,
@@ -87,6 +117,7 @@ int unwritable_open(struct store *store, int refusal, struct store_opened *ret_o
     struct err_info reason = {0};
     bool fresh = false;
     database_close(store);
+    store->migration_pending = false;
     store->refusal = refusal;
     store->why = *err;
     int rc = copy_files(store, &reason);
@@ -120,6 +151,7 @@ int unwritable_reopen(struct store *store, struct err_info *err)
     struct store files = {
         .dir = store->dir,
         .lock_fd = -1,
+        .isolated = store->isolated,
         .identity = store->identity,
         .pending = store->identity,
         .progress = store->progress,

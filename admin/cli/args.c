@@ -66,6 +66,9 @@ static const struct option_row {
     {OPTION_ALL_NODES, 0, "--all-nodes", NULL, "Include the records of every node."},
     {OPTION_EVERY, 0, "--every", "SPAN", "Refresh interval. Default: `2s`."},
     {OPTION_DATA_DIR, 0, "--data-dir", "DIR", "The node's data folder. Default: `/var/lib/skein`."},
+    {OPTION_ISOLATED, 0, "--isolated", NULL,
+     "Keep the restored node from talking to any cluster, also after restarts."},
+    {OPTION_BACKUP, 0, "--backup", "FILE", "Read this backup file instead of a running node."},
     {OPTION_NAME, 0, "--name", "NAME",
      "Name of the new objects or node. Default: derived from HOST, or this machine's name."},
     {OPTION_PATH, 0, "--path", "PREFIX", "Route only requests below this path."},
@@ -166,6 +169,8 @@ static const char **text_option(struct args *args, uint64_t bit)
         return &args->since;
     case OPTION_DATA_DIR:
         return &args->data_dir;
+    case OPTION_BACKUP:
+        return &args->backup;
     case OPTION_TOKEN:
         return &args->token;
     case OPTION_TOKEN_FILE:

@@ -69,6 +69,8 @@ enum output_form {
 #define OPTION_REFERENCE      (UINT64_C(1) << 42)
 #define OPTION_DOMAIN         (UINT64_C(1) << 43)
 #define OPTION_ALL_NODES      (UINT64_C(1) << 44)
+#define OPTION_ISOLATED       (UINT64_C(1) << 53)
+#define OPTION_BACKUP         (UINT64_C(1) << 54)
 #define OPTION_RECURSIVE      (UINT64_C(1) << 56)
 #define OPTION_PRUNE          (UINT64_C(1) << 57)
 #define OPTION_STRICT         (UINT64_C(1) << 58)
@@ -106,6 +108,7 @@ struct args {
     const char *user;
     const char *node;
     const char *data_dir;
+    const char *backup;
     const char *method;
     const char *client;
     const char *listener;

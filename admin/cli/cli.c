@@ -59,7 +59,11 @@ const struct command commands[] = {
      "Works offline and detects the format. Standard error lists what was approximated or left "
      "out. The exit status is 1 if a routing or access rule could not be kept."},
     {"export", "", "Write all objects as a manifest that apply accepts.",
-     OPTION_OUTPUT | OPTION_NAMESPACE | OPTION_OUT, 0, 0, cmd_export, NULL},
+     OPTION_OUTPUT | OPTION_NAMESPACE | OPTION_OUT | OPTION_BACKUP | OPTION_KEY_FILE | OPTION_FORCE,
+     0, 0, cmd_export,
+     "With `--backup` it needs no node. Certificates in a backup are sealed with the cluster key, "
+     "which is read from `--key-file` or `/etc/skein/cluster.key`. `--force` leaves out the "
+     "objects that cannot be read."},
     {"cluster", "[forget MEMBER...]", "Show the members with their state and replication lag.",
      OPTION_OUTPUT, 0, 0, cmd_cluster, NULL},
     {"forget", "MEMBER...", "Remove dead or departed members, by name or ID.", OPTION_OUTPUT, 1,
@@ -103,8 +107,10 @@ const struct command commands[] = {
      OPTION_OUTPUT | OPTION_NODE | OPTION_HEADER | OPTION_METHOD | OPTION_CLIENT | OPTION_LISTENER,
      1, 1, cmd_explain, "Use `tcp://:PORT` for a TcpRoute."},
     {"backup", "FILE", "Save a node's database to a local file.", 0, 1, 1, cmd_backup, NULL},
-    {"restore", "FILE", "Restore a backup into the data folder of a stopped node.", OPTION_DATA_DIR,
-     1, 1, cmd_restore, NULL},
+    {"restore", "FILE", "Restore a backup into the data folder of a stopped node.",
+     OPTION_DATA_DIR | OPTION_ISOLATED, 1, 1, cmd_restore,
+     "Without `--isolated`, the node joins the members that the backup lists, and its changes "
+     "reach them."},
     {"top", "[SERVER...]", "Show live traffic, node load and the busiest routes.",
      OPTION_OUTPUT | OPTION_EVERY, 0, TOP_SERVERS_MAX, cmd_top,
      "Covers all nodes. With SERVER arguments, reads the metrics of those servers instead."},

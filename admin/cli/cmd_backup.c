@@ -87,13 +87,43 @@ int cmd_backup(struct cli *cli)
 
 /* ---- restore ---- */
 
+static void print_members(struct cli *cli, const struct store_restored *restored)
+{
+    for (size_t i = 0; i < restored->member_count; i++) {
+        char address[ADDR_TEXT_MAX];
+        fprintf(cli->out, "  %s at %s\n", restored->members[i].name,
+                addr_format(&restored->members[i].addr, address));
+    }
+}
+
+static void print_next_step(struct cli *cli, const struct store_restored *restored)
+{
+    if (restored->isolated) {
+        fprintf(cli->out,
+                "%s: it will contact no member and accept none, whatever its settings say.\n"
+                "Start skeind on this folder. To end the isolation, empty the folder.\n",
+                (cli->args.given & OPTION_ISOLATED) != 0
+                    ? "The node is isolated"
+                    : "The folder was isolated before, so the node stays isolated");
+        return;
+    }
+    fprintf(cli->out, "The node will contact the peers in its cluster.join%s\n",
+            restored->member_count > 0 ? ", and these members from the backup:"
+                                       : "; the backup lists no other member.");
+    print_members(cli, restored);
+    fprintf(cli->out,
+            "It joins their cluster, and changes on it reach every member. To recover objects "
+            "without that, restore again with --isolated.\n"
+            "Start skeind on this folder. It will fetch newer changes from its peers.\n");
+}
+
 int cmd_restore(struct cli *cli)
 {
     const char *file = cli->args.words[1];
     const char *dir = cli->args.data_dir != NULL ? cli->args.data_dir : DATA_DIR;
     struct store_restored restored;
     struct err_info err = {0};
-    int rc = store_restore(dir, file, &restored, &err);
+    int rc = store_restore(dir, file, (cli->args.given & OPTION_ISOLATED) != 0, &restored, &err);
     if (rc != RC_OK) {
         return cli_fail(cli, CLI_REFUSED, "%s%s; nothing was replaced", err.text,
                         rc == RC_BUSY ? ": stop that node first" : "");
@@ -103,6 +133,7 @@ int cmd_restore(struct cli *cli)
     if (restored.kept[0] != '\0') {
         fprintf(cli->out, "The previous database is kept as %s.\n", restored.kept);
     }
-    fprintf(cli->out, "Start skeind on this folder. It will fetch newer changes from its peers.\n");
+    print_next_step(cli, &restored);
+    mem_free(restored.members);
     return CLI_OK;
 }

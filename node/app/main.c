@@ -2,6 +2,7 @@
  * skeind: reads the settings and runs one node.
  */
 #include "node/app/dev.h"
+#include "node/app/isolation.h"
 #include "node/app/node.h"
 #include "node/app/preflight.h"
 #include "node/base/heap.h"
@@ -76,6 +77,7 @@ int main(int argc, char **argv)
     } else if (settings.show_version) {
         (void)printf("skeind %s\n", SKEIN_VERSION);
     } else {
+        isolation_apply(&settings);
         code = run(&settings);
     }
     settings_deinit(&settings);

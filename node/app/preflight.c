@@ -320,6 +320,10 @@ static int check_ports(struct preflight *check)
         ports[count++] = (struct preflight_port){"listen.https", &resolved->https[i], SOCK_STREAM};
     }
     int code = NODE_EXIT_OK;
+    if (check->settings->isolated) { /* it does not bind cluster.bind */
+        static const struct addr unused;
+        ports[0].addr = ports[1].addr = &unused;
+    }
     for (size_t i = 0; i < count && code == NODE_EXIT_OK; i++) {
         code = check_port(check, ports, i);
     }

@@ -3,6 +3,7 @@
  */
 #include "node/app/node.h"
 #include "node/base/log.h"
+#include "node/base/timesrc.h"
 #include "node/control/failover/vips_handoff.h"
 #include "node/control/routing/health_handoff.h"
 
@@ -14,9 +15,31 @@
  */
 enum { JOIN_WAIT_MS = 2000 };
 
+/* After node.joinWait, for the remaining steps of a start. */
+enum { MIGRATION_GRACE_MS = 5000 };
+
 bool takeover_is_active(const struct node *node)
 {
     return node->takeover.channel.fd >= 0;
+}
+
+bool takeover_defers_writes(struct node *node)
+{
+    if (takeover_is_active(node) || !store_is_migration_pending(node->store)) {
+        return takeover_is_active(node);
+    }
+    log_info("the database has an older format and is migrated when this node starts to serve",
+             "folder=%s", node->settings->data_dir);
+    node->takeover.migrate_ms = time_mono_ms() + node->settings->join_wait_ms + MIGRATION_GRACE_MS;
+    return true;
+}
+
+void takeover_tick(struct node *node)
+{
+    if (node->phase == NODE_JOINING && node->takeover.migrate_ms != 0 &&
+        time_mono_ms() >= node->takeover.migrate_ms) {
+        (void)store_writer_pause(node->writer, false);
+    }
 }
 
 static void take_role(struct node *node, const struct handoff_message *message)
@@ -41,6 +64,8 @@ static int apply(struct node *node, struct handoff_message *message, struct err_
         take_role(node, message);
     } else if (message->type == HANDOFF_UNHEALTHY) {
         health_handoff_receive(node->routing, message);
+    } else if (message->type == HANDOFF_RATES) {
+        rate_sync_take_over(&node->rate_sync, message);
     } else if (node->vips != NULL) {
         return vips_receive(node->vips, message, err);
     }
@@ -70,6 +95,7 @@ void takeover_commit(struct node *node)
 {
     struct err_info err = {0};
     if (!takeover_is_active(node)) {
+        (void)store_writer_pause(node->writer, false);
         return;
     }
     /* An old process that gives up kills this one first, so an error means that it has died. */

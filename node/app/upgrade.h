@@ -5,12 +5,13 @@
  *   STARTED               confirms that the data folder, name and keys fit (upgrade_check.c)
  *   CHECKED               pauses the admin listeners and its store; sends the data folder's lock
  *   LOADED                pauses gossip; sends its sockets and its role in the cluster
- *   SYNCED                sends the endpoints that are down
+ *   SYNCED                sends the endpoints that are down, and the shared rate limits
  *   SERVING               commits: closes its store, sends virtual addresses, stops accepting
  *
  * The old process serves traffic throughout. Neither process writes rows between CHECKED and the
- * commit, so the old one recovers from any failure by resuming what it paused. To the gossip core
- * an upgrade is a disk stall followed by a restart. Thread: the control thread.
+ * commit, and the database keeps its format until then, so the old one recovers from any failure by
+ * resuming what it paused. To the gossip core an upgrade is a disk stall followed by a restart.
+ * Thread: the control thread.
  */
 #ifndef SKEIN_NODE_APP_UPGRADE_H
 #define SKEIN_NODE_APP_UPGRADE_H
@@ -51,6 +52,7 @@ struct takeover {
     int lock_fd;            /* until the store takes it */
     uint16_t hop_port;      /* of the old process; 0: none */
     uint32_t join_wait_ms;
+    uint64_t migrate_ms; /* see takeover_tick; 0: no migration is pending */
 };
 
 /* ---- old process ---- */
@@ -80,6 +82,15 @@ void takeover_report_readiness(struct node *node);
 void takeover_abort(struct node *node, const char *reason);
 
 bool takeover_is_active(const struct node *node);
+
+/*
+ * Whether the store thread must start paused, until takeover_commit. It must in an upgrade, and
+ * after a restart on a database in an older format, which the first write migrates.
+ */
+bool takeover_defers_writes(struct node *node);
+
+/* Call every second. A restarted node that keeps waiting for peers needs its disk after all. */
+void takeover_tick(struct node *node);
 
 /* Reports a stage, blocks for the response and applies it. Does nothing unless active. */
 MUST_CHECK int takeover_step(struct node *node, enum handoff_type stage, struct err_info *err);

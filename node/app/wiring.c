@@ -1,13 +1,22 @@
 /*
  * Creates the parts of the control plane and gives each one its dependencies.
  */
+#include "node/app/isolation.h"
 #include "node/app/node.h"
 #include "node/base/check.h"
+#include "node/base/log.h"
 #include "node/base/rng.h"
 
 static int start_store(struct node *node, struct gossip_self *ret_self, struct err_info *err)
 {
     int rc = replica_open(node, ret_self, err);
+    if (rc == RC_OK && store_is_isolated(node->settings->data_dir) != node->settings->isolated) {
+        rc = err_set(err, RC_BUSY, "node.dataDir: it was restored during this start; start again");
+    } else if (rc == RC_OK && node->settings->isolated) {
+        log_warn("this node is isolated", "folder=%s effect=\"%s\"", node->settings->data_dir,
+                 "it ignores cluster.join, opens no gossip port, holds no virtual address and "
+                 "orders no certificate");
+    }
     if (rc == RC_OK || rc == RC_BUSY) {
         node->exit_code = rc == RC_BUSY ? NODE_EXIT_BUSY : NODE_EXIT_OK;
         return rc;
@@ -26,6 +35,7 @@ static int start_gossip(struct node *node, const struct key_ring *keys,
         .join = node->resolved->cluster_join,
         .join_count = node->resolved->cluster_join_count,
         .seed = rng_secret_u64(),
+        .isolated = node->settings->isolated,
     };
     (void)gossip_profile(node->settings->cluster_profile, &config.settings); /* was checked */
     config.settings.churn_kind = kind_by_name("Endpoint")->number;
@@ -85,6 +95,17 @@ static int start_ownership(struct node *node, struct err_info *err)
     return ownership_new(&parts, &config, &node->ownership, err);
 }
 
+/* For forwarded traffic and crash reports. */
+static int use_peer_keys(struct node *node, const struct key_ring *ring, struct err_info *err)
+{
+    struct key_ring keys;
+    isolation_peer_keys(node->settings, ring, &keys);
+    int rc = forward_keys(&keys, node->hop_keys, &node->hop_key_count, err);
+    rc = rc != RC_OK ? rc : crash_guard_use_keys(node->crashes, &keys, err);
+    key_ring_wipe(&keys);
+    return rc;
+}
+
 static void on_keys_changed(void *ctx, const struct key_ring *ring)
 {
     struct node *node = ctx;
@@ -92,8 +113,7 @@ static void on_keys_changed(void *ctx, const struct key_ring *ring)
     gossip_net_set_keys(node->net, ring);
     int rc = routing_use_keys(node->routing, ring, &err);
     rc = rc != RC_OK ? rc : vips_use_keys(node->vips, ring, &err);
-    rc = rc != RC_OK ? rc : forward_keys(ring, node->hop_keys, &node->hop_key_count, &err);
-    rc = rc != RC_OK ? rc : crash_guard_use_keys(node->crashes, ring, &err);
+    rc = rc != RC_OK ? rc : use_peer_keys(node, ring, &err);
     ASSERT(rc == RC_OK); /* the same worked at the start */
     if (node->proxy != NULL) {
         proxy_set_hop_keys(node->proxy, node->hop_keys[0], node->hop_key_count);
@@ -110,7 +130,7 @@ static bool can_write(void *ctx)
     const struct node *node = ctx;
     struct store_health disk;
     return node->phase == NODE_SERVING && node->readiness.problem == NULL &&
-           replica_is_writable(node, &disk);
+           !node->settings->isolated && replica_is_writable(node, &disk);
 }
 
 static void start_acme(struct node *node)
@@ -149,7 +169,7 @@ static int start_crash_guard(struct node *node, const struct key_ring *keys, str
     node->crashes = crash_guard_new(node->net, node->objects, node->settings->data_dir);
     node->fact_handlers[FACT_CRASHES] =
         (struct node_fact_handler){.heard = crash_guard_heard, .arg = node->crashes};
-    return crash_guard_use_keys(node->crashes, keys, err);
+    return use_peer_keys(node, keys, err);
 }
 
 int wiring_start(struct node *node, struct err_info *err)
@@ -171,7 +191,6 @@ int wiring_start(struct node *node, struct err_info *err)
         node->seal = NULL;
     }
     rc = rc != RC_OK ? rc : routing_use_keys(node->routing, &keys, err);
-    rc = rc != RC_OK ? rc : forward_keys(&keys, node->hop_keys, &node->hop_key_count, err);
     rc = rc != RC_OK ? rc : start_vips(node, &keys, err);
     rc = rc != RC_OK ? rc : start_crash_guard(node, &keys, err);
     key_ring_wipe(&keys);

@@ -70,6 +70,7 @@ struct settings {
     bool show_version; /* --version */
     bool show_help;    /* --help, --reference */
     bool dev;          /* --dev */
+    bool isolated;     /* the data folder was restored with --isolated; see node/app/isolation.h */
     enum reference_format help_format;
 };
 

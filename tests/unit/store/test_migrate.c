@@ -44,12 +44,14 @@ static void test_failed_step_leaves_no_trace(void **state)
     (void)state;
     static const char *const bad[] = {
         "CREATE TABLE a (x);",
+        "INSERT INTO a VALUES (4);",
         "INSERT INTO a VALUES (5); INSERT INTO nowhere VALUES (1);",
     };
     sqlite3 *db = memory_db();
     struct err_info err = {0};
-    assert_int_not_equal(migrate(db, bad, 2, &err), RC_OK);
-    assert_non_null(strstr(err.text, "version 2"));
+    assert_int_equal(migrate(db, bad, 1, &err), RC_OK);
+    assert_int_not_equal(migrate(db, bad, 3, &err), RC_OK);
+    assert_non_null(strstr(err.text, "version 3"));
     assert_int_equal(number(db, "PRAGMA user_version"), 1);
     assert_int_equal(number(db, "SELECT count(*) FROM a"), 0);
     sqlite3_close(db);
@@ -95,6 +97,40 @@ static void test_schema(void **state)
     sqlite3_close(db);
 }
 
+static void on_file(const char *dir, const char *sql, int64_t *ret_version)
+{
+    char path[STORE_PATH_MAX];
+    sqlite3 *db = NULL;
+    snprintf(path, sizeof(path), "%s/skein.db", dir);
+    assert_int_equal(sqlite3_open(path, &db), SQLITE_OK);
+    assert_int_equal(sql_exec(db, sql, NULL), RC_OK);
+    *ret_version = number(db, "PRAGMA user_version");
+    sqlite3_close(db);
+}
+
+static void test_only_the_first_write_migrates_the_file(void **state)
+{
+    int64_t version = 0;
+    struct store *store = open_store(*state);
+    write_sample(store, "old", PEER, 1, 1, "value");
+    store_close(store);
+    on_file(*state, "DROP TABLE floor; PRAGMA user_version = 1", &version);
+    for (int writes = 0; writes < 2; writes++) {
+        store = open_store(*state);
+        assert_true(store_is_migration_pending(store));
+        if (writes > 0) {
+            write_sample(store, "new", PEER, 2, 2, "value");
+        }
+        struct held *held = held_load(store);
+        assert_int_equal(held->row_count, 1 + writes);
+        held_free(held);
+        assert_int_equal(store_identity(store).generation, 1);
+        store_close(store);
+        on_file(*state, "", &version);
+        assert_int_equal(version, writes > 0 ? store_migration_count : 1);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -103,6 +139,7 @@ int main(void)
         cmocka_unit_test(test_newer_is_refused),
         cmocka_unit_test(test_foreign_database),
         cmocka_unit_test(test_schema),
+        FOLDER_TEST(test_only_the_first_write_migrates_the_file),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
