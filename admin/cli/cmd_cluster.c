@@ -3,6 +3,7 @@
  * happens.
  */
 #include "admin/cli/cli.h"
+#include "admin/cli/export_backup.h"
 
 #include "admin/cli/table.h"
 #include "admin/cli/terminal.h"
@@ -392,6 +393,9 @@ int cmd_export(struct cli *cli)
     if (cli->args.output == OUTPUT_TABLE) {
         return cli_fail(cli, CLI_USAGE, "--output: export supports yaml or json");
     }
+    if (cli->args.backup == NULL && (cli->args.given & (OPTION_KEY_FILE | OPTION_FORCE)) != 0) {
+        return cli_fail(cli, CLI_USAGE, "--key-file and --force need --backup");
+    }
     /* Written only when complete: half an export is valid YAML, and would replace a good one. */
     struct buf text;
     buf_init(&text, CLI_MANIFEST_BYTES_MAX);
@@ -399,8 +403,10 @@ int cmd_export(struct cli *cli)
     (void)buf_puts(&path, "/v1/export");
     add_param(&path, "format", json ? "json" : "yaml");
     add_param(&path, "namespace", cli->args.namespace_);
-    int code = run_stream(cli, path.data, json ? "application/json" : "application/yaml",
-                          write_bytes, &text);
+    int code = cli->args.backup != NULL
+                   ? export_backup(cli, json, &text)
+                   : run_stream(cli, path.data, json ? "application/json" : "application/yaml",
+                                write_bytes, &text);
     buf_deinit(&path);
     if (text.full) {
         code = cli_fail(cli, CLI_REFUSED,

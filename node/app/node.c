@@ -375,6 +375,7 @@ static void on_second(uv_timer_t *timer)
 {
     struct node *node = timer->data;
     report_log_drops(node);
+    takeover_tick(node);
     if (node->admin != NULL && node->resolved->admin_tls &&
         admin_tls_is_due(node->settings, &node->admin_tls)) {
         admin_tls_reload(node->settings, &node->admin_tls, node->admin);

@@ -420,8 +420,9 @@ void replica_start(struct node *node)
 {
     mailbox_open(&node->persisted, &node->loop, SIZE_MAX, on_persisted, node);
     node->mailbox_open = true;
+    bool paused = takeover_defers_writes(node);
     node->writer = store_writer_start(node->store, 0, on_persisted_mt, node);
-    (void)store_writer_pause(node->writer, takeover_is_active(node));
+    (void)store_writer_pause(node->writer, paused);
 }
 
 void replica_stop(struct node *node)

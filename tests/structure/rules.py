@@ -23,9 +23,9 @@ LEVEL = {
     "node/place": 1,
     "proto": 1, "gossip/core": 1, "node/http": 1, "node/tls": 1, "node/auth": 1, "node/net": 1,
     "store": 2, "gossip/net": 2, "node/proxy": 2, "node/health": 2, "node/vip": 2, "admin/import": 2,
-    "admin/server": 3, "admin/cli": 3, "admin/kube": 3,
+    "admin/server": 3, "admin/kube": 3,
     "node/control": 4,
-    "node/app": 5,
+    "node/app": 5, "admin/cli": 5,
 }
 
 # Units with subfolders. A subfolder may include those listed before it; the unit's own folder may include all.
@@ -51,8 +51,9 @@ ALLOWED = {
     "node/health": {"node/base", "node/http", "node/net", "node/tls"},
     "node/vip": {"node/base", "node/tls"},
     "admin/server": {"node/base", "proto", "node/http", "node/tls", "node/net"},
-    # Of store for what is done without a node: restoring a backup.
-    "admin/cli": {"node/base", "proto", "node/http", "node/tls", "node/net", "store", "admin/import"},
+    # The last three are for what is done without a node: restoring a backup, and exporting from one.
+    "admin/cli": {"node/base", "proto", "node/http", "node/tls", "node/net", "admin/import",
+                  "store", "admin/server", "node/control"},
     "admin/kube": {"node/base", "proto", "admin/import"},
     "admin/import": {"node/base", "node/tls", "proto"},
     "node/control": set(LEVEL) - {"node/control", "node/app", "admin/cli", "admin/kube"},

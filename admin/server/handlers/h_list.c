@@ -6,13 +6,11 @@
  * its part is rendered, and "since" is the moment of the beginning: a watch from there on misses
  * nothing. An export has nothing of the node in it: equal objects give equal bytes.
  */
-#include "admin/server/plan.h"
+#include "admin/server/export.h"
 #include "admin/server/server.h"
 #include "admin/server/sift.h"
 
 #include "node/base/mem.h"
-#include "proto/acme.h"
-#include "proto/claims.h"
 #include "proto/export_header.h"
 #include "proto/json.h"
 #include "proto/manifest.h"
@@ -43,10 +41,7 @@ struct listing {
     bool has_more; /* the limit was reached before the end */
     struct buf *out;
     size_t part_end;
-    /* The Backend of the previous Endpoint. A lookup computes its status, which is O(endpoints). */
-    char backend[OBJECT_ID_MAX + 1];
-    Skein__Metadata__WrittenBy backend_writer;
-    bool backend_exists;
+    struct export_filter filter;
 };
 
 static void listing_free(void *state)
@@ -56,54 +51,10 @@ static void listing_free(void *state)
     mem_free(listing);
 }
 
-/* An Endpoint of a Backend stands in the Backend's list, unless it says more than that can hold. */
-static bool is_told_by_backend(struct listing *listing, const struct object *object)
-{
-    const Skein__Endpoint *endpoint = (const void *)object->message;
-    if (!kind_is_endpoint(object->kind) || endpoint->spec == NULL ||
-        endpoint->spec->backend == NULL || endpoint->metadata == NULL ||
-        endpoint->metadata->n_labels > 0 || endpoint->metadata->n_annotations > 0) {
-        return false;
-    }
-    char id[OBJECT_ID_MAX + 1];
-    (void)snprintf(id, sizeof(id), "%s/%s", endpoint->metadata->namespace_,
-                   endpoint->spec->backend);
-    if (strcmp(id, listing->backend) != 0) {
-        memcpy(listing->backend, id, sizeof(id));
-        const struct object *backend =
-            view_find(&listing->call->admin->view, kind_by_name("Backend"), id);
-        listing->backend_exists = backend != NULL;
-        if (backend != NULL && backend->message->metadata != NULL) {
-            listing->backend_writer = backend->message->metadata->written_by;
-        }
-    }
-    return listing->backend_exists && listing->backend_writer >= endpoint->metadata->written_by;
-}
-
-/* Every cluster generates its own default and ACME certificates, so they are not configuration. */
-static bool is_generated(const struct object *object)
-{
-    if (acme_issuer(object) != NULL) {
-        return true;
-    }
-    if (object->kind->descriptor != &skein__certificate__descriptor ||
-        strcmp(object->id, PLAN_GENERATED_CERTIFICATE) != 0) {
-        return false;
-    }
-    const Skein__CertificateStatus *status = (const void *)object->message->status;
-    return status != NULL && status->n_names == 1 &&
-           strcmp(status->names[0], "skein-default.invalid") == 0;
-}
-
 static void put_object(struct listing *listing, const struct object *object)
 {
     const struct view *view = &listing->call->admin->view;
-    json_t *json = listing->export ? show_bare(view, object) : show_object(view, object);
-    if (listing->export && kind_has_claims(object->kind)) {
-        char claims[CLAIMS_TEXT_MAX];
-        (void)json_object_set_new(json_object_get(json, "metadata"), "claims",
-                                  json_string(claims_format(object, claims_of(object), claims)));
-    }
+    json_t *json = listing->export ? export_document(view, object) : show_object(view, object);
     if (listing->yaml) {
         (void)buf_puts(listing->out, "---\n");
         yaml_emit(json, listing->out);
@@ -120,7 +71,8 @@ static void put_object(struct listing *listing, const struct object *object)
 static bool is_wanted(struct listing *listing, const struct object *object)
 {
     return strncmp(object->id, listing->prefix, strlen(listing->prefix)) == 0 &&
-           !(listing->export && (is_told_by_backend(listing, object) || is_generated(object))) &&
+           (!listing->export ||
+            export_includes(&listing->call->admin->view, &listing->filter, object)) &&
            sift_matches(&listing->sift, object);
 }
 
@@ -183,14 +135,12 @@ static void put_end(struct listing *listing)
     (void)buf_puts(listing->out, "}\n");
 }
 
-/* Export goes on with the next kind; a list has one. NULL: that was the last. Tokens are left out:
- * without their hashes they could not be taken back. */
+/* Export goes on with the next kind; a list has one. NULL: that was the last. */
 static const struct kind *next_kind(const struct listing *listing, const struct kind *kind)
 {
     do {
         kind++;
-    } while (kind->name != NULL &&
-             (kind_is_token(kind) || (listing->prefix[0] != '\0' && !kind->namespaced)));
+    } while (kind->name != NULL && !export_includes_kind(kind, listing->prefix[0] != '\0'));
     return listing->export && kind->name != NULL ? kind : NULL;
 }
 

@@ -164,7 +164,7 @@ static int open_socket(struct vips *vips, int *ret_fd, char ret_text[ADDR_TEXT_M
 
 void vips_attach(struct vips *vips, uint16_t port)
 {
-    vips->attached = true;
+    vips->attached = !vips->parts.settings->isolated;
     vips->port = port;
 }
 
@@ -259,9 +259,10 @@ static void build_set(struct vips *vips)
     const struct vips_self self = {
         .labels = labels,
         .label_count = count,
-        .cannot = vips->cannot[0] != '\0' ? vips->cannot
-                  : !vips->can_known      ? "this node has not begun to serve yet"
-                                          : NULL,
+        .cannot = vips->parts.settings->isolated ? "this node is isolated"
+                  : vips->cannot[0] != '\0'      ? vips->cannot
+                  : !vips->can_known             ? "this node has not begun to serve yet"
+                                                 : NULL,
         .link_find = find_link,
     };
     struct vips_set now;

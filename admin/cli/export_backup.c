@@ -1,0 +1,266 @@
+/*
+ * Loads the rows of a backup into the node's own table of objects, and renders that table by the
+ * API's rules. Objects with secrets are sealed as a whole, so reading them takes the cluster key.
+ */
+#include "admin/cli/export_backup.h"
+
+#include "admin/server/export.h"
+#include "node/base/log.h"
+#include "node/base/mem.h"
+#include "node/base/paths.h"
+#include "node/control/cluster/objects.h"
+#include "node/control/keys/keyring_rows.h"
+#include "proto/export_header.h"
+#include "proto/json.h"
+#include "proto/manifest.h"
+#include "store/store.h"
+
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+enum { NAMESPACE_BYTES_MAX = 63, UNREADABLE_LISTED_MAX = 20 };
+
+struct backup_export {
+    struct cli *cli;
+    const char *key_path; /* NULL: there is no key file, and the seal has a random key */
+    struct row_seal *seal;
+    struct objects *objects;
+    struct row **sealed; /* wait until the rows with earlier cluster keys are read */
+    size_t sealed_count;
+    size_t unreadable;
+    char prefix[NAMESPACE_BYTES_MAX + 2]; /* "namespace/", or "" for all */
+    struct view view;
+    struct export_filter filter;
+    bool as_json;
+    size_t count;
+    struct buf *out;
+};
+
+/* ---- loading ---- */
+
+static int make_seal(struct backup_export *job)
+{
+    static const char standard[] = PATHS_CONFIG_DIR "/" PATHS_KEY_NAME;
+    struct key_ring ring = {.count = 1};
+    struct err_info err = {0};
+    int code = CLI_OK;
+    job->key_path = job->cli->args.key_file;
+    if (job->key_path == NULL && access(standard, R_OK) == 0) {
+        job->key_path = standard;
+    }
+    if (job->key_path == NULL) {
+        key_generate(ring.keys[0]);
+    } else {
+        struct buf text;
+        code = cli_read_file(job->cli, job->key_path, KEY_FILE_BYTES_MAX, &text);
+        if (code == CLI_OK &&
+            key_file_parse(job->key_path, text.data, text.len, &ring, &err) != RC_OK) {
+            code = cli_fail(job->cli, CLI_USAGE, "--key-file: %s", err.text);
+        }
+        text.wipes = true;
+        buf_deinit(&text);
+    }
+    if (code == CLI_OK && row_seal_new(&ring, &job->seal, &err) != RC_OK) {
+        code = cli_fail(job->cli, CLI_REFUSED, "%s", err.text);
+    }
+    key_ring_wipe(&ring);
+    return code;
+}
+
+static bool is_selected(const struct backup_export *job, const struct row *row)
+{
+    const struct kind *kind = kind_by_number(row->kind);
+    size_t len = strlen(job->prefix);
+    return kind != NULL && export_includes_kind(kind, len != 0) && row->id_len >= len &&
+           memcmp(row->id, job->prefix, len) == 0;
+}
+
+static void report_unreadable(struct backup_export *job, const struct row *row, const char *reason)
+{
+    if (job->unreadable++ < UNREADABLE_LISTED_MAX) {
+        fprintf(job->cli->err, "%s %.*s: %s\n", kind_by_number(row->kind)->name, (int)row->id_len,
+                row->id, reason);
+    }
+}
+
+/* False: the row does not decode. */
+static bool add_object(struct backup_export *job, const struct row *row)
+{
+    struct objects_change change;
+    objects_apply(job->objects, row, &change);
+    objects_change_done(&change);
+    return change.now != NULL;
+}
+
+static int load_row(void *ctx, const struct row *row, struct err_info *err)
+{
+    struct backup_export *job = ctx;
+    (void)err;
+    if (!row_is_live(row) || (row->kind != KEYS_ROW_KIND && !is_selected(job, row))) {
+        return RC_OK;
+    }
+    if (row->kind == KEYS_ROW_KIND || (row->flags & ROW_SECRET) != 0) {
+        if ((job->sealed_count & (job->sealed_count - 1)) == 0) { /* 0, or a power of two */
+            job->sealed = mem_grow(job->sealed, 2 * job->sealed_count + 1, sizeof(struct row *));
+        }
+        job->sealed[job->sealed_count++] = row_copy(row, NULL, 0);
+    } else if (!add_object(job, row)) {
+        report_unreadable(job, row, "this version of skeinctl cannot decode it");
+    }
+    return RC_OK;
+}
+
+/* Each rotation leaves a row in which the new key seals the previous one. */
+static void learn_earlier_keys(struct backup_export *job)
+{
+    for (bool learned = true; learned;) {
+        learned = false;
+        for (size_t i = 0; i < job->sealed_count; i++) {
+            struct key_row key;
+            uint8_t secret[AEAD_KEY_BYTES];
+            if (job->sealed[i]->kind == KEYS_ROW_KIND &&
+                key_row_open(job->seal, job->sealed[i], &key, NULL) == RC_OK) {
+                key_row_secret(job->seal, &key, secret);
+                learned = row_seal_add(job->seal, secret) || learned;
+                crypto_wipe(secret, sizeof(secret));
+                crypto_wipe(&key, sizeof(key));
+            }
+        }
+    }
+}
+
+static bool can_unseal(const struct backup_export *job, const struct row *row)
+{
+    const struct seal_row owner = {.kind = row->kind, .id = row->id, .id_len = row->id_len};
+    const struct sealed_parts parts = row_seal_split(row->value, row->value_len);
+    uint8_t *plain = mem_new(parts.sealed_len + 1);
+    int rc = row_seal_open(job->seal, &owner, parts.sealed, parts.sealed_len, plain, NULL);
+    crypto_wipe(plain, parts.sealed_len);
+    mem_free(plain);
+    return rc == RC_OK;
+}
+
+/* A Route or Settings has a public copy without its secrets, which is all that an export needs. */
+static void add_sealed_objects(struct backup_export *job)
+{
+    learn_earlier_keys(job);
+    for (size_t i = 0; i < job->sealed_count; i++) {
+        const struct row *row = job->sealed[i];
+        if (row->kind != KEYS_ROW_KIND && !add_object(job, row)) {
+            report_unreadable(job, row,
+                              can_unseal(job, row) ? "this version of skeinctl cannot decode it"
+                                                   : "it is sealed with a key that was not given");
+        }
+    }
+}
+
+static int load(struct backup_export *job)
+{
+    static const struct store_visitor visitor = {.row = load_row};
+    struct err_info err = {0};
+    objects_use_seal(job->objects, job->seal);
+    if (store_read_backup(job->cli->args.backup, &visitor, job, &err) != RC_OK) {
+        return cli_fail(job->cli, CLI_REFUSED, "%s", err.text);
+    }
+    add_sealed_objects(job);
+    if (job->unreadable == 0) {
+        return CLI_OK;
+    }
+    if ((job->cli->args.given & OPTION_FORCE) != 0) {
+        fprintf(job->cli->err, "warning: the export lacks %zu unreadable objects\n",
+                job->unreadable);
+        return CLI_OK;
+    }
+    return cli_fail(
+        job->cli, CLI_REFUSED,
+        "%zu objects cannot be read (key file: %s), so nothing was exported; pass "
+        "--key-file with the cluster's key file from the time of the backup, or --force "
+        "to leave them out",
+        job->unreadable, job->key_path != NULL ? job->key_path : "none");
+}
+
+/* ---- rendering ---- */
+
+static const struct object *find_object(void *ctx, const struct kind *kind, const char *id)
+{
+    return objects_find(ctx, kind, id);
+}
+
+static void each_object_from(void *ctx, const struct kind *kind, const char *from,
+                             bool (*visit)(void *arg, const struct object *object), void *arg)
+{
+    objects_each(ctx, kind, from, visit, arg);
+}
+
+static bool put_object(void *arg, const struct object *object)
+{
+    struct backup_export *job = arg;
+    if (!export_includes(&job->view, &job->filter, object)) {
+        return true;
+    }
+    json_t *json = export_document(&job->view, object);
+    if (job->as_json) {
+        char *text = json_text(json, 0);
+        (void)buf_puts(job->out, job->count > 0 ? ",\n" : "\n");
+        (void)buf_puts(job->out, text);
+        mem_free(text);
+    } else {
+        (void)buf_puts(job->out, "---\n");
+        yaml_emit(json, job->out);
+    }
+    json_decref(json);
+    job->count++;
+    return !job->out->full;
+}
+
+static void render(struct backup_export *job)
+{
+    static const struct admin_ops ops = {.find = find_object, .each_from = each_object_from};
+    job->view = (struct view){.ops = &ops, .ctx = job->objects};
+    (void)buf_puts(job->out, job->as_json ? EXPORT_HEADER_JSON : EXPORT_HEADER_YAML "\n");
+    for (const struct kind *kind = kinds; kind->name != NULL; kind++) {
+        objects_each(job->objects, kind, NULL, put_object, job);
+    }
+    if (job->as_json) {
+        (void)buf_puts(job->out, job->count > 0 ? "\n]}\n" : "]}\n");
+    }
+}
+
+static bool is_same_file(const char *left, const char *right)
+{
+    struct stat a;
+    struct stat b;
+    return right != NULL && stat(left, &a) == 0 && stat(right, &b) == 0 && a.st_dev == b.st_dev &&
+           a.st_ino == b.st_ino;
+}
+
+int export_backup(struct cli *cli, bool as_json, struct buf *out)
+{
+    struct backup_export job = {.cli = cli, .as_json = as_json, .out = out};
+    const char *namespace_ = cli->args.namespace_;
+    if (is_same_file(cli->args.backup, cli->args.out)) {
+        return cli_fail(cli, CLI_USAGE, "--out would overwrite the backup");
+    }
+    if (namespace_ != NULL && strlen(namespace_) > NAMESPACE_BYTES_MAX) {
+        return cli_fail(cli, CLI_USAGE, "--namespace: names have at most 63 characters");
+    }
+    if (namespace_ != NULL && *namespace_ != '\0') {
+        (void)snprintf(job.prefix, sizeof(job.prefix), "%s/", namespace_);
+    }
+    job.objects = objects_new();
+    log_mute(true); /* the table would log each unreadable object as a node does */
+    int code = make_seal(&job);
+    code = code != CLI_OK ? code : load(&job);
+    log_mute(false);
+    if (code == CLI_OK) {
+        render(&job);
+    }
+    for (size_t i = 0; i < job.sealed_count; i++) {
+        mem_free(job.sealed[i]);
+    }
+    mem_free(job.sealed);
+    objects_free(job.objects);
+    row_seal_free(job.seal);
+    return code;
+}
