@@ -5,6 +5,7 @@
 
 #include "node/base/mem.h"
 #include "proto/checks.h"
+#include "proto/unknown.h"
 
 #include <ctype.h>
 #include <string.h>
@@ -161,12 +162,16 @@ void settings_keep_secrets(ProtobufCMessage *now, const ProtobufCMessage *before
 ProtobufCMessage *settings_without_secrets(const ProtobufCMessage *message)
 {
     Skein__AcmeEab *eab = eab_of(message);
-    if (eab == NULL || eab->hmac_key == NULL) {
+    bool has_key = eab != NULL && eab->hmac_key != NULL;
+    if (!has_key && !message_may_hide_secrets(message)) {
         return NULL;
     }
     ProtobufCMessage *copy = message_copy(message);
-    eab = ((Skein__Settings *)(void *)copy)->spec->acme->eab;
-    mem_wipe(eab->hmac_key, strlen(eab->hmac_key));
-    MEM_FREE(eab->hmac_key);
+    message_blank_unknown(copy);
+    if (has_key) {
+        eab = eab_of(copy);
+        mem_wipe(eab->hmac_key, strlen(eab->hmac_key));
+        MEM_FREE(eab->hmac_key);
+    }
     return copy;
 }

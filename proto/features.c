@@ -16,11 +16,22 @@
 #define LONG_NAME     TIMES_8(TIMES_8("?")) "*"
 #define LONG_LABEL    "*" TIMES_8(TIMES_8("[!./]")) "*"
 
+/* The last version that cannot read a stamp. lockout.c has a fixed rule for the rows up to it. */
+#define BASELINE "0.2.0"
+
+/*
+ * By default, an older node refuses an object that uses a feature. A row may end with IGNORABLE if
+ * a node that ignores the feature grants no access that an upgraded node would deny.
+ */
+#define IGNORABLE "*"
+#pragma GCC diagnostic ignored "-Wmissing-field-initializers"
+
 static const struct feature {
     const char *since;
     const char *kind;
-    const char *path;    /* JSON names below spec, without list indexes; "": the whole kind */
-    const char *pattern; /* fnmatch pattern for a string or an enum name; NULL: any value */
+    const char *path;      /* JSON names below spec, without list indexes; "": the whole kind */
+    const char *pattern;   /* fnmatch pattern for a string or an enum name; NULL: any value */
+    const char *ignorable; /* fnmatch pattern for the values that older nodes may ignore */
 } features[] = {
     {"0.2.0", "Backend", "allowNamespaces", NULL},
     {"0.2.0", "Backend", "endpoints.backup", NULL},
@@ -90,12 +101,14 @@ static const struct feature {
     {"0.2.0", "TcpRoute", "to.namespace", NULL},
     {"0.2.0", "TcpRoute", "to.respond", NULL},
     {"0.2.0", "VirtualAddress", "shard", LONG_LABEL},
-    {"0.3.0", "Endpoint", "address", "*.:*"}, /* a name with a final dot */
-    {"0.3.0", "Endpoint", "address", "*."},
-    {"0.3.0", "Route", "auth.jwt.jwks", "*\"OKP\"*"}, /* EdDSA */
+    /* A name with a final dot. Version 0.2 sends such an Endpoint no traffic. */
+    {"0.3.0", "Endpoint", "address", "*.:*", IGNORABLE},
+    {"0.3.0", "Endpoint", "address", "*.", IGNORABLE},
+    /* EdDSA. Version 0.2 accepts a set that also has an RSA or EC key, and uses only those. */
+    {"0.3.0", "Route", "auth.jwt.jwks", "*\"OKP\"*", "*\"[ny]\"*"},
     {"0.3.0", "Route", "cors.allowOrigins", "*.:*"},
-    {"0.3.0", "Settings", "blockCrashingRoutes", NULL},
-    {"0.3.0", "Settings", "forgetDeadMembersAfter", NULL},
+    {"0.3.0", "Settings", "blockCrashingRoutes", NULL, IGNORABLE},
+    {"0.3.0", "Settings", "forgetDeadMembersAfter", NULL, IGNORABLE},
 };
 
 bool version_is_older(const char *version, const char *other)
@@ -186,4 +199,78 @@ void object_check_features(const struct kind *kind, const ProtobufCMessage *mess
     }
     json_decref(spec);
     json_decref(stored_spec);
+}
+
+/* ---- the requirement of a stored object ---- */
+
+/* Finds a field by the first `len` bytes of `name`, its JSON name. */
+static const ProtobufCFieldDescriptor *find_field(const ProtobufCMessageDescriptor *type,
+                                                  const char *name, size_t len)
+{
+    for (unsigned i = 0; i < type->n_fields; i++) {
+        char own[JSON_NAME_MAX];
+        if (type->fields[i].name[0] == name[0] &&
+            strncmp(json_field_name(&type->fields[i], own), name, len) == 0 && own[len] == '\0') {
+            return &type->fields[i];
+        }
+    }
+    return NULL;
+}
+
+static void require(const struct feature *feature, const char *text, struct requirement *need)
+{
+    if (feature->pattern != NULL && fnmatch(feature->pattern, text, 0) != 0) {
+        return;
+    }
+    need->version = need->version != NULL ? need->version : BASELINE;
+    if (feature->ignorable != NULL && fnmatch(feature->ignorable, text, 0) == 0) {
+        return;
+    }
+    need->locks_out = true;
+    if (version_is_older(need->version, feature->since)) {
+        need->version = feature->since;
+    }
+    if (strncmp(feature->path, "path", strlen("path")) == 0) {
+        need->extent = EXTENT_HOST;
+    } else if (strncmp(feature->path, "match", strlen("match")) == 0) {
+        need->extent = MAX(need->extent, EXTENT_PATH);
+    }
+}
+
+/* Follows `path` in the message itself, because building JSON for each write would be slow. */
+static void require_uses(const struct feature *feature, const ProtobufCMessage *message,
+                         const char *path, struct requirement *need)
+{
+    size_t len = strcspn(path, ".");
+    const ProtobufCFieldDescriptor *field = find_field(message->descriptor, path, len);
+    size_t count = 0;
+    const void *values = field != NULL ? message_field_values(message, field, &count) : NULL;
+    for (size_t i = 0; i < count; i++) {
+        const char *text = "";
+        if (field->type == PROTOBUF_C_TYPE_STRING) {
+            text = ((const char *const *)values)[i];
+        } else if (field->type == PROTOBUF_C_TYPE_ENUM) {
+            const ProtobufCEnumValue *value =
+                protobuf_c_enum_descriptor_get_value(field->descriptor, ((const int *)values)[i]);
+            text = value != NULL ? value->name : "";
+        }
+        if (path[len] == '\0') {
+            require(feature, text, need);
+        } else if (field->type == PROTOBUF_C_TYPE_MESSAGE) {
+            require_uses(feature, ((ProtobufCMessage *const *)values)[i], path + len + 1, need);
+        }
+    }
+}
+
+struct requirement object_requirement(const struct kind *kind, const ProtobufCMessage *message)
+{
+    const ProtobufCMessage *spec = ((const struct object_message *)(const void *)message)->spec;
+    struct requirement need = {0};
+    for (size_t i = 0; spec != NULL && i < ARRAY_LEN(features); i++) {
+        const struct feature *feature = &features[i];
+        if (strcmp(feature->kind, kind->name) == 0 && version_is_older(BASELINE, feature->since)) {
+            require_uses(feature, spec, feature->path, &need);
+        }
+    }
+    return need;
 }

@@ -1,8 +1,8 @@
 /*
  * The version that introduced each kind, field and value.
  *
- * An older node ignores a field that it does not know, or stops serving the object. A write that
- * starts to use a feature is therefore refused while an older member is running. Thread: pure.
+ * The API refuses a write that starts to use a feature while an older member is running. The stored
+ * form (lockout.h) covers older nodes that start later. Thread: pure.
  */
 #ifndef SKEIN_PROTO_FEATURES_H
 #define SKEIN_PROTO_FEATURES_H
@@ -26,5 +26,21 @@ bool version_is_older(const char *version, const char *other);
 void object_check_features(const struct kind *kind, const ProtobufCMessage *message,
                            const ProtobufCMessage *stored, const struct member_version *member,
                            struct faults *faults);
+
+/* The requests that a node must refuse for a Route of which it understands only a part. */
+enum match_extent {
+    EXTENT_EXACT, /* those that the Route matches */
+    EXTENT_PATH,  /* all for its path, because the node cannot evaluate its conditions */
+    EXTENT_HOST,  /* all for its host, because the node cannot evaluate its path */
+};
+
+/* What an object demands of a node, counting only the features that came after version 0.2. */
+struct requirement {
+    const char *version; /* the oldest one that can enforce it; NULL: it uses no such feature */
+    bool locks_out;      /* `version` is newer than 0.2 */
+    enum match_extent extent;
+};
+
+struct requirement object_requirement(const struct kind *kind, const ProtobufCMessage *message);
 
 #endif

@@ -12,6 +12,7 @@
 #include "proto/fault.h"
 #include "proto/json_read.h"
 #include "proto/scalar.h"
+#include "proto/unknown.h"
 #include "proto/utf8.h"
 #include "proto/validate.h"
 
@@ -212,6 +213,7 @@ json_t *object_to_json(const struct kind *kind, const ProtobufCMessage *message)
     json_t *fields = message_to_json(message);
     (void)json_object_update(object, fields);
     json_decref(fields);
+    object_mark_document(message, object);
     return object;
 }
 
@@ -261,6 +263,14 @@ struct object_message *object_from_json(const json_t *document, const struct kin
     }
     const struct kind *kind = kind_of_document(document, expected, faults);
     if (kind == NULL) {
+        return NULL;
+    }
+    const char *version = json_string_value(json_object_get(document, REQUIRES_VERSION_KEY));
+    if (version != NULL) {
+        fault_field(faults, REQUIRES_VERSION_KEY,
+                    "the document comes from a node that cannot read this object; read and change "
+                    "the object through a node that runs Skein %.32s or later",
+                    version);
         return NULL;
     }
     /* "kind" is no field of the message. The copy is shallow. */

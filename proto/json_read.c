@@ -177,7 +177,11 @@ static bool read_enum(const ProtobufCEnumDescriptor *descriptor, const json_t *v
     char names[256];
     if (!json_is_string(value)) {
         enum_names(descriptor, names, sizeof names);
-        fault_add(faults, "expected one of %s, not %s", names, json_type_name(value));
+        json_int_t number = json_integer_value(value);
+        bool may_be_newer = number > 0 && number <= INT32_MAX &&
+                            protobuf_c_enum_descriptor_get_value(descriptor, (int)number) == NULL;
+        fault_add(faults, "expected one of %s, not %s%s", names, json_type_name(value),
+                  may_be_newer ? "; a node shows a value of a newer version as a number" : "");
         return false;
     }
     const ProtobufCEnumValue *found =

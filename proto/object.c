@@ -10,8 +10,8 @@
 #include "node/base/check.h"
 #include "node/base/mem.h"
 #include "node/base/pem.h"
+#include "proto/lockout.h"
 #include "proto/private_keys.h"
-#include "proto/route_lockout.h"
 #include "proto/utf8.h"
 
 #include <inttypes.h>
@@ -63,25 +63,18 @@ int object_pack(const struct kind *kind, const ProtobufCMessage *message, uint8_
         bare->metadata = &metadata;
     }
     bare->status = NULL;
-    ProtobufCMessage *locked = route_lockout_add(bare->spec);
-    bare->spec = locked != NULL ? locked : bare->spec;
-
-    int rc = RC_OK;
-    size_t len = protobuf_c_message_get_packed_size(&bare->base);
-    if (len > OBJECT_PACKED_MAX) {
-        rc = err_set(err, RC_TOO_BIG, "the %s is %zu bytes packed; at most %d are accepted",
-                     kind->name, len, OBJECT_PACKED_MAX);
-        goto out;
-    }
-    uint8_t *bytes = mem_new(len);
-    size_t packed = protobuf_c_message_pack(&bare->base, bytes);
-    ASSERT(packed == len);
-    *ret_bytes = bytes;
-    *ret_len = len;
-out:
-    mem_free(locked);
+    const struct requirement requirement = object_requirement(kind, message);
+    ProtobufCBinaryData packed = lockout_pack(kind, bare, &requirement);
     mem_free(bare);
-    return rc;
+    if (packed.len > OBJECT_PACKED_MAX) {
+        mem_wipe(packed.data, packed.len);
+        mem_free(packed.data);
+        return err_set(err, RC_TOO_BIG, "the %s is %zu bytes packed; at most %d are accepted",
+                       kind->name, packed.len, OBJECT_PACKED_MAX);
+    }
+    *ret_bytes = packed.data;
+    *ret_len = packed.len;
+    return RC_OK;
 }
 
 static void *budget_alloc(void *allocator_data, size_t size)
@@ -162,8 +155,8 @@ static bool is_named(const struct kind *kind, const Skein__Metadata *metadata)
     return has_namespace == kind->namespaced && len <= OBJECT_ID_MAX;
 }
 
-int object_unpack(const struct kind *kind, const uint8_t *bytes, size_t len,
-                  struct object_message **ret_message, struct err_info *err)
+static int decode_object(const struct kind *kind, const uint8_t *bytes, size_t len,
+                         struct object_message **ret_message, struct err_info *err)
 {
     if (len > OBJECT_PACKED_MAX) {
         return err_set(err, RC_CORRUPT, "a %s of %zu bytes; at most %d are accepted", kind->name,
@@ -188,10 +181,41 @@ int object_unpack(const struct kind *kind, const uint8_t *bytes, size_t len,
         return err_set(err, RC_CORRUPT, "a packed %s has no name, or a bad one", kind->name);
     }
     object_ensure_spec(object);
-    route_lockout_remove(object->spec);
+    *ret_message = object;
+    return RC_OK;
+}
+
+/* Replaces a placeholder by the object inside it. An unreadable object leaves it in place. */
+static struct object_message *open_placeholder(const struct kind *kind,
+                                               struct object_message *stored)
+{
+    ProtobufCBinaryData packed;
+    struct object_message *original = NULL;
+    if (!lockout_find_original(&stored->base, &packed) ||
+        decode_object(kind, packed.data, packed.len, &original, NULL) != RC_OK) {
+        return stored;
+    }
+    /* An older node that restores the row from a conflict updates only the outer claims. */
+    mem_free(original->metadata->claims);
+    original->metadata->claims = stored->metadata->claims;
+    stored->metadata->claims = NULL;
+    message_free(&stored->base);
+    return original;
+}
+
+int object_unpack(const struct kind *kind, const uint8_t *bytes, size_t len,
+                  struct object_message **ret_message, struct err_info *err)
+{
+    struct object_message *object = NULL;
+    int rc = decode_object(kind, bytes, len, &object, err);
+    if (rc != RC_OK) {
+        return rc;
+    }
+    object = open_placeholder(kind, object);
+    lockout_remove(object);
     struct pem_span key;
     if (pem_find_key((const char *)bytes, len, &key)) {
-        private_keys_remove(message, PEM_KEY_EXPOSED);
+        private_keys_remove(&object->base, PEM_KEY_EXPOSED);
     }
     *ret_message = object;
     return RC_OK;
@@ -297,6 +321,24 @@ size_t message_item_size(ProtobufCType type)
         return sizeof(ProtobufCBinaryData);
     }
     UNREACHABLE("field type");
+}
+
+const void *message_field_values(const ProtobufCMessage *message,
+                                 const ProtobufCFieldDescriptor *field, size_t *ret_count)
+{
+    const void *value = (const char *)message + field->offset;
+    const void *quantifier = (const char *)message + field->quantifier_offset;
+    if (field->label == PROTOBUF_C_LABEL_REPEATED) {
+        *ret_count = *(const size_t *)quantifier;
+        return *(const void *const *)value;
+    }
+    if (field->type == PROTOBUF_C_TYPE_MESSAGE || field->type == PROTOBUF_C_TYPE_STRING) {
+        *ret_count = *(const void *const *)value != NULL;
+    } else {
+        *ret_count =
+            field->label != PROTOBUF_C_LABEL_OPTIONAL || *(const protobuf_c_boolean *)quantifier;
+    }
+    return value;
 }
 
 ProtobufCMessage *message_copy(const ProtobufCMessage *message)

@@ -107,6 +107,10 @@ void message_wipe(ProtobufCMessage *message);
 /* Bytes of one item of a field: in the message itself, or in the array of a repeated one. */
 size_t message_item_size(ProtobufCType type);
 
+/* Returns the values that are set in a field, as an array: none, one, or those of a list. */
+const void *message_field_values(const ProtobufCMessage *message,
+                                 const ProtobufCFieldDescriptor *field, size_t *ret_count);
+
 /* A deep copy, unknown fields included. */
 ProtobufCMessage *message_copy(const ProtobufCMessage *message);
 
@@ -115,15 +119,14 @@ ProtobufCMessage *message_copy(const ProtobufCMessage *message);
 ProtobufCMessage *message_compact(const ProtobufCMessage *message);
 void message_compact_free(ProtobufCMessage *message);
 
-/* Does it, or a message inside it, have fields of a newer version? They are kept when it is packed
- * again, but JSON cannot show them. */
+/* Returns whether the message has fields or enum values of a newer version at any depth. They are
+ * kept when it is packed again, but JSON cannot express them. See unknown.h. */
 bool message_has_unknown(const ProtobufCMessage *message);
 
-/*
- * Take over the unknown fields of `from` into `to` (the same type), so that a change made through
- * JSON on an older node does not drop what a newer one wrote. Follows messages that are there once
- * on both sides; elements of lists have no identity to follow.
- */
-void message_keep_unknown(ProtobufCMessage *to, const ProtobufCMessage *from);
+/* Copies the unknown fields of `from` into `to`, an edited copy that has lost them. Adds an error
+ * for each list element whose fields cannot be kept because the edit changed or removed it.
+ * `faults` may be NULL if the message contains no other messages. */
+void message_keep_unknown(ProtobufCMessage *to, const ProtobufCMessage *from,
+                          struct faults *faults);
 
 #endif

@@ -5,6 +5,7 @@
 
 #include "node/base/mem.h"
 #include "node/base/public_key.h"
+#include "proto/unknown.h"
 
 #include <string.h>
 
@@ -66,10 +67,11 @@ static char **find_secret(const ProtobufCMessage *message)
 
 ProtobufCMessage *route_without_secrets(const ProtobufCMessage *message)
 {
-    if (find_secret(message) == NULL) {
+    if (find_secret(message) == NULL && !message_may_hide_secrets(message)) {
         return NULL;
     }
     ProtobufCMessage *copy = message_copy(message);
+    message_blank_unknown(copy);
     for (char **secret = find_secret(copy); secret != NULL; secret = find_secret(copy)) {
         mem_wipe(*secret, strlen(*secret));
         MEM_FREE(*secret);

@@ -121,4 +121,6 @@ uint32_t endpoint_weight(const Skein__EndpointSpec *spec);
 /* Milliseconds, or fallback when unset. */
 uint64_t duration_ms(const Skein__Duration *duration, uint64_t fallback);
 
+bool match_is_valid(const Skein__RequestMatch *match);
+
 #endif

@@ -472,6 +472,16 @@ static void check_match(struct faults *faults, const Skein__RequestMatch *match)
     faults_leave(faults, mark);
 }
 
+bool match_is_valid(const Skein__RequestMatch *match)
+{
+    struct faults faults;
+    faults_init(&faults);
+    check_match(&faults, match);
+    bool is_valid = !faults_any(&faults);
+    faults_deinit(&faults);
+    return is_valid;
+}
+
 static void check_respond(struct faults *faults, const Skein__RouteSpec *spec)
 {
     const char *why = "together with respond";

@@ -30,7 +30,7 @@ static void check_json(const struct kind *kind, const ProtobufCMessage *message)
         json_decref(trimmed);
         message_free(reread);
     }
-    message_keep_unknown(back, message);
+    message_keep_unknown(back, message, &faults);
     message_free(back);
     json_decref(value);
     faults_deinit(&faults);

@@ -2,7 +2,7 @@
 
 The release is built from git history, unless SKEIN_FIRST_RELEASE_BIN names a folder with its skeind.
 
-covers: proto/route_lockout.c
+covers: proto/lockout.c
 """
 
 import contextlib

@@ -368,10 +368,11 @@ static void fields_of_a_newer_version_survive(void **state)
     json_t *value = object_to_json(kind, &object->base);
     struct faults faults;
     faults_init(&faults);
+    assert_int_equal(json_object_del(value, "unknownFields"), 0);
     struct object_message *edited = object_from_json(value, kind, &kind, &faults);
     assert_non_null(edited);
     assert_false(message_has_unknown(&edited->base));
-    message_keep_unknown(&edited->base, &object->base);
+    message_keep_unknown(&edited->base, &object->base, &faults);
     assert_int_equal(object_pack(kind, &edited->base, &bytes, &len, NULL), RC_OK);
     assert_int_equal(len, sizeof newer);
     assert_memory_equal(bytes, newer, len);
