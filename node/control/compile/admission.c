@@ -100,6 +100,8 @@ void admission_decide(struct claim *claims, size_t count, bool shared)
             (!shared || claims[i].matcher != NULL) && !same_owner(first, &claims[i]);
         if (claims[i].is_foreign) {
             claims[i].loses_to = first;
+        } else if (claims[i].is_placeless) {
+            claims[i].loses_to = NULL;
         } else {
             take_place(&claims[i], holders);
         }

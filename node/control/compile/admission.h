@@ -22,7 +22,8 @@ struct claim {
     /* The route, if it needs a matcher. It could then take the requests of any other route, so only
      * the namespace of the oldest claim may have it, even on a shared host. */
     const Skein__RouteSpec *matcher;
-    bool shares_host; /* such claims count as one namespace */
+    bool is_placeless; /* its place is unknown, so it neither takes nor loses one */
+    bool shares_host;  /* such claims count as one namespace */
     /* BUILTIN_HTTP or BUILTIN_HTTPS if it does not apply there. */
     unsigned excluded;
     /* Set by admission_decide: */

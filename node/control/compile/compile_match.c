@@ -3,6 +3,10 @@
  */
 #include "node/control/compile/compile_match.h"
 
+#include "node/base/regex.h"
+#include "proto/validate.h"
+
+#include <stdio.h>
 #include <string.h>
 #include <strings.h>
 
@@ -86,6 +90,67 @@ struct proxy_match *compile_match(const Skein__RouteSpec *spec, struct compile_s
         .priority = spec->priority,
     };
     return match;
+}
+
+static bool compiles(const char *pattern, bool ignore_case)
+{
+    struct regex *regex = regex_new(pattern, ignore_case, NULL);
+    bool is_valid = regex != NULL;
+    regex_free(regex);
+    return is_valid;
+}
+
+static bool has_known_path(const Skein__RouteSpec *spec)
+{
+    char path[PATH_MAX_BYTES + 1];
+    if (protobuf_c_enum_descriptor_get_value(&skein__route_spec__path_type__descriptor,
+                                             (int)spec->path_type) == NULL) {
+        return false;
+    }
+    if (spec->path == NULL) {
+        return true;
+    }
+    if (compile_path_type(spec) == PATH_REGEX) {
+        return compiles(spec->path, false);
+    }
+    return path_canonical(spec->path, compile_path_type(spec) != PATH_PREFIX, path, NULL) == RC_OK;
+}
+
+enum match_extent route_refusal_extent(const Skein__RouteSpec *spec)
+{
+    char host[NAME_LONG_MAX_BYTES + 1];
+    if (!has_known_path(spec) ||
+        (spec->host != NULL && route_host_canonical(spec->host, host, NULL) != RC_OK)) {
+        return EXTENT_HOST;
+    }
+    bool is_known = spec->match == NULL ||
+                    (!message_has_unknown(&spec->match->base) && match_is_valid(spec->match));
+    return is_known ? EXTENT_EXACT : EXTENT_PATH;
+}
+
+void compile_widen_rule(const Skein__RouteSpec *spec, enum match_extent extent,
+                        struct proxy_rule *rule, struct compile_store *store)
+{
+    struct proxy_match *match = compile_make(store, 1, sizeof(*match));
+    match->priority = spec->priority;
+    match->outranks_conditions = true;
+    rule->match = match;
+    if (extent == EXTENT_HOST) {
+        rule->path = "/";
+        rule->path_type = PATH_PREFIX;
+        match->priority += match->priority < UINT32_MAX;
+    }
+}
+
+bool route_covering_wildcard(const char *host, char *out)
+{
+    char wildcard[NAME_LONG_MAX_BYTES + 2];
+    const char *parent = host != NULL ? strchr(host, '.') : NULL;
+    if (parent == NULL || strlen(parent) >= NAME_LONG_MAX_BYTES) {
+        return false;
+    }
+    (void)snprintf(wildcard, sizeof(wildcard), "*%s", parent);
+    return route_host_canonical(wildcard, out, NULL) == RC_OK;
 }
 
 /* An earlier difference decides; otherwise these two numbers do. */

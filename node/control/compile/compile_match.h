@@ -5,6 +5,7 @@
 #define SKEIN_NODE_CONTROL_COMPILE_COMPILE_MATCH_H
 
 #include "node/control/compile/compile_route.h"
+#include "proto/features.h"
 
 enum path_type compile_path_type(const Skein__RouteSpec *spec);
 
@@ -16,5 +17,15 @@ struct proxy_match *compile_match(const Skein__RouteSpec *spec, struct compile_s
 
 /* A total order in which routes with the same match and priority are equal. NULL has neither. */
 int route_compare_match(const Skein__RouteSpec *a, const Skein__RouteSpec *b);
+
+/* Which requests a refused route must take so that none of its own reaches another route. */
+enum match_extent route_refusal_extent(const Skein__RouteSpec *spec);
+
+/* Replaces the path and the match of a refused route's rule by those of the wider extent. */
+void compile_widen_rule(const Skein__RouteSpec *spec, enum match_extent extent,
+                        struct proxy_rule *rule, struct compile_store *store);
+
+/* For a host in unknown syntax, finds the wildcard that could receive its requests. */
+bool route_covering_wildcard(const char *host, char *out);
 
 #endif

@@ -232,9 +232,12 @@ struct proxy_rule_tls compile_rule_tls(const Skein__RouteTls *tls,
         [SKEIN__ROUTE_TLS__INSECURE__Allow] = PROXY_INSECURE_ALLOW,
         [SKEIN__ROUTE_TLS__INSECURE__Redirect] = PROXY_INSECURE_REDIRECT,
     };
-    if (tls == NULL || !tls->has_termination ||
-        (size_t)tls->termination >= ARRAY_LEN(terminations)) {
+    if (tls == NULL || !tls->has_termination) {
         return (struct proxy_rule_tls){0};
+    }
+    if ((size_t)tls->termination >= ARRAY_LEN(terminations)) {
+        /* The route is refused. Clients of both schemes get its 503. */
+        return (struct proxy_rule_tls){.termination = PROXY_EDGE, .insecure = PROXY_INSECURE_ALLOW};
     }
     struct proxy_rule_tls rule = {
         .termination = terminations[tls->termination],

@@ -7,13 +7,13 @@
 
 #include "node/base/check.h"
 #include "node/base/mem.h"
+#include "node/control/compile/compile_match.h"
 #include "node/control/routing/routing_egress.h"
 #include "node/control/routing/routing_grants.h"
 #include "node/control/routing/routing_probe_tls.h"
 #include "node/net/resolver.h"
-#include "proto/fault.h"
-#include "proto/offered.h"
 #include "proto/route_auth.h"
+#include "proto/unknown.h"
 #include "proto/validate.h"
 
 #include <stdio.h>
@@ -190,24 +190,56 @@ static void route_free(struct route *route)
 
 /* ---- changes ---- */
 
-/*
- * Rows come from peers of other versions too: what this one does not understand or does not do is
- * not served, rather than served without its policy. NULL, or the reason (mem_free).
- */
-char *routing_refusal(const struct object *object)
+static const char *shard_blocker(const struct routing *routing, uint64_t mask)
 {
-    struct faults faults;
-    faults_init(&faults);
-    object_validate(object->kind, &object->message->base, &faults);
-    object_check_offered(object->kind, &object->message->base, &faults);
-    struct err_info err = {0};
-    char *refusal = NULL;
-    if (faults_any(&faults)) {
-        (void)faults_err(&faults, RC_INVALID, &err); /* for its text */
-        refusal = mem_strdup(err.text);
+    const struct shards *shards = &routing->sharding.shards;
+    const char *blocker = NULL;
+    for (size_t i = 0; routing->unsupported.blocker_count != 0 && i < shards->count; i++) {
+        if (blocker == NULL && (mask == 0 || (mask >> i & 1) != 0)) {
+            blocker =
+                unsupported_blocker(&routing->unsupported, "Shard", shards->list[i]->id, false);
+        }
     }
-    faults_deinit(&faults);
-    return refusal;
+    return blocker;
+}
+
+bool route_may_be_selected(const struct routing *routing, uint64_t mask)
+{
+    return route_is_selected(routing, mask) || shard_blocker(routing, mask) != NULL;
+}
+
+static const char *find_blocker(const struct routing *routing, const struct object *route,
+                                uint64_t mask, bool terminates_tls)
+{
+    const struct unsupported *set = &routing->unsupported;
+    const char *blocker = unsupported_blocker(set, "Settings", "default", terminates_tls);
+    if (blocker == NULL) {
+        blocker =
+            unsupported_blocker(set, "Namespace", route->message->metadata->namespace_, false);
+    }
+    return blocker != NULL ? blocker : shard_blocker(routing, mask);
+}
+
+const char *route_refusal(const struct routing *routing, const struct route *route)
+{
+    if (route_extra(route)->refusal != NULL || routing->unsupported.blocker_count == 0) {
+        return route_extra(route)->refusal;
+    }
+    const struct route_table *table = route->host->table;
+    const Skein__RouteTls *tls = route_spec(route->object)->tls;
+    bool terminates = tls != NULL && tls->termination != SKEIN__ROUTE_TLS__TERMINATION__None &&
+                      tls->termination != SKEIN__ROUTE_TLS__TERMINATION__Passthrough;
+    const char *blocker = find_blocker(routing, route->object, route->mask, terminates);
+    return blocker == NULL && table != NULL
+               ? unsupported_blocker(&routing->unsupported, "Listener", table->name, false)
+               : blocker;
+}
+
+const char *tcp_route_refusal(const struct routing *routing, const struct tcp_route *route)
+{
+    return route->refusal != NULL || routing->unsupported.blocker_count == 0
+               ? route->refusal
+               : find_blocker(routing, route->object, route->mask, false);
 }
 
 static void route_leave_table(struct routing *routing, struct route *route)
@@ -251,9 +283,10 @@ static struct route *route_join_table(struct routing *routing, const struct obje
     size_t pool_count = target_count + services.count;
     struct route *route = mem_new(sizeof(*route) + pool_count * sizeof(struct pool *));
     route->object = object;
-    char *refusal = routing_refusal(object);
+    char *refusal = unsupported_refusal(object);
     if (refusal != NULL) {
         route_refuse(route, refusal);
+        route->extent = (uint8_t)route_refusal_extent(spec);
     }
     route->pool_count = (uint16_t)pool_count;
     route->target_count = (uint8_t)target_count;
@@ -277,7 +310,8 @@ static void route_add(struct routing *routing, const struct object *object)
 {
     const Skein__RouteSpec *spec = route_spec(object);
     char name[NAME_LONG_MAX_BYTES + 1];
-    if (spec == NULL || !route_host(routing, object, name)) {
+    if (spec == NULL ||
+        (!route_host(routing, object, name) && !route_covering_wildcard(spec->host, name))) {
         return; /* written by a node with other rules; routing_status says so */
     }
     const char *tables[ROUTE_LISTENERS_MAX];
@@ -324,6 +358,7 @@ static void endpoint_add(struct routing *routing, const struct object *object)
     (void)snprintf(id, sizeof(id), "%s/%s", object->message->metadata->namespace_, spec->backend);
     struct endpoint_node *node = mem_new(sizeof(*node));
     node->object = object;
+    node->is_unsupported = object_is_unsupported(&object->message->base);
     node->pool = pool_use(routing, id);
     node_address(node);
     DL_APPEND(node->pool->endpoints, node);
@@ -348,6 +383,7 @@ static bool endpoint_update(struct routing *routing, const struct object *now,
     }
     HASH_DEL(routing->endpoints, node); /* its key is a text of the object */
     node->object = now;
+    node->is_unsupported = object_is_unsupported(&now->message->base);
     HASH_ADD_KEYPTR(hh, routing->endpoints, now->id, strlen(now->id), node);
     mark_pool(routing, node->pool);
     return true;
@@ -374,7 +410,7 @@ static void backend_change(struct routing *routing, const struct object *now,
         struct pool *pool = pool_use(routing, now->id);
         pool->object = now;
         mem_free(pool->refusal);
-        pool->refusal = routing_refusal(now);
+        pool->refusal = unsupported_refusal(now);
         pool->target_stale = true;
     }
     if (before != NULL) {
@@ -392,6 +428,8 @@ static void backend_change(struct routing *routing, const struct object *now,
 void routing_change(struct routing *routing, const struct object *now, const struct object *before)
 {
     const struct kind *kind = now != NULL ? now->kind : before->kind;
+    routing->blockers_changed |=
+        unsupported_change(&routing->unsupported, now, before, routing->live == NULL);
     egress_change(routing, now, before);
     if (routing->live == NULL) {
         tls_watch_change(routing, now, before);
@@ -421,6 +459,11 @@ void routing_change(struct routing *routing, const struct object *now, const str
         routing->settings = now;
         routing->settings_marked = true;
     }
+}
+
+void routing_unsupported_metrics(const struct routing *routing, struct buf *out)
+{
+    unsupported_metrics(&routing->unsupported, out);
 }
 
 /* ---- end ---- */
@@ -455,6 +498,7 @@ void routing_free(struct routing *routing)
     resolver_free(routing->resolver);
     token_keys_deinit(&routing->tokens);
     wildcards_clear(routing);
+    unsupported_deinit(&routing->unsupported);
     mem_free(routing->settings_error);
     mem_free(routing->defaults_key);
     mem_free(routing->foreign_example);

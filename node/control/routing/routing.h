@@ -215,5 +215,6 @@ void routing_certs_metrics(const struct routing *routing, struct buf *out);
 
 /* Prometheus text of checks, verdicts and names, appended. */
 void routing_metrics(const struct routing *routing, struct buf *out);
+void routing_unsupported_metrics(const struct routing *routing, struct buf *out);
 
 #endif

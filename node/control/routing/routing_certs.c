@@ -9,6 +9,7 @@
 #include "node/control/compile/compile_tls.h"
 #include "node/control/routing/cert_expiry.h"
 #include "node/control/routing/routing_int.h"
+#include "proto/unknown.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -269,6 +270,10 @@ static void cert_read(struct routing *routing, struct cert *cert)
     const struct cert *parsed = NULL;
     if (routing->live != NULL) {
         HASH_FIND_STR(routing->live->certs.by_id, cert->id, parsed);
+    }
+    if (object_is_unsupported(&cert->object->message->base)) {
+        cert->fault = object_support_text(&cert->object->message->base);
+        return;
     }
     if (parsed != NULL && parsed->tls != NULL &&
         parsed->object->message->spec == cert->object->message->spec) {

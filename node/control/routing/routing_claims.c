@@ -27,7 +27,16 @@ static const char *domain_of(const struct object *shard)
 struct claim_ages routing_claim_ages(const struct routing *routing, const struct object *object)
 {
     struct claim_ages ages = claims_of(object);
-    if (object->kind->descriptor != &skein__route__descriptor || route_spec(object)->host != NULL) {
+    if (object->kind->descriptor != &skein__route__descriptor) {
+        return ages;
+    }
+    char host[NAME_LONG_MAX_BYTES + 1];
+    if (route_spec(object)->host != NULL) {
+        /* A host in unknown syntax only borrows a wildcard, and must not take it from others. */
+        bool is_known = routing_host_of(routing, object, host);
+        for (size_t type = 0; !is_known && type < CLAIM_SUBJECTS; type++) {
+            ages.hlc[type] = UINT64_MAX;
+        }
         return ages;
     }
     const struct shards *shards = &routing->sharding.shards;

@@ -18,6 +18,7 @@
 #include "node/control/routing/routing_grants.h"
 #include "node/control/routing/routing_rules.h"
 #include "node/control/routing/routing_tls.h"
+#include "proto/unknown.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -171,6 +172,20 @@ static void explain_foreign(struct routing *routing, const struct host *host,
     }
 }
 
+/* A route with unknown parts may match other requests than its known fields say. */
+static void widen_claim(const struct routing *routing, const struct route *route,
+                        struct claim *claim)
+{
+    const Skein__RouteSpec *spec = route_spec(route->object);
+    if (route->extent != EXTENT_EXACT) {
+        claim->is_placeless = true;
+        claim->matcher = spec;
+    } else if (!routing->hosts_shared && !spec->share_host &&
+               object_support(&route->object->message->base) == SUPPORT_UNKNOWN) {
+        claim->path_hlc = 0; /* an unknown field may be all that tells it from an older route */
+    }
+}
+
 /* Returns how many claims there are: routes that no shard selects have none. */
 static size_t host_admit(struct routing *routing, struct host *host, struct claim *claims)
 {
@@ -181,7 +196,8 @@ static size_t host_admit(struct routing *routing, struct host *host, struct clai
     DL_FOREACH (host->routes, route) {
         forget_loss(route->extra);
         unsigned protocols = route_protocols(route);
-        if (protocols == 0 || !route_is_selected(routing, route->mask)) {
+        route->refused = route_refusal(routing, route) != NULL;
+        if (protocols == 0 || !route_may_be_selected(routing, route->mask)) {
             route->admitted = false;
             continue;
         }
@@ -216,6 +232,9 @@ static size_t host_admit(struct routing *routing, struct host *host, struct clai
             .shares_host = spec->share_host,
             .excluded = BUILTIN_BOTH & ~protocols,
         };
+        if (route_extra(route)->refusal != NULL) {
+            widen_claim(routing, route, &claims[count - 1]);
+        }
     }
     admission_decide(claims, count, routing->hosts_shared);
     for (size_t i = 0; i < count; i++) {
@@ -281,15 +300,9 @@ static void compile_rule(const struct routing *routing, const struct route *rout
     }
     ret_rule->tls.redirect_port = route_https_port(routing, route);
     ret_rule->tls.misdirected = route->tls_lost;
-}
-
-/* A passthrough rule takes the whole host from TLS clients: not while it is refused. */
-static bool is_served(const struct route *route)
-{
-    const Skein__RouteTls *tls = route_spec(route->object)->tls;
-    bool passed = tls != NULL && tls->has_termination &&
-                  tls->termination == SKEIN__ROUTE_TLS__TERMINATION__Passthrough;
-    return route->admitted && !(passed && route->refused);
+    if (route->extent != EXTENT_EXACT) {
+        compile_widen_rule(spec, route->extent, ret_rule, store);
+    }
 }
 
 const struct proxy_rule *routing_host_rules(const struct routing *routing, const struct host *host,
@@ -300,7 +313,7 @@ const struct proxy_rule *routing_host_rules(const struct routing *routing, const
     const struct route *decider = host_is_elsewhere(host) ? host_tls_decider(host) : NULL;
     *ret_count = 0;
     for (const struct route *route = host->routes; route != NULL; route = route->next) {
-        if (is_served(route) && (route->excluded & protocol) == 0) {
+        if (route->admitted && (route->excluded & protocol) == 0) {
             struct proxy_rule *rule = &rules[(*ret_count)++];
             struct proxy_target *targets = compile_make(store, route->pool_count, sizeof(*targets));
             compile_rule(routing, route, rule, targets, store);
@@ -363,7 +376,7 @@ static int host_activate(struct routing *routing, struct host *host, struct err_
     size_t target_count = 0;
     for (size_t i = 0; i < claim_count; i++) {
         const struct route *route = claims[i].owner;
-        if (is_served(route)) {
+        if (route->admitted) {
             claims[count++] = claims[i];
             target_count += route->pool_count;
         }
@@ -564,8 +577,23 @@ static void flush_ownership(struct routing *routing)
     }
 }
 
+static void flush_blockers(struct routing *routing)
+{
+    if (!routing->blockers_changed) {
+        return;
+    }
+    routing->blockers_changed = false;
+    for (struct host *host = routing->hosts; host != NULL; host = host->hh.next) {
+        mark_host(routing, host);
+    }
+    for (struct tcp_claims *port = routing->tcp.claims; port != NULL; port = port->hh.next) {
+        tcp_claims_mark(routing, port);
+    }
+}
+
 void routing_flush(struct routing *routing)
 {
+    flush_blockers(routing);
     certs_follow_clock(routing);
     grants_flush(routing);
     flush_ownership(routing); /* also before there is a proxy: who lost a host is told then */

@@ -12,6 +12,7 @@
 #include "node/control/routing/routing_int.h"
 #include "node/control/routing/routing_probe_tls.h"
 #include "node/net/resolver.h"
+#include "proto/unknown.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -104,7 +105,7 @@ static bool compile_cidrs(char *const *texts, size_t count, struct cidr_set **re
 }
 
 static void policy_set(struct egress *egress, const char *namespace_,
-                       const Skein__EndpointPolicy *spec)
+                       const Skein__EndpointPolicy *spec, bool is_unsupported)
 {
     struct egress_policy *policy = policy_find(egress, namespace_);
     if (policy != NULL) {
@@ -116,7 +117,8 @@ static void policy_set(struct egress *egress, const char *namespace_,
         policy = mem_new(sizeof(*policy));
         policy->namespace_ = mem_strdup(namespace_);
         policy->listeners = spec->cluster_listeners;
-        policy->is_invalid = !compile_cidrs(spec->allow, spec->n_allow, &policy->allow) ||
+        policy->is_invalid = (is_unsupported && message_has_unknown(&spec->base)) ||
+                             !compile_cidrs(spec->allow, spec->n_allow, &policy->allow) ||
                              !compile_cidrs(spec->deny, spec->n_deny, &policy->deny);
         HASH_ADD_KEYPTR(hh, egress->policies, policy->namespace_, strlen(namespace_), policy);
         egress->all_stale = true;
@@ -156,10 +158,12 @@ void egress_change(struct routing *routing, const struct object *now, const stru
     const void *spec = now != NULL ? now->message->spec : NULL;
     if (object->kind->descriptor == &skein__settings__descriptor) {
         const Skein__SettingsSpec *settings = spec;
-        policy_set(egress_of(routing), "", spec != NULL ? settings->endpoint_policy : NULL);
+        policy_set(egress_of(routing), "", spec != NULL ? settings->endpoint_policy : NULL,
+                   object_is_unsupported(&object->message->base));
     } else if (object->kind->descriptor == &skein__namespace__descriptor) {
         const Skein__NamespaceSpec *space = spec;
-        policy_set(egress_of(routing), object->id, spec != NULL ? space->endpoint_policy : NULL);
+        policy_set(egress_of(routing), object->id, spec != NULL ? space->endpoint_policy : NULL,
+                   object_is_unsupported(&object->message->base));
     } else if (object->kind->descriptor == &skein__virtual_address__descriptor) {
         virtual_change(egress_of(routing), now, before);
     }

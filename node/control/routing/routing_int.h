@@ -15,6 +15,7 @@
 #include "node/base/log.h"
 #include "node/control/compile/host_policy.h"
 #include "node/control/compile/token.h"
+#include "node/control/compile/unsupported.h"
 #include "node/control/routing/routing.h"
 #include "node/control/routing/routing_certs.h"
 #include "node/control/routing/routing_listeners.h"
@@ -33,6 +34,7 @@ struct endpoint_node {
     uint16_t port;                /* of a name */
     struct resolver_watch *watch; /* of a name that is in use */
     bool name_failing;            /* its last look-up failed, and the log says so */
+    bool is_unsupported;          /* it has restrictions of a newer version */
     bool has_tokens;              /* those of addr are known */
     uint8_t token[PROXY_TOKEN_BYTES];
     uint8_t old_token[PROXY_TOKEN_BYTES];
@@ -109,7 +111,8 @@ struct route {
     struct route *prev, *next; /* in host->routes */
     UT_hash_handle hh;         /* by object id */
     bool admitted;
-    bool refused;     /* this version cannot carry it out */
+    bool refused;     /* this version cannot carry out the route or an object that it depends on */
+    uint8_t extent;   /* enum match_extent; EXTENT_EXACT unless it is refused */
     bool is_foreign;  /* the host belongs to another namespace, and the log says so */
     bool active;      /* its pools count it as compiled here; while there are Shards */
     bool tls_lost;    /* its policy is not the host's */
@@ -121,7 +124,7 @@ struct route {
 
 /* Of a route that is not served as it is written, or that has TLS of its own. */
 struct route_extra {
-    char *refusal;     /* why it is refused; NULL: it is not */
+    char *refusal;     /* why the route itself is refused, or NULL; see route_refusal */
     char *claimed_by;  /* id of the route that has the claim, or NULL */
     char *kind_text;   /* how it lost the host, when not by its path; NULL: it did not */
     char *heir;        /* id of another namespace's route that gets the host after this one */
@@ -171,7 +174,9 @@ struct routing {
     struct host *marked_hosts;
     struct pool *marked_pools;
     const struct object *settings;
-    bool grants_changed; /* routing_grants.c */
+    struct unsupported unsupported;
+    bool blockers_changed; /* an unsupported object may have opened or closed any route */
+    bool grants_changed;   /* routing_grants.c */
     bool settings_marked;
     bool hosts_shared;  /* routes of several namespaces may have paths of one host */
     bool wildcards_own; /* Settings.admission.wildcardOwnsSubdomains */
@@ -231,8 +236,11 @@ void pools_use(struct routing *routing, const struct object *object, Skein__Targ
                struct pool **ret_pools, size_t count);
 void pools_release(struct routing *routing, struct pool *const *pools, size_t count);
 
-/* Why this version does not carry the object out; NULL: it does. To be freed with mem_free. */
-char *routing_refusal(const struct object *object);
+/* Why a route is refused, for itself or for an object that it depends on. NULL: it is not. */
+const char *route_refusal(const struct routing *routing, const struct route *route);
+const char *tcp_route_refusal(const struct routing *routing, const struct tcp_route *route);
+/* A route that no Shard selects keeps its claims while an unsupported Shard may select it. */
+bool route_may_be_selected(const struct routing *routing, uint64_t mask);
 void mark_host(struct routing *routing, struct host *host);
 
 /* To read; all zero when there is nothing. */

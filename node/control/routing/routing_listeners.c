@@ -127,7 +127,7 @@ void tables_change(struct routing *routing, const struct object *now, const stru
     release_certs(routing, table);
     mem_free(table->refusal);
     table->object = now;
-    table->refusal = now != NULL ? routing_refusal(now) : NULL;
+    table->refusal = now != NULL ? unsupported_port_refusal(now) : NULL;
     use_certs(routing, table);
     table->changed = routing->tables.marked = true;
 }

@@ -59,7 +59,8 @@ void node_forget(struct endpoint_node *node)
 bool node_offers(const struct endpoint_node *node, struct proxy_endpoint *ret_endpoint)
 {
     const Skein__EndpointSpec *spec = endpoint_spec(node->object);
-    if (spec->has_state && spec->state == SKEIN__ENDPOINT_SPEC__STATE__Disabled) {
+    if (node->is_unsupported ||
+        (spec->has_state && spec->state == SKEIN__ENDPOINT_SPEC__STATE__Disabled)) {
         return false;
     }
     *ret_endpoint = (struct proxy_endpoint){

@@ -78,7 +78,7 @@ static void tcp_route_add(struct routing *routing, const struct object *object)
     size_t pool_count = MIN(spec->n_to, (size_t)PROXY_TARGETS_MAX);
     struct tcp_route *route = mem_new(sizeof(*route) + pool_count * sizeof(struct pool *));
     route->object = object;
-    route->refusal = routing_refusal(object);
+    route->refusal = unsupported_refusal(object);
     route->pool_count = pool_count;
     pools_use(routing, object, spec->to, route->pools, pool_count);
     route->claims = claims_use(routing, spec->port);
@@ -111,7 +111,7 @@ static struct tcp_route *admit(const struct routing *routing, struct tcp_claims 
     size_t count = 0;
     const struct route_table *listener = table_on_port(routing, claims->port);
     DL_FOREACH (claims->routes, route) {
-        if (!route_is_selected(routing, route->mask)) {
+        if (!route_may_be_selected(routing, route->mask)) {
             route->admitted = false;
             MEM_FREE(route->claimed_by);
             continue;
@@ -223,7 +223,7 @@ static void claims_compile(struct routing *routing, struct tcp_claims *claims)
         claims->open = routing->live != NULL && route != NULL; /* a preview assumes that it opens */
         return;
     }
-    bool opens = route != NULL && route->refusal == NULL;
+    bool opens = route != NULL && tcp_route_refusal(routing, route) == NULL;
     bool elsewhere = port_is_elsewhere(claims);
     struct err_info err = {0};
     int rc = RC_OK;
@@ -314,7 +314,7 @@ bool routing_tcp_view(const struct routing *routing, const char *id,
     *ret_view = (struct routing_tcp_view){
         .admitted = route->admitted,
         .claimed_by = route->claimed_by,
-        .refusal = route->refusal,
+        .refusal = tcp_route_refusal(routing, route),
         .trouble = route->admitted ? route->claims->trouble : NULL,
         .open = route->admitted && route->claims->open,
         .target_count = route->pool_count,

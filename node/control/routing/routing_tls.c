@@ -118,13 +118,14 @@ static bool is_older(const struct route *left, const struct route *right, bool c
     return a != b ? a < b : strcmp(left->object->id, right->object->id) < 0;
 }
 
-/* The oldest admitted and sound route that `is` holds for. */
+/* The oldest admitted route that `is` holds for. A refused route counts, because the other routes
+ * of its host rely on its certificate and its mTLS settings. */
 static struct route *oldest(const struct host *host, bool (*is)(const struct route *route))
 {
     struct route *found = NULL;
     struct route *route;
     for (route = host->routes; route != NULL; route = route->next) {
-        if (route->admitted && !route->refused && is(route) &&
+        if (route->admitted && is(route) &&
             (found == NULL || is_older(route, found, is == names_certificate))) {
             found = route;
         }

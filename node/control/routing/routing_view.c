@@ -31,7 +31,7 @@ bool routing_route_view(const struct routing *routing, const char *id,
         .denial = host_policy_denial(settings_spec_of(routing), route->host->name),
         .kind_text = extra->kind_text,
         .heir = extra->heir,
-        .refusal = extra->refusal,
+        .refusal = route_refusal(routing, route),
         .target_count = route->target_count,
         .warning = extra->tls_warning,
     };

@@ -316,6 +316,12 @@ static int explain_port(struct explanation *explanation, struct question *questi
     enum way way = put_owners(explanation, &view);
     put_way(explanation, way);
     const Skein__TcpRouteSpec *spec = (const Skein__TcpRouteSpec *)route->object->message->spec;
+    const char *refusal = tcp_route_refusal(explanation->routing, route);
+    if (refusal != NULL) {
+        explain_step(explanation, "this version cannot activate the route: %s", refusal);
+        explain_result(explanation, 0, "the port is not open: this node cannot activate the route");
+        return RC_OK;
+    }
     int rc = dry_run_port(explanation, question, route->object, err);
     size_t ready =
         explain_backends(explanation, route->object, spec->to, route->pools, route->pool_count);

@@ -23,7 +23,8 @@ static void put_text(json_t *json, const char *name, const char *text)
 static const char *state_of(const struct endpoint_node *node, bool ready)
 {
     const Skein__EndpointSpec *spec = endpoint_spec(node->object);
-    if (spec->has_state && spec->state == SKEIN__ENDPOINT_SPEC__STATE__Disabled) {
+    if (node->is_unsupported ||
+        (spec->has_state && spec->state == SKEIN__ENDPOINT_SPEC__STATE__Disabled)) {
         return "Disabled";
     }
     if (spec->has_state && spec->state == SKEIN__ENDPOINT_SPEC__STATE__Drain) {
@@ -75,7 +76,9 @@ static bool put_endpoint(json_t *list, const struct routing *routing,
                 json, "addresses",
                 resolved_addresses(routing, node->object->id, view.address_count));
         }
-        if (view.health.message[0] != '\0') {
+        if (node->is_unsupported) {
+            put_text(json, "message", unsupported_note(&routing->unsupported, node->object));
+        } else if (view.health.message[0] != '\0') {
             put_text(json, "message", view.health.message);
         }
         (void)json_array_append_new(list, json);
@@ -195,7 +198,7 @@ void explain_outcome(struct explanation *explanation, const struct question *que
     }
     if (route->refused) {
         explain_step(explanation, "this version cannot activate the route: %s",
-                     route_extra(route)->refusal);
+                     route_refusal(explanation->routing, route));
         explain_result(explanation, 503, "503: this node cannot activate the route");
         return;
     }

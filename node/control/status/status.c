@@ -8,10 +8,12 @@
 #include "node/control/compile/host_policy.h"
 #include "node/control/routing/cert_expiry.h"
 #include "node/control/routing/routing_egress.h"
+#include "node/control/routing/routing_int.h"
 #include "node/control/routing/routing_probe_tls.h"
 #include "node/control/status/status_listener.h"
 #include "node/control/status/status_place.h"
 #include "proto/path_warning.h"
+#include "proto/unknown.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -45,10 +47,9 @@ static Skein__RouteStatus *route_status(const struct routing *routing, const str
     skein__route_status__init(status);
     status->has_admitted = true;
     status->has_reason = true;
-    const Skein__RouteSpec *route_spec = (const Skein__RouteSpec *)object->message->spec;
     struct routing_route_view view;
     if (!routing_route_view(routing, object->id, &view)) {
-        bool hostless = route_spec->host == NULL;
+        bool hostless = route_spec(object)->host == NULL;
         status->reason =
             hostless ? SKEIN__ROUTE_STATUS__REASON__NoHost : SKEIN__ROUTE_STATUS__REASON__Invalid;
         status->message = mem_strdup(
@@ -504,6 +505,19 @@ static Skein__SettingsStatus *settings_status(const struct routing *routing)
     return status;
 }
 
+/* The statuses of these kinds already give the reason for a refusal. */
+static void warn_of_unsupported(const struct routing *routing, const struct object *object)
+{
+    const ProtobufCMessageDescriptor *type = object->kind->descriptor;
+    const char *note = unsupported_note(&routing->unsupported, object);
+    bool has_reason = type == &skein__route__descriptor || type == &skein__tcp_route__descriptor ||
+                      type == &skein__backend__descriptor ||
+                      type == &skein__certificate__descriptor;
+    if (note != NULL && !(has_reason && object_is_unsupported(&object->message->base))) {
+        status_warn(object, mem_strdup(note));
+    }
+}
+
 void status_fill(const struct routing *routing, const struct gossip *core,
                  const struct object *object)
 {
@@ -542,6 +556,7 @@ void status_fill(const struct routing *routing, const struct gossip *core,
     } else if (descriptor == &skein__token__descriptor) {
         message->status = (ProtobufCMessage *)token_status(object);
     }
+    warn_of_unsupported(routing, object);
     status_warn(object, probe_tls_warning(routing, object));
     egress_warnings(routing, object, status_warn);
 }

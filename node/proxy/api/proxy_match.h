@@ -35,7 +35,8 @@ struct proxy_match {
     const struct proxy_condition *conditions;
     size_t condition_count;
     uint32_t priority;
-    uint64_t claim_hlc; /* the oldest claim wins a tie */
+    bool outranks_conditions; /* it wins against any methods and conditions on the same path */
+    uint64_t claim_hlc;       /* the oldest claim wins a tie */
 };
 
 #endif

@@ -28,9 +28,9 @@ uint64_t matchers_rank(const struct rule *rule, const struct proxy_match *match)
     uint64_t rank = then_by(match->priority, path_class, CLASS_BITS);
     rank = then_by(rank, rule->path_len, LENGTH_BITS);
     rank = then_by(rank, rule->path_type == PATH_PREFIX, 1);
-    rank = then_by(rank, match->methods.count != 0, 1);
+    rank = then_by(rank, match->methods.count != 0 || match->outranks_conditions, 1);
     for (size_t i = 0; i < PROXY_SOURCES; i++) {
-        rank = then_by(rank, counts[i], COUNT_BITS);
+        rank = then_by(rank, match->outranks_conditions ? UINT64_MAX : counts[i], COUNT_BITS);
     }
     return rank;
 }
