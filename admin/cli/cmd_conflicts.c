@@ -27,17 +27,24 @@ static void add_version(struct table *table, const json_t *version)
 
 static void print_list(struct cli *cli, const json_t *answer)
 {
-    static const char *const titles[] = {"ID", "OBJECT", "LOST", "AT", "WON", "AT", "STANDS"};
+    static const char *const titles[] = {"ID",  "OBJECT", "LOST",   "AT",
+                                         "WON", "AT",     "STANDS", "LOST ENDPOINTS"};
     if (json_array_size(json_object_get(answer, "items")) == 0) {
         fputs("no conflicts\n", cli->err);
         return;
     }
+    const json_t *items = json_object_get(answer, "items");
+    bool has_lists = false;
+    for (size_t i = 0; i < json_array_size(items); i++) {
+        has_lists |=
+            *text_of(json_object_get(json_array_get(items, i), "lost"), "endpoints") != '\0';
+    }
+    size_t columns = ARRAY_LEN(titles) - (has_lists ? 0 : 1);
     struct table table;
-    table_init(&table, ARRAY_LEN(titles));
-    for (size_t i = 0; i < ARRAY_LEN(titles); i++) {
+    table_init(&table, columns);
+    for (size_t i = 0; i < columns; i++) {
         table_add(&table, titles[i]);
     }
-    const json_t *items = json_object_get(answer, "items");
     size_t i;
     json_t *item;
     json_array_foreach(items, i, item)
@@ -50,6 +57,9 @@ static void print_list(struct cli *cli, const json_t *answer)
         add_version(&table, json_object_get(item, "lost"));
         add_version(&table, json_object_get(item, "won"));
         table_add(&table, json_is_true(json_object_get(item, "stands")) ? "yes" : "no");
+        if (has_lists) {
+            table_add(&table, text_of(json_object_get(item, "lost"), "endpoints"));
+        }
         mem_free(object);
     }
     cli_print_table(cli, &table);

@@ -31,6 +31,7 @@ static int post(struct cli *cli, const char *what, const char *said)
     } else if (answer != NULL) {
         cli_print(cli, answer, cli->args.output);
     }
+    code = code != CLI_OK ? code : cli_check_wait(cli, answer);
     json_decref(answer);
     buf_deinit(&path);
     return code;

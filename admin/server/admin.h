@@ -26,9 +26,10 @@ struct admin;
  */
 enum admin_ack {
     ADMIN_ACK_1 = 0, /* this one */
-    ADMIN_ACK_ALL,   /* every one that runs: a suspect counts until it is declared dead */
+    ADMIN_ACK_ALL,   /* both ADMIN_ACK_RUNNING and ADMIN_ACK_MAJORITY */
     ADMIN_ACK_2,
     ADMIN_ACK_MAJORITY, /* more than half of the members, those that are dead included */
+    ADMIN_ACK_RUNNING,  /* every one that runs: a suspect counts until it is declared dead */
 };
 
 /*
@@ -90,7 +91,8 @@ struct admin_version {
 struct admin_conflict {
     const char *id;
     const struct kind *kind;
-    const char *object; /* its id */
+    const char *object;    /* its id */
+    const char *endpoints; /* summary of the list that lost with a Backend; may be NULL */
     struct admin_version lost;
     struct admin_version won;
     bool stands; /* nobody has written the object since */
@@ -135,6 +137,9 @@ struct admin_ops {
      */
     int (*commit)(void *ctx, const struct admin_change *changes, size_t count, enum admin_ack ack,
                   admin_done done, void *arg, struct err_info *err);
+
+    /* Asks the members what they have. done is called later, within about a second. May be NULL. */
+    void (*compare)(void *ctx, enum admin_ack ack, admin_compared done, void *arg);
 
     /* What is wrong with a complete message that texts do not tell: certificates, keys, words of
      * TLS. Adds to faults. False: that takes long and is under way; plan again when settled calls
@@ -198,11 +203,8 @@ struct admin_ops {
     void (*conflicts)(void *ctx, bool (*visit)(void *arg, const struct admin_conflict *conflict),
                       void *arg);
 
-    /* What lost in the conflict with this id: *ret_message (message_free) is NULL for a deletion.
-     * RC_NOT_FOUND; RC_CORRUPT, RC_AUTH: it cannot be read here; err says why. */
-    int (*conflict_lost)(void *ctx, const char *id, const struct kind **ret_kind,
-                         char ret_object[OBJECT_ID_MAX + 1], struct object_message **ret_message,
-                         struct err_info *err);
+    /* What lost in this conflict. RC_NOT_FOUND; other errors: it cannot be read here. */
+    int (*conflict_lost)(void *ctx, const char *id, struct admin_lost *lost, struct err_info *err);
 
     /* Keys of the cluster as the API shows them; nothing secret. A new reference. */
     json_t *(*keys)(void *ctx);

@@ -8,6 +8,13 @@
 
 #include <jansson.h>
 
+/* In a commit, all changes with ADMIN_WRITE come before the others. */
+enum admin_role {
+    ADMIN_WRITE = 0,
+    ADMIN_REPEAT, /* writes the stored version again, or its absence; has no message */
+    ADMIN_LIST,   /* marks a Backend whose whole list of endpoints the write states */
+};
+
 /* One object to write or delete, as planned. */
 struct admin_change {
     const struct kind *kind;
@@ -15,7 +22,24 @@ struct admin_change {
     const ProtobufCMessage *message; /* NULL deletes; status and server-set metadata are ignored */
     const char *user;                /* for the history; NULL: the change is not recorded */
     size_t position;                 /* in the write; set only in sorted copies */
+    enum admin_role role;
 };
+
+/* The version that lost a conflict. For a deletion, message and version are both NULL. */
+struct admin_lost {
+    const struct kind *kind;
+    char id[OBJECT_ID_MAX + 1];
+    struct object_message *message; /* message_free */
+    json_t *version; /* for a Backend with its endpoints, as in admin_ops.history; json_decref */
+};
+
+/* How this node's configuration compared with that of the other members, after it was asked. */
+struct admin_comparison {
+    bool is_equal;      /* on every member, and these are enough for the `ack` */
+    bool is_up_to_date; /* enough members for the `ack` responded and are not ahead */
+};
+
+typedef void (*admin_compared)(void *arg, struct admin_comparison result);
 
 struct admin_subject {
     const struct kind *kind;

@@ -501,6 +501,7 @@ schemas:
       node: {type: string}
       time: {type: string, format: date-time}
       action: {type: string, enum: [edited, deleted]}
+      endpoints: {type: string, description: The first addresses of a list that lost with its Backend.}
   Quarantine:
     description: waiting counts the deletions that await confirmation on this node.
     type: object

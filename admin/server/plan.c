@@ -52,6 +52,24 @@ static void add_change(struct plan *plan, const struct kind *kind, const char *i
         (struct admin_change){.kind = kind, .id = id, .message = message};
 }
 
+/* The id belongs to a request. */
+static void add_extra(struct plan *plan, const struct kind *kind, const char *id,
+                      enum admin_role role)
+{
+    if ((plan->extra_count & (plan->extra_count - 1)) == 0) {
+        plan->extra = mem_grow(plan->extra, plan->extra_count * 2 + 1, sizeof(*plan->extra));
+    }
+    plan->extra[plan->extra_count++] = (struct admin_change){.kind = kind, .id = id, .role = role};
+}
+
+static void add_unchanged(struct plan *plan, const struct kind *kind, const char *id)
+{
+    plan->unchanged_count++;
+    if (plan->repeats) {
+        add_extra(plan, kind, id, ADMIN_REPEAT);
+    }
+}
+
 static void add_deletion(struct plan *plan, const struct kind *kind, const char *id)
 {
     char *copy = mem_strdup(id); /* id may be the object's own */
@@ -129,6 +147,8 @@ static void plan_endpoint(struct planner *planner, const struct plan_request *ba
         changed->spec = (void *)message_copy(&want->message->spec->base);
         add_change(planner->plan, kind, want->id, changed);
         plan_own(planner->plan, NULL, &changed->base);
+    } else if (want != NULL && named == NULL) {
+        add_unchanged(planner->plan, kind, want->id);
     }
     result->endpoints[action]++;
     if (shown != NULL && after != NULL && after->spec != NULL) {
@@ -136,8 +156,8 @@ static void plan_endpoint(struct planner *planner, const struct plan_request *ba
     }
 }
 
-/* Peers receive a large write in batches and in order. With the deletions last, a Backend whose
- * endpoints are all replaced is never empty there. */
+/* Version 0.2 applies a large write in batches and in order. With the deletions last, a Backend
+ * whose endpoints are all replaced is never empty there. */
 static void move_deletions_last(struct plan *plan, size_t first)
 {
     for (size_t i = first; i < plan->change_count; i++) {
@@ -334,6 +354,8 @@ static void plan_put(struct planner *planner, const struct plan_request *request
         result->action = present == NULL ? PLAN_CREATED : PLAN_CONFIGURED;
         check_message(planner, request, message);
         add_change(planner->plan, request->kind, request->id, message);
+    } else {
+        add_unchanged(planner->plan, request->kind, request->id);
     }
     if (kind_is_backend(request->kind)) {
         json_t *shown = planner->plan->with_diff ? json_array() : NULL;
@@ -343,6 +365,10 @@ static void plan_put(struct planner *planner, const struct plan_request *request
                        result->endpoints[PLAN_DELETED] > 0;
         if (result->action == PLAN_UNCHANGED && changed) {
             result->action = PLAN_CONFIGURED;
+        }
+        if (request->sets_endpoints &&
+            (result->action != PLAN_UNCHANGED || planner->plan->repeats)) {
+            add_extra(planner->plan, request->kind, request->id, ADMIN_LIST);
         }
         if (shown != NULL) {
             json_t *before = present != NULL ? show_bare(planner->view, present) : NULL;
@@ -458,8 +484,13 @@ static int plan_delete(struct planner *planner, const struct plan_request *reque
                        struct plan_result *result, struct err_info *err)
 {
     const struct object *present = view_find(planner->view, request->kind, request->id);
-    if (present == NULL && (planner->requests->deletes || planner->requests->pruned > 0)) {
-        return RC_OK; /* unchanged */
+    if (kind_is_backend(request->kind) && (present != NULL || planner->plan->repeats)) {
+        add_extra(planner->plan, request->kind, request->id, ADMIN_LIST);
+    }
+    if (present == NULL && (planner->requests->deletes || planner->requests->pruned > 0 ||
+                            planner->plan->allows_absent)) {
+        add_unchanged(planner->plan, request->kind, request->id);
+        return RC_OK;
     }
     if (present == NULL) {
         return err_set(err, RC_NOT_FOUND, "there is no %s \"%s\"", request->kind->name,
@@ -537,6 +568,12 @@ int plan_make(const struct view *view, const struct plan_requests *requests, str
     if (plan->waits) {
         return RC_BUSY;
     }
+    plan->commit_count = plan->change_count + plan->extra_count;
+    if (plan->extra_count > 0) {
+        plan->changes = mem_grow(plan->changes, plan->commit_count, sizeof(*plan->changes));
+        memcpy(plan->changes + plan->change_count, plan->extra,
+               plan->extra_count * sizeof(*plan->extra));
+    }
     return problem->total == 0 ? RC_OK : err_set(err, RC_INVALID, "parts of the document disagree");
 }
 
@@ -553,6 +590,7 @@ void plan_deinit(struct plan *plan)
     json_decref(plan->gone);
     MEM_FREE(plan->owned);
     MEM_FREE(plan->changes);
+    MEM_FREE(plan->extra);
     MEM_FREE(plan->results);
     *plan = (struct plan){0};
 }

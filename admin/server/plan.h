@@ -4,7 +4,7 @@
  *
  * Rules that are made here:
  *   - status and server-set metadata of a document are ignored, so that what was shown can be sent;
- *   - an object that would not change is not written;
+ *   - an object that would not change is not written, unless plan.repeats is set;
  *   - one document asks for one object; the same object twice is a fault;
  *   - a Backend with spec.endpoints (even empty) gets exactly those Endpoint objects, plus what the
  *     same request names as Endpoint objects; without the key its endpoints stay. An Endpoint that
@@ -90,13 +90,19 @@ struct plan {
     bool with_diff;  /* fill results[].diff */
     uint64_t end_ns; /* of time_mono_ns: when plan_make lets others have the loop; 0: never */
     Skein__Metadata__WrittenBy writer;
+    bool allows_absent; /* a deletion of what is not there is unchanged, and no error */
+    bool repeats;       /* unchanged objects get an ADMIN_REPEAT */
 
     struct admin_change *changes;
-    size_t change_count;
+    size_t change_count;         /* with ADMIN_WRITE */
+    size_t commit_count;         /* including those with other roles, which follow in `changes` */
+    size_t unchanged_count;      /* objects, and endpoints of lists */
     struct plan_result *results; /* one per request, in their order */
     size_t result_count;
 
     /* private */
+    struct admin_change *extra; /* other roles, until the plan is complete */
+    size_t extra_count;
     bool waits;   /* for checks that take long */
     json_t *gone; /* id of a Backend: how many targets that led to it are deleted */
     /* What was made here and the changes point to; one of the two is set. */

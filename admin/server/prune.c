@@ -154,6 +154,7 @@ int apply_before_plan(struct write *write, struct problem *problem, struct err_i
     if (rc != RC_OK) {
         return rc;
     }
+    write->prunes = prunes;
     if (prunes && write->requests.deletes) {
         return err_set(err, RC_INVALID, "prune and delete cannot be combined");
     }

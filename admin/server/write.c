@@ -4,6 +4,7 @@
 #include "admin/server/write.h"
 
 #include "admin/server/provenance.h"
+#include "admin/server/unchanged.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
 #include "node/tls/crypto.h"
@@ -124,6 +125,11 @@ int write_ack(const struct query *query, enum admin_ack *ret_ack, struct err_inf
                                   "ack: \"%.40s\" is unknown; accepted: 1, 2, majority, all", text);
 }
 
+bool write_must_win(const struct write *write)
+{
+    return !write->dry_run && (write->ack != ADMIN_ACK_1 || write->repeats);
+}
+
 int write_check_preconditions(const struct call *call, const struct object *object,
                               struct err_info *err)
 {
@@ -229,9 +235,12 @@ static void put_wait(const struct write *write, json_t *json, const char *unconf
 
 static void put_impact(const struct write *write, json_t *json)
 {
-    if (json_array_size(write->impact) > 0) {
-        (void)json_object_set(json, "warnings", write->impact);
+    json_t *warnings = unchanged_warnings(write);
+    (void)json_array_extend(warnings, write->impact);
+    if (json_array_size(warnings) > 0) {
+        (void)json_object_set(json, "warnings", warnings);
     }
+    json_decref(warnings);
 }
 
 /* A dry run tells what a change of Shards would move. */
@@ -382,6 +391,9 @@ static void respond(struct write *write, int status, uint64_t revision, const ch
     if (call->conn == NULL) {
         call_answer(call, status, NULL, NULL, NULL, 0); /* for the record alone */
         write_free(write);
+    } else if (status == 200 && unchanged_is_not_found(write, &write->err)) {
+        call_answer_error(call, RC_NOT_FOUND, &write->err);
+        write_free(write);
     } else if (write->is_single && !write->dry_run) {
         respond_single(write, status, revision, unconfirmed);
         write_free(write);
@@ -407,11 +419,17 @@ static void refuse(struct write *write, int rc)
 
 /* ---- commit ---- */
 
+static void respond_done(struct write *write, uint64_t revision)
+{
+    const char *unconfirmed = unchanged_unconfirmed(write);
+    respond(write, unconfirmed != NULL ? 202 : 200, revision, unconfirmed);
+}
+
 static void on_done(void *arg, int rc, uint64_t revision, const char *text)
 {
     struct write *write = arg;
     if (rc == RC_OK) {
-        respond(write, 200, revision, NULL);
+        respond_done(write, revision);
     } else if (rc == RC_TIMEOUT) {
         /* It is durable and will spread: an error would invite the client to undo or repeat it. */
         respond(write, 202, revision,
@@ -462,7 +480,7 @@ static void commit(struct write *write)
 {
     const struct view *view = &write->call->admin->view;
     mark_for_history(write);
-    int rc = view->ops->commit(view->ctx, write->plan.changes, write->plan.change_count, write->ack,
+    int rc = view->ops->commit(view->ctx, write->plan.changes, write->plan.commit_count, write->ack,
                                on_done, write, &write->err);
     if (rc == RC_OK || (rc == RC_BUSY && try_again(write))) {
         return;
@@ -515,9 +533,32 @@ static int predict(struct write *write)
     return err_set(&write->err, RC_EXISTS, "strict mode refuses a write that stops traffic");
 }
 
+static void on_planned(struct write *write, int rc);
+
+static void on_compared(void *arg, struct admin_comparison result)
+{
+    struct write *write = arg;
+    if (is_over(write)) {
+        return;
+    }
+    const struct view *view = &write->call->admin->view;
+    write->comparison = result;
+    write->repeats = !result.is_equal;
+    if (write->repeats || view->ops->revision(view->ctx) != write->revision) {
+        write_try(write);
+    } else {
+        on_planned(write, RC_OK);
+    }
+}
+
 static void on_planned(struct write *write, int rc)
 {
     const struct view *view = &write->call->admin->view;
+    if (rc == RC_OK && unchanged_needs_comparison(write)) {
+        write->is_compared = true;
+        view->ops->compare(view->ctx, write->ack, on_compared, write);
+        return;
+    }
     if (rc == RC_OK && write->dry_run && write->plan.change_count > 0 &&
         view->ops->check_changes != NULL) {
         rc = view->ops->check_changes(view->ctx, write->plan.changes, write->plan.change_count,
@@ -531,8 +572,8 @@ static void on_planned(struct write *write, int rc)
     }
     if (rc != RC_OK) {
         refuse(write, rc);
-    } else if (write->dry_run || write->plan.change_count == 0) {
-        respond(write, 200, view_revision(&write->call->admin->view), NULL);
+    } else if (write->dry_run || write->plan.commit_count == 0) {
+        respond_done(write, view_revision(&write->call->admin->view));
     } else {
         if (write->is_single && write->plan.results[0].action == PLAN_DELETED) {
             keep_last(write);
@@ -578,6 +619,8 @@ static void begin_plan(struct write *write)
         return;
     }
     write->plan.writer = provenance_of(&write->call->who);
+    write->plan.allows_absent = write_must_win(write);
+    write->plan.repeats = write->repeats;
     write->plan.with_diff = write->dry_run || write->requests.count <= AUDIT_DIFF_MAX;
     write->revision = view->ops->revision(view->ctx);
     plan_part(write);
@@ -691,5 +734,6 @@ void write_start(struct write *write)
         write_free(write);
         return;
     }
+    write->repeats = unchanged_always_repeats(write);
     write_try(write);
 }

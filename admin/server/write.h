@@ -4,6 +4,8 @@
  *   prepare --RC_AGAIN--> read the body, prepare again; faults --> 4xx
  *      |  plan, in as many turns of the loop as it takes; it begins anew when objects have changed
  *      |  meanwhile, or --RC_BUSY--> when settled calls back (checks that take long)
+ *      |  with ?ack= and unchanged objects: compare with the members; if they differ or do not
+ *      |  respond, plan again and write the unchanged objects too, so that they win
  *      |  nothing to write, or ?dryRun=true --> 200
  *      v
  *   commit --RC_BUSY--> wait for settled, prepare again
@@ -28,6 +30,8 @@ struct write {
     struct call *call;
     json_t *input;  /* an option of the request, or what a patch applies to; owned; may be NULL */
     bool is_single; /* answered with the object, else with one item per request */
+    /* A user's explicit action, which no controller repeats: it has to win even without ?ack=. */
+    bool is_deliberate;
 
     /*
      * Check preconditions, and that `requests` hold what is asked for now. Faults go to problem, or
@@ -55,6 +59,10 @@ struct write {
     enum admin_ack ack;
     bool dry_run;
     bool strict;
+    bool prunes;
+    bool is_compared;
+    struct admin_comparison comparison;
+    bool repeats;   /* unchanged objects are written */
     json_t *impact; /* warnings about traffic that stops; may be NULL */
     json_t *last;   /* a deleted object as it was */
     unsigned attempts;
@@ -76,6 +84,15 @@ struct write *write_new(struct call *call,
 /* For a write that is not started. */
 void write_free(struct write *write);
 void write_start(struct write *write);
+
+/* Whether the write has to win even if it changes nothing on this node. */
+bool write_must_win(const struct write *write);
+
+/* Reads a version, as admin_ops.history describes it, into the requests. RC_INVALID: see problem.
+ * Defined in h_history.c. */
+MUST_CHECK int write_read_version(struct write *write, const struct kind *kind, const char *id,
+                                  const json_t *version, bool keep_endpoints,
+                                  struct problem *problem);
 
 /* Its "namespace", when the kind has one, and its "name". */
 void write_put_id(const struct kind *kind, const char *id, json_t *item);

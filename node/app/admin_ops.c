@@ -1,17 +1,14 @@
 /*
  * What the admin API may ask of a node.
- *
- * A write goes through three lists: writing (until the store answered), confirming (?ack=: until
- * as many members acknowledged it), finished (its answer is due at the end of the loop
- * turn, since the core must not be entered from within its own ops).
  */
 #include "admin/server/oldest_member.h"
 #include "node/app/members.h"
 #include "node/app/node.h"
+#include "node/app/peer_check.h"
+#include "node/app/write_track.h"
 #include "node/base/check.h"
 #include "node/base/log.h"
 #include "node/base/mem.h"
-#include "node/base/timesrc.h"
 #include "node/control/changes/impact.h"
 #include "node/control/compile/cert_checks.h"
 #include "node/control/compile/check_tls.h"
@@ -26,13 +23,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <utlist.h>
-
-enum {
-    CONFIRM_TICK_MS = 5,
-    CONFIRM_WAIT_MS = 10000,
-    WRITABLE_WAIT_MS = 6000, /* the core asks its peers for up to 3 s after a start */
-};
 
 /* ---- reading ---- */
 
@@ -249,32 +239,6 @@ static int pack_change(const struct node *node, const struct admin_change *chang
     return rc;
 }
 
-/* After a start the core takes no writes until its peers said which of its writes they know. True:
- * wait a moment; false: it takes them, or has not for so long that a person should know. */
-static bool is_write_due_later(struct node *node)
-{
-    if (gossip_writable(gossip_net_core(node->net))) {
-        node->unwritable_since_ms = 0;
-        return false;
-    }
-    if (node->unwritable_since_ms == 0) {
-        node->unwritable_since_ms = time_mono_ms();
-    }
-    return time_mono_ms() - node->unwritable_since_ms < WRITABLE_WAIT_MS;
-}
-
-void node_write_track(struct node *node, uint64_t token, enum admin_ack ack, admin_done done,
-                      void *arg)
-{
-    struct node_write *write = mem_new(sizeof(*write));
-    write->token = token;
-    write->ack = ack;
-    write->deadline_ms = time_mono_ms() + STORE_STALL_MS;
-    write->done = done;
-    write->arg = arg;
-    DL_APPEND(node->writing, write);
-}
-
 static size_t op_ticket_keys(void *ctx, struct admin_ticket_key *ret_keys, size_t cap)
 {
     struct node *node = ctx;
@@ -300,12 +264,11 @@ static void op_conflicts(void *ctx, bool (*visit)(void *arg, const struct admin_
     conflicts_each(node->conflicts, visit, arg);
 }
 
-static int op_conflict_lost(void *ctx, const char *id, const struct kind **ret_kind,
-                            char ret_object[OBJECT_ID_MAX + 1], struct object_message **ret_message,
+static int op_conflict_lost(void *ctx, const char *id, struct admin_lost *ret_lost,
                             struct err_info *err)
 {
     const struct node *node = ctx;
-    return conflicts_lost(node->conflicts, id, ret_kind, ret_object, ret_message, err);
+    return conflicts_lost(node->conflicts, id, ret_lost, err);
 }
 
 static int op_backup(void *ctx, admin_copied done, void *arg)
@@ -326,7 +289,7 @@ static int op_rotate_key(void *ctx, uint64_t keep_ms, admin_done done, void *arg
     uint64_t token = 0;
     int rc = keyring_rotate(node->keyring, (uint32_t)(keep_ms / 1000), &token, err);
     if (rc == RC_OK) {
-        node_write_track(node, token, ADMIN_ACK_ALL, done, arg);
+        node_write_track(node, token, ADMIN_ACK_RUNNING, done, arg);
     }
     return rc;
 }
@@ -356,7 +319,7 @@ static int check_write(struct node *node, const struct admin_change *changes, si
     if (rc != RC_OK) {
         return rc;
     }
-    if (is_write_due_later(node)) {
+    if (write_track_must_wait(node)) {
         return RC_BUSY;
     }
     if (node->unwritable_since_ms != 0 && disk.rc != RC_OK) {
@@ -375,37 +338,70 @@ static int check_write(struct node *node, const struct admin_change *changes, si
     return rc != RC_OK ? rc : placement_check(node->routing, changes, count, err);
 }
 
-/* Check, pack and write the changes. With ret_token NULL, stop before writing. */
+static int add_row(const struct node *node, const struct admin_change *change,
+                   struct row_batch *batch, struct err_info *err)
+{
+    struct gossip_change row;
+    if (change->role == ADMIN_REPEAT) {
+        row = endpoint_lists_served(conflicts_lists(node->conflicts), change->kind->number,
+                                    change->id);
+        row_batch_add(batch, &row);
+        return RC_OK;
+    }
+    uint8_t *bytes = NULL;
+    int rc = pack_change(node, change, &row, &bytes, err);
+    if (rc == RC_OK) {
+        row_batch_add(batch, &row);
+    } else if (bytes != NULL && row.value == bytes) {
+        mem_wipe(bytes, row.value_len); /* plain, when sealing failed */
+    }
+    mem_free(bytes);
+    return rc;
+}
+
+static void add_lists(const struct node *node, const struct admin_change *changes, size_t count,
+                      struct row_batch *batch)
+{
+    const char **backends = mem_array(count + 1, sizeof(*backends));
+    size_t backend_count = 0;
+    for (size_t i = 0; i < count; i++) {
+        if (changes[i].role == ADMIN_LIST) {
+            backends[backend_count++] = changes[i].id;
+        }
+    }
+    size_t left_out =
+        endpoint_lists_write(conflicts_lists(node->conflicts), backends, backend_count, batch);
+    if (left_out > 0) {
+        log_warn("endpoint lists are too large to win whole against concurrent writes",
+                 "backends=%zu", left_out);
+    }
+    mem_free(backends);
+}
+
+/* Check, pack and write the changes as one change-set. With ret_token NULL, stop before writing. */
 static int write_changes(struct node *node, const struct admin_change *changes, size_t count,
                          uint64_t *ret_token, struct err_info *err)
 {
-    int rc = check_write(node, changes, count, err);
-    if (rc != RC_OK) {
-        return rc;
+    size_t changed = 0;
+    while (changed < count && changes[changed].role == ADMIN_WRITE) {
+        changed++;
     }
-    struct gossip_change *packed = mem_array(count, sizeof(*packed));
-    uint8_t **bytes = mem_array(count, sizeof(*bytes));
-    size_t total = 0;
+    struct row_batch batch = {0};
+    int rc = check_write(node, changes, changed, err);
     for (size_t i = 0; rc == RC_OK && i < count; i++) {
-        rc = pack_change(node, &changes[i], &packed[i], &bytes[i], err);
-        total += packed[i].value_len;
+        rc = changes[i].role != ADMIN_LIST ? add_row(node, &changes[i], &batch, err) : RC_OK;
     }
-    if (rc == RC_OK && total > CHANGE_SET_BYTES_MAX) {
+    if (rc == RC_OK && batch.bytes > CHANGE_SET_BYTES_MAX) {
         rc = err_set(err, RC_TOO_BIG,
-                     "%zu bytes change at once; at most %d are accepted: split the manifest", total,
-                     CHANGE_SET_BYTES_MAX);
+                     "%zu bytes change at once; at most %d are accepted: split the manifest",
+                     batch.bytes, CHANGE_SET_BYTES_MAX);
     }
     if (rc == RC_OK && ret_token != NULL) {
-        rc = history_write(node->history, changes, packed, count, ret_token, err);
+        add_lists(node, changes, count, &batch);
+        rc =
+            history_write(node->history, changes, changed, batch.rows, batch.count, ret_token, err);
     }
-    for (size_t i = 0; i < count; i++) {
-        if (bytes[i] != NULL && packed[i].value == bytes[i] && changes[i].kind->secrets != NULL) {
-            mem_wipe(bytes[i], packed[i].value_len); /* plain, when sealing failed */
-        }
-        mem_free(bytes[i]);
-    }
-    mem_free(bytes);
-    mem_free(packed);
+    row_batch_deinit(&batch);
     return rc;
 }
 
@@ -527,194 +523,20 @@ static int op_explain(void *ctx, const json_t *question, const char *scope, json
     return rc;
 }
 
-static void op_settled(void *ctx, void (*callback)(void *arg), void *arg)
-{
-    struct node *node = ctx;
-    struct node_settled *settled = mem_new(sizeof(*settled));
-    settled->callback = callback;
-    settled->arg = arg;
-    LL_APPEND(node->settled, settled);
-    if (node->writing == NULL) {
-        /* Nothing will end: let the loop turn once without sleeping. */
-        (void)uv_timer_start(&node->confirm, node->confirm.timer_cb, 0, CONFIRM_TICK_MS);
-    }
-}
-
-void node_write_ended(struct node *node, uint64_t token, int rc, uint64_t seq)
-{
-    struct node_write *write = NULL;
-    DL_SEARCH_SCALAR(node->writing, write, token, token);
-    if (write == NULL) {
-        return;
-    }
-    DL_DELETE(node->writing, write);
-    write->rc = rc;
-    write->seq = seq;
-    write->generation = gossip_origin(gossip_net_core(node->net)).generation;
-    if (rc == RC_OK && write->ack != ADMIN_ACK_1) {
-        write->deadline_ms = time_mono_ms() + CONFIRM_WAIT_MS;
-        DL_APPEND(node->confirming, write);
-    } else {
-        DL_APPEND(node->finished, write);
-    }
-}
-
-/* Who has a write. */
-struct confirmed {
-    size_t have;
-    size_t wanted;
-    const char *missing; /* a member that runs and has not confirmed it; NULL: none */
-};
-
-/* Only members that run count as having it, so that all of them are exactly those that are wanted.
- * A suspect may well run: until it is declared dead, it is waited for. */
-static struct confirmed count_confirmed(const struct gossip *core, const struct node_write *write)
-{
-    struct confirmed result = {0};
-    size_t running = 0;
-    size_t members = 0;
-    bool is_told = write->generation == gossip_origin(core).generation;
-    for (size_t i = 0; i < gossip_member_count(core); i++) {
-        const struct gossip_member *member = gossip_member_at(core, i);
-        members += member->state != MEMBER_LEFT ? 1 : 0;
-        if (!member->is_self && !status_is_running(member)) {
-            continue;
-        }
-        running++;
-        if (member->is_self || (is_told && member->stored_seq >= write->seq)) {
-            result.have++;
-        } else if (result.missing == NULL) {
-            result.missing = member->name;
-        }
-    }
-    const size_t wanted[] = {
-        [ADMIN_ACK_1] = 1,
-        [ADMIN_ACK_2] = 2,
-        [ADMIN_ACK_MAJORITY] = members / 2 + 1,
-        [ADMIN_ACK_ALL] = running,
-    };
-    result.wanted = wanted[write->ack];
-    return result;
-}
-
-static void check_confirming(struct node *node)
-{
-    const struct gossip *core = gossip_net_core(node->net);
-    struct node_write *write, *next;
-    DL_FOREACH_SAFE (node->confirming, write, next) {
-        struct confirmed confirmed = count_confirmed(core, write);
-        bool enough = confirmed.have >= confirmed.wanted;
-        if (enough || time_mono_ms() >= write->deadline_ms) {
-            DL_DELETE(node->confirming, write);
-            write->rc = enough ? RC_OK : RC_TIMEOUT;
-            DL_APPEND(node->finished, write);
-        }
-    }
-}
-
-/* Who writes is not kept waiting for ever by a disk that does not answer. */
-static void check_writing(struct node *node)
-{
-    struct store_health disk;
-    while (node->writing != NULL && time_mono_ms() >= node->writing->deadline_ms &&
-           !replica_is_writable(node, &disk) && disk.rc == RC_TIMEOUT) {
-        struct node_write *write = node->writing;
-        DL_DELETE(node->writing, write);
-        write->rc = RC_AGAIN;
-        DL_APPEND(node->finished, write);
-    }
-}
-
-static void answer(struct node *node, struct node_write *write)
-{
-    const struct gossip *core = gossip_net_core(node->net);
-    struct store_health disk;
-    char text[256] = "";
-    if (write->rc == RC_TIMEOUT) {
-        struct confirmed confirmed = count_confirmed(core, write);
-        (void)snprintf(text, sizeof(text),
-                       "durable on this node; %zu of the %zu required nodes had it after %d s%s%s",
-                       confirmed.have, confirmed.wanted, CONFIRM_WAIT_MS / 1000,
-                       confirmed.missing != NULL ? ", not yet " : "",
-                       confirmed.missing != NULL ? confirmed.missing : "");
-    } else if (write->rc == RC_AGAIN) {
-        (void)snprintf(text, sizeof(text),
-                       "the disk of this node does not respond: this write may still become "
-                       "durable; check before you retry");
-    } else if (write->rc != RC_OK) {
-        bool told = !replica_is_writable(node, &disk) && disk.rc == write->rc;
-        (void)snprintf(text, sizeof(text), "nothing was changed: %s",
-                       told ? disk.text : rc_text(write->rc));
-    }
-    write->done(write->arg, write->rc, gossip_revision(core), text);
-    mem_free(write);
-}
-
-static void call_settled(struct node *node)
-{
-    struct node_settled *settled = node->settled;
-    node->settled = NULL;
-    while (settled != NULL) {
-        struct node_settled *next = settled->next;
-        settled->callback(settled->arg);
-        mem_free(settled);
-        settled = next;
-    }
-}
-
-void node_deliver(struct node *node)
-{
-    check_writing(node);
-    check_confirming(node);
-    bool ended = node->finished != NULL || node->writing == NULL;
-    bool later = node->settled != NULL && is_write_due_later(node);
-    while (node->finished != NULL) {
-        struct node_write *write = node->finished;
-        DL_DELETE(node->finished, write);
-        answer(node, write);
-    }
-    if (ended && !later && !cert_checks_busy(node->checks)) {
-        call_settled(node);
-    }
-    if (node->confirming == NULL && (node->settled == NULL || node->writing != NULL)) {
-        (void)uv_timer_stop(&node->confirm);
-    } else if (!uv_is_active((const uv_handle_t *)&node->confirm)) {
-        (void)uv_timer_start(&node->confirm, node->confirm.timer_cb, CONFIRM_TICK_MS,
-                             CONFIRM_TICK_MS);
-    }
-}
-
-void node_writes_abort(struct node *node)
-{
-    replica_copy_abort(node);
-    DL_CONCAT(node->finished, node->confirming);
-    node->confirming = NULL;
-    DL_CONCAT(node->finished, node->writing);
-    node->writing = NULL;
-    while (node->finished != NULL) {
-        struct node_write *write = node->finished;
-        DL_DELETE(node->finished, write);
-        write->done(write->arg, RC_CLOSED, 0,
-                    "the node is stopping; whether this write is durable "
-                    "is not known");
-        mem_free(write);
-    }
-    call_settled(node);
-}
-
 const struct admin_ops node_admin_ops = {
     .find = op_find,
     .each = op_each,
     .each_from = op_each_from,
     .each_stored = op_each_stored,
     .commit = op_commit,
+    .compare = peer_check_start,
     .predict = op_predict,
     .history = op_history,
     .clear_history = op_clear_history,
     .check = op_check,
     .check_host = op_check_host,
     .check_changes = op_check_changes,
-    .settled = op_settled,
+    .settled = write_track_settled,
     .members = op_members,
     .forget = op_forget,
     .ticket_keys = op_ticket_keys,

@@ -47,6 +47,27 @@ static void on_written(void *ctx, uint64_t write, int rc, uint64_t seq)
     node_write_ended(ctx, write, rc, seq);
 }
 
+static void serve_object(void *ctx, const struct row *row)
+{
+    struct node *node = ctx;
+    struct objects_change change;
+    default_cert_applied(&node->default_cert, row);
+    objects_apply(node->objects, row, &change);
+    if (change.now != NULL || change.before != NULL) {
+        routing_change(node->routing, change.now, change.before);
+        acme_object_changed(node->acme, &change);
+        tier_object_changed(node->tier, &change);
+        crash_guard_object_changed(node->crashes, change.now != NULL ? change.now : change.before);
+        vips_object_changed(node->vips, (change.now != NULL ? change.now : change.before)->kind);
+        node->change_count++;
+        if (node->admin != NULL) {
+            admin_notify(node->admin, change.now != NULL ? change.now : change.before,
+                         change.now == NULL, node->change_count);
+        }
+    }
+    objects_change_done(&change);
+}
+
 static void on_applied(void *ctx, const struct row *row, const struct row *old)
 {
     (void)old; /* the table of objects knows what it held */
@@ -75,22 +96,7 @@ static void on_applied(void *ctx, const struct row *row, const struct row *old)
         conflicts_apply(node->conflicts, row);
         return;
     }
-    struct objects_change change;
-    default_cert_applied(&node->default_cert, row);
-    objects_apply(node->objects, row, &change);
-    if (change.now != NULL || change.before != NULL) {
-        routing_change(node->routing, change.now, change.before);
-        acme_object_changed(node->acme, &change);
-        tier_object_changed(node->tier, &change);
-        crash_guard_object_changed(node->crashes, change.now != NULL ? change.now : change.before);
-        vips_object_changed(node->vips, (change.now != NULL ? change.now : change.before)->kind);
-        node->change_count++;
-        if (node->admin != NULL) {
-            admin_notify(node->admin, change.now != NULL ? change.now : change.before,
-                         change.now == NULL, node->change_count);
-        }
-    }
-    objects_change_done(&change);
+    endpoint_lists_apply(conflicts_lists(node->conflicts), row, serve_object, node);
 }
 
 static void on_concurrent(void *ctx, const struct row *lost, const struct row *won)

@@ -3,6 +3,7 @@
  */
 #include "node/app/isolation.h"
 #include "node/app/node.h"
+#include "node/app/peer_check.h"
 #include "node/base/check.h"
 #include "node/base/log.h"
 #include "node/base/rng.h"
@@ -39,6 +40,7 @@ static int start_gossip(struct node *node, const struct key_ring *keys,
     };
     (void)gossip_profile(node->settings->cluster_profile, &config.settings); /* was checked */
     config.settings.churn_kind = kind_by_name("Endpoint")->number;
+    config.settings.vector_kind = LIST_ROW_KIND;
     int rc = gossip_net_new(&node->loop, &config, &node_gossip_ops, node, &node->net, err);
     if (rc != RC_OK) {
         return rc;
@@ -48,7 +50,7 @@ static int start_gossip(struct node *node, const struct key_ring *keys,
     history_free(node->history);
     node->history = history_new(gossip_net_core(node->net), node->objects, node->seal);
     conflicts_free(node->conflicts);
-    node->conflicts = conflicts_new(gossip_net_core(node->net), node->seal);
+    node->conflicts = conflicts_new(gossip_net_core(node->net), node->objects, node->seal);
     return RC_OK;
 }
 
@@ -122,7 +124,7 @@ static void on_keys_changed(void *ctx, const struct key_ring *ring)
 
 static void track_acme_write(void *node, uint64_t token, admin_done done, void *arg)
 {
-    node_write_track(node, token, ADMIN_ACK_ALL, done, arg);
+    node_write_track(node, token, ADMIN_ACK_RUNNING, done, arg);
 }
 
 static bool can_write(void *ctx)
@@ -217,6 +219,7 @@ int wiring_start(struct node *node, struct err_info *err)
         (struct node_fact_handler){.heard = votes_heard, .arg = node->votes};
     routing_share(node->routing, &node->loop, node->votes);
     node->tier = tier_new(node);
+    peer_check_serve(node);
     node->drain = (struct drain){
         .settings = node->settings,
         .notify = &node->notify,

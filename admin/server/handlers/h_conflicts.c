@@ -45,6 +45,10 @@ static bool add_conflict(void *arg, const struct admin_conflict *conflict)
         return true;
     }
     (void)json_object_set_new(item, "lost", version_json(&conflict->lost));
+    if (conflict->endpoints != NULL) {
+        (void)json_object_set_new(json_object_get(item, "lost"), "endpoints",
+                                  problem_string(conflict->endpoints));
+    }
     (void)json_object_set_new(item, "won", version_json(&conflict->won));
     (void)json_object_set_new(item, "stands", json_boolean(conflict->stands));
     (void)json_array_append_new(listing->items, item);
@@ -75,20 +79,37 @@ void handle_conflicts(struct call *call)
     call_answer_json(call, 200, NULL, json);
 }
 
+static int read_lost(struct write *write, struct problem *problem, struct err_info *err)
+{
+    const struct call *call = write->call;
+    const struct view *view = &call->admin->view;
+    struct admin_lost lost = {0};
+    int rc = view->ops->conflict_lost(view->ctx, call->match.id, &lost, err);
+    if (rc != RC_OK) {
+        return rc;
+    }
+    if (lost.version == NULL) {
+        plan_put_request(lost.kind, lost.id, lost.message, &write->requests);
+        return RC_OK;
+    }
+    /* Errors in the content must not reach a user of another namespace. */
+    rc = access_check_write(&call->who, lost.kind, lost.id, err);
+    if (rc == RC_OK) {
+        rc = write_read_version(write, lost.kind, lost.id, lost.version, false, problem);
+    }
+    json_decref(lost.version);
+    return rc;
+}
+
 static int prepare_restore(struct write *write, struct problem *problem, struct err_info *err)
 {
-    (void)problem; /* the object was accepted once */
     const struct call *call = write->call;
     const struct view *view = &call->admin->view;
     if (write->requests.count == 0) {
-        const struct kind *kind;
-        char object[OBJECT_ID_MAX + 1];
-        struct object_message *message;
-        int rc = view->ops->conflict_lost(view->ctx, call->match.id, &kind, object, &message, err);
+        int rc = read_lost(write, problem, err);
         if (rc != RC_OK) {
             return rc;
         }
-        plan_put_request(kind, object, message, &write->requests);
     }
     const struct plan_request *request = &write->requests.items[0];
     int rc = access_check_write(&call->who, request->kind, request->id, err);
@@ -99,5 +120,7 @@ static int prepare_restore(struct write *write, struct problem *problem, struct 
 
 void handle_conflict_restore(struct call *call)
 {
-    write_start(write_new(call, prepare_restore));
+    struct write *write = write_new(call, prepare_restore);
+    write->is_deliberate = true;
+    write_start(write);
 }

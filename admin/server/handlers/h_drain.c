@@ -63,6 +63,7 @@ static void handle(struct call *call,
     struct write *write = write_new(call, prepare_it);
     write->input = force;
     write->is_single = true;
+    write->is_deliberate = true;
     write_start(write);
 }
 

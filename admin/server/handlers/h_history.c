@@ -319,14 +319,14 @@ static json_t *previous_version(const struct view *view, const json_t *records,
     return json_incref(before);
 }
 
-static int read_version(struct write *write, const struct target *target, const json_t *version,
-                        bool keep_endpoints, struct problem *problem)
+int write_read_version(struct write *write, const struct kind *kind, const char *id,
+                       const json_t *version, bool keep_endpoints, struct problem *problem)
 {
-    json_t *document = merge_version(target->query.kind, version);
+    json_t *document = merge_version(kind, version);
     if (keep_endpoints) {
         (void)json_object_del(json_object_get(document, "spec"), "endpoints");
     }
-    (void)plan_read(document, target->query.kind, target->id, NULL, &write->requests, problem);
+    (void)plan_read(document, kind, id, NULL, &write->requests, problem);
     json_decref(document);
     for (size_t i = 1; !keep_endpoints && i < json_array_size(version); i++) {
         const json_t *endpoint = json_array_get(version, i);
@@ -363,7 +363,8 @@ static int prepare_rollback(struct write *write, struct problem *problem, struct
     json_t *version = to != 0 ? json_incref(json_object_get(record, "after"))
                               : previous_version(view, records, object, &keep_endpoints);
     if (json_array_size(version) > 0) {
-        rc = read_version(write, &target, version, keep_endpoints, problem);
+        rc = write_read_version(write, target.query.kind, target.id, version, keep_endpoints,
+                                problem);
     } else if (version != NULL) {
         rc = err_set(err, RC_EXISTS,
                      "that revision of %s \"%s\" was too large to keep, or needs a newer node or "
@@ -384,5 +385,7 @@ static int prepare_rollback(struct write *write, struct problem *problem, struct
 
 void handle_rollback(struct call *call)
 {
-    write_start(write_new(call, prepare_rollback));
+    struct write *write = write_new(call, prepare_rollback);
+    write->is_deliberate = true;
+    write_start(write);
 }

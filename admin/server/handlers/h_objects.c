@@ -191,6 +191,12 @@ static int read_patch(struct write *write, struct problem *problem, struct err_i
     if (kind_is_backend(call->match.kind) && json_is_object(merged)) {
         name_endpoints(merged);
     }
+    const json_t *spec = json_object_get(patch, "spec");
+    if (kind_is_backend(call->match.kind) && !json_is_null(spec) &&
+        json_object_get(spec, "endpoints") == NULL) {
+        /* The patch says nothing about the list, so it must not win against a concurrent one. */
+        (void)json_object_del(json_object_get(merged, "spec"), "endpoints");
+    }
     int status = read_single(write, merged, problem);
     json_decref(merged);
     json_decref(patch);
@@ -241,7 +247,7 @@ static int prepare_delete(struct write *write, struct problem *problem, struct e
     (void)problem; /* nothing was sent that could be at fault */
     const struct call *call = write->call;
     const struct object *object = find_object(call);
-    if (object == NULL) {
+    if (object == NULL && (!write_must_win(write) || call->if_match != NULL)) {
         return err_set(err, RC_NOT_FOUND, "there is no %s \"%s\"", call->match.kind->name,
                        call->match.id);
     }
@@ -255,6 +261,7 @@ static int prepare_delete(struct write *write, struct problem *problem, struct e
 void handle_delete(struct call *call)
 {
     struct write *write = write_new(call, prepare_delete);
+    write->is_deliberate = kind_is_token(call->match.kind);
     write->is_single = true;
     write_start(write);
 }

@@ -26,10 +26,10 @@ void history_apply(struct history *history, const struct row *row);
 /* Call about once a second while the node serves. Deletes the records beyond the retention. */
 void history_tick(struct history *history);
 
-/* As gossip_write of `packed`, the rows of `changes`, together with their history records. */
+/* As gossip_write of `rows`, together with the history records of `changes`. */
 MUST_CHECK int history_write(struct history *history, const struct admin_change *changes,
-                             const struct gossip_change *packed, size_t count, uint64_t *ret_token,
-                             struct err_info *err);
+                             size_t count, const struct gossip_change *rows, size_t row_count,
+                             uint64_t *ret_token, struct err_info *err);
 
 /* Deletes the records of an object. Returns RC_NOT_FOUND if it has none, else as gossip_write. */
 MUST_CHECK int history_clear(struct history *history, const struct kind *kind, const char *id,

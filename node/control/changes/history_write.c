@@ -20,7 +20,7 @@ enum { CREATIONS_PER_WRITE = 100 };
 struct recorder {
     struct history *history;
     struct change_set changes;
-    struct gossip_change *rows; /* those behind the first changes.count own their id and value */
+    struct gossip_change *rows; /* those that it adds own their id and value */
     size_t count;
     size_t capacity;
     size_t bytes;
@@ -169,21 +169,24 @@ static void record_all(struct recorder *recorder)
     }
 }
 
-int history_write(struct history *history, const struct admin_change *changes,
-                  const struct gossip_change *packed, size_t count, uint64_t *ret_token,
+int history_write(struct history *history, const struct admin_change *changes, size_t count,
+                  const struct gossip_change *rows, size_t row_count, uint64_t *ret_token,
                   struct err_info *err)
 {
     struct recorder recorder = {
         .history = history,
         .changes = change_set_sort(changes, count),
-        .count = count,
-        .capacity = MAX(count, MIN(3 * count + HISTORY_PER_OBJECT, (size_t)CHANGE_SET_ROWS_MAX)),
+        .count = row_count,
+        .capacity = MAX(row_count, MIN(row_count + 2 * count + HISTORY_PER_OBJECT,
+                                       (size_t)CHANGE_SET_ROWS_MAX)),
     };
     recorder.rows = mem_array(recorder.capacity, sizeof(*recorder.rows));
+    for (size_t i = 0; i < row_count; i++) {
+        recorder.rows[i] = rows[i];
+        recorder.bytes += rows[i].value_len;
+    }
     size_t creations = 0;
     for (size_t i = 0; i < count; i++) {
-        recorder.rows[i] = packed[i];
-        recorder.bytes += packed[i].value_len;
         creations += !kind_is_endpoint(changes[i].kind) &&
                      objects_find(history->objects, changes[i].kind, changes[i].id) == NULL;
     }
@@ -197,7 +200,7 @@ int history_write(struct history *history, const struct admin_change *changes,
     } else if (recorder.skipped > 0) {
         log_warn("a write is too large for a complete history", "unrecorded=%zu", recorder.skipped);
     }
-    for (size_t i = count; i < recorder.count; i++) {
+    for (size_t i = row_count; i < recorder.count; i++) {
         mem_free(unconst(recorder.rows[i].id));
         mem_free(unconst(recorder.rows[i].value));
     }

@@ -9,6 +9,7 @@
 #include "node/base/mem.h"
 #include "node/base/metrics_text.h"
 #include "node/base/timesrc.h"
+#include "node/control/changes/snapshot.h"
 #include "node/control/cluster/row_seal.h"
 #include "node/control/conflicts/conflicts_core.h"
 #include "node/control/keys/default_cert.h"
@@ -21,12 +22,14 @@
 enum {
     TURN_MS = 500,
     SWEEP_MS = 60000,
+    LOST_LIST = 1 << 16, /* flag of a waiting Backend row whose value is that of a list row */
 };
 
 struct conflicts {
     struct gossip *gossip;
     struct row_seal *seal;
     struct conflicts_core *core;
+    struct endpoint_lists *lists;
     uint64_t turned_ms;
     uint64_t swept_ms;
     struct clock_jump clock;
@@ -34,9 +37,30 @@ struct conflicts {
     uint64_t damaged;  /* rows that cannot be read */
 };
 
-struct conflicts *conflicts_new(struct gossip *gossip, struct row_seal *seal)
+static const struct row *find_row(void *gossip, uint16_t kind, const char *id)
+{
+    return gossip_find(gossip, kind, id, strlen(id));
+}
+
+/* A former writer leaves the frontier once every member has its writes. */
+static bool has_write(void *gossip, const struct dot *dot)
+{
+    uint64_t frontier = gossip_frontier_of(gossip, dot->origin);
+    for (size_t i = 0; frontier == 0 && i < gossip_member_count(gossip); i++) {
+        const struct gossip_member *member = gossip_member_at(gossip, i);
+        if (member->id == dot->origin.node && member->generation == dot->origin.generation) {
+            return false;
+        }
+    }
+    return frontier == 0 || frontier >= dot->seq;
+}
+
+struct conflicts *conflicts_new(struct gossip *gossip, struct objects *objects,
+                                struct row_seal *seal)
 {
     struct conflicts *conflicts = mem_new(sizeof(*conflicts));
+    conflicts->lists =
+        endpoint_lists_new(&(struct list_source){objects, find_row, has_write, gossip});
     conflicts->gossip = gossip;
     conflicts->seal = seal;
     conflicts->swept_ms = time_mono_ms() + CLOCK_JUMP_TRUST_MS; /* a clock may start wrong */
@@ -48,8 +72,14 @@ void conflicts_free(struct conflicts *conflicts)
 {
     if (conflicts != NULL) {
         conflicts_core_free(conflicts->core);
+        endpoint_lists_free(conflicts->lists);
         mem_free(conflicts);
     }
+}
+
+struct endpoint_lists *conflicts_lists(const struct conflicts *conflicts)
+{
+    return conflicts->lists;
 }
 
 /* ---- values ---- */
@@ -103,15 +133,11 @@ static bool is_same(const struct conflicts *conflicts, const struct row *a, cons
 
 /* ---- what the core tells ---- */
 
-void conflicts_heard(struct conflicts *conflicts, const struct row *lost, const struct row *won)
+static void note_loser(struct conflicts *conflicts, const struct row *lost, const struct row *won)
 {
     static struct log_limit limit;
     uint32_t suppressed = 0;
     const struct kind *kind = kind_by_number(lost->kind);
-    /* Nodes that start together all make the default certificate: no edit is lost by that. */
-    if (kind == NULL || default_cert_is(lost) || is_same(conflicts, lost, won)) {
-        return;
-    }
     bool kept = conflicts_core_lost(conflicts->core, lost, won, time_mono_ms());
     conflicts->not_kept += kept ? 0 : 1;
     if (log_limit_pass(&limit, 1, &suppressed)) {
@@ -119,6 +145,65 @@ void conflicts_heard(struct conflicts *conflicts, const struct row *lost, const 
                  "kind=%s id=%.*s lost_by=%016" PRIx64 " won_by=%016" PRIx64 " kept=%s left_out=%u",
                  kind->name, (int)lost->id_len, lost->id, lost->dot.origin.node,
                  won->dot.origin.node, kept ? "yes" : "no", suppressed);
+    }
+}
+
+/* A list row as a version of its Backend. A repair counts as the write that it repeats. */
+static struct row as_backend(const struct row *list, const struct list_header *header)
+{
+    struct row row = *list;
+    row.kind = kind_by_name("Backend")->number;
+    row.flags |= LOST_LIST;
+    row.dot = header->source.dot;
+    row.hlc = header->source.hlc;
+    return row;
+}
+
+static void note_lost_list(struct conflicts *conflicts, const struct row *lost,
+                           const struct row *won)
+{
+    const struct list_header loser = list_row_header(lost);
+    const struct list_header winner = list_row_header(won);
+    if (!loser.is_merged && (dots_cover(winner.seen, winner.seen_count, &loser.source.dot) ||
+                             dots_cover(&winner.source.dot, 1, &loser.source.dot))) {
+        return; /* it is the repair of a list that the winner replaces or repeats */
+    }
+    Skein__Rows__Snapshot *left = list_row_content(lost->value, lost->value_len);
+    Skein__Rows__Snapshot *right = list_row_content(won->value, won->value_len);
+    if (!list_content_equal(left, right)) {
+        const struct row lost_backend = as_backend(lost, &loser);
+        const struct row won_backend = as_backend(won, &winner);
+        note_loser(conflicts, &lost_backend, &won_backend);
+    }
+    message_free((ProtobufCMessage *)left);
+    message_free((ProtobufCMessage *)right);
+}
+
+/* If two lists wrote both versions, the conflict of the lists stands for that of the row. */
+static bool is_between_lists(const struct conflicts *conflicts, const struct row *lost,
+                             const struct dot *won)
+{
+    return (lost->flags & LOST_LIST) == 0 &&
+           endpoint_lists_cover(conflicts->lists, lost, &lost->dot) &&
+           endpoint_lists_cover(conflicts->lists, lost, won);
+}
+
+/* A list row arrives after the rows that it covers. */
+static bool is_needless(void *conflicts, const struct conflict_waiting *waiting)
+{
+    return is_between_lists(conflicts, waiting->lost, &waiting->won.dot);
+}
+
+void conflicts_heard(struct conflicts *conflicts, const struct row *lost, const struct row *won)
+{
+    if (lost->kind == LIST_ROW_KIND) {
+        note_lost_list(conflicts, lost, won);
+        return;
+    }
+    /* Nodes that start together all make the default certificate: no edit is lost by that. */
+    if (kind_by_number(lost->kind) != NULL && !default_cert_is(lost) &&
+        !is_same(conflicts, lost, won) && !is_between_lists(conflicts, lost, &won->dot)) {
+        note_loser(conflicts, lost, won);
     }
 }
 
@@ -192,6 +277,12 @@ static uint8_t *make_value(const struct conflicts *conflicts,
         .lost = conflict_version_of(lost),
         .won = waiting->won,
     };
+    char *summary = NULL;
+    if ((lost->flags & LOST_LIST) != 0) {
+        Skein__Rows__Snapshot *content = list_row_content(lost->value, lost->value_len);
+        conflict.endpoints = summary = list_content_summary(content);
+        message_free((ProtobufCMessage *)content);
+    }
     struct plain plain = open_value(conflicts, lost);
     size_t len;
     uint8_t *bytes = conflict_row_encode(&conflict, plain.bytes, plain.len, &len);
@@ -201,6 +292,7 @@ static uint8_t *make_value(const struct conflicts *conflicts,
         bytes = conflict_row_encode(&conflict, NULL, 0, &len);
     }
     plain_free(&plain);
+    mem_free(summary);
     mem_free(conflict.object);
     if ((lost->flags & ROW_SECRET) != 0) {
         uint8_t *sealed = mem_new(len + SEAL_OVERHEAD);
@@ -238,6 +330,7 @@ static void record(struct conflicts *conflicts, size_t rank)
     struct gossip_change changes[CONFLICTS_BATCH];
     uint8_t *values[CONFLICTS_BATCH];
     uint64_t now_ms = time_mono_ms();
+    conflicts_core_discard(conflicts->core, is_needless, conflicts);
     size_t count = conflicts_core_due(conflicts->core, now_ms, rank, due);
     for (size_t i = 0; i < count; i++) {
         changes[i] = (struct gossip_change){
@@ -249,6 +342,17 @@ static void record(struct conflicts *conflicts, size_t rank)
         due[i]->tried_ms = written ? now_ms : 0; /* it goes when its row comes */
         mem_free(values[i]);
     }
+}
+
+static void repair_lists(struct conflicts *conflicts, size_t rank)
+{
+    struct row_batch batch = {0};
+    endpoint_lists_repair(conflicts->lists, gossip_origin(conflicts->gossip).node, time_mono_ms(),
+                          CONFLICTS_OTHERS_MS + rank * CONFLICTS_RANK_MS, &batch);
+    if (batch.count > 0) {
+        (void)write_batch(conflicts, batch.rows, batch.count); /* otherwise in the next turn */
+    }
+    row_batch_deinit(&batch);
 }
 
 static void sweep(struct conflicts *conflicts, uint64_t wall_ms)
@@ -287,6 +391,7 @@ void conflicts_turn(struct conflicts *conflicts)
     }
     conflicts->turned_ms = now_ms;
     size_t rank = rank_of_self(core);
+    repair_lists(conflicts, rank);
     record(conflicts, rank);
     uint64_t wall_ms = time_wall_ms();
     wall_ms -= clock_jump_ms(&conflicts->clock, wall_ms, now_ms);
@@ -306,6 +411,24 @@ static void tell_version(const struct gossip *core, const struct conflict_versio
     ret_version->deleted = version->deleted;
 }
 
+/* The user's write that a Backend's list comes from. Its time is 0 if there is none. */
+static struct conflict_version list_version(const struct conflicts *conflicts, const char *backend)
+{
+    const struct row *list = find_row(conflicts->gossip, LIST_ROW_KIND, backend);
+    return list != NULL ? list_row_header(list).source : (struct conflict_version){0};
+}
+
+static bool still_stands(const struct conflicts *conflicts, const struct conflict *conflict)
+{
+    const struct row *now = find_row(conflicts->gossip, conflict->kind->number, conflict->object);
+    if (conflict->endpoints == NULL) {
+        return now != NULL && now->hlc == conflict->won.hlc;
+    }
+    return conflict->won.deleted
+               ? now == NULL || !row_is_live(now)
+               : list_version(conflicts, conflict->object).hlc == conflict->won.hlc;
+}
+
 void conflicts_each(const struct conflicts *conflicts,
                     bool (*visit)(void *arg, const struct admin_conflict *conflict), void *arg)
 {
@@ -315,13 +438,12 @@ void conflicts_each(const struct conflicts *conflicts,
     bool more = true;
     for (size_t i = 0; i < count && more; i++) {
         const struct conflict *conflict = &list[i]->conflict;
-        const struct row *now =
-            gossip_find(core, conflict->kind->number, conflict->object, strlen(conflict->object));
         struct admin_conflict shown = {
             .id = list[i]->id,
             .kind = conflict->kind,
             .object = conflict->object,
-            .stands = now != NULL && now->hlc == conflict->won.hlc,
+            .endpoints = conflict->lost.deleted ? NULL : conflict->endpoints,
+            .stands = still_stands(conflicts, conflict),
         };
         tell_version(core, &conflict->lost, &shown.lost);
         tell_version(core, &conflict->won, &shown.won);
@@ -330,8 +452,23 @@ void conflicts_each(const struct conflicts *conflicts,
     mem_free(list);
 }
 
-int conflicts_lost(const struct conflicts *conflicts, const char *id, const struct kind **ret_kind,
-                   char ret_object[OBJECT_ID_MAX + 1], struct object_message **ret_message,
+static int read_lost_list(const struct conflicts *conflicts, const uint8_t *value, size_t len,
+                          struct admin_lost *lost, struct err_info *err)
+{
+    Skein__Rows__Snapshot *content = list_row_content(value, len);
+    int rc = RC_OK;
+    if (content == NULL || content->n_objects == 0 || content->objects[0].len > 0) {
+        lost->version = snapshot_documents(content, conflicts->seal, lost->kind, lost->id);
+        if (json_array_size(lost->version) == 0) {
+            json_decref(lost->version);
+            rc = err_set(err, RC_EXISTS, "the list that lost is damaged, or needs a newer node");
+        }
+    }
+    message_free((ProtobufCMessage *)content);
+    return rc;
+}
+
+int conflicts_lost(const struct conflicts *conflicts, const char *id, struct admin_lost *ret_lost,
                    struct err_info *err)
 {
     const struct gossip *core = conflicts->gossip;
@@ -348,11 +485,12 @@ int conflicts_lost(const struct conflicts *conflicts, const char *id, const stru
     if (rc != RC_OK) {
         return rc;
     }
-    *ret_kind = conflict.kind;
-    (void)snprintf(ret_object, OBJECT_ID_MAX + 1, "%s", conflict.object);
-    *ret_message = NULL;
+    *ret_lost = (struct admin_lost){.kind = conflict.kind};
+    (void)snprintf(ret_lost->id, sizeof(ret_lost->id), "%s", conflict.object);
     if (packed != NULL) {
-        rc = object_unpack(conflict.kind, packed, len, ret_message, err);
+        rc = conflict.endpoints != NULL
+                 ? read_lost_list(conflicts, packed, len, ret_lost, err)
+                 : object_unpack(conflict.kind, packed, len, &ret_lost->message, err);
         mem_wipe(packed, len);
         mem_free(packed);
     } else if (!conflict.lost.deleted) {
@@ -366,6 +504,11 @@ void conflicts_status(const struct conflicts *conflicts, const struct object *ob
 {
     const struct conflict_entry *entry = conflicts_core_won_by(
         conflicts->core, object->kind, object->id, object->modified_hlc, time_wall_ms());
+    if (entry == NULL && object->kind->descriptor == &skein__backend__descriptor &&
+        conflicts_core_has(conflicts->core, object->kind, object->id)) {
+        entry = conflicts_core_won_by(conflicts->core, object->kind, object->id,
+                                      list_version(conflicts, object->id).hlc, time_wall_ms());
+    }
     if (entry != NULL) {
         const struct conflict_version *lost = &entry->conflict.lost;
         char name[GOSSIP_NAME_MAX];

@@ -194,6 +194,18 @@ bool conflicts_core_lost(struct conflicts_core *core, const struct row *lost, co
     return true;
 }
 
+void conflicts_core_discard(struct conflicts_core *core,
+                            bool (*is_needless)(void *arg, const struct conflict_waiting *waiting),
+                            void *arg)
+{
+    struct conflict_waiting *waiting, *next;
+    HASH_ITER (hh, core->waiting, waiting, next) {
+        if (is_needless(arg, waiting)) {
+            waiting_free(core, waiting);
+        }
+    }
+}
+
 size_t conflicts_core_waiting(const struct conflicts_core *core)
 {
     return HASH_COUNT(core->waiting);
@@ -313,6 +325,12 @@ size_t conflicts_core_old(const struct conflicts_core *core, uint64_t wall_ms,
 const struct conflict_entry *conflicts_core_find(const struct conflicts_core *core, const char *id)
 {
     return entry_find(core, id, strlen(id));
+}
+
+bool conflicts_core_has(const struct conflicts_core *core, const struct kind *kind,
+                        const char *object)
+{
+    return object_find(core, kind, object, strlen(object)) != NULL;
 }
 
 const struct conflict_entry *conflicts_core_won_by(const struct conflicts_core *core,

@@ -67,6 +67,11 @@ void conflicts_core_remove(struct conflicts_core *core, const char *id, size_t i
 bool conflicts_core_lost(struct conflicts_core *core, const struct row *lost, const struct row *won,
                          uint64_t now_ms);
 
+/* Stops waiting for those that need no record. */
+void conflicts_core_discard(struct conflicts_core *core,
+                            bool (*is_needless)(void *arg, const struct conflict_waiting *waiting),
+                            void *arg);
+
 /* What to record now; rank: how many nodes have their turn before. Borrowed until the next call. */
 size_t conflicts_core_due(struct conflicts_core *core, uint64_t now_ms, size_t rank,
                           struct conflict_waiting *ret_due[CONFLICTS_BATCH]);
@@ -77,6 +82,9 @@ size_t conflicts_core_old(const struct conflicts_core *core, uint64_t wall_ms,
 
 /* NULL: none. */
 const struct conflict_entry *conflicts_core_find(const struct conflicts_core *core, const char *id);
+
+bool conflicts_core_has(const struct conflicts_core *core, const struct kind *kind,
+                        const char *object);
 
 /* The youngest conflict that the version of this time won, when it is young; NULL: none. */
 const struct conflict_entry *conflicts_core_won_by(const struct conflicts_core *core,

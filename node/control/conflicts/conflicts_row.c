@@ -29,7 +29,7 @@ void conflict_row_id(const struct row *lost, char ret_id[CONFLICT_ID_LEN + 1])
                    hash_sip64(id_key0, write, lost->id, lost->id_len));
 }
 
-static void put_version(const struct conflict_version *from, Skein__Rows__ConflictVersion *to)
+void conflict_version_put(const struct conflict_version *from, Skein__Rows__ConflictVersion *to)
 {
     skein__rows__conflict_version__init(to);
     to->has_node = to->has_generation = to->has_seq = to->has_hlc = true;
@@ -47,22 +47,25 @@ uint8_t *conflict_row_encode(const struct conflict *conflict, const uint8_t *pac
     Skein__Rows__Conflict message;
     Skein__Rows__ConflictVersion lost, won;
     skein__rows__conflict__init(&message);
-    put_version(&conflict->lost, &lost);
-    put_version(&conflict->won, &won);
+    conflict_version_put(&conflict->lost, &lost);
+    conflict_version_put(&conflict->won, &won);
     message.has_kind = true;
     message.kind = conflict->kind->number;
     message.id = conflict->object;
     message.lost = &lost;
     message.won = &won;
-    message.has_object = packed != NULL;
+    message.endpoints = unconst(conflict->endpoints);
+    message.has_object = packed != NULL && conflict->endpoints == NULL;
+    message.has_endpoint_list = packed != NULL && conflict->endpoints != NULL;
     message.object = (ProtobufCBinaryData){.len = len, .data = unconst(packed)};
+    message.endpoint_list = message.object;
     *ret_len = skein__rows__conflict__get_packed_size(&message);
     uint8_t *bytes = mem_new(*ret_len);
     (void)skein__rows__conflict__pack(&message, bytes); /* fills *ret_len bytes */
     return bytes;
 }
 
-static bool get_version(const Skein__Rows__ConflictVersion *from, struct conflict_version *to)
+bool conflict_version_get(const Skein__Rows__ConflictVersion *from, struct conflict_version *to)
 {
     if (from == NULL) {
         return false;
@@ -84,15 +87,23 @@ static int take(const Skein__Rows__Conflict *message, struct conflict *ret_confl
                        message->kind);
     }
     if (message->id == NULL || message->id[0] == '\0' || strlen(message->id) > OBJECT_ID_MAX ||
-        !get_version(message->lost, &conflict.lost) || !get_version(message->won, &conflict.won)) {
+        !conflict_version_get(message->lost, &conflict.lost) ||
+        !conflict_version_get(message->won, &conflict.won)) {
         return err_set(err, RC_CORRUPT, "it lacks an object or one of its versions");
     }
-    conflict.object = mem_strdup(message->id);
+    size_t id_size = strlen(message->id) + 1;
+    size_t summary_size = message->endpoints != NULL ? strlen(message->endpoints) + 1 : 0;
+    conflict.object = memcpy(mem_new(id_size + summary_size), message->id, id_size);
+    if (message->endpoints != NULL) {
+        conflict.endpoints = memcpy(conflict.object + id_size, message->endpoints, summary_size);
+    }
     *ret_conflict = conflict;
     if (ret_packed != NULL) {
-        bool kept = message->has_object && !conflict.lost.deleted && message->object.len > 0;
-        *ret_packed = kept ? mem_dup(message->object.data, message->object.len) : NULL;
-        *ret_len = kept ? message->object.len : 0;
+        ProtobufCBinaryData packed =
+            conflict.endpoints != NULL ? message->endpoint_list : message->object;
+        bool kept = !conflict.lost.deleted && packed.len > 0;
+        *ret_packed = kept ? mem_dup(packed.data, packed.len) : NULL;
+        *ret_len = kept ? packed.len : 0;
     }
     return RC_OK;
 }

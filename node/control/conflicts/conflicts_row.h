@@ -7,6 +7,7 @@
 
 #include "gossip/core/row.h"
 #include "proto/object.h"
+#include "proto/rows.pb-c.h"
 
 enum {
     CONFLICTS_ROW_KIND = 34, /* proto/kinds.c */
@@ -22,11 +23,17 @@ struct conflict_version {
 struct conflict {
     const struct kind *kind;
     char *object; /* its id; owned: mem_free */
+    /* NULL unless a Backend lost with its whole list. It then summarizes the list, and `packed`
+     * below is the value of the list row. Decoding puts it into the allocation of `object`. */
+    const char *endpoints;
     struct conflict_version lost;
     struct conflict_version won;
 };
 
 struct conflict_version conflict_version_of(const struct row *row);
+void conflict_version_put(const struct conflict_version *from, Skein__Rows__ConflictVersion *to);
+/* Returns false if `from` is NULL, or has no writer or time. */
+bool conflict_version_get(const Skein__Rows__ConflictVersion *from, struct conflict_version *to);
 
 /* The same for the same lost version, whoever computes it. */
 void conflict_row_id(const struct row *lost, char ret_id[CONFLICT_ID_LEN + 1]);

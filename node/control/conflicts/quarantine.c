@@ -8,11 +8,19 @@
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
 #include "node/control/changes/history.h"
+#include "node/control/conflicts/list_row.h"
 
 #include <stdio.h>
 #include <string.h>
 
 enum { SHOWN_MAX = 1000, NAME_BYTES_MAX = 32 + ROW_ID_MAX };
+
+/* history_tick deletes quarantined history rows, and endpoint_lists_repair rewrites lists. */
+static bool needs_decision(const struct row *row)
+{
+    return (row->flags & ROW_QUARANTINED) != 0 && row->kind != HISTORY_ROW_KIND &&
+           row->kind != LIST_ROW_KIND;
+}
 
 /* ---- showing ---- */
 
@@ -46,9 +54,7 @@ struct listing {
 static bool list_row(void *arg, const struct row *row)
 {
     struct listing *listing = arg;
-    /* History rows need no decision: history_tick deletes them. */
-    if ((row->flags & ROW_QUARANTINED) == 0 || row->kind == HISTORY_ROW_KIND ||
-        ++listing->count > SHOWN_MAX) {
+    if (!needs_decision(row) || ++listing->count > SHOWN_MAX) {
         return true;
     }
     char name[NAME_BYTES_MAX];
@@ -90,7 +96,7 @@ struct decision {
 static bool decide(void *arg, const struct row *row)
 {
     struct decision *decision = arg;
-    if ((row->flags & ROW_QUARANTINED) == 0 || row->kind == HISTORY_ROW_KIND) {
+    if (!needs_decision(row)) {
         return true;
     }
     size_t bytes = decision->accept ? row->value_len : 0;

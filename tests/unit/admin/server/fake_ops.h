@@ -194,6 +194,9 @@ static inline int fake_commit(void *ctx, const struct admin_change *changes, siz
     if (fake->commit_rc != RC_OK) {
         return err_set(err, fake->commit_rc, "%s", fake->text != NULL ? fake->text : "");
     }
+    while (count > 0 && changes[count - 1].role != ADMIN_WRITE) {
+        count--;
+    }
     ASSERT(fake->pending_count < ARRAY_LEN(fake->pending));
     struct fake_commit *commit = &fake->pending[fake->pending_count++];
     *commit = (struct fake_commit){.count = count, .done = done, .arg = arg};
@@ -322,17 +325,14 @@ static inline void fake_conflicts(void *ctx,
     }
 }
 
-static inline int fake_conflict_lost(void *ctx, const char *id, const struct kind **ret_kind,
-                                     char ret_object[OBJECT_ID_MAX + 1],
-                                     struct object_message **ret_message, struct err_info *err)
+static inline int fake_conflict_lost(void *ctx, const char *id, struct admin_lost *lost,
+                                     struct err_info *err)
 {
     (void)ctx;
     if (strcmp(id, "1") != 0 && strcmp(id, "2") != 0) {
         return err_set(err, RC_NOT_FOUND, "there is no conflict \"%.40s\"", id);
     }
-    *ret_kind = kind_by_name("Route");
-    (void)snprintf(ret_object, OBJECT_ID_MAX + 1, "shop/a");
-    *ret_message = NULL;
+    *lost = (struct admin_lost){.kind = kind_by_name("Route"), .id = "shop/a"};
     if (strcmp(id, "1") == 0) {
         struct faults faults;
         json_t *document = json_loads("{\"kind\":\"Route\",\"metadata\":{\"namespace\":\"shop\","
@@ -340,8 +340,8 @@ static inline int fake_conflict_lost(void *ctx, const char *id, const struct kin
                                       "\"to\":[{\"backend\":\"w\"}]}}",
                                       0, NULL);
         faults_init(&faults);
-        *ret_message = object_from_json(document, NULL, ret_kind, &faults);
-        ASSERT(*ret_message != NULL && !faults_any(&faults));
+        lost->message = object_from_json(document, NULL, &lost->kind, &faults);
+        ASSERT(lost->message != NULL && !faults_any(&faults));
         faults_deinit(&faults);
         json_decref(document);
     }
