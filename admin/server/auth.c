@@ -7,6 +7,7 @@
 #include "node/base/rng.h"
 #include "node/tls/crypto.h"
 #include "proto/scalar.h"
+#include "proto/unknown.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -83,7 +84,8 @@ static enum auth_result take(const struct object *object, uint64_t now_wall_ms, 
         return AUTH_EXPIRED;
     }
     const char *namespace_ = spec->namespace_ != NULL ? spec->namespace_ : "";
-    if (!set_role(spec, who) || strlen(namespace_) >= sizeof(who->namespace_)) {
+    if (object_is_unsupported(&object->message->base) || !set_role(spec, who) ||
+        strlen(namespace_) >= sizeof(who->namespace_)) {
         return AUTH_UNKNOWN;
     }
     memcpy(who->namespace_, namespace_, strlen(namespace_) + 1);

@@ -11,6 +11,7 @@
 #include "proto/fault.h"
 #include "proto/json.h"
 #include "proto/route_auth.h"
+#include "proto/unknown.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -145,6 +146,7 @@ static void plan_endpoint(struct planner *planner, const struct plan_request *ba
         Skein__Endpoint *changed = (void *)message_copy(&have->message->base);
         message_free(changed->spec != NULL ? &changed->spec->base : NULL);
         changed->spec = (void *)message_copy(&want->message->spec->base);
+        message_keep_unknown(&changed->spec->base, have->message->spec, NULL);
         add_change(planner->plan, kind, want->id, changed);
         plan_own(planner->plan, NULL, &changed->base);
     } else if (want != NULL && named == NULL) {
@@ -213,11 +215,24 @@ static void set_shown_endpoints(json_t *form, json_t *endpoints)
 static const struct object_message *
 complete(struct planner *planner, const struct plan_request *request, const struct object *present)
 {
-    if (present == NULL || request->kind->keep_secrets == NULL) {
+    const ProtobufCMessage *stored = present != NULL ? &present->message->base : NULL;
+    bool keeps_secrets = stored != NULL && request->kind->keep_secrets != NULL;
+    if (!keeps_secrets && request->unknown == NULL) {
         return request->message;
     }
     ProtobufCMessage *copy = message_copy(&request->message->base);
-    request->kind->keep_secrets(copy, &present->message->base);
+    if (keeps_secrets) {
+        request->kind->keep_secrets(copy, stored);
+    }
+    if (request->unknown != NULL) {
+        struct faults faults;
+        faults_init(&faults);
+        object_keep_unknown(copy, stored, request->unknown, &faults);
+        json_t *members = plan_request_members(request);
+        problem_add_faults(planner->problem, request->label, members, &faults);
+        json_decref(members);
+        faults_deinit(&faults);
+    }
     plan_own(planner->plan, NULL, copy);
     return (const struct object_message *)(const void *)copy;
 }
@@ -316,6 +331,7 @@ static json_t *stored_diff(const struct kind *kind, const struct object *present
     json_t *diff = object_diff(before, after);
     if (present != NULL) {
         add_secret_change(kind, present->message, message, diff);
+        object_diff_unknown(&present->message->base, &message->base, diff);
     }
     json_decref(before);
     json_decref(after);

@@ -48,7 +48,8 @@ struct plan_request {
     char *label;                    /* "[2] Route shop/checkout", for faults; owned; may be NULL */
     size_t idx;                     /* as plan_place has them */
     size_t line;
-    char *version; /* the document's metadata.resourceVersion; owned; may be NULL */
+    char *version;   /* the document's metadata.resourceVersion; owned; may be NULL */
+    json_t *unknown; /* the document's unknownFields, which are to be kept; owned; may be NULL */
 
     /* A Backend whose document has spec.endpoints: these, in ascending order of id. */
     bool sets_endpoints;

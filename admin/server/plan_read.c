@@ -6,6 +6,7 @@
 #include "node/base/mem.h"
 #include "proto/json.h"
 #include "proto/offered.h"
+#include "proto/unknown.h"
 #include "proto/validate.h"
 
 #include <stdio.h>
@@ -137,6 +138,8 @@ static void request_deinit(struct plan_request *request)
     request->id = NULL;
     MEM_FREE(request->label);
     MEM_FREE(request->version);
+    json_decref(request->unknown);
+    request->unknown = NULL;
     message_free(request->message != NULL ? &request->message->base : NULL);
     request->message = NULL;
 }
@@ -187,6 +190,8 @@ static void read_request(const json_t *document, const struct kind *expected, co
                          struct plan_request *request, struct faults *faults)
 {
     json_t *bare = strip_answer(document);
+    request->unknown = json_incref(json_object_get(bare, UNKNOWN_FIELDS_KEY));
+    (void)json_object_del(bare, UNKNOWN_FIELDS_KEY);
     if (expected != NULL) {
         fill_identity(bare, expected, id, faults);
     }

@@ -24,6 +24,9 @@ static void metrics_objects(const struct node *node, struct buf *out)
     }
     text_counter(out, "skein_objects_damaged_total", "Replicated objects that could not be read.",
                  objects_damaged(node->objects));
+    text_counter(out, "skein_objects_unknown_kind_total",
+                 "Replicated rows of a kind that this version does not know.",
+                 objects_unknown_kinds(node->objects));
 }
 
 static void metrics_store(const struct node *node, struct buf *out)
@@ -172,6 +175,7 @@ void node_metrics(struct node *node, struct buf *out)
     vips_metrics(node->vips, out);
     if (node->routing != NULL) {
         routing_metrics(node->routing, out);
+        routing_unsupported_metrics(node->routing, out);
         ownership_metrics(node->ownership, out);
         routing_certs_metrics(node->routing, out);
         acme_metrics(node->acme, out);

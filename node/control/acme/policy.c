@@ -8,6 +8,7 @@
 #include "node/control/cluster/facts.h"
 #include "node/control/status/status.h"
 #include "node/tls/crypto.h"
+#include "proto/unknown.h"
 #include "proto/validate.h"
 
 enum { ORDER_COST = 1000, DEFAULT_ORDERS = 30, DEFAULT_WINDOW_MS = 3 * 3600 * 1000 };
@@ -48,6 +49,11 @@ static void inspect_certificate(const struct acme *acme, struct acme_target *tar
     if (issuer == NULL) {
         target->denial =
             "an uploaded Certificate has the name that ACME needs; delete or rename it";
+        return;
+    }
+    if (object_support(&object->message->base) != SUPPORT_FULL) {
+        target->denial = "the Certificate has fields of a newer version, which a renewal on this "
+                         "node would lose; upgrade the node";
         return;
     }
     struct routing_cert_view view;

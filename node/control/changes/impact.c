@@ -16,6 +16,7 @@
 #include "node/control/status/status.h"
 #include "proto/acme.h"
 #include "proto/claims.h"
+#include "proto/unknown.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -339,6 +340,27 @@ static void assess_addresses(struct preview *after, json_t *warnings)
     }
 }
 
+static void assess_lost_fields(const struct preview *after, json_t *warnings)
+{
+    size_t count = 0;
+    for (size_t i = 0; i < after->changes.count; i++) {
+        const struct admin_change *change = &after->changes.items[i];
+        const struct object *old = objects_find(after->objects, change->kind, change->id);
+        char *text = old != NULL && change->message != NULL
+                         ? object_loss_warning(old, change->message)
+                         : NULL;
+        if (text != NULL && count++ < CAUSES_MAX) {
+            (void)json_array_append_new(warnings, problem_string(text));
+        }
+        mem_free(text);
+    }
+    if (count > CAUSES_MAX) {
+        (void)json_array_append_new(
+            warnings, json_sprintf("further objects that lose settings of a newer version: %zu",
+                                   count - CAUSES_MAX));
+    }
+}
+
 /* ---- entry point ---- */
 
 static void predict_statuses(struct preview *after, const struct gossip *core,
@@ -382,6 +404,7 @@ json_t *impact_predict(const struct impact_parts *parts, const struct admin_pred
         }
     }
     json_t *warnings = json_array();
+    assess_lost_fields(after, warnings);
     if (suspects_add_changes(after)) {
         assess_routes(&assessment, warnings);
         assess_addresses(after, warnings);

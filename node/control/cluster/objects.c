@@ -38,6 +38,8 @@ struct objects {
     struct kind_table kinds[KIND_NUMBERS];
     struct row_seal *seal; /* NULL: nothing is sealed */
     uint64_t damaged;
+    uint64_t unknown_kinds;
+    struct log_limit unknown_log;
     const struct object **shown; /* that have a status */
     size_t shown_count, shown_size;
     struct part_cache parts;
@@ -268,7 +270,13 @@ void objects_apply(struct objects *objects, const struct row *row,
     *ret_change = (struct objects_change){0};
     const struct kind *kind = kind_by_number(row->kind);
     if (kind == NULL || row->kind >= KIND_NUMBERS) {
-        return; /* a newer node's kind: replicated, not understood */
+        uint32_t suppressed = 0;
+        objects->unknown_kinds += row_is_live(row);
+        if (row_is_live(row) && log_limit_pass(&objects->unknown_log, 1, &suppressed)) {
+            log_warn("a row of an unknown kind is replicated but not used", "kind=%u more=%u",
+                     (unsigned)row->kind, suppressed);
+        }
+        return;
     }
     struct kind_table *table = &objects->kinds[row->kind];
     struct entry *before = table_find(table, row->id, row->id_len);
@@ -339,4 +347,9 @@ size_t objects_count(const struct objects *objects, const struct kind *kind)
 uint64_t objects_damaged(const struct objects *objects)
 {
     return objects->damaged;
+}
+
+uint64_t objects_unknown_kinds(const struct objects *objects)
+{
+    return objects->unknown_kinds;
 }

@@ -44,6 +44,8 @@ size_t objects_count(const struct objects *objects, const struct kind *kind);
 
 /* Rows that could not be unpacked since the start. */
 uint64_t objects_damaged(const struct objects *objects);
+/* Rows of a newer version's kinds that were applied since the start. */
+uint64_t objects_unknown_kinds(const struct objects *objects);
 
 /* message->status of this object, which had none, is filled for somebody: it is held until one of
  * the others, or until the object goes. */

@@ -80,12 +80,14 @@ bool host_is_elsewhere(const struct host *host)
     return host->place != NULL && !host->place->active;
 }
 
+/* Refused routes count: an owner may be able to serve them, and no wildcard may get their requests.
+ */
 static unsigned ways_of(const struct host *host, unsigned protocols,
                         struct proxy_timeouts *timeouts)
 {
     unsigned ways = 0;
     for (const struct route *route = host->routes; route != NULL; route = route->next) {
-        if (route->admitted && !route->refused && (route->excluded & protocols) != protocols) {
+        if (route->admitted && (route->excluded & protocols) != protocols) {
             ways |= kinds_of(route);
             lay_longest(timeouts, route_spec(route->object)->timeouts);
         }
@@ -118,8 +120,7 @@ static void add_identity_name(struct identity_names *names, const char *name)
 static void list_identity_names(const struct host *host, struct identity_names *names)
 {
     for (const struct route *route = host->routes; route != NULL; route = route->next) {
-        const Skein__RouteAuth *auth =
-            route->admitted && !route->refused ? route_spec(route->object)->auth : NULL;
+        const Skein__RouteAuth *auth = route->admitted ? route_spec(route->object)->auth : NULL;
         const char *name = NULL;
         for (size_t i = 0; (name = route_identity_header(auth, i)) != NULL; i++) {
             add_identity_name(names, name);
