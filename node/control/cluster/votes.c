@@ -4,12 +4,27 @@
 #include "node/control/cluster/votes.h"
 
 #include "gossip/net/gossip_net.h"
+#include "node/base/hashtable.h"
 #include "node/base/mem.h"
+#include "node/base/timesrc.h"
 #include "proto/facts.pb-c.h"
 
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+
+enum {
+    DOWN_REPORT_MS = 60000, /* how long a withdrawn report is remembered */
+    DOWN_REPORTS_MAX = 65536,
+    EXPIRE_INTERVAL_MS = 10000,
+};
+
+/* The last report about this key said down. */
+struct down_report {
+    uint64_t key;
+    uint64_t withdrawn_ms; /* when a member last withdrew its report; 0: one is published */
+    UT_hash_handle hh;
+};
 
 struct votes {
     struct gossip *core;
@@ -17,6 +32,8 @@ struct votes {
     uint64_t self;
     const struct votes_ops *ops;
     void *arg;
+    struct down_report *reports;
+    uint64_t expired_ms;
 };
 
 struct votes *votes_new(struct gossip *core, const struct facts *facts)
@@ -28,8 +45,17 @@ struct votes *votes_new(struct gossip *core, const struct facts *facts)
     return votes;
 }
 
+static void forget(struct votes *votes, struct down_report *report)
+{
+    HASH_DEL(votes->reports, report);
+    mem_free(report);
+}
+
 void votes_free(struct votes *votes)
 {
+    while (votes != NULL && votes->reports != NULL) {
+        forget(votes, votes->reports);
+    }
     mem_free(votes);
 }
 
@@ -57,36 +83,17 @@ static uint64_t get_key(const uint8_t *bytes)
 
 /* ---- hearing ---- */
 
-void votes_heard(void *arg, uint64_t member, uint16_t topic, const void *key, size_t key_len,
-                 const void *value, size_t value_len)
+/* Leaves the vote all zero if the value is empty or malformed. */
+static void unpack_vote(const void *value, size_t len, struct vote *ret_vote)
 {
-    struct votes *votes = arg;
-    (void)value;
-    (void)value_len;
-    if (topic != FACT_HEALTH || votes->ops == NULL) {
+    *ret_vote = (struct vote){0};
+    Skein__Facts__HealthFact *fact =
+        len > 0 ? skein__facts__health_fact__unpack(NULL, len, value) : NULL;
+    if (fact == NULL) {
         return;
     }
-    if (key_len == 0) {
-        votes->ops->on_observer(votes->arg);
-    } else if (key_len == VOTE_KEY_BYTES && member != votes->self) {
-        votes->ops->on_vote(votes->arg, get_key(key));
-    }
-}
-
-bool votes_of(const struct votes *votes, uint64_t member, uint64_t key, struct vote *ret_vote)
-{
-    uint8_t bytes[VOTE_KEY_BYTES];
-    const void *value;
-    size_t len;
-    put_key(key, bytes);
-    if (!gossip_fact_find(votes->core, member, FACT_HEALTH, bytes, sizeof(bytes), &value, &len)) {
-        return false;
-    }
-    Skein__Facts__HealthFact *fact = skein__facts__health_fact__unpack(NULL, len, value);
-    if (fact == NULL) {
-        return false;
-    }
-    *ret_vote = (struct vote){.since_wall_ms = fact->has_since_wall_ms ? fact->since_wall_ms : 0};
+    ret_vote->since_wall_ms = fact->has_since_wall_ms ? fact->since_wall_ms : 0;
+    ret_vote->verdict_down = fact->has_verdict_down && fact->verdict_down;
     if (fact->has_vote && fact->vote == SKEIN__FACTS__HEALTH_FACT__VOTE__Up) {
         ret_vote->vote = CHECK_UP;
     } else if (fact->has_vote && fact->vote == SKEIN__FACTS__HEALTH_FACT__VOTE__Down) {
@@ -96,6 +103,71 @@ bool votes_of(const struct votes *votes, uint64_t member, uint64_t key, struct v
         (void)snprintf(ret_vote->why, sizeof(ret_vote->why), "%s", fact->why);
     }
     skein__facts__health_fact__free_unpacked(fact, NULL);
+}
+
+static bool reports_down(const struct vote *vote)
+{
+    return vote->vote == CHECK_DOWN || vote->verdict_down;
+}
+
+static struct down_report *find_report(const struct votes *votes, uint64_t key)
+{
+    struct down_report *report = NULL;
+    HASH_FIND(hh, votes->reports, &key, sizeof(key), report);
+    return report;
+}
+
+static void remember(struct votes *votes, uint64_t key, const struct vote *vote)
+{
+    struct down_report *report = find_report(votes, key);
+    if (report == NULL) {
+        if (reports_down(vote) && HASH_COUNT(votes->reports) < DOWN_REPORTS_MAX) {
+            report = mem_new(sizeof(*report));
+            report->key = key;
+            HASH_ADD(hh, votes->reports, key, sizeof(report->key), report);
+        }
+    } else if (reports_down(vote)) {
+        report->withdrawn_ms = 0;
+    } else if (vote->vote == CHECK_UP) {
+        forget(votes, report);
+    } else {
+        report->withdrawn_ms = time_mono_ms();
+    }
+}
+
+void votes_heard(void *arg, uint64_t member, uint16_t topic, const void *key, size_t key_len,
+                 const void *value, size_t value_len)
+{
+    struct votes *votes = arg;
+    if (topic != FACT_HEALTH || votes->ops == NULL) {
+        return;
+    }
+    if (key_len == 0) {
+        votes->ops->on_observer(votes->arg);
+    } else if (key_len == VOTE_KEY_BYTES) {
+        struct vote vote;
+        unpack_vote(value, value_len, &vote);
+        remember(votes, get_key(key), &vote);
+        if (member != votes->self) {
+            votes->ops->on_vote(votes->arg, get_key(key));
+        }
+    }
+}
+
+static void read_vote(const struct votes *votes, uint64_t member, uint64_t key,
+                      struct vote *ret_vote)
+{
+    uint8_t bytes[VOTE_KEY_BYTES];
+    const void *value = NULL;
+    size_t len = 0;
+    put_key(key, bytes);
+    (void)gossip_fact_find(votes->core, member, FACT_HEALTH, bytes, sizeof(bytes), &value, &len);
+    unpack_vote(value, len, ret_vote);
+}
+
+bool votes_of(const struct votes *votes, uint64_t member, uint64_t key, struct vote *ret_vote)
+{
+    read_vote(votes, member, key, ret_vote);
     return ret_vote->vote != CHECK_UNKNOWN;
 }
 
@@ -117,13 +189,14 @@ int votes_say(struct votes *votes, uint64_t key, const struct vote *vote)
     uint8_t value[FACT_VALUE_MAX];
     size_t len = 0;
     put_key(key, bytes);
-    if (vote->vote != CHECK_UNKNOWN) {
+    if (vote->vote != CHECK_UNKNOWN || vote->verdict_down) {
         Skein__Facts__HealthFact fact = SKEIN__FACTS__HEALTH_FACT__INIT;
         char why[VOTE_WHY_MAX];
         memcpy(why, vote->why, sizeof(why));
         why[sizeof(why) - 1] = '\0';
         plain_text(why);
-        fact.has_vote = true;
+        fact.has_verdict_down = fact.verdict_down = vote->verdict_down;
+        fact.has_vote = vote->vote != CHECK_UNKNOWN;
         fact.vote = vote->vote == CHECK_UP ? SKEIN__FACTS__HEALTH_FACT__VOTE__Up
                                            : SKEIN__FACTS__HEALTH_FACT__VOTE__Down;
         fact.has_since_wall_ms = vote->since_wall_ms != 0;
@@ -198,6 +271,81 @@ struct observer *votes_observers(const struct votes *votes, size_t *ret_count)
     *ret_count = count;
     return list;
 }
+
+/* ---- inheritance ---- */
+
+/* A draining member may have lost its route to the endpoints. */
+static bool is_trusted(const struct votes *votes, const struct gossip_member *member)
+{
+    const struct node_fact *fact = facts_node(votes->facts, member->id);
+    bool degraded, unfit;
+    read_state(votes, member->id, &degraded, &unfit);
+    return member->state <= MEMBER_SUSPECT && fact != NULL && !fact->draining && !degraded;
+}
+
+enum votes_hint votes_hint(const struct votes *votes, uint64_t key)
+{
+    size_t up = 0, down = 0;
+    bool confirmed = false;
+    for (size_t i = 1; i < gossip_member_count(votes->core); i++) {
+        const struct gossip_member *member = gossip_member_at(votes->core, i);
+        struct vote vote;
+        read_vote(votes, member->id, key, &vote);
+        if ((vote.vote != CHECK_UNKNOWN || vote.verdict_down) && is_trusted(votes, member)) {
+            *(reports_down(&vote) ? &down : &up) += 1;
+            confirmed = confirmed || vote.vote == CHECK_DOWN;
+        }
+    }
+    if (up > down) {
+        return VOTES_HINT_UP;
+    }
+    if (down > up && confirmed) {
+        return VOTES_HINT_DOWN;
+    }
+    return down > 0 || find_report(votes, key) != NULL ? VOTES_HINT_WAS_DOWN : VOTES_HINT_NONE;
+}
+
+static bool is_reported_down(const struct votes *votes, uint64_t key)
+{
+    struct vote vote = {0};
+    for (size_t i = 0; i < gossip_member_count(votes->core) && !reports_down(&vote); i++) {
+        read_vote(votes, gossip_member_at(votes->core, i)->id, key, &vote);
+    }
+    return reports_down(&vote);
+}
+
+void votes_expire(struct votes *votes, uint64_t now_ms)
+{
+    if (now_ms - votes->expired_ms < EXPIRE_INTERVAL_MS) {
+        return;
+    }
+    votes->expired_ms = now_ms;
+    struct down_report *report, *next;
+    HASH_ITER (hh, votes->reports, report, next) {
+        if (report->withdrawn_ms == 0 || now_ms < report->withdrawn_ms + DOWN_REPORT_MS) {
+            continue;
+        }
+        if (is_reported_down(votes, report->key)) {
+            report->withdrawn_ms = 0;
+        } else {
+            forget(votes, report);
+        }
+    }
+}
+
+bool votes_are_complete(const struct votes *votes)
+{
+    for (size_t i = 1; i < gossip_member_count(votes->core); i++) {
+        const struct gossip_member *member = gossip_member_at(votes->core, i);
+        if (member->ready && member->state == MEMBER_ALIVE &&
+            (!gossip_has_peer_facts(votes->core) || facts_node(votes->facts, member->id) == NULL)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* ---- this node ---- */
 
 uint32_t votes_strain(const struct votes *votes)
 {

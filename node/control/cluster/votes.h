@@ -3,7 +3,11 @@
  *
  * Each node publishes its own votes, one fact for each endpoint and check that it looks at, and
  * whether it counts as an observer at all. Only changes travel. A vote that is not there is no
- * vote: its observer withdraws it when it stops looking. Thread: the control thread.
+ * vote: its observer withdraws it when it stops looking.
+ *
+ * Votes vanish when their node restarts or hands a host over, which is just when another node needs
+ * them. Each node therefore remembers for a minute that an endpoint was reported as down.
+ * Thread: the control thread.
  */
 #ifndef SKEIN_NODE_CONTROL_CLUSTER_VOTES_H
 #define SKEIN_NODE_CONTROL_CLUSTER_VOTES_H
@@ -22,6 +26,15 @@ struct vote {
     enum check_vote vote;
     uint64_t since_wall_ms; /* by the observer's clock; 0: not told */
     char why[VOTE_WHY_MAX]; /* what is wrong, or "" */
+    bool verdict_down;      /* the vote is not CHECK_DOWN, but the observer's verdict is */
+};
+
+/* What the cluster knows about an endpoint for which this node has no verdict. */
+enum votes_hint {
+    VOTES_HINT_NONE = 0,
+    VOTES_HINT_UP,
+    VOTES_HINT_WAS_DOWN, /* reported as down, but no trusted node has a current vote for that */
+    VOTES_HINT_DOWN,
 };
 
 /* A member that may look at endpoints. */
@@ -47,13 +60,22 @@ void votes_listen(struct votes *votes, const struct votes_ops *ops, void *arg);
 void votes_heard(void *votes, uint64_t member, uint16_t topic, const void *key, size_t key_len,
                  const void *value, size_t value_len);
 
-/* vote CHECK_UNKNOWN: withdraw it. RC_TOO_BIG: there are too many. */
+/* An all-zero vote withdraws it. RC_TOO_BIG: there are too many. */
 MUST_CHECK int votes_say(struct votes *votes, uint64_t key, const struct vote *vote);
 /* Whether this node counts, and whether it should look at anything. */
 MUST_CHECK int votes_say_self(struct votes *votes, bool degraded, bool unfit);
 
 /* False: there is no such vote, or none that can be read. */
 bool votes_of(const struct votes *votes, uint64_t member, uint64_t key, struct vote *ret_vote);
+
+/* Considers all members, because the probers may have just changed. O(members). */
+enum votes_hint votes_hint(const struct votes *votes, uint64_t key);
+
+/* Forgets old reports. Call it regularly; most calls do nothing. */
+void votes_expire(struct votes *votes, uint64_t now_ms);
+
+/* Whether the facts of all serving peers have arrived since the start. */
+bool votes_are_complete(const struct votes *votes);
 
 /* Alive, ready and fit members, self among them, by id; mem_free. */
 struct observer *votes_observers(const struct votes *votes, size_t *ret_count);

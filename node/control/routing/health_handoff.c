@@ -12,7 +12,7 @@ void health_handoff_send(const struct routing *routing, struct handoff *channel)
     for (const struct pool *pool = routing->checked_pools; pool != NULL;
          pool = pool->checked_next) {
         for (const struct watched *one = pool->watched; one != NULL; one = one->hh.next) {
-            if (one->told == PROXY_HEALTH_DOWN || one->was_down) {
+            if (one->told == PROXY_HEALTH_DOWN) {
                 struct handoff_message message = {.type = HANDOFF_UNHEALTHY};
                 (void)addr_format(&one->addr, message.address);
                 (void)snprintf(message.text, sizeof(message.text), "%s", pool->name);
@@ -31,8 +31,7 @@ void health_handoff_receive(struct routing *routing, const struct handoff_messag
         return;
     }
     struct watched *watched = pool_find_watched(pool, &addr);
-    if (watched != NULL && watched->told == PROXY_HEALTH_UNKNOWN) {
-        watched->was_down = true;
-        backend_health(routing->proxy, pool->backend, &addr, PROXY_HEALTH_DOWN);
+    if (watched != NULL) {
+        watched_inherit(watched, VOTES_HINT_WAS_DOWN);
     }
 }

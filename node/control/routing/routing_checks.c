@@ -46,6 +46,10 @@ static enum proxy_health decide(struct watched *watched, bool *ret_wait)
     }
     struct prober_view view;
     prober_view(watched->target, &view);
+    if (view.vote == CHECK_UNKNOWN) {
+        return watched->told; /* inherited, if there is one */
+    }
+    watched->share.is_assumed = false;
     return map[view.vote];
 }
 
@@ -80,30 +84,45 @@ static void log_verdict(struct watched *watched, enum proxy_health before)
     } else if (watched->told == PROXY_HEALTH_DOWN) {
         watched_reason(watched, why, sizeof(why));
         log_info("endpoint is down", "backend=%s address=%s reason=\"%s\" more=%u", pool->name,
-                 addr_format(&watched->addr, text), why, left_out);
+                 addr_format(&watched->addr, text), why[0] != '\0' ? why : "inherited", left_out);
     }
 }
 
-bool watched_settle(struct watched *watched)
+static void set_verdict(struct watched *watched, enum proxy_health verdict)
 {
     struct pool *pool = watched->pool;
     enum proxy_health before = watched->told;
-    bool waits;
-    enum proxy_health verdict = decide(watched, &waits);
     if (verdict == before) {
-        return waits;
+        return;
     }
     pool->verdicts[before]--;
     pool->verdicts[verdict]++;
     watched->told = verdict;
-    watched->was_down = false;
     watched->share.since_wall_ms = time_wall_ms();
     backend_health(pool->routing->proxy, pool->backend, &watched->addr, verdict);
     if (before == PROXY_HEALTH_DOWN || verdict == PROXY_HEALTH_DOWN) {
         srv_health_changed(pool, &watched->addr);
     }
     log_verdict(watched, before);
+}
+
+bool watched_settle(struct watched *watched)
+{
+    bool waits;
+    set_verdict(watched, decide(watched, &waits));
     return waits;
+}
+
+void watched_inherit(struct watched *watched, enum votes_hint hint)
+{
+    if (hint == VOTES_HINT_NONE || watched->told == PROXY_HEALTH_DOWN) {
+        return;
+    }
+    watched->share.is_assumed = hint != VOTES_HINT_DOWN;
+    if (hint == VOTES_HINT_DOWN && watched->target != NULL) {
+        prober_seed(watched->pool->routing->prober, watched->target, CHECK_DOWN, 0, 0);
+    }
+    set_verdict(watched, hint == VOTES_HINT_UP ? PROXY_HEALTH_UP : PROXY_HEALTH_DOWN);
 }
 
 static void on_vote(void *owner, enum check_vote vote, const char *why)
@@ -111,9 +130,10 @@ static void on_vote(void *owner, enum check_vote vote, const char *why)
     (void)vote;
     (void)why;
     struct watched *watched = owner;
-    if (watched->share.is_shared) {
+    if (watched->share.is_shared || watched->share.is_told) {
         share_touch(watched); /* by the next turn: it may end looks */
-    } else {
+    }
+    if (!watched->share.is_shared) {
         (void)watched_settle(watched);
     }
 }
@@ -147,6 +167,22 @@ void watched_unlook(struct watched *watched)
     watched->target = NULL;
 }
 
+/* The owners' status reports cover checks that are not shared, and sole owners of version 0.2. */
+static enum votes_hint find_hint(const struct routing *routing, const struct watched *watched,
+                                 const struct endpoint_node *node)
+{
+    enum votes_hint hint = watched->share.is_told
+                               ? votes_hint(routing->share->votes, watched->share.key)
+                               : VOTES_HINT_NONE;
+    struct routing_health reported = {0};
+    if (hint == VOTES_HINT_NONE && routing->sharding.sharded && routing->owner_health != NULL &&
+        routing->owner_health(routing->owner_health_ctx, node->object->id, &reported) &&
+        reported.health == PROXY_HEALTH_DOWN) {
+        return VOTES_HINT_WAS_DOWN;
+    }
+    return hint;
+}
+
 static void watched_add(struct routing *routing, struct pool *pool, const struct addr *addr,
                         const struct endpoint_node *node)
 {
@@ -161,6 +197,7 @@ static void watched_add(struct routing *routing, struct pool *pool, const struct
     pool->verdicts[PROXY_HEALTH_UNKNOWN]++;
     HASH_ADD(hh, pool->watched, addr, sizeof(watched->addr), watched);
     share_watch(routing, watched);
+    watched_inherit(watched, find_hint(routing, watched, node));
 }
 
 static void watched_remove(struct routing *routing, struct watched *watched)
@@ -264,6 +301,24 @@ static void check_sync(struct routing *routing, struct pool *pool)
     set_check(routing, pool, check);
 }
 
+/* Workers must not get an address as up for a moment, nor an SRV priority that is all down. */
+static void mark_down(const struct pool *pool, const struct pool_expansion *expansion)
+{
+    if (pool->name_count > 0) {
+        struct pool_expansion weighted;
+        pool_expand(pool, &weighted);
+        for (size_t i = 0; i < MIN(expansion->count, weighted.count); i++) {
+            expansion->endpoints[i].weight = weighted.endpoints[i].weight;
+        }
+        mem_free(weighted.endpoints);
+        mem_free(weighted.nodes);
+    }
+    for (size_t i = 0; i < expansion->count; i++) {
+        struct proxy_endpoint *endpoint = &expansion->endpoints[i];
+        endpoint->down = pool_find_watched(pool, &endpoint->addr)->told == PROXY_HEALTH_DOWN;
+    }
+}
+
 void checks_sync(struct routing *routing, struct pool *pool, const struct pool_expansion *expansion)
 {
     check_sync(routing, pool);
@@ -276,8 +331,7 @@ void checks_sync(struct routing *routing, struct pool *pool, const struct pool_e
         watched = pool->watched != NULL ? pool_find_watched(pool, addr) : NULL;
         if (watched != NULL) {
             watched->wanted = pool->check != NULL;
-            if (pool->check == NULL &&
-                (watched->told != PROXY_HEALTH_UNKNOWN || watched->was_down)) {
+            if (pool->check == NULL && watched->told != PROXY_HEALTH_UNKNOWN) {
                 backend_health(routing->proxy, pool->backend, addr, PROXY_HEALTH_UNKNOWN);
                 srv_health_changed(pool, addr);
             }
@@ -289,6 +343,9 @@ void checks_sync(struct routing *routing, struct pool *pool, const struct pool_e
         if (!watched->wanted) {
             watched_remove(routing, watched);
         }
+    }
+    if (pool->verdicts[PROXY_HEALTH_DOWN] > 0) {
+        mark_down(pool, expansion);
     }
 }
 

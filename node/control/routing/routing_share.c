@@ -136,8 +136,7 @@ const struct observer *share_observer(const struct share *share, uint64_t id)
     return NULL;
 }
 
-/* Another machine on each node. */
-static bool is_local(const struct addr *addr)
+bool share_is_local(const struct addr *addr)
 {
     if (addr->sa.sa_family == AF_INET6) {
         return addr_is_loopback(addr) || IN6_IS_ADDR_LINKLOCAL(&addr->in6.sin6_addr);
@@ -148,11 +147,13 @@ static bool is_local(const struct addr *addr)
 static bool can_share(const struct share *share, const struct watched *watched)
 {
     const struct share_pool *pool = &watched->pool->share;
-    if (share == NULL || share->votes == NULL || pool->never || pool->place == NULL ||
-        (!pool->always && is_local(&watched->addr))) {
-        return false;
-    }
-    return place_member_count(pool->place) > 1 || !place_owns(pool->place, 0, share->self);
+    return share != NULL && share->votes != NULL && !pool->never &&
+           (pool->always || !share_is_local(&watched->addr));
+}
+
+static bool has_other_probers(const struct share *share, const struct place *place)
+{
+    return place != NULL && (place_member_count(place) > 1 || !place_owns(place, 0, share->self));
 }
 
 /* The same on all nodes that mean the same check of the same address. */
@@ -172,12 +173,9 @@ static uint64_t vote_key(const struct watched *watched)
 
 static void withdraw(struct share *share, struct watched *watched)
 {
-    struct share_watch *own = &watched->share;
-    if (own->said != CHECK_UNKNOWN && share->votes != NULL &&
-        votes_say(share->votes, own->key, &(struct vote){0}) != RC_OK) {
+    if (share->votes != NULL && share_publish(share, watched, &(struct vote){0}) != RC_OK) {
         log_error("cannot withdraw a health vote", "backend=%s", watched->pool->name);
     }
-    own->said = CHECK_UNKNOWN;
 }
 
 static void set_key(struct share *share, struct watched *watched)
@@ -214,9 +212,10 @@ static void begin_looking(struct share *share, struct watched *watched)
         return;
     }
     const struct check_pace *pace = &watched->pool->check->pace;
-    bool is_new = share == NULL || watched->told == PROXY_HEALTH_UNKNOWN;
-    watched_look(watched, belief(watched),
-                 is_new ? 0 : rng_below(&share->rng, pace->interval_ms + (uint64_t)1), 0);
+    enum check_vote vote = watched->share.is_assumed ? CHECK_UNKNOWN : belief(watched);
+    uint64_t spread_ms = vote == CHECK_DOWN ? pace->interval_down_ms : pace->interval_ms;
+    bool is_new = share == NULL || vote == CHECK_UNKNOWN;
+    watched_look(watched, vote, is_new ? 0 : rng_below(&share->rng, spread_ms + 1), 0);
 }
 
 void share_watch(struct routing *routing, struct watched *watched)
@@ -224,14 +223,15 @@ void share_watch(struct routing *routing, struct watched *watched)
     struct share *share = routing->share;
     struct share_watch *own = &watched->share;
     bool was_checker = own->is_checker;
-    own->is_shared = can_share(share, watched);
-    own->is_checker = true;
-    if (own->is_shared) {
+    const struct place *place = watched->pool->share.place;
+    bool publishes = can_share(share, watched);
+    if (publishes) {
         set_key(share, watched);
-        own->is_checker = place_owns(watched->pool->share.place, own->key, share->self);
-    } else if (share != NULL) {
+    } else {
         share_unwatch(routing, watched);
     }
+    own->is_shared = publishes && has_other_probers(share, place);
+    own->is_checker = !own->is_shared || place_owns(place, own->key, share->self);
     if (own->is_checker) {
         if (own->helps) { /* by the check's own pace from now on */
             watched_unlook(watched);
@@ -244,9 +244,11 @@ void share_watch(struct routing *routing, struct watched *watched)
         }
         withdraw(share, watched);
     }
-    if (own->is_shared) {
+    if (publishes) {
         share_touch(watched);
-    } else {
+    }
+    if (!own->is_shared) {
+        own->quorum = (struct quorum){0};
         own->kept = false;
         watched_settle(watched);
     }
@@ -276,8 +278,10 @@ void share_pool_set(struct pool *pool, const Skein__HealthCheck *check)
     own->checkers = check->has_checkers
                         ? MIN(MAX(check->checkers, 1U), (uint32_t)QUORUM_CHECKERS_MAX)
                         : (uint32_t)QUORUM_CHECKERS;
-    /* With Shards it is found anew in a moment. */
-    own->place = share != NULL ? place_of(share, NULL, own->checkers) : NULL;
+    /* With Shards, place_all chooses the probers shortly. A new owner probes alone until then. */
+    if (share != NULL && !pool->routing->sharding.sharded) {
+        own->place = place_of(share, NULL, own->checkers);
+    }
     share_pool_changed(pool->routing);
 }
 

@@ -5,7 +5,7 @@
  * few checkers: the best by rendezvous among the nodes that could look, that is all that are ready,
  * or with Shards those of them that serve the backend. A checker looks and tells its vote to all
  * (votes.h); everybody makes the same verdict of the votes (node/health/quorum.h). While a node is
- * the only one nothing of this runs: its vote is the verdict.
+ * the only one, its vote is the verdict, and it publishes only what a successor has to inherit.
  *
  *   a node that ...           looks at an address
  *   is a checker              yes, by the check's pace
@@ -37,11 +37,13 @@ struct routing;
 struct watched;
 
 enum {
-    SHARE_TICK_MS = 200,    /* how soon what depends on time is looked at */
-    SHARE_SIGHT_MS = 1000,  /* how often all that this node looks at is gone over */
-    SHARE_STRAIN = 2,       /* local health above it ... */
-    SHARE_STRAIN_MS = 5000, /* ... for so long: unfit to look, until it is 0 again */
-    SHARE_GOOD_MS = 10000,  /* traffic that went well within this time counts */
+    SHARE_TICK_MS = 200,          /* how soon what depends on time is looked at */
+    SHARE_SIGHT_MS = 1000,        /* how often all that this node looks at is gone over */
+    SHARE_STRAIN = 2,             /* local health above it ... */
+    SHARE_STRAIN_MS = 5000,       /* ... for so long: unfit to look, until it is 0 again */
+    SHARE_GOOD_MS = 10000,        /* traffic that went well within this time counts */
+    SHARE_START_MS = 2000,        /* how long a starting node waits for verdicts */
+    SHARE_SOLE_FACTS_MAX = 16384, /* a sole prober leaves the remaining facts to other topics */
 };
 
 /* Of a pool. */
@@ -57,11 +59,13 @@ struct share_pool {
 struct share_watch {
     uint64_t key; /* of its votes */
     bool is_shared;
-    bool is_checker;      /* this node is one of its checkers */
-    bool helps;           /* it looks though it is none */
-    bool kept;            /* down by the votes of others, and used here since traffic goes well */
-    bool is_open;         /* in share->open */
-    bool is_told;         /* key is in share->keys */
+    bool is_checker; /* this node is one of its checkers */
+    bool helps;      /* it looks though it is none */
+    bool kept;       /* down by the votes of others, and used here since traffic goes well */
+    bool is_open;    /* in share->open */
+    bool is_told;    /* key is in share->keys */
+    bool is_assumed; /* the verdict is unconfirmed: a new prober's first probe decides its vote */
+    bool said_down;  /* the published fact has verdict_down */
     enum check_vote said; /* what others have of this node */
     uint64_t said_wall_ms;
     uint64_t since_wall_ms; /* of the verdict; 0: not known */
@@ -99,8 +103,10 @@ struct share {
     uint64_t ticked_ms;
     uint64_t sighted_ms;
     uint64_t placed_ms;
-    size_t lacking; /* shared addresses without a quorum, as counted last */
-    bool alarm;     /* because of observers that are in doubt */
+    size_t lacking;             /* shared addresses without a quorum, as counted last */
+    bool alarm;                 /* because of observers that are in doubt */
+    uint64_t start_deadline_ms; /* of share_awaits_verdicts; 0 before its first call */
+    size_t fact_count;          /* addresses about which this node publishes something */
     uint64_t said_total;
     uint64_t kept_total;
 };
@@ -117,6 +123,9 @@ void share_unwatch(struct routing *routing, struct watched *watched);
 void share_pool_changed(struct routing *routing);
 void share_refresh(struct share *share, uint64_t now_ms);
 
+/* Whether each node means another machine by this address, unless the check says otherwise. */
+bool share_is_local(const struct addr *addr);
+
 /* NULL: nobody is known under this id, or it may look at nothing. */
 const struct observer *share_observer(const struct share *share, uint64_t id);
 
@@ -128,6 +137,16 @@ void share_close(struct share *share, struct watched *watched);
 /* The verdict from now on, of a shared one; *ret_wait: time alone may change it. */
 enum proxy_health share_decide(struct watched *watched, uint64_t now_ms, bool *ret_wait);
 
+/* Publishes this node's vote and verdict for an address, or withdraws them with an all-zero vote.
+ */
+MUST_CHECK int share_publish(struct share *share, struct watched *watched, const struct vote *vote);
+
+/*
+ * For a starting node, after routing_attach and on each turn of the loop: true while an address has
+ * neither an inherited verdict nor a probe result, for at most SHARE_START_MS.
+ */
+bool share_awaits_verdicts(struct routing *routing);
+
 /* This node's own vote as it counts now; CHECK_UNKNOWN: none. */
 enum check_vote share_own_vote(const struct share *share, const struct watched *watched,
                                uint64_t now_ms);
@@ -135,6 +154,11 @@ enum check_vote share_own_vote(const struct share *share, const struct watched *
  * QUORUM_CHECKERS_MAX. */
 size_t share_checkers(const struct watched *watched, uint64_t ret_ids[QUORUM_CHECKERS_MAX]);
 void share_count(const struct watched *watched, uint64_t now_ms, struct quorum_votes *ret_votes);
+
+/* ---- routing_checks.c ---- */
+
+/* Adopts what another node or process found, until votes or probes change it. */
+void watched_inherit(struct watched *watched, enum votes_hint hint);
 
 /* ---- routing_share_view.c: for people ---- */
 

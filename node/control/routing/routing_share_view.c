@@ -141,6 +141,9 @@ void share_reason(const struct watched *watched, char *out, size_t size)
                        votes.down);
     } else if (watched->told == PROXY_HEALTH_DOWN || votes.down > 0) {
         down_reason(share, watched, out, size);
+        if (out[0] == '\0' && watched->told == PROXY_HEALTH_DOWN) {
+            (void)snprintf(out, size, "inherited; no prober has reported a failure since");
+        }
     } else if (quorum_lacks(&votes)) {
         (void)snprintf(out, size, "%zu of %zu checkers can vote, %zu are needed for a change",
                        votes.up + votes.down, votes.expected, quorum_of(votes.expected));

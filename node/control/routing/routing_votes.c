@@ -75,28 +75,61 @@ enum check_vote share_own_vote(const struct share *share, const struct watched *
     return share->doubt.on ? CHECK_UNKNOWN : vote_to_say(share, watched, now_ms);
 }
 
+static bool is_published(const struct share_watch *own)
+{
+    return own->said != CHECK_UNKNOWN || own->said_down;
+}
+
+int share_publish(struct share *share, struct watched *watched, const struct vote *vote)
+{
+    struct share_watch *own = &watched->share;
+    if (vote->vote == own->said && vote->verdict_down == own->said_down) {
+        return RC_OK;
+    }
+    share->fact_count -= is_published(own);
+    own->said = vote->vote; /* also if refused: others miss it, and probe for themselves */
+    own->said_down = vote->verdict_down;
+    share->fact_count += is_published(own);
+    return votes_say(share->votes, own->key, vote);
+}
+
+/* A sole prober publishes an address only once it has been down, for the node that takes over. */
+static bool has_audience(const struct share *share, const struct watched *watched)
+{
+    const struct share_watch *own = &watched->share;
+    if (own->is_shared) {
+        return own->is_checker;
+    }
+    return is_published(own) ||
+           (watched->told == PROXY_HEALTH_DOWN && share->fact_count < SHARE_SOLE_FACTS_MAX);
+}
+
 static void say(struct share *share, struct watched *watched, uint64_t now_ms)
 {
     struct share_watch *own = &watched->share;
-    enum check_vote vote = own->is_checker ? vote_to_say(share, watched, now_ms) : CHECK_UNKNOWN;
-    if (vote == own->said) {
+    struct vote text = {.since_wall_ms = time_wall_ms()};
+    struct prober_view view;
+    bool probed = own_view(watched, now_ms, &view);
+    if (has_audience(share, watched)) {
+        text.vote = own->is_shared || !probed ? vote_to_say(share, watched, now_ms) : view.vote;
+        text.verdict_down = watched->told == PROXY_HEALTH_DOWN && text.vote != CHECK_DOWN;
+    }
+    bool is_new_vote = text.vote != own->said;
+    if (!is_new_vote && text.verdict_down == own->said_down) {
         return;
     }
-    struct vote text = {.vote = vote, .since_wall_ms = time_wall_ms()};
-    struct prober_view view;
-    if (vote == CHECK_DOWN && own_view(watched, now_ms, &view)) {
+    if (text.vote == CHECK_DOWN && probed) {
         (void)snprintf(text.why, sizeof(text.why), "%s", view.why);
     }
-    int rc = votes_say(share->votes, own->key, &text);
+    int rc = share_publish(share, watched, &text);
     if (rc != RC_OK && !share->refused) {
         log_error("cannot publish health check results", "reason=\"%s\"", rc_text(rc));
     }
     share->refused = rc != RC_OK;
-    if (rc == RC_OK) {
+    if (rc == RC_OK && is_new_vote) {
         own->said_wall_ms = text.since_wall_ms;
         share->said_total++;
     }
-    own->said = vote; /* refused: others miss it, and look for themselves */
 }
 
 /* ---- everybody's votes ---- */
@@ -174,6 +207,20 @@ static bool keeps(const struct share *share, const struct watched *watched, uint
 
 /* ---- verdicts ---- */
 
+/* An address without a verdict needs no quorum: any report, or the first probe, is better than
+ * none. */
+static enum check_vote first_verdict(const struct share *share, struct watched *watched,
+                                     uint64_t now_ms)
+{
+    enum votes_hint hint = votes_hint(share->votes, watched->share.key);
+    struct prober_view view;
+    watched->share.is_assumed = hint != VOTES_HINT_DOWN;
+    if (hint != VOTES_HINT_NONE) {
+        return hint == VOTES_HINT_UP ? CHECK_UP : CHECK_DOWN;
+    }
+    return !share->doubt.on && own_view(watched, now_ms, &view) ? view.vote : CHECK_UNKNOWN;
+}
+
 enum proxy_health share_decide(struct watched *watched, uint64_t now_ms, bool *ret_wait)
 {
     static const enum proxy_health map[] = {
@@ -194,6 +241,11 @@ enum proxy_health share_decide(struct watched *watched, uint64_t now_ms, bool *r
     tally(&votes, share_own_vote(share, watched, now_ms));
     enum check_vote verdict = quorum_decide(&own->quorum, &votes, &watched->pool->check->pace,
                                             back[watched->told], now_ms);
+    if (verdict == CHECK_UNKNOWN) {
+        verdict = first_verdict(share, watched, now_ms);
+    } else if (!quorum_lacks(&votes)) {
+        own->is_assumed = false;
+    }
     bool kept = verdict == CHECK_DOWN && keeps(share, watched, now_ms);
     share->kept_total += kept && !own->kept;
     own->kept = kept;
@@ -336,8 +388,9 @@ static void work_off(struct share *share, uint64_t now_ms)
     share->touched = false;
     DL_FOREACH_SAFE2(share->open, watched, next, share.open_next)
     {
+        bool waits = watched_settle(watched);
         say(share, watched, now_ms);
-        if (!watched_settle(watched)) {
+        if (!waits) {
             share_close(share, watched);
         }
     }
@@ -356,6 +409,7 @@ void routing_share_turn(struct routing *routing)
     }
     if (ticks || share->observers_stale) {
         share->ticked_ms = now_ms;
+        votes_expire(share->votes, now_ms);
         watch_strain(share, now_ms);
         share_refresh(share, now_ms);
     }
@@ -369,4 +423,22 @@ void routing_share_turn(struct routing *routing)
         watch_alarm(share);
     }
     work_off(share, now_ms);
+}
+
+bool share_awaits_verdicts(struct routing *routing)
+{
+    struct share *share = routing->share;
+    uint64_t now_ms = time_mono_ms();
+    if (share->start_deadline_ms == 0) {
+        share->start_deadline_ms = now_ms + SHARE_START_MS;
+    }
+    routing_share_turn(routing);
+    /* With Shards, any request may activate a Backend that has a check. */
+    bool waits = (routing->checked_pools != NULL || routing->sharding.sharded) &&
+                 !votes_are_complete(share->votes);
+    for (const struct pool *pool = routing->checked_pools; pool != NULL && !waits;
+         pool = pool->checked_next) {
+        waits = pool->verdicts[PROXY_HEALTH_UNKNOWN] > 0;
+    }
+    return waits && now_ms < share->start_deadline_ms;
 }

@@ -1,6 +1,8 @@
 /*
  * With Shards, only the owners of a route probe its endpoints. The owners report the results, so
- * that every node can show them. The reports never affect routing. Thread: the control thread.
+ * that every node can show them. A new owner that finds no votes keeps an
+ * endpoint that was reported as down out of traffic until its first probe. Thread: the control
+ * thread.
  */
 #ifndef SKEIN_NODE_CONTROL_TRAFFIC_OWNER_HEALTH_H
 #define SKEIN_NODE_CONTROL_TRAFFIC_OWNER_HEALTH_H
