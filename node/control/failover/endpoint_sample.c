@@ -1,0 +1,314 @@
+/*
+ * Selects the addresses on which nodes compare their connectivity, and detects when they should.
+ */
+#include "node/control/failover/endpoint_sample.h"
+
+#include "node/base/hash.h"
+#include "node/base/mem.h"
+#include "node/control/routing/routing_egress.h"
+#include "node/control/routing/routing_int.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+enum {
+    PER_NAMESPACE_MAX = 16,
+    FAILURE_MS = 10000, /* how long a failure is evidence */
+    SUCCESS_MS = 3000,
+};
+
+static bool is_comparable(const struct pool *pool, const struct addr *addr)
+{
+    return pool->share.always || !share_is_local(addr);
+}
+
+static size_t addresses_of(const struct endpoint_node *node, struct addr addrs[RESOLVER_ADDRS_MAX])
+{
+    struct proxy_endpoint unused;
+    if (!node_offers(node, &unused)) {
+        return 0;
+    }
+    addrs[0] = node->addr;
+    return node->host != NULL ? node_name_addresses(node, addrs, RESOLVER_ADDRS_MAX) : 1;
+}
+
+size_t endpoints_in_index(const struct routing *routing)
+{
+    return HASH_COUNT(routing->endpoints);
+}
+
+/* ---- Shards ---- */
+
+static uint64_t selecting_shards(const struct routing *routing, const struct owner_member *member)
+{
+    const struct shards *shards = &routing->sharding.shards;
+    uint64_t mask = shards->count == 0;
+    for (size_t i = 0; i < shards->count; i++) {
+        mask |= (uint64_t)shard_selects_member(shards->list[i], member) << i;
+    }
+    return mask;
+}
+
+uint64_t endpoint_sample_shards(const struct routing *routing, const struct owner_member *member)
+{
+    bool can_own = member->counts || routing->sharding.shards.count == 0;
+    return can_own ? selecting_shards(routing, member) : 0;
+}
+
+static uint64_t mark_pools(struct pool *const *pools, size_t count, uint64_t shards)
+{
+    for (size_t i = 0; i < count; i++) {
+        pools[i]->share.sampled_shards |= shards;
+    }
+    return shards;
+}
+
+/* Sets sampled_shards in each pool. Returns those of `selecting` that have routes. */
+static uint64_t mark_shards(struct routing *routing, uint64_t selecting)
+{
+    uint64_t unsharded = routing->sharding.shards.count == 0;
+    uint64_t used = 0;
+    for (struct pool *pool = routing->pools; pool != NULL; pool = pool->hh.next) {
+        pool->share.sampled_shards = 0;
+    }
+    for (const struct route *route = routing->routes; route != NULL; route = route->hh.next) {
+        if (route->admitted) {
+            uint64_t shards = (route->mask | unsharded) & selecting;
+            used |= mark_pools(route->pools, route->pool_count, shards);
+        }
+    }
+    for (const struct tcp_route *route = routing->tcp.routes; route != NULL;
+         route = route->hh.next) {
+        if (route->admitted) {
+            uint64_t shards = (route->mask | unsharded) & selecting;
+            used |= mark_pools(route->pools, route->pool_count, shards);
+        }
+    }
+    return used;
+}
+
+/* ---- the sample ---- */
+
+struct sampled_address {
+    struct addr addr;
+    uint64_t endpoint;
+    uint64_t shards;
+    uint64_t rank; /* the lowest are taken */
+};
+
+struct sampled_namespace {
+    const char *name;
+    struct sampled_address best[PER_NAMESPACE_MAX]; /* by rank */
+    size_t count;
+};
+
+static void insert_by_rank(struct sampled_namespace *space, const struct sampled_address *address)
+{
+    size_t idx = MIN(space->count, (size_t)PER_NAMESPACE_MAX - 1);
+    space->count = idx + 1;
+    for (; idx > 0 && space->best[idx - 1].rank > address->rank; idx--) {
+        space->best[idx] = space->best[idx - 1];
+    }
+    space->best[idx] = *address;
+}
+
+static size_t previous_addresses(const struct endpoint_sample *previous, uint64_t endpoint,
+                                 struct addr addrs[RESOLVER_ADDRS_MAX])
+{
+    size_t count = 0;
+    for (size_t i = 0; i < previous->reach.count && count < RESOLVER_ADDRS_MAX; i++) {
+        if (previous->endpoints[i] == endpoint) {
+            addrs[count++] = previous->addresses[i];
+        }
+    }
+    return count;
+}
+
+/* Prefers addresses that are not down, and takes one of each Backend before the second of any. */
+static void offer_pool(const struct pool *pool, const struct endpoint_sample *previous,
+                       struct sampled_namespace *space)
+{
+    uint64_t ranks[] = {0, UINT32_MAX};
+    for (const struct endpoint_node *node = pool->endpoints; node != NULL; node = node->next) {
+        struct addr addrs[RESOLVER_ADDRS_MAX];
+        uint64_t endpoint = hash_sip64(0, 0, node->object->id, strlen(node->object->id));
+        size_t count = addresses_of(node, addrs);
+        if (count == 0 && node->host != NULL && !pool_is_active(pool->routing, pool)) {
+            count = previous_addresses(previous, endpoint, addrs);
+        }
+        for (size_t i = 0; i < count; i++) {
+            const struct watched *watched = pool_find_watched(pool, &addrs[i]);
+            uint64_t *rank = &ranks[watched != NULL && watched->told == PROXY_HEALTH_DOWN];
+            bool fits =
+                space->count < PER_NAMESPACE_MAX || *rank < space->best[PER_NAMESPACE_MAX - 1].rank;
+            if (fits && is_comparable(pool, &addrs[i]) && egress_allows(node, &addrs[i])) {
+                insert_by_rank(space, &(struct sampled_address){
+                                          .addr = addrs[i],
+                                          .endpoint = endpoint,
+                                          .shards = pool->share.sampled_shards,
+                                          .rank = (*rank)++,
+                                      });
+            }
+        }
+    }
+}
+
+static int compare_age(const void *left, const void *right)
+{
+    const struct object *a = (*(const struct pool *const *)left)->object;
+    const struct object *b = (*(const struct pool *const *)right)->object;
+    if (a->created_hlc != b->created_hlc) {
+        return a->created_hlc < b->created_hlc ? -1 : 1;
+    }
+    return strcmp(a->id, b->id);
+}
+
+/* Oldest first. Free the array with mem_free. */
+static const struct pool **marked_pools(const struct routing *routing, size_t *ret_count)
+{
+    const struct pool **pools = mem_array(HASH_COUNT(routing->pools) + 1, sizeof(struct pool *));
+    size_t count = 0;
+    for (const struct pool *pool = routing->pools; pool != NULL; pool = pool->hh.next) {
+        if (pool->share.sampled_shards != 0 && pool_serves(pool) && pool->endpoint_count > 0) {
+            pools[count++] = pool;
+        }
+    }
+    qsort((void *)pools, count, sizeof(struct pool *), compare_age);
+    *ret_count = count;
+    return pools;
+}
+
+/* Returns `count` if the pool's namespace is not among them. */
+static size_t find_namespace(const struct sampled_namespace *spaces, size_t count,
+                             const struct pool *pool)
+{
+    size_t idx = 0;
+    while (idx < count &&
+           strcmp(spaces[idx].name, pool->object->message->metadata->namespace_) != 0) {
+        idx++;
+    }
+    return idx;
+}
+
+void endpoint_sample_take(struct routing *routing, const struct owner_member *self,
+                          const struct endpoint_sample *previous,
+                          struct endpoint_sample *ret_sample)
+{
+    struct reach_sample *sample = &ret_sample->reach;
+    memset(ret_sample, 0, sizeof(*ret_sample));
+    sample->own_shards = mark_shards(routing, selecting_shards(routing, self));
+    struct sampled_namespace *spaces = mem_array(REACH_NAMESPACES_MAX, sizeof(*spaces));
+    size_t space_count = 0, pool_count = 0;
+    const struct pool **pools = marked_pools(routing, &pool_count);
+    for (size_t i = 0; i < pool_count; i++) {
+        size_t idx = find_namespace(spaces, space_count, pools[i]);
+        if (idx < REACH_NAMESPACES_MAX) {
+            spaces[idx].name = pools[i]->object->message->metadata->namespace_;
+            offer_pool(pools[i], previous, &spaces[idx]);
+            space_count += idx == space_count && spaces[idx].count > 0;
+        }
+    }
+    for (size_t i = 0; i < pool_count && !sample->is_partial; i++) {
+        sample->is_partial = find_namespace(spaces, space_count, pools[i]) == space_count;
+    }
+    for (size_t i = 0; i < space_count; i++) {
+        for (size_t j = 0; j < MIN(spaces[i].count, REACH_ADDRESSES_MAX / space_count); j++) {
+            size_t idx = sample->count++;
+            ret_sample->addresses[idx] = spaces[i].best[j].addr;
+            ret_sample->endpoints[idx] = spaces[i].best[j].endpoint;
+            sample->shards[idx] = spaces[i].best[j].shards;
+            sample->namespaces[idx] = (uint8_t)i;
+        }
+    }
+    mem_free((void *)pools);
+    mem_free(spaces);
+}
+
+/* ---- evidence ---- */
+
+/* The times of the last success and the last failure; 0: none. */
+struct evidence {
+    uint64_t success_ms;
+    uint64_t failure_ms;
+};
+
+static void add_probe(const struct watched *watched, uint64_t now_ms, struct evidence *evidence)
+{
+    if (watched == NULL || watched->target == NULL) {
+        return;
+    }
+    struct prober_view view;
+    prober_view(watched->target, &view);
+    if (view.failing_ms == 0) {
+        evidence->success_ms = MAX(evidence->success_ms, view.observed_ms);
+    } else if (watched->told != PROXY_HEALTH_DOWN || now_ms < view.failing_ms + FAILURE_MS) {
+        evidence->failure_ms = MAX(evidence->failure_ms, view.observed_ms);
+    }
+}
+
+void endpoint_probe_coverage(const struct routing *routing, uint64_t now_ms,
+                             struct probe_coverage *ret_coverage)
+{
+    struct evidence evidence = {0};
+    const struct watched *best = NULL;
+    uint64_t best_rank = UINT64_MAX;
+    for (const struct pool *pool = routing->checked_pools; pool != NULL;
+         pool = pool->checked_next) {
+        for (const struct watched *one = pool->watched; one != NULL; one = one->hh.next) {
+            if (!is_comparable(pool, &one->addr)) {
+                continue;
+            }
+            add_probe(one, now_ms, &evidence);
+            /* Up before down, then the shortest interval, then any. */
+            uint64_t rank = (uint64_t)(one->told == PROXY_HEALTH_DOWN) << 48 |
+                            (uint64_t)pool->check->pace.interval_ms << 16 |
+                            hash_mix64(one->share.key ^ now_ms) >> 48;
+            if (rank < best_rank) {
+                best = one;
+                best_rank = rank;
+            }
+        }
+    }
+    *ret_coverage = (struct probe_coverage){.is_failing = evidence.failure_ms != 0};
+    if (best != NULL && evidence.success_ms == 0) {
+        ret_coverage->substitute = best->addr;
+        ret_coverage->substitute_interval_ms = best->pool->check->pace.interval_ms;
+    }
+}
+
+static struct evidence pool_evidence(const struct pool *pool, uint64_t now_ms)
+{
+    struct evidence evidence = {0};
+    for (const struct endpoint_node *node = pool->endpoints; node != NULL; node = node->next) {
+        struct addr addrs[RESOLVER_ADDRS_MAX];
+        size_t count = addresses_of(node, addrs);
+        for (size_t i = 0; i < count; i++) {
+            if (!is_comparable(pool, &addrs[i])) {
+                continue;
+            }
+            uint64_t success_ms = backend_good_ms(pool->routing->proxy, pool->backend, &addrs[i]);
+            uint64_t failure_ms = backend_connect_failed_ms(pool->backend, &addrs[i]);
+            evidence.success_ms = MAX(evidence.success_ms, success_ms);
+            evidence.failure_ms = MAX(evidence.failure_ms, failure_ms);
+            add_probe(pool_find_watched(pool, &addrs[i]), now_ms, &evidence);
+        }
+    }
+    return evidence;
+}
+
+bool endpoints_mostly_fail(const struct routing *routing, uint64_t now_ms)
+{
+    size_t failing = 0, working = 0;
+    for (const struct pool *pool = routing->pools; pool != NULL; pool = pool->hh.next) {
+        if (pool->route_count == 0 || !pool_is_active(routing, pool)) {
+            continue;
+        }
+        struct evidence evidence = pool_evidence(pool, now_ms);
+        if (evidence.failure_ms > evidence.success_ms) {
+            failing += now_ms < evidence.failure_ms + FAILURE_MS;
+        } else {
+            working += evidence.success_ms != 0 && now_ms < evidence.success_ms + SUCCESS_MS;
+        }
+    }
+    return failing > 0 && failing >= working;
+}

@@ -1,0 +1,31 @@
+/*
+ * Finds out whether this node has lost its route to the endpoints while peers still have theirs.
+ *
+ * Failing traffic or probes start a survey: the node opens TCP connections to a sample of endpoints
+ * (endpoint_sample.h), and if most fail, asks peers to do the same. node/health/reach.h decides.
+ * The survey continues while the node is drained, so it needs no traffic to return. It does not use
+ * the Backends' health checks, which tenants define and which only some nodes run. Thread: the
+ * control thread.
+ */
+#ifndef SKEIN_NODE_CONTROL_FAILOVER_REACHABILITY_H
+#define SKEIN_NODE_CONTROL_FAILOVER_REACHABILITY_H
+
+#include "gossip/net/gossip_net.h"
+#include "node/control/routing/ownership.h"
+
+#include <uv.h>
+
+struct reachability;
+
+/* Registers the handler for peers' requests. All arguments are borrowed until reachability_stop. */
+struct reachability *reachability_new(uv_loop_t *loop, struct gossip_net *net,
+                                      struct routing *routing, const struct ownership *ownership);
+
+/* Call it in the same turn as gossip_net_stop. The memory goes later. NULL is accepted. */
+void reachability_stop(struct reachability *self);
+
+/* Each turn of the loop while the node serves. Returns why it has to drain, or NULL. The text is
+ * valid until the next call. */
+const char *reachability_turn(struct reachability *self, const struct proxy *proxy);
+
+#endif
