@@ -29,3 +29,14 @@ def private_network():
             yield _sysctl
         finally:
             _check(_libc.setns(original.fileno(), _CLONE_NEWNET))
+
+
+@contextlib.contextmanager
+def named_network(name):
+    """Moves the calling thread to a namespace of `ip netns`. Sockets that it opens there stay there."""
+    with open("/proc/thread-self/ns/net", "rb") as original, open(f"/run/netns/{name}", "rb") as target:
+        _check(_libc.setns(target.fileno(), _CLONE_NEWNET))
+        try:
+            yield
+        finally:
+            _check(_libc.setns(original.fileno(), _CLONE_NEWNET))

@@ -320,6 +320,48 @@ static void malformed_reports_affect_no_other_key(void **state)
     assert_true(take(0, UINT64_MAX));
 }
 
+static uint64_t take_up_to(size_t node, uint64_t key, uint64_t count)
+{
+    uint64_t admitted = 0;
+    for (uint64_t i = 0; i < count; i++) {
+        admitted += take(node, key);
+    }
+    return admitted;
+}
+
+/* However often a snapshot arrives, a copy ends at the lower level of the two, without debt. */
+static void snapshots_level_the_copies_and_charge_nothing(void **state)
+{
+    (void)state;
+    enum { TOKENS = 20, KEYS = 16, INTERVAL_MS = 60000 };
+    start(2, TOKENS, TOKENS * INTERVAL_MS, TOKENS);
+    uint64_t used[KEYS];
+    for (uint64_t key = 1; key < KEYS; key++) {
+        uint64_t there = take_up_to(0, key, rng_below(&sim.rng, 2 * TOKENS));
+        uint64_t here = take_up_to(1, key, rng_below(&sim.rng, 2 * TOKENS));
+        used[key] = MAX(there, here);
+    }
+    struct buf snapshot;
+    buf_init(&snapshot, KEYS * CLUSTER_RATE_ENTRY_BYTES);
+    cluster_rates_snapshot(sim.nodes[0], clock_of(0), &snapshot);
+    assert_false(cluster_rates_catch_up(sim.nodes[1], clock_of(1), 0, snapshot.data, 1));
+    for (int i = 0; i < 5; i++) {
+        assert_true(
+            cluster_rates_catch_up(sim.nodes[1], clock_of(1), 0, snapshot.data, snapshot.len));
+    }
+    sim.ms += 5; /* each request is up to 1 ms late */
+    for (uint64_t key = 1; key < KEYS; key++) {
+        assert_int_equal(take_up_to(1, key, 2 * TOKENS), TOKENS - used[key]);
+    }
+    sim.ms += INTERVAL_MS;
+    assert_true(cluster_rates_catch_up(sim.nodes[1], clock_of(1), INTERVAL_MS * MS, snapshot.data,
+                                       snapshot.len));
+    for (uint64_t key = 1; key < KEYS; key++) {
+        assert_int_equal(take_up_to(1, key, 2 * TOKENS), 1);
+    }
+    buf_deinit(&snapshot);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -331,6 +373,7 @@ int main(void)
         cmocka_unit_test(a_sudden_flood_gets_one_burst),
         cmocka_unit_test(a_flood_overshoots_once_and_its_debt_is_limited),
         cmocka_unit_test(a_restarted_node_learns_of_an_empty_bucket),
+        cmocka_unit_test(snapshots_level_the_copies_and_charge_nothing),
         cmocka_unit_test(a_million_keys_do_not_hide_a_busy_one),
         cmocka_unit_test(malformed_reports_affect_no_other_key),
     };
