@@ -131,6 +131,22 @@ static void test_only_the_first_write_migrates_the_file(void **state)
     }
 }
 
+static void test_rehearsal_finds_a_full_disk_and_changes_nothing(void **state)
+{
+    (void)state;
+    sqlite3 *db = memory_db();
+    struct err_info err = {0};
+    bool needed = false;
+    assert_int_equal(migrate(db, store_migrations, 1, &err), RC_OK);
+    assert_int_equal(migration_probe(db, true, &needed, &err), RC_OK);
+    assert_true(needed);
+    assert_int_equal(sql_exec(db, "PRAGMA max_page_count = 1", &err), RC_OK);
+    assert_int_equal(migration_probe(db, true, &needed, &err), RC_NO_SPACE);
+    assert_int_equal(number(db, "PRAGMA user_version"), 1);
+    assert_int_equal(number(db, "SELECT count(*) FROM sqlite_schema WHERE name = 'floor'"), 0);
+    sqlite3_close(db);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -139,6 +155,7 @@ int main(void)
         cmocka_unit_test(test_newer_is_refused),
         cmocka_unit_test(test_foreign_database),
         cmocka_unit_test(test_schema),
+        cmocka_unit_test(test_rehearsal_finds_a_full_disk_and_changes_nothing),
         FOLDER_TEST(test_only_the_first_write_migrates_the_file),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
