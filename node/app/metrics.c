@@ -176,6 +176,9 @@ void node_metrics(struct node *node, struct buf *out)
     if (node->routing != NULL) {
         routing_metrics(node->routing, out);
         routing_unsupported_metrics(node->routing, out);
+        text_gauge(out, "skein_endpoints_unreachable",
+                   "1 while this node is drained because it cannot reach endpoints that peers can.",
+                   node->drain.is_cut_off);
         ownership_metrics(node->ownership, out);
         routing_certs_metrics(node->routing, out);
         acme_metrics(node->acme, out);

@@ -579,6 +579,7 @@ static void begin_stop(struct node *node)
     cert_checks_stop(node->checks);
     peers_free(node->peers);
     node->peers = NULL;
+    reachability_stop(node->drain.reachability);
     ownership_stop(node->ownership);
     if (node->votes != NULL) {
         routing_share_stop(node->routing);

@@ -101,7 +101,7 @@ void readiness_update(struct node *node)
 
 void readiness_tick(struct node *node)
 {
-    if (node->proxy == NULL || proxy_is_alive(node->proxy)) {
+    if (node->phase == NODE_JOINING || proxy_is_alive(node->proxy)) {
         node->readiness.missed_pings = 0;
         notify_is_well(&node->notify, time_mono_ms());
     } else {
@@ -129,7 +129,7 @@ bool node_is_ready(const struct node *node, char *reason, size_t size)
     switch (node->phase) {
     case NODE_SERVING:
         if (node->drain.drained) {
-            (void)snprintf(reason, size, "drained: spec.drain of its Node object");
+            (void)snprintf(reason, size, "drained: %s", node->drain.reason);
             return false;
         }
         /* Traffic does not need the disk, and one that all nodes share must not end it. */

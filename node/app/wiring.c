@@ -228,6 +228,7 @@ int wiring_start(struct node *node, struct err_info *err)
         .routing = node->routing,
         .ownership = node->ownership,
         .vips = node->vips,
+        .reachability = reachability_new(&node->loop, node->net, node->routing, node->ownership),
     };
     return RC_OK;
 }

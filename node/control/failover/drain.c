@@ -69,13 +69,20 @@ void drain_turn(struct drain *drain, const char *problem)
         drain_hand_over(drain);
     }
     const struct gossip_member *self = gossip_member_at(drain->core, 0);
-    if ((problem != NULL || drain_is_wanted(drain, self)) == drain->drained) {
+    const char *cut_off = reachability_turn(drain->reachability, drain->proxy);
+    drain->is_cut_off = cut_off != NULL;
+    drain->reason = problem != NULL                ? problem
+                    : drain_is_wanted(drain, self) ? "spec.drain of its Node object"
+                                                   : cut_off;
+    if (drain->is_cut_off && drain->drained) {
+        routing_shards_keep(drain->routing, false); /* remaining clients go to the new owners */
+    }
+    if ((drain->reason != NULL) == drain->drained) {
         return;
     }
     drain->drained = !drain->drained;
     if (drain->drained) {
-        log_info("drained", "node=%s reason=\"%s\"", drain->settings->node_name,
-                 problem != NULL ? problem : "spec.drain of its Node object");
+        log_info("drained", "node=%s reason=\"%s\"", drain->settings->node_name, drain->reason);
         notify_say(drain->notify, "STATUS=drained");
         drain_begin(drain);
     } else {

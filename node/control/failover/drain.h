@@ -1,5 +1,6 @@
 /*
- * A node that is taken out of traffic: because its Node object says so, or because it stops.
+ * A node that is taken out of traffic: because its Node object says so, because it has a problem or
+ * cannot reach the endpoints (reachability.h), or because it stops.
  *
  * `spec.drain` of the Node object with its name holds until it is taken back, over restarts too,
  * and may be written on any node. The node is not ready any more (outside balancers and peers see
@@ -14,6 +15,7 @@
 #include "admin/server/admin.h"
 #include "gossip/core/gossip.h"
 #include "node/control/config/settings.h"
+#include "node/control/failover/reachability.h"
 
 /* The owner sets the pointers, which are borrowed, and zeroes the rest. */
 struct drain {
@@ -24,10 +26,13 @@ struct drain {
     struct routing *routing;
     struct ownership *ownership;
     struct vips *vips;
+    struct reachability *reachability;
     struct proxy *proxy; /* NULL until the node serves */
 
     uint64_t hand_over_ms; /* when virtual addresses go to other nodes */
+    const char *reason;    /* why it is drained, as of the last drain_turn; NULL: it is not */
     bool drained;
+    bool is_cut_off; /* it cannot reach endpoints that its peers reach */
 };
 
 /* Follow the own Node object; a problem (NULL: none) drains the node too. Each turn of the loop

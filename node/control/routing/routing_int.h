@@ -50,8 +50,7 @@ struct watched {
     struct prober_target *target; /* NULL: this node does not look at it */
     struct share_watch share;
     enum proxy_health told; /* the verdict that the data plane has */
-    bool was_down; /* in the previous process; the data plane keeps that until the first verdict */
-    bool wanted;   /* scratch of checks_sync */
+    bool wanted;            /* scratch of checks_sync */
     UT_hash_handle hh;
 };
 
