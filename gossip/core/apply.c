@@ -28,7 +28,7 @@ static void tell_concurrent(struct gossip *core, const struct kv_change *change,
                             const struct row *row)
 {
     const struct row *lost = change->effect == KV_ROW ? change->old : row;
-    if (lost->kind == core->kv.churn_kind && !row_is_live(lost) &&
+    if (lost->kind == core->kv.churn_kind && (lost->flags & ROW_TOMBSTONE) != 0 &&
         change->row->created_hlc > lost->hlc) {
         return; /* the key was created again, by a node that may have collected this tombstone */
     }
