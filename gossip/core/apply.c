@@ -1,9 +1,9 @@
 /*
  * Others' writes into the table.
  *
- * Rows are merged in whatever order they come, but for those that come too late (absence.c); the
- * frontier moves only where nothing can be missing below it: a change-set that follows on what we
- * have, or the mark at the end of a sync.
+ * order.c and stage.c decide when rows are merged, and absence.c handles those that come too late.
+ * The frontier moves only where nothing can be missing below it: a change-set that follows on what
+ * we have, or the mark at the end of a sync.
  */
 #include "gossip/core/collect.h"
 #include "gossip/core/core.h"
@@ -96,56 +96,11 @@ void apply_advance(struct gossip *core, struct origin origin, uint64_t seq)
     }
 }
 
-static bool is_well_formed(const struct gossip_part *part)
+void apply_note_waiting(struct gossip *core, const struct row *row)
 {
-    if (part->first_seq == 0 || part->last_seq < part->first_seq || part->row_count == 0) {
-        return false;
-    }
-    for (size_t i = 0; i < part->row_count; i++) {
-        const struct dot *dot = &part->rows[i]->dot;
-        if (origin_compare(dot->origin, part->origin) != 0 || dot->seq < part->first_seq ||
-            dot->seq > part->last_seq) {
-            return false;
-        }
-    }
-    return true;
-}
-
-void apply_change_set(struct gossip *core, const struct gossip_part *part, struct member *from)
-{
-    core_count(core, COUNT_rumours_received);
-    if (!is_well_formed(part)) {
-        core_count(core, COUNT_datagrams_refused);
-        return;
-    }
-    uint64_t have = kv_frontier(&core->kv, part->origin);
-    if (have >= part->last_seq) {
-        if (from->pub.id == part->origin.node) {
-            rumour_ack(core, part->origin); /* our first acknowledgement got lost */
-        }
-        return;
-    }
-    /* A small write must not overtake a large one that comes by stream, because it may refer to it.
-     */
-    struct member *origin = member_find(core, part->origin.node);
-    if (have < part->first_seq - 1 && origin != NULL && member_is_up(origin) &&
-        core->now.mono_ms < origin->ordered_until_ms) {
-        origin->pull = true; /* a running session may end before this write */
-        return;
-    }
-    bool changed = false;
-    bool complete = true;
-    for (size_t i = 0; i < part->row_count; i++) {
-        core->counters[COUNT_rows_received].value++;
-        complete = apply_row(core, part->rows[i], true, &changed) && complete;
-    }
-    if (complete && have >= part->first_seq - 1) {
-        apply_advance(core, part->origin, part->last_seq);
-        changed = true;
-    } else if (changed) {
-        sync_gap(core);
-    }
-    if (changed) {
-        (void)rumour_change_set(core, part, false); /* it came in a datagram */
+    check_own(core, row);
+    struct kv_origin *origin = kv_get_origin(&core->kv, row->dot.origin);
+    if (origin != NULL) {
+        origin->waiting = MAX(origin->waiting, row->dot.seq);
     }
 }

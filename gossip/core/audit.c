@@ -67,6 +67,43 @@ void audit_on_buckets(struct gossip *core, struct stream *stream, const struct g
     plan(core, stream, part->buckets, part->bucket_count);
 }
 
+/*
+ * A new row above the frontier is left to a rumor or a sync, which brings the rest of its
+ * change-set.
+ */
+static bool is_repair(const struct gossip *core, const struct row *row)
+{
+    const struct kv_entry *entry = kv_find(&core->kv, row->kind, row->id, row->id_len);
+    return row->dot.seq <= kv_frontier(&core->kv, row->dot.origin) ||
+           (entry != NULL && row_compare(row, entry->row) <= 0);
+}
+
+void audit_on_rows(struct gossip *core, struct stream *stream, const struct gossip_part *part)
+{
+    const struct row **rows = mem_array(part->row_count, sizeof(*rows));
+    struct gossip_part repairs = {.rows = rows};
+    for (size_t i = 0; i < part->row_count; i++) {
+        const struct row *row = part->rows[i];
+        bool changed = false;
+        if (!is_repair(core, row)) {
+            continue;
+        }
+        if (!apply_row(core, row, true, &changed)) {
+            mem_free(rows);
+            stream_end(core, stream, true); /* the table is full */
+            return;
+        }
+        rows[repairs.row_count++] = row;
+        if (changed && row->hlc > core->kv.floor && row->kind != core->kv.churn_kind &&
+            kv_frontier(&core->kv, row->dot.origin) >= row->dot.seq) {
+            stream->repairs++;
+            core_count(core, COUNT_audit_repairs);
+        }
+    }
+    absence_answer(core, stream, &repairs);
+    mem_free(rows);
+}
+
 bool audit_pump(struct gossip *core, struct stream *stream)
 {
     while (stream->entry_next < stream->entry_count) {
@@ -78,7 +115,7 @@ bool audit_pump(struct gossip *core, struct stream *stream)
         chunk.bytes = 0;
         while (stream->entry_next < stream->entry_count) {
             const struct kv_entry *entry = stream->entries[stream->entry_next];
-            if (!kv_is_gone(entry) && !chunk_add(&chunk, entry->row)) {
+            if (!kv_is_gone(entry) && !chunk_add(core, &chunk, entry->row)) {
                 break;
             }
             stream->entry_next++;

@@ -132,7 +132,7 @@ static uint64_t key_hash(const struct row *row)
 }
 
 bool inventory_takes_mark(struct gossip *core, struct stream *stream,
-                          const struct sync_range *range)
+                          const struct sync_range *range, uint64_t seq)
 {
     struct inventory *inventory = &stream->inventory;
     const struct member *peer = member_find(core, stream->peer);
@@ -144,7 +144,7 @@ bool inventory_takes_mark(struct gossip *core, struct stream *stream,
     inventory->marks =
         mem_grow(inventory->marks, inventory->mark_count + 1, sizeof(*inventory->marks));
     inventory->marks[inventory->mark_count++] = (struct msg_reached){
-        .dot = {range->origin->origin, range->target},
+        .dot = {range->origin->origin, seq},
         .known = range->origin->collected,
     };
     return true;
@@ -239,17 +239,16 @@ static void remove_unlisted(struct gossip *core, const struct inventory *invento
     }
 }
 
-static void apply_inventory(struct gossip *core, struct inventory *inventory,
-                            const struct gossip_part *part)
+void inventory_apply(struct gossip *core, struct inventory *inventory)
 {
     if (inventory->peer_count != 0) {
         qsort(inventory->peer, inventory->peer_count, sizeof(*inventory->peer), compare_hashes);
     }
-    for (size_t i = 0; i < part->frontier_count; i++) {
-        remove_unlisted(core, inventory, &part->frontier[i]);
+    for (size_t i = 0; i < inventory->peer_frontier_count; i++) {
+        remove_unlisted(core, inventory, &inventory->peer_frontier[i]);
     }
-    for (size_t i = 0; i < part->reached_count; i++) {
-        const struct msg_reached *mark = &part->reached[i];
+    for (size_t i = 0; i < inventory->peer_mark_count; i++) {
+        const struct msg_reached *mark = &inventory->peer_marks[i];
         if (mark->dot.origin.node != 0 && mark->dot.origin.generation != 0) {
             kv_raise_collected(&core->kv, mark->dot.origin, mark->known);
             apply_advance(core, mark->dot.origin, mark->dot.seq);
@@ -261,10 +260,15 @@ void inventory_receive(struct gossip *core, struct stream *stream, const struct 
 {
     struct inventory *inventory = &stream->inventory;
     size_t count = inventory->peer_count + part->hash_count;
-    if (stream->use != STREAM_SYNC || count > KV_ROWS_MAX) {
+    if (stream->use != STREAM_SYNC || count > KV_ROWS_MAX || inventory->peer_marks != NULL) {
         stream_end(core, stream, true);
     } else if (part->kind == PART_INVENTORY) {
-        apply_inventory(core, inventory, part);
+        inventory->peer_frontier_count = part->frontier_count;
+        inventory->peer_frontier =
+            mem_dup(part->frontier, part->frontier_count * sizeof(*part->frontier));
+        inventory->peer_mark_count = part->reached_count;
+        inventory->peer_marks =
+            mem_dup(part->reached, part->reached_count * sizeof(*part->reached));
     } else if (part->hash_count != 0) {
         inventory->peer = mem_grow(inventory->peer, count, sizeof(*inventory->peer));
         memcpy(inventory->peer + inventory->peer_count, part->hashes,
@@ -280,4 +284,6 @@ void inventory_deinit(struct inventory *inventory)
     MEM_FREE(inventory->frontier);
     MEM_FREE(inventory->own);
     MEM_FREE(inventory->peer);
+    MEM_FREE(inventory->peer_frontier);
+    MEM_FREE(inventory->peer_marks);
 }

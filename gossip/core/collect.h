@@ -44,13 +44,16 @@ void collect_remove(struct gossip *core, struct kv_entry *entry);
 
 /* Returns true if the mark of this finished range travels with the inventory instead. */
 bool inventory_takes_mark(struct gossip *core, struct stream *stream,
-                          const struct sync_range *range);
+                          const struct sync_range *range, uint64_t seq);
 
 /* Sends the inventory, if the peer needs one. Returns false while it waits for credit. */
 bool inventory_send(struct gossip *core, struct stream *stream);
 
 /* May end the stream. */
 void inventory_receive(struct gossip *core, struct stream *stream, const struct gossip_part *part);
+
+/* Applies the inventory that was received, if any. */
+void inventory_apply(struct gossip *core, struct inventory *inventory);
 
 void inventory_deinit(struct inventory *inventory);
 

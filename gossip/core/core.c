@@ -44,7 +44,9 @@ void core_finish(struct gossip *core)
     self->frontier_hash = core->kv.frontier_hash;
     self->acked_seq = kv_frontier(&core->kv, core_origin(core));
     self->heard_ms = core->now.mono_ms;
+    write_submit(core);
     persist_flush(core);
+    push_turn(core);
     sync_grant(core);
     if (core->acks_due) {
         rumour_send_acks(core);
@@ -95,6 +97,7 @@ struct gossip *gossip_new(const struct gossip_self *self, const struct gossip_se
     for (size_t i = 0; i < COUNTERS_COUNT; i++) {
         core->counters[i].name = names[i];
     }
+    core->chunk_rows = MSG_CHUNK_ROWS;
     core->deadline_ms = NEVER;
     core->told_deadline_ms = NEVER;
     rng_init(&core->rng, seed);
@@ -125,6 +128,7 @@ void gossip_free(struct gossip *core)
     stream_deinit(core);
     write_deinit(core);
     rumour_deinit(core);
+    order_deinit(core);
     persist_deinit(core);
     kv_deinit(&core->kv);
     member_table_deinit(core);
@@ -289,6 +293,7 @@ void gossip_tick(struct gossip *core, struct gossip_now now)
     sync_tick(core);
     catchup_tick(core);
     transport_tick(core);
+    order_tick(core);
     fact_tick(core);
     absence_tick(core);
     collect_tick(core);
@@ -300,6 +305,7 @@ void gossip_tick(struct gossip *core, struct gossip_now now)
 
 void core_summary(struct gossip *core, struct member *member, const struct gossip_summary *summary)
 {
+    member->epoch = summary->fact_epoch;
     member->pub.ready = summary->ready;
     member->pub.revision = summary->revision;
     member->pub.frontier_hash = summary->frontier_hash;
@@ -357,7 +363,7 @@ static void on_part(struct gossip *core, struct member *from, const struct addr 
         member_hear(core, part->belief, HEARD_DATAGRAM, from, addr);
         break;
     case PART_CHANGE_SET:
-        apply_change_set(core, part, from);
+        order_receive(core, part, from);
         break;
     case PART_FACTS:
         fact_on_rumour(core, part);

@@ -3,7 +3,8 @@
  *
  * How they share the work: core.c takes events and distributes them; member.c owns the table of
  * members and what is believed of them; probe.c asks them whether they live; rumour.c spreads news;
- * write.c makes local writes, apply.c takes remote ones, persist.c brings the latter to the disk;
+ * write.c makes local writes, order.c and stage.c pass remote ones to apply.c whole and in order,
+ * and persist.c brings the latter to the disk;
  * stream.c, sync.c and audit.c repair over streams. Nobody acts on time by himself: a *_tick
  * function is called when time has passed and names its next deadline through core_wake.
  */
@@ -200,8 +201,9 @@ void rumour_forget(struct gossip *core, struct member *member);
 bool rumour_change_set(struct gossip *core, const struct gossip_part *part, bool local);
 /* Fill what room is left; counts as sent. */
 void rumour_fill(struct gossip *core, struct bundle *bundle, uint64_t to);
-/* Our own change-set, to some peers, now. */
-void rumour_send_now(struct gossip *core, const struct gossip_part *part);
+/* A deep copy of a change-set, with shortened vectors. */
+struct gossip_part rumour_copy_part(const struct gossip_part *part);
+void rumour_free_part(struct gossip_part *part);
 void rumour_tick(struct gossip *core);
 /* Tell the origin soon that we have its writes. */
 void rumour_ack(struct gossip *core, struct origin origin);
@@ -255,7 +257,8 @@ bool apply_row(struct gossip *core, const struct row *row, bool persist, bool *r
 /* Merge a row, and tell the owner what changed, and which version lost to one whose writer did not
  * know of it. False: the table is full. */
 bool apply_to_table(struct gossip *core, const struct row *row, bool persist, bool *ret_changed);
-void apply_change_set(struct gossip *core, const struct gossip_part *part, struct member *from);
+/* The row is held in memory and may be applied later, so its writer must not reuse its number. */
+void apply_note_waiting(struct gossip *core, const struct row *row);
 void apply_advance(struct gossip *core, struct origin origin, uint64_t seq);
 
 /* ---- absence.c: what is not there any more ---- */
@@ -281,11 +284,7 @@ void absence_settle(struct gossip *core, struct stream *stream);
 /* Too much would go: no audit until a person has decided, or some time has passed. */
 bool absence_is_guarded(const struct gossip *core);
 
-/* ---- write.c, generation.c ---- */
-
-void write_deinit(struct gossip *core);
-/* True when the token was a write's. */
-bool write_persisted(struct gossip *core, uint64_t token, int rc);
+/* ---- generation.c ---- */
 
 void generation_start(struct gossip *core);
 void generation_tick(struct gossip *core);
@@ -313,6 +312,8 @@ bool retire_is_deaf_to(const struct gossip *core, struct origin origin);
 /* ---- persist.c ---- */
 
 void persist_flush(struct gossip *core);
+/* The number of the batch after which the disk holds the table as it is now. */
+uint64_t persist_needed_batch(const struct gossip *core);
 void persist_tick(struct gossip *core);
 bool persist_done(struct gossip *core, uint64_t token, int rc);
 void persist_deinit(struct gossip *core);

@@ -20,6 +20,7 @@
     X(rumours_sent, "Updates sent by gossip.")                                                     \
     X(rumours_received, "Updates received by gossip.")                                             \
     X(rumours_dropped, "Updates dropped from a full gossip queue.")                                \
+    X(rumours_held, "Updates that had to wait for earlier updates.")                               \
     X(rumours_resent, "Updates sent again.")                                                       \
     X(rows_received, "Replicated rows received.")                                                  \
     X(rows_applied, "Replicated rows applied.")                                                    \

@@ -121,6 +121,7 @@ void generation_lost(struct gossip *core, uint32_t generation, const char *why)
     } else {
         (void)snprintf(core->bump_why, sizeof(core->bump_why), "%s", why); /* may be cut */
     }
+    write_fail_waiting(core, RC_BUSY); /* their numbers may be taken */
     core->gate = GATE_BUMPING;
     core->wanted_generation = known + 1 + (uint32_t)rng_below(&core->rng, GENERATION_STEP_MAX);
     persist_generation(core);

@@ -100,7 +100,7 @@ size_t kv_origin_count(const struct kv *kv)
     return HASH_COUNT(kv->origins);
 }
 
-static struct kv_origin *origin_get(struct kv *kv, struct origin origin)
+struct kv_origin *kv_get_origin(struct kv *kv, struct origin origin)
 {
     struct kv_origin *found = kv_find_origin(kv, origin);
     if (found == NULL && HASH_COUNT(kv->origins) < KV_ORIGINS_MAX) {
@@ -213,7 +213,7 @@ bool kv_advance(struct kv *kv, struct origin origin, uint64_t seq, bool persist)
     if (seq <= frontier || (frontier == 0 && kv->frontier_count >= MSG_FRONTIER_MAX)) {
         return false;
     }
-    struct kv_origin *found = origin_get(kv, origin);
+    struct kv_origin *found = kv_get_origin(kv, origin);
     if (found == NULL) {
         return false;
     }
@@ -256,7 +256,6 @@ void kv_drop_frontier(struct kv *kv, struct kv_origin *origin)
 {
     struct kv_node *node = node_of(kv, origin->origin);
     set_frontier(kv, origin, 0);
-    origin->reached = 0;
     if (node->generations == 0) {
         HASH_DEL(kv->nodes, node); /* the revision stays: it only grows */
         mem_free(node);
@@ -484,7 +483,7 @@ void kv_remove(struct kv *kv, struct kv_entry *entry)
 
 void kv_raise_collected(struct kv *kv, struct origin origin, uint64_t seq)
 {
-    struct kv_origin *found = origin_get(kv, origin);
+    struct kv_origin *found = kv_get_origin(kv, origin);
     if (found != NULL) {
         found->collected = MAX(found->collected, seq);
     }
@@ -539,7 +538,7 @@ int kv_apply(struct kv *kv, const struct row *row, bool persist, struct kv_chang
         return RC_FULL;
     }
     for (size_t i = 0; i < vector.count; i++) {
-        if (origin_get(kv, vector.dots[i].origin) == NULL) {
+        if (kv_get_origin(kv, vector.dots[i].origin) == NULL) {
             return RC_FULL; /* origins made so far stay, without writes: harmless */
         }
     }

@@ -12,10 +12,10 @@
  *    down, so that an ascending walk meets every key (sync.c rests on it).
  * 3. kv_apply commutes, associates and is idempotent: the winner is the larger stamp, vectors join
  *    by maximum.
- * 4. A row whose write lies above its origin's frontier ("loose") came out of order, or its
- *    predecessors are lost for good. Loose writes take part in frontier_hash, so that two nodes
- *    with equal hashes hold the same rows, and a difference in loose rows alone is repaired too.
- *    An entry may be dropped at any time: that claims less.
+ * 4. A row whose write lies above its origin's frontier ("loose") came from a writer that withheld
+ *    its mark (generation.c), or through version 0.2 or older. Loose writes take part in
+ * frontier_hash, so that two nodes with equal hashes hold the same rows, and a difference in loose
+ * rows alone is repaired too. An entry may be dropped at any time: that claims less.
  * 5. Entries never move. Deletions are rows; kv_remove takes them out once they are old, together
  *    with the news that the floor has risen to them. Who keeps a pointer to an entry holds it.
  * Pure. Thread: the owner's.
@@ -55,10 +55,10 @@ struct kv_origin {
     size_t versions;       /* of these, keys that hold its work */
     size_t churn_rows;     /* of `writes`, keys of the churn kind */
     uint64_t collected;    /* writes up to here may be missing from `writes` (collect.h) */
-    uint64_t peer_seq;     /* scratch of sync.c while it plans a session */
+    uint64_t peer_seq;     /* scratch while a session is planned or applied */
     uint64_t peer_reached; /* the same */
-    uint64_t reached;      /* sync.c: how far a session came that was cut; 0: none */
-    uint64_t reached_known;
+    uint64_t waiting;      /* the highest write that was held in memory before being applied */
+    uint64_t implied;      /* order.c: other dependencies imply its writes up to here */
     uint64_t gap_since_ms; /* repair.c: a write above the frontier is held since; 0: none */
     uint64_t gap_frontier; /* which did not move in that time */
     uint32_t gap_tries;    /* sessions opened for it */
@@ -122,6 +122,9 @@ MUST_CHECK int kv_apply(struct kv *kv, const struct row *row, bool persist,
 /* NULL when never seen. */
 struct kv_entry *kv_find(const struct kv *kv, uint16_t kind, const char *id, size_t id_len);
 struct kv_origin *kv_find_origin(const struct kv *kv, struct origin origin);
+
+/* Adds the origin if it is new. NULL: there are too many. */
+struct kv_origin *kv_get_origin(struct kv *kv, struct origin origin);
 
 uint64_t kv_frontier(const struct kv *kv, struct origin origin);
 

@@ -115,12 +115,14 @@ void member_drop(struct gossip *core, struct member *member)
     core->member_hash ^= member->hash_part;
     core->member_news_ms = core->now.mono_ms;
     probe_member_gone(core, member->pub.id);
+    stage_clear(core, &member->stage);
     member_free(member);
 }
 
 void member_table_deinit(struct gossip *core)
 {
     for (size_t i = 0; i < core->member_count; i++) {
+        stage_clear(core, &core->members[i]->stage);
         member_free(core->members[i]);
     }
     MEM_FREE(core->members);

@@ -76,12 +76,18 @@ static size_t rows_size(const struct gossip_part *part)
     return size;
 }
 
-static size_t open_size(const struct gossip_part *part)
+static size_t frontier_size(const struct gossip_part *part)
 {
-    size_t size = varint(part->credit) + BOOL;
+    size_t size = 0;
     for (size_t i = 0; i < part->frontier_count; i++) {
         size += dot_size(&part->frontier[i]);
     }
+    return size;
+}
+
+static size_t open_size(const struct gossip_part *part)
+{
+    size_t size = varint(part->credit) + BOOL + frontier_size(part);
     for (size_t i = 0; i < part->reached_count; i++) {
         size += nested(dot_size(&part->reached[i].dot) + varint(part->reached[i].known));
     }
@@ -130,7 +136,7 @@ static size_t content_size(const struct gossip_part *part)
     case PART_CHANGE_SET:
     case PART_ROWS:
     case PART_GONE:
-        return nested(rows_size(part));
+        return nested(rows_size(part) + frontier_size(part));
     case PART_SYNC_OPEN:
     case PART_INVENTORY:
         return nested(open_size(part));

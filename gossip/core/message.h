@@ -100,7 +100,8 @@ enum gossip_part_kind {
     PART_JOIN,       /* nonce: tell me who is there */
     PART_GRANT,      /* nonce, generation: highest one known of you; beliefs follow */
     PART_BELIEF,     /* belief */
-    PART_CHANGE_SET, /* origin, first_seq, last_seq, rows: all writes of that range */
+    PART_CHANGE_SET, /* origin, first_seq, last_seq, rows: all writes of that range; frontier, since
+                        0.3: its dependencies (order.h) */
     /* streams */
     PART_SYNC_OPEN, /* frontier, reached, credit, audit: what I have, how many chunks you may send
                      */

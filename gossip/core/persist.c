@@ -3,9 +3,8 @@
  *
  * One batch is under way at a time; what changes meanwhile collects and makes the next one. So a
  * slow disk delays nobody and costs no memory beyond the table, and a failed batch can simply be
- * made again. A frontier goes to the disk only with, or after, every row it speaks of: it is left
- * out of a batch that does not take all waiting rows. So is the floor, for rows that a peer would
- * send again must not look late; but what is removed takes the floor to its own height along.
+ * made again. A batch takes all waiting rows with the frontier and the floor, so the disk always
+ * holds the table as it was at the end of some event, and a restart finds no change-set in part.
  */
 #include "gossip/core/core.h"
 #include "node/base/mem.h"
@@ -14,8 +13,7 @@
 #include <utlist.h>
 
 enum {
-    BATCH_ROWS = 1000,
-    BATCH_BYTES = 4 << 20,
+    RETRY_FOR_WRITE_MS = 200, /* while a local write waits for the batch */
     RETRY_FIRST_MS = 1000,
     RETRY_LAST_MS = 60000,
 };
@@ -25,25 +23,15 @@ enum {
 static void take_rows(struct gossip *core, struct gossip_batch *batch)
 {
     struct kv *kv = &core->kv;
-    size_t max = MIN(kv->dirty_count, (size_t)BATCH_ROWS);
-    const struct row **rows = mem_array(max, sizeof(*rows));
-    core->batch_entries =
-        mem_grow(core->batch_entries, MAX(max, (size_t)1), sizeof(struct kv_entry *));
-    size_t bytes = 0;
-    size_t count = 0;
-    while (count < max && bytes < BATCH_BYTES) {
-        struct kv_entry *entry = kv->dirty[count];
-        entry->dirty = false; /* the batch holds it now */
-        bytes += entry->row->value_len;
-        if (kv_is_gone(entry) && !entry->collected) {
-            batch->floor = MAX(batch->floor, MIN(entry->row->hlc, kv->floor));
-        }
-        core->batch_entries[count] = entry;
-        rows[count++] = entry->row;
-    }
+    size_t count = MUTANT(MUTANT_PARTIAL_BATCH) ? MIN(kv->dirty_count, (size_t)2) : kv->dirty_count;
+    const struct row **rows = mem_array(count, sizeof(*rows));
+    core->batch_entries = mem_array(count, sizeof(struct kv_entry *));
     kv->dirty_count -= count;
-    if (kv->dirty_count > 0) { /* before the first write there is no array */
-        memmove(kv->dirty, kv->dirty + count, kv->dirty_count * sizeof(struct kv_entry *));
+    for (size_t i = 0; i < count; i++) {
+        struct kv_entry *entry = kv->dirty[kv->dirty_count + i];
+        entry->dirty = false; /* the batch holds it now */
+        core->batch_entries[i] = entry;
+        rows[i] = entry->row;
     }
     core->batch_entry_count = count;
     batch->rows = rows;
@@ -77,7 +65,7 @@ static void take_frontier(struct gossip *core, struct gossip_batch *batch)
 
 static void take_floor(struct gossip *core, struct gossip_batch *batch)
 {
-    core->batch_floor = core->kv.floor_dirty && core->kv.dirty_count == 0;
+    core->batch_floor = core->kv.floor_dirty;
     if (core->batch_floor) {
         core->kv.floor_dirty = false;
         batch->floor = core->kv.floor;
@@ -105,17 +93,32 @@ static void take_members(struct gossip *core, struct gossip_batch *batch)
     batch->member_count = count;
 }
 
+static bool is_table_dirty(const struct gossip *core)
+{
+    return core->kv.dirty_count != 0 || core->kv.dirty_origins != 0;
+}
+
+uint64_t persist_needed_batch(const struct gossip *core)
+{
+    return core->batch_no + (is_table_dirty(core) ? 1 : 0);
+}
+
 void persist_flush(struct gossip *core)
 {
-    bool work = core->kv.dirty_count != 0 || core->kv.dirty_origins != 0 || core->kv.floor_dirty ||
-                core->dirty_members != NULL || core->limit_dirty || core->forgets_dirty_count != 0;
+    bool work = is_table_dirty(core) || core->kv.floor_dirty || core->dirty_members != NULL ||
+                core->limit_dirty || core->forgets_dirty_count != 0;
     if (!work || core->batch_token != 0 || !core->started) {
         return;
+    }
+    if (core->waiting_write != NULL) {
+        core->batch_retry_ms =
+            MIN(core->batch_retry_ms, core->batch_failed_ms + RETRY_FOR_WRITE_MS);
     }
     if (core->now.mono_ms < core->batch_retry_ms) {
         core_wake(core, core->batch_retry_ms);
         return;
     }
+    core->batch_no = persist_needed_batch(core);
     struct gossip_batch batch = {0};
     take_rows(core, &batch);
     take_frontier(core, &batch);
@@ -182,6 +185,7 @@ static void release_entries(struct gossip *core)
     for (size_t i = 0; i < core->batch_entry_count; i++) {
         kv_release(core->batch_entries[i]);
     }
+    MEM_FREE(core->batch_entries);
     core->batch_entry_count = 0;
 }
 
@@ -193,6 +197,7 @@ bool persist_done(struct gossip *core, uint64_t token, int rc)
     core->batch_token = 0;
     if (rc == RC_OK) {
         core->batch_wait_ms = 0;
+        core->stored_no = core->batch_no;
         core->forgets_dirty_count -= core->batch_forgets;
         memmove(core->forgets_dirty, core->forgets_dirty + core->batch_forgets,
                 core->forgets_dirty_count * sizeof(core->forgets_dirty[0]));
@@ -209,6 +214,8 @@ bool persist_done(struct gossip *core, uint64_t token, int rc)
     }
     take_back(core);
     release_entries(core);
+    write_fail_waiting(core, rc);
+    core->batch_failed_ms = core->now.mono_ms;
     core->batch_wait_ms = core->batch_wait_ms == 0
                               ? RETRY_FIRST_MS
                               : MIN(core->batch_wait_ms * 2, (uint32_t)RETRY_LAST_MS);
@@ -245,7 +252,6 @@ void gossip_disk_lost(struct gossip *core, struct gossip_now now)
 void persist_deinit(struct gossip *core)
 {
     release_entries(core);
-    MEM_FREE(core->batch_entries);
     MEM_FREE(core->batch_origins);
     MEM_FREE(core->batch_members);
 }

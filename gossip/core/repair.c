@@ -17,7 +17,6 @@ enum {
     SESSION_GAP_MS = 300,      /* between two sessions that we open */
     QUIET_MS = 300,            /* without news, before and after a peer's summary */
     GAP_MS = 500,              /* a missing change-set may be on another way */
-    ORDERED_MS = 2000,         /* after a pull; an origin resends its rumours for longer */
     GAP_TRIES = 5,             /* then it is lost for good, with its origin */
     BUSY_MS = 3000,            /* between two sessions while news keeps moving */
     MEMBERS_DIFFER_MS = 10000, /* member tables may differ for so long */
@@ -80,15 +79,12 @@ void sync_consider(struct gossip *core, struct member *member, const struct goss
     core_set_since(core, &member->members_differ_since_ms,
                    summary->member_hash != member_table_hash(core));
     member->pull = differs && (member->pull || summary->pull);
-    if (!differs || summary->pull) {
-        member->ordered_until_ms = differs ? now + ORDERED_MS : 0;
-    }
     core->doubts = core->doubts || is_in_doubt(core, member);
     if (member->sync_stream != 0) {
         return;
     }
     if (member->pull || (!core->in_step && core->syncs_out == 0)) {
-        sync_start(core, member, STREAM_SYNC);
+        (void)sync_start(core, member, STREAM_SYNC); /* if not, a later tick tries again */
     }
     if (member->sync_stream != 0 || !differs) {
         return;
@@ -100,12 +96,7 @@ void sync_consider(struct gossip *core, struct member *member, const struct goss
     }
 }
 
-void sync_gap(struct gossip *core)
-{
-    look_at(core, core->now.mono_ms + GAP_MS + 1);
-}
-
-/* The origins, few as they are, are looked through once a second or when a gap showed. */
+/* The origins, few as they are, are looked through once a second. */
 static bool find_gap(struct gossip *core)
 {
     uint64_t now = core->now.mono_ms;
@@ -118,7 +109,7 @@ static bool find_gap(struct gossip *core)
             origin->gap_since_ms = MAX(now, (uint64_t)1);
             origin->gap_frontier = origin->frontier;
             origin->gap_tries = 0;
-            sync_gap(core);
+            look_at(core, now + GAP_MS + 1);
         } else if (now >= origin->gap_since_ms + GAP_MS && origin->gap_tries < GAP_TRIES) {
             origin->gap_tries++;
             found = true;
@@ -159,6 +150,7 @@ static enum stream_use wanted_use(const struct gossip *core, const struct member
 static struct member *choose_member(struct gossip *core)
 {
     struct member *chosen = NULL;
+    struct member *resumable = NULL;
     uint64_t candidates = 0;
     size_t count = core->doubts || !core->in_step ? core->member_count : 0;
     core->doubts = false;
@@ -168,9 +160,12 @@ static struct member *choose_member(struct gossip *core)
         if (wanted_use(core, member) != STREAM_UNKNOWN) {
             candidates++;
             chosen = rng_below(&core->rng, candidates) == 0 ? member : chosen;
+            size_t most = resumable != NULL ? resumable->stage.row_count : MSG_CHUNK_ROWS;
+            resumable = member->stage.row_count > most ? member : resumable;
         }
     }
-    return chosen;
+    /* Not every time, because the path to that member may be what cut the session. */
+    return resumable != NULL && rng_below(&core->rng, 4) != 0 ? resumable : chosen;
 }
 
 void sync_tick(struct gossip *core)
@@ -182,12 +177,13 @@ void sync_tick(struct gossip *core)
     }
     look_at_self(core);
     core->sync_next_ms = now + core->settings.sync_interval_ms;
+    stage_expire(core);
     core->gap_found = find_gap(core);
     struct member *chosen = choose_member(core);
     core_wake(core, core->sync_next_ms);
     if (chosen != NULL) {
         enum stream_use use = wanted_use(core, chosen);
-        sync_start(core, chosen, use);
+        (void)sync_start(core, chosen, use); /* if not, a later tick tries again */
         core->busy_ms = now;
         if (use == STREAM_AUDIT) {
             chosen->audit_since_ms = now; /* not again before it had time to help */
@@ -205,6 +201,7 @@ void sync_cut(struct gossip *core, struct stream *stream)
     struct member *member = member_find(core, stream->peer);
     if (member != NULL && member->sync_stream == stream->no) {
         member->sync_stream = 0;
+        stage_suspend(core, member);
         if (!stream->complete) {
             member->sync_after_ms =
                 core->now.mono_ms + CUT_WAIT_MS + rng_below(&core->rng, 2 * (uint64_t)CUT_WAIT_MS);

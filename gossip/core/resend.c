@@ -1,9 +1,9 @@
 /*
  * The origin sees to it that everybody has its writes.
  *
- * Spreading at random misses a few members in a hundred. Every member tells the origin what it has
- * (rumour_ack), so the origin knows whom news has missed and sends it there directly, for a few
- * seconds; who is out of reach for longer gets it by sync.
+ * Datagrams get lost, and gossip misses a few members in a hundred. Every member tells the origin
+ * what it has (rumour_ack), so the origin knows whom news has missed and sends it there directly,
+ * for a few seconds; who is out of reach for longer gets it by sync.
  */
 #include "gossip/core/core.h"
 
@@ -42,7 +42,7 @@ static void resend_to(struct gossip *core, struct member *member)
     struct bundle bundle;
     bundle_init(core, &bundle);
     const struct rumour *rumour = NULL;
-    /* Any order will do: what comes out of order is merged, and the frontier follows. */
+    /* Any order will do: the receiver holds early change-sets back. */
     DL_FOREACH (core->local_rumours, rumour) {
         if (is_ours(core, rumour) && rumour->part.last_seq > member->pub.acked_seq &&
             core->now.mono_ms >= rumour->born_ms + RESEND_AFTER_MS) {

@@ -4,7 +4,7 @@
  * News is the fast path and may be lost; summaries and syncs are what makes nodes agree. Each item
  * is sent a number of times that grows with log10 of the cluster and then left to them. Own
  * change-sets go before forwarded ones, and the item sent least often goes first, so that a flood
- * of others' news cannot starve ours. What fits no datagram, or is secret, is never sent here: some
+ * of others' news cannot starve ours. What fits no datagram, or is secret, is never sent here:
  * peers are told to fetch it by stream. Source: SWIM 4.1, clustering notes 1.3, 1.5 and 2.4.
  */
 #include "gossip/core/core.h"
@@ -19,7 +19,7 @@ enum {
     BELIEFS_ROOM = DATAGRAM_ROOM * 6 / 10,
     DATAGRAMS_PER_PEER = 4, /* and tick */
     RUMOUR_VECTOR = 8,      /* writers of a row that are named */
-    ACK_GAP_MIN_MS = 10,    /* between two acknowledgements to one origin */
+    ACK_GAP_MIN_MS = 2,     /* between two acknowledgements to one origin */
     ACK_GAP_MAX_MS = 100,
 };
 
@@ -35,10 +35,7 @@ static void rumour_free(struct gossip *core, struct rumour *rumour)
     struct rumour **queue = rumour->local ? &core->local_rumours : &core->other_rumours;
     DL_DELETE(*queue, rumour);
     core->rumour_count--;
-    for (size_t i = 0; i < rumour->part.row_count; i++) {
-        mem_free(unconst(rumour->part.rows[i]));
-    }
-    mem_free(unconst(rumour->part.rows));
+    rumour_free_part(&rumour->part);
     mem_free(rumour);
 }
 
@@ -96,17 +93,33 @@ static struct row *copy_for_rumour(const struct row *row)
     return row_copy(row, vector, count);
 }
 
-static struct rumour *rumour_new(struct gossip *core, const struct gossip_part *part, bool local)
+struct gossip_part rumour_copy_part(const struct gossip_part *part)
 {
-    struct rumour *rumour = mem_new(sizeof(*rumour));
     const struct row **rows = mem_array(part->row_count, sizeof(*rows));
     for (size_t i = 0; i < part->row_count; i++) {
         rows[i] = copy_for_rumour(part->rows[i]);
     }
+    struct gossip_part copy = *part;
+    copy.rows = rows;
+    copy.frontier = mem_dup(part->frontier, part->frontier_count * sizeof(*part->frontier));
+    return copy;
+}
+
+void rumour_free_part(struct gossip_part *part)
+{
+    for (size_t i = 0; i < part->row_count; i++) {
+        mem_free(unconst(part->rows[i]));
+    }
+    mem_free(unconst(part->rows));
+    mem_free(unconst(part->frontier));
+}
+
+static struct rumour *rumour_new(struct gossip *core, const struct gossip_part *part, bool local)
+{
+    struct rumour *rumour = mem_new(sizeof(*rumour));
     rumour->local = local;
     rumour->born_ms = core->now.mono_ms;
-    rumour->part = *part;
-    rumour->part.rows = rows;
+    rumour->part = rumour_copy_part(part);
     if (local) {
         DL_PREPEND(core->local_rumours, rumour);
     } else {
@@ -129,6 +142,9 @@ static bool fits_datagram(struct gossip *core, const struct gossip_part *part)
 
 bool rumour_change_set(struct gossip *core, const struct gossip_part *part, bool local)
 {
+    if (part->row_count > MSG_ROWS_MAX) {
+        return false;
+    }
     if (core->rumour_count >= RUMOURS_MAX) {
         struct rumour *head =
             core->other_rumours != NULL ? core->other_rumours : core->local_rumours;
@@ -238,29 +254,6 @@ void rumour_fill(struct gossip *core, struct bundle *bundle, uint64_t to)
 
 /* ---- sending ---- */
 
-void rumour_send_now(struct gossip *core, const struct gossip_part *part)
-{
-    struct member *peers[GOSSIP_MEMBERS_MAX];
-    size_t count = member_pick(core, 0, peers, core->settings.fanout);
-    if (!rumour_change_set(core, part, true)) {
-        for (size_t i = 0; i < count; i++) {
-            send_summary(core, peers[i], true);
-        }
-        core->gossip_next_ms = core->now.mono_ms + core->settings.gossip_interval_ms;
-        core->pull_rounds = PULL_ROUNDS; /* for whom that got lost */
-        core_wake(core, core->gossip_next_ms);
-        return;
-    }
-    core->gossip_next_ms = core->now.mono_ms + core->settings.gossip_interval_ms;
-    for (size_t i = 0; i < count; i++) {
-        struct bundle bundle;
-        core->round_no++;
-        bundle_init(core, &bundle);
-        rumour_fill(core, &bundle, peers[i]->pub.id);
-        bundle_send(core, &bundle, &peers[i]->pub.addr, peers[i]);
-    }
-}
-
 /* What is waiting, in a few datagrams at most: a burst of writes must not take a tick each. */
 static void send_news(struct gossip *core, struct member *peer)
 {
@@ -298,10 +291,10 @@ static bool has_news(const struct gossip *core)
 }
 
 /* Who waits for everybody writes no faster than acknowledgements come; so they come as often as an
- * origin can bear from all together: one a millisecond. */
+ * origin can bear from all together: four a millisecond. */
 static uint64_t ack_gap_ms(const struct gossip *core)
 {
-    return MIN(MAX(member_up_count(core), (size_t)ACK_GAP_MIN_MS), (size_t)ACK_GAP_MAX_MS);
+    return MIN(MAX(member_up_count(core) / 4, (size_t)ACK_GAP_MIN_MS), (size_t)ACK_GAP_MAX_MS);
 }
 
 void rumour_send_acks(struct gossip *core)

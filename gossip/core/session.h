@@ -14,7 +14,7 @@ struct sync_range {
     struct kv_origin *origin;
     uint64_t seq; /* cursor: last entry sent */
     uint64_t tie;
-    uint64_t target;   /* what the mark says */
+    uint64_t frontier; /* of the origin, when the cursor last moved */
     uint64_t peer_seq; /* the peer's frontier when the session began */
 };
 
@@ -28,6 +28,10 @@ struct inventory {
     size_t own_count;
     uint64_t *peer; /* key hashes received */
     size_t peer_count;
+    struct dot *peer_frontier; /* with peer_marks: what the peer's INVENTORY said */
+    size_t peer_frontier_count;
+    struct msg_reached *peer_marks;
+    size_t peer_mark_count;
 };
 
 struct absent {
@@ -57,16 +61,17 @@ struct stream {
     bool complete;
     bool facts_asked; /* we said what we have of facts */
     bool planned;     /* the peer's open came and what to send is known */
+    bool marked;      /* all rows and marks are sent */
     bool end_sent;
+    bool committed; /* what the peer sent is applied */
     bool end_got;
     bool done_got;
     bool pulled;               /* the peer said that it has what no datagram carries */
     bool bulk;                 /* and we got it: others need telling too */
     uint32_t credit;           /* chunks we may send */
     uint32_t owed;             /* chunks we may grant again */
-    struct sync_range *ranges; /* owned */
+    struct sync_range *ranges; /* owned: one for each origin, in the table's order */
     size_t range_count;
-    size_t range_next; /* round-robin */
     struct inventory inventory;
 
     struct kv_entry **entries; /* audit: owned array of held entries, to send */
@@ -78,7 +83,7 @@ struct stream {
     size_t absent_size;
 };
 
-/* ---- stream.c, sync.c, audit.c ---- */
+/* ---- stream.c, repair.c, sync.c ---- */
 
 struct stream *stream_find(const struct gossip *core, uint64_t no);
 struct stream *stream_start(struct gossip *core, struct member *peer, enum stream_use use,
@@ -90,18 +95,24 @@ void stream_end(struct gossip *core, struct stream *stream, bool tell);
 void stream_tick(struct gossip *core);
 void stream_deinit(struct gossip *core);
 
-/* repair.c: when to open a session; that a change-set before this one is missing. */
-void sync_gap(struct gossip *core);
 /* 0: that member last said that it has what we have. */
 uint64_t sync_difference(const struct gossip *core, const struct member *member);
 void sync_consider(struct gossip *core, struct member *member,
                    const struct gossip_summary *summary);
 void sync_tick(struct gossip *core);
-void sync_start(struct gossip *core, struct member *member, enum stream_use use);
+/* False: no session was opened. */
+bool sync_start(struct gossip *core, struct member *member, enum stream_use use);
 void sync_opened(struct gossip *core, struct stream *stream);
 void sync_part(struct gossip *core, struct stream *stream, const struct gossip_part *part);
+/* The message ends with the peer's END: applies what the session delivered. May end the stream. */
+void sync_commit(struct gossip *core, struct stream *stream);
 void sync_grant(struct gossip *core);
 void sync_cut(struct gossip *core, struct stream *stream);
+
+/* ---- sync_send.c ---- */
+
+/* Takes note of what the peer's SYNC_OPEN says that it has. */
+void sync_plan(struct gossip *core, struct stream *stream, const struct gossip_part *open);
 void sync_pump(struct gossip *core, struct stream *stream);
 /* Room for one chunk; true when `row` still fits into it. */
 struct chunk {
@@ -109,11 +120,15 @@ struct chunk {
     size_t row_count;
     size_t bytes;
 };
-bool chunk_add(struct chunk *chunk, const struct row *row);
+bool chunk_add(const struct gossip *core, struct chunk *chunk, const struct row *row);
 /* known: the origin's last write that we know, when this is a walk through its writes; else 0. */
 void chunk_send(struct gossip *core, struct stream *stream, struct chunk *chunk,
                 struct origin origin, uint64_t known);
 
+/* ---- audit.c ---- */
+
+/* May end the stream. */
+void audit_on_rows(struct gossip *core, struct stream *stream, const struct gossip_part *part);
 void audit_ask(struct gossip *core, struct stream *stream);
 void audit_on_hashes(struct gossip *core, struct stream *stream, const struct gossip_part *part);
 void audit_on_buckets(struct gossip *core, struct stream *stream, const struct gossip_part *part);

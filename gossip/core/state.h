@@ -13,7 +13,10 @@
 #include "gossip/core/kv.h"
 #include "gossip/core/message.h"
 #include "gossip/core/mutant.h"
+#include "gossip/core/order.h"
 #include "gossip/core/session.h"
+#include "gossip/core/stage.h"
+#include "gossip/core/write.h"
 #include "node/base/rng.h"
 
 enum {
@@ -93,9 +96,12 @@ struct member {
     uint64_t audit_since_ms;          /* different rows, and no session helps; 0: no */
     uint64_t sync_after_ms;           /* no new session before */
     bool pull;                        /* it asked to be fetched from */
-    uint64_t ordered_until_ms;        /* until then, its rumours must not skip a write */
     uint64_t sync_stream;             /* session with it; 0: none */
+    uint64_t epoch; /* in its last summary; every start of a process has another */
+    struct stage stage;
 
+    uint64_t notified_seq; /* push.c: it was told to fetch our writes up to here */
+    uint64_t notified_ms;
     uint64_t resent_ms; /* our own change-sets, to it alone */
     bool ack_due;
     uint64_t ack_sent_ms;
@@ -172,34 +178,6 @@ struct fact_rumour {
     const struct fact *fact; /* scratch while a datagram is filled */
 };
 
-/* ---- local writes (write.c) ---- */
-
-/* A key with a local write that is not durable yet. */
-struct pending_key {
-    UT_hash_handle hh;
-    uint64_t token; /* of the write */
-    uint8_t key[];  /* kind (2 bytes) and id */
-};
-
-struct write {
-    struct write *prev;
-    struct write *next;
-    uint64_t token;
-    struct origin origin;
-    uint64_t last_seq;
-    struct row **rows; /* owned */
-    size_t row_count;
-    size_t bytes;
-    struct pending_key **keys; /* owned array of owned keys, one per row */
-};
-
-enum write_gate {
-    GATE_OPEN = 0,
-    GATE_ASKING,  /* peers have yet to say what they have of our writes */
-    GATE_BUMPING, /* a new generation is on its way to the disk */
-    GATE_TWIN,    /* another node lives under our identity, and it is the newer one */
-};
-
 /* ---- all of it ---- */
 
 struct gossip {
@@ -269,6 +247,8 @@ struct gossip {
     uint64_t round_no;    /* of sending to one peer */
     bool acks_due;
     uint64_t acks_ms; /* not before */
+    struct push push;
+    struct order order;
 
     /* facts */
     uint64_t fact_hash; /* XOR over members */
@@ -301,6 +281,8 @@ struct gossip {
     size_t streams_in; /* inbound, any use */
     size_t syncs_in;
     size_t syncs_out;
+    struct staging staging;
+    size_t chunk_rows; /* MSG_CHUNK_ROWS; the simulator lowers it for its small tables */
 
     /* what is not there any more: absence.c */
     uint64_t purge_next_ms;
@@ -319,6 +301,7 @@ struct gossip {
     /* writing */
     uint64_t last_seq; /* assigned in this generation */
     struct write *writes;
+    struct write *waiting_write; /* the first one that the disk has not been given; NULL: none */
     size_t write_count;
     size_t write_bytes;
     struct pending_key *pending_keys;
@@ -338,6 +321,9 @@ struct gossip {
 
     /* persisting what came from others */
     uint64_t batch_token; /* 0: none at the disk */
+    uint64_t batch_no;    /* counts the batches with rows or frontier entries */
+    uint64_t stored_no;   /* the last of these that is on the disk */
+    uint64_t batch_failed_ms;
     uint64_t batch_retry_ms;
     uint32_t batch_wait_ms;
     struct kv_entry **batch_entries; /* owned array: rows in the batch */

@@ -229,6 +229,10 @@ void gossip_stream_msg(struct gossip *core, uint64_t no, const struct gossip_msg
     if (!honest || member_find(core, peer) == NULL) {
         stream_end(core, stream, true);
     } else {
+        /* Before the summary, which is compared with the table. */
+        if (msg->part_count == 1 && msg->parts[0].kind == PART_END) {
+            sync_commit(core, stream);
+        }
         if (msg->summary != NULL) {
             core_summary(core, member_find(core, peer), msg->summary);
         }

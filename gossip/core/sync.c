@@ -8,24 +8,9 @@
  *   DONE (your END was reached)          <>  DONE
  *   closes
  *
- * For every origin where the sender may have more than the peer's frontier, it walks that origin's
- * latest writes in ascending order, from the peer's frontier to the end of what it holds, and sends
- * the rows that those keys hold now. Then a mark sets the peer's frontier to what the sender's was
- * when the peer's open came.
- *
- * Why the mark is sound although the table goes on changing: take any key that the origin wrote at
- * a seq the mark covers. At the open, the sender held that write or a later version, and its entry
- * was in the walk's range or below the peer's frontier. An entry is only ever removed to come
- * back higher up in the same origin's order (kv.h), so an ascending walk that goes to the end meets
- * every key whose entry it has not passed, and sends what the key holds then, which is never older.
- * The peer has applied all of it when the mark arrives, because a stream keeps order. A session
- * that is cut before the mark has merged rows and moved no frontier. Entries above the mark are
- * sent too; they are rows the sender got out of order. What was deleted so long ago that the sender
- * has forgotten it is not sent; so the floor comes with the end (absence.c).
- *
- * A session that was cut is gone on with, by any peer that has all that its sender knew of the
- * origin then: keys that had moved up before the walk came to them lie above where it stopped at
- * that peer, too. One that has less begins at the frontier again.
+ * Each side sends the difference between its table and the peer's frontier (sync_send.c). The peer
+ * stages it and applies it in one event when the END arrives (stage.h). Deletions that the sender
+ * has forgotten are not sent, so its floor comes with the END (absence.c).
  *
  * Source: clustering notes 2.4, rules 3 and 4.
  */
@@ -35,155 +20,9 @@
 
 enum {
     BELIEFS_PER_MSG = 128,
-    DIRTY_MAX = 4096, /* rows waiting for the disk above which no more are asked for */
+    TRANSFER_IDLE_MS = 500,   /* a large transfer counts as running while chunks come this often */
+    TRANSFER_ALONE_MS = 2000, /* between new sessions meanwhile: they would repeat its rows */
 };
-
-static struct sync_range *ranges_new(struct gossip *core, const struct gossip_part *open,
-                                     size_t *ret_count)
-{
-    struct kv_origin *origin = NULL;
-    struct kv_origin *next = NULL;
-    HASH_ITER (hh, core->kv.origins, origin, next) {
-        origin->peer_seq = 0;
-        origin->peer_reached = 0;
-    }
-    for (size_t i = 0; i < open->frontier_count; i++) {
-        origin = kv_find_origin(&core->kv, open->frontier[i].origin);
-        if (origin != NULL) {
-            origin->peer_seq = open->frontier[i].seq;
-        }
-    }
-    for (size_t i = 0; i < open->reached_count; i++) {
-        const struct msg_reached *reached = &open->reached[i];
-        origin = kv_find_origin(&core->kv, reached->dot.origin);
-        if (origin != NULL && (origin->frontier >= reached->known || MUTANT(MUTANT_BLIND_RESUME))) {
-            origin->peer_reached = reached->dot.seq;
-            if (reached->dot.seq > origin->peer_seq) {
-                /* The sender of the interrupted session may have collected more than this node. */
-                kv_raise_collected(&core->kv, origin->origin, reached->dot.seq);
-            }
-        }
-    }
-    struct sync_range *ranges = mem_array(kv_origin_count(&core->kv), sizeof(*ranges));
-    size_t count = 0;
-    HASH_ITER (hh, core->kv.origins, origin, next) {
-        bool counts =
-            origin->frontier > origin->peer_seq && !generation_is_asking(core, origin->origin);
-        if (counts || kv_is_ahead(origin, origin->peer_seq)) {
-            ranges[count++] = (struct sync_range){
-                .origin = origin,
-                .seq = MAX(origin->peer_seq, origin->peer_reached),
-                .tie = UINT64_MAX,
-                .target = counts ? origin->frontier : 0,
-                .peer_seq = origin->peer_seq,
-            };
-        }
-    }
-    *ret_count = count;
-    return ranges;
-}
-
-/* ---- sending rows ---- */
-
-bool chunk_add(struct chunk *chunk, const struct row *row)
-{
-    size_t size = msg_row_size(row);
-    if (chunk->row_count == MSG_CHUNK_ROWS ||
-        (chunk->row_count != 0 && chunk->bytes + size > MSG_CHUNK_BYTES)) {
-        return false;
-    }
-    chunk->rows[chunk->row_count++] = row;
-    chunk->bytes += size;
-    return true;
-}
-
-void chunk_send(struct gossip *core, struct stream *stream, struct chunk *chunk,
-                struct origin origin, uint64_t known)
-{
-    struct gossip_part part = {
-        .kind = PART_ROWS,
-        .origin = origin,
-        .last_seq = known,
-        .rows = chunk->rows,
-        .row_count = chunk->row_count,
-    };
-    stream->credit--;
-    core_count(core, COUNT_chunks_sent);
-    stream_parts(core, stream, &part, 1);
-    chunk->row_count = 0;
-    chunk->bytes = 0;
-}
-
-static void send_mark(struct gossip *core, struct stream *stream, const struct sync_range *range)
-{
-    /* A node that just restarted withholds its own mark, but must still pass on its deletions. */
-    if (!inventory_takes_mark(core, stream, range) && range->target != 0) {
-        struct gossip_part mark = {
-            .kind = PART_MARK,
-            .origin = range->origin->origin,
-            .last_seq = range->target,
-        };
-        stream_parts(core, stream, &mark, 1);
-    }
-}
-
-/* One chunk of one origin. True: the walk is at its end. */
-static bool pump_range(struct gossip *core, struct stream *stream, struct sync_range *range)
-{
-    if (MUTANT(MUTANT_EARLY_FRONTIER)) {
-        send_mark(core, stream, range);
-    }
-    struct chunk chunk;
-    chunk.row_count = 0;
-    chunk.bytes = 0;
-    const struct seqmap_node *node = NULL;
-    while ((node = seqmap_above(&range->origin->writes, range->seq, range->tie)) != NULL) {
-        const struct kv_entry *entry = node->item;
-        if (!chunk_add(&chunk, entry->row)) {
-            break;
-        }
-        range->seq = node->seq;
-        range->tie = node->tie;
-    }
-    if (chunk.row_count != 0) {
-        struct kv_origin *origin = range->origin;
-        /* Above the target the walk does not meet all that was written. */
-        bool whole = range->seq <= range->target || MUTANT(MUTANT_BLIND_RESUME);
-        uint64_t known = whole ? MAX(origin->frontier, seqmap_max(&origin->writes)) : 0;
-        chunk_send(core, stream, &chunk, origin->origin, known);
-    }
-    return node == NULL;
-}
-
-void sync_pump(struct gossip *core, struct stream *stream)
-{
-    if (!stream->planned || stream->end_sent) {
-        return;
-    }
-    if (stream->use == STREAM_AUDIT) {
-        if (!audit_pump(core, stream)) {
-            return;
-        }
-    }
-    while (stream->range_count != 0) {
-        if (stream->credit == 0) {
-            return;
-        }
-        /* Origins take turns, so that a busy one does not hold up the others' marks. */
-        size_t at = stream->range_next++ % stream->range_count;
-        struct sync_range *range = &stream->ranges[at];
-        if (pump_range(core, stream, range)) {
-            send_mark(core, stream, range);
-            *range = stream->ranges[--stream->range_count];
-        }
-    }
-    if (!inventory_send(core, stream)) {
-        return;
-    }
-    stream->end_sent = true;
-    struct gossip_part end = {.kind = PART_END, .floor = absence_floor(core)};
-    stream_parts(core, stream, &end, 1);
-}
 
 /* ---- opening ---- */
 
@@ -206,45 +45,45 @@ static void send_beliefs(struct gossip *core, struct stream *stream)
 static void send_open(struct gossip *core, struct stream *stream)
 {
     struct dot *frontier = mem_array(core->kv.frontier_count, sizeof(*frontier));
-    struct msg_reached *reached = mem_array(kv_origin_count(&core->kv), sizeof(*reached));
+    const struct stage *stage = &member_find(core, stream->peer)->stage;
     size_t count = 0;
-    size_t reached_count = 0;
-    struct kv_origin *origin = NULL;
-    struct kv_origin *next = NULL;
-    HASH_ITER (hh, core->kv.origins, origin, next) {
+    for (const struct kv_origin *origin = core->kv.origins; origin != NULL;
+         origin = origin->hh.next) {
         if (origin->frontier != 0) {
             frontier[count++] = (struct dot){origin->origin, origin->frontier};
-        }
-        if (origin->reached > origin->frontier && reached_count < MSG_FRONTIER_MAX) {
-            reached[reached_count++] = (struct msg_reached){
-                .dot = {origin->origin, origin->reached}, .known = origin->reached_known};
         }
     }
     struct gossip_part open = {
         .kind = PART_SYNC_OPEN,
         .frontier = frontier,
         .frontier_count = count,
-        .reached = reached,
-        .reached_count = reached_count,
+        .reached = stage->reached,
+        .reached_count = stage->reached_count,
         .credit = SYNC_CREDIT,
         .audit = stream->use == STREAM_AUDIT,
     };
     stream_parts(core, stream, &open, 1);
     mem_free(frontier);
-    mem_free(reached);
     send_beliefs(core, stream);
 }
 
-void sync_start(struct gossip *core, struct member *member, enum stream_use use)
+static bool is_transfer_running(const struct gossip *core)
+{
+    uint64_t now = core->now.mono_ms;
+    return core->staging.rows != NULL && now < core->staging.transfer_ms + TRANSFER_IDLE_MS &&
+           now < core->sync_last_ms + TRANSFER_ALONE_MS;
+}
+
+bool sync_start(struct gossip *core, struct member *member, enum stream_use use)
 {
     if (core->syncs_out >= SYNCS_OUT_MAX || member->sync_stream != 0 || !member_is_up(member) ||
-        core->now.mono_ms < member->sync_after_ms || core->leaving ||
+        core->now.mono_ms < member->sync_after_ms || core->leaving || is_transfer_running(core) ||
         (use == STREAM_AUDIT && absence_is_guarded(core))) {
-        return;
+        return false;
     }
     struct stream *stream = stream_start(core, member, use, core->now.mono_ms + STREAM_WAIT_MS);
     if (stream == NULL) {
-        return;
+        return false;
     }
     core_count(core, use == STREAM_AUDIT ? COUNT_audits_started : COUNT_syncs_started);
     core->syncs_out++;
@@ -252,10 +91,22 @@ void sync_start(struct gossip *core, struct member *member, enum stream_use use)
     member->sync_stream = stream->no;
     stream->pulled = member->pull;
     member->pull = false;
+    return true;
+}
+
+/* False if the member was forgotten during the session, even if it is known again. */
+static bool is_current(const struct gossip *core, const struct stream *stream)
+{
+    const struct member *member = member_find(core, stream->peer);
+    return member != NULL && member->sync_stream == stream->no;
 }
 
 void sync_opened(struct gossip *core, struct stream *stream)
 {
+    if (!is_current(core, stream)) {
+        stream_end(core, stream, true);
+        return;
+    }
     send_open(core, stream);
     if (stream->use == STREAM_AUDIT) {
         audit_ask(core, stream);
@@ -292,21 +143,23 @@ static void on_open(struct gossip *core, struct stream *stream, const struct gos
         stream_end(core, stream, true);
         return;
     }
+    struct member *from = member_find(core, stream->peer);
     if (stream->use == STREAM_UNKNOWN) {
         if (!accept_session(core, stream, open->audit)) {
             core_count(core, COUNT_syncs_refused);
             stream_end(core, stream, true);
             return;
         }
+        (void)stage_open(core, from); /* our open says what is left */
         send_open(core, stream);
-    } else if (stream->inbound || open->audit != (stream->use == STREAM_AUDIT)) {
+    } else if (stream->inbound || open->audit != (stream->use == STREAM_AUDIT) ||
+               !is_current(core, stream) || !stage_open(core, from)) {
         stream_end(core, stream, true);
         return;
     }
     stream->opened = true;
     stream->credit = MIN(open->credit, (uint32_t)64);
     struct origin own = core_origin(core);
-    struct member *from = member_find(core, stream->peer);
     for (size_t i = 0; i < open->frontier_count; i++) {
         struct origin origin = open->frontier[i].origin;
         if (origin.node == own.node && origin.generation >= own.generation) {
@@ -315,60 +168,41 @@ static void on_open(struct gossip *core, struct stream *stream, const struct gos
     }
     if (stream->use == STREAM_SYNC) {
         catchup_sync_opened(from);
-        stream->ranges = ranges_new(core, open, &stream->range_count);
-        stream->planned = true;
+        sync_plan(core, stream, open);
         sync_pump(core, stream);
     }
 }
 
 /* ---- receiving ---- */
 
-/* Others will not hear of it by rumour either. */
-static bool is_bulk(const struct gossip_part *chunk, const struct row *row)
-{
-    return chunk->row_count > 16 || (row->flags & ROW_SECRET) != 0 ||
-           msg_row_size(row) > DATAGRAM_ROOM / 2;
-}
-
-/* The chunk is merged: how far the walk has come, should the session be cut. The last write is left
- * out, as another key may claim its number. */
-static void note_reached(struct gossip *core, const struct gossip_part *part)
-{
-    struct kv_origin *origin = kv_find_origin(&core->kv, part->origin);
-    const struct row *last = part->row_count != 0 ? part->rows[part->row_count - 1] : NULL;
-    for (uint32_t i = 0; origin != NULL && last != NULL && i < last->vector_len; i++) {
-        const struct dot *dot = &last->vector[i];
-        if (origin_compare(dot->origin, part->origin) == 0 && dot->seq > origin->reached + 1) {
-            origin->reached = dot->seq - 1;
-            origin->reached_known = part->last_seq;
-        }
-    }
-}
-
 static void on_rows(struct gossip *core, struct stream *stream, const struct gossip_part *part)
 {
-    for (size_t i = 0; i < part->row_count; i++) {
-        bool changed = false;
-        const struct dot *dot = &part->rows[i]->dot;
-        core_count(core, COUNT_rows_received);
-        if (!apply_row(core, part->rows[i], true, &changed)) {
-            stream_end(core, stream, true); /* the table is full: no mark may follow */
-            return;
-        }
-        stream->bulk =
-            stream->bulk || (changed && (stream->pulled || is_bulk(part, part->rows[i])));
-        if (changed && stream->use == STREAM_AUDIT && part->rows[i]->hlc > core->kv.floor &&
-            part->rows[i]->kind != core->kv.churn_kind &&
-            kv_frontier(&core->kv, dot->origin) >= dot->seq) {
-            stream->repairs++;
-            core_count(core, COUNT_audit_repairs);
-        }
-    }
+    core->counters[COUNT_rows_received].value += part->row_count;
     stream->owed++;
     if (stream->use == STREAM_AUDIT) {
-        absence_answer(core, stream, part);
-    } else if (part->last_seq != 0) {
-        note_reached(core, part);
+        audit_on_rows(core, stream, part);
+    } else if (!stage_rows(core, member_find(core, stream->peer), part)) {
+        stream_end(core, stream, true);
+    }
+}
+
+static void on_mark(struct gossip *core, struct stream *stream, const struct gossip_part *part)
+{
+    if (!stage_mark(member_find(core, stream->peer), (struct dot){part->origin, part->last_seq})) {
+        stream_end(core, stream, true);
+    } else if (MUTANT(MUTANT_EARLY_FRONTIER)) {
+        apply_advance(core, part->origin, part->last_seq);
+    }
+}
+
+void sync_commit(struct gossip *core, struct stream *stream)
+{
+    if (stream->use != STREAM_SYNC || !stream->opened || stream->committed) {
+        return;
+    }
+    stream->committed = true;
+    if (!is_current(core, stream) || !stage_commit(core, stream)) {
+        stream_end(core, stream, true);
     }
 }
 
@@ -403,11 +237,18 @@ static void session_complete(struct gossip *core, struct stream *stream)
     }
     if (!stream->inbound) {
         stream_end(core, stream, true);
+        if (member->pull && sync_difference(core, member) != 0) {
+            (void)sync_start(core, member, STREAM_SYNC); /* it wrote again after its END */
+        }
     }
 }
 
 static void on_end(struct gossip *core, struct stream *stream, const struct gossip_part *part)
 {
+    if (stream->use == STREAM_SYNC && !stream->committed) {
+        stream_end(core, stream, true); /* an END is a message of its own */
+        return;
+    }
     stream->end_got = true;
     if (stream->use == STREAM_SYNC) {
         absence_floor_heard(core, part->floor);
@@ -427,14 +268,16 @@ void sync_part(struct gossip *core, struct stream *stream, const struct gossip_p
         on_open(core, stream, part);
         return;
     }
-    if (!stream->opened || stream->complete) {
+    bool delivers = part->kind == PART_ROWS || part->kind == PART_MARK;
+    if (!stream->opened || stream->complete || !is_current(core, stream) ||
+        (delivers && stream->committed)) {
         stream_end(core, stream, true); /* out of turn */
         return;
     }
     if (part->kind == PART_ROWS) {
         on_rows(core, stream, part);
     } else if (part->kind == PART_MARK && stream->use == STREAM_SYNC) {
-        apply_advance(core, part->origin, part->last_seq);
+        on_mark(core, stream, part);
     } else if (part->kind == PART_CREDIT) {
         stream->credit = MIN(stream->credit + MIN(part->credit, (uint32_t)64), (uint32_t)64);
         sync_pump(core, stream);
@@ -457,12 +300,8 @@ void sync_part(struct gossip *core, struct stream *stream, const struct gossip_p
     }
 }
 
-/* Credit comes back when a chunk is applied, but not while the disk is behind. */
 void sync_grant(struct gossip *core)
 {
-    if (core->kv.dirty_count > DIRTY_MAX && core->batch_wait_ms == 0) {
-        return; /* slow; a disk that fails does not count: memory has to do */
-    }
     struct stream *stream = NULL;
     struct stream *next = NULL;
     HASH_ITER (hh, core->streams, stream, next) {

@@ -5,6 +5,9 @@
  * others have seen must survive a power cut. Numbers are given when staged and never again; a
  * write that failed to persist leaves no hole, because the next change-set's range starts behind
  * the last durable one. Persisting answers in order, so ranges follow one another.
+ *
+ * A write waits until the remote writes that were in force before it are on the disk. Otherwise the
+ * node could restart with the write and without what its author had seen.
  */
 #include "gossip/core/core.h"
 #include "node/base/check.h"
@@ -41,6 +44,7 @@ static void write_free(struct gossip *core, struct write *write)
     }
     MEM_FREE(write->rows);
     MEM_FREE(write->keys);
+    MEM_FREE(write->dependencies);
     mem_free(write);
 }
 
@@ -200,7 +204,7 @@ static struct row *stage_row(struct gossip *core, const struct gossip_change *ch
 
 static void persist_write(struct gossip *core, const struct write *write)
 {
-    struct dot frontier = {core_origin(core), write->last_seq};
+    struct dot frontier = {write->origin, write->last_seq};
     struct gossip_batch batch = {
         .rows = (const struct row *const *)write->rows,
         .row_count = write->row_count,
@@ -208,6 +212,16 @@ static void persist_write(struct gossip *core, const struct write *write)
         .frontier_count = 1,
     };
     core->ops->persist(core->ctx, &batch, write->token);
+}
+
+void write_submit(struct gossip *core)
+{
+    while (core->waiting_write != NULL &&
+           (core->waiting_write->after_batch <= core->stored_no || MUTANT(MUTANT_WRITE_FIRST))) {
+        const struct write *write = core->waiting_write;
+        core->waiting_write = write->next;
+        persist_write(core, write);
+    }
 }
 
 /* Numbers go on over generations, so that the revision loses nothing with a former one (kv.h). */
@@ -249,12 +263,16 @@ int gossip_write(struct gossip *core, const struct gossip_change *changes, size_
         write->rows[i] = stage_row(core, &changes[i], ++core->last_seq);
     }
     write->last_seq = core->last_seq;
+    write->dependencies = order_dependencies(core, &write->dependency_count);
+    write->after_batch = persist_needed_batch(core);
     DL_APPEND(core->writes, write);
+    if (core->waiting_write == NULL) {
+        core->waiting_write = write;
+    }
     core->write_count++;
     core->write_bytes += bytes;
     core_count(core, COUNT_writes_accepted);
     *ret_write = write->token;
-    persist_write(core, write);
     core_finish(core);
     return RC_OK;
 }
@@ -278,8 +296,32 @@ static void write_spread(struct gossip *core, const struct write *write, uint64_
         .last_seq = write->last_seq,
         .rows = (const struct row *const *)write->rows,
         .row_count = write->row_count,
+        .frontier = write->dependencies,
+        .frontier_count = write->dependency_count,
     };
-    rumour_send_now(core, &part);
+    order_note_implied(core, &part);
+    push_change_set(core, &part);
+}
+
+static void write_end(struct gossip *core, struct write *write, int rc)
+{
+    DL_DELETE(core->writes, write);
+    core->write_count--;
+    core->write_bytes -= write->bytes;
+    if (rc != RC_OK) {
+        core_count(core, COUNT_writes_failed);
+    }
+    core->ops->written(core->ctx, write->token, rc, rc == RC_OK ? write->last_seq : 0);
+    write_free(core, write);
+}
+
+void write_fail_waiting(struct gossip *core, int rc)
+{
+    while (core->waiting_write != NULL) {
+        struct write *write = core->waiting_write;
+        core->waiting_write = write->next;
+        write_end(core, write, rc);
+    }
 }
 
 bool write_persisted(struct gossip *core, uint64_t token, int rc)
@@ -290,12 +332,7 @@ bool write_persisted(struct gossip *core, uint64_t token, int rc)
         return false;
     }
     ASSERT(write == core->writes); /* answers come in order */
-    DL_DELETE(core->writes, write);
-    core->write_count--;
-    core->write_bytes -= write->bytes;
-    if (rc != RC_OK) {
-        core_count(core, COUNT_writes_failed);
-    } else {
+    if (rc == RC_OK) {
         write_apply(core, write);
         uint64_t first_seq = kv_frontier(&core->kv, write->origin) + 1;
         (void)kv_advance(&core->kv, write->origin, write->last_seq, false); /* in the batch */
@@ -305,7 +342,6 @@ bool write_persisted(struct gossip *core, uint64_t token, int rc)
         }
         write_spread(core, write, first_seq);
     }
-    core->ops->written(core->ctx, token, rc, rc == RC_OK ? write->last_seq : 0);
-    write_free(core, write);
+    write_end(core, write, rc);
     return true;
 }

@@ -222,6 +222,16 @@ static Skein__Gossip__Probe *put_probe(struct codec_scratch *scratch,
     return message;
 }
 
+static Skein__Gossip__Dot **put_frontier(struct codec_scratch *scratch,
+                                         const struct gossip_part *part)
+{
+    Skein__Gossip__Dot **dots = scratch_need(scratch, part->frontier_count, sizeof(*dots));
+    for (size_t i = 0; i < part->frontier_count; i++) {
+        dots[i] = put_dot(scratch, &part->frontier[i]);
+    }
+    return dots;
+}
+
 static Skein__Gossip__ChangeSet *put_change_set(struct codec_scratch *scratch,
                                                 const struct gossip_part *part)
 {
@@ -229,6 +239,8 @@ static Skein__Gossip__ChangeSet *put_change_set(struct codec_scratch *scratch,
     message->origin = put_origin(scratch, part->origin);
     SET(first_seq, part->first_seq);
     SET(last_seq, part->last_seq);
+    message->dependencies = put_frontier(scratch, part);
+    message->n_dependencies = part->frontier_count;
     message->rows = put_rows(scratch, part);
     message->n_rows = part->row_count;
     return message;
@@ -259,10 +271,7 @@ static Skein__Gossip__SyncOpen *put_sync_open(struct codec_scratch *scratch,
 {
     NEW(scratch, Skein__Gossip__SyncOpen, skein__gossip__sync_open__init);
     message->n_frontier = part->frontier_count;
-    message->frontier = scratch_need(scratch, part->frontier_count, sizeof(*message->frontier));
-    for (size_t i = 0; i < part->frontier_count; i++) {
-        message->frontier[i] = put_dot(scratch, &part->frontier[i]);
-    }
+    message->frontier = put_frontier(scratch, part);
     message->n_reached = part->reached_count;
     message->reached = scratch_need(scratch, part->reached_count, sizeof(*message->reached));
     for (size_t i = 0; i < part->reached_count; i++) {
@@ -512,15 +521,42 @@ static int get_rows(struct codec_scratch *scratch, Skein__Gossip__Row *const *wi
     return RC_OK;
 }
 
+static int get_frontier(struct codec_scratch *scratch, Skein__Gossip__Dot *const *wire,
+                        size_t count, struct gossip_part *part)
+{
+    struct dot *dots =
+        count <= MSG_FRONTIER_MAX ? scratch_alloc(scratch, count, sizeof(*dots)) : NULL;
+    if (dots == NULL) {
+        return RC_PEER;
+    }
+    for (size_t i = 0; i < count; i++) {
+        dots[i] = get_dot(wire[i]);
+    }
+    part->frontier = dots;
+    part->frontier_count = count;
+    return RC_OK;
+}
+
+static int get_change_set(struct codec_scratch *scratch, const Skein__Gossip__ChangeSet *wire,
+                          struct gossip_part *part)
+{
+    if (wire == NULL ||
+        get_frontier(scratch, wire->dependencies, wire->n_dependencies, part) != RC_OK) {
+        return RC_PEER;
+    }
+    part->first_seq = wire->first_seq;
+    part->last_seq = wire->last_seq;
+    return get_rows(scratch, wire->rows, wire->n_rows, wire->origin, part);
+}
+
 static int get_sync_open(struct codec_scratch *scratch, const Skein__Gossip__SyncOpen *wire,
                          struct gossip_part *part)
 {
-    if (wire == NULL || wire->n_frontier > MSG_FRONTIER_MAX || wire->n_reached > MSG_FRONTIER_MAX) {
+    if (wire == NULL || wire->n_reached > MSG_FRONTIER_MAX) {
         return RC_PEER;
     }
-    struct dot *frontier = scratch_alloc(scratch, wire->n_frontier, sizeof(*frontier));
     struct msg_reached *reached = scratch_alloc(scratch, wire->n_reached, sizeof(*reached));
-    if (frontier == NULL || reached == NULL) {
+    if (reached == NULL) {
         return RC_PEER;
     }
     for (size_t i = 0; i < wire->n_reached; i++) {
@@ -532,14 +568,9 @@ static int get_sync_open(struct codec_scratch *scratch, const Skein__Gossip__Syn
     }
     part->reached = reached;
     part->reached_count = wire->n_reached;
-    for (size_t i = 0; i < wire->n_frontier; i++) {
-        frontier[i] = get_dot(wire->frontier[i]);
-    }
-    part->frontier = frontier;
-    part->frontier_count = wire->n_frontier;
     part->credit = wire->credit;
     part->audit = wire->audit != 0;
-    return RC_OK;
+    return get_frontier(scratch, wire->frontier, wire->n_frontier, part);
 }
 
 static int get_probe(const Skein__Gossip__Probe *wire, struct gossip_part *part)
@@ -580,13 +611,7 @@ static int get_part(struct codec_scratch *scratch, const Skein__Gossip__Part *wi
     case PART_BELIEF:
         return get_belief(scratch, wire->belief, &part->belief);
     case PART_CHANGE_SET:
-        if (wire->change_set == NULL) {
-            return RC_PEER;
-        }
-        part->first_seq = wire->change_set->first_seq;
-        part->last_seq = wire->change_set->last_seq;
-        return get_rows(scratch, wire->change_set->rows, wire->change_set->n_rows,
-                        wire->change_set->origin, part);
+        return get_change_set(scratch, wire->change_set, part);
     case PART_SYNC_OPEN:
     case PART_INVENTORY:
         return get_sync_open(scratch, wire->sync_open, part);

@@ -15,6 +15,7 @@ target_compile_definitions(skein_sim_mutants PRIVATE SKEIN_MUTANTS)
 add_test(NAME sim_hostile COMMAND skein_sim --seeds 20 --nodes 5 --loss 0.1 --faults 0.6 --twice)
 add_test(NAME sim_forgetful COMMAND skein_sim --seeds 60 --nodes 5 --loss 0.1 --faults 1 --tombstones 5000)
 add_test(NAME sim_churn COMMAND skein_sim --seeds 30 --nodes 4 --loss 0.1 --faults 1 --churn 1)
+add_test(NAME sim_of_8 COMMAND skein_sim --seeds 8 --nodes 8 --loss 0.1 --faults 1)
 add_test(NAME sim_larger COMMAND skein_sim --seeds 5 --nodes 20 --loss 0.2)
 foreach(nodes 2 3 4)
   add_test(NAME sim_of_${nodes} COMMAND skein_sim --seeds 30 --nodes ${nodes} --loss 0.2 --faults 1)
@@ -34,7 +35,7 @@ add_test(NAME sim_apart COMMAND skein_sim figures apart)
 add_test(NAME sim_deaths COMMAND skein_sim figures deaths --nodes 20 --hours 5)
 add_test(NAME sim_twins COMMAND skein_sim figures twins)
 set(sim_mutants)
-foreach(mutant 1 2 3 4 5 6 7 8 11 13 14)
+foreach(mutant 1 2 3 4 5 6 7 8 11 13 14 18 19 20 21 22 23)
   list(APPEND sim_mutants sim_mutant_${mutant})
   add_test(NAME sim_mutant_${mutant} COMMAND skein_sim_mutants --mutant ${mutant} --expect-failure
     --seeds 200 --nodes 5 --faults 0.6 --settle 90000)
@@ -60,6 +61,6 @@ add_test(NAME sim_mutant_17 COMMAND skein_sim_mutants --mutant 17 --expect-failu
 list(APPEND sim_mutants sim_mutant_12)
 add_test(NAME sim_mutant_12 COMMAND skein_sim_mutants figures apart --mutant 12)
 set_tests_properties(sim_mutant_12 PROPERTIES PASS_REGULAR_EXPRESSION "MISSED")
-set_tests_properties(sim_hostile sim_forgetful sim_churn sim_larger sim_of_2 sim_of_3 sim_of_4 sim_calm sim_walled
+set_tests_properties(sim_hostile sim_forgetful sim_churn sim_larger sim_of_2 sim_of_3 sim_of_4 sim_of_8 sim_calm sim_walled
   sim_no_mutant sim_mixed sim_crash sim_crash_fast sim_killed sim_burst sim_traffic sim_spread sim_apart sim_deaths
   sim_twins ${sim_mutants} PROPERTIES TIMEOUT 600)

@@ -275,7 +275,9 @@ void fault_client(struct world *world)
     (void)memory_for(&node->memory);
     int rc = gossip_write(node->core, changes, count, node_now(node), &write, &err);
     (void)memory_for(NULL);
-    if (rc != RC_OK) {
+    if (rc == RC_OK) {
+        node_wrote(node);
+    } else {
         /* One of the three keys may have been drawn twice; the disk or the start may be busy. */
         if (rc != RC_BUSY && rc != RC_CLOCK && rc != RC_INVALID) {
             oracle_fail(&world->oracle, "%s refused a write: %s", node->name, err.text);

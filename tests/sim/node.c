@@ -35,6 +35,22 @@ struct gossip_now node_now(const struct node *node)
     };
 }
 
+uint64_t node_floor(const struct node *node)
+{
+    return node->core->kv.floor;
+}
+
+void node_wrote(struct node *node)
+{
+    const struct write *write = node->core->writes->prev;
+    for (size_t i = 0; i < write->row_count; i++) {
+        const struct row *row = write->rows[i];
+        oracle_written(&node->world->oracle, row,
+                       gossip_find(node->core, row->kind, row->id, row->id_len));
+    }
+    served_accepted(node, (const struct row *const *)write->rows, write->row_count);
+}
+
 /* ---- ops ---- */
 
 static void on_persist(void *ctx, const struct gossip_batch *batch, uint64_t token)
@@ -45,16 +61,6 @@ static void on_persist(void *ctx, const struct gossip_batch *batch, uint64_t tok
     op->batch = disk_batch_new(batch);
     op->token = token;
     DL_APPEND(node->ops, op);
-    for (size_t i = 0; i < batch->row_count; i++) {
-        const struct row *row = batch->rows[i];
-        const struct row *held = gossip_find(node->core, row->kind, row->id, row->id_len);
-        /* What the table does not hold yet is being written here, unless it holds it no more. */
-        if ((row->flags & ROW_GONE) == 0 && (held == NULL || row_compare(row, held) > 0)) {
-            struct memory *mine = memory_for(NULL);
-            oracle_written(&world->oracle, row, held);
-            (void)memory_for(mine);
-        }
-    }
     uint64_t cost = 1 + rng_below(&world->rng, 8);
     if (world->now < node->disk_slow_until) {
         cost += 200 + rng_below(&world->rng, 800);
@@ -86,9 +92,21 @@ static void lose_row(struct node *node)
     }
 }
 
+static void print_row(const struct node *node, const struct row *row)
+{
+    (void)printf("%9.3f %s: applies %.*s, write %llx/%u/%llu, flags %u\n",
+                 (double)node->world->now / 1000.0, node->name, row->id_len, row->id,
+                 (unsigned long long)row->dot.origin.node, row->dot.origin.generation,
+                 (unsigned long long)row->dot.seq, row->flags);
+}
+
 static void on_applied(void *ctx, const struct row *row, const struct row *old)
 {
     struct node *node = ctx;
+    if (node->world->options.verbose) {
+        print_row(node, row);
+    }
+    served_applied(node, row);
     if (old != NULL && (row->flags & (ROW_GONE | ROW_QUARANTINED)) != 0 &&
         row->dot.seq == old->dot.seq) {
         if (row->kind != node->world->oracle.churn_kind) {
@@ -229,6 +247,7 @@ static int commit(struct node *node, const struct disk_op *op)
         bool known = (write != NULL && write->taken) || is_known(node->world, node, &row->dot);
         if (rc == RC_OK) {
             oracle_durable(&node->world->oracle, row, known);
+            served_durable(node, row);
             oracle_find(&node->world->oracle, &row->dot)->durable_ms = node->world->now;
         } else if (!known && disk_frontier(&node->disk, row->dot.origin) < row->dot.seq) {
             oracle_skipped(&node->world->oracle, &row->dot);
@@ -284,10 +303,13 @@ void node_start(struct node *node)
     node->agreed = false;
     node->revision = 0;
     memset(node->said, 0, sizeof(node->said));
+    served_start(node);
     struct memory *former = memory_for(&node->memory);
     node->memory.most = node->memory.bytes;
     node->core = gossip_new(&self, &settings, &ops, node, rng_next(&world->rng));
+    node->core->chunk_rows = world->chunk_rows;
     disk_load(&node->disk, node->core);
+    served_check(node);
     /* A ring of introductions stays connected when one node is gone; one more at random. */
     size_t count = world->options.nodes;
     struct addr join[3] = {
@@ -407,6 +429,7 @@ void node_crash(struct node *node)
     }
     gossip_free(node->core);
     node->core = NULL;
+    served_stop(node);
     node->refuses = rng_chance(&world->rng, 0.5); /* else the machine died, too */
     net_node_died(world, node);
     node->epoch++;

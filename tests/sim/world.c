@@ -486,6 +486,7 @@ void world_free(struct world *world)
     world_clear(world);
     ASSERT(world->links == NULL);
     oracle_deinit(&world->oracle);
+    served_records_deinit(&world->records);
     codec_scratch_deinit(&world->scratch);
     buf_deinit(&world->out);
     mem_free(world);
@@ -511,6 +512,8 @@ struct world *world_new(const struct sim_options *options, struct sim_result *re
     *result = (struct sim_result){.fault = ""};
     rng_init(&world->rng, options->seed);
     choose_tombstones(world);
+    /* With small chunks a session lasts several round trips, as it does for a large table. */
+    world->chunk_rows = options->calm || options->seed % 2 == 0 ? MSG_CHUNK_ROWS : 2;
     oracle_init(&world->oracle);
     world->oracle.churn_kind = options->timings.churn_kind;
     codec_scratch_init(&world->scratch);
@@ -547,6 +550,7 @@ void world_run(struct world *world, uint64_t until)
         over = dispatch(world, event);
         (void)memory_for(NULL);
         check_revision(world, node);
+        served_check(node);
         if (event->link != NULL) {
             net_link_unref(world, event->link);
         }

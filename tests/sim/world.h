@@ -15,6 +15,7 @@
 #include "tests/sim/disk.h"
 #include "tests/sim/memory.h"
 #include "tests/sim/oracle.h"
+#include "tests/sim/served.h"
 
 enum {
     SIM_NODES_MAX = 1024,
@@ -191,13 +192,14 @@ struct node {
     uint64_t disk_free_at;
     uint64_t disk_slow_until;
     uint64_t disk_full_until;
-    bool agreed;              /* its operator, to rows that vanish */
-    size_t lost;              /* rows, on a peer's word ... */
-    uint64_t lost_at;         /* ... at that time */
-    uint64_t revision;        /* after its last event */
-    struct seen *seen;        /* watch.c */
-    uint64_t let_go[2];       /* members and origins, by its core, when it was last looked at */
-    uint64_t sent;            /* messages, since it was last looked at */
+    bool agreed;        /* its operator, to rows that vanish */
+    size_t lost;        /* rows, on a peer's word ... */
+    uint64_t lost_at;   /* ... at that time */
+    uint64_t revision;  /* after its last event */
+    struct seen *seen;  /* watch.c */
+    uint64_t let_go[2]; /* members and origins, by its core, when it was last looked at */
+    uint64_t sent;      /* messages, since it was last looked at */
+    struct served served;
     uint64_t said[SIM_FACTS]; /* facts since its start: hash of the value; 0: none */
 };
 
@@ -217,7 +219,9 @@ struct world {
     struct codec_scratch scratch;
     struct buf out;
     struct oracle oracle;
-    bool calm; /* faults are over */
+    struct served_records records;
+    size_t chunk_rows; /* of every core */
+    bool calm;         /* faults are over */
     uint64_t heal_at;
     uint64_t agreed_at;    /* after that, and after the last return; 0: not yet */
     struct node *returned; /* with an old disk, after all had agreed ... */
@@ -256,6 +260,9 @@ void net_link_unref(struct world *world, struct link *link);
 /* node.c */
 void node_start(struct node *node);
 void node_crash(struct node *node);
+/* gossip_write has just accepted a write. */
+void node_wrote(struct node *node);
+uint64_t node_floor(const struct node *node);
 void node_disk_event(struct node *node);
 void node_require_held(struct world *world);
 /* The numbers of all writes that anybody knows now are taken: images of disks may be anywhere. */

@@ -27,54 +27,6 @@ static void change_set(struct rig *rig, uint64_t from, const char *id, uint64_t 
     rig_say(rig, &sender, NULL, &part, 1);
 }
 
-static uint64_t frontier(const struct rig *rig)
-{
-    return gossip_frontier_of(rig->core, (struct origin){1, 1});
-}
-
-static void a_gap_is_merged_but_moves_no_frontier(void **state)
-{
-    (void)state;
-    struct rig *rig = with_peers();
-    change_set(rig, 1, "a", 1, 1);
-    assert_int_equal(frontier(rig), 1);
-    change_set(rig, 1, "c", 3, 3);
-    assert_non_null(rig_find(rig, "c"));
-    assert_int_equal(frontier(rig), 1);
-    change_set(rig, 2, "b", 2, 2);
-    assert_int_equal(frontier(rig), 2);
-    change_set(rig, 2, "d", 2, 4); /* overlaps what we have, reaches beyond it */
-    assert_int_equal(frontier(rig), 4);
-    change_set(rig, 2, "d", 2, 4);
-    assert_int_equal(rig->applied, 4);
-    rig_free(rig);
-}
-
-static void a_small_write_waits_for_an_announced_large_one(void **state)
-{
-    (void)state;
-    for (unsigned arrives = 0; arrives < 2; arrives++) {
-        struct rig *rig = with_peers();
-        struct gossip_belief origin = rig_belief(1, 1, MEMBER_ALIVE);
-        struct gossip_summary summary = rig_summary(rig);
-        summary.frontier_hash ^= 1;
-        summary.pull = true;
-        rig_say(rig, &origin, &summary, NULL, 0);
-        change_set(rig, 2, "route", 51, 51);
-        assert_null(rig_find(rig, "route"));
-        if (arrives != 0) {
-            apply_advance(rig->core, (struct origin){1, 1}, 50);
-        } else {
-            rig->now.mono_ms += 2000;
-            rig->now.wall_ms += 2000;
-        }
-        change_set(rig, 2, "route", 51, 51);
-        assert_non_null(rig_find(rig, "route"));
-        assert_int_equal(frontier(rig), arrives != 0 ? 51 : 0);
-        rig_free(rig);
-    }
-}
-
 static void malformed_change_sets_are_refused_whole(void **state)
 {
     (void)state;
@@ -145,12 +97,12 @@ static uint64_t ack_takes_ms(uint64_t up)
 static void acknowledgements_come_as_often_as_an_origin_can_bear(void **state)
 {
     (void)state;
-    assert_int_equal(ack_takes_ms(3), 10);
-    assert_int_equal(ack_takes_ms(40), 40);
-    assert_int_equal(ack_takes_ms(200), 100);
+    assert_int_equal(ack_takes_ms(3), 2);
+    assert_int_equal(ack_takes_ms(40), 10);
+    assert_int_equal(ack_takes_ms(500), 100);
 }
 
-static void one_batch_at_a_time_and_the_frontier_last(void **state)
+static void one_batch_at_a_time_with_all_rows_and_the_frontier(void **state)
 {
     (void)state;
     struct rig *rig = with_peers();
@@ -167,10 +119,7 @@ static void one_batch_at_a_time_and_the_frontier_last(void **state)
     }
     assert_int_equal(rig->persists, before + 1); /* the first is not answered yet */
     rig_answer(rig, RC_OK);
-    assert_int_equal(rig->last_rows, 1000);
-    assert_int_equal(rig->last_frontier, 0); /* rows that it speaks of are not in yet */
-    rig_answer(rig, RC_OK);
-    assert_int_equal(rig->last_rows, 499);
+    assert_int_equal(rig->last_rows, 1499);
     assert_int_equal(rig->last_frontier, 1);
     assert_int_equal(rig->last_dot.seq, 1500);
     rig_free(rig);
@@ -245,12 +194,10 @@ static void a_date_in_the_future_is_kept_and_reported(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_gap_is_merged_but_moves_no_frontier),
-        cmocka_unit_test(a_small_write_waits_for_an_announced_large_one),
         cmocka_unit_test(malformed_change_sets_are_refused_whole),
         cmocka_unit_test(the_origin_is_told_and_the_rest_hears_of_it),
         cmocka_unit_test(acknowledgements_come_as_often_as_an_origin_can_bear),
-        cmocka_unit_test(one_batch_at_a_time_and_the_frontier_last),
+        cmocka_unit_test(one_batch_at_a_time_with_all_rows_and_the_frontier),
         cmocka_unit_test(the_origin_is_told_when_the_disk_has_it),
         cmocka_unit_test(a_failed_batch_is_made_again),
         cmocka_unit_test(a_date_in_the_future_is_kept_and_reported),

@@ -151,11 +151,25 @@ static void an_inventory_spares_writes_that_its_sender_has_not_seen(void **state
                                       .frontier_count = 1,
                                       .reached = &mark,
                                       .reached_count = 1});
+    assert_non_null(rig_find(rig, "pod-1"));
+    receive(rig, (struct gossip_part){.kind = PART_END});
     assert_null(rig_find(rig, "pod-1"));
     assert_int_equal(gossip_row_count(rig->core), 2);
     assert_int_equal(gossip_frontier_of(rig->core, mark.dot.origin), 20);
     open_sync(rig, 19, 4); /* this node lacks the tombstones too */
     assert_int_equal(rig_count(rig, PART_INVENTORY), 1);
+    rig_free(rig);
+}
+
+static void an_edit_that_arrives_late_and_loses_is_a_conflict(void **state)
+{
+    (void)state;
+    struct rig *rig = start();
+    take(rig, 1, WRITER, 20, true);
+    kv_raise_floor(&rig->core->kv, rig_find(rig, "pod-1")->hlc);
+    rig->core->settings.tombstone_ms = 1000;
+    take(rig, 1, OTHER, 3, false); /* below the floor, so it is a candidate for the quarantine */
+    assert_int_equal(rig_counter(rig, COUNT_concurrent_writes), 1);
     rig_free(rig);
 }
 
@@ -167,6 +181,7 @@ int main(void)
         cmocka_unit_test(an_old_member_pauses_collection_until_it_is_forgotten),
         cmocka_unit_test(only_a_lagging_peer_gets_an_inventory),
         cmocka_unit_test(an_inventory_spares_writes_that_its_sender_has_not_seen),
+        cmocka_unit_test(an_edit_that_arrives_late_and_loses_is_a_conflict),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

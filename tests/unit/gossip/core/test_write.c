@@ -300,7 +300,7 @@ static void rumours_stop_after_their_share(void **state)
         rig_hello(rig, id); /* and it has the write */
     }
     rig_pass(rig, 5000);
-    assert_int_equal(rig_count(rig, PART_CHANGE_SET), 4); /* 4 * ceil(log10(4 + 1)) */
+    assert_int_equal(rig_count(rig, PART_CHANGE_SET), 3 + 4); /* pushed; 4 * ceil(log10(4 + 1)) */
     rig_free(rig);
 }
 
