@@ -422,6 +422,16 @@ uint16_t proxy_https_port(const struct proxy *proxy)
     return proxy->https_port;
 }
 
+void proxy_publish_settings(struct proxy *proxy)
+{
+    if (proxy->next_settings != NULL) {
+        struct settings *old =
+            atomic_exchange_explicit(&proxy->settings, proxy->next_settings, memory_order_seq_cst);
+        proxy->next_settings = NULL;
+        qsbr_defer(&proxy->catalog.qsbr, &old->retired, settings_release);
+    }
+}
+
 void proxy_set_defaults(struct proxy *proxy, const struct proxy_defaults *defaults)
 {
     struct settings *settings = NULL;
@@ -430,9 +440,11 @@ void proxy_set_defaults(struct proxy *proxy, const struct proxy_defaults *defaul
         log_error("the previous settings remain in effect", "reason=\"%s\"", err.text);
         return;
     }
-    struct settings *old =
-        atomic_exchange_explicit(&proxy->settings, settings, memory_order_seq_cst);
-    qsbr_defer(&proxy->catalog.qsbr, &old->retired, settings_release);
+    proxy_publish_settings(proxy); /* a transaction holds one change of them */
+    proxy->next_settings = settings;
+    if (!proxy->catalog.in_transaction) {
+        proxy_publish_settings(proxy);
+    }
     follow_access(proxy, defaults);
     proxy_reclaim(proxy);
 }

@@ -18,6 +18,7 @@
 #include "node/control/routing/routing_grants.h"
 #include "node/control/routing/routing_rules.h"
 #include "node/control/routing/routing_tls.h"
+#include "node/proxy/api/proxy_transaction.h"
 #include "proto/unknown.h"
 
 #include <stdio.h>
@@ -593,6 +594,9 @@ static void flush_blockers(struct routing *routing)
 
 void routing_flush(struct routing *routing)
 {
+    if (routing->proxy != NULL) {
+        proxy_begin(routing->proxy);
+    }
     flush_blockers(routing);
     certs_follow_clock(routing);
     grants_flush(routing);
@@ -627,6 +631,9 @@ void routing_flush(struct routing *routing)
      * so that a change of both at once leaves no moment without endpoints. */
     flush_pools(routing, true);
     flush_hosts(routing);
+    if (routing->proxy != NULL) {
+        proxy_commit(routing->proxy);
+    }
     log_foreign(routing);
     tables_close_ports(routing);
     routing_tcp_flush(routing);

@@ -426,18 +426,47 @@ int backend_replace(struct backend *backend, const struct proxy_backend *policy,
                            endpoints[i].weight, PROXY_WEIGHT_MAX);
         }
     }
+    struct catalog *catalog = backend->catalog;
     struct endpoint_set *old = atomic_load_explicit(&backend->set, memory_order_relaxed);
     struct endpoint_set *set = set_alloc(count);
     set->backend = backend;
     set_fill(set, old, endpoints, count, policy->ordered_backups);
     set_policy(set, policy);
     set->backups = backups_new(set);
-    atomic_store_explicit(&backend->set, set, memory_order_seq_cst);
-    backend_recount(backend);
-    mark_changes(backend->catalog, old, set);
-    place_call_all_mt(backend);
-    qsbr_defer(&backend->catalog->qsbr, &old->retired, set_release);
+    if (backend->other_set != NULL) {
+        set_release(&backend->other_set->retired); /* no worker has seen it */
+    } else {
+        backend_ref(backend);
+        LL_PREPEND2(catalog->changed_backends, backend, next_changed);
+    }
+    backend->other_set = set;
+    if (!catalog->in_transaction) {
+        backends_publish(catalog);
+        backends_retire(catalog);
+    }
     return RC_OK;
+}
+
+void backends_publish(struct catalog *catalog)
+{
+    for (struct backend *at = catalog->changed_backends; at != NULL; at = at->next_changed) {
+        at->other_set = atomic_exchange_explicit(&at->set, at->other_set, memory_order_seq_cst);
+    }
+}
+
+void backends_retire(struct catalog *catalog)
+{
+    while (catalog->changed_backends != NULL) {
+        struct backend *backend = catalog->changed_backends;
+        struct endpoint_set *old = backend->other_set;
+        catalog->changed_backends = backend->next_changed;
+        backend->other_set = NULL;
+        backend_recount(backend);
+        mark_changes(catalog, old, atomic_load_explicit(&backend->set, memory_order_relaxed));
+        place_call_all_mt(backend);
+        qsbr_defer(&catalog->qsbr, &old->retired, set_release);
+        backend_put(backend);
+    }
 }
 
 struct backend_slot *backend_slot_make(struct backend *backend, size_t idx)

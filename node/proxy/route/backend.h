@@ -109,9 +109,11 @@ struct backend {
     uint32_t available;   /* usable endpoints neither down nor ejected; under the lock */
     pthread_mutex_t lock; /* a leaf: the queue, ejection, `panic` */
     struct queue queue;
-    struct counter ejections; /* written under the lock */
-    unsigned series_share;    /* enum series_share (catalog.h) */
-    _Atomic bool touched;     /* it was asked for; else there is nothing to sum up */
+    struct counter ejections;       /* written under the lock */
+    unsigned series_share;          /* enum series_share (catalog.h) */
+    _Atomic bool touched;           /* it was asked for; else there is nothing to sum up */
+    struct endpoint_set *other_set; /* in a transaction: the next set, and then the replaced one */
+    struct backend *next_changed;
     size_t slot_count;
     _Atomic(struct endpoint_set *) set;     /* never NULL */
     _Atomic(struct backend_slot *) slots[]; /* by worker; see backend_slot */
@@ -130,6 +132,10 @@ void backend_destroy(struct backend *backend);
 MUST_CHECK int backend_replace(struct backend *backend, const struct proxy_backend *policy,
                                const struct proxy_endpoint *endpoints, size_t count,
                                struct err_info *err);
+
+/* The two steps that end a transaction. The first only stores pointers. Control thread. */
+void backends_publish(struct catalog *catalog);
+void backends_retire(struct catalog *catalog);
 
 /* O(log endpoints). NULL: the set has no such address. */
 const struct set_entry *set_find_addr(const struct endpoint_set *set, const struct addr *addr);

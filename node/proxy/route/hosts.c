@@ -15,6 +15,22 @@ enum {
     HOST_BYTES = 2 * CACHE_LINE, /* in the slab: names of up to 57 bytes */
 };
 
+struct host_change {
+    uint64_t hash;
+    struct host *host; /* NULL: a removal; once applied, the host that was replaced */
+    char *name;        /* owned */
+    bool wildcard;
+    bool is_new; /* it needs a further slot */
+};
+
+/* One lookup, which reads one table. */
+struct lookup {
+    const struct hosts *hosts;
+    const struct host_table *table;
+    uint64_t id;
+    bool tls;
+};
+
 static struct host_table *table_new(size_t slots)
 {
     size_t slot_bytes = slots * sizeof(struct host_slot);
@@ -185,10 +201,9 @@ static bool is_host(const struct host *host, bool wildcard, const char *name, si
            memcmp(host->name, name, len) == 0;
 }
 
-static struct host *table_find(const struct hosts *hosts, uint64_t id, bool wildcard,
-                               const char *name, size_t len)
+static struct host *table_find(const struct hosts *hosts, const struct host_table *table,
+                               uint64_t id, bool wildcard, const char *name, size_t len)
 {
-    const struct host_table *table = atomic_load_explicit(&hosts->table, memory_order_seq_cst);
     uint64_t hash = name_hash(hosts, id, wildcard, name, len);
     for (size_t i = hash & table->mask;; i = (i + 1) & table->mask) {
         const struct host_slot *slot = &table->slots[i];
@@ -208,28 +223,27 @@ static struct host *table_find(const struct hosts *hosts, uint64_t id, bool wild
 }
 
 /* After a miss in the default table: a host that listen.http and listen.https serve differently. */
-static struct host *find_split(const struct hosts *hosts, uint64_t id, bool tls, bool wildcard,
-                               const char *name, size_t len)
+static struct host *find_split(const struct lookup *lookup, bool wildcard, const char *name,
+                               size_t len)
 {
-    if (id != PROXY_TABLE_DEFAULT || !atomic_load(&hosts->had_split)) {
+    const struct hosts *hosts = lookup->hosts;
+    if (lookup->id != PROXY_TABLE_DEFAULT || !atomic_load(&hosts->had_split)) {
         return NULL;
     }
-    struct host *host =
-        table_find(hosts, tls ? PROXY_TABLE_HTTPS : PROXY_TABLE_HTTP, wildcard, name, len);
+    uint64_t id = lookup->tls ? PROXY_TABLE_HTTPS : PROXY_TABLE_HTTP;
+    struct host *host = table_find(hosts, lookup->table, id, wildcard, name, len);
     /* The host may have moved to the default table between the two lookups. */
-    return host != NULL ? host : table_find(hosts, id, wildcard, name, len);
+    return host != NULL ? host : table_find(hosts, lookup->table, lookup->id, wildcard, name, len);
 }
 
-static struct host *find_entry(const struct hosts *hosts, uint64_t id, bool tls, bool wildcard,
-                               const char *name, size_t len)
+static struct host *find_wildcard(const struct lookup *lookup, const char *name, size_t len)
 {
-    struct host *host = table_find(hosts, id, wildcard, name, len);
-    return host != NULL ? host : find_split(hosts, id, tls, wildcard, name, len);
+    struct host *host = table_find(lookup->hosts, lookup->table, lookup->id, true, name, len);
+    return host != NULL ? host : find_split(lookup, true, name, len);
 }
 
 /* The "**." wildcard with the longest suffix of the name. */
-static struct host *find_deep_wildcard(const struct hosts *hosts, uint64_t id, bool tls,
-                                       const char *name, size_t len)
+static struct host *find_deep_wildcard(const struct lookup *lookup, const char *name, size_t len)
 {
     char key[PROXY_HOST_MAX];
     if (len > sizeof(key)) {
@@ -240,38 +254,45 @@ static struct host *find_deep_wildcard(const struct hosts *hosts, uint64_t id, b
     for (size_t i = 0; host == NULL && i + 1 < len; i++) {
         if (key[i + 1] == '.') {
             key[i] = '*';
-            host = find_entry(hosts, id, tls, true, key + i, len - i);
+            host = find_wildcard(lookup, key + i, len - i);
         }
     }
     return host;
 }
 
 /* Not inlined, so that an exact match does not pay for its stack frame. */
-__attribute__((noinline)) static struct host *
-find_after_miss(const struct hosts *hosts, uint64_t id, bool tls, const char *name, size_t len)
+__attribute__((noinline)) static struct host *find_after_miss(const struct hosts *hosts,
+                                                              const struct host_table *table,
+                                                              uint64_t id, bool tls,
+                                                              const char *name, size_t len)
 {
+    const struct lookup lookup = {hosts, table, id, tls};
     const char *dot = memchr(name, '.', len);
-    struct host *host = find_split(hosts, id, tls, false, name, len);
+    struct host *host = find_split(&lookup, false, name, len);
     if (host == NULL && dot != NULL && dot != name) {
-        host = find_entry(hosts, id, tls, true, dot, len - (size_t)(dot - name));
+        host = find_wildcard(&lookup, dot, len - (size_t)(dot - name));
     }
     if (host == NULL && atomic_load_explicit(&hosts->had_deep_wildcard, memory_order_seq_cst)) {
-        host = find_deep_wildcard(hosts, id, tls, name, len);
+        host = find_deep_wildcard(&lookup, name, len);
     }
-    return host != NULL ? host : find_entry(hosts, id, tls, true, "", 0);
+    return host != NULL ? host : find_wildcard(&lookup, "", 0);
 }
 
 struct host *hosts_find_in(const struct hosts *hosts, uint64_t id, bool tls, const char *name,
                            size_t len)
 {
-    struct host *host = table_find(hosts, id, false, name, len);
-    return host != NULL || len == 0 ? host : find_after_miss(hosts, id, tls, name, len);
+    const struct host_table *table = atomic_load_explicit(&hosts->table, memory_order_seq_cst);
+    struct host *host = table_find(hosts, table, id, false, name, len);
+    return host != NULL || len == 0 ? host : find_after_miss(hosts, table, id, tls, name, len);
 }
 
 struct host *hosts_find_tls(const struct hosts *hosts, uint64_t id, const char *name)
 {
-    return name[0] != '\0' ? hosts_find_in(hosts, id, true, name, strlen(name))
-                           : find_entry(hosts, id, true, true, "", 0);
+    if (name[0] != '\0') {
+        return hosts_find_in(hosts, id, true, name, strlen(name));
+    }
+    const struct lookup lookup = {hosts, atomic_load(&hosts->table), id, true};
+    return find_wildcard(&lookup, "", 0);
 }
 
 /* The slot that holds this host, or the one to put it into. There is always a free one. */
@@ -297,12 +318,12 @@ static struct host_slot *table_slot(struct host_table *table, uint64_t hash, boo
     }
 }
 
-/* Copy what is live into a table that is at most a third full. */
-static void table_grow(struct hosts *hosts)
+/* Copies what is live into a table that is at most a third full with `count` hosts. */
+static struct host_table *table_copy(struct hosts *hosts, size_t count)
 {
     struct host_table *old = atomic_load_explicit(&hosts->table, memory_order_relaxed);
     size_t slots = TABLE_SLOTS_MIN;
-    while (slots < hosts->live * 3) {
+    while (slots < count * 3) {
         slots *= 2;
     }
     struct host_table *table = table_new(slots);
@@ -320,24 +341,83 @@ static void table_grow(struct hosts *hosts)
         atomic_store_explicit(&table->slots[at].hash, hash, memory_order_relaxed);
     }
     hosts->used = hosts->live;
-    atomic_store_explicit(&hosts->table, table, memory_order_seq_cst);
-    qsbr_defer(&hosts->catalog->qsbr, &old->retired, table_release);
+    return table;
 }
 
-/* Put a host (or nothing) into its slot; the one before it is retired. */
-static void slot_set(struct hosts *hosts, struct host_slot *slot, uint64_t hash, struct host *host)
+/* Puts the change's host, or nothing, into its slot, and takes the previous host out. */
+static void change_apply(struct hosts *hosts, struct host_table *table, struct host_change *change)
 {
-    struct host *old = atomic_load_explicit(&slot->host, memory_order_relaxed);
-    atomic_store_explicit(&slot->host, host, memory_order_seq_cst);
-    if (atomic_load_explicit(&slot->hash, memory_order_relaxed) == 0) {
-        atomic_store_explicit(&slot->hash, hash, memory_order_release);
+    struct host_slot *slot =
+        table_slot(table, change->hash, change->wildcard, change->name, strlen(change->name));
+    struct host *host = change->host;
+    change->host = atomic_exchange_explicit(&slot->host, host, memory_order_seq_cst);
+    if (host != NULL && atomic_load_explicit(&slot->hash, memory_order_relaxed) == 0) {
+        atomic_store_explicit(&slot->hash, change->hash, memory_order_release);
         hosts->used++;
     }
     hosts->live += host != NULL;
-    if (old != NULL) {
-        hosts->live--;
-        qsbr_defer(&hosts->catalog->qsbr, &old->retired, host_unpublished);
+    hosts->live -= change->host != NULL;
+}
+
+struct host_table *hosts_prepare(struct hosts *hosts)
+{
+    const struct host_table *old = atomic_load_explicit(&hosts->table, memory_order_relaxed);
+    bool in_place = (hosts->used + hosts->change_count) * 3 <= (old->mask + 1) * 2;
+    size_t count = hosts->live;
+    for (size_t i = 0; i < hosts->change_count; i++) {
+        const struct host_change *change = &hosts->changes[i];
+        in_place = in_place && !change->wildcard && strcmp(change->name, hosts->changes->name) == 0;
+        count += change->is_new ? 1 : 0;
     }
+    if (in_place) {
+        return NULL;
+    }
+    struct host_table *table = table_copy(hosts, count);
+    for (size_t i = 0; i < hosts->change_count; i++) {
+        change_apply(hosts, table, &hosts->changes[i]);
+    }
+    return table;
+}
+
+void hosts_publish(struct hosts *hosts, struct host_table *table)
+{
+    struct qsbr *qsbr = &hosts->catalog->qsbr;
+    struct host_table *old = atomic_load_explicit(&hosts->table, memory_order_relaxed);
+    if (table != NULL) {
+        atomic_store_explicit(&hosts->table, table, memory_order_seq_cst);
+        qsbr_defer(qsbr, &old->retired, table_release);
+    }
+    for (size_t i = 0; i < hosts->change_count; i++) {
+        struct host_change *change = &hosts->changes[i];
+        if (table == NULL) {
+            change_apply(hosts, old, change);
+        }
+        if (change->host != NULL) {
+            qsbr_defer(qsbr, &change->host->retired, host_unpublished);
+        }
+        mem_free(change->name);
+    }
+    MEM_FREE(hosts->changes);
+    hosts->change_count = 0;
+    hosts->change_size = 0;
+}
+
+static void change_add(struct hosts *hosts, uint64_t id, bool wildcard, const char *name,
+                       struct host *host)
+{
+    if (hosts->change_count == hosts->change_size) {
+        hosts->change_size = MAX(2 * hosts->change_size, (size_t)4);
+        hosts->changes = mem_grow(hosts->changes, hosts->change_size, sizeof(*hosts->changes));
+    }
+    const struct host_table *table = atomic_load_explicit(&hosts->table, memory_order_relaxed);
+    size_t len = strlen(name);
+    hosts->changes[hosts->change_count++] = (struct host_change){
+        .hash = name_hash(hosts, id, wildcard, name, len),
+        .host = host,
+        .name = mem_strdup(name),
+        .wildcard = wildcard,
+        .is_new = host != NULL && table_find(hosts, table, id, wildcard, name, len) == NULL,
+    };
 }
 
 /* "*.example.com" or a name; where the part that is compared begins. */
@@ -381,7 +461,6 @@ int hosts_set_in(struct hosts *hosts, uint64_t id, const char *name, const struc
         return rc;
     }
     size_t len = strlen(part);
-    uint64_t hash = name_hash(hosts, id, wildcard, part, len);
     struct host *host = NULL;
     if (count != 0) {
         host = host_new(hosts, len);
@@ -402,20 +481,15 @@ int hosts_set_in(struct hosts *hosts, uint64_t id, const char *name, const struc
             return err_prefix(err, rc, "host %s", name);
         }
     }
-    struct host_table *table = atomic_load_explicit(&hosts->table, memory_order_relaxed);
-    struct host_slot *slot = table_slot(table, hash, wildcard, part, len);
-    if (host == NULL && atomic_load_explicit(&slot->host, memory_order_relaxed) == NULL) {
-        return RC_OK; /* there is none to remove */
-    }
-    if (part[0] == '*') {
+    if (host != NULL && part[0] == '*') {
         atomic_store_explicit(&hosts->had_deep_wildcard, true, memory_order_seq_cst);
     }
-    if (id == PROXY_TABLE_HTTP || id == PROXY_TABLE_HTTPS) {
+    if (host != NULL && (id == PROXY_TABLE_HTTP || id == PROXY_TABLE_HTTPS)) {
         atomic_store(&hosts->had_split, true);
     }
-    slot_set(hosts, slot, hash, host);
-    if (hosts->used * 3 > (table->mask + 1) * 2) {
-        table_grow(hosts);
+    change_add(hosts, id, wildcard, part, host);
+    if (!hosts->catalog->in_transaction) {
+        hosts_publish(hosts, hosts_prepare(hosts));
     }
     return RC_OK;
 }

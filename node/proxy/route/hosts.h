@@ -2,9 +2,9 @@
  * The table of hosts: one writer, readers without locks, 100,000 entries and more.
  *
  * Open addressing over (hash, pointer) slots. A slot's hash is written once in the life of a table;
- * its pointer comes and goes. Changing or removing a host is one store; a table that fills up is
- * copied to a larger one, so the cost is amortised. Hashes are keyed, since clients choose what
- * they ask for.
+ * its pointer comes and goes. Changing or removing one exact host is one store. Any other change
+ * is made in a copy of the table, and a lookup reads one table only, so it never mixes two states.
+ * Hashes are keyed, since clients choose what they ask for.
  * All route tables share the slots: the id of the route table is part of the hash.
  * Thread: writer is the control thread; readers are online workers (qsbr.h).
  */
@@ -14,6 +14,7 @@
 #include "node/proxy/base/slab.h"
 #include "node/proxy/route/rules.h"
 
+struct host_change;
 struct tcp_rule;
 
 /* What clients meet that name the host in a ClientHello. */
@@ -65,7 +66,10 @@ struct hosts {
     size_t used;                    /* slots with a hash, empty ones included */
     size_t live;
     struct catalog *catalog;
-    struct slab slab; /* hosts of ordinary length */
+    struct slab slab;            /* hosts of ordinary length */
+    struct host_change *changes; /* not published yet */
+    size_t change_count;
+    size_t change_size;
 };
 
 void hosts_init(struct hosts *hosts, struct catalog *catalog);
@@ -79,6 +83,11 @@ MUST_CHECK int hosts_set_in(struct hosts *hosts, uint64_t id, const char *name,
 /* The same in the default table. */
 MUST_CHECK int hosts_set(struct hosts *hosts, const char *name, const struct proxy_rule *rules,
                          size_t count, const struct proxy_host_tls *tls, struct err_info *err);
+
+/* The two steps that end a transaction. The first returns the new table, or NULL if the changes
+ * can be made in place. Control thread. */
+struct host_table *hosts_prepare(struct hosts *hosts);
+void hosts_publish(struct hosts *hosts, struct host_table *table);
 
 /* Exact name first, then "*.", the longest "**." and "*"; no fall-through. name: canonical, as
  * uri_host_canon gives it. The result is valid for this loop iteration; host_ref keeps it. */

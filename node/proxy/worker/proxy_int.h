@@ -79,8 +79,11 @@ struct proxy {
     bool access_combined;
     char *node_name;
     bool draining;
-    bool running; /* workers have their threads */
+    bool running;                   /* workers have their threads */
+    struct settings *next_settings; /* until the transaction is committed; NULL: no change */
 };
+
+void proxy_publish_settings(struct proxy *proxy);
 
 /* A listening socket for one worker: the service manager's, or a new one, which it is to keep. The
  * address gets the port. */

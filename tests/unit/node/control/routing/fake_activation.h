@@ -5,6 +5,7 @@
 #define SKEIN_TESTS_UNIT_NODE_CONTROL_ROUTING_FAKE_ACTIVATION_H
 
 #include "node/proxy/api/proxy.h"
+#include "node/proxy/api/proxy_transaction.h"
 
 #include <string.h>
 
@@ -24,6 +25,16 @@ int proxy_defaults_check(struct proxy *proxy, const struct proxy_defaults *defau
     (void)defaults;
     (void)err;
     return RC_OK;
+}
+
+void proxy_begin(struct proxy *proxy)
+{
+    (void)proxy;
+}
+
+void proxy_commit(struct proxy *proxy)
+{
+    (void)proxy;
 }
 
 /* Of all backends. */

@@ -67,6 +67,37 @@ static void test_exact_before_wildcard(void **state)
     assert_string_equal(find("a.example.com"), "changed");
 }
 
+static void test_a_transaction_switches_all_hosts_with_one_store(void **state)
+{
+    (void)state;
+    put("old.example.com", "old");
+    put("kept.example.com", "kept");
+    catalog.in_transaction = true;
+    put("*.example.com", "open");
+    drop("old.example.com");
+    for (int i = 0; i < 300; i++) {
+        char name[32];
+        (void)snprintf(name, sizeof(name), "h%d.example.com", i);
+        put(name, "other");
+    }
+    put("admin.example.com", "replaced");
+    put("admin.example.com", "protected");
+    catalog.in_transaction = false;
+    struct host_table *table = hosts_prepare(&catalog.hosts);
+    assert_string_equal(find("admin.example.com"), "-");
+    assert_string_equal(find("old.example.com"), "old");
+    hosts_publish(&catalog.hosts, table);
+    assert_string_equal(find("admin.example.com"), "protected");
+    assert_string_equal(find("old.example.com"), "open");
+    assert_string_equal(find("kept.example.com"), "kept");
+
+    table = atomic_load(&catalog.hosts.table);
+    put("kept.example.com", "changed");
+    assert_ptr_equal(atomic_load(&catalog.hosts.table), table); /* one exact host needs no copy */
+    put("*.example.com", "changed");
+    assert_ptr_not_equal(atomic_load(&catalog.hosts.table), table);
+}
+
 static void test_names_must_be_canonical(void **state)
 {
     (void)state;
@@ -250,6 +281,8 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(test_exact_before_wildcard, setup, teardown),
+        cmocka_unit_test_setup_teardown(test_a_transaction_switches_all_hosts_with_one_store, setup,
+                                        teardown),
         cmocka_unit_test_setup_teardown(test_names_must_be_canonical, setup, teardown),
         cmocka_unit_test_setup_teardown(test_names_of_all_lengths, setup, teardown),
         cmocka_unit_test_setup_teardown(test_many_hosts, setup, teardown),
