@@ -7,6 +7,7 @@
 #include "node/tls/tls_cert.h"
 #include "proto/acme.h"
 #include "proto/claims.h"
+#include "proto/unknown.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -18,7 +19,8 @@ static bool is_told_by_backend(const struct view *view, struct export_filter *fi
     const Skein__Endpoint *endpoint = (const void *)object->message;
     if (!kind_is_endpoint(object->kind) || endpoint->spec == NULL ||
         endpoint->spec->backend == NULL || endpoint->metadata == NULL ||
-        endpoint->metadata->n_labels > 0 || endpoint->metadata->n_annotations > 0) {
+        endpoint->metadata->n_labels > 0 || endpoint->metadata->n_annotations > 0 ||
+        object_support(&endpoint->base) != SUPPORT_FULL) {
         return false;
     }
     char id[OBJECT_ID_MAX + 1];
