@@ -136,6 +136,7 @@ int identity_decide(const struct identity_clues *clues, struct store_opened *ret
         *out = (struct store_identity){.node = clues->fresh_node, .generation = 1};
         note(ret_opened, "the data folder was copied from another place, where its node may still "
                          "run: this node keeps the data and takes a new identity");
+        ret_opened->memory_lost = stored == NULL;
         return RC_OK;
     }
     if (marker == NULL && stored == NULL) {

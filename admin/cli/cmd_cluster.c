@@ -9,6 +9,7 @@
 #include "admin/cli/terminal.h"
 #include "node/base/atomic_file.h"
 #include "node/base/mem.h"
+#include "node/base/timesrc.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -18,6 +19,7 @@
 #include <unistd.h>
 
 enum { PATH_BYTES_MAX = 16 * 1024, CELL_BYTES_MAX = 256, LINE_BYTES_MAX = 4 << 20 };
+enum { REFRESH_PAUSE_MS = 20, REFRESH_WAIT_MS = 1500 };
 
 static const char *member_text(const json_t *object, const char *name)
 {
@@ -234,7 +236,51 @@ static json_t *members_by_name(const json_t *answer)
     return sorted;
 }
 
-static void print_cluster(struct cli *cli, const json_t *answer)
+/* A live member whose state is older than confirm_ms, or NULL. */
+static const json_t *find_unconfirmed(const json_t *members, uint64_t confirm_ms)
+{
+    for (size_t i = 0; i < json_array_size(members); i++) {
+        const json_t *member = json_array_get(members, i);
+        if (is_running(member) && number(member, "heardMsAgo") > confirm_ms) {
+            return member;
+        }
+    }
+    return NULL;
+}
+
+static void print_summary(struct cli *cli, const json_t *answer, const json_t *members,
+                          uint64_t confirm_ms)
+{
+    const char *node = json_string_value(json_object_get(answer, "node"));
+    const char *reason = json_string_value(json_object_get(answer, "reason"));
+    const json_t *warnings = json_object_get(answer, "warnings");
+    const json_t *unconfirmed = find_unconfirmed(members, confirm_ms);
+    const json_t *self = json_array_get(json_object_get(answer, "members"), 0);
+    fprintf(cli->out, "\nAs %s sees it: ", node != NULL ? node : "the node");
+    if (json_is_false(json_object_get(self, "inStep"))) {
+        fputs("it has not caught up with its cluster.\n", cli->out);
+    } else if (!json_is_true(json_object_get(answer, "inStep"))) {
+        fputs("not all live nodes have the same configuration.\n", cli->out);
+    } else if (unconfirmed != NULL) {
+        fprintf(cli->out, "%s does not answer, so its configuration is unknown.\n",
+                handle(unconfirmed));
+    } else if (json_array_size(warnings) > 0) {
+        fputs("the nodes that it knows are in sync, but there are problems.\n", cli->out);
+    } else {
+        fputs("all live nodes have the same configuration.\n", cli->out);
+    }
+    if (reason != NULL) {
+        fprintf(cli->out, "%s is not ready: %s.\n", node != NULL ? node : "The node", reason);
+    }
+    for (size_t i = 0; i < json_array_size(warnings); i++) {
+        const char *text = json_string_value(json_array_get(warnings, i));
+        if (text != NULL && (reason == NULL || strstr(reason, text) == NULL)) {
+            fprintf(cli->out, "Warning: %s.\n", text);
+        }
+    }
+}
+
+static void print_cluster(struct cli *cli, const json_t *answer, uint64_t confirm_ms)
 {
     json_t *members = members_by_name(answer);
     struct table table;
@@ -251,28 +297,43 @@ static void print_cluster(struct cli *cli, const json_t *answer)
         add_row(&table, member, cli->args.wide);
     }
     cli_print_table(cli, &table);
-    const char *node = json_string_value(json_object_get(answer, "node"));
-    const char *reason = json_string_value(json_object_get(answer, "reason"));
-    fprintf(cli->out, "\nAs %s sees it: %s.\n", node != NULL ? node : "the node",
-            json_is_true(json_object_get(answer, "inStep"))
-                ? "all live nodes have the same configuration"
-                : "not all live nodes have the same configuration");
-    if (reason != NULL) {
-        fprintf(cli->out, "%s is not ready: %s.\n", node != NULL ? node : "The node", reason);
-    }
+    print_summary(cli, answer, members, confirm_ms);
     print_namesakes(cli, members);
     print_troubles(cli, members);
     json_decref(members);
+}
+
+/*
+ * A node hears from some members only every few seconds, so it is asked to poll them. Replaces
+ * *answer, and sets the age up to which a member's state dates from after the command's start.
+ */
+static int refresh_members(struct cli *cli, json_t **answer, uint64_t *ret_confirm_ms)
+{
+    uint64_t start_ms = time_mono_ms();
+    int code = CLI_OK;
+    *ret_confirm_ms = 0;
+    while (code == CLI_OK && *ret_confirm_ms < REFRESH_WAIT_MS &&
+           find_unconfirmed(json_object_get(*answer, "members"), *ret_confirm_ms) != NULL) {
+        (void)usleep(REFRESH_PAUSE_MS * 1000);
+        *ret_confirm_ms = time_mono_ms() - start_ms;
+        json_decref(*answer);
+        code = cli_get(cli, "/v1/cluster?refresh=true", answer);
+    }
+    return code;
 }
 
 int cmd_cluster(struct cli *cli)
 {
     json_t *answer;
     int code = cli_get(cli, "/v1/cluster", &answer);
+    uint64_t confirm_ms = UINT64_MAX;
+    if (json_object_get(answer, "warnings") != NULL) { /* older nodes cannot refresh */
+        code = refresh_members(cli, &answer, &confirm_ms);
+    }
     if (answer != NULL && (cli->args.output == OUTPUT_JSON || cli->args.output == OUTPUT_YAML)) {
         cli_print(cli, answer, cli->args.output);
     } else if (answer != NULL) {
-        print_cluster(cli, answer);
+        print_cluster(cli, answer, confirm_ms);
     }
     json_decref(answer);
     return code;

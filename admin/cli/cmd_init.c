@@ -5,6 +5,7 @@
 #include "admin/cli/cli.h"
 
 #include "node/base/addr.h"
+#include "node/base/atomic_file.h"
 #include "node/base/mem.h"
 #include "node/base/paths.h"
 #include "node/tls/key_file.h"
@@ -227,6 +228,35 @@ static int write_key(struct node_setup *setup)
     return code;
 }
 
+/*
+ * The first node lists no peers, so it records them in this file (node/app/join_list.h). A given
+ * key may belong to a running cluster; the node's name in the file makes it wait for that cluster.
+ * If the file cannot be created, the node waits as well.
+ */
+static int write_peers_file(struct node_setup *setup)
+{
+    if (setup->joins) {
+        return CLI_OK;
+    }
+    bool is_new_key = setup->cli->args.key_file == NULL;
+    char *path = mem_printf("%s" PATHS_PEERS_SUFFIX, setup->key_path);
+    char *text = is_new_key ? mem_strdup("") : mem_printf("%s\n", setup->name);
+    struct err_info err = {0};
+    /* Peers that were recorded under a former key belong to another cluster. */
+    int rc = atomic_file_write(path, text, strlen(text), setup->group != NULL ? 0660 : 0600,
+                               is_new_key ? ATOMIC_FILE_REPLACE : ATOMIC_FILE_CREATE, &err);
+    if (rc == RC_OK && setup->group != NULL && chown(path, 0, setup->group->gr_gid) != 0) {
+        rc = err_set(&err, RC_IO, "%s: %s", path, strerror(errno));
+    }
+    if (rc != RC_OK && rc != RC_EXISTS) {
+        fprintf(setup->cli->err, "skeinctl: warning: the node cannot record its peers: %s\n",
+                err.text);
+    }
+    mem_free(text);
+    mem_free(path);
+    return CLI_OK;
+}
+
 static int print_next_steps(struct node_setup *setup)
 {
     FILE *out = setup->cli->out;
@@ -250,8 +280,8 @@ static int print_next_steps(struct node_setup *setup)
 int cmd_init(struct cli *cli)
 {
     static int (*const steps[])(struct node_setup *) = {
-        read_name,   read_peers,     read_advertise, read_key,
-        make_folder, write_settings, write_key,      print_next_steps,
+        read_name,      read_peers, read_advertise,   read_key,         make_folder,
+        write_settings, write_key,  write_peers_file, print_next_steps,
     };
     struct node_setup setup = {
         .cli = cli, .joins = cli->args.word_count > 1, .peers = json_array()};

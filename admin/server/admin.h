@@ -271,6 +271,8 @@ struct admin_ops {
 
     /* False: reason (one line) says what is missing. True: what is wrong all the same, or "". */
     bool (*ready)(void *ctx, char *reason, size_t size);
+    /* A new array of sentences. refresh also asks the members for their state. May be NULL. */
+    json_t *(*cluster_warnings)(void *ctx, bool refresh);
 
     /*
      * What admin_notify was last called with, or what precedes its first call: a count of this node

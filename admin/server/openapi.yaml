@@ -50,6 +50,9 @@ parameters:
   wait:
     description: An alias of ack.
     schema: {type: string, enum: ["1", "2", majority, all]}
+  refresh:
+    description: Also ask all members for their state. Later responses show the answers.
+    schema: {type: boolean}
   dryRun:
     description: Validate and return the differences without writing.
     schema: {type: boolean}
@@ -294,6 +297,7 @@ schemas:
       ready: {type: boolean}
       reason: {type: string}
       inStep: {type: boolean}
+      warnings: {type: array, items: {type: string}}
       members: {type: array, items: {$ref: "#/components/schemas/ClusterMember"}}
   ClusterMember:
     description: A forgotten member has only id, name and state.

@@ -23,7 +23,7 @@ const struct route routes[] = {
      "Export all objects as a manifest", ACCESS_VIEWER, true},
     {"GET", "/v1/watch", handle_watch, "since kind namespace",
      "Stream changes, one JSON object per line", ACCESS_VIEWER, true},
-    {"GET", "/v1/cluster", handle_cluster, "pretty",
+    {"GET", "/v1/cluster", handle_cluster, "pretty refresh",
      "List cluster members with their state and replication lag", ACCESS_VIEWER, false},
     {"DELETE", "/v1/cluster/members/{name}", handle_forget, "pretty",
      "Remove a member that is dead or has left, by name or id", ACCESS_ADMIN, false},

@@ -202,6 +202,24 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: A member is more than 30 seconds behind.
+      - alert: SkeinCannotSync
+        expr: skein_sync_overdue_members > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: The node cannot obtain the writes of other members; `skeinctl cluster` names them.
+      - alert: SkeinGossipTransportLost
+        expr: skein_gossip_transport_lost_members > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: UDP or TCP does not work between this node and a live member.
+      - alert: SkeinJoinAddressUnanswered
+        expr: skein_join_addresses_unanswered > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: An address in cluster.join does not resolve or does not answer.
       - alert: SkeinDiskReadOnly
         expr: skein_store_writable == 0
         for: 1m

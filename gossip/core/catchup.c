@@ -72,11 +72,13 @@ static uint64_t foreign_writes_of(const struct gossip *core, const struct gossip
     return summary->revision - MIN(own, summary->revision);
 }
 
+/* A summary without a lag does not set `reached`: it may have been sent before this node started.
+ */
 static void end_lag(struct member *member)
 {
+    member->catchup.reached = member->catchup.reached || member->catchup.lag_since_ms != 0;
     member->catchup.lag_since_ms = 0;
     member->catchup.overdue = false;
-    member->catchup.reached = true;
 }
 
 static void update_lags(struct gossip *core)
@@ -156,6 +158,7 @@ void catchup_sync_completed(struct member *member)
     peer->covered = MAX(peer->covered, peer->session_state);
     if (peer->session_state >= peer->state) {
         end_lag(member);
+        peer->reached = true;
     }
 }
 
@@ -199,13 +202,14 @@ static struct member_survey survey_members(const struct gossip *core)
     for (size_t i = 1; i < core->member_count; i++) {
         const struct member *member = core->members[i];
         const struct catchup_member *peer = &member->catchup;
-        survey.covered = MAX(survey.covered, peer->covered);
         if (is_superseded(core, member)) {
             continue;
         }
         if (is_ahead_at_start(core, member)) {
             survey.ahead = member;
             survey.is_syncing = survey.is_syncing || is_syncing_with(core, member);
+        } else {
+            survey.covered = MAX(survey.covered, peer->covered);
         }
         if (needs_sync(member) && peer->state >= CATCHUP_BEHIND) {
             survey.source = member;
@@ -282,6 +286,7 @@ static uint64_t frontier_sum(const struct gossip *core, bool on_disk)
 void gossip_catchup_begin(struct gossip *core, enum catchup_state state)
 {
     core->self->catchup.state = state;
+    core->catchup.verdict = state == CATCHUP_CURRENT ? CATCHUP_DONE_SYNCED : CATCHUP_WAIT_PEER;
 }
 
 struct catchup_result gossip_catchup_decide(struct gossip *core, const struct catchup_terms *terms,

@@ -60,7 +60,7 @@ struct catchup_result {
         *member; /* of WAIT_MEMBER and WAIT_SYNC; valid until the next event */
 };
 
-/* Before gossip_start, with NEW or STORED. Also enables the checks of transport.h. */
+/* Before gossip_start: NEW, STORED, or CURRENT to skip the wait. Also enables transport.h. */
 void gossip_catchup_begin(struct gossip *core, enum catchup_state state);
 
 /* Call after events until the verdict is one of DONE, which is final. */

@@ -2,6 +2,7 @@
  * What the admin API may ask of a node.
  */
 #include "admin/server/oldest_member.h"
+#include "node/app/cluster_warnings.h"
 #include "node/app/members.h"
 #include "node/app/node.h"
 #include "node/app/peer_check.h"
@@ -351,6 +352,7 @@ static int add_row(const struct node *node, const struct admin_change *change,
     uint8_t *bytes = NULL;
     int rc = pack_change(node, change, &row, &bytes, err);
     if (rc == RC_OK) {
+        row.flags |= change->is_generated ? ROW_GENERATED : 0;
         row_batch_add(batch, &row);
     } else if (bytes != NULL && row.value == bytes) {
         mem_wipe(bytes, row.value_len); /* plain, when sealing failed */
@@ -538,6 +540,7 @@ const struct admin_ops node_admin_ops = {
     .check_changes = op_check_changes,
     .settled = write_track_settled,
     .members = op_members,
+    .cluster_warnings = cluster_warnings_op,
     .forget = op_forget,
     .ticket_keys = op_ticket_keys,
     .rotate_tickets = op_rotate_tickets,

@@ -70,6 +70,7 @@ static bool collect(void *arg, const struct row *row)
                                       &change.value_len);
     change.flags = row->kind == HISTORY_ROW_KIND ? ROW_TOMBSTONE : 0;
     if (change.value != NULL || change.flags != 0) {
+        change.flags |= ROW_GENERATED;
         batch->changes[batch->count++] = change;
         batch->bytes += change.value_len;
     }

@@ -3,6 +3,7 @@
  */
 #include "node/app/members.h"
 
+#include "node/app/cluster_warnings.h"
 #include "node/app/node.h"
 #include "node/base/hash.h"
 #include "node/base/mem.h"
@@ -36,7 +37,7 @@ static uint64_t revision_max(const struct gossip *core)
 static void fill_self(const struct gossip *core, struct admin_member *member)
 {
     member->heard_ms_ago = 0;
-    member->in_step = true;
+    member->in_step = gossip_catchup_state(gossip_member_at(core, 0)) == CATCHUP_CURRENT;
     member->revision = gossip_revision(core);
     member->clock_flagged = llabs(gossip_clock_offset_ms(core)) > CLOCK_FLAG_MS;
 }
@@ -50,8 +51,8 @@ static void fill_heard(const struct gossip *core, const struct gossip_member *fr
         return;
     }
     member->heard_ms_ago = now_ms - from->heard_ms;
-    member->in_step = from->frontier_hash == gossip_frontier_hash(core);
-    if (!member->in_step && from->in_step_ms != 0) {
+    member->in_step = gossip_has_same_rows(core, from);
+    if (from->frontier_hash != gossip_frontier_hash(core) && from->in_step_ms != 0) {
         member->lag_ms = now_ms - from->in_step_ms;
     }
 }
@@ -273,4 +274,5 @@ void members_metrics(const struct node *node, struct buf *out)
         }
     }
     mem_free(members);
+    cluster_warnings_metrics(node, out);
 }

@@ -2,7 +2,7 @@
  * Life of a node: start order, readiness, draining, and an end that leaves nothing on the loop.
  *
  *   phase     event                                   next      what happens
- *   JOINING   in step, or first node, or joinWait     SERVING   the data plane opens its listeners
+ *   JOINING   it has caught up (startup.h)            SERVING   the data plane opens its listeners
  *   JOINING   another node has our name               STOPPING  exit code 75
  *   SERVING   SIGTERM, SIGINT                         DRAINING  not ready at once, refuses later
  *   SERVING   SIGUSR2, and the new process serves     DRAINING  retired; see upgrade.h
@@ -11,6 +11,7 @@
  */
 #include "node/app/node.h"
 
+#include "node/app/cluster_warnings.h"
 #include "node/app/key_purge.h"
 #include "node/app/members.h"
 #include "node/app/preflight.h"
@@ -39,10 +40,6 @@
 enum {
     SECOND_MS = 1000,
     DRAIN_TICK_MS = 20,
-    NAMES_WAIT_MS = 2000,
-    RESTART_WAIT_MS = 500,   /* for peers, after a crash; clients wait in the listening sockets */
-    FIRST_WAIT_MS = 2000,    /* for our own disk */
-    FIRST_JOINED_MS = 500,   /* for others, who may be about it */
     HAND_OVER_MS = 3000,     /* for virtual addresses to be taken by others, before we refuse */
     LAST_REQUESTS_MS = 2000, /* before drainTimeout, for the clients accepted last */
     TCP_HANDSHAKE_MS = 200,  /* between refusing new clients and closing the listeners */
@@ -50,13 +47,6 @@ enum {
 };
 
 /* ---- readiness ---- */
-
-/* Or had, and they will come to it: a cluster's first node is told of none. */
-static bool has_peers(const struct node *node)
-{
-    return node->settings->cluster_join.count > 0 || node->has_forgotten ||
-           gossip_member_count(gossip_net_core(node->net)) > 1;
-}
 
 /* For who wants one of them for a TcpRoute, or leads one back here. */
 static void own_ports(struct node *node)
@@ -195,7 +185,6 @@ static void serve(struct node *node, const char *why)
     }
     takeover_commit(node);
     node->phase = NODE_SERVING;
-    node->is_making = false;
     readiness_update(node);
     drain_turn(&node->drain, node->readiness.problem);
     gossip_set_ready(gossip_net_core(node->net), !node->drain.drained, gossip_net_now());
@@ -222,102 +211,13 @@ static void serve(struct node *node, const char *why)
              (unsigned long long)gossip_revision(gossip_net_core(node->net)));
 }
 
-/* Endpoints that are names get a moment to find their addresses, so that the first requests do. */
-static bool waits_for_names(struct node *node)
-{
-    routing_flush(node->routing); /* begins the look-ups */
-    if (!routing_is_resolving(node->routing)) {
-        return false;
-    }
-    if (node->names_deadline_ms == 0) {
-        node->names_deadline_ms = time_mono_ms() + NAMES_WAIT_MS;
-    }
-    return time_mono_ms() < node->names_deadline_ms;
-}
-
-/*
- * The first node of a cluster makes the key of session tickets and the default certificate before
- * its first TLS listener opens, so that no client comes too early for them; one that joins has
- * those of the others, who may be at it. A slow disk does not keep a node from serving.
- */
-static bool waits_for_first(struct node *node)
-{
-    if (node->settings->listen_https.count == 0 ||
-        (tickets_can_seal(node->tickets) &&
-         !default_cert_is_wanted(&node->default_cert, node->objects))) {
-        return false;
-    }
-    if (node->first_deadline_ms == 0) {
-        node->first_deadline_ms =
-            time_mono_ms() + (has_peers(node) ? FIRST_JOINED_MS : FIRST_WAIT_MS);
-    }
-    node->is_making = !has_peers(node);
-    return time_mono_ms() < node->first_deadline_ms;
-}
-
-/* The request that crashed this node may be waiting again, and peers may have blocked its route. */
-static bool waits_for_crash_history(const struct node *node)
-{
-    return crash_guard_is_restart(node->crashes) && time_mono_ms() < node->join_deadline_ms &&
-           !gossip_has_peer_facts(gossip_net_core(node->net));
-}
-
-static uint32_t join_wait_ms(const struct node *node)
-{
-    if (takeover_is_active(node)) {
-        return (uint32_t)node->takeover.join_wait_ms;
-    }
-    return crash_guard_is_restart(node->crashes)
-               ? MIN(node->settings->join_wait_ms, (uint32_t)RESTART_WAIT_MS)
-               : node->settings->join_wait_ms;
-}
-
-static void consider_serving(struct node *node)
-{
-    if (node->phase != NODE_JOINING) {
-        return;
-    }
-    if (readiness_missing_config(node) != NULL) {
-        takeover_abort(node, readiness_missing_config(node));
-        if (gossip_member_count(gossip_net_core(node->net)) > 1) {
-            /* A peer that appears late gets the full time to send everything. */
-            node->join_deadline_ms = time_mono_ms() + node->settings->join_wait_ms;
-        }
-        return;
-    }
-    const char *why = NULL;
-    bool is_alone = false;
-    const struct gossip *core = gossip_net_core(node->net);
-    if (!has_peers(node)) {
-        why = "first node of its cluster";
-    } else if (status_namesake(core, gossip_member_at(core, 0)) != NULL) {
-        takeover_abort(node, "node.name: another member has this name; choose another name");
-        return; /* who of us may have the name shows when it answers a probe or is declared dead */
-    } else if (waits_for_crash_history(node)) {
-        return;
-    } else if (gossip_in_step(core)) {
-        why = "in sync with the cluster";
-    } else if (time_mono_ms() >= node->join_deadline_ms) {
-        why = "no peer answered in time; serving what is on disk";
-        is_alone = true;
-    }
-    if (why != NULL && !waits_for_first(node) && !waits_for_names(node)) {
-        if (is_alone) {
-            log_warn("no peer answered", "waited_ms=%u", join_wait_ms(node));
-        }
-        serve(node, why);
-    }
-}
-
 /* ---- loop callbacks ---- */
 
 static bool may_create_certificate(const struct node *node)
 {
-    const struct gossip *core = gossip_net_core(node->net);
-    bool alone = node->settings->cluster_join.count == 0 && gossip_member_count(core) <= 1;
     bool has_tls =
         node->settings->listen_https.count > 0 || routing_has_https_listener(node->routing);
-    return has_tls && (alone || gossip_in_step(core)) && gossip_writable(core);
+    return has_tls && gossip_writable(gossip_net_core(node->net));
 }
 
 static void on_before_poll(uv_prepare_t *handle)
@@ -332,10 +232,15 @@ static void on_before_poll(uv_prepare_t *handle)
         routing_share_turn(node->routing);
         return;
     }
-    consider_serving(node);
+    const char *why = node->phase == NODE_JOINING ? startup_decide(node) : NULL;
+    if (why != NULL && node->phase == NODE_JOINING) {
+        serve(node, why);
+    }
+    startup_turn(node);
     bool serving = node->phase == NODE_SERVING;
-    bool may_write = (serving && node->readiness.problem == NULL) || node->is_making;
+    bool may_write = (serving && node->readiness.problem == NULL) || node->startup.may_write;
     if (serving) {
+        readiness_turn(node);
         drain_turn(&node->drain, node->readiness.problem);
         conflicts_turn(node->conflicts);
     }
@@ -386,6 +291,8 @@ static void on_second(uv_timer_t *timer)
         (void)replica_is_writable(node, &disk);
         condition_say(gossip_net_core(node->net), &disk, gossip_net_now());
         readiness_tick(node);
+        startup_tick(node);
+        cluster_warnings_tick(node);
         ownership_tick(node->ownership);
         tier_tick(node->tier);
         node->members_touched = true; /* readiness, clocks and disks change without an event */
@@ -397,6 +304,7 @@ static void on_second(uv_timer_t *timer)
     }
     if (node->phase == NODE_SERVING) {
         history_tick(node->history);
+        join_list_record(node);
     }
     if (node->key_purge_due && node->phase == NODE_SERVING) {
         node->key_purge_due = key_purge_run(gossip_net_core(node->net), gossip_net_now());
@@ -652,12 +560,6 @@ static void init_handles(struct node *node)
     node->confirm.timer_cb = on_confirm;
 }
 
-static void on_peers_moved(void *arg, const struct addr *addrs, size_t count)
-{
-    struct node *node = arg;
-    gossip_set_join(gossip_net_core(node->net), addrs, count, gossip_net_now());
-}
-
 static int start_all(struct node *node, struct err_info *err)
 {
     int rc = takeover_begin(node, err);
@@ -672,6 +574,7 @@ static int start_all(struct node *node, struct err_info *err)
         return rc;
     }
     readiness_load(node);
+    startup_load(node);
     replica_start(node);
     rc = takeover_step(node, HANDOFF_LOADED, err);
     rc = rc != RC_OK ? rc : gossip_net_start(node->net, err);
@@ -680,13 +583,11 @@ static int start_all(struct node *node, struct err_info *err)
     if (rc != RC_OK) {
         return rc;
     }
-    node->peers = peers_new(&node->loop, &node->settings->cluster_join, &resolver_system, NULL,
-                            on_peers_moved, node);
-    node->join_deadline_ms = time_mono_ms() + join_wait_ms(node);
+    uint32_t wait_ms = startup_begin(node);
     (void)uv_prepare_start(&node->before_poll, on_before_poll); /* cannot fail */
     /* The first tick also wakes the loop for a join deadline of less than a second. */
     uv_update_time(&node->loop);
-    (void)uv_timer_start(&node->second, on_second, MIN(join_wait_ms(node) + 2, (uint32_t)SECOND_MS),
+    (void)uv_timer_start(&node->second, on_second, MIN(wait_ms + 2, (uint32_t)SECOND_MS),
                          SECOND_MS);
     return RC_OK;
 }
@@ -711,6 +612,7 @@ static void cleanup(struct node *node)
     history_free(node->history);
     node->history = NULL;
     MEM_FREE(node->members_seen);
+    json_decref(node->warnings);
     MEM_FREE(node->sockets.items);
     vips_free(node->vips);
     node->vips = NULL;

@@ -15,8 +15,10 @@
 #include "admin/server/admin.h"
 #include "gossip/net/gossip_net.h"
 #include "node/app/admin_tls.h"
+#include "node/app/join_list.h"
 #include "node/app/readiness.h"
 #include "node/app/sockets.h"
+#include "node/app/startup.h"
 #include "node/app/tier.h"
 #include "node/app/upgrade.h"
 #include "node/control/acme/acme.h"
@@ -146,6 +148,9 @@ struct node {
     struct acme *acme;
     struct drain drain;
     struct readiness readiness;
+    struct startup startup;
+    struct join_list join_list;
+    json_t *warnings;      /* cluster_warnings.c */
     uint64_t change_count; /* counts applied changes; starts at a value no earlier run had */
 
     struct node_write *writing;    /* not durable yet */
@@ -162,10 +167,6 @@ struct node {
     uv_signal_t signals[4];
     unsigned handles_open;
     uint64_t log_drops_reported;
-    uint64_t join_deadline_ms;
-    uint64_t names_deadline_ms; /* 0: no need to wait for names has shown yet */
-    uint64_t first_deadline_ms; /* the same of what a cluster's first node makes before it serves */
-    bool is_making;             /* it may write that */
     uint64_t drain_started_ms;
     uint64_t drain_close_ms; /* when the listeners close; 0 before sockets_refuse_new */
     bool drain_refusing;     /* proxy_drain was called */

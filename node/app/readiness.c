@@ -3,6 +3,7 @@
  */
 #include "node/app/readiness.h"
 
+#include "node/app/cluster_warnings.h"
 #include "node/app/node.h"
 #include "node/base/atomic_file.h"
 #include "node/base/log.h"
@@ -78,6 +79,14 @@ static bool are_certificates_unreadable(const struct node *node)
     return found;
 }
 
+static const char behind_problem[] =
+    "behind: this node cannot obtain writes that at least half of the nodes have";
+
+static bool is_behind(const struct node *node)
+{
+    return gossip_catchup_state(gossip_member_at(gossip_net_core(node->net), 0)) == CATCHUP_BEHIND;
+}
+
 static const char *find_problem(const struct node *node)
 {
     if (node->readiness.missed_pings >= MISSED_PINGS_MAX) {
@@ -87,7 +96,7 @@ static const char *find_problem(const struct node *node)
         return "wrong cluster key: it decrypts none of the stored certificates; restore "
                "cluster.keyFile and send SIGHUP, or apply the certificates again";
     }
-    return readiness_missing_config(node);
+    return is_behind(node) ? behind_problem : readiness_missing_config(node);
 }
 
 void readiness_update(struct node *node)
@@ -97,6 +106,14 @@ void readiness_update(struct node *node)
         log_error("not ready", "reason=\"%s\"", problem);
     }
     node->readiness.problem = problem;
+}
+
+void readiness_turn(struct node *node)
+{
+    if (is_behind(node) != node->readiness.was_behind) {
+        node->readiness.was_behind = is_behind(node);
+        readiness_update(node);
+    }
 }
 
 void readiness_tick(struct node *node)
@@ -116,14 +133,28 @@ static const struct gossip_member *namesake(const struct node *node)
     return status_namesake(core, gossip_member_at(core, 0));
 }
 
+/* Appends the most serious warning about the cluster, if there is one. */
+static void append_warning(const struct node *node, char *reason, size_t size)
+{
+    json_t *warnings = cluster_warnings(node);
+    size_t len = strlen(reason);
+    if (json_array_size(warnings) > 0) {
+        (void)snprintf(reason + len, size - len, "%s%s", len > 0 ? "; " : "",
+                       json_string_value(json_array_get(warnings, 0)));
+    }
+    json_decref(warnings);
+}
+
 bool node_is_ready(const struct node *node, char *reason, size_t size)
 {
     struct store_health disk;
     struct err_info err;
-    const char *problem =
-        node->phase == NODE_JOINING ? readiness_missing_config(node) : node->readiness.problem;
+    const char *problem = node->phase == NODE_JOINING ? NULL : node->readiness.problem;
     if (problem != NULL) {
         (void)snprintf(reason, size, "%s", problem);
+        if (problem == behind_problem) {
+            append_warning(node, reason, size);
+        }
         return false;
     }
     switch (node->phase) {
@@ -148,9 +179,12 @@ bool node_is_ready(const struct node *node, char *reason, size_t size)
             (void)snprintf(reason, size, "the node at %s is named %s, too: rename one of them",
                            addr_format(&namesake(node)->addr, at), node->settings->node_name);
         }
+        append_warning(node, reason, size);
         return true;
     case NODE_JOINING:
-        (void)snprintf(reason, size, "joining: not yet in sync with a peer");
+        (void)snprintf(reason, size, "%s",
+                       node->startup.reason[0] != '\0' ? node->startup.reason
+                                                       : "joining: not yet in sync with a peer");
         return false;
     case NODE_DRAINING:
         (void)snprintf(reason, size, "draining: this node is stopping");

@@ -15,6 +15,7 @@ struct node;
 struct readiness {
     const char *problem;   /* static text; NULL: none */
     unsigned missed_pings; /* consecutive seconds in which a worker did not respond */
+    bool was_behind;
 };
 
 /* Call once the database is loaded. Carries has_forgotten over restarts until data is back. */
@@ -25,6 +26,9 @@ const char *readiness_missing_config(const struct node *node);
 
 /* Evaluates `problem` again and logs a change. */
 void readiness_update(struct node *node);
+
+/* Every loop turn: follows the gossip core's verdict on staying behind without delay. */
+void readiness_turn(struct node *node);
 
 /* Once a second: pings the workers, feeds the watchdog and updates. */
 void readiness_tick(struct node *node);

@@ -8,6 +8,7 @@
 
 #define PATHS_CONFIG_DIR   "/etc/skein"
 #define PATHS_KEY_NAME     "cluster.key"
+#define PATHS_PEERS_SUFFIX ".peers" /* appended to the path of the key file */
 #define PATHS_SOCKET_NAME  "admin.sock"
 #define PATHS_ADMIN_SOCKET "/run/skein/" PATHS_SOCKET_NAME
 

@@ -42,9 +42,9 @@ def test_losers_of_a_split_are_kept(make_cluster, tmp_path):
     cluster.wait_ready()
 
     for node in cluster:
-        until(lambda node=node: len(_conflicts(node)) == 4, f"{node.name} shows what lost")
+        until(lambda node=node: len(_conflicts(node)) == 5, f"{node.name} shows what lost")
     found = _conflicts(two)
-    assert set(found) == {"edited", "deleted", "kept", "cert"}, "no equal ones, and not what nodes make for themselves"
+    assert set(found) == {"edited", "deleted", "kept", "cert", "skein-default"}, "no equal ones"
     for item in found.values():
         assert (item["lost"]["node"], item["won"]["node"], item["stands"]) == ("r1", "r2", True)
     assert found["kept"]["lost"]["action"] == found["deleted"]["won"]["action"] == "deleted"
@@ -57,6 +57,7 @@ def test_losers_of_a_split_are_kept(make_cluster, tmp_path):
     assert _ctl(one, "restore", ids["deleted"]) == "Route default/deleted created\n"
     assert _ctl(one, "restore", ids["kept"]) == "Route default/kept deleted\n"
     assert _ctl(two, "restore", ids["cert"]) == "Certificate default/cert configured\n"
+    assert _ctl(two, "restore", ids["skein-default"]) == "Certificate default/skein-default configured\n"
     assert one.api.get("routes", "edited")["spec"]["host"] == "one.test"
     assert "warnings" not in one.api.get("routes", "edited")["status"]
     # Its key came back as well: the same document changes nothing.

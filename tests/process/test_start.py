@@ -184,6 +184,8 @@ def test_data_folder_that_cannot_be_made(node):
 @pytest.mark.timing
 def test_node_without_peers_says_so_and_is_ready_after_a_while(node):
     """Its peers are down: it serves what it has once the time limit is over, and not before."""
+    node.start().wait_ready().api.put("namespaces", "stored", {})
+    node.end()
     node.start(join=[f"127.0.0.1:{free_port()}"], extra=["--node.joinWait", "3s"])
     until(lambda: node.api.call("GET", "/healthz").status == 200, "it lives")
     answer = node.api.call("GET", "/readyz")

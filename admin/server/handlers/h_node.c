@@ -80,13 +80,20 @@ json_t *member_find_json(const struct view *view, const char *id)
 void handle_cluster(struct call *call)
 {
     const struct view *view = &call->admin->view;
+    struct err_info err = {0};
+    bool refresh = false;
+    if (query_bool(&call->query, "refresh", &refresh, &err) != RC_OK) {
+        call_answer_problem(call, 400, NULL, NULL, err.text);
+        return;
+    }
     size_t count = 0;
     struct admin_member *members = list_members(view, &count);
     json_t *list = json_array();
     bool in_step = true;
     for (size_t i = 0; i < count; i++) {
         (void)json_array_append_new(list, member_json(&members[i]));
-        bool counts = strcmp(members[i].state, "alive") == 0 && !members[i].is_self;
+        bool counts =
+            strcmp(members[i].state, "alive") == 0 || strcmp(members[i].state, "suspect") == 0;
         in_step = in_step && (!counts || members[i].in_step);
     }
     mem_free(members);
@@ -101,6 +108,10 @@ void handle_cluster(struct call *call)
         (void)json_object_set_new(json, "reason", problem_string(reason));
     }
     (void)json_object_set_new(json, "inStep", json_boolean(in_step));
+    if (view->ops->cluster_warnings != NULL) {
+        (void)json_object_set_new(json, "warnings",
+                                  view->ops->cluster_warnings(view->ctx, refresh));
+    }
     (void)json_object_set_new(json, "members", list);
     call_answer_json(call, 200, NULL, json);
 }

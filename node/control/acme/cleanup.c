@@ -23,7 +23,8 @@ static bool delete_certificate(struct acme *acme, const json_t *record)
     const struct acme_parts *parts = &acme->parts;
     char id[ACME_ID_SIZE];
     acme_certificate_id(field_text(record, "namespace"), field_text(record, "host"), id);
-    const struct admin_change change = {.kind = kind_by_name("Certificate"), .id = id};
+    const struct admin_change change = {
+        .kind = kind_by_name("Certificate"), .id = id, .is_generated = true};
     const struct object *object = objects_find(parts->objects, change.kind, id);
     if (acme_issuer(object) == NULL) {
         return true;

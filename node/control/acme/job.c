@@ -384,8 +384,10 @@ static void save_certificate(struct acme_job *job)
     Skein__Certificate certificate = SKEIN__CERTIFICATE__INIT;
     certificate.metadata = &metadata;
     certificate.spec = &spec;
-    const struct admin_change change = {
-        .kind = kind_by_name("Certificate"), .id = id, .message = &certificate.base};
+    const struct admin_change change = {.kind = kind_by_name("Certificate"),
+                                        .id = id,
+                                        .message = &certificate.base,
+                                        .is_generated = true};
     struct err_info err = {0};
     int rc = parts->ops->commit(parts->ctx, &change, 1, ADMIN_ACK_ALL, on_written, job, &err);
     if (rc == RC_OK || rc == RC_BUSY) {

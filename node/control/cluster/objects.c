@@ -137,7 +137,7 @@ static struct entry *entry_new(struct objects *objects, const struct kind *kind,
         .message = object_compact(&objects->parts, message),
         .id = entry->id,
         .created_hlc = row->created_hlc,
-        .modified_hlc = row->hlc,
+        .modified_hlc = MAX(row->hlc, row->created_hlc), /* generated rows are backdated */
         .writer = row->dot.origin.node,
     };
     return entry;

@@ -104,6 +104,19 @@ static int check_name(const char *text, struct err_info *err)
     return rc == RC_OK ? RC_OK : err_prefix(err, rc, "cluster.join");
 }
 
+/* "10.1.2" means 10.1.0.2 and "010.0.0.1" means 8.0.0.1. Only "127.1" is likely to be intended. */
+static int check_abbreviation(const char *text, const struct addr *addr, struct err_info *err)
+{
+    char meaning[ADDR_TEXT_MAX];
+    if (addr_is_loopback(addr) || addr_non_unicast(addr) != NULL) {
+        return RC_OK;
+    }
+    return err_set(err, RC_INVALID,
+                   "cluster.join: \"%.80s\" would be read as %s; write an IPv4 address as four "
+                   "decimal numbers",
+                   text, addr_format(addr, meaning));
+}
+
 int peers_check_unicast(const struct settings *settings, const struct settings_resolved *resolved,
                         struct err_info *err)
 {
@@ -117,6 +130,7 @@ int peers_check_unicast(const struct settings *settings, const struct settings_r
         if (rc == RC_OK && host[0] != '\0' && inet_aton(host, &addr.in4.sin_addr) != 0) {
             addr.sa.sa_family = AF_INET;
             addr_set_port(&addr, port);
+            rc = check_abbreviation(settings->cluster_join.items[i], &addr, err);
         } else if (rc == RC_OK && host[0] != '\0') {
             rc = check_name(settings->cluster_join.items[i], err);
         }
@@ -213,6 +227,17 @@ struct peers *peers_new(uv_loop_t *loop, const struct text_list *texts,
         MEM_FREE(peers);
     }
     return peers;
+}
+
+bool peers_view_name(const struct peers *peers, size_t index, struct resolver_view *ret_view,
+                     uint16_t *ret_port)
+{
+    if (index >= peers->count || peers->items[index].watch == NULL) {
+        return false;
+    }
+    resolver_view(peers->items[index].watch, ret_view);
+    *ret_port = peers->items[index].port;
+    return true;
 }
 
 void peers_free(struct peers *peers)

@@ -35,6 +35,9 @@ struct peers *peers_new(uv_loop_t *loop, const struct text_list *texts,
                         const struct resolver_ops *ops, void *ops_ctx,
                         void (*moved)(void *arg, const struct addr *addrs, size_t count),
                         void *arg);
+/* The addresses (without port) of the name texts->items[index]. False: that entry is an address. */
+bool peers_view_name(const struct peers *peers, size_t index, struct resolver_view *ret_view,
+                     uint16_t *ret_port);
 void peers_free(struct peers *peers); /* the loop has to run on for a moment; NULL is accepted */
 
 #endif

@@ -33,7 +33,7 @@ struct settings {
     uint32_t drain_delay_ms;     /* not ready, but still accepting, before a stop */
     uint32_t drain_timeout_ms;   /* for what is in flight at a stop */
     uint32_t upgrade_timeout_ms; /* for the connections of the old process */
-    uint32_t join_wait_ms;       /* without an answer of a peer, ready anyway after this */
+    uint32_t join_wait_ms;       /* then a node serves its stored configuration without a peer */
     uint32_t capacity;           /* weight in placement */
     uint32_t owner_join_ms;      /* ready for so long before it owns hosts */
     uint32_t owner_loss_ms;      /* dead for so long before it does not */
@@ -50,6 +50,8 @@ struct settings {
     char *cluster_beat_bind; /* "": host of cluster_bind, any port */
     char *cluster_advertise; /* "": as bound */
     struct text_list cluster_join;
+    char *cluster_bootstrap_node;  /* "": any node may start a new cluster */
+    char *cluster_force_bootstrap; /* "true" or "false" */
     char *cluster_key_file;
     char *cluster_profile; /* of gossip_profile */
 

@@ -28,7 +28,8 @@ const struct setting settings_table[] = {
     {"node.upgradeTimeout", SETTING_DURATION, FIELD(upgrade_timeout_ms), "1h", NULL,
      "How long the old process keeps its open connections after an in-place upgrade (SIGUSR2)."},
     {"node.joinWait", SETTING_DURATION, FIELD(join_wait_ms), "10s", NULL,
-     "How long a starting node waits for a peer before it serves its stored configuration."},
+     "How long a starting node waits for a peer before it serves its stored configuration. A "
+     "node without one keeps waiting."},
     {"node.capacity", SETTING_COUNT, FIELD(capacity), "1", NULL,
      "Weight of this node when Shards place hosts, from 1 to 1000."},
     {"listen.http", SETTING_LIST, FIELD(listen_http), "0.0.0.0:80", "127.0.0.1:8080",
@@ -55,6 +56,12 @@ const struct setting settings_table[] = {
     {"cluster.join", SETTING_LIST, FIELD(cluster_join), "", NULL,
      "Peers as `address:port` or `name:port`. The node resolves names repeatedly and contacts all "
      "their addresses. The first node of a cluster needs none."},
+    {"cluster.bootstrapNode", SETTING_TEXT, FIELD(cluster_bootstrap_node), "", NULL,
+     "Name of the only node that may start a new cluster when all peers are empty. Default: any "
+     "node."},
+    {"cluster.forceBootstrap", SETTING_SWITCH, FIELD(cluster_force_bootstrap), "false", NULL,
+     "Let an empty node start a new cluster after `node.joinWait` although peers do not answer. "
+     "Set it for one start only."},
     {"cluster.keyFile", SETTING_PATH, FIELD(cluster_key_file), PATHS_CONFIG_DIR "/" PATHS_KEY_NAME,
      SETTING_DEV_FOLDER "/" PATHS_KEY_NAME,
      "File with the cluster key, which is the same on every node."},

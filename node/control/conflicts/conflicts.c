@@ -131,6 +131,18 @@ static bool is_same(const struct conflicts *conflicts, const struct row *a, cons
     return same;
 }
 
+/* Nodes that start together all generate the default certificate, and no edit is lost by that. */
+static bool is_generated_default(const struct conflicts *conflicts, const struct row *row)
+{
+    if (!default_cert_is(row)) {
+        return false;
+    }
+    struct plain plain = open_value(conflicts, row);
+    bool is_generated = plain.bytes == NULL || default_cert_is_generated(plain.bytes, plain.len);
+    plain_free(&plain);
+    return is_generated;
+}
+
 /* ---- what the core tells ---- */
 
 static void note_loser(struct conflicts *conflicts, const struct row *lost, const struct row *won)
@@ -200,8 +212,7 @@ void conflicts_heard(struct conflicts *conflicts, const struct row *lost, const 
         note_lost_list(conflicts, lost, won);
         return;
     }
-    /* Nodes that start together all make the default certificate: no edit is lost by that. */
-    if (kind_by_number(lost->kind) != NULL && !default_cert_is(lost) &&
+    if (kind_by_number(lost->kind) != NULL && !is_generated_default(conflicts, lost) &&
         !is_same(conflicts, lost, won) && !is_between_lists(conflicts, lost, &won->dot)) {
         note_loser(conflicts, lost, won);
     }

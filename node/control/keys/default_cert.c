@@ -18,11 +18,33 @@ enum { AGAIN_MS = 1000 };
 
 static const char namespace_name[] = "default";
 static const char certificate_name[] = "skein-default";
+static const char generated_host[] = "skein-default.invalid";
 
 bool default_cert_is(const struct row *row)
 {
     return row->kind == kind_by_name("Certificate")->number &&
            row->id_len == strlen(CERT_STANDARD) && memcmp(row->id, CERT_STANDARD, row->id_len) == 0;
+}
+
+bool default_cert_is_generated(const uint8_t *packed, size_t len)
+{
+    struct err_info err = {0};
+    struct object_message *message = NULL;
+    if (object_unpack(kind_by_name("Certificate"), packed, len, &message, &err) != RC_OK) {
+        return false;
+    }
+    const Skein__CertificateSpec *spec = ((const Skein__Certificate *)(const void *)message)->spec;
+    struct tls_cert *cert = NULL;
+    bool is_generated = false;
+    if (spec != NULL && spec->chain != NULL && spec->key != NULL) {
+        const struct tls_cert_source source = {.chain = spec->chain, .key = spec->key};
+        is_generated = tls_cert_load(&source, 1, &cert, &err) == RC_OK &&
+                       tls_cert_covers(cert, generated_host);
+        crypto_wipe(spec->key, strlen(spec->key));
+    }
+    tls_cert_unref(cert);
+    message_free(&message->base);
+    return is_generated;
 }
 
 void default_cert_applied(struct default_cert *cert, const struct row *row)
@@ -67,8 +89,10 @@ static int write_pair(struct default_cert *cert, char *chain, char *key, struct 
     spec.key = key;
     certificate.metadata = &metadata;
     certificate.spec = &spec;
-    const struct admin_change change = {
-        .kind = kind_by_name("Certificate"), .id = CERT_STANDARD, .message = &certificate.base};
+    const struct admin_change change = {.kind = kind_by_name("Certificate"),
+                                        .id = CERT_STANDARD,
+                                        .message = &certificate.base,
+                                        .is_generated = true};
     int rc = cert->ops->commit(cert->ctx, &change, 1, false, on_written, cert, err);
     cert->writing = rc == RC_OK;
     mem_free(texts[0]);
@@ -78,7 +102,7 @@ static int write_pair(struct default_cert *cert, char *chain, char *key, struct 
 
 void default_cert_turn(struct default_cert *cert, struct objects *objects)
 {
-    static const char *const names[] = {"skein-default.invalid"};
+    static const char *const names[] = {generated_host};
     if (cert->seen || cert->writing || !default_cert_is_wanted(cert, objects)) {
         return;
     }

@@ -68,7 +68,7 @@ static void test_decide(void **state)
         {{.node = 5, .generation = 3}, {.node = 5, .generation = 3}, 9, 5, 10, true, false},
         {{0}, {.node = 6, .generation = 8}, 0, 6, 9, true, false},
         {{.node = 5, .generation = 3}, {.node = 5, .generation = 3}, 3, 9, 1, false, true},
-        {{.node = 5, .generation = 3}, {0}, 0, 9, 1, false, true},
+        {{.node = 5, .generation = 3}, {0}, 0, 9, 1, true, true},
         {{0}, {0}, 0, 9, 1, false, true},
     };
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {

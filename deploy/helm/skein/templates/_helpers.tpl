@@ -89,6 +89,10 @@ listen.cluster: "{{ $own }}:{{ .Values.ports.forward }}"
 cluster.bind: "{{ $own }}:{{ .Values.ports.gossip }}"
 cluster.beatBind: "{{ $own }}:{{ .Values.ports.forward }}"
 cluster.join: {{ include "skein.name" . }}-peers.{{ .Release.Namespace }}.svc:{{ .Values.ports.gossip }}
+{{- if not $host }}
+# Pods that are added later must not start a cluster, even if DNS shows them only each other.
+cluster.bootstrapNode: {{ include "skein.name" . }}-0
+{{- end }}
 cluster.keyFile: /run/secrets/cluster/cluster.key
 admin.unix: /var/lib/skein/admin.sock
 admin.listen: "{{ $any }}:{{ .Values.ports.admin }}"

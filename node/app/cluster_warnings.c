@@ -1,0 +1,171 @@
+/*
+ * Turns the findings of the gossip core and of the join list into sentences and metrics.
+ */
+#include "node/app/cluster_warnings.h"
+
+#include "admin/server/problem.h"
+#include "gossip/core/transport.h"
+#include "node/app/node.h"
+#include "node/base/log.h"
+#include "node/base/metrics_text.h"
+
+enum { NAMED_MAX = 4, SENTENCE_BYTES_MAX = 2048 };
+
+enum member_finding {
+    FINDING_UNSYNCED,
+    FINDING_INBOUND,
+    FINDING_OUTBOUND,
+    FINDING_BEHIND,
+};
+
+/* 0: the finding does not apply. For a direction, the result is the set of lost transports. */
+static unsigned finding_of(const struct gossip *core, const struct gossip_member *member,
+                           enum member_finding finding)
+{
+    switch (finding) {
+    case FINDING_UNSYNCED:
+        return gossip_lacks_writes_of(member);
+    case FINDING_INBOUND:
+        return gossip_transport_loss(core, member).inbound;
+    case FINDING_OUTBOUND:
+        return gossip_transport_loss(core, member).outbound;
+    case FINDING_BEHIND:
+        break;
+    }
+    return member->state == MEMBER_ALIVE && gossip_catchup_state(member) == CATCHUP_BEHIND;
+}
+
+/* Appends "r1 (10.0.0.1:7946), r2 (10.0.0.2:7946) and 3 more". Returns the number of members. */
+static size_t put_members(const struct gossip *core, enum member_finding finding, unsigned value,
+                          struct buf *out)
+{
+    size_t count = 0;
+    for (size_t i = 1; i < gossip_member_count(core); i++) {
+        const struct gossip_member *member = gossip_member_at(core, i);
+        char addr[ADDR_TEXT_MAX];
+        if (finding_of(core, member, finding) == value && count++ < NAMED_MAX) {
+            (void)buf_printf(out, "%s%s (%s)", count > 1 ? ", " : "", member->name,
+                             addr_format(&member->addr, addr));
+        }
+    }
+    if (count > NAMED_MAX) {
+        (void)buf_printf(out, " and %zu more", count - NAMED_MAX);
+    }
+    return count;
+}
+
+static void add_finding(const struct gossip *core, enum member_finding finding, unsigned value,
+                        json_t *warnings)
+{
+    static const char *const transports[] = {"", "UDP", "TCP", "UDP or TCP"};
+    static const char *const openings[] = {
+        [FINDING_UNSYNCED] = "this node cannot sync: it lacks writes of ",
+        [FINDING_INBOUND] = "",
+        [FINDING_OUTBOUND] = "this node cannot reach ",
+        [FINDING_BEHIND] = "",
+    };
+    char own[ADDR_TEXT_MAX];
+    struct buf text;
+    buf_init(&text, SENTENCE_BYTES_MAX);
+    (void)buf_puts(&text, openings[finding]);
+    size_t count = put_members(core, finding, value, &text);
+    if (finding == FINDING_INBOUND) {
+        (void)buf_printf(&text,
+                         " cannot reach this node at its advertised address %s over %s; check "
+                         "cluster.advertise and the firewall",
+                         addr_format(&gossip_member_at(core, 0)->addr, own), transports[value]);
+    } else if (finding == FINDING_OUTBOUND) {
+        (void)buf_printf(&text, " over %s", transports[value]);
+    } else if (finding == FINDING_BEHIND) {
+        (void)buf_printf(&text, " cannot sync and %s out of traffic", count == 1 ? "is" : "are");
+    }
+    if (count > 0) {
+        (void)json_array_append_new(warnings, problem_string(text.data));
+    }
+    buf_deinit(&text);
+}
+
+json_t *cluster_warnings(const struct node *node)
+{
+    const struct gossip *core = gossip_net_core(node->net);
+    json_t *warnings = json_array();
+    add_finding(core, FINDING_UNSYNCED, 1, warnings);
+    for (unsigned lost = TRANSPORT_UDP | TRANSPORT_TCP; lost > 0; lost--) {
+        add_finding(core, FINDING_INBOUND, lost, warnings);
+        add_finding(core, FINDING_OUTBOUND, lost, warnings);
+    }
+    join_list_problems(node, false, warnings);
+    add_finding(core, FINDING_BEHIND, 1, warnings);
+    return warnings;
+}
+
+json_t *cluster_warnings_op(void *ctx, bool refresh)
+{
+    struct node *node = ctx;
+    if (refresh) {
+        gossip_poll_members(gossip_net_core(node->net), gossip_net_now());
+    }
+    return cluster_warnings(node);
+}
+
+/* node->warnings maps each sentence of the last call to whether it has been logged. */
+void cluster_warnings_tick(struct node *node)
+{
+    json_t *warnings = cluster_warnings(node);
+    json_t *seen = json_object();
+    for (size_t i = 0; i < json_array_size(warnings); i++) {
+        const char *text = json_string_value(json_array_get(warnings, i));
+        const json_t *before = json_object_get(node->warnings, text);
+        if (json_is_false(before)) {
+            log_warn("cluster problem", "reason=\"%s\"", text);
+        }
+        (void)json_object_set_new(seen, text, json_boolean(before != NULL));
+    }
+    const char *text;
+    json_t *logged;
+    json_object_foreach(node->warnings, text, logged)
+    {
+        if (json_is_true(logged) && json_object_get(seen, text) == NULL) {
+            log_info("cluster problem ended or changed", "was=\"%s\"", text);
+        }
+    }
+    json_decref(warnings);
+    json_decref(node->warnings);
+    node->warnings = seen;
+}
+
+static uint64_t count_members(const struct gossip *core, enum member_finding finding, unsigned mask)
+{
+    uint64_t count = 0;
+    for (size_t i = 1; i < gossip_member_count(core); i++) {
+        count += (finding_of(core, gossip_member_at(core, i), finding) & mask) != 0;
+    }
+    return count;
+}
+
+void cluster_warnings_metrics(const struct node *node, struct buf *out)
+{
+    static const char lost[] = "skein_gossip_transport_lost_members";
+    const struct gossip *core = gossip_net_core(node->net);
+    json_t *silent = json_array();
+    join_list_problems(node, false, silent);
+    text_gauge(out, "skein_join_addresses_unanswered",
+               "Join addresses that do not resolve, or at which no member is known.",
+               json_array_size(silent));
+    json_decref(silent);
+    text_gauge(out, "skein_sync_overdue_members",
+               "Live members whose writes this node has failed to obtain for 10 seconds.",
+               count_members(core, FINDING_UNSYNCED, 1));
+    text_gauge(out, "skein_sync_behind", "1 if this node is out of traffic because it cannot sync.",
+               gossip_catchup_state(gossip_member_at(core, 0)) == CATCHUP_BEHIND);
+    text_family(out, lost, "gauge",
+                "Live members that this node cannot reach (outbound), or that cannot reach it "
+                "(inbound), over a gossip transport.");
+    for (unsigned transport = TRANSPORT_UDP; transport <= TRANSPORT_TCP; transport++) {
+        const char *name = transport == TRANSPORT_UDP ? "udp" : "tcp";
+        text_sample(out, lost, TEXT_LABELS("transport", name, "direction", "inbound"),
+                    count_members(core, FINDING_INBOUND, transport));
+        text_sample(out, lost, TEXT_LABELS("transport", name, "direction", "outbound"),
+                    count_members(core, FINDING_OUTBOUND, transport));
+    }
+}
