@@ -166,10 +166,34 @@ static bool is_usable(const struct link *link)
     return link->rpc && !channel_is_inbound(link->channel) && !channel_has_ended(link->channel);
 }
 
+/* A member that lost power closes nothing, so its calls would wait for their deadlines. */
+static void abandon_dead_members(struct gossip_net *net)
+{
+    for (size_t i = 1; i < gossip_member_count(net->core); i++) {
+        const struct gossip_member *member = gossip_member_at(net->core, i);
+        if (member->state != MEMBER_DEAD) {
+            continue;
+        }
+        for (struct rpc_pending *call = net->rpc.calls; call != NULL; call = call->next) {
+            struct rpc_result *result = outstanding_result(call, member->id);
+            if (result != NULL) {
+                result->state = MEMBER_DEAD;
+                set_error(call, result, RC_CLOSED, "not running");
+            }
+        }
+        for (struct link *link = net->links; link != NULL; link = link->hh.next) {
+            if (is_usable(link) && channel_peer_id(link->channel) == member->id) {
+                link->rpc_until_ms = 0;
+            }
+        }
+    }
+}
+
 static void on_timer(uv_timer_t *timer)
 {
     struct gossip_net *net = timer->data;
     uint64_t now_ms = time_mono_ms();
+    abandon_dead_members(net);
     complete_calls(net, now_ms, RC_TIMEOUT, "timed out");
     bool needed = net->rpc.calls != NULL;
     for (struct link *link = net->links; link != NULL; link = link->hh.next) {

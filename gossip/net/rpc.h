@@ -7,6 +7,7 @@
  * - A call has exactly one result per member: a response, or the reason why there is none.
  * - A request is delivered at most once. After an error it may or may not have been handled.
  * - Nothing is sent to a member that is dead, has left, or runs a version without this protocol.
+ * - A call stops waiting for a member when that member is declared dead.
  * - Calls to a member share one connection, which closes when idle. Without calls nothing is sent.
  * - The caller is known to hold the cluster key. Checking a user's rights is the caller's job.
  *

@@ -11,6 +11,7 @@
 #include "node/proxy/filter/password_queue.h"
 #include "node/proxy/listener_slot.h"
 #include "node/proxy/log/access_log.h"
+#include "node/proxy/lost_node.h"
 #include "node/proxy/route/queue.h"
 #include "node/proxy/streams.h"
 #include "node/proxy/tcp/greet.h"
@@ -218,6 +219,9 @@ static void on_mail(struct worker *worker, struct mail *mail)
         if (worker->draining) {
             client_drain_all(worker); /* the sender had not begun to drain yet */
         }
+        return;
+    case WORKER_MAIL_NODE_LOST:
+        lost_node_on_mail(worker, message);
         return;
     case WORKER_MAIL_PASSWORD:
         password_queue_on_mail(worker);

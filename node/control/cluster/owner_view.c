@@ -80,6 +80,7 @@ static void take_member(struct owner_member *member, const struct owner_candidat
     member->name = mem_strdup(from->name);
     member->weight = from->fact != NULL ? from->fact->capacity : 1;
     member->is_self = from->id == self;
+    member->is_dead = from->state == MEMBER_DEAD;
     member->why_not = why_not(from, loss_ms);
     member->counts = member->why_not == NULL;
     member->usable = from->state <= MEMBER_SUSPECT &&
@@ -177,7 +178,7 @@ const struct owner_member *owner_view_find(const struct owner_view *view, uint64
 static bool same_member(const struct owner_member *a, const struct owner_member *b)
 {
     bool same = a->id == b->id && a->weight == b->weight && a->counts == b->counts &&
-                a->usable == b->usable && a->why_not == b->why_not &&
+                a->usable == b->usable && a->is_dead == b->is_dead && a->why_not == b->why_not &&
                 a->label_count == b->label_count && strcmp(a->name, b->name) == 0 &&
                 addr_compare(&a->data_addr, &b->data_addr) == 0;
     for (size_t i = 0; same && i < a->label_count; i++) {

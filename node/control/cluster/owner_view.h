@@ -32,6 +32,7 @@ struct owner_member {
     bool counts;
     bool usable; /* it may be given requests: alive, as far as known, and not draining */
     bool is_self;
+    bool is_dead;
     const char *why_not; /* it does not count; static; NULL: it does */
     struct addr data_addr;
 };

@@ -8,7 +8,9 @@
 #include "node/base/mem.h"
 #include "node/base/metrics_text.h"
 #include "node/base/timesrc.h"
+#include "node/control/cluster/data_probe.h"
 #include "node/control/routing/load.h"
+#include "node/control/routing/routing_place.h"
 
 #include <inttypes.h>
 #include <string.h>
@@ -46,6 +48,8 @@ struct ownership {
     bool disagreement_logged;
 
     struct forward *forward;
+    struct proxy *proxy;        /* NULL before ownership_attach */
+    struct data_probes *probes; /* NULL until there is a Shard */
     struct load load;
     uv_timer_t moves; /* runs while hosts wait for their turn */
     bool stopped;
@@ -181,6 +185,45 @@ static void take_view(struct ownership *ownership, struct owner_view *view)
     owner_view_free(old);
 }
 
+/* Forwarded connections name no sender, so only their source address identifies them. */
+static bool shares_ip(const struct owner_view *view, uint64_t id, const struct addr *data_addr)
+{
+    for (size_t i = 0; i < view->count; i++) {
+        const struct owner_member *member = &view->members[i];
+        struct addr other = member->data_addr;
+        if (member->id == id || member->is_dead || other.sa.sa_family == AF_UNSPEC) {
+            continue;
+        }
+        addr_set_port(&other, addr_port(data_addr));
+        if (addr_compare(&other, data_addr) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void on_member_lost(void *arg, uint64_t id, const struct addr *data_addr)
+{
+    const struct ownership *ownership = arg;
+    char text[ADDR_TEXT_MAX];
+    log_info("aborting forwarded connections with a dead member", "id=%016" PRIx64 " address=%s",
+             id, addr_format(data_addr, text));
+    proxy_abort_node(ownership->proxy, data_addr, !shares_ip(ownership->view, id, data_addr));
+}
+
+/* Forwarded connections can outlast the last Shard, so probing stays on. */
+static void probe_members(struct ownership *ownership, const struct owner_candidate *candidates,
+                          size_t count)
+{
+    if (ownership->probes == NULL && ownership->proxy != NULL && !ownership->stopped &&
+        routing_shards(ownership->parts.routing)->count > 0) {
+        ownership->probes = data_probes_new(ownership->parts.loop, on_member_lost, ownership);
+    }
+    if (ownership->probes != NULL) {
+        data_probes_update(ownership->probes, candidates, count);
+    }
+}
+
 static void refresh(struct ownership *ownership)
 {
     size_t count = 0;
@@ -191,6 +234,7 @@ static void refresh(struct ownership *ownership)
     candidates = look(ownership, &count);
     struct owner_view *view =
         owner_view_new(candidates, count, ownership->self, ownership->loss_ms);
+    probe_members(ownership, candidates, count);
     mem_free(candidates);
     ownership->touched = false;
     ownership->facts_version = facts_version(ownership->parts.facts);
@@ -328,6 +372,7 @@ void ownership_attach(struct ownership *ownership, struct proxy *proxy,
                       const struct addr *data_addr)
 {
     ownership->data_addr = *data_addr;
+    ownership->proxy = proxy;
     forward_attach(ownership->forward, proxy);
     become_ready(ownership); /* what is its own when a cluster starts is there from the start */
     refresh(ownership);
@@ -393,6 +438,8 @@ void ownership_stop(struct ownership *ownership)
     if (ownership != NULL && !ownership->stopped) {
         ownership->stopped = true;
         uv_close((uv_handle_t *)&ownership->moves, NULL); /* freed after the loop has run out */
+        data_probes_free(ownership->probes);
+        ownership->probes = NULL;
     }
 }
 

@@ -166,6 +166,10 @@ uint16_t proxy_https_port(const struct proxy *proxy);
 /* Where other nodes connect to, with the listener's real port; unset: there is no hop. */
 void proxy_hop_addr(const struct proxy *proxy, struct addr *ret_addr);
 
+/* Aborts the connections to a lost node, and retries requests where that is safe. `inbound`: also
+ * the forwarded connections that come from its IP address. Control thread. */
+void proxy_abort_node(struct proxy *proxy, const struct addr *data_addr, bool inbound);
+
 /* The caller owns one reference. NULL is accepted by unref. */
 struct proxy_forward *proxy_forward_new(struct proxy *proxy, const char *shard);
 void proxy_forward_unref(struct proxy_forward *forward);

@@ -4,7 +4,7 @@
  *   event                                  what becomes of the request
  *   from a client, in clear                to an owner, as it came, with a note (hop_note.h)
  *   no owner takes it; it may be repeated  it waits (wish.h) and is served here as any other
- *   an owner reads it and closes           it may have crashed that owner: one retry on another
+ *   an owner reads it and is lost          it may have crashed that owner: one retry on another
  *                                          owner, then 502; it is never served here
  *   from another node, or over TLS         served here at once: no second hop, nothing decrypted
  *                                          goes over the network in clear

@@ -83,3 +83,14 @@ bool io_local_addr(int fd, struct addr *ret_addr)
     addr_from_sockaddr((struct sockaddr *)&name, ret_addr);
     return true;
 }
+
+bool io_peer_addr(int fd, struct addr *ret_addr)
+{
+    struct sockaddr_storage name;
+    socklen_t len = sizeof(name);
+    if (getpeername(fd, (struct sockaddr *)&name, &len) != 0) {
+        return false;
+    }
+    addr_from_sockaddr((struct sockaddr *)&name, ret_addr);
+    return true;
+}

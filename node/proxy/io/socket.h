@@ -31,5 +31,6 @@ size_t io_unacknowledged(int fd);
 bool io_is_aborted(int fd);
 /* On failure returns false and leaves *ret_addr unchanged. */
 bool io_local_addr(int fd, struct addr *ret_addr);
+bool io_peer_addr(int fd, struct addr *ret_addr);
 
 #endif

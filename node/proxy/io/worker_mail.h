@@ -25,6 +25,7 @@ enum worker_mail_kind {
     WORKER_MAIL_LISTENER_OPEN, /* part of a struct listener_slot (listener_port.h) */
     WORKER_MAIL_LISTENER_CLOSE,
     WORKER_MAIL_CONNECTION, /* accepted by another worker (spread.h) */
+    WORKER_MAIL_NODE_LOST,  /* see lost_node.h */
 };
 
 struct worker_mail {

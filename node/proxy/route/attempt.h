@@ -22,7 +22,7 @@ enum lost {
     LOST_CERTIFICATE, /* the endpoint's certificate failed verification */
     LOST_LOCAL,       /* this node is out of ports, descriptors or memory */
     LOST_RESET,       /* the endpoint reset the stream */
-    LOST_OWNER,       /* an owner closed after it had read the request, which may have killed it */
+    LOST_OWNER,       /* an owner was lost after it read the request, which may have killed it */
     /* In the last two cases the endpoint has not processed the request. */
     LOST_REFUSED,   /* REFUSED_STREAM, or GOAWAY before any request was accepted */
     LOST_DISPLACED, /* a working connection had no room: GOAWAY, or its stream limit */

@@ -15,13 +15,17 @@
 #include <unistd.h>
 #include <utlist.h>
 
-/* Take the header out of the socket. RC_AGAIN: not complete; else as proxy_header_parse. */
+/* Take the header out of the socket. RC_AGAIN: not complete; RC_NOT_FOUND: the peer closed without
+ * sending anything; else as proxy_header_parse. */
 static int take_header(struct worker *worker, const struct acceptor *acceptor, int fd,
                        struct greeting *ret)
 {
     ssize_t n = io_peek(fd, worker->io.scratch, PROXY_HEADER_MAX);
-    if (n <= 0) {
-        return n < 0 && (errno == EAGAIN || errno == EINTR) ? RC_AGAIN : RC_CLOSED;
+    if (n == 0) {
+        return RC_NOT_FOUND;
+    }
+    if (n < 0) {
+        return errno == EAGAIN || errno == EINTR ? RC_AGAIN : RC_CLOSED;
     }
     size_t *len = &ret->header.len;
     int rc = acceptor->hop ? hop_read(worker, worker->io.scratch, (size_t)n, &ret->hop, len)

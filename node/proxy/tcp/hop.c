@@ -19,8 +19,8 @@ void hop_refuse(struct worker *worker, int fd, int rc)
                         : rc == RC_PEER    ? STAT_HOP_HANDSHAKE
                         : rc == RC_TIMEOUT ? STAT_HOP_TIME
                                            : STAT_HOP_HEADER;
-    stat_add(&worker->stats, stat, 1);
-    (void)close(fd); /* nobody is there to be told */
+    stat_add(&worker->stats, stat, rc != RC_NOT_FOUND); /* other nodes probe with no bytes */
+    (void)close(fd);                                    /* nobody is there to be told */
 }
 
 /* Nodes apply a change of Settings at different times, so plaintext is reported but accepted. */

@@ -131,6 +131,22 @@ void upstream_lose(struct upstream *up, enum lost lost)
     lose(up, lost, 0);
 }
 
+/*
+ * A request that the owner's kernel never acknowledged did not crash the owner. It still counts as
+ * sent, because only the acknowledgement may be lost. The reset discards the unsent bytes, which an
+ * owner that becomes reachable again would otherwise still receive.
+ */
+void upstream_abort(struct upstream *up)
+{
+    if (up->state == UPSTREAM_CLOSED) {
+        return;
+    }
+    bool received = io_unacknowledged(up->sock.fd) < sock_sent(&up->sock) - up->sent_before;
+    enum lost lost = received ? LOST_OWNER : LOST_RESET;
+    io_reset_on_close(up->sock.fd);
+    lose(up, up->sock.connecting ? LOST_CONNECT : lost, ETIMEDOUT);
+}
+
 /* ---- the exchange's side ---- */
 
 static void side_request(struct upstream_side *side)

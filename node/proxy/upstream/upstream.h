@@ -92,6 +92,9 @@ bool upstream_wants_tls(const struct exchange *exchange);
 /* Idempotent. The exchange was told, or tells itself. */
 void upstream_close(struct upstream *upstream);
 
+/* The peer is a node that has vanished. Resets the connection and fails its attempt, if any. */
+void upstream_abort(struct upstream *upstream);
+
 /* Close all idle connections to an endpoint that is gone. */
 void upstream_flush(struct worker *worker, struct endpoint *endpoint);
 /* Close everything: the worker stops. */
