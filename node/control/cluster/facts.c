@@ -151,6 +151,8 @@ static void view_node(struct heard *heard)
     view->draining = node->has_draining && node->draining;
     view->settled = node->has_settled && node->settled;
     view->ready_wall_ms = node->has_ready_wall_ms ? node->ready_wall_ms : 0;
+    view->awaited = node->awaited;
+    view->awaited_count = node->n_awaited;
     view_labels(heard);
 }
 
@@ -288,6 +290,8 @@ int facts_publish(struct facts *facts, struct gossip *core, const struct node_fa
     node.settled = self->settled;
     node.has_ready_wall_ms = self->ready_wall_ms != 0;
     node.ready_wall_ms = self->ready_wall_ms;
+    node.awaited = unconst(self->awaited);
+    node.n_awaited = self->awaited_count;
     if (self->data_addr.sa.sa_family != AF_UNSPEC) {
         addr_format(&self->data_addr, address);
         node.data_address = address;

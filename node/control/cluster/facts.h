@@ -32,6 +32,7 @@ enum fact_topic {
 enum {
     FACT_CAPACITY_MAX = 1000,
     FACT_LABEL_PARTS_MAX = 32, /* NodeLabels of one node */
+    FACT_AWAITED_MAX = 4,      /* what the NodeFact has room for besides labels */
 };
 
 struct facts;
@@ -48,6 +49,8 @@ struct node_fact {
     bool draining;
     bool settled; /* it counts as an owner */
     uint64_t ready_wall_ms;
+    const uint64_t *awaited; /* see owner_roll.h */
+    size_t awaited_count;
     bool has_view; /* view_hash is known */
     uint64_t view_hash;
 };

@@ -207,9 +207,6 @@ bool owner_view_equal(const struct owner_view *a, const struct owner_view *b)
 /* Whether this other member shows that the cluster has been at work for a while. */
 static bool shows_age(const struct owner_candidate *other, const struct settling *settling)
 {
-    if (other->state > MEMBER_SUSPECT) {
-        return false;
-    }
     if (other->fact == NULL) {
         return other->serves; /* of an older version, or not heard yet */
     }
@@ -217,16 +214,36 @@ static bool shows_age(const struct owner_candidate *other, const struct settling
            other->fact->ready_wall_ms + settling->join_ms <= settling->ready_wall_ms;
 }
 
+static bool is_awaited(const struct node_fact *fact, uint64_t id)
+{
+    for (size_t i = 0; i < fact->awaited_count; i++) {
+        if (fact->awaited[i] == id) {
+            return true;
+        }
+    }
+    return false;
+}
+
 bool owner_is_settled(const struct settling *settling, const struct owner_candidate *candidates,
                       size_t count)
 {
-    if (settling->ready_ms >= settling->join_ms) {
+    if (settling->ready_ms >= settling->join_ms || settling->relieves) {
         return true;
     }
+    bool starting = true;
+    size_t settled = 0;
+    size_t waiting = 1;
     for (size_t i = 0; i < count; i++) {
-        if (candidates[i].id != settling->self && shows_age(&candidates[i], settling)) {
-            return false;
+        const struct owner_candidate *other = &candidates[i];
+        if (other->id == settling->self || other->state > MEMBER_SUSPECT) {
+            continue;
         }
+        if (other->fact != NULL && is_awaited(other->fact, settling->self)) {
+            return true;
+        }
+        starting = starting && !shows_age(other, settling);
+        settled += other->fact != NULL ? other->fact->settled : other->serves;
+        waiting += other->fact != NULL && other->fact->ready && !other->fact->settled;
     }
-    return true;
+    return starting || waiting > settled;
 }

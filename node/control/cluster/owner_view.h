@@ -63,11 +63,14 @@ struct settling {
     uint64_t ready_ms;      /* for so long */
     uint64_t join_ms;       /* how long a joiner waits */
     uint64_t self;
+    bool relieves; /* see struct owner_roll */
 };
 
 /*
- * A joiner waits. It does not when the cluster starts: nobody else is settled, or only such as are
- * hardly older.
+ * A node waits for join_ms, except in these cases:
+ * - The cluster starts: no other member is settled, or only members that are hardly older.
+ * - Nodes restart in turn (owner_roll.h).
+ * - More members are waiting than are settled.
  */
 bool owner_is_settled(const struct settling *settling, const struct owner_candidate *candidates,
                       size_t count);

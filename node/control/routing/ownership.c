@@ -9,6 +9,7 @@
 #include "node/base/metrics_text.h"
 #include "node/base/timesrc.h"
 #include "node/control/cluster/data_probe.h"
+#include "node/control/cluster/owner_roll.h"
 #include "node/control/routing/load.h"
 #include "node/control/routing/routing_place.h"
 
@@ -37,6 +38,7 @@ struct ownership {
     bool settled;
     uint64_t ready_ms;
     uint64_t ready_wall_ms;
+    struct owner_roll roll;
 
     bool touched;
     uint64_t facts_version; /* that was looked at */
@@ -119,11 +121,20 @@ struct owner_view *ownership_preview(const struct ownership *ownership,
 static void settle(struct ownership *ownership, const struct owner_candidate *candidates,
                    size_t count)
 {
+    uint64_t ready_ms = time_mono_ms() - ownership->ready_ms;
+    const struct owner_roll_self self = {
+        .id = ownership->self,
+        .is_new = !ownership->draining && (!ownership->ready || ready_ms < ownership->join_ms),
+        .join_ms = ownership->join_ms,
+        .now_wall_ms = time_wall_ms(),
+    };
+    owner_roll_observe(&ownership->roll, &self, candidates, count);
     const struct settling settling = {
         .ready_wall_ms = ownership->ready_wall_ms,
-        .ready_ms = time_mono_ms() - ownership->ready_ms,
+        .ready_ms = ready_ms,
         .join_ms = ownership->join_ms,
         .self = ownership->self,
+        .relieves = ownership->roll.relieves,
     };
     if (ownership->ready && !ownership->draining && !ownership->settled &&
         owner_is_settled(&settling, candidates, count)) {
@@ -144,6 +155,8 @@ static void say(struct ownership *ownership)
         .draining = ownership->draining,
         .settled = ownership->settled && !ownership->draining,
         .ready_wall_ms = ownership->ready_wall_ms,
+        .awaited = ownership->roll.awaited,
+        .awaited_count = ownership->roll.awaited_count,
     };
     int rc = facts_publish(ownership->parts.facts, ownership->parts.core, &self, gossip_net_now());
     if (rc != RC_OK && !ownership->fact_refused) {
@@ -457,6 +470,7 @@ void ownership_free(struct ownership *ownership)
         return;
     }
     owner_view_free(ownership->view);
+    owner_roll_deinit(&ownership->roll);
     labels_free(ownership->labels, ownership->label_count);
     mem_free(ownership->name);
     mem_free(ownership);
