@@ -140,6 +140,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The virtual address has a problem. See skeinctl vip list.
+      - alert: SkeinVirtualAddressMajorityAtRisk
+        expr: skein_vip_majority_at_risk == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: One more node failure would take the virtual address down. See skeinctl vip list for the dead members.
       - alert: SkeinVirtualAddressFlapping
         expr: increase(skein_vip_moves_total[10m]) > 4
         for: 1m

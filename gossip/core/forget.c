@@ -11,11 +11,14 @@
  * peers who were away do not bring it back as a dead member; the member itself comes back by
  * speaking.
  */
+#include "gossip/core/forget.h"
+
 #include "gossip/core/core.h"
 
 #include <string.h>
 
 enum { REPLACED_MS = 60 * 1000, LEFT_MS = 24 * 60 * 60 * 1000 };
+enum { PEAK_MS = 24 * 60 * 60 * 1000, MEMBERS_KEPT = 3 };
 
 struct forgotten *forgotten_find(struct gossip *core, uint64_t id)
 {
@@ -154,4 +157,41 @@ int gossip_forget(struct gossip *core, uint64_t id, struct gossip_now now)
     forget(core, member, "removed by an operator");
     core_finish(core);
     return RC_OK;
+}
+
+static size_t count_alive_since(const struct gossip *core, uint64_t since_ms)
+{
+    size_t count = 1;
+    for (size_t i = 1; i < core->member_count; i++) {
+        const struct gossip_member *member = &core->members[i]->pub;
+        count += member->state == MEMBER_ALIVE && member->heard_ms >= since_ms;
+    }
+    return count;
+}
+
+void gossip_forget_dead(struct gossip *core, uint64_t after_ms, struct gossip_peak *peak,
+                        struct gossip_now now)
+{
+    size_t members = 0;
+    for (size_t i = 0; i < core->member_count; i++) {
+        members += core->members[i]->pub.state != MEMBER_LEFT;
+    }
+    if (members >= peak->members ||
+        now.mono_ms - peak->seen_ms > MAX((uint64_t)PEAK_MS, 2 * after_ms)) {
+        *peak = (struct gossip_peak){.members = members, .seen_ms = now.mono_ms};
+    }
+    if (after_ms == 0 || core->leaving) {
+        return;
+    }
+    core->now = now;
+    for (size_t i = core->member_count - 1; i > 0 && members > MEMBERS_KEPT; i--) {
+        struct member *member = core->members[i];
+        uint64_t due_ms = member->pub.state_since_ms + after_ms;
+        if (member->pub.state == MEMBER_DEAD && now.mono_ms >= due_ms &&
+            2 * count_alive_since(core, due_ms) > peak->members) {
+            forget(core, member, "it has been dead for Settings.forgetDeadMembersAfter");
+            members--;
+        }
+    }
+    core_finish(core);
 }

@@ -95,6 +95,12 @@ enum claim_quorum {
     CLAIM_QUORUM_MAJORITY,
 };
 
+/* members: those that have not left, including this node and the dead. */
+static inline bool claim_needs_majority(enum claim_quorum quorum, size_t members)
+{
+    return quorum == CLAIM_QUORUM_DEFAULT ? members >= 3 : quorum == CLAIM_QUORUM_MAJORITY;
+}
+
 struct claim_member {
     uint64_t id;
     uint64_t start;       /* drawn at its start, from its fact; 0: it is not reachable by beats */

@@ -46,10 +46,7 @@ static size_t members_counted(const struct claim_core *core)
 
 static bool wants_majority(const struct claim_core *core, const struct vip *vip)
 {
-    if (vip->quorum == CLAIM_QUORUM_DEFAULT) {
-        return members_counted(core) >= 3;
-    }
-    return vip->quorum == CLAIM_QUORUM_MAJORITY;
+    return claim_needs_majority(vip->quorum, members_counted(core));
 }
 
 static bool has_replied(const struct check *check, uint64_t id)

@@ -142,6 +142,7 @@ void vips_free(struct vips *vips)
     vips_memory_deinit(&vips->memory);
     beat_report_free(vips->report);
     beat_keys_free(vips->keys);
+    mem_free(vips->risk);
     mem_free(vips);
 }
 
@@ -334,6 +335,7 @@ static bool is_set_due(const struct vips *vips, uint64_t now_ms)
 
 void vips_turn(struct vips *vips, bool serving)
 {
+    vips_watch_majority(vips, serving);
     if (vips->thread == NULL && vips->set.count == 0 && !vips->objects_changed) {
         return;
     }

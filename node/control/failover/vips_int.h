@@ -5,6 +5,7 @@
 #ifndef SKEIN_NODE_CONTROL_FAILOVER_VIPS_INT_H
 #define SKEIN_NODE_CONTROL_FAILOVER_VIPS_INT_H
 
+#include "gossip/core/forget.h"
 #include "node/control/failover/vips.h"
 #include "node/control/failover/vips_set.h"
 #include "node/control/failover/vips_world.h"
@@ -54,6 +55,10 @@ struct vips {
     uint64_t world_ms; /* last world */
     uint64_t world_cost_ms;
     uint64_t events_left_out;
+
+    uint64_t majority_due_ms;
+    struct gossip_peak peak;
+    char *risk; /* the warning that was logged last; NULL: none applies */
 };
 
 /* ---- vips_facts.c ---- */
@@ -81,6 +86,20 @@ void vips_take_report(struct vips *vips, struct beat_report *report);
 /* A member's name, or its id in hexadecimal. */
 enum { VIPS_NAME_MAX = 64 };
 const char *vips_member_name(const struct vips *vips, uint64_t id, char out[VIPS_NAME_MAX]);
+
+/* ---- vips_majority.c ---- */
+
+struct vips_census {
+    size_t members; /* that have not left */
+    size_t up;      /* alive or suspect */
+};
+struct vips_census vips_census(const struct vips *vips);
+/* True if one more failure leaves too few members to claim the address. */
+bool vips_is_at_risk(const struct vip_entry *entry, struct vips_census census);
+/* The warning for such an address. Use mem_free. */
+char *vips_risk_text(const struct vips *vips, struct vips_census census);
+/* Logs that warning and forgets dead members. Call in each turn, with or without addresses. */
+void vips_watch_majority(struct vips *vips, bool serving);
 
 /* ---- vips_status.c ---- */
 

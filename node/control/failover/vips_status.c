@@ -203,6 +203,11 @@ void vips_status(struct vips *vips, const struct object *object)
     status->term = seen.term;
     add_nodes(vips, entry, &seen, status);
     status->problem = problem_of(status);
+    struct vips_census census = vips_census(vips);
+    if (vips_is_at_risk(entry, census)) {
+        status->warnings = mem_array(1, sizeof(char *));
+        status->warnings[status->n_warnings++] = vips_risk_text(vips, census);
+    }
 }
 
 /* ---- metrics ---- */
@@ -229,6 +234,15 @@ static void gauges(const struct vips *vips, struct buf *out)
         const struct vip_entry *entry = &vips->set.entries[i];
         text_sample(out, "skein_vip_problem", TEXT_LABELS("name", entry->id),
                     entry->problem[0] != '\0' || entry->view.problem != CLAIM_FINE);
+    }
+    text_family(
+        out, "skein_vip_majority_at_risk", "gauge",
+        "1 when one more node failure would leave no majority to claim the virtual address.");
+    struct vips_census census = vips_census(vips);
+    for (size_t i = 0; i < vips->set.count; i++) {
+        const struct vip_entry *entry = &vips->set.entries[i];
+        text_sample(out, "skein_vip_majority_at_risk", TEXT_LABELS("name", entry->id),
+                    vips_is_at_risk(entry, census));
     }
 }
 
