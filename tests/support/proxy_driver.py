@@ -258,7 +258,7 @@ class Script:
     connections.
     """
 
-    def __init__(self, handler=None, answer=OK, port=0):
+    def __init__(self, handler=None, answer=OK, port=0, host="127.0.0.1"):
         self.handler = handler or self._serve
         self.answer = answer
         self.requests = []
@@ -270,10 +270,10 @@ class Script:
         self._closed = False
         self.listener = socket.socket()
         self.listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        self.listener.bind(("127.0.0.1", port or free_port()))
+        self.listener.bind((host, port or free_port()))
         self.listener.listen(4096)
         self.port = self.listener.getsockname()[1]
-        self.address = f"127.0.0.1:{self.port}"
+        self.address = f"{host}:{self.port}"
         threading.Thread(target=self._accept, daemon=True).start()
 
     def _accept(self):

@@ -1,4 +1,5 @@
 /* Members that an operator removed. */
+#include "gossip/core/forget.h"
 #include "tests/unit/gossip/core/rig.h"
 
 static struct rig *with_a_dead_member(void)
@@ -159,6 +160,88 @@ static void a_full_table_forgets_who_is_dead_for_longest(void **state)
     rig_free(rig);
 }
 
+enum { AFTER_MS = 1000 };
+
+/* Members 1 to `peers`. The clock advances without ticks, so only the test changes their states. */
+static struct rig *with_peers(uint64_t peers)
+{
+    struct rig *rig = rig_new(0);
+    rig_start(rig);
+    for (uint64_t id = 1; id <= peers; id++) {
+        rig_hello(rig, id);
+    }
+    return rig;
+}
+
+static void declare_dead(struct rig *rig, uint64_t id)
+{
+    member_kill(rig->core, member_find(rig->core, id), "test");
+}
+
+/* Time passes, and members 1 to `heard` speak. Returns the number of members after that. */
+static size_t forget_round(struct rig *rig, uint64_t ms, uint64_t heard, struct gossip_peak *peak)
+{
+    rig->now.mono_ms += ms;
+    rig->now.wall_ms += ms;
+    for (uint64_t id = 1; id <= heard; id++) {
+        rig_hello(rig, id);
+    }
+    gossip_forget_dead(rig->core, AFTER_MS, peak, rig->now);
+    rig_disk(rig, RC_OK);
+    rig->out_count = 0;
+    return gossip_member_count(rig->core);
+}
+
+static void the_dead_are_forgotten_after_the_delay_down_to_three(void **state)
+{
+    (void)state;
+    struct gossip_peak peak = {0};
+    struct rig *rig = with_peers(3);
+    declare_dead(rig, 3);
+    assert_int_equal(forget_round(rig, AFTER_MS - 1, 2, &peak), 4);
+    assert_int_equal(forget_round(rig, 1, 2, &peak), 3);
+    declare_dead(rig, 2);
+    assert_int_equal(forget_round(rig, 2 * 86400000ULL, 1, &peak), 3);
+    rig_free(rig);
+}
+
+static void a_majority_does_not_shrink_in_steps(void **state)
+{
+    (void)state;
+    struct gossip_peak peak = {0};
+    struct rig *rig = with_peers(7);
+    for (uint64_t id = 5; id <= 7; id++) {
+        declare_dead(rig, id);
+    }
+    assert_int_equal(forget_round(rig, AFTER_MS, 4, &peak), 5);
+    declare_dead(rig, 4);
+    assert_int_equal(forget_round(rig, 86000000, 3, &peak), 5);
+    assert_int_equal(forget_round(rig, 400001, 3, &peak), 4);
+    rig_free(rig);
+}
+
+/* The members behind a partition are declared dead one by one, at any pace. */
+static void only_a_majority_forgets(void **state)
+{
+    (void)state;
+    struct rng rng;
+    rng_init(&rng, 26);
+    for (int run = 0; run < 300; run++) {
+        uint64_t size = 3 + rng_below(&rng, 10);
+        uint64_t side = 1 + rng_below(&rng, size - 1); /* including this node */
+        struct gossip_peak peak = {0};
+        struct rig *rig = with_peers(size - 1);
+        (void)forget_round(rig, 1, size - 1, &peak);
+        for (uint64_t id = side; id < size; id++) {
+            declare_dead(rig, id);
+            (void)forget_round(rig, rng_below(&rng, 3ULL * AFTER_MS), side - 1, &peak);
+        }
+        assert_int_equal(forget_round(rig, AFTER_MS, side - 1, &peak),
+                         2 * side > size ? MAX(side, (uint64_t)3) : size);
+        rig_free(rig);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -169,6 +252,9 @@ int main(void)
         cmocka_unit_test(who_left_goes_after_a_day_and_the_dead_stay),
         cmocka_unit_test(who_lived_beside_its_namesake_stays),
         cmocka_unit_test(a_full_table_forgets_who_is_dead_for_longest),
+        cmocka_unit_test(the_dead_are_forgotten_after_the_delay_down_to_three),
+        cmocka_unit_test(a_majority_does_not_shrink_in_steps),
+        cmocka_unit_test(only_a_majority_forgets),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
