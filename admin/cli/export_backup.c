@@ -9,12 +9,14 @@
 #include "node/base/mem.h"
 #include "node/base/paths.h"
 #include "node/control/cluster/objects.h"
+#include "node/control/conflicts/endpoint_lists.h"
 #include "node/control/keys/keyring_rows.h"
 #include "proto/export_header.h"
 #include "proto/json.h"
 #include "proto/manifest.h"
 #include "store/store.h"
 
+#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -26,8 +28,8 @@ struct backup_export {
     const char *key_path; /* NULL: there is no key file, and the seal has a random key */
     struct row_seal *seal;
     struct objects *objects;
-    struct row **sealed; /* wait until the rows with earlier cluster keys are read */
-    size_t sealed_count;
+    struct row **rows; /* ordered by kind and id, once all are loaded */
+    size_t row_count;
     size_t unreadable;
     char prefix[NAMESPACE_BYTES_MAX + 2]; /* "namespace/", or "" for all */
     struct view view;
@@ -70,7 +72,8 @@ static int make_seal(struct backup_export *job)
 
 static bool is_selected(const struct backup_export *job, const struct row *row)
 {
-    const struct kind *kind = kind_by_number(row->kind);
+    const struct kind *kind =
+        row->kind == LIST_ROW_KIND ? kind_by_name("Backend") : kind_by_number(row->kind);
     size_t len = strlen(job->prefix);
     return kind != NULL && export_includes_kind(kind, len != 0) && row->id_len >= len &&
            memcmp(row->id, job->prefix, len) == 0;
@@ -84,31 +87,36 @@ static void report_unreadable(struct backup_export *job, const struct row *row, 
     }
 }
 
-/* False: the row does not decode. */
-static bool add_object(struct backup_export *job, const struct row *row)
-{
-    struct objects_change change;
-    objects_apply(job->objects, row, &change);
-    objects_change_done(&change);
-    return change.now != NULL;
-}
-
 static int load_row(void *ctx, const struct row *row, struct err_info *err)
 {
     struct backup_export *job = ctx;
     (void)err;
-    if (!row_is_live(row) || (row->kind != KEYS_ROW_KIND && !is_selected(job, row))) {
-        return RC_OK;
-    }
-    if (row->kind == KEYS_ROW_KIND || (row->flags & ROW_SECRET) != 0) {
-        if ((job->sealed_count & (job->sealed_count - 1)) == 0) { /* 0, or a power of two */
-            job->sealed = mem_grow(job->sealed, 2 * job->sealed_count + 1, sizeof(struct row *));
+    if (row->kind == KEYS_ROW_KIND || is_selected(job, row)) {
+        if ((job->row_count & (job->row_count - 1)) == 0) { /* 0, or a power of two */
+            job->rows = mem_grow(job->rows, 2 * job->row_count + 1, sizeof(struct row *));
         }
-        job->sealed[job->sealed_count++] = row_copy(row, NULL, 0);
-    } else if (!add_object(job, row)) {
-        report_unreadable(job, row, "this version of skeinctl cannot decode it");
+        job->rows[job->row_count++] = row_copy(row, NULL, 0);
     }
     return RC_OK;
+}
+
+static int compare_rows(const void *left, const void *right)
+{
+    const struct row *a = *(const struct row *const *)left;
+    const struct row *b = *(const struct row *const *)right;
+    int order =
+        a->kind != b->kind ? a->kind - b->kind : memcmp(a->id, b->id, MIN(a->id_len, b->id_len));
+    return order != 0 ? order : a->id_len - b->id_len;
+}
+
+static const struct row *find_row(void *ctx, uint16_t kind, const char *id)
+{
+    const struct backup_export *job = ctx;
+    const struct row wanted = {.kind = kind, .id = id, .id_len = (uint16_t)strlen(id)};
+    const struct row *key = &wanted;
+    struct row **found =
+        bsearch(&key, job->rows, job->row_count, sizeof(struct row *), compare_rows);
+    return found != NULL ? *found : NULL;
 }
 
 /* Each rotation leaves a row in which the new key seals the previous one. */
@@ -116,11 +124,11 @@ static void learn_earlier_keys(struct backup_export *job)
 {
     for (bool learned = true; learned;) {
         learned = false;
-        for (size_t i = 0; i < job->sealed_count; i++) {
+        for (size_t i = 0; i < job->row_count; i++) {
             struct key_row key;
             uint8_t secret[AEAD_KEY_BYTES];
-            if (job->sealed[i]->kind == KEYS_ROW_KIND &&
-                key_row_open(job->seal, job->sealed[i], &key, NULL) == RC_OK) {
+            if (job->rows[i]->kind == KEYS_ROW_KIND && row_is_live(job->rows[i]) &&
+                key_row_open(job->seal, job->rows[i], &key, NULL) == RC_OK) {
                 key_row_secret(job->seal, &key, secret);
                 learned = row_seal_add(job->seal, secret) || learned;
                 crypto_wipe(secret, sizeof(secret));
@@ -141,18 +149,35 @@ static bool can_unseal(const struct backup_export *job, const struct row *row)
     return rc == RC_OK;
 }
 
-/* A Route or Settings has a public copy without its secrets, which is all that an export needs. */
-static void add_sealed_objects(struct backup_export *job)
+/* A Route or Settings has a public copy without its secrets, which needs no key. */
+static void add_object(void *ctx, const struct row *row)
 {
-    learn_earlier_keys(job);
-    for (size_t i = 0; i < job->sealed_count; i++) {
-        const struct row *row = job->sealed[i];
-        if (row->kind != KEYS_ROW_KIND && !add_object(job, row)) {
-            report_unreadable(job, row,
-                              can_unseal(job, row) ? "this version of skeinctl cannot decode it"
-                                                   : "it is sealed with a key that was not given");
-        }
+    struct backup_export *job = ctx;
+    struct objects_change change;
+    objects_apply(job->objects, row, &change);
+    objects_change_done(&change);
+    if (change.now == NULL && row_is_live(row) && kind_by_number(row->kind) != NULL) {
+        bool is_sealed = (row->flags & ROW_SECRET) != 0 && !can_unseal(job, row);
+        report_unreadable(job, row,
+                          is_sealed ? "it is sealed with a key that was not given"
+                                    : "this version of skeinctl cannot decode it");
     }
+}
+
+/* A backup may have concurrent lists of endpoints that no node has resolved yet. */
+static void add_objects(struct backup_export *job)
+{
+    if (job->row_count == 0) {
+        return;
+    }
+    qsort(job->rows, job->row_count, sizeof(struct row *), compare_rows);
+    learn_earlier_keys(job);
+    const struct list_source source = {.objects = job->objects, .find = find_row, .ctx = job};
+    struct endpoint_lists *lists = endpoint_lists_new(&source);
+    for (size_t i = 0; i < job->row_count; i++) {
+        endpoint_lists_apply(lists, job->rows[i], add_object, job);
+    }
+    endpoint_lists_free(lists);
 }
 
 static int load(struct backup_export *job)
@@ -163,7 +188,7 @@ static int load(struct backup_export *job)
     if (store_read_backup(job->cli->args.backup, &visitor, job, &err) != RC_OK) {
         return cli_fail(job->cli, CLI_REFUSED, "%s", err.text);
     }
-    add_sealed_objects(job);
+    add_objects(job);
     if (job->unreadable == 0) {
         return CLI_OK;
     }
@@ -256,10 +281,10 @@ int export_backup(struct cli *cli, bool as_json, struct buf *out)
     if (code == CLI_OK) {
         render(&job);
     }
-    for (size_t i = 0; i < job.sealed_count; i++) {
-        mem_free(job.sealed[i]);
+    for (size_t i = 0; i < job.row_count; i++) {
+        mem_free(job.rows[i]);
     }
-    mem_free(job.sealed);
+    mem_free(job.rows);
     objects_free(job.objects);
     row_seal_free(job.seal);
     return code;

@@ -147,6 +147,29 @@ def test_export_from_files_of_earlier_versions(make_cluster, tmp_path, name):
     assert "secure.test" in text and text == ok(node.start().wait_ready().ctl("export"))
 
 
+def test_export_has_the_winner_of_concurrent_endpoint_lists(cluster, tmp_path):
+    """The winning writer is gone, so the others repair the list only after a delay."""
+    loser, winner, witness = cluster
+
+    def alone(node, *addresses):
+        cluster.restart(node, extra=["--node.joinWait", "100ms"]).wait_ready()
+        until(lambda: node.api.apply(backend("web", *addresses)), f"{node.name} writes", 20)
+
+    loser.api.apply(backend("web", "192.0.2.1:80", "192.0.2.2:80"), "?ack=all")
+    for node in cluster:
+        node.end()
+    alone(loser, "192.0.2.1:80")
+    loser.end()
+    alone(winner, "192.0.2.2:80")
+    cluster.restart(witness).wait_ready()
+    winner.end()
+    cluster.restart(loser).wait_ready()
+    until(lambda: "192.0.2.2" in ok(loser.ctl("export")), "the lists have met")
+    ok(skeinctl("token", "create", "--role", "viewer", "flush", server=loser))  # its commit follows the list's
+    text = ok(skeinctl("export", "--backup", backup(loser, tmp_path / "b.db"), "--key-file", loser.key))
+    assert "192.0.2.2" in text and "192.0.2.1" not in text
+
+
 # ---- an isolated node ----
 
 def test_restore_lists_the_members_that_the_node_will_contact(cluster, tmp_path):
