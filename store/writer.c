@@ -23,6 +23,7 @@
 #include <signal.h>
 #include <stdatomic.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <time.h>
 
@@ -255,6 +256,27 @@ static void log_failure(struct store_writer *writer, int rc, const struct err_in
     }
 }
 
+/* Versions of one key keep their order, which is that of their addresses in the job. */
+static int compare_rows(const void *left, const void *right)
+{
+    const struct row *a = *(const struct row *const *)left;
+    const struct row *b = *(const struct row *const *)right;
+    int order = a->kind - b->kind;
+    if (order == 0 && a->id_len > 0 && b->id_len > 0) {
+        order = memcmp(a->id, b->id, MIN(a->id_len, b->id_len));
+    }
+    order = order != 0 ? order : a->id_len - b->id_len;
+    return order != 0 ? order : (a > b) - (a < b);
+}
+
+/* In the order of the table, a large batch touches each page once despite the small cache. */
+static void sort_rows(const struct job *job)
+{
+    if (job->batch.row_count > 1) {
+        qsort(unconst(job->batch.rows), job->batch.row_count, sizeof(struct row *), compare_rows);
+    }
+}
+
 /* One transaction for all jobs; sets each job's rc. */
 static int write_jobs(struct store_writer *writer, struct job *jobs, struct err_info *err)
 {
@@ -269,6 +291,7 @@ static int write_jobs(struct store_writer *writer, struct job *jobs, struct err_
             continue;
         }
         moved(writer);
+        sort_rows(job);
         job->rc = store_apply(store, &job->batch, err);
         if (!store_is_open_transaction(store)) {
             rc = job->rc;
