@@ -2,33 +2,46 @@
  * Applies or deletes a manifest that is too large for one request.
  *
  * Every part is checked with a dry run before the first one is written, so bad input changes
- * nothing. Objects are written before the routes that refer to them, and deleted after them.
+ * nothing. Objects are written before the routes that refer to them, and deleted after them. Routes
+ * follow route_order.h, so that no request gets an open route that neither the old nor the new
+ * configuration gives it. The dry run reveals the stored hosts that this order depends on.
  */
 #include "admin/cli/cli.h"
 
+#include "admin/import/route_order.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
 
+#include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 
 enum {
     PART_OBJECTS = 500,
     PART_BYTES = 1 << 20,
-    /* A Backend's list deletes the Endpoints that its request does not name, so a part grows up to
-     * these sizes to keep them together. */
+    /* A part grows up to these sizes to keep the routes of a host together, and a Backend with its
+     * Endpoints: its list deletes those that the request does not name. */
     GROUP_DOCUMENTS_MAX = 15000,
     GROUP_BYTES_MAX = 6 << 20,
     PROGRESS_MS = 1000,
+    HOST_KEY_SIZE = 17,
 };
 
-enum rank { RANK_SHARD, RANK_OTHER, RANK_BACKEND, RANK_ROUTE };
+enum rank {
+    RANK_SHARD,
+    RANK_OTHER,
+    RANK_BACKEND,
+    RANK_ROUTE,
+    /* If routes change their host: all routes of those hosts, and the wildcards that take over. */
+    RANK_MOVED,
+};
 
 struct entry {
     json_t *document; /* borrowed */
     char *place;      /* borrowed */
     char *backend;    /* "namespace/name" of a Backend or of an Endpoint's Backend, else NULL */
     enum rank rank;
+    struct route_order order;
     bool is_endpoint;
     size_t index;
     size_t bytes;
@@ -40,7 +53,8 @@ struct parts {
     size_t count;
     size_t done; /* entries of the current pass */
     uint64_t reported_ms;
-    json_t *seen; /* "Kind namespace/name" to its place */
+    json_t *seen;  /* "Kind namespace/name" to its place */
+    json_t *moved; /* the hosts that routes move from or to, by host_key */
     json_t *result;
 };
 
@@ -58,6 +72,7 @@ static void classify(struct entry *entry)
     entry->rank = type == &skein__shard__descriptor ? RANK_SHARD : RANK_OTHER;
     if (type == &skein__route__descriptor || type == &skein__tcp_route__descriptor) {
         entry->rank = RANK_ROUTE;
+        entry->order = route_order_of(json_object_get(entry->document, "spec"));
     } else if (entry->is_endpoint || type == &skein__backend__descriptor) {
         const json_t *metadata = json_object_get(entry->document, "metadata");
         const char *name = text_or(json_object_get(entry->document, "spec"), "backend",
@@ -78,6 +93,7 @@ static int compare_entries(const void *a, const void *b)
         order = strcmp(left->backend, right->backend);
         order = order != 0 ? order : (int)left->is_endpoint - (int)right->is_endpoint;
     }
+    order = order != 0 ? order : route_order_compare(&left->order, &right->order);
     return order != 0 ? order : (left->index > right->index) - (left->index < right->index);
 }
 
@@ -86,11 +102,27 @@ static int compare_reversed(const void *first, const void *second)
     return -compare_entries(first, second);
 }
 
+static void sort_entries(struct parts *parts)
+{
+    qsort(parts->entries, parts->count, sizeof(struct entry),
+          cli_is_deletion(parts->cli) ? compare_reversed : compare_entries);
+    for (size_t i = 0; i < parts->count; i++) {
+        parts->cli->places[i] = parts->entries[i].place;
+    }
+}
+
+static bool belong_together(const struct entry *a, const struct entry *b)
+{
+    return route_order_same_host(&a->order, &b->order) ||
+           (a->backend != NULL && b->backend != NULL && strcmp(a->backend, b->backend) == 0);
+}
+
 /* The end of the next part, which has at least one entry. */
 static size_t part_end(const struct parts *parts)
 {
     size_t objects = 0;
     size_t bytes = 0;
+    size_t boundary = 0; /* the last place between two groups */
     for (size_t i = parts->done; i < parts->count; i++) {
         const struct entry *entry = &parts->entries[i];
         const json_t *spec = json_object_get(entry->document, "spec");
@@ -99,12 +131,13 @@ static size_t part_end(const struct parts *parts)
         if (i == parts->done) {
             continue;
         }
-        const char *previous = parts->entries[i - 1].backend;
-        bool grouped =
-            previous != NULL && entry->backend != NULL && strcmp(previous, entry->backend) == 0;
+        const struct entry *previous = entry - 1;
+        bool grouped = belong_together(previous, entry);
+        boundary = grouped ? boundary : i;
+        grouped |= previous->rank == RANK_MOVED;
         if (grouped ? i - parts->done == GROUP_DOCUMENTS_MAX || bytes > GROUP_BYTES_MAX
                     : objects > PART_OBJECTS || bytes > PART_BYTES) {
-            return i;
+            return boundary != 0 ? boundary : i;
         }
     }
     return parts->count;
@@ -139,6 +172,45 @@ static int check_unique(struct parts *parts, const json_t *item, const char *pla
     return code;
 }
 
+static const char *host_key(const struct route_order *order, char out[HOST_KEY_SIZE])
+{
+    (void)snprintf(out, HOST_KEY_SIZE, "%" PRIx64, order->host);
+    return out;
+}
+
+/* Takes from a dry run what is stored of a route: its manifest may have another host, or none. */
+static void note_stored_host(struct parts *parts, struct entry *entry, const json_t *item)
+{
+    const json_t *diff = json_object_get(item, "diff");
+    for (size_t i = 0; entry->rank == RANK_ROUTE && i < json_array_size(diff); i++) {
+        const char *path = text_or(json_array_get(diff, i), "path", "");
+        json_t *old = json_object_get(json_array_get(diff, i), "old");
+        if (cli_is_deletion(parts->cli) && path[0] == '\0') {
+            entry->order = route_order_of(json_object_get(old, "spec"));
+        } else if (strcmp(path, "spec.host") == 0) {
+            json_t *spec = json_pack("{s:O*}", "host", old);
+            const struct route_order stored = route_order_of(spec);
+            char key[HOST_KEY_SIZE];
+            json_decref(spec);
+            (void)json_object_set_new(parts->moved, host_key(&stored, key), json_true());
+            (void)json_object_set_new(parts->moved, host_key(&entry->order, key), json_true());
+        }
+    }
+}
+
+static void rank_moved_routes(struct parts *parts)
+{
+    for (size_t i = 0; json_object_size(parts->moved) > 0 && i < parts->count; i++) {
+        struct entry *entry = &parts->entries[i];
+        char key[HOST_KEY_SIZE];
+        if (entry->rank == RANK_ROUTE &&
+            (entry->order.width > 0 ||
+             json_object_get(parts->moved, host_key(&entry->order, key)) != NULL)) {
+            entry->rank = RANK_MOVED;
+        }
+    }
+}
+
 static int send_part(struct parts *parts, size_t end, bool dry_run, bool keep_items)
 {
     json_t *part = json_array();
@@ -156,6 +228,7 @@ static int send_part(struct parts *parts, size_t end, bool dry_run, bool keep_it
         json_t *item = json_array_get(items, i);
         if (dry_run) {
             code = check_unique(parts, item, parts->entries[parts->done + i].place);
+            note_stored_host(parts, &parts->entries[parts->done + i], item);
         }
         if (keep_items) {
             (void)json_array_append(json_object_get(parts->result, "items"), item);
@@ -206,8 +279,16 @@ static int check_then_write(struct parts *parts)
            parts->entries[checked - 1].rank == RANK_SHARD) {
         checked--;
     }
-    int code = part_end(parts) < parts->count ? run_pass(parts, checked, true, false) : CLI_OK;
-    return code == CLI_OK ? run_pass(parts, parts->count, false, true) : code;
+    if (part_end(parts) < parts->count) {
+        int code = run_pass(parts, checked, true, false);
+        if (code != CLI_OK) {
+            return code;
+        }
+        rank_moved_routes(parts);
+        sort_entries(parts);
+        (void)fputs("writing in parts: each part takes effect on its own\n", parts->cli->err);
+    }
+    return run_pass(parts, parts->count, false, true);
 }
 
 int cli_apply_parts(struct cli *cli, const json_t *documents, bool dry_run, json_t **ret_answer)
@@ -219,6 +300,7 @@ int cli_apply_parts(struct cli *cli, const json_t *documents, bool dry_run, json
         .count = count,
         .reported_ms = time_mono_ms(),
         .seen = json_object(),
+        .moved = json_object(),
         .result = json_pack("{s:b, s:[]}", "dryRun", (int)dry_run, "items"),
     };
     for (size_t i = 0; i < count; i++) {
@@ -226,17 +308,14 @@ int cli_apply_parts(struct cli *cli, const json_t *documents, bool dry_run, json
             .document = json_array_get(documents, i), .place = cli->places[i], .index = i};
         classify(&parts.entries[i]);
     }
-    qsort(parts.entries, count, sizeof(struct entry),
-          cli_is_deletion(cli) ? compare_reversed : compare_entries);
-    for (size_t i = 0; i < count; i++) {
-        cli->places[i] = parts.entries[i].place;
-    }
+    sort_entries(&parts);
     int code = dry_run ? run_pass(&parts, count, true, true) : check_then_write(&parts);
     for (size_t i = 0; i < count; i++) {
         mem_free(parts.entries[i].backend);
     }
     mem_free(parts.entries);
     json_decref(parts.seen);
+    json_decref(parts.moved);
     *ret_answer = parts.result;
     return code;
 }

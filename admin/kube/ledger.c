@@ -245,6 +245,7 @@ static void set_document(struct ledger *ledger, struct entry *entry, const json_
         mem_free(entry->document);
         entry->document = mem_strdup(text);
         entry->desired = digest_document(entry->kind, document);
+        entry->order = route_order_of(spec);
         entry->was_desired = true;
         entry->claims_nothing = json_object_get(annotations, KUBE_NO_CLAIM_ANNOTATION) != NULL;
         entry->is_blocked = false;
@@ -385,6 +386,9 @@ void ledger_observe(struct ledger *ledger, json_t *object, bool exists, uint64_t
     if (exists && !entry->is_foreign && is_named(kind, "Route")) {
         observe_claim(ledger, entry, object);
     }
+    if (exists && entry->document == NULL) {
+        entry->order = route_order_of(value_at(object, "spec"));
+    }
     entry->inputs = (uint32_t)strtoul(text_of(inputs), NULL, 16);
     entry->observed = exists ? digest_object(kind, object) : 0;
     entry->settle_ms = now + SETTLE_MS;
@@ -488,11 +492,22 @@ static enum phase phase_of(const struct entry *entry)
     return is_route(entry) ? DELETE_ROUTE : DELETE_DEPENDENCY;
 }
 
+/* Routes are created in the order of route_order.h, and deleted in the reverse order. */
+static int compare_routes(const void *a, const void *b)
+{
+    const struct entry *left = *(struct entry *const *)a;
+    const struct entry *right = *(struct entry *const *)b;
+    int order = route_order_compare(&left->order, &right->order);
+    order = order != 0 ? order : strcmp(left->id, right->id);
+    return left->document != NULL ? order : -order;
+}
+
 struct entry **ledger_plan(struct ledger *ledger, size_t *ret_count)
 {
     struct entry **plan = mem_array(json_object_size(ledger->dirty) + 1, sizeof(*plan));
     *ret_count = 0;
     for (unsigned phase = 0; phase < PHASE_COUNT; phase++) {
+        size_t first = *ret_count;
         const char *id;
         json_t *unused;
         json_object_foreach(ledger->dirty, id, unused)
@@ -501,6 +516,9 @@ struct entry **ledger_plan(struct ledger *ledger, size_t *ret_count)
             if (phase_of(entry) == phase && differs(entry) && !is_held(ledger, entry)) {
                 plan[(*ret_count)++] = entry;
             }
+        }
+        if (phase == PUT_ROUTE || phase == DELETE_ROUTE) {
+            qsort(plan + first, *ret_count - first, sizeof(*plan), compare_routes);
         }
     }
     value_replace(&ledger->dirty, json_object());

@@ -6,6 +6,7 @@
 #ifndef SKEIN_ADMIN_KUBE_LEDGER_H
 #define SKEIN_ADMIN_KUBE_LEDGER_H
 
+#include "admin/import/route_order.h"
 #include "admin/kube/sources.h"
 #include "node/base/hashtable.h"
 #include "proto/object.h"
@@ -15,9 +16,10 @@
 struct entry {
     UT_hash_handle hh;
     const struct kind *kind;
-    struct group *group; /* NULL unless the object is desired */
-    struct entry *next;  /* in the group */
-    char *document;      /* NULL unless the object is desired */
+    struct group *group;      /* NULL unless the object is desired */
+    struct entry *next;       /* in the group */
+    char *document;           /* NULL unless the object is desired */
+    struct route_order order; /* of the last document, or else of the observed object */
     uint64_t desired;
     uint64_t observed;                 /* by list and watch, without the endpoints */
     uint64_t assumed;                  /* runs ahead of the watch after a write */

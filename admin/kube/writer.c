@@ -9,6 +9,8 @@
 enum {
     BATCH_OBJECTS = 500,
     BATCH_BYTES = 2 << 20,
+    HOST_OBJECTS = 15000, /* a batch grows up to these sizes to keep a host together */
+    HOST_BYTES = 6 << 20,
     BODY_BYTES_MAX = 1 << 30,
     APPLY_MS = 30000,
     NO_ACK_MS = 60000,
@@ -36,11 +38,17 @@ static void put_identity(struct buf *body, const struct entry *entry)
 static bool batch_continues(const struct writer *writer, size_t bytes)
 {
     size_t at = writer->done + writer->batch;
-    if (at == writer->count || writer->batch == writer->limit || bytes >= BATCH_BYTES) {
+    if (at == writer->count || writer->batch == writer->limit) {
         return false;
     }
     const struct entry *last = writer->plan[at - 1], *next = writer->plan[at];
-    return !next->is_foreign && (last->document == NULL) == (next->document == NULL) &&
+    if (next->is_foreign || (last->document == NULL) != (next->document == NULL)) {
+        return false;
+    }
+    if (route_order_same_host(&last->order, &next->order)) {
+        return writer->batch < HOST_OBJECTS && bytes < HOST_BYTES;
+    }
+    return bytes < BATCH_BYTES &&
            (writer->batch < BATCH_OBJECTS || (next->group != NULL && next->group == last->group));
 }
 
@@ -68,7 +76,8 @@ static void send_batch(struct writer *writer)
         writer->batch++;
     } while (batch_continues(writer, body.len));
     buf_putc(&body, ']');
-    /* Gossip can reorder writes, so every node must have a batch before the next one is sent. */
+    /* Version 0.2 can reorder writes, so every node must have a batch before the next one is sent.
+     */
     bool waits =
         writer->done + writer->batch < writer->count && time_mono_ms() >= writer->no_ack_until_ms;
     transfer_start(&writer->transfer, &writer->tier->nodes[writer->tier->current], "POST",

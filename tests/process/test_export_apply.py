@@ -1,6 +1,6 @@
 """apply accepts what export prints, at any size, and bad input changes nothing.
 
-covers: admin/cli/apply_parts.c
+covers: admin/cli/apply_parts.c admin/import/route_order.c
 """
 
 import json
@@ -108,6 +108,35 @@ def test_parts_give_the_same_result_as_one_request(fresh):
     run(node, "diff", manifest)
     run(node, "delete", manifest, "--in-parts")
     assert not json.loads(export(node, "json"))["items"]
+
+
+def request_of_each_route(node, action):
+    """{route name: number of the last request that did this to it}, from the audit log."""
+    records = node.api.call("GET", "/v1/audit?limit=1000", expect=200).json()["items"]
+    return {change["id"].partition("/")[2]: number for number, record in enumerate(records)
+            for change in record.get("changes", []) if change["action"] in action}
+
+
+def test_parts_never_open_a_protected_path(fresh):
+    node = fresh()
+    closed = {"allowFrom": ["192.0.2.0/24"]}
+    node.api.apply([backend("web"), route("moves", "old.test", "web", path="/admin", **closed)])
+    first = [route("all", "*", "web"), route("deep", "**.shop.test", "web"), route("wild", "*.shop.test", "web"),
+             route("root", "Shop.test", "web"), route("moves", "new.test", "web", path="/admin", **closed)]
+    last = [route("admin", "shop.test", "web", path="/admin", **closed), route("exact", "a.shop.test", "web", **closed),
+            route("heir", "old.test", "web", path="/admin", **closed)]
+    objects = [*first, *routes(1100), *last]
+    assert "each part takes effect on its own" in run(node, "apply", documents(*objects), "--in-parts").stderr
+    written = request_of_each_route(node, ("created", "configured"))
+    assert len(set(written.values())) >= 3
+    assert written["admin"] == written["root"] and written["heir"] == written["moves"]
+    assert written["exact"] <= written["wild"] <= written["deep"] <= written["all"]
+
+    names = [{"kind": "Route", "metadata": item["metadata"]} for item in objects]
+    run(node, "delete", documents(*names), "--in-parts")
+    deleted = request_of_each_route(node, ("deleted",))
+    assert deleted["admin"] == deleted["root"]
+    assert deleted["all"] <= deleted["deep"] <= deleted["wild"] <= deleted["exact"]
 
 
 def test_a_dry_run_fails_where_the_write_does(fresh):
