@@ -397,6 +397,7 @@ void conflicts_turn(struct conflicts *conflicts)
 {
     uint64_t now_ms = time_mono_ms();
     const struct gossip *core = conflicts->gossip;
+    endpoint_lists_poll(conflicts->lists);
     if (now_ms < conflicts->turned_ms + TURN_MS || !gossip_writable(core)) {
         return;
     }

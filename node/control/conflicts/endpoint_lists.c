@@ -25,6 +25,9 @@ struct list_contest {
     UT_hash_handle hh;
     Skein__Rows__Snapshot *content; /* NULL for a tombstone or a quarantined row */
     struct list_member *members;
+    struct dot *seen; /* as in the list's header, since a rumor has only the end of the vector */
+    size_t seen_count;
+    bool is_early;     /* only rule 3 applies */
     uint64_t since_ms; /* 0 until the next search for repairs */
     char backend[];
 };
@@ -34,6 +37,9 @@ struct endpoint_lists {
     const struct kind *backend;
     const struct kind *endpoint;
     struct list_contest *contests;
+    row_server serve; /* of the last endpoint_lists_apply */
+    void *serve_ctx;
+    bool is_polled;
 };
 
 void row_batch_add(struct row_batch *batch, const struct gossip_change *change)
@@ -79,6 +85,7 @@ static void contest_free(struct list_contest *contest)
         member = next;
     }
     message_free((ProtobufCMessage *)contest->content);
+    mem_free(contest->seen);
     mem_free(contest);
 }
 
@@ -229,12 +236,34 @@ static bool is_contested(const struct row *list)
     return false;
 }
 
+static bool has_all(const struct endpoint_lists *lists, const struct dot *dots, size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (!lists->source.has(lists->source.ctx, &dots[i])) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* Rule 3. */
+static bool is_early(const struct endpoint_lists *lists, const struct row *list)
+{
+    if (!lists->is_polled || !row_is_live(list) || list->vector_len == 1) {
+        return false;
+    }
+    struct list_header header = list_row_header(list);
+    return !has_all(lists, header.seen, header.seen_count);
+}
+
 /* Rule 2: whether the list replaces this row, which may be NULL, by something different. */
-static bool replaces(const struct row *list, const struct list_member *member,
-                     const struct row *row)
+static bool replaces(const struct list_contest *contest, const struct row *list,
+                     const struct list_member *member, const struct row *row)
 {
     bool is_absent = row == NULL || (row->flags & ROW_GONE) != 0;
-    if (!is_absent && ((row->flags & ROW_QUARANTINED) != 0 || !list_covers(list, &row->dot))) {
+    if (!is_absent && ((row->flags & ROW_QUARANTINED) != 0 ||
+                       !(list_covers(list, &row->dot) ||
+                         dots_cover(contest->seen, contest->seen_count, &row->dot)))) {
         return false;
     }
     size_t len = !is_absent && row_is_live(row) ? row->value_len : 0;
@@ -290,6 +319,11 @@ static struct list_contest *begin_contest(struct endpoint_lists *lists, const st
     struct list_contest *contest = mem_new(sizeof(*contest) + len + 1);
     memcpy(contest->backend, backend, len + 1);
     contest->content = content;
+    if (content != NULL) {
+        struct list_header header = list_row_header(list);
+        contest->seen = mem_dup(header.seen, header.seen_count * sizeof(*header.seen));
+        contest->seen_count = header.seen_count;
+    }
     HASH_ADD_KEYPTR(hh, lists->contests, contest->backend, len, contest);
     (void)get_member(contest, lists->backend->number, backend);
     add_listed(lists, contest);
@@ -321,13 +355,17 @@ static void apply_list(struct endpoint_lists *lists, const struct row *list, row
     if (previous != NULL) {
         HASH_DEL(lists->contests, previous);
     }
-    struct list_contest *contest = is_contested(list) ? begin_contest(lists, list, backend) : NULL;
+    bool contested = is_contested(list);
+    struct list_contest *contest =
+        contested || is_early(lists, list) ? begin_contest(lists, list, backend) : NULL;
     if (contest != NULL) {
+        contest->is_early = !contested;
         add_unlisted(lists, contest, previous);
     }
     for (struct list_member *member = contest != NULL ? contest->members : NULL; member != NULL;
          member = member->hh.next) {
-        member->is_replaced = replaces(list, member, find_row(lists, member->kind, member->id));
+        member->is_replaced =
+            replaces(contest, list, member, find_row(lists, member->kind, member->id));
         if (member->is_replaced) {
             serve_listed(list, member, member->listed, serve, ctx);
         }
@@ -354,6 +392,8 @@ void endpoint_lists_apply(struct endpoint_lists *lists, const struct row *row, r
                           void *ctx)
 {
     char backend[ROW_ID_MAX + 1];
+    lists->serve = serve;
+    lists->serve_ctx = ctx;
     if (row->kind == LIST_ROW_KIND) {
         apply_list(lists, row, serve, ctx);
         return;
@@ -371,7 +411,7 @@ void endpoint_lists_apply(struct endpoint_lists *lists, const struct row *row, r
         (void)snprintf(id, sizeof(id), "%.*s", (int)row->id_len, row->id);
         struct list_member *member = get_member(contest, row->kind, id);
         bool was_replaced = member->is_replaced;
-        member->is_replaced = replaces(list, member, row);
+        member->is_replaced = replaces(contest, list, member, row);
         if (member->is_replaced && !was_replaced) {
             serve_listed(list, member, member->listed, serve, ctx);
         }
@@ -380,6 +420,22 @@ void endpoint_lists_apply(struct endpoint_lists *lists, const struct row *row, r
         }
     }
     serve(ctx, row);
+}
+
+void endpoint_lists_poll(struct endpoint_lists *lists)
+{
+    struct list_contest *contest = NULL;
+    struct list_contest *next = NULL;
+    lists->is_polled = true;
+    HASH_ITER (hh, lists->contests, contest, next) {
+        const struct row *list =
+            contest->is_early && has_all(lists, contest->seen, contest->seen_count)
+                ? find_row(lists, LIST_ROW_KIND, contest->backend)
+                : NULL;
+        if (list != NULL) {
+            apply_list(lists, list, lists->serve, lists->serve_ctx);
+        }
+    }
 }
 
 /* ---- writing ---- */
@@ -465,7 +521,7 @@ static void fill_seen(const struct endpoint_lists *lists, const struct row *list
 {
     header->seen_count = 0;
     for (uint32_t i = 0; list != NULL && i < list->vector_len; i++) {
-        if (lists->source.has(lists->source.ctx, &list->vector[i])) {
+        if (has_all(lists, &list->vector[i], 1)) {
             header->seen[header->seen_count++] = list->vector[i];
         }
     }
@@ -555,9 +611,7 @@ void endpoint_lists_repair(struct endpoint_lists *lists, uint64_t self, uint64_t
             batch->count >= REPAIR_ROWS || batch->bytes >= REPAIR_BYTES) {
             continue;
         }
-        struct list_header arrived;
-        fill_seen(lists, list, &arrived);
-        if (arrived.seen_count == list->vector_len) {
+        if (!contest->is_early && has_all(lists, list->vector, list->vector_len)) {
             (void)add_list(lists, contest->backend, &none, is_quarantined ? 0 : ROW_BACKDATED,
                            batch);
         }

@@ -11,8 +11,10 @@
  * 2. While a list is contested, it replaces every row that it covers: each row that a node wrote no
  *    later than its own last list write. It also replaces rows that are absent, since Endpoint
  *    tombstones are collected. Other rows are single writes and stay.
- * 3. One node then writes that result as ordinary rows, which ends the contest. The repair is a
- * list write itself, and is backdated so that it loses against every newer write.
+ * 3. The same holds while a list is early: it has arrived before the rows of a list that its author
+ *    had seen.
+ * 4. One node writes the result of a contest as ordinary rows, which ends it. This repair is a list
+ *    write itself, and is backdated so that it loses against every newer write.
  *
  * What a node serves is therefore a function of its rows, in whatever order they arrive.
  * Thread: the control thread.
@@ -55,6 +57,10 @@ typedef void (*row_server)(void *ctx, const struct row *row);
  * table of objects has to follow. */
 void endpoint_lists_apply(struct endpoint_lists *lists, const struct row *row, row_server serve,
                           void *ctx);
+
+/* Call in every turn of the loop once the node serves, and before it publishes routes. Rule 3
+ * applies from the first call on. May call the last `serve`. */
+void endpoint_lists_poll(struct endpoint_lists *lists);
 
 /* The stored form of an object of the table. Its value is NULL if there is no such object. */
 struct gossip_change endpoint_lists_served(const struct endpoint_lists *lists, uint16_t kind,
