@@ -8,7 +8,7 @@
 #include "node/base/mem.h"
 #include "proto/fault.h"
 #include "proto/json.h"
-#include "proto/lockout.h"
+#include "proto/lockout/lockout.h"
 
 #include <string.h>
 

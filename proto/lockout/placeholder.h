@@ -2,8 +2,8 @@
  * Builds the object that an older version sees in place of one that it cannot enforce. The
  * placeholder has the claims of the original and serves nothing. Thread: pure.
  */
-#ifndef SKEIN_PROTO_PLACEHOLDER_H
-#define SKEIN_PROTO_PLACEHOLDER_H
+#ifndef SKEIN_PROTO_LOCKOUT_PLACEHOLDER_H
+#define SKEIN_PROTO_LOCKOUT_PLACEHOLDER_H
 
 #include "proto/features.h"
 

@@ -2,11 +2,11 @@
  * Writes and reads the three marks of the stored form: the stamp, the original object inside a
  * placeholder, and the denyFrom entry that version 0.1 rejects.
  */
-#include "proto/lockout.h"
+#include "proto/lockout/lockout.h"
 
 #include "node/base/mem.h"
 #include "proto/listener.h"
-#include "proto/placeholder.h"
+#include "proto/lockout/placeholder.h"
 
 #include <stdio.h>
 #include <string.h>

@@ -1,7 +1,7 @@
 /*
  * Builds the placeholder of each kind from fields that version 0.2 knows.
  */
-#include "proto/placeholder.h"
+#include "proto/lockout/placeholder.h"
 
 #include <stdio.h>
 #include <string.h>

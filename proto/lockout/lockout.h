@@ -2,8 +2,8 @@
  * Converts between an object and its stored form, which keeps older versions from serving the
  * object without restrictions that they do not know. COMPAT.md describes the form. Thread: pure.
  */
-#ifndef SKEIN_PROTO_LOCKOUT_H
-#define SKEIN_PROTO_LOCKOUT_H
+#ifndef SKEIN_PROTO_LOCKOUT_LOCKOUT_H
+#define SKEIN_PROTO_LOCKOUT_LOCKOUT_H
 
 #include "proto/features.h"
 
