@@ -1,42 +1,30 @@
 """A sharded cluster of the first release upgrades one node at a time, under traffic and with writes.
 
-The release is built from git history, unless SKEIN_FIRST_RELEASE_BIN names a folder with its skeind.
-
-covers: proto/lockout.c
+covers: proto/lockout/lockout.c
 """
 
 import contextlib
-import os
 import signal
 import socket
 import ssl
-import subprocess
 
 import pytest
 
-from support import client
+from support import client, releases
 from support.api import backend, documents, route, tcp_route
-from support.cluster import SKEIND, TOP, Cluster
+from support.cluster import SKEIND, Cluster
 from support.origin import Origin
 from support.ports import free_port
 from support.upgrade import Generations, install, start_installed
 from support.wait import until
 
 pytestmark = [pytest.mark.long, pytest.mark.timing]
-FIRST_RELEASE = "6ec7cc6"
 HOSTS = [f"h{i}.test" for i in range(12)]
 
 
 @pytest.fixture(scope="module")
-def released(tmp_path_factory):
-    if "SKEIN_FIRST_RELEASE_BIN" in os.environ:
-        return os.path.abspath(os.path.join(os.environ["SKEIN_FIRST_RELEASE_BIN"], "skeind"))
-    source = tmp_path_factory.mktemp("release")
-    archive = subprocess.check_output(["git", "-C", TOP, "archive", FIRST_RELEASE])
-    subprocess.run(["tar", "-x"], input=archive, cwd=source, check=True)
-    subprocess.run(["cmake", "--preset", "dev", "-DCMAKE_C_FLAGS=-w"], cwd=source, check=True)
-    subprocess.run(["cmake", "--build", "build/dev", "--target", "skeind"], cwd=source, check=True)
-    return source / "build/dev/skeind"
+def released():
+    return releases.skeind_of(releases.FIRST)
 
 
 def start(node, program, join):
