@@ -195,6 +195,10 @@ static struct object_message *open_placeholder(const struct kind *kind,
         decode_object(kind, packed.data, packed.len, &original, NULL) != RC_OK) {
         return stored;
     }
+    if (lockout_find_original(&original->base, &packed)) { /* no version nests placeholders */
+        message_free(&original->base);
+        return stored;
+    }
     /* An older node that restores the row from a conflict updates only the outer claims. */
     mem_free(original->metadata->claims);
     original->metadata->claims = stored->metadata->claims;

@@ -7,6 +7,8 @@
 #include "node/base/mem.h"
 #include "proto/fault.h"
 #include "proto/json.h"
+#include "proto/lockout/lockout.h"
+#include "proto/unknown.h"
 #include "proto/validate.h"
 
 #include <string.h>
@@ -50,15 +52,41 @@ static void check_compact(const ProtobufCMessage *message)
     message_compact_free(compact);
 }
 
+/* An object that this version must refuse stays so in every form that a node stores. */
+static void check_stored_forms(const struct kind *kind, const struct object_message *object)
+{
+    bool is_unsupported = object_is_unsupported(&object->base);
+    char *text = object_support_text(&object->base);
+    ASSERT(!is_unsupported || text != NULL);
+    mem_free(text);
+    ProtobufCMessage *public_part =
+        kind->without_secrets != NULL ? kind->without_secrets(&object->base) : NULL;
+    ASSERT(public_part == NULL || object_is_unsupported(public_part) == is_unsupported);
+    message_free(public_part);
+    for (int is_newer = 0; is_newer < 2; is_newer++) {
+        const struct requirement need = {is_newer ? "99.0.0" : SKEIN_VERSION, true, EXTENT_PATH};
+        ProtobufCBinaryData stored = lockout_pack(kind, object, &need);
+        struct object_message *loaded = NULL;
+        if (object_unpack(kind, stored.data, stored.len, &loaded, NULL) == RC_OK) {
+            ASSERT(!is_unsupported || object_is_unsupported(&loaded->base));
+            message_free(&loaded->base);
+        }
+        mem_free(stored.data);
+    }
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
 {
-    const struct kind *kind = len != 0 ? kind_by_number((uint16_t)(data[0] % 11 + 1)) : NULL;
+    const struct kind *kind = len != 0 ? kind_by_number((uint16_t)(data[0] % 12 + 1)) : NULL;
     struct object_message *object = NULL;
     if (kind == NULL || object_unpack(kind, data + 1, len - 1, &object, NULL) != RC_OK) {
         return 0;
     }
+    message_free(object->status); /* as the table of objects does */
+    object->status = NULL;
+    check_stored_forms(kind, object);
     check_compact(&object->base);
     check_json(kind, &object->base);
 

@@ -9,6 +9,12 @@ foreach(name disk_faults library_faults)
     LIBRARY_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/unit)
 endforeach()
 
+# Converts a packed object to the stored form of a later version, for test_lockout.py.
+add_executable(lock_out ../support/lock_out.c)
+target_link_libraries(lock_out PRIVATE proto)
+set_target_properties(lock_out PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/unit)
+skein_link_cold(lock_out)
+
 # The data plane alone, driven over stdin by test_proxy_*.py.
 add_executable(proxy_driver ../support/proxy_driver.c ../support/driver_target.c
   ../support/driver_listen.c)

@@ -29,17 +29,35 @@ def _siphash(key: tuple, data: bytes) -> bytes:
     return struct.pack(">Q", v[0] ^ v[1] ^ v[2] ^ v[3])
 
 
+def _connect(folder: str) -> contextlib.closing:
+    return contextlib.closing(sqlite3.connect(os.path.join(folder, "skein.db")))
+
+
+def read(folder: str, kind: int, name: str) -> tuple[int, bytes]:
+    """Returns the flags and the value of a row."""
+    with _connect(folder) as db:
+        return db.execute("SELECT flags, value FROM entry WHERE kind = ? AND id = ?", (kind, name.encode())).fetchone()
+
+
+def write(folder: str, kind: int, name: str, value: bytes, new_kind: int = 0) -> None:
+    """Replaces the value of a row, and its kind if new_kind is given."""
+    key = (kind, name.encode())
+    kind = new_kind or kind
+    with _connect(folder) as db, db:
+        stamp, seq, created, flags, vector = db.execute(
+            "SELECT stamp, seq, created, flags, vector FROM entry WHERE kind = ? AND id = ?", key).fetchone()
+        stamp = stamp[:24] + _siphash(_VALUE_KEY, value)
+        sums = b"".join(_siphash(_SUM_KEY, part) for part in (key[1], value, vector))
+        checksum = _siphash(_SUM_KEY, struct.pack(">HIqq", kind, flags, seq, created) + stamp + sums)
+        db.execute("UPDATE entry SET kind = ?, value = ?, stamp = ?, sum = ? WHERE kind = ? AND id = ?",
+                   (kind, value, stamp, struct.unpack(">q", checksum)[0], *key))
+
+
 def replace(folder: str, old: str, new: str) -> int:
     """Replaces text of equal length in unsealed rows and returns how many rows changed."""
     assert len(old) == len(new)
-    with contextlib.closing(sqlite3.connect(os.path.join(folder, "skein.db"))) as db, db:
-        rows = db.execute("SELECT kind, id, stamp, seq, created, flags, value, vector FROM entry "
-                          "WHERE instr(value, ?)", (old.encode(),)).fetchall()
-        for kind, name, stamp, seq, created, flags, value, vector in rows:
-            value = value.replace(old.encode(), new.encode())
-            stamp = stamp[:24] + _siphash(_VALUE_KEY, value)
-            sums = b"".join(_siphash(_SUM_KEY, part) for part in (name, value, vector))
-            checksum = _siphash(_SUM_KEY, struct.pack(">HIqq", kind, flags, seq, created) + stamp + sums)
-            db.execute("UPDATE entry SET value = ?, stamp = ?, sum = ? WHERE kind = ? AND id = ?",
-                       (value, stamp, struct.unpack(">q", checksum)[0], kind, name))
+    with _connect(folder) as db:
+        rows = db.execute("SELECT kind, id, value FROM entry WHERE instr(value, ?)", (old.encode(),)).fetchall()
+    for kind, name, value in rows:
+        write(folder, kind, name.decode(), value.replace(old.encode(), new.encode()))
     return len(rows)
