@@ -377,7 +377,7 @@ static void mark_overdue(struct gossip *core)
 
 static bool is_ready_and_ahead(const struct member *member)
 {
-    return member->pub.state == MEMBER_ALIVE && member->pub.ready && member->catchup.overdue;
+    return member_is_up(member) && member->pub.ready && member->catchup.overdue;
 }
 
 /* The largest number of such members with one frontier, if they are a majority of such members. */
@@ -406,6 +406,7 @@ static bool is_behind(const struct gossip *core)
 {
     size_t voters = 1;
     size_t higher = 0;
+    bool has_substitute = false; /* one suspicion does not change the count, but this may */
     for (size_t i = 1; i < core->member_count; i++) {
         const struct member *member = core->members[i];
         bool abstains = member->catchup.overdue
@@ -413,10 +414,12 @@ static bool is_behind(const struct gossip *core)
                             : member->catchup.state == CATCHUP_NEW ||
                                   member->catchup.state == CATCHUP_BOOTSTRAP ||
                                   (has_missed_its_cluster(core) && member->pub.heard_ms == 0);
-        voters += member->pub.state == MEMBER_ALIVE && !abstains;
+        voters += member_is_up(member) && !abstains;
+        has_substitute =
+            has_substitute || (is_ready_and_ahead(member) && member->pub.state == MEMBER_ALIVE);
         higher += is_ready_and_ahead(member) && member->pub.revision > core->kv.revision;
     }
-    return 2 * higher >= voters || 2 * count_agreeing(core) > voters;
+    return has_substitute && (2 * higher >= voters || 2 * count_agreeing(core) > voters);
 }
 
 static void evaluate(struct gossip *core)

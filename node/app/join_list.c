@@ -29,7 +29,8 @@ enum { PEERS_FILE_BYTES_MAX = GOSSIP_NAME_MAX + SETTINGS_LIST_MAX * ADDR_TEXT_MA
 
 static bool uses_peers_file(const struct node *node)
 {
-    return node->settings->cluster_join.count == 0 && !node->settings->dev;
+    return node->settings->cluster_join.count == 0 && !node->settings->dev &&
+           !node->settings->isolated;
 }
 
 static char *peers_path(const struct node *node)

@@ -28,7 +28,9 @@ def network() -> Iterator[None]:
 def start(cluster: Any) -> Any:
     for node in cluster:
         gossip_filter.start_marked(node, [other.gossip_address for other in cluster])
-    cluster.wait_ready().wait_in_step()
+    cluster.wait_ready()
+    until(lambda: all(node.api.list("tickets") for node in cluster), "the nodes have their ticket key", 30)
+    cluster.wait_in_step()
     return cluster
 
 
@@ -147,7 +149,8 @@ def test_heavy_writes_take_no_node_out_of_traffic(make_cluster: Any) -> None:
         node.api.put("namespaces", f"n{number}", {})
         if time.monotonic() > end:
             break
-    apply_large(cluster[0], "bulk", 100000)
+    for prefix in "ab":  # a request body holds about half of them
+        apply_large(cluster[0], prefix, 50000)
     cluster.wait_in_step(300)
     assert not left_traffic(cluster)
 

@@ -16,7 +16,7 @@ spec:
   {{- if not $host }}
   replicas: {{ .Values.node.replicas }}
   serviceName: {{ $name }}-peers
-  # A node becomes ready when it has synchronized with a peer, so the pods must start together.
+  # A node waits for its peers before it becomes ready, so the pods must start together.
   podManagementPolicy: Parallel
   {{- end }}
   # The load balancer must notice a new pod before the next one stops.
