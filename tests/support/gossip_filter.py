@@ -26,6 +26,24 @@ def rules(cluster: Any, node: Any, transport: str, direction: str = "both") -> l
     return [match for name, match in matches.items() if direction in (name, "both")]
 
 
+def between(nodes: Any, others: Any) -> list[str]:
+    """Rules that separate two groups of nodes, including their open connections. Needs `start_marked`."""
+    matches = []
+    for sources, targets in ((nodes, others), (others, nodes)):
+        ports, target_ports = (", ".join(str(node.gossip_port) for node in group) for group in (sources, targets))
+        groups = ", ".join(str(_GROUP_BASE + node.gossip_port) for node in sources)
+        matches += [f"udp sport {{ {ports} }} udp dport {{ {target_ports} }}",
+                    f"meta skgid {{ {groups} }} tcp dport {{ {target_ports} }}"]
+    return matches
+
+
+def start_all(cluster: Any) -> Any:
+    """As Cluster.start, with `start_marked`."""
+    for node in cluster:
+        start_marked(node, [] if node is cluster[0] else [cluster[0].gossip_address])
+    return cluster.wait_ready(60)
+
+
 def drop(*matches: str) -> None:
     """Replaces all rules. Packets are lost on arrival, so their senders see no error."""
     marks = "".join(f"{match} meta mark set 1\n" for match in matches)
