@@ -28,6 +28,7 @@
 #include "node/control/failover/drain.h"
 #include "node/control/keys/default_cert.h"
 #include "node/control/routing/routing_egress.h"
+#include "node/control/routing/routing_share.h"
 #include "node/control/status/status.h"
 #include "node/net/loop.h"
 #include "node/tls/crypto.h"
@@ -168,15 +169,22 @@ static int open_data_plane(struct node *node, struct err_info *err)
     routing_flush(node->routing); /* opens the ports of TcpRoutes */
     takeover_report_readiness(node);
     crash_guard_turn(node->crashes, true); /* the first request may be fatal */
-    rc = takeover_step(node, HANDOFF_SYNCED, err);
-    return rc != RC_OK ? rc : proxy_serve(node->proxy, err);
+    return takeover_step(node, HANDOFF_SYNCED, err);
 }
 
+/* While health verdicts are missing, the phase stays JOINING and each turn calls this again. */
 static void serve(struct node *node, const char *why)
 {
     struct err_info err = {0};
     int rc = takeover_is_active(node) ? start_admin(node, &err) : RC_OK;
-    rc = rc != RC_OK ? rc : open_data_plane(node, &err);
+    rc = rc != RC_OK || node->proxy != NULL ? rc : open_data_plane(node, &err);
+    if (rc == RC_OK && !takeover_is_active(node) && share_awaits_verdicts(node->routing)) {
+        node->serve_reason = why;
+        (void)snprintf(node->startup.reason, sizeof(node->startup.reason),
+                       "joining: waiting for the health of the endpoints");
+        return;
+    }
+    rc = rc != RC_OK ? rc : proxy_serve(node->proxy, &err);
     if (rc != RC_OK) {
         takeover_report_failure(node, err.text);
         log_error("cannot serve", "reason=\"%s\"", err.text);
@@ -232,7 +240,10 @@ static void on_before_poll(uv_prepare_t *handle)
         routing_share_turn(node->routing);
         return;
     }
-    const char *why = node->phase == NODE_JOINING ? startup_decide(node) : NULL;
+    const char *why = node->serve_reason;
+    if (why == NULL && node->phase == NODE_JOINING) {
+        why = startup_decide(node);
+    }
     if (why != NULL && node->phase == NODE_JOINING) {
         serve(node, why);
     }

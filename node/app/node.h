@@ -146,6 +146,7 @@ struct node {
     struct takeover takeover;
     struct default_cert default_cert;
     struct acme *acme;
+    const char *serve_reason; /* set once only health verdicts delay serving */
     struct drain drain;
     struct readiness readiness;
     struct startup startup;
