@@ -89,6 +89,12 @@ json_t *cluster_warnings(const struct node *node)
 {
     const struct gossip *core = gossip_net_core(node->net);
     json_t *warnings = json_array();
+    if (node->settings->isolated) {
+        (void)json_array_append_new(
+            warnings,
+            json_string(
+                "this node is isolated: it was restored with --isolated and talks to no cluster"));
+    }
     add_finding(core, FINDING_UNSYNCED, 1, warnings);
     for (unsigned lost = TRANSPORT_UDP | TRANSPORT_TCP; lost > 0; lost--) {
         add_finding(core, FINDING_INBOUND, lost, warnings);

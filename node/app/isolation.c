@@ -15,6 +15,7 @@ void isolation_apply(struct settings *settings)
     while (settings->cluster_join.count > 0) {
         mem_free(settings->cluster_join.items[--settings->cluster_join.count]);
     }
+    settings->cluster_bootstrap_node[0] = '\0';
     mem_free(settings->listen_cluster);
     settings->listen_cluster = mem_strdup("127.0.0.1:0");
 }

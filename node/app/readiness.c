@@ -165,9 +165,7 @@ bool node_is_ready(const struct node *node, char *reason, size_t size)
         }
         /* Traffic does not need the disk, and one that all nodes share must not end it. */
         reason[0] = '\0';
-        if (node->settings->isolated) {
-            (void)snprintf(reason, size, "it is isolated: it talks to no cluster");
-        } else if (!replica_is_writable(node, &disk)) {
+        if (!replica_is_writable(node, &disk)) {
             (void)snprintf(reason, size, "its disk is not writable: %s", disk.text);
         } else if (gossip_check_writes(gossip_net_core(node->net), &err) != RC_OK) {
             (void)snprintf(reason, size, "it is read-only: %s", err.text);

@@ -291,6 +291,7 @@ const char *startup_decide(struct node *node)
         takeover_abort(node, "node.name: another member has this name; choose another name");
         return NULL; /* the name is free or taken once the member is declared dead or answers */
     }
+    keyring_refresh(node->keyring); /* earlier keys open what was sealed before a rotation */
     if (verdict < CATCHUP_DONE_SYNCED || waits_for_crash_history(node) || waits_for_keys(node) ||
         waits_for_names(node)) {
         return NULL;

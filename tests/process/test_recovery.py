@@ -200,6 +200,7 @@ def test_an_isolated_node_and_production_do_not_meet(make_cluster, tmp_path, siz
                 node.api.delete("routes", "kept")
                 processes.upgrade()
             assert "isolated" in node.api.call("GET", "/readyz", expect=200).text
+            assert "isolated" in node.ctl("cluster").stdout
             assert members(node) == {node.name: "alive"} and node.get("lost.test").status == 200
             for port, kind in ((node.gossip_port, socket.SOCK_DGRAM), (node.gossip_port, socket.SOCK_STREAM),
                                (hop, socket.SOCK_STREAM)):
@@ -217,6 +218,18 @@ def test_an_isolated_node_and_production_do_not_meet(make_cluster, tmp_path, siz
     node.wipe()
     assert cluster.restart(node).wait_ready().api.call("GET", "/readyz").text.count("isolated") == 0
     assert [item["metadata"]["name"] for item in node.api.list("routes")] == ["kept"]
+
+
+def test_an_isolated_node_without_objects_waits_for_no_peer(make_cluster, tmp_path):
+    node = make_cluster(1)[0].start().wait_ready()
+    path = backup(node, tmp_path / "b.db")
+    node.end()
+    with contextlib.closing(sqlite3.connect(path)) as db:
+        db.executescript("DELETE FROM entry; DELETE FROM frontier")
+    peers = Path(node.key + ".peers")
+    peers.write_text(f"{node.name}\n127.0.0.1:{free_port()}\n")
+    ok(skeinctl("restore", path, "--isolated", "--data-dir", node.data))
+    node.start(extra=["--cluster.bootstrapNode", "another", "--node.joinWait", "1h"]).wait_ready()
 
 
 def test_an_isolated_node_becomes_a_new_cluster_with_its_secrets(source, make_cluster):

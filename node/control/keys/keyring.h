@@ -47,6 +47,9 @@ bool keyring_is_loaded(const struct keyring *keyring);
 /* A row of the kind came, from within the core's ops. */
 void keyring_applied(struct keyring *keyring);
 
+/* Read the rows that came. Not from within the core's ops. */
+void keyring_refresh(struct keyring *keyring);
+
 /* Once per turn of the loop, not from within the core's ops. */
 void keyring_turn(struct keyring *keyring, bool may_write);
 

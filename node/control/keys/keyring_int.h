@@ -48,9 +48,6 @@ struct keyring {
     uint64_t failed_ms;
 };
 
-/* Read the rows that came. Not from within the core's ops. */
-void keyring_refresh(struct keyring *keyring);
-
 /* What a member says of its keys; count 0: nothing. */
 struct keyring_said {
     uint32_t ids[KEY_FILE_KEYS_MAX];
