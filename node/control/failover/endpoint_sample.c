@@ -73,7 +73,9 @@ static uint64_t mark_shards(struct routing *routing, uint64_t selecting)
     }
     for (const struct route *route = routing->routes; route != NULL; route = route->hh.next) {
         if (route->admitted) {
-            uint64_t shards = (route->mask | unsharded) & selecting;
+            /* An owner serves all routes of a host, whichever Shard selects them. */
+            const struct host_place *place = route->host->place;
+            uint64_t shards = ((place != NULL ? place->mask : 0) | unsharded) & selecting;
             used |= mark_pools(route->pools, route->pool_count, shards);
         }
     }

@@ -24,7 +24,7 @@ enum {
     TICK_MS = 100,
     CONNECT_MS = 1000,  /* the interval and the timeout of connects */
     RESULT_MS = 2500,   /* how long the result of a connect counts */
-    LINGER_MS = 2000,   /* connects continue for this long after the last use of their result */
+    LINGER_MS = 2000,   /* connects continue for this long after a peer's request */
     TARGETS_MAX = 1024, /* for this node and all peers */
     REQUEST_MS = 400,
     SCAN_MS = 1000,
@@ -39,7 +39,7 @@ enum connect_result { CONNECT_PENDING = 0, CONNECT_REACHED, CONNECT_FAILED };
 struct connect_target {
     struct addr addr;
     struct prober_target *target;
-    uint64_t used_ms;
+    uint64_t until_ms;
     UT_hash_handle hh;
 };
 
@@ -94,18 +94,12 @@ static void on_timer(uv_timer_t *timer)
     (void)timer;
 }
 
-static struct connect_target *find_target(const struct reachability *self, const struct addr *addr)
+/* Returns the latest result for an address, and keeps connecting to it for linger_ms. */
+static enum connect_result poll_address(struct reachability *self, const struct addr *addr,
+                                        uint64_t now_ms, uint64_t linger_ms)
 {
     struct connect_target *one = NULL;
     HASH_FIND(hh, self->targets, addr, sizeof(*addr), one);
-    return one;
-}
-
-/* Returns the latest result for an address, and keeps connecting to it. */
-static enum connect_result poll_address(struct reachability *self, const struct addr *addr,
-                                        uint64_t now_ms)
-{
-    struct connect_target *one = find_target(self, addr);
     if (one == NULL) {
         if (HASH_COUNT(self->targets) >= TARGETS_MAX) {
             return CONNECT_PENDING;
@@ -119,7 +113,7 @@ static enum connect_result poll_address(struct reachability *self, const struct 
         prober_seed(self->prober, one->target, CHECK_UNKNOWN, 0, CONNECT_MS);
         HASH_ADD(hh, self->targets, addr, sizeof(one->addr), one);
     }
-    one->used_ms = now_ms;
+    one->until_ms = MAX(one->until_ms, now_ms + linger_ms);
     struct prober_view view;
     prober_view(one->target, &view);
     if (view.observed_ms == 0 || now_ms >= view.observed_ms + RESULT_MS) {
@@ -130,9 +124,6 @@ static enum connect_result poll_address(struct reachability *self, const struct 
 
 static void drop_target(struct reachability *self, struct connect_target *one)
 {
-    if (one == NULL) {
-        return;
-    }
     prober_remove(self->prober, one->target);
     HASH_DEL(self->targets, one);
     mem_free(one);
@@ -145,7 +136,7 @@ static void drop_unused_targets(struct reachability *self, uint64_t now_ms)
 {
     struct connect_target *one, *next;
     HASH_ITER (hh, self->targets, one, next) {
-        if (now_ms >= one->used_ms + LINGER_MS) {
+        if (now_ms > one->until_ms) {
             drop_target(self, one);
         }
     }
@@ -164,7 +155,7 @@ static void on_request(void *ctx, struct rpc_reply reply, const void *body, size
         const char *text = json_string_value(json_array_get(addresses, i));
         struct addr addr = {0};
         bool works = serves && text != NULL && addr_parse(text, &addr, NULL) == RC_OK &&
-                     poll_address(self, &addr, time_mono_ms()) == CONNECT_REACHED;
+                     poll_address(self, &addr, time_mono_ms(), LINGER_MS) == CONNECT_REACHED;
         (void)json_array_append_new(reached, json_boolean(works));
     }
     json_decref(request);
@@ -262,7 +253,7 @@ static bool has_substitute_failed(struct reachability *self, uint64_t now_ms)
     if (self->substitute.sa.sa_family == AF_UNSPEC) {
         return false;
     }
-    enum connect_result result = poll_address(self, &self->substitute, now_ms);
+    enum connect_result result = poll_address(self, &self->substitute, now_ms, 0);
     if (result != CONNECT_PENDING || now_ms >= self->substituted_ms + RESULT_MS) {
         self->substitute = (struct addr){0};
     }
@@ -321,7 +312,7 @@ static void continue_survey(struct reachability *self, uint64_t now_ms)
     }
     uint64_t reached = 0, failed = 0;
     for (size_t i = 0; i < self->sample.reach.count; i++) {
-        enum connect_result result = poll_address(self, &self->sample.addresses[i], now_ms);
+        enum connect_result result = poll_address(self, &self->sample.addresses[i], now_ms, 0);
         reached |= (uint64_t)(result == CONNECT_REACHED) << i;
         failed |= (uint64_t)(result == CONNECT_FAILED) << i;
     }

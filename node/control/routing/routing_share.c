@@ -356,9 +356,10 @@ void share_refresh(struct share *share, uint64_t now_ms)
 {
     bool others = look_at_observers(share);
     bool runs = uv_is_active((const uv_handle_t *)&share->timer);
-    if (share->observer_count > 1 && !runs) {
+    bool wanted = share->observer_count > 1 || now_ms < share->started_ms + SHARE_START_FACTS_MS;
+    if (wanted && !runs) {
         (void)uv_timer_start(&share->timer, on_timer, SHARE_TICK_MS, SHARE_TICK_MS);
-    } else if (share->observer_count <= 1 && runs) {
+    } else if (!wanted && runs) {
         (void)uv_timer_stop(&share->timer); /* a second's timer of the node will do */
     }
     if (share->routing->sharding.sharded && now_ms - share->placed_ms >= SHARE_SIGHT_MS) {

@@ -42,7 +42,8 @@ enum {
     SHARE_STRAIN = 2,             /* local health above it ... */
     SHARE_STRAIN_MS = 5000,       /* ... for so long: unfit to look, until it is 0 again */
     SHARE_GOOD_MS = 10000,        /* traffic that went well within this time counts */
-    SHARE_START_MS = 2000,        /* how long a starting node waits for verdicts */
+    SHARE_START_PROBES_MS = 1000, /* how long a starting node waits for first probes */
+    SHARE_START_FACTS_MS = 2000,  /* and for the votes of its peers */
     SHARE_SOLE_FACTS_MAX = 16384, /* a sole prober leaves the remaining facts to other topics */
 };
 
@@ -104,10 +105,10 @@ struct share {
     uint64_t ticked_ms;
     uint64_t sighted_ms;
     uint64_t placed_ms;
-    size_t lacking;             /* shared addresses without a quorum, as counted last */
-    bool alarm;                 /* because of observers that are in doubt */
-    uint64_t start_deadline_ms; /* of share_awaits_verdicts; 0 before its first call */
-    size_t fact_count;          /* addresses about which this node publishes something */
+    size_t lacking;      /* shared addresses without a quorum, as counted last */
+    bool alarm;          /* because of observers that are in doubt */
+    uint64_t started_ms; /* the first call of share_awaits_verdicts; 0: none yet */
+    size_t fact_count;   /* addresses about which this node publishes something */
     uint64_t said_total;
     uint64_t kept_total;
 };
@@ -144,7 +145,7 @@ MUST_CHECK int share_publish(struct share *share, struct watched *watched, const
 
 /*
  * For a starting node, after routing_attach and on each turn of the loop: true while an address has
- * neither an inherited verdict nor a probe result, for at most SHARE_START_MS.
+ * neither an inherited verdict nor a probe result, within the limits of SHARE_START_*.
  */
 bool share_awaits_verdicts(struct routing *routing);
 

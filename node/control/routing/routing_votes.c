@@ -429,16 +429,18 @@ bool share_awaits_verdicts(struct routing *routing)
 {
     struct share *share = routing->share;
     uint64_t now_ms = time_mono_ms();
-    if (share->start_deadline_ms == 0) {
-        share->start_deadline_ms = now_ms + SHARE_START_MS;
+    if (share->started_ms == 0) {
+        share->started_ms = now_ms;
     }
     routing_share_turn(routing);
     /* With Shards, any request may activate a Backend that has a check. */
-    bool waits = (routing->checked_pools != NULL || routing->sharding.sharded) &&
-                 !votes_are_complete(share->votes);
-    for (const struct pool *pool = routing->checked_pools; pool != NULL && !waits;
-         pool = pool->checked_next) {
-        waits = pool->verdicts[PROXY_HEALTH_UNKNOWN] > 0;
+    if ((routing->checked_pools != NULL || routing->sharding.sharded) &&
+        !votes_are_complete(share->votes)) {
+        return now_ms < share->started_ms + SHARE_START_FACTS_MS;
     }
-    return waits && now_ms < share->start_deadline_ms;
+    const struct pool *pool = routing->checked_pools;
+    while (pool != NULL && pool->verdicts[PROXY_HEALTH_UNKNOWN] == 0) {
+        pool = pool->checked_next;
+    }
+    return pool != NULL && now_ms < share->started_ms + SHARE_START_PROBES_MS;
 }
