@@ -223,8 +223,9 @@ static void step_drained(struct reach *reach, uint64_t failed, uint64_t now_ms)
         const struct reach_peer *peer = &reach->peers[i];
         covered |= peer->is_witness && peer->vouches ? peer->member.shards : 0;
     }
-    if ((reach->sample.own_shards & ~covered) != 0 ||
-        now_ms - reach->worse_ms >= reach->return_delay_ms) {
+    if ((reach->sample.own_shards & ~covered) != 0) {
+        reach->state = REACH_IDLE;
+    } else if (now_ms - reach->worse_ms >= reach->return_delay_ms) {
         reach->state = REACH_IDLE;
         reach->returned_ms = now_ms;
     }

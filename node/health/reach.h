@@ -77,7 +77,7 @@ struct reach {
     uint64_t began_ms;
     uint64_t confirming_ms; /* since when a candidate's witnesses vouch; 0: they do not */
     uint64_t worse_ms;      /* when a drained node was last worse off */
-    uint64_t returned_ms;
+    uint64_t returned_ms;   /* the last return that was not forced by the loss of witnesses */
     uint64_t return_delay_ms;
 };
 

@@ -94,6 +94,12 @@ static void every_shard_needs_a_witness(void **state)
     assert_true(is_drained_after(&pair, REACH_SURVEY_MS, 0, 3));
     pair.peer.shards = 1;
     assert_false(is_drained_after(&pair, STEP_MS, 0, 3));
+
+    /* That return was not this node's flapping, so the next one has the shortest delay. */
+    pair_begin(&pair, &sample);
+    pair.peer.shards = 3;
+    assert_true(is_drained_after(&pair, REACH_SURVEY_MS, 0, 3));
+    assert_false(is_drained_after(&pair, REACH_RETURN_MS, 0, 0));
 }
 
 static void the_return_is_delayed_longer_each_time(void **state)
