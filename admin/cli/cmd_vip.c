@@ -1,9 +1,7 @@
 /*
  * vip: virtual addresses and who holds them; one handed to another node.
  */
-#include "admin/cli/cmd_vip.h"
-
-#include "admin/cli/terminal.h"
+#include "admin/cli/cli.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -43,37 +41,24 @@ static int move(struct cli *cli, const char *name, const char *to)
     return code;
 }
 
-static void print_warnings(struct cli *cli, const json_t *item)
+/* The table has no column for warnings, which are long. */
+static int print_warnings(struct cli *cli)
 {
-    const json_t *warnings = json_object_get(json_object_get(item, "status"), "warnings");
-    const char *name =
-        json_string_value(json_object_get(json_object_get(item, "metadata"), "name"));
-    for (size_t i = 0; name != NULL && i < json_array_size(warnings); i++) {
-        const char *text = json_string_value(json_array_get(warnings, i));
-        fprintf(cli->out, "Warning: virtual address %s: %s\n", name, text != NULL ? text : "");
-    }
-}
-
-void vip_print_warnings(struct cli *cli)
-{
-    const struct request request = {.method = "GET", .path = "/v1/virtualaddresses?troubled=true"};
-    struct answer answer;
-    struct err_info err = {0};
-    if (client_request(cli_client(cli), &request, &answer, &err) != RC_OK) {
-        return;
-    }
-    json_t *list = answer.status == 200 && answer.body.data != NULL
-                       ? json_loadb(answer.body.data, answer.body.len, 0, NULL)
-                       : NULL;
-    if (list != NULL) {
-        terminal_flatten(list);
-    }
+    json_t *list = NULL;
+    int code = cli_get(cli, "/v1/virtualaddresses?troubled=true", &list);
     const json_t *items = json_object_get(list, "items");
     for (size_t i = 0; i < json_array_size(items); i++) {
-        print_warnings(cli, json_array_get(items, i));
+        const json_t *item = json_array_get(items, i);
+        const json_t *warnings = json_object_get(json_object_get(item, "status"), "warnings");
+        const char *name =
+            json_string_value(json_object_get(json_object_get(item, "metadata"), "name"));
+        for (size_t at = 0; name != NULL && at < json_array_size(warnings); at++) {
+            const char *text = json_string_value(json_array_get(warnings, at));
+            fprintf(cli->out, "Warning: %s: %s.\n", name, text != NULL ? text : "");
+        }
     }
     json_decref(list);
-    answer_deinit(&answer);
+    return code;
 }
 
 int cmd_vip(struct cli *cli)
@@ -82,10 +67,7 @@ int cmd_vip(struct cli *cli)
     if (args->word_count == 2 && strcmp(args->words[1], "list") == 0) {
         args->words[1] = "virtualaddresses";
         int code = cmd_get(cli);
-        if (code == CLI_OK && cli_is_text(cli)) {
-            vip_print_warnings(cli);
-        }
-        return code;
+        return code == CLI_OK && cli_is_text(cli) ? print_warnings(cli) : code;
     }
     if (args->word_count == 4 && strcmp(args->words[1], "move") == 0) {
         return move(cli, args->words[2], args->words[3]);

@@ -88,7 +88,7 @@ def test_replaced_node(make_lab, how):
     until(lab.spare[0].ready, "the new node is ready")
     for node in running:
         until(lambda node=node: "3 of 4 members" in "".join(status(node).get("warnings", [])), "the status warns")
-        assert status(node)["warnings"][0].endswith("skeinctl forget n3")
+        assert "'skeinctl forget n3'" in status(node)["warnings"][0]
         until(lambda node=node: AT_RISK % 1 in node.call("GET", "/metrics")[1], "the metric warns")
         until(lambda node=node: "skeinctl forget n3" in log(node), "the log warns")
     assert "skeinctl forget n3" in ctl(first, "vip", "list")

@@ -70,6 +70,10 @@ size_t vips_held(const struct vips *vips);
 MUST_CHECK int vips_move(struct vips *vips, const char *name, const char *to, admin_done done,
                          void *arg, struct err_info *err);
 
+/* Says which addresses one more failure would leave without a majority. NULL: none. Use mem_free.
+ */
+char *vips_majority_warning(const struct vips *vips);
+
 /* Replaces the status of a VirtualAddress object. */
 void vips_status(struct vips *vips, const struct object *object);
 void vips_metrics(const struct vips *vips, struct buf *out);

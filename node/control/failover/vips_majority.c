@@ -72,27 +72,41 @@ char *vips_risk_text(const struct vips *vips, struct vips_census census)
     if (census.up == census.members) {
         (void)buf_puts(&text, "add a node, or set spec.quorum: None");
     } else {
-        (void)buf_puts(&text, "restart the dead members or, if they are gone for good, run: "
-                              "skeinctl forget");
+        (void)buf_puts(&text, "restart the dead members, or run 'skeinctl forget");
         put_dead_members(vips->parts.core, &text);
+        (void)buf_puts(&text, "' if they are gone for good");
     }
     return buf_take(&text, NULL);
 }
 
-static void log_risk(struct vips *vips)
+char *vips_majority_warning(const struct vips *vips)
 {
     struct vips_census census = vips_census(vips);
     size_t count = 0;
+    const char *first = NULL;
     for (size_t i = 0; i < vips->set.count; i++) {
-        count += vips_is_at_risk(&vips->set.entries[i], census);
+        if (vips_is_at_risk(&vips->set.entries[i], census) && count++ == 0) {
+            first = vips->set.entries[i].id;
+        }
     }
-    char *text = count > 0 ? vips_risk_text(vips, census) : NULL;
+    if (first == NULL) {
+        return NULL;
+    }
+    char *reason = vips_risk_text(vips, census);
+    char *text = count == 1
+                     ? mem_printf("virtual address %s: %s", first, reason)
+                     : mem_printf("%zu virtual addresses, such as %s: %s", count, first, reason);
+    mem_free(reason);
+    return text;
+}
+
+static void log_risk(struct vips *vips)
+{
+    char *text = vips_majority_warning(vips);
     if (text != NULL && (vips->risk == NULL || strcmp(text, vips->risk) != 0)) {
-        log_warn("virtual addresses would not survive another failure",
-                 "addresses=%zu reason=\"%s\"", count, text);
+        log_warn("virtual addresses would not survive another failure", "reason=\"%s\"", text);
     } else if (text == NULL && vips->risk != NULL && vips->set.count > 0) {
-        log_info("virtual addresses can fail over again", "up=%zu members=%zu", census.up,
-                 census.members);
+        log_info("virtual addresses can fail over again", "up=%zu", vips_census(vips).up);
     }
     mem_free(vips->risk);
     vips->risk = text;
