@@ -70,11 +70,11 @@ def kill(node):
     node.reap()
 
 
-def check_failover(lab, nodes):
+def check_failover(nodes):
     until(lambda: all(able(node) == len(nodes) for node in nodes), "the nodes know each other")
     owner = until(lambda: [node for node in nodes if node.holds()], "the address has an owner")[0]
     kill(owner)
-    until(lambda: [node for node in lab.owners() if node is not owner], "another node takes the address")
+    until(lambda: any(node.holds() for node in nodes if node is not owner), "another node takes the address")
 
 
 @pytest.mark.parametrize("how", ["setting", pytest.param("command", marks=pytest.mark.long)])
@@ -101,7 +101,7 @@ def test_replaced_node(make_lab, how):
     until(lambda: all("n3" not in members(node) and "warnings" not in status(node) for node in running),
           "all nodes forget it")
     assert AT_RISK % 0 in first.call("GET", "/metrics")[1] and "forget" not in ctl(first, "vip", "list")
-    check_failover(lab, running)
+    check_failover(running)
 
 
 def separate(nodes, others):
@@ -119,6 +119,8 @@ def test_only_the_majority_forgets_and_the_forgotten_return(make_lab):
     lab = make_lab(8)
     forget_after(lab.nodes[0], "1s")
     until(lambda: all(node.call("GET", "/v1/settings/default")[0] == 200 for node in lab.nodes), "all have the setting")
+    until(lambda: all(row.get("heardMsAgo") is not None for node in lab.nodes for row in members(node).values()),
+          "all have heard from each other", 20)
     ordered = sorted(lab.nodes, key=lambda node: not node.holds())
     majority, minority = ordered[:5], ordered[5:]
     separate(majority, minority)
