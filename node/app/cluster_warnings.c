@@ -7,7 +7,9 @@
 #include "gossip/core/transport.h"
 #include "node/app/node.h"
 #include "node/base/log.h"
+#include "node/base/mem.h"
 #include "node/base/metrics_text.h"
+#include "node/control/failover/vips.h"
 
 enum { NAMED_MAX = 4, SENTENCE_BYTES_MAX = 2048 };
 
@@ -111,7 +113,13 @@ json_t *cluster_warnings_op(void *ctx, bool refresh)
     if (refresh) {
         gossip_poll_members(gossip_net_core(node->net), gossip_net_now());
     }
-    return cluster_warnings(node);
+    json_t *warnings = cluster_warnings(node);
+    char *majority = vips_majority_warning(node->vips); /* has its own log line and metric */
+    if (majority != NULL) {
+        (void)json_array_append_new(warnings, problem_string(majority));
+        mem_free(majority);
+    }
+    return warnings;
 }
 
 /* node->warnings maps each sentence of the last call to whether it has been logged. */
