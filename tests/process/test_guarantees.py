@@ -79,6 +79,8 @@ class Clients:
                 return
             name = f"{node.name}-{number}"
             # The node can die at any time, but it does not start again in the middle of a sequence.
+            with node.queue:
+                pass
             with node.starting:
                 rng.choice((self.whole, self.wildcard, self.in_order, self.after_another))(node, name, rng)
 
@@ -86,7 +88,7 @@ class Clients:
         self.targets.append((f"{name}.test", "/admin"))
         response = self.apply(node, open_route(name, f"{name}.test"), *filler(name, rng.choice((0, 0, 3, 300))),
                               protected_route(name, f"{name}.test"), query=rng.choice(("", "?ack=majority")))
-        if response and response.json().get("confirmed"):
+        if response and response.json().get("wait", {}).get("confirmed"):
             self.confirmed.append(f"{name}.test")
 
     def wildcard(self, node, name, rng):
@@ -157,7 +159,7 @@ class Faults:
 
     def start(self, nodes):
         for node in nodes:
-            with node.starting:
+            with node.queue, node.starting:  # locks are not fair, so the writer must queue behind this thread
                 gossip_filter.start_marked(node, self.cluster.others(node))
 
     def kill(self, nodes):
@@ -200,7 +202,7 @@ def _network():
 def test_guarantees_under_random_faults(network, make_cluster, make_nginx, show, seed):
     cluster = gossip_filter.start_all(make_cluster(8, workers=1))
     for node in cluster:
-        node.starting = threading.Lock()
+        node.starting, node.queue = threading.Lock(), threading.Lock()
     cluster[0].api.apply(documents(backend("web", make_nginx("web").address), *filler("base", 2000),
                                    *(route(host.split(".")[0], host, "web") for host in BASE_HOSTS)), "?ack=all")
     faults, clients = Faults(cluster, seed), Clients(cluster, seed)
