@@ -99,8 +99,8 @@ def edit(node: Node, kind: str, name: str, *edits: Edit) -> None:
     for change in edits:
         packed = change(packed)
     if flags != 0:
-        nonce = os.urandom(12)
-        packed = value[:5] + nonce + _cipher(node).encrypt(nonce, packed, struct.pack(">H", KINDS[kind]) + name.encode())
+        nonce, row = os.urandom(12), struct.pack(">H", KINDS[kind]) + name.encode()
+        packed = value[:5] + nonce + _cipher(node).encrypt(nonce, packed, row)
     stored_rows.write(node.data, KINDS[kind], name, packed)
 
 
