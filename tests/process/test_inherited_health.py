@@ -1,0 +1,190 @@
+"""A starting node and a new owner send no request to an endpoint that the cluster knows as down.
+
+The sick endpoint serves requests and counts them. Its probes take longer to fail than a starting node
+waits, so a node can only avoid it by inheriting the verdict.
+"""
+
+import http.client
+import itertools
+import threading
+import time
+
+import pytest
+
+from support import client
+from support.api import backend, documents, route, tcp_route
+from support.checked import Checked
+from support.cluster import SKEIND
+from support.ports import free_port
+from support.releases import SECOND, skeind_of
+from support.wait import until
+
+CHECK = {"type": "Http", "path": "/healthz", "interval": "2s", "intervalDown": "500ms", "timeout": "20s",
+         "sharing": "Always"}
+FLAGS = ("--cluster.ownerJoin", "300ms")
+SLOW_PROBE_SECONDS = 3.5
+HOSTS = ("address.test", "name.test")
+
+
+def fail_slowly(*_):
+    time.sleep(SLOW_PROBE_SECONDS)
+    return True
+
+
+class Site:
+    """Backends with one sick endpoint, and a client that keeps sending requests to all nodes."""
+
+    def __init__(self, cluster):
+        self.cluster = cluster
+        self.good, self.sick = Checked("good"), Checked("sick")
+        self.sick.cut = fail_slowly
+        self.port = free_port()
+        self.served = {node.name: 0 for node in cluster}
+        self.done = threading.Event()
+        self.client = threading.Thread(target=self.send, daemon=True)
+
+    def backends(self, check=None, **spec):
+        spec = {"healthCheck": check or CHECK, "balance": "RoundRobin", "panicPercent": 0, **spec}
+        return [backend("address", self.good.address, self.sick.address, **spec),
+                backend("tcp", self.good.address, self.sick.address, **spec),
+                backend("name", self.good.address, f"localhost:{self.sick.port}", **spec)]
+
+    def start(self, nodes, owners=None, check=None, flags=FLAGS):
+        for node in nodes:
+            node.start(join=[] if node is nodes[0] else [nodes[0].gossip_address], extra=flags)
+        self.cluster.wait_ready()
+        objects = [*self.backends(check), route("address", HOSTS[0], "address"), route("name", HOSTS[1], "name"),
+                   tcp_route("tcp", self.port, "tcp")]
+        if owners:
+            objects.append({"kind": "Shard", "metadata": {"name": "all"}, "spec": {"owners": owners}})
+            self.wait_owners()
+        nodes[0].api.apply(documents(*objects), "?wait=all")
+        until(lambda: all(node.api.get("backends", name)["status"].get("ready") == 1
+                          for node in nodes for name in ("address", "name", "tcp")), "the verdicts", 30)
+        self.client.start()
+
+    def wait_owners(self):
+        nodes = self.cluster.running()
+        until(lambda: all(node.api.metric("skein_owner_members") == len(nodes) for node in nodes), "owners", 30)
+
+    def send(self):
+        for node in itertools.cycle(self.cluster):
+            if self.done.wait(0.002):
+                return
+            try:
+                answers = [node.get(host, timeout=5) for host in HOSTS]
+                answers.append(client.request(self.port, "GET", "/", host=node.tcp_host, timeout=5))
+            except (OSError, http.client.HTTPException):
+                continue  # the node is restarting
+            self.served[node.name] += all(answer.status == 200 for answer in answers)
+
+    def check(self, step):
+        """Waits until every running node has served more requests. None may have gone to the sick endpoint."""
+        before = dict(self.served)
+        until(lambda: all(self.served[node.name] >= before[node.name] + 4 for node in self.cluster.running()),
+              f"{step}: all nodes serve", 30)
+        assert self.sick.count == 0, f"{step}: {self.sick.count} of {self.sick.count + self.good.count} requests"
+
+    def restart_each(self, end):
+        for node in self.cluster.running():
+            end(node)
+            self.cluster.restart(node, extra=FLAGS).wait_ready()
+            self.check(f"restart of {node.name}")
+            self.wait_owners()
+            self.check(f"{node.name} owns hosts again")
+
+    def check_recovery(self):
+        self.sick.cut = None
+        for node, host in itertools.product(self.cluster.running(), HOSTS):
+            until(lambda node=node, host=host: node.get(host).text == "sick", f"{node.name} uses it again", 20)
+
+    def close(self):
+        self.done.set()
+        if self.client.is_alive():
+            self.client.join()
+        self.good.close()
+        self.sick.close()
+
+
+@pytest.fixture(name="make_site")
+def fixture_make_site(make_cluster):
+    sites = []
+
+    def make(size):
+        sites.append(Site(make_cluster(size, workers=1)))
+        return sites[-1]
+
+    yield make
+    for site in sites:
+        site.close()
+
+
+def eight(*values):
+    return pytest.param(8, *values, marks=pytest.mark.long)
+
+
+@pytest.mark.parametrize("size,owners", [(3, None), (3, 1), eight(None), eight(1), eight(2)])
+def test_restarts_new_nodes_and_edits(make_site, show, size, owners):
+    site = make_site(size + 1)
+    *nodes, newcomer = site.cluster
+    site.start(nodes, owners)
+    site.restart_each(lambda node: node.kill())
+    if size == 8:
+        site.restart_each(lambda node: node.stop())
+
+    site.cluster.restart(newcomer, extra=FLAGS).wait_ready()
+    site.wait_owners()
+    site.check("a new node")
+    nodes[0].api.apply(documents(*site.backends(balance="Random")), "?wait=all")
+    site.check("an edit of the Backends")
+    for node in nodes:
+        node.api.put("nodes", node.name, {"drain": True})
+        until(lambda node=node: not node.api.is_ready(), "it drains")
+        site.check(f"drain of {node.name}")
+    show(f"{site.sick.count} of {site.sick.count + site.good.count} requests went to the endpoint that is down")
+    site.check_recovery()
+
+
+@pytest.mark.long
+def test_on_demand_activation_inherits_from_a_dead_owner(make_site):
+    site = make_site(8)
+    site.start(site.cluster.nodes, owners=1, flags=(*FLAGS, "--cluster.ownerLoss", "10m"))
+    owner, = site.cluster[0].api.get("routes", "address")["status"]["nodes"]
+    next(node for node in site.cluster if node.name == owner).kill()
+    for node in site.cluster.running():
+        until(lambda node=node: node.get(HOSTS[0]).status == 200, "the host is served on demand", 30)
+    site.check("on demand")
+    site.check_recovery()  # although the dead owner's verdict is still published
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("owners", [None, 8])
+def test_rolling_upgrade(make_site, owners):
+    site = make_site(8)
+    for node in site.cluster:
+        node.program = skeind_of(SECOND)
+    site.start(site.cluster.nodes, owners)
+    for node in site.cluster:
+        node.program = SKEIND
+    site.restart_each(lambda node: node.stop())
+    site.check_recovery()
+
+
+@pytest.mark.long
+def test_a_sole_owner_of_the_previous_release_passes_its_verdicts_on(make_site):
+    site = make_site(2)
+    old = site.cluster[0]
+    old.program = skeind_of(SECOND)
+    site.start(site.cluster.nodes, owners=1)
+    old.api.put("nodes", old.name, {"drain": True})
+    until(lambda: site.cluster[1].api.metric("skein_health_targets") >= 6, "the new node owns everything")
+    site.check("the new owner")
+    site.check_recovery()
+
+
+@pytest.mark.parametrize("size,sharing", [(1, "Always"), eight("Never")])
+def test_a_node_with_nothing_to_inherit_probes_before_it_serves(make_site, size, sharing):
+    site = make_site(size)
+    site.sick.cut = lambda *_: time.sleep(0.3) or True
+    site.start(site.cluster.nodes, check={**CHECK, "sharing": sharing})
+    site.restart_each(lambda node: node.kill())
