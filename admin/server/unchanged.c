@@ -7,6 +7,8 @@
 
 #include <string.h>
 
+enum { PRUNE_REPEATS_MAX = 1000 };
+
 struct member_counts {
     size_t members; /* except those that have left */
     size_t alive;
@@ -40,9 +42,15 @@ bool unchanged_always_repeats(const struct write *write)
 
 bool unchanged_needs_comparison(const struct write *write)
 {
-    return write->ack != ADMIN_ACK_1 && !write->dry_run && !write->is_compared &&
-           (write->plan.unchanged_count > 0 || write->prunes) &&
-           write->call->admin->view.ops->compare != NULL;
+    if (write->dry_run || write->is_compared || write->call->admin->view.ops->compare == NULL) {
+        return false;
+    }
+    size_t unchanged = write->plan.unchanged_count;
+    if (write->ack != ADMIN_ACK_1) {
+        return unchanged > 0 || write->prunes;
+    }
+    /* Otherwise each of two concurrent prunes would delete what the other one keeps. */
+    return write->requests.pruned > 0 && unchanged > 0 && unchanged <= PRUNE_REPEATS_MAX;
 }
 
 bool unchanged_is_not_found(const struct write *write, struct err_info *err)

@@ -126,11 +126,12 @@ def test_parts_never_open_a_protected_path(fresh):
     last = [route("admin", "shop.test", "web", path="/admin", **closed), route("exact", "a.shop.test", "web", **closed),
             route("heir", "old.test", "web", path="/admin", **closed)]
     objects = [*first, *routes(1100), *last]
-    assert "each part takes effect on its own" in run(node, "apply", documents(*objects), "--in-parts").stderr
+    result = run(node, "apply", documents(*objects), "--in-parts")
     written = request_of_each_route(node, ("created", "configured"))
     assert len(set(written.values())) >= 3
     assert written["admin"] == written["root"] and written["heir"] == written["moves"]
     assert written["exact"] <= written["wild"] <= written["deep"] <= written["all"]
+    assert "each part takes effect on its own" in result.stderr
 
     names = [{"kind": "Route", "metadata": item["metadata"]} for item in objects]
     run(node, "delete", documents(*names), "--in-parts")

@@ -63,14 +63,15 @@ def labeled(item):
 
 
 def apply_everywhere(cluster, *objects):
-    until(lambda: cluster[0].api.apply(documents(*objects), "?ack=all", (200, 202)).status == 200, "all nodes have it", 60)
+    manifest = documents(*objects)
+    until(lambda: cluster[0].api.apply(manifest, "?ack=all", (200, 202)).status == 200, "all nodes have it", 60)
 
 
 def heal(partitions):
     partitions.heal()
     partitions.cluster.wait_members(90)
     # Revisions count writes, so those of two sides can be equal by chance.
-    until(lambda: all(node.api.cluster()["inStep"] for node in partitions.cluster), "all nodes have the same writes", 60)
+    until(lambda: all(node.api.cluster()["inStep"] for node in partitions.cluster), "all nodes are in sync", 60)
 
 
 def wait_dead(node, count):
@@ -197,7 +198,8 @@ LISTS = {
     "deleted": [plain(A, B, C), None],
     "revived": [None, plain(A, C)],
     "three": [plain(A, C), plain(B, D), plain(A, B, E)],
-    "large": [plain(*(f"127.{side}.{number // 250}.{1 + number % 250}:80" for number in range(600))) for side in (10, 11)],
+    "large": [plain(*(f"127.{side}.{number // 250}.{1 + number % 250}:80" for number in range(600)))
+              for side in (10, 11)],
 }
 
 
@@ -258,10 +260,12 @@ def test_one_of_concurrent_endpoint_lists_wins_whole(make_partitions, size):
     with only_written_lists(cluster):
         heal(partitions)
         for node in cluster:
-            until(lambda: sorted(item["name"] for item in node.api.list("conflicts")) == losers, "one conflict each", 60)
+            until(lambda: sorted(item["name"] for item in node.api.list("conflicts")) == losers,
+                  "one conflict for each list that lost", 60)
     for node in cluster:
         assert has_winners(node) and {name: endpoints_of(node, name) for name in merged} == merged
-        assert [node.api.get("backends", name)["spec"].get("balance") for name in ("patched", "spec")] == ["Random", None]
+        assert node.api.get("backends", "patched")["spec"]["balance"] == "Random"
+        assert "balance" not in node.api.get("backends", "spec")["spec"]
         assert not any(item["spec"]["backend"] == "deleted" for item in node.api.list("endpoints"))
     assert all(item["stands"] for item in one.api.list("conflicts") if item["name"] != "three")
     assert "ConcurrentEdit" in one.api.get("backends", "removals")["status"]["warnings"][0]
@@ -275,6 +279,19 @@ def test_one_of_concurrent_endpoint_lists_wins_whole(make_partitions, size):
             result = two.ctl("conflicts", "restore", item["id"])
             assert result.returncode == 0, result.stderr
             until(lambda: endpoints_of(one, item["name"]) == LISTS[item["name"]][0], "the restored list arrives")
+
+
+def test_concurrent_prunes_keep_what_the_later_one_keeps(make_partitions):
+    partitions = make_partitions(2)
+    one, two = cluster = partitions.start_all()
+    apply_everywhere(cluster, labeled(web("a")), labeled(web("b")))
+    partitions.split([one])
+    for node, name in ((one, "a"), (two, "b")):
+        node.api.apply([labeled(web(name))], "?prune=true&selector=app%3Dshop")
+    heal(partitions)
+    for node in cluster:
+        assert (host_of(node, "a"), host_of(node, "b")) == (None, "b.test")
+        until(lambda: {item["name"] for item in node.api.list("conflicts")} == {"a", "b"}, "both are conflicts", 30)
 
 
 @pytest.mark.parametrize("size", SIZES)

@@ -3,6 +3,7 @@
  */
 #include "node/control/conflicts/endpoint_lists.h"
 
+#include "node/base/check.h"
 #include "node/base/hashtable.h"
 #include "node/base/mem.h"
 
@@ -602,6 +603,7 @@ void endpoint_lists_repair(struct endpoint_lists *lists, uint64_t self, uint64_t
         const struct row *list = find_row(lists, LIST_ROW_KIND, contest->backend);
         bool is_quarantined = list != NULL && (list->flags & ROW_QUARANTINED) != 0;
         if (list == NULL || (!row_is_live(list) && !is_quarantined && !replaces_any(contest))) {
+            ASSERT(lists->contests != NULL);
             HASH_DEL(lists->contests, contest);
             contest_free(contest);
             continue;
