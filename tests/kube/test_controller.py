@@ -144,6 +144,38 @@ def test_a_bad_object_affects_only_itself(kube, tier, ns, pods):
     wait_certificate(tier, "bad.test", leaf)
 
 
+def test_batches_keep_a_host_together_and_delete_wildcards_first(kube, tier, ns, pods):
+    tier.controller.stop()
+    kube.apply(*service(ns, "web", pods[0]), route(ns, "wild", "www.batch.test", wildcardPolicy="Subdomain"),
+               *(route(ns, f"r{i}", f"h{i % 3}.batch.test", path=f"/{i}") for i in range(600)))
+
+    def restart_and_read(action, routes):
+        """{host: the numbers of the requests that did this to its routes}"""
+        hosts = {f"{ns}/{item['metadata']['name']}": item["spec"]["host"] for item in stored(tier, "routes", ns)}
+        tier.controller.start()
+        until(lambda: len(stored(tier, "routes", ns)) == routes, "the controller has written", 120, 0.5)
+        hosts |= {f"{ns}/{item['metadata']['name']}": item["spec"]["host"] for item in stored(tier, "routes", ns)}
+
+        def read():
+            found = {}
+            for number, record in enumerate(tier[0].api.list("audit", "?limit=1000")):
+                for change in record.get("changes", []):
+                    if (change["kind"], change["action"]) == ("Route", action) and change["id"] in hosts:
+                        found.setdefault(hosts[change["id"]], []).append(number)
+            return found if sum(map(len, found.values())) == len(hosts) else None
+
+        requests = until(read, "the audit log has every write", 30)
+        assert all(len(set(numbers)) == 1 for numbers in requests.values())
+        return {host: numbers[0] for host, numbers in requests.items()}
+
+    created = restart_and_read("created", 601)
+    assert created["*.batch.test"] == max(created.values())
+    tier.controller.stop()
+    kube.delete("Route", namespace=ns)
+    deleted = restart_and_read("deleted", 0)
+    assert deleted["*.batch.test"] == min(deleted.values())
+
+
 def test_shards_select_by_route_and_namespace_labels(kube, tier, make_ns, pods):
     ns = make_ns(team="shop")
     host = f"a-{ns}.gold.test"
