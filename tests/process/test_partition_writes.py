@@ -6,14 +6,12 @@ covers: admin/server/unchanged.c node/app/peer_check.c node/app/write_track.c
 """
 
 import contextlib
-import os
-import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from support import releases
 from support.api import backend, documents, route
-from support.cluster import TOP
 from support.netns import private_network
 from support.partition import Partitions
 from support.wait import until
@@ -307,15 +305,8 @@ def test_lists_written_through_all_nodes_never_mix(make_cluster, size):
 
 
 @pytest.fixture(scope="module")
-def previous_release(tmp_path_factory):
-    if "SKEIN_PREVIOUS_BIN" in os.environ:
-        return os.path.abspath(os.path.join(os.environ["SKEIN_PREVIOUS_BIN"], "skeind"))
-    source = tmp_path_factory.mktemp("release")
-    subprocess.run(["tar", "-x"], input=subprocess.check_output(["git", "-C", TOP, "archive", "fe04cdf"]),
-                   cwd=source, check=True)
-    subprocess.run(["cmake", "--preset", "dev", "-DCMAKE_C_FLAGS=-w"], cwd=source, check=True)
-    subprocess.run(["cmake", "--build", "build/dev", "--target", "skeind"], cwd=source, check=True)
-    return os.fspath(source / "build/dev/skeind")
+def previous_release():
+    return releases.skeind_of(releases.SECOND)
 
 
 @pytest.mark.long
