@@ -269,6 +269,8 @@ class Lab:
         if self.unprivileged:
             os.chmod(self.folder, 0o755)
             os.chown(self.key, NOBODY, NOBODY)
+            os.mknod(f"{self.key}.peers")  # as `skeinctl init` does; without it the first node waits for peers
+            os.chown(f"{self.key}.peers", NOBODY, NOBODY)
             shutil.copy(os.path.join(self.bin, "skeind"), self.folder)  # where nobody can reach it
         self._start_origin()
 

@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from support import gossip_filter
+from support import gossip_filter, releases
 from support.api import backend, documents, route
 from support.cluster import run_skeind, skeinctl
 from support.netns import private_network
@@ -76,12 +76,17 @@ def cut_off(cluster: Any, nodes: Any) -> None:
                          for rule in gossip_filter.rules(cluster, node, transport, "in")))
 
 
-@pytest.mark.parametrize("old, new, routes", [(1, 2, 0), pytest.param(3, 5, 20000, marks=pytest.mark.long)])
+@pytest.mark.parametrize("old, new, routes, release", [
+    (1, 2, 0, ""),
+    pytest.param(3, 5, 20000, "", marks=pytest.mark.long),
+    pytest.param(3, 5, 2000, releases.SECOND, marks=pytest.mark.long),
+])
 def test_empty_nodes_wait_for_the_old_members(make_cluster: Any, site: str, tmp_path: pathlib.Path,
-                                              old: int, new: int, routes: int) -> None:
+                                              old: int, new: int, routes: int, release: str) -> None:
     cluster = make_cluster(old + new, workers=1)
     members, added = cluster.nodes[:old], cluster.nodes[old:]
     for node in members:
+        node.program = releases.skeind_of(release) if release else node.program
         node.start([member.gossip_address for member in members], https())
     cluster.wait_ready()
     if routes:
@@ -195,7 +200,8 @@ def test_init_with_an_existing_key_waits_for_its_cluster(make_cluster: Any, site
     first.kill()
     first.wipe()
     folder = tmp_path / "etc"
-    assert skeinctl("init", "--name", first.name, "--config-dir", str(folder), "--key-file", cluster.key).returncode == 0
+    result = skeinctl("init", "--name", first.name, "--config-dir", str(folder), "--key-file", cluster.key)
+    assert result.returncode == 0, result.stderr
     first.key = str(folder / "cluster.key")
     wait_serving(first.start(extra=ENDLESS_WAIT))
 
@@ -211,8 +217,11 @@ def test_copied_folder_with_an_empty_database(make_cluster: Any, site: str) -> N
     wait_serving(copy)
 
 
-def test_generated_certificate_loses_to_an_older_upload(make_cluster: Any, tmp_path: pathlib.Path) -> None:
+@pytest.mark.parametrize("release", ["", pytest.param(releases.SECOND, marks=pytest.mark.long)])
+def test_generated_certificate_loses_to_an_older_upload(make_cluster: Any, tmp_path: pathlib.Path,
+                                                        release: str) -> None:
     one, two = cluster = make_cluster(2, workers=1)
+    one.program = releases.skeind_of(release) if release else one.program
     uploaded = upload_default(one.start().wait_ready(), tmp_path)
     assert default_fingerprint(two.start(extra=https()).wait_ready()) != uploaded
     assert not two.api.get("certificates", "skein-default")["metadata"]["modified"].startswith("1970")

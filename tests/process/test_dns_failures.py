@@ -239,7 +239,8 @@ def test_names_to_join(lab: Any, modules: str) -> None:
     lab.dns.fail("peers.a.test", error(dns.SERVFAIL))
     lab.dns.serve("peers.b.test", "127.0.0.2", "::1")
     lab.dns.serve("blocked.test", "0.0.0.0")
-    lab.start(modules, SEARCH, "--cluster.join", "peers:7946,blocked.test.:7946", "--node.joinWait", "100ms")
+    lab.start(modules, SEARCH, "--cluster.join", "peers:7946,blocked.test.:7946", "--node.joinWait", "100ms",
+              "--cluster.forceBootstrap", "true")
     until(lambda: "peer=peers:7946 addresses=2" in lab.node.log(), "the name resolves")
     until(lambda: "0.0.0.0 is the unspecified address" in lab.node.log(), "the address is ignored")
     wait_second_lookup(lab, "peers.b.test")

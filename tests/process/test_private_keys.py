@@ -76,6 +76,7 @@ def test_stored_keys_are_purged_from_objects_and_conflicts(make_cluster):
     placeholder = "#" * len(root.key_pem)
     tls = {"termination": "Reencrypt", "destinationCa": root.pem + placeholder}
     one, two = cluster = make_cluster(2).start()
+    one.api.apply(route("first", "first.test", "b"), "?ack=all")  # an empty node does not serve alone
     two.kill()
     one.api.apply(documents(route("r", "lost.test", "b", tls=tls)))
     one.kill()

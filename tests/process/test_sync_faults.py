@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from support import gossip_filter
+from support import gossip_filter, releases
 from support.api import documents, route
 from support.netns import private_network
 from support.ports import free_port
@@ -66,9 +66,12 @@ def left_traffic(nodes: Any) -> list[str]:
     return [node.name for node in nodes if "not ready: " in node.log()]
 
 
-@pytest.mark.parametrize("size", [3, pytest.param(8, marks=pytest.mark.long)])
-def test_node_without_tcp_leaves_traffic_and_returns(make_cluster: Any, size: int) -> None:
-    *others, node = cluster = start(make_cluster(size, workers=1))
+@pytest.mark.parametrize("size, old", [(3, 0), pytest.param(8, 5, marks=pytest.mark.long)])
+def test_node_without_tcp_leaves_traffic_and_returns(make_cluster: Any, size: int, old: int) -> None:
+    *others, node = cluster = make_cluster(size, workers=1)
+    for peer in others[1:1 + old]:
+        peer.program = releases.skeind_of(releases.SECOND)
+    start(cluster)
     gossip_filter.drop(*gossip_filter.rules(cluster, node, "tcp"))
     apply_large(others[0], "a")
     apply_large(node, "own", 300)  # its revision is now the highest
@@ -149,8 +152,8 @@ def test_heavy_writes_take_no_node_out_of_traffic(make_cluster: Any) -> None:
         node.api.put("namespaces", f"n{number}", {})
         if time.monotonic() > end:
             break
-    for prefix in "ab":  # a request body holds about half of them
-        apply_large(cluster[0], prefix, 50000)
+    for prefix in "abcde":  # the limit of one request
+        apply_large(cluster[0], prefix, 20000)
     cluster.wait_in_step(300)
     assert not left_traffic(cluster)
 

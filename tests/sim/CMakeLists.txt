@@ -24,6 +24,8 @@ add_test(NAME sim_calm COMMAND skein_sim --seeds 2 --nodes 10 --loss 0.05 --faul
 add_test(NAME sim_no_mutant COMMAND skein_sim_mutants --seeds 5 --nodes 5 --faults 0.6)
 add_test(NAME sim_walled COMMAND skein_sim --seeds 20 --nodes 5 --loss 0.1 --faults 0 --walled 2)
 add_test(NAME sim_mixed COMMAND skein_sim --seeds 5 --nodes 5 --old 2 --faults 0.6)
+add_test(NAME sim_ready COMMAND skein_sim ready 7)
+set_tests_properties(sim_ready PROPERTIES TIMEOUT 600)
 # Counts in virtual time: the same on every machine, in seconds.
 add_test(NAME sim_crash COMMAND skein_sim figures crash --nodes 10 --samples 100)
 add_test(NAME sim_crash_fast COMMAND skein_sim figures crash --nodes 10 --samples 100 --profile fast)

@@ -2,6 +2,7 @@
  * skein_sim: run seeds, print one line per failing one that replays it, and a summary.
  */
 #include "gossip/core/mutant.h"
+#include "tests/sim/ready.h"
 #include "tests/sim/world.h"
 
 #include <inttypes.h>
@@ -21,6 +22,7 @@ static const char usage[] =
     "[--verbose]\n"
     "                 [--mutant 1..17 [--expect-failure]] [--churn N] [--profile lan|fast|wan]\n"
     "       skein_sim figures ...\n"
+    "       skein_sim ready [SEEDS [FIRST]]\n"
     "  --churn   collect the tombstones of one row kind, except for the newest N\n"
     "  --old     so many nodes run the version before facts\n"
     "  --walled  a firewall refuses all streams to so many nodes\n"
@@ -213,6 +215,9 @@ static void add_result(struct sim_result *sum, const struct sim_result *result)
 
 int main(int argc, char **argv)
 {
+    if (argc > 1 && strcmp(argv[1], "ready") == 0) {
+        return ready_main(argc - 1, argv + 1);
+    }
     if (argc > 1 && strcmp(argv[1], "figures") == 0) {
         return figures_main(argc - 1, argv + 1);
     }

@@ -216,8 +216,9 @@ static void accept_link(struct world *world, struct link *link)
         return;
     }
     link->refused = node->refuses && !is_cut(world, opener, node->slot);
-    if (link->refused || node->core == NULL || node->disk.id != link->to_id ||
-        is_cut(world, opener, node->slot) || world->nodes[opener].epoch != link->side[0].epoch) {
+    if (link->refused || node->drops_streams || world->nodes[opener].drops_streams ||
+        node->core == NULL || node->disk.id != link->to_id || is_cut(world, opener, node->slot) ||
+        world->nodes[opener].epoch != link->side[0].epoch) {
         link_break(world, link, 0);
         return;
     }

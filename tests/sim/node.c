@@ -4,6 +4,7 @@
 #include "gossip/core/core.h"
 #include "node/base/check.h"
 #include "node/base/mem.h"
+#include "tests/sim/ready.h"
 #include "tests/sim/world.h"
 
 #include <stdio.h>
@@ -317,8 +318,12 @@ void node_start(struct node *node)
         world->nodes[(node->slot + 1) % count].addr,
         world->nodes[rng_below(&world->rng, count)].addr,
     };
-    gossip_start(node->core, join, ARRAY_LEN(join), node_now(node));
-    gossip_set_ready(node->core, true, node_now(node));
+    if (world->ready != NULL) {
+        ready_start(node);
+    } else {
+        gossip_start(node->core, join, ARRAY_LEN(join), node_now(node));
+        gossip_set_ready(node->core, true, node_now(node));
+    }
     (void)memory_for(former);
 }
 

@@ -175,8 +175,9 @@ struct node {
     struct gossip *core;  /* NULL: down */
     struct memory memory; /* of the core, and of what it said and wrote until it arrives */
     uint32_t epoch;
-    bool gone;    /* for good */
-    bool refuses; /* its machine, streams: no node runs there, or a firewall is wrong */
+    bool gone;          /* for good */
+    bool refuses;       /* its machine, streams: no node runs there, or a firewall is wrong */
+    bool drops_streams; /* a firewall drops its TCP packets in both directions */
     bool leaving;
     uint64_t paused_until;
     uint64_t tick_at;
@@ -227,7 +228,8 @@ struct world {
     struct node *returned; /* with an old disk, after all had agreed ... */
     size_t returns;        /* ... for the so many-th time */
     struct shelf shelf;
-    uint64_t last_id; /* identities given */
+    struct ready_run *ready; /* ready.c; NULL: nodes serve from their start */
+    uint64_t last_id;        /* identities given */
 };
 
 struct gossip_now node_now(const struct node *node);
