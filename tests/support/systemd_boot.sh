@@ -29,6 +29,8 @@ umount -l /old
 mount --make-rshared /
 systemd-sysusers /etc/skein.sysusers.conf
 chgrp skein /etc/skein/cluster.key
+# As `skeinctl init` does. Without this file, a first node waits for peers.
+install -m 660 -g skein /dev/null /etc/skein/cluster.key.peers
 exec env -i container=skein-test SYSTEMD_UNIT_PATH=/etc/systemd/system \
     /usr/bin/setpriv --bounding-set=-sys_time,-sys_module,-sys_boot,-sys_rawio,-syslog \
     /lib/systemd/systemd --unit=basic.target --log-target=console
