@@ -4,7 +4,7 @@ node that was away is in step; what 100,000 routes cost a new node; and what is 
 were killed while they wrote.
 
     tests/bench/real_nodes.py                 # everything, some minutes
-    tests/bench/real_nodes.py crash away      # some of: crash write fetch away storm
+    tests/bench/real_nodes.py crash away      # some of: crash write bulk fetch away storm
 
 It is run by hand: times are those of this machine. What must hold anywhere is in tests/process.
 """
@@ -70,17 +70,33 @@ def crash(folder, size=12, rounds=10):
     print(f"crash of one of {size}, known to the first: {told(first)}; to the last: {told(last)}")
 
 
-def write(folder, count=300):
-    """From the start of a write to its being on all of three nodes."""
+def write(folder, count=200):
+    """From the start of a write until all nodes serve it and have it on disk. Large ones travel by TCP."""
+    for size in (3, 30):
+        cluster = Cluster(os.path.join(folder, str(size)), size, workers=1).start()
+        for name, allowed in (("small", 1), ("large", 120)):
+            times = []
+            for i in range(-size, count):  # a node's first write is not typical
+                item = route(f"{name}{i}", f"{name}{i}.test", "b", allowFrom=[f"10.{k}.0.0/16" for k in range(allowed)])
+                begin = time.monotonic()
+                answer = cluster[i % size].api.apply(documents(item), "?ack=all").json()
+                assert answer["wait"]["confirmed"], answer
+                times.append((time.monotonic() - begin) * 1e3)
+                time.sleep(0.02)
+            print(f"a {name} write on all of {size} nodes: {told(times[size:], 'ms')}")
+        cluster.stop()
+
+
+def bulk(folder, count=20000):
+    """The largest apply: 20,000 documents that write 100,000 objects."""
     cluster = Cluster(folder, 3, workers=1).start()
-    times = []
-    for i in range(count):
-        begin = time.monotonic()
-        answer = cluster[i % 3].api.apply(routes(i, 1), "?ack=all").json()
-        assert answer["wait"]["confirmed"], answer
-        times.append((time.monotonic() - begin) * 1e3)
+    manifest = documents(*(backend(f"b{i}", *(f"10.1.{i % 250}.{k}:80" for k in range(1, 5))) for i in range(count)))
+    begin = time.monotonic()
+    cluster[0].api.call("POST", "/v1/apply", manifest, timeout=120, expect=200)
+    cluster.wait_in_step(120)
+    deaths = sum(node.api.metric("skein_gossip_deaths_total") for node in cluster)
+    print(f"{5 * count} objects in one apply on 3 nodes: {time.monotonic() - begin:.1f} s, {deaths:.0f} false deaths")
     cluster.stop()
-    print(f"a write on all of 3 nodes: {told(times, 'ms')}")
 
 
 def resident_mb(node):
@@ -190,7 +206,7 @@ def storm(folder, rounds=50):
     print(f"all 3 killed {rounds} times under writes: {len(written)} acknowledged, none is lost")
 
 
-PARTS = {part.__name__: part for part in (crash, write, fetch, away, storm)}
+PARTS = {part.__name__: part for part in (crash, write, bulk, fetch, away, storm)}
 
 
 def main():
