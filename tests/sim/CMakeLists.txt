@@ -6,7 +6,7 @@ set(sim_codec ${CMAKE_SOURCE_DIR}/gossip/net/codec.c ${CMAKE_SOURCE_DIR}/gossip/
 add_executable(skein_sim ${sim_sources} ${sim_codec})
 target_link_libraries(skein_sim PRIVATE gossip_core proto m)
 
-file(GLOB core_sources CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/gossip/core/*.c)
+file(GLOB_RECURSE core_sources CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/gossip/core/*.c)
 add_executable(skein_sim_mutants ${sim_sources} ${sim_codec} ${core_sources})
 target_link_libraries(skein_sim_mutants PRIVATE skein_flags node_base proto m)
 target_compile_definitions(skein_sim_mutants PRIVATE SKEIN_MUTANTS)
