@@ -1,4 +1,4 @@
-"""A sharded cluster of the first release upgrades one node at a time, under traffic and with writes.
+"""A sharded cluster of a released version upgrades one node at a time, under traffic and with writes.
 
 covers: proto/lockout/lockout.c
 """
@@ -41,7 +41,8 @@ def serves_tls(node, host):
 
 def check_cluster(cluster, port, step):
     """Every node takes writes and deletions for all nodes, and serves every host and protocol."""
-    until(lambda: all(node.api.metric("skein_owner_members") == 3 for node in cluster), "all nodes own hosts", 20)
+    until(lambda: all(node.api.metric("skein_owner_members") == len(cluster.nodes) for node in cluster),
+          "all nodes own hosts", 20)
     for writer, deleter in zip(cluster, cluster.nodes[1:] + cluster.nodes[:1]):
         names = [f"{what}-{step}-{writer.name}" for what in ("kept", "gone")]
         writer.api.apply(documents(*(route(name, f"{name}.test", "web") for name in names)), "?wait=all")
@@ -55,8 +56,11 @@ def check_cluster(cluster, port, step):
           "the versions agree on the owners")
 
 
-def test_rolling_upgrade_from_the_first_release(tmp_path, released):
-    cluster, port = Cluster(tmp_path), free_port()
+@pytest.mark.parametrize("version, size", [(releases.FIRST, 3), (releases.SECOND, 8)])
+def test_rolling_upgrade(tmp_path, show, version, size):
+    """Every other node of 0.2 upgrades in place. The rest restart."""
+    released, sent = releases.skeind_of(version), 0
+    cluster, port = Cluster(tmp_path, size, workers=1), free_port()
     with contextlib.ExitStack() as stack:
         stack.callback(cluster.stop)
         web = stack.enter_context(contextlib.closing(Origin("web")))
@@ -69,18 +73,24 @@ def test_rolling_upgrade_from_the_first_release(tmp_path, released):
             *(route(host.split(".")[0], host, "web", tls={"termination": "Edge", "insecure": "Allow"})
               for host in HOSTS)), "?wait=all")
         check_cluster(cluster, port, "released")
-        for node in cluster:
+        for number, node in enumerate(cluster):
             others = [other.http_port for other in cluster if other is not node]
             with contextlib.ExitStack() as running:
                 loads = [running.enter_context(client.Load(others, host, clients=2, pause=0.05)) for host in HOSTS]
-                node.stop()
-                start(node, SKEIND, cluster.others(node))
+                if version == releases.SECOND and number % 2:
+                    install(node)
+                else:
+                    node.stop()
+                    start(node, SKEIND, cluster.others(node))
                 check_cluster(cluster, port, f"restarted-{node.name}")
                 stack.enter_context(contextlib.closing(Generations(node.data))).upgrade()
                 check_cluster(cluster, port, f"in-place-{node.name}")
             assert all(load.sent > 0 for load in loads) and [lost for load in loads for lost in load.lost] == []
+            sent += sum(load.sent for load in loads)
         for node in cluster:
-            assert node.api.metrics()['skein_objects{kind="Route"}'] == len(HOSTS) + 7 * 3
+            assert node.api.metrics()['skein_objects{kind="Route"}'] == len(HOSTS) + (2 * size + 1) * size
+        assert version not in {member["version"] for member in cluster[0].api.cluster()["members"]}
+        show(f"{size} nodes from {version}: none of {sent} requests was lost")
 
 
 def test_in_place_downgrade_fails_safely(tmp_path, released):
