@@ -10,10 +10,9 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from support import releases
+from support import gossip_filter, releases
 from support.api import backend, documents, route
 from support.netns import private_network
-from support.partition import Partitions
 from support.wait import until
 
 A, B, C, D, E = (f"127.9.0.{number}:80" for number in range(1, 6))
@@ -21,9 +20,9 @@ SIZES = [3, pytest.param(8, marks=pytest.mark.long)]
 
 
 @pytest.fixture
-def make_partitions(make_cluster):
+def make_private_cluster(make_cluster):
     with private_network():
-        yield lambda size: Partitions(make_cluster(size, workers=1))
+        yield lambda size: make_cluster(size, workers=1)
 
 
 def host_of(node, name):
@@ -65,11 +64,11 @@ def apply_everywhere(cluster, *objects):
     until(lambda: cluster[0].api.apply(manifest, "?ack=all", (200, 202)).status == 200, "all nodes have it", 60)
 
 
-def heal(partitions):
-    partitions.heal()
-    partitions.cluster.wait_members(90)
+def heal(cluster):
+    gossip_filter.drop()
+    cluster.wait_members(90)
     # Revisions count writes, so those of two sides can be equal by chance.
-    until(lambda: all(node.api.cluster()["inStep"] for node in partitions.cluster), "all nodes are in sync", 60)
+    until(lambda: all(node.api.cluster()["inStep"] for node in cluster), "all nodes are in sync", 60)
 
 
 def wait_dead(node, count):
@@ -101,14 +100,13 @@ def test_an_unchanged_write_in_a_healthy_cluster_writes_nothing(shared, unique):
 
 
 @pytest.mark.parametrize("size", SIZES)
-def test_acknowledged_reverts_on_a_cut_off_node_win(make_partitions, size):
-    partitions = make_partitions(size)
-    cluster = partitions.start_all()
+def test_acknowledged_reverts_on_a_cut_off_node_win(make_private_cluster, size):
+    cluster = gossip_filter.start_all(make_private_cluster(size))
     main, lone = cluster[0], cluster[size - 1]
     names = ["put", "patch", "apply", "partly", "rollback", "cli", "wait"]
     apply_everywhere(cluster, backend("web", A, B), labeled(web("pruned")), *map(web, names))
     lone.api.call("POST", f"/v1/nodes/{main.name}/undrain?ack=all", {}, expect=(200, 201))
-    partitions.split([lone])
+    gossip_filter.split(cluster, [lone])
 
     main.api.apply(documents(listed("web", {A: 1, C: 100}), *(web(name, f"bad.{name}.test") for name in names),
                              web("deleted"), web("by-file"), backend("deleted", C), labeled(web("pruned", "bad.test"))))
@@ -141,7 +139,7 @@ def test_acknowledged_reverts_on_a_cut_off_node_win(make_partitions, size):
     assert [item["action"] for item in responses["apply"].json()["items"]] == ["unchanged"] * 2
     assert len(lone.api.call("GET", "/v1/history?kind=routes&name=put").json()["items"]) == 1
 
-    heal(partitions)
+    heal(cluster)
     for node in cluster:
         assert {name: host_of(node, name) for name in [*names, "pruned"]} == {
             name: f"{name}.test" for name in [*names, "pruned"]}
@@ -153,12 +151,11 @@ def test_acknowledged_reverts_on_a_cut_off_node_win(make_partitions, size):
 
 @pytest.mark.long
 @pytest.mark.parametrize("size", [3, 8])
-def test_a_node_that_has_declared_the_others_dead(make_partitions, size):
-    partitions = make_partitions(size)
-    cluster = partitions.start_all()
+def test_a_node_that_has_declared_the_others_dead(make_private_cluster, size):
+    cluster = gossip_filter.start_all(make_private_cluster(size))
     main, lone = cluster[0], cluster[size - 1]
     apply_everywhere(cluster, *map(web, ["periodic", "rollback", "minority"]))
-    partitions.split([lone])
+    gossip_filter.split(cluster, [lone])
     main.api.apply(documents(web("periodic", "newer.test"), web("rollback", "bad.test")))
     main.api.call("POST", "/v1/tokens", {"metadata": {"name": "leaked"}, "spec": {"role": "Viewer"}}, expect=201)
     lone.api.apply(documents(web("minority", "bad.minority.test")))
@@ -176,7 +173,7 @@ def test_a_node_that_has_declared_the_others_dead(make_partitions, size):
     assert main.api.apply(documents(web("minority")), "?ack=all").json()["wait"] == {"confirmed": True}
     main.api.call("DELETE", main.api.path("routes", "retried") + "?ack=majority", expect=404)
 
-    heal(partitions)
+    heal(cluster)
     for node in cluster:
         assert [host_of(node, name) for name in ("periodic", "rollback", "minority", "retried")] == [
             "newer.test", "rollback.test", "minority.test", None]
@@ -234,13 +231,12 @@ def only_written_lists(nodes):
 
 
 @pytest.mark.parametrize("size", SIZES)
-def test_one_of_concurrent_endpoint_lists_wins_whole(make_partitions, size):
-    partitions = make_partitions(size)
-    cluster = partitions.start_all()
+def test_one_of_concurrent_endpoint_lists_wins_whole(make_private_cluster, size):
+    cluster = gossip_filter.start_all(make_private_cluster(size))
     one, two, _ = sides = cluster[:3]
     others = ["singles", "beside", "after", "patched", "equal", "spec"]
     apply_everywhere(cluster, *(backend(name, A, B) for name in [*LISTS, *others]))
-    partitions.split(cluster[0::3], cluster[1::3])
+    gossip_filter.split(cluster, cluster[0::3], cluster[1::3])
 
     write_lists(sides)
     one.api.apply([endpoint("singles", C), backend("beside", A), backend("after", A), backend("patched", A),
@@ -256,7 +252,7 @@ def test_one_of_concurrent_endpoint_lists_wins_whole(make_partitions, size):
 
     losers = sorted([*(name for name, lists in LISTS.items() for _ in lists[1:]), "after", "spec", "created"])
     with only_written_lists(cluster):
-        heal(partitions)
+        heal(cluster)
         for node in cluster:
             until(lambda: sorted(item["name"] for item in node.api.list("conflicts")) == losers,
                   "one conflict for each list that lost", 60)
@@ -270,7 +266,7 @@ def test_one_of_concurrent_endpoint_lists_wins_whole(make_partitions, size):
     assert f"{A}, {B}, {C}\n" in one.ctl("conflicts", "list").stdout
 
     two.kill()
-    partitions.start(two, join=cluster.others(two)).wait_ready(60)
+    gossip_filter.start_marked(two, join=cluster.others(two)).wait_ready(60)
     assert has_winners(two)
     for item in two.api.list("conflicts"):
         if len(LISTS.get(item["name"], ())) == 2:
@@ -279,14 +275,13 @@ def test_one_of_concurrent_endpoint_lists_wins_whole(make_partitions, size):
             until(lambda: endpoints_of(one, item["name"]) == LISTS[item["name"]][0], "the restored list arrives")
 
 
-def test_concurrent_prunes_keep_what_the_later_one_keeps(make_partitions):
-    partitions = make_partitions(2)
-    one, two = cluster = partitions.start_all()
+def test_concurrent_prunes_keep_what_the_later_one_keeps(make_private_cluster):
+    one, two = cluster = gossip_filter.start_all(make_private_cluster(2))
     apply_everywhere(cluster, labeled(web("a")), labeled(web("b")))
-    partitions.split([one])
+    gossip_filter.split(cluster, [one])
     for node, name in ((one, "a"), (two, "b")):
         node.api.apply([labeled(web(name))], "?prune=true&selector=app%3Dshop")
-    heal(partitions)
+    heal(cluster)
     for node in cluster:
         assert (host_of(node, "a"), host_of(node, "b")) == (None, "b.test")
         until(lambda: {item["name"] for item in node.api.list("conflicts")} == {"a", "b"}, "both are conflicts", 30)
@@ -311,17 +306,17 @@ def previous_release():
 
 @pytest.mark.long
 @pytest.mark.timing
-def test_nodes_of_the_previous_release_get_the_same_lists(make_partitions, previous_release):
-    partitions = make_partitions(8)
-    for node in partitions.cluster[4:]:
+def test_nodes_of_the_previous_release_get_the_same_lists(make_private_cluster, previous_release):
+    cluster = make_private_cluster(8)
+    for node in cluster[4:]:
         node.program = previous_release
-    cluster = partitions.start_all()
+    gossip_filter.start_all(cluster)
     apply_everywhere(cluster, web("revert"), *(backend(name, A, B) for name in [*LISTS, "old"]))
-    partitions.split(cluster[0::3], cluster[1::3])
+    gossip_filter.split(cluster, cluster[0::3], cluster[1::3])
     write_lists(cluster[:3])
     cluster[4].api.apply([backend("old", A, B, C), web("revert", "bad.test")])
     cluster[0].api.apply([backend("old", B), web("revert")], "?ack=2")
-    heal(partitions)
+    heal(cluster)
     for node in cluster:
         until(lambda: has_winners(node), f"{node.name} has the winning lists", 60)
         assert endpoints_of(node, "old") == plain(B, C), "a list from 0.2 counts as single writes"

@@ -37,6 +37,11 @@ def between(nodes: Any, others: Any) -> list[str]:
     return matches
 
 
+def split(cluster: Any, *sides: Any) -> None:
+    """Partitions the cluster. The nodes that are not named form another side."""
+    drop(*(match for side in sides for match in between(side, [node for node in cluster if node not in side])))
+
+
 def start_all(cluster: Any) -> Any:
     """As Cluster.start, with `start_marked`."""
     for node in cluster:
