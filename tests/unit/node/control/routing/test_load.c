@@ -73,6 +73,12 @@ uint32_t gossip_local_health(const struct gossip *core)
     return 0;
 }
 
+bool gossip_has_peer_facts(const struct gossip *core)
+{
+    (void)core;
+    return true;
+}
+
 struct gossip_now gossip_net_now(void)
 {
     return (struct gossip_now){0};
