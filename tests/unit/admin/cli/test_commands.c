@@ -585,8 +585,11 @@ static void test_vips(void **state)
     expect_request(200, "{\"items\":[{\"kind\":\"VirtualAddress\",\"metadata\":{\"name\":\"web\"},"
                         "\"spec\":{\"address\":\"10.0.0.5/24\"},\"status\":{\"owner\":\"r1\","
                         "\"standbys\":[\"r2\",\"r3\"],\"term\":\"4\"}}]}");
+    expect_request(200, "{\"items\":[{\"metadata\":{\"name\":\"web\"},"
+                        "\"status\":{\"warnings\":[\"r4 is dead\"]}}]}");
     assert_int_equal(run("vip list"), 0);
     assert_true(asked(0, "GET /v1/virtualaddresses HTTP/1.1"));
+    assert_non_null(strstr(out_text, "Warning: web: r4 is dead."));
     assert_non_null(strstr(out_text, "10.0.0.5/24"));
     assert_non_null(strstr(out_text, "r2,r3"));
     next_run();
