@@ -37,7 +37,7 @@ add_test(NAME sim_apart COMMAND skein_sim figures apart)
 add_test(NAME sim_deaths COMMAND skein_sim figures deaths --nodes 20 --hours 5)
 add_test(NAME sim_twins COMMAND skein_sim figures twins)
 set(sim_mutants)
-foreach(mutant 1 2 3 4 5 6 7 8 11 13 14 18 19 20 21 22 23)
+foreach(mutant 1 2 3 4 5 6 7 8 13 14 18 19 20 21 22 23)
   list(APPEND sim_mutants sim_mutant_${mutant})
   add_test(NAME sim_mutant_${mutant} COMMAND skein_sim_mutants --mutant ${mutant} --expect-failure
     --seeds 200 --nodes 5 --faults 0.6 --settle 90000)
@@ -56,7 +56,10 @@ set_tests_properties(sim_mutant_15 PROPERTIES ENVIRONMENT "LSAN_OPTIONS=detect_l
 # The search stops at the first one, so --first-seed only saves time.
 list(APPEND sim_mutants sim_mutant_16)
 add_test(NAME sim_mutant_16 COMMAND skein_sim_mutants --mutant 16 --expect-failure
-  --first-seed 80 --seeds 4000 --nodes 5 --faults 0.3 --keys 8 --tombstones 5000)
+  --first-seed 660 --seeds 4000 --nodes 5 --faults 0.3 --keys 8 --tombstones 5000)
+list(APPEND sim_mutants sim_mutant_11)
+add_test(NAME sim_mutant_11 COMMAND skein_sim_mutants --mutant 11 --expect-failure
+  --first-seed 85 --seeds 1500 --nodes 4 --loss 0.1 --faults 2)
 list(APPEND sim_mutants sim_mutant_17)
 add_test(NAME sim_mutant_17 COMMAND skein_sim_mutants --mutant 17 --expect-failure
   --seeds 200 --nodes 4 --loss 0.1 --faults 1 --churn 1)
