@@ -235,7 +235,15 @@ static void put_wait(const struct write *write, json_t *json, const char *unconf
 
 static void put_impact(const struct write *write, json_t *json)
 {
+    const struct view *view = &write->call->admin->view;
     json_t *warnings = unchanged_warnings(write);
+    char reason[16] = "";
+    if (!write->call->admin->stopping && !view->ops->ready(view->ctx, reason, sizeof(reason)) &&
+        strncmp(reason, "joining:", strlen("joining:")) == 0) {
+        (void)json_array_append_new(
+            warnings, json_string("this node has not caught up with its cluster, so it compared "
+                                  "the request with incomplete data; prefer a node that is ready"));
+    }
     (void)json_array_extend(warnings, write->impact);
     if (json_array_size(warnings) > 0) {
         (void)json_object_set(json, "warnings", warnings);

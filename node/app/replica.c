@@ -5,6 +5,7 @@
  * persist goes to the store thread with a copy; its answer comes back as mail and is handed to the
  * core in order. What the core applies is unpacked at once and marked for the data plane.
  */
+#include "gossip/core/catchup.h"
 #include "node/app/key_purge.h"
 #include "node/app/node.h"
 #include "node/base/check.h"
@@ -164,7 +165,12 @@ static void on_event(void *ctx, enum gossip_event event, const struct gossip_mem
         }
         break;
     case GOSSIP_EVENT_IN_STEP:
-        log_info("in sync with the cluster", "%s", text);
+        if (member != NULL && gossip_catchup_state(member) < CATCHUP_STORED) {
+            log_info("first sync completed", "peer=%s note=\"the peer has not caught up either\"",
+                     member->name);
+        } else {
+            log_info("in sync with the cluster", "%s", text);
+        }
         break;
     case GOSSIP_EVENT_NAME_TAKEN:
         log_error("the name of this node is taken",

@@ -200,6 +200,20 @@ static bool must_listen(const struct node *node)
              (!has_bootstrap_node || (may_bootstrap(node) && gossip_member_count(core) == 1))));
 }
 
+/* A node can get all writes by UDP and still wait for its first sync. */
+static void explain_first_sync(const struct gossip *core, struct buf *out)
+{
+    char addr[ADDR_TEXT_MAX];
+    for (size_t i = 1; i < gossip_member_count(core) && !gossip_in_step(core); i++) {
+        const struct gossip_member *member = gossip_member_at(core, i);
+        if (member->state == MEMBER_ALIVE) {
+            (void)buf_printf(out, "; it has not completed a sync with %s (%s), which needs TCP",
+                             member->name, addr_format(&member->addr, addr));
+            return;
+        }
+    }
+}
+
 static void explain_wait(const struct node *node, const struct catchup_result *result,
                          const json_t *problems, struct buf *out)
 {
@@ -221,6 +235,8 @@ static void explain_wait(const struct node *node, const struct catchup_result *r
     if (count == 0 && result->verdict == CATCHUP_WAIT_MEMBER) {
         (void)buf_printf(out, "; the member %s (%s) does not answer", member->name,
                          addr_format(&member->addr, addr));
+    } else if (count == 0) {
+        explain_first_sync(gossip_net_core(node->net), out);
     }
     if (missing != NULL || !is_empty) {
         return;
@@ -229,7 +245,9 @@ static void explain_wait(const struct node *node, const struct catchup_result *r
         (void)buf_printf(out, "; only %s may start a new cluster",
                          node->settings->cluster_bootstrap_node);
     } else if (time_mono_ms() >= node->startup.deadline_ms) {
-        (void)buf_puts(out, "; if no cluster exists, set cluster.forceBootstrap on one node");
+        (void)buf_puts(out,
+                       "; start a node that has the configuration, or restore a backup; only for a "
+                       "new cluster without routes, set cluster.forceBootstrap on one node");
     } else if (must_listen(node)) {
         (void)buf_puts(out, "; it waits node.joinWait for members of an existing cluster");
     }

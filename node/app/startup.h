@@ -9,7 +9,7 @@
 
 #include "gossip/core/catchup.h"
 
-enum { STARTUP_REASON_MAX = 400 };
+enum { STARTUP_REASON_MAX = 512 };
 
 struct node;
 

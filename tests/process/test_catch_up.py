@@ -254,3 +254,15 @@ def test_join_addresses_that_do_not_answer(make_cluster: Any) -> None:
 def test_abbreviated_join_address(make_cluster: Any, address: str) -> None:
     result = run_skeind(*make_cluster(1)[0].arguments([address]), "--check")
     assert result.returncode == 64 and address in result.stderr, result.stderr
+
+
+def test_a_waiting_node_gives_safe_advice_and_warns_of_writes(make_cluster):
+    absent, first, second = make_cluster(3, workers=1)
+    first.start([absent.gossip_address], ("--node.joinWait", "300ms"))
+    second.start([first.gossip_address])
+    until(lambda: "first sync completed" in first.log(), "the empty nodes have synced")
+    until(lambda: "restore a backup" in first.api.call("GET", "/readyz").text, "it gives advice")
+    assert "in sync with the cluster" not in first.log()
+    response = second.api.apply(documents(route("early", "early.test", "web"))).json()
+    assert any("has not caught up" in warning for warning in response["warnings"])
+    assert not second.api.is_ready()
