@@ -315,6 +315,9 @@ const char *startup_decide(struct node *node)
         return NULL;
     }
     node->startup.may_write = false;
+    if (verdict == CATCHUP_DONE_TIMED_OUT && gossip_in_step(core)) {
+        return "in sync with the members that answered in time";
+    }
     if (verdict == CATCHUP_DONE_TIMED_OUT) {
         log_warn("no peer answered", "waited_ms=%u", join_wait_ms(node));
         return "no peer answered in time; serving what is on disk";
