@@ -518,7 +518,7 @@ class Probers:
                 continue
             if (answer.status, answer.text) == (200, self.wanted):
                 self.answered += 1
-            elif "no peer answered" not in node.log():
+            elif "answered in time" not in node.log():
                 # Without a peer in its first seconds a node serves what it has.
                 self.history.problem(f"{node.name} answered {answer} for {self.HOST}")
 
