@@ -77,7 +77,8 @@ def write(folder, count=200):
         for name, allowed in (("small", 1), ("large", 120)):
             times = []
             for i in range(-size, count):  # a node's first write is not typical
-                item = route(f"{name}{i}", f"{name}{i}.test", "b", allowFrom=[f"10.{k}.0.0/16" for k in range(allowed)])
+                networks = [f"10.{k}.0.0/16" for k in range(allowed)]
+                item = route(f"{name}{i}", f"{name}{i}.test", "b", allowFrom=networks)
                 begin = time.monotonic()
                 answer = cluster[i % size].api.apply(documents(item), "?ack=all").json()
                 assert answer["wait"]["confirmed"], answer

@@ -4,6 +4,7 @@
 #include "gossip/core/stage.h"
 
 #include "gossip/core/core.h"
+#include "node/base/check.h"
 #include "node/base/hash.h"
 #include "node/base/mem.h"
 
@@ -61,6 +62,7 @@ static void row_release(struct gossip *core, struct staged_row *staged)
         return;
     }
     if (staged->indexed) {
+        ASSERT(core->staging.rows != NULL);
         HASH_DEL(core->staging.rows, staged);
     }
     mem_free(staged->row);

@@ -337,12 +337,12 @@ static void snapshots_level_the_copies_and_charge_nothing(void **state)
     start(2, TOKENS, TOKENS * INTERVAL_MS, TOKENS);
     uint64_t used[KEYS];
     for (uint64_t key = 1; key < KEYS; key++) {
-        uint64_t there = take_up_to(0, key, rng_below(&sim.rng, 2 * TOKENS));
-        uint64_t here = take_up_to(1, key, rng_below(&sim.rng, 2 * TOKENS));
+        uint64_t there = take_up_to(0, key, rng_below(&sim.rng, (uint64_t)2 * TOKENS));
+        uint64_t here = take_up_to(1, key, rng_below(&sim.rng, (uint64_t)2 * TOKENS));
         used[key] = MAX(there, here);
     }
     struct buf snapshot;
-    buf_init(&snapshot, KEYS * CLUSTER_RATE_ENTRY_BYTES);
+    buf_init(&snapshot, (size_t)KEYS * CLUSTER_RATE_ENTRY_BYTES);
     cluster_rates_snapshot(sim.nodes[0], clock_of(0), &snapshot);
     assert_false(cluster_rates_catch_up(sim.nodes[1], clock_of(1), 0, snapshot.data, 1));
     for (int i = 0; i < 5; i++) {
@@ -351,13 +351,13 @@ static void snapshots_level_the_copies_and_charge_nothing(void **state)
     }
     sim.ms += 5; /* each request is up to 1 ms late */
     for (uint64_t key = 1; key < KEYS; key++) {
-        assert_int_equal(take_up_to(1, key, 2 * TOKENS), TOKENS - used[key]);
+        assert_int_equal(take_up_to(1, key, (uint64_t)2 * TOKENS), TOKENS - used[key]);
     }
     sim.ms += INTERVAL_MS;
     assert_true(cluster_rates_catch_up(sim.nodes[1], clock_of(1), INTERVAL_MS * MS, snapshot.data,
                                        snapshot.len));
     for (uint64_t key = 1; key < KEYS; key++) {
-        assert_int_equal(take_up_to(1, key, 2 * TOKENS), 1);
+        assert_int_equal(take_up_to(1, key, (uint64_t)2 * TOKENS), 1);
     }
     buf_deinit(&snapshot);
 }
