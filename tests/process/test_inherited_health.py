@@ -123,7 +123,7 @@ def eight(*values):
     return pytest.param(8, *values, marks=pytest.mark.long)
 
 
-# With one owner, a kill right after the first verdict can let a few requests through. It is rare, and the cause is open.
+# With one owner, a kill right after the first verdict can let a few requests through. The cause is not known.
 @pytest.mark.parametrize("size,owners", [(3, None), pytest.param(3, 1, marks=pytest.mark.long),
                                          eight(None), eight(1), eight(2)])
 def test_restarts_new_nodes_and_edits(make_site, show, size, owners):

@@ -15,8 +15,8 @@
 
 enum {
     ORIGIN_KEY_LEN = sizeof(uint64_t) + sizeof(uint32_t),
-    SENT_MAX = 500,         /* twice what was ever seen, however many nodes there are */
-    MEMORY_MAX = 600 << 10, /* likewise ... */
+    SENT_MAX = 500,          /* twice what was ever seen, however many nodes there are */
+    MEMORY_MAX = 1280 << 10, /* likewise, with early rumors and staged rows ... */
     MEMORY_AT_REST = 200 << 10,
     MEMORY_OF_MEMBER = 12 << 10, /* ... and that for each member */
 };
