@@ -305,6 +305,7 @@ void gossip_tick(struct gossip *core, struct gossip_now now)
 
 void core_summary(struct gossip *core, struct member *member, const struct gossip_summary *summary)
 {
+    bool is_same_process = member->epoch != 0 && member->epoch == summary->fact_epoch;
     member->epoch = summary->fact_epoch;
     member->pub.ready = summary->ready;
     member->pub.revision = summary->revision;
@@ -314,10 +315,13 @@ void core_summary(struct gossip *core, struct member *member, const struct gossi
         core->kv.revision = MAX(core->kv.revision, summary->revision); /* forgotten nodes count */
     }
     if (summary->acked_generation != 0) {
-        if (summary->acked_generation == core->self->pub.generation) {
+        /* A summary on a stream can arrive after a newer one in a datagram. */
+        uint64_t stored_seq = summary->acked_seq - MIN(summary->unstored, summary->acked_seq);
+        bool is_outdated = is_same_process && summary->acked_seq <= member->pub.acked_seq &&
+                           stored_seq <= member->pub.stored_seq;
+        if (summary->acked_generation == core->self->pub.generation && !is_outdated) {
             member->pub.acked_seq = summary->acked_seq;
-            member->pub.stored_seq =
-                summary->acked_seq - MIN(summary->unstored, summary->acked_seq);
+            member->pub.stored_seq = stored_seq;
         }
         generation_told(core, member, summary->acked_generation, summary->acked_seq,
                         summary->known_seq);

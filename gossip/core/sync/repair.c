@@ -79,6 +79,9 @@ void sync_consider(struct gossip *core, struct member *member, const struct goss
     core_set_since(core, &member->members_differ_since_ms,
                    summary->member_hash != member_table_hash(core));
     member->pull = differs && (member->pull || summary->pull);
+    if (summary->pull && !differs) { /* the member may have missed the acknowledgement */
+        rumour_ack(core, (struct origin){member->pub.id, member->pub.generation});
+    }
     core->doubts = core->doubts || is_in_doubt(core, member);
     if (member->sync_stream != 0) {
         return;

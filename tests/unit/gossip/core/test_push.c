@@ -67,12 +67,34 @@ static void members_fetch_a_large_write_a_few_at_a_time(void **state)
     rig_free(rig);
 }
 
+static void a_late_summary_does_not_undo_an_acknowledgement(void **state)
+{
+    (void)state;
+    struct rig *rig = rig_with_peers(1);
+    write_value(rig, "a", 10);
+    struct gossip_belief peer = rig_belief(1, 1, MEMBER_ALIVE);
+    struct gossip_summary summary = rig_summary(rig);
+    summary.fact_epoch = 7;
+    rig_say(rig, &peer, &summary, NULL, 0);
+    summary.unstored = 1;
+    rig_say(rig, &peer, &summary, NULL, 0);
+    assert_int_equal(rig_member(rig, 1)->stored_seq, 1);
+    summary.acked_seq = 0;
+    rig_say(rig, &peer, &summary, NULL, 0);
+    assert_int_equal(rig_member(rig, 1)->stored_seq, 1);
+    summary.fact_epoch = 8; /* it has restarted without the write */
+    rig_say(rig, &peer, &summary, NULL, 0);
+    assert_int_equal(rig_member(rig, 1)->stored_seq, 0);
+    rig_free(rig);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_small_write_is_sent_to_all_members_immediately),
         cmocka_unit_test(writes_in_a_burst_share_datagrams_and_keep_their_order),
         cmocka_unit_test(members_fetch_a_large_write_a_few_at_a_time),
+        cmocka_unit_test(a_late_summary_does_not_undo_an_acknowledgement),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
