@@ -70,7 +70,7 @@ def crash(folder, size=12, rounds=10):
     print(f"crash of one of {size}, known to the first: {told(first)}; to the last: {told(last)}")
 
 
-def write(folder, count=200):
+def write(folder, count=100):
     """From the start of a write until all nodes serve it and have it on disk. Large ones travel by TCP."""
     for size in (3, 30):
         cluster = Cluster(os.path.join(folder, str(size)), size, workers=1).start()
