@@ -167,7 +167,7 @@ const struct protection_row protection_rows[] = {
     ELSEWHERE(backend_spec, "endpoints"),
     HARMLESS(backend_spec, "balance hash health_check passive_check slow_start protocol "
                            "proxy_protocol pool panic_percent resolve_interval resolve_hold "
-                           "proxy_tlvs ordered_backups endpoint_order"),
+                           "proxy_tlvs ordered_backups endpoint_order prefer_zone"),
     GUARD(backend_tls, "enabled", rule_stays_on, .number = true),
     GUARD(backend_tls, "verify", rule_ranked, .text = VERIFY_RANKS),
     GUARD(backend_tls, "ca", rule_ca_bundle),
@@ -179,6 +179,7 @@ const struct protection_row protection_rows[] = {
     HARMLESS(backend_tls, "server_name"),
     GUARD(backend_limits, "connections_per_endpoint", rule_limit),
     GUARD(backend_limits, "requests_per_endpoint", rule_limit),
+    GUARD(backend_limits, "scope", rule_ranked, .text = "Cluster Node"),
     HARMLESS(backend_limits, "queue queue_timeout"),
     HARMLESS(backend_pool, "idle_per_endpoint idle_timeout requests_per_connection"),
     HARMLESS(hash, "on name"),
@@ -188,9 +189,9 @@ const struct protection_row protection_rows[] = {
     HARMLESS(check_step, "send send_hex expect"),
     HARMLESS(passive_check, "failures window eject max_ejected_percent"),
     ELSEWHERE(backend_endpoint, "address weight state"),
-    HARMLESS(backend_endpoint, "backup health_check"),
+    HARMLESS(backend_endpoint, "backup health_check zone"),
     ELSEWHERE(endpoint_spec, "backend address weight state"),
-    HARMLESS(endpoint_spec, "backup health_check"),
+    HARMLESS(endpoint_spec, "backup health_check zone"),
     HARMLESS(endpoint_check, "port path body_pattern enabled interval interval_down rise fall"),
     HARMLESS(endpoint_drain_spec, "reason"),
 
@@ -260,7 +261,8 @@ const struct protection_row protection_rows[] = {
     ELSEWHERE(node_spec, "labels"),
     HARMLESS(node_spec, "drain"),
     ELSEWHERE(virtual_address_spec, "address"),
-    HARMLESS(virtual_address_spec, "interface shard node_selector prefer quorum"),
+    HARMLESS(virtual_address_spec,
+             "interface shard node_selector prefer quorum mode detection_time"),
 
     /* ---- values ---- */
     ELSEWHERE(duration, "ms"),
