@@ -21,13 +21,27 @@ void announce_stop(struct announce *announce)
     *announce = (struct announce){.due_ms = UINT64_MAX};
 }
 
+void announce_repeat(struct announce *announce, uint64_t now_ms)
+{
+    announce->repeats = ANNOUNCE_REPEATS;
+    announce->repeat_ms = now_ms + ANNOUNCE_REPEAT_MS;
+}
+
 uint64_t announce_due(const struct announce *announce)
 {
-    return announce->active ? announce->due_ms : UINT64_MAX;
+    if (!announce->active) {
+        return UINT64_MAX;
+    }
+    return announce->repeats > 0 ? MIN(announce->due_ms, announce->repeat_ms) : announce->due_ms;
 }
 
 void announce_sent(struct announce *announce, uint64_t now_ms)
 {
+    announce->repeat_ms = now_ms + ANNOUNCE_REPEAT_MS;
+    if (announce->repeats > 0 && now_ms < announce->due_ms) {
+        announce->repeats--;
+        return;
+    }
     do {
         announce->step++;
         announce->due_ms = announce->step < ARRAY_LEN(steps)

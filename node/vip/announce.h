@@ -17,12 +17,16 @@ enum {
     ANNOUNCE_RESTART_MS = 100, /* starts that come sooner after a start are ignored */
     ANNOUNCE_FRAMES_PER_S = 1000,
     ANNOUNCE_BURST = 100, /* frames that may go out at once */
+    ANNOUNCE_REPEATS = 2,
+    ANNOUNCE_REPEAT_MS = 3,
 };
 
 /* The announcements of one address. All zero: none. */
 struct announce {
     uint64_t start_ms;
     uint64_t due_ms; /* UINT64_MAX: never */
+    uint64_t repeat_ms;
+    unsigned repeats; /* that are still to be sent between the steps */
     unsigned step;
     bool active;
 };
@@ -30,6 +34,9 @@ struct announce {
 /* Start from the beginning. False: started less than ANNOUNCE_RESTART_MS ago, nothing changed. */
 bool announce_start(struct announce *announce, uint64_t now_ms);
 void announce_stop(struct announce *announce);
+
+/* Adds ANNOUNCE_REPEATS announcements, ANNOUNCE_REPEAT_MS apart, to the running schedule. */
+void announce_repeat(struct announce *announce, uint64_t now_ms);
 
 /* When the next frames want to go; UINT64_MAX: never. */
 uint64_t announce_due(const struct announce *announce);

@@ -91,12 +91,17 @@ static bool hear(struct guard *guard)
     }
 }
 
+static uint64_t current_fence_ms(const struct guard *guard)
+{
+    return guard->state.fence_ms != 0 ? guard->state.fence_ms : guard->fence_ms;
+}
+
 static int wait_ms(const struct guard *guard, uint64_t now)
 {
     if (guard_idle(&guard->state)) {
         return -1;
     }
-    uint64_t due = guard->heard_ms + guard->fence_ms;
+    uint64_t due = guard->heard_ms + current_fence_ms(guard);
     return due > now ? (int)MIN(due - now, (uint64_t)INT32_MAX) : 0;
 }
 
@@ -124,7 +129,7 @@ static void serve(struct guard *guard)
             bool came = poll(&ready, 1, wait) > 0;
             /* Woken far too late: the machine stood still, and the router with it. */
             if (!came && wait > 0 && time_mono_ms() > before + (uint64_t)wait + GRACE_MS) {
-                guard->heard_ms = time_mono_ms() + GRACE_MS - guard->fence_ms;
+                guard->heard_ms = time_mono_ms() + GRACE_MS - current_fence_ms(guard);
             }
             continue;
         }

@@ -102,6 +102,7 @@ bool guard_take(struct guard_state *state, const void *bytes, size_t len)
     }
     switch (record.op) {
     case GUARD_ALIVE:
+        state->fence_ms = record.fence_ms;
         return true;
     case GUARD_HOLD:
     case GUARD_DROP:

@@ -12,7 +12,7 @@
 #include "node/vip/vip_net.h"
 
 enum guard_op {
-    GUARD_ALIVE = 0, /* nothing but a sign of life */
+    GUARD_ALIVE = 0, /* fence_ms: a sign of life */
     GUARD_HOLD,      /* address, ifindex: about to be added there */
     GUARD_DROP,      /* address, ifindex: has been removed from there */
     GUARD_ARP,       /* ifindex, ignore, announce: what to set the link to at the end */
@@ -26,6 +26,7 @@ struct guard_record {
     struct addr address;
     uint32_t ignore;
     uint32_t announce;
+    uint32_t fence_ms; /* silence after which the guard acts; 0: as at its start */
     uint16_t slot;
     uint16_t len;
     uint8_t bytes[VIP_WILL_BYTES_MAX];
@@ -63,6 +64,7 @@ struct guard_state {
     struct guard_arp arps[GUARD_ARPS_MAX];
     size_t arp_count;
     struct guard_will wills[VIP_WILLS_MAX];
+    uint32_t fence_ms; /* of the last GUARD_ALIVE */
 };
 
 /*

@@ -187,10 +187,31 @@ static void mind_guard(struct vip_net *net, uint64_t now_ms)
     }
 }
 
+/* The guard removes all addresses together, so the most urgent one decides. 0: the default. */
+static uint32_t shortest_fence_ms(const struct vip_net *net)
+{
+    uint32_t shortest = UINT32_MAX;
+    for (size_t i = 0; i < net->held_count; i++) {
+        const struct vip_held *held = &net->held[i];
+        if (!held->quiet) {
+            shortest = MIN(shortest, MAX(held->fence_ms, net->fence_ms));
+        }
+    }
+    return shortest != UINT32_MAX ? shortest : 0;
+}
+
+void vip_net_extend_fence(struct vip_net *net, const struct addr *address, uint32_t fence_ms)
+{
+    struct vip_held *held = vip_net_find(net, address);
+    if (held != NULL) {
+        held->fence_ms = fence_ms;
+    }
+}
+
 static void tell_alive(struct vip_net *net, uint64_t now_ms)
 {
     if (now_ms >= net->alive_ms + ALIVE_MS) {
-        struct guard_record record = {.op = GUARD_ALIVE};
+        struct guard_record record = {.op = GUARD_ALIVE, .fence_ms = shortest_fence_ms(net)};
         struct err_info err;
         net->alive_ms = now_ms;
         (void)vip_net_tell(net, &record, &err); /* mind_guard sees to one that is gone */

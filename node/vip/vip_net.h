@@ -169,6 +169,9 @@ bool vip_net_holds(const struct vip_net *net, const struct addr *address);
  */
 void vip_net_announce(struct vip_net *net, const struct addr *address, uint64_t now_ms);
 
+/* Repeats the first announcement of a held address twice within milliseconds, against loss. */
+void vip_net_repeat_announcement(struct vip_net *net, const struct addr *address, uint64_t now_ms);
+
 /*
  * Every address of the machine, from the kernel: `ours` tells that a Skein node put it there
  * (address protocol 83), held or left over by one whose guard was killed along with it.
@@ -194,7 +197,14 @@ MUST_CHECK int vip_net_probe(struct vip_net *net, const struct addr *address, in
 MUST_CHECK int vip_net_probe_gateway(struct vip_net *net, const struct addr *address, int ifindex,
                                      uint64_t id, uint32_t wait_ms, uint64_t now_ms);
 
+/* Sends the running probe `id` every every_ms until it ends, instead of twice. */
+void vip_net_repeat_probe(struct vip_net *net, uint64_t id, uint32_t every_ms, uint64_t now_ms);
+
 /* ---- what the guard does for us ---- */
+
+/* Lets a held address tolerate a longer silence of this thread than the configured fence. The
+ * shortest fence of all held addresses applies, from the next sign of life on. */
+void vip_net_extend_fence(struct vip_net *net, const struct addr *address, uint32_t fence_ms);
 
 /*
  * Last will: when this process is gone, or silent for fence_ms, the guard removes the addresses and

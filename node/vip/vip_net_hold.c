@@ -113,6 +113,14 @@ void vip_net_announce(struct vip_net *net, const struct addr *address, uint64_t 
     }
 }
 
+void vip_net_repeat_announcement(struct vip_net *net, const struct addr *address, uint64_t now_ms)
+{
+    struct vip_held *held = vip_net_find(net, address);
+    if (held != NULL) {
+        announce_repeat(&held->announce, now_ms);
+    }
+}
+
 /* ---- on a link and off it ---- */
 
 static int tell_address(struct vip_net *net, enum guard_op op, const struct addr *address,

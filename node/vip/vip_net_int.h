@@ -25,6 +25,7 @@ struct vip_held {
     bool quiet;  /* it is on the loopback link */
     struct announce announce;
     uint64_t probe_ms; /* next probe for a second holder */
+    uint32_t fence_ms; /* see vip_net_extend_fence */
 };
 
 struct vip_probe {
@@ -34,6 +35,7 @@ struct vip_probe {
     int ifindex;
     uint64_t until_ms;
     uint64_t again_ms; /* UINT64_MAX: has been sent twice */
+    uint32_t every_ms; /* 0: it is sent twice */
     struct neigh_frame frame;
 };
 

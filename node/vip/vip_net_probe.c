@@ -119,6 +119,17 @@ int vip_net_probe_gateway(struct vip_net *net, const struct addr *address, int i
     return ask(net, &wanted, link, &source);
 }
 
+void vip_net_repeat_probe(struct vip_net *net, uint64_t id, uint32_t every_ms, uint64_t now_ms)
+{
+    for (size_t i = 0; i < VIP_PROBES_MAX; i++) {
+        struct vip_probe *probe = &net->probes[i];
+        if (probe->used && probe->id == id) {
+            probe->every_ms = every_ms;
+            probe->again_ms = now_ms + every_ms;
+        }
+    }
+}
+
 static void finish(struct vip_net *net, struct vip_probe *probe, const uint8_t *mac)
 {
     uint64_t id = probe->id;
@@ -152,7 +163,7 @@ void vip_net_probe_time(struct vip_net *net, uint64_t now_ms)
         if (probe->until_ms <= now_ms) {
             finish(net, probe, NULL);
         } else if (probe->again_ms <= now_ms) {
-            probe->again_ms = UINT64_MAX;
+            probe->again_ms = probe->every_ms != 0 ? now_ms + probe->every_ms : UINT64_MAX;
             (void)neigh_send(&net->neigh, probe->ifindex, &probe->frame); /* else it runs out */
         }
     }

@@ -136,6 +136,16 @@ static void check_interface(struct faults *faults, const char *name)
     }
 }
 
+static void check_detection_time(struct faults *faults, const Skein__VirtualAddressSpec *spec)
+{
+    if (spec->detection_time != NULL && spec->mode == SKEIN__VIRTUAL_ADDRESS_SPEC__MODE__Anycast) {
+        fault_field(faults, "detectionTime",
+                    "has no effect with mode: Anycast, where the routers detect a failed node");
+    } else {
+        check_duration(faults, "detectionTime", spec->detection_time, 100, 30000);
+    }
+}
+
 void validate_virtual_address(const ProtobufCMessage *message, struct faults *faults)
 {
     static const Skein__VirtualAddressSpec empty = SKEIN__VIRTUAL_ADDRESS_SPEC__INIT;
@@ -157,5 +167,6 @@ void validate_virtual_address(const ProtobufCMessage *message, struct faults *fa
     check_name(faults, "shard", spec->shard, NAME_LONG_MAX_BYTES);
     selector_check(faults, "nodeSelector", spec->node_selector);
     selector_check(faults, "prefer", spec->prefer);
+    check_detection_time(faults, spec);
     faults_leave(faults, mark);
 }

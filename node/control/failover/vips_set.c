@@ -125,6 +125,7 @@ static bool visit_object(void *arg, const struct object *object)
         .key = vips_key(object->id, &addr),
         .addr = addr,
         .created_hlc = claims_of(object).hlc[CLAIM_ON_TARGET],
+        .detection_ms = duration_ms(spec->detection_time, 0),
     };
     if (spec->has_quorum) {
         entry->quorum = spec->quorum == SKEIN__VIRTUAL_ADDRESS_SPEC__QUORUM__None

@@ -22,6 +22,7 @@ struct vip_entry {
     char link[17]; /* its interface here; "": none */
     int ifindex;
     enum claim_quorum quorum;
+    uint64_t detection_ms; /* 0: unset */
     bool able;
     bool preferred;
     char problem[VIPS_PROBLEM_MAX]; /* why it is not able; "" when it is */

@@ -167,6 +167,7 @@ static void add_vips(const struct vips_set *set, struct hearing *hearing, struct
         vips[i] = (struct claim_vip){.key = entry->key,
                                      .link = entry->ifindex,
                                      .quorum = entry->quorum,
+                                     .detection_ms = entry->detection_ms,
                                      .candidates = candidates + candidate_count,
                                      .told = told + told_count};
         for (; at < hearing->count && hearing->list[at].entry == i; at++) {
