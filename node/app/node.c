@@ -666,6 +666,7 @@ static void cleanup(struct node *node)
     vips_free(node->vips);
     node->vips = NULL;
     objects_free(node->objects);
+    census_clear(&node->census);
     node->objects = NULL;
     facts_free(node->facts);
     node->facts = NULL;

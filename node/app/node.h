@@ -39,6 +39,7 @@
 #include "node/control/keys/tickets.h"
 #include "node/control/ownership/ownership.h"
 #include "node/control/routing/routing.h"
+#include "node/control/status/census.h"
 #include "node/net/inherited.h"
 #include "node/net/mailbox.h"
 #include "node/net/turns.h"
@@ -115,6 +116,8 @@ struct node {
     struct node_fact_handler fact_handlers[NODE_FACT_TOPICS]; /* by topic, set before net starts */
     struct row_seal *seal;                                    /* of secret rows; outlives objects */
     struct objects *objects;
+    struct census *census;
+    struct shared_pool *shared_pools; /* status_inputs.h */
     struct routing *routing;
     struct facts *facts;         /* what members say of themselves */
     struct votes *votes;         /* health checks; with net */

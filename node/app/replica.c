@@ -57,6 +57,7 @@ static void serve_object(void *ctx, const struct row *row)
     objects_apply(node->objects, row, &change);
     if (change.now != NULL || change.before != NULL) {
         routing_change(node->routing, change.now, change.before);
+        census_change(&node->census, change.now, change.before);
         acme_object_changed(node->acme, &change);
         tier_object_changed(node->tier, &change);
         crash_guard_object_changed(node->crashes, change.now != NULL ? change.now : change.before);

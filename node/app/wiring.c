@@ -73,6 +73,7 @@ static int start_replica(struct node *node, const struct key_ring *keys, struct 
     node->routing = routing_new();
     routing_observe(node->routing, &node->loop, &resolver_system, NULL);
     objects_free(node->objects);
+    census_clear(&node->census);
     node->objects = objects_new();
     objects_use_seal(node->objects, node->seal);
     rc = replica_reopen_empty(node, reason.text, &self, err);

@@ -5,6 +5,7 @@
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
 #include "node/control/acme/acme_int.h"
+#include "node/control/cluster/change_marks.h"
 #include "node/control/cluster/facts.h"
 
 enum { JOB_TICK_MS = 10, SCAN_INTERVAL_MS = 100 };
@@ -64,6 +65,7 @@ void acme_row_changed(struct acme *acme, const struct row *row)
 {
     if (acme != NULL) {
         records_apply(&acme->records, row);
+        change_mark(CHANGE_ACME);
     }
 }
 

@@ -11,6 +11,7 @@
 #include "node/base/mem.h"
 #include "node/base/metrics_text.h"
 #include "node/base/timesrc.h"
+#include "node/control/cluster/change_marks.h"
 #include "node/control/cluster/facts.h"
 #include "node/control/cluster/rpc_json.h"
 #include "node/control/crash/crash_files.h"
@@ -295,6 +296,9 @@ static void update_blocks(struct crash_guard *guard)
     }
     enforce_blocks(guard);
     log_changes(before, guard->blocks);
+    if (before->count + guard->blocks->count > 0) {
+        change_mark_all();
+    }
     mem_free(before);
 }
 

@@ -114,15 +114,6 @@ void routing_each_spot(const struct routing *routing,
     }
 }
 
-static bool count_spot(void *arg, const struct routing_spot *spot)
-{
-    const struct shards *shards = *(const struct shards *const *)arg;
-    for (size_t i = 0; i < shards->count; i++) {
-        shards->list[i]->host_count += spot->mask >> i & 1;
-    }
-    return true;
-}
-
 bool routing_has_domain(const struct routing *routing)
 {
     return shards_has_domain(&routing->sharding.shards);
@@ -132,14 +123,14 @@ const struct shards *routing_shards(const struct routing *routing)
 {
     const struct shards *shards = &routing->sharding.shards;
     for (size_t i = 0; i < shards->count; i++) {
-        shards->list[i]->host_count = shards->list[i]->route_count = 0;
+        shards->list[i]->host_count = routing->sharding.host_counts[i];
+        shards->list[i]->route_count = routing->sharding.route_counts[i];
     }
-    routing_each_spot(routing, count_spot, &shards);
-    const struct route *route;
-    for (route = routing->routes; shards->count > 0 && route != NULL; route = route->hh.next) {
+    const struct tcp_claims *port;
+    for (port = routing->tcp.claims; shards->count > 0 && port != NULL; port = port->hh.next) {
+        uint64_t mask = claims_mask(port);
         for (size_t i = 0; i < shards->count; i++) {
-            shards->list[i]->route_count +=
-                route_extra(route)->is_repeat ? 0 : route->mask >> i & 1;
+            shards->list[i]->host_count += mask >> i & 1;
         }
     }
     const struct tcp_route *tcp;

@@ -7,7 +7,9 @@
 
 #include "node/base/check.h"
 #include "node/base/mem.h"
+#include "node/control/cluster/change_marks.h"
 #include "node/control/compile/compile_match.h"
+#include "node/control/routing/pool_routes.h"
 #include "node/control/routing/routing_drains.h"
 #include "node/control/routing/routing_egress.h"
 #include "node/control/routing/routing_grants.h"
@@ -34,11 +36,17 @@ void mark_host(struct routing *routing, struct host *host)
         host->marked = true;
         host->marked_next = routing->marked_hosts;
         routing->marked_hosts = host;
+        if (routing->live == NULL) {
+            change_mark(host->name);
+        }
     }
 }
 
 void mark_pool(struct routing *routing, struct pool *pool)
 {
+    if (routing->live == NULL) {
+        change_mark(pool->name);
+    }
     if (!pool->marked) {
         pool->marked = true;
         pool->marked_next = routing->marked_pools;
@@ -257,6 +265,7 @@ static void route_leave_table(struct routing *routing, struct route *route)
     route->host->route_count--;
     mark_host(routing, route->host);
     route_shards_remove(routing, route);
+    pool_routes_remove(route);
     pools_release(routing, route->pools, route->pool_count);
     probe_route_remove(route);
     route_tls_remove(routing, route);
@@ -304,6 +313,7 @@ static struct route *route_join_table(struct routing *routing, const struct obje
     route->target_count = (uint8_t)target_count;
     pools_use(routing, object, spec->to, route->pools, target_count);
     pools_use(routing, object, services.targets, route->pools + target_count, services.count);
+    pool_routes_add(route);
     route->host = host_use(routing, table, host->name);
     DL_APPEND(route->host->routes, route);
     route->host->route_count++;
@@ -333,6 +343,7 @@ static struct route *route_join_host(struct routing *routing, const struct objec
         struct route *route = route_join_table(routing, object, table, host);
         if (last == NULL) {
             HASH_ADD_KEYPTR(hh, routing->routes, object->id, strlen(object->id), route);
+            shard_counts_move(routing->sharding.route_counts, 0, route->mask);
         } else {
             route_extend(last)->sibling = route;
             route_extend(route)->is_repeat = true;
@@ -471,6 +482,7 @@ void routing_change(struct routing *routing, const struct object *now, const str
     egress_change(routing, now, before);
     if (routing->live == NULL) {
         tls_watch_change(routing, now, before);
+        change_mark_object(now != NULL ? now : before);
     }
     if (kind->descriptor == &skein__route__descriptor) {
         if (before != NULL) {

@@ -16,6 +16,7 @@
 #include "node/base/mem.h"
 #include "node/base/metrics_text.h"
 #include "node/base/timesrc.h"
+#include "node/control/cluster/change_marks.h"
 #include "node/control/routing/routing_check_specs.h"
 #include "node/control/routing/routing_srv.h"
 
@@ -97,6 +98,7 @@ static void set_verdict(struct watched *watched, enum proxy_health verdict)
     pool->verdicts[before]--;
     pool->verdicts[verdict]++;
     watched->told = verdict;
+    change_mark(pool->name);
     watched->share.since_wall_ms = time_wall_ms();
     backend_health(pool->routing->proxy, pool->backend, &watched->addr, verdict);
     if (pool_counts_down(pool, before) || verdict == PROXY_HEALTH_DOWN) {

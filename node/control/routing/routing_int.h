@@ -73,6 +73,7 @@ struct pool {
     struct endpoint_node *endpoints;
     size_t endpoint_count;
     size_t name_count; /* of them: DNS names */
+    void *routes;      /* pool_routes.c */
     size_t route_count;
     size_t repeat_count; /* the part of route_count that is of further entries of a Route */
     size_t
@@ -96,6 +97,7 @@ struct pool {
     uint32_t users; /* the object, the endpoints and the mentions in routes */
     struct pool *marked_next;
     bool marked;
+    bool is_shared;   /* pool_routes.c */
     bool starts_down; /* it has a check with startDown */
     UT_hash_handle hh;
 };

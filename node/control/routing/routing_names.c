@@ -9,6 +9,7 @@
 #include "node/control/routing/routing_int.h"
 
 #include "node/base/mem.h"
+#include "node/control/cluster/change_marks.h"
 #include "node/control/compile/compile.h"
 #include "node/control/routing/routing_egress.h"
 #include "node/control/routing/routing_srv.h"
@@ -114,6 +115,9 @@ static void log_name(struct routing *routing, struct endpoint_node *node)
     resolver_view(node->watch, &view);
     bool failing = view.error != NULL;
     uint32_t left_out = 0;
+    if (failing != node->name_failing) {
+        change_mark(node->pool->name);
+    }
     if (failing == node->name_failing ||
         !log_limit_pass(&routing->name_log, LOG_BURST, &left_out)) {
         node->name_failing = failing;

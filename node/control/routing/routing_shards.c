@@ -29,6 +29,14 @@ struct hostless {
     UT_hash_handle hh; /* by object id */
 };
 
+void shard_counts_move(uint32_t counts[SHARDS_MAX], uint64_t before, uint64_t now)
+{
+    for (uint64_t changed = before ^ now; changed != 0; changed &= changed - 1) {
+        int bit = __builtin_ctzll(changed);
+        counts[bit] += (now >> bit & 1) != 0 ? 1 : UINT32_MAX;
+    }
+}
+
 /* ---- use of pools ---- */
 
 static void pools_activate(struct routing *routing, struct pool *const *pools, size_t count,
@@ -167,6 +175,7 @@ static bool settle_place(struct routing *routing, struct host *host, bool known)
     uint64_t print;
     bool owns = shards_look(&sharding->shards, mask, host_key(host), sharding->self, &print);
     bool changed = place->stale || mask != place->mask || print != place->print;
+    shard_counts_move(sharding->host_counts, place->mask, mask);
     place->mask = mask;
     place->print = print;
     place->owned = owns || sharding->shards.count == 0 || routing->live != NULL;
@@ -219,6 +228,7 @@ void host_place_free(struct routing *routing, struct host *host)
         return;
     }
     dequeue(&routing->sharding, host);
+    shard_counts_move(routing->sharding.host_counts, host->place->mask, 0);
     forward_put(routing->sharding.forward, host->place->set);
     MEM_FREE(host->place);
 }
@@ -273,6 +283,9 @@ void tcp_route_shards_add(struct routing *routing, struct tcp_route *route)
 
 void route_shards_remove(struct routing *routing, struct route *route)
 {
+    if (!route_extra(route)->is_repeat) {
+        shard_counts_move(routing->sharding.route_counts, route->mask, 0);
+    }
     route_activate(routing, route, false);
 }
 
@@ -345,6 +358,9 @@ static void classify(struct routing *routing)
         uint64_t mask = select_route(sharding, route->object);
         if (mask != route->mask && route->host->place != NULL) {
             route->host->place->stale = true;
+        }
+        if (!route_extra(route)->is_repeat) {
+            shard_counts_move(sharding->route_counts, route->mask, mask);
         }
         route->mask = mask;
     }

@@ -65,11 +65,13 @@ struct routing_shards {
     const struct owner_view *view; /* borrowed; NULL: nobody is known */
     struct forward *forward;       /* NULL: what others own is not there */
     uint64_t self;
-    bool sharded;        /* hosts have places */
-    bool objects_marked; /* Shards or labels of Namespaces have changed */
-    bool view_marked;    /* members, or the above */
-    bool classified;     /* which routes are in which shards was worked out anew */
-    bool demand_marked;  /* something is about to be handed over for who waits */
+    bool sharded;                      /* hosts have places */
+    bool objects_marked;               /* Shards or labels of Namespaces have changed */
+    bool view_marked;                  /* members, or the above */
+    bool classified;                   /* which routes are in which shards was worked out anew */
+    bool demand_marked;                /* something is about to be handed over for who waits */
+    uint32_t route_counts[SHARDS_MAX]; /* Routes, by bit of their masks */
+    uint32_t host_counts[SHARDS_MAX];
     struct hostless *hostless;
     struct host *entering;
     struct host *leaving;
@@ -132,5 +134,8 @@ MUST_CHECK int port_forward(struct routing *routing, struct tcp_claims *claims,
                             struct proxy_tcp *routes, bool *ret_open, struct err_info *err);
 void port_unforward(struct routing *routing, struct tcp_claims *claims);
 uint64_t port_place_key(uint32_t port);
+
+/* Updates route_counts or host_counts for one mask that changes. */
+void shard_counts_move(uint32_t counts[SHARDS_MAX], uint64_t before, uint64_t now);
 
 #endif

@@ -313,7 +313,7 @@ static void place_all(struct share *share)
     bool sharded = routing->sharding.sharded;
     struct pool *pool;
     free_places(share);
-    if (sharded) {
+    if (sharded && routing->checked_pools != NULL) {
         find_able(share);
     }
     for (pool = routing->checked_pools; pool != NULL; pool = pool->checked_next) {

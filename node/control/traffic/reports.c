@@ -7,6 +7,7 @@
 #include "gossip/net/gossip_net.h"
 #include "node/base/hash.h"
 #include "node/base/mem.h"
+#include "node/control/cluster/change_marks.h"
 #include "node/control/cluster/facts.h"
 #include "node/control/status/status.h"
 
@@ -23,6 +24,13 @@ static void key_of(const char *subject, char key[KEY_LEN + 1])
     (void)snprintf(key, KEY_LEN + 1, "%016" PRIx64 "%016" PRIx64, hash[0], hash[1]);
 }
 
+uint16_t reports_slot(const char *subject)
+{
+    char key[KEY_LEN + 1];
+    key_of(subject, key);
+    return change_slot(key);
+}
+
 void reports_heard(void *arg, uint64_t member, uint16_t topic, const void *key, size_t key_len,
                    const void *value, size_t value_len)
 {
@@ -34,6 +42,8 @@ void reports_heard(void *arg, uint64_t member, uint16_t topic, const void *key, 
         return;
     }
     memcpy(name, key, KEY_LEN);
+    change_mark(name);
+    change_mark(CHANGE_REPORTS);
     if (json_object_get(reports->index, name) == NULL) {
         (void)json_object_set_new(reports->index, name, json_object());
     }
