@@ -17,7 +17,7 @@
 
 enum {
     SENDERS_MAX = 2 * GOSSIP_MEMBERS_MAX,
-    LISTENER_STREAMS_MAX = 160, /* above the limit of links, so that ending ones do not stall it */
+    LISTENER_STREAMS_MAX = LINKS_IN_MAX + 32, /* so that ending links do not stall it */
 };
 
 struct gossip_now gossip_net_now(void)
@@ -318,8 +318,10 @@ struct gossip *gossip_net_core(struct gossip_net *net)
 
 static int open_sockets(struct gossip_net *net, struct err_info *err)
 {
-    struct listener_config listener = {
-        .streams_max = LISTENER_STREAMS_MAX, .on_accept = link_on_accept, .owner = net};
+    struct listener_config listener = {.streams_max = LISTENER_STREAMS_MAX,
+                                       .backlog = GOSSIP_MEMBERS_MAX,
+                                       .on_accept = link_on_accept,
+                                       .owner = net};
     struct dgram_config dgram = {
         .bytes_max = GOSSIP_DATAGRAM_MAX, .on_datagram = on_datagram, .owner = net};
     if (net->config.isolated) {

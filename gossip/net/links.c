@@ -8,8 +8,7 @@
 #include "node/base/mem.h"
 
 #include <inttypes.h>
-
-enum { LINKS_IN_MAX = 128 }; /* accepted connections, those in the handshake included */
+#include <stdlib.h>
 
 static struct link *find_link(const struct gossip_net *net, uint64_t no)
 {
@@ -90,30 +89,44 @@ static bool is_unproven(const struct link *link)
            !channel_has_ended(link->channel);
 }
 
-static size_t unproven_from(const struct gossip_net *net, const struct addr *from)
+struct handshake {
+    struct addr host; /* without its port */
+    struct link *link;
+};
+
+static int compare_handshakes(const void *left, const void *right)
 {
-    struct addr host = *from;
-    size_t count = 0;
-    for (const struct link *at = net->links; at != NULL; at = at->hh.next) {
-        addr_set_port(&host, addr_port(channel_addr(at->channel)));
-        count += is_unproven(at) && addr_compare(channel_addr(at->channel), &host) == 0;
-    }
-    return count;
+    const struct handshake *a = left, *b = right;
+    int order = addr_compare(&a->host, &b->host);
+    return order != 0 ? order : (a->link->no > b->link->no) - (a->link->no < b->link->no);
 }
 
 /* Make room by ending a connection that has not proved who it is: the oldest one of the host that
  * has most of them, so that a flood from a few hosts ends itself and no peer's handshake. */
 static bool make_room(struct gossip_net *net)
 {
-    struct link *found = NULL;
-    size_t most = 0;
+    struct handshake *list = mem_array(net->links_in, sizeof(*list));
+    size_t count = 0;
     for (struct link *at = net->links; at != NULL; at = at->hh.next) {
-        size_t count = is_unproven(at) ? unproven_from(net, channel_addr(at->channel)) : 0;
-        if (count > most) {
-            most = count;
-            found = at;
+        if (is_unproven(at)) {
+            list[count] = (struct handshake){*channel_addr(at->channel), at};
+            addr_set_port(&list[count++].host, 0);
         }
     }
+    qsort(list, count, sizeof(*list), compare_handshakes);
+    struct link *found = NULL;
+    size_t most = 0;
+    for (size_t first = 0, end = 0; first < count; first = end) {
+        while (end < count && addr_compare(&list[first].host, &list[end].host) == 0) {
+            end++;
+        }
+        if (found == NULL || end - first > most ||
+            (end - first == most && list[first].link->no < found->no)) {
+            most = end - first;
+            found = list[first].link;
+        }
+    }
+    mem_free(list);
     if (found != NULL) {
         net->counters.ends[1][CHANNEL_DEADLINE]++;
         channel_abort(found->channel);
@@ -121,10 +134,16 @@ static bool make_room(struct gossip_net *net)
     return found != NULL;
 }
 
+/* All members may connect at the same moment. */
+static bool has_room(const struct gossip_net *net)
+{
+    return net->links_in - net->rpc.links_in < LINKS_IN_BASE + gossip_member_count(net->core);
+}
+
 void link_on_accept(void *owner, struct stream *stream)
 {
     struct gossip_net *net = owner;
-    if (net->state != NET_RUNNING || (net->links_in >= LINKS_IN_MAX && !make_room(net))) {
+    if (net->state != NET_RUNNING || (!has_room(net) && !make_room(net))) {
         net->counters.channels_in_refused++;
         stream_abandon(stream);
         return;
@@ -138,6 +157,15 @@ void link_on_accept(void *owner, struct stream *stream)
 
 /* ---- channels ---- */
 
+static void announce(struct gossip_net *net, struct link *link)
+{
+    link->known = true;
+    gossip_stream_opened(net->core, link->no, channel_peer_id(link->channel),
+                         channel_is_inbound(link->channel), gossip_net_now());
+}
+
+/* The core hears of an inbound connection with its first gossip message, so that connections for
+ * calls never count toward the core's limit on streams. */
 static void on_open(void *owner, struct channel *channel)
 {
     struct gossip_net *net = owner;
@@ -147,11 +175,9 @@ static void on_open(void *owner, struct channel *channel)
     }
     if (link->rpc) {
         rpc_on_open(net, link);
-        return;
+    } else if (!channel_is_inbound(channel)) {
+        announce(net, link);
     }
-    link->known = true;
-    gossip_stream_opened(net->core, link->no, channel_peer_id(channel), channel_is_inbound(channel),
-                         gossip_net_now());
 }
 
 static int on_msg(void *owner, struct channel *channel, const uint8_t *bytes, size_t len)
@@ -172,7 +198,12 @@ static int on_msg(void *owner, struct channel *channel, const uint8_t *bytes, si
         return RC_PEER;
     }
     traffic_count(&net->traffic, channel_peer_id(channel), TRAFFIC_IN, len + FRAME_HEAD_BYTES);
-    gossip_stream_msg(net->core, channel_no(channel), &msg, gossip_net_now());
+    if (!link->known) {
+        announce(net, link);
+    }
+    if (link->known) { /* the core may have refused it */
+        gossip_stream_msg(net->core, channel_no(channel), &msg, gossip_net_now());
+    }
     return RC_OK;
 }
 
@@ -226,6 +257,9 @@ static void on_gone(void *owner, struct channel *channel)
     struct link *link = find_link(net, channel_no(channel));
     if (channel_is_inbound(channel)) {
         net->links_in--;
+    }
+    if (link->rpc) {
+        rpc_on_gone(net, link);
     }
     HASH_DEL(net->links, link);
     mem_free(link);

@@ -16,6 +16,13 @@
 #include "node/net/dgram.h"
 #include "node/net/listener.h"
 
+/* Limits on accepted connections. Calls have their own, so they cannot crowd out gossip. */
+enum {
+    LINKS_IN_BASE = 128, /* in the handshake or for gossip; each known member adds one */
+    LINKS_IN_RPC_MAX = 2 * GOSSIP_MEMBERS_MAX, /* a member may have replaced its connection */
+    LINKS_IN_MAX = LINKS_IN_BASE + GOSSIP_MEMBERS_MAX + LINKS_IN_RPC_MAX,
+};
+
 /* A channel and what the driver knows of it; every channel that is not gone has one. */
 struct link {
     UT_hash_handle hh; /* of links, by no */
@@ -28,13 +35,16 @@ struct link {
     uint64_t rpc_first_id; /* outbound: the range of calls that were assigned to it */
     uint64_t rpc_last_id;
     uint64_t rpc_silent_ms; /* outbound: the first perishable request since the last response */
-    bool rpc_retired;       /* outbound: it gets no new calls */
+    uint64_t rpc_member;    /* outbound: its key in rpc_state.current; 0: it gets no new calls */
+    UT_hash_handle rpc_hh;
 };
 
 struct rpc_state {
     struct rpc_method *methods;
     struct rpc_pending *calls; /* oldest first */
     size_t call_count;
+    struct link *current; /* uthash: the outbound connection for each member's next call */
+    size_t links_in;      /* inbound connections that carry calls */
     uint64_t last_id;
     uv_timer_t timer; /* runs while there are calls or outbound connections for them */
 };
@@ -128,6 +138,7 @@ struct link *link_open_rpc(struct gossip_net *net, const struct addr *to, uint64
 void rpc_on_open(struct gossip_net *net, struct link *link);
 int rpc_on_message(struct gossip_net *net, struct link *link, const uint8_t *bytes, size_t len);
 void rpc_on_end(struct gossip_net *net, struct link *link, const char *text);
+void rpc_on_gone(struct gossip_net *net, struct link *link);
 void rpc_cancel_all(struct gossip_net *net);
 void rpc_deinit(struct gossip_net *net);
 

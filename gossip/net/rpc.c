@@ -14,13 +14,13 @@
 #include "proto/features.h"
 
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <utlist.h>
 
 enum {
     HEADER_BYTES = 10,
     CALLS_MAX = 256,
-    INBOUND_MAX = 64, /* half of the inbound connections stay free for gossip */
     IDLE_MS = 10000,
     TICK_MS = 50,
 };
@@ -48,8 +48,10 @@ struct rpc_pending {
     uint32_t silence_max_ms; /* 0: the request is not perishable */
     rpc_done done;
     void *arg;
-    struct rpc_result *results; /* body is NULL while a result is outstanding */
+    /* Ordered by member from the second on. A body is NULL while its result is outstanding. */
+    struct rpc_result *results;
     size_t count;
+    size_t response_bytes;
     size_t outstanding;
     struct rpc_pending *next;
 };
@@ -83,14 +85,19 @@ static char *copy_body(const void *body, size_t len)
 
 /* ---- results ---- */
 
+static int compare_result(const void *member, const void *result)
+{
+    uint64_t a = *(const uint64_t *)member, b = ((const struct rpc_result *)result)->member;
+    return (a > b) - (a < b);
+}
+
 static struct rpc_result *outstanding_result(const struct rpc_pending *call, uint64_t member)
 {
-    for (size_t i = 0; i < call->count; i++) {
-        if (call->results[i].member == member && call->results[i].body == NULL) {
-            return &call->results[i];
-        }
+    struct rpc_result *result = call->results;
+    if (result->member != member) {
+        result = bsearch(&member, result + 1, call->count - 1, sizeof(*result), compare_result);
     }
-    return NULL;
+    return result != NULL && result->body == NULL ? result : NULL;
 }
 
 static void set_result(struct rpc_pending *call, struct rpc_result *result, int rc,
@@ -120,13 +127,22 @@ static void wake(struct gossip_net *net)
 static void accept_response(struct gossip_net *net, uint64_t from,
                             const struct rpc_message *message)
 {
-    for (struct rpc_pending *call = net->rpc.calls; call != NULL; call = call->next) {
-        if (call->request.id == message->id) {
-            set_result(call, outstanding_result(call, from),
-                       message->type == TYPE_RESPONSE ? RC_OK : RC_PEER, message->body,
-                       message->len);
-            wake(net);
-        }
+    struct rpc_pending *call = NULL;
+    LL_SEARCH_SCALAR(net->rpc.calls, call, request.id, message->id);
+    struct rpc_result *result = call != NULL ? outstanding_result(call, from) : NULL;
+    if (result == NULL) {
+        return;
+    }
+    if (call->response_bytes + message->len > RPC_RESPONSES_MAX) {
+        set_error(call, result, RC_TOO_BIG,
+                  "the responses of all nodes together are larger than 64 MB; lower the limit");
+    } else {
+        call->response_bytes += message->len;
+        set_result(call, result, message->type == TYPE_RESPONSE ? RC_OK : RC_PEER, message->body,
+                   message->len);
+    }
+    if (call->outstanding == 0) {
+        wake(net);
     }
 }
 
@@ -166,6 +182,22 @@ static bool is_usable(const struct link *link)
     return link->rpc && !channel_is_inbound(link->channel) && !channel_has_ended(link->channel);
 }
 
+static struct link *current_link(const struct gossip_net *net, uint64_t member)
+{
+    struct link *link = NULL;
+    HASH_FIND(rpc_hh, net->rpc.current, &member, sizeof(member), link);
+    return link;
+}
+
+/* The connection still delivers the responses to its pending calls. */
+static void retire(struct gossip_net *net, struct link *link)
+{
+    if (link->rpc_member != 0) {
+        HASH_DELETE(rpc_hh, net->rpc.current, link);
+        link->rpc_member = 0;
+    }
+}
+
 /* A member that lost power closes nothing, so its calls would wait for their deadlines. */
 static void abandon_dead_members(struct gossip_net *net)
 {
@@ -181,10 +213,9 @@ static void abandon_dead_members(struct gossip_net *net)
                 set_error(call, result, RC_CLOSED, "not running");
             }
         }
-        for (struct link *link = net->links; link != NULL; link = link->hh.next) {
-            if (is_usable(link) && channel_peer_id(link->channel) == member->id) {
-                link->rpc_until_ms = 0;
-            }
+        struct link *link = current_link(net, member->id);
+        if (link != NULL) {
+            link->rpc_until_ms = 0;
         }
     }
 }
@@ -253,17 +284,19 @@ static void dispatch(struct rpc_reply reply, const struct rpc_message *request)
     rpc_fail(reply, "its version does not support this request");
 }
 
-/* Takes an inbound connection away from the gossip core. False: there are too many. */
+/* Reserves an inbound connection for calls. False: there are too many. */
 static bool adopt(struct gossip_net *net, struct link *link)
 {
-    size_t count = 0;
-    for (const struct link *at = net->links; at != NULL; at = at->hh.next) {
-        count += at->rpc && channel_is_inbound(at->channel);
+    if (net->rpc.links_in >= LINKS_IN_RPC_MAX) {
+        return false;
     }
+    net->rpc.links_in++;
     link->rpc = true;
-    link->known = false;
-    gossip_stream_closed(net->core, link->no, gossip_net_now());
-    return count < INBOUND_MAX;
+    if (link->known) {
+        link->known = false;
+        gossip_stream_closed(net->core, link->no, gossip_net_now());
+    }
+    return true;
 }
 
 int rpc_on_message(struct gossip_net *net, struct link *link, const uint8_t *bytes, size_t len)
@@ -316,27 +349,43 @@ void rpc_on_end(struct gossip_net *net, struct link *link, const char *text)
     }
 }
 
+void rpc_on_gone(struct gossip_net *net, struct link *link)
+{
+    net->rpc.links_in -= channel_is_inbound(link->channel);
+    retire(net, link);
+}
+
+static uint64_t silence_ms(const struct link *link, uint64_t now_ms)
+{
+    return link != NULL && is_usable(link) && link->rpc_silent_ms != 0
+               ? now_ms - link->rpc_silent_ms
+               : 0;
+}
+
+bool rpc_is_silent(const struct gossip_net *net, uint64_t member)
+{
+    return silence_ms(current_link(net, member), time_mono_ms()) >= RPC_SILENT_MS;
+}
+
 /* False: the request is perishable, and the member is silent. */
 static bool send_request(struct gossip_net *net, const struct rpc_pending *call,
                          const struct gossip_member *member)
 {
-    struct link *link = net->links;
-    while (link != NULL && !(is_usable(link) && !link->rpc_retired &&
-                             channel_peer_id(link->channel) == member->id)) {
-        link = link->hh.next;
-    }
+    struct link *link = current_link(net, member->id);
     uint64_t now_ms = time_mono_ms();
-    if (link != NULL && call->silence_max_ms != 0 && link->rpc_silent_ms != 0 &&
-        now_ms - link->rpc_silent_ms >= RPC_SILENT_MS) {
-        if (now_ms - link->rpc_silent_ms < call->silence_max_ms) {
-            return false;
-        }
-        link->rpc_retired = true;
+    bool is_silent = call->silence_max_ms != 0 && silence_ms(link, now_ms) >= RPC_SILENT_MS;
+    if (is_silent && silence_ms(link, now_ms) < call->silence_max_ms) {
+        return false;
+    }
+    if (link != NULL && (is_silent || !is_usable(link))) {
+        retire(net, link);
         link = NULL;
     }
     if (link == NULL) {
         link = link_open_rpc(net, &member->addr, member->id);
         link->rpc_first_id = call->request.id;
+        link->rpc_member = member->id;
+        HASH_ADD(rpc_hh, net->rpc.current, rpc_member, sizeof(link->rpc_member), link);
     }
     if (call->silence_max_ms != 0 && link->rpc_silent_ms == 0) {
         link->rpc_silent_ms = now_ms;
@@ -373,6 +422,43 @@ static void add_member(struct gossip_net *net, struct rpc_pending *call,
     }
 }
 
+/* Members are ordered by id, after this node. */
+static const struct gossip_member *find_member(const struct gossip *core, uint64_t id)
+{
+    const struct gossip_member *member = gossip_member_at(core, 0);
+    for (size_t low = 1, high = gossip_member_count(core); member->id != id && low < high;) {
+        size_t middle = low + (high - low) / 2;
+        member = gossip_member_at(core, middle);
+        low = member->id < id ? middle + 1 : low;
+        high = member->id > id ? middle : high;
+    }
+    return member->id == id ? member : NULL;
+}
+
+static void add_members(struct gossip_net *net, struct rpc_pending *call,
+                        const struct rpc_request *request)
+{
+    bool is_for_all = request->members == NULL && request->member == RPC_ALL_MEMBERS;
+    const uint64_t *ids = request->members != NULL ? request->members : &request->member;
+    size_t count = request->members != NULL ? request->member_count : 1;
+    count = is_for_all ? gossip_member_count(net->core) : count;
+    ASSERT(count > 0);
+    call->results = mem_array(count, sizeof(*call->results));
+    for (size_t i = 0; i < count; i++) {
+        ASSERT(is_for_all || i == 0 || ids[i - 1] < ids[i]);
+        const struct gossip_member *member =
+            is_for_all ? gossip_member_at(net->core, i) : find_member(net->core, ids[i]);
+        if (member != NULL) {
+            add_member(net, call, member);
+        } else {
+            call->results[call->count++] =
+                (struct rpc_result){.member = ids[i], .state = MEMBER_DEAD};
+            call->outstanding++;
+            set_error(call, &call->results[i], RC_NOT_FOUND, "not a member");
+        }
+    }
+}
+
 int rpc_call(struct gossip_net *net, const struct rpc_request *request, rpc_done done, void *arg,
              struct err_info *err)
 {
@@ -386,7 +472,6 @@ int rpc_call(struct gossip_net *net, const struct rpc_request *request, rpc_done
     if (request->len > RPC_BODY_MAX) {
         return err_set(err, RC_TOO_BIG, "a request to another node is limited to 1 MB");
     }
-    size_t members = gossip_member_count(net->core);
     struct rpc_pending *call = mem_new(sizeof(*call));
     *call = (struct rpc_pending){
         .request = {TYPE_REQUEST, ++net->rpc.last_id, mem_strdup(request->method),
@@ -395,22 +480,10 @@ int rpc_call(struct gossip_net *net, const struct rpc_request *request, rpc_done
         .silence_max_ms = request->perishable ? request->timeout_ms : 0,
         .done = done,
         .arg = arg,
-        .results =
-            mem_array(request->member == RPC_ALL_MEMBERS ? members : 1, sizeof(*call->results)),
     };
     LL_APPEND(net->rpc.calls, call);
     net->rpc.call_count++;
-    for (size_t i = 0; i < members; i++) {
-        const struct gossip_member *member = gossip_member_at(net->core, i);
-        if (request->member == RPC_ALL_MEMBERS || request->member == member->id) {
-            add_member(net, call, member);
-        }
-    }
-    if (call->count == 0) {
-        call->count = call->outstanding = 1;
-        call->results[0] = (struct rpc_result){.member = request->member, .state = MEMBER_DEAD};
-        set_error(call, call->results, RC_NOT_FOUND, "not a member");
-    }
+    add_members(net, call, request);
     uint64_t self = net->config.self.id;
     if (outstanding_result(call, self) != NULL) {
         dispatch((struct rpc_reply){net, self, 0, call->request.id}, &call->request);

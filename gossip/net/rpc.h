@@ -1,8 +1,8 @@
 /*
  * Requests and responses between nodes, over the authenticated and encrypted cluster channel.
  *
- * A node registers a handler for a method name, and any node can call that method on one member or
- * on all of them. node/control/cluster/rpc_json.h does the same with JSON bodies.
+ * A node registers a handler for a method name, and any node can call that method on one member, on
+ * some or on all of them. node/control/cluster/rpc_json.h does the same with JSON bodies.
  *
  * - A call has exactly one result per member: a response, or the reason why there is none.
  * - A request is delivered at most once. After an error it may or may not have been handled.
@@ -21,7 +21,8 @@
 enum {
     RPC_ALL_MEMBERS = 0, /* this node first, then every other known member */
     RPC_METHOD_MAX = 32,
-    RPC_BODY_MAX = 1000 * 1000, /* bytes of a request or response */
+    RPC_BODY_MAX = 1000 * 1000,            /* bytes of a request or response */
+    RPC_RESPONSES_MAX = 64 * RPC_BODY_MAX, /* bytes of all responses to one call */
     RPC_TIMEOUT_MAX_MS = 20000,
     RPC_SILENT_MS = 300,
 };
@@ -50,7 +51,8 @@ struct rpc_result {
     enum member_state state;
     /*
      * RC_OK, RC_TIMEOUT, RC_CLOSED (not running or unreachable), RC_UNSUPPORTED (an older version),
-     * RC_PEER (rpc_fail, or an unknown method), or RC_NOT_FOUND (no such member).
+     * RC_PEER (rpc_fail, or an unknown method), RC_NOT_FOUND (no such member), or RC_TOO_BIG (the
+     * responses that came before it have used up RPC_RESPONSES_MAX).
      */
     int rc;
     char *body; /* the response, or else an error message; followed by a NUL */
@@ -58,7 +60,9 @@ struct rpc_result {
 };
 
 struct rpc_request {
-    uint64_t member; /* a member id, which may be this node's, or RPC_ALL_MEMBERS */
+    uint64_t member;         /* a member id, which may be this node's, or RPC_ALL_MEMBERS */
+    const uint64_t *members; /* if not NULL, replaces `member`: at least one id, ascending */
+    size_t member_count;
     const char *method;
     const void *body; /* copied */
     size_t len;
@@ -83,5 +87,8 @@ typedef void (*rpc_done)(void *arg, const struct rpc_result *results, size_t cou
  */
 MUST_CHECK int rpc_call(struct gossip_net *net, const struct rpc_request *request, rpc_done done,
                         void *arg, struct err_info *err);
+
+/* Whether the member has left a perishable request unanswered for RPC_SILENT_MS. */
+bool rpc_is_silent(const struct gossip_net *net, uint64_t member);
 
 #endif
