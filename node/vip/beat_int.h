@@ -26,6 +26,7 @@ struct beat_route {
     struct addr addr;
     uint16_t port;
     struct beat_window window;
+    bool echoed; /* since our last datagram to it */
 };
 
 /* Where an address is; ascending keys. */
@@ -124,6 +125,8 @@ void beat_links_announce(void *ctx, uint64_t key);
 void beat_links_probe(void *ctx, uint64_t key, uint64_t check);
 void beat_links_reach(void *ctx, uint64_t key, uint64_t check);
 
+/* Applies changed detection times of held addresses to the guard. */
+void beat_links_update_fences(struct beat_thread *thread);
 /* Addresses of ours that an earlier life of this node left on its links. */
 void beat_links_clean(struct beat_thread *thread);
 /* Quiet addresses whose time is over; answers that were known at once. */

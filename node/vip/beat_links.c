@@ -161,8 +161,26 @@ int beat_links_hold(void *ctx, uint64_t key, uint64_t from)
     if (from != 0) {
         steer(thread, key, &place->at.addr, from);
     }
-    return vip_net_hold(thread->net, &place->at.addr, place->at.ifindex, thread->now_ms,
-                        &thread->problem);
+    int rc = vip_net_hold(thread->net, &place->at.addr, place->at.ifindex, thread->now_ms,
+                          &thread->problem);
+    struct claim_timing timing = claim_object_timing(thread->core, key);
+    if (rc == RC_OK && timing.detection_ms != 0) {
+        vip_net_repeat_announcement(thread->net, &place->at.addr, thread->now_ms);
+        vip_net_extend_fence(thread->net, &place->at.addr, timing.fence_ms);
+    }
+    return rc;
+}
+
+void beat_links_update_fences(struct beat_thread *thread)
+{
+    for (size_t i = 0; thread->net != NULL && i < thread->place_count; i++) {
+        const struct beat_place *place = &thread->places[i];
+        struct claim_view view;
+        if (claim_find(thread->core, place->key, &view) && view.holds) {
+            vip_net_extend_fence(thread->net, &place->at.addr,
+                                 claim_object_timing(thread->core, place->key).fence_ms);
+        }
+    }
 }
 
 void beat_links_drop(void *ctx, uint64_t key, bool quiet)
@@ -210,15 +228,20 @@ void beat_links_probe(void *ctx, uint64_t key, uint64_t check)
     }
     /* Kept for old connections: it would answer itself. */
     quiet_end(thread, &place->at.addr, true);
-    if (vip_net_probe(thread->net, &place->at.addr, place->at.ifindex, check & ~UINT64_C(1), 0,
+    struct claim_timing timing = claim_probe_timing(thread->core, key);
+    uint64_t id = check & ~UINT64_C(1);
+    if (vip_net_probe(thread->net, &place->at.addr, place->at.ifindex, id, timing.check_ms,
                       thread->now_ms) != RC_OK) {
         return; /* the link is down: no answer */
+    }
+    if (timing.probe_ms != 0) {
+        vip_net_repeat_probe(thread->net, id, timing.probe_ms, thread->now_ms);
     }
     uint16_t port = port_of_owner(thread, key);
     if (port != 0) {
         struct addr addr = place->at.addr;
         addr_set_port(&addr, port);
-        service_ask(&thread->service, check, &addr, thread->now_ms + CLAIM_CHECK_MS);
+        service_ask(&thread->service, check, &addr, thread->now_ms + timing.check_ms);
     }
 }
 
@@ -231,11 +254,15 @@ void beat_links_reach(void *ctx, uint64_t key, uint64_t check)
         /* The gateway of the other family says as much of the link. */
         const bool v6 = place->at.addr.sa.sa_family == AF_INET6;
         const struct addr other = {.sa = {.sa_family = v6 ? AF_INET : AF_INET6}};
-        rc = vip_net_probe_gateway(thread->net, &place->at.addr, place->at.ifindex, check, 0,
-                                   thread->now_ms);
+        struct claim_timing timing = claim_probe_timing(thread->core, key);
+        rc = vip_net_probe_gateway(thread->net, &place->at.addr, place->at.ifindex, check,
+                                   timing.check_ms, thread->now_ms);
         rc = rc != RC_NOT_FOUND ? rc
                                 : vip_net_probe_gateway(thread->net, &other, place->at.ifindex,
-                                                        check, 0, thread->now_ms);
+                                                        check, timing.check_ms, thread->now_ms);
+        if (rc == RC_OK && timing.probe_ms != 0) {
+            vip_net_repeat_probe(thread->net, check, timing.probe_ms, thread->now_ms);
+        }
     }
     if (rc != RC_OK && thread->answer_count < BEAT_REACHES_MAX) {
         thread->answers[thread->answer_count++] = (struct beat_answer){

@@ -85,7 +85,7 @@ const struct beat_route *beat_route_find(const struct beat_thread *thread, uint6
 static void op_send(void *ctx, uint64_t to, const struct claim_msg *msg)
 {
     struct beat_thread *thread = ctx;
-    const struct beat_route *route = beat_route_find(thread, to);
+    struct beat_route *route = route_find(thread, to);
     if (route == NULL || route->addr.sa.sa_family == AF_UNSPEC) {
         return;
     }
@@ -100,8 +100,12 @@ static void op_send(void *ctx, uint64_t to, const struct claim_msg *msg)
         .receiver = to,
     };
     len = beat_seal_close(thread->keys, &head, body, len, datagram);
-    if (sendto(thread->config.fd, datagram, len, MSG_DONTWAIT | MSG_NOSIGNAL, &route->addr.sa,
-               addr_len(&route->addr)) < 0) {
+    /* An echo proves the neighbor entry. Otherwise the kernel revalidates it twice a minute, and
+     * holds all heartbeats back for a second when loss makes that fail. */
+    int flags = MSG_DONTWAIT | MSG_NOSIGNAL | (route->echoed ? MSG_CONFIRM : 0);
+    route->echoed = false;
+    if (sendto(thread->config.fd, datagram, len, flags, &route->addr.sa, addr_len(&route->addr)) <
+        0) {
         thread->send_errors++; /* as if it were lost on its way */
     }
 }
@@ -169,6 +173,7 @@ static void on_datagram(struct beat_thread *thread, const uint8_t *bytes, size_t
         thread->refused++;
         return;
     }
+    route->echoed = route->echoed || msg.type == CLAIM_ECHO;
     claim_message(thread->core, head.sender, &msg, thread->now_ms);
 }
 
@@ -241,6 +246,7 @@ static void resume_claims(struct beat_thread *thread)
 
 static void save_claims(struct beat_thread *thread, struct beat_legacy *legacy)
 {
+    claim_suspend(thread->core, thread->now_ms);
     legacy->counter = thread->counter;
     legacy->count = 0;
     for (size_t i = 0; i < thread->place_count; i++) {
@@ -273,6 +279,7 @@ static void take_world(struct beat_thread *thread, struct beat_world *world)
     }
     claim_set_world(thread->core, &world->claim, thread->now_ms);
     resume_claims(thread);
+    beat_links_update_fences(thread);
     MEM_FREE(thread->old_places);
     thread->old_place_count = 0;
     thread->dirty = true;

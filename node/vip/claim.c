@@ -11,7 +11,6 @@
 enum {
     HEALED_MS = 1000, /* heard again after so long: a partition may have ended */
     FOREIGN_MS = 3000,
-    ASK_STEP_MS = 15,
     DOUBT_MS = 2 * CLAIM_BEAT_MS, /* between ticks: we were late by more than an interval */
 };
 
@@ -263,9 +262,13 @@ static struct vip *vip_of_check(struct claim_core *core, uint64_t check)
 void claim_probed(struct claim_core *core, uint64_t check, bool answered, uint64_t now_ms)
 {
     struct vip *vip = vip_of_check(core, check);
-    (void)now_ms; /* the verdict comes with time */
-    if (vip != NULL) {
-        vip->check.answered = answered;
+    if (vip == NULL) {
+        return;
+    }
+    vip->check.answered = answered; /* the verdict comes with time */
+    struct peer *owner = peer_find(core, vip->check.subject);
+    if (answered && owner != NULL) {
+        owner->kernel_ms = now_ms;
     }
 }
 
@@ -350,7 +353,7 @@ static void notice_lateness(struct claim_core *core, uint64_t now_ms)
     }
     if (passed > DOUBT_MS) {
         core->counters.doubts++;
-        beat_restart(core, now_ms);
+        beat_restart(core, passed, now_ms);
     }
     if (passed > CLAIM_STALL_MS && core->held > 0) {
         after_stall(core);
@@ -384,12 +387,14 @@ uint64_t claim_due(const struct claim_core *core)
     uint64_t due = core->tick_ms + CLAIM_BEAT_MS;
     if (core->held > 0) {
         due = MIN(due, core->beat_at_ms);
+        due = core->fast_at_ms != 0 ? MIN(due, core->fast_at_ms) : due;
     }
     for (size_t i = 0; i < core->vip_count; i++) {
         const struct vip *vip = &core->vips[i];
         due = MIN(due, beat_due(core, vip));
         if (vip->check.why != CHECK_NONE) {
-            due = MIN(due, MIN(vip->check.until_ms, vip->check.asked_ms + ASK_STEP_MS));
+            due = MIN(due, vip->check.until_ms);
+            due = MIN(due, vip->check.asked_ms + vip->check.timing.ask_ms);
         }
         if (vip->hand_to != 0) {
             due = MIN(due, vip->hand_ms + HAND_MS);

@@ -23,13 +23,14 @@
 
 #include "node/base/defs.h"
 #include "node/base/errors.h"
+#include "node/vip/claim_timing.h"
 
+/* The times are those of an address without a detection time; see claim_timing.h. */
 enum {
     CLAIM_BEAT_MS = 100,
     CLAIM_RANK2_MS = 350,     /* silence of an owner after which its first standby acts */
     CLAIM_RANK3_MS = 650,     /* and its second one */
     CLAIM_CHECK_MS = 50,      /* what questions before a claim may take */
-    CLAIM_HEARD_MS = 300,     /* heard within this: the owner lives */
     CLAIM_STALL_MS = 300,     /* late by more: an owner asks what others claim */
     CLAIM_ISOLATED_MS = 1000, /* nobody heard and no gateway: let go */
     CLAIM_STABLE_MS = 300000, /* a node that may be given addresses for balance */
@@ -65,6 +66,10 @@ enum claim_rank {
     CLAIM_RANK_SECOND = 3,
     CLAIM_RANK_GONE = 255, /* RELEASE: the address itself went; nobody is to take it */
 };
+
+/* In a BEAT, an entry with this key has the detection time of the following entries as its term.
+ * Version 0.2 skips it like any unknown address, and never sends it. */
+#define CLAIM_KEY_DETECTION UINT64_C(0)
 
 struct claim_entry {
     uint64_t key;
@@ -185,7 +190,7 @@ struct claim_ops {
     void (*announce)(void *ctx, uint64_t key);
 
     /* Ask the link for the address, and the address for service; both answers within
-     * CLAIM_CHECK_MS: claim_probed. Ask the gateway over the address's link: claim_reached. */
+     * claim_probe_timing: claim_probed. Ask the gateway over the address's link: claim_reached. */
     void (*probe)(void *ctx, uint64_t key, uint64_t check);
     void (*reach)(void *ctx, uint64_t key, uint64_t check);
 
@@ -257,6 +262,10 @@ bool claim_is_stuck(const struct claim_core *core);
 /* Continues a claim of this node's previous process, unless a better claim is known. */
 void claim_resume(struct claim_core *core, uint64_t key, uint64_t term, uint64_t now_ms);
 
+/* Before an upgrade in place: makes the standbys tolerate the default silence until the next
+ * heartbeat. */
+void claim_suspend(struct claim_core *core, uint64_t now_ms);
+
 /* Let go of everything now and tell all. */
 void claim_stop(struct claim_core *core, uint64_t now_ms);
 
@@ -278,6 +287,11 @@ void claim_at(const struct claim_core *core, size_t idx, struct claim_view *ret_
 /* False: no such address. */
 bool claim_find(const struct claim_core *core, uint64_t key, struct claim_view *ret_view);
 size_t claim_held(const struct claim_core *core);
+
+/* The timing of the address's object; the default for an unknown key. */
+struct claim_timing claim_object_timing(const struct claim_core *core, uint64_t key);
+/* The timing of the address's running check; the default without one. */
+struct claim_timing claim_probe_timing(const struct claim_core *core, uint64_t key);
 
 /* What the guard is to send to `to` (WILL), from its entry number `first` on, at most `max`
  * entries; count 0: nothing. Standbys of ours are listed by claim_standbys: at most cap, returns

@@ -18,6 +18,9 @@
  * answers without service belongs to a process that stands still or was killed without its guard:
  * the former goes on soon, or the guard takes the address away (VIP_FENCE_MS) before we would
  * double it.
+ *
+ * These times are the defaults; see claim_timing.h. With a detection time, one response of the
+ * owner's kernel counts for the whole check, and a round in which this thread was late is repeated.
  */
 #include "node/vip/claim_int.h"
 
@@ -26,13 +29,12 @@
 #include <string.h>
 
 enum {
-    ASK_AGAIN_MS = 15,
     ASK_ALL_MAX = 8, /* members up to which all are asked, majority or not */
     WITNESSES = 3,
     REFUSED_MS = 500, /* until the next check */
     SERVES_MS = 1000,
-    PATIENCE_MS = 250, /* with an owner that answers on the link, but not as a service */
     IN_USE_MS = 5000,
+    RESTARTS_MAX = 3,
 };
 
 static size_t members_counted(const struct claim_core *core)
@@ -105,26 +107,40 @@ void check_end(struct vip *vip)
     memset(&vip->check, 0, sizeof(vip->check));
 }
 
+/* Only standbys get heartbeats faster than the default, and any node may check a vacancy. */
+static struct claim_timing vacancy_timing(const struct vip *vip)
+{
+    struct claim_timing timing = vip->timing;
+    timing.heard_ms = MAX(timing.heard_ms, claim_timing_of(0).heard_ms);
+    return timing;
+}
+
+static void begin_round(struct claim_core *core, struct vip *vip, uint64_t now_ms)
+{
+    vip->check.until_ms = now_ms + vip->check.timing.check_ms;
+    ask(core, vip, now_ms);
+    if (!vip->check.fast) {
+        core->ops->probe(core->ctx, vip->key, vip->check.id);
+        core->ops->reach(core->ctx, vip->key, vip->check.id);
+    }
+}
+
 void check_begin(struct claim_core *core, struct vip *vip, enum check_why why, uint64_t now_ms)
 {
     check_end(vip);
     core->counters.checks++;
     vip->check = (struct check){
         .why = why,
+        .timing = why == CHECK_MISSED ? vip->watch : vacancy_timing(vip),
         .id = rng_next(&core->rng) | 1,
         .since_ms = now_ms,
-        .until_ms = now_ms + CLAIM_CHECK_MS,
         .subject = vip->owner == core->self ? 0 : vip->owner,
         .fast = vip->owner == 0 && vip->willing,
         .replied = mem_array(core->peer_count + 1, sizeof(uint64_t)),
         .replied_max = core->peer_count,
     };
     vip_changed(core, vip);
-    ask(core, vip, now_ms);
-    if (!vip->check.fast) {
-        core->ops->probe(core->ctx, vip->key, vip->check.id);
-        core->ops->reach(core->ctx, vip->key, vip->check.id);
-    }
+    begin_round(core, vip, now_ms);
     check_tick(core, vip, now_ms);
 }
 
@@ -147,10 +163,13 @@ static void decide(struct claim_core *core, struct vip *vip, uint64_t now_ms)
 {
     const struct check *check = &vip->check;
     bool alone = check->replied_count == 0 && members_counted(core) > 1;
+    /* A witness that was late once must not multiply a short detection time. */
+    bool is_urgent = check->timing.detection_ms != 0 && vip->problem == CLAIM_FINE;
+    uint64_t retry_ms = is_urgent ? 0 : REFUSED_MS;
     if (!has_votes(core, vip)) {
-        refuse(core, vip, CLAIM_NO_MAJORITY, REFUSED_MS, now_ms);
+        refuse(core, vip, CLAIM_NO_MAJORITY, retry_ms, now_ms);
     } else if (!check->fast && alone && check->reach == CLAIM_REACH_NO) {
-        refuse(core, vip, CLAIM_CUT_OFF, REFUSED_MS, now_ms);
+        refuse(core, vip, CLAIM_CUT_OFF, retry_ms, now_ms);
     } else if (!check->fast && check->answered && check->serves && check->subject != 0) {
         refuse(core, vip, CLAIM_STILL_SERVES, SERVES_MS, now_ms);
     } else if (!check->fast && check->answered && check->subject == 0) {
@@ -195,7 +214,7 @@ void check_reply(struct claim_core *core, struct vip *vip, uint64_t from,
         objected(core, vip, 0, now_ms);
     } else if (from == check->subject) {
         know_release(core, vip, from, vip->term, false, now_ms); /* it lives, without the address */
-    } else if (check->subject != 0 && msg->heard_ms <= CLAIM_HEARD_MS) {
+    } else if (check->subject != 0 && msg->heard_ms <= check->timing.heard_ms) {
         objected(core, vip, msg->heard_ms, now_ms);
     } else {
         check_tick(core, vip, now_ms);
@@ -206,7 +225,21 @@ void check_reply(struct claim_core *core, struct vip *vip, uint64_t from,
 static bool has_patience(const struct check *check, uint64_t now_ms)
 {
     return !check->fast && check->answered && !check->serves && check->subject != 0 &&
-           now_ms - check->since_ms < PATIENCE_MS;
+           now_ms - check->since_ms < check->timing.grace_ms;
+}
+
+/* A round that this thread spent paused has sent too few requests and probes to prove anything. */
+static bool must_restart(const struct check *check, uint64_t now_ms)
+{
+    return check->timing.detection_ms != 0 && !check->fast && check->restarts < RESTARTS_MAX &&
+           now_ms - check->asked_ms > check->timing.ask_ms + check->timing.check_ms / 2;
+}
+
+/* Any probe counts, because an owner may have more addresses than can be probed concurrently. */
+static bool owner_kernel_responded(const struct claim_core *core, const struct check *check)
+{
+    const struct peer *owner = peer_find(core, check->subject);
+    return check->timing.detection_ms != 0 && owner != NULL && owner->kernel_ms >= check->since_ms;
 }
 
 void check_tick(struct claim_core *core, struct vip *vip, uint64_t now_ms)
@@ -220,13 +253,17 @@ void check_tick(struct claim_core *core, struct vip *vip, uint64_t now_ms)
         vip_changed(core, vip);
         return;
     }
-    if (now_ms >= check->until_ms && has_patience(check, now_ms)) {
+    check->answered = check->answered || owner_kernel_responded(core, check);
+    if (must_restart(check, now_ms)) {
+        check->restarts++;
+        begin_round(core, vip, now_ms);
+    } else if (now_ms >= check->until_ms && has_patience(check, now_ms)) {
         check->answered = false;
-        check->until_ms = now_ms + CLAIM_CHECK_MS;
+        check->until_ms = now_ms + check->timing.check_ms;
         core->ops->probe(core->ctx, vip->key, check->id);
     } else if (now_ms >= check->until_ms || (check->fast && has_votes(core, vip))) {
         decide(core, vip, now_ms);
-    } else if (now_ms - check->asked_ms >= ASK_AGAIN_MS) {
+    } else if (now_ms - check->asked_ms >= check->timing.ask_ms) {
         ask(core, vip, now_ms);
     }
 }

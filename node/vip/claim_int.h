@@ -26,8 +26,10 @@ enum {
 
 struct peer {
     struct claim_member is;
-    uint64_t heard_ms; /* any message of it; 0: never */
-    bool beaten;       /* beats of this turn went to it */
+    uint64_t heard_ms;  /* any message of it; 0: never */
+    uint64_t kernel_ms; /* it last responded to a probe of one of its addresses; 0: never */
+    uint64_t echoed_ms; /* our last echo to it */
+    bool beaten;        /* beats of this turn went to it */
 };
 
 enum check_why {
@@ -39,6 +41,8 @@ enum check_why {
 
 struct check {
     enum check_why why;
+    struct claim_timing timing;
+    unsigned restarts; /* rounds that began again because this thread was late */
     uint64_t id;
     uint64_t since_ms;
     uint64_t until_ms;
@@ -57,8 +61,9 @@ struct vip {
     uint64_t key;
     int link;
     enum claim_quorum quorum;
-    bool able;       /* we are a candidate */
-    uint64_t *ranks; /* candidates, best first; owned */
+    struct claim_timing timing; /* of the object */
+    bool able;                  /* we are a candidate */
+    uint64_t *ranks;            /* candidates, best first; owned */
     size_t rank_count;
 
     /* The winning claim that is known. */
@@ -73,13 +78,18 @@ struct vip {
     uint64_t taken_ms; /* holds: since */
 
     /* As a standby. */
-    uint8_t rank;        /* enum claim_rank, told by the owner */
-    uint64_t beat_ms;    /* counts from here; 0: no watch */
+    uint8_t rank;     /* enum claim_rank, told by the owner */
+    uint64_t beat_ms; /* counts from here; 0: no watch */
+    struct claim_timing
+        watch;           /* of the watch: never faster than the owner's last heartbeat allows */
+    uint64_t alive_ms;   /* the owner's last heartbeat, also to a node that is no standby */
     uint64_t vacant_ms;  /* since when nobody has it; 0: somebody does */
     uint64_t blocked_ms; /* no check before */
     struct check check;
 
     /* As an owner. */
+    uint32_t former_interval_ms; /* before the detection time changed */
+    uint64_t former_until_ms;    /* standbys may expect that interval until then */
     uint64_t standbys[2];
     uint64_t dismissed[2]; /* former standbys that must hear so */
     uint8_t dismissals;    /* beats that still say it */
@@ -131,6 +141,7 @@ struct claim_core {
     uint64_t ready_ms; /* since when we serve */
     uint64_t heard_ms; /* last message of anybody */
     uint64_t beat_at_ms;
+    uint64_t fast_at_ms; /* next heartbeat for addresses with a shorter interval; 0: none */
     uint64_t balance_at_ms;
     size_t round;     /* whose turn it is among others than standbys */
     uint64_t tick_ms; /* last one */
@@ -201,7 +212,9 @@ void beat_heard(struct claim_core *core, struct peer *from, const struct claim_m
                 uint64_t now_ms);
 /* Beats stay away, or nobody has it: begin a check when it is time. */
 void beat_watch(struct claim_core *core, struct vip *vip, uint64_t now_ms);
-void beat_restart(struct claim_core *core, uint64_t now_ms);
+/* This thread did not run for stalled_ms, which does not count as silence of others. */
+void beat_restart(struct claim_core *core, uint64_t stalled_ms, uint64_t now_ms);
+void beat_set_detection(struct vip *vip, uint64_t detection_ms, uint64_t now_ms);
 void beat_isolation(struct claim_core *core, uint64_t now_ms);
 void beat_reached(struct claim_core *core, uint64_t check, enum claim_reach reach, uint64_t now_ms);
 uint64_t beat_due(const struct claim_core *core, const struct vip *vip);

@@ -37,6 +37,18 @@ size_t claim_held(const struct claim_core *core)
     return core->held;
 }
 
+struct claim_timing claim_object_timing(const struct claim_core *core, uint64_t key)
+{
+    const struct vip *vip = vip_find(core, key);
+    return vip != NULL ? vip->timing : claim_timing_of(0);
+}
+
+struct claim_timing claim_probe_timing(const struct claim_core *core, uint64_t key)
+{
+    const struct vip *vip = vip_find(core, key);
+    return vip != NULL && vip->check.why != CHECK_NONE ? vip->check.timing : claim_timing_of(0);
+}
+
 void claim_will(const struct claim_core *core, uint64_t to, size_t first, size_t max,
                 struct claim_msg *ret_msg)
 {

@@ -34,6 +34,8 @@ static void set_members(struct claim_core *core, const struct claim_world *world
         peers[i].is = world->members[i];
         if (before != NULL && before->is.start == peers[i].is.start) {
             peers[i].heard_ms = before->heard_ms;
+            peers[i].kernel_ms = before->kernel_ms;
+            peers[i].echoed_ms = before->echoed_ms;
             peers[i].beaten = before->beaten;
             healed = healed || (peers[i].is.is_up && !before->is.is_up);
         }
@@ -89,6 +91,7 @@ static void set_vips(struct claim_core *core, const struct claim_world *world, u
         struct vip *before = vip_find(core, world->vips[i].key);
         vips[i].key = world->vips[i].key;
         vips[i].link = world->vips[i].link;
+        vips[i].timing = claim_timing_of(world->vips[i].detection_ms);
         if (before != NULL) {
             vips[i] = *before;
             before->ranks = NULL; /* moved */
@@ -110,6 +113,7 @@ static void set_vips(struct claim_core *core, const struct claim_world *world, u
         struct vip *vip = vip_find(core, world->vips[i].key);
         ASSERT(vip != NULL);
         vip->quorum = world->vips[i].quorum;
+        beat_set_detection(vip, world->vips[i].detection_ms, now_ms);
         rank_build(core, vip, &world->vips[i]);
         set_link(core, vip, world->vips[i].link, now_ms);
         hear_told(core, vip, &world->vips[i], now_ms);

@@ -20,9 +20,10 @@ static struct claim_core *small_world(void)
     static const struct claim_vip vips[] = {
         {.key = 1, .link = 1, .candidates = candidates, .candidate_count = 3},
         {.key = 2, .link = 1, .candidates = candidates, .candidate_count = 1},
+        {.key = 3, .link = 1, .detection_ms = 150, .candidates = candidates, .candidate_count = 3},
     };
     const struct claim_world world = {
-        .ready = true, .members = members, .member_count = 2, .vips = vips, .vip_count = 2};
+        .ready = true, .members = members, .member_count = 2, .vips = vips, .vip_count = 3};
     struct claim_core *core = claim_new(1, 1, &claim_ops, NULL);
     claim_set_world(core, &world, 1000);
     return core;

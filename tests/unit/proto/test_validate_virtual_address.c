@@ -101,6 +101,20 @@ static void faults(void **state)
     mem_free(text);
 }
 
+static void detection_time(void **state)
+{
+    (void)state;
+    assert_faults(VIP_HEAD "  address: 10.0.0.5\n  detectionTime: 100ms\n", "");
+    assert_faults(VIP_HEAD "  address: 10.0.0.5\n  detectionTime: 30s\n", "");
+    assert_faults(VIP_HEAD "  address: 10.0.0.5\n  detectionTime: 99ms\n",
+                  "spec.detectionTime: 99ms is below 100ms\n");
+    assert_faults(VIP_HEAD "  address: 10.0.0.5\n  detectionTime: 31s\n",
+                  "spec.detectionTime: 31s is above 30s\n");
+    char *text = faults_of(VIP_HEAD "  address: 10.0.0.5\n  mode: Anycast\n  detectionTime: 1s\n");
+    assert_non_null(strstr(text, "spec.detectionTime: has no effect with mode: Anycast"));
+    mem_free(text);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -108,6 +122,7 @@ int main(void)
         cmocka_unit_test(canonical),
         cmocka_unit_test(refused),
         cmocka_unit_test(faults),
+        cmocka_unit_test(detection_time),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

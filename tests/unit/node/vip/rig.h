@@ -23,12 +23,11 @@
 
 enum {
     RIG_NODES_MAX = 7,
-    RIG_VIPS_MAX = 24,
+    RIG_VIPS_MAX = 40,
     RIG_QUEUE_MAX = 1 << 14,
     RIG_SWIM_DEAD_MS = 5000, /* until membership believes a death */
     RIG_SWIM_BACK_MS = 700,
     RIG_FACT_MS = 400,
-    RIG_FENCE_MS = 500,
 };
 
 enum rig_kind { RIG_MSG = 1, RIG_PROBED, RIG_SERVED, RIG_REACHED };
@@ -63,6 +62,7 @@ struct rig_node {
     bool draining;
     bool unable; /* says that it can hold nothing */
     bool has_guard;
+    bool ignores_detection; /* its objects have no detection time, as on version 0.2 */
     bool fenced;
     uint64_t stalled_from;
     uint64_t stalled_until;
@@ -96,6 +96,7 @@ struct rig {
     uint64_t delay_ms;
     uint64_t jitter_ms;
     enum claim_quorum quorum;
+    uint64_t detection_ms[RIG_VIPS_MAX];
     bool host_answers; /* a foreign host has all addresses */
     /* measured */
     uint64_t moves; /* addresses that a node took, the first time of each left out */
@@ -212,11 +213,15 @@ static void rig_probe(void *ctx, uint64_t key, uint64_t check)
     struct rig *rig = node->rig;
     size_t self = rig_index(node);
     size_t other = rig_answerer(rig, self, (size_t)(key - 1000));
-    /* Asked twice; either way of either time may be lost. */
-    double lost = 1 - (1 - rig->loss) * (1 - rig->loss);
-    bool answered = (rig->host_answers || other != SIZE_MAX) && !rng_chance(&rig->rng, lost * lost);
+    /* Asked twice or more; either way of each time may be lost. */
+    struct claim_timing timing = claim_probe_timing(node->core, key);
+    double lost = 1;
+    for (uint32_t i = 0; i < (timing.probe_ms != 0 ? timing.check_ms / timing.probe_ms : 2); i++) {
+        lost *= 1 - (1 - rig->loss) * (1 - rig->loss);
+    }
+    bool answered = (rig->host_answers || other != SIZE_MAX) && !rng_chance(&rig->rng, lost);
     struct rig_event *event = rig_push(
-        rig, rig->now + (answered ? 2 * rig->delay_ms + 1 : CLAIM_CHECK_MS), RIG_PROBED, self);
+        rig, rig->now + (answered ? 2 * rig->delay_ms + 1 : timing.check_ms), RIG_PROBED, self);
     event->check = check;
     event->yes = answered;
     if (other == SIZE_MAX || rig->nodes[other].core == NULL ||
@@ -225,7 +230,7 @@ static void rig_probe(void *ctx, uint64_t key, uint64_t check)
     }
     uint64_t at = rig->now + 4 * rig->delay_ms + 2;
     at = rig->nodes[other].stalled_until > at ? rig->nodes[other].stalled_until + 1 : at;
-    if (at < rig->now + CLAIM_CHECK_MS) {
+    if (at < rig->now + timing.check_ms) {
         rig_push(rig, at, RIG_SERVED, self)->check = check;
     }
 }
@@ -234,12 +239,11 @@ static void rig_reach(void *ctx, uint64_t key, uint64_t check)
 {
     struct rig_node *node = ctx;
     struct rig *rig = node->rig;
-    (void)key;
+    uint32_t wait_ms = claim_probe_timing(node->core, key).check_ms;
     bool yes = rig->segment[rig_index(node)] == rig->gateway_segment &&
                !rng_chance(&rig->rng, rig->loss * rig->loss);
-    struct rig_event *event =
-        rig_push(rig, rig->now + (yes ? 2 * rig->delay_ms + 1 : CLAIM_CHECK_MS), RIG_REACHED,
-                 rig_index(node));
+    struct rig_event *event = rig_push(rig, rig->now + (yes ? 2 * rig->delay_ms + 1 : wait_ms),
+                                       RIG_REACHED, rig_index(node));
     event->check = check;
     event->yes = yes;
 }
@@ -321,6 +325,18 @@ static void rig_guard(struct rig_node *node)
             rig_post(node, i, &node->wills[i]);
         }
     }
+}
+
+/* The shortest fence of the addresses that the node holds. */
+static uint64_t rig_fence_ms(const struct rig_node *node)
+{
+    uint64_t shortest = CLAIM_DETECTION_MAX_MS;
+    for (size_t vip = 0; vip < node->rig->vips; vip++) {
+        if (node->kernel[vip]) {
+            shortest = MIN(shortest, claim_object_timing(node->core, rig_key(vip)).fence_ms);
+        }
+    }
+    return shortest;
 }
 
 static void rig_kill(struct rig_node *node)
@@ -437,6 +453,7 @@ static void rig_world(struct rig *rig, struct rig_node *node)
                                        .candidates = candidates,
                                        .candidate_count = candidate_count,
                                        .told = told[vip]};
+        vips[vip].detection_ms = node->ignores_detection ? 0 : rig->detection_ms[vip];
         for (size_t i = 0; i < rig->nodes_count; i++) {
             struct rig_node *other = &rig->nodes[i];
             const struct rig_fact *fact = rig->now >= other->fact_at[vip] + RIG_FACT_MS
@@ -564,7 +581,7 @@ static uint64_t rig_next(const struct rig *rig, uint64_t end)
             next = MIN(next, MIN(claim_due(node->core), node->world_at));
             continue;
         }
-        uint64_t fence = node->stalled_from + RIG_FENCE_MS;
+        uint64_t fence = node->stalled_from + rig_fence_ms(node);
         next = MIN(next, node->stalled_until);
         next = !node->fenced && fence > rig->now ? MIN(next, fence) : next;
     }
@@ -577,8 +594,8 @@ static void rig_node_step(struct rig *rig, struct rig_node *node)
         return;
     }
     if (!rig_runs(node)) {
-        if (node->has_guard && !node->fenced && rig->now - node->stalled_from >= RIG_FENCE_MS &&
-            claim_held(node->core) > 0) {
+        if (node->has_guard && !node->fenced &&
+            rig->now - node->stalled_from >= rig_fence_ms(node) && claim_held(node->core) > 0) {
             node->fenced = true;
             rig_guard(node);
         }

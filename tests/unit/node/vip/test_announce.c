@@ -45,6 +45,20 @@ static void test_starts_are_limited(void **state)
     assert_true(announce_start(&announce, 101)); /* held anew */
 }
 
+static void test_repeats_keep_the_schedule(void **state)
+{
+    (void)state;
+    static const uint64_t expected[] = {1003, 1006, 1100, 1300};
+    struct announce announce = {0};
+    assert_true(announce_start(&announce, 1000));
+    announce_sent(&announce, 1000);
+    announce_repeat(&announce, 1000);
+    for (size_t i = 0; i < ARRAY_LEN(expected); i++) {
+        assert_int_equal(announce_due(&announce), expected[i]);
+        announce_sent(&announce, expected[i]);
+    }
+}
+
 static void test_budget(void **state)
 {
     (void)state;
@@ -69,6 +83,7 @@ int main(void)
         cmocka_unit_test(test_schedule),
         cmocka_unit_test(test_late_frames_are_not_made_up_for),
         cmocka_unit_test(test_starts_are_limited),
+        cmocka_unit_test(test_repeats_keep_the_schedule),
         cmocka_unit_test(test_budget),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -465,13 +465,19 @@ static void strike(uint64_t seed)
     }
 }
 
-static uint64_t chaos(uint64_t seed, size_t nodes)
+/* With `timed`, detection times from the field's whole range change between the faults. */
+static uint64_t chaos(uint64_t seed, size_t nodes, bool timed)
 {
+    static const uint64_t times_ms[] = {0, 100, 150, 400, 1000, 5000, 30000};
     rig_init(&rig, seed, nodes, 3);
+    rig.nodes[0].ignores_detection = seed % 5 == 0;
     rig.gateway_segment = seed % 3 == 0 ? -1 : 0;
     for (int i = 0; i < 40; i++) {
         rig_run(&rig, rng_below(&rig.rng, 3000));
         strike(seed);
+        if (timed) {
+            rig.detection_ms[i % 3] = times_ms[rng_below(&rig.rng, ARRAY_LEN(times_ms))];
+        }
     }
     rig.loss = 0;
     rig.jitter_ms = 0;
@@ -487,7 +493,7 @@ static uint64_t chaos(uint64_t seed, size_t nodes)
     for (size_t i = 0; i < 500 && rig_owners(&rig, 0, 0) + rig_owners(&rig, 1, 0) > 2; i++) {
         rig_run(&rig, 1);
     }
-    rig_run(&rig, 17000);
+    rig_run(&rig, 17000 + (timed ? CLAIM_DETECTION_MAX_MS : 0));
     rig_reset_measures(&rig);
     rig_run(&rig, 10000);
     for (size_t vip = 0; vip < rig.vips; vip++) {
@@ -504,10 +510,11 @@ static void any_faults(void **state)
 {
     (void)state;
     for (uint64_t seed = first_seed(); seed < first_seed() + 5 * seed_count(); seed++) {
-        uint64_t trace = chaos(seed, 2 + seed % 4);
+        uint64_t trace = chaos(seed, 2 + seed % 4, false);
         if (seed % 10 == 0) {
-            CHECK(&rig, seed, chaos(seed, 2 + seed % 4) == trace); /* replayable */
+            CHECK(&rig, seed, chaos(seed, 2 + seed % 4, false) == trace); /* replayable */
         }
+        (void)chaos(seed, 2 + seed % 4, true);
     }
 }
 
