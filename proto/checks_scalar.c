@@ -5,6 +5,7 @@
 
 #include "proto/scalar.h"
 #include "proto/suggest/range.h"
+#include "proto/validate/zone.h"
 
 #include <ctype.h>
 #include <string.h>
@@ -186,6 +187,11 @@ static bool is_label_text(const char *text, size_t len)
         }
     }
     return true;
+}
+
+bool zone_is_valid(const char *zone)
+{
+    return is_label_text(zone, strlen(zone));
 }
 
 static bool is_label_key(const char *key)

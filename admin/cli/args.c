@@ -34,6 +34,8 @@ static const struct option_row {
      "The type of the patch. Only `merge`, the default, is supported."},
     {OPTION_WEIGHT, 0, "--weight", "WEIGHT",
      "Weight of the added endpoints, from 0 to 256. Default: 100."},
+    {OPTION_ZONE, 0, "--zone", "ZONE",
+     "Zone of the added endpoints, for the Backend's preferZone."},
     {OPTION_REASON, 0, "--reason", "TEXT", "Why the endpoints are drained."},
     {OPTION_TIMEOUT, 0, "--timeout", "SPAN",
      "How long `drain --wait` waits for connections to end, and `expose --acme` for the "
@@ -209,6 +211,7 @@ static const char **text_option(struct args *args, option_set bit)
         {OPTION_PATCH_FILE, &args->patch_file},
         {OPTION_TYPE, &args->type},
         {OPTION_WEIGHT, &args->weight},
+        {OPTION_ZONE, &args->zone},
         {OPTION_REASON, &args->reason},
         {OPTION_TIMEOUT, &args->timeout},
         {OPTION_SERVER, &args->server},

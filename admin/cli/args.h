@@ -35,6 +35,7 @@ __extension__ typedef unsigned __int128 option_set;
 #define OPTION_WEIGHT     OPTION_BIT(68)
 #define OPTION_REASON     OPTION_BIT(69)
 #define OPTION_TIMEOUT    OPTION_BIT(70)
+#define OPTION_ZONE       OPTION_BIT(75)
 
 #define OPTION_ACME       OPTION_BIT(90)
 #define OPTION_ACME_CA    OPTION_BIT(91)
@@ -119,6 +120,7 @@ struct args {
     const char *patch_file;
     const char *type;
     const char *weight;
+    const char *zone;
     const char *reason;
     const char *timeout;
     enum output_form output;

@@ -69,8 +69,8 @@ const struct command commands[] = {
      "web -p 'spec: {timeouts: {server: 10s}}'`"},
     {"endpoint", "add|remove|drain|undrain BACKEND ADDRESS...",
      "Add, remove, drain or undrain endpoints of a Backend.",
-     OPTION_NAMESPACE | OPTIONS_WRITE | OPTIONS_GUARD | OPTION_WEIGHT | OPTION_REASON |
-         OPTION_FORCE | OPTION_TIMEOUT,
+     OPTION_NAMESPACE | OPTIONS_WRITE | OPTIONS_GUARD | OPTION_WEIGHT | OPTION_ZONE |
+         OPTION_REASON | OPTION_FORCE | OPTION_TIMEOUT,
      2, ARGS_WORDS_MAX, cmd_endpoint,
      "`drain --wait` returns when no node has a request or connection in progress to them. "
      "`--force` drains even the last usable endpoint."},

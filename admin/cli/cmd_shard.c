@@ -135,9 +135,10 @@ void cli_print_moves(struct cli *cli, const json_t *moves)
 static void print_explanation(struct cli *cli, const json_t *answer)
 {
     static const char *const titles[] = {"BACKEND", "PERCENT", "ADDRESS", "WEIGHT",
-                                         "STATE",   "HEALTH",  "MESSAGE"};
+                                         "STATE",   "HEALTH",  "MESSAGE", "ZONE"};
     static const char *const paths[] = {"backend", "percent", "address", "weight",
-                                        "state",   "health",  "message"};
+                                        "state",   "health",  "message", "zone"};
+    bool has_zone = false;
     fprintf(cli->out, "As %s: %s\n", text_at(answer, "node"), text_at(answer, "result"));
     print_texts(cli, "Problem: ", json_object_get(answer, "problems"));
     if (text_at(answer, "route")[0] != '\0') {
@@ -155,6 +156,7 @@ static void print_explanation(struct cli *cli, const json_t *answer)
         json_array_foreach(json_object_get(backend, "endpoints"), j, endpoint)
         {
             json_t *row = json_copy(endpoint);
+            has_zone = has_zone || json_object_get(row, "zone") != NULL;
             (void)json_object_set(row, "backend", json_object_get(backend, "backend"));
             (void)json_object_set(row, "percent", json_object_get(backend, "percent"));
             (void)json_array_append_new(rows, row);
@@ -166,7 +168,7 @@ static void print_explanation(struct cli *cli, const json_t *answer)
     }
     if (json_array_size(rows) > 0) {
         fputc('\n', cli->out);
-        cli_print_list(cli, rows, titles, paths, ARRAY_LEN(titles));
+        cli_print_list(cli, rows, titles, paths, ARRAY_LEN(titles) - (has_zone ? 0 : 1));
     }
     json_decref(rows);
 }

@@ -3,6 +3,7 @@
  */
 #include "admin/import/kube_internal.h"
 
+#include "admin/import/kube_zone.h"
 #include "node/base/addr.h"
 #include "proto/validate.h"
 
@@ -56,9 +57,9 @@ static enum pod_state pod_state(const json_t *endpoint)
                                                                    : POD_NOT_READY;
 }
 
-/* pods maps each address to its best state, because an address may be in two slices. */
+/* pods maps each address to [state, zone]. The best state wins if an address is in two slices. */
 static void add_pod(struct kube *kube, json_t *pods, const char *host, const char *port,
-                    enum pod_state state)
+                    enum pod_state state, const char *zone)
 {
     const char *address =
         kube_printf(kube, strchr(host, ':') != NULL ? "[%s]:%s" : "%s:%s", host, port);
@@ -69,8 +70,10 @@ static void add_pod(struct kube *kube, json_t *pods, const char *host, const cha
     } else if (kube->live) {
         return; /* it must not hold up the other pods */
     }
-    json_int_t known = json_integer_value(json_object_get(pods, address));
-    (void)json_object_set_new(pods, address, json_integer(MAX(known, state)));
+    const json_t *known = json_object_get(pods, address);
+    if (known == NULL || state > json_integer_value(json_array_get(known, 0))) {
+        (void)json_object_set_new(pods, address, json_pack("[is]", (int)state, zone));
+    }
 }
 
 static void add_slices(struct kube *kube, const struct service_ref *ref, const char *wanted,
@@ -89,7 +92,7 @@ static void add_slices(struct kube *kube, const struct service_ref *ref, const c
         KUBE_EACH(endpoint, value_at(slice, "endpoints"))
         {
             add_pod(kube, pods, text_of(json_array_get(value_at(endpoint, "addresses"), 0)),
-                    text_at(port, "port"), pod_state(endpoint));
+                    text_at(port, "port"), pod_state(endpoint), kube_endpoint_zone(kube, endpoint));
         }
     }
 }
@@ -102,16 +105,18 @@ static void add_endpoints(const struct kube *kube, json_t *pods, json_t *spec)
     json_t *value;
     json_object_foreach(pods, address, value)
     {
-        active = MAX(active, json_integer_value(value));
+        active = MAX(active, json_integer_value(json_array_get(value, 0)));
     }
     json_object_foreach(pods, address, value)
     {
-        json_int_t state = json_integer_value(value);
+        json_int_t state = json_integer_value(json_array_get(value, 0));
+        const char *zone = text_of(json_array_get(value, 1));
         const char *inactive = state == POD_TERMINATING ? "Drain" : "Disabled";
         if (state != POD_NOT_READY || !kube->live) {
             kube_append(spec, "endpoints",
-                        json_pack("{ss ss*}", "address", address, "state",
-                                  state == active ? NULL : inactive));
+                        json_pack("{ss ss* ss*}", "address", address, "state",
+                                  state == active ? NULL : inactive, "zone",
+                                  *zone != '\0' ? zone : NULL));
         }
     }
 }
@@ -147,13 +152,14 @@ static void resolve(struct kube *kube, const struct service_ref *ref, const char
     if (*external != '\0') {
         if (external_name_error(kube, service) == NULL) {
             add_pod(kube, pods, external,
-                    text_or(external_port, text_or(text_at(port, "port"), ref->port)), POD_READY);
+                    text_or(external_port, text_or(text_at(port, "port"), ref->port)), POD_READY,
+                    "");
         }
     } else if (port != NULL && ref->cluster_ip &&
                !text_is(text_at(service, "spec.clusterIP"), "None")) {
         if (value_at(service, "spec.clusterIP") != NULL) {
             add_pod(kube, pods, text_at(service, "spec.clusterIP"), text_at(port, "port"),
-                    POD_READY);
+                    POD_READY, "");
         }
     } else if (port != NULL) {
         add_slices(kube, ref, text_at(port, "name"), pods);
@@ -161,6 +167,7 @@ static void resolve(struct kube *kube, const struct service_ref *ref, const char
         add_slices(kube, ref, ref->port, pods);
     }
     add_endpoints(kube, pods, spec);
+    kube_prefer_zone(kube, service, spec);
 }
 
 static void add_cluster_name(struct source *source, const struct service_ref *ref, json_t *spec)

@@ -5,6 +5,7 @@
 
 #include "admin/import/kube_certificate.h"
 #include "admin/import/kube_retained.h"
+#include "admin/import/kube_zone.h"
 #include "node/base/mem.h"
 
 static void slice_task(struct kube *kube, const char *id)
@@ -154,9 +155,13 @@ static json_t *trim(struct kube *kube, const char *kind, const json_t *object)
         return pick_data(kube, kind, object);
     }
     if (text_is(kind, "Service")) {
-        return pick(kube, object,
-                    "spec.ports spec.externalName spec.clusterIP spec.externalIPs "
-                    "status.loadBalancer.ingress");
+        json_t *service = pick(kube, object,
+                               "spec.ports spec.externalName spec.clusterIP spec.externalIPs "
+                               "status.loadBalancer.ingress");
+        if (kube_service_prefers_zone(object)) {
+            kube_set_text(service, "spec.trafficDistribution", "PreferClose");
+        }
+        return service;
     }
     if (text_is(kind, "Namespace")) {
         return pick(kube, object, "metadata.labels");
@@ -167,7 +172,7 @@ static json_t *trim(struct kube *kube, const char *kind, const json_t *object)
         KUBE_EACH(endpoint, value_at(object, "endpoints"))
         {
             kube_append(slice, "endpoints",
-                        json_incref(pick(kube, endpoint, "addresses conditions")));
+                        json_incref(pick(kube, endpoint, "addresses conditions zone")));
         }
         return slice;
     }

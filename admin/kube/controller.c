@@ -4,6 +4,7 @@
  */
 #include "admin/kube/controller.h"
 
+#include "admin/import/kube_zone.h"
 #include "admin/kube/lease.h"
 #include "admin/kube/reports.h"
 #include "admin/kube/writer.h"
@@ -99,6 +100,7 @@ static void translate(struct controller *self)
         ledger_publish_held_hosts(&self->ledger, self->model);
     }
     addresses_publish(&self->addresses, self->model);
+    kube_set_oldest_version(self->model, self->ledger.oldest_version);
     tier_publish_holdings(&self->tier, !self->is_active);
     kube_model_update(self->model, &sink);
     value_replace(&self->ledger.initial_hosts, NULL);

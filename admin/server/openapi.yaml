@@ -456,6 +456,7 @@ schemas:
     properties:
       address: {type: string}
       weight: {type: integer}
+      zone: {type: string}
       state: {type: string}
       health: {type: string}
       message: {type: string}

@@ -27,7 +27,7 @@ struct drawer {
     uint64_t id;
 };
 
-/* Members of one weight: drawers[first .. first + count). */
+/* Members of one zone and weight: drawers[first .. first + count). */
 struct class
 {
     uint32_t weight;
@@ -35,13 +35,24 @@ struct class
     size_t count;
 };
 
+/* Members of one zone: classes[first .. first + count). */
+struct zone {
+    size_t first;
+    size_t count;
+    size_t member_count;
+};
+
 struct place {
-    struct drawer *drawers; /* by weight, then id */
+    struct drawer *drawers; /* by zone, weight and id */
     struct class *classes;
     uint64_t *ids; /* of all members, ascending */
     size_t count;
     size_t class_count;
-    size_t owners; /* of each host; == count: all */
+    struct zone *zones;
+    size_t zone_count;      /* 0: fewer than two zones, which is placement without zones */
+    size_t unzoned_classes; /* the first classes have no zone */
+    size_t rounds;          /* the most owners that one zone supplies */
+    size_t owners;          /* of each host; == count: all */
     uint64_t all_print;
     uint64_t log_table[LOG_SIZE + 1]; /* log2(1 + i / LOG_SIZE); filled with several classes */
 };
@@ -52,6 +63,7 @@ struct drawn {
     uint64_t id;
     uint64_t cost; /* -log2(draw / 2^64), 32 fractional bits */
     uint32_t weight;
+    uint32_t round; /* how many members of its zone are better */
 };
 
 static const uint64_t KEY_SALT[2] = {0x706c616365686f73U, 0x742d6b65792d7631U};
@@ -76,6 +88,9 @@ static int compare_members(const void *left, const void *right)
 {
     const struct place_member *a = left;
     const struct place_member *b = right;
+    if (a->zone != b->zone) {
+        return a->zone < b->zone ? -1 : 1;
+    }
     if (a->weight != b->weight) {
         return a->weight < b->weight ? -1 : 1;
     }
@@ -89,12 +104,21 @@ static int compare_ids(const void *left, const void *right)
     return a < b ? -1 : a > b;
 }
 
-static void add_drawer(struct place *place, const struct place_member *member)
+static void add_drawer(struct place *place, const struct place_member *member, bool opens_zone)
 {
     struct class *class = place->class_count > 0 ? &place->classes[place->class_count - 1] : NULL;
-    if (class == NULL || class->weight != member->weight) {
+    if (opens_zone) {
+        place->zones[place->zone_count++].first = place->class_count;
+    }
+    if (class == NULL || class->weight != member->weight || opens_zone) {
         class = &place->classes[place->class_count++];
         *class = (struct class){.weight = member->weight, .first = place->count};
+        place->unzoned_classes += member->zone == 0;
+    }
+    if (member->zone != 0) {
+        struct zone *zone = &place->zones[place->zone_count - 1];
+        zone->count = place->class_count - zone->first;
+        zone->member_count++;
     }
     class->count++;
     place->ids[place->count] = member->id;
@@ -105,6 +129,29 @@ static void add_drawer(struct place *place, const struct place_member *member)
     };
 }
 
+static bool has_several_zones(const struct place_member *members, size_t count)
+{
+    uint64_t seen = 0;
+    for (size_t i = 0; i < count; i++) {
+        if (members[i].zone != 0 && seen != 0 && members[i].zone != seen) {
+            return true;
+        }
+        seen = seen != 0 ? seen : members[i].zone;
+    }
+    return false;
+}
+
+static size_t count_rounds(const struct place *place)
+{
+    size_t rounds = 0;
+    for (size_t taken = 0; taken < place->owners && rounds < place->owners; rounds++) {
+        for (size_t i = 0; i < place->zone_count; i++) {
+            taken += place->zones[i].member_count > rounds;
+        }
+    }
+    return rounds;
+}
+
 struct place *place_new(const struct place_member *members, size_t count, uint32_t owners)
 {
     struct place *place = mem_new(sizeof(*place));
@@ -112,18 +159,22 @@ struct place *place_new(const struct place_member *members, size_t count, uint32
     place->drawers = mem_array(count + 1, sizeof(*place->drawers));
     place->classes = mem_array(count + 1, sizeof(*place->classes));
     place->ids = mem_array(count + 1, sizeof(*place->ids));
+    bool spreads = has_several_zones(members, count);
+    place->zones = spreads ? mem_array(count, sizeof(*place->zones)) : NULL;
     for (size_t i = 0; i < count; i++) {
         sorted[i] = members[i];
+        sorted[i].zone = spreads ? members[i].zone : 0;
         sorted[i].weight = MIN(MAX(members[i].weight, 1U), (uint32_t)PLACE_WEIGHT_MAX);
     }
     qsort(sorted, count, sizeof(*sorted), compare_members);
     for (size_t i = 0; i < count; i++) {
-        add_drawer(place, &sorted[i]);
+        add_drawer(place, &sorted[i], sorted[i].zone != (i > 0 ? sorted[i - 1].zone : 0));
     }
     mem_free(sorted);
     qsort(place->ids, place->count, sizeof(*place->ids), compare_ids);
     size_t wanted = owners == PLACE_ALL ? count : MIN((size_t)owners, (size_t)PLACE_OWNERS_MAX);
     place->owners = MIN(wanted, count);
+    place->rounds = count_rounds(place);
     place->all_print = 1;
     for (size_t i = 0; i < count; i++) {
         place->all_print += hash_mix64(place->ids[i]);
@@ -141,6 +192,7 @@ void place_free(struct place *place)
     }
     mem_free(place->drawers);
     mem_free(place->classes);
+    mem_free(place->zones);
     mem_free(place->ids);
     mem_free(place);
 }
@@ -158,6 +210,11 @@ size_t place_owner_count(const struct place *place)
 uint64_t place_key(const char *host, size_t len)
 {
     return hash_sip64(KEY_SALT[0], KEY_SALT[1], host, len);
+}
+
+uint64_t place_zone(const char *name)
+{
+    return name != NULL ? place_key(name, strlen(name)) | 1 : 0;
 }
 
 /* ---- drawing ---- */
@@ -213,11 +270,14 @@ static uint64_t cost_of(const struct place *place, uint64_t value)
     return ((uint64_t)(zeros + 1) << FRACTION_BITS) - fraction;
 }
 
-/* Less cost for its weight first. A cost has 39 bits, a weight 10. */
+/* By round, then by cost for its weight. A cost has 39 bits, a weight 10. */
 static int compare_drawn(const void *left, const void *right)
 {
     const struct drawn *a = left;
     const struct drawn *b = right;
+    if (a->round != b->round) {
+        return a->round < b->round ? -1 : 1;
+    }
     uint64_t cost_a = a->cost * b->weight;
     uint64_t cost_b = b->cost * a->weight;
     if (cost_a != cost_b) {
@@ -226,21 +286,66 @@ static int compare_drawn(const void *left, const void *right)
     return a->id < b->id ? -1 : a->id > b->id;
 }
 
-/* Merge the winners of a further class into those so far; both in order. */
-static size_t merge(const struct place *place, struct drawn *best, size_t count, struct drawn *more,
-                    size_t more_count)
+/* Merges further candidates into the best so far, both in order, and keeps `wanted` of them. */
+static size_t merge(struct drawn *best, size_t count, const struct drawn *more, size_t more_count,
+                    size_t wanted)
 {
-    struct drawn merged[PLACE_OWNERS_MAX];
-    size_t taken = 0, i = 0, j = 0;
-    for (size_t k = 0; k < more_count; k++) {
-        more[k].cost = cost_of(place, more[k].draw);
+    for (size_t i = 0; i < more_count; i++) {
+        if (count == wanted && compare_drawn(&best[count - 1], &more[i]) <= 0) {
+            break;
+        }
+        size_t at = count < wanted ? count++ : count - 1;
+        for (; at > 0 && compare_drawn(&best[at - 1], &more[i]) > 0; at--) {
+            best[at] = best[at - 1];
+        }
+        best[at] = more[i];
     }
-    while (taken < place->owners && (i < count || j < more_count)) {
-        bool first = j == more_count || (i < count && compare_drawn(&best[i], &more[j]) <= 0);
-        merged[taken++] = first ? best[i++] : more[j++];
+    return count;
+}
+
+/* The `wanted` best members of some classes, in order and with their costs. Returns how many. */
+static size_t draw_classes(const struct place *place, size_t first, size_t class_count,
+                           uint64_t key, size_t wanted, struct drawn *best)
+{
+    size_t count = 0;
+    for (size_t i = first; i < first + class_count; i++) {
+        struct drawn more[PLACE_OWNERS_MAX];
+        size_t more_count = draw_class(place, &place->classes[i], key, wanted, more);
+        for (size_t j = 0; j < more_count; j++) {
+            more[j].cost = cost_of(place, more[j].draw);
+        }
+        count = merge(best, count, more, more_count, wanted);
     }
-    memcpy(best, merged, taken * sizeof(*best));
-    return taken;
+    return count;
+}
+
+/* The members without a zone that are owners by their score alone. Returns how many. */
+static size_t draw_unzoned(const struct place *place, uint64_t key, struct drawn *best)
+{
+    struct drawn all[PLACE_OWNERS_MAX];
+    size_t count = draw_classes(place, 0, place->unzoned_classes, key, place->owners, best);
+    size_t all_count = draw_classes(place, 0, place->class_count, key, place->owners, all);
+    while (count > 0 && all_count > 0 && compare_drawn(&best[count - 1], &all[all_count - 1]) > 0) {
+        count--;
+    }
+    return count;
+}
+
+static size_t draw_spread(const struct place *place, uint64_t key, struct drawn *best)
+{
+    size_t unzoned = place->unzoned_classes != 0 ? draw_unzoned(place, key, best) : 0;
+    size_t wanted = place->owners - unzoned;
+    size_t count = 0;
+    for (size_t i = 0; wanted != 0 && i < place->zone_count; i++) {
+        const struct zone *zone = &place->zones[i];
+        struct drawn more[PLACE_OWNERS_MAX];
+        size_t more_count = draw_classes(place, zone->first, zone->count, key, place->rounds, more);
+        for (size_t j = 0; j < more_count; j++) {
+            more[j].round = (uint32_t)j;
+        }
+        count = merge(best + unzoned, count, more, more_count, wanted);
+    }
+    return unzoned + count;
 }
 
 /* The owners when they are fewer than the members; best has room for PLACE_OWNERS_MAX. */
@@ -249,13 +354,9 @@ static size_t draw_owners(const struct place *place, uint64_t key, struct drawn 
     if (place->class_count == 1) {
         return draw_class(place, &place->classes[0], key, place->owners, best);
     }
-    size_t count = 0;
-    for (size_t i = 0; i < place->class_count; i++) {
-        struct drawn more[PLACE_OWNERS_MAX];
-        size_t more_count = draw_class(place, &place->classes[i], key, place->owners, more);
-        count = merge(place, best, count, more, more_count);
-    }
-    return count;
+    return place->zone_count != 0
+               ? draw_spread(place, key, best)
+               : draw_classes(place, 0, place->class_count, key, place->owners, best);
 }
 
 /* Few owners of many: the members are drawn for. Else all own. */

@@ -4,7 +4,11 @@
  * Every member draws a number for every host; the highest ones own it. When a member goes, only its
  * hosts move, and they spread over all others. With weights, member i scores -ln(u)/w and the least
  * wins (Thaler and Ravishankar 1998; Schindelhauer and Schomaker 2005), here in whole numbers, so
- * that all machines agree. Thread: pure; a placement is immutable.
+ * that all machines agree.
+ *
+ * With zones, the owners are the best member of each zone, then the second best of each, and so on,
+ * by score within a round. Members without a zone own exactly what they would if nobody had one.
+ * Thread: pure; a placement is immutable.
  */
 #ifndef SKEIN_NODE_PLACE_PLACE_H
 #define SKEIN_NODE_PLACE_PLACE_H
@@ -20,6 +24,7 @@ enum {
 struct place_member {
     uint64_t id;     /* unique */
     uint32_t weight; /* 1..PLACE_WEIGHT_MAX; others are taken as the nearest */
+    uint64_t zone;   /* of place_zone; 0: none */
 };
 
 struct place;
@@ -35,6 +40,9 @@ size_t place_owner_count(const struct place *place);
 
 /* What stands for a host (its canonical name), the same on every node. */
 uint64_t place_key(const char *host, size_t len);
+
+/* What stands for the name of a zone; 0 for NULL. */
+uint64_t place_zone(const char *name);
 
 /* The owners, best first (all of them: by id). Returns how many were written, at most cap. */
 size_t place_owners(const struct place *place, uint64_t key, uint64_t *ret_ids, size_t cap);

@@ -6,6 +6,7 @@
 #include "proto/validate/validate_backend.h"
 
 #include "node/base/mem.h"
+#include "proto/validate/zone.h"
 
 #include <ctype.h>
 #include <fnmatch.h>
@@ -23,6 +24,26 @@ static void check_address(struct faults *faults, const char *address)
     } else if (endpoint_address_canonical(address, canonical, &err) != RC_OK) {
         fault_field(faults, "address", "%s", err.text);
     }
+}
+
+static void check_zone(struct faults *faults, const char *zone)
+{
+    if (zone != NULL && !zone_is_valid(zone)) {
+        fault_field(faults, "zone",
+                    "\"%.80s\" is not a valid zone: 1 to 63 letters, digits, '-', '_' and '.', "
+                    "starting and ending with a letter or digit",
+                    zone);
+    }
+}
+
+static void check_prefer_zone(struct faults *faults, const Skein__BackendSpec *spec)
+{
+    bool binds = spec->balance == SKEIN__BACKEND_SPEC__BALANCE__Source ||
+                 spec->balance == SKEIN__BACKEND_SPEC__BALANCE__Hash ||
+                 spec->balance == SKEIN__BACKEND_SPEC__BALANCE__First;
+    check_absent(
+        faults, "preferZone", spec->prefer_zone && binds,
+        "with balance Source, Hash or First, which select the same endpoint in every zone");
 }
 
 /* An address and where it stands, for finding duplicates in n log n. */
@@ -107,6 +128,7 @@ static void check_endpoints(struct faults *faults, const Skein__Metadata *metada
         }
         check_u32(faults, "weight", endpoint->has_weight, endpoint->weight, 0, WEIGHT_MAX);
         check_endpoint_health(faults, endpoint->health_check, spec);
+        check_zone(faults, endpoint->zone);
         faults_leave(faults, mark);
     }
     check_duplicates(faults, spec->endpoints, count);
@@ -313,6 +335,7 @@ void validate_backend(const ProtobufCMessage *message, struct faults *faults)
     size_t mark = faults_enter(faults, "spec");
     check_hash(faults, spec);
     check_order(faults, spec);
+    check_prefer_zone(faults, spec);
     check_health(faults, spec->health_check);
     check_health_tls(faults, spec);
     check_passive(faults, spec->passive_check);
@@ -346,6 +369,7 @@ void validate_endpoint(const ProtobufCMessage *message, struct faults *faults)
     }
     check_u32(faults, "weight", spec->has_weight, spec->weight, 0, WEIGHT_MAX);
     check_endpoint_health(faults, spec->health_check, NULL);
+    check_zone(faults, spec->zone);
     faults_leave(faults, mark);
 
     /* The name repeats backend and address; normalising made it so, where it was not contradicted.

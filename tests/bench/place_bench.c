@@ -1,7 +1,7 @@
 /*
  * What a change of members costs at 200 nodes and 100,000 routes of one host each: every host is
- * placed anew, for one owner, for three, and with unequal weights. Prints milliseconds of processor
- * time, the best of some rounds, as JSON.
+ * placed anew, for one owner, for three, with unequal weights, and for three in three zones.
+ * Prints milliseconds of processor time, the best of some rounds, as JSON.
  */
 #include "node/base/hash.h"
 #include "node/place/place.h"
@@ -32,13 +32,13 @@ static uint64_t place_all(const struct place_member *members, uint32_t owners)
     return sum;
 }
 
-static double measure(uint32_t owners, uint32_t weights)
+static double measure(uint32_t owners, uint32_t weights, uint32_t zones)
 {
     struct place_member members[NODES];
     double best = 0;
     for (uint64_t i = 0; i < NODES; i++) {
-        members[i] =
-            (struct place_member){.id = hash_mix64(i), .weight = (uint32_t)(i % weights) + 1};
+        members[i] = (struct place_member){
+            .id = hash_mix64(i), .weight = (uint32_t)(i % weights) + 1, .zone = i % zones + 1};
     }
     uint64_t sum = place_all(members, owners);
     for (size_t round = 0; round < ROUNDS; round++) {
@@ -60,10 +60,12 @@ int main(void)
         int len = snprintf(host, sizeof(host), "app%llu.example.com", (unsigned long long)i);
         keys[i] = place_key(host, (size_t)len);
     }
-    double one_ms = measure(1, 1);
-    double three_ms = measure(3, 1);
-    double weights_ms = measure(1, 8);
-    (void)printf("{\"one_ms\": %.2f, \"three_ms\": %.2f, \"weights_ms\": %.2f}\n", one_ms, three_ms,
-                 weights_ms);
+    double one_ms = measure(1, 1, 1);
+    double three_ms = measure(3, 1, 1);
+    double weights_ms = measure(1, 8, 1);
+    double zones_ms = measure(3, 1, 3);
+    (void)printf(
+        "{\"one_ms\": %.2f, \"three_ms\": %.2f, \"weights_ms\": %.2f, \"zones_ms\": %.2f}\n",
+        one_ms, three_ms, weights_ms, zones_ms);
     return EXIT_SUCCESS;
 }

@@ -76,7 +76,8 @@ class RunningPod:
         self.name = f"{workload['metadata']['name']}-{number}"
         self.root, self.link = runner.folder / self.name, f"pod{next(_links)}"
         self._make_volumes(runner.kube, workload["metadata"]["namespace"])
-        fields = {"status.podIP": address, "metadata.name": self.name, "spec.nodeName": f"machine-{number}.example.com"}
+        fields = {"status.podIP": address, "metadata.name": self.name, "spec.nodeName": f"machine-{number}.example.com",
+                  "metadata.labels['topology.kubernetes.io/zone']": ["a", "b", ""][number % 3]}
         env = {item["name"]: item.get("value") or fields[item["valueFrom"]["fieldRef"]["fieldPath"]]
                for item in self.container.get("env", [])}
         args = [re.sub(r"\$\((\w+)\)", lambda match: env[match[1]], arg) for arg in self.container["args"]]

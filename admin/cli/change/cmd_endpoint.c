@@ -126,6 +126,10 @@ static int add_endpoints(struct selection *selection)
             (void)json_object_set_new(json_object_get(json_array_get(documents, i), "spec"),
                                       "weight", problem_string(cli->args.weight));
         }
+        if (cli->args.zone != NULL) {
+            (void)json_object_set_new(json_object_get(json_array_get(documents, i), "spec"), "zone",
+                                      problem_string(cli->args.zone));
+        }
     }
     code = code == CLI_OK ? change_write(cli, documents, CHANGE_UPDATE) : code;
     json_decref(documents);
@@ -268,7 +272,7 @@ static int check_options(struct cli *cli, const char *verb, uint64_t *ret_timeou
         accepted |= OPTION_FORCE | OPTION_REASON | OPTION_TIMEOUT;
     } else if (strcmp(verb, "undrain") != 0) {
         accepted |= OPTION_DRY_RUN | OPTION_STRICT | OPTION_YES | OPTION_GUARD | OPTION_DETACH |
-                    (strcmp(verb, "add") == 0 ? OPTION_WEIGHT : 0);
+                    (strcmp(verb, "add") == 0 ? OPTION_WEIGHT | OPTION_ZONE : 0);
     }
     const char *wrong = args_option(args->given & ~accepted, 0);
     struct err_info err = {0};

@@ -35,7 +35,7 @@ function health(spec, status, figures) {
   // Why nothing probes an endpoint is not the reason for its errors.
   const message = status.health === "Down" || !(figures && figures.errors) ? status.message : "";
   const details = [message, status.health === "Down" && status.since && `since ${date(status.since)}`,
-    spec.state !== "Active" && spec.state, spec.backup && "backup"];
+    spec.state !== "Active" && spec.state, spec.backup && "backup", spec.zone && `zone ${spec.zone}`];
   return [state, status.drained ? [", ", mark("warn", "drained")] : null, " ", h("small", { class: "faint" }, details.filter(Boolean).join("; "))];
 }
 

@@ -32,6 +32,9 @@ node:
   drainTimeoutSeconds: 30
   # HostNetwork with a folder on the machine: a new pod starts beside the old one and takes over its sockets.
   handover: true
+  # The pod label that gives each node its label `zone`. Kubernetes 1.35 and later copy it from the machine.
+  # A pod without it has no zone, and "" turns this off.
+  zoneLabel: topology.kubernetes.io/zone
   # Settings of skeind by their full names, for example {log.access: stdout}. They override the chart's.
   settings: {}
   resources:

@@ -5,6 +5,7 @@
 
 #include "node/base/hash.h"
 #include "node/base/mem.h"
+#include "proto/features.h"
 #include "proto/selector.h"
 
 #include <stdlib.h>
@@ -81,6 +82,7 @@ static void take_member(struct owner_member *member, const struct owner_candidat
     member->weight = from->fact != NULL ? from->fact->capacity : 1;
     member->is_self = from->id == self;
     member->is_dead = from->state == MEMBER_DEAD;
+    member->is_running = from->state <= MEMBER_SUSPECT;
     member->why_not = why_not(from, loss_ms);
     member->counts = member->why_not == NULL;
     member->usable = from->state <= MEMBER_SUSPECT &&
@@ -89,6 +91,15 @@ static void take_member(struct owner_member *member, const struct owner_candidat
         member->data_addr = from->fact->data_addr;
     }
     merge_labels(member, from);
+    const char *zone = labels_find(member->labels, member->label_count, "zone");
+    member->zone = zone != NULL && zone[0] != '\0' ? zone : NULL;
+}
+
+/* A running member places hosts when it forwards, even if it owns none. */
+static bool blocks_spreading(const struct owner_candidate *from, const struct owner_member *member)
+{
+    return (member->counts || member->is_running) && from->version != NULL &&
+           from->version[0] != '\0' && version_is_older(from->version, "0.3.0");
 }
 
 /* ---- the view ---- */
@@ -132,6 +143,7 @@ struct owner_view *owner_view_new(const struct owner_candidate *candidates, size
     view->self = self;
     for (size_t i = 0; i < count; i++) {
         take_member(&view->members[view->count++], &candidates[i], self, loss_ms);
+        view->ignores_zones |= blocks_spreading(&candidates[i], &view->members[i]);
     }
     if (view->count > 1) {
         qsort(view->members, view->count, sizeof(*view->members), compare_members);
@@ -148,6 +160,9 @@ struct owner_view *owner_view_new(const struct owner_candidate *candidates, size
         if (view->members[i].counts) {
             view->counting++;
             view->hash = hash_member(view->hash, &view->members[i]);
+            if (view->members[i].zone != NULL && !view->ignores_zones) {
+                view->hash = hash_mix64(view->hash); /* otherwise it must equal that of 0.2 */
+            }
         }
     }
     return view;
@@ -191,7 +206,8 @@ static bool same_member(const struct owner_member *a, const struct owner_member 
 bool owner_view_equal(const struct owner_view *a, const struct owner_view *b)
 {
     size_t count = a != NULL ? a->count : 0;
-    if (count != (b != NULL ? b->count : 0)) {
+    if (count != (b != NULL ? b->count : 0) ||
+        (count != 0 && a->ignores_zones != b->ignores_zones)) {
         return false;
     }
     for (size_t i = 0; i < count; i++) {

@@ -21,6 +21,7 @@ struct owner_candidate {
     const struct node_fact *fact; /* NULL: it says nothing */
     Skein__Pair *const *labels;   /* of its Node object: over those of its fact */
     size_t label_count;
+    const char *version; /* NULL or empty: unknown */
 };
 
 struct owner_member {
@@ -29,10 +30,12 @@ struct owner_member {
     uint32_t weight;
     Skein__Pair **labels; /* in force */
     size_t label_count;
+    const char *zone; /* the value of the label `zone`; NULL: none */
     bool counts;
     bool usable; /* it may be given requests: alive, as far as known, and not draining */
     bool is_self;
     bool is_dead;
+    bool is_running;     /* alive or suspect */
     const char *why_not; /* it does not count; static; NULL: it does */
     struct addr data_addr;
 };
@@ -44,6 +47,8 @@ struct owner_view {
     size_t counting;
     uint64_t self;
     uint64_t hash; /* of all that count: id, weight, labels */
+    /* A member that counts or runs is too old to spread owners over zones, so no node does. */
+    bool ignores_zones;
 };
 
 /* loss_ms: how long a dead member still counts. */

@@ -8,6 +8,7 @@
 
 #include "node/base/hashtable.h"
 #include "node/base/mem.h"
+#include "node/control/cluster/shard_zones.h"
 #include "proto/claims.h"
 #include "proto/fault.h"
 #include "proto/selector.h"
@@ -245,7 +246,9 @@ static void shard_place(struct shard *shard, const struct owner_view *view)
         const struct owner_member *member = &view->members[i];
         if (member->counts && shard_selects_member(shard, member)) {
             members[shard->node_count++] =
-                (struct place_member){.id = member->id, .weight = member->weight};
+                (struct place_member){.id = member->id,
+                                      .weight = member->weight,
+                                      .zone = view->ignores_zones ? 0 : place_zone(member->zone)};
         }
     }
     if (shard->place != NULL) {
@@ -540,7 +543,7 @@ char *shard_problem(const struct shards *shards, const struct shard *shard,
 {
     char *texts[] = {
         soundness_problem(shard), node_problem(shard, view),   owner_problem(shard),
-        route_problem(shard),     twin_problem(shards, shard),
+        route_problem(shard),     twin_problem(shards, shard), shard_zone_problem(shard, view),
     };
     char *found = NULL;
     for (size_t i = 0; i < ARRAY_LEN(texts); i++) {

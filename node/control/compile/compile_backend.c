@@ -144,6 +144,9 @@ struct proxy_backend compile_backend(const Skein__BackendSpec *spec,
         .proxy_tlvs = compile_tlvs(spec),
     };
     compile_balance(spec, settings, &backend);
+    /* Settings may supply a balance that binds requests to endpoints, which goes first. */
+    backend.prefer_zone =
+        spec->prefer_zone && backend.balance != BALANCE_HASH && backend.balance != BALANCE_FIRST;
     compile_passive(spec->passive_check, &backend.passive);
     compile_limits(spec->limits, &backend);
     compile_pool(spec->pool, &backend);

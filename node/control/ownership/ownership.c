@@ -12,6 +12,7 @@
 #include "node/control/cluster/owner_roll.h"
 #include "node/control/ownership/load.h"
 #include "node/control/ownership/routing_place.h"
+#include "node/control/ownership/zone_load.h"
 
 #include <inttypes.h>
 #include <string.h>
@@ -53,6 +54,7 @@ struct ownership {
     struct proxy *proxy;        /* NULL before ownership_attach */
     struct data_probes *probes; /* NULL until there is a Shard */
     struct load load;
+    struct zone_loads zone_loads;
     uv_timer_t moves; /* runs while hosts wait for their turn */
     bool stopped;
 };
@@ -73,6 +75,7 @@ static void look_at(const struct ownership *ownership, const struct gossip_membe
         .state = member->state,
         .state_ms = now_ms - MIN(now_ms, member->state_since_ms),
         .serves = member->ready,
+        .version = member->version,
         .fact = facts_node(ownership->parts.facts, member->id),
     };
     const struct object *object = node_object(ownership, member->name);
@@ -167,14 +170,25 @@ static void say(struct ownership *ownership)
 
 /* ---- the view ---- */
 
+static enum proxy_locality locality_of(const struct owner_member *member,
+                                       const struct owner_member *self)
+{
+    if (self == NULL || self->zone == NULL || member->zone == NULL) {
+        return LOCALITY_UNKNOWN;
+    }
+    return strcmp(self->zone, member->zone) == 0 ? LOCALITY_SAME_ZONE : LOCALITY_OTHER_ZONE;
+}
+
 static void tell_forward(struct ownership *ownership, const struct owner_view *view)
 {
+    const struct owner_member *self = owner_view_find(view, view->self);
     for (size_t i = 0; i < view->count; i++) {
         const struct owner_member *member = &view->members[i];
         bool known = member->data_addr.sa.sa_family != AF_UNSPEC && !member->is_self;
         if (!member->is_self) {
             forward_member(ownership->forward, member->id, known ? &member->data_addr : NULL,
                            member->usable);
+            forward_member_locality(ownership->forward, member->id, locality_of(member, self));
         }
     }
     const struct owner_view *old = ownership->view;
@@ -194,6 +208,7 @@ static void take_view(struct ownership *ownership, struct owner_view *view)
     }
     tell_forward(ownership, view);
     ownership->view = view;
+    zone_loads_assume(ownership->proxy, view);
     routing_set_owners(ownership->parts.routing, view);
     owner_view_free(old);
 }
@@ -339,6 +354,8 @@ void ownership_tick(struct ownership *ownership)
     routing_shards_tick(ownership->parts.routing);
     forward_tick(ownership->forward);
     load_tick(&ownership->load, ownership->parts.routing, ownership->parts.core);
+    zone_loads_tick(&ownership->zone_loads, ownership->proxy, ownership->parts.core,
+                    ownership->view);
 }
 
 const struct owner_view *ownership_view(const struct ownership *ownership)
@@ -387,6 +404,7 @@ void ownership_attach(struct ownership *ownership, struct proxy *proxy,
     ownership->data_addr = *data_addr;
     ownership->proxy = proxy;
     forward_attach(ownership->forward, proxy);
+    zone_loads_assume(proxy, ownership->view);
     become_ready(ownership); /* what is its own when a cluster starts is there from the start */
     refresh(ownership);
 }
@@ -461,6 +479,7 @@ void ownership_stop_forward(struct ownership *ownership)
     if (ownership != NULL) {
         forward_free(ownership->forward);
         ownership->forward = NULL;
+        ownership->proxy = NULL;
     }
 }
 
@@ -471,6 +490,7 @@ void ownership_free(struct ownership *ownership)
     }
     owner_view_free(ownership->view);
     owner_roll_deinit(&ownership->roll);
+    zone_loads_deinit(&ownership->zone_loads);
     labels_free(ownership->labels, ownership->label_count);
     mem_free(ownership->name);
     mem_free(ownership);

@@ -28,6 +28,7 @@ struct member {
     uint64_t id;
     struct addr data; /* unset: not known */
     bool usable;
+    enum proxy_locality locality;
     UT_hash_handle hh;
 };
 
@@ -99,7 +100,12 @@ static void set_fill(struct forward_set *set)
         struct member *member = NULL;
         HASH_FIND(hh, forward->members, &set->owners[i], sizeof(uint64_t), member);
         if (member != NULL && member->usable && member->data.sa.sa_family != AF_UNSPEC) {
-            endpoints[count++] = (struct proxy_endpoint){.addr = member->data, .weight = 1};
+            endpoints[count++] = (struct proxy_endpoint){
+                .addr = member->data,
+                .weight = 1,
+                .backup = member->locality != LOCALITY_SAME_ZONE,
+                .locality = member->locality,
+            };
         }
     }
     const struct proxy_backend policy = {
@@ -204,6 +210,16 @@ void forward_put(struct forward *forward, struct forward_set *set)
     }
 }
 
+static void refill_sets(struct forward *forward, uint64_t id)
+{
+    struct forward_set *set, *next;
+    HASH_ITER (hh, forward->sets, set, next) {
+        if (bsearch(&id, set->owners, set->owner_count, sizeof(id), compare_ids) != NULL) {
+            set_fill(set);
+        }
+    }
+}
+
 void forward_member(struct forward *forward, uint64_t id, const struct addr *data, bool usable)
 {
     struct member *member = NULL;
@@ -226,11 +242,16 @@ void forward_member(struct forward *forward, uint64_t id, const struct addr *dat
         HASH_DEL(forward->members, member);
         mem_free(member);
     }
-    struct forward_set *set, *next;
-    HASH_ITER (hh, forward->sets, set, next) {
-        if (bsearch(&id, set->owners, set->owner_count, sizeof(id), compare_ids) != NULL) {
-            set_fill(set);
-        }
+    refill_sets(forward, id);
+}
+
+void forward_member_locality(struct forward *forward, uint64_t id, enum proxy_locality locality)
+{
+    struct member *member = NULL;
+    HASH_FIND(hh, forward->members, &id, sizeof(id), member);
+    if (member != NULL && member->locality != locality) {
+        member->locality = locality;
+        refill_sets(forward, id);
     }
 }
 

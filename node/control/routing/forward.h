@@ -50,6 +50,9 @@ void forward_attach(struct forward *forward, struct proxy *proxy);
  * alive) and not draining. Cheap when nothing changed. Thread: control; order does not matter. */
 void forward_member(struct forward *forward, uint64_t id, const struct addr *data, bool usable);
 
+/* Owners in this node's zone are tried first. Call it after forward_member. */
+void forward_member_locality(struct forward *forward, uint64_t id, enum proxy_locality locality);
+
 /* Whose traffic goes where. Texts are copied. */
 struct forward_place {
     const char *shard;      /* whose counters these are */

@@ -91,6 +91,7 @@ static enum way put_owners(struct explanation *explanation, const struct routing
     }
     explain_step(explanation, "%s does not own it and forwards the traffic to an owner, in one hop",
                  explanation->node);
+    explain_nearest_owner(explanation, view->nodes, view->node_count);
     return WAY_FORWARD;
 }
 

@@ -90,6 +90,14 @@ void question_deinit(struct question *question);
 void explain_binding(struct explanation *explanation, const struct question *question,
                      const struct route *route);
 
+/* ---- explain_zones.c ---- */
+
+/* Adds a step that says whether one of these owners is in the zone of the node. */
+void explain_nearest_owner(struct explanation *explanation, const char *const *owners,
+                           size_t count);
+/* Adds a step for a Backend with preferZone. */
+void explain_zone_preference(struct explanation *explanation, const struct pool *pool);
+
 /* ---- explain_tcp.c ---- */
 
 /* The admitted TcpRoute for the question's port and address, or NULL. */

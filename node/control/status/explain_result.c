@@ -70,6 +70,9 @@ static bool put_endpoint(json_t *list, const struct routing *routing,
         const Skein__EndpointSpec *spec = endpoint_spec(node->object);
         put_text(json, "address", spec->address != NULL ? spec->address : "");
         (void)json_object_set_new(json, "weight", json_integer(offer.weight));
+        if (spec->zone != NULL) {
+            put_text(json, "zone", spec->zone);
+        }
         put_text(json, "state", state_of(node, ready));
         put_text(json, "health", healths[view.health.health]);
         if (view.is_name) {
@@ -123,6 +126,7 @@ static size_t put_backend(struct explanation *explanation, json_t *json, const s
                      "shown is what they report",
                      pool->name);
     }
+    explain_zone_preference(explanation, pool);
     uint32_t addresses = 0, available = 0;
     if (explanation->fallback_is_up && !has_healthy_endpoint(explanation->routing, pool)) {
         ready = 0;

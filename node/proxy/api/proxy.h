@@ -125,12 +125,16 @@ struct proxy_rule {
 
 enum { PROXY_TOKEN_BYTES = 12 };
 
+enum proxy_locality { LOCALITY_UNKNOWN = 0, LOCALITY_SAME_ZONE, LOCALITY_OTHER_ZONE };
+
 struct proxy_endpoint {
     struct addr addr;
     uint32_t weight; /* 0: only holders of its sticky cookie */
     bool draining;   /* the same; what it has completes */
     bool backup;     /* used only when no other endpoint can be */
     bool down;       /* the initial health of a new address; backend_health changes it */
+    enum proxy_locality locality; /* of an owner, for the counters of forwarded traffic */
+    uint64_t zone;                /* for prefer_zone; 0: none */
     /* What stands for it in sticky cookies: the same on every node, not to be guessed. */
     uint8_t token[PROXY_TOKEN_BYTES];
     /* Taken as well, while a key is being changed; all zero: none. */

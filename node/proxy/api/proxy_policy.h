@@ -119,17 +119,19 @@ struct proxy_backend {
         BALANCE_ROUND_ROBIN,
         BALANCE_HASH,  /* consistent, by hash_on; Source is PROXY_HASH_CLIENT */
         BALANCE_FIRST, /* the first available endpoint, in the order given */
+        BALANCE_ZONE,  /* internal: a set that prefer_zone has split by zone */
     } balance;
     enum proxy_hash_on hash_on;
     const char *hash_name; /* of the header, cookie or query parameter */
     struct proxy_passive passive;
-    bool ordered_backups;                  /* one backup at a time, by weight */
-    bool close_on_down;                    /* an endpoint that goes down loses its connections */
-    uint32_t panic_percent;                /* below it all endpoints are used; 0: never */
-    uint32_t slow_start_ms;                /* of an endpoint that is new or came back; 0: none */
-    uint32_t connections_per_endpoint_max; /* exchanges in flight; 0: no limit */
-    uint32_t queue_max;                    /* exchanges that may wait for one, per node */
-    uint32_t queue_ms;                     /* 0: the rule's or default queue limit */
+    bool ordered_backups;   /* one backup at a time, by weight */
+    bool close_on_down;     /* an endpoint that goes down loses its connections */
+    bool prefer_zone;       /* see proxy_zones.h; not with BALANCE_HASH or BALANCE_FIRST */
+    uint32_t panic_percent; /* below it all endpoints are used; 0: never */
+    uint32_t slow_start_ms; /* of an endpoint that is new or came back; 0: none */
+    uint32_t connections_per_endpoint_max;      /* exchanges in flight; 0: no limit */
+    uint32_t queue_max;                         /* exchanges that may wait for one, per node */
+    uint32_t queue_ms;                          /* 0: the rule's or default queue limit */
     enum proxy_protocol_version proxy_protocol; /* sent to endpoints */
     unsigned proxy_tlvs;                        /* with V2: proxy_tlv bits */
     bool http2;                                 /* endpoints speak HTTP/2 */

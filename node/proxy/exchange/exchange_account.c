@@ -11,6 +11,7 @@
 #include "node/proxy/exchange/exchange.h"
 #include "node/proxy/exchange/exchange_grpc.h"
 #include "node/proxy/log/access_log.h"
+#include "node/proxy/route/forwarding.h"
 #include "node/proxy/worker/proxy_int.h"
 
 static struct backend_slot *slot_of(const struct exchange *exchange)
@@ -155,6 +156,9 @@ void exchange_account(struct exchange *exchange)
     }
     if (LIKELY(!exchange->is_subrequest && !exchange->forwarded)) {
         record_flow(exchange, klass, bucket); /* last: its atomic exchange waits for all misses */
+    } else if (exchange->forwarded && exchange->endpoint != NULL) {
+        forwarding_count_zone(exchange->rule->forward, worker->io.idx, exchange->endpoint,
+                              HOP_HTTP);
     }
     if (UNLIKELY(exchange->grpc)) {
         exchange_grpc_account(exchange);

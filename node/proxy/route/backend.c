@@ -5,6 +5,7 @@
 
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
+#include "node/proxy/route/balance_zone.h"
 #include "node/proxy/route/catalog.h"
 #include "node/proxy/route/queue.h"
 #include "node/tls/tls_policy.h"
@@ -28,6 +29,7 @@ static void set_release(struct qsbr_node *node)
     if (set->backups != NULL) {
         set_release(&set->backups->retired);
     }
+    set_zones_free(set->zones);
     mem_free(unconst(set->policy.hash_name));
     tls_target_unref(set->policy.tls);
     mem_free(set->identities);
@@ -325,9 +327,11 @@ static bool takes_traffic(const struct proxy_endpoint *endpoint)
     return !endpoint->draining && endpoint->weight != 0;
 }
 
-/* One entry for each address: the usable ones first. */
-static void set_fill(struct endpoint_set *set, const struct endpoint_set *old,
-                     const struct proxy_endpoint *endpoints, size_t count, bool ordered_backups)
+/* One entry for each address: the usable ones first. Returns what each was made of (mem_free). */
+static const struct proxy_endpoint **set_fill(struct endpoint_set *set,
+                                              const struct endpoint_set *old,
+                                              const struct proxy_endpoint *endpoints, size_t count,
+                                              bool ordered_backups)
 {
     bool *repeated = mark_repeated(endpoints, count);
     const struct proxy_endpoint **made_of = mem_array(count, sizeof(*made_of));
@@ -346,6 +350,8 @@ static void set_fill(struct endpoint_set *set, const struct endpoint_set *old,
             made_of[set->count] = from;
             struct set_entry *entry = &set->entries[set->count++];
             entry->endpoint = entry_endpoint(old, from, set->backend->slot_count);
+            atomic_store_explicit(&entry->endpoint->locality, (uint8_t)from->locality,
+                                  memory_order_relaxed);
             entry->weight = (uint16_t)from->weight;
             entry->usable = unusable == 0;
             entry->standby = standby;
@@ -357,9 +363,9 @@ static void set_fill(struct endpoint_set *set, const struct endpoint_set *old,
         }
     }
     set_tokens(set, made_of);
-    mem_free(made_of);
     mem_free(repeated);
     set_sort(set);
+    return made_of;
 }
 
 /* What the policy wants to have at hand for picks, and what endpoints are told of it. */
@@ -395,25 +401,43 @@ static void set_policy(struct endpoint_set *set, const struct proxy_backend *pol
     }
 }
 
+struct endpoint_set *set_subset(const struct endpoint_set *set, const struct set_entry *entries,
+                                uint32_t count)
+{
+    struct endpoint_set *subset = set_alloc(count);
+    for (uint32_t i = 0; i < count; i++) {
+        endpoint_ref(entries[i].endpoint);
+        subset->weight_total += entries[i].weight;
+        subset->entries[i] = entries[i];
+        subset->entries[i].weight_end = subset->weight_total;
+    }
+    subset->backend = set->backend;
+    subset->count = subset->usable_count = count;
+    set_policy(subset, &set->policy);
+    return subset;
+}
+
+void set_subset_free(struct endpoint_set *subset)
+{
+    set_release(&subset->retired);
+}
+
 static struct endpoint_set *backups_new(const struct endpoint_set *set)
 {
-    struct endpoint_set *backups = NULL;
+    struct set_entry *entries = NULL;
+    uint32_t count = 0;
     for (uint32_t i = set->usable_count; i < set->count; i++) {
-        struct set_entry entry = set->entries[i];
-        if (entry.standby) {
-            backups = backups != NULL ? backups : set_alloc(set->count - i);
-            endpoint_ref(entry.endpoint);
-            backups->weight_total += entry.weight;
-            entry.weight_end = backups->weight_total;
-            backups->entries[backups->count++] = entry;
+        if (set->entries[i].standby) {
+            entries = entries != NULL ? entries : mem_array(set->count - i, sizeof(*entries));
+            entries[count++] = set->entries[i];
         }
     }
-    if (backups != NULL) {
-        backups->backend = set->backend;
-        backups->ordered = set->policy.ordered_backups;
-        backups->usable_count = backups->count;
-        set_policy(backups, &set->policy);
+    if (count == 0) {
+        return NULL;
     }
+    struct endpoint_set *backups = set_subset(set, entries, count);
+    backups->ordered = set->policy.ordered_backups;
+    mem_free(entries);
     return backups;
 }
 
@@ -430,9 +454,15 @@ int backend_replace(struct backend *backend, const struct proxy_backend *policy,
     struct endpoint_set *old = atomic_load_explicit(&backend->set, memory_order_relaxed);
     struct endpoint_set *set = set_alloc(count);
     set->backend = backend;
-    set_fill(set, old, endpoints, count, policy->ordered_backups);
+    const struct proxy_endpoint **made_of =
+        set_fill(set, old, endpoints, count, policy->ordered_backups);
     set_policy(set, policy);
     set->backups = backups_new(set);
+    if (policy->prefer_zone) {
+        set_zones_add(set, old, made_of);
+    }
+    mem_free(made_of);
+    set_zones_retire(old->zones);
     if (backend->other_set != NULL) {
         set_release(&backend->other_set->retired); /* no worker has seen it */
     } else {

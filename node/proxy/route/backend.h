@@ -35,9 +35,10 @@ struct endpoint_set {
     struct qsbr_node retired;
     struct backend *backend; /* outlives it */
     uint32_t schedule_len;   /* round robin: order of turns, indices into entries */
-    uint32_t *schedule;
-    uint64_t *identities; /* BALANCE_HASH: of the usable ones, close together */
     uint32_t token_mask;
+    uint32_t *schedule;
+    uint64_t *identities;      /* BALANCE_HASH: of the usable ones, close together */
+    struct set_zones *zones;   /* BALANCE_ZONE; see balance_zone.h */
     struct set_token *tokens;  /* NULL: none has one */
     struct set_entry *by_addr; /* the entries sorted by address; NULL if they are in that order */
     /* The usable backup endpoints, for balancing only. NULL if there are none, or if there are no
@@ -136,6 +137,11 @@ MUST_CHECK int backend_replace(struct backend *backend, const struct proxy_backe
 /* The two steps that end a transaction. The first only stores pointers. Control thread. */
 void backends_publish(struct catalog *catalog);
 void backends_retire(struct catalog *catalog);
+
+/* A set for balancing only, with some entries of `set` and its policy. Control thread. */
+struct endpoint_set *set_subset(const struct endpoint_set *set, const struct set_entry *entries,
+                                uint32_t count);
+void set_subset_free(struct endpoint_set *subset);
 
 /* O(log endpoints). NULL: the set has no such address. */
 const struct set_entry *set_find_addr(const struct endpoint_set *set, const struct addr *addr);

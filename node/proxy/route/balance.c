@@ -3,6 +3,8 @@
  */
 #include "node/proxy/route/balance.h"
 
+#include "node/proxy/route/balance_zone.h"
+
 enum {
     SCAN_ALL_MAX = 256, /* least connections above it: the best of SAMPLE draws */
     SAMPLE = 64,
@@ -31,6 +33,12 @@ static uint32_t share_of_flagged(const struct endpoint_set *set, struct endpoint
     return (flags & ENDPOINT_RAMPING) == 0
                ? (uint32_t)ENDPOINT_SHARE_FULL
                : endpoint_share(endpoint, set->policy.slow_start_ms, now_ms);
+}
+
+uint32_t balance_healthy_share(const struct endpoint_set *set, struct endpoint *endpoint,
+                               uint64_t now_ms)
+{
+    return share_of_flagged(set, endpoint, now_ms);
 }
 
 uint32_t balance_share(const struct endpoint_set *set, const struct balance_ask *ask,
@@ -270,15 +278,23 @@ static const struct set_entry *pick_in_order(const struct endpoint_set *set,
     return ramping != NULL ? ramping : out;
 }
 
+static const struct set_entry *(*const policies[])(const struct endpoint_set *,
+                                                   const struct balance_ask *) = {
+    [BALANCE_RANDOM] = pick_random,    [BALANCE_LEAST_CONN] = pick_least,
+    [BALANCE_ROUND_ROBIN] = pick_turn, [BALANCE_HASH] = balance_by_hash,
+    [BALANCE_FIRST] = pick_in_order,   [BALANCE_ZONE] = balance_by_zone,
+};
+
+const struct set_entry *balance_within(const struct endpoint_set *set, enum balance balance,
+                                       const struct balance_ask *ask)
+{
+    const struct set_entry *entry = policies[balance](set, ask);
+    return entry != NULL ? entry : scan(set, ask);
+}
+
 struct endpoint *balance_pick(const struct endpoint_set *set, const struct balance_ask *ask,
                               bool *ret_full)
 {
-    static const struct set_entry *(*const policies[])(const struct endpoint_set *,
-                                                       const struct balance_ask *) = {
-        [BALANCE_RANDOM] = pick_random,    [BALANCE_LEAST_CONN] = pick_least,
-        [BALANCE_ROUND_ROBIN] = pick_turn, [BALANCE_HASH] = balance_by_hash,
-        [BALANCE_FIRST] = pick_in_order,
-    };
     *ret_full = false;
     if (set->usable_count == 0) {
         return NULL;

@@ -49,6 +49,14 @@ bool balance_can_hold(const struct endpoint_set *set, struct endpoint *endpoint,
 uint32_t balance_share(const struct endpoint_set *set, const struct balance_ask *ask,
                        struct endpoint *endpoint);
 
+/* The same by health alone: neither limits nor earlier attempts count. */
+uint32_t balance_healthy_share(const struct endpoint_set *set, struct endpoint *endpoint,
+                               uint64_t now_ms);
+
+/* Picks by random, least connections or round robin. NULL: no endpoint is fit. */
+const struct set_entry *balance_within(const struct endpoint_set *set, enum balance balance,
+                                       const struct balance_ask *ask);
+
 /* balance_hash.c: the fit one with the highest score; NULL: none. */
 const struct set_entry *balance_by_hash(const struct endpoint_set *set,
                                         const struct balance_ask *ask);

@@ -41,6 +41,7 @@ void catalog_deinit(struct catalog *catalog)
         mem_free(catalog->other_slots[i]);
     }
     mem_free(catalog->other_slots);
+    MEM_FREE(catalog->zone_loads);
     limiter_free(catalog->limiter);
     catalog->limiter = NULL;
 }

@@ -75,12 +75,16 @@ struct catalog {
     const struct filter_ops *const
         *filters; /* the filter table; set before any policy is compiled */
     struct hosts hosts;
-    struct backend *backends;         /* utlist, in order of making */
-    struct backend *changed_backends; /* with a set to publish; each holds a reference */
-    bool in_transaction;              /* see api/proxy_transaction.h */
-    struct route *routes;             /* uthash by name */
-    struct proxy_forward *forwards;   /* utlist, in order of making */
-    struct limiter *limiter;          /* NULL until a policy asks for limits */
+    struct backend *backends;           /* utlist, in order of making */
+    struct backend *changed_backends;   /* with a set to publish; each holds a reference */
+    bool in_transaction;                /* see api/proxy_transaction.h */
+    struct route *routes;               /* uthash by name */
+    struct proxy_forward *forwards;     /* utlist, in order of making */
+    struct limiter *limiter;            /* NULL until a policy asks for limits */
+    struct set_zones *zoned_sets;       /* utlist; see balance_zone.h */
+    uint64_t zone;                      /* of this node; 0: none */
+    struct proxy_zone_load *zone_loads; /* assumed for backends without measured loads */
+    size_t zone_load_count;
     struct series_budget route_series;
     struct route_slot **other_slots; /* of the workers, for routes that are SERIES_NONE */
     struct series_budget backend_series;

@@ -7,6 +7,7 @@
 #include "node/base/mem.h"
 #include "node/proxy/base/stats_text.h"
 #include "node/proxy/route/catalog.h"
+#include "node/proxy/route/endpoint.h"
 
 #include <utlist.h>
 
@@ -36,6 +37,17 @@ void forwarding_unref(struct proxy_forward *forward)
         DL_DELETE(forward->catalog->forwards, forward);
         mem_free(forward->shard);
         mem_free(forward);
+    }
+}
+
+void forwarding_count_zone(struct proxy_forward *forward, size_t idx, const struct endpoint *owner,
+                           enum hop_kind kind)
+{
+    unsigned locality = atomic_load_explicit(&owner->locality, memory_order_relaxed);
+    if (locality != LOCALITY_UNKNOWN) {
+        forwarding_count(forward, idx,
+                         locality == LOCALITY_SAME_ZONE ? FORWARD_SAME_ZONE : FORWARD_OTHER_ZONE,
+                         kind);
     }
 }
 
@@ -86,6 +98,11 @@ void forwarding_metrics(const struct catalog *catalog, struct buf *out)
              "Requests and connections forwarded to this node for a host that it does not own"},
         [FORWARD_REFUSED] = {"skein_forward_refused_total",
                              "Requests and connections rejected by a Shard in mode Refuse"},
+        [FORWARD_SAME_ZONE] =
+            {"skein_forward_same_zone_total",
+             "Requests and connections forwarded to an owner in this node's zone"},
+        [FORWARD_OTHER_ZONE] = {"skein_forward_other_zone_total",
+                                "Requests and connections forwarded to an owner in another zone"},
     };
     static const char *const labels[FORWARD_KINDS] = {"kind=\"http\"", "kind=\"tls\"",
                                                       "kind=\"tcp\""};

@@ -12,14 +12,17 @@
 
 struct buf;
 struct catalog;
+struct endpoint;
 
 /* What becomes of it; each is counted by kind (enum hop_kind). */
 enum forward_fate {
     FORWARD_SENT = 0, /* requests or connections that were handed to an owner, or would have been */
     FORWARD_FAILED,   /* of those: no owner took it, or it was lost on the way */
-    FORWARD_ON_DEMAND, /* that were served here after all, since no owner could */
-    FORWARD_RECEIVED,  /* that other nodes handed to this one, which did not own it either */
-    FORWARD_REFUSED,   /* clients that were told that this is the wrong node */
+    FORWARD_ON_DEMAND,  /* that were served here after all, since no owner could */
+    FORWARD_RECEIVED,   /* that other nodes handed to this one, which did not own it either */
+    FORWARD_REFUSED,    /* clients that were told that this is the wrong node */
+    FORWARD_SAME_ZONE,  /* that went to an owner in this node's zone */
+    FORWARD_OTHER_ZONE, /* that went to an owner in another zone */
     FORWARD_FATE_COUNT,
 };
 
@@ -50,6 +53,10 @@ static inline void forwarding_count(struct proxy_forward *forward, size_t idx,
 {
     counter_add(&forward->slots[idx].counts[fate][kind - HOP_HTTP], 1);
 }
+
+/* Counts by the owner's zone, if it and this node have one. Thread: worker idx. */
+void forwarding_count_zone(struct proxy_forward *forward, size_t idx, const struct endpoint *owner,
+                           enum hop_kind kind);
 
 /* At the end of the catalog, whoever still refers to one. */
 void forwarding_drop_all(struct catalog *catalog);

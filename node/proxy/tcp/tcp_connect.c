@@ -88,6 +88,9 @@ void tcp_start(struct tcp *tcp)
     struct worker *worker = tcp->worker;
     struct tcp_side *upstream = &tcp->upstream;
     endpoint_connected(tcp->endpoint);
+    if (UNLIKELY(tcp->forwarded)) {
+        tcp_forward_connected(tcp);
+    }
     tcp->state = TCP_OPEN;
     tcp->failure = REASON_NONE;
     tcp->connected_ns = tcp->logged ? uv_hrtime() : 0;

@@ -84,8 +84,13 @@ void tcp_forward(struct tcp *tcp)
     tcp->forwarded = true;
     tcp->timeouts = hop_timeouts_relay(rule->timeouts, &worker_defaults(worker)->timeouts);
     tcp->backend = rule->targets[0].backend;
-    tcp->attempt.retries_left = MAX(backend_endpoints(tcp->backend)->usable_count, 1U) - 1;
+    tcp->attempt.retries_left = MAX(backend_endpoints(tcp->backend)->count, 1U) - 1;
     tcp_try(tcp);
+}
+
+void tcp_forward_connected(struct tcp *tcp)
+{
+    forwarding_count_zone(forward_of(tcp), tcp->worker->io.idx, tcp->endpoint, kind_of(tcp));
 }
 
 bool tcp_forward_failed(struct tcp *tcp)

@@ -6,6 +6,13 @@
 {{- $handover := include "skein.handover" . }}
 {{- $surge := and $handover (not (include "skein.podsMustStop" .)) | empty | not }}
 {{- $admin := .Values.ports.admin }}
+{{- $settings := mergeOverwrite (include "skein.settings" . | fromYaml) .Values.node.settings }}
+{{- $labels := get $settings "node.labels" }}
+{{- if and .Values.node.zoneLabel (kindIs "string" $labels) }}
+{{- if not (regexMatch "(^|,)zone(=|,|$)" $labels) }}
+{{- $_ := set $settings "node.labels" (print "zone=$(NODE_ZONE)," $labels | trimSuffix ",") }}
+{{- end }}
+{{- end }}
 {{- $ports := concat (values .Values.ports) .Values.service.extraPorts }}
 {{- range .Values.extraIngressClasses }}
 {{- if and .httpPort .httpsPort (not .addresses) }}
@@ -71,13 +78,16 @@ spec:
           {{- include "skein.image" . | nindent 10 }}
           command: [{{ ternary "skeind-host" "skeind" $host }}]
           args:
-            {{- range $key, $value := mergeOverwrite (include "skein.settings" . | fromYaml) .Values.node.settings }}
+            {{- range $key, $value := $settings }}
             - {{ print "--" $key "=" (ternary $value (toJson $value) (kindIs "string" $value)) | quote }}
             {{- end }}
           env:
             - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
             - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
+            {{- with .Values.node.zoneLabel }}
+            - {name: NODE_ZONE, valueFrom: {fieldRef: {fieldPath: {{ printf "metadata.labels['%s']" . | quote }}}}}
+            {{- end }}
             - {name: SKEIN_SERVER, value: "unix:///var/lib/skein/admin.sock"}
           {{- /* On the host network, declared ports would keep the scheduler from starting a second pod. */}}
           {{- if not $handover }}
