@@ -14,6 +14,7 @@
 #include "node/control/routing/routing_egress.h"
 #include "node/control/routing/routing_srv.h"
 #include "node/net/resolver.h"
+#include "node/place/place.h"
 #include "proto/validate.h"
 
 #include <stdio.h>
@@ -68,6 +69,7 @@ bool node_offers(const struct endpoint_node *node, struct proxy_endpoint *ret_en
     *ret_endpoint = (struct proxy_endpoint){
         .weight = compile_weight(spec->has_weight, spec->weight),
         .backup = spec->backup,
+        .zone = place_zone(spec->zone),
         .draining = node->is_drained ||
                     (spec->has_state && spec->state == SKEIN__ENDPOINT_SPEC__STATE__Drain),
     };
