@@ -148,10 +148,10 @@ static int visit_everything(struct store *store, const struct store_visitor *vis
 {
     int rc = visit_all(store, STMT_ALL_MEMBERS, visit_member, visitor, ctx, err);
     if (rc == RC_OK) {
-        rc = visit_all(store, STMT_ALL_ENTRIES, visit_entry, visitor, ctx, err);
-    }
-    if (rc == RC_OK) {
         rc = visit_all(store, STMT_ALL_FRONTIER, visit_frontier, visitor, ctx, err);
+    }
+    if (rc == RC_OK) { /* after the frontier, which would otherwise have to revisit every row */
+        rc = visit_all(store, STMT_ALL_ENTRIES, visit_entry, visitor, ctx, err);
     }
     if (rc == RC_OK) {
         rc = visit_all(store, STMT_ALL_FLOOR, visit_floor, visitor, ctx, err);

@@ -98,7 +98,7 @@ struct store_visitor {
     int (*floor)(void *ctx, uint64_t floor, struct err_info *err); /* once, or not at all */
 };
 
-/* Visit all members, then all rows, then frontier and floor. RC_CORRUPT: an entry does not decode.
+/* Visit all members, the frontier, all rows and the floor. RC_CORRUPT: an entry does not decode.
  */
 MUST_CHECK int store_load(struct store *store, const struct store_visitor *visitor, void *ctx,
                           struct err_info *err);

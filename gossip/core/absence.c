@@ -124,7 +124,7 @@ static bool purge(struct gossip *core)
         }
         core->purge_hlc = node->seq;
         core->purge_no = node->tie;
-        kv_remove(kv, node->item);
+        kv_remove(kv, row_table_at(&kv->rows, node->tie));
         core_count(core, COUNT_rows_purged);
     }
     return false;

@@ -67,7 +67,7 @@ static bool collect_step(struct gossip *core)
         }
         pass->hlc = node->seq;
         pass->no = node->tie;
-        struct kv_entry *entry = node->item;
+        struct kv_entry *entry = row_table_at(&core->kv.rows, node->tie);
         if (is_collectable(core, entry->row)) {
             kv_collect(&core->kv, entry);
             core_count(core, COUNT_rows_purged);
@@ -150,15 +150,25 @@ bool inventory_takes_mark(struct gossip *core, struct stream *stream,
     return true;
 }
 
+struct own_keys {
+    uint16_t kind;
+    struct inventory *inventory;
+};
+
+static bool add_own_key(void *arg, const struct row *row)
+{
+    const struct own_keys *keys = arg;
+    if (row->kind == keys->kind && (row->flags & ROW_TOMBSTONE) == 0) {
+        keys->inventory->own[keys->inventory->own_count++] = key_hash(row);
+    }
+    return true;
+}
+
 /* The keys and the frontier must describe the same moment. */
 static void take_snapshot(const struct kv *kv, struct inventory *inventory)
 {
     inventory->own = mem_array(kv->live_rows + kv->quarantined + 1, sizeof(*inventory->own));
-    for (const struct kv_entry *at = kv->entries; at != NULL; at = at->hh.next) {
-        if (at->row->kind == kv->churn_kind && (at->row->flags & ROW_TOMBSTONE) == 0) {
-            inventory->own[inventory->own_count++] = key_hash(at->row);
-        }
-    }
+    row_table_each(&kv->rows, add_own_key, &(struct own_keys){kv->churn_kind, inventory});
     inventory->frontier = mem_array(kv->frontier_count, sizeof(*inventory->frontier));
     for (const struct kv_origin *at = kv->origins; at != NULL; at = at->hh.next) {
         if (at->frontier != 0) {
@@ -229,12 +239,12 @@ static void remove_unlisted(struct gossip *core, const struct inventory *invento
     const struct seqmap_node *node = seqmap_above(&origin->writes, 0, 0);
     while (node != NULL) {
         const struct seqmap_node at = *node;
-        struct kv_entry *entry = at.item;
-        const struct row *row = entry->row;
+        struct row *row = row_table_copy(&core->kv.rows, at.tie);
         if (row->kind == core->kv.churn_kind && row_is_live(row) && row->dot.seq <= covered->seq &&
             origin_compare(row->dot.origin, covered->origin) == 0 && !is_listed(inventory, row)) {
-            collect_remove(core, entry);
+            collect_remove(core, row_table_at(&core->kv.rows, at.tie));
         }
+        mem_free(row);
         node = seqmap_above(&origin->writes, at.seq, at.tie);
     }
 }

@@ -103,6 +103,7 @@ struct gossip *gossip_new(const struct gossip_self *self, const struct gossip_se
     rng_init(&core->rng, seed);
     kv_init(&core->kv, rng_next(&core->rng));
     core->kv.churn_kind = set->churn_kind;
+    core->kv.rows.packed_kinds = set->packed_kinds;
 
     struct gossip_member pub = {
         .id = self->id,
@@ -145,9 +146,9 @@ int gossip_load_row(struct gossip *core, const struct row *row, struct err_info 
     }
     bool changed = false;
     core->fresh = false;
-    return apply_row(core, row, false, &changed)
-               ? RC_OK
-               : err_set(err, RC_INVALID, "more keys than a table may have");
+    bool fits = apply_row(core, row, false, &changed);
+    gossip_unload_rows(core);
+    return fits ? RC_OK : err_set(err, RC_INVALID, "more keys than a table may have");
 }
 
 int gossip_load_frontier(struct gossip *core, const struct dot *dot, struct err_info *err)
@@ -203,15 +204,21 @@ int gossip_load_member(struct gossip *core, const struct gossip_member *member,
     return RC_OK;
 }
 
+static bool observe_row(void *core, const struct row *row)
+{
+    hlc_observe(core, row->hlc, &row->dot.origin);
+    return true;
+}
+
 void gossip_start(struct gossip *core, const struct addr *join, size_t join_count,
                   struct gossip_now now)
 {
     ASSERT(!core->started);
     core->now = now;
     clock_event(core);
-    const struct kv_entry *entry = NULL;
-    for (entry = core->kv.entries; entry != NULL; entry = entry->hh.next) {
-        hlc_observe(core, entry->row->hlc, &entry->row->dot.origin);
+    hlc_observe(core, core->kv.newest_hlc, &(struct origin){core->self->pub.id, 0});
+    if (core->hlc < core->kv.newest_hlc) { /* the newest row is dated too far ahead */
+        row_table_each(&core->kv.rows, observe_row, core);
     }
     hlc_observe(core, core->kv.floor, &(struct origin){core->self->pub.id, 0});
     core->started = true;
@@ -442,12 +449,18 @@ const struct row *gossip_find(const struct gossip *core, uint16_t kind, const ch
 void gossip_each_row(const struct gossip *core, bool (*visit)(void *arg, const struct row *row),
                      void *arg)
 {
-    const struct kv_entry *entry = NULL;
-    for (entry = core->kv.entries; entry != NULL; entry = entry->hh.next) {
-        if (!visit(arg, entry->row)) {
-            break;
-        }
-    }
+    row_table_each(&core->kv.rows, visit, arg);
+}
+
+void gossip_each_resident_row(const struct gossip *core,
+                              bool (*visit)(void *arg, const struct row *row), void *arg)
+{
+    row_table_each_resident(&core->kv.rows, visit, arg);
+}
+
+void gossip_unload_rows(struct gossip *core)
+{
+    row_table_unload(&core->kv.rows);
 }
 
 uint32_t gossip_local_health(const struct gossip *core)

@@ -147,9 +147,10 @@ struct gossip_settings {
     uint64_t tombstone_ms;       /* [90 days] deletions are remembered for so long */
     uint32_t guard_rows;         /* [100] more, and more than 1 %, need an operator to vanish */
     uint32_t fact_graves;        /* [1024] removed facts remembered per member; see fact.h */
-    uint16_t churn_kind;         /* [none] its tombstones are collected early; see collect.h */
-    uint16_t vector_kind;        /* [none] ops.applied also runs when only such a vector grows */
-    uint32_t churn_tombstones;   /* [4096] tombstones of that kind that are kept */
+    uint64_t packed_kinds; /* [none] a bit for each kind that is kept compressed (row_table.h) */
+    uint16_t churn_kind;   /* [none] its tombstones are collected early; see collect.h */
+    uint16_t vector_kind;  /* [none] ops.applied also runs when only such a vector grows */
+    uint32_t churn_tombstones; /* [4096] tombstones of that kind that are kept */
 };
 
 /* Timings by name: "lan", "fast" or "wan". False: none of these, nothing set. */
@@ -274,8 +275,8 @@ int gossip_check_writes(const struct gossip *core, struct err_info *err);
 
 /* ---- what came back too late ----
  * Rows with ROW_QUARANTINED are in the table and not in force, for it is not known whether they
- * were deleted (absence.c). gossip_each_row shows them; any write of such a key settles it,
- * everywhere.
+ * were deleted (absence.c). gossip_each_resident_row shows them; any write of such a key settles
+ * it, everywhere.
  */
 size_t gossip_quarantined(const struct gossip *core);
 
@@ -314,13 +315,19 @@ void gossip_each_fact(const struct gossip *core, uint16_t topic, gossip_fact_vis
 
 /* ---- reading (also from within ops) ---- */
 
-/* NULL when the key was never seen. May be a tombstone. Valid until the key changes. */
+/* NULL when the key was never seen. May be a tombstone. Valid until the key changes, and unless the
+ * row is resident (row_table.h), until gossip_unload_rows. */
 const struct row *gossip_find(const struct gossip *core, uint16_t kind, const char *id,
                               size_t id_len);
 
-/* All rows, tombstones included, in no particular order; stop when visit returns false. */
+/* All rows, tombstones included, each valid during its visit; stop when visit returns false. */
 void gossip_each_row(const struct gossip *core, bool (*visit)(void *arg, const struct row *row),
                      void *arg);
+/* Only secret and quarantined rows and the kinds that are not packed; valid as with gossip_find. */
+void gossip_each_resident_row(const struct gossip *core,
+                              bool (*visit)(void *arg, const struct row *row), void *arg);
+/* Call this between events, about once per turn of the loop. */
+void gossip_unload_rows(struct gossip *core);
 
 /* Self first, then by id. Pointers valid until the next event. */
 size_t gossip_member_count(const struct gossip *core);

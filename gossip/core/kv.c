@@ -20,9 +20,7 @@ enum { KEY_MAX = 2 + ROW_ID_MAX };
 
 void kv_init(struct kv *kv, uint64_t seed)
 {
-    *kv = (struct kv){.seed = seed};
-    seqmap_init(&kv->graves, seed);
-    seqmap_init(&kv->churn_graves, seed);
+    *kv = (struct kv){.rows.seed = seed};
 }
 
 void kv_deinit(struct kv *kv)
@@ -30,13 +28,7 @@ void kv_deinit(struct kv *kv)
     for (size_t i = 0; i < kv->dirty_count; i++) {
         kv_release(kv->dirty[i]);
     }
-    struct kv_entry *entry = NULL;
-    struct kv_entry *next_entry = NULL;
-    HASH_ITER (hh, kv->entries, entry, next_entry) {
-        HASH_DEL(kv->entries, entry);
-        MEM_FREE(entry->row);
-        mem_free(entry);
-    }
+    row_table_deinit(&kv->rows);
     struct kv_origin *origin = NULL;
     struct kv_origin *next_origin = NULL;
     HASH_ITER (hh, kv->origins, origin, next_origin) {
@@ -58,34 +50,9 @@ void kv_deinit(struct kv *kv)
 
 /* ---- keys and origins ---- */
 
-static unsigned key_put(uint8_t out[KEY_MAX], uint16_t kind, const char *id, size_t id_len)
-{
-    ASSERT(id_len <= ROW_ID_MAX);
-    put_be16(out, kind);
-    memcpy(out + 2, id, id_len);
-    return (unsigned)id_len + 2;
-}
-
 struct kv_entry *kv_find(const struct kv *kv, uint16_t kind, const char *id, size_t id_len)
 {
-    if (id_len > ROW_ID_MAX) {
-        return NULL;
-    }
-    uint8_t key[KEY_MAX];
-    unsigned len = key_put(key, kind, id, id_len);
-    struct kv_entry *entry = NULL;
-    HASH_FIND(hh, kv->entries, key, len, entry);
-    return entry;
-}
-
-static struct kv_entry *entry_new(struct kv *kv, const struct row *row)
-{
-    struct kv_entry *entry = mem_new(sizeof(*entry) + 2U + row->id_len);
-    unsigned len = key_put(entry->key, row->kind, row->id, row->id_len);
-    entry->no = ++kv->last_no;
-    entry->bucket = (uint16_t)(hash_sip64(audit_key, bucket_key, entry->key, len) % MSG_BUCKETS);
-    HASH_ADD_KEYPTR(hh, kv->entries, entry->key, len, entry);
-    return entry;
+    return row_table_find(&kv->rows, kind, id, id_len);
 }
 
 struct kv_origin *kv_find_origin(const struct kv *kv, struct origin origin)
@@ -106,7 +73,6 @@ struct kv_origin *kv_get_origin(struct kv *kv, struct origin origin)
     if (found == NULL && HASH_COUNT(kv->origins) < KV_ORIGINS_MAX) {
         found = mem_new(sizeof(*found));
         found->origin = origin;
-        seqmap_init(&found->writes, kv->seed);
         HASH_ADD(hh, kv->origins, origin, sizeof(origin.node) + sizeof(origin.generation), found);
     }
     return found;
@@ -220,10 +186,11 @@ bool kv_advance(struct kv *kv, struct origin origin, uint64_t seq, bool persist)
     /* What is loose up to seq is not any more. */
     const struct seqmap_node *node = seqmap_above(&found->writes, found->frontier, UINT64_MAX);
     while (node != NULL && node->seq <= seq) {
-        const struct row *row = ((const struct kv_entry *)node->item)->row;
+        struct row *row = row_table_copy(&kv->rows, node->tie);
         if (origin_compare(row->dot.origin, origin) == 0) {
             kv->frontier_hash ^= loose_hash(kv, row);
         }
+        mem_free(row);
         node = seqmap_above(&found->writes, node->seq, node->tie);
     }
     set_top(kv, found, seq);
@@ -270,14 +237,15 @@ bool kv_is_ahead(const struct kv_origin *origin, uint64_t seq)
 
 /* ---- audit ---- */
 
-static uint64_t row_audit_hash(const struct kv_entry *entry, const struct row *row)
+static uint64_t row_audit_hash(const struct row *row)
 {
-    if (!row_is_live(row)) {
+    if (row == NULL || !row_is_live(row)) {
         return 0; /* deletions may be purged at different times on different nodes */
     }
     uint8_t bytes[KEY_MAX + ROW_STAMP_LEN];
-    size_t len = entry->hh.keylen;
-    memcpy(bytes, entry->key, len);
+    size_t len = 2U + row->id_len;
+    put_be16(bytes, row->kind);
+    memcpy(bytes + 2, row->id, row->id_len);
     row_stamp(row, bytes + len);
     return hash_sip64(audit_key, audit_key, bytes, len + ROW_STAMP_LEN);
 }
@@ -288,13 +256,13 @@ static uint64_t bucket_hash(uint32_t bucket, uint64_t sum)
     return sum != 0 ? hash_sip64(bucket_key, bucket_key, words, sizeof(words)) : 0;
 }
 
-static void audit_replace(struct kv *kv, struct kv_entry *entry, uint64_t hash)
+static void audit_toggle(struct kv *kv, const struct kv_entry *entry, uint64_t hash)
 {
-    uint64_t *sum = &kv->buckets[entry->bucket];
-    kv->audit_root ^= bucket_hash(entry->bucket, *sum);
-    *sum ^= entry->row_hash ^ hash;
-    kv->audit_root ^= bucket_hash(entry->bucket, *sum);
-    entry->row_hash = hash;
+    uint32_t bucket = entry->key_hash % MSG_BUCKETS;
+    uint64_t *sum = &kv->buckets[bucket];
+    kv->audit_root ^= bucket_hash(bucket, *sum);
+    *sum ^= hash;
+    kv->audit_root ^= bucket_hash(bucket, *sum);
 }
 
 /* ---- merge ---- */
@@ -399,7 +367,7 @@ static void index_move(struct kv *kv, struct kv_entry *entry, const struct row *
     }
     for (uint32_t i = 0; row != NULL && i < row->vector_len; i++) {
         struct kv_origin *origin = kv_find_origin(kv, row->vector[i].origin);
-        seqmap_put(&origin->writes, row->vector[i].seq, entry->no, entry);
+        seqmap_put(&origin->writes, row->vector[i].seq, entry->no);
         origin->churn_rows += row->kind == kv->churn_kind ? 1 : 0;
         origin->versions += origin_compare(origin->origin, row->dot.origin) == 0 ? 1 : 0;
     }
@@ -419,15 +387,6 @@ void kv_mark_dirty(struct kv *kv, struct kv_entry *entry)
     kv_hold(entry);
 }
 
-void kv_release(struct kv_entry *entry)
-{
-    ASSERT(entry->holds != 0);
-    if (--entry->holds == 0 && kv_is_gone(entry)) {
-        mem_free(entry->row);
-        mem_free(entry);
-    }
-}
-
 /* What the table says of its rows as a whole turns from `old` to `row`; either may be NULL. */
 static void count_turn(struct kv *kv, struct kv_entry *entry, const struct row *old,
                        const struct row *row)
@@ -444,13 +403,13 @@ static void count_turn(struct kv *kv, struct kv_entry *entry, const struct row *
         kv->live_rows += row_is_live(row) ? 1 : 0;
         kv->quarantined += (row->flags & ROW_QUARANTINED) != 0 ? 1 : 0;
         if ((row->flags & ROW_TOMBSTONE) != 0) {
-            seqmap_put(&kv->graves, row->hlc, entry->no, entry);
+            seqmap_put(&kv->graves, row->hlc, entry->no);
             if (row->kind == kv->churn_kind) {
-                seqmap_put(&kv->churn_graves, row->hlc, entry->no, entry);
+                seqmap_put(&kv->churn_graves, row->hlc, entry->no);
             }
         }
     }
-    audit_replace(kv, entry, row != NULL ? row_audit_hash(entry, row) : 0);
+    audit_toggle(kv, entry, row_audit_hash(old) ^ row_audit_hash(row));
 }
 
 void kv_raise_floor(struct kv *kv, uint64_t hlc)
@@ -467,9 +426,8 @@ static void unlink_entry(struct kv *kv, struct kv_entry *entry)
     count_turn(kv, entry, row, NULL);
     kv->frontier_hash ^= loose_hash(kv, row);
     index_move(kv, entry, row, NULL);
-    HASH_DEL(kv->entries, entry);
-    row->flags |= ROW_GONE;
     kv_mark_dirty(kv, entry);
+    row_table_remove(entry);
 }
 
 void kv_remove(struct kv *kv, struct kv_entry *entry)
@@ -507,6 +465,7 @@ void kv_quarantine(struct kv *kv, struct kv_entry *entry)
 {
     count_turn(kv, entry, entry->row, NULL);
     entry->row->flags |= ROW_QUARANTINED;
+    row_table_update(entry);
     count_turn(kv, entry, NULL, entry->row);
     kv_mark_dirty(kv, entry);
 }
@@ -534,7 +493,7 @@ int kv_apply(struct kv *kv, const struct row *row, bool persist, struct kv_chang
         *ret_change = (struct kv_change){.effect = KV_SAME, .row = held};
         return RC_OK;
     }
-    if (entry == NULL && HASH_COUNT(kv->entries) >= KV_ROWS_MAX) {
+    if (entry == NULL && kv->rows.count >= KV_ROWS_MAX) {
         return RC_FULL;
     }
     for (size_t i = 0; i < vector.count; i++) {
@@ -542,12 +501,15 @@ int kv_apply(struct kv *kv, const struct row *row, bool persist, struct kv_chang
             return RC_FULL; /* origins made so far stay, without writes: harmless */
         }
     }
-    if (entry == NULL) {
-        entry = entry_new(kv, row);
-    }
     struct row *now = row_copy(winner, vector.dots, vector.count);
+    if (entry == NULL) {
+        entry = row_table_add(&kv->rows, now);
+    } else {
+        entry->row = now;
+        row_table_update(entry);
+    }
     index_move(kv, entry, held, now);
-    entry->row = now;
+    kv->newest_hlc = MAX(kv->newest_hlc, now->hlc);
     /* A local write is on the disk already, but not with what came while it was on its way there.
      */
     if (persist || order < 0 || !names_all(row, &vector)) {

@@ -24,7 +24,7 @@
 #define SKEIN_GOSSIP_CORE_KV_H
 
 #include "gossip/core/message.h"
-#include "gossip/core/row.h"
+#include "gossip/core/row_table.h"
 #include "gossip/core/seqmap.h"
 
 #include "node/base/hashtable.h"
@@ -34,24 +34,12 @@ enum {
     KV_ORIGINS_MAX = 16 * MSG_FRONTIER_MAX, /* also those that only vectors name */
 };
 
-struct kv_entry {
-    UT_hash_handle hh;
-    struct row *row;   /* owned; what the key holds now */
-    uint64_t no;       /* local, in order of creation */
-    uint64_t row_hash; /* its part of the audit; 0: deleted */
-    uint32_t holds;    /* lists outside the table that point here: one removed stays for them */
-    uint16_t bucket;   /* of the audit */
-    bool dirty;        /* waits to be persisted */
-    bool collected;    /* removed without raising the floor */
-    uint8_t key[];     /* kind (2 bytes) and id */
-};
-
 struct kv_origin {
     UT_hash_handle hh;
     struct origin origin;
     uint64_t frontier;
     uint64_t stored;       /* the same as our disk has it; may lag */
-    struct seqmap writes;  /* latest seq per key -> struct kv_entry */
+    struct seqmap writes;  /* latest seq per key */
     size_t versions;       /* of these, keys that hold its work */
     size_t churn_rows;     /* of `writes`, keys of the churn kind */
     uint64_t collected;    /* writes up to here may be missing from `writes` (collect.h) */
@@ -74,7 +62,7 @@ struct kv_node {
 };
 
 struct kv {
-    struct kv_entry *entries;
+    struct row_table rows;
     struct kv_origin *origins;
     struct kv_node *nodes;   /* with an origin in the frontier */
     size_t frontier_count;   /* origins with a frontier; at most MSG_FRONTIER_MAX */
@@ -82,7 +70,7 @@ struct kv {
     size_t dirty_count;
     size_t dirty_size;
     size_t dirty_origins;
-    struct seqmap graves; /* (hlc, no) of every deletion -> struct kv_entry */
+    struct seqmap graves; /* (hlc, no) of every deletion */
     uint64_t floor;       /* highest hlc of a deletion that is forgotten; 0: none */
     bool floor_dirty;
     uint16_t churn_kind;        /* 0: none */
@@ -93,8 +81,7 @@ struct kv {
                                nodes that are forgotten, for whoever knew them (core_summary) */
     uint64_t frontier_hash; /* XOR of one hash per frontier entry and per loose write */
     uint64_t audit_root;    /* XOR of one hash per bucket */
-    uint64_t seed;
-    uint64_t last_no;
+    uint64_t newest_hlc;    /* no row has a higher one */
     uint64_t buckets[MSG_BUCKETS]; /* XOR of the live rows' hashes */
 };
 
@@ -119,7 +106,7 @@ void kv_deinit(struct kv *kv);
 MUST_CHECK int kv_apply(struct kv *kv, const struct row *row, bool persist,
                         struct kv_change *ret_change);
 
-/* NULL when never seen. */
+/* NULL when never seen. row_table.h says how long the entry is valid. */
 struct kv_entry *kv_find(const struct kv *kv, uint16_t kind, const char *id, size_t id_len);
 struct kv_origin *kv_find_origin(const struct kv *kv, struct origin origin);
 
@@ -168,16 +155,6 @@ void kv_raise_collected(struct kv *kv, struct origin origin, uint64_t seq);
 /* Hold a live row back; persisted, too. */
 void kv_quarantine(struct kv *kv, struct kv_entry *entry);
 void kv_raise_floor(struct kv *kv, uint64_t hlc);
-
-static inline bool kv_is_gone(const struct kv_entry *entry)
-{
-    return (entry->row->flags & ROW_GONE) != 0;
-}
-static inline void kv_hold(struct kv_entry *entry)
-{
-    entry->holds++;
-}
-void kv_release(struct kv_entry *entry);
 
 /* Put an entry (back) on the list of what waits to be persisted. */
 void kv_mark_dirty(struct kv *kv, struct kv_entry *entry);

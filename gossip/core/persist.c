@@ -226,11 +226,12 @@ bool persist_done(struct gossip *core, uint64_t token, int rc)
 void gossip_disk_lost(struct gossip *core, struct gossip_now now)
 {
     core->now = now;
-    struct kv_entry *entry = NULL;
-    struct kv_entry *next_entry = NULL;
-    HASH_ITER (hh, core->kv.entries, entry, next_entry) {
-        kv_mark_dirty(&core->kv, entry);
+    size_t count = 0;
+    uint32_t *numbers = row_table_numbers(&core->kv.rows, NULL, &count);
+    for (size_t i = 0; i < count; i++) {
+        kv_mark_dirty(&core->kv, row_table_at(&core->kv.rows, numbers[i]));
     }
+    mem_free(numbers);
     struct kv_origin *origin = NULL;
     struct kv_origin *next = NULL;
     HASH_ITER (hh, core->kv.origins, origin, next) {

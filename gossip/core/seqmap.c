@@ -1,138 +1,164 @@
 /*
- * Treap by split and merge; see seqmap.h.
+ * A sorted array of short sorted arrays.
  */
 #include "gossip/core/seqmap.h"
 
-#include "node/base/hash.h"
 #include "node/base/mem.h"
+
+#include <string.h>
+
+enum { LEAF_NODES = 256 };
+
+struct seqmap_leaf {
+    struct seqmap_node last; /* a copy, so that a search reads only one leaf */
+    uint16_t count;
+    uint16_t size;
+    struct seqmap_node *nodes;
+};
 
 static bool is_above(const struct seqmap_node *node, uint64_t seq, uint64_t tie)
 {
     return node->seq > seq || (node->seq == seq && node->tie > tie);
 }
 
-static uint64_t priority(const struct seqmap *map, const struct seqmap_node *node)
+/* The first leaf with a node above the pair, else the last one. The map has a leaf. */
+static size_t find_leaf(const struct seqmap *map, uint64_t seq, uint64_t tie)
 {
-    return hash_mix64(map->seed ^ (node->seq + node->tie * 0x9e3779b97f4a7c15U));
-}
-
-/* Everything up to (seq, tie) goes to *ret_low, the rest to *ret_high. */
-static void split(struct seqmap_node *node, uint64_t seq, uint64_t tie,
-                  struct seqmap_node **ret_low, struct seqmap_node **ret_high)
-{
-    while (node != NULL) {
-        if (is_above(node, seq, tie)) {
-            *ret_high = node;
-            ret_high = &node->left;
-            node = node->left;
+    size_t low = 0;
+    for (size_t high = map->leaf_count - 1; low < high;) {
+        size_t middle = low + (high - low) / 2;
+        if (is_above(&map->leaves[middle].last, seq, tie)) {
+            high = middle;
         } else {
-            *ret_low = node;
-            ret_low = &node->right;
-            node = node->right;
+            low = middle + 1;
         }
     }
-    *ret_low = NULL;
-    *ret_high = NULL;
+    return low;
 }
 
-/* All of low is below all of high. */
-static struct seqmap_node *merge(const struct seqmap *map, struct seqmap_node *low,
-                                 struct seqmap_node *high)
+/* The position of the first node above the pair, else the count. */
+static size_t find_node(const struct seqmap_leaf *leaf, uint64_t seq, uint64_t tie)
 {
-    struct seqmap_node *root = NULL;
-    struct seqmap_node **link = &root;
-    while (low != NULL && high != NULL) {
-        if (priority(map, low) >= priority(map, high)) {
-            *link = low;
-            link = &low->right;
-            low = low->right;
+    size_t low = 0;
+    for (size_t high = leaf->count; low < high;) {
+        size_t middle = low + (high - low) / 2;
+        if (is_above(&leaf->nodes[middle], seq, tie)) {
+            high = middle;
         } else {
-            *link = high;
-            link = &high->left;
-            high = high->left;
+            low = middle + 1;
         }
     }
-    *link = low != NULL ? low : high;
-    return root;
+    return low;
 }
 
-void seqmap_init(struct seqmap *map, uint64_t seed)
+static void leaf_add(struct seqmap *map, size_t index)
 {
-    *map = (struct seqmap){.seed = seed};
+    if ((map->leaf_count & (map->leaf_count - 1)) == 0) {
+        map->leaves = mem_grow(map->leaves, 2 * map->leaf_count + 1, sizeof(*map->leaves));
+    }
+    memmove(&map->leaves[index + 1], &map->leaves[index],
+            (map->leaf_count++ - index) * sizeof(*map->leaves));
+    map->leaves[index] = (struct seqmap_leaf){0};
+}
+
+static void leaf_remove(struct seqmap *map, size_t index)
+{
+    mem_free(map->leaves[index].nodes);
+    memmove(&map->leaves[index], &map->leaves[index + 1],
+            (--map->leaf_count - index) * sizeof(*map->leaves));
+}
+
+static void leaf_insert(struct seqmap_leaf *leaf, size_t at, const struct seqmap_node *nodes,
+                        size_t count)
+{
+    if (leaf->count + count > leaf->size) {
+        leaf->size = (uint16_t)MIN(2 * (leaf->count + count), (size_t)LEAF_NODES);
+        leaf->nodes = mem_grow(leaf->nodes, leaf->size, sizeof(*nodes));
+    }
+    memmove(&leaf->nodes[at + count], &leaf->nodes[at], (leaf->count - at) * sizeof(*nodes));
+    memcpy(&leaf->nodes[at], nodes, count * sizeof(*nodes));
+    leaf->count = (uint16_t)(leaf->count + count);
+    leaf->last = leaf->nodes[leaf->count - 1];
+}
+
+/* Joins a leaf and the next one if they are small. */
+static bool leaf_join(struct seqmap *map, size_t index)
+{
+    struct seqmap_leaf *leaf = &map->leaves[index];
+    if (index + 1 == map->leaf_count || leaf[0].count + leaf[1].count > LEAF_NODES * 3 / 4) {
+        return false;
+    }
+    leaf_insert(leaf, leaf->count, leaf[1].nodes, leaf[1].count);
+    leaf_remove(map, index + 1);
+    return true;
 }
 
 void seqmap_deinit(struct seqmap *map)
 {
-    /* Rotate left children up until none is left, so that no recursion and no stack is needed. */
-    struct seqmap_node *node = map->root;
-    while (node != NULL) {
-        if (node->left != NULL) {
-            struct seqmap_node *left = node->left;
-            node->left = left->right;
-            left->right = node;
-            node = left;
-        } else {
-            struct seqmap_node *right = node->right;
-            mem_free(node);
-            node = right;
-        }
+    while (map->leaf_count != 0) {
+        leaf_remove(map, map->leaf_count - 1);
     }
-    map->root = NULL;
-    map->count = 0;
+    mem_free(map->leaves);
+    *map = (struct seqmap){0};
 }
 
-void seqmap_put(struct seqmap *map, uint64_t seq, uint64_t tie, void *item)
+void seqmap_put(struct seqmap *map, uint64_t seq, uint32_t tie)
 {
-    struct seqmap_node *node = mem_new(sizeof(*node));
-    node->seq = seq;
-    node->tie = tie;
-    node->item = item;
-
-    /* Descend to where its priority belongs, then split what is below. */
-    uint64_t own = priority(map, node);
-    struct seqmap_node **link = &map->root;
-    while (*link != NULL && priority(map, *link) >= own) {
-        link = is_above(*link, seq, tie) ? &(*link)->left : &(*link)->right;
+    if (map->leaf_count == 0) {
+        leaf_add(map, 0);
     }
-    split(*link, seq, tie, &node->left, &node->right);
-    *link = node;
+    size_t index = find_leaf(map, seq, tie);
+    struct seqmap_leaf *leaf = &map->leaves[index];
+    size_t at = find_node(leaf, seq, tie);
+    leaf_insert(leaf, at, &(struct seqmap_node){seq, tie}, 1);
     map->count++;
+    if (leaf->count == LEAF_NODES) { /* ascending pairs leave full leaves behind */
+        uint16_t kept = at + 1 == LEAF_NODES ? LEAF_NODES - 1 : LEAF_NODES / 2;
+        leaf_add(map, index + 1);
+        leaf = &map->leaves[index];
+        leaf_insert(&leaf[1], 0, &leaf->nodes[kept], (size_t)(LEAF_NODES - kept));
+        leaf->count = kept;
+        leaf->last = leaf->nodes[kept - 1];
+    }
 }
 
-void seqmap_remove(struct seqmap *map, uint64_t seq, uint64_t tie)
+void seqmap_remove(struct seqmap *map, uint64_t seq, uint32_t tie)
 {
-    struct seqmap_node **link = &map->root;
-    while (*link != NULL && ((*link)->seq != seq || (*link)->tie != tie)) {
-        link = is_above(*link, seq, tie) ? &(*link)->left : &(*link)->right;
+    if (map->leaf_count == 0) {
+        return;
     }
-    struct seqmap_node *node = *link;
-    if (node != NULL) {
-        *link = merge(map, node->left, node->right);
-        mem_free(node);
-        map->count--;
+    size_t index = find_leaf(map, seq, tie);
+    size_t end = find_node(&map->leaves[index], seq, tie);
+    if (end == 0 && index != 0) {
+        end = map->leaves[--index].count;
+    }
+    struct seqmap_leaf *leaf = &map->leaves[index];
+    if (end == 0 || leaf->nodes[end - 1].seq != seq || leaf->nodes[end - 1].tie != tie) {
+        return;
+    }
+    memmove(&leaf->nodes[end - 1], &leaf->nodes[end], (leaf->count - end) * sizeof(*leaf->nodes));
+    map->count--;
+    if (--leaf->count == 0) {
+        leaf_remove(map, index);
+        return;
+    }
+    leaf->last = leaf->nodes[leaf->count - 1];
+    if (!leaf_join(map, index) && index != 0) {
+        (void)leaf_join(map, index - 1);
     }
 }
 
 const struct seqmap_node *seqmap_above(const struct seqmap *map, uint64_t seq, uint64_t tie)
 {
-    const struct seqmap_node *best = NULL;
-    const struct seqmap_node *node = map->root;
-    while (node != NULL) {
-        if (is_above(node, seq, tie)) {
-            best = node;
-            node = node->left;
-        } else {
-            node = node->right;
-        }
+    if (map->leaf_count == 0) {
+        return NULL;
     }
-    return best;
+    const struct seqmap_leaf *leaf = &map->leaves[find_leaf(map, seq, tie)];
+    size_t at = find_node(leaf, seq, tie);
+    return at < leaf->count ? &leaf->nodes[at] : NULL;
 }
 
 uint64_t seqmap_max(const struct seqmap *map)
 {
-    const struct seqmap_node *node = map->root;
-    while (node != NULL && node->right != NULL) {
-        node = node->right;
-    }
-    return node != NULL ? node->seq : 0;
+    return map->leaf_count != 0 ? map->leaves[map->leaf_count - 1].last.seq : 0;
 }

@@ -1,11 +1,7 @@
 /*
- * An ordered map from (sequence number, tie number) to an item: which key each write of one origin
- * went to.
- *
- * A treap whose priorities are a seeded hash of the key, so that its shape depends on the content
- * alone and nobody without the seed can unbalance it. They are worked out when needed: there is a
- * node for every write that a table remembers. Depth is O(log n) in expectation.
- * Thread: the owner's. Allocates: one node per entry.
+ * An ordered set of pairs (sequence number, entry number): which key each write of one origin went
+ * to. There is a pair for every write that a table remembers, so pairs lie in sorted arrays.
+ * Thread: the owner's.
  */
 #ifndef SKEIN_GOSSIP_CORE_SEQMAP_H
 #define SKEIN_GOSSIP_CORE_SEQMAP_H
@@ -14,26 +10,23 @@
 
 struct seqmap_node {
     uint64_t seq;
-    uint64_t tie; /* two items may claim one seq when a node reused its numbers */
-    void *item;   /* borrowed */
-    struct seqmap_node *left;
-    struct seqmap_node *right;
-};
+    uint32_t tie; /* kv_entry.no; two keys may claim one seq when a node reused its numbers */
+} __attribute__((packed, aligned(4)));
 
+/* Starts zeroed. */
 struct seqmap {
-    struct seqmap_node *root;
+    struct seqmap_leaf *leaves; /* ascending; none is empty */
+    size_t leaf_count;
     size_t count;
-    uint64_t seed;
 };
 
-void seqmap_init(struct seqmap *map, uint64_t seed);
 void seqmap_deinit(struct seqmap *map);
 
 /* The pair must not be in the map yet. */
-void seqmap_put(struct seqmap *map, uint64_t seq, uint64_t tie, void *item);
+void seqmap_put(struct seqmap *map, uint64_t seq, uint32_t tie);
 
 /* Nothing happens when the pair is not there. */
-void seqmap_remove(struct seqmap *map, uint64_t seq, uint64_t tie);
+void seqmap_remove(struct seqmap *map, uint64_t seq, uint32_t tie);
 
 /* The smallest entry above (seq, tie), or NULL. Valid until the map changes. */
 const struct seqmap_node *seqmap_above(const struct seqmap *map, uint64_t seq, uint64_t tie);

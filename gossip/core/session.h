@@ -74,7 +74,7 @@ struct stream {
     size_t range_count;
     struct inventory inventory;
 
-    struct kv_entry **entries; /* audit: owned array of held entries, to send */
+    uint32_t *entries; /* audit: owned array of the numbers of the entries to send */
     size_t entry_count;
     size_t entry_next;
     uint32_t repairs;

@@ -12,6 +12,7 @@
 enum { BATCH_ROWS = 256 };
 
 struct purge_batch {
+    const struct gossip *core;
     struct gossip_change changes[BATCH_ROWS];
     size_t count;
     size_t bytes;
@@ -63,6 +64,7 @@ static bool collect(void *arg, const struct row *row)
     if (!key_purge_is_needed(row)) {
         return true;
     }
+    row = gossip_find(batch->core, row->kind, row->id, row->id_len); /* its id outlasts the visit */
     struct gossip_change change = {.kind = row->kind, .id = row->id, .id_len = row->id_len};
     change.value = row->kind == CONFLICTS_ROW_KIND
                        ? purge_conflict(row, &change.value_len)
@@ -96,7 +98,7 @@ bool key_purge_run(struct gossip *core, struct gossip_now now)
     if (!gossip_writable(core) || !has_all_writes(core)) {
         return true;
     }
-    struct purge_batch batch = {0};
+    struct purge_batch batch = {.core = core};
     struct err_info err = {0};
     uint64_t write = 0;
     gossip_each_row(core, collect, &batch);

@@ -304,6 +304,7 @@ static void on_before_poll(uv_prepare_t *handle)
     acme_turn(node->acme, node->proxy);
     node_deliver(node);
     objects_drop_statuses(node->objects);
+    gossip_unload_rows(gossip_net_core(node->net));
     turns_end(&node->turns, &node->loop);
 }
 

@@ -74,7 +74,7 @@ static bool are_certificates_unreadable(const struct node *node)
     bool found = false;
     if (objects_damaged(node->objects) > 0 && node->settings->listen_https.count > 0 &&
         !gossip_in_step(core) && count_of(node, "Certificate") == 0) {
-        gossip_each_row(core, find_certificate, &found);
+        gossip_each_resident_row(core, find_certificate, &found);
     }
     return found;
 }

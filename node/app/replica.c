@@ -138,7 +138,7 @@ static bool reread(void *ctx, const struct row *row)
 void replica_reread(void *ctx)
 {
     struct node *node = ctx;
-    gossip_each_row(gossip_net_core(node->net), reread, node);
+    gossip_each_resident_row(gossip_net_core(node->net), reread, node);
 }
 
 static void on_fact(void *ctx, uint64_t member, uint16_t topic, const void *key, size_t key_len,

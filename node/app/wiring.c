@@ -41,6 +41,10 @@ static int start_gossip(struct node *node, const struct key_ring *keys,
     };
     (void)gossip_profile(node->settings->cluster_profile, &config.settings); /* was checked */
     config.settings.churn_kind = kind_by_name("Endpoint")->number;
+    config.settings.packed_kinds = UINT64_C(1) << kind_by_name("Route")->number |
+                                   UINT64_C(1) << kind_by_name("Backend")->number |
+                                   UINT64_C(1) << kind_by_name("Endpoint")->number |
+                                   UINT64_C(1) << LIST_ROW_KIND | UINT64_C(1) << HISTORY_ROW_KIND;
     config.settings.vector_kind = LIST_ROW_KIND;
     int rc = gossip_net_new(&node->loop, &config, &node_gossip_ops, node, &node->net, err);
     if (rc != RC_OK) {

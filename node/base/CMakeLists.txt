@@ -1,2 +1,3 @@
 pkg_check_modules(pcre2 REQUIRED IMPORTED_TARGET libpcre2-8)
-skein_unit(node_base CONVERSION LINK PkgConfig::pcre2)
+pkg_check_modules(zstd REQUIRED IMPORTED_TARGET libzstd)
+skein_unit(node_base CONVERSION LINK PkgConfig::pcre2 PkgConfig::zstd)

@@ -299,6 +299,7 @@ void node_start(struct node *node)
     };
     (void)snprintf(self.name, sizeof(self.name), "%s", world->nodes[node->called].name); /* fits */
     struct gossip_settings settings = world->options.timings;
+    settings.packed_kinds = UINT64_MAX;
     settings.fact_graves = SIM_FACT_GRAVES;
     settings.guard_rows = SIM_GUARD_ROWS;
     node->agreed = false;

@@ -131,12 +131,16 @@ static void look_at_caps(struct node *node)
     node->memory.most = node->memory.bytes;
 }
 
+static bool add_row_bytes(void *sum, const struct row *row)
+{
+    *(size_t *)sum += (size_t)row->id_len + row->value_len;
+    return true;
+}
+
 void watch_at_rest(struct node *node)
 {
     size_t data = 0;
-    for (const struct kv_entry *at = node->core->kv.entries; at != NULL; at = at->hh.next) {
-        data += (size_t)at->row->id_len + at->row->value_len;
-    }
+    gossip_each_row(node->core, add_row_bytes, &data);
     look_at_cap(node, "bytes of memory at rest", node->memory.bytes,
                 MEMORY_AT_REST + 2 * data + node->core->member_count * MEMORY_OF_MEMBER / 3);
 }

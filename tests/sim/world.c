@@ -75,8 +75,7 @@ static bool agree(struct world *world, char *why, size_t size)
         }
         bool forgets = world->options.timings.tombstone_ms != 0 || world->oracle.churn_kind != 0;
         if (node->core->kv.audit_root != first->core->kv.audit_root ||
-            (!forgets &&
-             HASH_COUNT(node->core->kv.entries) != HASH_COUNT(first->core->kv.entries))) {
+            (!forgets && node->core->kv.rows.count != first->core->kv.rows.count)) {
             (void)snprintf(why, size, "%s and %s have different rows", node->name, first->name);
             return false;
         }
@@ -104,11 +103,15 @@ static bool is_spent(const struct gossip *core, const struct kv_origin *origin)
         }
     }
     bool spent = top.seq != 0 && top.origin.generation > origin->origin.generation;
-    for (const struct kv_entry *at = core->kv.entries; spent && at != NULL; at = at->hh.next) {
-        spent = origin_compare(at->row->dot.origin, origin->origin) != 0 &&
-                !(at->row->kind == core->settings.churn_kind &&
-                  kv_has_seen(at->row, &(struct dot){origin->origin, 1}));
+    size_t count = 0;
+    uint32_t *numbers = row_table_numbers(&core->kv.rows, NULL, &count);
+    for (size_t i = 0; spent && i < count; i++) {
+        const struct row *row = row_table_at(&core->kv.rows, numbers[i])->row;
+        spent = origin_compare(row->dot.origin, origin->origin) != 0 &&
+                !(row->kind == core->settings.churn_kind &&
+                  kv_has_seen(row, &(struct dot){origin->origin, 1}));
     }
+    mem_free(numbers);
     return spent;
 }
 
@@ -329,6 +332,7 @@ static void on_node_event(struct world *world, struct event *event)
         if (node->tick_at == event->at) {
             node->tick_at = UINT64_MAX;
             gossip_tick(node->core, node_now(node));
+            gossip_unload_rows(node->core);
         }
     } else if (event->kind == EVENT_DISK) {
         node_disk_event(node);

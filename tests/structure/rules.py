@@ -68,7 +68,7 @@ LIBRARY_HEADERS = {
     r"openssl/.*": {"node/auth", "node/tls", "gossip/net", "node/control", "node/app"},
     r"nghttp2/.*": {"node/health", "node/http", "node/proxy"},
     r"zlib\.h|brotli/.*": {"node/proxy"},
-    r"zstd\.h": {"node/proxy", "node/control"},
+    r"zstd\.h": {"node/base", "node/proxy", "node/control"},
     r"apr_.*": {"node/auth"},
     r"pcre2\.h": {"node/base"},
     r"sqlite3\.h": {"store"},

@@ -26,15 +26,7 @@ static void plan(struct gossip *core, struct stream *stream, const uint32_t *buc
     for (size_t i = 0; i < count; i++) {
         wanted[buckets[i] % MSG_BUCKETS] = true;
     }
-    stream->entries = mem_array(HASH_COUNT(core->kv.entries), sizeof(*stream->entries));
-    struct kv_entry *entry = NULL;
-    struct kv_entry *next = NULL;
-    HASH_ITER (hh, core->kv.entries, entry, next) {
-        if (wanted[entry->bucket]) {
-            stream->entries[stream->entry_count++] = entry;
-            kv_hold(entry);
-        }
-    }
+    stream->entries = row_table_numbers(&core->kv.rows, wanted, &stream->entry_count);
     stream->planned = true;
     sync_pump(core, stream);
 }
@@ -114,8 +106,9 @@ bool audit_pump(struct gossip *core, struct stream *stream)
         chunk.row_count = 0;
         chunk.bytes = 0;
         while (stream->entry_next < stream->entry_count) {
-            const struct kv_entry *entry = stream->entries[stream->entry_next];
-            if (!kv_is_gone(entry) && !chunk_add(core, &chunk, entry->row)) {
+            const struct kv_entry *entry =
+                row_table_at(&core->kv.rows, stream->entries[stream->entry_next]);
+            if (entry != NULL && !chunk_add(core, &chunk, entry->row)) {
                 break;
             }
             stream->entry_next++;

@@ -38,7 +38,7 @@ static bool is_same_row(const struct row *a, const struct row *b)
 static struct staged_row *row_share(struct gossip *core, const struct row *row)
 {
     uint64_t words[3] = {row->dot.origin.node, row->dot.origin.generation, row->dot.seq};
-    uint64_t hash = hash_sip64(core->kv.seed, row->hlc, words, sizeof(words));
+    uint64_t hash = hash_sip64(core->kv.rows.seed, row->hlc, words, sizeof(words));
     struct staged_row *found = NULL;
     HASH_FIND(hh, core->staging.rows, &hash, sizeof(hash), found);
     if (found != NULL && is_same_row(found->row, row)) {
@@ -278,7 +278,7 @@ static bool apply_rows(struct gossip *core, struct stage *stage, bool old, bool 
 
 static bool has_room(const struct gossip *core, const struct stage *stage)
 {
-    size_t count = HASH_COUNT(core->kv.entries);
+    size_t count = core->kv.rows.count;
     if (count + stage->row_count <= KV_ROWS_MAX) {
         return true;
     }

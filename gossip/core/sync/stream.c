@@ -48,9 +48,6 @@ struct stream *stream_start(struct gossip *core, struct member *peer, enum strea
 static void stream_free(struct gossip *core, struct stream *stream)
 {
     HASH_DEL(core->streams, stream);
-    for (size_t i = 0; i < stream->entry_count; i++) {
-        kv_release(stream->entries[i]);
-    }
     for (size_t i = 0; i < stream->absent_count; i++) {
         kv_release(stream->absent[i].entry);
     }

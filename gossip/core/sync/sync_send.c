@@ -127,7 +127,7 @@ static bool range_fill(const struct gossip *core, struct sync_range *range, stru
     const struct seqmap_node *node = NULL;
     while (has_news(core, range) &&
            (node = seqmap_above(&range->origin->writes, range->seq, range->tie)) != NULL) {
-        const struct kv_entry *entry = node->item;
+        const struct kv_entry *entry = row_table_at(&core->kv.rows, node->tie);
         if (!chunk_add(core, chunk, entry->row)) {
             return false;
         }

@@ -143,7 +143,7 @@ void history_tick(struct history *history)
         }
     }
     if (history->quarantined != gossip_quarantined(history->core)) {
-        gossip_each_row(history->core, add_if_quarantined, &deletions);
+        gossip_each_resident_row(history->core, add_if_quarantined, &deletions);
         history->quarantined = deletions.count == 0 ? gossip_quarantined(history->core) : 0;
     }
     struct err_info err = {0};

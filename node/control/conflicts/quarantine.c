@@ -74,7 +74,7 @@ json_t *quarantine_list(const struct gossip *core)
 {
     struct listing listing = {.core = core, .items = json_array()};
     if (gossip_quarantined(core) != 0) {
-        gossip_each_row(core, list_row, &listing);
+        gossip_each_resident_row(core, list_row, &listing);
     }
     json_t *json = json_object();
     (void)json_object_set_new(json, "items", listing.items);
@@ -164,7 +164,7 @@ int quarantine_settle(struct gossip *core, bool accept, const json_t *names, uin
     if (names != NULL) {
         rc = decide_named(core, names, &decision, err);
     } else {
-        gossip_each_row(core, decide, &decision);
+        gossip_each_resident_row(core, decide, &decision);
         rc = decision.count != 0 ? RC_OK : err_set(err, RC_NOT_FOUND, "nothing is in quarantine");
     }
     if (rc == RC_OK) {

@@ -416,7 +416,7 @@ struct guards *guards_new(const struct guard_parts *parts)
     struct guards *guards = mem_new(sizeof(*guards));
     guards->parts = *parts;
     guards->core = gossip_net_core(parts->net);
-    gossip_each_row(guards->core, index_row, guards);
+    gossip_each_resident_row(guards->core, index_row, guards);
     rpc_register(parts->net, method, serve_counts, guards);
     return guards;
 }

@@ -93,7 +93,7 @@ bool admin_cert_refresh(struct admin_cert *cert)
         return false;
     }
     struct cert_rows rows = {0};
-    gossip_each_row(cert->core, collect_row, &rows);
+    gossip_each_resident_row(cert->core, collect_row, &rows);
     cert->is_stale = false;
     cert->generation = rows.generation;
     return rows.best != NULL && read_row(cert, rows.best);
@@ -126,7 +126,7 @@ static uint8_t *generate_value(struct admin_cert *cert, const char *id, size_t *
 int admin_cert_rotate(struct admin_cert *cert, uint64_t *ret_write, struct err_info *err)
 {
     struct cert_rows rows = {0};
-    gossip_each_row(cert->core, collect_row, &rows);
+    gossip_each_resident_row(cert->core, collect_row, &rows);
     char ids[1 + DELETES_MAX][ID_LEN + 1];
     (void)snprintf(ids[0], sizeof(ids[0]), "%08" PRIx32 "-%016" PRIx64, rows.generation + 1,
                    gossip_origin(cert->core).node);

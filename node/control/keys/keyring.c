@@ -79,7 +79,7 @@ static bool read_rows(struct keyring *keyring)
     keyring->stale = false;
     keyring->unsure = true;
     forget_rows(&keyring->rows, &keyring->row_count);
-    gossip_each_row(keyring->parts.core, gather, &gathered);
+    gossip_each_resident_row(keyring->parts.core, gather, &gathered);
     keyring->rows = mem_array(gathered.count + 1, sizeof(*keyring->rows));
     return open_rows(keyring, &gathered);
 }

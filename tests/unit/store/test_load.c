@@ -113,8 +113,7 @@ static int refuse_row(void *ctx, const struct row *row, struct err_info *err)
 /* The visitor's refusal ends the load, and the store stays usable. */
 static void test_visitor_may_stop(void **state)
 {
-    static const struct store_visitor visitor = {refuse_row, held_frontier, held_member,
-                                                 held_floor};
+    static const struct store_visitor visitor = {.row = refuse_row};
     struct store *store = open_store(*state);
     write_sample(store, "a", PEER, 1, 1, "v");
     write_sample(store, "b", PEER, 2, 1, "v");

@@ -103,14 +103,14 @@ static void check_index(const struct kv *kv)
 {
     size_t entries = 0;
     size_t dots = 0;
-    for (const struct kv_entry *entry = kv->entries; entry != NULL; entry = entry->hh.next) {
+    for (const struct kv_entry *entry = kv->rows.entries; entry != NULL; entry = entry->hh.next) {
         for (uint32_t i = 0; i < entry->row->vector_len; i++) {
             const struct dot *dot = &entry->row->vector[i];
             const struct kv_origin *origin = kv_find_origin(kv, dot->origin);
             assert_non_null(origin);
             const struct seqmap_node *node = seqmap_above(&origin->writes, dot->seq, entry->no - 1);
             assert_non_null(node);
-            assert_ptr_equal(node->item, entry);
+            assert_int_equal(node->tie, entry->no);
             dots++;
         }
     }

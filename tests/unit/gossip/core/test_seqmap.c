@@ -3,7 +3,7 @@
 #include "node/base/rng.h"
 #include "tests/support/unit.h"
 
-enum { SEQS = 200, TIES = 3 };
+enum { SEQS = 900, TIES = 3 };
 
 static bool held[SEQS][TIES];
 
@@ -28,14 +28,13 @@ static void it_answers_as_an_array_does(void **state)
     (void)state;
     struct rng rng;
     rng_init(&rng, 3);
-    struct seqmap map;
-    seqmap_init(&map, 99);
+    struct seqmap map = {0};
     size_t count = 0;
     for (int i = 0; i < 20000; i++) {
         uint64_t seq = rng_below(&rng, SEQS);
-        uint64_t tie = rng_below(&rng, TIES);
-        if (rng_chance(&rng, 0.5) && !held[seq][tie]) {
-            seqmap_put(&map, seq, tie, &held[seq][tie]);
+        uint32_t tie = (uint32_t)rng_below(&rng, TIES);
+        if (rng_chance(&rng, i < 10000 ? 0.9 : 0.05) && !held[seq][tie]) {
+            seqmap_put(&map, seq, tie);
             held[seq][tie] = true;
             count++;
         } else {
@@ -57,12 +56,11 @@ static void it_answers_as_an_array_does(void **state)
 static void a_walk_meets_everything_in_order(void **state)
 {
     (void)state;
-    struct seqmap map;
-    seqmap_init(&map, 5);
+    struct seqmap map = {0};
     assert_null(seqmap_above(&map, 0, 0));
     assert_int_equal(seqmap_max(&map), 0);
     for (uint64_t i = 100000; i > 0; i--) {
-        seqmap_put(&map, i, 0, &map);
+        seqmap_put(&map, i, 0);
     }
     uint64_t expect = 0;
     const struct seqmap_node *node = NULL;

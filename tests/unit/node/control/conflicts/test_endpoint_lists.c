@@ -124,7 +124,7 @@ static void pull(struct test_node *to, const struct test_node *from)
 {
     const struct row *rows[ADDRESSES + 2];
     size_t count = 0;
-    for (const struct kv_entry *entry = from->kv.entries; to != from && entry != NULL;
+    for (const struct kv_entry *entry = from->kv.rows.entries; to != from && entry != NULL;
          entry = entry->hh.next) {
         size_t place = rng_below(&rng, count + 1);
         rows[count++] = entry->row;
@@ -262,7 +262,7 @@ static void heal(void)
     }
     struct test_node older;
     node_init(&older, 1);
-    for (const struct kv_entry *at = nodes[0].kv.entries; at != NULL; at = at->hh.next) {
+    for (const struct kv_entry *at = nodes[0].kv.rows.entries; at != NULL; at = at->hh.next) {
         if (at->row->kind != LIST_ROW_KIND) {
             serve(&older, at->row);
         }
