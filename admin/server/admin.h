@@ -60,25 +60,6 @@ struct admin_ticket_key {
     uint64_t expires_ms; /* 0: not before another key is active */
 };
 
-/* Of two versions of an object whose writers did not know of each other, the one that lost.
- * Borrowed.
- */
-struct admin_version {
-    char node[64]; /* where it was written */
-    uint64_t wall_ms;
-    bool deleted;
-};
-
-struct admin_conflict {
-    const char *id;
-    const struct kind *kind;
-    const char *object;    /* its id */
-    const char *endpoints; /* summary of the list that lost with a Backend; may be NULL */
-    struct admin_version lost;
-    struct admin_version won;
-    bool stands; /* nobody has written the object since */
-};
-
 /* A copy of the database as a file's bytes; whoever is given it releases it. */
 struct admin_copy {
     const uint8_t *bytes;
@@ -132,12 +113,20 @@ struct admin_ops {
     void (*check_host)(void *ctx, const struct kind *kind, const ProtobufCMessage *message,
                        struct faults *faults);
 
-    /* As each, without the cost of computing statuses. */
-    void (*each_stored)(void *ctx, const struct kind *kind,
+    /* As each_from, without the cost of computing statuses. */
+    void (*each_stored)(void *ctx, const struct kind *kind, const char *from,
                         bool (*visit)(void *arg, const struct object *object), void *arg);
 
-    /* Returns a new array with a warning for each way in which the changes stop traffic. The
-     * operation may be NULL. */
+    /* The number of objects in a namespace ("": in all), and the namespaces that have any. */
+    size_t (*count)(void *ctx, const struct kind *kind, const char *namespace_);
+    void (*namespaces)(void *ctx, bool (*visit)(void *arg, const char *name), void *arg);
+
+    /* For list/summary_cache.h, and optional. A time precedes all later changes. */
+    uint64_t (*status_time)(void *ctx, bool begins_scan);
+    void (*status_inputs)(void *ctx, const struct object *object, struct admin_status_inputs *ret);
+    bool (*status_changed)(const uint16_t *slots, size_t count, uint64_t since);
+
+    /* A new array of warnings about lost traffic, or NULL if more slices remain. Optional. */
     json_t *(*predict)(void *ctx, const struct admin_prediction *request);
 
     /*
@@ -245,14 +234,14 @@ struct admin_ops {
 
     /* ---- placement; answers are new references, as the API gives them ---- */
 
-    /* Hosts of a Shard with their owners, or of a node; behind `after` (NULL: all), at most limit.
-     * RC_NOT_FOUND. */
-    int (*shard_hosts)(void *ctx, const char *shard, const char *after, size_t limit,
+    /* Hosts of a Shard with their owners, or of a node. RC_NOT_FOUND; RC_AGAIN: slices remain. */
+    int (*shard_hosts)(void *ctx, const char *shard, const struct admin_host_page *page,
                        json_t **ret_json, struct err_info *err);
-    int (*node_hosts)(void *ctx, const char *node, const char *after, size_t limit,
+    int (*node_hosts)(void *ctx, const char *node, const struct admin_host_page *page,
                       json_t **ret_json, struct err_info *err);
-    /* What these changes would move; NULL: no Shard is among them. */
-    json_t *(*preview)(void *ctx, const struct admin_change *changes, size_t count);
+    /* What changes of Shards would move. RC_AGAIN; RC_EXISTS: routes need a deleted Shard. */
+    int (*preview)(void *ctx, const struct admin_prediction *request, json_t **ret_json,
+                   struct err_info *err);
     /* What happens to a request, and why. scope: the user's namespace, or "".
      * RC_INVALID, RC_NOT_FOUND. */
     int (*explain)(void *ctx, const json_t *question, const char *scope, json_t **ret_json,

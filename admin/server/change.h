@@ -43,6 +43,7 @@ struct admin_change {
     size_t position;                 /* in the write; set only in sorted copies */
     enum admin_role role;
     bool is_drained;   /* an Endpoint that has an EndpointDrain after the write */
+    bool is_previewed; /* admin_ops.preview decides whether this Shard may be deleted */
     bool is_generated; /* by the node itself: it loses to concurrent writes */
     bool is_backdated; /* it loses to every write that came after the version that it replaces */
 };
@@ -53,6 +54,25 @@ struct admin_guard {
     const char *user;
     const char *namespace_; /* of the user's token, or "" */
     json_t *result;         /* set by the node: the guard as the API shows it; json_decref */
+};
+
+/* Of two versions of an object whose writers did not know of each other, the one that lost.
+ * Borrowed.
+ */
+struct admin_version {
+    char node[64]; /* where it was written */
+    uint64_t wall_ms;
+    bool deleted;
+};
+
+struct admin_conflict {
+    const char *id;
+    const struct kind *kind;
+    const char *object;    /* its id */
+    const char *endpoints; /* summary of the list that lost with a Backend; may be NULL */
+    struct admin_version lost;
+    struct admin_version won;
+    bool stands; /* nobody has written the object since */
 };
 
 /* The version that lost a conflict. For a deletion, message and version are both NULL. */
@@ -77,12 +97,44 @@ struct admin_subject {
     json_t *warnings; /* result: those that its status would have; a new reference, or NULL */
 };
 
+/* The node's state between the slices of a long operation. It starts zeroed. */
+struct admin_slices {
+    void *state;
+    void (*release)(void *state);
+};
+
+static inline void admin_slices_reset(struct admin_slices *slices)
+{
+    if (slices->state != NULL) {
+        slices->release(slices->state);
+        slices->state = NULL;
+    }
+}
+
+/* One page of hosts: at most `limit` behind `after` (NULL: from the first on). */
+struct admin_host_page {
+    const char *after;
+    size_t limit;
+    struct admin_slices *slices;
+};
+
+enum { ADMIN_STATUS_INPUTS_MAX = 256 };
+
+/* What the status of an object depends on, for admin_ops.status_changed. */
+struct admin_status_inputs {
+    uint16_t slots[ADMIN_STATUS_INPUTS_MAX];
+    size_t count;
+    bool is_volatile; /* time alone is likely to change it */
+};
+
 struct admin_prediction {
     const struct admin_change *changes;
     size_t count;
     const char *namespace_; /* only its routes are named; NULL: all are */
     struct admin_subject *subjects;
     size_t subject_count;
+    struct admin_slices *slices;  /* NULL: all slices run in one call */
+    const json_t *changed_routes; /* ids of Routes that changed since the last slice, or NULL */
 };
 
 /* A NULL member matches everything. An id needs a kind. */

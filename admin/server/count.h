@@ -26,6 +26,7 @@ struct count {
     uint64_t auth_failures[COUNT_AUTH_MAX]; /* by enum auth_result; the first is not used */
     uint64_t auth_throttled;
     uint64_t forbidden;
+    uint64_t slices;
 };
 
 /* One answer. method may be any text: unknown ones are counted together. */

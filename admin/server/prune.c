@@ -6,14 +6,22 @@
 #include "node/base/mem.h"
 #include "proto/selector.h"
 
+#include <stdio.h>
 #include <string.h>
+
+enum { SLICE_OBJECTS = 2000, FOUND_MAX = 100000, RESTARTS_MAX = 3 };
 
 struct pruning {
     const struct write *write;
     struct selector *selector;
     const char *namespace_; /* NULL: all, and the cluster-wide kinds */
-    const struct object **found;
+    json_t *found;          /* the name of a kind, to the set of ids to delete */
     size_t count;
+    const struct kind *kind;      /* that the scan is at; its name is NULL at the end */
+    char from[OBJECT_ID_MAX + 1]; /* the next id */
+    uint64_t seq;                 /* the next event of the watch ring */
+    size_t budget;                /* of this slice */
+    unsigned restarts;
 };
 
 static int check_preconditions(const struct write *write, bool versions, struct problem *problem)
@@ -79,17 +87,99 @@ static bool is_in_manifest(const struct plan_requests *requests, const struct ob
            (backend != NULL && backend->sets_endpoints); /* then that list decides */
 }
 
-static bool collect(void *arg, const struct object *object)
+static void forget(struct pruning *pruning, const struct kind *kind, const char *id)
+{
+    pruning->count -= json_object_del(json_object_get(pruning->found, kind->name), id) == 0;
+}
+
+/* Examines one object, and stops. */
+static bool examine(void *arg, const struct object *object)
 {
     struct pruning *pruning = arg;
     if (is_selected(pruning, object->kind, object->message->metadata) &&
         !is_in_manifest(&pruning->write->requests, object)) {
-        if ((pruning->count & (pruning->count - 1)) == 0) {
-            pruning->found = mem_grow(pruning->found, pruning->count * 2 + 1, sizeof(void *));
-        }
-        pruning->found[pruning->count++] = object;
+        forget(pruning, object->kind, object->id);
+        json_t *ids = json_object_get(pruning->found, object->kind->name);
+        pruning->count += json_object_set_nocheck(ids, object->id, json_true()) == 0;
     }
+    return false;
+}
+
+static bool scan_object(void *arg, const struct object *object)
+{
+    struct pruning *pruning = arg;
+    if (pruning->namespace_ != NULL &&
+        strcmp(object->message->metadata->namespace_, pruning->namespace_) != 0) {
+        return false;
+    }
+    if (--pruning->budget == 0) {
+        (void)snprintf(pruning->from, sizeof(pruning->from), "%s", object->id);
+        return false;
+    }
+    (void)examine(pruning, object);
     return true;
+}
+
+static bool is_prunable(const struct pruning *pruning, const struct kind *kind)
+{
+    return !kind_is_token(kind) && /* a manifest cannot contain one */
+           (kind->namespaced || pruning->namespace_ == NULL);
+}
+
+static void begin_kind(struct pruning *pruning, const struct kind *kind)
+{
+    pruning->kind = kind;
+    pruning->from[0] = '\0';
+    if (pruning->namespace_ != NULL) {
+        (void)snprintf(pruning->from, sizeof(pruning->from), "%s/", pruning->namespace_);
+    }
+}
+
+static void begin_scan(struct pruning *pruning)
+{
+    for (const struct kind *kind = kinds; kind->name != NULL; kind++) {
+        (void)json_object_set_new(pruning->found, kind->name, json_object());
+    }
+    pruning->count = 0;
+    pruning->seq = pruning->write->call->admin->ring.next_seq;
+    begin_kind(pruning, kinds);
+}
+
+/* Examines the objects that changed since the last slice, and then the next ones. Returns RC_OK
+ * when `found` is what a scan in this turn would find. */
+static int scan_slice(struct pruning *pruning, struct err_info *err)
+{
+    const struct admin *admin = pruning->write->call->admin;
+    const struct view *view = &admin->view;
+    if (watch_ring_is_gone(&admin->ring, pruning->seq)) {
+        if (pruning->restarts++ == RESTARTS_MAX) {
+            return err_set(err, RC_BUSY, "objects change faster than prune finds them; try again");
+        }
+        begin_scan(pruning);
+    }
+    const struct watch_event *event = NULL;
+    for (pruning->budget = SLICE_OBJECTS;
+         pruning->budget > 0 && (event = watch_ring_find(&admin->ring, pruning->seq)) != NULL;
+         pruning->seq++, pruning->budget--) {
+        if (event->kind != NULL && is_prunable(pruning, event->kind)) {
+            forget(pruning, event->kind, event->id);
+            view->ops->each_stored(view->ctx, event->kind, event->id, examine, pruning);
+        }
+    }
+    while (pruning->budget > 0 && pruning->kind->name != NULL) {
+        if (is_prunable(pruning, pruning->kind)) {
+            view->ops->each_stored(view->ctx, pruning->kind, pruning->from, scan_object, pruning);
+        }
+        if (pruning->budget > 0) {
+            begin_kind(pruning, pruning->kind + 1);
+        }
+    }
+    if (pruning->count > FOUND_MAX) {
+        return err_set(err, RC_TOO_BIG,
+                       "prune would delete more than %d objects; use a narrower selector",
+                       FOUND_MAX);
+    }
+    return pruning->budget > 0 ? RC_OK : RC_AGAIN;
 }
 
 static int check_selector(const struct pruning *pruning, struct err_info *err)
@@ -110,33 +200,49 @@ static int check_selector(const struct pruning *pruning, struct err_info *err)
                    pruning->namespace_ != NULL ? " in that namespace" : "");
 }
 
-static int prune(struct write *write, struct problem *problem, struct err_info *err)
+static void pruning_free(void *state)
 {
-    const struct call *call = write->call;
-    const struct view *view = &call->admin->view;
-    const char *selector = query_find(&call->query, "selector");
-    struct pruning pruning = {.write = write};
-    int rc = access_namespace(&call->who, query_find(&call->query, "namespace"),
-                              &pruning.namespace_, err);
-    rc =
-        rc != RC_OK ? rc : selector_parse(selector != NULL ? selector : "", &pruning.selector, err);
-    rc = rc != RC_OK ? rc : check_selector(&pruning, err);
-    for (const struct kind *kind = kinds; rc == RC_OK && kind->name != NULL; kind++) {
-        if (!kind_is_token(kind)) { /* a manifest cannot contain one */
-            view->ops->each_stored(view->ctx, kind, collect, &pruning);
-        }
+    struct pruning *pruning = state;
+    selector_free(pruning->selector);
+    json_decref(pruning->found);
+    mem_free(pruning);
+}
+
+static int find_prunable(struct write *write, struct err_info *err)
+{
+    if (write->prune_slices.state != NULL) {
+        return scan_slice(write->prune_slices.state, err);
     }
+    const struct call *call = write->call;
+    const char *selector = query_find(&call->query, "selector");
+    struct pruning *pruning = mem_new(sizeof(*pruning));
+    *pruning = (struct pruning){.write = write, .found = json_object()};
+    write->prune_slices = (struct admin_slices){pruning, pruning_free};
+    int rc = access_namespace(&call->who, query_find(&call->query, "namespace"),
+                              &pruning->namespace_, err);
+    rc = rc != RC_OK ? rc
+                     : selector_parse(selector != NULL ? selector : "", &pruning->selector, err);
+    rc = rc != RC_OK ? rc : check_selector(pruning, err);
+    begin_scan(pruning);
+    return rc != RC_OK ? rc : scan_slice(pruning, err);
+}
+
+static int add_deletions(struct write *write, struct problem *problem, struct err_info *err)
+{
+    const struct pruning *pruning = write->prune_slices.state;
+    int rc = RC_OK;
     plan_requests_reopen(&write->requests);
-    for (size_t i = 0; rc == RC_OK && i < pruning.count; i++) {
-        const struct object *object = pruning.found[i];
-        rc = access_check_write(&call->who, object->kind, object->id, err);
-        plan_put_request(object->kind, object->id, NULL, &write->requests);
-        write->requests.pruned++;
+    for (const struct kind *kind = kinds; kind->name != NULL; kind++) {
+        json_t *ids = json_object_get(pruning->found, kind->name);
+        for (void *at = json_object_iter(ids); rc == RC_OK && at != NULL;
+             at = json_object_iter_next(ids, at)) {
+            rc = access_check_write(&write->call->who, kind, json_object_iter_key(at), err);
+            plan_put_request(kind, json_object_iter_key(at), NULL, &write->requests);
+            write->requests.pruned++;
+        }
     }
     (void)plan_check_duplicates(&write->requests,
                                 problem); /* there are none; it builds the index */
-    selector_free(pruning.selector);
-    mem_free(pruning.found);
     return rc;
 }
 
@@ -162,7 +268,8 @@ int apply_before_plan(struct write *write, struct problem *problem, struct err_i
         (query_find(query, "selector") != NULL || query_find(query, "namespace") != NULL)) {
         return err_set(err, RC_INVALID, "selector and namespace need prune=true");
     }
-    rc = check_preconditions(write, versions, problem);
+    rc = prunes ? find_prunable(write, err) : RC_OK;
+    rc = rc != RC_OK ? rc : check_preconditions(write, versions, problem);
     rc = rc != RC_OK ? rc : check_labels(write, problem, err);
-    return rc == RC_OK && prunes ? prune(write, problem, err) : rc;
+    return rc == RC_OK && prunes ? add_deletions(write, problem, err) : rc;
 }

@@ -3,6 +3,7 @@
  */
 #include "admin/server/server.h"
 
+#include "admin/server/list/summary_cache.h"
 #include "node/base/check.h"
 #include "node/base/mem.h"
 #include "node/base/metrics_text.h"
@@ -18,6 +19,7 @@ static void on_tick(uv_timer_t *timer)
     struct admin *admin = timer->data;
     uint64_t now = uv_now(admin->loop);
     monitoring_expire(admin);
+    summary_cache_tick(admin->summaries);
     wire_make_room(admin, true); /* a full listener accepts nothing, so no new client does this */
     bool overdue = admin->stopping && now - admin->stop_ms > ADMIN_STOP_MS;
     struct conn *conn, *next;
@@ -41,10 +43,12 @@ static void on_kick(uv_idle_t *idle)
         DL_DELETE(admin->conns, conn);
         DL_APPEND(admin->conns, conn); /* those behind it come first next time */
         if (conn->state == CONN_STREAM && stream_is_open(conn->stream)) {
+            admin->count.slices += !conn->call->is_watch;
             conn_pump(conn); /* closing is never done from within */
         }
         late = uv_hrtime() >= end_ns;
     }
+    admin->count.slices += admin->jobs.turned != NULL;
     bool more = jobs_turn(&admin->jobs);
     if (more || left > 0) {
         admin_kick(admin);
@@ -95,6 +99,7 @@ void admin_check_closed(struct admin *admin)
     void (*closed)(void *arg) = admin->closed;
     void *arg = admin->closed_arg;
     watch_ring_deinit(&admin->ring);
+    summary_cache_free(admin->summaries);
     wire_deinit(admin);
     buf_deinit(&admin->metrics);
     mem_free(admin);
@@ -195,6 +200,7 @@ int admin_start(uv_loop_t *loop, const struct admin_config *config, const struct
     admin->body_bytes_max =
         config->body_bytes_max != 0 ? config->body_bytes_max : (size_t)ADMIN_BODY_BYTES_DEFAULT;
     watch_ring_init(&admin->ring, WATCH_RING_EVENTS, ops->revision(ctx));
+    admin->summaries = summary_cache_new(&admin->view);
     throttle_init(&admin->throttle);
     start_timers(admin);
     if (config->audit_path != NULL && config->audit_path[0] != '\0') {
@@ -271,6 +277,7 @@ void admin_monitoring_addr(const struct admin *admin, struct addr *ret_addr)
 void admin_notify(struct admin *admin, const struct object *object, bool deleted, uint64_t revision)
 {
     watch_ring_add(&admin->ring, object->kind, object->id, deleted, revision);
+    summary_cache_change(admin->summaries, object, deleted);
     if (admin->watchers > 0) {
         admin_kick(admin);
     }
@@ -282,6 +289,7 @@ void admin_notify_member(struct admin *admin, const char *id, const char *name, 
     char text[ADMIN_NAME_MAX + 24];
     (void)snprintf(text, sizeof(text), "%s/%s", id, name);
     watch_ring_add(&admin->ring, NULL, text, forgotten, revision);
+    summary_cache_invalidate(admin->summaries); /* only the reports of running members count */
     if (admin->watchers > 0) {
         admin_kick(admin);
     }
@@ -295,6 +303,12 @@ void admin_metrics(const struct admin *admin, struct buf *out)
         jobs++;
     }
     count_format(&admin->count, out);
+    text_counter(out, "skein_admin_slices_total",
+                 "Slices of long API calls that ran in a later turn of the control loop.",
+                 admin->count.slices);
+    text_counter(out, "skein_admin_list_summaries_total",
+                 "Objects whose status was computed for the cache of sorted lists.",
+                 summary_cache_computed(admin->summaries));
     text_gauge(out, "skein_admin_connections", "Open connections to the admin API.",
                admin->conn_count);
     text_gauge(out, "skein_admin_watchers", "Open watches.", admin->watchers);

@@ -162,6 +162,7 @@ struct admin {
     size_t call_count;
     size_t watchers;
     struct watch_ring ring;
+    struct summary_cache *summaries;
     struct count count;
     struct h1_head head; /* scratch of the head that is parsed at the moment */
     struct h1_field fields[ADMIN_FIELDS_MAX];

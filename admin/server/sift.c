@@ -3,8 +3,10 @@
  */
 #include "admin/server/sift.h"
 
+#include "node/base/mem.h"
 #include "proto/selector.h"
 
+#include <ctype.h>
 #include <string.h>
 
 /* The value of a field; NULL: the message has none of this name, or it is not set. */
@@ -34,46 +36,54 @@ static const void *find_value(const ProtobufCMessage *message, const char *name,
 
 /* ---- text ---- */
 
-static bool field_has(const ProtobufCMessage *message, const char *name, const char *text)
+static bool field_has(const ProtobufCMessage *message, const char *name, sift_text_fn visit,
+                      void *arg)
 {
     const ProtobufCFieldDescriptor *field;
     size_t count = 0;
     const char *const *values = find_value(message, name, &field, &count);
     for (size_t i = 0; values != NULL && field->type == PROTOBUF_C_TYPE_STRING && i < count; i++) {
-        if (strcasestr(values[i], text) != NULL) {
+        if (visit(arg, values[i])) {
             return true;
         }
     }
     return false;
 }
 
-/* Whether a DNS name has resolved to an address with this text. */
-static bool resolves_to(const ProtobufCMessage *status, const char *text)
+/* Visits the addresses that a DNS name has resolved to. */
+static bool resolves_to(const ProtobufCMessage *status, sift_text_fn visit, void *arg)
 {
     if (status == NULL || status->descriptor != &skein__endpoint_status__descriptor) {
         return false;
     }
     const Skein__EndpointStatus *endpoint = (const void *)status;
     for (size_t i = 0; i < endpoint->n_addresses; i++) {
-        if (field_has(&endpoint->addresses[i]->base, "address", text)) {
+        if (field_has(&endpoint->addresses[i]->base, "address", visit, arg)) {
             return true;
         }
     }
     return false;
 }
 
-static bool has_text(const struct object *object, const char *text)
+bool sift_any_text(const struct object *object, sift_text_fn visit, void *arg)
 {
     const struct object_message *message = object->message;
-    return strcasestr(object->id, text) != NULL || field_has(message->spec, "host", text) ||
-           field_has(message->spec, "aliases", text) || field_has(message->spec, "address", text) ||
-           field_has(message->status, "host", text) || field_has(message->status, "names", text) ||
-           resolves_to(message->status, text);
+    return field_has(message->spec, "host", visit, arg) ||
+           field_has(message->spec, "aliases", visit, arg) ||
+           field_has(message->spec, "address", visit, arg) ||
+           field_has(message->status, "host", visit, arg) ||
+           field_has(message->status, "names", visit, arg) ||
+           resolves_to(message->status, visit, arg);
+}
+
+static bool contains(void *part, const char *text)
+{
+    return strcasestr(text, part) != NULL;
 }
 
 /* ---- Backends ---- */
 
-static bool lists_backend(const char *ids, const char *namespace_, const char *name)
+static bool lists_backend(void *ids, const char *namespace_, const char *name)
 {
     size_t prefix = strlen(namespace_);
     for (const char *id = ids; *id != '\0'; id += strspn(id, ",")) {
@@ -88,7 +98,8 @@ static bool lists_backend(const char *ids, const char *namespace_, const char *n
 }
 
 /* A reference is any message with a text field `backend`: a target, a mirror, a service. */
-static bool refers_to(const ProtobufCMessage *message, const char *namespace_, const char *ids)
+static bool refers_to(const ProtobufCMessage *message, const char *namespace_,
+                      sift_backend_fn visit, void *arg)
 {
     const char *name = NULL;
     const char *named_namespace = NULL;
@@ -105,16 +116,15 @@ static bool refers_to(const ProtobufCMessage *message, const char *namespace_, c
             named_namespace = *(const char *const *)value;
         }
         for (size_t j = 0; field->type == PROTOBUF_C_TYPE_MESSAGE && j < count; j++) {
-            if (refers_to(((const ProtobufCMessage *const *)value)[j], namespace_, ids)) {
+            if (refers_to(((const ProtobufCMessage *const *)value)[j], namespace_, visit, arg)) {
                 return true;
             }
         }
     }
-    return name != NULL &&
-           lists_backend(ids, named_namespace != NULL ? named_namespace : namespace_, name);
+    return name != NULL && visit(arg, named_namespace != NULL ? named_namespace : namespace_, name);
 }
 
-static bool has_backend(const struct object *object, const char *ids)
+bool sift_any_backend(const struct object *object, sift_backend_fn visit, void *arg)
 {
     const Skein__Metadata *metadata = object->message->metadata;
     if (metadata == NULL || metadata->name == NULL) {
@@ -122,8 +132,8 @@ static bool has_backend(const struct object *object, const char *ids)
     }
     const char *namespace_ = metadata->namespace_ != NULL ? metadata->namespace_ : "default";
     return object->kind->descriptor == &skein__backend__descriptor
-               ? lists_backend(ids, namespace_, metadata->name)
-               : refers_to(object->message->spec, namespace_, ids);
+               ? visit(arg, namespace_, metadata->name)
+               : refers_to(object->message->spec, namespace_, visit, arg);
 }
 
 /* ---- trouble ---- */
@@ -161,8 +171,12 @@ static bool is_troubled(const ProtobufCMessage *status)
 
 int sift_read(const struct query *query, struct sift *ret_sift, struct err_info *err)
 {
-    *ret_sift = (struct sift){.search = query_find(query, "search"),
+    const char *search = query_find(query, "search");
+    *ret_sift = (struct sift){.search = search != NULL ? mem_strdup(search) : NULL,
                               .backends = query_find(query, "backend")};
+    for (char *at = ret_sift->search; at != NULL && *at != '\0'; at++) {
+        *at = (char)tolower((unsigned char)*at);
+    }
     if (ret_sift->backends != NULL && strchr(ret_sift->backends, '/') == NULL) {
         return err_set(err, RC_INVALID, "backend: expected NAMESPACE/NAME, or several with commas");
     }
@@ -180,6 +194,7 @@ void sift_deinit(struct sift *sift)
 {
     selector_free(sift->selector);
     sift->selector = NULL;
+    MEM_FREE(sift->search);
 }
 
 bool sift_matches(const struct sift *sift, const struct object *object)
@@ -188,8 +203,10 @@ bool sift_matches(const struct sift *sift, const struct object *object)
     return (sift->selector == NULL ||
             selector_matches(sift->selector, metadata != NULL ? metadata->labels : NULL,
                              metadata != NULL ? metadata->n_labels : 0)) &&
-           (sift->search == NULL || has_text(object, sift->search)) &&
-           (sift->backends == NULL || has_backend(object, sift->backends)) &&
+           (sift->search == NULL || contains(sift->search, object->id) ||
+            sift_any_text(object, contains, sift->search)) &&
+           (sift->backends == NULL ||
+            sift_any_backend(object, lists_backend, unconst(sift->backends))) &&
            (!sift->unadmitted || number_of(object->message->status, "admitted", 1) == 0) &&
            (!sift->troubled || is_troubled(object->message->status));
 }

@@ -15,8 +15,8 @@ struct selector;
 /* All zero: every object. */
 struct sift {
     struct selector *selector;
-    const char *search;   /* borrowed from the query */
-    const char *backends; /* likewise; ids separated by commas */
+    char *search;         /* in lowercase */
+    const char *backends; /* borrowed from the query; ids separated by commas */
     bool troubled, unadmitted;
 };
 
@@ -26,5 +26,12 @@ void sift_deinit(struct sift *sift);
 
 /* The object's status is up to date. */
 bool sift_matches(const struct sift *sift, const struct object *object);
+
+/* These visit the texts that a search reads besides the id, and the Backends that the object is or
+ * refers to. They stop and return true when `visit` does. */
+typedef bool (*sift_text_fn)(void *arg, const char *text);
+typedef bool (*sift_backend_fn)(void *arg, const char *namespace_, const char *name);
+bool sift_any_text(const struct object *object, sift_text_fn visit, void *arg);
+bool sift_any_backend(const struct object *object, sift_backend_fn visit, void *arg);
 
 #endif

@@ -77,6 +77,9 @@ static void on_freed(void *arg)
     free_parts(write); /* the job may have been left out */
     json_decref(write->input);
     json_decref(write->impact);
+    json_decref(write->moves);
+    admin_slices_reset(&write->prune_slices);
+    write_impact_reset(write);
     json_decref(write->guard.result);
     json_decref(write->last);
     problem_deinit(&write->problem);
@@ -256,19 +259,6 @@ static void put_impact(const struct write *write, json_t *json)
     }
 }
 
-/* A dry run tells what a change of Shards would move. */
-static void put_moves(const struct write *write, json_t *json)
-{
-    const struct view *view = &write->call->admin->view;
-    json_t *moves =
-        write->dry_run && view->ops->preview != NULL
-            ? view->ops->preview(view->ctx, write->plan.changes, write->plan.change_count)
-            : NULL;
-    if (moves != NULL) {
-        (void)json_object_set_new(json, "moves", moves);
-    }
-}
-
 static void respond_single(struct write *write, int status, uint64_t revision,
                            const char *unconfirmed)
 {
@@ -388,7 +378,9 @@ static void respond_many(struct write *write, int status, uint64_t revision,
     (void)json_object_set_new(write->answer, "revision", json_integer((json_int_t)revision));
     (void)json_object_set_new(write->answer, "dryRun", json_boolean(write->dry_run));
     (void)json_object_set_new(write->answer, "items", write->items);
-    put_moves(write, write->answer);
+    if (write->dry_run && write->moves != NULL) {
+        (void)json_object_set(write->answer, "moves", write->moves);
+    }
     put_impact(write, write->answer);
     put_wait(write, write->answer, unconfirmed);
     put_items(write);
@@ -518,38 +510,38 @@ static void keep_last(struct write *write)
 
 /* ---- plan ---- */
 
-/* Finds the impact, and a dry run's warnings. Returns RC_EXISTS if a strict write has an impact. */
-static int predict(struct write *write)
+static void on_impact_turn(void *arg);
+
+static void assess(struct write *write)
 {
     const struct view *view = &write->call->admin->view;
-    const char *namespace_ = write->call->who.namespace_;
-    struct plan *plan = &write->plan;
-    struct admin_prediction request = {
-        .changes = plan->changes,
-        .count = plan->change_count,
-        .namespace_ = namespace_[0] != '\0' ? namespace_ : NULL,
-        .subject_count = write->dry_run ? plan->result_count : 0,
-    };
-    request.subjects = mem_array(request.subject_count + 1, sizeof(*request.subjects));
-    for (size_t i = 0; i < request.subject_count; i++) {
-        request.subjects[i] =
-            (struct admin_subject){plan->results[i].kind, plan->results[i].id, NULL};
+    int rc = write_impact_slice(write);
+    if (rc == RC_AGAIN) {
+        run_later(write, on_impact_turn);
+        return;
     }
-    json_decref(write->impact);
-    write->impact = view->ops->predict(view->ctx, &request);
-    for (size_t i = 0; i < request.subject_count; i++) {
-        plan->results[i].warnings = request.subjects[i].warnings;
+    if (!write->dry_run && view->ops->revision(view->ctx) != write->revision) {
+        begin_plan(write); /* the results of the slices stay */
+        return;
     }
-    mem_free(request.subjects);
-    if (!write->strict || json_array_size(write->impact) == 0) {
-        return RC_OK;
+    rc = rc != RC_OK ? rc : write_check_strict(write);
+    if (rc != RC_OK) {
+        refuse(write, rc);
+    } else if (write->dry_run || write->plan.commit_count == 0) {
+        respond_done(write, view_revision(view));
+    } else {
+        if (write->is_single && write->plan.results[0].action == PLAN_DELETED) {
+            keep_last(write);
+        }
+        commit(write);
     }
-    for (size_t i = 0; i < json_array_size(write->impact); i++) {
-        problem_add(&write->problem, "", NULL, "%s",
-                    json_string_value(json_array_get(write->impact, i)));
+}
+
+static void on_impact_turn(void *arg)
+{
+    if (!is_over(arg)) {
+        assess(arg);
     }
-    return err_set(&write->err, RC_EXISTS,
-                   "strict mode refuses a write that stops traffic or removes protection");
 }
 
 static void on_planned(struct write *write, int rc);
@@ -578,27 +570,19 @@ static void on_planned(struct write *write, int rc)
         view->ops->compare(view->ctx, write->ack, on_compared, write);
         return;
     }
+    for (size_t i = 0; i < write->plan.change_count; i++) {
+        write->plan.changes[i].is_previewed = view->ops->preview != NULL;
+    }
     if (rc == RC_OK && write->dry_run && write->plan.change_count > 0 &&
         view->ops->check_changes != NULL) {
         rc = view->ops->check_changes(view->ctx, write->plan.changes, write->plan.change_count,
                                       &write->err);
         rc = rc == RC_OK && write->guard.duration_ms != 0 ? write_commit_guarded(write, NULL) : rc;
     }
-    if (rc == RC_OK && view->ops->predict != NULL) {
-        rc = predict(write);
-    }
-    if (rc == RC_BUSY && try_again(write)) {
-        return;
-    }
-    if (rc != RC_OK) {
+    if (rc == RC_OK) {
+        assess(write);
+    } else if (rc != RC_BUSY || !try_again(write)) {
         refuse(write, rc);
-    } else if (write->dry_run || write->plan.commit_count == 0) {
-        respond_done(write, view_revision(&write->call->admin->view));
-    } else {
-        if (write->is_single && write->plan.results[0].action == PLAN_DELETED) {
-            keep_last(write);
-        }
-        commit(write);
     }
 }
 
@@ -627,6 +611,13 @@ static void on_plan_turn(void *arg)
     }
 }
 
+static void on_begin_turn(void *arg)
+{
+    if (!is_over(arg)) {
+        begin_plan(arg);
+    }
+}
+
 static void begin_plan(struct write *write)
 {
     const struct view *view = &write->call->admin->view;
@@ -634,6 +625,10 @@ static void begin_plan(struct write *write)
     problem_deinit(&write->problem);
     int rc = write->before_plan != NULL ? write->before_plan(write, &write->problem, &write->err)
                                         : RC_OK;
+    if (rc == RC_AGAIN) {
+        run_later(write, on_begin_turn);
+        return;
+    }
     if (rc != RC_OK) {
         refuse(write, rc);
         return;

@@ -45,7 +45,8 @@ struct write {
      */
     int (*read)(struct write *write, struct problem *problem, struct err_info *err);
 
-    /* Runs whenever planning starts, so its result still holds at the commit. May be NULL. */
+    /* Runs whenever planning starts, so its result still holds at the commit. RC_AGAIN: call it
+     * again in the next turn. May be NULL. */
     int (*before_plan)(struct write *write, struct problem *problem, struct err_info *err);
 
     struct plan_requests requests;
@@ -64,6 +65,12 @@ struct write {
     struct admin_comparison comparison;
     bool repeats;   /* unchanged objects are written */
     json_t *impact; /* warnings about traffic that stops; may be NULL */
+    json_t *moves;  /* of hosts, if Shards change; may be NULL */
+    struct admin_slices prune_slices;
+    struct admin_slices move_slices;
+    struct admin_slices impact_slices;
+    uint64_t impact_seq; /* the first event of the watch ring that those two have not seen */
+    unsigned impact_restarts;
     struct admin_guard guard;
     json_t *last; /* a deleted object as it was */
     unsigned attempts;
@@ -100,6 +107,12 @@ MUST_CHECK int write_read_guard(struct write *write);
 
 /* Commits the plan with its guard, or with `done` NULL only checks it. Defined in h_guards.c. */
 MUST_CHECK int write_commit_guarded(struct write *write, admin_done done);
+
+/* Defined in write_impact.c. A slice sets `impact` and `moves`, or returns RC_AGAIN if more slices
+ * remain. RC_EXISTS: the write is refused. */
+MUST_CHECK int write_impact_slice(struct write *write);
+MUST_CHECK int write_check_strict(struct write *write);
+void write_impact_reset(struct write *write);
 
 /* Its "namespace", when the kind has one, and its "name". */
 void write_put_id(const struct kind *kind, const char *id, json_t *item);

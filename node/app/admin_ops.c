@@ -13,6 +13,7 @@
 #include "node/base/mem.h"
 #include "node/control/changes/impact.h"
 #include "node/control/changes/routing_limits.h"
+#include "node/control/cluster/change_marks.h"
 #include "node/control/compile/cert_checks.h"
 #include "node/control/compile/check_tls.h"
 #include "node/control/ownership/load.h"
@@ -23,6 +24,8 @@
 #include "node/control/status/explain.h"
 #include "node/control/status/placement.h"
 #include "node/control/status/status.h"
+#include "node/control/status/status_inputs.h"
+#include "node/control/traffic/reports.h"
 #include "proto/lockout/endpoint_drain.h"
 
 #include <stdio.h>
@@ -92,11 +95,46 @@ static void op_each(void *ctx, const struct kind *kind,
     op_each_from(ctx, kind, NULL, visit, arg);
 }
 
-static void op_each_stored(void *ctx, const struct kind *kind,
+static void op_each_stored(void *ctx, const struct kind *kind, const char *from,
                            bool (*visit)(void *arg, const struct object *object), void *arg)
 {
     struct node *node = ctx;
-    objects_each(node->objects, kind, NULL, visit, arg);
+    objects_each(node->objects, kind, from, visit, arg);
+}
+
+static size_t op_count(void *ctx, const struct kind *kind, const char *namespace_)
+{
+    const struct node *node = ctx;
+    return namespace_[0] != '\0' ? census_count(node->census, kind, namespace_)
+                                 : objects_count(node->objects, kind);
+}
+
+static void op_namespaces(void *ctx, bool (*visit)(void *arg, const char *name), void *arg)
+{
+    const struct node *node = ctx;
+    census_each(node->census, visit, arg);
+}
+
+static struct status_sources sources_of(struct node *node)
+{
+    return (struct status_sources){node->routing, &node->shared_pools, reports_slot};
+}
+
+static uint64_t op_status_time(void *ctx, bool begins_scan)
+{
+    const struct status_sources sources = sources_of(ctx);
+    routing_flush(((struct node *)ctx)->routing);
+    if (begins_scan) {
+        status_inputs_update(&sources);
+    }
+    return change_marks_now();
+}
+
+static void op_status_inputs(void *ctx, const struct object *object,
+                             struct admin_status_inputs *ret_inputs)
+{
+    const struct status_sources sources = sources_of(ctx);
+    status_inputs(&sources, object, ret_inputs);
 }
 
 static uint64_t op_revision(void *ctx)
@@ -508,13 +546,12 @@ static bool op_check(void *ctx, const struct kind *kind, const ProtobufCMessage 
     return check_tls(node->checks, kind, message, faults);
 }
 
-static int op_shard_hosts(void *ctx, const char *shard, const char *after, size_t limit,
+static int op_shard_hosts(void *ctx, const char *shard, const struct admin_host_page *page,
                           json_t **ret_json, struct err_info *err)
 {
     struct node *node = ctx;
-    const struct placement_page page = {.after = after, .limit = limit};
     routing_flush(node->routing);
-    int rc = placement_shard(node->routing, shard, &page, ret_json, err);
+    int rc = placement_shard(node->routing, shard, page, ret_json, err);
     if (rc == RC_OK) {
         load_show(node->routing, gossip_net_core(node->net), shard,
                   json_object_get(*ret_json, "nodes"));
@@ -522,25 +559,25 @@ static int op_shard_hosts(void *ctx, const char *shard, const char *after, size_
     return rc;
 }
 
-static int op_node_hosts(void *ctx, const char *name, const char *after, size_t limit,
+static int op_node_hosts(void *ctx, const char *name, const struct admin_host_page *page,
                          json_t **ret_json, struct err_info *err)
 {
     struct node *node = ctx;
-    const struct placement_page page = {.after = after, .limit = limit};
     const struct gossip_member *member;
     int rc = status_pick_member(gossip_net_core(node->net), name, &member, err);
     if (rc != RC_OK) {
         return rc;
     }
     routing_flush(node->routing);
-    return placement_node(node->routing, member->id, &page, ret_json, err);
+    return placement_node(node->routing, member->id, page, ret_json, err);
 }
 
-static json_t *op_preview(void *ctx, const struct admin_change *changes, size_t count)
+static int op_preview(void *ctx, const struct admin_prediction *request, json_t **ret_json,
+                      struct err_info *err)
 {
     struct node *node = ctx;
     routing_flush(node->routing);
-    return placement_preview(node->routing, changes, count);
+    return placement_preview(node->routing, request, ret_json, err);
 }
 
 static int op_explain(void *ctx, const json_t *question, const char *scope, json_t **ret_json,
@@ -568,6 +605,11 @@ const struct admin_ops node_admin_ops = {
     .each = op_each,
     .each_from = op_each_from,
     .each_stored = op_each_stored,
+    .count = op_count,
+    .namespaces = op_namespaces,
+    .status_time = op_status_time,
+    .status_inputs = op_status_inputs,
+    .status_changed = change_marked_since,
     .commit = op_commit,
     .commit_guarded = guard_ops_commit,
     .guards = guard_ops_list,

@@ -32,6 +32,7 @@
 #include "node/control/routing/routing_egress.h"
 #include "node/control/routing/routing_share.h"
 #include "node/control/status/status.h"
+#include "node/control/status/status_inputs.h"
 #include "node/net/loop.h"
 #include "node/tls/crypto.h"
 #include "proto/json.h"
@@ -668,6 +669,7 @@ static void cleanup(struct node *node)
     node->vips = NULL;
     objects_free(node->objects);
     census_clear(&node->census);
+    shared_pools_clear(&node->shared_pools);
     node->objects = NULL;
     facts_free(node->facts);
     node->facts = NULL;

@@ -15,20 +15,24 @@ static bool add_stored(void *all, const struct object *object)
     return true;
 }
 
-static bool count_in_namespace(void *all, const struct object *object)
+struct namespace_list {
+    const struct view *view;
+    json_t *all;
+};
+
+static json_int_t count_of(const struct view *view, const char *kind, const char *namespace_)
 {
-    size_t len = strcspn(object->id, "/");
-    json_t *status = json_object_getn(all, object->id, len);
-    if (json_object_size(status) == 0) {
-        status = json_pack("{s:i,s:i}", "routes", 0, "backends", 0);
-        (void)json_object_setn_new(all, object->id, len, status);
-    }
-    const ProtobufCMessageDescriptor *type = object->kind->descriptor;
-    bool is_route = type == &skein__route__descriptor || type == &skein__tcp_route__descriptor;
-    if (is_route || kind_is_backend(object->kind)) {
-        json_t *count = json_object_get(status, is_route ? "routes" : "backends");
-        (void)json_integer_set(count, json_integer_value(count) + 1);
-    }
+    return (json_int_t)view->ops->count(view->ctx, kind_by_name(kind), namespace_);
+}
+
+static bool add_namespace(void *arg, const char *name)
+{
+    const struct namespace_list *list = arg;
+    json_int_t routes =
+        count_of(list->view, "Route", name) + count_of(list->view, "TcpRoute", name);
+    (void)json_object_set_new(list->all, name,
+                              json_pack("{s:I,s:I}", "routes", routes, "backends",
+                                        count_of(list->view, "Backend", name)));
     return true;
 }
 
@@ -86,14 +90,11 @@ json_t *implicit_collect(const struct view *view, const struct kind *kind)
         return NULL;
     }
     json_t *all = json_object();
-    view->ops->each_stored(view->ctx, kind, add_stored, all);
+    view->ops->each_stored(view->ctx, kind, NULL, add_stored, all);
     if (is_node) {
         add_members(view, all);
-    }
-    for (const struct kind *other = kinds; !is_node && other->name != NULL; other++) {
-        if (other->namespaced) {
-            view->ops->each_stored(view->ctx, other, count_in_namespace, all);
-        }
+    } else {
+        view->ops->namespaces(view->ctx, add_namespace, &(struct namespace_list){view, all});
     }
     return sort_by_name(all);
 }

@@ -9,6 +9,7 @@
 #include "admin/server/export.h"
 #include "admin/server/handlers/h_implicit.h"
 #include "admin/server/handlers/list_order.h"
+#include "admin/server/list/summary_cache.h"
 #include "admin/server/server.h"
 #include "admin/server/sift.h"
 
@@ -24,7 +25,7 @@
 
 enum {
     LIMIT_MAX = 100000,
-    LOOKED_MAX = 1000, /* objects a part: few may be wanted, and each takes a microsecond or two */
+    LOOKED_MAX = 500, /* objects a part: few may be wanted, and each takes some microseconds */
 };
 
 struct listing {
@@ -32,7 +33,7 @@ struct listing {
     const struct kind *kind;       /* that comes next */
     char after[OBJECT_ID_MAX + 1]; /* last id that was looked at; "" before the first */
     struct sift sift;
-    char prefix[OBJECT_ID_MAX + 2]; /* "namespace/", or "" for all */
+    char prefix[OBJECT_ID_MAX + 2]; /* "namespace/", "namespace/backend/", or "" for all */
     uint64_t limit;                 /* UINT64_MAX: none */
     uint64_t count;
     unsigned looked; /* objects looked at for this part */
@@ -45,6 +46,7 @@ struct listing {
     size_t part_end;
     struct export_filter filter;
     struct list_order *order; /* NULL: by id; else the scan only selects the page */
+    struct summary_scan scan; /* used if it has a kind */
     json_t *implicit;         /* from implicit_collect; NULL: only stored objects are listed */
 };
 
@@ -99,7 +101,9 @@ static bool visit(void *arg, const struct object *object)
     }
     bool wanted = is_wanted(listing, object);
     if (wanted && listing->order != NULL) {
-        list_order_add(listing->order, object);
+        struct summary *summary = summary_new(object, NULL, 0);
+        list_order_add(listing->order, summary);
+        mem_free(summary);
     } else if (wanted) {
         if (listing->count == listing->limit) {
             listing->has_more = true;
@@ -112,6 +116,14 @@ static bool visit(void *arg, const struct object *object)
     listing->looked++;
     listing->paused = listing->out->len >= listing->part_end || listing->looked >= LOOKED_MAX;
     return !listing->paused;
+}
+
+static void visit_summary(void *arg, const struct summary *summary)
+{
+    struct listing *listing = arg;
+    if (summary_matches(summary, &listing->sift)) {
+        list_order_add(listing->order, summary);
+    }
 }
 
 static void put_begin(struct listing *listing)
@@ -190,8 +202,11 @@ static enum part produce(struct call *call, struct buf *out)
         put_begin(listing);
     }
     while (listing->kind != NULL && !listing->paused) {
-        const char *from = listing->after[0] != '\0' ? listing->after : listing->prefix;
-        if (listing->implicit != NULL) {
+        const char *from =
+            strcmp(listing->after, listing->prefix) > 0 ? listing->after : listing->prefix;
+        if (listing->scan.kind != NULL) {
+            listing->paused = !summary_cache_scan(call->admin->summaries, &listing->scan);
+        } else if (listing->implicit != NULL) {
             implicit_each(&call->admin->view, listing->kind, listing->implicit, from, visit,
                           listing);
         } else {
@@ -244,6 +259,26 @@ static void answer_bad(struct call *call, const struct err_info *err)
     call_answer_problem(call, rc == RC_OK ? 400 : 403, NULL, NULL, err->text);
 }
 
+/* Chooses the cheapest way to find the objects. */
+static void narrow(struct listing *listing)
+{
+    const char *backend = listing->sift.backends;
+    char namespace_[OBJECT_ID_MAX + 1];
+    (void)snprintf(namespace_, sizeof(namespace_), "%.*s", (int)strcspn(listing->prefix, "/"),
+                   listing->prefix);
+    if (kind_is_endpoint(listing->kind) && backend != NULL && strchr(backend, ',') == NULL &&
+        strlen(backend) <= OBJECT_ID_MAX &&
+        strncmp(backend, listing->prefix, strlen(listing->prefix)) == 0) {
+        (void)snprintf(listing->prefix, sizeof(listing->prefix), "%s/", backend);
+    } else if (listing->order != NULL && listing->sift.selector == NULL &&
+               summary_cache_serves(listing->call->admin->summaries, listing->kind, namespace_)) {
+        listing->scan = (struct summary_scan){.kind = listing->kind,
+                                              .prefix = listing->prefix,
+                                              .visit = visit_summary,
+                                              .arg = listing};
+    }
+}
+
 void handle_list(struct call *call)
 {
     struct err_info err = {0};
@@ -279,6 +314,7 @@ void handle_list(struct call *call)
     if (token != NULL) {
         (void)snprintf(listing->after, sizeof(listing->after), "%s", token);
     }
+    narrow(listing);
     listing->implicit = implicit ? implicit_collect(&call->admin->view, listing->kind) : NULL;
     call_answer_stream(call, "application/json", produce, listing, listing_free);
 }

@@ -3,6 +3,7 @@
  */
 #include "admin/server/server.h"
 
+#include "node/base/mem.h"
 #include "proto/manifest.h"
 
 #include <string.h>
@@ -20,22 +21,58 @@ static void answer(struct call *call, int rc, json_t *json, const struct err_inf
     }
 }
 
-static void hosts(struct call *call,
-                  int (*get)(void *ctx, const char *name, const char *after, size_t limit,
-                             json_t **ret_json, struct err_info *err))
+typedef int (*host_source)(void *ctx, const char *name, const struct admin_host_page *page,
+                           json_t **ret_json, struct err_info *err);
+
+struct host_listing {
+    struct call *call;
+    host_source get;
+    struct admin_host_page page;
+    struct admin_slices slices;
+    struct job job;
+};
+
+static void list_hosts(void *arg)
+{
+    struct host_listing *listing = arg;
+    struct call *call = listing->call;
+    if (call->conn != NULL && !call_refuse_stopping(call)) {
+        struct err_info err = {0};
+        json_t *json = NULL;
+        int rc = listing->get(call->admin->view.ctx, call->match.id, &listing->page, &json, &err);
+        if (rc == RC_AGAIN) {
+            job_turn(&call->admin->jobs, &listing->job);
+            admin_kick(call->admin);
+            return;
+        }
+        answer(call, rc, json, &err);
+    }
+    admin_slices_reset(&listing->slices);
+    mem_free(listing);
+    call_release(call);
+}
+
+static void hosts(struct call *call, host_source get)
 {
     struct err_info err = {0};
-    json_t *json = NULL;
     uint64_t limit = HOSTS_DEFAULT;
     int rc = query_number(&call->query, "limit", 1, HOSTS_MAX, &limit, &err);
     if (rc == RC_OK && get == NULL) {
         rc = err_set(&err, RC_UNSUPPORTED, "this node does not place hosts");
     }
-    if (rc == RC_OK) {
-        rc = get(call->admin->view.ctx, call->match.id, query_find(&call->query, "continue"),
-                 (size_t)limit, &json, &err);
+    if (rc != RC_OK) {
+        answer(call, rc, NULL, &err);
+        return;
     }
-    answer(call, rc, json, &err);
+    struct host_listing *listing = mem_new(sizeof(*listing));
+    *listing = (struct host_listing){
+        .call = call,
+        .get = get,
+        .page = {query_find(&call->query, "continue"), (size_t)limit, &listing->slices},
+        .job = {.done = list_hosts, .arg = listing},
+    };
+    call_hold(call);
+    list_hosts(listing);
 }
 
 void handle_shard_hosts(struct call *call)

@@ -3,38 +3,13 @@
  */
 #include "admin/server/server.h"
 
-#include <string.h>
-
 enum { NAMESPACES_MAX = 1000 };
 
-struct census {
-    const char *counted; /* the namespace whose objects count; "": all */
-    const char *visible; /* the only namespace that the user may see; "": all */
-    json_int_t count;
-    json_t *namespaces; /* a set */
-    bool truncated;
-};
-
-static bool is_within(const char *id, size_t len, const char *namespace_)
+/* Collects one name too many if the list is truncated. */
+static bool add_namespace(void *names, const char *name)
 {
-    return namespace_[0] == '\0' || (strncmp(id, namespace_, len) == 0 && namespace_[len] == '\0');
-}
-
-static bool count_object(void *arg, const struct object *object)
-{
-    struct census *census = arg;
-    size_t len = strcspn(object->id, "/");
-    census->count += is_within(object->id, len, census->counted);
-    if (!object->kind->namespaced || !is_within(object->id, len, census->visible) ||
-        json_object_getn(census->namespaces, object->id, len) != NULL) {
-        return true;
-    }
-    if (json_object_size(census->namespaces) == NAMESPACES_MAX) {
-        census->truncated = true;
-    } else {
-        (void)json_object_setn_new(census->namespaces, object->id, len, json_true());
-    }
-    return true;
+    (void)json_array_append_new(names, problem_string(name));
+    return json_array_size(names) <= NAMESPACES_MAX;
 }
 
 void handle_totals(struct call *call)
@@ -47,24 +22,24 @@ void handle_totals(struct call *call)
         call_answer_error(call, rc, &err);
         return;
     }
-    struct census census = {.counted = name != NULL ? name : "",
-                            .visible = call->who.namespace_,
-                            .namespaces = json_object()};
+    const char *counted = name != NULL ? name : "";
     json_t *counts = json_object();
+    size_t total = 0;
     for (const struct kind *kind = kinds; kind->name != NULL; kind++) {
-        if (!kind_is_token(kind) && (kind->namespaced || census.counted[0] == '\0')) {
-            census.count = 0;
-            view->ops->each_stored(view->ctx, kind, count_object, &census);
-            (void)json_object_set_new(counts, kind->plural, json_integer(census.count));
+        if (!kind_is_token(kind) && (kind->namespaced || counted[0] == '\0')) {
+            size_t count = view->ops->count(view->ctx, kind, counted);
+            (void)json_object_set_new(counts, kind->plural, json_integer((json_int_t)count));
+            total += count;
         }
     }
     json_t *names = json_array();
-    for (void *at = json_object_iter(census.namespaces); at != NULL;
-         at = json_object_iter_next(census.namespaces, at)) {
-        (void)json_array_append_new(names, json_string(json_object_iter_key(at)));
+    if (call->who.namespace_[0] == '\0') {
+        view->ops->namespaces(view->ctx, add_namespace, names);
+    } else if (total > 0) {
+        (void)add_namespace(names, call->who.namespace_);
     }
-    json_decref(census.namespaces);
+    bool is_truncated = json_array_remove(names, NAMESPACES_MAX) == 0;
     call_answer_json(call, 200, NULL,
                      json_pack("{s:o, s:o, s:b}", "objects", counts, "namespaces", names,
-                               "truncated", census.truncated));
+                               "truncated", is_truncated));
 }

@@ -5,7 +5,6 @@
 #include "admin/server/handlers/list_order.h"
 
 #include "admin/server/problem.h"
-#include "admin/server/sift.h"
 #include "node/base/mem.h"
 #include "proto/json.h"
 
@@ -13,12 +12,23 @@
 #include <stdio.h>
 #include <string.h>
 
-enum { PAGE_DEFAULT = 100, PAGE_MAX = 1000, KEY_SIZE = 512, KEY_PART_MAX = 253 };
+enum { PAGE_DEFAULT = 100, PAGE_MAX = 1000 };
 
-typedef void (*sort_key)(const struct object *object, char key[KEY_SIZE]);
+enum sort_key {
+    BY_NAME = 0,
+    BY_HOST,
+    BY_BACKEND,
+    BY_PORT,
+    BY_READY,
+    BY_ROUTES,
+    BY_EXPIRES,
+    BY_MODIFIED,
+    BY_TROUBLED,
+    SORT_KEYS
+};
 
 struct list_order {
-    sort_key key;
+    enum sort_key key;
     bool descending;
     const char *after; /* borrowed from the query; NULL: the first page */
     uint64_t limit;
@@ -29,107 +39,49 @@ struct list_order {
     char *page[PAGE_MAX];
 };
 
-/* The address of a field's first value, or NULL. Unset numbers read as 0. */
-static const void *field_of(const ProtobufCMessage *message, const char *name, ProtobufCType type)
-{
-    const ProtobufCFieldDescriptor *field =
-        message != NULL ? protobuf_c_message_descriptor_get_field_by_name(message->descriptor, name)
-                        : NULL;
-    if (field == NULL || field->type != type) {
-        return NULL;
-    }
-    const void *value = (const char *)message + field->offset;
-    if (field->label != PROTOBUF_C_LABEL_REPEATED) {
-        return value;
-    }
-    const size_t *count = (const void *)((const char *)message + field->quantifier_offset);
-    return *count > 0 ? *(const void *const *)value : NULL;
-}
-
-static const char *text_of(const ProtobufCMessage *message, const char *name, const char *absent)
-{
-    const char *const *text = field_of(message, name, PROTOBUF_C_TYPE_STRING);
-    return text != NULL && *text != NULL ? *text : absent;
-}
-
-static const void *message_of(const ProtobufCMessage *message, const char *name)
-{
-    const void *const *child = field_of(message, name, PROTOBUF_C_TYPE_MESSAGE);
-    return child != NULL ? *child : NULL;
-}
-
-static uint32_t number_of(const ProtobufCMessage *message, const char *name)
-{
-    const uint32_t *number = field_of(message, name, PROTOBUF_C_TYPE_UINT32);
-    return number != NULL ? *number : 0;
-}
-
-static void put_number(char key[KEY_SIZE], uint64_t number)
-{
-    (void)snprintf(key, KEY_SIZE, "%020" PRIu64, number);
-}
-
-static void by_name(const struct object *object, char key[KEY_SIZE])
-{
-    (void)object;
-    key[0] = '\0';
-}
-
-static void by_host(const struct object *object, char key[KEY_SIZE])
-{
-    const struct object_message *message = object->message;
-    const char *host = text_of(message->status, "host", text_of(message->status, "names", ""));
-    (void)snprintf(key, KEY_SIZE, "%.*s!%.*s", KEY_PART_MAX, text_of(message->spec, "host", host),
-                   KEY_PART_MAX, text_of(message->spec, "path", "/"));
-}
-
-static void by_backend(const struct object *object, char key[KEY_SIZE])
-{
-    const ProtobufCMessage *target = message_of(object->message->spec, "to");
-    (void)snprintf(key, KEY_SIZE, "%s", text_of(target, "backend", ""));
-}
-
-static void by_port(const struct object *object, char key[KEY_SIZE])
-{
-    put_number(key, number_of(object->message->spec, "port"));
-}
-
-static void by_ready(const struct object *object, char key[KEY_SIZE])
-{
-    put_number(key, number_of(object->message->status, "ready"));
-}
-
-static void by_routes(const struct object *object, char key[KEY_SIZE])
-{
-    put_number(key, number_of(object->message->status, "routes"));
-}
-
-static void by_expires(const struct object *object, char key[KEY_SIZE])
-{
-    const Skein__Time *time = message_of(object->message->status, "not_after");
-    put_number(key, time != NULL ? time->wall_ms : 0);
-}
-
-static void by_modified(const struct object *object, char key[KEY_SIZE])
-{
-    put_number(key, object->modified_hlc);
-}
-
-static void by_troubled(const struct object *object, char key[KEY_SIZE])
-{
-    static const struct sift troubled = {.troubled = true};
-    put_number(key, sift_matches(&troubled, object));
-}
-
 /* Arbitrary fields are not sortable, because their order would reveal secrets. */
-static const struct {
-    const char *name;
-    sort_key key;
-} sort_keys[] = {
-    {"name", by_name},       {"host", by_host},         {"backend", by_backend},
-    {"port", by_port},       {"ready", by_ready},       {"routes", by_routes},
-    {"expires", by_expires}, {"modified", by_modified}, {"troubled", by_troubled},
+static const char *const key_names[] = {
+    [BY_NAME] = "name",       [BY_HOST] = "host",         [BY_BACKEND] = "backend",
+    [BY_PORT] = "port",       [BY_READY] = "ready",       [BY_ROUTES] = "routes",
+    [BY_EXPIRES] = "expires", [BY_MODIFIED] = "modified", [BY_TROUBLED] = "troubled",
 };
+
+/* Writes 20 digits and returns their end. */
+static char *put_number(char *out, uint64_t number)
+{
+    enum { DIGITS = 20 };
+    memset(out, '0', DIGITS);
+    for (char *digit = out + DIGITS; number > 0; number /= 10) {
+        *--digit = (char)('0' + number % 10);
+    }
+    return out + DIGITS;
+}
+
+static char *put_key(char *out, enum sort_key key, const struct summary *summary)
+{
+    switch (key) {
+    case BY_HOST:
+        return stpcpy(out, summary_text(summary, SUMMARY_HOST));
+    case BY_BACKEND:
+        return stpcpy(out, summary_text(summary, SUMMARY_TARGET));
+    case BY_PORT:
+        return put_number(out, summary->port);
+    case BY_READY:
+        return put_number(out, summary->ready);
+    case BY_ROUTES:
+        return put_number(out, summary->routes);
+    case BY_EXPIRES:
+        return put_number(out, summary->expires_ms);
+    case BY_MODIFIED:
+        return put_number(out, summary->modified_hlc);
+    case BY_TROUBLED:
+        return put_number(out, summary->is_troubled);
+    case BY_NAME:
+    case SORT_KEYS:
+        break;
+    }
+    return out;
+}
 
 int list_order_read(const struct query *query, struct list_order **ret_order, struct err_info *err)
 {
@@ -141,12 +93,10 @@ int list_order_read(const struct query *query, struct list_order **ret_order, st
     struct list_order order = {.descending = sort[0] == '-',
                                .after = query_find(query, "continue"),
                                .limit = PAGE_DEFAULT};
-    for (size_t i = 0; i < ARRAY_LEN(sort_keys); i++) {
-        if (strcmp(sort + order.descending, sort_keys[i].name) == 0) {
-            order.key = sort_keys[i].key;
-        }
+    while (order.key < SORT_KEYS && strcmp(sort + order.descending, key_names[order.key]) != 0) {
+        order.key++;
     }
-    if (order.key == NULL) {
+    if (order.key == SORT_KEYS) {
         return err_set(err, RC_INVALID,
                        "sort: expected name, host, backend, port, ready, routes, expires, modified "
                        "or troubled, with a leading '-' for descending order");
@@ -176,20 +126,18 @@ static bool precedes(const struct list_order *order, const char *left, const cha
     return order->descending ? difference > 0 : difference < 0;
 }
 
-void list_order_add(struct list_order *order, const struct object *object)
+void list_order_add(struct list_order *order, const struct summary *summary)
 {
-    char position[KEY_SIZE + 1 + OBJECT_ID_MAX + 1];
-    order->key(object, position);
-    size_t len = 0;
-    for (; position[len] != '\0'; len++) { /* the key ends up in a JSON string and in a URL */
-        if (position[len] <= ' ' || position[len] > '~') {
-            position[len] = '~';
-        }
-    }
-    (void)snprintf(position + len, sizeof(position) - len, " %s", object->id);
+    char position[SUMMARY_KEY_MAX + 1 + OBJECT_ID_MAX + 1];
+    char *end = put_key(position, order->key, summary);
+    *end = ' ';
+    (void)stpcpy(end + 1, summary_text(summary, SUMMARY_ID));
     order->total++;
     if (order->after != NULL && !precedes(order, order->after, position)) {
         order->offset++;
+        return;
+    }
+    if (order->count == order->limit && !precedes(order, position, order->page[order->count - 1])) {
         return;
     }
     size_t low = 0;
@@ -200,9 +148,6 @@ void list_order_add(struct list_order *order, const struct object *object)
         } else {
             low = middle + 1;
         }
-    }
-    if (low == order->limit) {
-        return;
     }
     if (order->count == order->limit) {
         mem_free(order->page[--order->count]);

@@ -5,6 +5,7 @@
 #ifndef SKEIN_ADMIN_SERVER_HANDLERS_LIST_ORDER_H
 #define SKEIN_ADMIN_SERVER_HANDLERS_LIST_ORDER_H
 
+#include "admin/server/list/summary.h"
 #include "admin/server/query.h"
 #include "node/base/buf.h"
 #include "proto/object.h"
@@ -16,8 +17,7 @@ MUST_CHECK int list_order_read(const struct query *query, struct list_order **re
                                struct err_info *err);
 void list_order_free(struct list_order *order);
 
-/* The object's status is up to date. */
-void list_order_add(struct list_order *order, const struct object *object);
+void list_order_add(struct list_order *order, const struct summary *summary);
 
 /* After the last list_order_add, returns the ids of the page in order, and then NULL. */
 const char *list_order_next(struct list_order *order);

@@ -55,7 +55,7 @@ function explain(text, url) {
 /** @type {(address: string, namespace?: string) => Promise<{backends: string[], lines: unknown[]}>} */
 async function findEndpoints(address, namespace) {
   /** @type {{items: any[], continue?: string}} */
-  const response = await call("GET", query("v1/endpoints", { namespace, search: address, limit: ENDPOINTS_SHOWN }));
+  const response = await call("GET", query("v1/endpoints", { namespace, search: address, sort: "name", limit: ENDPOINTS_SHOWN }));
   const found = response.items.filter(({ spec, status }) =>
     [spec, ...(status.addresses || [])].some((one) => one.address.includes(address.toLowerCase())));
   const backends = found.map((item) => idOf(item).slice(0, idOf(item).lastIndexOf("/")));

@@ -7,6 +7,7 @@
 #include "node/base/mem.h"
 #include "node/control/changes/protection.h"
 #include "node/control/compile/compile_match.h"
+#include "node/control/routing/pool_routes.h"
 #include "node/control/routing/routing_grants.h"
 #include "node/control/routing/routing_hosts.h"
 
@@ -27,7 +28,8 @@ struct gained_backend {
 struct scan {
     const struct routing *live;
     struct gained_backend *backends;
-    json_t *guarded; /* host_is_guarded, by the address of the host */
+    struct gained_backend *current; /* of collect_sources */
+    json_t *guarded;                /* host_is_guarded, by the address of the host */
     struct exposure_list found;
 };
 
@@ -137,18 +139,23 @@ static void note_route(struct scan *scan, struct gained_backend *backend, const 
     }
 }
 
+static bool visit_route(void *arg, const struct route *route)
+{
+    struct scan *scan = arg;
+    for (size_t i = 0; route->admitted && i < route->target_count; i++) {
+        if (route->pools[i] == scan->current->pool) {
+            note_route(scan, scan->current, route);
+            break;
+        }
+    }
+    return !scan->current->is_public;
+}
+
 static void collect_sources(struct scan *scan)
 {
-    size_t undecided = HASH_COUNT(scan->backends);
-    for (const struct route *at = scan->live->routes; at != NULL && undecided > 0;
-         at = at->hh.next) {
-        for (size_t i = 0; at->admitted && i < at->target_count; i++) {
-            struct gained_backend *backend = find_backend(scan, pool_backend_id(at->pools[i]));
-            if (backend != NULL && !backend->is_public) {
-                note_route(scan, backend, at);
-                undecided -= backend->is_public;
-            }
-        }
+    for (scan->current = scan->backends; scan->current != NULL;
+         scan->current = scan->current->hh.next) {
+        pool_routes_each(scan->current->pool, visit_route, scan);
     }
 }
 

@@ -25,7 +25,7 @@
 #include <stdio.h>
 #include <string.h>
 
-enum { SUSPECTS_MAX = 2000, CAUSES_MAX = 20, EXAMPLES_MAX = 3, TEXT_SIZE = 2048 };
+enum { COUNTED_MAX = 2000, CAUSES_MAX = 20, EXAMPLES_MAX = 3, TEXT_SIZE = 2048 };
 
 /* How well a route serves. */
 struct verdict {
@@ -41,7 +41,17 @@ struct verdict {
     bool lacks_ca; /* it asks for ACME, which is not set up */
 };
 
+/* What the slices of one prediction have found so far. */
+struct impact_progress {
+    struct suspect_sweep sweep;
+    json_t *causes;    /* as in struct assessment */
+    json_t *losses;    /* loss_list.causes */
+    bool is_truncated; /* so many routes are affected that the search has stopped */
+    bool has_timed_out;
+};
+
 struct assessment {
+    struct impact_progress *progress;
     struct preview before;
     struct preview after;
     const char *namespace_;
@@ -451,16 +461,43 @@ static json_t *describe(const char *cause, json_t *routes, bool is_complete)
     return line;
 }
 
-static void assess_routes(struct assessment *assessment, json_t *warnings)
+/* Drops what earlier slices found about Routes that have changed since. */
+static void forget_routes(json_t *causes, const json_t *ids)
 {
-    preview_settle(&assessment->after);
-    bool is_complete = suspects_add_routes(&assessment->after, SUSPECTS_MAX);
-    compare_routes(assessment);
-    if (!is_complete && json_object_size(assessment->causes) == 0) {
-        is_complete = suspects_add_routes(&assessment->after, SIZE_MAX);
-        compare_routes(assessment);
+    for (void *at = json_object_iter(causes), *next = NULL; at != NULL; at = next) {
+        next = json_object_iter_next(causes, at);
+        for (size_t i = 0; i < json_array_size(ids); i++) {
+            char *name = mem_printf("Route %s", json_string_value(json_array_get(ids, i)));
+            (void)json_object_del(json_object_iter_value(at), name);
+            mem_free(name);
+        }
+        if (json_object_size(json_object_iter_value(at)) == 0) {
+            (void)json_object_del(causes, json_object_iter_key(at));
+        }
     }
-    if (!assess_takeovers(assessment)) {
+}
+
+static void assess_slice(struct assessment *assessment, const json_t *changed_routes)
+{
+    struct impact_progress *progress = assessment->progress;
+    preview_settle(&assessment->after);
+    suspects_add_routes(&assessment->after, &progress->sweep, changed_routes);
+    compare_routes(assessment);
+    progress->has_timed_out |= !assess_takeovers(assessment);
+    size_t affected = 0;
+    for (void *at = json_object_iter(assessment->causes); at != NULL;
+         at = json_object_iter_next(assessment->causes, at)) {
+        affected += json_object_size(json_object_iter_value(at));
+    }
+    if (!progress->sweep.is_complete && affected >= COUNTED_MAX) {
+        progress->sweep.is_complete = progress->is_truncated = true;
+    }
+}
+
+static void describe_routes(const struct assessment *assessment, json_t *warnings)
+{
+    bool is_complete = !assessment->progress->is_truncated;
+    if (assessment->progress->has_timed_out) {
         (void)json_array_append_new(
             warnings, json_string("the write moves too many paths to check them all for lost "
                                   "protection or traffic; smaller writes are checked completely"));
@@ -653,16 +690,20 @@ static const struct object *find_node(void *preview, const char *name)
     return preview_add(preview, kind_by_name("Node"), name);
 }
 
-json_t *impact_predict(const struct impact_parts *parts, const struct admin_prediction *request)
+/* Each slice previews the write anew, so nothing points to objects between slices. */
+static json_t *predict_slice(const struct impact_parts *parts,
+                             const struct admin_prediction *request,
+                             struct impact_progress *progress)
 {
     const struct preview base = {.live = parts->routing,
                                  .objects = parts->objects,
                                  .owners = ownership_view(parts->ownership)};
-    struct assessment assessment = {.before = base,
+    struct assessment assessment = {.progress = progress,
+                                    .before = base,
                                     .after = base,
                                     .namespace_ = request->namespace_,
-                                    .causes = json_object(),
-                                    .losses = {request->namespace_, json_object()}};
+                                    .causes = progress->causes,
+                                    .losses = {request->namespace_, progress->losses}};
     struct preview *after = &assessment.after;
     after->changes = change_set_sort(request->changes, request->count);
     after->claims = claim_write_make(parts->routing, request->changes, request->count);
@@ -681,12 +722,18 @@ json_t *impact_predict(const struct impact_parts *parts, const struct admin_pred
         assess_drains(after, ownership_view(parts->ownership), warnings);
     }
     if (has_suspects || assessment.exposures.count > 0) {
-        assess_routes(&assessment, warnings);
+        assess_slice(&assessment, request->changed_routes);
+        describe_routes(&assessment, warnings);
         assess_heirs(after, warnings);
         assess_addresses(after, warnings);
+    } else {
+        progress->sweep.is_complete = true;
     }
     losses_describe(&assessment.losses, warnings);
-    if (request->subject_count > 0) {
+    if (!progress->sweep.is_complete) {
+        json_decref(warnings);
+        warnings = NULL;
+    } else if (request->subject_count > 0) {
         predict_statuses(after, parts->core, request);
     }
     preview_deinit(&assessment.before);
@@ -695,7 +742,35 @@ json_t *impact_predict(const struct impact_parts *parts, const struct admin_pred
     claim_write_deinit(&after->claims);
     mem_free(after->changes.items);
     mem_free(assessment.exposures.items);
-    json_decref(assessment.causes);
-    json_decref(assessment.losses.causes);
+    return warnings;
+}
+
+static void progress_free(void *state)
+{
+    struct impact_progress *progress = state;
+    json_decref(progress->causes);
+    json_decref(progress->losses);
+    mem_free(progress);
+}
+
+json_t *impact_predict(const struct impact_parts *parts, const struct admin_prediction *request)
+{
+    struct impact_progress *progress = request->slices != NULL ? request->slices->state : NULL;
+    bool is_first = progress == NULL;
+    if (is_first) {
+        progress = mem_new(sizeof(*progress));
+        progress->causes = json_object();
+        progress->losses = json_object();
+    }
+    forget_routes(progress->causes, request->changed_routes);
+    json_t *warnings = predict_slice(parts, request, progress);
+    while (warnings == NULL && request->slices == NULL) {
+        warnings = predict_slice(parts, request, progress);
+    }
+    if (is_first && warnings != NULL) {
+        progress_free(progress);
+    } else {
+        *request->slices = (struct admin_slices){progress, progress_free};
+    }
     return warnings;
 }

@@ -9,6 +9,7 @@
 #include "node/control/changes/protection.h"
 #include "node/control/changes/takeover.h"
 #include "node/control/compile/admission.h"
+#include "node/control/routing/pool_routes.h"
 #include "node/control/routing/routing_hosts.h"
 #include "proto/json.h"
 #include "proto/validate.h"
@@ -16,13 +17,18 @@
 #include <stdio.h>
 #include <string.h>
 
+/* A slice of a large write is longer, because each slice previews the whole write. */
+enum { SLICE_ROUTES = 1000, SLICE_SUSPECTS = 128, SLICE_GROWTH = 4 };
+
 /* What a write takes away. The sets are JSON objects. */
 struct losses {
     struct preview *after;
     json_t *backends;
     json_t *listeners;
-    json_t *names;  /* that a certificate no longer covers */
-    bool selection; /* Shards, or the labels that they select */
+    json_t *names;      /* that a certificate no longer covers */
+    json_t *policies;   /* the namespaces whose endpoint policy changes; "" stands for Settings */
+    json_t *selections; /* the namespaces whose labels change; "" stands for Shards and Nodes */
+    bool selection;     /* that set is not empty */
     bool admission;
     bool tls; /* Settings.tls or Settings.acme */
 };
@@ -302,9 +308,8 @@ static const Skein__EndpointPolicy *policy_of(const struct object_message *messa
     return NULL;
 }
 
-/* Adds the Backends and TcpRoutes that depend on an endpoint policy or a Certificate. */
-static void add_dependent_backends(struct preview *after, const struct admin_change *change,
-                                   const struct object *stored)
+/* Adds the Backends and TcpRoutes that depend on a Certificate. */
+static void add_dependent_backends(struct preview *after, const struct admin_change *change)
 {
     const struct kind *backends = kind_by_name("Backend");
     const ProtobufCMessageDescriptor *type = change->kind->descriptor;
@@ -316,16 +321,6 @@ static void add_dependent_backends(struct preview *after, const struct admin_cha
     for (const struct tcp_route *at = cert != NULL ? cert->tcp_routes : NULL; at != NULL;
          at = at->tls->cert_next) {
         (void)preview_add(after, at->object->kind, at->object->id);
-    }
-    if (!differ(policy_of(stored != NULL ? stored->message : NULL),
-                policy_of((const void *)change->message))) {
-        return;
-    }
-    for (const struct pool *at = after->live->pools; at != NULL; at = at->hh.next) {
-        if (at->route_count > 0 && (type == &skein__settings__descriptor ||
-                                    admission_same_namespace(at->name, change->id))) {
-            (void)preview_add(after, backends, at->name);
-        }
     }
 }
 
@@ -352,7 +347,7 @@ bool suspects_add_changes(struct preview *after)
                 any = true;
             }
         } else if (stored != NULL || type != &skein__backend__descriptor) {
-            add_dependent_backends(after, change, stored);
+            add_dependent_backends(after, change);
             (void)preview_add(after, change->kind, change->id);
             any |= stored != NULL || type != &skein__certificate__descriptor;
         }
@@ -406,10 +401,27 @@ static void compare_certificate(struct losses *losses, const char *id)
     }
 }
 
-static bool add_namespace(void *preview, const struct object *object)
+/* For a write that leaves the Shards as they are. */
+static bool servers_change(const struct preview *after)
 {
-    (void)preview_add(preview, object->kind, object->id);
-    return true;
+    const struct shards *before = &after->live->sharding.shards;
+    for (size_t i = 0; i < before->count; i++) {
+        if (shards_have_server(before, UINT64_C(1) << i) !=
+            shards_have_server(&after->routing->sharding.shards, UINT64_C(1) << i)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void compare_policy(struct losses *losses, const struct admin_change *change,
+                           const char *namespace_)
+{
+    const struct object *stored = objects_find(losses->after->objects, change->kind, change->id);
+    if (differ(policy_of(stored != NULL ? stored->message : NULL),
+               policy_of((const void *)change->message))) {
+        insert(losses->policies, namespace_);
+    }
 }
 
 static void find_losses(struct losses *losses)
@@ -428,22 +440,25 @@ static void find_losses(struct losses *losses)
             compare_certificate(losses, change->id);
         } else if (type == &skein__listener__descriptor) {
             insert(losses->listeners, change->id);
-        } else if (type == &skein__namespace__descriptor || type == &skein__node__descriptor) {
-            losses->selection |= after->live->sharding.shards.count > 0;
-        } else if (type == &skein__shard__descriptor) {
-            losses->selection = true;
+        } else if (type == &skein__settings__descriptor) {
+            compare_policy(losses, change, "");
+        } else if (type == &skein__namespace__descriptor) {
+            compare_policy(losses, change, change->id);
+            if (after->live->sharding.shards.count > 0) {
+                insert(losses->selections, change->id);
+            }
+        } else if (type == &skein__shard__descriptor ||
+                   (type == &skein__node__descriptor && servers_change(after))) {
+            insert(losses->selections, "");
         }
     }
+    losses->selection = json_object_size(losses->selections) > 0;
     const Skein__SettingsSpec *old = settings_spec_of(after->live);
     const Skein__SettingsSpec *spec = settings_spec_of(after->routing);
     old = old != NULL ? old : &defaults;
     spec = spec != NULL ? spec : &defaults;
     losses->admission = differ(old->admission, spec->admission);
     losses->tls = differ(old->tls, spec->tls) || (old->acme != NULL && spec->acme == NULL);
-    if (losses->selection) {
-        objects_each(after->objects, kind_by_name("Namespace"), NULL, add_namespace, after);
-        preview_settle(after);
-    }
 }
 
 /* ---- who depends on it ---- */
@@ -451,7 +466,10 @@ static void find_losses(struct losses *losses)
 static bool uses_lost_backend(const struct losses *losses, struct pool *const *pools, size_t count)
 {
     for (size_t i = 0; i < count; i++) {
-        if (json_object_get(losses->backends, pools[i]->name) != NULL) {
+        const char *name = pools[i]->name;
+        if (json_object_get(losses->backends, name) != NULL ||
+            json_object_get(losses->policies, "") != NULL ||
+            json_object_getn(losses->policies, name, strcspn(name, "/")) != NULL) {
             return true;
         }
     }
@@ -495,31 +513,140 @@ static bool is_suspect(const struct losses *losses, const struct route *route)
             (after->wildcards_own && host_find(live, host->table, name) != NULL));
 }
 
-bool suspects_add_routes(struct preview *after, size_t limit)
+/* The preview needs the labels of a route's Namespace to select the route. */
+static void add_namespace(const struct losses *losses, const struct object *route)
+{
+    if (losses->selection) {
+        (void)preview_add(losses->after, kind_by_name("Namespace"),
+                          route->message->metadata->namespace_);
+    }
+}
+
+static void add_tcp_suspects(const struct losses *losses)
+{
+    const struct tcp_route *routes = losses->after->live->tcp.routes;
+    for (const struct tcp_route *at = routes; at != NULL; at = at->hh.next) {
+        add_namespace(losses, at->object);
+    }
+    preview_settle(losses->after);
+    for (const struct tcp_route *at = routes; at != NULL; at = at->hh.next) {
+        if (uses_lost_backend(losses, at->pools, at->pool_count) ||
+            selection_changes(losses, at->object, at->mask)) {
+            (void)preview_add(losses->after, at->object->kind, at->object->id);
+        }
+    }
+}
+
+static bool add_route(void *after, const struct route *route)
+{
+    (void)preview_add(after, route->object->kind, route->object->id);
+    return true;
+}
+
+static bool add_if_suspect(const struct losses *losses, const struct object *object)
+{
+    const struct route *route = NULL;
+    HASH_FIND_STR(losses->after->live->routes, object->id, route);
+    while (route != NULL && !is_suspect(losses, route)) {
+        route = route_extra(route)->sibling;
+    }
+    return route != NULL && add_route(losses->after, route);
+}
+
+/* Returns false, and adds nothing, if the lost Backends have more than `limit` routes. */
+static bool add_routes_of_backends(const struct losses *losses, size_t limit)
+{
+    const struct routing *live = losses->after->live;
+    json_t *ids = losses->backends;
+    size_t count = 0;
+    for (void *at = json_object_iter(ids); at != NULL; at = json_object_iter_next(ids, at)) {
+        count += find_pool(live, json_object_iter_key(at))->route_count;
+    }
+    for (void *at = json_object_iter(ids); at != NULL && count <= limit;
+         at = json_object_iter_next(ids, at)) {
+        pool_routes_each(find_pool(live, json_object_iter_key(at)), add_route, losses->after);
+    }
+    return count <= limit;
+}
+
+/* The Routes that one slice examines, and the first one of the next slice. */
+struct route_batch {
+    const struct losses *losses;
+    char prefix[OBJECT_ID_MAX + 2];
+    const struct object **routes;
+    size_t count;
+    size_t size;
+};
+
+static bool add_to_batch(void *arg, const struct object *route)
+{
+    struct route_batch *batch = arg;
+    if (strncmp(route->id, batch->prefix, strlen(batch->prefix)) != 0) {
+        return false;
+    }
+    add_namespace(batch->losses, route);
+    batch->routes[batch->count++] = route;
+    return batch->count < batch->size;
+}
+
+/* `namespace_` is "" unless the losses concern only that one. */
+static void sweep_slice(const struct losses *losses, const char *namespace_,
+                        struct suspect_sweep *sweep)
+{
+    struct preview *after = losses->after;
+    size_t growth = SLICE_GROWTH * after->changes.count;
+    struct route_batch batch = {.losses = losses, .size = SLICE_ROUTES + growth + 1};
+    if (namespace_[0] != '\0') {
+        (void)snprintf(batch.prefix, sizeof(batch.prefix), "%s/", namespace_);
+    }
+    batch.routes = mem_array(batch.size, sizeof(void *));
+    objects_each(after->objects, kind_by_name("Route"),
+                 sweep->from[0] != '\0' ? sweep->from : batch.prefix, add_to_batch, &batch);
+    preview_settle(after);
+    size_t done = 0;
+    for (size_t found = 0;
+         done < MIN(batch.count, batch.size - 1) && found < SLICE_SUSPECTS + growth; done++) {
+        found += add_if_suspect(losses, batch.routes[done]);
+    }
+    sweep->is_complete = done == batch.count;
+    if (!sweep->is_complete) {
+        (void)snprintf(sweep->from, sizeof(sweep->from), "%s", batch.routes[done]->id);
+    }
+    mem_free((void *)batch.routes);
+}
+
+void suspects_add_routes(struct preview *after, struct suspect_sweep *sweep, const json_t *changed)
 {
     struct losses losses = {.after = after,
                             .backends = json_object(),
                             .listeners = json_object(),
-                            .names = json_object()};
+                            .names = json_object(),
+                            .policies = json_object(),
+                            .selections = json_object()};
     find_losses(&losses);
-    size_t count = 0;
-    if (losses.selection || losses.admission || losses.tls || json_object_size(losses.names) > 0 ||
-        json_object_size(losses.backends) > 0 || json_object_size(losses.listeners) > 0) {
-        for (const struct tcp_route *at = after->live->tcp.routes; at != NULL; at = at->hh.next) {
-            if (uses_lost_backend(&losses, at->pools, at->pool_count) ||
-                selection_changes(&losses, at->object, at->mask)) {
-                (void)preview_add(after, at->object->kind, at->object->id);
-            }
-        }
-        for (const struct route *at = after->live->routes; at != NULL && count <= limit;
-             at = at->hh.next) {
-            if (is_suspect(&losses, at) && ++count <= limit) {
-                (void)preview_add(after, at->object->kind, at->object->id);
-            }
-        }
+    bool is_wide = losses.admission || losses.tls || json_object_size(losses.names) > 0 ||
+                   json_object_size(losses.listeners) > 0 || json_object_size(losses.policies) > 0;
+    if ((is_wide || losses.selection || json_object_size(losses.backends) > 0) &&
+        (sweep->from[0] == '\0' || sweep->is_complete)) {
+        add_tcp_suspects(&losses);
+    }
+    is_wide = is_wide || !add_routes_of_backends(&losses, SLICE_SUSPECTS +
+                                                              SLICE_GROWTH * after->changes.count);
+    if (!is_wide && !losses.selection) {
+        sweep->is_complete = true;
+    } else if (!sweep->is_complete) {
+        bool is_local = !is_wide && json_object_size(losses.selections) == 1;
+        sweep_slice(&losses,
+                    is_local ? json_object_iter_key(json_object_iter(losses.selections)) : "",
+                    sweep);
+    }
+    for (size_t i = 0; i < json_array_size(changed); i++) {
+        (void)preview_add(after, kind_by_name("Route"),
+                          json_string_value(json_array_get(changed, i)));
     }
     json_decref(losses.backends);
     json_decref(losses.listeners);
     json_decref(losses.names);
-    return count <= limit;
+    json_decref(losses.policies);
+    json_decref(losses.selections);
 }

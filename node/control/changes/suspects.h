@@ -10,11 +10,18 @@
 /* Adds the changed objects that can affect traffic. Returns false if there are none. */
 bool suspects_add_changes(struct preview *after);
 
+/* The position of a search for suspects between its slices. It starts zeroed. */
+struct suspect_sweep {
+    char from[OBJECT_ID_MAX + 1]; /* the id of the next Route */
+    bool is_complete;
+};
+
 /*
- * Adds up to `limit` unchanged routes that depend on something that the write takes away, and
- * returns whether that was all of them. It scans the routes only if the write takes something away.
+ * Adds one slice of the unchanged routes that depend on something that the write takes away. Routes
+ * are scanned only if it takes away more than Backends with few routes. `changed` is an array with
+ * the ids of Routes to examine again, or NULL.
  */
-bool suspects_add_routes(struct preview *after, size_t limit);
+void suspects_add_routes(struct preview *after, struct suspect_sweep *sweep, const json_t *changed);
 
 /* Adds the deleted routes that restrict access to `before`, and rivals for their ports to `after`.
  */

@@ -9,6 +9,7 @@
 #include "node/base/metrics_text.h"
 #include "node/base/timesrc.h"
 #include "node/control/changes/snapshot.h"
+#include "node/control/cluster/change_marks.h"
 #include "node/control/cluster/clock_jump.h"
 #include "node/control/cluster/row_seal.h"
 #include "node/control/conflicts/conflicts_core.h"
@@ -266,6 +267,7 @@ void conflicts_apply(struct conflicts *conflicts, const struct row *row)
         (void)snprintf(id, sizeof(id), "%.*s", (int)row->id_len, row->id);
         count_eviction(conflicts, id, &conflict.lost.dot);
         conflicts_core_put(conflicts->core, id, &conflict, row->hlc, time_mono_ms());
+        change_mark(conflict.object);
     } else if (rc != RC_UNSUPPORTED) {
         conflicts->damaged++;
         log_error("a recorded conflict cannot be read and is ignored",

@@ -11,6 +11,8 @@
 #include <stdio.h>
 #include <string.h>
 
+enum { SLICE_ROUTES = 2000 };
+
 /* ---- one host or port ---- */
 
 /* own: the shards of the route itself; mask: of all routes of its host. */
@@ -79,24 +81,61 @@ static void port_name(const struct tcp_claims *claims, char out[16])
     (void)snprintf(out, 16, "tcp:%u", claims->port);
 }
 
-void routing_each_spot(const struct routing *routing,
-                       bool (*visit)(void *arg, const struct routing_spot *spot), void *arg)
+/*
+ * Walks the buckets of the hash table in the order of their reversed bits. The table only doubles,
+ * and both halves of a bucket then lie on the same side of the cursor.
+ */
+static bool each_host(const struct routing *routing, uint32_t *cursor,
+                      void (*visit)(void *arg, const struct host *host), void *arg)
 {
-    const struct host *host;
-    for (host = routing->hosts; host != NULL; host = host->hh.next) {
-        char qualified[2 * (PROXY_HOST_MAX + 1)];
-        if (host->table != NULL) {
-            (void)snprintf(qualified, sizeof(qualified), "%s@%s", host->name, host->table->name);
+    if (routing->hosts == NULL) {
+        return true;
+    }
+    const UT_hash_table *table = routing->hosts->hh.tbl;
+    size_t work = 0;
+    do {
+        *cursor &= table->num_buckets - 1;
+        for (const UT_hash_handle *at = table->buckets[*cursor].hh_head; at != NULL;
+             at = at->hh_next) {
+            const struct host *host = CONTAINER_OF(unconst(at), struct host, hh);
+            visit(arg, host);
+            work += host->route_count;
         }
-        const struct routing_spot spot = {
-            .name = host->table != NULL ? qualified : host->name,
-            .key = host_key(host),
-            .mask = host_mask(host),
-            .routes = host->route_count,
-        };
-        if (!visit(arg, &spot)) {
-            return;
+        uint32_t bit = table->num_buckets / 2;
+        for (; (*cursor & bit) != 0; bit /= 2) {
+            *cursor ^= bit;
         }
+        *cursor |= bit;
+    } while (*cursor != 0 && work < SLICE_ROUTES);
+    return *cursor == 0;
+}
+
+struct spot_visitor {
+    void (*visit)(void *arg, const struct routing_spot *spot);
+    void *arg;
+};
+
+static void visit_host(void *arg, const struct host *host)
+{
+    const struct spot_visitor *visitor = arg;
+    char qualified[2 * (PROXY_HOST_MAX + 1)];
+    if (host->table != NULL) {
+        (void)snprintf(qualified, sizeof(qualified), "%s@%s", host->name, host->table->name);
+    }
+    const struct routing_spot spot = {
+        .name = host->table != NULL ? qualified : host->name,
+        .key = host_key(host),
+        .mask = host_mask(host),
+        .routes = host->route_count,
+    };
+    visitor->visit(visitor->arg, &spot);
+}
+
+bool routing_each_spot(const struct routing *routing, uint32_t *cursor,
+                       void (*visit)(void *arg, const struct routing_spot *spot), void *arg)
+{
+    if (!each_host(routing, cursor, visit_host, &(struct spot_visitor){visit, arg})) {
+        return false;
     }
     const struct tcp_claims *claims;
     for (claims = routing->tcp.claims; claims != NULL; claims = claims->hh.next) {
@@ -108,10 +147,9 @@ void routing_each_spot(const struct routing *routing,
             .mask = claims_mask(claims),
             .routes = claims->route_count,
         };
-        if (!visit(arg, &spot)) {
-            return;
-        }
+        visit(arg, &spot);
     }
+    return true;
 }
 
 bool routing_has_domain(const struct routing *routing)
@@ -186,6 +224,13 @@ static size_t owners_of(const struct preview *preview, const struct shards *shar
     return count;
 }
 
+static void add_orphan(struct routing_preview *result, const char *route)
+{
+    if (result->orphans++ == 0 || strcmp(route, result->orphan) < 0) {
+        (void)snprintf(result->orphan, sizeof(result->orphan), "%s", route);
+    }
+}
+
 static void compare_spot(struct preview *preview, uint64_t before_mask, uint64_t after_mask,
                          uint64_t key, const char *route)
 {
@@ -213,30 +258,27 @@ static void compare_spot(struct preview *preview, uint64_t before_mask, uint64_t
     result->hosts++;
     result->moved += moved;
     result->adopted += !was_selected && is_selected;
-    if (was_selected && !is_selected && result->orphans++ == 0) {
-        (void)snprintf(result->orphan, sizeof(result->orphan), "%s", route);
+    if (was_selected && !is_selected) {
+        add_orphan(result, route);
     }
 }
 
-static void preview_hosts(struct preview *preview)
+static void preview_host(void *arg, const struct host *host)
 {
-    const struct host *host;
-    for (host = preview->routing->hosts; host != NULL; host = host->hh.next) {
-        uint64_t before = 0, after = 0;
-        const struct route *route;
-        const char *lost = NULL; /* a route that is selected now, and would not be */
-        for (route = host->routes; route != NULL; route = route->next) {
-            uint64_t mask = shards_select(preview->after, route->object);
-            before |= route->mask;
-            after |= mask;
-            bool loses = route_is_selected(preview->routing, route->mask) && mask == 0 &&
-                         preview->after->count > 0;
-            lost = lost == NULL && loses ? route->object->id : lost;
-        }
-        compare_spot(preview, before, after, host_key(host), lost != NULL ? lost : "");
-        if (lost != NULL && after != 0 && preview->result->orphans++ == 0) {
-            (void)snprintf(preview->result->orphan, sizeof(preview->result->orphan), "%s", lost);
-        }
+    struct preview *preview = arg;
+    uint64_t before = 0, after = 0;
+    const char *lost = NULL; /* a route that is selected now, and would not be */
+    for (const struct route *route = host->routes; route != NULL; route = route->next) {
+        uint64_t mask = shards_select(preview->after, route->object);
+        before |= route->mask;
+        after |= mask;
+        bool loses = route_is_selected(preview->routing, route->mask) && mask == 0 &&
+                     preview->after->count > 0;
+        lost = lost == NULL && loses ? route->object->id : lost;
+    }
+    compare_spot(preview, before, after, host_key(host), lost != NULL ? lost : "");
+    if (lost != NULL && after != 0) {
+        add_orphan(preview->result, lost);
     }
 }
 
@@ -254,21 +296,30 @@ static void preview_ports(struct preview *preview)
     }
 }
 
-void routing_preview(struct routing *routing, const struct object *const *now,
-                     const char *const *gone, size_t count, struct routing_preview *ret_preview)
+void routing_preview(const struct routing *routing, const struct shards *after,
+                     struct routing_preview *result)
 {
-    struct shards *after =
-        shards_copy(&routing->sharding.shards, routing->sharding.view, now, gone, count);
-    *ret_preview = (struct routing_preview){0};
     struct preview preview = {
         .routing = routing,
         .before = &routing->sharding.shards,
         .after = after,
-        .result = ret_preview,
+        .result = result,
     };
-    preview_hosts(&preview);
-    preview_ports(&preview);
-    shards_free_copy(after);
+    if (!result->is_complete && each_host(routing, &result->cursor, preview_host, &preview)) {
+        preview_ports(&preview);
+        result->is_complete = true;
+    }
+}
+
+void routing_preview_route(const struct routing *routing, const struct shards *after,
+                           const char *id, struct routing_preview *result)
+{
+    const struct route *route = NULL;
+    HASH_FIND_STR(routing->routes, id, route);
+    if (result->orphans == 0 && route != NULL && route_is_selected(routing, route->mask) &&
+        after->count > 0 && shards_select(after, route->object) == 0) {
+        add_orphan(result, id);
+    }
 }
 
 /* ---- what is counted ---- */

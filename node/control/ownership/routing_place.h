@@ -38,9 +38,12 @@ struct routing_spot {
     size_t routes;
 };
 
-/* All of them, in no particular order; stop when visit returns false. */
-void routing_each_spot(const struct routing *routing,
-                       bool (*visit)(void *arg, const struct routing_spot *spot), void *arg);
+/*
+ * Visits one slice of them, in no particular order. `cursor` starts at 0. Returns true after the
+ * last slice. A host that exists during all slices is visited exactly once.
+ */
+bool routing_each_spot(const struct routing *routing, uint32_t *cursor,
+                       void (*visit)(void *arg, const struct routing_spot *spot), void *arg);
 
 /* Whether any Shard generates hosts. O(Shards). */
 bool routing_has_domain(const struct routing *routing);
@@ -51,11 +54,13 @@ const struct owner_view *routing_owners(const struct routing *routing);
 
 /* What changes of Shards would do. */
 struct routing_preview {
+    uint32_t cursor;
+    bool is_complete;
     size_t hosts;                   /* hosts and ports in all */
     size_t moved;                   /* that get an owner which they did not have */
     size_t orphans;                 /* that no shard would select any more, and one does */
     size_t adopted;                 /* the opposite */
-    char orphan[OBJECT_ID_MAX + 1]; /* a Route of the first of them */
+    char orphan[OBJECT_ID_MAX + 1]; /* the lowest id among their routes */
     size_t node_count;
     struct routing_preview_node {
         uint64_t id;
@@ -64,8 +69,12 @@ struct routing_preview {
     } * nodes; /* mem_free; members of the view that own something before or after */
 };
 
-/* now[i] NULL: the Shard gone[i] is deleted. */
-void routing_preview(struct routing *routing, const struct object *const *now,
-                     const char *const *gone, size_t count, struct routing_preview *ret_preview);
+/* Adds one slice to a preview that starts zeroed. `after` is a result of shards_copy. */
+void routing_preview(const struct routing *routing, const struct shards *after,
+                     struct routing_preview *result);
+
+/* Checks a Route that has changed between slices for the loss of its last Shard. */
+void routing_preview_route(const struct routing *routing, const struct shards *after,
+                           const char *id, struct routing_preview *result);
 
 #endif

@@ -7,6 +7,7 @@
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
 #include "node/control/ownership/routing_place.h"
+#include "node/control/routing/routing_int.h"
 #include "node/control/status/status.h"
 #include "proto/fault.h"
 #include "proto/json.h"
@@ -33,13 +34,30 @@ struct spot_copy {
     size_t routes;
 };
 
-struct gathering {
-    const struct shards *shards;
-    uint64_t mask;   /* of these shards; 0: of all */
-    uint64_t member; /* that this one owns; 0: whoever does */
-    struct spot_copy *list;
-    size_t count, size;
+/* How many hosts and routes of a Shard one node owns. */
+struct member_share {
+    uint64_t id;
+    size_t hosts;
     size_t routes;
+};
+
+/* The state between slices. It keeps at most twice the page's hosts. */
+struct gathering {
+    const struct admin_host_page *page;
+    const struct shards *shards;
+    const struct shard *shard; /* NULL: the hosts of a node */
+    uint64_t mask;             /* of these shards; 0: of all */
+    uint64_t member;           /* that this one owns; 0: whoever does */
+    uint64_t owners_hash;      /* when the first slice ran */
+    unsigned restarts;
+    uint32_t cursor;
+    struct spot_copy *list;
+    size_t count;
+    const char *bound; /* if set, this name and later ones cannot be on the page */
+    size_t hosts;
+    size_t routes;
+    struct member_share *shares;
+    size_t share_count;
 };
 
 static bool is_asked_for(const struct gathering *gathering, const struct routing_spot *spot)
@@ -51,24 +69,22 @@ static bool is_asked_for(const struct gathering *gathering, const struct routing
            shards_own(gathering->shards, spot->mask, spot->key, gathering->member);
 }
 
-static bool gather(void *arg, const struct routing_spot *spot)
+static struct member_share *share_of(struct gathering *gathering, uint64_t id)
 {
-    struct gathering *gathering = arg;
-    if (!is_asked_for(gathering, spot)) {
-        return true;
+    for (size_t i = 0; i < gathering->share_count; i++) {
+        if (gathering->shares[i].id == id) {
+            return &gathering->shares[i];
+        }
     }
-    if (gathering->count == gathering->size) {
-        gathering->size = MAX(gathering->size * 2, (size_t)64);
-        gathering->list = mem_grow(gathering->list, gathering->size, sizeof(*gathering->list));
-    }
-    gathering->list[gathering->count++] = (struct spot_copy){
-        .name = mem_strdup(spot->name),
-        .key = spot->key,
-        .mask = spot->mask,
-        .routes = spot->routes,
-    };
-    gathering->routes += spot->routes;
-    return true;
+    gathering->shares =
+        mem_grow(gathering->shares, gathering->share_count + 1, sizeof(*gathering->shares));
+    gathering->shares[gathering->share_count] = (struct member_share){.id = id};
+    return &gathering->shares[gathering->share_count++];
+}
+
+static bool is_owned_by_all(const struct shard *shard)
+{
+    return place_owner_count(shard->place) == place_member_count(shard->place);
 }
 
 static int compare_spots(const void *left, const void *right)
@@ -76,20 +92,79 @@ static int compare_spots(const void *left, const void *right)
     return strcmp(((const struct spot_copy *)left)->name, ((const struct spot_copy *)right)->name);
 }
 
-static void gather_all(const struct routing *routing, struct gathering *gathering)
+/* Keeps the page and one more host, which shows that the list goes on. */
+static void trim(struct gathering *gathering)
 {
-    routing_each_spot(routing, gather, gathering);
-    if (gathering->count > 1) {
-        qsort(gathering->list, gathering->count, sizeof(*gathering->list), compare_spots);
+    qsort(gathering->list, gathering->count, sizeof(*gathering->list), compare_spots);
+    while (gathering->count > gathering->page->limit + 1) {
+        mem_free(gathering->list[--gathering->count].name);
+        gathering->bound = gathering->list[gathering->count - 1].name;
     }
 }
 
-static void gathering_deinit(struct gathering *gathering)
+static void gather(void *arg, const struct routing_spot *spot)
 {
+    struct gathering *gathering = arg;
+    const struct admin_host_page *page = gathering->page;
+    if (!is_asked_for(gathering, spot)) {
+        return;
+    }
+    gathering->hosts++;
+    gathering->routes += spot->routes;
+    uint64_t owners[PLACE_OWNERS_MAX];
+    size_t count = gathering->shard == NULL || is_owned_by_all(gathering->shard)
+                       ? 0
+                       : place_owners(gathering->shard->place, spot->key, owners, PLACE_OWNERS_MAX);
+    for (size_t i = 0; i < count; i++) {
+        struct member_share *share = share_of(gathering, owners[i]);
+        share->hosts++;
+        share->routes += spot->routes;
+    }
+    if ((page->after != NULL && strcmp(spot->name, page->after) <= 0) ||
+        (gathering->bound != NULL && strcmp(spot->name, gathering->bound) >= 0)) {
+        return;
+    }
+    gathering->list[gathering->count++] = (struct spot_copy){
+        .name = mem_strdup(spot->name),
+        .key = spot->key,
+        .mask = spot->mask,
+        .routes = spot->routes,
+    };
+    if (gathering->count == 2 * (page->limit + 1)) {
+        trim(gathering);
+    }
+}
+
+static void gathering_free(void *state)
+{
+    struct gathering *gathering = state;
     for (size_t i = 0; i < gathering->count; i++) {
         mem_free(gathering->list[i].name);
     }
     mem_free(gathering->list);
+    mem_free(gathering->shares);
+    mem_free(gathering);
+}
+
+/* The scan starts again if hosts have moved since its first slice. */
+static struct gathering *resume(const struct routing *routing, const struct admin_host_page *page)
+{
+    enum { RESTARTS_MAX = 3 };
+    struct gathering *gathering = page->slices->state;
+    uint64_t hash = routing_owners_hash(routing);
+    if (gathering == NULL ||
+        (gathering->owners_hash != hash && gathering->restarts < RESTARTS_MAX)) {
+        unsigned restarts = gathering != NULL ? gathering->restarts + 1 : 0;
+        admin_slices_reset(page->slices);
+        gathering = mem_new(sizeof(*gathering));
+        gathering->owners_hash = hash;
+        gathering->restarts = restarts;
+        gathering->list = mem_array(2 * (page->limit + 1), sizeof(*gathering->list));
+        *page->slices = (struct admin_slices){gathering, gathering_free};
+    }
+    gathering->page = page;
+    gathering->shards = &routing->sharding.shards;
+    return gathering;
 }
 
 static json_t *owner_names(const struct routing *routing, const struct shards *shards,
@@ -107,17 +182,13 @@ static json_t *owner_names(const struct routing *routing, const struct shards *s
 }
 
 /* One page of hosts, and where the next one begins. */
-static void put_hosts(json_t *json, const struct routing *routing,
-                      const struct gathering *gathering, const struct placement_page *page)
+static void put_hosts(json_t *json, const struct routing *routing, struct gathering *gathering)
 {
     json_t *hosts = json_array();
-    size_t shown = 0;
+    trim(gathering);
     for (size_t i = 0; i < gathering->count; i++) {
         const struct spot_copy *spot = &gathering->list[i];
-        if (page->after != NULL && strcmp(spot->name, page->after) <= 0) {
-            continue;
-        }
-        if (shown == page->limit) {
+        if (i == gathering->page->limit) {
             put_text(json, "continue", gathering->list[i - 1].name);
             break;
         }
@@ -130,51 +201,23 @@ static void put_hosts(json_t *json, const struct routing *routing,
                         gathering->mask != 0 ? spot->mask & gathering->mask : spot->mask,
                         spot->key));
         (void)json_array_append_new(hosts, host);
-        shown++;
     }
     (void)json_object_set_new(json, "hosts", hosts);
 }
 
 /* ---- one shard ---- */
 
-/* Load of one node in a shard: how many of its hosts and routes. */
-struct load {
-    size_t hosts;
-    size_t routes;
-};
-
-static void count_load(const struct owner_view *view, const struct shard *shard,
-                       const struct gathering *gathering, struct load *loads)
-{
-    bool all = place_owner_count(shard->place) == place_member_count(shard->place);
-    for (size_t i = 0; i < gathering->count; i++) {
-        uint64_t owners[PLACE_OWNERS_MAX];
-        size_t count =
-            all ? 0 : place_owners(shard->place, gathering->list[i].key, owners, PLACE_OWNERS_MAX);
-        for (size_t j = 0; j < count; j++) {
-            const struct owner_member *member = owner_view_find(view, owners[j]);
-            if (member != NULL) {
-                loads[member - view->members].hosts++;
-                loads[member - view->members].routes += gathering->list[i].routes;
-            }
-        }
-    }
-    for (size_t i = 0; all && i < view->count; i++) {
-        if (place_owns(shard->place, 0, view->members[i].id)) {
-            loads[i] = (struct load){.hosts = gathering->count, .routes = gathering->routes};
-        }
-    }
-}
-
 static json_t *nodes_json(const struct owner_view *view, const struct shard *shard,
-                          const struct gathering *gathering)
+                          struct gathering *gathering)
 {
-    struct load *loads = mem_array(view->count + 1, sizeof(*loads));
-    count_load(view, shard, gathering, loads);
     json_t *nodes = json_array();
     for (size_t i = 0; i < view->count; i++) {
         const struct owner_member *member = view->named[i];
-        const struct load *load = &loads[member - view->members];
+        struct member_share *load = share_of(gathering, member->id);
+        if (is_owned_by_all(shard) && place_owns(shard->place, 0, member->id)) {
+            load->hosts = gathering->hosts;
+            load->routes = gathering->routes;
+        }
         if (!shard_selects_member(shard, member)) {
             continue;
         }
@@ -191,7 +234,6 @@ static json_t *nodes_json(const struct owner_view *view, const struct shard *sha
         }
         (void)json_array_append_new(nodes, node);
     }
-    mem_free(loads);
     return nodes;
 }
 
@@ -207,7 +249,7 @@ static void put_moves(json_t *json, const struct shard *shard)
     (void)json_object_set_new(json, "moves", moves);
 }
 
-int placement_shard(struct routing *routing, const char *id, const struct placement_page *page,
+int placement_shard(struct routing *routing, const char *id, const struct admin_host_page *page,
                     json_t **ret_json, struct err_info *err)
 {
     const struct shards *shards = routing_shards(routing);
@@ -216,17 +258,21 @@ int placement_shard(struct routing *routing, const char *id, const struct placem
     if (shard == NULL || shard->place == NULL || view == NULL) {
         return err_set(err, RC_NOT_FOUND, "there is no Shard \"%.200s\"", id);
     }
-    struct gathering gathering = {.shards = shards};
+    struct gathering *gathering = resume(routing, page);
+    gathering->shard = shard;
+    gathering->mask = 0;
     for (size_t i = 0; i < shards->count; i++) {
-        gathering.mask |= (uint64_t)(shards->list[i] == shard) << i;
+        gathering->mask |= (uint64_t)(shards->list[i] == shard) << i;
     }
-    gather_all(routing, &gathering);
+    if (!routing_each_spot(routing, &gathering->cursor, gather, gathering)) {
+        return RC_AGAIN;
+    }
     json_t *json = json_object();
     put_text(json, "shard", id);
     put_count(json, "routes", shard->route_count);
-    put_count(json, "hostCount", gathering.count);
+    put_count(json, "hostCount", gathering->hosts);
     put_count(json, "owners", place_owner_count(shard->place));
-    (void)json_object_set_new(json, "nodes", nodes_json(view, shard, &gathering));
+    (void)json_object_set_new(json, "nodes", nodes_json(view, shard, gathering));
     put_moves(json, shard);
     json_t *problems = json_array();
     char *problem;
@@ -235,15 +281,15 @@ int placement_shard(struct routing *routing, const char *id, const struct placem
         mem_free(problem);
     }
     (void)json_object_set_new(json, "problems", problems);
-    put_hosts(json, routing, &gathering, page);
-    gathering_deinit(&gathering);
+    put_hosts(json, routing, gathering);
+    admin_slices_reset(page->slices);
     *ret_json = json;
     return RC_OK;
 }
 
 /* ---- one node ---- */
 
-int placement_node(struct routing *routing, uint64_t id, const struct placement_page *page,
+int placement_node(struct routing *routing, uint64_t id, const struct admin_host_page *page,
                    json_t **ret_json, struct err_info *err)
 {
     const struct shards *shards = routing_shards(routing);
@@ -251,10 +297,12 @@ int placement_node(struct routing *routing, uint64_t id, const struct placement_
     if (member == NULL) {
         return err_set(err, RC_NOT_FOUND, "this member has not reported its state yet");
     }
-    struct gathering gathering = {.shards = shards, .member = member->id};
+    struct gathering *gathering = resume(routing, page);
+    gathering->member = member->id;
     bool owns = member->counts;
-    if (owns || shards->count > 0) {
-        gather_all(routing, &gathering);
+    if ((owns || shards->count > 0) &&
+        !routing_each_spot(routing, &gathering->cursor, gather, gathering)) {
+        return RC_AGAIN;
     }
     json_t *json = json_object();
     put_text(json, "node", member->name);
@@ -263,10 +311,10 @@ int placement_node(struct routing *routing, uint64_t id, const struct placement_
         put_text(json, "reason", member->why_not);
     }
     put_count(json, "capacity", member->weight);
-    put_count(json, "hostCount", gathering.count);
-    put_count(json, "routes", gathering.routes);
-    put_hosts(json, routing, &gathering, page);
-    gathering_deinit(&gathering);
+    put_count(json, "hostCount", gathering->hosts);
+    put_count(json, "routes", gathering->routes);
+    put_hosts(json, routing, gathering);
+    admin_slices_reset(page->slices);
     *ret_json = json;
     return RC_OK;
 }
@@ -342,20 +390,48 @@ static json_t *preview_json(const struct routing *routing, const struct routing_
     return json;
 }
 
-json_t *placement_preview(struct routing *routing, const struct admin_change *changes, size_t count)
+static void preview_free(void *state)
 {
-    struct shard_changes shard_changes;
-    changes_init(&shard_changes, changes, count);
-    json_t *json = NULL;
-    if (shard_changes.count > 0) {
-        struct routing_preview preview;
-        routing_preview(routing, shard_changes.now, shard_changes.gone, shard_changes.count,
-                        &preview);
-        json = preview_json(routing, &preview);
-        mem_free(preview.nodes);
+    struct routing_preview *preview = state;
+    mem_free(preview->nodes);
+    mem_free(preview);
+}
+
+int placement_preview(struct routing *routing, const struct admin_prediction *request,
+                      json_t **ret_json, struct err_info *err)
+{
+    struct shard_changes changes;
+    changes_init(&changes, request->changes, request->count);
+    *ret_json = NULL;
+    if (changes.count == 0) {
+        return RC_OK;
     }
-    changes_deinit(&shard_changes);
-    return json;
+    if (request->slices->state == NULL) {
+        *request->slices =
+            (struct admin_slices){mem_new(sizeof(struct routing_preview)), preview_free};
+    }
+    struct routing_preview *preview = request->slices->state;
+    struct shards *after = shards_copy(&routing->sharding.shards, routing_owners(routing),
+                                       changes.now, changes.gone, changes.count);
+    routing_preview(routing, after, preview);
+    for (size_t i = 0; i < json_array_size(request->changed_routes); i++) {
+        routing_preview_route(
+            routing, after, json_string_value(json_array_get(request->changed_routes, i)), preview);
+    }
+    shards_free_copy(after);
+    changes_deinit(&changes);
+    if (!preview->is_complete) {
+        return RC_AGAIN;
+    }
+    if (changes.deletions > 0 && preview->orphans > 0) {
+        return err_set(err, RC_EXISTS,
+                       "no other Shard selects the routes of %zu hosts (%s is one), so they "
+                       "would not be served; first select them with another Shard (an empty spec "
+                       "selects all routes), or delete the routes",
+                       preview->orphans, preview->orphan);
+    }
+    *ret_json = preview_json(routing, preview);
+    return RC_OK;
 }
 
 void placement_check_host(const struct routing *routing, const struct kind *kind,
@@ -377,22 +453,20 @@ void placement_check_host(const struct routing *routing, const struct kind *kind
 int placement_check(struct routing *routing, const struct admin_change *changes, size_t count,
                     struct err_info *err)
 {
-    struct shard_changes shard_changes;
-    changes_init(&shard_changes, changes, count);
     int rc = RC_OK;
-    if (shard_changes.deletions > 0) {
-        struct routing_preview preview;
-        routing_preview(routing, shard_changes.now, shard_changes.gone, shard_changes.count,
-                        &preview);
-        if (preview.orphans > 0) {
-            rc = err_set(err, RC_EXISTS,
-                         "no other Shard selects the routes of %zu hosts (%s is one), so they "
-                         "would not be served; first select them with another Shard (an empty spec "
-                         "selects all routes), or delete the routes",
-                         preview.orphans, preview.orphan);
+    for (size_t i = 0; i < count; i++) {
+        if (changes[i].kind->descriptor == &skein__shard__descriptor &&
+            changes[i].message == NULL && !changes[i].is_previewed) {
+            rc = RC_AGAIN;
         }
-        mem_free(preview.nodes);
     }
-    changes_deinit(&shard_changes);
+    struct admin_slices slices = {0};
+    const struct admin_prediction request = {.changes = changes, .count = count, .slices = &slices};
+    json_t *moves = NULL;
+    while (rc == RC_AGAIN) {
+        rc = placement_preview(routing, &request, &moves, err);
+    }
+    json_decref(moves);
+    admin_slices_reset(&slices);
     return rc;
 }

@@ -3,6 +3,7 @@
  */
 #include "node/control/status/status_problems.h"
 
+#include "node/control/cluster/change_marks.h"
 #include "node/control/routing/routing_hosts.h"
 #include "node/control/routing/routing_int.h"
 #include "node/control/routing/routing_tcp.h"
@@ -29,11 +30,20 @@ static json_t *find_problem(const struct routing *routing, const struct pool *po
 static void add_problem(const struct routing *routing, const struct pool *pool, json_t *cache,
                         json_t *problems)
 {
-    json_t *problem = json_incref(json_object_get(cache, pool->name));
+    const json_t *cached = json_object_get(cache, pool->name);
+    json_t *problem = NULL;
+    if (cached != NULL) {
+        const uint16_t slots[] = {change_slot(pool->name), change_slot(CHANGE_REPORTS)};
+        uint64_t time = (uint64_t)json_integer_value(json_array_get(cached, 1));
+        if (!change_marked_since(slots, ARRAY_LEN(slots), time)) {
+            problem = json_incref(json_array_get(cached, 0));
+        }
+    }
     if (problem == NULL) {
         problem = find_problem(routing, pool);
         if (pool->endpoint_count > UNCACHED_ENDPOINTS_MAX) {
-            (void)json_object_set(cache, pool->name, problem);
+            (void)json_object_set_new(cache, pool->name,
+                                      json_pack("[O,I]", problem, (json_int_t)change_marks_now()));
         }
     }
     bool is_new = json_is_string(problem);

@@ -407,15 +407,15 @@ static inline int fake_let_go(void *ctx, struct err_info *err)
 }
 
 /* Placement of a shard, or node, named "gold": its arguments. */
-static inline int fake_hosts(void *ctx, const char *name, const char *after, size_t limit,
+static inline int fake_hosts(void *ctx, const char *name, const struct admin_host_page *page,
                              json_t **ret_json, struct err_info *err)
 {
     (void)ctx;
     if (strcmp(name, "gold") != 0) {
         return err_set(err, RC_NOT_FOUND, "there is no \"%s\"", name);
     }
-    *ret_json = json_pack("{s:s, s:s, s:i}", "name", name, "after", after != NULL ? after : "-",
-                          "limit", (int)limit);
+    *ret_json = json_pack("{s:s, s:s, s:i}", "name", name, "after",
+                          page->after != NULL ? page->after : "-", "limit", (int)page->limit);
     return RC_OK;
 }
 
@@ -431,11 +431,11 @@ static inline int fake_explain(void *ctx, const json_t *question, const char *sc
     return RC_OK;
 }
 
-static inline json_t *fake_preview(void *ctx, const struct admin_change *changes, size_t count)
+static inline int fake_preview(void *ctx UNUSED, const struct admin_prediction *request,
+                               json_t **ret_json, struct err_info *err UNUSED)
 {
-    (void)ctx;
-    return strcmp(changes[0].kind->name, "Shard") == 0 ? json_pack("{s:i}", "moved", (int)count)
-                                                       : NULL;
+    *ret_json = json_pack("{s:i}", "moved", (int)request->count);
+    return RC_OK;
 }
 
 static inline bool fake_ready(void *ctx, char *reason, size_t size)

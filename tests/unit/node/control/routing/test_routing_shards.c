@@ -283,6 +283,17 @@ static void ports_follow(void **state)
     assert_true(view.owned && view.active);
 }
 
+static struct routing_preview preview_of(const struct world *world, const struct object *now,
+                                         const char *gone)
+{
+    struct routing_preview preview = {0};
+    struct shards *after = shards_copy(routing_shards(world->routing), world->view, &now, &gone, 1);
+    routing_preview(world->routing, after, &preview);
+    shards_free_copy(after);
+    assert_true(preview.is_complete);
+    return preview;
+}
+
 static void previews(void **state)
 {
     struct world *world = *state;
@@ -294,8 +305,7 @@ static void previews(void **state)
     routing_attach(world->routing, fake_proxy());
     const struct object *none = NULL;
     const char *gone = "s";
-    struct routing_preview preview;
-    routing_preview(world->routing, &none, &gone, 1, &preview);
+    struct routing_preview preview = preview_of(world, none, gone);
     assert_int_equal(preview.hosts, 2);
     assert_int_equal(preview.orphans, 1);
     assert_string_equal(preview.orphan, "shop/r");
@@ -307,7 +317,7 @@ static void previews(void **state)
         object_of("kind: Shard\nmetadata: {name: s}\nspec: {nodeSelector: zone=b}", &kind);
     const struct object changed = {.kind = kind, .message = message, .id = "s"};
     const struct object *now = &changed;
-    routing_preview(world->routing, &now, &gone, 1, &preview);
+    preview = preview_of(world, now, gone);
     assert_int_equal(preview.moved, 1); /* of a.test; b.test has r2 already */
     assert_int_equal(preview.orphans, 0);
     mem_free(preview.nodes);

@@ -205,7 +205,8 @@ static void shards_and_nodes_have_hosts(void **state)
     put_route(world, "more", "tier: gold", "d.test");
     routing_attach(world->routing, fake_proxy());
     json_t *answer = NULL;
-    struct placement_page page = {.limit = 1};
+    struct admin_slices slices = {0};
+    struct admin_host_page page = {.limit = 1, .slices = &slices};
     assert_int_equal(placement_shard(world->routing, "gold", &page, &answer, NULL), RC_OK);
     assert_string_equal(text_of(answer, "continue"), "a.test");
     assert_int_equal(json_integer_value(json_object_get(answer, "hostCount")), 2);
@@ -213,7 +214,7 @@ static void shards_and_nodes_have_hosts(void **state)
     assert_int_equal(json_array_size(nodes), 2);
     assert_int_equal(json_integer_value(json_object_get(json_array_get(nodes, 1), "hosts")), 2);
     json_decref(answer);
-    page = (struct placement_page){.after = "a.test", .limit = 5};
+    page = (struct admin_host_page){.after = "a.test", .limit = 5, .slices = &slices};
     assert_int_equal(placement_shard(world->routing, "gold", &page, &answer, NULL), RC_OK);
     const json_t *hosts = json_object_get(answer, "hosts");
     assert_int_equal(json_array_size(hosts), 1);
@@ -240,12 +241,18 @@ static void changes_are_foreseen(void **state)
         {.kind = kind_by_name("Route"), .id = "shop/x"},
         {.kind = kind, .id = "gold", .message = &message->base},
     };
-    json_t *moves = placement_preview(world->routing, changes, 2);
+    struct admin_slices slices = {0};
+    struct admin_prediction request = {.changes = changes, .count = 2, .slices = &slices};
+    json_t *moves = NULL;
+    assert_int_equal(placement_preview(world->routing, &request, &moves, NULL), RC_OK);
+    admin_slices_reset(&slices);
     assert_int_equal(json_integer_value(json_object_get(moves, "moved")), 2); /* a, and c */
     assert_int_equal(json_integer_value(json_object_get(moves, "selected")), 1);
     assert_int_equal(json_integer_value(json_object_get(moves, "unselected")), 0);
     json_decref(moves);
-    assert_null(placement_preview(world->routing, changes, 1));
+    request.count = 1;
+    assert_int_equal(placement_preview(world->routing, &request, &moves, NULL), RC_OK);
+    assert_null(moves);
     struct err_info err = {0};
     const struct admin_change deletion = {.kind = kind, .id = "gold"};
     assert_int_equal(placement_check(world->routing, &deletion, 1, &err), RC_EXISTS);

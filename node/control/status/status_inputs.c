@@ -1,0 +1,190 @@
+/*
+ * A route depends on its hosts, its namespace, its failure reports and its Backends. Every change
+ * of a route or an endpoint marks the Backend, so the routes of a Backend that many of them share
+ * depend only on its condition: what their statuses say about it.
+ */
+#include "node/control/status/status_inputs.h"
+
+#include "node/base/mem.h"
+#include "node/control/cluster/change_marks.h"
+#include "node/control/routing/routing_int.h"
+#include "node/control/routing/routing_probe_tls.h"
+#include "proto/acme.h"
+
+#include <stdio.h>
+#include <string.h>
+
+enum { SHARED_ROUTES_MIN = 16, REPORTED_ENDPOINTS_MAX = 8 };
+
+/* Marked before each scan, for objects with more inputs than fit. */
+static const char always[] = "every scan";
+
+struct shared_pool {
+    UT_hash_handle hh;
+    uint64_t time; /* of the condition */
+    unsigned condition;
+    uint16_t slot;
+    char name[];
+};
+
+static void add(struct admin_status_inputs *inputs, uint16_t slot)
+{
+    if (inputs->count < ADMIN_STATUS_INPUTS_MAX) {
+        inputs->slots[inputs->count++] = slot;
+    } else {
+        inputs->slots[0] = change_slot(always);
+    }
+}
+
+static void add_failures(const struct status_sources *sources, const struct object *object,
+                         struct admin_status_inputs *inputs)
+{
+    char subject[OBJECT_ID_MAX + 32];
+    (void)snprintf(subject, sizeof(subject), "%s\t%s", object->id, object->kind->name);
+    add(inputs, sources->report_slot(subject));
+}
+
+/* A non-owner learns the health of endpoints from reports. */
+static void add_pool(const struct status_sources *sources, const struct pool *pool,
+                     struct admin_status_inputs *inputs)
+{
+    add(inputs, change_slot(pool->name));
+    inputs->is_volatile |= pool->name_count > 0;
+    if (pool_is_active(sources->routing, pool)) {
+        return;
+    }
+    if (pool->endpoint_count > REPORTED_ENDPOINTS_MAX) {
+        add(inputs, change_slot(CHANGE_REPORTS));
+        return;
+    }
+    for (const struct endpoint_node *node = pool->endpoints; node != NULL; node = node->next) {
+        add(inputs, sources->report_slot(node->object->id));
+    }
+}
+
+static unsigned condition_of(const struct routing *routing, const struct pool *pool)
+{
+    struct routing_pool_view view = {0};
+    (void)routing_pool_view(routing, pool->name, &view);
+    char *warning = pool->object != NULL ? probe_tls_warning(routing, pool->object) : NULL;
+    const bool facts[] = {view.exists, view.ready == 0, view.down == view.offering, warning != NULL,
+                          pool->egress != NULL};
+    mem_free(warning);
+    unsigned condition = 0;
+    for (size_t i = 0; i < ARRAY_LEN(facts); i++) {
+        condition |= (unsigned)facts[i] << i;
+    }
+    return condition;
+}
+
+static uint16_t shared_slot(const struct status_sources *sources, const struct pool *pool)
+{
+    struct shared_pool *shared = NULL;
+    HASH_FIND_STR(*sources->shared_pools, pool->name, shared);
+    if (shared == NULL) {
+        size_t len = strlen(pool->name);
+        shared = mem_new(sizeof(*shared) + len + 1);
+        memcpy(shared->name, pool->name, len + 1);
+        shared->slot = (uint16_t)~change_slot(pool->name);
+        shared->condition = condition_of(sources->routing, pool);
+        HASH_ADD_KEYPTR(hh, *sources->shared_pools, shared->name, (unsigned)len, shared);
+    }
+    return shared->slot;
+}
+
+static void add_route(const struct status_sources *sources, const struct object *object,
+                      struct admin_status_inputs *inputs)
+{
+    const Skein__RouteSpec *spec = route_spec(object);
+    inputs->is_volatile = spec != NULL && spec->tls != NULL; /* CAs and CRLs expire */
+    if (spec != NULL && acme_is_requested(spec)) {
+        add(inputs, change_slot(CHANGE_ACME));
+    }
+    add(inputs, change_slot(object->message->metadata->namespace_));
+    add_failures(sources, object, inputs);
+    const struct route *route = NULL;
+    HASH_FIND_STR(sources->routing->routes, object->id, route);
+    for (size_t i = 0; route != NULL && i < route->pool_count; i++) {
+        const struct pool *pool = route->pools[i];
+        if (pool->route_count >= SHARED_ROUTES_MIN) {
+            add(inputs, shared_slot(sources, pool));
+        } else {
+            add_pool(sources, pool, inputs);
+        }
+    }
+    for (; route != NULL; route = route_extra(route)->sibling) {
+        add(inputs, change_slot(route->host->name));
+    }
+}
+
+void status_inputs(const struct status_sources *sources, const struct object *object,
+                   struct admin_status_inputs *ret_inputs)
+{
+    const ProtobufCMessageDescriptor *type = object->kind->descriptor;
+    const struct pool *pool = NULL;
+    const struct endpoint_node *node = NULL;
+    ret_inputs->count = 0;
+    ret_inputs->is_volatile = false;
+    add(ret_inputs, change_slot(object->id)); /* a conflict marks it */
+    if (type == &skein__route__descriptor) {
+        add_route(sources, object, ret_inputs);
+    } else if (type == &skein__backend__descriptor) {
+        HASH_FIND_STR(sources->routing->pools, object->id, pool);
+        add_failures(sources, object, ret_inputs);
+    } else if (type == &skein__endpoint__descriptor) {
+        HASH_FIND_STR(sources->routing->endpoints, object->id, node);
+        pool = node != NULL ? node->pool : NULL;
+    } else {
+        ret_inputs->is_volatile = true;
+    }
+    if (pool != NULL) {
+        add_pool(sources, pool, ret_inputs);
+    }
+}
+
+/* Returns false if the Backend is no longer shared. */
+static bool update_shared(const struct status_sources *sources, struct shared_pool *shared,
+                          uint64_t now)
+{
+    const struct pool *pool = NULL;
+    HASH_FIND_STR(sources->routing->pools, shared->name, pool);
+    if (pool == NULL || pool->route_count < SHARED_ROUTES_MIN) {
+        change_mark_slot(shared->slot);
+        return false;
+    }
+    struct admin_status_inputs inputs = {0};
+    add_pool(sources, pool, &inputs);
+    if (change_marked_since(inputs.slots, inputs.count, shared->time)) {
+        unsigned condition = condition_of(sources->routing, pool);
+        if (condition != shared->condition || pool->egress != NULL) {
+            change_mark_slot(shared->slot);
+        }
+        shared->condition = condition;
+        shared->time = now;
+    }
+    return true;
+}
+
+void status_inputs_update(const struct status_sources *sources)
+{
+    uint64_t now = change_marks_now();
+    struct shared_pool *shared, *next;
+    change_mark(always);
+    HASH_ITER (hh, *sources->shared_pools, shared, next) {
+        if (!update_shared(sources, shared, now)) {
+            HASH_DEL(*sources->shared_pools, shared);
+            mem_free(shared);
+        }
+    }
+}
+
+void shared_pools_clear(struct shared_pool **table)
+{
+    struct shared_pool *shared = *table;
+    HASH_CLEAR(hh, *table);
+    while (shared != NULL) {
+        struct shared_pool *next = shared->hh.next;
+        mem_free(shared);
+        shared = next;
+    }
+}
