@@ -59,9 +59,8 @@ async function endpointPage(backend, from) {
   const id = idOf(backend);
   // Lists are ordered by id, and an endpoint's id starts with that of its Backend.
   const page = async (/** @type {object} */ filter) => (await call("GET", query("v1/endpoints", {
-    namespace: backend.metadata.namespace, continue: `${id}/${from}`,
-    limit: Math.min(backend.spec.endpoints.length, ENDPOINTS_SHOWN + 1), ...filter,
-  }))).items.filter((/** @type {any} */ item) => idOf(item).startsWith(`${id}/`));
+    backend: id, continue: `${id}/${from}`, limit: ENDPOINTS_SHOWN + 1, ...filter,
+  }))).items;
   const first = from ? [await find(`v1/namespaces/${backend.metadata.namespace}/endpoints/${
     encodeURIComponent(`${backend.metadata.name}/${from}`)}`)].filter(Boolean) : [];
   const down = !from && backend.status.down ? await page({ troubled: true }) : [];
