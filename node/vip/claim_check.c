@@ -19,8 +19,8 @@
  * the former goes on soon, or the guard takes the address away (VIP_FENCE_MS) before we would
  * double it.
  *
- * These times are the defaults; see claim_timing.h. With a detection time, one response of the
- * owner's kernel counts for the whole check, and a round in which this thread was late is repeated.
+ * These times are the defaults; see claim_timing.h. One response of the owner's kernel counts for
+ * the whole check. With a detection time, a round in which this thread was late is repeated.
  */
 #include "node/vip/claim_int.h"
 
@@ -239,7 +239,7 @@ static bool must_restart(const struct check *check, uint64_t now_ms)
 static bool owner_kernel_responded(const struct claim_core *core, const struct check *check)
 {
     const struct peer *owner = peer_find(core, check->subject);
-    return check->timing.detection_ms != 0 && owner != NULL && owner->kernel_ms >= check->since_ms;
+    return owner != NULL && owner->kernel_ms >= check->since_ms;
 }
 
 void check_tick(struct claim_core *core, struct vip *vip, uint64_t now_ms)

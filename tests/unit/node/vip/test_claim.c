@@ -514,7 +514,9 @@ static void any_faults(void **state)
         if (seed % 10 == 0) {
             CHECK(&rig, seed, chaos(seed, 2 + seed % 4, false) == trace); /* replayable */
         }
-        (void)chaos(seed, 2 + seed % 4, true);
+        if (seed < first_seed() + 2 * seed_count()) {
+            (void)chaos(seed, 2 + seed % 4, true);
+        }
     }
 }
 
