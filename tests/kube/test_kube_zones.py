@@ -7,7 +7,7 @@ import subprocess
 import pytest
 
 import lab
-from objects import ingress, service
+from objects import ingress, route, service
 from support import releases
 from support.cluster import SKEIND, TOP
 from support.wait import until
@@ -48,7 +48,7 @@ def test_backends_follow_the_topology(kube, tier, ns, pods):
 @pytest.mark.long
 def test_zones_wait_for_the_upgrade_of_the_nodes(kube, ns, pods, tmp_path):
     kube.apply(*zoned_service(ns, pods, ["a", "b"], trafficDistribution="PreferSameZone"),
-               ingress(ns, "web", "old.test"))
+               route(ns, "web", "old.test"))
     nodes = lab.Tier(tmp_path, 1, workers=1)
     nodes[0].program = releases.skeind_of(releases.SECOND)
     controller = lab.Controller(kube.folder, "--kubeconfig", kube.kubeconfig(), f"--lease={ns}/leader",
