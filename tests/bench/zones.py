@@ -55,7 +55,7 @@ def measure_endpoints(cluster, number, name, zones, senders, failing, selector):
         origins = [stack.enter_context(contextlib.closing(Origin(f"{zone}{i}"))) for i, zone in enumerate(zones)]
         host = f"case{number}.test"
         apply(cluster, route(host, host, host),
-              backend(host, preferZone=True, healthCheck={"path": "/health", "interval": "500ms"},
+              backend(host, preferZone=True, healthCheck={"type": "Http", "interval": "500ms"},
                       endpoints=[{"address": origin.address, "zone": origin.name[0]} for origin in origins]))
         if selector:
             set_shard(cluster, nodeSelector=selector)
