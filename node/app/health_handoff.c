@@ -10,8 +10,8 @@
 void health_handoff_send(const struct routing *routing, struct handoff *channel)
 {
     for (const struct pool *pool = routing->checked_pools; pool != NULL;
-         pool = pool->checked_next) {
-        for (const struct watched *one = pool->watched; one != NULL; one = one->hh.next) {
+         pool = pool->extra->checked_next) {
+        for (const struct watched *one = pool->extra->watched; one != NULL; one = one->hh.next) {
             bool is_up = one->told == PROXY_HEALTH_UP;
             if (one->told == PROXY_HEALTH_DOWN || (is_up && pool->starts_down)) {
                 struct handoff_message message = {.type = HANDOFF_UNHEALTHY, .values = {is_up}};

@@ -256,6 +256,13 @@ static void update_admin_cert(struct node *node, bool may_write)
     }
 }
 
+/* Frees what was decoded in this turn of the loop. */
+static void unload(struct node *node)
+{
+    routing_release(node->routing, (struct routing_mark){0});
+    gossip_unload_rows(gossip_net_core(node->net));
+}
+
 static void on_before_poll(uv_prepare_t *handle)
 {
     struct node *node = handle->data;
@@ -266,6 +273,7 @@ static void on_before_poll(uv_prepare_t *handle)
     if (node->upgrade.stage == UPGRADE_RETIRED) {
         routing_flush(node->routing);
         routing_share_turn(node->routing);
+        unload(node);
         return;
     }
     update_admin_cert(node, false); /* startup_decide waits for it */
@@ -305,7 +313,7 @@ static void on_before_poll(uv_prepare_t *handle)
     acme_turn(node->acme, node->proxy);
     node_deliver(node);
     objects_drop_statuses(node->objects);
-    gossip_unload_rows(gossip_net_core(node->net));
+    unload(node);
     turns_end(&node->turns, &node->loop);
 }
 

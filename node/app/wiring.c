@@ -65,6 +65,7 @@ static int start_replica(struct node *node, const struct key_ring *keys, struct 
     struct gossip_self self;
     int rc = start_store(node, &self, err);
     rc = rc != RC_OK ? rc : start_gossip(node, keys, &self, err);
+    routing_use_objects(node->routing, node->objects);
     rc = rc != RC_OK ? rc : replica_load(node, err);
     if (rc == RC_OK || node->net == NULL || takeover_is_active(node) ||
         (rc != RC_CORRUPT && rc != RC_INVALID)) {
@@ -80,6 +81,7 @@ static int start_replica(struct node *node, const struct key_ring *keys, struct 
     census_clear(&node->census);
     node->objects = objects_new();
     objects_use_seal(node->objects, node->seal);
+    routing_use_objects(node->routing, node->objects);
     rc = replica_reopen_empty(node, reason.text, &self, err);
     return rc != RC_OK ? rc : start_gossip(node, keys, &self, err);
 }

@@ -44,8 +44,9 @@ static void check_host(const struct routing *routing, const struct host *host)
     const struct proxy_rule *rules =
         routing_host_rules(routing, host, BUILTIN_HTTP, &store, &count);
     for (const struct route *route = host->routes; route != NULL; route = route->next) {
-        for (size_t i = 0; object_is_unsupported(&route->object->message->base) && i < count; i++) {
-            ASSERT(rules[i].route != route->object->id ||
+        for (size_t i = 0; object_is_unsupported(&route_object(route)->message->base) && i < count;
+             i++) {
+            ASSERT(rules[i].route != route->id ||
                    (rules[i].target_count == 0 && rules[i].policy == NULL));
         }
     }

@@ -238,7 +238,7 @@ struct acme *acme_new(const struct acme_parts *parts)
     (void)uv_timer_init(parts->loop, &acme->timer);
     acme->timer.data = acme;
     objects_each(parts->objects, kind_by_name("Settings"), NULL, add_loaded, acme);
-    objects_each(parts->objects, kind_by_name("Route"), NULL, add_loaded, acme);
+    objects_scan(parts->objects, kind_by_name("Route"), NULL, add_loaded, acme);
     return acme;
 }
 

@@ -25,7 +25,8 @@ static const struct route_table *next_table(const struct routing *routing,
 
 static uint64_t claim_age(const struct route *route)
 {
-    return claims_of_host(route->object, route_extra(route)->host_number).hlc[CLAIM_ON_TARGET];
+    return claims_of_host(route_object(route), route_extra(route)->host_number)
+        .hlc[CLAIM_ON_TARGET];
 }
 
 static const struct route *oldest_claim(const struct host *host, const struct route *oldest)
@@ -50,7 +51,7 @@ static bool is_claimed_elsewhere(const struct routing *routing, const struct rou
         }
         table = next_table(routing, table);
     } while (table != NULL);
-    return !same_namespace(oldest->object, route->object) &&
+    return !same_namespace(route_object(oldest), route_object(route)) &&
            claim_age(oldest) < claim_age(oldest_claim(route->host, route));
 }
 
@@ -60,7 +61,7 @@ static const char *denial_in_table(const struct routing *routing, const struct r
     if (decider == NULL) {
         return "the route is not served over TLS";
     }
-    if (!same_namespace(decider->object, route->object)) {
+    if (!same_namespace(route_object(decider), route_object(route))) {
         return "another namespace decides the certificate of this host";
     }
     if (is_claimed_elsewhere(routing, route)) {
@@ -90,7 +91,7 @@ bool acme_certificate_is_used(const struct routing *routing, const struct object
     do {
         const struct host *host = host_find(routing, table, host_name);
         const struct route *decider = host != NULL ? host_tls_decider(host) : NULL;
-        if (decider != NULL && same_namespace(decider->object, certificate)) {
+        if (decider != NULL && same_namespace(route_object(decider), certificate)) {
             return true;
         }
         table = next_table(routing, table);

@@ -36,7 +36,7 @@ struct scan {
 static bool sends_to(const struct route *route, const char *backend)
 {
     for (size_t i = 0; route != NULL && i < route->target_count; i++) {
-        if (route_spec(route->object)->to[i]->backend != NULL &&
+        if (route_spec(route_object(route))->to[i]->backend != NULL &&
             strcmp(pool_backend_id(route->pools[i]), backend) == 0) {
             return true;
         }
@@ -47,7 +47,7 @@ static bool sends_to(const struct route *route, const char *backend)
 bool routes_share_backend(const struct route *a, const struct route *b)
 {
     for (size_t i = 0; i < a->target_count; i++) {
-        if (route_spec(a->object)->to[i]->backend != NULL &&
+        if (route_spec(route_object(a))->to[i]->backend != NULL &&
             sends_to(b, pool_backend_id(a->pools[i]))) {
             return true;
         }
@@ -65,7 +65,7 @@ static bool host_is_guarded(struct scan *scan, const struct host *host)
     const Skein__SettingsSpec *settings = settings_spec_of(scan->live);
     const struct route *at = host->routes;
     while (at != NULL &&
-           !(at->admitted && route_restricts_access(route_spec(at->object), settings))) {
+           !(at->admitted && route_restricts_access(route_spec(route_object(at)), settings))) {
         at = at->next;
     }
     if (host->route_count > 1) {
@@ -124,7 +124,7 @@ static void collect_backends(struct scan *scan, const struct admin_change *chang
 
 static void note_route(struct scan *scan, struct gained_backend *backend, const struct route *route)
 {
-    const Skein__RouteSpec *spec = route_spec(route->object);
+    const Skein__RouteSpec *spec = route_spec(route_object(route));
     if (!host_is_guarded(scan, route->host)) {
         backend->is_public =
             !route_needs_matcher(spec) && (spec->path == NULL || strcmp(spec->path, "/") == 0);
@@ -172,7 +172,7 @@ static void add_exposures(struct scan *scan, const struct admin_change *change)
 {
     const Skein__RouteSpec *spec = written_route(change);
     const struct route *old = spec != NULL ? route_entry(scan->live, change->id, NULL) : NULL;
-    const Skein__RouteSpec *stored = old != NULL ? route_spec(old->object) : NULL;
+    const Skein__RouteSpec *stored = old != NULL ? route_spec(route_object(old)) : NULL;
     bool may_gain_host =
         stored != NULL && (spec->n_aliases + spec->n_listeners + stored->n_listeners > 0 ||
                            spec->host == NULL || strcmp(spec->host, old->host->name) != 0);
@@ -210,7 +210,7 @@ struct exposure_list exposures_find(struct preview *before, struct preview *afte
         add_exposures(&scan, &changes->items[i]);
     }
     for (size_t i = 0; i < scan.found.count; i++) {
-        const struct object *first = scan.found.items[i].source->routes->object;
+        const struct object *first = route_object(scan.found.items[i].source->routes);
         (void)preview_add(before, first->kind, first->id); /* the host's other routes follow */
     }
     /* Any route of the write may be the one that protects the new host. */

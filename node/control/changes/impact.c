@@ -101,7 +101,7 @@ static void judge_fallback(struct verdict *verdict, const struct route *route,
         *verdict = (struct verdict){.alive_count = 1};
         return;
     }
-    const Skein__RouteSpec *spec = route_spec(route->object);
+    const Skein__RouteSpec *spec = route_spec(route_object(route));
     bool is_needed = !pool_is_usable(fallback);
     for (size_t i = 0; is_needed && i < route->target_count; i++) {
         is_needed = spec->to[i]->respond == NULL && !pool_has_endpoint(route->pools[i], live);
@@ -149,7 +149,7 @@ static bool has_tls(const Skein__RouteTls *tls)
 static const char *listener_outage(const struct route *route)
 {
     const struct route_table *table = route->host->table;
-    const Skein__RouteTls *tls = route_spec(route->object)->tls;
+    const Skein__RouteTls *tls = route_spec(route_object(route))->tls;
     if (table_spec(table) == NULL) {
         return "would not exist";
     }
@@ -175,7 +175,7 @@ static bool lacks_credentials(const Skein__RouteSpec *spec)
 
 static struct verdict judge_route(const struct routing *routing, const struct route *route)
 {
-    const Skein__RouteSpec *spec = route_spec(route->object);
+    const Skein__RouteSpec *spec = route_spec(route_object(route));
     const struct host *host = route->host;
     if (host->table != NULL && listener_outage(route) != NULL) {
         return (struct verdict){.outage = listener_outage(route), .table = host->table};
@@ -255,7 +255,7 @@ static char *regression(struct verdict before, struct verdict after)
         if (id != after.dead->name) {
             why = "not exist or not allow the route's namespace";
         } else if (!pool_serves(after.dead)) {
-            why = after.dead->object == NULL ? "not exist" : "have unusable TLS settings";
+            why = !after.dead->exists ? "not exist" : "have unusable TLS settings";
         } else if (pool_has_endpoint(after.dead, NULL)) {
             why = "have only endpoints that are down";
         }
@@ -362,7 +362,7 @@ static void compare_routes(struct assessment *assessment)
     const struct routing *after = assessment->after.routing;
     for (const struct route *old = before->routes; old != NULL; old = old->hh.next) {
         const struct object *object =
-            preview_find(&assessment->after, old->object->kind, old->object->id);
+            preview_find(&assessment->after, route_object(old)->kind, old->id);
         bool is_alias = route_extra(old)->host_number != 0;
         const char *name = old->host->name;
         /* Removing one alias is as deliberate as deleting a route; see assess_heirs. A missing
@@ -402,8 +402,9 @@ static void on_takeover(void *context, const struct takeover *takeover)
     const struct route *from = takeover->from;
     const struct route *to = takeover->to;
     losses_from_takeover(&assessment->losses, &assessment->after, takeover);
-    if (from == NULL || takeover->is_exposure || !route_serves_content(route_spec(from->object)) ||
-        !losses_can_show(&assessment->losses, from->object)) {
+    if (from == NULL || takeover->is_exposure ||
+        !route_serves_content(route_spec(route_object(from))) ||
+        !losses_can_show(&assessment->losses, route_object(from))) {
         return;
     }
     struct verdict before = judge_route(assessment->before.routing, from);
@@ -412,12 +413,12 @@ static void on_takeover(void *context, const struct takeover *takeover)
         if (takeover->is_new_host && takeover->from_stays && strcmp(from->host->name, "*") != 0) {
             const struct verdict after = {
                 .outage = "a narrower host would take requests for which it has no route"};
-            note(assessment, from->object, NULL, regression(before, after));
+            note(assessment, route_object(from), NULL, regression(before, after));
         }
-    } else if (losses_can_show(&assessment->losses, to->object) &&
-               change_set_find(&assessment->after.changes, to->object->kind, to->object->id) !=
+    } else if (losses_can_show(&assessment->losses, route_object(to)) &&
+               change_set_find(&assessment->after.changes, route_object(to)->kind, to->id) !=
                    NULL) {
-        note(assessment, to->object, NULL,
+        note(assessment, route_object(to), NULL,
              regression(before, judge_route(assessment->after.routing, to)));
     }
 }
@@ -513,10 +514,9 @@ static void describe_routes(const struct assessment *assessment, json_t *warning
 static const struct route *find_heir(const struct routing *after, const struct route *old)
 {
     for (const struct route *at = old->host->routes; at != NULL; at = at->next) {
-        const struct route *next =
-            at->admitted || admission_same_namespace(at->object->id, old->object->id)
-                ? NULL
-                : route_entry(after, at->object->id, old->host->name);
+        const struct route *next = at->admitted || admission_same_namespace(at->id, old->id)
+                                       ? NULL
+                                       : route_entry(after, at->id, old->host->name);
         for (; next != NULL; next = route_next_table(next)) {
             if (next->admitted && table_id(next) == table_id(old)) {
                 return at;
@@ -550,7 +550,7 @@ static void assess_heirs(const struct preview *after, json_t *warnings)
                 (void)json_array_append_new(
                     warnings, json_sprintf("the host %s of Route %s passes to the namespace of its "
                                            "oldest remaining route: %s",
-                                           host->name, change->id, heir->object->id));
+                                           host->name, change->id, heir->id));
             }
         }
     }

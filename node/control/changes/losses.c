@@ -198,8 +198,8 @@ void losses_from_takeover(struct loss_list *list, const struct preview *after,
     if (takeover->to == NULL) {
         return;
     }
-    const struct object *to = takeover->to->object;
-    const struct object *from = takeover->from != NULL ? takeover->from->object : NULL;
+    const struct object *to = route_object(takeover->to);
+    const struct object *from = takeover->from != NULL ? route_object(takeover->from) : NULL;
     if (from != NULL && takeover->is_exposure) {
         if (route_denies_all(route_spec(from)) ||
             routes_share_backend(takeover->from, takeover->to)) {

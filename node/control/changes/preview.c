@@ -105,7 +105,7 @@ static void add_host(struct preview *preview, const struct route_table *table, c
     const struct host *host =
         table == NULL || live != NULL ? host_find(preview->live, live, name) : NULL;
     for (const struct route *at = host != NULL ? host->routes : NULL; at != NULL; at = at->next) {
-        (void)add_object(preview, at->object);
+        (void)add_object(preview, route_object(at));
     }
 }
 
@@ -186,9 +186,9 @@ static void follow_backend(struct preview *preview, const struct object *object)
     }
     const struct pool *pool = NULL;
     HASH_FIND_STR(preview->live->pools, object->id, pool);
-    for (const struct endpoint_node *at = pool != NULL ? pool->endpoints : NULL; at != NULL;
+    for (const struct endpoint_node *at = pool != NULL ? pool_endpoints(pool) : NULL; at != NULL;
          at = at->next) {
-        (void)add_object(preview, at->object);
+        (void)add_object(preview, endpoint_object(at));
     }
     struct change_set endpoints = change_set_endpoints(&preview->changes, object->id);
     for (size_t i = 0; i < endpoints.count; i++) {
@@ -204,8 +204,7 @@ static void follow(struct preview *preview, const struct object *object)
     } else if (type == &skein__backend__descriptor) {
         follow_backend(preview, object);
     } else if (type == &skein__endpoint__descriptor) {
-        const struct endpoint_node *node = NULL;
-        HASH_FIND_STR(preview->routing->endpoints, object->id, node);
+        const struct endpoint_node *node = endpoint_find(preview->routing, object->id);
         if (node != NULL) {
             add(preview, "Backend", node->pool->name);
             add(preview, "EndpointDrain", object->id);

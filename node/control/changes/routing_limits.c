@@ -61,15 +61,15 @@ static void count_stored_routes(struct limited_set **sets, const struct host *ho
                                 const char *label)
 {
     if (host == NULL || host->routes == NULL ||
-        use_route_set(sets, label, host->routes->object)->stored != 0) {
+        use_route_set(sets, label, route_object(host->routes))->stored != 0) {
         return;
     }
     struct limited_set *set = NULL;
     const char *previous = "";
     for (const struct route *route = host->routes; route != NULL; route = route->next) {
-        const char *namespace_ = route->object->message->metadata->namespace_;
+        const char *namespace_ = route_object(route)->message->metadata->namespace_;
         if (set == NULL || strcmp(namespace_, previous) != 0) {
-            set = use_route_set(sets, label, route->object);
+            set = use_route_set(sets, label, route_object(route));
             previous = namespace_;
         }
         set->stored++;

@@ -43,13 +43,14 @@ static const struct pool *find_pool(const struct routing *routing, const char *i
 static bool is_down(const struct routing *live, const struct endpoint_node *node)
 {
     struct routing_endpoint_view view;
-    return live != NULL && routing_endpoint_view(live, node->object->id, &view) &&
+    return live != NULL && routing_endpoint_view(live, node->id, &view) &&
            view.health.health == PROXY_HEALTH_DOWN;
 }
 
 bool pool_has_endpoint(const struct pool *pool, const struct routing *live)
 {
-    const struct endpoint_node *node = pool != NULL && pool_serves(pool) ? pool->endpoints : NULL;
+    const struct endpoint_node *node =
+        pool != NULL && pool_serves(pool) ? pool_endpoints(pool) : NULL;
     while (node != NULL && (!endpoint_is_usable(node) || is_down(live, node))) {
         node = node->next;
     }
@@ -103,8 +104,8 @@ static bool may_lose_all_endpoints(const struct preview *after, const char *back
     if (pool == NULL || pool->route_count == 0) {
         return false;
     }
-    for (const struct endpoint_node *node = pool->endpoints; node != NULL; node = node->next) {
-        if (change_set_find(&after->changes, node->object->kind, node->object->id) == NULL &&
+    for (const struct endpoint_node *node = pool_endpoints(pool); node != NULL; node = node->next) {
+        if (change_set_find(&after->changes, endpoint_object(node)->kind, node->id) == NULL &&
             endpoint_is_usable(node) && !is_down(after->live, node)) {
             return false;
         }
@@ -164,7 +165,7 @@ static bool may_hurt_host(const struct preview *after, const Skein__Route *route
     }
     bool meets = false;
     for (const struct route *at = host->routes; at != NULL; at = at->next) {
-        const Skein__RouteSpec *old = route_spec(at->object);
+        const Skein__RouteSpec *old = route_spec(route_object(at));
         if (!paths_may_meet(spec, old)) {
             continue;
         }
@@ -292,7 +293,7 @@ static void add_neighbours(struct preview *after, const char *id, json_t *seen)
         }
         (void)json_object_setn_new_nocheck(seen, host->name, host->hh.keylen, json_true());
         for (const struct route *other = host->routes; other != NULL; other = other->next) {
-            (void)preview_add(after, other->object->kind, other->object->id);
+            (void)preview_add(after, route_object(other)->kind, other->id);
         }
     }
 }
@@ -315,7 +316,8 @@ static void add_dependent_backends(struct preview *after, const struct admin_cha
     const ProtobufCMessageDescriptor *type = change->kind->descriptor;
     const struct cert *cert =
         type == &skein__certificate__descriptor ? find_cert(after->live, change->id) : NULL;
-    for (const struct pool *at = cert != NULL ? cert->pools : NULL; at != NULL; at = at->own_next) {
+    for (const struct pool *at = cert != NULL ? cert->pools : NULL; at != NULL;
+         at = at->extra->own_next) {
         (void)preview_add(after, backends, at->name);
     }
     for (const struct tcp_route *at = cert != NULL ? cert->tcp_routes : NULL; at != NULL;
@@ -490,13 +492,14 @@ static bool is_suspect(const struct losses *losses, const struct route *route)
     const struct routing *after = losses->after->routing;
     const struct routing *live = losses->after->live;
     const struct host *host = route->host;
-    const Skein__RouteSpec *spec = route_spec(route->object);
+    const Skein__RouteSpec *spec = route_spec(route_object(route));
     char name[NAME_LONG_MAX_BYTES + 2] = "";
     if (uses_lost_backend(losses, route->pools, route->pool_count) ||
-        selection_changes(losses, route->object, route->mask) ||
+        selection_changes(losses, route_object(route), route->mask) ||
         (host->table != NULL && json_object_get(losses->listeners, host->table->name) != NULL) ||
         (losses->selection && spec->host == NULL && route_extra(route)->host_number == 0 &&
-         (!routing_host_of(after, route->object, 0, name) || strcmp(name, host->name) != 0))) {
+         (!routing_host_of(after, route_object(route), 0, name) ||
+          strcmp(name, host->name) != 0))) {
         return true;
     }
     const char *domain = host->name + strcspn(host->name, ".");
@@ -509,7 +512,7 @@ static bool is_suspect(const struct losses *losses, const struct route *route)
     }
     return losses->admission &&
            (host_policy_denial(settings_spec_of(after), host->name) != NULL ||
-            !admission_same_namespace(route->object->id, host->routes->object->id) ||
+            !admission_same_namespace(route->id, host->routes->id) ||
             (after->wildcards_own && host_find(live, host->table, name) != NULL));
 }
 
@@ -539,7 +542,7 @@ static void add_tcp_suspects(const struct losses *losses)
 
 static bool add_route(void *after, const struct route *route)
 {
-    (void)preview_add(after, route->object->kind, route->object->id);
+    (void)preview_add(after, route_object(route)->kind, route->id);
     return true;
 }
 

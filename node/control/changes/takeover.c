@@ -112,7 +112,7 @@ static const struct route *counterpart(const struct routing *other, const struct
                                        unsigned protocol)
 {
     const struct host *host = find_host(other, route->host->table, route->host->name);
-    const struct route *at = route_entry(other, route->object->id, route->host->name);
+    const struct route *at = route_entry(other, route->id, route->host->name);
     while (at != NULL && at->host != host) {
         at = route_next_table(at);
     }
@@ -121,8 +121,8 @@ static const struct route *counterpart(const struct routing *other, const struct
 
 static bool selects_the_same(const struct route *route, const struct route *other)
 {
-    const Skein__RouteSpec *a = route_spec(route->object);
-    const Skein__RouteSpec *b = other != NULL ? route_spec(other->object) : NULL;
+    const Skein__RouteSpec *a = route_spec(route_object(route));
+    const Skein__RouteSpec *b = other != NULL ? route_spec(route_object(other)) : NULL;
     return a == b || (b != NULL && a->path_type == b->path_type &&
                       strcmp(path_of(a), path_of(b)) == 0 && route_compare_match(a, b) == 0);
 }
@@ -143,7 +143,7 @@ static struct host_view *view_of(struct finder *finder, const struct routing *ro
     view->candidates = mem_array(key.host->route_count, sizeof(*view->candidates));
     view->guards = mem_array(key.host->route_count, sizeof(void *));
     for (const struct route *route = key.host->routes; route != NULL; route = route->next) {
-        const Skein__RouteSpec *spec = route_spec(route->object);
+        const Skein__RouteSpec *spec = route_spec(route_object(route));
         if (takes_requests(route, (unsigned)key.protocol)) {
             bool stays = selects_the_same(route, counterpart(other, route, (unsigned)key.protocol));
             view->candidates[view->count++] = (struct candidate){.route = route, .stays = stays};
@@ -185,11 +185,11 @@ static void compile_view(struct host_view *view, const struct routing *routing)
     view->rules = mem_array(view->count, sizeof(*view->rules));
     for (size_t i = 0; i < view->count; i++) {
         const struct route *route = view->candidates[i].route;
-        const Skein__RouteSpec *spec = route_spec(route->object);
+        const Skein__RouteSpec *spec = route_spec(route_object(route));
         struct proxy_match *match = compile_match(spec, &store);
         match = match != NULL ? match : compile_make(&store, 1, sizeof(*match));
         match->claim_hlc = route_claim_ages(routing, route).hlc[CLAIM_ON_PATH];
-        from[i] = (struct proxy_rule){.route = route->object->id, .match = match};
+        from[i] = (struct proxy_rule){.route = route->id, .match = match};
         view->rules[i] = (struct rule){.path = path_of(spec),
                                        .path_len = (uint16_t)strlen(path_of(spec)),
                                        .path_type = compile_path_type(spec)};
@@ -241,7 +241,7 @@ static bool has_expression(const struct matcher *matcher)
 static void add_expression_paths(struct finder *finder, struct side side)
 {
     struct candidate *candidate = side.candidate;
-    const Skein__RouteSpec *spec = route_spec(candidate->route->object);
+    const Skein__RouteSpec *spec = route_spec(route_object(candidate->route));
     const char *pattern =
         side.matcher->step_count > 0 ? spec->match->paths[0]->match : side.matcher->rule->path;
     struct buf path;
@@ -304,7 +304,7 @@ static void route_sample(struct finder *finder, const struct sample *sample)
         return;
     }
     if (finder->exposed != NULL &&
-        (from == NULL || to == NULL || strcmp(to->route, finder->exposed->object->id) != 0)) {
+        (from == NULL || to == NULL || strcmp(to->route, finder->exposed->id) != 0)) {
         return;
     }
     struct takeover takeover;
@@ -333,7 +333,8 @@ static void vary_client(struct finder *finder, const struct side pair[2], struct
         route_sample(finder, sample);
     }
     for (size_t i = 0; i < (pair[0].matcher == pair[1].matcher ? 1U : 2U); i++) {
-        const Skein__RequestMatch *match = route_spec(pair[i].candidate->route->object)->match;
+        const Skein__RequestMatch *match =
+            route_spec(route_object(pair[i].candidate->route))->match;
         for (size_t j = 0; match != NULL && j < match->n_clients && !finder->budget.is_spent; j++) {
             struct cidr network;
             bool is_valid = cidr_parse(match->clients[j], &network, NULL) == RC_OK;
@@ -408,15 +409,15 @@ static bool may_hurt(struct finder *finder, const struct host_view *view, const 
 {
     for (size_t i = 0; i < finder->before->guard_count && sample_budget_step(&finder->budget);
          i++) {
-        if (paths_may_meet(route_spec(route->object),
-                           route_spec(finder->before->guards[i]->object))) {
+        if (paths_may_meet(route_spec(route_object(route)),
+                           route_spec(route_object(finder->before->guards[i])))) {
             return true;
         }
     }
     if (view == finder->before) {
         return finder->is_new_host && strcmp(view->key.host->name, "*") != 0;
     }
-    return (finder->before->has_tls && route_spec(route->object)->tls == NULL) ||
+    return (finder->before->has_tls && route_spec(route_object(route))->tls == NULL) ||
            finder->search->is_troubled(finder->search->context, route);
 }
 
@@ -496,7 +497,7 @@ static void examine_exposure(struct finder *finder, const struct host *source,
         for (size_t j = 0; own.candidate->route == route && j < from->count; j++) {
             struct side guard = side_of(from, &from->matchers.items[j]);
             if (sample_budget_step(&finder->budget) &&
-                route_restricts_access(route_spec(guard.candidate->route->object),
+                route_restricts_access(route_spec(route_object(guard.candidate->route)),
                                        settings_spec_of(before))) {
                 try_pair(finder, (const struct side[]){own, guard});
             }
@@ -542,8 +543,8 @@ static void add_wider_hosts(const struct takeover_search *search, const struct h
         }
         (void)json_object_setn_new_nocheck(seen, wider->name, wider->hh.keylen, json_true());
         for (const struct route *route = wider->routes; route != NULL; route = route->next) {
-            (void)preview_add(search->before, route->object->kind, route->object->id);
-            (void)preview_add(search->after, route->object->kind, route->object->id);
+            (void)preview_add(search->before, route_object(route)->kind, route->id);
+            (void)preview_add(search->after, route_object(route)->kind, route->id);
         }
     }
 }

@@ -1,6 +1,6 @@
 /*
- * One hash and one ordered array per kind. The array is sorted when somebody reads it in order, so
- * that loading 100,000 rows costs one sort; a removed element leaves a hole until then.
+ * Each kind has a packed map with a record for every object, which gives the order, and a hash
+ * table of the objects that are decoded. The record of a resident object is empty.
  */
 #include "node/control/cluster/objects.h"
 
@@ -8,30 +8,39 @@
 #include "node/base/hashtable.h"
 #include "node/base/log.h"
 #include "node/base/mem.h"
+#include "node/base/packed_map.h"
 #include "node/control/cluster/row_seal.h"
-#include "proto/compact.h"
 
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-enum { KIND_NUMBERS = 256 };
+enum {
+    KIND_NUMBERS = 256,
+    CHANGES_LOADED_MAX = 2048, /* changed objects stay decoded for the rest of the turn */
+};
 
 struct entry {
-    struct object object; /* first: entries are handed out as objects; message is compact */
-    size_t position;      /* in ordered */
+    struct object object; /* first: entries are handed out as objects */
     UT_hash_handle hh;
-    bool shown; /* in objects->shown */
+    size_t position; /* in objects->loaded, counted from 1; 0: not there */
+    uint32_t pins;
+    bool is_resident; /* it cannot be decoded again, and its message is compact */
+    bool is_replaced; /* it is the `before` of a change */
+    bool shown;       /* in objects->shown */
     char id[];
+};
+
+/* In a record, the row's value follows. */
+struct record_head {
+    uint64_t age; /* modified_hlc minus created_hlc, which is mostly 0 */
+    uint64_t writer;
+    uint64_t modified_hlc;
 };
 
 struct kind_table {
     struct entry *by_id;
-    struct entry **ordered; /* holes are NULL */
-    size_t used;            /* elements of ordered, holes included */
-    size_t size;
-    size_t sorted; /* so many are in order, but for holes; the rest came later */
-    bool holes;
+    struct packed_map records;
 };
 
 struct objects {
@@ -42,7 +51,8 @@ struct objects {
     struct log_limit unknown_log;
     const struct object **shown; /* that have a status */
     size_t shown_count, shown_size;
-    struct part_cache parts;
+    struct entry **loaded; /* a stack of what objects_release frees; holes are NULL */
+    size_t loaded_count, loaded_size;
 };
 
 struct objects *objects_new(void)
@@ -57,9 +67,10 @@ void objects_use_seal(struct objects *objects, struct row_seal *seal)
 
 static void entry_free(struct entry *entry)
 {
-    message_free(entry->object.message->status); /* not part of the compact copy */
-    entry->object.message->status = NULL;
-    object_compact_free(entry->object.message);
+    struct object_message *message = entry->object.message;
+    message_free(message->status); /* not part of a compact copy */
+    message->status = NULL;
+    (entry->is_resident ? message_compact_free : message_free)(&message->base);
     mem_free(entry);
 }
 
@@ -76,19 +87,24 @@ void objects_free(struct objects *objects)
             HASH_DEL(table->by_id, entry);
             entry_free(entry);
         }
-        MEM_FREE(table->ordered);
+        packed_map_deinit(&table->records);
     }
-    part_cache_clear(&objects->parts);
+    mem_free(objects->loaded);
     mem_free(objects->shown);
     mem_free(objects);
+}
+
+static bool is_sealed(const struct objects *objects, const struct kind *kind, const struct row *row)
+{
+    return objects->seal != NULL && kind->secrets != NULL &&
+           (kind->without_secrets == NULL || (row->flags & ROW_SECRET) != 0);
 }
 
 /* The message in a row, out of its seal when its kind is secret. */
 static int unpack(const struct objects *objects, const struct kind *kind, const struct row *row,
                   struct object_message **ret_message, struct err_info *err)
 {
-    if (objects->seal == NULL || kind->secrets == NULL ||
-        (kind->without_secrets != NULL && (row->flags & ROW_SECRET) == 0)) {
+    if (!is_sealed(objects, kind, row)) {
         return object_unpack(kind, row->value, row->value_len, ret_message, err);
     }
     uint8_t *plain = mem_new(MAX(row->value_len, (size_t)1));
@@ -108,9 +124,81 @@ static int unpack(const struct objects *objects, const struct kind *kind, const 
     return rc;
 }
 
-/* NULL when the row does not unpack to an object of its id. */
-static struct entry *entry_new(struct objects *objects, const struct kind *kind,
-                               const struct row *row)
+bool objects_are_packed(const struct kind *kind)
+{
+    return kind->descriptor == &skein__route__descriptor ||
+           kind->descriptor == &skein__backend__descriptor ||
+           kind->descriptor == &skein__endpoint__descriptor;
+}
+
+/* Takes over the message. */
+static struct entry *entry_new(const struct kind *kind, const void *id, size_t id_len,
+                               struct object_message *message, const struct record_head *head)
+{
+    struct entry *entry = mem_new(sizeof(*entry) + id_len + 1);
+    memcpy(entry->id, id, id_len);
+    message_free(message->status); /* a peer has no say in it */
+    message->status = NULL;
+    entry->object = (struct object){
+        .kind = kind,
+        .message = message,
+        .id = entry->id,
+        .created_hlc = head->modified_hlc - head->age,
+        .modified_hlc = head->modified_hlc,
+        .writer = head->writer,
+    };
+    return entry;
+}
+
+static void push_loaded(struct objects *objects, struct entry *entry)
+{
+    if (objects->loaded_count == objects->loaded_size) {
+        objects->loaded_size = MAX(objects->loaded_size * 2, (size_t)64);
+        objects->loaded = mem_grow(objects->loaded, objects->loaded_size, sizeof(struct entry *));
+    }
+    objects->loaded[objects->loaded_count++] = entry;
+    entry->position = objects->loaded_count;
+}
+
+static void entry_add(struct objects *objects, struct entry *entry)
+{
+    struct kind_table *table = &objects->kinds[entry->object.kind->number];
+    HASH_ADD_KEYPTR(hh, table->by_id, entry->id, strlen(entry->id), entry);
+    if (!entry->is_resident) {
+        push_loaded(objects, entry);
+    }
+}
+
+static struct entry *entry_load(struct objects *objects, const struct kind *kind,
+                                const struct packed_record *record)
+{
+    struct record_head head;
+    struct object_message *message = NULL;
+    memcpy(&head, record->value, sizeof(head));
+    int rc = object_unpack(kind, record->value + sizeof(head), record->value_len - sizeof(head),
+                           &message, NULL);
+    ASSERT(rc == RC_OK); /* the same bytes were unpacked before they were stored */
+    struct entry *entry = entry_new(kind, record->key, record->key_len, message, &head);
+    entry_add(objects, entry);
+    return entry;
+}
+
+static struct entry *entry_find(struct objects *objects, const struct kind *kind, const void *id,
+                                size_t len)
+{
+    struct kind_table *table = &objects->kinds[kind->number];
+    struct entry *entry = NULL;
+    struct packed_record record;
+    HASH_FIND(hh, table->by_id, id, len, entry);
+    return entry == NULL && objects_are_packed(kind) &&
+                   packed_map_get(&table->records, id, len, &record)
+               ? entry_load(objects, kind, &record)
+               : entry;
+}
+
+/* Replaces the record. NULL when the row does not unpack to an object of its id. */
+static struct entry *entry_store(struct objects *objects, const struct kind *kind,
+                                 const struct row *row)
 {
     struct err_info err = {0};
     struct object_message *message = NULL;
@@ -128,93 +216,26 @@ static struct entry *entry_new(struct objects *objects, const struct kind *kind,
                   row->id, (unsigned long long)row->dot.origin.node, err.text);
         return NULL;
     }
-    struct entry *entry = mem_new(sizeof(*entry) + row->id_len + 1);
-    memcpy(entry->id, row->id, row->id_len);
-    message_free(message->status); /* a peer has no say in it */
-    message->status = NULL;
-    entry->object = (struct object){
-        .kind = kind,
-        .message = object_compact(&objects->parts, message),
-        .id = entry->id,
-        .created_hlc = row->created_hlc,
-        .modified_hlc = MAX(row->hlc, row->created_hlc), /* generated rows are backdated */
-        .writer = row->dot.origin.node,
-    };
-    return entry;
-}
-
-static void table_add(struct kind_table *table, struct entry *entry)
-{
-    HASH_ADD_KEYPTR(hh, table->by_id, entry->id, strlen(entry->id), entry);
-    if (table->used == table->size) {
-        table->size = MAX(table->size * 2, (size_t)64);
-        table->ordered = mem_grow(table->ordered, table->size, sizeof(struct entry *));
+    uint64_t modified_hlc = MAX(row->hlc, row->created_hlc); /* generated rows are backdated */
+    const struct record_head head = {modified_hlc - row->created_hlc, row->dot.origin.node,
+                                     modified_hlc};
+    struct entry *entry = entry_new(kind, row->id, row->id_len, message, &head);
+    struct packed_record record = {.key = (const uint8_t *)row->id, .key_len = row->id_len};
+    uint8_t *bytes = NULL;
+    /* The key that opens a secret row may be gone when the object is next needed. */
+    entry->is_resident = !objects_are_packed(kind) || is_sealed(objects, kind, row);
+    if (entry->is_resident) {
+        entry->object.message = (void *)message_compact(&message->base);
+        message_free(&message->base);
+    } else {
+        record.value_len = sizeof(head) + row->value_len;
+        record.value = bytes = mem_grow(NULL, record.value_len, 1);
+        memcpy(bytes, &head, sizeof(head));
+        memcpy(bytes + sizeof(head), row->value, row->value_len);
     }
-    const struct entry *last = table->used != 0 ? table->ordered[table->used - 1] : NULL;
-    bool in_order = table->sorted == table->used &&
-                    (table->used == 0 || (last != NULL && strcmp(last->id, entry->id) < 0));
-    table->sorted += in_order;
-    entry->position = table->used;
-    table->ordered[table->used++] = entry;
-}
-
-static void table_remove(struct kind_table *table, struct entry *entry)
-{
-    HASH_DEL(table->by_id, entry);
-    table->ordered[entry->position] = NULL;
-    table->holes = true;
-}
-
-static int compare_entries(const void *a, const void *b)
-{
-    const struct entry *const *left = a;
-    const struct entry *const *right = b;
-    return strcmp((*left)->id, (*right)->id);
-}
-
-/* Returns how many there are between the two. */
-static size_t close_holes(struct entry **ordered, size_t from, size_t end, size_t to)
-{
-    size_t first = to;
-    for (size_t i = from; i < end; i++) {
-        if (ordered[i] != NULL) {
-            ordered[to++] = ordered[i];
-        }
-    }
-    return to - first;
-}
-
-/* What came later is sorted by itself and merged from the end, into the place of both: after a few
- * changes of very many objects this costs little more than a look at each pointer. */
-static void table_sort(struct kind_table *table)
-{
-    if (table->sorted == table->used && !table->holes) {
-        return;
-    }
-    struct entry **ordered = table->ordered;
-    size_t old = close_holes(ordered, 0, table->sorted, 0);
-    size_t new = close_holes(ordered, table->sorted, table->used, old);
-    struct entry **late = mem_dup(ordered + old, new * sizeof(struct entry *));
-    if (new > 1) {
-        qsort(late, new, sizeof(struct entry *), compare_entries);
-    }
-    table->used = old + new;
-    for (size_t to = table->used; new > 0; to--) {
-        bool is_old = old > 0 && strcmp(ordered[old - 1]->id, late[new - 1]->id) > 0;
-        ordered[to - 1] = is_old ? ordered[--old] : late[--new];
-    }
-    mem_free(late);
-    for (size_t i = 0; i < table->used; i++) {
-        ordered[i]->position = i;
-    }
-    table->sorted = table->used;
-    table->holes = false;
-}
-
-static struct entry *table_find(const struct kind_table *table, const char *id, size_t len)
-{
-    struct entry *entry = NULL;
-    HASH_FIND(hh, table->by_id, id, len, entry);
+    packed_map_put(&objects->kinds[kind->number].records, &record);
+    mem_free(bytes);
+    entry_add(objects, entry);
     return entry;
 }
 
@@ -262,12 +283,51 @@ void objects_drop_statuses(struct objects *objects)
     }
 }
 
+/* ---- lifetimes ---- */
+
+size_t objects_mark(const struct objects *objects)
+{
+    return objects->loaded_count;
+}
+
+void objects_release(struct objects *objects, size_t mark)
+{
+    while (objects->loaded_count > mark) {
+        struct entry *entry = objects->loaded[--objects->loaded_count];
+        if (entry != NULL && entry->pins != 0) {
+            entry->position = 0;
+        } else if (entry != NULL) {
+            objects_drop_status(objects, &entry->object);
+            HASH_DEL(objects->kinds[entry->object.kind->number].by_id, entry);
+            entry_free(entry);
+        }
+    }
+    if (objects->loaded_count == 0 && objects->loaded_size > 2 * (size_t)CHANGES_LOADED_MAX) {
+        MEM_FREE(objects->loaded);
+        objects->loaded_size = 0;
+    }
+}
+
+void objects_pin(const struct object *object)
+{
+    entry_of(object)->pins++;
+}
+
+void objects_unpin(struct objects *objects, const struct object *object)
+{
+    struct entry *entry = entry_of(object);
+    ASSERT(entry->pins != 0);
+    if (--entry->pins == 0 && entry->position == 0 && !entry->is_resident && !entry->is_replaced) {
+        push_loaded(objects, entry);
+    }
+}
+
 /* ---- rows in, objects out ---- */
 
 void objects_apply(struct objects *objects, const struct row *row,
                    struct objects_change *ret_change)
 {
-    *ret_change = (struct objects_change){0};
+    *ret_change = (struct objects_change){.objects = objects, .mark = objects_mark(objects)};
     const struct kind *kind = kind_by_number(row->kind);
     if (kind == NULL || row->kind >= KIND_NUMBERS) {
         uint32_t suppressed = 0;
@@ -279,24 +339,18 @@ void objects_apply(struct objects *objects, const struct row *row,
         return;
     }
     struct kind_table *table = &objects->kinds[row->kind];
-    struct entry *before = table_find(table, row->id, row->id_len);
-    struct entry *now = !row_is_live(row) ? NULL : entry_new(objects, kind, row);
+    struct entry *before = entry_find(objects, kind, row->id, row->id_len);
     if (before != NULL) {
         objects_drop_status(objects, &before->object);
-    }
-    if (before != NULL && now != NULL) {
-        /* The place in the order stays. */
-        now->position = before->position;
-        table->ordered[now->position] = now;
         HASH_DEL(table->by_id, before);
-        HASH_ADD_KEYPTR(hh, table->by_id, now->id, strlen(now->id), now);
-    } else if (before != NULL) {
-        table_remove(table, before);
-        if (table->used / 2 > HASH_COUNT(table->by_id)) {
-            table_sort(table); /* otherwise holes accumulate on a node where nobody lists objects */
+        before->is_replaced = true;
+        if (before->position != 0) {
+            objects->loaded[before->position - 1] = NULL;
         }
-    } else if (now != NULL) {
-        table_add(table, now);
+    }
+    struct entry *now = row_is_live(row) ? entry_store(objects, kind, row) : NULL;
+    if (now == NULL) {
+        packed_map_remove(&table->records, row->id, row->id_len);
     }
     ret_change->now = now != NULL ? &now->object : NULL;
     ret_change->before = before != NULL ? &before->object : NULL;
@@ -308,40 +362,62 @@ void objects_change_done(struct objects_change *change)
         entry_free(CONTAINER_OF(change->before, struct entry, object));
         change->before = NULL;
     }
+    if (change->mark >= CHANGES_LOADED_MAX) {
+        objects_release(change->objects, change->mark);
+    }
 }
 
 const struct object *objects_find(const struct objects *objects, const struct kind *kind,
                                   const char *id)
 {
-    struct entry *entry = table_find(&objects->kinds[kind->number], id, strlen(id));
+    struct entry *entry = entry_find(unconst(objects), kind, id, strlen(id));
     return entry != NULL ? &entry->object : NULL;
 }
 
-void objects_each(struct objects *objects, const struct kind *kind, const char *from,
-                  bool (*visit)(void *arg, const struct object *object), void *arg)
+bool objects_next_id(struct objects *objects, const struct kind *kind, bool is_after,
+                     char id[OBJECT_ID_MAX + 1])
 {
-    struct kind_table *table = &objects->kinds[kind->number];
-    table_sort(table);
-    size_t low = 0;
-    size_t high = from != NULL ? table->used : 0;
-    while (low < high) {
-        size_t middle = low + (high - low) / 2;
-        if (strcmp(table->ordered[middle]->id, from) < 0) {
-            low = middle + 1;
-        } else {
-            high = middle;
-        }
+    struct packed_record record; /* with its NUL, an id is just above itself */
+    if (!packed_map_seek(&objects->kinds[kind->number].records, id, strlen(id) + is_after,
+                         &record)) {
+        return false;
     }
-    for (size_t i = low; i < table->used; i++) {
-        if (!visit(arg, &table->ordered[i]->object)) {
+    memcpy(id, record.key, record.key_len);
+    id[record.key_len] = '\0';
+    return true;
+}
+
+static void walk(struct objects *objects, const struct kind *kind, const char *from, bool releases,
+                 object_visit visit, void *arg)
+{
+    char id[OBJECT_ID_MAX + 1];
+    bool is_after = snprintf(id, sizeof(id), "%s", from != NULL ? from : "") >= (int)sizeof(id);
+    for (; objects_next_id(objects, kind, is_after, id); is_after = true) {
+        size_t mark = objects_mark(objects);
+        if (!visit(arg, objects_find(objects, kind, id))) {
             return;
         }
+        if (releases) {
+            objects_release(objects, mark);
+        }
     }
+}
+
+void objects_each(struct objects *objects, const struct kind *kind, const char *from,
+                  object_visit visit, void *arg)
+{
+    walk(objects, kind, from, false, visit, arg);
+}
+
+void objects_scan(struct objects *objects, const struct kind *kind, const char *from,
+                  object_visit visit, void *arg)
+{
+    walk(objects, kind, from, true, visit, arg);
 }
 
 size_t objects_count(const struct objects *objects, const struct kind *kind)
 {
-    return HASH_COUNT(objects->kinds[kind->number].by_id);
+    return objects->kinds[kind->number].records.count;
 }
 
 uint64_t objects_damaged(const struct objects *objects)

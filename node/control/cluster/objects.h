@@ -1,5 +1,9 @@
 /*
- * The table of objects: every live row of the cluster, unpacked.
+ * The table of objects: every live row of the cluster.
+ *
+ * Routes, Backends and Endpoints without secrets stay packed, and are decoded when they are asked
+ * for. Such an object is valid until it changes or the turn of the loop ends, unless it is pinned.
+ * All other objects are resident: they are valid until they change.
  *
  * The gossip core owns the rows and is the truth; this table follows its `applied` calls. A row
  * that an older or newer node wrote and that does not unpack here is kept out of the table (and out
@@ -26,6 +30,8 @@ void objects_use_seal(struct objects *objects, struct row_seal *seal);
 struct objects_change {
     const struct object *now;
     struct object *before; /* to be freed with objects_change_done */
+    struct objects *objects;
+    size_t mark;
 };
 
 /* Take over a row (also a tombstone). */
@@ -36,9 +42,29 @@ void objects_change_done(struct objects_change *change);
 const struct object *objects_find(const struct objects *objects, const struct kind *kind,
                                   const char *id);
 
+/* Returns false to stop. */
+typedef bool (*object_visit)(void *arg, const struct object *object);
+
 /* In ascending byte order of id from the first id >= from on (NULL: from the start). */
 void objects_each(struct objects *objects, const struct kind *kind, const char *from,
-                  bool (*visit)(void *arg, const struct object *object), void *arg);
+                  object_visit visit, void *arg);
+/* The same for many objects: releases what a visit has decoded, unless the visit stops the walk. */
+void objects_scan(struct objects *objects, const struct kind *kind, const char *from,
+                  object_visit visit, void *arg);
+/* Replaces `id` by the first id that is not below it, or above it with is_after. Decodes nothing.
+ */
+bool objects_next_id(struct objects *objects, const struct kind *kind, bool is_after,
+                     char id[OBJECT_ID_MAX + 1]);
+
+bool objects_are_packed(const struct kind *kind);
+
+/* objects_release frees what was decoded since the mark. The end of a turn releases to 0. */
+size_t objects_mark(const struct objects *objects);
+void objects_release(struct objects *objects, size_t mark);
+
+/* A pinned object stays decoded until it changes. */
+void objects_pin(const struct object *object);
+void objects_unpin(struct objects *objects, const struct object *object);
 
 size_t objects_count(const struct objects *objects, const struct kind *kind);
 

@@ -75,7 +75,7 @@ static uint64_t subject_of(const struct object *route)
 static void each_route(struct objects *objects, bool (*visit)(void *, const struct object *),
                        void *arg)
 {
-    objects_each(objects, kind_by_name("Route"), NULL, visit, arg);
+    objects_scan(objects, kind_by_name("Route"), NULL, visit, arg);
     objects_each(objects, kind_by_name("TcpRoute"), NULL, visit, arg);
 }
 

@@ -5,6 +5,7 @@
 
 #include "node/base/hash.h"
 #include "node/base/mem.h"
+#include "node/control/compile/admission.h"
 #include "node/control/routing/routing_egress.h"
 #include "node/control/routing/routing_int.h"
 
@@ -12,6 +13,7 @@
 #include <string.h>
 
 enum {
+    POOL_LOADS_MAX = 2000, /* idle pools that are searched for one sample */
     PER_NAMESPACE_MAX = 16,
     FAILURE_MS = 10000, /* how long a failure is evidence */
     SUCCESS_MS = 3000,
@@ -19,12 +21,12 @@ enum {
 
 static bool is_comparable(const struct pool *pool, const struct addr *addr)
 {
-    return pool->share.always || !share_is_local(addr);
+    return pool->extra->share.always || !share_is_local(addr);
 }
 
 size_t endpoints_in_index(const struct routing *routing)
 {
-    return HASH_COUNT(routing->endpoints);
+    return HASH_COUNT(routing->nodes);
 }
 
 /* ---- Shards ---- */
@@ -48,7 +50,7 @@ uint64_t endpoint_sample_shards(const struct routing *routing, const struct owne
 static uint64_t mark_pools(struct pool *const *pools, size_t count, uint64_t shards)
 {
     for (size_t i = 0; i < count; i++) {
-        pools[i]->share.sampled_shards |= shards;
+        pools[i]->sampled_shards |= shards;
     }
     return shards;
 }
@@ -59,7 +61,7 @@ static uint64_t mark_shards(struct routing *routing, uint64_t selecting)
     uint64_t unsharded = routing->sharding.shards.count == 0;
     uint64_t used = 0;
     for (struct pool *pool = routing->pools; pool != NULL; pool = pool->hh.next) {
-        pool->share.sampled_shards = 0;
+        pool->sampled_shards = 0;
     }
     for (const struct route *route = routing->routes; route != NULL; route = route->hh.next) {
         if (route->admitted) {
@@ -89,7 +91,7 @@ struct sampled_address {
 };
 
 struct sampled_namespace {
-    const char *name;
+    const char *name;                               /* of one of its pools */
     struct sampled_address best[PER_NAMESPACE_MAX]; /* by rank */
     size_t count;
 };
@@ -102,6 +104,11 @@ static void insert_by_rank(struct sampled_namespace *space, const struct sampled
         space->best[idx] = space->best[idx - 1];
     }
     space->best[idx] = *address;
+}
+
+static bool is_complete(const struct sampled_namespace *space)
+{
+    return space->count == PER_NAMESPACE_MAX && space->best[PER_NAMESPACE_MAX - 1].rank == 0;
 }
 
 static size_t previous_addresses(const struct endpoint_sample *previous, uint64_t endpoint,
@@ -121,9 +128,9 @@ static void offer_pool(const struct pool *pool, const struct endpoint_sample *pr
                        struct sampled_namespace *space)
 {
     uint64_t ranks[] = {0, UINT32_MAX};
-    for (const struct endpoint_node *node = pool->endpoints; node != NULL; node = node->next) {
+    for (const struct endpoint_node *node = pool_endpoints(pool); node != NULL; node = node->next) {
         struct addr addrs[RESOLVER_ADDRS_MAX];
-        uint64_t endpoint = hash_sip64(0, 0, node->object->id, strlen(node->object->id));
+        uint64_t endpoint = hash_sip64(0, 0, node->id, strlen(node->id));
         size_t count = node_offered_addresses(node, addrs);
         if (count == 0 && node->host != NULL && !pool_is_active(pool->routing, pool)) {
             count = previous_addresses(previous, endpoint, addrs);
@@ -137,7 +144,7 @@ static void offer_pool(const struct pool *pool, const struct endpoint_sample *pr
                 insert_by_rank(space, &(struct sampled_address){
                                           .addr = addrs[i],
                                           .endpoint = endpoint,
-                                          .shards = pool->share.sampled_shards,
+                                          .shards = pool->sampled_shards,
                                           .rank = (*rank)++,
                                       });
             }
@@ -147,12 +154,12 @@ static void offer_pool(const struct pool *pool, const struct endpoint_sample *pr
 
 static int compare_age(const void *left, const void *right)
 {
-    const struct object *a = (*(const struct pool *const *)left)->object;
-    const struct object *b = (*(const struct pool *const *)right)->object;
+    const struct pool *a = *(const struct pool *const *)left;
+    const struct pool *b = *(const struct pool *const *)right;
     if (a->created_hlc != b->created_hlc) {
         return a->created_hlc < b->created_hlc ? -1 : 1;
     }
-    return strcmp(a->id, b->id);
+    return strcmp(a->name, b->name);
 }
 
 /* Oldest first. Free the array with mem_free. */
@@ -161,7 +168,7 @@ static const struct pool **marked_pools(const struct routing *routing, size_t *r
     const struct pool **pools = mem_array(HASH_COUNT(routing->pools) + 1, sizeof(struct pool *));
     size_t count = 0;
     for (const struct pool *pool = routing->pools; pool != NULL; pool = pool->hh.next) {
-        if (pool->share.sampled_shards != 0 && pool_serves(pool) && pool->endpoint_count > 0) {
+        if (pool->sampled_shards != 0 && pool_serves(pool) && pool->endpoint_count > 0) {
             pools[count++] = pool;
         }
     }
@@ -175,8 +182,7 @@ static size_t find_namespace(const struct sampled_namespace *spaces, size_t coun
                              const struct pool *pool)
 {
     size_t idx = 0;
-    while (idx < count &&
-           strcmp(spaces[idx].name, pool->object->message->metadata->namespace_) != 0) {
+    while (idx < count && !admission_same_namespace(spaces[idx].name, pool->name)) {
         idx++;
     }
     return idx;
@@ -190,13 +196,16 @@ void endpoint_sample_take(struct routing *routing, const struct owner_member *se
     memset(ret_sample, 0, sizeof(*ret_sample));
     sample->own_shards = mark_shards(routing, selecting_shards(routing, self));
     struct sampled_namespace *spaces = mem_array(REACH_NAMESPACES_MAX, sizeof(*spaces));
-    size_t space_count = 0, pool_count = 0;
+    size_t space_count = 0, pool_count = 0, loads = 0;
     const struct pool **pools = marked_pools(routing, &pool_count);
     for (size_t i = 0; i < pool_count; i++) {
         size_t idx = find_namespace(spaces, space_count, pools[i]);
-        if (idx < REACH_NAMESPACES_MAX) {
-            spaces[idx].name = pools[i]->object->message->metadata->namespace_;
+        if (idx < REACH_NAMESPACES_MAX && !is_complete(&spaces[idx]) &&
+            (pools[i]->is_loaded || loads++ < POOL_LOADS_MAX)) {
+            struct routing_mark mark = routing_mark(routing);
+            spaces[idx].name = pools[i]->name;
             offer_pool(pools[i], previous, &spaces[idx]);
+            routing_release(routing, mark);
             space_count += idx == space_count && spaces[idx].count > 0;
         }
     }
@@ -245,15 +254,15 @@ void endpoint_probe_coverage(const struct routing *routing, uint64_t now_ms,
     const struct watched *best = NULL;
     uint64_t best_rank = UINT64_MAX;
     for (const struct pool *pool = routing->checked_pools; pool != NULL;
-         pool = pool->checked_next) {
-        for (const struct watched *one = pool->watched; one != NULL; one = one->hh.next) {
+         pool = pool->extra->checked_next) {
+        for (const struct watched *one = pool->extra->watched; one != NULL; one = one->hh.next) {
             if (!is_comparable(pool, &one->addr)) {
                 continue;
             }
             add_probe(one, now_ms, &evidence);
             /* Up before down, then the shortest interval, then any. */
             uint64_t rank = (uint64_t)(one->told == PROXY_HEALTH_DOWN) << 48 |
-                            (uint64_t)pool->check->pace.interval_ms << 16 |
+                            (uint64_t)pool->extra->check->pace.interval_ms << 16 |
                             hash_mix64(one->share.key ^ now_ms) >> 48;
             if (rank < best_rank) {
                 best = one;
@@ -264,14 +273,14 @@ void endpoint_probe_coverage(const struct routing *routing, uint64_t now_ms,
     *ret_coverage = (struct probe_coverage){.is_failing = evidence.failure_ms != 0};
     if (best != NULL && evidence.success_ms == 0) {
         ret_coverage->substitute = best->addr;
-        ret_coverage->substitute_interval_ms = best->pool->check->pace.interval_ms;
+        ret_coverage->substitute_interval_ms = best->pool->extra->check->pace.interval_ms;
     }
 }
 
 static struct evidence pool_evidence(const struct pool *pool, uint64_t now_ms)
 {
     struct evidence evidence = {0};
-    for (const struct endpoint_node *node = pool->endpoints; node != NULL; node = node->next) {
+    for (const struct endpoint_node *node = pool_endpoints(pool); node != NULL; node = node->next) {
         struct addr addrs[RESOLVER_ADDRS_MAX];
         size_t count = node_offered_addresses(node, addrs);
         for (size_t i = 0; i < count; i++) {
@@ -292,7 +301,7 @@ bool endpoints_mostly_fail(const struct routing *routing, uint64_t now_ms)
 {
     size_t failing = 0, working = 0;
     for (const struct pool *pool = routing->pools; pool != NULL; pool = pool->hh.next) {
-        if (pool->route_count == 0 || !pool_is_active(routing, pool)) {
+        if (pool->route_count == 0 || pool->backend == NULL || !pool_is_active(routing, pool)) {
             continue;
         }
         struct evidence evidence = pool_evidence(pool, now_ms);

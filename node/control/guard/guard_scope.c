@@ -182,7 +182,7 @@ static void add_affected_routes(struct builder *builder)
             inherits |= json_object_get(builder->hosts, at->host->name) != NULL;
         }
         if (uses || inherits) {
-            add_affected_route(builder, route->object, route->target_count, uses);
+            add_affected_route(builder, route_object(route), route->target_count, uses);
         }
     }
     for (const struct tcp_route *route = builder->routing->tcp.routes; route != NULL;

@@ -267,8 +267,8 @@ static void note_routes(struct planner *planner)
 {
     const struct routing *routing = planner->source->routing;
     for (const struct route *route = routing->routes; route != NULL; route = route->hh.next) {
-        const Skein__RouteSpec *spec = route_spec(route->object);
-        if (note_route(planner, route->object, route->pools, route->pool_count,
+        const Skein__RouteSpec *spec = route_spec(route_object(route));
+        if (note_route(planner, route_object(route), route->pools, route->pool_count,
                        spec->tls != NULL)) {
             for (size_t i = 0; i < spec->n_listeners; i++) {
                 put(planner->needed, "Listener", spec->listeners[i], strlen(spec->listeners[i]));

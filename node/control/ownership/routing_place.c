@@ -269,12 +269,12 @@ static void preview_host(void *arg, const struct host *host)
     uint64_t before = 0, after = 0;
     const char *lost = NULL; /* a route that is selected now, and would not be */
     for (const struct route *route = host->routes; route != NULL; route = route->next) {
-        uint64_t mask = shards_select(preview->after, route->object);
+        uint64_t mask = route_select(preview->routing, preview->after, route);
         before |= route->mask;
         after |= mask;
         bool loses = route_is_selected(preview->routing, route->mask) && mask == 0 &&
                      preview->after->count > 0;
-        lost = lost == NULL && loses ? route->object->id : lost;
+        lost = lost == NULL && loses ? route->id : lost;
     }
     compare_spot(preview, before, after, host_key(host), lost != NULL ? lost : "");
     if (lost != NULL && after != 0) {
@@ -317,7 +317,7 @@ void routing_preview_route(const struct routing *routing, const struct shards *a
     const struct route *route = NULL;
     HASH_FIND_STR(routing->routes, id, route);
     if (result->orphans == 0 && route != NULL && route_is_selected(routing, route->mask) &&
-        after->count > 0 && shards_select(after, route->object) == 0) {
+        after->count > 0 && shards_select(after, route_object(route)) == 0) {
         add_orphan(result, id);
     }
 }

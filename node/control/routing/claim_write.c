@@ -62,11 +62,12 @@ static void add_hosts(struct claim_write *write, const struct routing *routing,
         if (!route->admitted || keeps_host(routing, change, host)) {
             continue;
         }
-        const struct route *other = find_donor(write, routing, route->object, host);
+        const struct route *other = find_donor(write, routing, route_object(route), host);
         if (other == NULL || route_claim_ages(routing, route).hlc[CLAIM_ON_TARGET] <
                                  route_claim_ages(routing, other).hlc[CLAIM_ON_TARGET]) {
             char key[KEY_SIZE];
-            (void)json_object_set_new_nocheck(write->hosts, name_key(route->object, host, key),
+            (void)json_object_set_new_nocheck(write->hosts,
+                                              name_key(route_object(route), host, key),
                                               json_string_nocheck(change->id));
         }
     }
@@ -115,5 +116,5 @@ const struct object *claim_write_donor(const struct claim_write *write,
         return NULL;
     }
     const struct route *donor = find_donor(write, routing, next, host);
-    return donor != NULL ? donor->object : NULL;
+    return donor != NULL ? route_object(donor) : NULL;
 }

@@ -8,9 +8,9 @@
 #include "node/base/check.h"
 #include "node/base/mem.h"
 #include "node/control/cluster/change_marks.h"
+#include "node/control/cluster/objects.h"
 #include "node/control/compile/compile_match.h"
 #include "node/control/routing/pool_routes.h"
-#include "node/control/routing/routing_drains.h"
 #include "node/control/routing/routing_egress.h"
 #include "node/control/routing/routing_grants.h"
 #include "node/control/routing/routing_hosts.h"
@@ -26,6 +26,14 @@
 struct routing *routing_new(void)
 {
     return mem_new(sizeof(struct routing));
+}
+
+void routing_use_objects(struct routing *routing, struct objects *objects)
+{
+    routing->objects = objects;
+    routing->route_kind = kind_by_name("Route");
+    routing->backend_kind = kind_by_name("Backend");
+    routing->endpoint_kind = kind_by_name("Endpoint");
 }
 
 /* ---- marks ---- */
@@ -68,52 +76,12 @@ int routing_use_keys(struct routing *routing, const struct key_ring *ring, struc
     struct pool *pool, *next;
     HASH_ITER (hh, routing->pools, pool, next) {
         struct endpoint_node *endpoint;
-        DL_FOREACH (pool->endpoints, endpoint) {
+        DL_FOREACH (pool->nodes, endpoint) {
             endpoint->has_tokens = false;
         }
         mark_pool(routing, pool);
     }
     return RC_OK;
-}
-
-struct pool *pool_use(struct routing *routing, const char *name)
-{
-    struct pool *pool = NULL;
-    HASH_FIND_STR(routing->pools, name, pool);
-    if (pool == NULL) {
-        pool = mem_new(sizeof(*pool));
-        pool->routing = routing;
-        pool->name = mem_strdup(name);
-        HASH_ADD_KEYPTR(hh, routing->pools, pool->name, strlen(pool->name), pool);
-        if (routing->proxy != NULL) {
-            pool->backend = backend_new(routing->proxy, pool->name);
-        }
-    }
-    pool->users++;
-    mark_pool(routing, pool);
-    return pool;
-}
-
-/* What has no user any more goes at the next flush, when it is off the list of marks. */
-void pool_release(struct routing *routing, struct pool *pool)
-{
-    ASSERT(pool->users > 0);
-    pool->users--;
-    mark_pool(routing, pool);
-}
-
-void pool_show(struct routing *routing, struct pool *pool, const char *id)
-{
-    struct cert *before = pool->own;
-    struct cert *now = id != NULL ? certs_use(routing, id) : NULL;
-    if (before != NULL) {
-        DL_DELETE2(before->pools, pool, own_prev, own_next);
-    }
-    pool->own = now;
-    if (now != NULL) {
-        DL_APPEND2(now->pools, pool, own_prev, own_next);
-    }
-    certs_release(routing, before);
 }
 
 void pools_use(struct routing *routing, const struct object *object, Skein__Target *const *to,
@@ -132,24 +100,6 @@ void pools_release(struct routing *routing, struct pool *const *pools, size_t co
     }
 }
 
-void pool_free(struct routing *routing, struct pool *pool)
-{
-    HASH_DEL(routing->pools, pool);
-    checks_drop(routing, pool);
-    egress_pool_drop(pool);
-    if (pool->backend != NULL) {
-        backend_unref(routing->proxy, pool->backend);
-        pool->backend = NULL;
-    }
-    tls_target_unref(pool->target);
-    pool_show(routing, pool, NULL);
-    mem_free(pool->target_fault);
-    mem_free(pool->activation_error);
-    mem_free(pool->refusal);
-    mem_free(pool->name);
-    mem_free(pool);
-}
-
 /* ---- hosts ---- */
 
 void host_free(struct routing *routing, struct host *host)
@@ -164,6 +114,13 @@ void host_free(struct routing *routing, struct host *host)
 }
 
 /* ---- routes ---- */
+
+const struct object *route_object(const struct route *route)
+{
+    return route->is_packed
+               ? objects_find(route->routing->objects, route->routing->route_kind, route->id)
+               : route->held;
+}
 
 const struct route_extra *route_extra(const struct route *route)
 {
@@ -236,10 +193,10 @@ const char *route_refusal(const struct routing *routing, const struct route *rou
         return route_extra(route)->refusal;
     }
     const struct route_table *table = route->host->table;
-    const Skein__RouteTls *tls = route_spec(route->object)->tls;
+    const Skein__RouteTls *tls = route_spec(route_object(route))->tls;
     bool terminates = tls != NULL && tls->termination != SKEIN__ROUTE_TLS__TERMINATION__None &&
                       tls->termination != SKEIN__ROUTE_TLS__TERMINATION__Passthrough;
-    const char *blocker = find_blocker(routing, route->object, route->mask, terminates);
+    const char *blocker = find_blocker(routing, route_object(route), route->mask, terminates);
     return blocker == NULL && table != NULL
                ? unsupported_blocker(&routing->unsupported, "Listener", table->name, false)
                : blocker;
@@ -272,11 +229,11 @@ static void route_leave_table(struct routing *routing, struct route *route)
     route_free(route);
 }
 
-static void route_remove(struct routing *routing, const struct object *object)
+static void route_remove(struct routing *routing, const char *id)
 {
     struct route *route = NULL;
-    route_host_forget(routing, object);
-    HASH_FIND_STR(routing->routes, object->id, route);
+    route_host_forget(routing, id);
+    HASH_FIND_STR(routing->routes, id, route);
     while (route != NULL) {
         struct route *sibling = route_extra(route)->sibling;
         route_leave_table(routing, route);
@@ -300,8 +257,15 @@ static struct route *route_join_table(struct routing *routing, const struct obje
     route_services(spec, &services);
     size_t target_count = MIN(spec->n_to, (size_t)PROXY_TARGETS_MAX);
     size_t pool_count = target_count + services.count;
-    struct route *route = mem_new(sizeof(*route) + pool_count * sizeof(struct pool *));
-    route->object = object;
+    size_t id_size = strlen(object->id) + 1;
+    struct route *route = mem_new(sizeof(*route) + pool_count * sizeof(struct pool *) + id_size);
+    route->id = memcpy(&route->pools[pool_count], object->id, id_size);
+    route->is_packed = routing->objects != NULL;
+    if (route->is_packed) {
+        route->routing = routing;
+    } else {
+        route->held = object;
+    }
     if (host->refusal != NULL) {
         route_refuse(route, mem_strdup(host->refusal));
         route->extent = (uint8_t)host->extent;
@@ -337,12 +301,13 @@ static struct route *route_join_host(struct routing *routing, const struct objec
     for (size_t i = 0; i < count; i++) {
         struct route_table *table = table_use(routing, tables[i]);
         const struct host *known = last != NULL ? host_find(routing, table, host->name) : NULL;
-        if (known != NULL && known->routes != NULL && known->routes->prev->object == object) {
+        if (known != NULL && known->routes != NULL &&
+            strcmp(known->routes->prev->id, object->id) == 0) {
             continue; /* an alias equals the generated host */
         }
         struct route *route = route_join_table(routing, object, table, host);
         if (last == NULL) {
-            HASH_ADD_KEYPTR(hh, routing->routes, object->id, strlen(object->id), route);
+            HASH_ADD_KEYPTR(hh, routing->routes, route->id, strlen(route->id), route);
             shard_counts_move(routing->sharding.route_counts, 0, route->mask);
         } else {
             route_extend(last)->sibling = route;
@@ -382,98 +347,6 @@ static void route_add(struct routing *routing, const struct object *object)
     mem_free(refusal);
 }
 
-static void endpoint_remove(struct routing *routing, const struct object *object)
-{
-    struct endpoint_node *node = NULL;
-    HASH_FIND_STR(routing->endpoints, object->id, node);
-    if (node != NULL) {
-        HASH_DEL(routing->endpoints, node);
-        node_forget(node);
-        DL_DELETE(node->pool->endpoints, node);
-        node->pool->endpoint_count--;
-        pool_release(routing, node->pool);
-        mem_free(node);
-    }
-}
-
-static void endpoint_add(struct routing *routing, const struct object *object)
-{
-    const Skein__EndpointSpec *spec = endpoint_spec(object);
-    if (spec == NULL || spec->backend == NULL) {
-        return;
-    }
-    char id[OBJECT_ID_MAX + 1];
-    (void)snprintf(id, sizeof(id), "%s/%s", object->message->metadata->namespace_, spec->backend);
-    struct endpoint_node *node = mem_new(sizeof(*node));
-    node->object = object;
-    node->is_unsupported = object_is_unsupported(&object->message->base);
-    node->is_drained = drains_find(routing, object->id) != NULL;
-    node->pool = pool_use(routing, id);
-    node_address(node);
-    DL_APPEND(node->pool->endpoints, node);
-    node->pool->endpoint_count++;
-    HASH_ADD_KEYPTR(hh, routing->endpoints, object->id, strlen(object->id), node);
-}
-
-/* The same place with another weight or state: what a name has resolved to stays. */
-static bool endpoint_update(struct routing *routing, const struct object *now,
-                            const struct object *before)
-{
-    struct endpoint_node *node = NULL;
-    HASH_FIND_STR(routing->endpoints, before->id, node);
-    const Skein__EndpointSpec *new = endpoint_spec(now);
-    if (node == NULL || new == NULL || strcmp(now->id, before->id) != 0) {
-        return false;
-    }
-    const Skein__EndpointSpec *old = endpoint_spec(before);
-    if (new->backend == NULL || strcmp(new->backend, old->backend) != 0 || new->address == NULL ||
-        old->address == NULL || strcmp(new->address, old->address) != 0) {
-        return false;
-    }
-    HASH_DEL(routing->endpoints, node); /* its key is a text of the object */
-    node->object = now;
-    node->is_unsupported = object_is_unsupported(&now->message->base);
-    HASH_ADD_KEYPTR(hh, routing->endpoints, now->id, strlen(now->id), node);
-    mark_pool(routing, node->pool);
-    return true;
-}
-
-static void endpoint_change(struct routing *routing, const struct object *now,
-                            const struct object *before)
-{
-    if (now != NULL && before != NULL && endpoint_update(routing, now, before)) {
-        return;
-    }
-    if (before != NULL) {
-        endpoint_remove(routing, before);
-    }
-    if (now != NULL) {
-        endpoint_add(routing, now);
-    }
-}
-
-static void backend_change(struct routing *routing, const struct object *now,
-                           const struct object *before)
-{
-    if (now != NULL) {
-        struct pool *pool = pool_use(routing, now->id);
-        pool->object = now;
-        mem_free(pool->refusal);
-        pool->refusal = unsupported_refusal(now);
-        pool->target_stale = true;
-    }
-    if (before != NULL) {
-        struct pool *pool = NULL;
-        HASH_FIND_STR(routing->pools, before->id, pool);
-        ASSERT(pool != NULL);
-        if (now == NULL) {
-            pool->object = NULL;
-            pool->target_stale = true;
-        }
-        pool_release(routing, pool);
-    }
-}
-
 void routing_change(struct routing *routing, const struct object *now, const struct object *before)
 {
     const struct kind *kind = now != NULL ? now->kind : before->kind;
@@ -486,17 +359,17 @@ void routing_change(struct routing *routing, const struct object *now, const str
     }
     if (kind->descriptor == &skein__route__descriptor) {
         if (before != NULL) {
-            route_remove(routing, before);
+            route_remove(routing, before->id);
         }
         if (now != NULL) {
             route_add(routing, now);
         }
     } else if (kind->descriptor == &skein__endpoint__descriptor) {
-        endpoint_change(routing, now, before);
+        pools_endpoint_change(routing, now, before);
     } else if (kind->descriptor == &skein__endpoint_drain__descriptor) {
         drains_change(routing, now, before);
     } else if (kind->descriptor == &skein__backend__descriptor) {
-        backend_change(routing, now, before);
+        pools_backend_change(routing, now, before);
         grants_change(routing, now, before);
     } else if (kind->descriptor == &skein__tcp_route__descriptor) {
         routing_tcp_change(routing, now, before);
@@ -526,21 +399,14 @@ void routing_free(struct routing *routing)
         return;
     }
     while (routing->routes != NULL) {
-        route_remove(routing, routing->routes->object);
+        route_remove(routing, routing->routes->id);
     }
     routing_tcp_deinit(routing);
-    struct endpoint_node *node, *next_node;
-    HASH_ITER (hh, routing->endpoints, node, next_node) {
-        endpoint_remove(routing, node->object);
-    }
     struct host *host, *next_host;
     HASH_ITER (hh, routing->hosts, host, next_host) {
         host_free(routing, host);
     }
-    struct pool *pool, *next_pool;
-    HASH_ITER (hh, routing->pools, pool, next_pool) {
-        pool_free(routing, pool);
-    }
+    pools_deinit(routing);
     routing_shards_deinit(routing);
     tables_sweep(routing, true);
     certs_deinit(routing);

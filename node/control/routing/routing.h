@@ -20,6 +20,22 @@ struct routing;
 
 struct routing *routing_new(void);
 
+struct objects;
+
+/* Call this before the first change, all of which must then come from this table. The index looks
+ * up packed objects when it needs them. Without this call it keeps the pointers that it is given.
+ */
+void routing_use_objects(struct routing *routing, struct objects *objects);
+
+/* routing_release frees the objects and the endpoints of idle pools that were loaded since the
+ * mark. A loop over many routes, hosts or pools calls it after each. */
+struct routing_mark {
+    size_t objects;
+    size_t pools;
+};
+struct routing_mark routing_mark(const struct routing *routing);
+void routing_release(const struct routing *routing, struct routing_mark mark);
+
 /* Release what the data plane lent (before proxy_free), then everything; the loop of
  * routing_observe runs on until what is under way there has ended. NULL is accepted. */
 void routing_free(struct routing *routing);

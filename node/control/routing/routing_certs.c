@@ -172,7 +172,7 @@ static void mark_users(struct routing *routing, const struct cert *cert)
         mark_host(routing, shown->host);
     }
     struct pool *pool;
-    for (pool = cert->pools; pool != NULL; pool = pool->own_next) {
+    for (pool = cert->pools; pool != NULL; pool = pool->extra->own_next) {
         pool->target_stale = true;
         mark_pool(routing, pool);
     }
@@ -370,7 +370,7 @@ bool routing_cert_view(const struct routing *routing, const char *id,
     for (shown = cert->shown; shown != NULL; shown = shown->next) {
         const struct route *route;
         for (route = shown->host->routes; route != NULL; route = route->next) {
-            bool ended = route_tls_terminates(route_spec(route->object)->tls);
+            bool ended = route_tls_terminates(route_spec(route_object(route))->tls);
             ret_view->routes += route->admitted && ended && is_last_served_with(route, cert);
         }
     }

@@ -9,9 +9,14 @@
 
 #include <string.h>
 
+static const Skein__EndpointCheck *own_check(const struct endpoint_node *node)
+{
+    return node->has_check ? endpoint_spec(endpoint_object(node))->health_check : NULL;
+}
+
 bool pool_merged_check(const struct pool *pool, Skein__HealthCheck *ret_check)
 {
-    const Skein__BackendSpec *spec = pool_spec(pool);
+    const Skein__BackendSpec *spec = pool->has_check ? pool_spec(pool) : NULL;
     const Skein__SettingsSpec *settings = settings_spec_of(pool->routing);
     return compile_check_merge(spec != NULL ? spec->health_check : NULL,
                                settings != NULL ? settings->health_check : NULL, ret_check);
@@ -93,7 +98,7 @@ struct check_spec *pool_checks_common(struct pool_checks *checks, struct check_s
 struct check_spec *pool_checks_of(struct pool_checks *checks, const struct endpoint_node *node,
                                   const struct addr *addr, struct check_spec *current)
 {
-    const Skein__EndpointCheck *own = endpoint_spec(node->object)->health_check;
+    const Skein__EndpointCheck *own = own_check(node);
     struct check_spec *spec = NULL;
     if (own != NULL) {
         Skein__HealthCheck check = checks->merged;
@@ -102,18 +107,18 @@ struct check_spec *pool_checks_of(struct pool_checks *checks, const struct endpo
                        own->has_port ? own->port == addr_port(addr) : checks->uses_traffic_port,
                        current);
     }
-    return spec != NULL ? spec : check_spec_ref(checks->pool->check);
+    return spec != NULL ? spec : check_spec_ref(checks->pool->extra->check);
 }
 
 bool endpoint_is_unchecked(const struct endpoint_node *node)
 {
-    const Skein__EndpointCheck *own = endpoint_spec(node->object)->health_check;
+    const Skein__EndpointCheck *own = own_check(node);
     return own != NULL && own->has_enabled && !own->enabled;
 }
 
 bool endpoint_check_is_ignored(const struct endpoint_node *node)
 {
-    const Skein__EndpointCheck *own = endpoint_spec(node->object)->health_check;
+    const Skein__EndpointCheck *own = own_check(node);
     Skein__HealthCheck check;
     return own != NULL && !endpoint_is_unchecked(node) &&
            !(pool_merged_check(node->pool, &check) && compile_check_override(own, &check));

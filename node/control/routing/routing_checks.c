@@ -95,8 +95,8 @@ static void set_verdict(struct watched *watched, enum proxy_health verdict)
     if (verdict == before) {
         return;
     }
-    pool->verdicts[before]--;
-    pool->verdicts[verdict]++;
+    pool->extra->verdicts[before]--;
+    pool->extra->verdicts[verdict]++;
     watched->told = verdict;
     change_mark(pool->name);
     watched->share.since_wall_ms = time_wall_ms();
@@ -146,7 +146,7 @@ static const struct prober_ops prober_ops = {.on_vote = on_vote};
 struct watched *pool_find_watched(const struct pool *pool, const struct addr *addr)
 {
     struct watched *watched = NULL;
-    HASH_FIND(hh, pool->watched, addr, sizeof(*addr), watched);
+    HASH_FIND(hh, pool->extra->watched, addr, sizeof(*addr), watched);
     return watched;
 }
 
@@ -177,7 +177,7 @@ static enum votes_hint find_hint(const struct routing *routing, const struct wat
                                : VOTES_HINT_NONE;
     struct routing_health reported = {0};
     if (hint != VOTES_HINT_NONE || !routing->sharding.sharded || routing->owner_health == NULL ||
-        !routing->owner_health(routing->owner_health_ctx, node->object->id, &reported)) {
+        !routing->owner_health(routing->owner_health_ctx, node->id, &reported)) {
         return hint;
     }
     if (reported.health == PROXY_HEALTH_DOWN) {
@@ -197,12 +197,12 @@ static void watched_add(struct routing *routing, struct pool *pool, const struct
     watched->pool = pool;
     watched->addr = *addr;
     watched->wanted = true;
-    const char *host = node->host != NULL ? endpoint_spec(node->object)->address : NULL;
+    const char *host = node->host != NULL ? endpoint_spec(endpoint_object(node))->address : NULL;
     const struct resolver_target *target = srv_target(node, addr);
     host = target != NULL ? target->authority : host;
     watched->host = authority_without_dot(host);
-    pool->verdicts[PROXY_HEALTH_UNKNOWN]++;
-    HASH_ADD(hh, pool->watched, addr, sizeof(watched->addr), watched);
+    pool->extra->verdicts[PROXY_HEALTH_UNKNOWN]++;
+    HASH_ADD(hh, pool->extra->watched, addr, sizeof(watched->addr), watched);
     share_watch(routing, watched);
     watched_inherit(watched, find_hint(routing, watched, node, is_new_owner));
 }
@@ -213,8 +213,8 @@ static void watched_remove(struct routing *routing, struct watched *watched)
     (void)routing;
     watched_unlook(watched);
     share_unwatch(pool->routing, watched);
-    pool->verdicts[watched->told]--;
-    HASH_DEL(pool->watched, watched);
+    pool->extra->verdicts[watched->told]--;
+    HASH_DEL(pool->extra->watched, watched);
     check_spec_unref(watched->check);
     mem_free(watched->host);
     mem_free(watched);
@@ -225,16 +225,20 @@ static void watched_remove(struct routing *routing, struct watched *watched)
 /* Takes the reference. */
 static void set_check(struct routing *routing, struct pool *pool, struct check_spec *check)
 {
-    if (pool->check == NULL && check != NULL) {
-        DL_APPEND2(routing->checked_pools, pool, checked_prev, checked_next);
-    } else if (pool->check != NULL && check == NULL) {
-        DL_DELETE2(routing->checked_pools, pool, checked_prev, checked_next);
+    pool->starts_down = pool->starts_down && check != NULL;
+    if (pool->extra->check == NULL && check == NULL) {
+        return;
     }
-    check_spec_unref(pool->check);
-    pool->check = check;
+    if (pool->extra->check == NULL) {
+        (void)pool_extend(pool);
+        DL_APPEND2(routing->checked_pools, pool, extra->checked_prev, extra->checked_next);
+    } else if (check == NULL) {
+        DL_DELETE2(routing->checked_pools, pool, extra->checked_prev, extra->checked_next);
+    }
+    check_spec_unref(pool->extra->check);
+    pool->extra->check = check;
     if (check == NULL) {
-        pool->starts_down = false;
-        pool->share = (struct share_pool){0};
+        pool->extra->share = (struct share_pool){0};
     }
 }
 
@@ -275,7 +279,7 @@ static void mark_down(const struct pool *pool, const struct pool_expansion *expa
 /* Applies startDown to the addresses that the data plane already has. */
 static void mark_unknown(const struct pool *pool)
 {
-    for (const struct watched *at = pool->watched; at != NULL; at = at->hh.next) {
+    for (const struct watched *at = pool->extra->watched; at != NULL; at = at->hh.next) {
         if (at->told == PROXY_HEALTH_UNKNOWN) {
             backend_health(pool->routing->proxy, pool->backend, &at->addr,
                            pool->starts_down ? PROXY_HEALTH_PENDING : PROXY_HEALTH_UNKNOWN);
@@ -287,9 +291,9 @@ static void mark_unknown(const struct pool *pool)
 static void clear_verdicts(struct pool *pool, const struct pool_expansion *expansion,
                            bool started_down)
 {
-    for (size_t i = 0; i < expansion->count && pool->watched != NULL; i++) {
+    for (size_t i = 0; i < expansion->count && pool->extra->watched != NULL; i++) {
         const struct addr *addr = &expansion->endpoints[i].addr;
-        if (pool->check != NULL && !endpoint_is_unchecked(expansion->nodes[i])) {
+        if (pool->extra->check != NULL && !endpoint_is_unchecked(expansion->nodes[i])) {
             continue;
         }
         const struct watched *watched = pool_find_watched(pool, addr);
@@ -305,21 +309,21 @@ void checks_sync(struct routing *routing, struct pool *pool, const struct pool_e
 {
     struct pool_checks checks;
     struct check_spec *common =
-        pool_checks_init(&checks, pool) ? pool_checks_common(&checks, pool->check) : NULL;
-    if (common != NULL && common != pool->check) {
+        pool_checks_init(&checks, pool) ? pool_checks_common(&checks, pool->extra->check) : NULL;
+    if (common != NULL && common != pool->extra->check) {
         share_pool_set(pool, &checks.merged);
     }
-    bool is_new_owner = pool->check == NULL;
+    bool is_new_owner = pool->extra->check == NULL;
     bool started_down = pool->starts_down;
     pool->starts_down = checks.merged.start_down;
     set_check(routing, pool, common);
     struct watched *watched, *next;
-    HASH_ITER (hh, pool->watched, watched, next) {
+    HASH_ITER (hh, pool->extra->watched, watched, next) {
         watched->wanted = false;
     }
     for (size_t i = 0; i < expansion->count; i++) {
         const struct addr *addr = &expansion->endpoints[i].addr;
-        watched = pool->watched != NULL ? pool_find_watched(pool, addr) : NULL;
+        watched = pool->extra->watched != NULL ? pool_find_watched(pool, addr) : NULL;
         const struct endpoint_node *node = expansion->nodes[i];
         if (common == NULL || endpoint_is_unchecked(node)) {
             continue;
@@ -334,7 +338,7 @@ void checks_sync(struct routing *routing, struct pool *pool, const struct pool_e
     }
     pool_checks_deinit(&checks);
     clear_verdicts(pool, expansion, started_down);
-    HASH_ITER (hh, pool->watched, watched, next) {
+    HASH_ITER (hh, pool->extra->watched, watched, next) {
         if (!watched->wanted) {
             watched_remove(routing, watched);
         }
@@ -342,7 +346,7 @@ void checks_sync(struct routing *routing, struct pool *pool, const struct pool_e
     if (pool->starts_down || started_down) {
         mark_unknown(pool);
     }
-    if (pool->verdicts[PROXY_HEALTH_DOWN] > 0 || pool->starts_down) {
+    if (pool->extra->verdicts[PROXY_HEALTH_DOWN] > 0 || pool->starts_down) {
         mark_down(pool, expansion);
     }
 }
@@ -350,7 +354,7 @@ void checks_sync(struct routing *routing, struct pool *pool, const struct pool_e
 void checks_drop(struct routing *routing, struct pool *pool)
 {
     struct watched *watched, *next;
-    HASH_ITER (hh, pool->watched, watched, next) {
+    HASH_ITER (hh, pool->extra->watched, watched, next) {
         watched_remove(routing, watched);
     }
     set_check(routing, pool, NULL);
@@ -375,14 +379,15 @@ static void metrics_verdicts(const struct routing *routing, struct buf *out)
     size_t others[ARRAY_LEN(names)] = {0};
     size_t shown = 0;
     const struct pool *pool;
-    for (pool = routing->checked_pools; pool != NULL; pool = pool->checked_next) {
+    for (pool = routing->checked_pools; pool != NULL; pool = pool->extra->checked_next) {
         for (size_t i = 0; i < ARRAY_LEN(names); i++) {
             if (shown >= SERIES_BACKENDS) {
-                others[i] += pool->verdicts[i];
+                others[i] += pool->extra->verdicts[i];
                 continue;
             }
             text_sample(out, "skein_backend_endpoints",
-                        TEXT_LABELS("backend", pool->name, "health", names[i]), pool->verdicts[i]);
+                        TEXT_LABELS("backend", pool->name, "health", names[i]),
+                        pool->extra->verdicts[i]);
         }
         shown++;
     }

@@ -52,7 +52,7 @@ static struct claim_ages ages_of(const struct routing *routing, const struct obj
 
 struct claim_ages route_claim_ages(const struct routing *routing, const struct route *route)
 {
-    return ages_of(routing, route->object, route_extra(route)->host_number);
+    return ages_of(routing, route_object(route), route_extra(route)->host_number);
 }
 
 static bool is_selected(const struct routing *routing, const struct object *route)
@@ -77,7 +77,7 @@ static bool joins_claimed_host(const struct routing *routing, const struct objec
         }
         const struct route *rival = host != NULL && own == NULL ? host->routes : NULL;
         for (; rival != NULL; rival = rival->next) {
-            if (rival->admitted && !admission_same_namespace(rival->object->id, next->id)) {
+            if (rival->admitted && !admission_same_namespace(rival->id, next->id)) {
                 return true;
             }
         }

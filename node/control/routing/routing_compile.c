@@ -47,31 +47,37 @@ static void set_tokens(const struct routing *routing, const struct pool *pool,
 /* What cannot be demanded is not left out: the backend has no endpoints then. */
 static void pool_make_target(struct routing *routing, struct pool *pool)
 {
-    const Skein__BackendSpec *spec = pool_spec(pool);
     if (!pool->target_stale) {
         return; /* endpoints came or went */
     }
     pool->target_stale = false;
-    tls_target_unref(pool->target);
-    pool->target = NULL;
-    MEM_FREE(pool->target_fault);
+    if (!pool->has_tls && !pool_is_extended(pool)) {
+        return;
+    }
+    const Skein__BackendSpec *spec = pool_spec(pool);
+    tls_target_unref(pool->extra->target);
+    pool_extend(pool)->target = NULL;
+    MEM_FREE(pool->extra->target_fault);
     struct err_info err = {0};
     const char *own = spec != NULL && spec->tls != NULL ? spec->tls->client_certificate : NULL;
     char id[OBJECT_ID_MAX + 1];
     if (own != NULL) {
-        (void)snprintf(id, sizeof(id), "%s/%s", pool->object->message->metadata->namespace_, own);
+        (void)snprintf(id, sizeof(id), "%s/%s", pool_object(pool)->message->metadata->namespace_,
+                       own);
     }
     pool_show(routing, pool, own != NULL ? id : NULL);
-    int rc = own != NULL && pool->own->tls == NULL
-                 ? err_set(&err, RC_NOT_FOUND, "Certificate %s %s", id,
-                           pool->own->fault != NULL ? pool->own->fault : "does not exist")
-                 : RC_OK;
+    int rc =
+        own != NULL && pool->extra->own->tls == NULL
+            ? err_set(&err, RC_NOT_FOUND, "Certificate %s %s", id,
+                      pool->extra->own->fault != NULL ? pool->extra->own->fault : "does not exist")
+            : RC_OK;
     if (rc == RC_OK && spec != NULL && spec->tls != NULL) {
-        rc = compile_target(spec->tls, own != NULL ? pool->own->tls : NULL, &pool->target, &err);
+        rc = compile_target(spec->tls, own != NULL ? pool->extra->own->tls : NULL,
+                            &pool->extra->target, &err);
     }
     if (rc != RC_OK) {
-        pool->target = NULL;
-        pool->target_fault = mem_strdup(err.text);
+        pool->extra->target = NULL;
+        pool->extra->target_fault = mem_strdup(err.text);
         log_error("cannot set up TLS for a backend", "backend=%s reason=\"%s\"", pool->name,
                   err.text);
     }
@@ -79,6 +85,7 @@ static void pool_make_target(struct routing *routing, struct pool *pool)
 
 static void pool_compile(struct routing *routing, struct pool *pool)
 {
+    (void)pool_backend(pool); /* checks_sync reports to it */
     pool_make_target(routing, pool);
     struct pool_expansion expansion;
     pool_expand(pool, &expansion);
@@ -90,17 +97,19 @@ static void pool_compile(struct routing *routing, struct pool *pool)
         settings != NULL ? (const Skein__SettingsSpec *)settings->message->spec : NULL);
     const Skein__BackendSpec *spec = pool_spec(pool);
     if (spec != NULL && compile_target_enabled(spec->tls)) {
-        policy.tls = pool->target;
+        policy.tls = pool->extra->target;
     }
     struct err_info err = {0};
     int rc = backend_set(routing->proxy, pool->backend, &policy, expansion.endpoints,
                          expansion.count, &err);
-    MEM_FREE(pool->activation_error);
+    if (pool->extra->activation_error != NULL) {
+        MEM_FREE(pool->extra->activation_error);
+    }
     if (rc != RC_OK) {
         /* Fail closed: the previous endpoints may have been removed on purpose. */
         log_error("a backend could not be activated", "backend=%s reason=\"%s\"", pool->name,
                   err.text);
-        pool->activation_error = mem_printf("activation failed: %s", err.text);
+        pool_extend(pool)->activation_error = mem_printf("activation failed: %s", err.text);
         expansion.count = 0;
         if (backend_set(routing->proxy, pool->backend, &policy, expansion.endpoints, 0, &err) ==
             RC_OK) {
@@ -141,9 +150,9 @@ static bool may_join_wildcard(const struct routing *routing, const struct route 
 {
     const struct route *owner = NULL;
     HASH_FIND_STR(routing->routes, wildcard, owner);
-    return admission_same_namespace(wildcard, route->object->id) ||
-           (owner != NULL && route_spec(owner->object)->share_host &&
-            route_spec(route->object)->share_host);
+    return admission_same_namespace(wildcard, route->id) ||
+           (owner != NULL && route_spec(route_object(owner))->share_host &&
+            route_spec(route_object(route))->share_host);
 }
 
 static void explain_foreign(struct routing *routing, const struct host *host,
@@ -176,12 +185,12 @@ static void explain_foreign(struct routing *routing, const struct host *host,
 static void widen_claim(const struct routing *routing, const struct route *route,
                         struct claim *claim)
 {
-    const Skein__RouteSpec *spec = route_spec(route->object);
+    const Skein__RouteSpec *spec = route_spec(route_object(route));
     if (route->extent != EXTENT_EXACT) {
         claim->is_placeless = true;
         claim->matcher = spec;
     } else if (!routing->hosts_shared && !spec->share_host &&
-               object_support(&route->object->message->base) == SUPPORT_UNKNOWN) {
+               object_support(&route_object(route)->message->base) == SUPPORT_UNKNOWN) {
         claim->path_hlc = 0; /* an unknown field may be all that tells it from an older route */
     }
 }
@@ -215,7 +224,7 @@ static size_t host_admit(struct routing *routing, struct host *host, struct clai
                            wildcard);
             continue;
         }
-        const Skein__RouteSpec *spec = route_spec(route->object);
+        const Skein__RouteSpec *spec = route_spec(route_object(route));
         struct claim_ages ages = route_claim_ages(routing, route);
         route->tls_hlc = ages.hlc[CLAIM_ON_TLS];
         if (route->extra != NULL) {
@@ -226,7 +235,7 @@ static size_t host_admit(struct routing *routing, struct host *host, struct clai
             .path_type = spec->has_path_type ? (int)spec->path_type : 0,
             .created_hlc = ages.hlc[CLAIM_ON_TARGET],
             .path_hlc = ages.hlc[CLAIM_ON_PATH],
-            .id = route->object->id,
+            .id = route->id,
             .owner = route,
             .matcher = route_needs_matcher(spec) ? spec : NULL,
             .shares_host = spec->share_host,
@@ -264,12 +273,12 @@ static const Skein__SettingsTls *settings_tls(const struct routing *routing)
 static const struct proxy_policy *route_policy(const struct route *route,
                                                struct compile_store *store)
 {
-    struct proxy_policy *policy = compile_policy(route_spec(route->object), store);
+    struct proxy_policy *policy = compile_policy(route_spec(route_object(route)), store);
     size_t count = (size_t)(route->pool_count - route->target_count);
     if (policy != NULL && count != 0) {
         struct backend **services = compile_make(store, count, sizeof(struct backend *));
         for (size_t i = 0; i < count; i++) {
-            services[i] = route->pools[route->target_count + i]->backend;
+            services[i] = pool_backend(route->pools[route->target_count + i]);
         }
         policy->services = services;
         policy->service_count = count;
@@ -282,11 +291,11 @@ static void compile_rule(const struct routing *routing, const struct route *rout
                          struct proxy_rule *ret_rule, struct proxy_target *targets,
                          struct compile_store *store)
 {
-    const Skein__RouteSpec *spec = route_spec(route->object);
+    const Skein__RouteSpec *spec = route_spec(route_object(route));
     size_t count = route->refused ? 0 : route->target_count;
     for (size_t i = 0; i < count; i++) {
         targets[i] = (struct proxy_target){
-            .backend = route->pools[i]->backend,
+            .backend = pool_backend(route->pools[i]),
             .keeps_share = spec->to[i]->keep_share,
             /* The respond filter draws the fixed responses. */
             .weight = spec->to[i]->respond != NULL
@@ -299,7 +308,7 @@ static void compile_rule(const struct routing *routing, const struct route *rout
         match->claim_hlc = route_claim_ages(routing, route).hlc[CLAIM_ON_PATH];
     }
     *ret_rule = (struct proxy_rule){
-        .route = route->object->id,
+        .route = route->id,
         .path = spec->path != NULL ? spec->path : "/",
         .path_type = compile_path_type(spec),
         .match = match,
@@ -486,6 +495,7 @@ static void flush_hosts(struct routing *routing)
     routing->hosts_wait = false;
     while (host != NULL) {
         struct host *next = host->marked_next;
+        struct routing_mark mark = routing_mark(routing);
         host->marked = false;
         if (host_waits(routing, host)) {
             struct claim *claims = mem_array(host->route_count, sizeof(*claims));
@@ -506,8 +516,28 @@ static void flush_hosts(struct routing *routing)
         if (host->route_count == 0) {
             host_free(routing, host);
         }
+        routing_release(routing, mark);
         host = next;
     }
+}
+
+static void flush_pool(struct routing *routing, struct pool *pool)
+{
+    struct routing_mark mark = routing_mark(routing);
+    bool was_loaded = pool->is_loaded;
+    if (was_loaded || !pool_is_idle(pool)) {
+        pool_load(pool);
+        names_sync(routing, pool);
+    }
+    if (was_loaded) {
+        egress_pool_sync(pool);
+    }
+    if (routing->proxy != NULL && pool->is_loaded) {
+        pool_compile(routing, pool);
+    } else if (routing->proxy != NULL || routing->live != NULL) {
+        pool_make_target(routing, pool);
+    }
+    routing_release(routing, mark);
 }
 
 /* The marked pools that have endpoints to serve, or those that have none. The others stay marked.
@@ -519,20 +549,14 @@ static void flush_pools(struct routing *routing, bool serving)
     while (pool != NULL) {
         struct pool *next = pool->marked_next;
         pool->marked = false;
-        bool serves = pool->users > 0 && pool->object != NULL && pool->endpoint_count > 0 &&
+        bool serves = pool->users > 0 && pool->exists && pool->endpoint_count > 0 &&
                       pool_is_active(routing, pool);
         if (serves != serving) {
             mark_pool(routing, pool);
         } else if (pool->users == 0) {
             pool_free(routing, pool);
         } else {
-            names_sync(routing, pool);
-            egress_pool_sync(pool);
-            if (routing->proxy != NULL) {
-                pool_compile(routing, pool);
-            } else if (routing->live != NULL) {
-                pool_make_target(routing, pool);
-            }
+            flush_pool(routing, pool);
         }
         pool = next;
     }
@@ -664,7 +688,6 @@ void routing_attach(struct routing *routing, struct proxy *proxy)
     routing->settings_marked = true;
     struct pool *pool, *next_pool;
     HASH_ITER (hh, routing->pools, pool, next_pool) {
-        pool->backend = backend_new(proxy, pool->name);
         mark_pool(routing, pool);
     }
     struct host *host, *next_host;

@@ -1,7 +1,6 @@
 /*
  * Keeps endpoint_node.is_drained in sync with the EndpointDrain objects.
  */
-#include "node/control/routing/routing_drains.h"
 
 #include "node/base/mem.h"
 #include "node/control/routing/routing_int.h"
@@ -28,7 +27,7 @@ void drains_change(struct routing *routing, const struct object *now, const stru
         HASH_ADD_KEYPTR(hh, routing->drains, id, strlen(id), drain);
     }
     struct endpoint_node *node = NULL;
-    HASH_FIND_STR(routing->endpoints, id, node);
+    HASH_FIND_STR(routing->nodes, id, node);
     if (node != NULL) {
         node->is_drained = now != NULL;
         mark_pool(routing, node->pool);

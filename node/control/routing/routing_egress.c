@@ -8,6 +8,7 @@
 
 #include "node/base/hash.h"
 #include "node/base/mem.h"
+#include "node/control/compile/admission.h"
 #include "node/control/compile/compile.h"
 #include "node/control/routing/routing_check_specs.h"
 #include "node/control/routing/routing_int.h"
@@ -289,8 +290,8 @@ static bool follow_link(const struct pool *pool, uint32_t link, struct egress_li
             if (route->pools[i] == pool) {
                 return true;
             }
-            if (route->pools[i]->egress != NULL) {
-                link_all(reached, &route->pools[i]->egress->links);
+            if (route->pools[i]->extra->egress != NULL) {
+                link_all(reached, &route->pools[i]->extra->egress->links);
             }
         }
     }
@@ -362,21 +363,15 @@ static const char *policy_denial(const struct egress_policy *policy,
 static const char *writer_denial(const struct endpoint_node *node,
                                  const struct egress_decision *decision, bool tenants_allowed)
 {
-    const Skein__Metadata *metadata = node->object->message->metadata;
-    const struct object *backend = node->pool->object;
-    Skein__Metadata__WrittenBy writer = metadata->written_by;
-    if (backend != NULL && backend->message->metadata != NULL) {
-        writer = MAX(writer, backend->message->metadata->written_by);
-    }
+    unsigned writer = MAX(node->written_by, node->pool->written_by);
     if (writer == SKEIN__METADATA__WRITTEN_BY__Admin || decision->listener == LISTEN_NONE) {
         return NULL;
     }
     if (decision->listener == LISTEN_ADMIN || decision->listener == LISTEN_CLUSTER) {
         return "only an admin may use it (metadata.writtenBy)";
     }
-    bool is_own =
-        decision->route != NULL &&
-        strcmp(decision->route->object->message->metadata->namespace_, metadata->namespace_) == 0;
+    bool is_own = decision->route != NULL &&
+                  admission_same_namespace(decision->route->object->id, node->pool->name);
     return writer == SKEIN__METADATA__WRITTEN_BY__Editor || tenants_allowed || is_own
                ? NULL
                : "a tenant needs endpointPolicy.clusterListeners: Allow";
@@ -395,11 +390,14 @@ static bool is_local(const struct addr *addr)
 static struct egress_decision decide_port(const struct endpoint_node *node, const struct addr *addr)
 {
     const struct egress *egress = egress_of(node->pool->routing);
-    const char *scopes[] = {"", node->object->message->metadata->namespace_};
+    char namespace_[OBJECT_ID_MAX + 1];
+    size_t len = strcspn(node->pool->name, "/");
+    memcpy(namespace_, node->pool->name, len);
+    namespace_[len] = '\0';
+    const char *scopes[] = {"", namespace_};
     struct egress_decision decision = locate(node->pool->routing, addr);
     bool tenants_allowed = false;
-    const Skein__BackendSpec *spec = pool_spec(node->pool);
-    if (spec != NULL && spec->deny_local_addresses && is_local(&decision.to)) {
+    if (node->pool->denies_local && is_local(&decision.to)) {
         decision.denial = "it is a local address, and the Backend has denyLocalAddresses";
     }
     for (size_t i = 0; i < ARRAY_LEN(scopes) && decision.denial == NULL; i++) {
@@ -423,7 +421,9 @@ static uint16_t probe_port(const struct endpoint_node *node)
     if (endpoint_is_unchecked(node) || !pool_merged_check(node->pool, &check)) {
         return 0;
     }
-    (void)compile_check_override(endpoint_spec(node->object)->health_check, &check);
+    if (node->has_check) {
+        (void)compile_check_override(endpoint_spec(endpoint_object(node))->health_check, &check);
+    }
     return check.has_port ? (uint16_t)check.port : 0;
 }
 
@@ -555,10 +555,10 @@ static char *survey_warning(const struct egress_survey *survey)
 
 void egress_pool_drop(struct pool *pool)
 {
-    if (pool->egress != NULL) {
-        DL_DELETE(pool->routing->egress->pools, pool->egress);
-        mem_free(pool->egress->warning);
-        MEM_FREE(pool->egress);
+    if (pool->extra->egress != NULL) {
+        DL_DELETE(pool->routing->egress->pools, pool->extra->egress);
+        mem_free(pool->extra->egress->warning);
+        MEM_FREE(pool->extra->egress);
     }
 }
 
@@ -566,22 +566,22 @@ void egress_pool_drop(struct pool *pool)
 static bool pool_refresh(struct egress *egress, struct pool *pool)
 {
     struct egress_survey survey = {0};
-    for (const struct endpoint_node *node = pool->endpoints; node != NULL; node = node->next) {
+    for (const struct endpoint_node *node = pool->nodes; node != NULL; node = node->next) {
         survey_endpoint(&survey, node);
     }
     char *warning = survey_warning(&survey);
-    if (pool->egress == NULL) {
+    if (pool->extra->egress == NULL) {
         if (warning == NULL && !survey.depends_on_routes) {
             return false;
         }
-        pool->egress = mem_new(sizeof(*pool->egress));
-        pool->egress->pool = pool;
-        DL_APPEND(egress->pools, pool->egress);
+        pool_extend(pool)->egress = mem_new(sizeof(*pool->extra->egress));
+        pool->extra->egress->pool = pool;
+        DL_APPEND(egress->pools, pool->extra->egress);
     }
-    struct pool_egress *state = pool->egress;
+    struct pool_egress *state = pool->extra->egress;
     bool changed = state->denied_hash != survey.denied_hash;
     uint32_t suppressed = 0;
-    if (warning != NULL && (changed || state->warning == NULL) &&
+    if (warning != NULL && !pool_is_idle(pool) && (changed || state->warning == NULL) &&
         log_limit_pass(&egress->log, LOG_BURST, &suppressed)) {
         log_warn("endpoint address policy", "backend=%s reason=\"%s\" more=%u", pool->name, warning,
                  suppressed);
@@ -601,7 +601,9 @@ void egress_pool_sync(struct pool *pool)
 
 static bool mark_if_changed(struct egress *egress, struct pool *pool)
 {
-    bool changed = pool_refresh(egress, pool);
+    struct routing_mark mark = routing_mark(pool->routing);
+    bool changed = pool->is_loaded && pool_refresh(egress, pool);
+    routing_release(pool->routing, mark);
     if (changed) {
         mark_pool(pool->routing, pool);
     }
@@ -655,9 +657,11 @@ static void warn_of_pools(struct pool *const *pools, size_t count, const struct 
                           void (*warn)(const struct object *object, char *text))
 {
     for (size_t i = 0; i < count; i++) {
-        const char *text = pools[i]->egress != NULL ? pools[i]->egress->warning : NULL;
+        (void)pool_endpoints(pools[i]); /* an idle pool is surveyed when it is loaded */
+        const char *text =
+            pools[i]->extra->egress != NULL ? pools[i]->extra->egress->warning : NULL;
         if (text != NULL) {
-            warn(object, pools[i]->object == object
+            warn(object, pool_object(pools[i]) == object
                              ? mem_strdup(text)
                              : mem_printf("Backend %s: %s", pools[i]->name, text));
         }
@@ -668,8 +672,8 @@ static char *endpoint_warning(const struct routing *routing, const char *id)
 {
     const struct endpoint_node *node = NULL;
     struct egress_survey survey = {0};
-    HASH_FIND_STR(routing->endpoints, id, node);
-    if (node != NULL && node->pool->egress != NULL) {
+    node = endpoint_find(routing, id);
+    if (node != NULL && node->pool->extra->egress != NULL) {
         survey_endpoint(&survey, node);
     }
     return survey_warning(&survey);

@@ -50,7 +50,7 @@ static void allow_for_backoff(struct proxy_timeouts *to, const Skein__RouteSpec 
 /* How clients come to this route: by requests in clear, by TLS, or both. */
 static unsigned kinds_of(const struct route *route)
 {
-    const Skein__RouteTls *tls = route_spec(route->object)->tls;
+    const Skein__RouteTls *tls = route_spec(route_object(route))->tls;
     if (tls == NULL || !tls->has_termination ||
         tls->termination == SKEIN__ROUTE_TLS__TERMINATION__None) {
         return FORWARD_PLAIN;
@@ -104,8 +104,8 @@ static unsigned ways_of(const struct host *host, unsigned protocols,
     for (const struct route *route = host->routes; route != NULL; route = route->next) {
         if (route->admitted && (route->excluded & protocols) != protocols) {
             ways |= kinds_of(route);
-            lay_longest(timeouts, route_spec(route->object)->timeouts);
-            allow_for_backoff(timeouts, route_spec(route->object));
+            lay_longest(timeouts, route_spec(route_object(route))->timeouts);
+            allow_for_backoff(timeouts, route_spec(route_object(route)));
         }
     }
     return ways;
@@ -137,7 +137,7 @@ static void list_identity_names(const struct host *host, struct identity_names *
 {
     for (const struct route *route = host->routes; route != NULL; route = route->next) {
         if (route->admitted) {
-            route_visit_names(route_spec(route->object), add_identity_name, names);
+            route_visit_names(route_spec(route_object(route)), add_identity_name, names);
         }
     }
 }

@@ -16,18 +16,19 @@ static const Skein__BackendSpec *spec_of(const struct object *backend)
                : &empty;
 }
 
-static bool may_use(const struct routing *routing, const struct object *route, const char *id)
+static bool may_use(const struct routing *routing, const char *route, const char *id)
 {
-    if (admission_same_namespace(route->id, id)) {
+    if (admission_same_namespace(route, id)) {
         return true;
     }
     const struct pool *pool = NULL;
     HASH_FIND_STR(routing->pools, id, pool);
-    const Skein__BackendSpec *spec = spec_of(pool != NULL ? pool->object : NULL);
+    const Skein__BackendSpec *spec = spec_of(pool != NULL ? pool_object(pool) : NULL);
+    size_t len = strcspn(route, "/");
     for (size_t i = 0; i < spec->n_allow_namespaces; i++) {
         const char *allowed = spec->allow_namespaces[i];
         if (strcmp(allowed, "*") == 0 ||
-            strcmp(allowed, route->message->metadata->namespace_) == 0) {
+            (strncmp(allowed, route, len) == 0 && allowed[len] == '\0')) {
             return true;
         }
     }
@@ -41,7 +42,7 @@ struct pool *pool_refer(struct routing *routing, const struct object *route, con
     char *placeholder = mem_printf("%s/%s/%s", own, namespace_ != NULL ? namespace_ : own,
                                    backend != NULL ? backend : "");
     const char *id = placeholder + strlen(own) + 1;
-    struct pool *pool = pool_use(routing, may_use(routing, route, id) ? id : placeholder);
+    struct pool *pool = pool_use(routing, may_use(routing, route->id, id) ? id : placeholder);
     pool->route_count++;
     mem_free(placeholder);
     return pool;
@@ -64,8 +65,8 @@ void grants_change(struct routing *routing, const struct object *now, const stru
     routing->grants_changed = routing->grants_changed || !same;
 }
 
-static bool is_outdated(const struct routing *routing, const struct object *route,
-                        struct pool *const *pools, size_t count)
+static bool is_outdated(const struct routing *routing, const char *route, struct pool *const *pools,
+                        size_t count)
 {
     for (size_t i = 0; i < count; i++) {
         const char *id = pool_backend_id(pools[i]);
@@ -87,12 +88,12 @@ void grants_flush(struct routing *routing)
     size_t count = 0;
     for (const struct route *route = routing->routes; route != NULL; route = route->hh.next) {
         if (!route_extra(route)->is_repeat &&
-            is_outdated(routing, route->object, route->pools, route->pool_count)) {
-            outdated[count++] = route->object;
+            is_outdated(routing, route->id, route->pools, route->pool_count)) {
+            outdated[count++] = route_object(route);
         }
     }
     for (const struct tcp_route *tcp = routing->tcp.routes; tcp != NULL; tcp = tcp->hh.next) {
-        if (is_outdated(routing, tcp->object, tcp->pools, tcp->pool_count)) {
+        if (is_outdated(routing, tcp->object->id, tcp->pools, tcp->pool_count)) {
             outdated[count++] = tcp->object;
         }
     }

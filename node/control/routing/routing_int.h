@@ -19,6 +19,7 @@
 #include "node/control/routing/routing.h"
 #include "node/control/routing/routing_certs.h"
 #include "node/control/routing/routing_listeners.h"
+#include "node/control/routing/routing_pool.h"
 #include "node/control/routing/routing_shards.h"
 #include "node/control/routing/routing_share.h"
 #include "node/control/routing/routing_tcp.h"
@@ -26,99 +27,28 @@
 
 #include <utlist.h>
 
-struct endpoint_node {
-    const struct object *object;
-    struct pool *pool;
-    struct addr addr;             /* unset: it is a name */
-    char *host;                   /* of a name, else NULL */
-    uint16_t port;                /* of a name */
-    struct resolver_watch *watch; /* of a name that is in use */
-    bool name_failing;            /* its last look-up failed, and the log says so */
-    bool is_unsupported;          /* it has restrictions of a newer version */
-    bool is_drained;              /* it has an EndpointDrain */
-    bool has_tokens;              /* those of addr are known */
-    uint8_t token[PROXY_TOKEN_BYTES];
-    uint8_t old_token[PROXY_TOKEN_BYTES];
-    struct endpoint_node *prev, *next; /* in pool->endpoints */
-    UT_hash_handle hh;                 /* by object id */
-};
-
-/* One address of a pool under active checks. */
-struct watched {
-    struct pool *pool;
-    struct addr addr;             /* the key; all its bytes are defined */
-    char *host;                   /* what checks call it; NULL: the address */
-    struct check_spec *check;     /* a reference: the pool's, or the endpoint's own */
-    struct prober_target *target; /* NULL: this node does not look at it */
-    struct share_watch share;
-    enum proxy_health told; /* the verdict that the data plane has */
-    bool wanted;            /* scratch of checks_sync */
-    UT_hash_handle hh;
-};
-
-/* What a pool offers: its endpoints with names replaced by their addresses. */
-struct pool_expansion {
-    struct proxy_endpoint *endpoints;
-    struct endpoint_node **nodes; /* whom each address stands for */
-    size_t count;
-};
-
-struct pool {
-    struct routing *routing;
-    char *name;                  /* namespace/backend */
-    struct backend *backend;     /* NULL before a proxy is attached */
-    const struct object *object; /* NULL: a missing backend */
-    char *refusal;               /* why this version cannot carry the object out */
-    char *activation_error;      /* why the data plane rejected the endpoints, or NULL */
-    struct endpoint_node *endpoints;
-    size_t endpoint_count;
-    size_t name_count; /* of them: DNS names */
-    void *routes;      /* pool_routes.c */
-    size_t route_count;
-    size_t repeat_count; /* the part of route_count that is of further entries of a Route */
-    size_t
-        active_count; /* mentions in routes that are compiled here; kept while there are Shards */
-
-    struct tls_target *target; /* what spec.tls describes, enabled or not; NULL: nothing */
-    char *target_fault;        /* why there is none although it does; NULL: there is */
-    bool target_stale;         /* the object, or its certificate, has changed */
-    struct cert *own;          /* what endpoints are shown; NULL: none */
-    struct pool *own_prev, *own_next;
-
-    struct pool_egress *egress;       /* routing_egress.c; NULL: no address is in the cluster */
-    struct probe_route *probe_routes; /* routing_probe_tls.c: Reencrypt and Passthrough routes */
-
-    struct check_spec *check; /* NULL: no active checks */
-    struct share_pool share;  /* with check */
-    struct watched *watched;
-    size_t verdicts[PROXY_HEALTH_DOWN + 1]; /* of `watched`, by told */
-    struct pool *checked_prev, *checked_next;
-
-    uint32_t users; /* the object, the endpoints and the mentions in routes */
-    struct pool *marked_next;
-    bool marked;
-    bool is_shared;   /* pool_routes.c */
-    bool starts_down; /* it has a check with startDown */
-    UT_hash_handle hh;
-};
-
 /* Nodes hold a route and a host for every site of the cluster, also for those that others own: what
  * few of them need has memory of its own. */
 struct route {
-    const struct object *object;
+    const char *id;
+    union {
+        const struct object *held;     /* see route_object */
+        const struct routing *routing; /* with is_packed */
+    };
     struct host *host;
     struct route_extra *extra; /* NULL: nothing of it; see route_extra */
     uint64_t mask;             /* the shards that select it; 0 while there are none */
     uint64_t tls_hlc;          /* age of its claim on the TLS mode; set by admission */
     struct route *prev, *next; /* in host->routes */
     UT_hash_handle hh;         /* by object id */
-    bool admitted;
-    bool refused;     /* this version cannot carry out the route or an object that it depends on */
-    uint8_t extent;   /* enum match_extent; EXTENT_EXACT unless it is refused */
-    bool is_foreign;  /* the host belongs to another namespace, and the log says so */
-    bool active;      /* its pools count it as compiled here; while there are Shards */
-    bool tls_lost;    /* its policy is not the host's */
-    uint8_t excluded; /* BUILTIN_HTTP or BUILTIN_HTTPS if it is not served there */
+    bool is_packed : 1;
+    bool admitted : 1;
+    bool refused : 1; /* this version cannot carry out the route or an object that it depends on */
+    bool is_foreign : 1; /* the host belongs to another namespace, and the log says so */
+    bool active : 1;     /* its pools count it as compiled here; while there are Shards */
+    bool tls_lost : 1;   /* its policy is not the host's */
+    uint8_t extent;      /* enum match_extent; EXTENT_EXACT unless it is refused */
+    uint8_t excluded;    /* BUILTIN_HTTP or BUILTIN_HTTPS if it is not served there */
     uint8_t target_count;
     uint16_t pool_count;
     struct pool *pools[]; /* target_count of spec.to, then those of route_services */
@@ -170,7 +100,11 @@ struct routing {
     struct route *routes;
     struct host *hosts;
     struct pool *pools;
-    struct endpoint_node *endpoints;
+    struct endpoint_node *nodes; /* of the loaded pools; see endpoint_find */
+    struct objects *objects;     /* NULL: the index holds pointers to all objects */
+    const struct kind *route_kind, *backend_kind, *endpoint_kind; /* with `objects` */
+    struct pool **loaded_pools; /* a stack of idle pools that routing_release unloads */
+    size_t loaded_pool_count, loaded_pool_size;
     struct endpoint_drain *drains; /* routing_drains.c */
     struct routing_tcp tcp;
     struct route_tables tables;
@@ -217,23 +151,13 @@ static inline const Skein__RouteSpec *route_spec(const struct object *object)
     return (const Skein__RouteSpec *)object->message->spec;
 }
 
-static inline const Skein__EndpointSpec *endpoint_spec(const struct object *object)
-{
-    return (const Skein__EndpointSpec *)object->message->spec;
-}
-
 /* ---- routing.c: the index ---- */
 
-/* Drop what has no user (pool) or no route (host) any more; both are off the lists of marks. */
-void pool_free(struct routing *routing, struct pool *pool);
+const struct object *route_object(const struct route *route);
+
+/* Drops a host that has no route and is off the list of marks. */
 void host_free(struct routing *routing, struct host *host);
 void mark_pool(struct routing *routing, struct pool *pool);
-/* Find or make; one user more, or less. */
-struct pool *pool_use(struct routing *routing, const char *name);
-void pool_release(struct routing *routing, struct pool *pool);
-
-/* Have the pool show this certificate (namespace/name) to endpoints; NULL: none. */
-void pool_show(struct routing *routing, struct pool *pool, const char *id);
 
 /* The pools of a route's spec.to, in order, and what they are given back with. */
 void pools_use(struct routing *routing, const struct object *object, Skein__Target *const *to,
@@ -253,19 +177,6 @@ const struct route_extra *route_extra(const struct route *route);
 struct route_extra *route_extend(struct route *route);
 /* Why the route is not served; the text is the route's from now on. */
 void route_refuse(struct route *route, char *refusal);
-
-/* ---- routing_compile.c: from the index to the data plane ---- */
-
-static inline const Skein__BackendSpec *pool_spec(const struct pool *pool)
-{
-    return pool->object != NULL ? (const Skein__BackendSpec *)pool->object->message->spec : NULL;
-}
-
-/* Does the pool have anything to offer? Else it is a missing backend, or one that is refused. */
-static inline bool pool_serves(const struct pool *pool)
-{
-    return pool->object != NULL && pool->refusal == NULL && pool->target_fault == NULL;
-}
 
 /* ---- routing_wildcards.c: exact hosts that a wildcard reserves ---- */
 

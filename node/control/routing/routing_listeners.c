@@ -142,7 +142,7 @@ void tables_change(struct routing *routing, const struct object *now, const stru
 static void mark_in_all_tables(struct routing *routing, const struct route *route)
 {
     const char *names[ROUTE_LISTENERS_MAX];
-    size_t count = route_table_names(route_spec(route->object), names);
+    size_t count = route_table_names(route_spec(route_object(route)), names);
     for (size_t i = 0; i < count; i++) {
         struct host *host = host_find(routing, table_find(routing, names[i]), route->host->name);
         if (host != NULL) {
@@ -241,10 +241,11 @@ unsigned route_protocols(const struct route *route)
 {
     const struct route_table *table = route->host->table;
     if (table == NULL) {
-        return route_builtins(route_spec(route->object));
+        return route_builtins(route_spec(route_object(route)));
     }
     const Skein__ListenerSpec *spec = table_spec(table);
-    if (spec == NULL || !allows_namespace(spec, route->object->message->metadata->namespace_)) {
+    if (spec == NULL ||
+        !allows_namespace(spec, route_object(route)->message->metadata->namespace_)) {
         return 0;
     }
     return table_is_https(table) ? BUILTIN_HTTPS : BUILTIN_HTTP;
@@ -252,7 +253,7 @@ unsigned route_protocols(const struct route *route)
 
 uint16_t route_https_port(const struct routing *routing, const struct route *route)
 {
-    const Skein__RouteSpec *spec = route_spec(route->object);
+    const Skein__RouteSpec *spec = route_spec(route_object(route));
     if (spec->tls != NULL && spec->tls->has_redirect_port) {
         return (uint16_t)spec->tls->redirect_port;
     }
@@ -262,7 +263,8 @@ uint16_t route_https_port(const struct routing *routing, const struct route *rou
     for (size_t i = 0; i < spec->n_listeners; i++) {
         const struct route_table *table = table_find(routing, spec->listeners[i]);
         if (table_is_https(table) &&
-            allows_namespace(table_spec(table), route->object->message->metadata->namespace_)) {
+            allows_namespace(table_spec(table),
+                             route_object(route)->message->metadata->namespace_)) {
             return (uint16_t)table_spec(table)->port;
         }
     }

@@ -30,7 +30,7 @@ enum {
 
 void node_address(struct endpoint_node *node)
 {
-    const Skein__EndpointSpec *spec = endpoint_spec(node->object);
+    const Skein__EndpointSpec *spec = endpoint_spec(endpoint_object(node));
     char canonical[ENDPOINT_ADDRESS_MAX];
     if (spec->address == NULL ||
         endpoint_address_canonical(spec->address, canonical, NULL) != RC_OK) {
@@ -59,13 +59,18 @@ void node_forget(struct endpoint_node *node)
     }
 }
 
+static bool node_is_offered(const struct endpoint_node *node)
+{
+    return !node->is_unsupported && !node->is_disabled &&
+           (node->host != NULL || node->addr.sa.sa_family != AF_UNSPEC);
+}
+
 bool node_offers(const struct endpoint_node *node, struct proxy_endpoint *ret_endpoint)
 {
-    const Skein__EndpointSpec *spec = endpoint_spec(node->object);
-    if (node->is_unsupported ||
-        (spec->has_state && spec->state == SKEIN__ENDPOINT_SPEC__STATE__Disabled)) {
+    if (node->is_unsupported || node->is_disabled) {
         return false;
     }
+    const Skein__EndpointSpec *spec = endpoint_spec(endpoint_object(node));
     *ret_endpoint = (struct proxy_endpoint){
         .weight = compile_weight(spec->has_weight, spec->weight),
         .backup = spec->backup,
@@ -73,7 +78,7 @@ bool node_offers(const struct endpoint_node *node, struct proxy_endpoint *ret_en
         .draining = node->is_drained ||
                     (spec->has_state && spec->state == SKEIN__ENDPOINT_SPEC__STATE__Drain),
     };
-    return node->host != NULL || node->addr.sa.sa_family != AF_UNSPEC;
+    return node_is_offered(node);
 }
 
 size_t node_name_addresses(const struct endpoint_node *node, struct addr *ret_addrs, size_t cap)
@@ -96,8 +101,7 @@ size_t node_name_addresses(const struct endpoint_node *node, struct addr *ret_ad
 size_t node_offered_addresses(const struct endpoint_node *node,
                               struct addr addrs[RESOLVER_ADDRS_MAX])
 {
-    struct proxy_endpoint unused;
-    if (!node_offers(node, &unused)) {
+    if (!node_is_offered(node)) {
         return 0;
     }
     addrs[0] = node->addr;
@@ -128,10 +132,10 @@ static void log_name(struct routing *routing, struct endpoint_node *node)
     node->name_failing = failing;
     if (failing) {
         log_info("a name does not resolve", "endpoint=%s reason=\"%s\" addresses_kept=%zu more=%u",
-                 node->object->id, view.error, view.count, left_out);
+                 node->id, view.error, view.count, left_out);
     } else {
-        log_info("a name resolves again", "endpoint=%s addresses=%zu more=%u", node->object->id,
-                 view.count, left_out);
+        log_info("a name resolves again", "endpoint=%s addresses=%zu more=%u", node->id, view.count,
+                 left_out);
     }
 }
 
@@ -145,11 +149,11 @@ static void on_name_changed(void *arg)
 static void name_sync(struct routing *routing, struct endpoint_node *node, uint64_t interval_ms,
                       uint64_t hold_ms)
 {
-    struct proxy_endpoint unused;
     /* Non-owners need the ports of SRV records to detect loops between TcpRoutes. */
-    bool wanted = pool_serves(node->pool) &&
-                  (pool_is_active(routing, node->pool) || node_is_srv(node)) &&
-                  node_offers(node, &unused);
+    bool wanted =
+        pool_serves(node->pool) &&
+        (pool_is_active(routing, node->pool) || (node_is_srv(node) && !pool_is_idle(node->pool))) &&
+        node_is_offered(node);
     if (!wanted) {
         resolver_unwatch(node->watch);
         node->watch = NULL;
@@ -174,7 +178,7 @@ void names_sync(struct routing *routing, struct pool *pool)
         duration_ms(spec != NULL ? spec->resolve_interval : NULL, RESOLVE_INTERVAL_MS);
     uint64_t hold_ms = duration_ms(spec != NULL ? spec->resolve_hold : NULL, UINT64_MAX);
     struct endpoint_node *node;
-    DL_FOREACH (pool->endpoints, node) {
+    DL_FOREACH (pool->nodes, node) {
         if (node->host != NULL) {
             name_sync(routing, node, MAX(interval_ms, (uint64_t)1), hold_ms);
         }
@@ -185,8 +189,7 @@ void names_sync(struct routing *routing, struct pool *pool)
 
 static int compare_ids(const void *a, const void *b)
 {
-    return strcmp((*(struct endpoint_node *const *)a)->object->id,
-                  (*(struct endpoint_node *const *)b)->object->id);
+    return strcmp((*(struct endpoint_node *const *)a)->id, (*(struct endpoint_node *const *)b)->id);
 }
 
 /* Addresses before names, names by id: of two endpoints with one address every node takes the same.
@@ -210,7 +213,7 @@ static void apply_order(const struct pool *pool, struct endpoint_node **nodes, s
         char id[OBJECT_ID_MAX + ENDPOINT_ADDRESS_MAX + 2];
         struct endpoint_node *node = NULL;
         (void)snprintf(id, sizeof(id), "%s/%s", pool->name, spec->endpoint_order[i]);
-        HASH_FIND_STR(pool->routing->endpoints, id, node);
+        node = endpoint_find(pool->routing, id);
         for (size_t at = placed; node != NULL && at < count; at++) {
             if (nodes[at] == node) {
                 memmove(&nodes[placed + 1], &nodes[placed], (at - placed) * sizeof(*nodes));
@@ -240,9 +243,10 @@ static void expand_name(struct endpoint_node *node, const struct proxy_endpoint 
 
 struct endpoint_node **pool_ordered_nodes(const struct pool *pool)
 {
+    (void)pool_endpoints(pool);
     struct endpoint_node **nodes = mem_array(pool->endpoint_count + 1, sizeof(*nodes));
     size_t count = 0;
-    for (struct endpoint_node *node = pool->endpoints; node != NULL; node = node->next) {
+    for (struct endpoint_node *node = pool->nodes; node != NULL; node = node->next) {
         nodes[count++] = node;
     }
     if (count > 1 && pool_serves(pool) &&
@@ -258,7 +262,8 @@ struct endpoint_node **pool_ordered_nodes(const struct pool *pool)
 void pool_expand(const struct pool *pool, struct pool_expansion *ret_expansion)
 {
     struct pool_expansion *expansion = ret_expansion;
-    size_t room = pool->endpoint_count + pool->name_count * RESOLVER_ADDRS_MAX + 1;
+    (void)pool_endpoints(pool); /* for name_count */
+    size_t room = pool->endpoint_count + (size_t)pool->name_count * RESOLVER_ADDRS_MAX + 1;
     *expansion = (struct pool_expansion){
         .endpoints = mem_array(room, sizeof(*expansion->endpoints)),
         .nodes = mem_array(room, sizeof(struct endpoint_node *)),
@@ -287,11 +292,10 @@ bool pool_is_resolving(const struct pool *pool)
 {
     bool any = false;
     const struct endpoint_node *node;
-    for (node = pool->name_count > 0 && pool_serves(pool) ? pool->endpoints : NULL; node != NULL;
+    for (node = pool->name_count > 0 && pool_serves(pool) ? pool->nodes : NULL; node != NULL;
          node = node->next) {
-        struct proxy_endpoint offer;
         struct resolver_view view;
-        if (!node_offers(node, &offer)) {
+        if (!node_is_offered(node)) {
             continue;
         }
         if (node->watch == NULL) {
@@ -311,8 +315,7 @@ bool routing_is_resolving(const struct routing *routing)
     const struct pool *pool, *next;
     HASH_ITER (hh, routing->pools, pool, next) {
         const struct endpoint_node *node;
-        for (node = pool->name_count > 0 ? pool->endpoints : NULL; node != NULL;
-             node = node->next) {
+        for (node = pool->name_count > 0 ? pool->nodes : NULL; node != NULL; node = node->next) {
             struct resolver_view view;
             if (node->watch != NULL) {
                 resolver_view(node->watch, &view);

@@ -21,8 +21,9 @@ static void add_use(struct routing *routing, uint64_t table, const char *listene
     uses->pools = mem_grow(uses->pools, uses->count + 1, sizeof(struct pool *));
     uses->items = mem_grow(uses->items, uses->count + 1, sizeof(*uses->items));
     uses->pools[uses->count] = pool;
-    uses->items[uses->count++] = (struct proxy_non_tls){
-        .table = table, .name = mem_printf("listener:%s", listener), .backend = pool->backend};
+    uses->items[uses->count++] =
+        (struct proxy_non_tls){.table = table, .name = mem_printf("listener:%s", listener)};
+    uses->items[uses->count - 1].backend = pool_backend(pool); /* now that the pool is active */
 }
 
 void non_tls_free(struct non_tls_uses *uses)
@@ -80,7 +81,7 @@ bool pool_is_non_tls(const struct pool *pool)
 char *non_tls_warning(const struct routing *routing, const struct route_table *table)
 {
     const struct pool *pool = non_tls_pool(routing, table);
-    return pool != NULL && pool->object == NULL
+    return pool != NULL && !pool->exists
                ? mem_printf("Backend %s of nonTls does not exist", pool->name)
                : NULL;
 }

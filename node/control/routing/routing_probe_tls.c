@@ -18,7 +18,7 @@ struct probe_route {
 
 static bool terminates_as(const struct route *route, Skein__RouteTls__Termination termination)
 {
-    const Skein__RouteTls *tls = route_spec(route->object)->tls;
+    const Skein__RouteTls *tls = route_spec(route_object(route))->tls;
     return tls != NULL && tls->has_termination && tls->termination == termination;
 }
 
@@ -34,7 +34,7 @@ static bool is_reencrypt(const struct route *route)
 
 static bool is_relay(const struct route *route)
 {
-    return route_tls_relays(route_spec(route->object)->tls);
+    return route_tls_relays(route_spec(route_object(route))->tls);
 }
 
 void probe_route_add(const struct route *route)
@@ -46,7 +46,8 @@ void probe_route_add(const struct route *route)
         struct probe_route *use = mem_new(sizeof(*use));
         use->key = (uintptr_t)&route->pools[i];
         use->route = route;
-        HASH_ADD(hh, route->pools[i]->probe_routes, key, sizeof(use->key), use);
+        (void)pool_extend(route->pools[i]);
+        HASH_ADD(hh, route->pools[i]->extra->probe_routes, key, sizeof(use->key), use);
     }
 }
 
@@ -56,9 +57,9 @@ void probe_route_remove(const struct route *route)
         struct pool *pool = route->pools[i];
         uintptr_t key = (uintptr_t)&route->pools[i];
         struct probe_route *use = NULL;
-        HASH_FIND(hh, pool->probe_routes, &key, sizeof(key), use);
+        HASH_FIND(hh, pool->extra->probe_routes, &key, sizeof(key), use);
         if (use != NULL) {
-            HASH_DEL(pool->probe_routes, use);
+            HASH_DEL(pool->extra->probe_routes, use);
             mem_free(use);
         }
     }
@@ -81,9 +82,10 @@ static const struct route *oldest_route(const struct pool *pool,
                                         bool (*matches)(const struct route *route))
 {
     const struct route *found = NULL;
-    for (const struct probe_route *use = pool->probe_routes; use != NULL; use = use->hh.next) {
+    for (const struct probe_route *use = pool->extra->probe_routes; use != NULL;
+         use = use->hh.next) {
         if (counts_for_probes(use->route) && matches(use->route) &&
-            (found == NULL || is_older(use->route->object, found->object))) {
+            (found == NULL || is_older(route_object(use->route), route_object(found)))) {
             found = use->route;
         }
     }
@@ -99,7 +101,8 @@ bool pool_has_relay(const struct pool *pool)
 static size_t count_tls_routes(const struct pool *pool)
 {
     size_t count = 0;
-    for (const struct probe_route *use = pool->probe_routes; use != NULL; use = use->hh.next) {
+    for (const struct probe_route *use = pool->extra->probe_routes; use != NULL;
+         use = use->hh.next) {
         count += is_passthrough(use->route) || is_reencrypt(use->route);
     }
     return count;
@@ -107,7 +110,7 @@ static size_t count_tls_routes(const struct pool *pool)
 
 bool probe_uses_traffic_port(const struct pool *pool, const Skein__HealthCheck *check)
 {
-    const struct endpoint_node *node = check->has_port ? pool->endpoints : NULL;
+    const struct endpoint_node *node = check->has_port ? pool_endpoints(pool) : NULL;
     while (node != NULL &&
            check->port == (node->host != NULL ? node->port : addr_port(&node->addr))) {
         node = node->next;
@@ -137,7 +140,7 @@ static struct tls_target *passthrough_target(const struct route *route)
     struct tls_target *target = NULL;
     struct err_info err = {0};
     if (tls_target_new(&spec, &target, &err) != RC_OK) {
-        log_error("probes cannot use TLS", "route=%s reason=\"%s\"", route->object->id, err.text);
+        log_error("probes cannot use TLS", "route=%s reason=\"%s\"", route->id, err.text);
         return NULL;
     }
     return target;
@@ -145,7 +148,8 @@ static struct tls_target *passthrough_target(const struct route *route)
 
 static bool all_routes_verify_as(const struct pool *pool, const struct tls_target *target)
 {
-    for (const struct probe_route *use = pool->probe_routes; use != NULL; use = use->hh.next) {
+    for (const struct probe_route *use = pool->extra->probe_routes; use != NULL;
+         use = use->hh.next) {
         const struct tls_target *own = route_extra(use->route)->target;
         if (counts_for_probes(use->route) &&
             (own == NULL ||
@@ -161,7 +165,7 @@ struct tls_target *probe_tls_target(const struct pool *pool, const Skein__Health
 {
     const Skein__BackendSpec *spec = pool_spec(pool);
     struct tls_target *target =
-        compile_check_tls(check, spec != NULL ? spec->tls : NULL) ? pool->target : NULL;
+        compile_check_tls(check, spec != NULL ? spec->tls : NULL) ? pool->extra->target : NULL;
     bool is_explicit = check->has_tls && (!check->tls || target != NULL);
     if (!is_explicit && uses_traffic_port && all_routes_use_tls(pool)) {
         const struct route *route = oldest_route(pool, is_reencrypt);

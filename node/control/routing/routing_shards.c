@@ -14,6 +14,7 @@
 #include "node/base/check.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
+#include "node/control/cluster/objects.h"
 #include "node/control/routing/routing_int.h"
 #include "proto/validate.h"
 
@@ -24,9 +25,10 @@ enum { TURN_MS_MAX = 250 }; /* what was not done in time is not made up for at o
 
 /* A Route without a host of its own, and the one it has by a Shard's domain. */
 struct hostless {
-    const struct object *object;
-    char *host;        /* NULL: none */
-    UT_hash_handle hh; /* by object id */
+    const struct object *held; /* NULL if the index looks objects up */
+    char *host;                /* NULL: none */
+    UT_hash_handle hh;
+    char id[];
 };
 
 void shard_counts_move(uint32_t counts[SHARDS_MAX], uint64_t before, uint64_t now)
@@ -45,7 +47,7 @@ static void pools_activate(struct routing *routing, struct pool *const *pools, s
     for (size_t i = 0; i < count; i++) {
         struct pool *pool = pools[i];
         ASSERT(active || pool->active_count > 0);
-        pool->active_count += active ? 1 : (size_t)-1;
+        pool->active_count += active ? 1 : (uint32_t)-1;
         if (pool->active_count == (active ? 1 : 0)) {
             mark_pool(routing, pool);
         }
@@ -273,7 +275,7 @@ static uint64_t select_route(const struct routing_shards *sharding, const struct
 
 void route_shards_add(struct routing *routing, struct route *route)
 {
-    route->mask = select_route(&routing->sharding, route->object);
+    route->mask = select_route(&routing->sharding, route_object(route));
 }
 
 void tcp_route_shards_add(struct routing *routing, struct tcp_route *route)
@@ -300,11 +302,12 @@ bool route_host(struct routing *routing, const struct object *object, char *out)
     if (spec != NULL && spec->host != NULL) {
         return route_host_canonical(spec->host, out, NULL) == RC_OK;
     }
-    struct hostless *hostless = mem_new(sizeof(*hostless));
+    struct hostless *hostless = mem_new(sizeof(*hostless) + strlen(object->id) + 1);
     bool has = shards_host(&routing->sharding.shards, object, out);
-    hostless->object = object;
+    memcpy(hostless->id, object->id, strlen(object->id));
+    hostless->held = routing->objects == NULL ? object : NULL;
     hostless->host = has ? mem_strdup(out) : NULL;
-    HASH_ADD_KEYPTR(hh, routing->sharding.hostless, object->id, strlen(object->id), hostless);
+    HASH_ADD_KEYPTR(hh, routing->sharding.hostless, hostless->id, strlen(hostless->id), hostless);
     return has;
 }
 
@@ -315,11 +318,11 @@ static void hostless_free(struct routing_shards *sharding, struct hostless *host
     mem_free(hostless);
 }
 
-void route_host_forget(struct routing *routing, const struct object *object)
+void route_host_forget(struct routing *routing, const char *id)
 {
     struct hostless *hostless = NULL;
     if (routing->sharding.hostless != NULL) {
-        HASH_FIND_STR(routing->sharding.hostless, object->id, hostless);
+        HASH_FIND_STR(routing->sharding.hostless, id, hostless);
     }
     if (hostless != NULL) {
         hostless_free(&routing->sharding, hostless);
@@ -329,23 +332,48 @@ void route_host_forget(struct routing *routing, const struct object *object)
 /* Routes that get their host from a domain, after Shards changed. */
 static void rehome(struct routing *routing)
 {
-    size_t count = HASH_COUNT(routing->sharding.hostless);
-    const struct object **moved = mem_array(count + 1, sizeof(*moved));
-    size_t moved_count = 0;
-    struct hostless *hostless, *next;
-    HASH_ITER (hh, routing->sharding.hostless, hostless, next) {
+    struct hostless *next = routing->sharding.hostless;
+    for (size_t left = HASH_COUNT(next); left != 0; left--) { /* one that moves goes to the end */
+        const struct hostless *hostless = next;
+        struct routing_mark mark = routing_mark(routing);
+        const struct object *object =
+            hostless->held != NULL
+                ? hostless->held
+                : objects_find(routing->objects, routing->route_kind, hostless->id);
         char host[NAME_LONG_MAX_BYTES + 1] = "";
-        bool has = shards_host(&routing->sharding.shards, hostless->object, host);
+        bool has = shards_host(&routing->sharding.shards, object, host);
         bool same = has ? hostless->host != NULL && strcmp(hostless->host, host) == 0
                         : hostless->host == NULL;
+        next = hostless->hh.next;
         if (!same) {
-            moved[moved_count++] = hostless->object;
+            routing_change(routing, object, object);
         }
+        routing_release(routing, mark);
     }
-    for (size_t i = 0; i < moved_count; i++) {
-        routing_change(routing, moved[i], moved[i]);
+}
+
+uint64_t route_select(const struct routing *routing, const struct shards *shards,
+                      const struct route *route)
+{
+    bool reads_labels = false;
+    for (size_t i = 0; i < shards->count; i++) {
+        const Skein__ShardSpec *spec = (const void *)shards->list[i]->object->message->spec;
+        reads_labels |= spec->route_selector != NULL;
     }
-    mem_free(moved);
+    if (reads_labels) {
+        struct routing_mark mark = routing_mark(routing);
+        uint64_t mask = shards_select(shards, route_object(route));
+        routing_release(routing, mark);
+        return mask;
+    }
+    char namespace_[OBJECT_ID_MAX + 1];
+    size_t len = strcspn(route->id, "/");
+    memcpy(namespace_, route->id, len);
+    namespace_[len] = '\0';
+    Skein__Metadata metadata = SKEIN__METADATA__INIT;
+    metadata.namespace_ = namespace_;
+    struct object_message message = {.metadata = &metadata};
+    return shards_select(shards, &(struct object){.message = &message});
 }
 
 /* Which shards select which routes, anew. */
@@ -355,7 +383,7 @@ static void classify(struct routing *routing)
     struct route *route, *next;
     sharding->classified = true;
     HASH_ITER (hh, routing->routes, route, next) {
-        uint64_t mask = select_route(sharding, route->object);
+        uint64_t mask = route_select(routing, &sharding->shards, route);
         if (mask != route->mask && route->host->place != NULL) {
             route->host->place->stale = true;
         }

@@ -97,7 +97,7 @@ void tcp_route_shards_remove(struct routing *routing, struct tcp_route *route);
 
 /* The host that a Route is indexed under; false: it has none. Remembers Routes without one. */
 bool route_host(struct routing *routing, const struct object *object, char *out);
-void route_host_forget(struct routing *routing, const struct object *object);
+void route_host_forget(struct routing *routing, const char *id);
 
 /* Before marks are worked off: decide where what is marked belongs. */
 void routing_shards_flush(struct routing *routing);
@@ -106,6 +106,10 @@ void routing_shards_flushed(struct routing *routing);
 
 /* Does the pool serve routes that are compiled here? */
 bool pool_is_active(const struct routing *routing, const struct pool *pool);
+
+/* Which of these Shards select the route. It decodes the route only for a routeSelector. */
+uint64_t route_select(const struct routing *routing, const struct shards *shards,
+                      const struct route *route);
 
 /* A shard selects it, or there are none. */
 bool route_is_selected(const struct routing *routing, uint64_t mask);

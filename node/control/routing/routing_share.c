@@ -60,14 +60,14 @@ static void mark_able(struct share *share, struct pool *const *pools, size_t poo
 {
     (void)share;
     for (size_t i = 0; i < pool_count; i++) {
-        if (pools[i]->check == NULL) {
+        if (pools[i]->extra->check == NULL) {
             continue;
         }
-        if (pools[i]->share.able == NULL) {
-            pools[i]->share.able = mem_array(words, sizeof(uint64_t));
+        if (pools[i]->extra->share.able == NULL) {
+            pools[i]->extra->share.able = mem_array(words, sizeof(uint64_t));
         }
         for (size_t j = 0; j < words; j++) {
-            pools[i]->share.able[j] |= bits[j];
+            pools[i]->extra->share.able[j] |= bits[j];
         }
     }
 }
@@ -148,7 +148,7 @@ bool share_is_local(const struct addr *addr)
 
 static bool can_share(const struct share *share, const struct watched *watched)
 {
-    const struct share_pool *pool = &watched->pool->share;
+    const struct share_pool *pool = &watched->pool->extra->share;
     return share != NULL && share->votes != NULL && !pool->never &&
            (pool->always || !share_is_local(&watched->addr));
 }
@@ -230,7 +230,7 @@ void share_watch(struct routing *routing, struct watched *watched)
     struct share *share = routing->share;
     struct share_watch *own = &watched->share;
     bool was_checker = own->is_checker;
-    const struct place *place = watched->pool->share.place;
+    const struct place *place = watched->pool->extra->share.place;
     bool publishes = can_share(share, watched);
     if (publishes) {
         set_key(share, watched);
@@ -279,7 +279,7 @@ void share_unwatch(struct routing *routing, struct watched *watched)
 void share_pool_set(struct pool *pool, const Skein__HealthCheck *check)
 {
     struct share *share = pool->routing->share;
-    struct share_pool *own = &pool->share;
+    struct share_pool *own = &pool_extend(pool)->share;
     own->never = check->has_sharing && check->sharing == SKEIN__HEALTH_CHECK__SHARING__Never;
     own->always = check->has_sharing && check->sharing == SKEIN__HEALTH_CHECK__SHARING__Always;
     own->checkers = check->has_checkers
@@ -316,12 +316,13 @@ static void place_all(struct share *share)
     if (sharded && routing->checked_pools != NULL) {
         find_able(share);
     }
-    for (pool = routing->checked_pools; pool != NULL; pool = pool->checked_next) {
-        bool nobody = sharded && pool->share.able == NULL;
-        pool->share.place = nobody ? NULL : place_of(share, pool->share.able, pool->share.checkers);
-        MEM_FREE(pool->share.able);
+    for (pool = routing->checked_pools; pool != NULL; pool = pool->extra->checked_next) {
+        bool nobody = sharded && pool->extra->share.able == NULL;
+        pool->extra->share.place =
+            nobody ? NULL : place_of(share, pool->extra->share.able, pool->extra->share.checkers);
+        MEM_FREE(pool->extra->share.able);
         struct watched *watched, *next;
-        HASH_ITER (hh, pool->watched, watched, next) {
+        HASH_ITER (hh, pool->extra->watched, watched, next) {
             share_watch(routing, watched);
         }
     }
@@ -349,9 +350,9 @@ static bool look_at_observers(struct share *share)
 static void touch_all(struct share *share)
 {
     struct pool *pool;
-    for (pool = share->routing->checked_pools; pool != NULL; pool = pool->checked_next) {
+    for (pool = share->routing->checked_pools; pool != NULL; pool = pool->extra->checked_next) {
         struct watched *watched, *next;
-        HASH_ITER (hh, pool->watched, watched, next) {
+        HASH_ITER (hh, pool->extra->watched, watched, next) {
             if (watched->share.is_shared) {
                 share_touch(watched);
             }
@@ -435,13 +436,13 @@ void routing_share_stop(struct routing *routing)
     votes_listen(share->votes, NULL, NULL);
     share->votes = NULL; /* nothing is told while everything goes */
     struct pool *pool;
-    for (pool = routing->checked_pools; pool != NULL; pool = pool->checked_next) {
+    for (pool = routing->checked_pools; pool != NULL; pool = pool->extra->checked_next) {
         struct watched *watched, *next;
-        HASH_ITER (hh, pool->watched, watched, next) {
+        HASH_ITER (hh, pool->extra->watched, watched, next) {
             share_unwatch(routing, watched);
             watched->share.is_shared = false;
         }
-        pool->share.place = NULL;
+        pool->extra->share.place = NULL;
     }
     routing->share = NULL;
     uv_close((uv_handle_t *)&share->timer, on_closed);

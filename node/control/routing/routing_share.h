@@ -55,7 +55,6 @@ struct share_pool {
     uint32_t checkers;
     const struct place *place; /* of its checkers; NULL: there is nobody to share with */
     uint64_t *able;            /* scratch: bits of the observers that serve it */
-    uint64_t sampled_shards;   /* scratch of failover/endpoint_sample.c */
 };
 
 /* Of a watched address. */

@@ -83,7 +83,7 @@ bool routing_endpoint_observer(const struct routing *routing, const char *id, si
 {
     struct endpoint_node *node = NULL;
     struct addr addrs[RESOLVER_ADDRS_MAX];
-    HASH_FIND_STR(routing->endpoints, id, node);
+    node = endpoint_find(routing, id);
     if (node == NULL || routing->share == NULL) {
         return false;
     }
@@ -156,11 +156,11 @@ void share_pool_view(const struct pool *pool, size_t *ret_lacking, size_t *ret_d
 {
     const struct share *share = pool->routing->share;
     *ret_lacking = *ret_degraded = 0;
-    if (share == NULL || pool->share.place == NULL) {
+    if (share == NULL || pool->extra->share.place == NULL) {
         return;
     }
     const struct watched *watched;
-    for (watched = pool->watched; watched != NULL; watched = watched->hh.next) {
+    for (watched = pool->extra->watched; watched != NULL; watched = watched->hh.next) {
         *ret_lacking += watched->share.is_shared && watched->share.quorum.lacking_ms != 0;
     }
     for (size_t i = 0; i<share->observer_count && * ret_lacking> 0; i++) {

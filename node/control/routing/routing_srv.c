@@ -62,7 +62,7 @@ void srv_set_weights(const struct endpoint_node *node, struct proxy_endpoint *en
 
 void srv_health_changed(struct pool *pool, const struct addr *addr)
 {
-    const struct endpoint_node *node = pool->name_count > 0 ? pool->endpoints : NULL;
+    const struct endpoint_node *node = pool->name_count > 0 ? pool->nodes : NULL;
     for (; node != NULL && !pool->marked; node = node->next) {
         if (srv_target(node, addr) != NULL) {
             mark_pool(pool->routing, pool);

@@ -63,6 +63,9 @@ static void tcp_route_remove(struct routing *routing, const struct object *objec
     route->claims->route_count--;
     tcp_claims_mark(routing, route->claims);
     tcp_route_shards_remove(routing, route);
+    for (size_t i = 0; i < route->pool_count; i++) {
+        route->pools[i]->tcp_count--;
+    }
     pools_release(routing, route->pools, route->pool_count);
     tcp_route_tls_remove(routing, route);
     mem_free(route->addresses.items);
@@ -100,6 +103,9 @@ static void tcp_route_add(struct routing *routing, const struct object *object)
     if (spec->non_tls != NULL) {
         route->pools[target_count] =
             pool_refer(routing, object, spec->non_tls->namespace_, spec->non_tls->backend);
+    }
+    for (size_t i = 0; i < pool_count; i++) {
+        route->pools[i]->tcp_count++;
     }
     tcp_route_tls_add(routing, route);
     route->claims = claims_use(routing, spec->port);
@@ -201,7 +207,7 @@ static void compile_tcp_route(const struct routing *routing, struct compile_stor
     if (result->rc == RC_OK && !port_is_elsewhere(route->claims)) {
         for (size_t i = 0; i < route->target_count; i++) {
             out->targets[i] = (struct proxy_target){
-                .backend = route->pools[i]->backend,
+                .backend = pool_backend(route->pools[i]),
                 .keeps_share = spec->to[i]->keep_share,
                 .weight = compile_weight(spec->to[i]->has_weight, spec->to[i]->weight),
             };
@@ -388,12 +394,11 @@ bool routing_tcp_view(const struct routing *routing, const char *id,
         .target_count = route->target_count,
         .certificate = route->tls != NULL ? route->tls->cert->id : NULL,
         .certificate_error = tcp_route_certificate_error(route),
-        .non_tls_missing =
-            tcp_route_non_tls(route) != NULL && tcp_route_non_tls(route)->object == NULL,
+        .non_tls_missing = tcp_route_non_tls(route) != NULL && !tcp_route_non_tls(route)->exists,
         .non_tls_bypasses = tcp_route_non_tls_bypasses(routing, route),
     };
     for (size_t i = 0; i < route->target_count; i++) {
-        ret_view->missing[i] = route->pools[i]->object == NULL;
+        ret_view->missing[i] = !route->pools[i]->exists;
     }
     return true;
 }

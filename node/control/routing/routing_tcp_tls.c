@@ -87,8 +87,9 @@ int tcp_route_compile_tls(const struct routing *routing, const struct tcp_route 
         .alpn = (const char *const *)spec->tls->alpn,
         .alpn_count = spec->tls->n_alpn,
         .client_cert = compile_client_cert(tcp_route_client_auth(routing, route), store),
-        .non_tls = non_tls != NULL && !tcp_route_non_tls_bypasses(routing, route) ? non_tls->backend
-                                                                                  : NULL,
+        .non_tls = non_tls != NULL && !tcp_route_non_tls_bypasses(routing, route)
+                       ? pool_backend(non_tls)
+                       : NULL,
         .inspect_ms =
             spec->timeouts != NULL ? (uint32_t)duration_ms(spec->timeouts->tls_inspect, 0) : 0,
     };

@@ -29,12 +29,12 @@ static const Skein__SettingsTls *settings_tls(const struct routing *routing)
 static bool uses_acme(const struct routing *routing, const struct route *route)
 {
     const Skein__SettingsSpec *spec = settings_of(routing);
-    return spec != NULL && spec->acme != NULL && acme_is_requested(route_spec(route->object));
+    return spec != NULL && spec->acme != NULL && acme_is_requested(route_spec(route_object(route)));
 }
 
 static Skein__RouteTls__Termination termination_of(const struct route *route)
 {
-    const Skein__RouteTls *tls = route_spec(route->object)->tls;
+    const Skein__RouteTls *tls = route_spec(route_object(route))->tls;
     return tls != NULL && tls->has_termination ? tls->termination
                                                : SKEIN__ROUTE_TLS__TERMINATION__None;
 }
@@ -42,7 +42,7 @@ static Skein__RouteTls__Termination termination_of(const struct route *route)
 static bool is_terminated(const struct route *route)
 {
     return (route->excluded & BUILTIN_HTTPS) == 0 &&
-           route_tls_terminates(route_spec(route->object)->tls);
+           route_tls_terminates(route_spec(route_object(route))->tls);
 }
 
 static bool is_passed(const struct route *route)
@@ -59,22 +59,23 @@ static bool has_tls_mode(const struct route *route)
 /* Edge and Reencrypt are the same to a client. */
 static Skein__RouteTls__Termination tls_mode_of(const struct route *route)
 {
-    return route_tls_relays(route_spec(route->object)->tls) ? termination_of(route)
-                                                            : SKEIN__ROUTE_TLS__TERMINATION__Edge;
+    return route_tls_relays(route_spec(route_object(route))->tls)
+               ? termination_of(route)
+               : SKEIN__ROUTE_TLS__TERMINATION__Edge;
 }
 
 /* ---- routes ---- */
 
 void route_tls_add(struct routing *routing, struct route *route)
 {
-    const Skein__RouteTls *tls = route_spec(route->object)->tls;
+    const Skein__RouteTls *tls = route_spec(route_object(route))->tls;
     struct err_info err = {0};
     if (tls == NULL) {
         return;
     }
     if (tls->certificate != NULL) {
         char id[OBJECT_ID_MAX + 1];
-        (void)snprintf(id, sizeof(id), "%s/%s", route->object->message->metadata->namespace_,
+        (void)snprintf(id, sizeof(id), "%s/%s", route_object(route)->message->metadata->namespace_,
                        tls->certificate);
         struct cert *cert = certs_use(routing, id);
         route_extend(route)->cert = cert;
@@ -127,7 +128,7 @@ static bool is_older(const struct route *left, const struct route *right, bool c
 {
     uint64_t a = certificate ? route_extra(left)->cert_hlc : left->tls_hlc;
     uint64_t b = certificate ? route_extra(right)->cert_hlc : right->tls_hlc;
-    return a != b ? a < b : strcmp(left->object->id, right->object->id) < 0;
+    return a != b ? a < b : strcmp(left->id, right->id) < 0;
 }
 
 /* The oldest admitted route that `is` holds for. A refused route counts, because the other routes
@@ -153,7 +154,7 @@ static bool names_certificate(const struct route *route)
     if (cert == NULL || !is_terminated(route)) {
         return false;
     }
-    return route_spec(route->object)->n_aliases == 0 ||
+    return route_spec(route_object(route))->n_aliases == 0 ||
            (cert->tls != NULL && (strcmp(host, "*") == 0 || tls_cert_covers(cert->tls, host)));
 }
 
@@ -172,10 +173,10 @@ void host_settle_kinds(struct host *host)
         }
         route->admitted = false;
         struct route_extra *extra = route_extend(route);
-        extra->claimed_by = mem_strdup(winner->object->id);
+        extra->claimed_by = mem_strdup(winner->id);
         extra->kind_text = mem_printf("the older route %s %s TLS of this host%s; this route takes "
                                       "over when that one is deleted",
-                                      winner->object->id, passed_wins ? "passes" : "terminates",
+                                      winner->id, passed_wins ? "passes" : "terminates",
                                       passed_wins ? " through"
                                       : is_stream ? " as a Stream"
                                                   : "");
@@ -210,8 +211,8 @@ static void settle_certificate(struct routing *routing, struct host *host,
     } else if (table_covers(host->table, host->name)) {
         count = 0; /* the handshake picks it */
     } else {
-        count = certs_choose(routing, decider->object->message->metadata->namespace_, host->name,
-                             chosen);
+        count = certs_choose(routing, route_object(decider)->message->metadata->namespace_,
+                             host->name, chosen);
     }
     certs_show(host, chosen, count);
     struct cert *cert = count > 0 ? chosen[0] : NULL;
@@ -247,7 +248,7 @@ static void settle_certificate(struct routing *routing, struct host *host,
         } else if (named != NULL && named != cert) {
             warn(route,
                  mem_printf("the older route %s decides the certificate of this host: %s is used",
-                            naming != NULL ? naming->object->id : "", cert->id));
+                            naming != NULL ? naming->id : "", cert->id));
         } else if (strcmp(host->name, "*") != 0 && !tls_cert_covers(cert->tls, host->name)) {
             warn(route, mem_printf("Certificate %s does not cover %s: clients will refuse it",
                                    cert->id, host->name));
@@ -269,7 +270,7 @@ static bool inherits_demand(const struct routing *routing, const struct route *d
 {
     const Skein__SettingsTls *settings = settings_tls(routing);
     const Skein__ClientAuth *auth = settings != NULL ? settings->client_auth : NULL;
-    return route_spec(decider->object)->tls->client_auth != NULL && auth != NULL &&
+    return route_spec(route_object(decider))->tls->client_auth != NULL && auth != NULL &&
            auth->has_policy && auth->policy != SKEIN__CLIENT_AUTH__POLICY__Off;
 }
 
@@ -277,7 +278,7 @@ static bool needs_own_policy(const struct routing *routing, const struct route *
                              const struct route *decider)
 {
     return route != decider && is_terminated(route) &&
-           (compile_tls_has_policy(route_spec(route->object)->tls) ||
+           (compile_tls_has_policy(route_spec(route_object(route))->tls) ||
             inherits_demand(routing, decider));
 }
 
@@ -288,8 +289,8 @@ static bool policy_differs(const struct routing *routing, const struct route *ro
     struct tls_policy *own = NULL;
     struct err_info err = {0};
     const uint8_t *digest = policy_digest(policy != NULL ? policy : routing->tls_policy);
-    if (compile_tls_policy(route_spec(route->object)->tls, settings_tls(routing), &own, &err) !=
-        RC_OK) {
+    if (compile_tls_policy(route_spec(route_object(route))->tls, settings_tls(routing), &own,
+                           &err) != RC_OK) {
         return true;
     }
     bool differs = own == NULL || digest == NULL ||
@@ -309,7 +310,7 @@ bool route_loses_tls(const struct routing *routing, const struct route *route,
     if (!needs_own_policy(routing, route, decider)) {
         return false;
     }
-    const Skein__RouteTls *tls = route_spec(decider->object)->tls;
+    const Skein__RouteTls *tls = route_spec(route_object(decider))->tls;
     struct tls_policy *policy = NULL;
     struct err_info err = {0};
     if (compile_tls_has_policy(tls) &&
@@ -331,8 +332,8 @@ static void settle_losers(struct routing *routing, struct host *host, const stru
             route->tls_lost = true;
             warn(route, mem_printf("the older route %s decides the TLS profile and mTLS settings "
                                    "of this host; this route differs, so its %s",
-                                   decider->object->id,
-                                   route_tls_relays(route_spec(route->object)->tls)
+                                   decider->id,
+                                   route_tls_relays(route_spec(route_object(route))->tls)
                                        ? "connections are closed"
                                        : "TLS requests get 421"));
         }
@@ -367,7 +368,7 @@ static char *policy_warning(struct routing *routing, const struct tls_policy *po
 
 static bool sets_http2(const struct route *route)
 {
-    return is_terminated(route) && route_spec(route->object)->tls->has_http2;
+    return is_terminated(route) && route_spec(route_object(route))->tls->has_http2;
 }
 
 /* ALPN comes before any path is known, so the oldest route that sets tls.http2 decides. */
@@ -377,14 +378,14 @@ static enum proxy_http2 choose_http2(struct host *host)
     if (decider == NULL) {
         return PROXY_HTTP2_DEFAULT;
     }
-    bool enabled = route_spec(decider->object)->tls->http2;
+    bool enabled = route_spec(route_object(decider))->tls->http2;
     for (struct route *route = host->routes; route != NULL; route = route->next) {
         if (route->admitted && sets_http2(route) &&
-            route_spec(route->object)->tls->http2 != enabled) {
+            route_spec(route_object(route))->tls->http2 != enabled) {
             warn(
                 route,
                 mem_printf("spec.tls.http2 has no effect: the older route %s sets it for this host",
-                           decider->object->id));
+                           decider->id));
         }
     }
     return enabled ? PROXY_HTTP2_ON : PROXY_HTTP2_OFF;
@@ -392,7 +393,7 @@ static enum proxy_http2 choose_http2(struct host *host)
 
 static bool sets_connection_group(const struct route *route)
 {
-    return is_terminated(route) && route_spec(route->object)->tls->connection_group != NULL;
+    return is_terminated(route) && route_spec(route_object(route))->tls->connection_group != NULL;
 }
 
 /* A server name selects a host, so the oldest route that sets tls.connectionGroup decides. */
@@ -402,13 +403,13 @@ static const char *choose_connection_group(struct host *host)
     if (decider == NULL) {
         return NULL;
     }
-    const char *group = route_spec(decider->object)->tls->connection_group;
+    const char *group = route_spec(route_object(decider))->tls->connection_group;
     for (struct route *route = host->routes; route != NULL; route = route->next) {
         if (route->admitted && sets_connection_group(route) &&
-            strcmp(route_spec(route->object)->tls->connection_group, group) != 0) {
+            strcmp(route_spec(route_object(route))->tls->connection_group, group) != 0) {
             warn(route, mem_printf("spec.tls.connectionGroup has no effect: the older route %s "
                                    "sets it for this host",
-                                   decider->object->id));
+                                   decider->id));
         }
     }
     return group;
@@ -449,7 +450,7 @@ void host_tls_plan(struct routing *routing, struct host *host, struct host_tls_p
         host->tls = mem_new(sizeof(*host->tls));
         family_join(routing, host);
     }
-    const Skein__RouteTls *tls = route_spec(decider->object)->tls;
+    const Skein__RouteTls *tls = route_spec(route_object(decider))->tls;
     struct err_info err = {0};
     ret_plan->is_set = true;
     ret_plan->tls.http2 = choose_http2(host);

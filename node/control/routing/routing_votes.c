@@ -138,7 +138,7 @@ static void say(struct share *share, struct watched *watched, uint64_t now_ms)
 
 size_t share_checkers(const struct watched *watched, uint64_t ret_ids[QUORUM_CHECKERS_MAX])
 {
-    return place_owners(watched->pool->share.place, watched->share.key, ret_ids,
+    return place_owners(watched->pool->extra->share.place, watched->share.key, ret_ids,
                         QUORUM_CHECKERS_MAX);
 }
 
@@ -340,9 +340,9 @@ static void take_sight(struct share *share, uint64_t now_ms)
     struct pool *pool;
     share->sighted_ms = now_ms;
     share->lacking = 0;
-    for (pool = share->routing->checked_pools; pool != NULL; pool = pool->checked_next) {
+    for (pool = share->routing->checked_pools; pool != NULL; pool = pool->extra->checked_next) {
         struct watched *watched, *next;
-        HASH_ITER (hh, pool->watched, watched, next) {
+        HASH_ITER (hh, pool->extra->watched, watched, next) {
             if (!watched->share.is_shared) {
                 continue;
             }
@@ -439,10 +439,11 @@ bool share_awaits_verdicts(struct routing *routing)
         !votes_are_complete(share->votes)) {
         return now_ms < share->started_ms + SHARE_START_FACTS_MS;
     }
-    for (const struct pool *at = routing->checked_pools; at != NULL; at = at->checked_next) {
-        bool is_closed = at->starts_down && at->verdicts[PROXY_HEALTH_UP] == 0;
+    for (const struct pool *at = routing->checked_pools; at != NULL; at = at->extra->checked_next) {
+        bool is_closed = at->starts_down && at->extra->verdicts[PROXY_HEALTH_UP] == 0;
         uint64_t limit_ms = is_closed ? SHARE_START_DOWN_MS : SHARE_START_PROBES_MS;
-        if (at->verdicts[PROXY_HEALTH_UNKNOWN] > 0 && now_ms < share->started_ms + limit_ms) {
+        if (at->extra->verdicts[PROXY_HEALTH_UNKNOWN] > 0 &&
+            now_ms < share->started_ms + limit_ms) {
             return true;
         }
     }

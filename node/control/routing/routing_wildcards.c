@@ -38,9 +38,8 @@ static const char *oldest_claim(const struct routing *routing, const struct host
     for (const struct route *route = host->routes; route != NULL; route = route->next) {
         uint64_t hlc = route_claim_ages(routing, route).hlc[CLAIM_ON_TARGET];
         if (route_is_selected(routing, route->mask) && route_protocols(route) != 0 &&
-            (id == NULL || hlc < *ret_hlc ||
-             (hlc == *ret_hlc && strcmp(route->object->id, id) < 0))) {
-            id = route->object->id;
+            (id == NULL || hlc < *ret_hlc || (hlc == *ret_hlc && strcmp(route->id, id) < 0))) {
+            id = route->id;
             *ret_hlc = hlc;
         }
     }
@@ -55,10 +54,10 @@ static bool update_owner(struct routing *routing, const struct host *wildcard)
     const char *id = denied ? NULL : oldest_claim(routing, wildcard, &hlc);
     struct wildcard_owner *owner = find_owner(routing, wildcard);
     const struct route *route = wildcard->routes;
-    while (route != NULL && route->object->id != id) {
+    while (route != NULL && route->id != id) {
         route = route->next;
     }
-    bool shares_host = route != NULL && route_spec(route->object)->share_host;
+    bool shares_host = route != NULL && route_spec(route_object(route))->share_host;
     if (owner == NULL) {
         owner = mem_new(sizeof(*owner));
         owner->suffix_len = wildcard->hh.keylen - 1;

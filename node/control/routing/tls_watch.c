@@ -8,6 +8,7 @@
 #include "node/base/metrics_text.h"
 #include "node/base/pem.h"
 #include "node/base/timesrc.h"
+#include "node/control/cluster/objects.h"
 #include "node/control/routing/routing_int.h"
 #include "node/tls/crypto.h"
 #include "proto/private_keys.h"
@@ -141,12 +142,18 @@ void tls_watch_change(struct routing *routing, const struct object *now,
     }
     if (old != NULL) {
         unwatch(watch, old);
+        if (routing->objects != NULL) {
+            objects_unpin(routing->objects, before);
+        }
     }
     if (fresh.bundles[LIST_CLIENT_CA] != NULL || fresh.bundles[LIST_ENDPOINT_CA] != NULL ||
         fresh.keys.count > 0 ||
         (now != NULL && now->kind->descriptor == &skein__certificate__descriptor)) {
         struct tls_watched *watched = mem_dup(&fresh, sizeof(fresh));
         HASH_ADD_PTR(watch->objects, object, watched);
+        if (routing->objects != NULL) {
+            objects_pin(now);
+        }
     }
 }
 

@@ -133,22 +133,20 @@ static void tell_losers(struct explanation *explanation, const struct host *host
     for (route = host->routes; route != NULL; route = route->next) {
         const struct route_extra *extra = route_extra(route);
         if (!route->admitted && extra->kind_text != NULL) {
-            explain_step(explanation, "Route %s is not admitted: %s", route->object->id,
-                         extra->kind_text);
+            explain_step(explanation, "Route %s is not admitted: %s", route->id, extra->kind_text);
         } else if (!route->admitted && extra->claimed_by != NULL) {
             explain_step(explanation,
                          "Route %s is not admitted: the older %s has the same host and path",
-                         route->object->id, extra->claimed_by);
+                         route->id, extra->claimed_by);
         } else if (route_protocols(route) == 0) {
             explain_step(explanation,
                          "Route %s is not admitted: the Listener does not allow its namespace",
-                         route->object->id);
+                         route->id);
         } else if (route->admitted && host->table == NULL && route->excluded != 0) {
-            explain_step(explanation, "Route %s is not on the listener %s", route->object->id,
+            explain_step(explanation, "Route %s is not on the listener %s", route->id,
                          route->excluded == BUILTIN_HTTP ? "http" : "https");
         } else if (!route->admitted) {
-            explain_step(explanation, "Route %s is not admitted: no Shard selects it",
-                         route->object->id);
+            explain_step(explanation, "Route %s is not admitted: no Shard selects it", route->id);
         }
     }
 }
@@ -184,13 +182,13 @@ static const struct route *find_route(struct explanation *explanation,
                                              [PATH_STRING_PREFIX] = "string prefix",
                                              [PATH_REGEX] = "regular expression"};
     const struct route *route = host->routes;
-    while (route->object->id != trace->matched->route) {
+    while (route->id != trace->matched->route) {
         route = route->next;
     }
     explain_step(explanation, "path %s %s Route %s (%s %s)", question->path,
-                 trace->undecided ? "cannot be compared with" : "matches", route->object->id,
+                 trace->undecided ? "cannot be compared with" : "matches", route->id,
                  path_types[trace->matched->path_type], trace->matched->path);
-    put_text(explanation->json, "route", route->object->id);
+    put_text(explanation->json, "route", route->id);
     put_text(explanation->json, "matchedHost", host->name);
     return route;
 }
@@ -204,7 +202,7 @@ static const struct host *find_host(const struct routing *routing, const struct 
     for (const struct route *route = host != NULL ? host->routes : NULL; route != NULL;
          route = route->next) {
         if (route->admitted &&
-            strcmp(route->object->message->metadata->namespace_, question->scope) == 0) {
+            strcmp(route_object(route)->message->metadata->namespace_, question->scope) == 0) {
             return host;
         }
     }
@@ -261,10 +259,10 @@ static int explain_request(struct explanation *explanation, struct question *que
     enum way way = WAY_NONE;
     /* A non-owner decides by the host alone, so it also refuses paths that match no route. */
     if (route != NULL || (trace->status == 404 && trace->rule_count != 0)) {
-        const char *id = route != NULL ? route->object->id : trace->rules[0].route;
+        const char *id = route != NULL ? route->id : trace->rules[0].route;
         struct routing_place_view view;
         const struct route *placed = host->routes;
-        while (placed->object->id != id) {
+        while (placed->id != id) {
             placed = placed->next;
         }
         (void)routing_place_of(explanation->routing, placed, &view); /* it is there */
@@ -272,8 +270,8 @@ static int explain_request(struct explanation *explanation, struct question *que
     }
     put_way(explanation, route != NULL || way == WAY_REFUSE ? way : WAY_NONE);
     if (route != NULL) {
-        explain_backends(explanation, route->object, route_spec(route->object)->to, route->pools,
-                         route->target_count);
+        explain_backends(explanation, route_object(route), route_spec(route_object(route))->to,
+                         route->pools, route->target_count);
     }
     if (way == WAY_REFUSE) {
         explain_result(explanation, 421, "refused: this node does not serve the host");

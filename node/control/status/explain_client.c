@@ -11,7 +11,7 @@ void explain_binding(struct explanation *explanation, const struct question *que
 {
     const struct proxy_rule *rule = explanation->trace.matched;
     char cookie[PROXY_COOKIE_NAME_BYTES];
-    const Skein__Sticky *sticky = route_spec(route->object)->sticky;
+    const Skein__Sticky *sticky = route_spec(route_object(route))->sticky;
     const struct proxy_binding binding = {
         .is_header = sticky != NULL && sticky->header != NULL,
         .cookie = proxy_sticky_cookie(rule->route, rule->policy, cookie),

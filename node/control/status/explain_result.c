@@ -23,7 +23,7 @@ static void put_text(json_t *json, const char *name, const char *text)
 
 static const char *state_of(const struct endpoint_node *node, bool ready)
 {
-    const Skein__EndpointSpec *spec = endpoint_spec(node->object);
+    const Skein__EndpointSpec *spec = endpoint_spec(endpoint_object(node));
     if (node->is_unsupported ||
         (spec->has_state && spec->state == SKEIN__ENDPOINT_SPEC__STATE__Disabled)) {
         return "Disabled";
@@ -59,7 +59,7 @@ static bool put_endpoint(json_t *list, const struct routing *routing,
     struct routing_endpoint_view view = {0};
     struct proxy_endpoint offer = {0};
     bool offers = node_offers(node, &offer);
-    (void)routing_endpoint_view(routing, node->object->id, &view); /* it is there */
+    (void)routing_endpoint_view(routing, node->id, &view); /* it is there */
     bool resolved_elsewhere = node->host != NULL && !pool_is_active(routing, node->pool);
     bool absent = !resolved_elsewhere && !egress_allows_any(node);
     bool usable = offers && !offer.draining && offer.weight > 0 && !absent;
@@ -67,7 +67,7 @@ static bool put_endpoint(json_t *list, const struct routing *routing,
     *ret_usable += usable && !offer.backup;
     if (json_array_size(list) < ENDPOINTS_SHOWN) {
         json_t *json = json_object();
-        const Skein__EndpointSpec *spec = endpoint_spec(node->object);
+        const Skein__EndpointSpec *spec = endpoint_spec(endpoint_object(node));
         put_text(json, "address", spec->address != NULL ? spec->address : "");
         (void)json_object_set_new(json, "weight", json_integer(offer.weight));
         if (spec->zone != NULL) {
@@ -76,12 +76,12 @@ static bool put_endpoint(json_t *list, const struct routing *routing,
         put_text(json, "state", state_of(node, ready));
         put_text(json, "health", healths[view.health.health]);
         if (view.is_name) {
-            (void)json_object_set_new(
-                json, "addresses",
-                resolved_addresses(routing, node->object->id, view.address_count));
+            (void)json_object_set_new(json, "addresses",
+                                      resolved_addresses(routing, node->id, view.address_count));
         }
         if (node->is_unsupported) {
-            put_text(json, "message", unsupported_note(&routing->unsupported, node->object));
+            put_text(json, "message",
+                     unsupported_note(&routing->unsupported, endpoint_object(node)));
         } else if (view.health.message[0] != '\0') {
             put_text(json, "message", view.health.message);
         }
@@ -93,11 +93,11 @@ static bool put_endpoint(json_t *list, const struct routing *routing,
 static bool has_healthy_endpoint(const struct routing *routing, const struct pool *pool)
 {
     bool found = false;
-    for (const struct endpoint_node *node = pool->endpoints; node != NULL && !found;
+    for (const struct endpoint_node *node = pool_endpoints(pool); node != NULL && !found;
          node = node->next) {
         struct routing_endpoint_view view = {0};
         struct proxy_endpoint offer = {0};
-        (void)routing_endpoint_view(routing, node->object->id, &view); /* it is there */
+        (void)routing_endpoint_view(routing, node->id, &view); /* it is there */
         found = node_offers(node, &offer) && !offer.draining && offer.weight > 0 &&
                 view.health.health != PROXY_HEALTH_DOWN;
     }
@@ -112,7 +112,7 @@ static size_t put_backend(struct explanation *explanation, json_t *json, const s
     put_text(json, "backend", pool_backend_id(pool));
     for (size_t i = 0; i < pool->endpoint_count; i++) {
         const struct endpoint_node *node = nodes[i];
-        size_t *count = endpoint_spec(node->object)->backup ? &backups : &ready;
+        size_t *count = endpoint_spec(endpoint_object(node))->backup ? &backups : &ready;
         *count += put_endpoint(endpoints, explanation->routing, node, &usable);
     }
     mem_free(nodes);
@@ -148,10 +148,11 @@ static size_t put_backend(struct explanation *explanation, json_t *json, const s
     if (pool_backend_id(pool) != pool->name) {
         put_text(json, "problem",
                  "there is no such Backend, or its allowNamespaces lacks the route's namespace");
-    } else if (pool->object == NULL) {
+    } else if (!pool->exists) {
         put_text(json, "problem", "there is no such Backend");
-    } else if (pool->refusal != NULL || pool->target_fault != NULL) {
-        put_text(json, "problem", pool->refusal != NULL ? pool->refusal : pool->target_fault);
+    } else if (pool->extra->refusal != NULL || pool->extra->target_fault != NULL) {
+        put_text(json, "problem",
+                 pool->extra->refusal != NULL ? pool->extra->refusal : pool->extra->target_fault);
     } else if (pool->endpoint_count == 0) {
         put_text(json, "problem", "it has no endpoints");
     }

@@ -69,7 +69,7 @@ static void explain_tls(struct explanation *explanation, const struct tcp_route 
     } else {
         explain_step(explanation, "clients that do not speak TLS go to Backend %s%s",
                      pool_backend_id(non_tls),
-                     non_tls->object == NULL ? ", which is missing or grants no access" : "");
+                     !non_tls->exists ? ", which is missing or grants no access" : "");
     }
 }
 

@@ -45,8 +45,8 @@ void explain_nearest_owner(struct explanation *explanation, const char *const *o
 
 static bool has_endpoint_in(const struct pool *pool, const char *zone)
 {
-    for (const struct endpoint_node *node = pool->endpoints; node != NULL; node = node->next) {
-        const char *own = endpoint_spec(node->object)->zone;
+    for (const struct endpoint_node *node = pool_endpoints(pool); node != NULL; node = node->next) {
+        const char *own = endpoint_spec(endpoint_object(node))->zone;
         if (own != NULL && strcmp(own, zone) == 0) {
             return true;
         }

@@ -37,7 +37,7 @@ void routing_route_view(const struct routing *routing, const struct route *route
         extra->tls_warning != NULL && tls != NULL &&
         (tls->shown_count == 0 || tls->shown[0].cert->tls == NULL);
     for (size_t i = 0; i < route->pool_count; i++) {
-        ret_view->missing[i] = route->pools[i]->object == NULL;
+        ret_view->missing[i] = !route->pools[i]->exists;
     }
 }
 
@@ -171,7 +171,7 @@ static void node_health(const struct endpoint_node *node, size_t *ret_count,
     *ret_count = 0;
     *ret_health = (struct routing_health){0};
     if (!node_offers(node, &offer)) {
-        const Skein__EndpointSpec *spec = endpoint_spec(node->object);
+        const Skein__EndpointSpec *spec = endpoint_spec(endpoint_object(node));
         bool disabled = spec->has_state && spec->state == SKEIN__ENDPOINT_SPEC__STATE__Disabled;
         say(ret_health, PROXY_HEALTH_UNKNOWN,
             disabled ? "disabled" : "spec.address is not valid on this node's version");
@@ -184,7 +184,7 @@ static void node_health(const struct endpoint_node *node, size_t *ret_count,
     const struct routing *routing = node->pool->routing;
     if (is_served_elsewhere(node->pool) && ret_health->message[0] == '\0' &&
         (routing->owner_health == NULL ||
-         !routing->owner_health(routing->owner_health_ctx, node->object->id, ret_health))) {
+         !routing->owner_health(routing->owner_health_ctx, node->id, ret_health))) {
         say(ret_health, PROXY_HEALTH_UNKNOWN,
             "only the owners of its routes resolve and probe this endpoint; none reports its "
             "health");
@@ -194,8 +194,7 @@ static void node_health(const struct endpoint_node *node, size_t *ret_count,
 bool routing_endpoint_view(const struct routing *routing, const char *id,
                            struct routing_endpoint_view *ret_view)
 {
-    struct endpoint_node *node = NULL;
-    HASH_FIND_STR(routing->endpoints, id, node);
+    struct endpoint_node *node = endpoint_find(routing, id);
     if (node == NULL) {
         return false;
     }
@@ -209,7 +208,7 @@ void routing_endpoint_address(const struct routing *routing, const char *id, siz
 {
     struct endpoint_node *node = NULL;
     struct addr addrs[RESOLVER_ADDRS_MAX];
-    HASH_FIND_STR(routing->endpoints, id, node);
+    node = endpoint_find(routing, id);
     size_t count = node != NULL ? node_name_addresses(node, addrs, RESOLVER_ADDRS_MAX) : 0;
     *ret_addr = idx < count ? addrs[idx] : (struct addr){0};
     *ret_health = (struct routing_health){0};
@@ -224,7 +223,7 @@ bool routing_has_backend(const struct routing *routing, const char *id)
 {
     struct pool *pool = NULL;
     HASH_FIND_STR(routing->pools, id, pool);
-    return pool != NULL && pool->object != NULL;
+    return pool != NULL && pool->exists;
 }
 
 static void count_node(const struct endpoint_node *node, struct routing_pool_view *view)
@@ -262,17 +261,17 @@ bool routing_pool_view(const struct routing *routing, const char *id,
         return false;
     }
     *ret_view = (struct routing_pool_view){
-        .exists = pool->object != NULL,
-        .refusal = pool->refusal != NULL ? pool->refusal : pool->target_fault,
+        .exists = pool->exists,
+        .refusal = pool->extra->refusal != NULL ? pool->extra->refusal : pool->extra->target_fault,
         .routes = pool->route_count - pool->repeat_count,
         .endpoints = pool->endpoint_count,
     };
     struct endpoint_node *node = NULL;
-    DL_FOREACH (pool->endpoints, node) {
+    DL_FOREACH (pool_endpoints(pool), node) {
         count_node(node, ret_view);
     }
-    if (pool->activation_error != NULL) {
-        ret_view->refusal = pool->activation_error;
+    if (pool->extra->activation_error != NULL) {
+        ret_view->refusal = pool->extra->activation_error;
     }
     if (ret_view->refusal != NULL) {
         ret_view->ready = 0;

@@ -5,19 +5,19 @@
 
 #include "node/base/mem.h"
 #include "node/control/routing/routing_check_specs.h"
-#include "node/control/routing/routing_drains.h"
+#include "node/control/routing/routing_int.h"
 #include "node/control/status/status.h"
 
 enum { DRAINS_NAMED_MAX = 5 };
 
 static char *drain_warning(const struct endpoint_node *node)
 {
-    const Skein__Metadata *metadata = node->object->message->metadata;
+    const Skein__Metadata *metadata = endpoint_object(node)->message->metadata;
     const Skein__EndpointDrainSpec *spec =
-        (const void *)drains_find(node->pool->routing, node->object->id)->message->spec;
+        (const void *)drains_find(node->pool->routing, node->id)->message->spec;
     bool has_reason = spec->reason != NULL;
     return mem_printf("endpoint %s is drained%s%.100s%s until: skeinctl undrain endpoint %s -n %s",
-                      endpoint_spec(node->object)->address, has_reason ? " (" : "",
+                      endpoint_spec(endpoint_object(node))->address, has_reason ? " (" : "",
                       has_reason ? spec->reason : "", has_reason ? ")" : "", metadata->name,
                       metadata->namespace_);
 }
@@ -26,14 +26,14 @@ static char *check_warning(const struct endpoint_node *node)
 {
     return mem_printf("a part of the healthCheck of endpoint %s has no effect: port needs a check "
                       "of the Backend, path an Http check, and bodyPattern one with a body",
-                      endpoint_spec(node->object)->address);
+                      endpoint_spec(endpoint_object(node))->address);
 }
 
 static void report_backend(const struct object *object, const struct pool *pool)
 {
     size_t drained = 0;
     const struct endpoint_node *ignored = NULL;
-    for (const struct endpoint_node *node = pool->endpoints; node != NULL; node = node->next) {
+    for (const struct endpoint_node *node = pool_endpoints(pool); node != NULL; node = node->next) {
         if (node->is_drained && ++drained <= DRAINS_NAMED_MAX) {
             status_warn(object, drain_warning(node));
         }
@@ -58,10 +58,10 @@ void status_endpoints(const struct routing *routing, const struct object *object
             report_backend(object, pool);
         }
     } else if (type == &skein__endpoint_drain__descriptor) {
-        HASH_FIND_STR(routing->endpoints, object->id, node);
+        node = endpoint_find(routing, object->id);
         status_warn(object, node == NULL ? mem_strdup("there is no such Endpoint yet") : NULL);
     } else if (type == &skein__endpoint__descriptor) {
-        HASH_FIND_STR(routing->endpoints, object->id, node);
+        node = endpoint_find(routing, object->id);
         if (node != NULL && node->is_drained) {
             Skein__EndpointStatus *status = (void *)object->message->status;
             status->has_drained = status->drained = true;

@@ -57,8 +57,8 @@ static void add_pool(const struct status_sources *sources, const struct pool *po
         add(inputs, change_slot(CHANGE_REPORTS));
         return;
     }
-    for (const struct endpoint_node *node = pool->endpoints; node != NULL; node = node->next) {
-        add(inputs, sources->report_slot(node->object->id));
+    for (const struct endpoint_node *node = pool_endpoints(pool); node != NULL; node = node->next) {
+        add(inputs, sources->report_slot(node->id));
     }
 }
 
@@ -66,9 +66,9 @@ static unsigned condition_of(const struct routing *routing, const struct pool *p
 {
     struct routing_pool_view view = {0};
     (void)routing_pool_view(routing, pool->name, &view);
-    char *warning = pool->object != NULL ? probe_tls_warning(routing, pool->object) : NULL;
+    char *warning = pool->exists ? probe_tls_warning(routing, pool_object(pool)) : NULL;
     const bool facts[] = {view.exists, view.ready == 0, view.down == view.offering, warning != NULL,
-                          pool->egress != NULL};
+                          pool->extra->egress != NULL};
     mem_free(warning);
     unsigned condition = 0;
     for (size_t i = 0; i < ARRAY_LEN(facts); i++) {
@@ -132,7 +132,7 @@ void status_inputs(const struct status_sources *sources, const struct object *ob
         HASH_FIND_STR(sources->routing->pools, object->id, pool);
         add_failures(sources, object, ret_inputs);
     } else if (type == &skein__endpoint__descriptor) {
-        HASH_FIND_STR(sources->routing->endpoints, object->id, node);
+        node = endpoint_find(sources->routing, object->id);
         pool = node != NULL ? node->pool : NULL;
     } else {
         ret_inputs->is_volatile = true;
@@ -156,7 +156,7 @@ static bool update_shared(const struct status_sources *sources, struct shared_po
     add_pool(sources, pool, &inputs);
     if (change_marked_since(inputs.slots, inputs.count, shared->time)) {
         unsigned condition = condition_of(sources->routing, pool);
-        if (condition != shared->condition || pool->egress != NULL) {
+        if (condition != shared->condition || pool->extra->egress != NULL) {
             change_mark_slot(shared->slot);
         }
         shared->condition = condition;

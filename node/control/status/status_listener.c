@@ -45,11 +45,11 @@ void status_listener(const struct routing *routing, const struct object *object)
                 mem_strdup(addr_format(&table->addresses[i].config.addr, text));
         }
     }
-    const struct object *counted = NULL; /* the entries of a Route's hosts are adjacent */
+    const char *counted = ""; /* the entries of a Route's hosts are adjacent */
     for (const struct route *route = table->routes; route != NULL;
          route = route->extra->table_next) {
-        if (route->admitted && !route->refused && route->object != counted) {
-            counted = route->object;
+        if (route->admitted && !route->refused && strcmp(route->id, counted) != 0) {
+            counted = route->id;
             status->routes++;
         }
     }
@@ -88,7 +88,7 @@ static char *rejection(const struct route *route, const char *name)
 static char *unreachable_reason(const struct route *route, const char *name)
 {
     const struct route_table *table = route->host->table;
-    const Skein__RouteTls *tls = route_spec(route->object)->tls;
+    const Skein__RouteTls *tls = route_spec(route_object(route))->tls;
     bool has_tls = tls != NULL && tls->termination != SKEIN__ROUTE_TLS__TERMINATION__None;
     if (route_protocols(route) == BUILTIN_HTTPS && !has_tls) {
         return mem_printf("listener %s uses HTTPS, so the route needs tls.termination", name);
@@ -105,7 +105,7 @@ static char *unreachable_reason(const struct route *route, const char *name)
 static void report_listener(const struct route *route, const char *name, Skein__RouteStatus *status)
 {
     char *problem = rejection(route, name);
-    if (problem == NULL && status->admitted && route_spec(route->object)->n_listeners != 0) {
+    if (problem == NULL && status->admitted && route_spec(route_object(route))->n_listeners != 0) {
         status->listeners = mem_grow(status->listeners, status->n_listeners + 1, sizeof(char *));
         status->listeners[status->n_listeners++] = mem_strdup(name);
         problem = unreachable_reason(route, name);

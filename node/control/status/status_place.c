@@ -27,7 +27,7 @@ void status_route_place(const struct routing *routing, const struct route *route
 {
     struct routing_place_view place;
     (void)routing_place_of(routing, route, &place); /* it is there */
-    if (route_spec(route->object)->host == NULL) {
+    if (route_spec(route_object(route))->host == NULL) {
         status->host = mem_strdup(route->host->name);
     }
     if (place.sharded && place.shard_count == 0) {

@@ -83,7 +83,7 @@ void status_backend_problems(const struct routing *routing, const struct object 
     }
     for (size_t i = 0; i < pool_count; i++) {
         bool is_unused = i < target_count && targets[i]->has_weight && targets[i]->weight == 0;
-        if (!is_unused && pools[i]->object != NULL) {
+        if (!is_unused && pools[i]->exists) {
             add_problem(routing, pools[i], cache, problems);
         }
     }

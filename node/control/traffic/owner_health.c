@@ -72,8 +72,9 @@ static bool report(struct owner_health *health, const struct endpoint_node *node
 {
     const struct pool *pool = node->pool;
     struct routing_endpoint_view view;
-    if ((pool->check == NULL && node->host == NULL) || !pool_is_active(health->routing, pool) ||
-        !routing_endpoint_view(health->routing, node->object->id, &view) ||
+    if ((pool->extra->check == NULL && node->host == NULL) ||
+        !pool_is_active(health->routing, pool) ||
+        !routing_endpoint_view(health->routing, node->id, &view) ||
         view.health.health == PROXY_HEALTH_UNKNOWN) {
         return false;
     }
@@ -88,8 +89,8 @@ static bool report(struct owner_health *health, const struct endpoint_node *node
             pool->backend != NULL && backend_availability(pool->backend, &usable, &available);
         (void)snprintf(text, sizeof(text), "%c%s", panic ? 'P' : 'D', view.health.message);
     }
-    if (reports_publish(health->reports, node->object->id, text)) {
-        (void)json_object_set_new(health->reported, node->object->id, json_integer(health->pass));
+    if (reports_publish(health->reports, node->id, text)) {
+        (void)json_object_set_new(health->reported, node->id, json_integer(health->pass));
     }
     return true;
 }
@@ -113,11 +114,11 @@ void owner_health_tick(struct owner_health *health)
     const struct routing *routing = health->routing;
     struct endpoint_node *node = NULL;
     if (health->cursor != NULL) {
-        HASH_FIND_STR(routing->endpoints, health->cursor, node);
+        HASH_FIND_STR(routing->nodes, health->cursor, node);
         MEM_FREE(health->cursor);
     }
     if (node == NULL) {
-        node = routing->sharding.sharded ? routing->endpoints : NULL;
+        node = routing->sharding.sharded ? routing->nodes : NULL;
         health->pass++;
         health->up_count = health->down_count = 0;
     }
@@ -127,7 +128,7 @@ void owner_health_tick(struct owner_health *health)
         node = node->hh.next;
     }
     if (node != NULL) {
-        health->cursor = mem_strdup(node->object->id);
+        health->cursor = mem_strdup(node->id);
     } else {
         withdraw_stale(health);
     }

@@ -1,0 +1,377 @@
+/*
+ * Pools and their endpoint nodes: how they follow Backend and Endpoint objects, and how an idle
+ * pool is loaded and unloaded.
+ */
+#include "node/control/routing/routing_pool.h"
+
+#include "node/base/check.h"
+#include "node/base/mem.h"
+#include "node/control/cluster/objects.h"
+#include "node/control/routing/routing_egress.h"
+#include "node/control/routing/routing_int.h"
+#include "proto/unknown.h"
+
+#include <stdio.h>
+#include <string.h>
+
+/* A change of one endpoint reads all of its pool, so a larger pool keeps them decoded. */
+enum { PACKED_ENDPOINTS_MAX = 32 };
+
+static const struct pool_extra no_extra;
+
+/* ---- pools ---- */
+
+struct pool *pool_use(struct routing *routing, const char *name)
+{
+    struct pool *pool = NULL;
+    size_t len = strlen(name);
+    HASH_FIND(hh, routing->pools, name, len, pool);
+    if (pool == NULL) {
+        pool = mem_new(MAX(sizeof(*pool), offsetof(struct pool, name) + len + 1));
+        pool->routing = routing;
+        pool->extra = unconst(&no_extra);
+        pool->is_loaded = routing->objects == NULL;
+        memcpy(pool->name, name, len);
+        HASH_ADD_KEYPTR(hh, routing->pools, pool->name, len, pool);
+    }
+    pool->users++;
+    mark_pool(routing, pool);
+    return pool;
+}
+
+/* What has no user any more goes at the next flush, when it is off the list of marks. */
+void pool_release(struct routing *routing, struct pool *pool)
+{
+    ASSERT(pool->users > 0);
+    pool->users--;
+    mark_pool(routing, pool);
+}
+
+bool pool_is_extended(const struct pool *pool)
+{
+    return pool->extra != &no_extra;
+}
+
+struct pool_extra *pool_extend(struct pool *pool)
+{
+    if (!pool_is_extended(pool)) {
+        pool->extra = mem_new(sizeof(*pool->extra));
+    }
+    return pool->extra;
+}
+
+void pool_show(struct routing *routing, struct pool *pool, const char *id)
+{
+    struct cert *before = pool->extra->own;
+    struct cert *now = id != NULL ? certs_use(routing, id) : NULL;
+    if (before != NULL) {
+        DL_DELETE2(before->pools, pool, extra->own_prev, extra->own_next);
+        pool->extra->own = NULL;
+        pool->extra->own_prev = pool->extra->own_next = NULL;
+    }
+    if (now != NULL) {
+        pool_extend(pool)->own = now;
+        DL_APPEND2(now->pools, pool, extra->own_prev, extra->own_next);
+    }
+    certs_release(routing, before);
+}
+
+const struct object *pool_object(const struct pool *pool)
+{
+    const struct routing *routing = pool->routing;
+    return pool->exists && pool->held == NULL
+               ? objects_find(routing->objects, routing->backend_kind, pool->name)
+               : pool->held;
+}
+
+static void describe_backend(struct pool *pool, const struct object *backend)
+{
+    const Skein__BackendSpec *spec = backend != NULL ? (const void *)backend->message->spec : NULL;
+    const Skein__Metadata *metadata = backend != NULL ? backend->message->metadata : NULL;
+    char *refusal = backend != NULL ? unsupported_refusal(backend) : NULL;
+    pool->held = pool->routing->objects == NULL ? backend : NULL;
+    pool->exists = backend != NULL;
+    pool->created_hlc = backend != NULL ? backend->created_hlc : 0;
+    pool->written_by = metadata != NULL ? (uint8_t)MIN((unsigned)metadata->written_by, 255U) : 0;
+    pool->has_tls = spec != NULL && spec->tls != NULL;
+    pool->has_check = spec != NULL && spec->health_check != NULL;
+    pool->denies_local = spec != NULL && spec->deny_local_addresses;
+    pool->target_stale = true;
+    if (refusal != NULL || pool->extra->refusal != NULL) {
+        mem_free(pool->extra->refusal);
+        pool_extend(pool)->refusal = refusal;
+    }
+}
+
+void pools_backend_change(struct routing *routing, const struct object *now,
+                          const struct object *before)
+{
+    struct pool *pool = pool_use(routing, now != NULL ? now->id : before->id);
+    describe_backend(pool, now);
+    for (int released = (now == NULL) + (before != NULL); released > 0; released--) {
+        pool_release(routing, pool);
+    }
+}
+
+/* ---- endpoint nodes ---- */
+
+const struct object *endpoint_object(const struct endpoint_node *node)
+{
+    const struct routing *routing = node->pool->routing;
+    return node->held != NULL ? node->held
+                              : objects_find(routing->objects, routing->endpoint_kind, node->id);
+}
+
+static void node_hold(struct endpoint_node *node, const struct object *object)
+{
+    struct objects *objects = node->pool->routing->objects;
+    if (objects != NULL && node->held != NULL) {
+        objects_unpin(objects, node->held);
+    }
+    node->held =
+        objects == NULL || node->pool->endpoint_count > PACKED_ENDPOINTS_MAX ? object : NULL;
+    if (objects != NULL && node->held != NULL) {
+        objects_pin(object);
+    }
+}
+
+static void node_describe(struct endpoint_node *node, const struct object *object)
+{
+    const Skein__EndpointSpec *spec = endpoint_spec(object);
+    node_hold(node, object);
+    node->written_by = (uint8_t)MIN((unsigned)object->message->metadata->written_by, 255U);
+    node->is_unsupported = object_is_unsupported(&object->message->base);
+    node->is_disabled = spec->has_state && spec->state == SKEIN__ENDPOINT_SPEC__STATE__Disabled;
+    node->has_check = spec->health_check != NULL;
+}
+
+static void node_add(struct pool *pool, const struct object *object)
+{
+    size_t len = strlen(object->id);
+    struct endpoint_node *node = mem_new(sizeof(*node) + len + 1);
+    memcpy(node->id, object->id, len);
+    node->pool = pool;
+    node->is_drained = drains_find(pool->routing, node->id) != NULL;
+    node_describe(node, object);
+    node_address(node);
+    DL_APPEND(pool->nodes, node);
+    HASH_ADD_KEYPTR(hh, pool->routing->nodes, node->id, len, node);
+}
+
+static void node_remove(struct endpoint_node *node)
+{
+    HASH_DEL(node->pool->routing->nodes, node);
+    node_forget(node);
+    node_hold(node, NULL);
+    DL_DELETE(node->pool->nodes, node);
+    mem_free(node);
+}
+
+/* The name of the pool that an Endpoint belongs to. Returns false if there is none. */
+static bool pool_name_of(const struct routing *routing, const struct object *endpoint,
+                         char name[OBJECT_ID_MAX + 1])
+{
+    const Skein__EndpointSpec *spec = endpoint != NULL ? endpoint_spec(endpoint) : NULL;
+    if (spec == NULL || spec->backend == NULL) {
+        return false;
+    }
+    (void)snprintf(name, OBJECT_ID_MAX + 1, "%s/%s", endpoint->message->metadata->namespace_,
+                   spec->backend);
+    /* A pool finds its endpoints by their ids. Validation refuses an id that does not match. */
+    size_t len = strlen(name);
+    return routing->objects == NULL || (strncmp(endpoint->id, name, len) == 0 &&
+                                        strrchr(endpoint->id, '/') == endpoint->id + len);
+}
+
+/* The same place with another weight or state: what a name has resolved to stays. */
+static bool is_same_place(const struct object *now, const struct object *before)
+{
+    const Skein__EndpointSpec *new = now != NULL ? endpoint_spec(now) : NULL;
+    const Skein__EndpointSpec *old = endpoint_spec(before);
+    return new != NULL &&strcmp(now->id, before->id) == 0 &&
+           new->backend != NULL &&strcmp(new->backend, old->backend) == 0 && new->address != NULL &&
+           old->address != NULL &&strcmp(new->address, old->address) == 0;
+}
+
+void pools_endpoint_change(struct routing *routing, const struct object *now,
+                           const struct object *before)
+{
+    char name[OBJECT_ID_MAX + 1];
+    if (pool_name_of(routing, before, name)) {
+        struct pool *pool = NULL;
+        struct endpoint_node *node = NULL;
+        HASH_FIND_STR(routing->pools, name, pool);
+        HASH_FIND_STR(routing->nodes, before->id, node);
+        ASSERT(pool != NULL);
+        if (node != NULL && is_same_place(now, before)) {
+            node_describe(node, now);
+            mark_pool(routing, pool);
+            return;
+        }
+        if (node != NULL) {
+            node_remove(node);
+        }
+        pool->endpoint_count--;
+        pool_release(routing, pool);
+    }
+    if (pool_name_of(routing, now, name)) {
+        struct pool *pool = pool_use(routing, name);
+        pool->endpoint_count++;
+        if (pool->is_loaded) {
+            node_add(pool, now);
+        }
+    }
+}
+
+/* ---- loading and unloading ---- */
+
+bool pool_is_idle(const struct pool *pool)
+{
+    return pool->routing->objects != NULL && pool->tcp_count == 0 &&
+           !pool_is_active(pool->routing, pool);
+}
+
+static void load_nodes(struct pool *pool)
+{
+    const struct routing *routing = pool->routing;
+    char id[OBJECT_ID_MAX + 2];
+    char name[OBJECT_ID_MAX + 1];
+    size_t len = (size_t)snprintf(id, sizeof(id), "%s/", pool->name);
+    for (uint32_t count = 0; count < pool->endpoint_count;) {
+        bool found = objects_next_id(routing->objects, routing->endpoint_kind, id[len] != '\0', id);
+        ASSERT(found); /* pools_endpoint_change has counted it */
+        const struct object *object = objects_find(routing->objects, routing->endpoint_kind, id);
+        if (pool_name_of(routing, object, name) && strcmp(name, pool->name) == 0) {
+            node_add(pool, object);
+            count++;
+        }
+    }
+}
+
+void pool_load(struct pool *pool)
+{
+    struct routing *routing = pool->routing;
+    if (!pool->is_listed && pool_is_idle(pool)) {
+        size_t count = routing->loaded_pool_count++;
+        if (count == routing->loaded_pool_size) {
+            routing->loaded_pool_size = 2 * count + 1;
+            routing->loaded_pools =
+                mem_grow(routing->loaded_pools, routing->loaded_pool_size, sizeof(struct pool *));
+        }
+        routing->loaded_pools[count] = pool;
+        pool->is_listed = true;
+        pool->users++;
+    }
+    if (!pool->is_loaded) {
+        pool->is_loaded = true;
+        load_nodes(pool);
+        egress_pool_sync(pool);
+    }
+}
+
+static void pool_unload(struct pool *pool)
+{
+    while (pool->nodes != NULL) {
+        node_remove(pool->nodes);
+    }
+    pool->is_loaded = false;
+    egress_pool_drop(pool);
+    if (pool->backend != NULL) {
+        backend_unref(pool->routing->proxy, pool->backend);
+        pool->backend = NULL;
+    }
+    if (pool_is_extended(pool) && pool_serves(pool) && pool->extra->target == NULL &&
+        pool->extra->own == NULL && pool->extra->probe_routes == NULL &&
+        pool->extra->check == NULL) {
+        mem_free(pool->extra->activation_error);
+        mem_free(pool->extra);
+        pool->extra = unconst(&no_extra);
+    }
+}
+
+struct endpoint_node *pool_endpoints(const struct pool *pool)
+{
+    if (!pool->is_loaded) {
+        pool_load(unconst(pool));
+    }
+    return pool->nodes;
+}
+
+struct endpoint_node *endpoint_find(const struct routing *routing, const char *id)
+{
+    struct endpoint_node *node = NULL;
+    struct pool *pool = NULL;
+    const char *slash = strrchr(id, '/');
+    HASH_FIND_STR(routing->nodes, id, node);
+    if (node == NULL && slash != NULL) {
+        HASH_FIND(hh, routing->pools, id, (size_t)(slash - id), pool);
+    }
+    if (pool != NULL && !pool->is_loaded) {
+        pool_load(pool);
+        HASH_FIND_STR(routing->nodes, id, node);
+    }
+    return node;
+}
+
+struct backend *pool_backend(const struct pool *pool)
+{
+    if (pool->backend == NULL && pool->routing->proxy != NULL) {
+        struct pool *own = unconst(pool);
+        if (pool_is_idle(pool)) {
+            pool_load(own);
+        }
+        own->backend = backend_new(pool->routing->proxy, pool->name);
+    }
+    return pool->backend;
+}
+
+struct routing_mark routing_mark(const struct routing *routing)
+{
+    return (struct routing_mark){
+        .objects = routing->objects != NULL ? objects_mark(routing->objects) : 0,
+        .pools = routing->loaded_pool_count,
+    };
+}
+
+void routing_release(const struct routing *routing, struct routing_mark mark)
+{
+    struct routing *own = unconst(routing);
+    while (own->loaded_pool_count > mark.pools) {
+        struct pool *pool = own->loaded_pools[--own->loaded_pool_count];
+        pool->is_listed = false;
+        if (--pool->users == 0) {
+            mark_pool(own, pool);
+        } else if (!pool->marked && pool_is_idle(pool)) { /* else its flush decides */
+            pool_unload(pool);
+        }
+    }
+    if (own->objects != NULL) {
+        objects_release(own->objects, mark.objects);
+    }
+}
+
+/* ---- the end ---- */
+
+void pool_free(struct routing *routing, struct pool *pool)
+{
+    HASH_DEL(routing->pools, pool);
+    checks_drop(routing, pool);
+    pool_unload(pool);
+    pool_show(routing, pool, NULL);
+    if (pool_is_extended(pool)) {
+        tls_target_unref(pool->extra->target);
+        mem_free(pool->extra->target_fault);
+        mem_free(pool->extra->activation_error);
+        mem_free(pool->extra->refusal);
+        mem_free(pool->extra);
+    }
+    mem_free(pool);
+}
+
+void pools_deinit(struct routing *routing)
+{
+    while (routing->pools != NULL) {
+        pool_free(routing, routing->pools);
+    }
+    mem_free(routing->loaded_pools);
+}
