@@ -45,7 +45,7 @@ static uint64_t takeover_ms(size_t vip, size_t owner)
 
 static void assert_on_time(uint64_t gap_ms, uint64_t detection_ms)
 {
-    assert_in_range(gap_ms, detection_ms - 2 * claim_timing_of(detection_ms).interval_ms,
+    assert_in_range(gap_ms, detection_ms - 2 * (uint64_t)claim_timing_of(detection_ms).interval_ms,
                     detection_ms);
 }
 
