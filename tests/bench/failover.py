@@ -16,7 +16,6 @@ import dataclasses
 import glob
 import os
 import random
-import resource
 import signal
 import statistics
 import subprocess
@@ -193,8 +192,8 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--load", type=int, default=2 * (os.cpu_count() or 1), help="busy processes")
     parser.add_argument("--load-seconds", type=int, default=100, help="their limit in each phase of a run")
     parser.add_argument("--ipv6", action="store_true", help="Skein only")
-    parser.add_argument("--priority", choices=("realtime", "nice", "none"), default="realtime",
-                        help="of heartbeats: as root, as under the systemd unit, or like any process")
+    parser.add_argument("--priority", choices=("realtime", "none"), default="realtime",
+                        help="of heartbeats: real-time, or like any process")
     args = parser.parse_args()
     if args.ipv6 and "keepalived" in args.contenders:
         parser.error("--ipv6 needs --contenders without keepalived")
@@ -206,8 +205,6 @@ def main() -> None:
     if permitted() is not None:
         sys.exit(f"cannot create network namespaces: {permitted()}")
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))  # removes the namespaces
-    if args.priority == "nice":
-        resource.setrlimit(resource.RLIMIT_NICE, (31, 31))  # LimitNICE=-11
     results = {name: Result() for name in args.contenders.split(",")}
     for _ in range(args.runs):
         for name, result in results.items():
