@@ -20,7 +20,7 @@ from support.origin import Origin  # noqa: E402
 from support.wait import until  # noqa: E402
 
 NODE_ZONES = "abcabc"
-RATE, WARM_UP_SECONDS, MEASURED_SECONDS = 300, 7, 8
+CONNECTIONS_PER_NODE, ROUND_PAUSE_SECONDS, WARM_UP_SECONDS, MEASURED_SECONDS = 4, 0.03, 7, 8
 # The name, the zones of the endpoints, the nodes that get requests, how many endpoints fail, and the owners.
 CASES = [
     ("even", "aabbcc", range(6), 0, None),
@@ -38,15 +38,16 @@ def set_shard(cluster, **spec):
 
 
 def send(connections, host, seconds):
-    """Sends RATE requests a second to the nodes in turn. Counts by the node's zone and the origin."""
-    counts, start = collections.Counter(), time.monotonic()
-    for i in range(RATE * seconds):
-        time.sleep(max(0, start + i / RATE - time.monotonic()))
-        zone, connection = connections[i % len(connections)]
-        connection.request("GET", "/", headers={"Host": host})
-        response = connection.getresponse()
-        response.read()
-        counts[zone, response.headers["X-Origin"] if response.status == 200 else "error"] += 1
+    """Sends rounds of one request on each connection. Counts by the node's zone and the origin."""
+    counts, end = collections.Counter(), time.monotonic() + seconds
+    while time.monotonic() < end:
+        for _, connection in connections:
+            connection.request("GET", "/", headers={"Host": host})
+        for zone, connection in connections:
+            response = connection.getresponse()
+            response.read()
+            counts[zone, response.headers["X-Origin"] if response.status == 200 else "error"] += 1
+        time.sleep(ROUND_PAUSE_SECONDS)
     return counts
 
 
@@ -61,7 +62,8 @@ def measure_endpoints(cluster, number, name, zones, senders, failing, selector):
             set_shard(cluster, nodeSelector=selector)
         for origin in origins[:failing]:
             origin.status = lambda path: 503
-        connections = [(NODE_ZONES[i], http.client.HTTPConnection("127.0.0.1", cluster[i].http_port)) for i in senders]
+        connections = [(NODE_ZONES[i], http.client.HTTPConnection("127.0.0.1", cluster[i].http_port, timeout=20))
+                       for i in senders for _ in range(CONNECTIONS_PER_NODE)]
         send(connections, host, WARM_UP_SECONDS)
         counts = send(connections, host, MEASURED_SECONDS)
     total = sum(counts.values())
@@ -72,7 +74,7 @@ def measure_endpoints(cluster, number, name, zones, senders, failing, selector):
     local = sum(count for (zone, origin), count in counts.items() if zone == origin[0])
     busiest = max(by_origin.values()) * (len(zones) - failing) / total
     shares = " / ".join(f"{by_zone[zone] / total:.0%}" for zone in "abc")
-    print(f"{name}: zones {shares}, {local / total:.0%} in the client's zone, "
+    print(f"{name}: {total} requests, zones {shares}, {local / total:.0%} in the client's zone, "
           f"busiest endpoint {busiest:.2f} times its share, {by_origin['error']} errors", flush=True)
 
 
