@@ -330,10 +330,12 @@ int rpc_on_message(struct gossip_net *net, struct link *link, const uint8_t *byt
 
 void rpc_on_open(struct gossip_net *net, struct link *link)
 {
+    link->rpc_silent_ms = 0;
     for (const struct rpc_pending *call = net->rpc.calls; call != NULL; call = call->next) {
         if (call->request.id >= link->rpc_first_id && call->request.id <= link->rpc_last_id &&
             outstanding_result(call, channel_peer_id(link->channel)) != NULL) {
             send_message(net, link, &call->request);
+            link->rpc_silent_ms = call->silence_max_ms != 0 ? time_mono_ms() : link->rpc_silent_ms;
         }
     }
 }
@@ -355,16 +357,16 @@ void rpc_on_gone(struct gossip_net *net, struct link *link)
     retire(net, link);
 }
 
-static uint64_t silence_ms(const struct link *link, uint64_t now_ms)
+static bool is_silent(const struct link *link, uint64_t now_ms)
 {
-    return link != NULL && is_usable(link) && link->rpc_silent_ms != 0
-               ? now_ms - link->rpc_silent_ms
-               : 0;
+    return link != NULL && is_usable(link) && link->rpc_silent_ms != 0 &&
+           now_ms - link->rpc_silent_ms >=
+               (channel_is_open(link->channel) ? RPC_SILENT_MS : RPC_CONNECT_SILENT_MS);
 }
 
 bool rpc_is_silent(const struct gossip_net *net, uint64_t member)
 {
-    return silence_ms(current_link(net, member), time_mono_ms()) >= RPC_SILENT_MS;
+    return is_silent(current_link(net, member), time_mono_ms());
 }
 
 /* False: the request is perishable, and the member is silent. */
@@ -373,11 +375,13 @@ static bool send_request(struct gossip_net *net, const struct rpc_pending *call,
 {
     struct link *link = current_link(net, member->id);
     uint64_t now_ms = time_mono_ms();
-    bool is_silent = call->silence_max_ms != 0 && silence_ms(link, now_ms) >= RPC_SILENT_MS;
-    if (is_silent && silence_ms(link, now_ms) < call->silence_max_ms) {
+    /* A handshake has its own deadline. Starting another would add to an overload. */
+    bool is_stuck = call->silence_max_ms != 0 && is_silent(link, now_ms);
+    if (is_stuck &&
+        (now_ms - link->rpc_silent_ms < call->silence_max_ms || !channel_is_open(link->channel))) {
         return false;
     }
-    if (link != NULL && (is_silent || !is_usable(link))) {
+    if (link != NULL && (is_stuck || !is_usable(link))) {
         retire(net, link);
         link = NULL;
     }

@@ -25,6 +25,7 @@ enum {
     RPC_RESPONSES_MAX = 64 * RPC_BODY_MAX, /* bytes of all responses to one call */
     RPC_TIMEOUT_MAX_MS = 20000,
     RPC_SILENT_MS = 300,
+    RPC_CONNECT_SILENT_MS = 1000, /* replaces it while the connection is being opened */
 };
 
 /* Identifies a request to respond to. It may be copied, kept for any time, or dropped. */

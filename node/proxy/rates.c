@@ -41,6 +41,12 @@ bool proxy_rates_merge(struct proxy *proxy, const void *report, size_t len)
     return cluster_rates_merge(rates, uv_hrtime(), report, len);
 }
 
+void proxy_rates_combine(struct proxy *proxy, struct buf *reports)
+{
+    struct cluster_rates *rates = limiter_cluster_rates(policy_limiter(&proxy->catalog), true);
+    cluster_rates_combine(rates, uv_hrtime(), reports);
+}
+
 bool proxy_rates_exist(const struct proxy *proxy)
 {
     return existing_rates(proxy) != NULL;

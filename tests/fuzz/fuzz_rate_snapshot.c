@@ -26,6 +26,21 @@ static void check_snapshot_is_accepted(struct cluster_rates *from)
     buf_deinit(&snapshot);
 }
 
+/* A relay gets the same entries as reports. What it passes on is a valid report and no longer. */
+static void check_relaying(const uint8_t *report, size_t len)
+{
+    struct cluster_rates *relay = cluster_rates_new(SLOTS, 3);
+    struct buf pending;
+    buf_init(&pending, len + 1);
+    if (cluster_rates_merge(relay, NOW_NS, report, len) &&
+        buf_put(&pending, report, len) == RC_OK) {
+        cluster_rates_combine(relay, NOW_NS, &pending);
+        ASSERT(pending.len <= len && cluster_rates_merge(relay, NOW_NS, pending.data, pending.len));
+    }
+    buf_deinit(&pending);
+    cluster_rates_free(relay);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     if (size < AGE_BYTES) {
@@ -37,6 +52,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     bool is_accepted = cluster_rates_catch_up(rates, NOW_NS, get_be64(data), snapshot, len);
     ASSERT(is_accepted == (len % CLUSTER_RATE_ENTRY_BYTES == 0));
     check_snapshot_is_accepted(rates);
+    check_relaying(snapshot, len);
 
     uint64_t depth_max_ns = 0;
     for (size_t at = 0; is_accepted && at < len; at += CLUSTER_RATE_ENTRY_BYTES) {

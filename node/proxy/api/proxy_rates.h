@@ -31,6 +31,9 @@ void proxy_rates_report_urgent(struct proxy *proxy, struct buf *out);
 /* Applies another node's report. False: it is malformed. */
 bool proxy_rates_merge(struct proxy *proxy, const void *report, size_t len);
 
+/* Turns reports that this node has applied, appended to each other, into one for passing on. */
+void proxy_rates_combine(struct proxy *proxy, struct buf *reports);
+
 /* False until the node has had a cluster-wide limit, or a report on one. */
 bool proxy_rates_exist(const struct proxy *proxy);
 

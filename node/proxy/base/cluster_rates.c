@@ -12,6 +12,7 @@
 
 #include <endian.h>
 #include <stdatomic.h>
+#include <stdlib.h>
 #include <string.h>
 
 #define PERIOD_NS (PROXY_RATES_PERIOD_MS * UINT64_C(1000000))
@@ -44,6 +45,7 @@ struct cluster_rates {
     uint64_t secret;
     size_t slots;
     struct bucket *buckets;
+    atomic_bool *is_used; /* for each WORD_BITS slots, so that snapshots skip empty ones */
     _Atomic uint64_t *unreported[PRIORITY_COUNT]; /* one bit per slot */
     size_t cursors[PRIORITY_COUNT];               /* the word at which the next report continues */
     atomic_bool any_unreported;
@@ -56,6 +58,7 @@ struct cluster_rates *cluster_rates_new(size_t slots, uint64_t secret)
     rates->secret = secret;
     rates->slots = slots;
     rates->buckets = mem_array(slots, sizeof(*rates->buckets));
+    rates->is_used = mem_array(slots / WORD_BITS, sizeof(*rates->is_used));
     for (size_t i = 0; i < PRIORITY_COUNT; i++) {
         rates->unreported[i] = mem_array(slots / WORD_BITS, sizeof(uint64_t));
     }
@@ -68,6 +71,7 @@ void cluster_rates_free(struct cluster_rates *rates)
         for (size_t i = 0; i < PRIORITY_COUNT; i++) {
             mem_free(rates->unreported[i]);
         }
+        mem_free(rates->is_used);
         mem_free(rates->buckets);
         mem_free(rates);
     }
@@ -125,6 +129,8 @@ static struct bucket *find_bucket(struct cluster_rates *rates, uint64_t key)
                 victim->full_ns = victim->shared_until_ns = victim->epoch = 0;
                 victim->spent_ns = 0;
                 victim->refused = victim->requests = 0;
+            } else {
+                rates->is_used[(size_t)(victim - rates->buckets) / WORD_BITS] = true;
             }
             return victim;
         }
@@ -353,6 +359,43 @@ bool cluster_rates_merge(struct cluster_rates *rates, uint64_t now_ns, const voi
     return true;
 }
 
+static int compare_keys(const void *left, const void *right)
+{
+    return memcmp(left, right, sizeof(uint64_t));
+}
+
+void cluster_rates_combine(struct cluster_rates *rates, uint64_t now_ns, struct buf *reports)
+{
+    size_t len = reports->len;
+    if (len == 0) {
+        return;
+    }
+    char *all = mem_dup(reports->data, len);
+    qsort(all, len / CLUSTER_RATE_ENTRY_BYTES, CLUSTER_RATE_ENTRY_BYTES, compare_keys);
+    buf_reset(reports);
+    for (size_t first = 0, at = 0; first < len; first = at) {
+        uint64_t sum[FIELD_COUNT] = {0};
+        for (; at < len && compare_keys(all + first, all + at) == 0;
+             at += CLUSTER_RATE_ENTRY_BYTES) {
+            uint64_t entry[FIELD_COUNT];
+            get_entry(all, at, entry);
+            for (size_t i = 0; i < FIELD_COUNT; i++) {
+                bool is_count = i == FIELD_SPENT || i == FIELD_REFUSED;
+                sum[i] = is_count ? MIN(sum[i] + entry[i], DURATION_MAX) : MAX(sum[i], entry[i]);
+            }
+        }
+        /* The reports have waited here for up to a period, and others wait as long at other relays.
+         * This copy was charged on their arrival, so it shows what has been refilled since. */
+        const struct bucket *bucket = existing_bucket(rates, sum[FIELD_KEY]);
+        if (bucket != NULL) {
+            sum[FIELD_SPENT] = MIN(sum[FIELD_SPENT], excess(bucket->full_ns + PERIOD_NS, now_ns));
+        }
+        sum[FIELD_BACKLOG] = excess(sum[FIELD_BACKLOG], 2 * PERIOD_NS);
+        put_entry(sum, reports);
+    }
+    mem_free(all);
+}
+
 /* ---- snapshots ---- */
 
 /* The order of the table differs between nodes, so truncated snapshots complement each other. */
@@ -360,9 +403,13 @@ void cluster_rates_snapshot(struct cluster_rates *rates, uint64_t now_ns, struct
 {
     for (size_t i = 0; i < rates->slots && out->cap_bytes - out->len >= CLUSTER_RATE_ENTRY_BYTES;
          i++) {
+        if (!rates->is_used[i / WORD_BITS]) {
+            i |= WORD_BITS - 1;
+            continue;
+        }
         const struct bucket *bucket = &rates->buckets[i];
         uint64_t backlog_ns = excess(bucket->full_ns, now_ns);
-        if (backlog_ns > SNAPSHOT_MIN_NS) {
+        if (backlog_ns > SNAPSHOT_MIN_NS && bucket->depth_ns > SNAPSHOT_MIN_NS) {
             uint64_t entry[FIELD_COUNT] = {[FIELD_KEY] = bucket->key,
                                            [FIELD_BACKLOG] = backlog_ns,
                                            [FIELD_DEPTH] = bucket->depth_ns};

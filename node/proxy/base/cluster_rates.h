@@ -48,6 +48,7 @@ void cluster_rates_report_urgent(struct cluster_rates *rates, uint64_t now_ns, s
 bool cluster_rates_report(struct cluster_rates *rates, uint64_t now_ns, struct buf *out);
 bool cluster_rates_merge(struct cluster_rates *rates, uint64_t now_ns, const void *report,
                          size_t len);
+void cluster_rates_combine(struct cluster_rates *rates, uint64_t now_ns, struct buf *reports);
 void cluster_rates_snapshot(struct cluster_rates *rates, uint64_t now_ns, struct buf *out);
 bool cluster_rates_catch_up(struct cluster_rates *rates, uint64_t now_ns, uint64_t age_ns,
                             const void *report, size_t len);
