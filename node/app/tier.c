@@ -3,6 +3,7 @@
  */
 #include "node/app/tier.h"
 
+#include "admin/server/job.h"
 #include "admin/server/show.h"
 #include "node/app/node.h"
 #include "node/base/mem.h"
@@ -19,7 +20,7 @@
 #include <stdio.h>
 #include <time.h>
 
-enum { CHANGES_MAX = 1024 };
+enum { CHANGES_MAX = 1024, MERGES_MAX = 32 };
 
 struct tier {
     struct node *node;
@@ -29,6 +30,8 @@ struct tier {
     struct failing_route *failing;
     json_t *changes; /* of this tick, for failures_outdate */
     struct owner_health *health;
+    struct jobs merges;
+    size_t merge_count;
     json_t *backend_problems; /* the cache of status_backend_problems, for at most one tick */
 };
 
@@ -204,32 +207,71 @@ static const struct {
 };
 
 struct tier_call {
+    struct tier *tier;
     enum admin_tier_query query;
     json_t *params;
     admin_json_done done;
     void *arg;
+    struct job job;
+    struct rpc_result *results;
+    size_t count;
+    json_t *merged;
 };
+
+/* Runs in the thread pool, because parsing the responses of many nodes would delay gossip. */
+static void merge_responses(void *arg)
+{
+    struct tier_call *call = arg;
+    const struct tier_responses responses = {call->params, call->results, call->count,
+                                             time_wall_ms()};
+    call->merged = queries[call->query].merge(&responses);
+}
+
+static void on_merged(void *arg)
+{
+    struct tier_call *call = arg;
+    call->tier->merge_count--;
+    call->done(call->arg, call->merged);
+    for (size_t i = 0; i < call->count; i++) {
+        mem_free(call->results[i].body);
+    }
+    mem_free(call->results);
+    json_decref(call->params);
+    mem_free(call);
+}
 
 static void on_responses(void *arg, const struct rpc_result *results, size_t count)
 {
     struct tier_call *call = arg;
-    const struct tier_responses responses = {call->params, results, count, time_wall_ms()};
-    call->done(call->arg, queries[call->query].merge(&responses));
-    json_decref(call->params);
-    mem_free(call);
+    call->results = mem_dup(results, count * sizeof(*results));
+    call->count = count;
+    for (size_t i = 0; i < count; i++) {
+        call->results[i].body = mem_dup(results[i].body, results[i].len + 1);
+    }
+    call->job = (struct job){.run = merge_responses, .done = on_merged, .arg = call};
+    call->tier->merge_count++;
+    job_pool(&call->tier->merges, &call->job);
 }
 
 int tier_query(void *ctx, enum admin_tier_query query, json_t *params, admin_json_done done,
                void *arg, struct err_info *err)
 {
     const struct node *node = ctx;
+    if (node->tier->merge_count >= MERGES_MAX) {
+        return err_set(err, RC_BUSY, "%d queries to all nodes are waiting to be merged",
+                       MERGES_MAX);
+    }
     const struct rpc_request request = {.member = RPC_ALL_MEMBERS,
                                         .method = queries[query].method,
                                         .timeout_ms =
                                             (uint32_t)rpc_json_number(params, "timeoutMs")};
     (void)json_object_del(params, "timeoutMs");
     struct tier_call *call = mem_new(sizeof(*call));
-    *call = (struct tier_call){query, json_incref(params), done, arg};
+    *call = (struct tier_call){.tier = node->tier,
+                               .query = query,
+                               .params = json_incref(params),
+                               .done = done,
+                               .arg = arg};
     int rc = rpc_json_call(node->net, request, params, on_responses, call, err);
     if (rc != RC_OK) {
         json_decref(params);
@@ -293,6 +335,7 @@ struct tier *tier_new(struct node *node)
 {
     struct tier *tier = mem_new(sizeof(*tier));
     tier->node = node;
+    tier->merges.loop = &node->loop;
     tier->changes = json_object();
     tier->backend_problems = json_object();
     tier->meter = meter_new(read_clocks());
