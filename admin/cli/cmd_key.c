@@ -2,6 +2,7 @@
  * key: keys of the cluster and who has them, and a new one.
  */
 #include "admin/cli/cli.h"
+#include "admin/cli/table.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -28,6 +29,8 @@ static void print_keys(struct cli *cli, const json_t *answer)
             (void)json_object_set_new(item, "state", json_string("Active"));
         }
     }
+    cell_shorten_nodes(items, "sealing");
+    cell_shorten_nodes(items, "having"); /* the nodes that lack a key are all named */
     cli_print_list(cli, items, titles, paths, ARRAY_LEN(titles));
     json_decref(items);
     json_array_foreach(json_object_get(answer, "problems"), i, item)

@@ -166,3 +166,18 @@ void cell_age(const char *time, uint64_t now_wall_ms, struct buf *out)
         }
     }
 }
+
+void cell_shorten_nodes(json_t *items, const char *field)
+{
+    enum { NAMES_MAX = 8 };
+    for (size_t i = 0; i < json_array_size(items); i++) {
+        json_t *names = json_object_get(json_array_get(items, i), field);
+        size_t count = json_array_size(names);
+        if (count > NAMES_MAX + 1) {
+            while (json_array_size(names) > NAMES_MAX) {
+                (void)json_array_remove(names, json_array_size(names) - 1);
+            }
+            (void)json_array_append_new(names, json_sprintf("+%zu more", count - NAMES_MAX));
+        }
+    }
+}

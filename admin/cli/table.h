@@ -34,6 +34,9 @@ void table_print(const struct table *table, struct buf *out);
  */
 void cell_from_path(const json_t *object, const char *path, struct buf *out);
 
+/* Replaces the end of a long list of node names in each item by a count, so that it fits a cell. */
+void cell_shorten_nodes(json_t *items, const char *field);
+
 /* "12s", "5m", "3h", "2d" since an RFC 3339 time; "" when it is none. */
 void cell_age(const char *time, uint64_t now_wall_ms, struct buf *out);
 

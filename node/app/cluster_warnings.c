@@ -87,6 +87,22 @@ static void add_finding(const struct gossip *core, enum member_finding finding, 
     buf_deinit(&text);
 }
 
+/* A dead member is forgotten to make room, so only running ones fill the table. */
+static void add_size_warning(const struct gossip *core, json_t *warnings)
+{
+    size_t running = 0;
+    for (size_t i = 0; i < gossip_member_count(core); i++) {
+        running += gossip_member_at(core, i)->state <= MEMBER_SUSPECT;
+    }
+    if (running >= GOSSIP_MEMBERS_MAX) {
+        (void)json_array_append_new(
+            warnings,
+            json_sprintf(
+                "the cluster has reached the limit of %d nodes; this node ignores further ones",
+                GOSSIP_MEMBERS_MAX));
+    }
+}
+
 json_t *cluster_warnings(const struct node *node)
 {
     const struct gossip *core = gossip_net_core(node->net);
@@ -97,6 +113,7 @@ json_t *cluster_warnings(const struct node *node)
             json_string(
                 "this node is isolated: it was restored with --isolated and talks to no cluster"));
     }
+    add_size_warning(core, warnings);
     add_finding(core, FINDING_UNSYNCED, 1, warnings);
     for (unsigned lost = TRANSPORT_UDP | TRANSPORT_TCP; lost > 0; lost--) {
         add_finding(core, FINDING_INBOUND, lost, warnings);

@@ -10,6 +10,7 @@
 
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
+#include "node/control/cluster/node_names.h"
 #include "node/control/compile/cert_checks.h"
 #include "node/control/status/status.h"
 
@@ -82,7 +83,7 @@ void node_write_ended(struct node *node, uint64_t token, int rc, uint64_t seq)
 struct confirmed {
     size_t have;
     size_t wanted;
-    const char *missing; /* a member that runs and has not confirmed it; NULL: none */
+    struct node_names missing; /* the members that run and have not confirmed it */
 };
 
 size_t write_track_required(const struct node *node, enum admin_ack ack)
@@ -110,7 +111,8 @@ size_t write_track_required(const struct node *node, enum admin_ack ack)
 
 /* Only members that run count as having it, so that all of them are exactly those that are wanted.
  * A suspect may well run: until it is declared dead, it is waited for. */
-static struct confirmed count_confirmed(const struct node *node, const struct node_write *write)
+static struct confirmed count_confirmed(const struct node *node, const struct node_write *write,
+                                        bool with_names)
 {
     const struct gossip *core = gossip_net_core(node->net);
     struct confirmed result = {.wanted = write_track_required(node, write->ack)};
@@ -122,8 +124,8 @@ static struct confirmed count_confirmed(const struct node *node, const struct no
         }
         if (member->is_self || (is_told && member->stored_seq >= write->seq)) {
             result.have++;
-        } else if (result.missing == NULL) {
-            result.missing = member->name;
+        } else if (with_names) {
+            node_names_add(&result.missing, member->name);
         }
     }
     return result;
@@ -134,7 +136,7 @@ static void check_confirming(struct node *node)
     struct node_write *write = NULL;
     struct node_write *next = NULL;
     DL_FOREACH_SAFE (node->confirming, write, next) {
-        struct confirmed confirmed = count_confirmed(node, write);
+        struct confirmed confirmed = count_confirmed(node, write, false);
         bool enough = confirmed.have >= confirmed.wanted;
         if (enough || time_mono_ms() >= write->deadline_ms) {
             DL_DELETE(node->confirming, write);
@@ -163,12 +165,11 @@ static void answer(struct node *node, struct node_write *write)
     struct store_health disk;
     char text[256] = "";
     if (write->rc == RC_TIMEOUT) {
-        struct confirmed confirmed = count_confirmed(node, write);
+        struct confirmed confirmed = count_confirmed(node, write, true);
         (void)snprintf(text, sizeof(text),
                        "durable on this node; %zu of the %zu required nodes had it after %d s%s%s",
                        confirmed.have, confirmed.wanted, CONFIRM_WAIT_MS / 1000,
-                       confirmed.missing != NULL ? ", not yet " : "",
-                       confirmed.missing != NULL ? confirmed.missing : "");
+                       confirmed.missing.count != 0 ? ", not yet " : "", confirmed.missing.text);
     } else if (write->rc == RC_AGAIN) {
         (void)snprintf(text, sizeof(text),
                        "the disk of this node does not respond: this write may still become "

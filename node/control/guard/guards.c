@@ -10,6 +10,7 @@
 #include "node/base/log.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
+#include "node/control/cluster/node_names.h"
 #include "node/control/cluster/rpc_json.h"
 #include "node/control/guard/guard_scope.h"
 #include "node/control/routing/routing.h"
@@ -201,6 +202,7 @@ struct poll_result {
     json_t *responses; /* of the members that gave one */
     size_t members;    /* that have not left */
     size_t alive;
+    struct node_names silent;
 };
 
 /* Sums the counts, and returns how many members had some. The first complete baseline is stored,
@@ -235,7 +237,8 @@ static size_t merge_counts(const struct guards *guards, const struct guard *guar
 }
 
 static void pass(const struct guards *guards, const struct guard *guard,
-                 const struct guard_verdict *verdict, size_t reported, size_t members)
+                 const struct guard_verdict *verdict, size_t reported, size_t members,
+                 const struct node_names *silent)
 {
     const struct guard_sample *total = &verdict->total;
     char denied[160] = "";
@@ -246,10 +249,10 @@ static void pass(const struct guards *guards, const struct guard *guard,
             100 * total->bad[GUARD_DENIED] / total->requests,
             100 * verdict->before.bad[GUARD_DENIED] / MAX(verdict->before.requests, 1.0));
     }
-    char missing[80] = "";
+    char missing[80 + NODE_NAMES_TEXT_MAX] = "";
     if (reported < members) {
-        (void)snprintf(missing, sizeof(missing), " Only %zu of %zu nodes reported.", reported,
-                       members);
+        (void)snprintf(missing, sizeof(missing), " Only %zu of %zu nodes reported%s%s.", reported,
+                       members, silent->count != 0 ? ", not " : "", silent->text);
     }
     char *message =
         total->requests == 0
@@ -305,7 +308,7 @@ static void decide(const struct guards *guards, struct guard *guard, const struc
     } else if (is_confirmed || (is_over && verdict.is_worse)) {
         roll_back(guards, guard, verdict.evidence, waits);
     } else if (is_over) {
-        pass(guards, guard, &verdict, reported, members);
+        pass(guards, guard, &verdict, reported, members, &poll->silent);
     }
 }
 
@@ -325,6 +328,9 @@ static void on_counts(void *arg, const struct rpc_result *results, size_t count)
         (void)json_array_append_new(result.responses, rpc_json_response(&results[i]));
         result.members += results[i].state != MEMBER_LEFT;
         result.alive += results[i].state == MEMBER_ALIVE;
+        if (results[i].rc != RC_OK && results[i].state != MEMBER_LEFT) {
+            node_names_add(&result.silent, results[i].name);
+        }
     }
     for (size_t i = 0; guards->may_decide && i < json_array_size(poll->ids); i++) {
         struct guard *guard = guard_find(guards, text_of(json_array_get(poll->ids, i)));
