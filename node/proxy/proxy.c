@@ -30,8 +30,9 @@
 #include <unistd.h>
 
 enum {
-    FILES_RESERVED = 256,  /* for everything but traffic */
-    FILES_PER_WORKER = 10, /* its event loop and HTTP listeners */
+    FILES_RESERVED = 256,      /* for everything but traffic */
+    FILES_RESERVED_MAX = 4096, /* a large cluster needs connections to all its members */
+    FILES_PER_WORKER = 10,     /* its event loop and HTTP listeners */
     FILES_WANTED = 1 << 20,
     FILES_MIN = 40,
 };
@@ -53,7 +54,8 @@ static uint64_t files_for_traffic(size_t workers)
         }
     }
     uint64_t files = MIN((uint64_t)limit.rlim_cur, (uint64_t)FILES_WANTED);
-    uint64_t reserved = MIN((uint64_t)FILES_RESERVED, files / 2) + FILES_PER_WORKER * workers;
+    uint64_t wanted = MAX((uint64_t)FILES_RESERVED, MIN(files / 16, (uint64_t)FILES_RESERVED_MAX));
+    uint64_t reserved = MIN(wanted, files / 2) + FILES_PER_WORKER * workers;
     return files > reserved + FILES_MIN ? files - reserved : FILES_MIN;
 }
 

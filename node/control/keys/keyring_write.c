@@ -14,6 +14,7 @@
 enum {
     WRITE_AGAIN_MS = 2000,
     STEP_IN_MS = 5000, /* for each living member with a smaller id, who should write first */
+    RANKS_MAX = 12,    /* so that no node of a large cluster waits longer than a minute */
 };
 
 /* One change-set. */
@@ -134,7 +135,7 @@ static uint64_t rank_of(const struct gossip *core)
         const struct gossip_member *member = gossip_member_at(core, i);
         rank += member->state == MEMBER_ALIVE && member->id < self;
     }
-    return rank;
+    return MIN(rank, (uint64_t)RANKS_MAX);
 }
 
 static int batch_write(struct keyring *keyring, const struct batch *batch, uint64_t *ret_write,

@@ -6,6 +6,7 @@
 #include "node/control/routing/routing_shards.h"
 #include "node/control/routing/routing_tls.h"
 
+#include "node/base/hash.h"
 #include "node/base/mem.h"
 #include "proto/route_auth.h"
 
@@ -59,6 +60,22 @@ static unsigned kinds_of(const struct route *route)
     return FORWARD_TLS | (clear ? FORWARD_PLAIN : 0);
 }
 
+/* Of more owners than a set holds, each node takes a different range, so that forwarded traffic
+ * spreads over all of them. */
+static size_t select_owners(const struct routing_shards *sharding, uint64_t mask, uint64_t key,
+                            uint64_t ret_owners[FORWARD_OWNERS_MAX])
+{
+    uint64_t all[GOSSIP_MEMBERS_MAX];
+    size_t total =
+        MIN(shards_owners(&sharding->shards, mask, key, all, ARRAY_LEN(all)), ARRAY_LEN(all));
+    size_t count = MIN(total, (size_t)FORWARD_OWNERS_MAX);
+    size_t first = total > count ? hash_mix64(sharding->self) % total : 0;
+    for (size_t i = 0; i < count; i++) {
+        ret_owners[i] = all[(first + i) % total];
+    }
+    return count;
+}
+
 /* A new reference to the set that has the owners of this place. */
 static struct forward_set *take_set(struct routing_shards *sharding, uint64_t mask, uint64_t key)
 {
@@ -69,8 +86,7 @@ static struct forward_set *take_set(struct routing_shards *sharding, uint64_t ma
     const struct forward_place place = {
         .shard = idx < sharding->shards.count ? sharding->shards.list[idx]->id : "",
         .owners = owners,
-        .owner_count = MIN(shards_owners(&sharding->shards, by, key, owners, FORWARD_OWNERS_MAX),
-                           (size_t)FORWARD_OWNERS_MAX),
+        .owner_count = select_owners(sharding, by, key, owners),
         .refuse = forwarding == 0,
     };
     return forward_take(sharding->forward, &place);
