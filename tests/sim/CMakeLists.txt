@@ -69,3 +69,5 @@ set_tests_properties(sim_mutant_12 PROPERTIES PASS_REGULAR_EXPRESSION "MISSED")
 set_tests_properties(sim_hostile sim_forgetful sim_churn sim_larger sim_of_2 sim_of_3 sim_of_4 sim_of_8 sim_calm sim_walled
   sim_no_mutant sim_mixed sim_crash sim_crash_fast sim_killed sim_burst sim_traffic sim_spread sim_apart sim_deaths
   sim_twins ${sim_mutants} PROPERTIES TIMEOUT 600)
+
+add_subdirectory(tier)
