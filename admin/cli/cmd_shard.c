@@ -2,6 +2,7 @@
  * shards, shard, hosts and explain: what is placed where, and what happens to a request.
  */
 #include "admin/cli/cli.h"
+#include "admin/cli/table.h"
 
 #include "node/base/mem.h"
 #include "proto/json_path.h"
@@ -49,6 +50,7 @@ static void print_hosts(struct cli *cli, const json_t *answer)
 {
     static const char *const titles[] = {"HOST", "ROUTES", "OWNERS"};
     static const char *const paths[] = {"host", "routes", "owners"};
+    cell_shorten_nodes(json_object_get(answer, "hosts"), "owners");
     cli_print_list(cli, json_object_get(answer, "hosts"), titles, paths, ARRAY_LEN(titles));
     const char *more = text_at(answer, "continue");
     if (more[0] != '\0') {

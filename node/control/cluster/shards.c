@@ -365,16 +365,6 @@ bool shards_has_domain(const struct shards *shards)
 
 /* ---- owners ---- */
 
-static bool has_id(const uint64_t *ids, size_t count, uint64_t id)
-{
-    for (size_t i = 0; i < count; i++) {
-        if (ids[i] == id) {
-            return true;
-        }
-    }
-    return false;
-}
-
 size_t shards_owners(const struct shards *shards, uint64_t mask, uint64_t key, uint64_t *ret_ids,
                      size_t cap)
 {
@@ -384,8 +374,9 @@ size_t shards_owners(const struct shards *shards, uint64_t mask, uint64_t key, u
         const struct shard *shard = shards->list[i];
         bool in = (mask >> i & 1) != 0 && shard->place != NULL;
         size_t count = in ? place_owners(shard->place, key, some, ARRAY_LEN(some)) : 0;
+        uint64_t earlier = mask & ((UINT64_C(1) << i) - 1);
         for (size_t j = 0; j < count; j++) {
-            if (has_id(ret_ids, MIN(total, cap), some[j])) {
+            if (earlier != 0 && shards_own(shards, earlier, key, some[j])) {
                 continue;
             }
             if (total < cap) {

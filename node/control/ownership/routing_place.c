@@ -21,6 +21,9 @@ static void fill_view(const struct routing_shards *sharding, uint64_t own, uint6
 {
     uint64_t owners[PLACE_OWNERS_SHOWN];
     view->sharded = true;
+    view->table = &sharding->shards;
+    view->mask = mask;
+    view->key = key;
     view->owned = shards_own(&sharding->shards, mask, key, sharding->self);
     view->refused = mask != 0 && shards_forwarding(&sharding->shards, mask) == 0;
     for (size_t i = 0; i < sharding->shards.count; i++) {
@@ -33,6 +36,11 @@ static void fill_view(const struct routing_shards *sharding, uint64_t own, uint6
         const struct owner_member *member = owner_view_find(sharding->view, owners[i]);
         view->nodes[view->node_count++] = member != NULL ? member->name : "?";
     }
+}
+
+bool routing_place_owns(const struct routing_place_view *view, uint64_t member)
+{
+    return view->sharded && shards_own(view->table, view->mask, view->key, member);
 }
 
 bool routing_place_of(const struct routing *routing, const struct route *route,
@@ -194,17 +202,26 @@ struct preview {
     struct routing_preview *result;
 };
 
+/* Finds or inserts a node. The list is ordered by id. */
 static struct routing_preview_node *node_of(struct preview *preview, uint64_t id)
 {
     struct routing_preview *result = preview->result;
-    for (size_t i = 0; i < result->node_count; i++) {
-        if (result->nodes[i].id == id) {
-            return &result->nodes[i];
+    size_t at = 0;
+    for (size_t end = result->node_count; at < end;) {
+        size_t middle = at + (end - at) / 2;
+        if (result->nodes[middle].id < id) {
+            at = middle + 1;
+        } else {
+            end = middle;
         }
     }
-    result->nodes = mem_grow(result->nodes, result->node_count + 1, sizeof(*result->nodes));
-    result->nodes[result->node_count] = (struct routing_preview_node){.id = id};
-    return &result->nodes[result->node_count++];
+    if (at == result->node_count || result->nodes[at].id != id) {
+        result->nodes = mem_grow(result->nodes, result->node_count + 1, sizeof(*result->nodes));
+        memmove(&result->nodes[at + 1], &result->nodes[at],
+                (result->node_count++ - at) * sizeof(*result->nodes));
+        result->nodes[at] = (struct routing_preview_node){.id = id};
+    }
+    return &result->nodes[at];
 }
 
 /* Without any Shard every member that counts owns everything. */
@@ -235,23 +252,20 @@ static void compare_spot(struct preview *preview, uint64_t before_mask, uint64_t
                          uint64_t key, const char *route)
 {
     struct routing_preview *result = preview->result;
-    uint64_t before[PLACE_OWNERS_SHOWN];
-    uint64_t after[PLACE_OWNERS_SHOWN];
-    size_t before_count =
-        owners_of(preview, preview->before, before_mask, key, before, PLACE_OWNERS_SHOWN);
-    size_t after_count =
-        owners_of(preview, preview->after, after_mask, key, after, PLACE_OWNERS_SHOWN);
-    bool moved = false;
-    for (size_t i = 0; i < before_count; i++) {
-        node_of(preview, before[i])->before++;
+    uint64_t ids[GOSSIP_MEMBERS_MAX];
+    size_t host = result->hosts + 1;
+    size_t count = owners_of(preview, preview->before, before_mask, key, ids, ARRAY_LEN(ids));
+    for (size_t i = 0; i < count; i++) {
+        struct routing_preview_node *node = node_of(preview, ids[i]);
+        node->before++;
+        node->last_host = host;
     }
-    for (size_t i = 0; i < after_count; i++) {
-        bool had = false;
-        for (size_t j = 0; j < before_count; j++) {
-            had = had || before[j] == after[i];
-        }
-        moved = moved || !had;
-        node_of(preview, after[i])->after++;
+    bool moved = false;
+    count = owners_of(preview, preview->after, after_mask, key, ids, ARRAY_LEN(ids));
+    for (size_t i = 0; i < count; i++) {
+        struct routing_preview_node *node = node_of(preview, ids[i]);
+        node->after++;
+        moved = moved || node->last_host != host;
     }
     bool was_selected = before_mask != 0 || preview->before->count == 0;
     bool is_selected = after_mask != 0 || preview->after->count == 0;

@@ -22,7 +22,13 @@ struct routing_place_view {
     size_t owner_count; /* may be more than shown */
     size_t node_count;
     const char *nodes[PLACE_OWNERS_SHOWN]; /* names of owners, in order */
+    const struct shards *table;            /* with mask and key, for routing_place_owns */
+    uint64_t mask;
+    uint64_t key;
 };
+
+/* Also covers the owners that are not shown. */
+bool routing_place_owns(const struct routing_place_view *view, uint64_t member);
 
 /* Of one entry of a Route, or of a TcpRoute by object id. False: it is not in the index. */
 bool routing_place_of(const struct routing *routing, const struct route *route,
@@ -66,7 +72,8 @@ struct routing_preview {
         uint64_t id;
         size_t before;
         size_t after;
-    } * nodes; /* mem_free; members of the view that own something before or after */
+        size_t last_host; /* the number of the latest host that it owned before */
+    } * nodes;            /* mem_free; members of the view that own something before or after */
 };
 
 /* Adds one slice to a preview that starts zeroed. `after` is a result of shards_copy. */

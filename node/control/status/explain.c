@@ -56,10 +56,9 @@ static enum way put_owners(struct explanation *explanation, const struct routing
     const struct owner_member *asked = explanation->asked;
     json_t *owners = json_array();
     json_t *shards = json_array();
-    bool owns = false;
+    bool owns = asked != NULL && routing_place_owns(view, asked->id);
     for (size_t i = 0; i < view->node_count; i++) {
         (void)json_array_append_new(owners, problem_string(view->nodes[i]));
-        owns = owns || strcmp(view->nodes[i], explanation->node) == 0;
     }
     for (size_t i = 0; i < view->shard_count; i++) {
         (void)json_array_append_new(shards, problem_string(view->shards[i]));

@@ -170,9 +170,9 @@ static struct gathering *resume(const struct routing *routing, const struct admi
 static json_t *owner_names(const struct routing *routing, const struct shards *shards,
                            uint64_t mask, uint64_t key)
 {
-    uint64_t owners[PLACE_OWNERS_SHOWN];
-    size_t count = MIN(shards_owners(shards, mask, key, owners, PLACE_OWNERS_SHOWN),
-                       (size_t)PLACE_OWNERS_SHOWN);
+    uint64_t owners[GOSSIP_MEMBERS_MAX];
+    size_t count =
+        MIN(shards_owners(shards, mask, key, owners, ARRAY_LEN(owners)), ARRAY_LEN(owners));
     json_t *names = json_array();
     for (size_t i = 0; i < count; i++) {
         const struct owner_member *member = owner_view_find(routing_owners(routing), owners[i]);
