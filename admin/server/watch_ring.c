@@ -41,8 +41,8 @@ bool watch_ring_is_gone(const struct watch_ring *ring, uint64_t seq)
     return seq + ring->cap < ring->next_seq;
 }
 
-void watch_ring_add(struct watch_ring *ring, const struct kind *kind, const char *id, bool deleted,
-                    uint64_t revision)
+struct watch_event *watch_ring_add(struct watch_ring *ring, const struct kind *kind, const char *id,
+                                   bool deleted, uint64_t revision)
 {
     const struct watch_event *last = watch_ring_find(ring, ring->next_seq - 1);
     uint64_t floor = last != NULL ? last->revision : ring->base;
@@ -54,6 +54,7 @@ void watch_ring_add(struct watch_ring *ring, const struct kind *kind, const char
     *event = (struct watch_event){
         .revision = MAX(revision, floor), .kind = kind, .id = mem_strdup(id), .deleted = deleted};
     ring->next_seq++;
+    return event;
 }
 
 int watch_ring_seek(const struct watch_ring *ring, uint64_t since, uint64_t now, uint64_t *ret_seq,

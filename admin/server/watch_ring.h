@@ -19,6 +19,7 @@ struct watch_event {
     const struct kind *kind; /* NULL: a member of the cluster */
     char *id;                /* owned by the ring; of a member "id/name" */
     bool deleted;
+    bool moved; /* a virtual address has other holders; nothing was written */
 };
 
 struct watch_ring {
@@ -34,9 +35,9 @@ enum { WATCH_TOKEN_MAX = 96 }; /* "node:revision" and NUL */
 void watch_ring_init(struct watch_ring *ring, size_t cap, uint64_t revision);
 void watch_ring_deinit(struct watch_ring *ring);
 
-/* id is copied. A revision below the last one counts as the last one. */
-void watch_ring_add(struct watch_ring *ring, const struct kind *kind, const char *id, bool deleted,
-                    uint64_t revision);
+/* id is copied. A revision below the last one counts as the last one. Returns the event. */
+struct watch_event *watch_ring_add(struct watch_ring *ring, const struct kind *kind, const char *id,
+                                   bool deleted, uint64_t revision);
 
 /* The event, until the next add; NULL when it was forgotten or has not happened. */
 const struct watch_event *watch_ring_find(const struct watch_ring *ring, uint64_t seq);

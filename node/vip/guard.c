@@ -63,10 +63,18 @@ static void act(struct guard *guard)
     struct guard_state *state = &guard->state;
     for (size_t i = 0; i < state->address_count; i++) {
         /* What is there no more, or goes with its link, is as good as removed. */
-        (void)netlink_remove_address(&guard->netlink, &state->addresses[i].address,
-                                     state->addresses[i].ifindex, &err);
+        if (!state->addresses[i].is_route) {
+            (void)netlink_remove_address(&guard->netlink, &state->addresses[i].address,
+                                         state->addresses[i].ifindex, &err);
+        }
     }
     send_wills(guard);
+    for (size_t i = 0; i < state->address_count; i++) {
+        if (state->addresses[i].is_route) {
+            (void)netlink_remove_local_route(&guard->netlink, &state->addresses[i].address,
+                                             state->addresses[i].ifindex, &err);
+        }
+    }
     for (size_t i = 0; i < state->arp_count; i++) {
         (void)netlink_set_arp(&guard->netlink, state->arps[i].ifindex, state->arps[i].ignore,
                               state->arps[i].announce, &err);

@@ -10,12 +10,17 @@ size_t guard_record_size(const struct guard_record *record)
     return offsetof(struct guard_record, bytes) + record->len;
 }
 
+static bool is_route(const struct guard_record *record)
+{
+    return record->op == GUARD_ROUTE || record->op == GUARD_ROUTE_GONE;
+}
+
 static struct guard_address *find_address(struct guard_state *state,
                                           const struct guard_record *record)
 {
     for (size_t i = 0; i < state->address_count; i++) {
         struct guard_address *address = &state->addresses[i];
-        if (address->ifindex == record->ifindex &&
+        if (address->ifindex == record->ifindex && address->is_route == is_route(record) &&
             addr_compare(&address->address, &record->address) == 0) {
             return address;
         }
@@ -36,7 +41,7 @@ static struct guard_arp *find_arp(struct guard_state *state, int ifindex)
 static bool take_address(struct guard_state *state, const struct guard_record *record)
 {
     struct guard_address *address = find_address(state, record);
-    if (record->op == GUARD_DROP) {
+    if (record->op == GUARD_DROP || record->op == GUARD_ROUTE_GONE) {
         if (address != NULL) {
             *address = state->addresses[--state->address_count];
         }
@@ -48,8 +53,8 @@ static bool take_address(struct guard_state *state, const struct guard_record *r
     if (state->address_count == GUARD_ADDRESSES_MAX) {
         return false;
     }
-    state->addresses[state->address_count++] =
-        (struct guard_address){.address = record->address, .ifindex = record->ifindex};
+    state->addresses[state->address_count++] = (struct guard_address){
+        .address = record->address, .ifindex = record->ifindex, .is_route = is_route(record)};
     return true;
 }
 
@@ -106,6 +111,8 @@ bool guard_take(struct guard_state *state, const void *bytes, size_t len)
         return true;
     case GUARD_HOLD:
     case GUARD_DROP:
+    case GUARD_ROUTE:
+    case GUARD_ROUTE_GONE:
         return is_ip(&record.address) && record.ifindex > 0 && take_address(state, &record);
     case GUARD_ARP:
     case GUARD_ARP_KEEP:

@@ -12,12 +12,14 @@
 #include "node/vip/vip_net.h"
 
 enum guard_op {
-    GUARD_ALIVE = 0, /* fence_ms: a sign of life */
-    GUARD_HOLD,      /* address, ifindex: about to be added there */
-    GUARD_DROP,      /* address, ifindex: has been removed from there */
-    GUARD_ARP,       /* ifindex, ignore, announce: what to set the link to at the end */
-    GUARD_ARP_KEEP,  /* ifindex: leave the link's settings alone again */
-    GUARD_WILL,      /* slot, address: send the bytes there at the end; no bytes: do not */
+    GUARD_ALIVE = 0,  /* fence_ms: a sign of life */
+    GUARD_HOLD,       /* address, ifindex: about to be added there */
+    GUARD_DROP,       /* address, ifindex: has been removed from there */
+    GUARD_ARP,        /* ifindex, ignore, announce: what to set the link to at the end */
+    GUARD_ARP_KEEP,   /* ifindex: leave the link's settings alone again */
+    GUARD_WILL,       /* slot, address: send the bytes there at the end; no bytes: do not */
+    GUARD_ROUTE,      /* address, ifindex: its local route is about to be added */
+    GUARD_ROUTE_GONE, /* address, ifindex: that route has been removed */
 };
 
 struct guard_record {
@@ -36,13 +38,14 @@ struct guard_record {
 size_t guard_record_size(const struct guard_record *record);
 
 enum {
-    GUARD_ADDRESSES_MAX = 2 * VIP_HELD_MAX, /* on two links while one becomes quiet */
+    GUARD_ADDRESSES_MAX = 3 * VIP_HELD_MAX, /* on two links during a change, and a route */
     GUARD_ARPS_MAX = 64,
 };
 
 struct guard_address {
     struct addr address;
     int ifindex;
+    bool is_route;
 };
 
 struct guard_arp {

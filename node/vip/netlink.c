@@ -101,10 +101,11 @@ static int receive(struct netlink *netlink, void *buffer, int *ret_len, struct e
 
 static int rc_of(int code, struct err_info *err)
 {
-    int rc = code == EEXIST                                              ? RC_EXISTS
-             : code == ENODEV || code == EADDRNOTAVAIL || code == ENOENT ? RC_NOT_FOUND
-             : code == EPERM || code == EACCES                           ? RC_AUTH
-                                                                         : RC_IO;
+    bool is_missing = code == ENODEV || code == EADDRNOTAVAIL || code == ENOENT || code == ESRCH;
+    int rc = code == EEXIST                    ? RC_EXISTS
+             : is_missing                      ? RC_NOT_FOUND
+             : code == EPERM || code == EACCES ? RC_AUTH
+                                               : RC_IO;
     return err_set(err, rc, "netlink: %s", strerror(code));
 }
 
@@ -294,6 +295,40 @@ int netlink_set_arp(struct netlink *netlink, int ifindex, uint32_t ignore, uint3
 }
 
 /* ---- routes ---- */
+
+static int change_local_route(struct netlink *netlink, uint16_t type, uint16_t flags,
+                              const struct addr *address, int ifindex, struct err_info *err)
+{
+    enum { METRIC = 1024 }; /* differs from the kernel's route for the address itself */
+    bool v4 = address->sa.sa_family == AF_INET;
+    const void *bytes =
+        v4 ? (const void *)&address->in4.sin_addr : (const void *)&address->in6.sin6_addr;
+    const struct rtmsg header = {.rtm_family = (uint8_t)address->sa.sa_family,
+                                 .rtm_dst_len = v4 ? 32 : 128,
+                                 .rtm_table = RT_TABLE_LOCAL,
+                                 .rtm_protocol = NETLINK_PROTO,
+                                 .rtm_scope = RT_SCOPE_HOST,
+                                 .rtm_type = RTN_LOCAL};
+    union netlink_request out;
+    netlink_begin(&out, type, NLM_F_REQUEST | NLM_F_ACK | flags, &header, sizeof(header));
+    mnl_attr_put(&out.header, RTA_DST, v4 ? 4 : 16, bytes);
+    mnl_attr_put_u32(&out.header, RTA_OIF, (uint32_t)ifindex);
+    mnl_attr_put_u32(&out.header, RTA_PRIORITY, METRIC);
+    return change(netlink, &out, err);
+}
+
+int netlink_add_local_route(struct netlink *netlink, const struct addr *address, int ifindex,
+                            struct err_info *err)
+{
+    return change_local_route(netlink, RTM_NEWROUTE, NLM_F_CREATE | NLM_F_EXCL, address, ifindex,
+                              err);
+}
+
+int netlink_remove_local_route(struct netlink *netlink, const struct addr *address, int ifindex,
+                               struct err_info *err)
+{
+    return change_local_route(netlink, RTM_DELROUTE, 0, address, ifindex, err);
+}
 
 struct best_gateway {
     int ifindex;

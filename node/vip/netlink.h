@@ -57,6 +57,13 @@ typedef void (*netlink_address_visit)(void *arg, const struct netlink_address *a
 MUST_CHECK int netlink_each_address(struct netlink *netlink, int ifindex,
                                     netlink_address_visit visit, void *arg, struct err_info *err);
 
+/* A host route of type local with NETLINK_PROTO: the machine receives for the address without
+ * having it. RC_EXISTS; RC_NOT_FOUND for the removal. */
+MUST_CHECK int netlink_add_local_route(struct netlink *netlink, const struct addr *address,
+                                       int ifindex, struct err_info *err);
+int netlink_remove_local_route(struct netlink *netlink, const struct addr *address, int ifindex,
+                               struct err_info *err);
+
 /* ---- links ---- */
 
 struct netlink_link {

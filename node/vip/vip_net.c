@@ -111,6 +111,31 @@ int vip_link_find(const struct addr *address, const char *name, struct vip_link 
     return rc;
 }
 
+int vip_link_find_default(const struct addr *address, struct vip_link *ret_link,
+                          struct err_info *err)
+{
+    struct machine machine;
+    struct addr gateway;
+    int rc = machine_open(&machine, false, err);
+    if (rc != RC_OK) {
+        return rc;
+    }
+    rc = RC_NOT_FOUND;
+    for (size_t i = 0; i < machine.link_count && rc != RC_OK; i++) {
+        const struct netlink_link *link = &machine.links[i];
+        if (link->ethernet && netlink_find_gateway(&machine.netlink, address->sa.sa_family,
+                                                   link->link.ifindex, &gateway, NULL) == RC_OK) {
+            *ret_link = link->link;
+            rc = RC_OK;
+        }
+    }
+    machine_close(&machine);
+    return rc == RC_OK ? RC_OK
+                       : err_set(err, rc,
+                                 "the address is in no subnet of this node, and no "
+                                 "Ethernet interface has a default route; set spec.interface");
+}
+
 struct each {
     vip_address_visit visit;
     void *arg;
@@ -190,7 +215,7 @@ static void mind_guard(struct vip_net *net, uint64_t now_ms)
 /* The guard removes all addresses together, so the most urgent one decides. 0: the default. */
 static uint32_t shortest_fence_ms(const struct vip_net *net)
 {
-    uint32_t shortest = UINT32_MAX;
+    uint32_t shortest = net->anycast.held > 0 ? net->fence_ms : UINT32_MAX;
     for (size_t i = 0; i < net->held_count; i++) {
         const struct vip_held *held = &net->held[i];
         if (!held->quiet) {
@@ -286,6 +311,7 @@ void vip_net_close(struct vip_net *net)
     if (net == NULL) {
         return;
     }
+    anycast_close(net);
     while (net->held_count > 0) {
         struct addr address = net->held[net->held_count - 1].address;
         (void)vip_net_drop(net, &address, &err); /* what could not be removed is the guard's */
@@ -336,8 +362,13 @@ static int poll_neigh(struct vip_net *net, int fd, int *polled_fd, struct err_in
 
 int vip_net_rewatch(struct vip_net *net, struct err_info *err)
 {
-    struct addr watched[VIP_HELD_MAX + VIP_PROBES_MAX];
+    struct addr watched[VIP_HELD_MAX + VIP_PROBES_MAX + ARP_CANARIES_MAX];
     size_t count = 0;
+    for (size_t i = 0; i < ARP_CANARIES_MAX; i++) {
+        if (net->canaries[i].ifindex != 0) {
+            watched[count++] = net->canaries[i].address;
+        }
+    }
     for (size_t i = 0; i < net->held_count; i++) {
         if (!net->held[i].quiet) {
             watched[count++] = net->held[i].address;
@@ -364,9 +395,13 @@ static void on_said(void *ctx, int ifindex, const struct neigh_said *said)
     if (machine_has_mac(&net->machine, said->mac)) {
         return; /* ourselves, perhaps by another link of ours on the same wire */
     }
+    if (arp_proxy_learn(net, ifindex, said)) {
+        return;
+    }
     vip_net_probe_said(net, ifindex, said);
     struct vip_held *held = vip_net_find(net, &said->address);
-    if (held != NULL && !held->quiet && held->ifindex == ifindex) {
+    if (held != NULL && !held->quiet && held->ifindex == ifindex &&
+        !arp_proxy_answered(net, ifindex, said)) {
         net->stats.foreign_frames++;
         held->probe_ms = MIN(held->probe_ms, net->ran_ms + VIP_CONFIRM_MS);
         if (net->ops.foreign != NULL) {
@@ -415,6 +450,7 @@ static void on_note(void *arg, const struct netlink_change *change,
 {
     struct noting *noting = arg;
     struct vip_net *net = noting->net;
+    anycast_note(net, change);
     switch (change->kind) {
     case NETLINK_LINK:
         note_link(net, &change->link.link, before, noting->now_ms);
@@ -454,6 +490,7 @@ void vip_net_run(struct vip_net *net, uint64_t now_ms)
     if (net->check_held) {
         vip_net_check_held(net);
     }
+    anycast_run(net, now_ms);
     if (neigh) {
         neigh_read(&net->neigh, &said_ops, net);
     }
@@ -465,8 +502,10 @@ void vip_net_run(struct vip_net *net, uint64_t now_ms)
 uint64_t vip_net_due(const struct vip_net *net)
 {
     uint64_t due = MIN(vip_net_probe_due(net), vip_net_announce_due(net));
+    due = MIN(due, anycast_due(net));
     if (net->with_guard && net->guard.fd < 0) {
         due = MIN(due, net->guard_retry_ms);
     }
-    return net->held_count > 0 ? MIN(due, net->alive_ms + 2 * (uint64_t)ALIVE_MS) : due;
+    bool is_guarded = net->held_count > 0 || net->anycast.count > 0;
+    return is_guarded ? MIN(due, net->alive_ms + 2 * (uint64_t)ALIVE_MS) : due;
 }

@@ -61,6 +61,10 @@ unsigned vip_net_lacks(void);
 MUST_CHECK int vip_link_find(const struct addr *address, const char *name,
                              struct vip_link *ret_link, struct err_info *err);
 
+/* The same for the first Ethernet link that has a default route of the address's family. */
+MUST_CHECK int vip_link_find_default(const struct addr *address, struct vip_link *ret_link,
+                                     struct err_info *err);
+
 /* ---- the object ---- */
 
 struct vip_net;
@@ -84,6 +88,8 @@ struct vip_net_ops {
     void (*link)(void *ctx, int ifindex, bool up);
     /* The guard process has ended; a new one has been started and told everything if `again`. */
     void (*guard_gone)(void *ctx, bool again);
+    /* The result of anycast_views has changed. Also called from anycast_set. */
+    void (*anycast_changed)(void *ctx);
 };
 
 struct vip_net_config {
@@ -184,8 +190,9 @@ MUST_CHECK int vip_net_each(vip_address_visit visit, void *arg, struct err_info 
 /*
  * Ask who has the address: an ARP request with sender 0.0.0.0 (RFC 5227 2.1.1), which changes
  * nobody's cache, or a solicitation (RFC 4861 7.2.2); sent twice within the time. probe_done(id)
- * comes once, at the first answer of a MAC that is not ours or after wait_ms (0: VIP_PROBE_MS).
- * RC_FULL: VIP_PROBES_MAX are under way. RC_IO: the frame was not sent (link down).
+ * comes once, shortly after the first answer of a MAC that is neither ours nor a proxy's
+ * (arp_proxy.c), or after wait_ms (0: VIP_PROBE_MS). RC_FULL: VIP_PROBES_MAX are under way. RC_IO:
+ * the frame was not sent (link down).
  */
 MUST_CHECK int vip_net_probe(struct vip_net *net, const struct addr *address, int ifindex,
                              uint64_t id, uint32_t wait_ms, uint64_t now_ms);

@@ -131,8 +131,8 @@ static int tell_address(struct vip_net *net, enum guard_op op, const struct addr
 }
 
 /* The guard first, then the address; it may be there already. */
-static int put_on(struct vip_net *net, const struct addr *address, int ifindex, bool host_scope,
-                  struct err_info *err)
+int vip_net_put_on(struct vip_net *net, const struct addr *address, int ifindex, bool host_scope,
+                   struct err_info *err)
 {
     struct err_info ignored;
     int rc = tell_address(net, GUARD_HOLD, address, ifindex, err);
@@ -151,8 +151,8 @@ static int put_on(struct vip_net *net, const struct addr *address, int ifindex, 
 }
 
 /* The address first, then the guard. RC_NOT_FOUND: it was not there. */
-static int take_off(struct vip_net *net, const struct addr *address, int ifindex,
-                    struct err_info *err)
+int vip_net_take_off(struct vip_net *net, const struct addr *address, int ifindex,
+                     struct err_info *err)
 {
     struct err_info ignored;
     int rc = netlink_remove_address(&net->machine.netlink, address, ifindex, err);
@@ -174,12 +174,33 @@ static struct vip_arp *find_arp(struct vip_net *net, int ifindex)
     return NULL;
 }
 
+static int hush(struct vip_net *net, const struct vip_arp *arp, struct err_info *err)
+{
+    bool hushed = arp->ignore != 0 && arp->ignore != 4;
+    struct guard_record record = {
+        .op = GUARD_ARP, .ifindex = arp->ifindex, .ignore = arp->ignore, .announce = arp->announce};
+    int rc = vip_net_tell(net, &record, err);
+    return rc != RC_OK ? rc
+                       : netlink_set_arp(&net->machine.netlink, arp->ifindex,
+                                         hushed ? arp->ignore : ARP_IGNORE_HOST,
+                                         MAX(arp->announce, (uint32_t)ARP_ANNOUNCE_BEST), err);
+}
+
+void vip_net_hush_again(struct vip_net *net)
+{
+    for (size_t i = 0; i < VIP_ARPS_MAX; i++) {
+        if (net->arps[i].ifindex != 0) {
+            (void)hush(net, &net->arps[i], NULL); /* the link may be gone */
+        }
+    }
+}
+
 /*
  * Let the link not answer ARP for addresses of host scope, nor name them as sender. A setting of
  * the administrator that already does so stays. IPv6 needs nothing: it answers for the link's own
  * addresses only.
  */
-static int hush_link(struct vip_net *net, int ifindex, struct err_info *err)
+int vip_net_hush_link(struct vip_net *net, int ifindex, struct err_info *err)
 {
     struct vip_arp *arp = find_arp(net, ifindex);
     if (arp != NULL) {
@@ -191,25 +212,16 @@ static int hush_link(struct vip_net *net, int ifindex, struct err_info *err)
     if (arp == NULL || link == NULL) {
         return err_set(err, RC_IO, "no room for another link with quiet addresses");
     }
-    bool hushed = link->arp_ignore != 0 && link->arp_ignore != 4;
-    struct guard_record record = {.op = GUARD_ARP,
-                                  .ifindex = ifindex,
-                                  .ignore = link->arp_ignore,
-                                  .announce = link->arp_announce};
-    int rc = vip_net_tell(net, &record, err);
+    const struct vip_arp saved = {
+        .ifindex = ifindex, .ignore = link->arp_ignore, .announce = link->arp_announce, .users = 1};
+    int rc = hush(net, &saved, err);
     if (rc == RC_OK) {
-        rc = netlink_set_arp(&net->machine.netlink, ifindex,
-                             hushed ? link->arp_ignore : ARP_IGNORE_HOST,
-                             MAX(link->arp_announce, (uint32_t)ARP_ANNOUNCE_BEST), err);
-    }
-    if (rc == RC_OK) {
-        *arp = (struct vip_arp){
-            .ifindex = ifindex, .ignore = record.ignore, .announce = record.announce, .users = 1};
+        *arp = saved;
     }
     return rc;
 }
 
-static void unhush_link(struct vip_net *net, int ifindex)
+void vip_net_unhush_link(struct vip_net *net, int ifindex)
 {
     struct vip_arp *arp = find_arp(net, ifindex);
     struct err_info ignored;
@@ -221,6 +233,7 @@ static void unhush_link(struct vip_net *net, int ifindex)
     struct guard_record record = {.op = GUARD_ARP_KEEP, .ifindex = ifindex};
     (void)vip_net_tell(net, &record, &ignored); /* setting it twice is harmless */
     arp->ifindex = 0;
+    net->machine.stale = true; /* it still lists the changed settings */
 }
 
 static const struct netlink_link *loopback(struct vip_net *net, struct err_info *err)
@@ -256,20 +269,20 @@ int vip_net_quiet(struct vip_net *net, const struct addr *address, struct err_in
     if (own != NULL && own->ifindex == lo_ifindex) {
         return err_set(err, RC_IO, "it is a static address of the loopback link");
     }
-    int rc = v4 ? hush_link(net, held->ifindex, err) : RC_OK;
+    int rc = v4 ? vip_net_hush_link(net, held->ifindex, err) : RC_OK;
     if (rc != RC_OK) {
         return rc;
     }
-    rc = put_on(net, address, lo_ifindex, true, err);
+    rc = vip_net_put_on(net, address, lo_ifindex, true, err);
     if (rc == RC_OK) {
-        rc = take_off(net, address, held->ifindex, err);
+        rc = vip_net_take_off(net, address, held->ifindex, err);
         if (rc != RC_OK && rc != RC_NOT_FOUND) {
-            (void)take_off(net, address, lo_ifindex, &ignored);
+            (void)vip_net_take_off(net, address, lo_ifindex, &ignored);
         }
     }
     if (rc != RC_OK && rc != RC_NOT_FOUND) {
         if (v4) {
-            unhush_link(net, held->ifindex);
+            vip_net_unhush_link(net, held->ifindex);
         }
         return RC_IO;
     }
@@ -283,11 +296,12 @@ int vip_net_quiet(struct vip_net *net, const struct addr *address, struct err_in
 static int unquiet(struct vip_net *net, struct vip_held *held, struct err_info *err)
 {
     const struct netlink_link *lo = machine_loopback(&net->machine);
-    int rc = lo != NULL ? take_off(net, &held->address, lo->link.ifindex, err) : RC_NOT_FOUND;
+    int rc =
+        lo != NULL ? vip_net_take_off(net, &held->address, lo->link.ifindex, err) : RC_NOT_FOUND;
     if (rc == RC_OK || rc == RC_NOT_FOUND) {
         held->quiet = false;
         if (held->address.sa.sa_family == AF_INET) {
-            unhush_link(net, held->ifindex);
+            vip_net_unhush_link(net, held->ifindex);
         }
     }
     return rc;
@@ -313,7 +327,7 @@ static int may_hold(struct vip_net *net, const struct addr *address, int ifindex
         return err_set(err, RC_NOT_FOUND, "the link is gone");
     }
     const struct netlink_address *own = machine_static(&net->machine, address);
-    if (own != NULL) {
+    if (own != NULL && !anycast_holds(net, address, own->ifindex)) {
         const struct netlink_link *where = machine_link(&net->machine, own->ifindex);
         return err_set(err, RC_EXISTS, "it is a static address of this machine, /%u on %s",
                        own->prefix, where != NULL ? where->link.name : "a link");
@@ -326,9 +340,10 @@ static int hold_again(struct vip_net *net, struct vip_held *held, int ifindex, s
 {
     struct err_info ignored;
     if (held->ifindex != ifindex && !held->quiet) {
-        (void)take_off(net, &held->address, held->ifindex, &ignored); /* perhaps with its link */
+        (void)vip_net_take_off(net, &held->address, held->ifindex,
+                               &ignored); /* perhaps with its link */
     }
-    int rc = put_on(net, &held->address, ifindex, false, err);
+    int rc = vip_net_put_on(net, &held->address, ifindex, false, err);
     if (rc == RC_OK && held->quiet) {
         (void)unquiet(net, held, &ignored); /* on both links it works, too */
     }
@@ -350,7 +365,7 @@ int vip_net_hold(struct vip_net *net, const struct addr *address, int ifindex, u
     } else {
         rc = may_hold(net, address, ifindex, err);
         if (rc == RC_OK) {
-            rc = put_on(net, address, ifindex, false, err);
+            rc = vip_net_put_on(net, address, ifindex, false, err);
         }
         if (rc == RC_OK) {
             held = &net->held[net->held_count++];
@@ -385,6 +400,7 @@ void vip_net_adopt(struct vip_net *net, const struct addr *address, int ifindex,
 }
 
 struct left_over {
+    const struct vip_net *net;
     const struct addr *address;
     int ifindexes[4];
     size_t count;
@@ -394,20 +410,21 @@ static void find_left_over(void *arg, const struct netlink_address *address)
 {
     struct left_over *left = arg;
     if (address->ours && left->count < ARRAY_LEN(left->ifindexes) &&
-        addr_compare(&address->address, left->address) == 0) {
+        addr_compare(&address->address, left->address) == 0 &&
+        !anycast_holds(left->net, left->address, address->ifindex)) {
         left->ifindexes[left->count++] = address->ifindex;
     }
 }
 
 static int drop_left_over(struct vip_net *net, const struct addr *address, struct err_info *err)
 {
-    struct left_over left = {.address = address};
+    struct left_over left = {.net = net, .address = address};
     int rc = netlink_each_address(&net->machine.netlink, 0, find_left_over, &left, err);
     if (rc == RC_OK && left.count == 0) {
         rc = err_set(err, RC_NOT_FOUND, "the address is on no link");
     }
     for (size_t i = 0; i < left.count && rc == RC_OK; i++) {
-        rc = take_off(net, address, left.ifindexes[i], err);
+        rc = vip_net_take_off(net, address, left.ifindexes[i], err);
     }
     return rc;
 }
@@ -419,7 +436,8 @@ int vip_net_drop(struct vip_net *net, const struct addr *address, struct err_inf
     if (held == NULL) {
         return drop_left_over(net, address, err);
     }
-    int rc = held->quiet ? unquiet(net, held, err) : take_off(net, address, held->ifindex, err);
+    int rc =
+        held->quiet ? unquiet(net, held, err) : vip_net_take_off(net, address, held->ifindex, err);
     if (rc != RC_OK && rc != RC_NOT_FOUND) {
         return err_prefix(err, RC_IO, "removing the address");
     }
@@ -471,7 +489,7 @@ void vip_net_check_held(struct vip_net *net)
 int vip_net_tell_all(struct vip_net *net, struct err_info *err)
 {
     const struct netlink_link *lo = machine_loopback(&net->machine);
-    int rc = RC_OK;
+    int rc = anycast_tell_guard(net, err);
     for (size_t i = 0; i < net->held_count && rc == RC_OK; i++) {
         const struct vip_held *held = &net->held[i];
         int ifindex = held->quiet && lo != NULL ? lo->link.ifindex : held->ifindex;

@@ -6,6 +6,7 @@
 #define SKEIN_NODE_VIP_VIP_NET_INT_H
 
 #include "node/vip/announce.h"
+#include "node/vip/anycast.h"
 #include "node/vip/guard_link.h"
 #include "node/vip/machine.h"
 #include "node/vip/neigh.h"
@@ -37,6 +38,9 @@ struct vip_probe {
     uint64_t again_ms; /* UINT64_MAX: has been sent twice */
     uint32_t every_ms; /* 0: it is sent twice */
     struct neigh_frame frame;
+    bool is_for_gateway;
+    bool has_answer; /* it counts at until_ms, unless it proves to be a proxy's */
+    struct neigh_said answer;
 };
 
 /* A link whose ARP settings are not as they were. */
@@ -45,6 +49,39 @@ struct vip_arp {
     uint32_t ignore;
     uint32_t announce;
     uint32_t users; /* quiet addresses */
+};
+
+enum { ARP_CANARIES_MAX = 16 }; /* the least recently used one is replaced */
+
+struct arp_canary {
+    int ifindex; /* 0: unused */
+    struct addr address;
+    bool has_proxy;
+    uint8_t proxy[VIP_MAC_LEN];
+    uint64_t asked_ms;
+    uint64_t used_ms;
+};
+
+struct anycast_address {
+    struct anycast_request request; /* key 0: no longer listed */
+    bool is_new;                    /* what else may have put it on the interface is unchecked */
+    bool holds;
+    bool has_route;
+    uint64_t linger_until_ms;
+    uint64_t retry_ms;
+    char problem[ANYCAST_PROBLEM_MAX];
+};
+
+/* All zero at first. */
+struct anycast {
+    struct anycast_address *addresses; /* in ascending order */
+    size_t count;
+    size_t held;
+    int links[GUARD_ARPS_MAX]; /* the interfaces whose ARP settings are changed for them */
+    size_t link_count;
+    int loopback;
+    bool verify; /* another program may have removed an address */
+    uint64_t due_ms;
 };
 
 struct vip_net {
@@ -73,6 +110,8 @@ struct vip_net {
 
     struct vip_probe probes[VIP_PROBES_MAX];
     size_t probe_count;
+    struct arp_canary canaries[ARP_CANARIES_MAX];
+    struct anycast anycast;
 
     struct guard_will wills[VIP_WILLS_MAX];
     struct vip_net_stats stats;
@@ -89,6 +128,16 @@ int vip_net_rewatch(struct vip_net *net, struct err_info *err);
 /* ---- vip_net_hold.c ---- */
 
 struct vip_held *vip_net_find(const struct vip_net *net, const struct addr *address);
+/* Add or remove an address, and keep the guard informed. */
+int vip_net_put_on(struct vip_net *net, const struct addr *address, int ifindex, bool host_scope,
+                   struct err_info *err);
+int vip_net_take_off(struct vip_net *net, const struct addr *address, int ifindex,
+                     struct err_info *err);
+/* Stop and resume ARP on a link for addresses of host scope. Calls are counted. */
+int vip_net_hush_link(struct vip_net *net, int ifindex, struct err_info *err);
+void vip_net_unhush_link(struct vip_net *net, int ifindex);
+/* Applies the settings of all such links again. */
+void vip_net_hush_again(struct vip_net *net);
 /* After a stall: first hear what others have claimed, then announce what is still ours. */
 void vip_net_mind_stall(struct vip_net *net, uint64_t now_ms);
 void vip_net_send_announcements(struct vip_net *net, uint64_t now_ms);
@@ -101,9 +150,34 @@ MUST_CHECK int vip_net_tell_all(struct vip_net *net, struct err_info *err);
 /* ---- vip_net_probe.c ---- */
 
 void vip_net_probe_said(struct vip_net *net, int ifindex, const struct neigh_said *said);
+/* Sends one probe, whose answer arrives like any other frame. */
+void vip_net_send_probe(struct vip_net *net, const struct netlink_link *link,
+                        const struct addr *address);
 void vip_net_probe_time(struct vip_net *net, uint64_t now_ms);
 /* Probes held addresses: a host that was given one later stays silent until it is queried. */
 void vip_net_probe_held(struct vip_net *net, uint64_t now_ms);
 uint64_t vip_net_probe_due(const struct vip_net *net);
+
+/* ---- arp_proxy.c ---- */
+
+/* Records an answer for a canary. Returns false if the frame is about another address. */
+bool arp_proxy_learn(struct vip_net *net, int ifindex, const struct neigh_said *said);
+
+/* Whether the frame comes from a known proxy. If it does not, the node asks for the canary. */
+bool arp_proxy_answered(struct vip_net *net, int ifindex, const struct neigh_said *said);
+
+/* ---- anycast.c ---- */
+
+/* Makes a bounded number of the changes that are due. */
+void anycast_run(struct vip_net *net, uint64_t now_ms);
+uint64_t anycast_due(const struct vip_net *net);
+void anycast_note(struct vip_net *net, const struct netlink_change *change);
+bool anycast_holds(const struct vip_net *net, const struct addr *address, int ifindex);
+/* Removes the route of a withdrawn address now. */
+void anycast_end_linger(struct vip_net *net, const struct addr *address);
+/* Tells a new guard of the addresses and routes. */
+int anycast_tell_guard(struct vip_net *net, struct err_info *err);
+/* Removes everything and frees the state. */
+void anycast_close(struct vip_net *net);
 
 #endif

@@ -8,6 +8,7 @@
 
 /* The second frame goes after 2/5 of the time: 20 ms of the usual 50. */
 enum { AGAIN_NUMERATOR = 2, AGAIN_DENOMINATOR = 5 };
+enum { CANARY_WAIT_MS = 10 };
 
 static struct vip_probe *free_probe(struct vip_net *net)
 {
@@ -95,6 +96,7 @@ int vip_net_probe(struct vip_net *net, const struct addr *address, int ifindex, 
     if (link == NULL) {
         return RC_IO;
     }
+    anycast_end_linger(net, address); /* this machine would serve it itself */
     /* IPv6: with a source the answer comes to us alone. IPv4: a probe has none (RFC 5227). */
     if (address->sa.sa_family == AF_INET6) {
         (void)machine_source(&net->machine, ifindex, address, &source);
@@ -116,6 +118,7 @@ int vip_net_probe_gateway(struct vip_net *net, const struct addr *address, int i
         return RC_IO;
     }
     (void)machine_source(&net->machine, ifindex, &gateway, &source);
+    wanted.is_for_gateway = true;
     return ask(net, &wanted, link, &source);
 }
 
@@ -128,6 +131,21 @@ void vip_net_repeat_probe(struct vip_net *net, uint64_t id, uint32_t every_ms, u
             probe->again_ms = now_ms + every_ms;
         }
     }
+}
+
+/* An answer for a gateway is final. Any other waits briefly for the answer for a canary. */
+static bool is_final(struct vip_net *net, struct vip_probe *probe, const struct neigh_said *said)
+{
+    if (probe->is_for_gateway) {
+        return true;
+    }
+    if (!arp_proxy_answered(net, probe->ifindex, said) && !probe->has_answer) {
+        uint64_t left_ms = probe->until_ms - MIN(probe->until_ms, net->ran_ms);
+        probe->has_answer = true;
+        probe->answer = *said;
+        probe->until_ms = net->ran_ms + MIN(left_ms / 2, (uint64_t)CANARY_WAIT_MS);
+    }
+    return false;
 }
 
 static void finish(struct vip_net *net, struct vip_probe *probe, const uint8_t *mac)
@@ -147,7 +165,7 @@ void vip_net_probe_said(struct vip_net *net, int ifindex, const struct neigh_sai
     for (size_t i = 0; i < VIP_PROBES_MAX && net->probe_count > 0; i++) {
         struct vip_probe *probe = &net->probes[i];
         if (probe->used && probe->ifindex == ifindex &&
-            addr_compare(&probe->address, &said->address) == 0) {
+            addr_compare(&probe->address, &said->address) == 0 && is_final(net, probe, said)) {
             finish(net, probe, said->mac);
         }
     }
@@ -161,12 +179,26 @@ void vip_net_probe_time(struct vip_net *net, uint64_t now_ms)
             continue;
         }
         if (probe->until_ms <= now_ms) {
-            finish(net, probe, NULL);
+            const struct neigh_said answer = probe->answer;
+            bool counts = probe->has_answer && !arp_proxy_answered(net, probe->ifindex, &answer);
+            finish(net, probe, counts ? answer.mac : NULL);
         } else if (probe->again_ms <= now_ms) {
             probe->again_ms = probe->every_ms != 0 ? now_ms + probe->every_ms : UINT64_MAX;
             (void)neigh_send(&net->neigh, probe->ifindex, &probe->frame); /* else it runs out */
         }
     }
+}
+
+void vip_net_send_probe(struct vip_net *net, const struct netlink_link *link,
+                        const struct addr *address)
+{
+    struct vip_probe probe = {.address = *address};
+    struct addr source = {0};
+    if (address->sa.sa_family == AF_INET6) {
+        (void)machine_source(&net->machine, link->link.ifindex, address, &source);
+    }
+    build(&probe, link, &source);
+    (void)neigh_send(&net->neigh, link->link.ifindex, &probe.frame); /* repeated anyway */
 }
 
 /* A response arrives as a foreign frame, so these probes need no slot. */
@@ -182,13 +214,7 @@ void vip_net_probe_held(struct vip_net *net, uint64_t now_ms)
         if (link == NULL || !link->link.up) {
             continue;
         }
-        struct vip_probe probe = {.address = held->address};
-        struct addr source = {0};
-        if (held->address.sa.sa_family == AF_INET6) {
-            (void)machine_source(&net->machine, held->ifindex, &held->address, &source);
-        }
-        build(&probe, link, &source);
-        (void)neigh_send(&net->neigh, held->ifindex, &probe.frame); /* repeated anyway */
+        vip_net_send_probe(net, link, &held->address);
     }
 }
 

@@ -106,7 +106,7 @@ static void test_nonsense(void **state)
     record = address(GUARD_HOLD, 1, 2);
     record.address.sa.sa_family = AF_UNIX;
     assert_false(tell(&record));
-    record = address(GUARD_WILL + 1, 1, 2);
+    record = address(GUARD_ROUTE_GONE + 1, 1, 2);
     assert_false(tell(&record));
     assert_true(guard_idle(&state_of_test));
 }

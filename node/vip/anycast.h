@@ -1,0 +1,63 @@
+/*
+ * Anycast addresses: host addresses on the loopback interface, which a routing daemon announces.
+ *
+ * Each address has a local route of its own, which is added first and removed last. The route keeps
+ * the machine receiving for a withdrawn address, and identifies a stale address on every kernel.
+ * While an IPv4 route exists, the Ethernet interfaces neither answer ARP for the address nor use it
+ * as the sender. The guard is told of all three. Thread: the owner of the vip_net.
+ */
+#ifndef SKEIN_NODE_VIP_ANYCAST_H
+#define SKEIN_NODE_VIP_ANYCAST_H
+
+#include "node/vip/guard_state.h"
+
+enum {
+    ANYCAST_LINGER_MS = 120000, /* how long a withdrawn address keeps its local route */
+    ANYCAST_PROBLEM_MAX = 120,
+};
+
+struct anycast_request {
+    struct addr address;
+    uint64_t key; /* identifies it in a view; never 0 */
+    bool hold;
+    bool is_failover; /* its mode changed, so the claims may hold it as well */
+};
+
+struct anycast_view {
+    uint64_t key;
+    bool holds;
+    char problem[ANYCAST_PROBLEM_MAX]; /* "": none */
+};
+
+/*
+ * Replaces the list, which has each address once and at most VIP_HELD_MAX of them. An address that
+ * is no longer listed is removed together with its route.
+ */
+void anycast_set(struct vip_net *net, const struct anycast_request *requests, size_t count,
+                 uint64_t now_ms);
+
+/* Returns the state of the listed addresses. Release it with mem_free. */
+struct anycast_view *anycast_views(const struct vip_net *net, size_t *ret_count);
+
+/* Removes what a killed process left of this address. Returns whether there was any. Any thread. */
+bool anycast_remove_stale(const struct addr *address);
+
+/* What one process passes to the next in an in-place upgrade. */
+struct anycast_legacy {
+    bool is_supported; /* false: the next process cannot adopt them, so they are removed */
+    size_t count;
+    struct anycast_inherited {
+        struct addr address;
+        bool holds; /* false: only its route exists */
+    } addresses[VIP_HELD_MAX];
+    size_t arp_count;
+    struct guard_arp arps[GUARD_ARPS_MAX]; /* the settings to restore */
+};
+
+/* Makes this process and its guard forget everything, which stays in the kernel. */
+void anycast_disown(struct vip_net *net, struct anycast_legacy *legacy);
+
+/* Call before the first anycast_set. */
+void anycast_adopt(struct vip_net *net, const struct anycast_legacy *legacy, uint64_t now_ms);
+
+#endif
