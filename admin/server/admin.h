@@ -315,6 +315,9 @@ void admin_notify(struct admin *admin, const struct object *object, bool deleted
 void admin_notify_member(struct admin *admin, const char *id, const char *name, bool forgotten,
                          uint64_t revision);
 
+/* The owner or the holders of the VirtualAddress with this name changed. */
+void admin_notify_move(struct admin *admin, const char *name, uint64_t revision);
+
 /* Close listeners and connections; closed is called when nothing is left on the loop. Of the ops
  * only those are called from now on that what they promised to call back needs for its answer. */
 void admin_stop(struct admin *admin, void (*closed)(void *arg), void *arg);

@@ -316,6 +316,7 @@ schemas:
       type: {type: string, enum: [start, changed, deleted, member, heartbeat, gone]}
       node: {type: string}
       since: {type: string}
+      moved: {type: boolean, description: The owner or the holders of a VirtualAddress changed.}
       object: {$ref: "#/components/schemas/Object"}
       member: {$ref: "#/components/schemas/ClusterMember"}
   Cluster:

@@ -295,6 +295,15 @@ void admin_notify_member(struct admin *admin, const char *id, const char *name, 
     }
 }
 
+void admin_notify_move(struct admin *admin, const char *name, uint64_t revision)
+{
+    watch_ring_add(&admin->ring, kind_by_name("VirtualAddress"), name, false, revision)->moved =
+        true;
+    if (admin->watchers > 0) {
+        admin_kick(admin);
+    }
+}
+
 void admin_metrics(const struct admin *admin, struct buf *out)
 {
     size_t jobs = admin->jobs.running != NULL;

@@ -557,6 +557,12 @@ static void assess_heirs(const struct preview *after, json_t *warnings)
     json_decref(seen);
 }
 
+static Skein__VirtualAddressSpec__Mode address_mode(const struct object *object)
+{
+    const Skein__VirtualAddressSpec *spec = (const void *)object->message->spec;
+    return spec != NULL ? spec->mode : SKEIN__VIRTUAL_ADDRESS_SPEC__MODE__Failover;
+}
+
 static void assess_addresses(struct preview *after, json_t *warnings)
 {
     for (size_t i = 0; i < after->changes.count; i++) {
@@ -569,6 +575,11 @@ static void assess_addresses(struct preview *after, json_t *warnings)
         if (old != NULL && (next == NULL || claims_key(old) != claims_key(next))) {
             (void)json_array_append_new(
                 warnings, json_sprintf("traffic stops for the current address of VirtualAddress %s",
+                                       change->id));
+        } else if (old != NULL && address_mode(old) != address_mode(next)) {
+            (void)json_array_append_new(
+                warnings, json_sprintf("traffic stops for VirtualAddress %s unless the network is "
+                                       "prepared for its new mode",
                                        change->id));
         }
     }
