@@ -68,6 +68,8 @@ struct beat_thread {
     bool stop;
     struct beat_legacy *ret_legacy; /* set before stop */
 
+    _Atomic uint64_t heard_ms;
+
     /* The thread's own from here on. */
     struct beat_keys *keys;
     struct claim_core *core;

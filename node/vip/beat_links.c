@@ -74,6 +74,12 @@ static void on_guard_gone(void *ctx, bool again)
     thread->dirty = true;
 }
 
+static void on_anycast_changed(void *ctx)
+{
+    struct beat_thread *thread = ctx;
+    thread->dirty = thread->urgent = true;
+}
+
 void beat_links_open(struct beat_thread *thread)
 {
     service_init(&thread->service, on_serves, thread);
@@ -85,7 +91,8 @@ void beat_links_open(struct beat_thread *thread)
                 .foreign = on_foreign,
                 .lost = on_lost,
                 .link = on_link,
-                .guard_gone = on_guard_gone},
+                .guard_gone = on_guard_gone,
+                .anycast_changed = on_anycast_changed},
         .ctx = thread,
     };
     if (vip_net_open(&config, &thread->net, &thread->problem) != RC_OK) {

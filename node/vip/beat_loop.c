@@ -174,6 +174,7 @@ static void on_datagram(struct beat_thread *thread, const uint8_t *bytes, size_t
         return;
     }
     route->echoed = route->echoed || msg.type == CLAIM_ECHO;
+    thread->heard_ms = thread->now_ms;
     claim_message(thread->core, head.sender, &msg, thread->now_ms);
 }
 
@@ -258,6 +259,7 @@ static void save_claims(struct beat_thread *thread, struct beat_legacy *legacy)
     }
     if (thread->net != NULL) {
         vip_net_disown(thread->net);
+        anycast_disown(thread->net, &legacy->anycast);
     }
 }
 
@@ -276,6 +278,12 @@ static void take_world(struct beat_thread *thread, struct beat_world *world)
     thread->place_count = count;
     if (thread->config.legacy == NULL) {
         beat_links_clean(thread);
+    }
+    if (thread->net != NULL) { /* first, so that a change of mode leaves no gap */
+        if (thread->config.legacy != NULL) {
+            anycast_adopt(thread->net, &thread->config.legacy->anycast, thread->now_ms);
+        }
+        anycast_set(thread->net, world->anycast, world->anycast_count, thread->now_ms);
     }
     claim_set_world(thread->core, &world->claim, thread->now_ms);
     resume_claims(thread);
@@ -343,6 +351,8 @@ static void fill_report(struct beat_thread *thread, struct beat_report *report)
     report->counters = *claim_counters(thread->core);
     if (thread->net != NULL) {
         vip_net_stats(thread->net, &report->net);
+        mem_free(report->anycast);
+        report->anycast = anycast_views(thread->net, &report->anycast_count);
     }
     report->datagrams_refused = thread->refused;
     report->send_errors = thread->send_errors;

@@ -64,6 +64,7 @@ void beat_world_free(struct beat_world *world)
     mem_free(unconst(world->claim.vips));
     mem_free(world->members);
     mem_free(world->addresses);
+    mem_free(world->anycast);
     for (size_t i = 0; i < ARRAY_LEN(world->storage); i++) {
         mem_free(world->storage[i]);
     }
@@ -197,6 +198,11 @@ void beat_thread_move_mt(struct beat_thread *thread, uint64_t key, uint64_t to)
     wake(thread);
 }
 
+uint64_t beat_thread_heard_ms_mt(const struct beat_thread *thread)
+{
+    return thread->heard_ms;
+}
+
 struct beat_report *beat_thread_take_mt(struct beat_thread *thread)
 {
     pthread_mutex_lock(&thread->lock);
@@ -210,6 +216,7 @@ void beat_report_free(struct beat_report *report)
 {
     if (report != NULL) {
         mem_free(report->views);
+        mem_free(report->anycast);
         mem_free(report->events);
         mem_free(report);
     }

@@ -10,6 +10,7 @@
 #ifndef SKEIN_NODE_VIP_BEAT_THREAD_H
 #define SKEIN_NODE_VIP_BEAT_THREAD_H
 
+#include "node/vip/anycast.h"
 #include "node/vip/beat_seal.h"
 #include "node/vip/claim.h"
 #include "node/vip/vip_net.h"
@@ -38,6 +39,8 @@ struct beat_world {
     struct claim_world claim;
     struct beat_member *members;
     struct beat_address *addresses;
+    struct anycast_request *anycast;
+    size_t anycast_count;
     void *storage[4]; /* further blocks that claim points into */
 };
 
@@ -52,6 +55,7 @@ struct beat_legacy {
         uint64_t term;
         struct beat_address at;
     } claims[CLAIM_VIPS_MAX];
+    struct anycast_legacy anycast;
 };
 
 struct beat_config {
@@ -100,6 +104,8 @@ struct beat_event {
 struct beat_report {
     struct claim_view *views; /* ascending keys; owned */
     size_t view_count;
+    struct anycast_view *anycast; /* owned */
+    size_t anycast_count;
     struct beat_event *events; /* since the last report; owned */
     size_t event_count;
     uint64_t events_left_out;
@@ -115,6 +121,9 @@ struct beat_report {
     uint64_t datagrams_refused; /* not authentic, repeated, or of unknown starts */
     uint64_t send_errors;
 };
+
+/* When the last authentic datagram of a member arrived; 0: never. */
+uint64_t beat_thread_heard_ms_mt(const struct beat_thread *thread);
 
 /* The newest report, or NULL: nothing changed since the last one. */
 struct beat_report *beat_thread_take_mt(struct beat_thread *thread);
