@@ -491,6 +491,22 @@ static void print_member(struct cli *cli, const json_t *member, const char *sinc
             has_trouble ? disk : "", since);
 }
 
+/* "moved    VirtualAddress front to r2  (r1:9)" */
+static void print_move(struct cli *cli, const json_t *object, const char *since)
+{
+    const json_t *status = json_object_get(object, "status");
+    const json_t *holders = json_object_get(status, "holders");
+    const char *owner = text_at(status, "owner");
+    fprintf(cli->out, "%-8s VirtualAddress %s to %s", "moved",
+            text_at(json_object_get(object, "metadata"), "name"),
+            owner[0] != '\0' || json_array_size(holders) > 0 ? owner : "no node");
+    for (size_t i = 0; i < json_array_size(holders); i++) {
+        const char *holder = json_string_value(json_array_get(holders, i));
+        fprintf(cli->out, "%s%s", i > 0 ? "," : "", holder != NULL ? holder : "?");
+    }
+    fprintf(cli->out, "  (%s)\n", since);
+}
+
 /* "changed  Route shop/checkout  (r1:8)"; heartbeats are for programs. */
 static void print_event(struct cli *cli, const char *text)
 {
@@ -501,7 +517,9 @@ static void print_event(struct cli *cli, const char *text)
     const json_t *metadata = json_object_get(object, "metadata");
     const char *type = text_at(event, "type");
     const char *namespace_ = text_at(metadata, "namespace");
-    if (object != NULL) {
+    if (json_is_true(json_object_get(event, "moved"))) {
+        print_move(cli, object, text_at(event, "since"));
+    } else if (object != NULL) {
         fprintf(cli->out, "%-8s %s %s%s%s  (%s)\n", type, text_at(object, "kind"), namespace_,
                 namespace_[0] != '\0' ? "/" : "", text_at(metadata, "name"),
                 text_at(event, "since"));

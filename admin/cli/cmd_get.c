@@ -133,6 +133,9 @@ static bool next_column(const char **at, char title[64], char path[128])
 
 static const char *wide_columns(const struct kind *kind, bool wide)
 {
+    if (wide && kind->descriptor == &skein__virtual_address__descriptor) {
+        return "MODE=spec.mode";
+    }
     return wide && kind->descriptor == &skein__tcp_route__descriptor
                ? "ADDRESSES=spec.addresses TLS-CERTIFICATE=spec.tls.certificate"
                : "";
@@ -152,7 +155,10 @@ static void add_cell(struct table *table, const json_t *object, const char *path
 {
     struct buf cell;
     buf_init(&cell, CELL_BYTES_MAX);
-    cell_from_path(object, path, &cell);
+    /* An anycast address has holders instead of an owner. */
+    bool has_holders =
+        strcmp(path, "status.owner") == 0 && value_at(object, "status.holders") != NULL;
+    cell_from_path(object, has_holders ? "status.holders" : path, &cell);
     table_add(table, cell.data);
     buf_deinit(&cell);
 }

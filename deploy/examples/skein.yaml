@@ -25,6 +25,11 @@ cluster:
   ownerLoss: 30s                    # how long a node must be dead before its hosts are reassigned
   keyFile: /etc/skein/cluster.key   # the same on every node: skeinctl keygen --out cluster.key
 
+# For a cloud, whose API must move the address (docs/guides/networks.md).
+# virtualAddresses:
+#   command: [/etc/skein/move-address]   # gets gain or loss, the name, the address and the term
+#   commandTimeout: 30s
+
 admin:
   unix: /run/skein/admin.sock       # file permissions control access
   listen: "127.0.0.1:7980"          # without tls: loopback only, and every local user is an admin

@@ -134,6 +134,12 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: The virtual address has no owner or several owners.
+      - alert: SkeinAnycastAddressNotHeld
+        expr: sum by (job, name) (skein_vip_anycast_held) == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: No node holds the anycast address.
       - alert: SkeinVirtualAddressProblem
         expr: skein_vip_problem == 1
         for: 5m

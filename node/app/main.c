@@ -10,6 +10,7 @@
 #include "node/base/log_output.h"
 #include "node/base/mem.h"
 #include "node/control/config/settings.h"
+#include "node/vip/command.h"
 #include "node/vip/guard.h"
 
 #include <signal.h>
@@ -67,6 +68,9 @@ int main(int argc, char **argv)
     struct err_info err = {0};
     if (argc > 1 && strcmp(argv[1], VIP_GUARD_FLAG) == 0) {
         return vip_guard_main(argc, argv); /* a small process beside the node, started by it */
+    }
+    if (argc > 1 && strcmp(argv[1], VIP_COMMAND_FLAG) == 0) {
+        return vip_command_main(argc, argv);
     }
     (void)signal(SIGUSR1, SIG_IGN); /* sent after log rotation, which needs no signal here */
     heap_setup();

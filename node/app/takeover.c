@@ -169,6 +169,7 @@ int takeover_begin(struct node *node, struct err_info *err)
     (void)snprintf(folder.text, sizeof(folder.text), "%s", settings->data_dir);
     handoff_send(&node->takeover.channel, &folder, -1);
     send_text(node, HANDOFF_NAME, settings->node_name);
+    handoff_send_value(&node->takeover.channel, HANDOFF_ADOPTS_ANYCAST, 0, -1);
 
     const struct keyring_home home = {settings->cluster_key_file, settings->data_dir};
     struct keyring *keyring = NULL;

@@ -64,6 +64,7 @@ static void fail(struct node *node, const char *reason)
         }
     }
     upgrade->successor = 0;
+    upgrade->passes_anycast = false;
     if (upgrade->channel.is_external) {
         struct handoff_message message = {.type = HANDOFF_FAILED};
         (void)snprintf(message.text, sizeof(message.text), "%s", reason);
@@ -215,7 +216,7 @@ static void commit(struct node *node)
     node_writes_abort(node);
     inherited_filter(node->inherited, keep_none, NULL);
     replica_stop(node);
-    vips_send_claims(node->vips, &upgrade->channel);
+    vips_send_claims(node->vips, &upgrade->channel, upgrade->passes_anycast);
     handoff_send_value(&upgrade->channel, HANDOFF_END, 0, -1);
     handoff_close(&upgrade->channel);
     log_info("upgraded; finishing open connections", "pid=%d new_pid=%d connections=%llu", getpid(),
@@ -250,6 +251,8 @@ static void on_message(struct node *node, const struct handoff_message *message)
         handoff_send_value(&upgrade->channel, HANDOFF_END, 0, -1);
     } else if (message->type == HANDOFF_PID && !upgrade->channel.is_external) {
         upgrade->successor = (pid_t)message->values[0];
+    } else if (message->type == HANDOFF_ADOPTS_ANYCAST) {
+        upgrade->passes_anycast = true;
     } else if (message->type == HANDOFF_FAILED) {
         fail(node, message->text);
     } else if (message->type == HANDOFF_CHECKED && upgrade->stage == UPGRADE_STARTING) {

@@ -49,8 +49,9 @@ struct upgrade {
     uint64_t stage_ms;
     uint64_t deadline_ms;
     uint64_t failures;
-    int socket_fd;   /* the listener of node.upgradeSocket; -1: none */
-    uv_timer_t tick; /* the node initialises and closes it */
+    bool passes_anycast; /* the new process can adopt anycast addresses; 0.2 cannot */
+    int socket_fd;       /* the listener of node.upgradeSocket; -1: none */
+    uv_timer_t tick;     /* the node initialises and closes it */
 };
 
 struct takeover {

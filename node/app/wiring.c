@@ -159,9 +159,19 @@ static void start_acme(struct node *node)
     node->acme = acme_new(&parts);
 }
 
+static void on_vip_moved(void *ctx, const char *name)
+{
+    struct node *node = ctx;
+    if (node->admin != NULL) {
+        admin_notify_move(node->admin, name, ++node->change_count);
+    }
+}
+
 static int start_vips(struct node *node, const struct key_ring *keys, struct err_info *err)
 {
     const struct vips_parts parts = {
+        .moved = on_vip_moved,
+        .ctx = node,
         .loop = &node->loop,
         .core = gossip_net_core(node->net),
         .objects = node->objects,

@@ -21,11 +21,12 @@ enum handoff_type {
     HANDOFF_FAILED = 6,  /* text: the reason; also sent to an external new process */
     HANDOFF_STARTED = 7, /* it has announced its folder, name and keys */
     /* Announcements of the new process, which get no response. */
-    HANDOFF_FOLDER = 8,        /* text: node.dataDir; values: its device and inode */
-    HANDOFF_NAME = 9,          /* text: node.name */
-    HANDOFF_KEYS = 10,         /* text: the IDs of its cluster keys */
-    HANDOFF_BUSY_ADDRESS = 11, /* address: one that it needs and cannot bind; text: the setting */
-    HANDOFF_NOT_READY = 12,    /* text: why it would fail /readyz */
+    HANDOFF_FOLDER = 8,          /* text: node.dataDir; values: its device and inode */
+    HANDOFF_NAME = 9,            /* text: node.name */
+    HANDOFF_KEYS = 10,           /* text: the IDs of its cluster keys */
+    HANDOFF_BUSY_ADDRESS = 11,   /* address: one that it needs and cannot bind; text: the setting */
+    HANDOFF_NOT_READY = 12,      /* text: why it would fail /readyz */
+    HANDOFF_ADOPTS_ANYCAST = 13, /* it understands HANDOFF_VIP_ANYCAST */
     /* From the old process, in response. */
     HANDOFF_END = 20,         /* ends each response */
     HANDOFF_LOCK = 21,        /* fd: the data folder's lock */
@@ -37,6 +38,8 @@ enum handoff_type {
     HANDOFF_VIP_CLAIM = 27,   /* values: key, term, interface index; address */
     HANDOFF_SOCKET = 28,      /* fd: the listener of node.upgradeSocket */
     HANDOFF_RATES = 30,       /* fd: a snapshot of cluster-wide rate limits; values: its length */
+    HANDOFF_VIP_ANYCAST = 40, /* address; values: it is held, and not only routed */
+    HANDOFF_VIP_ARP = 41,     /* values: interface index, arp_ignore and arp_announce to restore */
 };
 
 struct handoff_message {

@@ -182,6 +182,11 @@ static bool make_spec(struct placeholder *self, const struct kind *kind,
         self->spec.settings.endpoint_policy = deny_endpoints(self);
     } else if (type == &skein__token__descriptor) {
         skein__token_spec__init(&self->spec.token);
+    } else if (type == &skein__virtual_address__descriptor) {
+        /* With a valid address that no node may hold, its owner would keep it for lack of another.
+         */
+        skein__virtual_address_spec__init(&self->spec.virtual_address);
+        self->spec.virtual_address.address = self->notice;
     } else {
         return false;
     }

@@ -27,6 +27,7 @@ struct placeholder {
         Skein__NamespaceSpec namespace_;
         Skein__SettingsSpec settings;
         Skein__TokenSpec token;
+        Skein__VirtualAddressSpec virtual_address;
     } spec;
     Skein__Target target, *targets;
     Skein__RouteTls tls;

@@ -146,6 +146,32 @@ static void check_detection_time(struct faults *faults, const Skein__VirtualAddr
     }
 }
 
+static void check_anycast(struct faults *faults, const Skein__VirtualAddressSpec *spec)
+{
+    const char *prefix = spec->address != NULL ? strchr(spec->address, '/') : NULL;
+    unsigned host_bits = prefix != NULL && strchr(spec->address, ':') != NULL ? 128 : 32;
+    unsigned bits = 0;
+    if (prefix != NULL && prefix_bits(prefix + 1, host_bits, &bits) && bits != host_bits) {
+        fault_field(
+            faults, "address",
+            "the prefix length has no effect with mode: Anycast, which adds a host address; "
+            "omit it or write /%u",
+            host_bits);
+    }
+    if (spec->interface != NULL) {
+        fault_field(faults, "interface", "has no effect with mode: Anycast, which uses lo");
+    }
+    if (spec->prefer != NULL) {
+        fault_field(faults, "prefer",
+                    "has no effect with mode: Anycast, where every ready node holds the address; "
+                    "use nodeSelector to choose the nodes");
+    }
+    if (spec->has_quorum) {
+        fault_field(faults, "quorum",
+                    "has no effect with mode: Anycast, where each node decides by itself");
+    }
+}
+
 void validate_virtual_address(const ProtobufCMessage *message, struct faults *faults)
 {
     static const Skein__VirtualAddressSpec empty = SKEIN__VIRTUAL_ADDRESS_SPEC__INIT;
@@ -164,6 +190,9 @@ void validate_virtual_address(const ProtobufCMessage *message, struct faults *fa
         fault_field(faults, "address", "%s", err.text);
     }
     check_interface(faults, spec->interface);
+    if (spec->mode == SKEIN__VIRTUAL_ADDRESS_SPEC__MODE__Anycast) {
+        check_anycast(faults, spec);
+    }
     check_name(faults, "shard", spec->shard, NAME_LONG_MAX_BYTES);
     selector_check(faults, "nodeSelector", spec->node_selector);
     selector_check(faults, "prefer", spec->prefer);

@@ -1,10 +1,7 @@
 """A node that cannot serve reports 503 with the reason, and recovers without a restart."""
 
 import contextlib
-import ctypes
-import os
 import pathlib
-import re
 import shutil
 import signal
 
@@ -14,10 +11,10 @@ from net.lab import Lab
 from support.api import backend, documents, route
 from support.cluster import BIN, make_key
 from support.ports import free_port
+from support.threads import frozen_worker
 from support.wait import until
 
 SHORT_WAIT = ["--node.joinWait", "200ms"]
-PTRACE_DETACH, PTRACE_SEIZE, PTRACE_INTERRUPT, WAIT_ALL = 17, 0x4206, 0x4207, 0x40000000
 
 
 @pytest.fixture
@@ -38,22 +35,6 @@ def reload_key(node, key):
     shutil.copy(key, node.key)
     node.process.send_signal(signal.SIGHUP)
     node.wait_ready()
-
-
-@contextlib.contextmanager
-def frozen_worker(node):
-    """Stops one worker: a thread, other than the main one, that waits in epoll."""
-    tasks = pathlib.Path(f"/proc/{node.process.pid}/task")
-    thread = until(lambda: [int(task.name) for task in tasks.iterdir() if int(task.name) != node.process.pid
-                            and re.search("ep_poll|epoll", (task / "wchan").read_text())], "a worker runs")[0]
-    libc = ctypes.CDLL(None, use_errno=True)
-    for request in (PTRACE_SEIZE, PTRACE_INTERRUPT):
-        assert libc.ptrace(request, thread, None, None) == 0, os.strerror(ctypes.get_errno())
-    os.waitpid(thread, WAIT_ALL)
-    try:
-        yield
-    finally:
-        libc.ptrace(PTRACE_DETACH, thread, None, None)
 
 
 def test_hung_worker(make_cluster):

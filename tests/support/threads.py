@@ -1,12 +1,16 @@
 """Waits for the threads of a node to finish their work, or stops them."""
 
 import contextlib
+import ctypes
 import os
+import re
 import signal
 import time
 from pathlib import Path
 
 from support.wait import SLOW, until
+
+PTRACE_DETACH, PTRACE_SEIZE, PTRACE_INTERRUPT, WAIT_ALL = 17, 0x4206, 0x4207, 0x40000000
 
 
 def _is_busy(task):
@@ -42,3 +46,19 @@ def stopped(process):
         yield
     finally:
         process.send_signal(signal.SIGCONT)
+
+
+@contextlib.contextmanager
+def frozen_worker(node):
+    """Stops one worker: a thread, other than the main one, that waits in epoll."""
+    tasks = Path(f"/proc/{node.process.pid}/task")
+    thread = until(lambda: [int(task.name) for task in tasks.iterdir() if int(task.name) != node.process.pid
+                            and re.search("ep_poll|epoll", (task / "wchan").read_text())], "a worker runs")[0]
+    libc = ctypes.CDLL(None, use_errno=True)
+    for request in (PTRACE_SEIZE, PTRACE_INTERRUPT):
+        assert libc.ptrace(request, thread, None, None) == 0, os.strerror(ctypes.get_errno())
+    os.waitpid(thread, WAIT_ALL)
+    try:
+        yield
+    finally:
+        libc.ptrace(PTRACE_DETACH, thread, None, None)

@@ -3,6 +3,7 @@
  *
  *   {"type":"start","node":"r1","since":"r1:7"}
  *   {"type":"changed","node":"r1","since":"r1:8","object":{...}}
+ *   {"type":"changed","node":"r1","since":"r1:8","moved":true,"object":{...}}
  *   {"type":"deleted","node":"r1","since":"r1:9","object":{"kind":...,"metadata":{...}}}
  *   {"type":"member","node":"r1","since":"r1:10","member":{"name":"r2","state":"suspect",...}}
  *   {"type":"member","node":"r1","since":"r1:10","member":{"name":"r2","state":"forgotten",...}}
@@ -48,6 +49,9 @@ static void put_line(const struct watch *watch, const char *type, uint64_t resum
     (void)json_object_set_new(line, "node", problem_string(node));
     (void)json_object_set_new(line, "since",
                               problem_string(watch_token_format(node, resume, token)));
+    if (about != NULL && watch_ring_find(&watch->admin->ring, watch->next_seq)->moved) {
+        (void)json_object_set_new(line, "moved", json_true());
+    }
     if (about != NULL) {
         bool is_member = strcmp(type, "member") == 0;
         (void)json_object_set_new(line, is_member ? "member" : "object", about);

@@ -107,7 +107,7 @@ export const kinds = {
     name: "VirtualAddress",
     columns: {
       Address: ({ spec }) => spec.address,
-      Owner: ({ status = {} }) => status.owner ?? mark("bad", "none"),
+      Owner: ({ status = {} }) => status.owner ?? status.holders?.join(", ") ?? mark("bad", "none"),
       Standbys: ({ status = {} }) => (status.standbys ?? []).join(", "),
       State: state("ok"),
     },

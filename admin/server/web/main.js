@@ -62,7 +62,7 @@ async function nodes({ node, members, reason }, traffic) {
     ...Object.fromEntries(FIGURE_TITLES.map((title, i) => [title, ({ name }) => figureCells(loads.get(name))[i]])),
     Connections: ({ name }) => `${loads.get(name)?.connections ?? "-"}`,
     Shards: ({ name }) => links(shards.filter(({ status }) => status?.nodes?.includes(name)), idOf),
-    "Virtual addresses": ({ name }) => links(vips.filter(({ status }) => status?.owner === name), ({ spec }) => spec.address),
+    "Virtual addresses": ({ name }) => links(vips.filter(({ status }) => status?.owner === name || status?.holders?.includes(name)), ({ spec }) => spec.address),
     Configuration: lag,
     Address: ({ address }) => address,
     Version: ({ version }) => version,

@@ -57,6 +57,9 @@ struct settings {
     char *cluster_key_file;
     char *cluster_profile; /* of gossip_profile */
 
+    struct text_list vip_command; /* a program and its arguments; empty: none */
+    uint32_t vip_command_timeout_ms;
+
     char *admin_unix;
     char *admin_listen;
     char *admin_tls_certificate; /* PEM file; "": see self_signed */

@@ -10,6 +10,7 @@
 #include "node/base/cidr.h"
 #include "node/base/mem.h"
 
+#include <errno.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
@@ -117,6 +118,33 @@ static int check_profile(const struct settings *settings, struct err_info *err)
                ? RC_OK
                : err_set(err, RC_INVALID, "cluster.profile: \"%.40s\" is not one of lan, fast, wan",
                          settings->cluster_profile);
+}
+
+/* A missing program only fails its runs, so that it cannot keep the node from starting. */
+static int check_vip_command(const struct settings *settings, struct err_info *err)
+{
+    enum { TIMEOUT_MIN_MS = 100, TIMEOUT_MAX_MS = 600000 };
+    const char *program = settings->vip_command.items[0];
+    if (settings->vip_command_timeout_ms < TIMEOUT_MIN_MS ||
+        settings->vip_command_timeout_ms > TIMEOUT_MAX_MS) {
+        return err_set(err, RC_INVALID,
+                       "virtualAddresses.commandTimeout: must be from 100ms to 10m");
+    }
+    if (settings->vip_command.count == 0) {
+        return RC_OK;
+    }
+    if (program[0] != '/' || (strchr(program, ' ') != NULL && access(program, F_OK) != 0)) {
+        return err_set(
+            err, RC_INVALID,
+            "virtualAddresses.command: \"%.80s\" is not the absolute path of a program; "
+            "no shell is used, so write arguments as a list: [/path/to/program, argument]",
+            program);
+    }
+    if (access(program, X_OK) != 0) {
+        log_warn("virtualAddresses.command cannot be run", "program=\"%s\" reason=\"%s\"", program,
+                 strerror(errno));
+    }
+    return RC_OK;
 }
 
 static int resolve_log(const struct settings *settings, struct settings_resolved *resolved,
@@ -288,6 +316,7 @@ int settings_resolve(const struct settings *settings, struct settings_resolved *
     int rc = check_name(settings->node_name, err);
     rc = rc != RC_OK ? rc : check_placement(settings, err);
     rc = rc != RC_OK ? rc : check_profile(settings, err);
+    rc = rc != RC_OK ? rc : check_vip_command(settings, err);
     rc = rc != RC_OK ? rc : resolve_log(settings, &resolved, err);
     for (size_t i = 0; rc == RC_OK && i < settings->listen_http.count; i++) {
         rc = parse_one("listen.http", settings->listen_http.items[i], &resolved.http[i], err);

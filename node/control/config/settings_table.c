@@ -74,6 +74,11 @@ const struct setting settings_table[] = {
      "How long a node must be ready before Shards assign hosts to it."},
     {"cluster.ownerLoss", SETTING_DURATION, FIELD(owner_loss_ms), "30s", NULL,
      "How long a node must be dead before other nodes own its hosts."},
+    {"virtualAddresses.command", SETTING_LIST, FIELD(vip_command), "", NULL,
+     "Program that runs when this node gains or loses a virtual address: an absolute path, or a "
+     "list of the path and its arguments. The node appends the event, name, address and term."},
+    {"virtualAddresses.commandTimeout", SETTING_DURATION, FIELD(vip_command_timeout_ms), "30s",
+     NULL, "How long that program may run before it is killed and retried, from 100ms to 10m."},
     {"admin.unix", SETTING_OPTIONAL, FIELD(admin_unix), PATHS_ADMIN_SOCKET,
      SETTING_DEV_FOLDER "/" PATHS_SOCKET_NAME,
      "Unix socket of the admin API, or `off`. File permissions control access."},

@@ -43,6 +43,7 @@ void drain_begin(struct drain *drain)
     if (drain->proxy != NULL) {
         proxy_wind_down(drain->proxy, true);
     }
+    vips_withdraw(drain->vips, time_mono_ms() + WIND_DOWN_MS, false);
     uint64_t wait_ms = MAX((uint64_t)WIND_DOWN_MS, (uint64_t)drain->settings->drain_delay_ms);
     drain->hand_over_ms = time_mono_ms() + (vips_held(drain->vips) > 0 ? wait_ms : 0);
     drain_hand_over(drain);
@@ -65,10 +66,12 @@ static void come_back(struct drain *drain)
 
 void drain_turn(struct drain *drain, const char *problem)
 {
+    const struct gossip_member *self = gossip_member_at(drain->core, 0);
     if (drain->drained) {
         drain_hand_over(drain);
+        /* A problem that all nodes share must not take an anycast address off the network. */
+        vips_withdraw(drain->vips, time_mono_ms(), !drain_is_wanted(drain, self));
     }
-    const struct gossip_member *self = gossip_member_at(drain->core, 0);
     const char *cut_off = reachability_turn(drain->reachability, drain->proxy);
     drain->is_cut_off = cut_off != NULL;
     drain->reason = problem != NULL                ? problem

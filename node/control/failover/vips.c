@@ -75,6 +75,7 @@ int vips_new(const struct vips_parts *parts, const struct key_ring *keys, struct
     vips->wake.data = vips;
     vips->wake_open = true;
     uv_unref((uv_handle_t *)&vips->wake);
+    (void)uv_timer_init(parts->loop, &vips->timer); /* cannot fail */
     *ret_vips = vips;
     return RC_OK;
 }
@@ -129,6 +130,8 @@ void vips_stop(struct vips *vips, void (*closed)(void *arg), void *arg)
     while (vips->moves != NULL) {
         end_move(vips, vips->moves, RC_CLOSED, "this node is stopping");
     }
+    vips_commands_stop(vips);
+    uv_close((uv_handle_t *)&vips->timer, NULL); /* closes in the same turn as the next */
     uv_close((uv_handle_t *)&vips->wake, on_wake_closed);
 }
 
@@ -221,6 +224,18 @@ static int find_link(const struct addr *address, const char *name, char ret_name
     return rc;
 }
 
+static int find_default_link(const struct addr *address, char ret_name[17], int *ret_ifindex,
+                             struct err_info *err)
+{
+    struct vip_link link;
+    int rc = vip_link_find_default(address, &link, err);
+    if (rc == RC_OK) {
+        (void)snprintf(ret_name, 17, "%s", link.name);
+        *ret_ifindex = link.ifindex;
+    }
+    return rc;
+}
+
 /* Labels in force: those of the Node object over those of the settings. The array is the caller's,
  * the pairs are borrowed. */
 static Skein__Pair **own_labels(struct vips *vips, Skein__Pair **settings, size_t settings_count,
@@ -265,11 +280,18 @@ static void build_set(struct vips *vips)
                   : !vips->can_known             ? "this node has not begun to serve yet"
                                                  : NULL,
         .link_find = find_link,
+        .default_link_find = find_default_link,
+        .now_ms = vips->set_ms,
     };
     struct vips_set now;
     vips_set_build(&now, vips->parts.objects, &self, &before);
     vips->set = now;
     vips_unpublish(vips);
+    vips_commands_follow(vips);
+    /* In an upgrade, the heartbeat socket has arrived. An isolated node may share its machine. */
+    if (!vips->attached && vips->fd < 0 && !vips->parts.settings->isolated) {
+        vips_remove_stale(vips);
+    }
     mem_free(labels);
     labels_free(settings, settings_count);
     vips->objects_changed = false;
@@ -294,20 +316,45 @@ void vips_touch(struct vips *vips)
 
 /* ---- turns ---- */
 
+static uint64_t world_due_ms(const struct vips *vips)
+{
+    uint64_t earliest_ms = vips->world_ms + MAX((uint64_t)WORLD_MS, SHARE * vips->world_cost_ms);
+    uint64_t due_ms = vips->world_changed ? 0 : vips->world_ms + WORLD_IDLE_MS;
+    if (vips->withdraw_ms > vips->world_ms) {
+        due_ms = MIN(due_ms, vips->withdraw_ms);
+    }
+    return MAX(due_ms, earliest_ms);
+}
+
 static void post_world(struct vips *vips, bool serving, uint64_t now_ms)
 {
-    uint64_t waited_ms = now_ms - vips->world_ms;
-    uint64_t pause_ms = MAX((uint64_t)WORLD_MS, SHARE * vips->world_cost_ms);
-    if (waited_ms < pause_ms ||
-        (!vips->world_changed && waited_ms < MAX(pause_ms, (uint64_t)WORLD_IDLE_MS))) {
+    if (now_ms < world_due_ms(vips)) {
         return;
+    }
+    if (vips->world_changed) {
+        vips_follow_holders(vips);
+        vips_commands_follow(vips);
     }
     bool ready = serving && !vips->draining;
     vips->world_ms = now_ms;
     vips->world_changed = false;
-    beat_thread_world_mt(
-        vips->thread, vips_world_new(vips->parts.core, &vips->set, ready, &vips->memory, now_ms));
+    struct beat_world *world =
+        vips_world_new(vips->parts.core, &vips->set, ready, &vips->memory, now_ms);
+    vips_add_anycast(vips, world, now_ms);
+    beat_thread_world_mt(vips->thread, world);
     vips->world_cost_ms = time_mono_ms() - now_ms;
+}
+
+/* The work is done in vips_turn. */
+static void on_timer(uv_timer_t *timer)
+{
+    (void)timer;
+}
+
+static void start_timer(struct vips *vips, uint64_t now_ms)
+{
+    uint64_t due_ms = MIN(world_due_ms(vips), vips->jobs != NULL ? vips->jobs_due_ms : UINT64_MAX);
+    (void)uv_timer_start(&vips->timer, on_timer, MAX(due_ms, now_ms + 1) - now_ms, 0);
 }
 
 /* Whoever asked for a move is told how it went. */
@@ -352,11 +399,13 @@ void vips_turn(struct vips *vips, bool serving)
         build_set(vips);
     }
     if (vips->thread != NULL) {
+        post_world(vips, serving, now_ms);
+        vips_commands_turn(vips, now_ms);
         if (vips->facts_changed) {
             vips->facts_changed = false;
             vips_publish(vips);
         }
-        post_world(vips, serving, now_ms);
+        start_timer(vips, now_ms);
     }
     follow_moves(vips, now_ms);
 }
@@ -380,10 +429,11 @@ void vips_drain(struct vips *vips)
 
 void vips_undrain(struct vips *vips)
 {
-    if (vips == NULL || !vips->draining) {
+    if (vips == NULL || (!vips->draining && vips->withdraw_ms == 0)) {
         return;
     }
     vips->draining = false;
+    vips->withdraw_ms = 0;
     vips->facts_changed = vips->world_changed = true;
     if (vips->thread != NULL) {
         beat_thread_drain_mt(vips->thread, false);
@@ -393,7 +443,7 @@ void vips_undrain(struct vips *vips)
 bool vips_are_released(const struct vips *vips)
 {
     return vips == NULL || vips->thread == NULL || vips->report == NULL ||
-           vips->report->held == 0 || vips->report->stuck;
+           ((vips->report->held == 0 || vips->report->stuck) && !vips_holds_anycast(vips));
 }
 
 size_t vips_held(const struct vips *vips)
@@ -428,6 +478,12 @@ int vips_move(struct vips *vips, const char *name, const char *to, admin_done do
     char reason[VIPS_PROBLEM_MAX];
     if (entry == NULL || vips->thread == NULL) {
         return err_set(err, RC_NOT_FOUND, "there is no VirtualAddress \"%.80s\"", name);
+    }
+    if (entry->anycast) {
+        return err_set(err, RC_CONFLICT,
+                       "%.80s has mode Anycast, so every ready node holds it; drain a node to "
+                       "take it out of traffic",
+                       name);
     }
     int rc = status_pick_member(vips->parts.core, to, &member, err);
     if (rc != RC_OK) {

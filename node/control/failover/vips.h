@@ -24,6 +24,8 @@ struct vips_parts {
     struct objects *objects;
     const struct settings *settings;
     const struct settings_resolved *resolved;
+    void (*moved)(void *ctx, const char *name); /* its owner or its holders changed */
+    void *ctx;
 };
 
 /* The keys are used for the call. RC_UNSUPPORTED: OpenSSL lacks something. */
@@ -59,7 +61,19 @@ void vips_drain(struct vips *vips);
 void vips_undrain(struct vips *vips);
 bool vips_are_released(const struct vips *vips);
 
-/* Addresses that this node holds. */
+/*
+ * Removes the anycast addresses at at_ms, and adds none until vips_undrain. With keep_last, one
+ * stays while no other ready member holds it. A repeated call changes only keep_last.
+ */
+void vips_withdraw(struct vips *vips, uint64_t at_ms, bool keep_last);
+
+/* True while routers may still send clients to a withdrawn anycast address. */
+bool vips_awaits_routers(const struct vips *vips);
+
+/* True while a loss command of this node, or the gain command of its successor, is pending. */
+bool vips_awaits_commands(const struct vips *vips);
+
+/* Failover addresses that this node holds. */
 size_t vips_held(const struct vips *vips);
 
 /*

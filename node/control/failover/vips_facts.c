@@ -16,6 +16,7 @@
 enum { PROBLEM_TOLD_MAX = 200 };
 
 _Static_assert((int)VIPS_PROBLEM_MAX > (int)PROBLEM_TOLD_MAX, "a cut text fits");
+_Static_assert(PROBLEM_TOLD_MAX + VIPS_COMMAND_TEXT_MAX + 100 <= FACT_VALUE_MAX, "a fact fits");
 
 /* ---- facts ---- */
 
@@ -67,6 +68,12 @@ static void publish_entry(struct vips *vips, const struct vip_entry *entry)
     (void)vips_problem_text(vips, entry, problem);
     problem[PROBLEM_TOLD_MAX] = '\0';
     fact.problem = problem[0] != '\0' ? problem : NULL;
+    struct vips_command_state command;
+    vips_command_state(vips, entry, &command);
+    fact.command = command.text[0] != '\0' ? command.text : NULL;
+    fact.has_command_pending = fact.command_pending = command.is_pending;
+    fact.has_gains = command.gains != 0;
+    fact.gains = command.gains;
     vips_fact_key(entry->key, key);
     set_fact(vips, key, sizeof(key), bytes, skein__facts__vip_fact__pack(&fact, bytes));
 }
@@ -134,6 +141,8 @@ bool vips_told_read(const struct vips *vips, uint64_t key, uint64_t member,
         .holds = fact->holds,
         .term = fact->term,
         .since_wall_ms = fact->since_wall_ms,
+        .command_pending = fact->command_pending,
+        .gains = fact->gains,
     };
     for (size_t i = 0; i < MIN(fact->n_standbys, (size_t)2); i++) {
         ret_told->standbys[i] = fact->standbys[i];
@@ -142,6 +151,8 @@ bool vips_told_read(const struct vips *vips, uint64_t key, uint64_t member,
                    fact->interface != NULL ? fact->interface : "");
     (void)snprintf(ret_told->problem, sizeof(ret_told->problem), "%s",
                    fact->problem != NULL ? fact->problem : "");
+    (void)snprintf(ret_told->command, sizeof(ret_told->command), "%s",
+                   fact->command != NULL ? fact->command : "");
     skein__facts__vip_fact__free_unpacked(fact, NULL);
     return true;
 }
@@ -193,7 +204,7 @@ static void log_event(const struct vips *vips, const struct beat_event *event)
     }
     if (entry == NULL && event->event == CLAIM_EVENT_RELEASED) {
         log_info(words[event->event].text,
-                 "reason=\"its object was deleted or has another address\"");
+                 "reason=\"its object was deleted or has another address or mode\"");
         return;
     }
     struct vip_entry then = entry != NULL ? *entry : (struct vip_entry){0};
@@ -201,6 +212,7 @@ static void log_event(const struct vips *vips, const struct beat_event *event)
     then.view.other = event->other;
     then.problem[0] = '\0';
     then.able = true;
+    then.is_duplicate = true; /* leaves out the state of the command */
     (void)vips_problem_text(vips, &then, problem);
     if (entry != NULL) {
         addr_format_ip(&entry->addr, ip);
@@ -253,7 +265,9 @@ void vips_take_report(struct vips *vips, struct beat_report *report)
         if (entry == NULL) {
             continue;
         }
-        vips->facts_changed = vips->facts_changed || view_is_news(view, &entry->view);
+        if (view_is_news(view, &entry->view)) {
+            vips->facts_changed = vips->world_changed = true;
+        }
         if (view->holds && !entry->view.holds) {
             entry->since_wall_ms = time_wall_ms();
         }
@@ -262,6 +276,10 @@ void vips_take_report(struct vips *vips, struct beat_report *report)
     }
     for (size_t i = 0; i < report->event_count; i++) {
         log_event(vips, &report->events[i]);
+    }
+    vips_take_anycast(vips, report);
+    if (vips->facts_changed) {
+        vips_commands_follow(vips);
     }
     vips->events_left_out += report->events_left_out;
     beat_report_free(vips->report);

@@ -3,10 +3,12 @@
  */
 #include "node/control/failover/vips_handoff.h"
 
+#include "node/base/cidr.h"
 #include "node/base/mem.h"
 #include "node/control/failover/vips_int.h"
 
 #include <stdio.h>
+#include <string.h>
 
 bool vips_is_relaying(const struct vips *vips)
 {
@@ -23,12 +25,31 @@ void vips_send_socket(const struct vips *vips, struct handoff *channel)
     }
 }
 
-void vips_send_claims(struct vips *vips, struct handoff *channel)
+static void send_anycast(const struct anycast_legacy *legacy, struct handoff *channel)
+{
+    for (size_t i = 0; i < legacy->count; i++) {
+        struct handoff_message message = {.type = HANDOFF_VIP_ANYCAST,
+                                          .values = {legacy->addresses[i].holds}};
+        addr_format_ip(&legacy->addresses[i].address, message.address);
+        handoff_send(channel, &message, -1);
+    }
+    for (size_t i = 0; i < legacy->arp_count; i++) {
+        const struct guard_arp *arp = &legacy->arps[i];
+        const struct handoff_message message = {
+            .type = HANDOFF_VIP_ARP,
+            .values = {(uint64_t)arp->ifindex, arp->ignore, arp->announce}};
+        handoff_send(channel, &message, -1);
+    }
+}
+
+void vips_send_claims(struct vips *vips, struct handoff *channel, bool with_anycast)
 {
     if (vips->thread == NULL) {
         return;
     }
     struct beat_legacy *legacy = mem_new(sizeof(*legacy));
+    legacy->anycast.is_supported = with_anycast;
+    vips_commands_stop(vips);
     beat_thread_detach(vips->thread, legacy);
     vips->thread = NULL;
     vips->fd = -1;
@@ -43,6 +64,7 @@ void vips_send_claims(struct vips *vips, struct handoff *channel)
         (void)addr_format(&claim->at.addr, message.address);
         handoff_send(channel, &message, -1);
     }
+    send_anycast(&legacy->anycast, channel);
     mem_free(legacy);
 }
 
@@ -67,6 +89,14 @@ static int receive_socket(struct vips *vips, struct handoff_message *message, st
     return RC_OK;
 }
 
+/* The thread's first world must list this node as able, or it releases what it inherits. */
+static void assume_able(struct vips *vips)
+{
+    vips->can_known = true;
+    vips->objects_changed = true;
+    vips->set_cost_ms = 0;
+}
+
 static void receive_claim(struct vips *vips, const struct handoff_message *message)
 {
     struct beat_claim claim = {.key = message->values[0],
@@ -76,10 +106,21 @@ static void receive_claim(struct vips *vips, const struct handoff_message *messa
         addr_parse(message->address, &claim.at.addr, NULL) == RC_OK) {
         addr_set_port(&claim.at.addr, 0);
         vips->legacy->claims[vips->legacy->count++] = claim;
-        /* The thread's first world must list this node as a candidate, or the address moves. */
-        vips->can_known = true;
-        vips->objects_changed = true;
-        vips->set_cost_ms = 0;
+        assume_able(vips);
+    }
+}
+
+static void receive_anycast(struct vips *vips, const struct handoff_message *message)
+{
+    struct anycast_legacy *legacy = &vips->legacy->anycast;
+    struct anycast_inherited one = {.holds = message->values[0] != 0};
+    if (message->type == HANDOFF_VIP_ARP && legacy->arp_count < ARRAY_LEN(legacy->arps)) {
+        legacy->arps[legacy->arp_count++] = (struct guard_arp){
+            (int)message->values[0], (uint32_t)message->values[1], (uint32_t)message->values[2]};
+    } else if (message->type == HANDOFF_VIP_ANYCAST && legacy->count < VIP_HELD_MAX &&
+               addr_parse_ip(message->address, strlen(message->address), &one.address) == RC_OK) {
+        legacy->addresses[legacy->count++] = one;
+        assume_able(vips);
     }
 }
 
@@ -93,6 +134,8 @@ int vips_receive(struct vips *vips, struct handoff_message *message, struct err_
         vips->legacy->counter = message->values[0];
     } else if (message->type == HANDOFF_VIP_CLAIM && vips->legacy != NULL) {
         receive_claim(vips, message);
+    } else if (vips->legacy != NULL) {
+        receive_anycast(vips, message);
     }
     return RC_OK;
 }

@@ -14,8 +14,9 @@ bool vips_is_relaying(const struct vips *vips);
 
 /* Old process: shares the heartbeat socket and keeps sending heartbeats. */
 void vips_send_socket(const struct vips *vips, struct handoff *channel);
-/* Old process: ends the heartbeat thread and sends its claims. vips_turn must not follow. */
-void vips_send_claims(struct vips *vips, struct handoff *channel);
+/* Old process: ends the heartbeat thread and the commands, and sends its claims. Without
+ * with_anycast, it removes its anycast addresses. vips_turn must not follow. */
+void vips_send_claims(struct vips *vips, struct handoff *channel, bool with_anycast);
 
 /* New process, before vips_attach. Ignores other types of message. RC_INVALID: the heartbeat
  * address has changed. */

@@ -13,6 +13,8 @@
 
 #include <uv.h>
 
+enum { VIPS_COMMAND_TEXT_MAX = 200 };
+
 struct vips_move {
     struct vips_move *prev, *next;
     uint64_t key;
@@ -56,6 +58,17 @@ struct vips {
     uint64_t world_cost_ms;
     uint64_t events_left_out;
 
+    uv_timer_t timer;     /* makes the loop turn when something is due */
+    uint64_t withdraw_ms; /* see vips_withdraw; 0: the node is ready */
+    bool keeps_last;
+    uint64_t withdrawn_ms; /* when an anycast address was last removed; 0: never */
+
+    struct vips_job *jobs; /* of commands, by IP address */
+    size_t jobs_running;
+    uint64_t jobs_due_ms;
+    uint64_t command_runs;
+    uint64_t command_failures;
+
     uint64_t majority_due_ms;
     struct gossip_peak peak;
     char *risk; /* the warning that was logged last; NULL: none applies */
@@ -76,6 +89,9 @@ struct vips_told {
     uint64_t standbys[2];
     char link[17];
     char problem[VIPS_PROBLEM_MAX];
+    char command[VIPS_COMMAND_TEXT_MAX];
+    bool command_pending;
+    uint32_t gains;
 };
 bool vips_told_read(const struct vips *vips, uint64_t key, uint64_t member,
                     struct vips_told *ret_told);
@@ -86,6 +102,41 @@ void vips_take_report(struct vips *vips, struct beat_report *report);
 /* A member's name, or its id in hexadecimal. */
 enum { VIPS_NAME_MAX = 64 };
 const char *vips_member_name(const struct vips *vips, uint64_t id, char out[VIPS_NAME_MAX]);
+
+/* ---- vips_anycast.c ---- */
+
+/* Lists the anycast addresses in the world, and whether to hold each. */
+void vips_add_anycast(const struct vips *vips, struct beat_world *world, uint64_t now_ms);
+void vips_take_anycast(struct vips *vips, const struct beat_report *report);
+bool vips_holds_anycast(const struct vips *vips);
+/* True if the node is not ready and keeps the address because no other node has it. */
+bool vips_is_last_holder(const struct vips *vips, const struct vip_entry *entry);
+/* Removes the anycast addresses that a killed process left. Not during an upgrade. */
+void vips_remove_stale(const struct vips *vips);
+
+/* ---- vips_holders.c ---- */
+
+/* Reads the members' facts into the entries' state, and reports moves. */
+void vips_follow_holders(struct vips *vips);
+
+/* ---- vips_commands.c ---- */
+
+struct vips_command_state {
+    char text[VIPS_COMMAND_TEXT_MAX]; /* "": no command has run */
+    bool is_pending;
+    bool is_failing;
+    uint32_t gains;
+};
+
+/* Turns changes of the entries into events. */
+void vips_commands_follow(struct vips *vips);
+/* Collects results and starts what is due; sets jobs_due_ms. */
+void vips_commands_turn(struct vips *vips, uint64_t now_ms);
+/* Kills what runs and forgets all events. */
+void vips_commands_stop(struct vips *vips);
+void vips_command_state(const struct vips *vips, const struct vip_entry *entry,
+                        struct vips_command_state *ret_state);
+void vips_commands_metrics(const struct vips *vips, struct buf *out);
 
 /* ---- vips_majority.c ---- */
 

@@ -27,7 +27,8 @@ struct vips_census vips_census(const struct vips *vips)
 
 bool vips_is_at_risk(const struct vip_entry *entry, struct vips_census census)
 {
-    return census.members > 1 && claim_needs_majority(entry->quorum, census.members) &&
+    return !entry->anycast && census.members > 1 &&
+           claim_needs_majority(entry->quorum, census.members) &&
            2 * (census.up - 1) <= census.members;
 }
 

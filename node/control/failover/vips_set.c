@@ -14,6 +14,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+enum { BRIDGE_MS = 10000 }; /* for the first owner of an address that was anycast */
+
 /* Fixed: all nodes must agree. */
 static const uint64_t key_seed[2] = {UINT64_C(0x7669727475616c20), UINT64_C(0x6164647265737365)};
 
@@ -24,6 +26,12 @@ uint64_t vips_key(const char *id, const struct addr *addr)
     int len = snprintf(text, sizeof(text), "%s|%s", id, addr_format_ip(addr, ip));
     uint64_t key = hash_sip64(key_seed[0], key_seed[1], text, MIN((size_t)len, sizeof(text) - 1));
     return key != 0 ? key : 1;
+}
+
+/* The modes have different keys, so that a holder's fact never counts as a claim. */
+static uint64_t key_of_other_mode(uint64_t key)
+{
+    return key != UINT64_MAX ? ~key : key;
 }
 
 static void set_problem(struct vip_entry *entry, const char *fmt, ...) PRINTF_LIKE(2, 3);
@@ -76,6 +84,14 @@ static void judge_selectors(struct vip_entry *entry, const Skein__VirtualAddress
     entry->preferred = spec->prefer != NULL && selects(spec->prefer, self);
 }
 
+/* An address that is written as /32 or /128 is routed to the node, and needs no subnet. */
+static bool has_host_prefix(const struct vip_entry *entry, const char *text)
+{
+    const char *prefix = strchr(text, '/');
+    return prefix != NULL &&
+           strcmp(prefix, entry->addr.sa.sa_family == AF_INET ? "/32" : "/128") == 0;
+}
+
 static void judge_link(struct vip_entry *entry, const Skein__VirtualAddressSpec *spec,
                        const struct vips_self *self)
 {
@@ -84,8 +100,16 @@ static void judge_link(struct vip_entry *entry, const Skein__VirtualAddressSpec 
         set_problem(entry, "%s", self->cannot);
         return;
     }
-    if (self->link_find(&entry->addr, spec->interface, entry->link, &entry->ifindex, &err) !=
-        RC_OK) {
+    if (entry->anycast) {
+        (void)snprintf(entry->link, sizeof(entry->link), "lo");
+        return;
+    }
+    int rc = self->link_find(&entry->addr, spec->interface, entry->link, &entry->ifindex, &err);
+    if (rc == RC_NOT_FOUND && spec->interface == NULL && self->default_link_find != NULL &&
+        has_host_prefix(entry, spec->address)) {
+        rc = self->default_link_find(&entry->addr, entry->link, &entry->ifindex, &err);
+    }
+    if (rc != RC_OK) {
         entry->ifindex = 0;
         entry->link[0] = '\0';
         set_problem(entry, "%s", err.text);
@@ -127,6 +151,8 @@ static bool visit_object(void *arg, const struct object *object)
         .created_hlc = claims_of(object).hlc[CLAIM_ON_TARGET],
         .detection_ms = duration_ms(spec->detection_time, 0),
     };
+    entry->anycast = spec->mode == SKEIN__VIRTUAL_ADDRESS_SPEC__MODE__Anycast;
+    entry->key = entry->anycast ? key_of_other_mode(entry->key) : entry->key;
     if (spec->has_quorum) {
         entry->quorum = spec->quorum == SKEIN__VIRTUAL_ADDRESS_SPEC__QUORUM__None
                             ? CLAIM_QUORUM_NONE
@@ -168,6 +194,7 @@ static void judge_doubles(struct vips_set *set)
             continue;
         }
         order[i]->able = false;
+        order[i]->is_duplicate = true;
         order[i]->problem[0] = '\0';
         set_problem(order[i],
                     "the older VirtualAddress \"%.80s\" has this address; delete one of the two",
@@ -198,6 +225,14 @@ void vips_set_build(struct vips_set *set, struct objects *objects, const struct 
         if (old != NULL) {
             set->entries[i].view = old->view;
             set->entries[i].since_wall_ms = old->since_wall_ms;
+            set->entries[i].state = old->state;
+        }
+        old = vips_set_find(before, key_of_other_mode(set->entries[i].key));
+        if (old != NULL && old->anycast) {
+            set->entries[i].state.bridge_until_ms = old->view.holds ? self->now_ms + BRIDGE_MS : 1;
+        }
+        if (set->entries[i].anycast && set->entries[i].is_duplicate) {
+            set->entries[i].view.holds = false; /* the beat thread no longer reports on it */
         }
     }
     vips_set_deinit(before);

@@ -10,9 +10,19 @@
 
 #include "node/base/addr.h"
 #include "node/control/cluster/objects.h"
+#include "node/vip/anycast.h"
 #include "node/vip/claim.h"
 
 enum { VIPS_PROBLEM_MAX = 240 }; /* bytes, NUL included */
+
+/* What an entry keeps while its key stays the same. */
+struct vip_entry_state {
+    uint64_t holders;         /* identifies who held it at the last survey; 0: no node */
+    uint64_t other_gains;     /* how many gain commands have ended on other members */
+    bool has_other_holder;    /* another member that is ready holds this anycast address */
+    uint64_t bridge_until_ms; /* its mode was Anycast; it stays on `lo` until then; 0: it was not */
+    char anycast_problem[ANYCAST_PROBLEM_MAX];
+};
 
 struct vip_entry {
     char *id; /* the object's name; owned */
@@ -23,6 +33,8 @@ struct vip_entry {
     int ifindex;
     enum claim_quorum quorum;
     uint64_t detection_ms; /* 0: unset */
+    bool anycast;
+    bool is_duplicate; /* an older object has the address */
     bool able;
     bool preferred;
     char problem[VIPS_PROBLEM_MAX]; /* why it is not able; "" when it is */
@@ -30,6 +42,7 @@ struct vip_entry {
     /* Of the latest report of the beat thread. */
     struct claim_view view; /* view.key 0: none yet */
     uint64_t since_wall_ms; /* we hold it since; 0: we do not */
+    struct vip_entry_state state;
 };
 
 struct vips_set {
@@ -46,6 +59,10 @@ struct vips_self {
     /* As vip_link_find. */
     int (*link_find)(const struct addr *address, const char *name, char ret_name[17],
                      int *ret_ifindex, struct err_info *err);
+    /* As vip_link_find_default; may be NULL. */
+    int (*default_link_find)(const struct addr *address, char ret_name[17], int *ret_ifindex,
+                             struct err_info *err);
+    uint64_t now_ms;
 };
 
 /* Build anew from the objects; views and moments are taken over from `before` (emptied by this). */
@@ -57,7 +74,7 @@ void vips_set_deinit(struct vips_set *set);
 struct vip_entry *vips_set_find(const struct vips_set *set, uint64_t key);
 struct vip_entry *vips_set_named(const struct vips_set *set, const char *id);
 
-/* The key of an object's address. Never 0. */
+/* The key of an object's address in the Failover mode. Never 0. */
 uint64_t vips_key(const char *id, const struct addr *addr);
 
 #endif

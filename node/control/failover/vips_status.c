@@ -7,6 +7,7 @@
 #include "node/control/failover/vips_int.h"
 
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 /* What is wrong in the eyes of the claims; NULL: nothing that people must do something about. */
@@ -53,9 +54,20 @@ const char *vips_problem_text(const struct vips *vips, const struct vip_entry *e
     const char *more = entry->view.problem == CLAIM_NOT_ADDED && vips->report != NULL
                            ? vips->report->problem.text
                            : "";
+    struct vips_command_state command;
+    vips_command_state(vips, entry, &command);
     out[0] = '\0';
     if (entry->problem[0] != '\0') {
         (void)snprintf(out, VIPS_PROBLEM_MAX, "%s", entry->problem);
+    } else if (command.is_failing) {
+        (void)snprintf(out, VIPS_PROBLEM_MAX, "command of %.63s: %.160s",
+                       vips->parts.settings->node_name, command.text);
+    } else if (entry->state.anycast_problem[0] != '\0') {
+        (void)snprintf(out, VIPS_PROBLEM_MAX, "%s", entry->state.anycast_problem);
+    } else if (vips_is_last_holder(vips, entry)) {
+        (void)snprintf(out, VIPS_PROBLEM_MAX,
+                       "%s is not ready, but keeps the address because no ready node holds it",
+                       vips->parts.settings->node_name);
     } else if (text != NULL) {
         (void)snprintf(out, VIPS_PROBLEM_MAX, "%s%s%s", text, more[0] != '\0' ? ": " : "", more);
     }
@@ -103,6 +115,9 @@ static Skein__VirtualAddressNode *node_row(const struct vips *vips, const struct
     struct vips_told told = {0};
     char problem[VIPS_PROBLEM_MAX];
     if (member->is_self) {
+        struct vips_command_state command;
+        vips_command_state(vips, entry, &command);
+        memcpy(told.command, command.text, sizeof(told.command));
         told.able = entry->able;
         told.holds = entry->view.holds;
         (void)snprintf(told.link, sizeof(told.link), "%s", entry->link);
@@ -116,12 +131,13 @@ static Skein__VirtualAddressNode *node_row(const struct vips *vips, const struct
     bool stands = seen->standbys[0] == member->id || seen->standbys[1] == member->id;
     row->node = mem_strdup(member->name);
     row->state = mem_strdup(member->state > MEMBER_SUSPECT ? "Down"
-                            : told.holds                   ? "Owner"
+                            : told.holds                   ? (entry->anycast ? "Holder" : "Owner")
                             : stands                       ? "Standby"
                             : told.able                    ? "Able"
                                                            : "Unable");
     row->interface = told.link[0] != '\0' ? mem_strdup(told.link) : NULL;
     row->problem = told.problem[0] != '\0' ? mem_strdup(told.problem) : NULL;
+    row->command = told.command[0] != '\0' ? mem_strdup(told.command) : NULL;
     return row;
 }
 
@@ -139,31 +155,55 @@ static void add_nodes(const struct vips *vips, const struct vip_entry *entry,
     }
 }
 
+static int compare_names(const void *left, const void *right)
+{
+    return strcmp(*(char *const *)left, *(char *const *)right);
+}
+
+static void add_holders(Skein__VirtualAddressStatus *status)
+{
+    status->holders = mem_array(status->n_nodes + 1, sizeof(char *));
+    for (size_t i = 0; i < status->n_nodes; i++) {
+        if (strcmp(status->nodes[i]->state, "Holder") == 0) {
+            status->holders[status->n_holders++] = mem_strdup(status->nodes[i]->node);
+        }
+    }
+    qsort(status->holders, status->n_holders, sizeof(char *), compare_names);
+}
+
 /* The owner's trouble, else that nobody has it and why the first node says it has not. */
-static char *problem_of(const Skein__VirtualAddressStatus *status)
+static char *problem_of(const Skein__VirtualAddressStatus *status, bool anycast)
 {
     const char *first = NULL;
     bool able = false;
+    bool is_held = status->owner != NULL || status->n_holders > 0;
+    for (size_t i = 0; i < status->n_nodes; i++) {
+        if (strcmp(status->nodes[i]->state, "Owner") == 0 && status->nodes[i]->problem != NULL) {
+            return mem_strdup(status->nodes[i]->problem);
+        }
+    }
     for (size_t i = 0; i < status->n_nodes; i++) {
         const Skein__VirtualAddressNode *row = status->nodes[i];
         bool unable = strcmp(row->state, "Unable") == 0;
         able = able || (!unable && strcmp(row->state, "Down") != 0);
-        if (row->problem == NULL || (status->owner != NULL && unable)) {
+        if (row->problem == NULL || (is_held && unable)) {
             continue;
         }
-        if (status->owner != NULL && strcmp(row->state, "Down") != 0) {
+        if (is_held && strcmp(row->state, "Down") != 0) {
             return mem_strdup(row->problem);
         }
         first = first != NULL ? first : row->problem;
     }
-    if (status->owner != NULL) {
+    if (is_held) {
         return NULL;
     }
     if (!able && status->n_nodes > 0) {
         return mem_printf("no node can hold it: %.400s",
                           first != NULL ? first : "spec.nodeSelector selects none");
     }
-    return mem_strdup(first != NULL ? first : "no node holds it yet");
+    return mem_strdup(first != NULL ? first
+                      : anycast     ? "no ready node holds it"
+                                    : "no node holds it yet");
 }
 
 void vips_status(struct vips *vips, const struct object *object)
@@ -180,9 +220,11 @@ void vips_status(struct vips *vips, const struct object *object)
                                                 "not valid on this node's version");
         return;
     }
-    struct seen seen;
+    struct seen seen = {0};
     char name[VIPS_NAME_MAX];
-    see(vips, entry, &seen);
+    if (!entry->anycast) {
+        see(vips, entry, &seen);
+    }
     if (seen.owner != 0 && seen.is_told) {
         status->owner = mem_strdup(vips_member_name(vips, seen.owner, name));
         status->standbys = mem_array(3, sizeof(char *));
@@ -202,7 +244,8 @@ void vips_status(struct vips *vips, const struct object *object)
     status->has_term = seen.term != 0;
     status->term = seen.term;
     add_nodes(vips, entry, &seen, status);
-    status->problem = problem_of(status);
+    add_holders(status);
+    status->problem = problem_of(status, entry->anycast);
     struct vips_census census = vips_census(vips);
     if (vips_is_at_risk(entry, census)) {
         status->warnings = mem_array(1, sizeof(char *));
@@ -212,16 +255,29 @@ void vips_status(struct vips *vips, const struct object *object)
 
 /* ---- metrics ---- */
 
-static void gauges(const struct vips *vips, struct buf *out)
+/* The modes have separate metrics, because an alert expects exactly one owner. */
+static void holder_gauge(const struct vips *vips, const char *name, const char *help, bool anycast,
+                         struct buf *out)
 {
     char ip[ADDR_TEXT_MAX];
-    text_family(out, "skein_vip_owner", "gauge", "1 when this node holds the virtual address.");
+    text_family(out, name, "gauge", help);
     for (size_t i = 0; i < vips->set.count; i++) {
         const struct vip_entry *entry = &vips->set.entries[i];
-        text_sample(out, "skein_vip_owner",
-                    TEXT_LABELS("name", entry->id, "address", addr_format_ip(&entry->addr, ip)),
-                    entry->view.holds);
+        if (entry->anycast == anycast) {
+            text_sample(out, name,
+                        TEXT_LABELS("name", entry->id, "address", addr_format_ip(&entry->addr, ip)),
+                        entry->view.holds);
+        }
     }
+}
+
+static void gauges(const struct vips *vips, struct buf *out)
+{
+    char problem[VIPS_PROBLEM_MAX];
+    holder_gauge(vips, "skein_vip_owner", "1 when this node holds the virtual address.", false,
+                 out);
+    holder_gauge(vips, "skein_vip_anycast_held", "1 when this node holds the anycast address.",
+                 true, out);
     text_family(out, "skein_vip_term", "gauge",
                 "Highest known term of the virtual address; it grows with each new owner.");
     for (size_t i = 0; i < vips->set.count; i++) {
@@ -233,7 +289,7 @@ static void gauges(const struct vips *vips, struct buf *out)
     for (size_t i = 0; i < vips->set.count; i++) {
         const struct vip_entry *entry = &vips->set.entries[i];
         text_sample(out, "skein_vip_problem", TEXT_LABELS("name", entry->id),
-                    entry->problem[0] != '\0' || entry->view.problem != CLAIM_FINE);
+                    vips_problem_text(vips, entry, problem)[0] != '\0');
     }
     text_family(
         out, "skein_vip_majority_at_risk", "gauge",
@@ -254,6 +310,7 @@ void vips_metrics(const struct vips *vips, struct buf *out)
     const struct beat_report *report = vips->report;
     const struct claim_counters *claims = &report->counters;
     gauges(vips, out);
+    vips_commands_metrics(vips, out);
     const struct {
         const char *name;
         const char *help;

@@ -127,7 +127,7 @@ static bool visit_fact(void *arg, uint64_t member, const void *key, size_t key_l
 {
     struct hearing *hearing = arg;
     const struct vip_entry *entry = vips_set_find(hearing->set, vips_fact_key_of(key, key_len));
-    if (entry == NULL || member == hearing->self) {
+    if (entry == NULL || entry->anycast || member == hearing->self) {
         return true;
     }
     Skein__Facts__VipFact *fact = skein__facts__vip_fact__unpack(NULL, value_len, value);
@@ -163,29 +163,32 @@ static void add_vips(const struct vips_set *set, struct hearing *hearing, struct
     }
     for (size_t i = 0; i < set->count; i++) {
         const struct vip_entry *entry = &set->entries[i];
-        world->addresses[i] = (struct beat_address){entry->addr, entry->ifindex};
-        vips[i] = (struct claim_vip){.key = entry->key,
-                                     .link = entry->ifindex,
-                                     .quorum = entry->quorum,
-                                     .detection_ms = entry->detection_ms,
-                                     .candidates = candidates + candidate_count,
-                                     .told = told + told_count};
+        if (entry->anycast) {
+            continue;
+        }
+        size_t slot = world->claim.vip_count++;
+        world->addresses[slot] = (struct beat_address){entry->addr, entry->ifindex};
+        vips[slot] = (struct claim_vip){.key = entry->key,
+                                        .link = entry->ifindex,
+                                        .quorum = entry->quorum,
+                                        .detection_ms = entry->detection_ms,
+                                        .candidates = candidates + candidate_count,
+                                        .told = told + told_count};
         for (; at < hearing->count && hearing->list[at].entry == i; at++) {
             const struct heard *heard = &hearing->list[at];
             if (heard->able) {
                 candidates[candidate_count++] =
                     (struct claim_candidate){heard->member, heard->preferred};
-                vips[i].candidate_count++;
+                vips[slot].candidate_count++;
             }
             if (heard->member != hearing->self) {
                 told[told_count++] = (struct claim_told){heard->holds ? heard->member : 0,
                                                          heard->term, heard->member};
-                vips[i].told_count++;
+                vips[slot].told_count++;
             }
         }
     }
     world->claim.vips = vips;
-    world->claim.vip_count = set->count;
     world->storage[0] = candidates;
     world->storage[1] = told;
 }
@@ -199,7 +202,7 @@ struct beat_world *vips_world_new(const struct gossip *core, const struct vips_s
     add_members(core, world, memory, now_ms);
     for (size_t i = 0; i < set->count; i++) {
         const struct vip_entry *own = &set->entries[i];
-        if (own->able) {
+        if (own->able && !own->anycast) {
             hear(&hearing, &(struct heard){i, hearing.self, true, own->preferred, false, 0});
         }
     }
