@@ -407,6 +407,9 @@ static void on_drain(uv_timer_t *timer)
     drain_hand_over(&node->drain);
     bool handing =
         !vips_are_released(node->vips) && time_mono_ms() < node->drain.hand_over_ms + HAND_OVER_MS;
+    uint64_t end_ms = (uint64_t)node->settings->drain_delay_ms + node->settings->drain_timeout_ms;
+    handing = handing || (node->drain_close_ms == 0 && waited_ms + LAST_REQUESTS_MS < end_ms &&
+                          vips_awaits_commands(node->vips));
     if (node->drain_refusing && drained(node, waited_ms)) {
         uint64_t left = node->proxy != NULL ? proxy_connections(node->proxy) : 0;
         log_info("drained", "connections_cut=%llu", (unsigned long long)left);
@@ -420,7 +423,7 @@ static void on_drain(uv_timer_t *timer)
     upgrade_cancel(node);
     gossip_leave(gossip_net_core(node->net), gossip_net_now());
     if (waited_ms >= PROXY_SILENT_MS && node->drain_close_ms == 0 &&
-        !keeps_accepting(node, waited_ms)) {
+        !vips_awaits_routers(node->vips) && !keeps_accepting(node, waited_ms)) {
         sockets_refuse_new(node);
         node->drain_close_ms = time_mono_ms() + TCP_HANDSHAKE_MS;
     }
