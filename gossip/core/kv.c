@@ -44,6 +44,7 @@ void kv_deinit(struct kv *kv)
     }
     seqmap_deinit(&kv->graves);
     seqmap_deinit(&kv->churn_graves);
+    seqmap_deinit(&kv->object_graves);
     MEM_FREE(kv->dirty);
     kv->dirty_count = 0;
 }
@@ -397,6 +398,7 @@ static void count_turn(struct kv *kv, struct kv_entry *entry, const struct row *
         if ((old->flags & ROW_TOMBSTONE) != 0) {
             seqmap_remove(&kv->graves, old->hlc, entry->no);
             seqmap_remove(&kv->churn_graves, old->hlc, entry->no);
+            seqmap_remove(&kv->object_graves, old->hlc, entry->no);
         }
     }
     if (row != NULL) {
@@ -406,6 +408,8 @@ static void count_turn(struct kv *kv, struct kv_entry *entry, const struct row *
             seqmap_put(&kv->graves, row->hlc, entry->no);
             if (row->kind == kv->churn_kind) {
                 seqmap_put(&kv->churn_graves, row->hlc, entry->no);
+            } else if (kv_is_object_kind(kv, row->kind)) {
+                seqmap_put(&kv->object_graves, row->hlc, entry->no);
             }
         }
     }

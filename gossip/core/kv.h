@@ -50,6 +50,7 @@ struct kv_origin {
     uint64_t gap_since_ms; /* repair.c: a write above the frontier is held since; 0: none */
     uint64_t gap_frontier; /* which did not move in that time */
     uint32_t gap_tries;    /* sessions opened for it */
+    uint32_t range_index;  /* sync_send.c: its position among the origins */
     bool dirty;            /* frontier waits to be persisted */
 };
 
@@ -75,6 +76,8 @@ struct kv {
     bool floor_dirty;
     uint16_t churn_kind;        /* 0: none */
     struct seqmap churn_graves; /* the graves of that kind */
+    uint64_t object_kinds;      /* a bit for each kind; see collect.h */
+    struct seqmap object_graves;
     size_t quarantined;
     uint64_t live_rows;
     uint64_t revision;      /* sum over nodes: the highest frontier of any generation; also of
@@ -155,6 +158,11 @@ void kv_raise_collected(struct kv *kv, struct origin origin, uint64_t seq);
 /* Hold a live row back; persisted, too. */
 void kv_quarantine(struct kv *kv, struct kv_entry *entry);
 void kv_raise_floor(struct kv *kv, uint64_t hlc);
+
+static inline bool kv_is_object_kind(const struct kv *kv, uint16_t kind)
+{
+    return kind < 64 && kind != kv->churn_kind && (kv->object_kinds >> kind & 1) != 0;
+}
 
 /* Put an entry (back) on the list of what waits to be persisted. */
 void kv_mark_dirty(struct kv *kv, struct kv_entry *entry);
