@@ -9,6 +9,9 @@
  * and never held over SQLite or over `done`. A job's batch is one block of memory together with the
  * job.
  *
+ * A batch with `more` leaves its transaction open for the next one. Copies, trials and a pause wait
+ * for its end, and any other batch rolls it back.
+ *
  * A damaged database takes nothing more, whatever part of it would still do: who has the rows
  * writes them all behind the restart, so nothing may be durable only in what is set aside.
  */
@@ -46,8 +49,9 @@ struct store_writer {
     size_t cap_bytes;
     struct log_limit failure_lines; /* the thread's */
     bool damaged;                   /* the thread's: only a restart helps */
-    struct store_copy *copy;        /* the thread's: so far */
-    uint64_t trial_ms;              /* the thread's: when to try the disk; 0: it is well */
+    bool is_open;            /* the thread's, unless it waits: a transaction has parts to come */
+    struct store_copy *copy; /* the thread's: so far */
+    uint64_t trial_ms;       /* the thread's: when to try the disk; 0: it is well */
     pthread_t thread;
 
     pthread_mutex_t lock;
@@ -277,6 +281,24 @@ static void sort_rows(const struct job *job)
     }
 }
 
+static void abort_parts(struct store_writer *writer)
+{
+    if (writer->is_open) {
+        writer->is_open = false;
+        store_rollback(writer->store);
+    }
+}
+
+static int begin_or_continue(struct store_writer *writer, const struct job *job,
+                             struct err_info *err)
+{
+    if (job->batch.continues) {
+        return writer->is_open ? RC_OK : err_set(err, RC_IO, "the transaction was rolled back");
+    }
+    abort_parts(writer);
+    return store_begin(writer->store, err);
+}
+
 /* One transaction for all jobs; sets each job's rc. */
 static int write_jobs(struct store_writer *writer, struct job *jobs, struct err_info *err)
 {
@@ -285,7 +307,7 @@ static int write_jobs(struct store_writer *writer, struct job *jobs, struct err_
         return err_set(err, RC_CORRUPT, "the database is damaged");
     }
     moved(writer);
-    int rc = store_begin(store, err);
+    int rc = begin_or_continue(writer, jobs, err);
     for (struct job *job = jobs; job != NULL && rc == RC_OK; job = job->next) {
         if (job->rc != RC_OK) {
             continue;
@@ -300,13 +322,17 @@ static int write_jobs(struct store_writer *writer, struct job *jobs, struct err_
         }
     }
     moved(writer);
-    return rc == RC_OK ? store_commit(store, err) : rc;
+    /* process_jobs rolls back the earlier parts of one that failed. */
+    writer->is_open =
+        rc == RC_OK && (jobs->batch.more || (jobs->batch.continues && jobs->rc != RC_OK));
+    return rc == RC_OK && !writer->is_open ? store_commit(store, err) : rc;
 }
 
 static void restart_store(struct store_writer *writer, struct job *job)
 {
     struct store_opened opened;
     struct err_info err = {0};
+    abort_parts(writer);
     end_copy(writer, RC_CORRUPT, "the database is damaged");
     moved(writer);
     job->rc = store_restart_empty(writer->store, writer->health.text, &opened, &err);
@@ -333,7 +359,8 @@ static void process_jobs(struct store_writer *writer, struct job *jobs)
         uint64_t begin_ns = time_mono_ns();
         int rc = write_jobs(writer, jobs, &err);
         if (rc == RC_OK) {
-            atomic_fetch_add_explicit(&writer->commits, 1, memory_order_relaxed);
+            atomic_fetch_add_explicit(&writer->commits, writer->is_open ? 0 : 1,
+                                      memory_order_relaxed);
         } else {
             log_failure(writer, rc, &err);
             if (!writer->damaged) {
@@ -352,6 +379,7 @@ static void process_jobs(struct store_writer *writer, struct job *jobs)
     }
     for (struct job *job = jobs; job != NULL; job = job->next) {
         if (job->rc != RC_OK) {
+            abort_parts(writer);
             store_note_failed(writer->store, &job->batch);
         }
     }
@@ -387,13 +415,15 @@ static struct job *take_jobs(struct store_writer *writer, bool *ret_ending)
     pthread_mutex_lock(&writer->lock);
     writer->waiting = true;
     while (!writer->stopping &&
-           (writer->paused || (writer->head == NULL && writer->copied == NULL && status == 0))) {
-        status = writer->trial_ms != 0 && !writer->damaged && !writer->paused
+           (writer->is_open ? writer->head == NULL
+                            : writer->paused || (writer->head == NULL && writer->copied == NULL &&
+                                                 status == 0))) {
+        status = writer->trial_ms != 0 && !writer->damaged && !writer->paused && !writer->is_open
                      ? pthread_cond_timedwait(&writer->wake, &writer->lock, &until)
                      : pthread_cond_wait(&writer->wake, &writer->lock);
     }
     writer->waiting = false;
-    while (writer->paused && writer->head != NULL) {
+    while (writer->stopping && writer->paused && writer->head != NULL) {
         struct job *discarded = writer->head;
         writer->head = discarded->next;
         writer->queued_jobs--;
@@ -407,11 +437,17 @@ static struct job *take_jobs(struct store_writer *writer, bool *ret_ending)
     return jobs;
 }
 
-/* Cut off what goes into one transaction: all up to a restart, which is alone. The rest. */
+static bool is_alone(const struct job *job)
+{
+    return job->restart || job->batch.more || job->batch.continues;
+}
+
+/* Cut off what goes into one transaction: all up to a restart or a part, which are alone. The rest.
+ */
 static struct job *cut_jobs(struct job *jobs)
 {
     struct job *last = jobs;
-    while (!jobs->restart && last->next != NULL && !last->next->restart) {
+    while (!is_alone(jobs) && last->next != NULL && !is_alone(last->next)) {
         last = last->next;
     }
     struct job *rest = last->next;
@@ -435,11 +471,12 @@ static void *writer_main(void *arg)
             report_jobs(writer, jobs);
             jobs = rest;
         }
-        if (!ending) {
+        if (!ending && !writer->is_open) {
             step_copy(writer);
             try_disk(writer);
         }
     }
+    abort_parts(writer);
     end_copy(writer, RC_CLOSED, "the node is stopping");
     return NULL;
 }
@@ -535,7 +572,7 @@ bool store_writer_pause(struct store_writer *writer, bool paused)
 {
     pthread_mutex_lock(&writer->lock);
     writer->paused = paused;
-    bool idle = writer->waiting;
+    bool idle = writer->waiting && !writer->is_open;
     pthread_cond_signal(&writer->wake);
     pthread_mutex_unlock(&writer->lock);
     return idle;

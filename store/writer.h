@@ -3,8 +3,9 @@
  * transaction (group commit: many concurrent writes share one fsync) and reports each in order.
  *
  * Every submitted token gets exactly one call of `done`, in the order of submission, whatever
- * happens to it. The queue is bounded in bytes, plus one batch of any size, so that a whole
- * synchronization is one transaction. A further batch that does not fit is reported with RC_FULL.
+ * happens to it. The queue is bounded in bytes, plus one batch of any size. A further batch that
+ * does not fit is reported with RC_FULL. A batch with `more` is durable only with the last part of
+ * its transaction.
  */
 #ifndef SKEIN_STORE_WRITER_H
 #define SKEIN_STORE_WRITER_H

@@ -22,7 +22,7 @@
  * Deletions are not forgotten earlier, although nobody may need them: a backup that is put back
  * does, and a row that is deleted by a row asks no person. A frontier that comes from a peer rests
  * on what that peer has forgotten, so its floor comes along. Source: clustering notes 2.4, 2.5.
- * collect.h describes the one row kind that is an exception.
+ * collect.h describes the exception for keys that come and go.
  */
 #include "gossip/core/collect.h"
 #include "gossip/core/core.h"
@@ -232,6 +232,10 @@ static void let_go(struct gossip *core, const struct absent *absent)
     if (!row_is_live(entry->row) || !is_version(entry->row, &absent->dot)) {
         return; /* written meanwhile */
     }
+    if (!absent->quarantined && collect_covers_kind(core, entry->row->kind)) {
+        collect_remove(core, entry);
+        return;
+    }
     struct row old = *entry->row;
     if (!absent->quarantined) {
         kv_remove(&core->kv, entry);
@@ -241,7 +245,9 @@ static void let_go(struct gossip *core, const struct absent *absent)
     } else {
         return;
     }
-    core->ops->applied(core->ctx, entry->row, &old);
+    if (old.kind != COLLECT_MARKER_KIND) {
+        core->ops->applied(core->ctx, entry->row, &old);
+    }
 }
 
 bool absence_is_guarded(const struct gossip *core)

@@ -1,7 +1,7 @@
 /*
  * Others' writes into the table.
  *
- * order.c and stage.c decide when rows are merged, and absence.c handles those that come too late.
+ * order.c and commit.c decide when rows are merged, and absence.c handles those that come too late.
  * The frontier moves only where nothing can be missing below it: a change-set that follows on what
  * we have, or the mark at the end of a sync.
  */
@@ -28,7 +28,7 @@ static void tell_concurrent(struct gossip *core, const struct kv_change *change,
                             const struct row *row)
 {
     const struct row *lost = change->effect == KV_ROW ? change->old : row;
-    if (lost->kind == core->kv.churn_kind && (lost->flags & ROW_TOMBSTONE) != 0 &&
+    if (collect_covers_kind(core, lost->kind) && (lost->flags & ROW_TOMBSTONE) != 0 &&
         change->row->created_hlc > lost->hlc) {
         return; /* the key was created again, by a node that may have collected this tombstone */
     }
@@ -46,11 +46,18 @@ bool apply_to_table(struct gossip *core, const struct row *row, bool persist, bo
         core_count(core, COUNT_rows_refused);
         return false;
     }
+    *ret_changed = *ret_changed || change.effect != KV_SAME;
+    if (row->kind == COLLECT_MARKER_KIND) {
+        core->collect.has_marker = core->kv.object_kinds != 0;
+        mem_free(change.old);
+        return true;
+    }
     if (change.concurrent && core->started) {
         tell_concurrent(core, &change, row);
     }
     if (change.effect == KV_ROW) {
         core_count(core, COUNT_rows_applied);
+        inventory_note_change(core, change.row, change.old);
         core->ops->applied(core->ctx, change.row, change.old);
         if (!MUTANT(MUTANT_OLD_ROWS_KEPT)) {
             mem_free(change.old);
@@ -58,7 +65,6 @@ bool apply_to_table(struct gossip *core, const struct row *row, bool persist, bo
     } else if (change.effect == KV_VECTOR && row->kind == core->settings.vector_kind) {
         core->ops->applied(core->ctx, change.row, change.row);
     }
-    *ret_changed = *ret_changed || change.effect != KV_SAME;
     return true;
 }
 

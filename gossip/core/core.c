@@ -98,11 +98,13 @@ struct gossip *gossip_new(const struct gossip_self *self, const struct gossip_se
         core->counters[i].name = names[i];
     }
     core->chunk_rows = MSG_CHUNK_ROWS;
+    core->slice_rows = SLICE_ROWS;
     core->deadline_ms = NEVER;
     core->told_deadline_ms = NEVER;
     rng_init(&core->rng, seed);
     kv_init(&core->kv, rng_next(&core->rng));
     core->kv.churn_kind = set->churn_kind;
+    core->kv.object_kinds = set->object_kinds;
     core->kv.rows.packed_kinds = set->packed_kinds;
 
     struct gossip_member pub = {
@@ -127,6 +129,7 @@ void gossip_free(struct gossip *core)
         return;
     }
     stream_deinit(core);
+    commit_deinit(core);
     write_deinit(core);
     rumour_deinit(core);
     order_deinit(core);
@@ -296,15 +299,18 @@ void gossip_tick(struct gossip *core, struct gossip_now now)
     relay_tick(core);
     join_tick(core);
     generation_tick(core);
+    commit_tick(core);
     stream_tick(core);
     sync_tick(core);
     catchup_tick(core);
     transport_tick(core);
     order_tick(core);
     fact_tick(core);
-    absence_tick(core);
-    collect_tick(core);
-    retire_tick(core);
+    if (!gossip_is_applying(core)) {
+        absence_tick(core);
+        collect_tick(core);
+        retire_tick(core);
+    }
     persist_tick(core);
     rumour_tick(core);
     core_finish(core);
@@ -319,6 +325,7 @@ void core_summary(struct gossip *core, struct member *member, const struct gossi
     member->pub.frontier_hash = summary->frontier_hash;
     if (summary->frontier_hash == core->kv.frontier_hash) {
         member->pub.in_step_ms = core->now.mono_ms;
+        member->synced_wall_ms = core->now.wall_ms;
         core->kv.revision = MAX(core->kv.revision, summary->revision); /* forgotten nodes count */
     }
     if (summary->acked_generation != 0) {

@@ -309,11 +309,21 @@ void retire_tick(struct gossip *core);
 /* It was dropped a moment ago; who marks it has yet to do so. */
 bool retire_is_deaf_to(const struct gossip *core, struct origin origin);
 
+/* Whether the member runs a version from 0.1 up to, but not including, 0.`minor`. */
+static inline bool member_minor_is_below(const struct member *member, int minor)
+{
+    const char *version = member->pub.version;
+    return version[0] == '0' && version[1] == '.' && version[2] >= '1' &&
+           version[2] < '0' + minor && version[3] == '.';
+}
+
 /* ---- persist.c ---- */
 
 void persist_flush(struct gossip *core);
 /* The number of the batch after which the disk holds the table as it is now. */
 uint64_t persist_needed_batch(const struct gossip *core);
+/* The number of rows in a batch that is not the last of its transaction. */
+size_t persist_part_rows(const struct gossip *core);
 void persist_tick(struct gossip *core);
 bool persist_done(struct gossip *core, uint64_t token, int rc);
 void persist_deinit(struct gossip *core);

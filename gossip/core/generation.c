@@ -59,6 +59,12 @@ static uint32_t highest_known(const struct gossip *core)
 
 static void persist_generation(struct gossip *core)
 {
+    if (core->transaction.is_open) { /* another batch would abort it */
+        core->bump_token = 0;
+        core->bump_retry_ms = core->now.mono_ms + 50;
+        core_wake(core, core->bump_retry_ms);
+        return;
+    }
     struct gossip_batch batch = {
         .generation = core->wanted_generation,
         .incarnation_limit = core->incarnation_limit,
@@ -159,7 +165,7 @@ bool generation_persisted(struct gossip *core, uint64_t token, int rc)
 
 bool gossip_writable(const struct gossip *core)
 {
-    return core->started && core->gate == GATE_OPEN;
+    return core->started && core->gate == GATE_OPEN && !gossip_is_applying(core);
 }
 
 /* ---- asking at the start ---- */

@@ -67,7 +67,7 @@ struct gossip_member {
     uint32_t syncs;          /* full exchanges with it since our start */
 };
 
-/* What must reach the disk in one transaction. */
+/* What must reach the disk in one transaction, or a part of that. */
 struct gossip_batch {
     const struct row *const *rows; /* insert, or replace unless the stamp is smaller (an equal one
                                     * may bring a longer vector); with ROW_GONE: remove likewise */
@@ -81,6 +81,8 @@ struct gossip_batch {
     size_t forgotten_count;
     uint64_t incarnation_limit; /* incarnations below this may be in use; 0: unchanged */
     uint32_t generation;        /* own generation; 0: unchanged */
+    bool more;                  /* the transaction stays open, so success does not mean durable */
+    bool continues; /* the previous batch had `more`. A failure of any part undoes all of them */
 };
 
 enum gossip_event {
@@ -149,8 +151,9 @@ struct gossip_settings {
     uint32_t fact_graves;        /* [1024] removed facts remembered per member; see fact.h */
     uint64_t packed_kinds; /* [none] a bit for each kind that is kept compressed (row_table.h) */
     uint16_t churn_kind;   /* [none] its tombstones are collected early; see collect.h */
+    uint64_t object_kinds; /* [none] a bit for each further such kind; the same on all nodes */
     uint16_t vector_kind;  /* [none] ops.applied also runs when only such a vector grows */
-    uint32_t churn_tombstones; /* [4096] tombstones of that kind that are kept */
+    uint32_t churn_tombstones; /* [4096] tombstones kept of each of the two groups */
 };
 
 /* Timings by name: "lan", "fast" or "wan". False: none of these, nothing set. */
@@ -261,6 +264,14 @@ MUST_CHECK int gossip_write(struct gossip *core, const struct gossip_change *cha
  * the disk. For good (GOSSIP_EVENT_WARNING) once another node lives under our identity.
  */
 bool gossip_writable(const struct gossip *core);
+
+/* Allow this only while nothing serves from the table: a large sync is then applied over many
+ * ticks (commit.h). Meanwhile gossip_is_applying is true, and the table is incomplete. */
+void gossip_allow_slices(struct gossip *core, bool allowed);
+bool gossip_is_applying(const struct gossip *core);
+
+/* Call about once a second. Returns true if it wrote the marker of collect.h, as gossip_write. */
+bool gossip_mark_collection(struct gossip *core, struct gossip_now now);
 
 /*
  * What is in the way of writes and does not pass in a moment; RC_OK: nothing of that kind.

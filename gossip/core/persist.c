@@ -3,8 +3,10 @@
  *
  * One batch is under way at a time; what changes meanwhile collects and makes the next one. So a
  * slow disk delays nobody and costs no memory beyond the table, and a failed batch can simply be
- * made again. A batch takes all waiting rows with the frontier and the floor, so the disk always
- * holds the table as it was at the end of some event, and a restart finds no change-set in part.
+ * made again. A transaction takes all waiting rows with the frontier and the floor, so the disk
+ * always holds the table as it was at the end of some event, and a restart finds no change-set in
+ * part. A large transaction goes to the disk in several batches, which bounds the driver's copy. A
+ * row that changes meanwhile waits again, and the last batch takes all that waits.
  */
 #include "gossip/core/core.h"
 #include "node/base/mem.h"
@@ -16,23 +18,37 @@ enum {
     RETRY_FOR_WRITE_MS = 200, /* while a local write waits for the batch */
     RETRY_FIRST_MS = 1000,
     RETRY_LAST_MS = 60000,
+    SLICES_PER_PART = 4,
 };
 
 /* ---- collecting: each part moves what is dirty to the batch ---- */
 
+size_t persist_part_rows(const struct gossip *core)
+{
+    return SLICES_PER_PART * core->slice_rows;
+}
+
 static void take_rows(struct gossip *core, struct gossip_batch *batch)
 {
     struct kv *kv = &core->kv;
-    size_t count = MUTANT(MUTANT_PARTIAL_BATCH) ? MIN(kv->dirty_count, (size_t)2) : kv->dirty_count;
+    size_t count = batch->more ? MIN(kv->dirty_count, persist_part_rows(core)) : kv->dirty_count;
+    count = MUTANT(MUTANT_PARTIAL_BATCH) ? MIN(count, (size_t)2) : count;
     const struct row **rows = mem_array(count, sizeof(*rows));
     core->batch_entries = mem_array(count, sizeof(struct kv_entry *));
     kv->dirty_count -= count;
     for (size_t i = 0; i < count; i++) {
-        struct kv_entry *entry = kv->dirty[kv->dirty_count + i];
+        struct kv_entry *entry = kv->dirty[i];
         entry->dirty = false; /* the batch holds it now */
         core->batch_entries[i] = entry;
         rows[i] = entry->row;
     }
+    if (kv->dirty_count != 0) {
+        memmove(kv->dirty, kv->dirty + count, kv->dirty_count * sizeof(struct kv_entry *));
+    } else if (kv->dirty_size > 4 * persist_part_rows(core)) {
+        MEM_FREE(kv->dirty);
+        kv->dirty_size = 0;
+    }
+    core->transaction.rows_left -= MIN(count, core->transaction.rows_left);
     core->batch_entry_count = count;
     batch->rows = rows;
     batch->row_count = count;
@@ -103,11 +119,29 @@ uint64_t persist_needed_batch(const struct gossip *core)
     return core->batch_no + (is_table_dirty(core) ? 1 : 0);
 }
 
+/* What only the last batch of a transaction has. */
+static void take_rest(struct gossip *core, struct gossip_batch *batch)
+{
+    take_frontier(core, batch);
+    take_floor(core, batch);
+    take_members(core, batch);
+    batch->forgotten = core->forgets_dirty;
+    batch->forgotten_count = core->forgets_dirty_count;
+    core->batch_forgets = core->forgets_dirty_count;
+    core->batch_limit = core->limit_dirty;
+    if (core->limit_dirty) {
+        batch->incarnation_limit = core->incarnation_limit;
+        core->limit_dirty = false;
+    }
+}
+
 void persist_flush(struct gossip *core)
 {
+    struct transaction *transaction = &core->transaction;
     bool work = is_table_dirty(core) || core->kv.floor_dirty || core->dirty_members != NULL ||
-                core->limit_dirty || core->forgets_dirty_count != 0;
-    if (!work || core->batch_token != 0 || !core->started) {
+                core->limit_dirty || core->forgets_dirty_count != 0 || transaction->is_open;
+    if (!work || core->batch_token != 0 || !core->started ||
+        (gossip_is_applying(core) && core->kv.dirty_count < persist_part_rows(core))) {
         return;
     }
     if (core->waiting_write != NULL) {
@@ -119,19 +153,19 @@ void persist_flush(struct gossip *core)
         return;
     }
     core->batch_no = persist_needed_batch(core);
-    struct gossip_batch batch = {0};
-    take_rows(core, &batch);
-    take_frontier(core, &batch);
-    take_floor(core, &batch);
-    take_members(core, &batch);
-    batch.forgotten = core->forgets_dirty;
-    batch.forgotten_count = core->forgets_dirty_count;
-    core->batch_forgets = core->forgets_dirty_count;
-    core->batch_limit = core->limit_dirty;
-    if (core->limit_dirty) {
-        batch.incarnation_limit = core->incarnation_limit;
-        core->limit_dirty = false;
+    if (!transaction->is_open || gossip_is_applying(core)) {
+        transaction->rows_left = core->kv.dirty_count;
     }
+    struct gossip_batch batch = {
+        .more = gossip_is_applying(core) || transaction->rows_left > persist_part_rows(core),
+        .continues = transaction->is_open,
+    };
+    transaction->is_open = batch.more;
+    take_rows(core, &batch);
+    if (!batch.more) {
+        take_rest(core, &batch);
+    }
+    core->batch_ms = core->now.mono_ms;
     core->batch_token = ++core->last_token;
     core->ops->persist(core->ctx, &batch, core->batch_token);
     mem_free(unconst(batch.rows));
@@ -148,10 +182,56 @@ void persist_tick(struct gossip *core)
 
 /* ---- answers ---- */
 
+/* Notes the rows of a batch that is not durable yet, in less memory than their entries take. */
+static void note_part(struct gossip *core)
+{
+    struct transaction *transaction = &core->transaction;
+    transaction->numbers =
+        mem_grow(transaction->numbers, transaction->number_count + core->batch_entry_count,
+                 sizeof(uint32_t));
+    for (size_t i = 0; i < core->batch_entry_count; i++) {
+        struct kv_entry *entry = core->batch_entries[i];
+        size_t count = transaction->removed_count;
+        if (!kv_is_gone(entry)) {
+            transaction->numbers[transaction->number_count++] = entry->no;
+            continue;
+        }
+        if ((count & (count - 1)) == 0) {
+            transaction->removed =
+                mem_grow(transaction->removed, 2 * count + 1, sizeof(struct kv_entry *));
+        }
+        transaction->removed[transaction->removed_count++] = entry;
+        kv_hold(entry);
+    }
+}
+
+static void end_transaction(struct transaction *transaction)
+{
+    for (size_t i = 0; i < transaction->removed_count; i++) {
+        kv_release(transaction->removed[i]);
+    }
+    mem_free(transaction->removed);
+    mem_free(transaction->numbers);
+    *transaction = (struct transaction){0};
+}
+
 static void take_back(struct gossip *core)
 {
+    const struct transaction *transaction = &core->transaction;
+    for (size_t i = 0; i < transaction->removed_count; i++) {
+        kv_mark_dirty(&core->kv, transaction->removed[i]);
+    }
+    for (size_t i = 0; i < transaction->number_count; i++) {
+        struct kv_entry *entry = row_table_at(&core->kv.rows, transaction->numbers[i]);
+        if (entry != NULL) {
+            kv_mark_dirty(&core->kv, entry);
+        }
+    }
     for (size_t i = 0; i < core->batch_entry_count; i++) {
         kv_mark_dirty(&core->kv, core->batch_entries[i]);
+    }
+    if (transaction->is_open) {
+        return; /* the batch had only rows */
     }
     for (size_t i = 0; i < core->batch_origin_count; i++) {
         struct kv_origin *origin = kv_find_origin(&core->kv, core->batch_origins[i].origin);
@@ -195,7 +275,13 @@ bool persist_done(struct gossip *core, uint64_t token, int rc)
         return false;
     }
     core->batch_token = 0;
+    if (rc == RC_OK && core->transaction.is_open) {
+        note_part(core);
+        release_entries(core);
+        return true;
+    }
     if (rc == RC_OK) {
+        end_transaction(&core->transaction);
         core->batch_wait_ms = 0;
         core->stored_no = core->batch_no;
         core->forgets_dirty_count -= core->batch_forgets;
@@ -213,6 +299,7 @@ bool persist_done(struct gossip *core, uint64_t token, int rc)
             rc_text(rc));
     }
     take_back(core);
+    end_transaction(&core->transaction);
     release_entries(core);
     write_fail_waiting(core, rc);
     core->batch_failed_ms = core->now.mono_ms;
@@ -252,6 +339,7 @@ void gossip_disk_lost(struct gossip *core, struct gossip_now now)
 
 void persist_deinit(struct gossip *core)
 {
+    end_transaction(&core->transaction);
     release_entries(core);
     MEM_FREE(core->batch_origins);
     MEM_FREE(core->batch_members);

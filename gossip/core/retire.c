@@ -58,6 +58,9 @@ static bool are_all_here(const struct gossip *core)
 
 static bool is_spent(const struct gossip *core, const struct kv_origin *origin)
 {
+    if (core->collect.has_marker && origin->writes.count != 0) {
+        return false; /* rule 4 of collect.h */
+    }
     return kv_is_spent(&core->kv, origin) ||
            (member_find(core, origin->origin.node) == NULL && kv_is_last(&core->kv, origin));
 }

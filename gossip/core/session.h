@@ -5,7 +5,7 @@
 #ifndef SKEIN_GOSSIP_CORE_SESSION_H
 #define SKEIN_GOSSIP_CORE_SESSION_H
 
-#include "gossip/core/kv.h"
+#include "gossip/core/inventory.h"
 
 struct gossip;
 struct member;
@@ -14,24 +14,11 @@ struct sync_range {
     struct kv_origin *origin;
     uint64_t seq; /* cursor: last entry sent */
     uint64_t tie;
-    uint64_t frontier; /* of the origin, when the cursor last moved */
-    uint64_t peer_seq; /* the peer's frontier when the session began */
-};
-
-/* Both directions of one sync; see collect.h. All arrays are owned. */
-struct inventory {
-    struct msg_reached *marks;
-    size_t mark_count;
-    struct dot *frontier;
-    size_t frontier_count;
-    uint64_t *own; /* key hashes that remain to be sent */
-    size_t own_count;
-    uint64_t *peer; /* key hashes received */
-    size_t peer_count;
-    struct dot *peer_frontier; /* with peer_marks: what the peer's INVENTORY said */
-    size_t peer_frontier_count;
-    struct msg_reached *peer_marks;
-    size_t peer_mark_count;
+    uint64_t frontier;  /* of the origin, when the cursor last moved */
+    uint64_t peer_seq;  /* the peer's frontier when the session began */
+    uint64_t first_seq; /* the cursor and the origin's frontier at that time */
+    uint64_t first_frontier;
+    uint32_t skipped; /* rows that another range has sent */
 };
 
 struct absent {
@@ -63,7 +50,8 @@ struct stream {
     bool planned;     /* the peer's open came and what to send is known */
     bool marked;      /* all rows and marks are sent */
     bool end_sent;
-    bool committed; /* what the peer sent is applied */
+    bool is_large;  /* the peer has many writes that this node lacks */
+    bool committed; /* what the peer sent is applied, or is being applied */
     bool end_got;
     bool done_got;
     bool pulled;               /* the peer said that it has what no datagram carries */
@@ -72,7 +60,8 @@ struct stream {
     uint32_t owed;             /* chunks we may grant again */
     struct sync_range *ranges; /* owned: one for each origin, in the table's order */
     size_t range_count;
-    struct inventory inventory;
+    struct inventory_out inventory_out;
+    struct inventory_in inventory_in;
 
     uint32_t *entries; /* audit: owned array of the numbers of the entries to send */
     size_t entry_count;
@@ -105,7 +94,9 @@ bool sync_start(struct gossip *core, struct member *member, enum stream_use use)
 void sync_opened(struct gossip *core, struct stream *stream);
 void sync_part(struct gossip *core, struct stream *stream, const struct gossip_part *part);
 /* The message ends with the peer's END: applies what the session delivered. May end the stream. */
-void sync_commit(struct gossip *core, struct stream *stream);
+void sync_commit(struct gossip *core, struct stream *stream, uint64_t floor);
+/* The last slice of its commit has run. May end the stream. */
+void sync_committed(struct gossip *core, struct stream *stream, bool applied);
 void sync_grant(struct gossip *core);
 void sync_cut(struct gossip *core, struct stream *stream);
 

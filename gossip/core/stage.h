@@ -1,13 +1,12 @@
 /*
- * Holds what a sync session delivers until its END arrives, and then applies all of it in one
- * event.
+ * Holds what a sync session delivers until its END arrives. commit.h then applies all of it.
  *
  * The rows of a session are the sender's table at one moment, but only all of them together: they
  * come by origin and sequence number, not by change-set. A session that is cut applies nothing.
  * Its rows stay for a while, and the next session with the same process of that peer resumes.
  *
- * Sessions that deliver the same row share one copy of it, so parallel sessions need the memory of
- * one table. Private to gossip/core.
+ * A node receives one large transfer at a time, because a second one would repeat the first.
+ * Private to gossip/core.
  */
 #ifndef SKEIN_GOSSIP_CORE_STAGE_H
 #define SKEIN_GOSSIP_CORE_STAGE_H
@@ -18,19 +17,11 @@ struct gossip;
 struct member;
 struct stream;
 
-struct staged_row {
-    UT_hash_handle hh;
-    uint64_t hash;
-    struct row *row; /* owned */
-    uint32_t users;
-    bool indexed; /* false: another row has the same hash */
-};
-
-/* What one member has sent. All arrays are owned. */
+/* What one member has sent. All pointers are owned. */
 struct stage {
-    struct staged_row **rows; /* in the order of arrival */
+    struct row_table *rows; /* numbered from 1 in the order of arrival; a key may repeat */
     size_t row_count;
-    size_t row_size;
+    uint64_t oldest_hlc;         /* of the rows; 0 if one is in quarantine */
     struct msg_reached *reached; /* how far the rows of each origin go */
     size_t reached_count;
     struct dot *marks; /* of the running session */
@@ -42,22 +33,31 @@ struct stage {
 
 /* What the stages of all members share. */
 struct staging {
-    struct staged_row *rows;
-    uint64_t transfer_ms;      /* when a large transfer last made progress; 0: never */
+    size_t stages;             /* that have rows */
+    uint64_t source;           /* the member that sends the large transfer; 0: none */
+    uint64_t source_ms;        /* when that transfer last made progress */
     uint64_t partial_since_ms; /* since when old versions offer incomplete change-sets; 0: not */
     uint64_t partial_last_ms;
 };
+
+/* True while the large transfer of another member makes progress. */
+bool stage_is_taken(const struct gossip *core, const struct member *member);
+
+/* Call with the member's SYNC_OPEN. False: its transfer is large and has to wait for another. */
+bool stage_admit(struct gossip *core, struct stream *stream, const struct gossip_part *open);
 
 /* The member's SYNC_OPEN arrived. False: it restarted and cannot resume, so the session must end.
  */
 bool stage_open(struct gossip *core, struct member *member);
 
-/* False: the stage is full. */
-bool stage_rows(struct gossip *core, struct member *member, const struct gossip_part *chunk);
+/* False: the stage is full, or another transfer has overtaken this one. */
+bool stage_rows(struct gossip *core, struct stream *stream, const struct gossip_part *chunk);
+/* A chunk of rows or keys has arrived. */
+void stage_note_progress(struct gossip *core, const struct stream *stream);
 bool stage_mark(struct member *member, struct dot mark);
 
-/* Applies the rows, the inventory and the marks. False: the session must end as incomplete. */
-bool stage_commit(struct gossip *core, struct stream *stream);
+/* The END arrived. False: nothing may be applied, and the session must end as incomplete. */
+bool stage_close(struct gossip *core, struct stream *stream);
 
 /* The session with the member ended, or the member is removed. */
 void stage_suspend(struct gossip *core, struct member *member);

@@ -7,6 +7,7 @@
 
 #include "gossip/core/catchup_int.h"
 #include "gossip/core/collect.h"
+#include "gossip/core/commit.h"
 #include "gossip/core/counters.h"
 #include "gossip/core/fact.h"
 #include "gossip/core/gossip.h"
@@ -33,6 +34,7 @@ enum {
     SYNCS_OUT_MAX = 4,
     STREAMS_MAX = 64,       /* all inbound streams, fallback probes included */
     STREAMS_PEER_MAX = 8,   /* of one member; it needs a session of each kind and a probe */
+    SLICE_ROWS = 2048,      /* that one event of a sliced commit applies */
     SYNC_CREDIT = 4,        /* chunks in flight */
     FACT_RUMOURS_MAX = 256, /* changed facts on their way; sessions cover what has no place */
     WRITES_MAX = 4096,      /* local writes waiting for the disk */
@@ -99,6 +101,7 @@ struct member {
     uint64_t sync_stream;             /* session with it; 0: none */
     uint64_t epoch; /* in its last summary; every start of a process has another */
     struct stage stage;
+    uint64_t synced_wall_ms; /* when this node last had all of its writes; 0: not yet */
 
     uint64_t notified_seq; /* push.c: it was told to fetch our writes up to here */
     uint64_t notified_ms;
@@ -176,6 +179,17 @@ struct fact_rumour {
     uint64_t round_no; /* it went out in last */
     uint32_t sends;
     const struct fact *fact; /* scratch while a datagram is filled */
+};
+
+/* ---- a transaction of several batches (persist.c) ---- */
+
+struct transaction {
+    bool is_open;      /* the last batch that the disk was given has `more` */
+    size_t rows_left;  /* of those that waited when it began; its last batch takes all others */
+    uint32_t *numbers; /* owned: the entries of its earlier batches, for a retry */
+    size_t number_count;
+    struct kv_entry **removed; /* owned and held: those of them that left the table */
+    size_t removed_count;
 };
 
 /* ---- all of it ---- */
@@ -282,6 +296,8 @@ struct gossip {
     size_t syncs_in;
     size_t syncs_out;
     struct staging staging;
+    struct commit commit;
+    size_t slice_rows; /* SLICE_ROWS; the simulator lowers it, too */
     size_t chunk_rows; /* MSG_CHUNK_ROWS; the simulator lowers it for its small tables */
 
     /* what is not there any more: absence.c */
@@ -323,6 +339,8 @@ struct gossip {
     uint64_t batch_token; /* 0: none at the disk */
     uint64_t batch_no;    /* counts the batches with rows or frontier entries */
     uint64_t stored_no;   /* the last of these that is on the disk */
+    uint64_t batch_ms;    /* when the disk was given the last one */
+    struct transaction transaction;
     uint64_t batch_failed_ms;
     uint64_t batch_retry_ms;
     uint32_t batch_wait_ms;

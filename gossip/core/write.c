@@ -142,6 +142,9 @@ static int check_state(const struct gossip *core, size_t bytes, struct err_info 
                        "this node has just started and is asking its peers which of its writes "
                        "they know; try again in a moment");
     }
+    if (gossip_is_applying(core)) {
+        return err_set(err, RC_BUSY, "this node is catching up with a peer; try again in a moment");
+    }
     if (core->gate == GATE_BUMPING) {
         return err_set(err, RC_BUSY,
                        "this node is beginning a new generation (%s); try again in a moment",

@@ -4,7 +4,7 @@
     tests/bench/soak.py                 # 15 minutes, 60 routes a second
     tests/bench/soak.py --shard --dead  # two owners per host, and a fourth member that is dead
 
-Every node writes in turn, and each route gets a request through every node. The exit status is 1 if a node's peak memory
+Every node writes in turn, and each route gets a request. The exit status is 1 if a node's peak memory
 in the last third exceeds that of the second third by 3%, or its database by 10%.
 """
 
@@ -34,7 +34,8 @@ def objects_of(number: int, origin: str) -> list[Any]:
     name = f"app-{number}"
     pods = backend(name, origin, next(ADDRESSES))
     pods["spec"]["endpoints"][1]["state"] = "Drain"
-    return [pods, route(name, f"{name}.example.com", name, rateLimit={"requests": 1000})]
+    limit = {"rateLimit": {"requests": 1000}} if number % 10 == 0 else {}
+    return [pods, route(name, f"{name}.example.com", name, **limit)]
 
 
 def sample(nodes: list[Any]) -> list[tuple[float, float]]:
@@ -58,10 +59,10 @@ def run(cluster: Any, origin: str, options: argparse.Namespace) -> bool:
         numbers = range(turn * options.rate, (turn + 1) * options.rate)
         writer = nodes[turn % len(nodes)]
         live.append([item for number in numbers for item in objects_of(number, origin)])
-        writer.api.apply(documents(*live[-1]))
-        statuses.update(node.get(f"app-{number}.example.com").status for number in numbers for node in nodes)
+        writer.api.apply(documents(*live[-1]), expect=(200, 202))
+        statuses.update(nodes[number % len(nodes)].get(f"app-{number}.example.com").status for number in numbers)
         if len(live) > LIVE_BATCHES:
-            writer.api.apply(documents(*live.popleft()), "?delete=1")
+            writer.api.apply(documents(*live.popleft()), "?delete=1", expect=(200, 202))
         elapsed = time.monotonic() - started
         samples.append((elapsed, sample(nodes)))
         if turn == 0 or elapsed * SAMPLES // seconds > samples[-2][0] * SAMPLES // seconds:

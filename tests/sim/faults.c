@@ -264,6 +264,12 @@ void fault_client(struct world *world)
     if (node->core == NULL || node->leaving || world->now < node->paused_until) {
         return;
     }
+    (void)memory_for(&node->memory);
+    bool marked = gossip_mark_collection(node->core, node_now(node));
+    (void)memory_for(NULL);
+    if (marked) {
+        node_wrote(node);
+    }
     struct client_change memory[3];
     struct gossip_change changes[3];
     size_t count = 1 + (size_t)rng_below(&world->rng, 3);

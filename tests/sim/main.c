@@ -20,7 +20,8 @@ static const char usage[] =
     "                 [--facts PER_SECOND] [--tombstones MS] [--old NODES] [--walled NODES] "
     "[--plain] [--twice] "
     "[--verbose]\n"
-    "                 [--mutant 1..17 [--expect-failure]] [--churn N] [--profile lan|fast|wan]\n"
+    "                 [--mutant 1..17 [--expect-failure]] [--profile lan|fast|wan]\n"
+    "                 [--churn N [--rollbacks N]]\n"
     "       skein_sim figures ...\n"
     "       skein_sim ready [SEEDS [FIRST]]\n"
     "  --churn   collect the tombstones of one row kind, except for the newest N\n"
@@ -78,7 +79,10 @@ static bool parse_option(struct run *run, const char *name, const char *text)
         options->timings.tombstone_ms = (uint64_t)value;
     } else if (strcmp(name, "--churn") == 0) {
         options->timings.churn_kind = SIM_CHURN_KIND;
+        options->timings.object_kinds = 1U << SIM_OBJECT_KIND;
         options->timings.churn_tombstones = (uint32_t)value;
+    } else if (strcmp(name, "--rollbacks") == 0) {
+        options->rollbacks = (size_t)value;
     } else if (strcmp(name, "--old") == 0) {
         options->old = (size_t)value;
     } else if (strcmp(name, "--walled") == 0) {
@@ -134,7 +138,8 @@ static void print_failure(const struct run *run, const struct sim_options *optio
         (void)printf(" --tombstones %" PRIu64, options->timings.tombstone_ms);
     }
     if (options->timings.churn_kind != 0) {
-        (void)printf(" --churn %u", options->timings.churn_tombstones);
+        (void)printf(" --churn %u --rollbacks %zu", options->timings.churn_tombstones,
+                     options->rollbacks);
     }
     (void)printf(run->mutant != 0 ? " --mutant %u\n" : "\n", run->mutant);
     (void)fflush(stdout);

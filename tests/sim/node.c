@@ -54,12 +54,38 @@ void node_wrote(struct node *node)
 
 /* ---- ops ---- */
 
+/* The rows of a transaction's earlier parts reach the disk with its last one. */
+static struct disk_batch *join_parts(struct node *node, const struct gossip_batch *batch)
+{
+    struct disk_batch *earlier = node->parts;
+    struct disk_batch *joined = disk_batch_new(batch);
+    if (!batch->more && node->core->transaction.is_open) {
+        oracle_fail(&node->world->oracle, "%s interrupted an open transaction", node->name);
+    }
+    if (batch->continues) {
+        size_t count = earlier->row_count + joined->row_count;
+        earlier->rows = mem_grow(earlier->rows, count, sizeof(struct row *));
+        memcpy(earlier->rows + earlier->row_count, joined->rows,
+               joined->row_count * sizeof(struct row *));
+        mem_free(joined->rows);
+        joined->rows = earlier->rows;
+        joined->row_count = count;
+        earlier->rows = NULL;
+        earlier->row_count = 0;
+    }
+    if (earlier != NULL) {
+        disk_batch_free(earlier);
+    }
+    node->parts = batch->more ? joined : NULL;
+    return batch->more ? disk_batch_new(&(struct gossip_batch){0}) : joined;
+}
+
 static void on_persist(void *ctx, const struct gossip_batch *batch, uint64_t token)
 {
     struct node *node = ctx;
     struct world *world = node->world;
     struct disk_op *op = mem_new(sizeof(*op));
-    op->batch = disk_batch_new(batch);
+    op->batch = join_parts(node, batch);
     op->token = token;
     DL_APPEND(node->ops, op);
     uint64_t cost = 1 + rng_below(&world->rng, 8);
@@ -110,7 +136,7 @@ static void on_applied(void *ctx, const struct row *row, const struct row *old)
     served_applied(node, row);
     if (old != NULL && (row->flags & (ROW_GONE | ROW_QUARANTINED)) != 0 &&
         row->dot.seq == old->dot.seq) {
-        if (row->kind != node->world->oracle.churn_kind) {
+        if (!oracle_is_collected(&node->world->oracle, row->kind)) {
             lose_row(node);
         }
         return;
@@ -121,7 +147,7 @@ static void on_applied(void *ctx, const struct row *row, const struct row *old)
     }
     /* Who has forgotten a deletion writes without having seen it. */
     bool forgets = node->world->options.timings.tombstone_ms != 0 ||
-                   row->kind == node->world->oracle.churn_kind;
+                   oracle_is_collected(&node->world->oracle, row->kind);
     if (old != NULL && (row_is_live(old) || !forgets)) {
         oracle_check_replaced(&node->world->oracle, old, node->name);
     }
@@ -299,9 +325,13 @@ void node_start(struct node *node)
     };
     (void)snprintf(self.name, sizeof(self.name), "%s", world->nodes[node->called].name); /* fits */
     struct gossip_settings settings = world->options.timings;
-    settings.packed_kinds = UINT64_MAX;
+    settings.packed_kinds = world->options.seed % 3 == 0 ? UINT64_MAX : 0; /* which is slow */
     settings.fact_graves = SIM_FACT_GRAVES;
     settings.guard_rows = SIM_GUARD_ROWS;
+    if (node->slot < world->options.rollbacks && rng_chance(&world->rng, 0.5)) {
+        (void)snprintf(self.version, sizeof(self.version), "0.2.0");
+        settings.object_kinds = 0;
+    }
     node->agreed = false;
     node->revision = 0;
     memset(node->said, 0, sizeof(node->said));
@@ -310,6 +340,10 @@ void node_start(struct node *node)
     node->memory.most = node->memory.bytes;
     node->core = gossip_new(&self, &settings, &ops, node, rng_next(&world->rng));
     node->core->chunk_rows = world->chunk_rows;
+    if (world->chunk_rows != MSG_CHUNK_ROWS) {
+        node->core->slice_rows = 1 + world->options.seed / 2 % 3;
+        gossip_allow_slices(node->core, world->options.seed % 4 == 1);
+    }
     disk_load(&node->disk, node->core);
     served_check(node);
     /* A ring of introductions stays connected when one node is gone; one more at random. */
@@ -339,7 +373,8 @@ static bool is_forgotten(struct world *world, const struct oracle_key *key)
 {
     const struct oracle_write *write = NULL;
     while ((write = oracle_forgotten(&world->oracle, key, key->required, write)) != NULL) {
-        uint64_t hlc = key->kind == world->oracle.churn_kind ? 0 : oracle_hlc(write->stamp);
+        uint64_t hlc =
+            oracle_is_collected(&world->oracle, key->kind) ? 0 : oracle_hlc(write->stamp);
         struct origin origin = write->dot.origin;
         for (size_t i = 0; i < world->options.nodes; i++) {
             const struct node *node = &world->nodes[i];
@@ -432,6 +467,10 @@ void node_crash(struct node *node)
         DL_DELETE(node->ops, op);
         disk_batch_free(op->batch);
         mem_free(op);
+    }
+    if (node->parts != NULL) {
+        disk_batch_free(node->parts);
+        node->parts = NULL;
     }
     gossip_free(node->core);
     node->core = NULL;

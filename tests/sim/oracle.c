@@ -230,7 +230,7 @@ const struct oracle_write *oracle_forgotten(const struct oracle *oracle,
         if (!write->live && write->kind == key->kind && write->id_len == key->id_len &&
             memcmp(write->id, key->id, key->id_len) == 0 &&
             memcmp(write->stamp, stamp, ROW_STAMP_LEN) >= 0 &&
-            (key->kind == oracle->churn_kind || oracle_hlc(write->stamp) <= oracle->floor)) {
+            (oracle_is_collected(oracle, key->kind) || oracle_hlc(write->stamp) <= oracle->floor)) {
             return write;
         }
     }
@@ -298,7 +298,7 @@ void oracle_check_required(struct oracle *oracle, const struct gossip *core, con
         uint8_t held[ROW_STAMP_LEN] = {0};
         oracle_better(held, row);
         bool in_force = row != NULL && row_is_live(row) &&
-                        (key->kind != oracle->churn_kind || was_deleted(oracle, key, row));
+                        (!oracle_is_collected(oracle, key->kind) || was_deleted(oracle, key, row));
         if (memcmp(held, key->required, sizeof(held)) < 0 &&
             (in_force || oracle_forgotten(oracle, key, key->required, NULL) == NULL)) {
             oracle_fail(oracle, "%s lacks an acknowledged write of %.*s: holds %s", name,

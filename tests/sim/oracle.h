@@ -48,9 +48,9 @@ struct oracle {
     struct oracle_write *writes;
     struct oracle_step *steps;
     struct oracle_key *keys;
-    uint64_t floor;      /* highest one that any node ever had */
-    uint16_t churn_kind; /* its deletions may be collected at any time; 0: none */
-    char fault[512];     /* first violation; "" while all is well */
+    uint64_t floor;           /* highest one that any node ever had */
+    uint64_t collected_kinds; /* a bit for each kind whose deletions may be collected */
+    char fault[512];          /* first violation; "" while all is well */
 };
 
 void oracle_init(struct oracle *oracle);
@@ -90,5 +90,10 @@ void oracle_better(uint8_t best[ROW_STAMP_LEN], const struct row *row);
 void oracle_check_frontier(struct oracle *oracle, const struct gossip *core, const char *name);
 /* Every required version, or a later one, is there, and it is one that was written. */
 void oracle_check_required(struct oracle *oracle, const struct gossip *core, const char *name);
+
+static inline bool oracle_is_collected(const struct oracle *oracle, uint16_t kind)
+{
+    return kind < 64 && (oracle->collected_kinds >> kind & 1) != 0;
+}
 
 #endif

@@ -3,6 +3,7 @@
  */
 #include "tests/sim/served.h"
 
+#include "gossip/core/collect.h"
 #include "node/base/mem.h"
 #include "tests/sim/world.h"
 
@@ -79,7 +80,7 @@ void served_stop(struct node *node)
 
 void served_accepted(struct node *node, const struct row *const *rows, size_t count)
 {
-    if (!is_enabled(node)) {
+    if (!is_enabled(node) || rows[0]->kind == COLLECT_MARKER_KIND) {
         return;
     }
     struct served_records *records = &node->world->records;
@@ -156,6 +157,9 @@ static void check_row(struct node *node, size_t key, const struct change_record 
 
 void served_check(struct node *node)
 {
+    if (node->core != NULL && gossip_is_applying(node->core)) {
+        return; /* nothing serves from the table meanwhile */
+    }
     struct served *served = &node->served;
     for (size_t key = 0; served->has_pending && key < node->world->options.keys; key++) {
         if (served->pending[key] != NULL) {

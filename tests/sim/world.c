@@ -73,7 +73,8 @@ static bool agree(struct world *world, char *why, size_t size)
             (void)snprintf(why, size, "%s and %s count different writes", node->name, first->name);
             return false;
         }
-        bool forgets = world->options.timings.tombstone_ms != 0 || world->oracle.churn_kind != 0;
+        bool forgets =
+            world->options.timings.tombstone_ms != 0 || world->oracle.collected_kinds != 0;
         if (node->core->kv.audit_root != first->core->kv.audit_root ||
             (!forgets && node->core->kv.rows.count != first->core->kv.rows.count)) {
             (void)snprintf(why, size, "%s and %s have different rows", node->name, first->name);
@@ -102,7 +103,8 @@ static bool is_spent(const struct gossip *core, const struct kv_origin *origin)
             top = (struct dot){at->origin, at->frontier};
         }
     }
-    bool spent = top.seq != 0 && top.origin.generation > origin->origin.generation;
+    bool spent = !(core->collect.has_marker && origin->writes.count != 0) && top.seq != 0 &&
+                 top.origin.generation > origin->origin.generation;
     size_t count = 0;
     uint32_t *numbers = row_table_numbers(&core->kv.rows, NULL, &count);
     for (size_t i = 0; spent && i < count; i++) {
@@ -199,7 +201,7 @@ static void check_all(struct world *world, bool final)
             world->oracle.floor = MAX(world->oracle.floor, node->core->kv.floor);
             world->result->quarantined =
                 MAX(world->result->quarantined, (uint64_t)node->core->kv.quarantined);
-            if (world->options.timings.tombstone_ms == 0 &&
+            if (world->options.timings.tombstone_ms == 0 && world->options.rollbacks == 0 &&
                 (node->core->kv.floor != 0 || gossip_guarded(node->core) != 0)) {
                 oracle_fail(&world->oracle, "%s raised its floor or guard, but nothing expired",
                             node->name);
@@ -519,7 +521,10 @@ struct world *world_new(const struct sim_options *options, struct sim_result *re
     /* With small chunks a session lasts several round trips, as it does for a large table. */
     world->chunk_rows = options->calm || options->seed % 2 == 0 ? MSG_CHUNK_ROWS : 2;
     oracle_init(&world->oracle);
-    world->oracle.churn_kind = options->timings.churn_kind;
+    world->oracle.collected_kinds =
+        options->timings.churn_kind != 0
+            ? options->timings.object_kinds | 1U << options->timings.churn_kind
+            : 0;
     codec_scratch_init(&world->scratch);
     buf_init(&world->out, 64 << 10);
     ASSERT(buf_reserve(&world->out, GOSSIP_DATAGRAM_MAX) != NULL); /* the world's */

@@ -26,6 +26,7 @@ enum {
     SIM_SPREAD_FROM_MS = 5000, /* by then all have started */
     SIM_SPREAD_STEPS = 1000,   /* the last one: that or longer */
     SIM_CHURN_KIND = 3,
+    SIM_OBJECT_KIND = 2,
     SHELF_MAX = 4,
 };
 
@@ -37,6 +38,7 @@ struct sim_options {
     uint32_t keys;                  /* that clients write to */
     uint32_t writes;                /* per second, all nodes together */
     double facts;                   /* changes of what nodes say of themselves, likewise */
+    size_t rollbacks;               /* nodes that run as version 0.2 after every second start */
     size_t old;                     /* so many nodes speak the wire format before facts */
     uint64_t hostile_ms;            /* how long faults and writes go on */
     uint64_t settle_ms;             /* how long the cluster may take to agree afterwards */
@@ -189,7 +191,8 @@ struct node {
     struct disk disk;
     struct disk backup;
     bool has_backup;
-    struct disk_op *ops; /* not committed yet */
+    struct disk_batch *parts; /* of the open transaction */
+    struct disk_op *ops;      /* not committed yet */
     uint64_t disk_free_at;
     uint64_t disk_slow_until;
     uint64_t disk_full_until;

@@ -86,7 +86,7 @@ void audit_on_rows(struct gossip *core, struct stream *stream, const struct goss
             return;
         }
         rows[repairs.row_count++] = row;
-        if (changed && row->hlc > core->kv.floor && row->kind != core->kv.churn_kind &&
+        if (changed && row->hlc > core->kv.floor && !collect_covers_kind(core, row->kind) &&
             kv_frontier(&core->kv, row->dot.origin) >= row->dot.seq) {
             stream->repairs++;
             core_count(core, COUNT_audit_repairs);

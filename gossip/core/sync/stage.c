@@ -1,85 +1,73 @@
 /*
- * Stages the rows and marks of sync sessions and applies them together; see stage.h.
+ * Stages the rows and marks of sync sessions; see stage.h.
  */
 #include "gossip/core/stage.h"
 
 #include "gossip/core/core.h"
-#include "node/base/check.h"
-#include "node/base/hash.h"
 #include "node/base/mem.h"
-
-#include <string.h>
 
 enum {
     RESUME_MS = 30000,
     PARTIAL_WAIT_MS = 15000, /* for the rest of a change-set that an old version has in part */
     SMALL_CHUNK_ROWS = 16,
+    SOURCE_IDLE_MS = 3000, /* without a chunk, before another member may send a large transfer */
 };
-
-/* ---- shared copies of rows ---- */
-
-static bool is_same_row(const struct row *a, const struct row *b)
-{
-    if (a->kind != b->kind || a->id_len != b->id_len || a->flags != b->flags ||
-        a->vector_len != b->vector_len || a->value_len != b->value_len || a->hlc != b->hlc ||
-        a->dot.seq != b->dot.seq || origin_compare(a->dot.origin, b->dot.origin) != 0 ||
-        memcmp(a->id, b->id, a->id_len) != 0 ||
-        (a->value_len != 0 && memcmp(a->value, b->value, a->value_len) != 0)) {
-        return false;
-    }
-    for (uint32_t i = 0; i < a->vector_len; i++) {
-        if (!kv_has_seen(b, &a->vector[i]) || !kv_has_seen(a, &b->vector[i])) {
-            return false;
-        }
-    }
-    return true;
-}
-
-static struct staged_row *row_share(struct gossip *core, const struct row *row)
-{
-    uint64_t words[3] = {row->dot.origin.node, row->dot.origin.generation, row->dot.seq};
-    uint64_t hash = hash_sip64(core->kv.rows.seed, row->hlc, words, sizeof(words));
-    struct staged_row *found = NULL;
-    HASH_FIND(hh, core->staging.rows, &hash, sizeof(hash), found);
-    if (found != NULL && is_same_row(found->row, row)) {
-        found->users++;
-        return found;
-    }
-    struct staged_row *staged = mem_new(sizeof(*staged));
-    staged->hash = hash;
-    staged->row = row_copy(row, NULL, 0);
-    staged->users = 1;
-    staged->indexed = found == NULL;
-    if (staged->indexed) {
-        HASH_ADD(hh, core->staging.rows, hash, sizeof(hash), staged);
-    }
-    return staged;
-}
-
-static void row_release(struct gossip *core, struct staged_row *staged)
-{
-    if (--staged->users != 0) {
-        return;
-    }
-    if (staged->indexed) {
-        ASSERT(core->staging.rows != NULL);
-        HASH_DEL(core->staging.rows, staged);
-    }
-    mem_free(staged->row);
-    mem_free(staged);
-}
 
 void stage_clear(struct gossip *core, struct stage *stage)
 {
-    for (size_t i = 0; i < stage->row_count; i++) {
-        if (stage->rows[i] != NULL) {
-            row_release(core, stage->rows[i]);
-        }
+    if (stage->rows != NULL) {
+        row_table_deinit(stage->rows);
+        core->staging.stages--;
     }
     mem_free(stage->rows);
     mem_free(stage->reached);
     mem_free(stage->marks);
     *stage = (struct stage){.epoch = stage->epoch};
+}
+
+/* ---- one large transfer at a time ---- */
+
+static bool has_source(const struct gossip *core)
+{
+    return core->staging.source != 0 &&
+           core->now.mono_ms < core->staging.source_ms + SOURCE_IDLE_MS;
+}
+
+bool stage_is_taken(const struct gossip *core, const struct member *member)
+{
+    return has_source(core) && core->staging.source != member->pub.id;
+}
+
+bool stage_admit(struct gossip *core, struct stream *stream, const struct gossip_part *open)
+{
+    const uint64_t large = (uint64_t)SYNC_CREDIT * core->chunk_rows;
+    uint64_t missing = 0;
+    for (size_t i = 0; i < open->frontier_count && !open->audit; i++) {
+        const struct dot *dot = &open->frontier[i];
+        missing += MIN(dot->seq - MIN(dot->seq, kv_frontier(&core->kv, dot->origin)), large + 1);
+    }
+    stream->is_large = missing > large;
+    if (stream->is_large && !has_source(core)) {
+        stage_note_progress(core, stream);
+    }
+    return !stream->is_large || core->staging.source == stream->peer;
+}
+
+void stage_note_progress(struct gossip *core, const struct stream *stream)
+{
+    if (stream->is_large) {
+        core->staging.source = stream->peer;
+        core->staging.source_ms = core->now.mono_ms;
+    }
+}
+
+/* Two transfers run when a stalled one resumes. The one that has come further continues. */
+static bool is_overtaken(const struct gossip *core, const struct stream *stream,
+                         const struct member *member)
+{
+    const struct member *source = member_find(core, core->staging.source);
+    return stream->is_large && stage_is_taken(core, member) && source != NULL &&
+           source->stage.row_count > member->stage.row_count;
 }
 
 /* ---- receiving ---- */
@@ -128,8 +116,24 @@ static bool needs_stream(const struct gossip_part *chunk, const struct row *row)
            msg_row_size(row) > DATAGRAM_ROOM / 2;
 }
 
-bool stage_rows(struct gossip *core, struct member *member, const struct gossip_part *chunk)
+static void add_row(struct gossip *core, struct stage *stage, const struct row *row)
 {
+    if (stage->rows == NULL) {
+        stage->rows = mem_new(sizeof(*stage->rows));
+        stage->rows->seed = core->kv.rows.seed;
+        stage->rows->packed_kinds = core->kv.rows.packed_kinds;
+        stage->oldest_hlc = UINT64_MAX;
+        core->staging.stages++;
+    }
+    (void)row_table_add(stage->rows, row_copy(row, NULL, 0));
+    row_table_unload(stage->rows);
+    stage->row_count++;
+    stage->oldest_hlc = (row->flags & ROW_QUARANTINED) != 0 ? 0 : MIN(stage->oldest_hlc, row->hlc);
+}
+
+bool stage_rows(struct gossip *core, struct stream *stream, const struct gossip_part *chunk)
+{
+    struct member *member = member_find(core, stream->peer);
     struct stage *stage = &member->stage;
     size_t count = stage->row_count + chunk->row_count;
     if (count > KV_ROWS_MAX) {
@@ -137,14 +141,14 @@ bool stage_rows(struct gossip *core, struct member *member, const struct gossip_
         stage_clear(core, stage);
         return false;
     }
-    if (count > stage->row_size) {
-        stage->row_size = 2 * count;
-        stage->rows = mem_grow(stage->rows, stage->row_size, sizeof(struct staged_row *));
+    if (is_overtaken(core, stream, member)) {
+        return false;
     }
+    stage_note_progress(core, stream);
     for (size_t i = 0; i < chunk->row_count; i++) {
         const struct row *row = chunk->rows[i];
         apply_note_waiting(core, row);
-        stage->rows[stage->row_count++] = row_share(core, row);
+        add_row(core, stage, row);
         stage->needs_stream = stage->needs_stream || needs_stream(chunk, row);
         if (MUTANT(MUTANT_SYNC_NOT_STAGED)) {
             (void)apply_row(core, row, true, &(bool){false}); /* the commit reports an error */
@@ -152,9 +156,6 @@ bool stage_rows(struct gossip *core, struct member *member, const struct gossip_
     }
     if (chunk->last_seq != 0 && chunk->row_count != 0) {
         note_reached(stage, chunk);
-    }
-    if (count > MSG_CHUNK_ROWS) {
-        core->staging.transfer_ms = core->now.mono_ms;
     }
     return true;
 }
@@ -179,7 +180,7 @@ void stage_suspend(struct gossip *core, struct member *member)
 
 void stage_expire(struct gossip *core)
 {
-    for (size_t i = 1; core->staging.rows != NULL && i < core->member_count; i++) {
+    for (size_t i = 1; core->staging.stages != 0 && i < core->member_count; i++) {
         struct member *member = core->members[i];
         if (member->sync_stream == 0 && core->now.mono_ms >= member->stage.expires_ms) {
             stage_clear(core, &member->stage);
@@ -207,11 +208,9 @@ static bool has_uncovered_rows(struct gossip *core, const struct stream *stream,
     for (size_t i = 0; i < stage->mark_count; i++) {
         raise_scratch(core, stage->marks[i]);
     }
-    for (size_t i = 0; i < stream->inventory.peer_mark_count; i++) {
-        raise_scratch(core, stream->inventory.peer_marks[i].dot);
-    }
-    for (size_t i = 0; i < stage->row_count; i++) {
-        const struct row *row = stage->rows[i]->row;
+    for (uint32_t no = 1; no <= stage->row_count; no++) {
+        row_table_unload(stage->rows);
+        const struct row *row = row_table_at(stage->rows, no)->row;
         const struct kv_origin *origin = kv_find_origin(&core->kv, row->dot.origin);
         if (origin == NULL || row->dot.origin.node == stream->peer ||
             row->dot.seq <= origin->peer_seq) {
@@ -231,9 +230,7 @@ static bool waits_for_old_peer(struct gossip *core, const struct stream *stream,
 {
     struct staging *staging = &core->staging;
     uint64_t now = core->now.mono_ms;
-    bool is_old = strncmp(member->pub.version, "0.1.", 4) == 0 ||
-                  strncmp(member->pub.version, "0.2.", 4) == 0;
-    if (!is_old || !has_uncovered_rows(core, stream, &member->stage)) {
+    if (!member_minor_is_below(member, 3) || !has_uncovered_rows(core, stream, &member->stage)) {
         return false;
     }
     if (staging->partial_since_ms == 0 || now > staging->partial_last_ms + STREAM_WAIT_MS) {
@@ -251,63 +248,11 @@ static bool waits_for_old_peer(struct gossip *core, const struct stream *stream,
     return false;
 }
 
-/* ---- applying ---- */
-
-static bool may_need_quarantine(const struct row *row, uint64_t floor)
+bool stage_close(struct gossip *core, struct stream *stream)
 {
-    return (row->flags & ROW_QUARANTINED) != 0 || row->hlc <= floor;
-}
-
-/* Applies the old rows or the others, and frees them meanwhile. False: there was no room. */
-static bool apply_rows(struct gossip *core, struct stage *stage, bool old, bool *ret_changed)
-{
-    uint64_t floor = absence_floor(core);
-    for (size_t i = 0; i < stage->row_count; i++) {
-        struct staged_row *staged = stage->rows[i];
-        if (staged == NULL || (old && !may_need_quarantine(staged->row, floor))) {
-            continue;
-        }
-        if (!apply_row(core, staged->row, true, ret_changed)) {
-            return false;
-        }
-        row_release(core, staged);
-        stage->rows[i] = NULL;
+    if (core->staging.source == stream->peer) {
+        core->staging.source = 0;
     }
-    return true;
-}
-
-static bool has_room(const struct gossip *core, const struct stage *stage)
-{
-    size_t count = core->kv.rows.count;
-    if (count + stage->row_count <= KV_ROWS_MAX) {
-        return true;
-    }
-    for (size_t i = 0; i < stage->row_count; i++) {
-        const struct row *row = stage->rows[i]->row;
-        count += kv_find(&core->kv, row->kind, row->id, row->id_len) == NULL ? 1 : 0;
-    }
-    return count <= KV_ROWS_MAX;
-}
-
-bool stage_commit(struct gossip *core, struct stream *stream)
-{
-    struct member *member = member_find(core, stream->peer);
-    struct stage *stage = &member->stage;
-    if (waits_for_old_peer(core, stream, member)) {
-        return false; /* the next session adds to these rows */
-    }
-    bool changed = false;
-    /* Old rows come first, so that a full quarantine stops the commit before any recent write. */
-    bool applied = has_room(core, stage) && apply_rows(core, stage, true, &changed) &&
-                   apply_rows(core, stage, false, &changed);
-    if (applied) {
-        inventory_apply(core, &stream->inventory);
-        for (size_t i = 0; i < stage->mark_count; i++) {
-            apply_advance(core, stage->marks[i].origin, stage->marks[i].seq);
-        }
-        stream->bulk = changed && (stream->pulled || stage->needs_stream);
-    }
-    stage_clear(core, stage);
-    order_release(core);
-    return applied;
+    /* After a refusal, the next session adds to these rows. */
+    return !waits_for_old_peer(core, stream, member_find(core, stream->peer));
 }

@@ -5,7 +5,6 @@
  * part says which. Every stream has a deadline that each message moves; the number of inbound ones
  * is capped.
  */
-#include "gossip/core/collect.h"
 #include "gossip/core/core.h"
 #include "node/base/check.h"
 #include "node/base/mem.h"
@@ -54,7 +53,8 @@ static void stream_free(struct gossip *core, struct stream *stream)
     MEM_FREE(stream->ranges);
     MEM_FREE(stream->entries);
     MEM_FREE(stream->absent);
-    inventory_deinit(&stream->inventory);
+    inventory_out_deinit(&stream->inventory_out);
+    inventory_in_deinit(&stream->inventory_in);
     mem_free(stream);
 }
 
@@ -228,7 +228,7 @@ void gossip_stream_msg(struct gossip *core, uint64_t no, const struct gossip_msg
     } else {
         /* Before the summary, which is compared with the table. */
         if (msg->part_count == 1 && msg->parts[0].kind == PART_END) {
-            sync_commit(core, stream);
+            sync_commit(core, stream, msg->parts[0].floor);
         }
         if (msg->summary != NULL) {
             core_summary(core, member_find(core, peer), msg->summary);

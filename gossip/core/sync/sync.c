@@ -9,20 +9,15 @@
  *   closes
  *
  * Each side sends the difference between its table and the peer's frontier (sync_send.c). The peer
- * stages it and applies it in one event when the END arrives (stage.h). Deletions that the sender
+ * stages it and applies it as a whole when the END arrives (commit.h). Deletions that the sender
  * has forgotten are not sent, so its floor comes with the END (absence.c).
  *
  * Source: clustering notes 2.4, rules 3 and 4.
  */
-#include "gossip/core/collect.h"
 #include "gossip/core/core.h"
 #include "node/base/mem.h"
 
-enum {
-    BELIEFS_PER_MSG = 128,
-    TRANSFER_IDLE_MS = 500,   /* a large transfer counts as running while chunks come this often */
-    TRANSFER_ALONE_MS = 2000, /* between new sessions meanwhile: they would repeat its rows */
-};
+enum { BELIEFS_PER_MSG = 128 };
 
 /* ---- opening ---- */
 
@@ -67,17 +62,11 @@ static void send_open(struct gossip *core, struct stream *stream)
     send_beliefs(core, stream);
 }
 
-static bool is_transfer_running(const struct gossip *core)
-{
-    uint64_t now = core->now.mono_ms;
-    return core->staging.rows != NULL && now < core->staging.transfer_ms + TRANSFER_IDLE_MS &&
-           now < core->sync_last_ms + TRANSFER_ALONE_MS;
-}
-
 bool sync_start(struct gossip *core, struct member *member, enum stream_use use)
 {
     if (core->syncs_out >= SYNCS_OUT_MAX || member->sync_stream != 0 || !member_is_up(member) ||
-        core->now.mono_ms < member->sync_after_ms || core->leaving || is_transfer_running(core) ||
+        core->now.mono_ms < member->sync_after_ms || core->leaving ||
+        stage_is_taken(core, member) || gossip_is_applying(core) ||
         (use == STREAM_AUDIT && absence_is_guarded(core))) {
         return false;
     }
@@ -144,6 +133,14 @@ static void on_open(struct gossip *core, struct stream *stream, const struct gos
         return;
     }
     struct member *from = member_find(core, stream->peer);
+    if (gossip_is_applying(core) || !stage_admit(core, stream, open)) {
+        bool pulled = stream->pulled;
+        core_count(core, COUNT_syncs_refused);
+        stream_end(core, stream, true);
+        from->pull = from->pull || pulled;
+        from->sync_after_ms = 0; /* sync_start waits for the other transfer */
+        return;
+    }
     if (stream->use == STREAM_UNKNOWN) {
         if (!accept_session(core, stream, open->audit)) {
             core_count(core, COUNT_syncs_refused);
@@ -181,7 +178,7 @@ static void on_rows(struct gossip *core, struct stream *stream, const struct gos
     stream->owed++;
     if (stream->use == STREAM_AUDIT) {
         audit_on_rows(core, stream, part);
-    } else if (!stage_rows(core, member_find(core, stream->peer), part)) {
+    } else if (!stage_rows(core, stream, part)) {
         stream_end(core, stream, true);
     }
 }
@@ -195,13 +192,14 @@ static void on_mark(struct gossip *core, struct stream *stream, const struct gos
     }
 }
 
-void sync_commit(struct gossip *core, struct stream *stream)
+void sync_commit(struct gossip *core, struct stream *stream, uint64_t floor)
 {
     if (stream->use != STREAM_SYNC || !stream->opened || stream->committed) {
         return;
     }
     stream->committed = true;
-    if (!is_current(core, stream) || !stage_commit(core, stream)) {
+    if (!is_current(core, stream) || !stage_close(core, stream) ||
+        !commit_begin(core, stream, floor)) {
         stream_end(core, stream, true);
     }
 }
@@ -228,6 +226,7 @@ static void session_complete(struct gossip *core, struct stream *stream)
         core_wake(core, core->gossip_next_ms);
     }
     if (stream->use == STREAM_SYNC) {
+        member->synced_wall_ms = core->now.wall_ms;
         catchup_sync_completed(member);
     }
     if (!core->in_step && stream->use == STREAM_SYNC) {
@@ -243,18 +242,32 @@ static void session_complete(struct gossip *core, struct stream *stream)
     }
 }
 
-static void on_end(struct gossip *core, struct stream *stream, const struct gossip_part *part)
+static void on_end(struct gossip *core, struct stream *stream)
 {
     if (stream->use == STREAM_SYNC && !stream->committed) {
         stream_end(core, stream, true); /* an END is a message of its own */
+    } else if (!gossip_is_applying(core)) {
+        stream->end_got = true;
+        stream_parts(core, stream, &(struct gossip_part){.kind = PART_DONE}, 1);
+    }
+}
+
+static void complete_if_done(struct gossip *core, struct stream *stream)
+{
+    if (stream != NULL && stream->end_sent && stream->end_got && stream->done_got) {
+        session_complete(core, stream);
+    }
+}
+
+void sync_committed(struct gossip *core, struct stream *stream, bool applied)
+{
+    if (!applied || !is_current(core, stream)) {
+        stream_end(core, stream, true);
         return;
     }
-    stream->end_got = true;
-    if (stream->use == STREAM_SYNC) {
-        absence_floor_heard(core, part->floor);
-    }
-    struct gossip_part done = {.kind = PART_DONE};
-    stream_parts(core, stream, &done, 1);
+    on_end(core, stream);
+    sync_pump(core, stream);
+    complete_if_done(core, stream);
 }
 
 void sync_part(struct gossip *core, struct stream *stream, const struct gossip_part *part)
@@ -288,16 +301,15 @@ void sync_part(struct gossip *core, struct stream *stream, const struct gossip_p
     } else if (part->kind == PART_GONE && stream->use == STREAM_AUDIT) {
         absence_heard(core, stream, part);
     } else if (part->kind == PART_KEYS || part->kind == PART_INVENTORY) {
-        inventory_receive(core, stream, part);
+        if (!inventory_receive(core, stream, part)) {
+            stream_end(core, stream, true);
+        }
     } else if (part->kind == PART_END) {
-        on_end(core, stream, part);
+        on_end(core, stream);
     } else if (part->kind == PART_DONE) {
         stream->done_got = true;
     }
-    stream = stream_find(core, no); /* the part may have ended it */
-    if (stream != NULL && stream->end_sent && stream->end_got && stream->done_got) {
-        session_complete(core, stream);
-    }
+    complete_if_done(core, stream_find(core, no)); /* the part may have ended it */
 }
 
 void sync_grant(struct gossip *core)

@@ -7,13 +7,17 @@
  * every cursor is at its end. The peer has then been sent the whole table of that moment, and the
  * marks say its frontier.
  *
+ * A key with several writers is in the order of each, but its row is sent only once.
+ *
  * A peer that kept the rows of a session that was cut says how far they go (`reached`).
  */
-#include "gossip/core/collect.h"
 #include "gossip/core/core.h"
 #include "node/base/mem.h"
 
-enum { MARKS_PER_MSG = 128 };
+enum {
+    MARKS_PER_MSG = 128,
+    SKIPPED_MAX = 128, /* then a row is repeated, so that credit also limits the time of an event */
+};
 
 /* ---- chunks ---- */
 
@@ -60,6 +64,7 @@ static void ranges_extend(struct gossip *core, struct stream *stream)
                                    ? stream->ranges[stream->range_count - 1].origin->hh.next
                                    : core->kv.origins;
     for (; origin != NULL; origin = origin->hh.next) {
+        origin->range_index = (uint32_t)stream->range_count; /* the same in every session */
         stream->ranges[stream->range_count++] =
             (struct sync_range){.origin = origin, .tie = UINT64_MAX, .frontier = origin->frontier};
     }
@@ -73,7 +78,10 @@ void sync_plan(struct gossip *core, struct stream *stream, const struct gossip_p
         origin->peer_reached = 0;
     }
     for (size_t i = 0; i < open->frontier_count; i++) {
-        origin = kv_find_origin(&core->kv, open->frontier[i].origin);
+        /* A large transfer adds its origins, and their rows must not go back to the peer. */
+        struct origin named = open->frontier[i].origin;
+        origin =
+            stream->is_large ? kv_get_origin(&core->kv, named) : kv_find_origin(&core->kv, named);
         if (origin != NULL) {
             origin->peer_seq = open->frontier[i].seq;
         }
@@ -94,6 +102,8 @@ void sync_plan(struct gossip *core, struct stream *stream, const struct gossip_p
         struct sync_range *range = &stream->ranges[i];
         range->peer_seq = range->origin->peer_seq;
         range->seq = MAX(range->peer_seq, range->origin->peer_reached);
+        range->first_seq = range->seq;
+        range->first_frontier = range->origin->frontier;
     }
     stream->planned = true;
 }
@@ -121,14 +131,35 @@ static void rewind_if_filled(struct sync_range *range)
     range->frontier = range->origin->frontier;
 }
 
+/* True if the row is as it was when the session began, and another cursor has passed it since. */
+static bool was_sent(const struct gossip *core, const struct stream *stream, const struct row *row)
+{
+    bool is_passed = false;
+    for (uint32_t i = 0; row->vector_len > 1 && i < row->vector_len; i++) {
+        const struct dot *dot = &row->vector[i];
+        const struct sync_range *range =
+            &stream->ranges[kv_find_origin(&core->kv, dot->origin)->range_index];
+        if (dot->seq > range->first_frontier) {
+            return false;
+        }
+        is_passed = is_passed || (range->first_seq < dot->seq && dot->seq < range->seq);
+    }
+    return is_passed;
+}
+
 /* Moves the cursor past the rows that fit the chunk. Returns true if it is at its end. */
-static bool range_fill(const struct gossip *core, struct sync_range *range, struct chunk *chunk)
+static bool range_fill(const struct gossip *core, const struct stream *stream,
+                       struct sync_range *range, struct chunk *chunk)
 {
     const struct seqmap_node *node = NULL;
     while (has_news(core, range) &&
            (node = seqmap_above(&range->origin->writes, range->seq, range->tie)) != NULL) {
         const struct kv_entry *entry = row_table_at(&core->kv.rows, node->tie);
-        if (!chunk_add(core, chunk, entry->row)) {
+        if (range->skipped < SKIPPED_MAX && was_sent(core, stream, entry->row)) {
+            range->skipped++;
+        } else if (chunk_add(core, chunk, entry->row)) {
+            range->skipped = 0;
+        } else {
             return false;
         }
         range->seq = node->seq;
@@ -147,7 +178,7 @@ static bool does_rest_fit_one_chunk(const struct gossip *core, const struct stre
     chunk.bytes = 0;
     for (size_t i = 0; i < stream->range_count; i++) {
         struct sync_range copy = stream->ranges[i];
-        if (!range_fill(core, &copy, &chunk)) {
+        if (!range_fill(core, stream, &copy, &chunk)) {
             return false;
         }
     }
@@ -164,8 +195,9 @@ static bool send_range(struct gossip *core, struct stream *stream, struct sync_r
     bool ended = false;
     while (!ended) {
         struct sync_range moved = *range;
-        ended = range_fill(core, &moved, &chunk);
+        ended = range_fill(core, stream, &moved, &chunk);
         if (chunk.row_count == 0) {
+            *range = moved;
             break;
         }
         if (stream->credit == 0 && !does_rest_fit_one_chunk(core, stream)) {
@@ -222,7 +254,7 @@ static bool send_rows(struct gossip *core, struct stream *stream)
 
 void sync_pump(struct gossip *core, struct stream *stream)
 {
-    if (!stream->planned || stream->end_sent) {
+    if (!stream->planned || stream->end_sent || gossip_is_applying(core)) {
         return;
     }
     if (!stream->marked) {
@@ -232,7 +264,7 @@ void sync_pump(struct gossip *core, struct stream *stream)
         send_marks(core, stream);
         stream->marked = true;
     }
-    if (inventory_send(core, stream)) { /* its first call takes the snapshot */
+    if (inventory_send(core, stream)) { /* its first call fixes the moment that it describes */
         stream->end_sent = true;
         struct gossip_part end = {.kind = PART_END, .floor = absence_floor(core)};
         stream_parts(core, stream, &end, 1);

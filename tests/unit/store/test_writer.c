@@ -119,6 +119,37 @@ static void test_group_commit(void **state)
     answers_deinit(&answers);
 }
 
+/* Rows 1 and 2 are whole; 3 is interrupted by 4, so 5 fails; 6 has no end. */
+static void test_parts_are_stored_together_or_not_at_all(void **state)
+{
+    static const bool flags[][2] = {{true, false},  {false, true}, {true, false},
+                                    {false, false}, {false, true}, {true, false}};
+    struct store *store = open_store(*state);
+    struct answers answers;
+    answers_init(&answers);
+    struct store_writer *writer = store_writer_start(store, 0, on_done, &answers);
+    for (unsigned i = 0; i < ARRAY_LEN(flags); i++) {
+        struct sample sample;
+        char id[32];
+        snprintf(id, sizeof(id), "row-%u", i + 1);
+        sample_make(&sample, id, PEER, i + 1, i + 1, "value");
+        struct gossip_batch batch = sample_batch(&sample);
+        batch.more = flags[i][0];
+        batch.continues = flags[i][1];
+        store_writer_submit(writer, &batch, i + 1);
+        answers_wait(&answers, i + 1);
+        assert_int_equal(answers.rcs[i], i == 4 ? RC_IO : RC_OK);
+    }
+    assert_false(store_writer_pause(writer, true));
+    store_writer_stop(writer);
+    struct held *held = held_load(store);
+    assert_int_equal(held->row_count, 3);
+    assert_true(held_seq(held, PEER) == 4);
+    held_free(held);
+    store_close(store);
+    answers_deinit(&answers);
+}
+
 /* What is queued when the writer stops is written and answered. */
 static void test_stop_drains(void **state)
 {
@@ -590,6 +621,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         FOLDER_TEST(test_group_commit),
         FOLDER_TEST(test_stop_drains),
+        FOLDER_TEST(test_parts_are_stored_together_or_not_at_all),
         FOLDER_TEST(test_all_parts_are_copied),
         FOLDER_TEST(test_cap),
         FOLDER_TEST(test_batch_above_the_cap),

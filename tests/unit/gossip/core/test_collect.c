@@ -173,10 +173,104 @@ static void an_edit_that_arrives_late_and_loses_is_a_conflict(void **state)
     rig_free(rig);
 }
 
+static struct rig *start_with_objects(void)
+{
+    struct rig *rig = start();
+    rig->core->kv.churn_kind = 2;
+    rig->core->kv.object_kinds = 1 << 1;
+    return rig;
+}
+
+static void mark(struct rig *rig)
+{
+    rig->core->gate = GATE_OPEN;
+    assert_true(gossip_mark_collection(rig->core, rig->now));
+    rig_disk(rig, RC_OK);
+    assert_false(gossip_mark_collection(rig->core, rig->now));
+}
+
+static void objects_are_collected_only_with_the_marker(void **state)
+{
+    (void)state;
+    struct rig *rig = start_with_objects();
+    rig->core->gate = GATE_OPEN;
+    assert_false(gossip_mark_collection(rig->core, rig->now));
+    delete_ten(rig);
+    cover(rig, WRITER, 20);
+    take(rig, 11, WRITER, 5, false); /* an audit restores a lost row */
+    assert_non_null(rig_find(rig, "pod-11"));
+    assert_int_equal(tombstones_later(rig), 10);
+
+    rig_hello(rig, PEER);
+    struct member *member = member_find(rig->core, PEER);
+    (void)snprintf(member->pub.version, sizeof(member->pub.version), "0.2.0");
+    assert_false(gossip_mark_collection(rig->core, rig->now));
+    (void)snprintf(member->pub.version, sizeof(member->pub.version), "0.3.0");
+    size_t applied = rig->applied;
+    mark(rig);
+    assert_int_equal(rig->applied, applied);
+    assert_int_equal(tombstones_later(rig), KEPT);
+    take(rig, 1, WRITER, 1, false);
+    assert_null(rig_find(rig, "pod-1"));
+    rig_free(rig);
+}
+
+static void a_dead_member_holds_back_only_the_objects_that_it_knew(void **state)
+{
+    (void)state;
+    struct rig *rig = start_with_objects();
+    rig_hello(rig, PEER);
+    struct member *member = member_find(rig->core, PEER);
+    member_kill(rig->core, member, "test");
+    member->synced_wall_ms = 0;
+    delete_ten(rig);
+    rig_pass(rig, 1000);
+    for (unsigned seq = 21; seq <= 30; seq++) {
+        char id[16];
+        struct rig_row memory;
+        (void)snprintf(id, sizeof(id), "young-%u", seq);
+        const struct row *row = rig_row(&memory, id, WRITER, seq, rig->now.wall_ms + seq, true);
+        memory.row.created_hlc = row->hlc;
+        assert_true(apply_row(rig->core, row, true, &(bool){false}));
+    }
+    cover(rig, WRITER, 30);
+    mark(rig);
+    assert_int_equal(tombstones_later(rig), 10 + KEPT);
+    take(rig, 1, PEER, 1, false); /* it edited the object before the deletion */
+    assert_false(row_is_live(rig_find(rig, "pod-1")));
+    cover(rig, PEER, 2);
+    assert_int_equal(gossip_forget(rig->core, PEER, rig->now), RC_OK);
+    assert_int_equal(tombstones_later(rig), KEPT + 1); /* and the last trace of that member */
+    rig_free(rig);
+}
+
+static void an_inventory_of_version_0_2_removes_no_object(void **state)
+{
+    (void)state;
+    struct rig *rig = start_with_objects();
+    delete_ten(rig);
+    take(rig, 11, WRITER, 5, false);
+    mark(rig);
+    open_sync(rig, 20, 4);
+    const struct msg_reached end = {.dot = {{WRITER, 1}, 20}, .known = 20};
+    receive(rig, (struct gossip_part){.kind = PART_INVENTORY,
+                                      .frontier = &end.dot,
+                                      .frontier_count = 1,
+                                      .reached = &end,
+                                      .reached_count = 1});
+    receive(rig, (struct gossip_part){.kind = PART_END});
+    assert_int_equal(gossip_frontier_of(rig->core, end.dot.origin), 20);
+    assert_true(row_is_live(rig_find(rig, "pod-11")));
+    rig_free(rig);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(the_frontier_replaces_old_tombstones),
+        cmocka_unit_test(objects_are_collected_only_with_the_marker),
+        cmocka_unit_test(a_dead_member_holds_back_only_the_objects_that_it_knew),
+        cmocka_unit_test(an_inventory_of_version_0_2_removes_no_object),
         cmocka_unit_test(a_forgotten_writer_stays_in_the_frontier),
         cmocka_unit_test(an_old_member_pauses_collection_until_it_is_forgotten),
         cmocka_unit_test(only_a_lagging_peer_gets_an_inventory),

@@ -25,7 +25,7 @@ static void rows_and_marks_take_effect_at_the_end_in_one_batch(void **state)
     assert_int_equal(rig->persists, persists + 1);
     assert_int_equal(rig->last_rows, 2);
     assert_int_equal(rig->last_frontier, 1);
-    assert_null(rig->core->staging.rows);
+    assert_int_equal(rig->core->staging.stages, 0);
     rig_free(rig);
 }
 
@@ -38,11 +38,11 @@ static void a_cut_session_applies_nothing_and_its_rows_expire(void **state)
     gossip_stream_closed(rig->core, 2, rig->now);
     rig_peer_opens(rig, 4, 2, 8);
     rig_peer_sends(rig, 4, (struct gossip_part){.kind = PART_END});
-    assert_non_null(rig->core->staging.rows);
+    assert_int_equal(rig->core->staging.stages, 1);
     rig->now.mono_ms += 31000;
     gossip_tick(rig->core, rig->now);
     assert_int_equal(rig->applied, 0);
-    assert_null(rig->core->staging.rows);
+    assert_int_equal(rig->core->staging.stages, 0);
     rig_free(rig);
 }
 
@@ -64,7 +64,7 @@ static void only_the_same_process_resumes_a_cut_session(void **state)
     }
 }
 
-static void parallel_sessions_share_their_rows(void **state)
+static void parallel_sessions_keep_their_rows_apart(void **state)
 {
     (void)state;
     struct rig *rig = rig_with_peers(3);
@@ -72,8 +72,6 @@ static void parallel_sessions_share_their_rows(void **state)
         rig_peer_opens(rig, 2 * peer, peer, 7);
         rig_peer_sends_row(rig, 2 * peer, peer < 3 ? "a" : "same number", 5, 1);
     }
-    assert_ptr_equal(member_find(rig->core, 1)->stage.rows[0],
-                     member_find(rig->core, 2)->stage.rows[0]);
     gossip_stream_closed(rig->core, 2, rig->now);
     rig_peer_ends(rig, 4, 5, 1);
     assert_non_null(rig_find(rig, "a"));
@@ -89,7 +87,7 @@ static void rows_after_the_end_close_the_stream(void **state)
     rig_peer_ends(rig, 2, 5, 1);
     rig_peer_sends_row(rig, 2, "late", 5, 2);
     assert_int_equal(rig->closed_last, 2);
-    assert_null(rig->core->staging.rows);
+    assert_int_equal(rig->core->staging.stages, 0);
     rig_free(rig);
 }
 
@@ -127,7 +125,7 @@ int main(void)
         cmocka_unit_test(rows_and_marks_take_effect_at_the_end_in_one_batch),
         cmocka_unit_test(a_cut_session_applies_nothing_and_its_rows_expire),
         cmocka_unit_test(only_the_same_process_resumes_a_cut_session),
-        cmocka_unit_test(parallel_sessions_share_their_rows),
+        cmocka_unit_test(parallel_sessions_keep_their_rows_apart),
         cmocka_unit_test(rows_after_the_end_close_the_stream),
         cmocka_unit_test(version_0_2_cannot_pass_on_a_gap_until_the_wait_is_over),
     };

@@ -49,7 +49,8 @@ static void fill(struct rig *rig, uint64_t origin, unsigned count)
     for (unsigned i = 1; i <= count; i++) {
         struct rig_row memory;
         char id[16];
-        (void)snprintf(id, sizeof(id), "k%u", i % (ROWS / 2)); /* each key twice */
+        /* each key twice */
+        (void)snprintf(id, sizeof(id), "k%u-%u", (unsigned)origin, i % (ROWS / 2));
         const struct row *row = rig_row(&memory, id, origin, i, 1700000000000U + i, i % 7 == 0);
         bool changed = false;
         assert_true(apply_row(rig->core, row, false, &changed));

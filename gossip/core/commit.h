@@ -1,0 +1,42 @@
+/*
+ * Applies what a sync session has staged: its rows, its inventory, its marks and its floor.
+ *
+ * That normally takes one event. While the driver allows it (gossip_allow_slices), a large commit
+ * takes a slice in each tick instead, so that the node keeps answering probes and the disk keeps
+ * up. The table is not a state that anyone wrote until the last slice. Until then no session sends
+ * or starts, rumors are held, writes are refused, no deletion is forgotten, and the disk's
+ * transaction stays open. Private to gossip/core.
+ */
+#ifndef SKEIN_GOSSIP_CORE_COMMIT_H
+#define SKEIN_GOSSIP_CORE_COMMIT_H
+
+#include "gossip/core/inventory.h"
+#include "gossip/core/stage.h"
+
+enum commit_phase {
+    COMMIT_IDLE = 0,
+    COMMIT_OLD_ROWS, /* first, so that a full quarantine stops the commit before any recent write */
+    COMMIT_ROWS,
+    COMMIT_INVENTORY,
+    COMMIT_MARKS,
+};
+
+struct commit {
+    enum commit_phase phase;
+    size_t position; /* in the rows, the inventory's frontier or the marks */
+    struct stage stage;
+    struct inventory_in inventory;
+    uint64_t stream; /* may have ended */
+    uint64_t floor;  /* of the peer */
+    uint64_t slice_ms;
+    uint64_t keepalive_ms;
+    bool changed;
+    bool may_slice;
+};
+
+/* Takes the stage and the inventory of the stream. False: the session must end as incomplete. */
+bool commit_begin(struct gossip *core, struct stream *stream, uint64_t floor);
+void commit_tick(struct gossip *core);
+void commit_deinit(struct gossip *core);
+
+#endif

@@ -1,0 +1,137 @@
+/* Large transfers: one at a time, each row once, applied in slices and stored in parts. */
+#include "tests/unit/gossip/core/remote.h"
+
+enum { WRITER = 5, ROWS = 90, SLICE = 4, PART = 4 * SLICE };
+
+static void peer_opens_with(struct rig *rig, uint64_t stream, uint64_t peer, uint64_t writes)
+{
+    const struct dot frontier = {{WRITER, 1}, writes};
+    gossip_stream_opened(rig->core, stream, peer, true, rig->now);
+    rig_peer_sends(rig, stream,
+                   (struct gossip_part){.kind = PART_SYNC_OPEN,
+                                        .credit = 64,
+                                        .frontier = &frontier,
+                                        .frontier_count = writes != 0 ? 1 : 0});
+}
+
+static void peer_sends_all(struct rig *rig)
+{
+    rig->core->slice_rows = SLICE;
+    rig_peer_opens(rig, 2, 1, 7);
+    for (unsigned seq = 1; seq <= ROWS; seq++) {
+        char id[16];
+        (void)snprintf(id, sizeof(id), "key-%u", seq);
+        rig_peer_sends_row(rig, 2, id, WRITER, seq);
+    }
+    rig_peer_ends(rig, 2, WRITER, ROWS);
+}
+
+static void a_second_large_transfer_waits_until_the_first_one_stalls(void **state)
+{
+    (void)state;
+    struct rig *rig = rig_with_peers(3);
+    peer_opens_with(rig, 2, 1, 100000);
+    rig_peer_sends_row(rig, 2, "a", WRITER, 1);
+    peer_opens_with(rig, 4, 2, 100000);
+    assert_int_equal(rig->closed_last, 4);
+    assert_int_equal(rig_count(rig, PART_SYNC_OPEN), 1);
+    assert_false(sync_start(rig->core, member_find(rig->core, 2), STREAM_SYNC));
+    peer_opens_with(rig, 6, 3, 10);
+    assert_int_equal(rig_count(rig, PART_SYNC_OPEN), 2);
+
+    rig->now.mono_ms += 3000;
+    peer_opens_with(rig, 8, 2, 100000);
+    assert_int_equal(rig_count(rig, PART_SYNC_OPEN), 3);
+    rig_peer_sends_row(rig, 2, "b", WRITER, 2);
+    rig_peer_sends_row(rig, 8, "a", WRITER, 1);
+    assert_int_equal(rig->closed_last, 8);
+    assert_non_null(stream_find(rig->core, 2));
+    rig_free(rig);
+}
+
+static void a_row_with_six_writers_is_sent_once(void **state)
+{
+    (void)state;
+    struct rig *rig = rig_with_peers(1);
+    for (uint64_t writer = 11; writer <= 16; writer++) {
+        for (unsigned seq = 1; seq <= 1000; seq++) {
+            char id[16];
+            struct rig_row memory;
+            (void)snprintf(id, sizeof(id), "key-%u", seq);
+            const struct row *row = rig_row(&memory, id, writer, seq, 1699999000000U, false);
+            assert_true(apply_row(rig->core, row, true, &(bool){false}));
+        }
+        apply_advance(rig->core, (struct origin){writer, 1}, 1000);
+    }
+    peer_opens_with(rig, 2, 1, 0);
+    size_t rows = 0;
+    for (size_t i = 0; i < rig->out_count; i++) {
+        rows += rig->out[i].part.kind == PART_ROWS ? rig->out[i].part.row_count : 0;
+    }
+    assert_in_range(rows, 1000, 1050);
+    assert_int_equal(rig_count(rig, PART_MARK), 6);
+    rig_free(rig);
+}
+
+static void a_sliced_commit_shows_nothing_before_its_end(void **state)
+{
+    (void)state;
+    struct rig *rig = rig_with_peers(2);
+    rig->core->gate = GATE_OPEN;
+    gossip_allow_slices(rig->core, true);
+    peer_sends_all(rig);
+    rig_rumor(rig, 2, 1, "rumor", NULL);
+    while (gossip_is_applying(rig->core)) {
+        assert_false(gossip_writable(rig->core));
+        assert_null(rig_find(rig, "rumor"));
+        assert_int_equal(rig_count(rig, PART_DONE), 0);
+        assert_int_equal(rig->last_frontier, 0);
+        assert_in_range(rig->core->kv.dirty_count, 0, PART + SLICE);
+        size_t applied = rig->applied;
+        rig_pass(rig, 1);
+        assert_in_range(rig->applied - applied, 0, SLICE + 1);
+    }
+    assert_int_equal(rig->applied, ROWS + 1);
+    assert_int_equal(rig_count(rig, PART_DONE), 1);
+    assert_int_equal(kv_find_origin(&rig->core->kv, (struct origin){WRITER, 1})->stored, ROWS);
+    assert_true(gossip_writable(rig->core));
+    rig_free(rig);
+}
+
+static void a_failed_part_repeats_the_whole_transaction(void **state)
+{
+    (void)state;
+    struct rig *rig = rig_with_peers(1);
+    peer_sends_all(rig);
+    assert_int_equal(rig->applied, ROWS);
+    rig_answer(rig, RC_OK);
+    rig_answer(rig, RC_OK);
+    rig_answer(rig, RC_NO_SPACE);
+    assert_int_equal(rig->core->kv.dirty_count, ROWS);
+
+    rig->now.mono_ms += 1000;
+    gossip_tick(rig->core, rig->now);
+    const struct kv_origin *origin = kv_find_origin(&rig->core->kv, (struct origin){WRITER, 1});
+    size_t rows = 0;
+    while (rig->token_count != 0) {
+        assert_int_equal(origin->stored, 0);
+        assert_in_range(rig->last_rows, 1, PART);
+        rows += rig->last_rows;
+        assert_int_equal(rig->last_frontier, rows == ROWS ? 1 : 0);
+        rig_answer(rig, RC_OK);
+    }
+    assert_int_equal(rows, ROWS);
+    assert_int_equal(origin->stored, ROWS);
+    rig_free(rig);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_second_large_transfer_waits_until_the_first_one_stalls),
+        cmocka_unit_test(a_row_with_six_writers_is_sent_once),
+        cmocka_unit_test(a_sliced_commit_shows_nothing_before_its_end),
+        cmocka_unit_test(a_failed_part_repeats_the_whole_transaction),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
