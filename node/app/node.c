@@ -276,6 +276,14 @@ static void on_before_poll(uv_prepare_t *handle)
         unload(node);
         return;
     }
+    struct gossip *core = gossip_net_core(node->net);
+    if (gossip_is_applying(core)) {
+        routing_flush(node->routing); /* spreads the work; there is no data plane to publish to */
+        objects_drop_statuses(node->objects);
+        gossip_unload_rows(core);
+        turns_end(&node->turns, &node->loop);
+        return;
+    }
     update_admin_cert(node, false); /* startup_decide waits for it */
     const char *why = node->serve_reason;
     if (why == NULL && node->phase == NODE_JOINING) {
@@ -284,6 +292,7 @@ static void on_before_poll(uv_prepare_t *handle)
     if (why != NULL && node->phase == NODE_JOINING) {
         serve(node, why);
     }
+    gossip_allow_slices(core, node->proxy == NULL);
     startup_turn(node);
     bool serving = node->phase == NODE_SERVING;
     bool may_write = (serving && node->readiness.problem == NULL) || node->startup.may_write;
@@ -355,6 +364,7 @@ static void on_second(uv_timer_t *timer)
     }
     if (node->phase == NODE_SERVING) {
         history_tick(node->history);
+        (void)gossip_mark_collection(gossip_net_core(node->net), gossip_net_now());
         join_list_record(node);
         upgrade_accept(node);
     }

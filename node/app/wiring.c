@@ -45,6 +45,11 @@ static int start_gossip(struct node *node, const struct key_ring *keys,
                                    UINT64_C(1) << kind_by_name("Backend")->number |
                                    UINT64_C(1) << kind_by_name("Endpoint")->number |
                                    UINT64_C(1) << LIST_ROW_KIND | UINT64_C(1) << HISTORY_ROW_KIND;
+    /* Part of the protocol: the kinds 1 to 31 of objects, and the rows that come and go with them.
+     */
+    config.settings.object_kinds = UINT32_MAX | UINT64_C(1) << CONFLICTS_ROW_KIND |
+                                   UINT64_C(1) << LIST_ROW_KIND | UINT64_C(1) << GUARD_ROW_KIND |
+                                   UINT64_C(1) << ACME_ROW_KIND;
     config.settings.vector_kind = LIST_ROW_KIND;
     int rc = gossip_net_new(&node->loop, &config, &node_gossip_ops, node, &node->net, err);
     if (rc != RC_OK) {

@@ -15,6 +15,7 @@ target_compile_definitions(skein_sim_mutants PRIVATE SKEIN_MUTANTS)
 add_test(NAME sim_hostile COMMAND skein_sim --seeds 20 --nodes 5 --loss 0.1 --faults 0.6 --twice)
 add_test(NAME sim_forgetful COMMAND skein_sim --seeds 60 --nodes 5 --loss 0.1 --faults 1 --tombstones 5000)
 add_test(NAME sim_churn COMMAND skein_sim --seeds 30 --nodes 4 --loss 0.1 --faults 1 --churn 1)
+add_test(NAME sim_rollbacks COMMAND skein_sim --seeds 12 --nodes 4 --loss 0.1 --faults 1 --churn 1 --rollbacks 2)
 add_test(NAME sim_of_8 COMMAND skein_sim --seeds 8 --nodes 8 --loss 0.1 --faults 1)
 add_test(NAME sim_larger COMMAND skein_sim --seeds 5 --nodes 20 --loss 0.2)
 foreach(nodes 2 3 4)
@@ -66,7 +67,7 @@ add_test(NAME sim_mutant_17 COMMAND skein_sim_mutants --mutant 17 --expect-failu
 list(APPEND sim_mutants sim_mutant_12)
 add_test(NAME sim_mutant_12 COMMAND skein_sim_mutants figures apart --mutant 12)
 set_tests_properties(sim_mutant_12 PROPERTIES PASS_REGULAR_EXPRESSION "MISSED")
-set_tests_properties(sim_hostile sim_forgetful sim_churn sim_larger sim_of_2 sim_of_3 sim_of_4 sim_of_8 sim_calm sim_walled
+set_tests_properties(sim_hostile sim_forgetful sim_churn sim_rollbacks sim_larger sim_of_2 sim_of_3 sim_of_4 sim_of_8 sim_calm sim_walled
   sim_no_mutant sim_mixed sim_crash sim_crash_fast sim_killed sim_burst sim_traffic sim_spread sim_apart sim_deaths
   sim_twins ${sim_mutants} PROPERTIES TIMEOUT 600)
 
