@@ -72,12 +72,20 @@ class Run:
                           for address, number in (("10.77.0.254", 254), ("10.77.0.100", 100), ("fd77::64", 100))))
             ip(f"{self.lab.prefix}-or", f"neighbor replace {node.address} lladdr {node.mac()} dev eth0")
 
+    def are_resolved(self) -> bool:
+        """A node whose link was down has no neighbor entries, and each lost ARP request costs it a second."""
+        for node in self.lab.nodes:
+            known = self.lab.run(node.ns, ["ip", "-4", "neighbor"])
+            if any(f"{other.address} dev eth0 lladdr" not in known for other in self.lab.nodes if other is not node):
+                return False
+        return True
+
     def owner(self) -> Any:
         """Waits for one owner. keepalived always returns the address to the last node."""
         def settled() -> Any:
             owners = self.lab.owners(self.address)
             preempted = self.is_keepalived and owners != self.lab.nodes[-1:]
-            return len(owners) == 1 and not preempted and self.lab.whole() and owners[0]
+            return len(owners) == 1 and not preempted and self.lab.whole() and self.are_resolved() and owners[0]
 
         return until(settled, "one owner", 60, pause=0.2)
 
@@ -158,7 +166,7 @@ class Run:
 
 
 def run_once(args: argparse.Namespace, contender: str, result: Result) -> None:
-    with contextlib.closing(Lab(args.bin, count=args.nodes, unprivileged=args.priority != "realtime")) as lab:
+    with contextlib.closing(Lab(args.bin, args.nodes, args.nice, unprivileged=args.priority != "realtime")) as lab:
         run = Run(args, lab, contender)
         run.measure_idle(result)
         drop_frames(lab, args.loss)
@@ -191,6 +199,7 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--loss", type=int, default=5, help="percent of all frames")
     parser.add_argument("--load", type=int, default=2 * (os.cpu_count() or 1), help="busy processes")
     parser.add_argument("--load-seconds", type=int, default=100, help="their limit in each phase of a run")
+    parser.add_argument("--nice", type=int, default=0, help="of the nodes and the origin, on a shared machine")
     parser.add_argument("--ipv6", action="store_true", help="Skein only")
     parser.add_argument("--priority", choices=("realtime", "none"), default="realtime",
                         help="of heartbeats: real-time, or like any process")
