@@ -260,6 +260,7 @@ if [ $mode = long ]; then
     section "simulator, 200 seeds" simulate 1 200 --nodes 20 --loss 0.2
     section "simulator, many seeds" simulate 1001 2000 --nodes 20 --loss 0.2 --faults 0.6
     section "simulator, 100 nodes" simulate 5001 20 --nodes 100 --loss 0.2
+    section "simulator, rate limits on 200 nodes" build/release/skein_sim_tier 200 1
     section "build cov" build cov
     section "line coverage" coverage
 fi

@@ -10,6 +10,7 @@ import argparse
 import os
 import sys
 import tempfile
+import traceback
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
 
@@ -26,11 +27,17 @@ def main() -> None:
     options = parser.parse_args()
     if not set(options.parts) <= set(parts):
         parser.error(f"the parts are {', '.join(parts)}")
+    failed = []
     with private_network(), tempfile.TemporaryDirectory(prefix="skein-many-") as folder:
         with large_cluster(folder, options.nodes, options.old) as cluster:
             for name in options.parts:
                 wait_quiet(cluster)
-                parts[name](cluster, lambda line: print(line, flush=True))
+                try:
+                    parts[name](cluster, lambda line: print(line, flush=True))
+                except AssertionError:  # starting the nodes again would take minutes
+                    traceback.print_exc()
+                    failed.append(name)
+    sys.exit(f"failed: {', '.join(failed)}" if failed else 0)
 
 
 if __name__ == "__main__":

@@ -8,6 +8,7 @@ import statistics
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 from typing import Any
 
 from support.api import documents
@@ -16,7 +17,7 @@ from support.wait import until
 
 Report = Callable[[str], None]
 FORWARDERS = 8
-LIMIT = 100
+LIMIT, OFFERED = 20, 50  # per second; each request causes a message to every node, and all share a few CPUs
 
 
 def cpu_seconds(cluster: Cluster) -> float:
@@ -32,9 +33,9 @@ def wait_quiet(cluster: Cluster) -> None:
     def is_quiet() -> bool:
         before = cpu_seconds(cluster)
         time.sleep(2)
-        return cpu_seconds(cluster) - before < 1.6
+        return cpu_seconds(cluster) - before < 2
 
-    until(is_quiet, "the nodes use less than 0.8 CPUs together", 120)
+    until(is_quiet, "the nodes use less than one CPU together", 120)
 
 
 @contextlib.contextmanager
@@ -73,8 +74,9 @@ def loopback_bytes() -> int:
 
 
 def resources(cluster: Cluster) -> str:
-    memory = [node.api.resident_kib() / 1024 for node in cluster]
-    files = [node.api.metric("process_open_fds") for node in cluster]
+    memory = [int(Path(f"/proc/{node.last_pid}/statm").read_text("ascii").split()[1]) * os.sysconf("SC_PAGE_SIZE")
+              / 2**20 for node in cluster]
+    files = [len(os.listdir(f"/proc/{node.last_pid}/fd")) for node in cluster]
     return (f"{statistics.median(memory):.0f} MiB resident (most: {max(memory):.0f}), "
             f"{statistics.median(files):.0f} descriptors (most: {max(files):.0f})")
 
@@ -100,15 +102,16 @@ def check_writes(cluster: Cluster, report: Report) -> None:
 
 
 def offer_load(nodes: list[Node], host: str, seconds: int) -> tuple[int, int]:
-    """Sends five times the limit to the nodes in turn. Returns the requests sent and admitted."""
+    """Sends requests to the nodes in turn. Returns the requests sent and admitted."""
     connections = [http.client.HTTPConnection("127.0.0.1", node.http_port, timeout=30) for node in nodes]
-    senders = min(len(nodes), 10)
+    senders = min(len(nodes), 5)
     start = time.monotonic()
 
-    def send(own: list[http.client.HTTPConnection]) -> list[int]:
+    def send(index: int) -> list[int]:
+        own = connections[index::senders]
         statuses: list[int] = []
         while (elapsed := time.monotonic() - start) < seconds:
-            time.sleep(max(0.0, len(statuses) * senders / (5 * LIMIT) - elapsed))
+            time.sleep(max(0.0, (len(statuses) * senders + index) / OFFERED - elapsed))
             connection = own[len(statuses) % len(own)]
             connection.request("GET", "/", headers={"Host": host})
             response = connection.getresponse()
@@ -117,7 +120,7 @@ def offer_load(nodes: list[Node], host: str, seconds: int) -> tuple[int, int]:
         return statuses
 
     with ThreadPoolExecutor(senders) as pool:
-        statuses = sum(pool.map(send, (connections[index::senders] for index in range(senders))), [])
+        statuses = sum(pool.map(send, range(senders)), [])
     for connection in connections:
         connection.close()
     assert set(statuses) <= {200, 429}
@@ -125,7 +128,7 @@ def offer_load(nodes: list[Node], host: str, seconds: int) -> tuple[int, int]:
 
 
 def check_rate_limit(cluster: Cluster, report: Report) -> None:
-    seconds = 10
+    seconds = 15
     expected = LIMIT * (seconds + 1)
     limit = {"requests": LIMIT, "scope": "Cluster"}
     apply_everywhere(cluster, *(fixed_route(name, rateLimit=limit) for name in ("ramp", "one-node", "all-nodes")))
@@ -133,7 +136,7 @@ def check_rate_limit(cluster: Cluster, report: Report) -> None:
     for name, nodes in (("one-node", [cluster[1]]), ("all-nodes", cluster.nodes)):
         # The nodes start reporting one by one, because one machine has to make all their handshakes.
         for count in range(len(nodes)):
-            for node in nodes[count::-20]:
+            for node in nodes[count::-40]:
                 node.get("ramp.test")
             time.sleep(0.12)
         before, cpu_before = loopback_bytes(), cpu_seconds(cluster)
@@ -159,13 +162,16 @@ def check_queries(cluster: Cluster, report: Report) -> None:
     apply_everywhere(cluster, fixed_route("counted"))
     tail = "/v1/tail?host=counted.test"
     tail += "&session=" + ask(asker, tail)["session"]
-    assert {node.get("counted.test").status for node in cluster} == {200}
     tailed: set[str] = set()
 
     def tail_is_complete() -> bool:
         tailed.update(item["node"] for item in ask(asker, tail)["items"])
         return len(tailed) == len(cluster.nodes)
 
+    for index, node in enumerate(cluster):
+        assert node.get("counted.test").status == 200
+        if index % 20 == 0:  # a session ends 10 s after its last poll
+            tail_is_complete()
     until(tail_is_complete, "the tail shows a request of every node")
     traffic = "/v1/traffic?route=default/counted&window=60s"
     until(lambda: ask(asker, traffic)["total"]["requests"] == len(cluster.nodes), "every request is counted")
@@ -179,9 +185,9 @@ def check_queries(cluster: Cluster, report: Report) -> None:
         assert result.returncode == 0 and rows >= {node.name for node in cluster}, result
 
     start = time.monotonic()
-    with ThreadPoolExecutor(10) as pool:
-        list(pool.map(lambda node: ask(node, traffic), cluster.nodes[:70]))
-    report(f"a query from each of {len(cluster.nodes[:70])} nodes, 10 at a time: {time.monotonic() - start:.1f} s; "
+    with ThreadPoolExecutor(2) as pool:
+        list(pool.map(lambda node: ask(node, traffic), cluster.nodes[:10]))
+    report(f"a query from each of 10 nodes, 2 at a time: {time.monotonic() - start:.1f} s; "
            f"per node: {resources(cluster)}")
 
 
@@ -206,6 +212,7 @@ def check_key_rotation(cluster: Cluster, report: Report) -> None:
     keys = cluster[0].api.call("GET", "/v1/keys", expect=200).json()["items"]
     assert len(keys[0]["sealing"]) == len(cluster.nodes)
     assert max(len(line) for line in rotated.stdout.splitlines()) < 200, rotated.stdout
+    wait_quiet(cluster)
     tickets = cluster[0].ctl("tickets", "rotate", "--revoke", "--ack", "all")
     assert tickets.returncode == 0 and max(len(line) for line in tickets.stdout.splitlines()) < 200, tickets
 
@@ -233,4 +240,4 @@ def check_forwarding(cluster: Cluster, report: Report) -> None:
     assert names <= {node.name for node in owners} and len(names) > min(64, len(owners) - 1)
 
 
-CHECKS = (check_writes, check_rate_limit, check_queries, check_stalled_node, check_forwarding, check_key_rotation)
+CHECKS = (check_writes, check_queries, check_rate_limit, check_key_rotation, check_stalled_node, check_forwarding)

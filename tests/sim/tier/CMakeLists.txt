@@ -9,6 +9,7 @@ target_link_libraries(skein_sim_tier PRIVATE node_control)
 set_target_properties(skein_sim_tier PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR})
 skein_link_cold(skein_sim_tier)
 
-add_test(NAME sim_tier COMMAND skein_sim_tier 200 1 queries flood)
-add_test(NAME sim_larger_tier COMMAND skein_sim_tier 200 1 steady traffic partition failures old)
+# tests/run.sh --long runs all scenarios.
+add_test(NAME sim_tier COMMAND skein_sim_tier 70 1 flood old queries)
+add_test(NAME sim_larger_tier COMMAND skein_sim_tier 200 1 traffic flood queries)
 set_tests_properties(sim_tier sim_larger_tier PROPERTIES TIMEOUT 600)
