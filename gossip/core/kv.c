@@ -284,9 +284,10 @@ static void vector_add(struct vector *vector, const struct dot *dot)
     vector->dots[vector->count++] = *dot;
 }
 
-/* Which entry a vector above its limit loses: never the winner's, first one of a generation that
- * its node has left, else the smallest origin. Not agreed between nodes; the audit is the net. */
-static size_t vector_victim(const struct vector *vector, struct origin keep)
+/* Which entry a vector above its limit loses: never the winner's or that of the version it
+ * replaces, first one of a generation that its node has left, else the smallest origin. Not agreed
+ * between nodes; the audit is the net. */
+static size_t vector_victim(const struct vector *vector, struct origin keep, struct origin held)
 {
     size_t victim = vector->count;
     bool victim_left = false;
@@ -297,7 +298,7 @@ static size_t vector_victim(const struct vector *vector, struct origin keep)
             left = left || (vector->dots[k].origin.node == origin.node &&
                             vector->dots[k].origin.generation > origin.generation);
         }
-        if (origin_compare(origin, keep) == 0) {
+        if (origin_compare(origin, keep) == 0 || origin_compare(origin, held) == 0) {
             continue;
         }
         if (victim == vector->count || (left && !victim_left) ||
@@ -320,7 +321,8 @@ static void vector_join(struct vector *vector, const struct row *a, const struct
         vector_add(vector, &b->vector[i]);
     }
     while (vector->count > ROW_VECTOR_MAX) {
-        vector->dots[vector_victim(vector, keep)] = vector->dots[vector->count - 1];
+        size_t victim = vector_victim(vector, keep, a != NULL ? a->dot.origin : keep);
+        vector->dots[victim] = vector->dots[vector->count - 1];
         vector->count--;
     }
 }

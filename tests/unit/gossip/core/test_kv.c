@@ -99,6 +99,25 @@ static void tells_of_writers_that_did_not_know_each_other(void **state)
     free_kv(kv);
 }
 
+/* Each new writer has a smaller id than all before it, so its entry is the next to be dropped. */
+static void successive_writes_of_many_nodes_are_not_concurrent(void **state)
+{
+    (void)state;
+    struct kv *kv = new_kv();
+    for (unsigned i = 0; i < 200; i++) {
+        struct sample write;
+        struct dot vector[ROW_VECTOR_MAX];
+        make(&write, 1, 200 - i, 1, 100 + i, false);
+        if (i > 0) {
+            const struct row *held = kv_find(kv, 1, "key-1", 5)->row;
+            write.row.vector_len = (uint32_t)kv_vector(held, &write.row.dot, vector);
+            write.row.vector = vector;
+        }
+        assert_false(is_concurrent(kv, &write.row));
+    }
+    free_kv(kv);
+}
+
 static void check_index(const struct kv *kv)
 {
     size_t entries = 0;
@@ -306,6 +325,7 @@ int main(void)
         cmocka_unit_test(tells_of_writers_that_did_not_know_each_other),
         cmocka_unit_test(loose_rows_show_in_the_hash_until_the_frontier_covers_them),
         cmocka_unit_test(vectors_and_origins_are_bounded),
+        cmocka_unit_test(successive_writes_of_many_nodes_are_not_concurrent),
         cmocka_unit_test(what_changed_is_dirty_once),
         cmocka_unit_test(a_removed_row_leaves_the_floor_and_nothing_else),
     };
