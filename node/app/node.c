@@ -280,7 +280,7 @@ static void on_before_poll(uv_prepare_t *handle)
     if (gossip_is_applying(core)) {
         routing_flush(node->routing); /* spreads the work; there is no data plane to publish to */
         objects_drop_statuses(node->objects);
-        gossip_unload_rows(core);
+        unload(node);
         turns_end(&node->turns, &node->loop);
         return;
     }
