@@ -8,7 +8,7 @@
 
 /* The second frame goes after 2/5 of the time: 20 ms of the usual 50. */
 enum { AGAIN_NUMERATOR = 2, AGAIN_DENOMINATOR = 5 };
-enum { CANARY_WAIT_MS = 10 };
+enum { CANARY_WAIT_MS = 40 };
 
 static struct vip_probe *free_probe(struct vip_net *net)
 {
@@ -143,7 +143,7 @@ static bool is_final(struct vip_net *net, struct vip_probe *probe, const struct 
         uint64_t left_ms = probe->until_ms - MIN(probe->until_ms, net->ran_ms);
         probe->has_answer = true;
         probe->answer = *said;
-        probe->until_ms = net->ran_ms + MIN(left_ms / 2, (uint64_t)CANARY_WAIT_MS);
+        probe->until_ms = net->ran_ms + MIN(left_ms * 3 / 4, (uint64_t)CANARY_WAIT_MS);
     }
     return false;
 }

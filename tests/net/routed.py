@@ -98,13 +98,16 @@ class _BehindRouter(Lab):
     router = ""
 
     def __init__(self, binaries, count=3, unprivileged=True):
-        self.flags = []
-        self.programs = {}  # of the node that starts next: "skeind" may name another binary
+        self.flags = []  # these two apply to the nodes that start from now on
+        self.program = None
         super().__init__(binaries, count=count, unprivileged=unprivileged)
 
     def skeind(self):
         command = super().skeind()
-        return [*command[:-1], self.programs.get("skeind", command[-1]), *self.flags]
+        return [*command[:-1], self.program or command[-1]]
+
+    def spawn(self, space, command, **options):
+        return super().spawn(space, [*command, *self.flags] if "--node.name" in command else command, **options)
 
     def _attach(self, name, number, host=2):
         """Gives the namespace a subnet of its own, with the router as host 1."""
@@ -181,7 +184,12 @@ class Clients:
 
     def progress(self, count=30):
         before = dict(self.done)
-        until(lambda: all(self.done[address] >= before[address] + count for address in before), "clients are served")
+
+        def has_progressed():
+            assert min(self.done[address] - before[address] for address in before) >= count, (self.done, self.failed)
+            return True
+
+        until(has_progressed, "clients are served", 25)
 
     def __enter__(self):
         for thread in self._threads:

@@ -225,7 +225,7 @@ def test_release_0_2_never_claims_the_address():
         until(new.ready, "the first node is ready")
         put(new, "four", {"address": VIP, "mode": "Anycast"})
         put(new, "control", {"address": "10.77.0.51", "nodeSelector": "age=old", "quorum": "None"})
-        lab.programs["skeind"] = shutil.copy(skeind_of(SECOND), Path(lab.folder, "old"))
+        lab.program = shutil.copy(skeind_of(SECOND), Path(lab.folder, "old"))
         lab.flags = ["--node.labels", "age=old"]
         old.start()
         until(lambda: old.holds("10.77.0.51"), "the old node claims a Failover address", 30)

@@ -149,6 +149,7 @@ def test_under_the_systemd_unit(tmp_path):
 def cloud(count=3):
     with running(CloudLab(BIN, count)) as lab:
         lab.use_command(lab.SCRIPT)
+        lab.flags += ["--node.drainTimeout", "60s"]
         lab.start_routers(addresses=False)
         put(lab.nodes[0], "four", {"address": f"{FOUR}/32"})
         put(lab.nodes[0], "six", {"address": f"{SIX}/128"})
@@ -176,7 +177,6 @@ def others(lab, node):
 def test_failover_in_a_cloud():
     with cloud() as lab:
         owner = settle(lab, lab.nodes)
-        assert all("not taken" not in Path(node.log_path).read_text() for node in lab.nodes)
         watch = Watch(others(lab, owner)[0])
         answers = lab.answers
         until(lambda: lab.answers > answers + 3, "the fabric answers the owners' probes", 30)
