@@ -54,6 +54,10 @@ class Run:
         self.is_keepalived = program == "keepalived"
         lab.start_routers(addresses=False)
         self.pin_neighbors()
+        for process in lab.processes if args.nice else []:
+            # With autogroups, a process's own nice value only counts within its session.
+            with contextlib.suppress(FileNotFoundError), open(f"/proc/{process.pid}/autogroup", "w") as file:
+                file.write(str(args.nice))
         if self.is_keepalived:
             for node in lab.nodes:
                 node.start_keepalived(float(setting))
