@@ -155,6 +155,8 @@ MUST_CHECK int store_copy_step(struct store_copy *copy, struct err_info *err);
 
 /* The bytes of a database file; valid until store_copy_free. Any thread, one at a time. */
 const uint8_t *store_copy_bytes(const struct store_copy *copy, size_t *ret_len);
+/* Takes the bytes read so far out of the resident set, if a file has them. They stay valid. */
+void store_copy_evict(const struct store_copy *copy);
 void store_copy_free(struct store_copy *copy); /* NULL is accepted */
 
 /* Whether the folder was restored in isolation. Such a store never loads members. */

@@ -27,7 +27,8 @@ struct admin_member {
     char name[ADMIN_NAME_MAX];
     char address[ADDR_TEXT_MAX];
     char version[32];
-    const char *state; /* "alive", "suspect", "dead", "left" */
+    char zone[ADMIN_NAME_MAX]; /* "": none */
+    const char *state;         /* "alive", "suspect", "dead", "left" */
     bool is_self;
     bool ready;
     bool drained;            /* its Node object says so; the node itself may be down */
@@ -64,7 +65,8 @@ struct admin_ticket_key {
 struct admin_copy {
     const uint8_t *bytes;
     size_t len;
-    void (*release)(void *owner);
+    void (*evict)(void *owner);   /* the bytes read so far need not stay resident */
+    void (*release)(void *owner); /* any thread */
     void *owner;
 };
 /* copy is valid for the call, what is in it until released; only with RC_OK. Else text says why. */

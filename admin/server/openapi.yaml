@@ -343,6 +343,7 @@ schemas:
       self: {type: boolean}
       ready: {type: boolean}
       drained: {type: boolean}
+      zone: {type: string}
       address: {type: string}
       version: {type: string}
       revision: {type: integer}

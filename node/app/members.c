@@ -85,6 +85,11 @@ static void fill_member(const struct node *node, const struct gossip_member *fro
         .heard_ms_ago = UINT64_MAX,
         .local_health = -1,
     };
+    const struct owner_member *owner =
+        node->ownership != NULL ? owner_view_find(ownership_view(node->ownership), from->id) : NULL;
+    if (owner != NULL && owner->zone != NULL) {
+        (void)snprintf(ret_member->zone, sizeof(ret_member->zone), "%s", owner->zone);
+    }
     status_member_id(from->id, ret_member->id);
     (void)snprintf(ret_member->name, sizeof(ret_member->name), "%s", from->name);
     (void)snprintf(ret_member->version, sizeof(ret_member->version), "%s", from->version);

@@ -252,6 +252,11 @@ int replica_copy(struct node *node, admin_copied done, void *arg)
     return rc;
 }
 
+static void evict_copy(void *owner)
+{
+    store_copy_evict(owner);
+}
+
 static void release_copy(void *owner)
 {
     store_copy_free(owner);
@@ -265,7 +270,7 @@ static void end_copy(struct node *node, int rc, struct store_copy *store_copy, c
         store_copy_free(store_copy); /* nobody waits any more */
         return;
     }
-    struct admin_copy copy = {.release = release_copy, .owner = store_copy};
+    struct admin_copy copy = {.evict = evict_copy, .release = release_copy, .owner = store_copy};
     if (rc == RC_OK) {
         copy.bytes = store_copy_bytes(store_copy, &copy.len);
     }

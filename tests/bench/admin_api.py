@@ -231,6 +231,7 @@ def measure(bench: Bench, options: argparse.Namespace, folder: str) -> Results:
             parts = {"dashboard": bench.dashboard(recorded), "single": bench.single(), "long": bench.long(is_sharded)}
             for name, value in itertools.chain(*(parts[part] for part in options.only)):
                 results.setdefault(name, {})[f"{size}{', Shard' * is_sharded}"] = value
+                print(f"{size}{', Shard' * is_sharded}: {name}: {value:.1f}", file=sys.stderr)
         bench.api.delete("shards", "all")
     return results
 

@@ -410,3 +410,14 @@ def test_shards_by_node_and_a_silent_node(make_cluster, page):
     page.wait_text("#traffic", "The traffic of r2 is missing")
     page.wait_text("#cluster tbody tr:first-child", "r1", "edge")
     assert "edge" not in page.wait_text("#cluster tbody tr:last-child", "r2")
+
+
+def test_zones_and_limits_are_shown(tier, page):
+    apply(tier, backend("zoned", "192.0.2.1:80", preferZone=True, limits={"requestsPerEndpoint": 7, "scope": "Cluster"}))
+    page.open(f"http://127.0.0.1:{tier[0].admin_port}/#kind=backends&open=default/zoned")
+    page.wait_text("#object", "prefers the node's zone", "7 requests per endpoint, from all nodes together")
+    tier[0].api.delete("backends", "zoned")
+    tier[0].api.put("nodes", "r1", {"labels": {"zone": "north"}})
+    page.open(f"http://127.0.0.1:{tier[0].admin_port}/")
+    page.wait_text("#cluster", "north")
+    tier[0].api.delete("nodes", "r1")

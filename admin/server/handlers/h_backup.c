@@ -6,16 +6,32 @@
 
 #include "node/base/mem.h"
 
+enum { RESIDENT_BYTES_MAX = 64 * ADMIN_PART_BYTES };
+
 struct backup {
     struct admin_copy copy;
     size_t sent;
+    uv_loop_t *loop;
+    uv_work_t work;
 };
 
+static void release_copy(uv_work_t *work)
+{
+    const struct backup *backup = work->data;
+    backup->copy.release(backup->copy.owner);
+}
+
+static void on_released(uv_work_t *work, int status UNUSED)
+{
+    mem_free(work->data);
+}
+
+/* Freeing a large copy takes long, so the thread pool does it. */
 static void backup_free(void *state)
 {
     struct backup *backup = state;
-    backup->copy.release(backup->copy.owner);
-    mem_free(backup);
+    backup->work.data = backup;
+    (void)uv_queue_work(backup->loop, &backup->work, release_copy, on_released); /* cannot fail */
 }
 
 static enum part produce(struct call *call, struct buf *out)
@@ -24,6 +40,9 @@ static enum part produce(struct call *call, struct buf *out)
     size_t len = MIN((size_t)ADMIN_PART_BYTES, backup->copy.len - backup->sent);
     (void)buf_put(out, backup->copy.bytes + backup->sent, len); /* parts have room */
     backup->sent += len;
+    if (backup->sent % RESIDENT_BYTES_MAX == 0 && backup->copy.evict != NULL) {
+        backup->copy.evict(backup->copy.owner);
+    }
     return backup->sent == backup->copy.len ? PART_LAST : PART_MORE;
 }
 
@@ -39,6 +58,7 @@ static void on_copied(void *arg, int rc, const struct admin_copy *copy, const ch
     } else {
         struct backup *backup = mem_new(sizeof(*backup));
         backup->copy = *copy;
+        backup->loop = call->admin->loop;
         call_answer_stream(call, "application/vnd.sqlite3", produce, backup, backup_free);
     }
     call_release(call);

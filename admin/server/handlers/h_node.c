@@ -34,6 +34,9 @@ static json_t *member_json(const struct admin_member *member)
     (void)json_object_set_new(json, "drained", json_boolean(member->drained));
     (void)json_object_set_new(json, "address", problem_string(member->address));
     (void)json_object_set_new(json, "version", problem_string(member->version));
+    if (member->zone[0] != '\0') {
+        (void)json_object_set_new(json, "zone", problem_string(member->zone));
+    }
     (void)json_object_set_new(json, "revision", json_integer((json_int_t)member->revision));
     (void)json_object_set_new(json, "lag", json_integer((json_int_t)member->lag));
     (void)json_object_set_new(json, "inStep", json_boolean(member->in_step));

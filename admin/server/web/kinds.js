@@ -54,6 +54,19 @@ const serves = (route) => {
   return `${scheme(route)}://${host}${path}${aliases.length ? ` (also ${aliases.slice(0, 2).join(", ")}${more})` : ""}`;
 };
 
+function balancing({ spec: { balance, preferZone, limits = {} } }) {
+  const scope = limits.scope === "Cluster" ? "all nodes together" : "each node";
+  return list([
+    balance,
+    preferZone && "prefers the node's zone",
+    limits.requestsPerEndpoint && `${limits.requestsPerEndpoint} requests per endpoint, from ${scope}`,
+    limits.connectionsPerEndpoint && `${limits.connectionsPerEndpoint} connections per endpoint, from ${scope}`,
+  ].filter(Boolean)) ?? "default";
+}
+
+const commands = ({ status: { nodes = [] } = {} }) => list(nodes.filter(({ command }) => command)
+  .map(({ node, command }) => (command.includes("failed") ? mark("bad", `${node}: ${command}`) : `${node}: ${command}`))) ?? "-";
+
 export const kinds = {
   routes: {
     title: "Routes",
@@ -78,6 +91,7 @@ export const kinds = {
     columns: {
       Endpoints: ({ status = {} }) => `${status.ready ?? 0} of ${status.endpoints ?? 0} ready`,
       Routes: ({ status = {} }) => `${status.routes ?? 0}`,
+      Balancing: balancing,
       State: state("ok"),
     },
   },
@@ -106,9 +120,11 @@ export const kinds = {
     title: "Virtual addresses",
     name: "VirtualAddress",
     columns: {
+      Mode: ({ spec }) => spec.mode ?? "Failover",
       Address: ({ spec }) => spec.address,
       Owner: ({ status = {} }) => status.owner ?? status.holders?.join(", ") ?? mark("bad", "none"),
       Standbys: ({ status = {} }) => (status.standbys ?? []).join(", "),
+      "Last command": commands,
       State: state("ok"),
     },
   },

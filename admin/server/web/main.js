@@ -58,6 +58,7 @@ async function nodes({ node, members, reason }, traffic) {
   members.sort((a, b) => a.name.localeCompare(b.name) || a.id.localeCompare(b.id));
   const columns = {
     Name: ({ name }) => name,
+    Zone: ({ zone }) => zone ?? "-",
     State: (member) => [memberState(member), list(memberTroubles(member))],
     ...Object.fromEntries(FIGURE_TITLES.map((title, i) => [title, ({ name }) => figureCells(loads.get(name))[i]])),
     Connections: ({ name }) => `${loads.get(name)?.connections ?? "-"}`,
@@ -68,6 +69,7 @@ async function nodes({ node, members, reason }, traffic) {
     Version: ({ version }) => version,
     "": nodeDrain,
   };
+  if (!members.some(({ zone }) => zone)) delete columns.Zone;
   if (!shards.length) delete columns.Shards;
   if (!vips.length) delete columns["Virtual addresses"];
   if (user.role !== "admin") delete columns[""];

@@ -144,7 +144,9 @@ static bool visit_route(void *arg, const struct route *route)
     struct scan *scan = arg;
     for (size_t i = 0; route->admitted && i < route->target_count; i++) {
         if (route->pools[i] == scan->current->pool) {
+            struct routing_mark mark = routing_mark(scan->live);
             note_route(scan, scan->current, route);
+            routing_release(scan->live, mark);
             break;
         }
     }

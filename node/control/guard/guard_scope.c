@@ -7,6 +7,7 @@
 #include "admin/server/show.h"
 #include "node/base/mem.h"
 #include "node/control/cluster/objects.h"
+#include "node/control/routing/pool_routes.h"
 #include "node/control/routing/routing_int.h"
 #include "node/control/traffic/series.h"
 #include "proto/json.h"
@@ -172,17 +173,45 @@ static bool uses_changed_backend(const struct builder *builder, struct pool *con
     return false;
 }
 
+static void add_route_entry(struct builder *builder, const struct route *route, bool by_backend)
+{
+    struct routing_mark mark = routing_mark(builder->routing);
+    add_affected_route(builder, route_object(route), route->target_count, by_backend);
+    routing_release(builder->routing, mark);
+}
+
+static bool add_backend_user(void *builder, const struct route *route)
+{
+    add_route_entry(builder, route, true);
+    return true;
+}
+
+static void add_routes_of_host(struct builder *builder, const struct route_table *table,
+                               const char *name)
+{
+    const struct host *host = host_find(builder->routing, table, name);
+    for (const struct route *at = host != NULL ? host->routes : NULL; at != NULL; at = at->next) {
+        add_route_entry(builder, at, false);
+    }
+}
+
 static void add_affected_routes(struct builder *builder)
 {
-    for (const struct route *route = builder->routing->routes; route != NULL;
-         route = route->hh.next) {
-        bool uses = uses_changed_backend(builder, route->pools, route->pool_count);
-        bool inherits = false;
-        for (const struct route *at = route; at != NULL; at = route_extra(at)->sibling) {
-            inherits |= json_object_get(builder->hosts, at->host->name) != NULL;
+    for (void *at = json_object_iter(builder->backends); at != NULL;
+         at = json_object_iter_next(builder->backends, at)) {
+        const char *name = json_object_iter_key(at);
+        const struct pool *pool = NULL;
+        HASH_FIND_STR(builder->routing->pools, name, pool);
+        if (pool != NULL) {
+            pool_routes_each(pool, add_backend_user, builder);
         }
-        if (uses || inherits) {
-            add_affected_route(builder, route_object(route), route->target_count, uses);
+    }
+    for (void *at = json_object_iter(builder->hosts); at != NULL;
+         at = json_object_iter_next(builder->hosts, at)) {
+        add_routes_of_host(builder, NULL, json_object_iter_key(at));
+        for (const struct route_table *table = builder->routing->tables.by_name; table != NULL;
+             table = table->hh.next) {
+            add_routes_of_host(builder, table, json_object_iter_key(at));
         }
     }
     for (const struct tcp_route *route = builder->routing->tcp.routes; route != NULL;

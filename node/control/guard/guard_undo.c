@@ -267,6 +267,7 @@ static void note_routes(struct planner *planner)
 {
     const struct routing *routing = planner->source->routing;
     for (const struct route *route = routing->routes; route != NULL; route = route->hh.next) {
+        struct routing_mark mark = routing_mark(routing);
         const Skein__RouteSpec *spec = route_spec(route_object(route));
         if (note_route(planner, route_object(route), route->pools, route->pool_count,
                        spec->tls != NULL)) {
@@ -274,6 +275,7 @@ static void note_routes(struct planner *planner)
                 put(planner->needed, "Listener", spec->listeners[i], strlen(spec->listeners[i]));
             }
         }
+        routing_release(routing, mark);
     }
     for (const struct tcp_route *route = routing->tcp.routes; route != NULL;
          route = route->hh.next) {
@@ -366,7 +368,13 @@ static void find_kept(struct planner *planner, const struct admin_change *change
             put(planner->kept, changes[i].kind->name, changes[i].id, strlen(changes[i].id));
         }
     }
-    note_routes(planner);
+    for (size_t i = 0; i < undo->n_objects; i++) {
+        if (changes[i].message == NULL &&
+            changes[i].kind->descriptor != &skein__route__descriptor) {
+            note_routes(planner); /* it reads every route, and only such deletions need that */
+            break;
+        }
+    }
     for (size_t i = 0; i < undo->n_objects; i++) {
         const struct admin_change *change = &changes[i];
         if (change->message == NULL && is_needed(planner, change->kind, change->id)) {

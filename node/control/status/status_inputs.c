@@ -171,10 +171,12 @@ void status_inputs_update(const struct status_sources *sources)
     struct shared_pool *shared, *next;
     change_mark(always);
     HASH_ITER (hh, *sources->shared_pools, shared, next) {
+        struct routing_mark mark = routing_mark(sources->routing);
         if (!update_shared(sources, shared, now)) {
             HASH_DEL(*sources->shared_pools, shared);
             mem_free(shared);
         }
+        routing_release(sources->routing, mark);
     }
 }
 

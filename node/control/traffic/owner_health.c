@@ -118,7 +118,9 @@ void owner_health_tick(struct owner_health *health)
         MEM_FREE(health->cursor);
     }
     if (node == NULL) {
-        node = routing->sharding.sharded ? routing->nodes : NULL;
+        bool has_subjects = routing->checked_pools != NULL ||
+                            (routing->resolver != NULL && resolver_names(routing->resolver) > 0);
+        node = routing->sharding.sharded && has_subjects ? routing->nodes : NULL;
         health->pass++;
         health->up_count = health->down_count = 0;
     }

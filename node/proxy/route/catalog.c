@@ -21,6 +21,8 @@ void catalog_init(struct catalog *catalog, size_t slot_count)
     for (size_t i = 0; i < slot_count; i++) {
         catalog->other_slots[i] = mem_lines(sizeof(struct route_slot));
     }
+    int rc = pthread_mutex_init(&catalog->counted_routes.lock, NULL);
+    ASSERT(rc == 0);
     qsbr_init(&catalog->qsbr, slot_count);
     hosts_init(&catalog->hosts, catalog);
 }
@@ -36,6 +38,8 @@ void catalog_deinit(struct catalog *catalog)
     qsbr_deinit(&catalog->qsbr);
     slab_deinit(&catalog->hosts.slab); /* the last hosts went with the flush */
     ASSERT(catalog->routes == NULL);
+    mem_free((void *)catalog->counted_routes.items);
+    (void)pthread_mutex_destroy(&catalog->counted_routes.lock);
     forwarding_drop_all(catalog);
     for (size_t i = 0; i < catalog->slot_count; i++) {
         mem_free(catalog->other_slots[i]);
@@ -44,6 +48,42 @@ void catalog_deinit(struct catalog *catalog)
     MEM_FREE(catalog->zone_loads);
     limiter_free(catalog->limiter);
     catalog->limiter = NULL;
+}
+
+void catalog_count_route(struct route *route)
+{
+    struct counted_routes *list = &route->catalog->counted_routes;
+    pthread_mutex_lock(&list->lock);
+    if ((list->count & (list->count - 1)) == 0) { /* 0 and powers of two */
+        list->items = mem_grow((void *)list->items, 2 * list->count + 1, sizeof(void *));
+    }
+    list->items[list->count++] = route;
+    pthread_mutex_unlock(&list->lock);
+}
+
+static void uncount_route(struct counted_routes *list, const struct route *route)
+{
+    pthread_mutex_lock(&list->lock);
+    for (size_t i = 0; i < list->count; i++) {
+        if (list->items[i] == route) {
+            memmove((void *)&list->items[i], (void *)&list->items[i + 1],
+                    (--list->count - i) * sizeof(void *));
+            break;
+        }
+    }
+    pthread_mutex_unlock(&list->lock);
+}
+
+struct route **catalog_counted_routes(struct catalog *catalog)
+{
+    struct counted_routes *list = &catalog->counted_routes;
+    pthread_mutex_lock(&list->lock);
+    struct route **copy = mem_array(list->count + 1, sizeof(void *));
+    for (size_t i = 0; i < list->count; i++) {
+        copy[i] = list->items[i];
+    }
+    pthread_mutex_unlock(&list->lock);
+    return copy;
 }
 
 struct route *catalog_route(struct catalog *catalog, const char *name)
@@ -57,6 +97,9 @@ struct route *catalog_route(struct catalog *catalog, const char *name)
         route->identity = proxy_route_identity(name, false);
         atomic_init(&route->share, catalog_metrics_claim(&catalog->route_series));
         HASH_ADD_KEYPTR(hh, catalog->routes, route->name, strlen(route->name), route);
+        if (atomic_load(&route->share) == SERIES_ALL) {
+            catalog_count_route(route);
+        }
     }
     route->users++;
     return route;
@@ -69,6 +112,10 @@ void catalog_route_put(struct catalog *catalog, struct route *route)
         return;
     }
     HASH_DEL(catalog->routes, route);
+    unsigned share = atomic_load(&route->share);
+    if (share == SERIES_ALL || share == SERIES_COUNTERS) {
+        uncount_route(&catalog->counted_routes, route);
+    }
     catalog_metrics_forget_route(catalog, route);
     for (size_t i = 0; i < catalog->slot_count; i++) {
         struct route_slot *slot = atomic_load_explicit(&route->slots[i], memory_order_relaxed);
@@ -103,13 +150,11 @@ static void take_route(struct route *route, proxy_traffic_visit visit, void *ctx
 
 void catalog_take_traffic(struct catalog *catalog, proxy_traffic_visit visit, void *ctx)
 {
-    struct route *route, *next;
-    HASH_ITER (hh, catalog->routes, route, next) {
-        unsigned share = atomic_load_explicit(&route->share, memory_order_relaxed);
-        if (share != SERIES_UNDECIDED && share != SERIES_NONE) {
-            take_route(route, visit, ctx);
-        }
+    struct route **routes = catalog_counted_routes(catalog);
+    for (size_t i = 0; routes[i] != NULL; i++) {
+        take_route(routes[i], visit, ctx);
     }
+    mem_free((void *)routes);
 }
 
 void catalog_endpoint_gone(struct catalog *catalog, struct endpoint *endpoint)

@@ -69,6 +69,13 @@ enum {
     SERIES_FOLDED_MAX = 5000, /* backends that are summed up at each look */
 };
 
+/* The routes that have their own counters. The series budget bounds their number. */
+struct counted_routes {
+    pthread_mutex_t lock; /* a leaf; a worker adds a route at its first request */
+    struct route **items;
+    size_t count;
+};
+
 struct catalog {
     struct qsbr qsbr;
     size_t slot_count; /* workers */
@@ -86,6 +93,7 @@ struct catalog {
     struct proxy_zone_load *zone_loads; /* assumed for backends without measured loads */
     size_t zone_load_count;
     struct series_budget route_series;
+    struct counted_routes counted_routes;
     struct route_slot **other_slots; /* of the workers, for routes that are SERIES_NONE */
     struct series_budget backend_series;
     size_t endpoint_series_max;
@@ -114,13 +122,18 @@ static inline struct route_slot *route_slot(struct route *route, size_t idx)
     return LIKELY(slot != NULL) ? slot : route_slot_make(route, idx);
 }
 
+/* Adds to counted_routes, from any thread. */
+void catalog_count_route(struct route *route);
+/* A copy of counted_routes that ends with NULL (mem_free). Control thread. */
+struct route **catalog_counted_routes(struct catalog *catalog);
+
 /* As proxy_take_traffic. */
 void catalog_take_traffic(struct catalog *catalog, proxy_traffic_visit visit, void *ctx);
 
 /* Series of routes, backends and endpoints as Prometheus text. Control thread. */
 void catalog_metrics(struct catalog *catalog, struct buf *out);
 /* For it: queues and availability of backends. */
-void catalog_metrics_state(const struct catalog *catalog, struct buf *out);
+void catalog_metrics_state(const struct backend *const *backends, size_t count, struct buf *out);
 
 /* Does it get series as soon as it is there, and if not, once it has a request (any thread)? */
 enum series_share catalog_metrics_claim(struct series_budget *budget);

@@ -206,6 +206,9 @@ enum series_share catalog_metrics_decide(struct route *route)
     }
     enum series_share ours = claim_counters(budget, &route_kind);
     if (atomic_compare_exchange_strong(&route->share, &share, ours)) {
+        if (ours == SERIES_COUNTERS) {
+            catalog_count_route(route);
+        }
         return ours;
     }
     give_back(budget, &route_kind, ours); /* another worker was faster */
@@ -398,14 +401,14 @@ static void format_routes(struct catalog *catalog, struct buf *out)
 {
     struct series_budget *budget = &catalog->route_series;
     struct sheet sheet = {.other = budget->gone};
-    for (const struct route *route = catalog->routes; route != NULL; route = route->hh.next) {
-        unsigned share = atomic_load(&route->share);
-        if (share == SERIES_ALL || share == SERIES_COUNTERS) {
-            struct catalog_sum sum;
-            sum_route(catalog, route, &sum);
-            show_shared(&sheet, &route_kind, route->name, (enum series_share)share, &sum);
-        }
+    struct route **routes = catalog_counted_routes(catalog);
+    for (size_t i = 0; routes[i] != NULL; i++) {
+        struct catalog_sum sum;
+        sum_route(catalog, routes[i], &sum);
+        show_shared(&sheet, &route_kind, routes[i]->name,
+                    (enum series_share)atomic_load(&routes[i]->share), &sum);
     }
+    mem_free((void *)routes);
     if (atomic_load(&budget->overflowed)) {
         for (size_t i = 0; i < catalog->slot_count; i++) {
             add_route_slot(&sheet.other, catalog->other_slots[i]);
@@ -433,15 +436,24 @@ static void format_backends(struct catalog *catalog, struct buf *out)
 {
     struct series_budget *budget = &catalog->backend_series;
     struct sheet sheet = {.other = budget->gone};
+    const struct backend **shown =
+        mem_array(budget->max / backend_kind.reserve + 1, sizeof(void *));
+    size_t count = 0;
+    bool has_room = true; /* for a backend without traffic */
     struct backend *backend;
     DL_FOREACH (catalog->backends, backend) {
-        if (backend->series_share == SERIES_LEFT_OUT || is_of_nodes(backend) ||
+        bool touched = atomic_load_explicit(&backend->touched, memory_order_relaxed);
+        if ((backend->series_share == SERIES_UNDECIDED && !touched && !has_room) ||
+            backend->series_share == SERIES_LEFT_OUT || is_of_nodes(backend) ||
             is_unnamed(backend)) {
             continue;
         }
-        bool touched = atomic_load_explicit(&backend->touched, memory_order_relaxed);
         if (backend->series_share == SERIES_UNDECIDED) {
             backend->series_share = decide_backend(budget, touched);
+            has_room = backend->series_share == SERIES_ALL;
+        }
+        if (backend->series_share == SERIES_ALL || backend->series_share == SERIES_COUNTERS) {
+            shown[count++] = backend;
         }
         struct catalog_sum sum = {0};
         if (touched) {
@@ -454,6 +466,8 @@ static void format_backends(struct catalog *catalog, struct buf *out)
         show(&sheet, &backend_kind, "(other)", true, &sheet.other);
     }
     put_sheet(&sheet, &backend_kind, out);
+    catalog_metrics_state(shown, count, out);
+    mem_free((void *)shown);
 }
 
 /* ---- endpoints ---- */
@@ -563,7 +577,6 @@ void catalog_metrics(struct catalog *catalog, struct buf *out)
     static const char metric[] = "skein_metrics_folded";
     format_routes(catalog, out);
     format_backends(catalog, out);
-    catalog_metrics_state(catalog, out);
     size_t endpoints = format_endpoints(catalog, out);
     const struct series_budget *routes = &catalog->route_series;
     const struct series_budget *backends = &catalog->backend_series;

@@ -7,8 +7,6 @@
 #include "node/proxy/route/catalog.h"
 #include "node/proxy/route/queue.h"
 
-#include <utlist.h>
-
 enum { VALUES = 5 };
 
 static void take_values(const struct backend *backend, uint64_t ret_values[VALUES])
@@ -24,12 +22,12 @@ static void take_values(const struct backend *backend, uint64_t ret_values[VALUE
 }
 
 /* Only statuses that have occurred get a series. */
-static void put_grpc_calls(const struct catalog *catalog, struct buf *out)
+static void put_grpc_calls(const struct backend *const *backends, size_t count, struct buf *out)
 {
     static const char metric[] = "skein_backend_grpc_calls_total";
     text_family(out, metric, "counter", "Finished gRPC calls by backend and status");
-    const struct backend *backend;
-    DL_FOREACH (catalog->backends, backend) {
+    for (size_t number = 0; number < count; number++) {
+        const struct backend *backend = backends[number];
         for (enum grpc_status status = 0;
              backend->series_share == SERIES_ALL && status < GRPC_STATUS_COUNT; status++) {
             uint64_t sum = 0;
@@ -46,7 +44,7 @@ static void put_grpc_calls(const struct catalog *catalog, struct buf *out)
     }
 }
 
-void catalog_metrics_state(const struct catalog *catalog, struct buf *out)
+void catalog_metrics_state(const struct backend *const *backends, size_t count, struct buf *out)
 {
     static const struct {
         const char *metric;
@@ -65,11 +63,8 @@ void catalog_metrics_state(const struct catalog *catalog, struct buf *out)
     buf_init(&label, 8192);
     for (size_t row = 0; row < VALUES; row++) {
         text_family(out, rows[row].metric, rows[row].type, rows[row].help);
-        const struct backend *backend;
-        DL_FOREACH (catalog->backends, backend) {
-            if (backend->series_share != SERIES_ALL && backend->series_share != SERIES_COUNTERS) {
-                continue;
-            }
+        for (size_t i = 0; i < count; i++) {
+            const struct backend *backend = backends[i];
             uint64_t values[VALUES];
             take_values(backend, values);
             buf_reset(&label);
@@ -78,5 +73,5 @@ void catalog_metrics_state(const struct catalog *catalog, struct buf *out)
         }
     }
     buf_deinit(&label);
-    put_grpc_calls(catalog, out);
+    put_grpc_calls(backends, count, out);
 }

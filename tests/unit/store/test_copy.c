@@ -21,6 +21,25 @@ static void fill(struct store *store, uint64_t first, uint64_t last)
     assert_int_equal(store_commit(store, &err), RC_OK);
 }
 
+static void fill_large(struct store *store, int first, int count)
+{
+    for (int i = 0; i < count; i++) {
+        struct row row = {0};
+        struct sample s;
+        char id[32];
+        snprintf(id, sizeof(id), "row-%d", first + i);
+        sample_make(&s, id, PEER, (uint64_t)(first + i), (uint64_t)first, "");
+        row = s.row;
+        row.value_len = 200 * 1024;
+        row.value = mem_new(row.value_len);
+        const struct row *list = &row;
+        struct gossip_batch batch = {
+            .rows = &list, .row_count = 1, .frontier = &s.dot, .frontier_count = 1};
+        write_batch(store, &batch);
+        mem_free(unconst(row.value));
+    }
+}
+
 /* The bytes as the database of another folder. */
 static void check_copy(const struct store_copy *copy, size_t rows)
 {
@@ -50,21 +69,7 @@ static void test_steps(void **state)
     assert_int_equal(store_copy_begin(store, &copy, &err), RC_OK);
     assert_int_equal(store_copy_step(copy, &err), RC_OK); /* smaller than one step */
     store_copy_free(copy);
-    for (int i = 0; i < 20; i++) { /* some pages of large rows */
-        struct row row = {0};
-        struct sample s;
-        char id[32];
-        snprintf(id, sizeof(id), "row-%d", 1801 + i);
-        sample_make(&s, id, PEER, (uint64_t)(1801 + i), 1801, "");
-        row = s.row;
-        row.value_len = 200 * 1024;
-        row.value = mem_new(row.value_len);
-        const struct row *list = &row;
-        struct gossip_batch batch = {
-            .rows = &list, .row_count = 1, .frontier = &s.dot, .frontier_count = 1};
-        write_batch(store, &batch);
-        mem_free(unconst(row.value));
-    }
+    fill_large(store, 1801, 20);
     assert_int_equal(store_copy_begin(store, &copy, &err), RC_OK);
     int steps = 0;
     int rc = RC_AGAIN;
@@ -78,6 +83,35 @@ static void test_steps(void **state)
     assert_true(steps >= 2);
     store_close(store);
     check_copy(copy, 1822);
+    store_copy_free(copy);
+}
+
+/* Above 16 MiB the copy is an unlinked file. */
+static void test_large(void **state)
+{
+    struct store *store = open_store(*state);
+    struct store_copy *copy = NULL;
+    struct err_info err;
+    fill_large(store, 1, 130);
+    assert_int_equal(store_copy_begin(store, &copy, &err), RC_OK);
+    assert_int_equal(store_copy_step(copy, &err), RC_AGAIN);
+    fill(store, 131, 131);
+    int rc = RC_AGAIN;
+    while (rc == RC_AGAIN) {
+        rc = store_copy_step(copy, &err);
+    }
+    assert_int_equal(rc, RC_OK);
+    store_close(store);
+    char line[1024];
+    bool is_mapped = false;
+    FILE *maps = fopen("/proc/self/maps", "r");
+    while (fgets(line, sizeof(line), maps) != NULL) {
+        is_mapped |= strstr(line, "backup.tmp (deleted)") != NULL;
+    }
+    fclose(maps);
+    assert_true(is_mapped);
+    store_copy_evict(copy);
+    check_copy(copy, 131);
     store_copy_free(copy);
 }
 
@@ -130,6 +164,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         FOLDER_TEST(test_steps),
+        FOLDER_TEST(test_large),
         FOLDER_TEST(test_by_the_thread),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
