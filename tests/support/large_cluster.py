@@ -138,7 +138,7 @@ def check_rate_limit(cluster: Cluster, report: Report) -> None:
         for count in range(len(nodes)):
             for node in nodes[count::-40]:
                 node.get("ramp.test")
-            time.sleep(0.12)
+            time.sleep(0.2)
         before, cpu_before = loopback_bytes(), cpu_seconds(cluster)
         sent, admitted = offer_load(nodes, f"{name}.test", seconds)
         rate = (loopback_bytes() - before) / seconds / len(cluster.nodes)

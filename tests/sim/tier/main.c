@@ -118,6 +118,7 @@ static uint64_t square_root(uint64_t value)
 /* Per period, a node sends about 2 * sqrt(nodes) reports and as many acknowledgements. */
 static void expect_traffic(uint64_t seconds)
 {
+    ASSERT(model.count > 0 && seconds > 0);
     uint64_t messages = 0, bytes = 0, busiest = 0, links = 0;
     for (size_t i = 0; i < model.count; i++) {
         messages += model.nodes[i].sent_messages;
