@@ -106,6 +106,9 @@ static void on_datagram(void *owner, const struct addr *from, uint8_t *bytes, si
         log_dropped(net, result, from, &opened);
         return;
     }
+    if (direct_on_datagram(net, &opened)) {
+        return;
+    }
     struct gossip_msg msg;
     if (codec_decode(opened.plain, opened.len, &net->scratch, &msg) != RC_OK) {
         net->counters.malformed++;

@@ -7,6 +7,7 @@
 #include "gossip/net/channel.h"
 #include "gossip/net/cluster_key.h"
 #include "gossip/net/codec.h"
+#include "gossip/net/direct.h"
 #include "gossip/net/gossip_net.h"
 #include "gossip/net/seal.h"
 #include "gossip/net/traffic.h"
@@ -93,6 +94,10 @@ struct gossip_net {
     void *closed_arg;
     bool (*intercept)(void *ctx, const uint8_t *bytes, size_t len); /* may be NULL */
     void *intercept_ctx;
+    struct {
+        direct_handler handler; /* may be NULL */
+        void *ctx;
+    } direct[DIRECT_TOPIC_COUNT];
 
     struct link *links; /* uthash, oldest first */
     size_t links_in;
@@ -141,6 +146,11 @@ void rpc_on_end(struct gossip_net *net, struct link *link, const char *text);
 void rpc_on_gone(struct gossip_net *net, struct link *link);
 void rpc_cancel_all(struct gossip_net *net);
 void rpc_deinit(struct gossip_net *net);
+
+/* ---- direct.c ---- */
+
+/* False: the datagram is for the gossip core. */
+bool direct_on_datagram(struct gossip_net *net, const struct seal_opened *opened);
 
 /* ---- gossip_net.c ---- */
 

@@ -7,6 +7,7 @@
 #include "node/base/log_output.h"
 #include "node/base/metrics_text.h"
 #include "node/control/compile/cert_checks.h"
+#include "node/control/lease/lease_sync.h"
 #include "node/control/status/status.h"
 
 #include <dirent.h>
@@ -166,6 +167,7 @@ void node_metrics(struct node *node, struct buf *out)
     members_metrics(node, out);
     gossip_net_metrics(node->net, out);
     rate_sync_metrics(&node->rate_sync, out);
+    lease_sync_metrics(node->leases, out);
     tickets_metrics(node->tickets, out);
     conflicts_metrics(node->conflicts, out);
     vips_metrics(node->vips, out);

@@ -29,6 +29,7 @@
 #include "node/control/crash/crash_handler.h"
 #include "node/control/failover/drain.h"
 #include "node/control/keys/default_cert.h"
+#include "node/control/lease/lease_sync.h"
 #include "node/control/routing/routing_egress.h"
 #include "node/control/routing/routing_share.h"
 #include "node/control/status/status.h"
@@ -175,6 +176,7 @@ static int open_data_plane(struct node *node, struct err_info *err)
     }
     own_ports(node);
     rate_sync_start(&node->rate_sync, &node->loop, node->net, node->proxy);
+    lease_sync_attach(node->leases, node->proxy);
     struct addr data_addr;
     proxy_hop_addr(node->proxy, &data_addr);
     ownership_attach(node->ownership, node->proxy, &data_addr);
@@ -566,6 +568,7 @@ static void begin_stop(struct node *node)
     ownership_stop_forward(node->ownership);
     proxy_free(node->proxy);
     rate_sync_stop(&node->rate_sync);
+    lease_sync_stop(node->leases);
     node->proxy = NULL;
     node->handles_open++;
     vips_stop(node->vips, on_part_stopped, node);
@@ -646,6 +649,7 @@ static int start_all(struct node *node, struct err_info *err)
     readiness_load(node);
     startup_load(node);
     replica_start(node);
+    node->leases = lease_sync_start(&node->loop, node->net);
     rc = takeover_step(node, HANDOFF_LOADED, err);
     rc = rc != RC_OK ? rc : gossip_net_start(node->net, err);
     node->net_started = rc == RC_OK;
@@ -673,6 +677,7 @@ static void cleanup(struct node *node)
     node->votes = NULL;
     gossip_net_free(node->net);
     node->net = NULL;
+    lease_sync_free(node->leases);
     guards_free(node->guards);
     tier_free(node->tier);
     crash_guard_free(node->crashes);

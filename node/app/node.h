@@ -136,6 +136,7 @@ struct node {
     struct guards *guards;
     struct crash_guard *crashes; /* with net */
     struct rate_sync rate_sync;
+    struct lease_sync *leases;
     struct admin *admin;
     struct member_seen *members_seen; /* members.c */
     size_t members_seen_count;

@@ -7,6 +7,7 @@
 #include "node/base/log_output.h"
 #include "node/base/timesrc.h"
 #include "node/control/failover/vips_handoff.h"
+#include "node/control/lease/lease_sync.h"
 #include "node/net/handoff_socket.h"
 
 #include <signal.h>
@@ -99,6 +100,8 @@ static int apply(struct node *node, struct handoff_message *message, struct err_
         health_handoff_receive(node->routing, message);
     } else if (message->type == HANDOFF_RATES) {
         rate_sync_take_over(&node->rate_sync, message);
+    } else if (message->type == HANDOFF_LEASES) {
+        lease_sync_take_over(node->leases, message);
     } else if (node->vips != NULL) {
         return vips_receive(node->vips, message, err);
     }

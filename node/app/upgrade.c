@@ -8,6 +8,7 @@
 #include "node/base/log.h"
 #include "node/base/timesrc.h"
 #include "node/control/failover/vips_handoff.h"
+#include "node/control/lease/lease_sync.h"
 #include "node/net/handoff_socket.h"
 
 #include <fcntl.h>
@@ -108,6 +109,7 @@ static void resume(struct node *node)
     struct err_info err = {0};
     uint32_t suppressed = 0;
     (void)store_writer_pause(node->writer, false);
+    lease_sync_resume(node->leases);
     int rc = gossip_net_resume(node->net, &err);
     if (resume_admin(node, &err) != RC_OK || rc != RC_OK) {
         if (log_limit_pass(&limit, 1, &suppressed)) {
@@ -171,6 +173,7 @@ static void share_network(struct node *node)
     (void)addr_format(&self->data_addr, member.address);
     gossip_net_pause(node->net);
     sockets_send(node, channel);
+    lease_sync_hand_over(node->leases, channel);
     if (channel->is_external) {
         handoff_send_value(channel, HANDOFF_SOCKET, 0, node->upgrade.socket_fd);
     }
@@ -211,6 +214,7 @@ static void commit(struct node *node)
     (void)uv_timer_stop(&node->drain_tick); /* cannot fail */
     node->phase = NODE_DRAINING;
     proxy_drain(node->proxy);
+    lease_sync_retire(node->leases);
     admin_stop(node->admin, NULL, NULL);
     node->admin = NULL;
     node_writes_abort(node);

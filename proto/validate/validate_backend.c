@@ -214,6 +214,10 @@ static void check_limits(struct faults *faults, const Skein__BackendLimits *limi
                  "with protocol Http2, where requests share connections; use requestsPerEndpoint");
     check_u32(faults, "requestsPerEndpoint", limits->has_requests_per_endpoint,
               limits->requests_per_endpoint, 1, 1000000);
+    check_absent(faults, "scope",
+                 limits->scope == SKEIN__BACKEND_LIMITS__SCOPE__Cluster &&
+                     !limits->has_connections_per_endpoint && !limits->has_requests_per_endpoint,
+                 "as Cluster without connectionsPerEndpoint or requestsPerEndpoint");
     check_u32(faults, "queue", limits->has_queue, limits->queue, 0, 1000000);
     check_duration(faults, "queueTimeout", limits->queue_timeout, 1, TIMEOUT_MS_MAX);
     faults_leave(faults, mark);

@@ -57,6 +57,7 @@ def create_lazy_series(node, folder):
                         backend("tls", address, tls={"verify": "Skip"}, pool={"idlePerEndpoint": 0}),
                         backend("untrusted", address, tls={"serverName": "tls.test"}),
                         backend("grpc", "127.0.0.1:1", protocol="Http2"),
+                        backend("shared", "127.0.0.1:1", limits={"requestsPerEndpoint": 1, "scope": "Cluster"}),
                         backend("dead", "127.0.0.1:1"), tcp_route("dead", 9001, "dead"),
                         *(route(name, f"{name}.test", name) for name in ("tls", "untrusted", "grpc"))])
         assert node.api.get("tcproutes", "dead")["status"]["admitted"], "the showcase uses the same port"

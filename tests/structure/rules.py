@@ -33,7 +33,7 @@ LEVEL = {
 LAYERS = {
     "node/proxy": ("api", "base", "io", "route", "worker", "log", "exchange", "filter", "upstream", "client", "tcp"),
     "node/control": ("cluster", "config", "compile", "routing", "ownership", "status", "failover", "keys", "changes",
-                     "conflicts", "traffic", "guard", "crash", "acme"),
+                     "conflicts", "traffic", "guard", "crash", "acme", "lease"),
 }
 
 # What a unit may include besides its own files. Nobody may include what is not below it (LEVEL).

@@ -83,6 +83,8 @@ static void compile_limits(const Skein__BackendLimits *from, struct proxy_backen
          from->requests_per_endpoint < from->connections_per_endpoint)) {
         to->connections_per_endpoint_max = from->requests_per_endpoint;
     }
+    to->shared_limit = from->scope == SKEIN__BACKEND_LIMITS__SCOPE__Cluster &&
+                       to->connections_per_endpoint_max != 0;
     to->queue_max = from->has_queue ? from->queue : (uint32_t)QUEUE;
     to->queue_ms = ms_of(from->queue_timeout, 0);
 }

@@ -2,6 +2,7 @@
  * The second half of an explanation: endpoints and their health, and what the client gets.
  */
 #include "node/control/status/explain_int.h"
+#include "node/proxy/api/proxy_slots.h"
 
 #include "admin/server/problem.h"
 #include "node/base/mem.h"
@@ -104,6 +105,21 @@ static bool has_healthy_endpoint(const struct routing *routing, const struct poo
     return found;
 }
 
+static void explain_leases(struct explanation *explanation, const struct pool *pool)
+{
+    struct proxy_slots_total total = {0};
+    if (pool->backend != NULL) {
+        total = backend_slots_total(pool->backend);
+    }
+    if (total.limit != 0) {
+        explain_step(explanation,
+                     "all nodes share the %llu slots of Backend %s (limits.scope): this node "
+                     "leases %llu, uses %llu and has %llu waiting",
+                     (unsigned long long)total.limit, pool->name, (unsigned long long)total.leased,
+                     (unsigned long long)total.used, (unsigned long long)total.waiting);
+    }
+}
+
 static size_t put_backend(struct explanation *explanation, json_t *json, const struct pool *pool)
 {
     json_t *endpoints = json_array();
@@ -138,6 +154,7 @@ static size_t put_backend(struct explanation *explanation, json_t *json, const s
                      available, addresses, pool->name);
         ready = usable != 0 ? usable : addresses;
     }
+    explain_leases(explanation, pool);
     if (!pool_serves(pool)) {
         ready = 0;
     }

@@ -127,6 +127,7 @@ struct proxy_backend {
     bool ordered_backups;   /* one backup at a time, by weight */
     bool close_on_down;     /* an endpoint that goes down loses its connections */
     bool prefer_zone;       /* see proxy_zones.h; not with BALANCE_HASH or BALANCE_FIRST */
+    bool shared_limit;      /* all nodes share the limit per endpoint; see proxy_slots.h */
     uint32_t panic_percent; /* below it all endpoints are used; 0: never */
     uint32_t slow_start_ms; /* of an endpoint that is new or came back; 0: none */
     uint32_t connections_per_endpoint_max;      /* exchanges in flight; 0: no limit */

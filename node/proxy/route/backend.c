@@ -8,6 +8,7 @@
 #include "node/proxy/route/balance_zone.h"
 #include "node/proxy/route/catalog.h"
 #include "node/proxy/route/queue.h"
+#include "node/proxy/route/shared_slots.h"
 #include "node/tls/tls_policy.h"
 
 #include <utlist.h>
@@ -66,6 +67,9 @@ void backend_destroy(struct backend *backend)
     struct endpoint_set *set = atomic_load_explicit(&backend->set, memory_order_relaxed);
     for (uint32_t i = 0; i < set->count; i++) {
         catalog_endpoint_gone(backend->catalog, set->entries[i].endpoint);
+    }
+    if (set->policy.shared_limit) {
+        shared_slots_update(set, NULL);
     }
     set_release(&set->retired);
     DL_DELETE(backend->catalog->backends, backend);
@@ -479,6 +483,11 @@ int backend_replace(struct backend *backend, const struct proxy_backend *policy,
 
 void backends_publish(struct catalog *catalog)
 {
+    for (struct backend *at = catalog->changed_backends; at != NULL; at = at->next_changed) {
+        if (backend_endpoints(at)->policy.shared_limit || at->other_set->policy.shared_limit) {
+            shared_slots_update(backend_endpoints(at), at->other_set);
+        }
+    }
     for (struct backend *at = catalog->changed_backends; at != NULL; at = at->next_changed) {
         at->other_set = atomic_exchange_explicit(&at->set, at->other_set, memory_order_seq_cst);
     }

@@ -6,6 +6,7 @@
 #include "node/base/mem.h"
 #include "node/proxy/base/limiter.h"
 #include "node/proxy/route/forwarding.h"
+#include "node/proxy/route/shared_slots.h"
 
 #include <utlist.h>
 
@@ -35,6 +36,7 @@ void catalog_deinit(struct catalog *catalog)
     while (catalog->backends != NULL) {
         backend_destroy(catalog->backends);
     }
+    shared_slots_free(catalog->shared_slots);
     qsbr_deinit(&catalog->qsbr);
     slab_deinit(&catalog->hosts.slab); /* the last hosts went with the flush */
     ASSERT(catalog->routes == NULL);

@@ -92,6 +92,7 @@ struct catalog {
     uint64_t zone;                      /* of this node; 0: none */
     struct proxy_zone_load *zone_loads; /* assumed for backends without measured loads */
     size_t zone_load_count;
+    struct shared_slots *shared_slots; /* may be NULL */
     struct series_budget route_series;
     struct counted_routes counted_routes;
     struct route_slot **other_slots; /* of the workers, for routes that are SERIES_NONE */

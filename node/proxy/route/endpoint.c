@@ -6,6 +6,7 @@
 #include "node/base/byte_order.h"
 #include "node/base/hash.h"
 #include "node/base/mem.h"
+#include "node/proxy/route/shared_slots.h"
 
 /* Family, address and port; scopes are of one machine. IPv6 counts whole. */
 static uint64_t identity_of(const struct addr *addr)
@@ -56,6 +57,7 @@ void endpoint_unref(struct endpoint *endpoint)
         ASSERT(slot == NULL || (slot->idle == NULL && slot->tls == NULL));
         mem_free(slot);
     }
+    mem_free(endpoint->lease);
     mem_free(endpoint);
 }
 
@@ -64,20 +66,26 @@ void endpoint_begin(struct endpoint *endpoint)
     (void)atomic_fetch_add_explicit(&endpoint->in_flight, 1, memory_order_relaxed);
 }
 
+static __attribute__((noinline)) bool begin_limited(struct endpoint *endpoint, uint32_t limit)
+{
+    limit = endpoint_cap(endpoint, limit);
+    uint32_t now = atomic_load_explicit(&endpoint->in_flight, memory_order_seq_cst);
+    while (now < limit) {
+        if (atomic_compare_exchange_weak_explicit(&endpoint->in_flight, &now, now + 1,
+                                                  memory_order_seq_cst, memory_order_seq_cst)) {
+            return endpoint->lease == NULL || shared_slots_confirm(endpoint);
+        }
+    }
+    return false;
+}
+
 bool endpoint_begin_within(struct endpoint *endpoint, uint32_t limit)
 {
     if (limit == 0) {
         endpoint_begin(endpoint);
         return true;
     }
-    uint32_t now = atomic_load_explicit(&endpoint->in_flight, memory_order_seq_cst);
-    while (now < limit) {
-        if (atomic_compare_exchange_weak_explicit(&endpoint->in_flight, &now, now + 1,
-                                                  memory_order_seq_cst, memory_order_seq_cst)) {
-            return true;
-        }
-    }
-    return false;
+    return begin_limited(endpoint, limit);
 }
 
 void endpoint_end(struct endpoint *endpoint)

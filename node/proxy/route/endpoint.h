@@ -26,6 +26,7 @@
 #include "node/proxy/base/qsbr.h"
 #include "node/proxy/base/stats.h"
 
+struct shared_slots;
 struct upstream;
 struct utls;
 
@@ -71,6 +72,19 @@ struct endpoint_faults {
     uint32_t last_ms; /* how long the last ejection was */
 };
 
+#define ENDPOINT_UNCAPPED UINT32_MAX
+
+/* This node's part of a limit that all nodes share; see shared_slots.h. */
+struct endpoint_lease {
+    _Atomic uint32_t cap;
+    _Atomic uint32_t peak;
+    _Atomic uint32_t begun; /* requests; wraps around */
+    _Atomic bool is_notified;
+    _Atomic bool is_short; /* the control thread knows that requests wait */
+    uint64_t key;
+    struct shared_slots *slots;
+};
+
 struct endpoint {
     /* Workers write the first cache line. */
     _Alignas(CACHE_LINE) _Atomic uint32_t in_flight; /* exchanges, of all workers */
@@ -82,6 +96,7 @@ struct endpoint {
     _Atomic uint64_t ejected_until_ms;
     _Atomic uint64_t ramp_from_ms;
     struct refcnt refs;
+    _Atomic(struct endpoint_lease *) lease; /* NULL unless its limit is or was shared */
 
     _Alignas(CACHE_LINE) struct addr addr;
     uint32_t slot_count;
@@ -148,11 +163,20 @@ static inline bool endpoint_is_gone(const struct endpoint *endpoint)
     return atomic_load_explicit(&endpoint->gone, memory_order_acquire);
 }
 
+/* How much of the backend's limit this node may use. */
+static inline uint32_t endpoint_cap(const struct endpoint *endpoint, uint32_t limit)
+{
+    const struct endpoint_lease *lease = atomic_load(&endpoint->lease);
+    uint32_t cap = lease != NULL ? atomic_load(&lease->cap) : limit;
+    return MIN(cap, limit);
+}
+
 /* Ordered with what the queue counts: either who frees a place sees the waiter, or the waiter sees
  * the place. limit 0: never. */
 static inline bool endpoint_is_full(const struct endpoint *endpoint, uint32_t limit)
 {
-    return limit != 0 && atomic_load_explicit(&endpoint->in_flight, memory_order_seq_cst) >= limit;
+    return limit != 0 && atomic_load_explicit(&endpoint->in_flight, memory_order_seq_cst) >=
+                             endpoint_cap(endpoint, limit);
 }
 
 /* One exchange more; false: limit (0: none) are in flight, and nothing changed. */

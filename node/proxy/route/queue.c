@@ -13,6 +13,7 @@
 #include "node/proxy/io/io_loop.h"
 #include "node/proxy/route/balance.h"
 #include "node/proxy/route/catalog.h"
+#include "node/proxy/route/shared_slots.h"
 
 #include <utlist.h>
 
@@ -204,15 +205,19 @@ void place_cancel(struct waiter *waiter)
     }
 }
 
-/* Into the queue, behind all others; false: it is full. */
+/* Into the queue, behind all others; false: it is full. With a shared limit, other nodes may hold
+ * unused slots, so as many requests as those may wait briefly beyond the queue's length. */
 static bool begin_waiting(struct worker *worker, const struct place_ask *ask, struct waiter *waiter,
                           struct endpoint *wanted)
 {
     struct backend *backend = ask->backend;
-    const struct proxy_backend *policy = &backend_endpoints(backend)->policy;
+    const struct endpoint_set *set = backend_endpoints(backend);
+    const struct proxy_backend *policy = &set->policy;
     bool fits = false;
     (void)pthread_mutex_lock(&backend->lock);
-    if (place_waiting(backend) < policy->queue_max) {
+    bool has_room = place_waiting(backend) < policy->queue_max;
+    if (has_room || (policy->shared_limit &&
+                     shared_slots_exceed(set, place_waiting(backend) - policy->queue_max))) {
         fits = true;
         waiter->rank = ++backend->queue.last_rank;
         waiter->worker = worker;
@@ -226,9 +231,13 @@ static bool begin_waiting(struct worker *worker, const struct place_ask *ask, st
     (void)pthread_mutex_unlock(&backend->lock);
     if (fits) {
         uint32_t wait_ms = policy->queue_ms != 0 ? policy->queue_ms : ask->queue_ms;
+        wait_ms = has_room ? wait_ms : MIN(wait_ms, (uint32_t)SHARED_SLOTS_WAIT_MS);
         waiter->deadline_ms = io_loop_of(worker)->now_ms + wait_ms;
         waiter->timer = (struct wheel_entry){.kind = WHEEL_WAITER};
         io_loop_set_timeout(io_loop_of(worker), &waiter->timer, wait_ms);
+    }
+    if (fits && policy->shared_limit) {
+        shared_slots_on_wait(set);
     }
     return fits;
 }
@@ -303,9 +312,13 @@ seek_again(const struct look *look, struct waiter *waiter, struct endpoint **ret
         return place;
     }
     if (look->how.now_ms >= waiter->deadline_ms) {
-        counter_add(&slot_of(waiter)->queue_timeouts, 1);
+        const struct proxy_backend *policy = &look->set->policy;
+        bool is_surplus =
+            policy->shared_limit && place_waiting(waiter->backend) > policy->queue_max;
+        struct backend_slot *slot = slot_of(waiter);
+        counter_add(is_surplus ? &slot->queue_refused : &slot->queue_timeouts, 1);
         leave(waiter, NULL);
-        return PLACE_LATE;
+        return is_surplus ? PLACE_FULL : PLACE_LATE;
     }
     /* Not for this one: it has tried the endpoint, or only holders may go there (drain). */
     bool suits_others =
@@ -401,10 +414,17 @@ void place_late(struct waiter *waiter)
     }
 }
 
+static __attribute__((noinline)) void pass_on_slot(struct worker *worker, struct backend *backend,
+                                                   struct endpoint *endpoint)
+{
+    shared_slots_on_release(endpoint);
+    call_next(worker, backend, endpoint, 0);
+}
+
 void place_give_back(struct worker *worker, struct backend *backend, struct endpoint *endpoint)
 {
     endpoint_end(endpoint);
     if (UNLIKELY(count_of(&backend->queue.length) != 0)) {
-        call_next(worker, backend, endpoint, 0);
+        pass_on_slot(worker, backend, endpoint);
     }
 }

@@ -14,6 +14,7 @@
 #include "tests/unit/node/control/routing/fake_forward.h"
 
 #include "node/proxy/api/proxy.h"
+#include "node/proxy/api/proxy_slots.h"
 #include "node/proxy/api/proxy_transaction.h"
 #include "node/tls/tls_cert.h"
 
@@ -168,6 +169,11 @@ uint64_t backend_good_ms(const struct proxy *proxy UNUSED, const struct backend 
                          const struct addr *addr UNUSED)
 {
     return 0;
+}
+
+struct proxy_slots_total backend_slots_total(const struct backend *backend UNUSED)
+{
+    return (struct proxy_slots_total){0};
 }
 
 bool backend_availability(const struct backend *backend UNUSED, uint32_t *ret_usable,
