@@ -245,11 +245,12 @@ def test_upgrades_in_place_keep_the_limit(make_cluster, app):
     other.start(join=[node.gossip_address]).wait_ready()
     host = serve(cluster, app, "app", 4)
     with contextlib.closing(Generations(node.data)) as processes, TunnelOrigin() as tunnels, \
-            ThreadPoolExecutor(2) as pool:
+            ThreadPoolExecutor(2) as pool, contextlib.ExitStack() as stack:
         apply(cluster, limited("ws", tunnels.address, limit=1, queueTimeout="300ms"), route("ws", "ws.test", "ws"))
         tunnel = open_tunnel(node.http_port)
         with loaded([other], host) as loads, client.Load([node.http_port], host, "/10", 6, failover=True) as own:
             held = []
+            stack.callback(app.release.set)  # so that a failure does not wait for the long requests
             for count in (1, 2):
                 held.append(pool.submit(node.get, host, "/hold", timeout=120))
                 until(lambda: app.holding == count, "the long request has arrived")

@@ -32,7 +32,11 @@ struct handoff_table *handoff_table_create(struct handoff_slots *slots, size_t c
         (void)close(fd);
         return NULL;
     }
-    return handoff_table_open(fd);
+    struct handoff_table *table = handoff_table_open(fd);
+    if (table != NULL) {
+        table->is_own = true;
+    }
+    return table;
 }
 
 struct handoff_table *handoff_table_open(int fd)
@@ -71,7 +75,8 @@ bool handoff_table_scan(struct handoff_table *table, void (*visit)(void *ctx, ui
                         void *ctx)
 {
     struct flock lock = {.l_type = F_WRLCK};
-    bool is_running = fcntl(table->fd, F_GETLK, &lock) != 0 || lock.l_type != F_UNLCK;
+    bool is_running =
+        table->is_own || fcntl(table->fd, F_GETLK, &lock) != 0 || lock.l_type != F_UNLCK;
     for (size_t i = 0; i < table->count; i++) {
         struct handoff_slots *slots = &table->slots[i];
         if (!is_running) {

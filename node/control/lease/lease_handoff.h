@@ -26,6 +26,7 @@ struct handoff_table {
     size_t count;
     uint64_t *seen; /* `held` and `wanted` of each entry at the last scan */
     struct handoff_table *next;
+    bool is_own; /* a process cannot see its own lock */
 };
 
 /* For the older process. Sorts `slots`. Returns NULL if the system lacks the resources. */
