@@ -50,7 +50,7 @@ def answers_arp(lab, address):
 
 
 def test_one_node():
-    with running(RouterLab(BIN, count=1)) as lab:
+    with running(RouterLab(BIN, count=1, unprivileged=False)) as lab:
         node = lab.nodes[0]
         folder = lab.use_command('echo "$2 $3 $4 $5 $SKEIN_VIP_MODE $SKEIN_VIP_INTERFACE" > "$1/$3"')
         lab.start_routers(addresses=False)
