@@ -209,7 +209,8 @@ class Bench:
             "dry run of a Shard": dry_run("Shard", "all", {"owners": 2}),
             "dry run of a Shard that drops all routes": dry_run("Shard", "all", {"routeSelector": "app=none"}),
             "dry run of Settings.admission": dry_run("Settings", "default", {"admission": {"ownership": "Shared"}}),
-            "dry run of an endpoint policy": dry_run("Namespace", "big", {"endpointPolicy": {"deny": ["192.0.2.0/24"]}}),
+            "dry run of an endpoint policy": dry_run(
+                "Namespace", "big", {"endpointPolicy": {"deny": ["192.0.2.0/24"]}}),
         })
         for name, request in calls.items():
             yield f"stall: {name} (ms)", self.stall_ms(request)

@@ -79,7 +79,8 @@ def test_sorted_lists_compute_only_what_has_changed(node):
 
 def test_sorted_lists_follow_health(node):
     with contextlib.closing(Origin("web")) as origin:
-        node.api.apply(documents(backend("b3", origin.address, healthCheck={"type": "Tcp", "interval": "100ms", "fall": 1})))
+        check = {"type": "Tcp", "interval": "100ms", "fall": 1}
+        node.api.apply(documents(backend("b3", origin.address, healthCheck=check)))
         until(lambda: get(node, "endpoints", backend="default/b3")["items"][0]["status"]["health"] == "Up", "it is up")
         assert troubled(node) == troubled(node, "backends") == []
     until(lambda: node.api.get("backends", "b3")["status"]["down"], "the endpoint is down")

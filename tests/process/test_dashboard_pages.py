@@ -413,7 +413,8 @@ def test_shards_by_node_and_a_silent_node(make_cluster, page):
 
 
 def test_zones_and_limits_are_shown(tier, page):
-    apply(tier, backend("zoned", "192.0.2.1:80", preferZone=True, limits={"requestsPerEndpoint": 7, "scope": "Cluster"}))
+    limits = {"requestsPerEndpoint": 7, "scope": "Cluster"}
+    apply(tier, backend("zoned", "192.0.2.1:80", preferZone=True, limits=limits))
     page.open(f"http://127.0.0.1:{tier[0].admin_port}/#kind=backends&open=default/zoned")
     page.wait_text("#object", "prefers the node's zone", "7 requests per endpoint, from all nodes together")
     tier[0].api.delete("backends", "zoned")
