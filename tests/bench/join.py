@@ -33,6 +33,7 @@ from support.wait import until  # noqa: E402
 
 BATCH = 500
 PATIENCE = 900
+ROUTE_BYTES = 670  # on the wire
 CASES = {
     "new": "one empty node",
     "three": "three empty nodes together",
@@ -44,7 +45,8 @@ CASES = {
 
 def count_bytes(cluster: Any) -> None:
     ports = ", ".join(str(node.gossip_port) for node in cluster)
-    rules = "".join(f"meta l4proto {{ tcp, udp }} th {side} {{ {ports} }} counter accept\n" for side in ("sport", "dport"))
+    rules = "".join(f"meta l4proto {{ tcp, udp }} th {side} {{ {ports} }} counter accept\n"
+                    for side in ("sport", "dport"))
     script = f"table inet join {{\nchain out {{ type filter hook output priority 0;\n{rules}}}\n}}\n"
     subprocess.run(["nft", "-f", "-"], input=script, text=True, check=True)
 
@@ -89,14 +91,12 @@ def keep_writing(seeds: list[Any], stop: threading.Event) -> None:
         seeds[turn % len(seeds)].api.apply(json.dumps(route("busy", f"v{turn}.example.com", "app-0")), ack=None)
 
 
-def kill_sender(joiner: Any, seeds: list[Any], rows: int) -> Any:
-    before = {seed: total([seed], "chunks_sent") for seed in seeds}
-    until(lambda: total([joiner], "rows_received") >= 0.7 * rows, "most rows have arrived", PATIENCE)
+def kill_sender(joiner: Any, seeds: list[Any], before: dict[Any, int], at_bytes: int) -> None:
+    until(lambda: wire_bytes() >= at_bytes, "most rows have arrived", PATIENCE, 0.001)
     joiner.process.send_signal(signal.SIGSTOP)  # the transfer must not end while the sender is looked up
     sender = max(seeds, key=lambda seed: total([seed], "chunks_sent") - before[seed])
     sender.kill()
     joiner.process.send_signal(signal.SIGCONT)
-    return sender
 
 
 def measure(case: str, seeds: list[Any], joiners: list[Any], routes: int) -> bool:
@@ -106,13 +106,14 @@ def measure(case: str, seeds: list[Any], joiners: list[Any], routes: int) -> boo
     stop = threading.Event()
     writer = threading.Thread(target=keep_writing, args=(seeds, stop), daemon=True)
     suspicions = {seed: total([seed], "suspicions") for seed in seeds}
+    chunks = {seed: total([seed], "chunks_sent") for seed in seeds}
     before, started = wire_bytes(), time.monotonic()
     if case == "writes":
         writer.start()
     for node in joiners:
         node.start([seed.gossip_address for seed in seeds])
     if case == "dies":
-        kill_sender(joiners[0], seeds, 5 * routes)
+        kill_sender(joiners[0], seeds, chunks, before + ROUTE_BYTES * routes * 7 // 10)
     for node in joiners:
         node.wait_ready(PATIENCE)
     seconds = time.monotonic() - started

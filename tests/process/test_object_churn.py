@@ -43,7 +43,8 @@ def test_catch_up_after_churn(make_cluster: Any, tmp_path: Path) -> None:
     backup = tmp_path / "backup.db"
     backup.write_bytes(away.api.call("POST", "/v1/backup", expect=200).body)
     away.kill()
-    until(lambda: writer.api.call("DELETE", f"/v1/cluster/members/{away.name}").status < 300, "it is forgotten", 60, 0.1)
+    until(lambda: writer.api.call("DELETE", f"/v1/cluster/members/{away.name}").status < 300,
+          "it is forgotten", 60, 0.1)
 
     writer.api.apply(apps("old", 150), "?delete=1", ack=None)
     writer.api.apply(apps("brief", ROUTES), ack=None)
