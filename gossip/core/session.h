@@ -5,7 +5,7 @@
 #ifndef SKEIN_GOSSIP_CORE_SESSION_H
 #define SKEIN_GOSSIP_CORE_SESSION_H
 
-#include "gossip/core/inventory.h"
+#include "gossip/core/sync/inventory.h"
 
 struct gossip;
 struct member;

@@ -7,7 +7,6 @@
 
 #include "gossip/core/catchup_int.h"
 #include "gossip/core/collect.h"
-#include "gossip/core/commit.h"
 #include "gossip/core/counters.h"
 #include "gossip/core/fact.h"
 #include "gossip/core/gossip.h"
@@ -17,6 +16,7 @@
 #include "gossip/core/order.h"
 #include "gossip/core/session.h"
 #include "gossip/core/stage.h"
+#include "gossip/core/sync/commit.h"
 #include "gossip/core/write.h"
 #include "node/base/rng.h"
 
@@ -179,17 +179,6 @@ struct fact_rumour {
     uint64_t round_no; /* it went out in last */
     uint32_t sends;
     const struct fact *fact; /* scratch while a datagram is filled */
-};
-
-/* ---- a transaction of several batches (persist.c) ---- */
-
-struct transaction {
-    bool is_open;      /* the last batch that the disk was given has `more` */
-    size_t rows_left;  /* of those that waited when it began; its last batch takes all others */
-    uint32_t *numbers; /* owned: the entries of its earlier batches, for a retry */
-    size_t number_count;
-    struct kv_entry **removed; /* owned and held: those of them that left the table */
-    size_t removed_count;
 };
 
 /* ---- all of it ---- */

@@ -1,7 +1,7 @@
 /*
  * Applies a stage in one event or in slices; see commit.h.
  */
-#include "gossip/core/commit.h"
+#include "gossip/core/sync/commit.h"
 
 #include "gossip/core/core.h"
 

@@ -1,7 +1,7 @@
 /*
  * Sends, receives and applies inventories; see inventory.h.
  */
-#include "gossip/core/inventory.h"
+#include "gossip/core/sync/inventory.h"
 
 #include "gossip/core/core.h"
 #include "node/base/hash.h"

@@ -5,8 +5,8 @@
  * while it has credit, so each change of a key meanwhile first records whether that key existed.
  * Private to gossip/core.
  */
-#ifndef SKEIN_GOSSIP_CORE_INVENTORY_H
-#define SKEIN_GOSSIP_CORE_INVENTORY_H
+#ifndef SKEIN_GOSSIP_CORE_SYNC_INVENTORY_H
+#define SKEIN_GOSSIP_CORE_SYNC_INVENTORY_H
 
 #include "gossip/core/kv.h"
 

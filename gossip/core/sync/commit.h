@@ -7,11 +7,11 @@
  * or starts, rumors are held, writes are refused, no deletion is forgotten, and the disk's
  * transaction stays open. Private to gossip/core.
  */
-#ifndef SKEIN_GOSSIP_CORE_COMMIT_H
-#define SKEIN_GOSSIP_CORE_COMMIT_H
+#ifndef SKEIN_GOSSIP_CORE_SYNC_COMMIT_H
+#define SKEIN_GOSSIP_CORE_SYNC_COMMIT_H
 
-#include "gossip/core/inventory.h"
 #include "gossip/core/stage.h"
+#include "gossip/core/sync/inventory.h"
 
 enum commit_phase {
     COMMIT_IDLE = 0,
@@ -32,6 +32,16 @@ struct commit {
     uint64_t keepalive_ms;
     bool changed;
     bool may_slice;
+};
+
+/* Several batches that the disk stores together; see persist.c. */
+struct transaction {
+    bool is_open;      /* the last batch that the disk was given has `more` */
+    size_t rows_left;  /* of those that waited when it began; its last batch takes all others */
+    uint32_t *numbers; /* owned: the entries of its earlier batches, for a retry */
+    size_t number_count;
+    struct kv_entry **removed; /* owned and held: those of them that left the table */
+    size_t removed_count;
 };
 
 /* Takes the stage and the inventory of the stream. False: the session must end as incomplete. */
