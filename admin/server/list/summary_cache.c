@@ -225,6 +225,17 @@ static void refresh(struct summary_slice *slice, const struct kind *kind, struct
     slice->table->class_counts[class_of(*summary)]++;
 }
 
+/* Summaries are scattered over the heap, and a scan reads the first two cache lines of each. */
+static void prefetch(const struct summary_chunk *chunk, size_t item)
+{
+    enum { DISTANCE = 8, LINE_BYTES = 64 };
+    if (item + DISTANCE < chunk->count) {
+        const char *start = (const char *)chunk->items[item + DISTANCE];
+        __builtin_prefetch(start);
+        __builtin_prefetch(start + LINE_BYTES);
+    }
+}
+
 bool summary_cache_scan(struct summary_cache *cache, struct summary_scan *scan)
 {
     struct summary_table *table = &cache->tables[table_number(scan->kind)];
@@ -241,6 +252,7 @@ bool summary_cache_scan(struct summary_cache *cache, struct summary_scan *scan)
     for (; at.chunk < table->chunk_count; at.chunk++, at.item = 0) {
         for (struct summary_chunk *chunk = table->chunks[at.chunk]; at.item < chunk->count;
              at.item++) {
+            prefetch(chunk, at.item);
             struct summary **summary = &chunk->items[at.item];
             const char *id = summary_text(*summary, SUMMARY_ID);
             if (prefix_len > 0 && strncmp(id, scan->prefix, prefix_len) != 0) {
