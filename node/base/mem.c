@@ -6,10 +6,19 @@
 #include "node/base/check.h"
 
 #include <stdlib.h>
+#include <string.h>
+
+enum { SMALL_BYTES = 1024 };
 
 void *try_mem(size_t size)
 {
-    return calloc(1, size != 0 ? size : 1);
+    if (size > SMALL_BYTES) {
+        return calloc(1, size);
+    }
+    /* Before glibc 2.41, calloc bypasses the thread's cache of small blocks. */
+    void *ptr = malloc(size != 0 ? size : 1);
+    __asm__("" : "+r"(ptr)); /* keeps the compiler from turning this back into calloc */
+    return ptr != NULL ? memset(ptr, 0, size) : NULL;
 }
 
 void *mem_new(size_t size)
@@ -21,9 +30,9 @@ void *mem_new(size_t size)
 
 void *mem_array(size_t count, size_t size)
 {
-    void *ptr = calloc(count != 0 ? count : 1, size != 0 ? size : 1);
-    ASSERT(ptr != NULL);
-    return ptr;
+    size_t bytes = 0;
+    ASSERT(!__builtin_mul_overflow(count, size, &bytes));
+    return mem_new(bytes);
 }
 
 void *mem_grow(void *ptr, size_t count, size_t size)
