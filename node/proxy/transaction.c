@@ -11,7 +11,7 @@ void proxy_begin(struct proxy *proxy)
     proxy->catalog.in_transaction = true;
 }
 
-void proxy_commit(struct proxy *proxy)
+static void commit(struct proxy *proxy, bool is_atomic)
 {
     struct catalog *catalog = &proxy->catalog;
     catalog->in_transaction = false;
@@ -19,10 +19,20 @@ void proxy_commit(struct proxy *proxy)
         proxy->next_settings == NULL) {
         return;
     }
-    struct host_table *table = hosts_prepare(&catalog->hosts);
+    struct host_table *table = hosts_prepare(&catalog->hosts, is_atomic);
     backends_publish(catalog);
     proxy_publish_settings(proxy);
     hosts_publish(&catalog->hosts, table);
     backends_retire(catalog);
     proxy_reclaim(proxy);
+}
+
+void proxy_commit(struct proxy *proxy)
+{
+    commit(proxy, true);
+}
+
+void proxy_commit_independent(struct proxy *proxy)
+{
+    commit(proxy, false);
 }

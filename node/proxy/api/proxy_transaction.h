@@ -15,5 +15,7 @@ void proxy_begin(struct proxy *proxy);
 
 /* Costs O(1) for one exact host. For several hosts or a wildcard it copies the table of hosts. */
 void proxy_commit(struct proxy *proxy);
+/* For changes that need not appear together. It copies nothing if they only replace hosts. */
+void proxy_commit_independent(struct proxy *proxy);
 
 #endif

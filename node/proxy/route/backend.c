@@ -467,6 +467,15 @@ int backend_replace(struct backend *backend, const struct proxy_backend *policy,
     }
     mem_free(made_of);
     set_zones_retire(old->zones);
+    if (old->count == 0 && old->zones == NULL && atomic_load(&backend->refs.count) == 1 &&
+        !atomic_load(&backend->touched)) {
+        /* No rule leads here, so a large transaction need not keep both sets. */
+        atomic_store(&backend->set, set);
+        backend_recount(backend);
+        mark_changes(catalog, old, set);
+        set_release(&old->retired);
+        return RC_OK;
+    }
     if (backend->other_set != NULL) {
         set_release(&backend->other_set->retired); /* no worker has seen it */
     } else {

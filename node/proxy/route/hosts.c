@@ -13,15 +13,33 @@
 
 enum {
     TABLE_SLOTS_MIN = 64,
-    HOST_BYTES = 2 * CACHE_LINE, /* in the slab: names of up to 57 bytes */
+    HOST_BYTES = 2 * CACHE_LINE, /* in the slab: names of up to 49 bytes */
 };
 
 struct host_change {
     uint64_t hash;
     struct host *host; /* NULL: a removal; once applied, the host that was replaced */
-    char *name;        /* owned */
+    const char *name;  /* that of the new host, or `removed` */
+    char *removed;     /* owned */
     bool wildcard;
     bool is_new; /* it needs a further slot */
+};
+
+/* All that differs between the rules of hosts that other nodes own, but for identity headers. */
+struct forwarding_key {
+    const struct backend *owners;
+    const struct proxy_forward *forward;
+    struct proxy_timeouts timeouts;
+    enum proxy_termination termination;
+    bool refuses;
+};
+
+struct shared_rules {
+    UT_hash_handle hh;
+    struct forwarding_key key;
+    struct rules rules;
+    struct host_tls *tls;
+    size_t users;
 };
 
 /* One lookup, which reads one table. */
@@ -188,9 +206,59 @@ static void host_free(struct qsbr_node *node)
 {
     struct host *host = CONTAINER_OF(node, struct host, retired);
     struct hosts *hosts = &host->catalog->hosts;
-    tls_drop(host->tls, host->rules.count);
-    rules_deinit(&host->rules, host->catalog);
+    struct shared_rules *shared = host->shared;
+    if (shared == NULL || --shared->users == 0) {
+        tls_drop(host->tls, host->rules.count);
+        rules_deinit(&host->rules, host->catalog);
+    }
+    if (shared != NULL && shared->users == 0) {
+        HASH_DEL(hosts->shared, shared);
+        mem_free(shared);
+    }
     host_drop(hosts, host);
+}
+
+static int host_compile(struct host *host, const struct proxy_rule *rules, size_t count,
+                        const struct proxy_host_tls *tls, struct err_info *err)
+{
+    int rc = rules_init(&host->rules, host->catalog, rules, count, err);
+    if (rc == RC_OK) {
+        rc = tls_make(host, rules, count, tls, err);
+        if (rc != RC_OK) {
+            rules_deinit(&host->rules, host->catalog);
+        }
+    }
+    return rc;
+}
+
+static int host_share(struct host *host, const struct proxy_rule *rule, struct err_info *err)
+{
+    struct hosts *hosts = &host->catalog->hosts;
+    struct forwarding_key key;
+    memset(&key, 0, sizeof(key)); /* padding too */
+    key.owners = rule->targets[0].backend;
+    key.forward = rule->forward;
+    key.timeouts = rule->timeouts;
+    key.termination = rule->tls.termination;
+    key.refuses = rule->forward_refuse;
+    struct shared_rules *shared = NULL;
+    HASH_FIND(hh, hosts->shared, &key, sizeof(key), shared);
+    if (shared == NULL) {
+        int rc = host_compile(host, rule, 1, NULL, err);
+        if (rc != RC_OK) {
+            return rc;
+        }
+        shared = mem_new(sizeof(*shared));
+        memcpy(&shared->key, &key, sizeof(key));
+        shared->rules = host->rules;
+        shared->tls = host->tls;
+        HASH_ADD(hh, hosts->shared, key, sizeof(key), shared);
+    }
+    shared->users++;
+    host->shared = shared;
+    host->rules = shared->rules;
+    host->tls = shared->tls;
+    return RC_OK;
 }
 
 char *host_format(const struct host *host, char ret[PROXY_HOST_MAX + 1])
@@ -365,12 +433,12 @@ static struct host_slot *table_slot(struct host_table *table, uint64_t hash, boo
     }
 }
 
-/* Copies what is live into a table that is at most a third full with `count` hosts. */
+/* Copies what is live into a table that is at most half full with `count` hosts. */
 static struct host_table *table_copy(struct hosts *hosts, size_t count)
 {
     struct host_table *old = atomic_load_explicit(&hosts->table, memory_order_relaxed);
     size_t slots = TABLE_SLOTS_MIN;
-    while (slots < count * 3) {
+    while (slots < count * 2) {
         slots *= 2;
     }
     struct host_table *table = table_new(slots);
@@ -406,17 +474,19 @@ static void change_apply(struct hosts *hosts, struct host_table *table, struct h
     hosts->live -= change->host != NULL;
 }
 
-struct host_table *hosts_prepare(struct hosts *hosts)
+struct host_table *hosts_prepare(struct hosts *hosts, bool is_atomic)
 {
     const struct host_table *old = atomic_load_explicit(&hosts->table, memory_order_relaxed);
     bool in_place = (hosts->used + hosts->change_count) * 3 <= (old->mask + 1) * 2;
+    bool only_replaces = !is_atomic;
     size_t count = hosts->live;
     for (size_t i = 0; i < hosts->change_count; i++) {
         const struct host_change *change = &hosts->changes[i];
         in_place = in_place && !change->wildcard && strcmp(change->name, hosts->changes->name) == 0;
+        only_replaces = only_replaces && change->host != NULL && !change->is_new;
         count += change->is_new ? 1 : 0;
     }
-    if (in_place) {
+    if (in_place || only_replaces) {
         return NULL;
     }
     struct host_table *table = table_copy(hosts, count);
@@ -442,7 +512,7 @@ void hosts_publish(struct hosts *hosts, struct host_table *table)
         if (change->host != NULL) {
             qsbr_defer(qsbr, &change->host->retired, host_unpublished);
         }
-        mem_free(change->name);
+        mem_free(change->removed);
     }
     MEM_FREE(hosts->changes);
     hosts->change_count = 0;
@@ -458,10 +528,12 @@ static void change_add(struct hosts *hosts, uint64_t id, bool wildcard, const ch
     }
     const struct host_table *table = atomic_load_explicit(&hosts->table, memory_order_relaxed);
     size_t len = strlen(name);
+    char *removed = host == NULL ? mem_strdup(name) : NULL;
     hosts->changes[hosts->change_count++] = (struct host_change){
         .hash = name_hash(hosts, id, wildcard, name, len),
         .host = host,
-        .name = mem_strdup(name),
+        .name = host != NULL ? host->name : removed,
+        .removed = removed,
         .wildcard = wildcard,
         .is_new = host != NULL && table_find(hosts, table, id, wildcard, name, len) == NULL,
     };
@@ -516,13 +588,11 @@ int hosts_set_in(struct hosts *hosts, uint64_t id, const char *name, const struc
         host->name_len = (uint8_t)len;
         memcpy(host->name, part, len);
         refcnt_init(&host->refs);
-        rc = rules_init(&host->rules, hosts->catalog, rules, count, err);
-        if (rc == RC_OK) {
-            rc = tls_make(host, rules, count, tls, err);
-            if (rc != RC_OK) {
-                rules_deinit(&host->rules, hosts->catalog);
-            }
-        }
+        bool is_forwarded = count == 1 && rules->forward != NULL && rules->target_count == 1 &&
+                            rules->forward_identity.count == 0 && rules->policy == NULL &&
+                            tls == NULL;
+        rc = is_forwarded ? host_share(host, rules, err)
+                          : host_compile(host, rules, count, tls, err);
         if (rc != RC_OK) {
             host_drop(hosts, host);
             return err_prefix(err, rc, "host %s", name);
@@ -536,7 +606,7 @@ int hosts_set_in(struct hosts *hosts, uint64_t id, const char *name, const struc
     }
     change_add(hosts, id, wildcard, part, host);
     if (!hosts->catalog->in_transaction) {
-        hosts_publish(hosts, hosts_prepare(hosts));
+        hosts_publish(hosts, hosts_prepare(hosts, true));
     }
     return RC_OK;
 }

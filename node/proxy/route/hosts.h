@@ -46,8 +46,9 @@ struct host {
     struct qsbr_node retired;
     struct catalog *catalog;
     struct rules rules;
-    struct host_tls *tls; /* NULL: it has no rule for TLS */
-    struct refcnt refs;   /* the table's, and those of workers (local_refs.h) */
+    struct host_tls *tls;        /* NULL: it has no rule for TLS */
+    struct shared_rules *shared; /* NULL: `rules` and `tls` are its own */
+    struct refcnt refs;          /* the table's, and those of workers (local_refs.h) */
     uint8_t name_len;
     bool wildcard; /* name lacks the first star then: ".example.com", "*.example.com" or "" */
     char name[];
@@ -76,6 +77,7 @@ struct hosts {
     size_t live;
     struct catalog *catalog;
     struct slab slab;            /* hosts of ordinary length */
+    struct shared_rules *shared; /* of forwarded hosts; uthash */
     struct host_change *changes; /* not published yet */
     size_t change_count;
     size_t change_size;
@@ -95,7 +97,7 @@ MUST_CHECK int hosts_set(struct hosts *hosts, const char *name, const struct pro
 
 /* The two steps that end a transaction. The first returns the new table, or NULL if the changes
  * can be made in place. Control thread. */
-struct host_table *hosts_prepare(struct hosts *hosts);
+struct host_table *hosts_prepare(struct hosts *hosts, bool is_atomic);
 void hosts_publish(struct hosts *hosts, struct host_table *table);
 
 /* Exact name first, then "*.", the longest "**." and "*"; no fall-through. name: canonical, as

@@ -83,7 +83,7 @@ static void test_a_transaction_switches_all_hosts_with_one_store(void **state)
     put("admin.example.com", "replaced");
     put("admin.example.com", "protected");
     catalog.in_transaction = false;
-    struct host_table *table = hosts_prepare(&catalog.hosts);
+    struct host_table *table = hosts_prepare(&catalog.hosts, true);
     assert_string_equal(find("admin.example.com"), "-");
     assert_string_equal(find("old.example.com"), "old");
     hosts_publish(&catalog.hosts, table);
