@@ -7,7 +7,7 @@
 
 #include <string.h>
 
-enum { LEAF_NODES = 256 };
+enum { LEAF_NODES = 256, SPARE_NODES = 32 };
 
 struct seqmap_leaf {
     struct seqmap_node last; /* a copy, so that a search reads only one leaf */
@@ -68,12 +68,17 @@ static void leaf_remove(struct seqmap *map, size_t index)
             (--map->leaf_count - index) * sizeof(*map->leaves));
 }
 
+static void leaf_resize(struct seqmap_leaf *leaf, size_t count)
+{
+    leaf->size = (uint16_t)MIN(2 * count, (count + SPARE_NODES - 1) / SPARE_NODES * SPARE_NODES);
+    leaf->nodes = mem_grow(leaf->nodes, leaf->size, sizeof(*leaf->nodes));
+}
+
 static void leaf_insert(struct seqmap_leaf *leaf, size_t at, const struct seqmap_node *nodes,
                         size_t count)
 {
     if (leaf->count + count > leaf->size) {
-        leaf->size = (uint16_t)MIN(2 * (leaf->count + count), (size_t)LEAF_NODES);
-        leaf->nodes = mem_grow(leaf->nodes, leaf->size, sizeof(*nodes));
+        leaf_resize(leaf, leaf->count + count);
     }
     memmove(&leaf->nodes[at + count], &leaf->nodes[at], (leaf->count - at) * sizeof(*nodes));
     memcpy(&leaf->nodes[at], nodes, count * sizeof(*nodes));
@@ -118,6 +123,7 @@ void seqmap_put(struct seqmap *map, uint64_t seq, uint32_t tie)
         leaf = &map->leaves[index];
         leaf_insert(&leaf[1], 0, &leaf->nodes[kept], (size_t)(LEAF_NODES - kept));
         leaf->count = kept;
+        leaf_resize(leaf, kept);
         leaf->last = leaf->nodes[kept - 1];
     }
 }

@@ -280,7 +280,8 @@ static void on_before_poll(uv_prepare_t *handle)
     }
     struct gossip *core = gossip_net_core(node->net);
     if (gossip_is_applying(core)) {
-        routing_flush(node->routing); /* spreads the work; there is no data plane to publish to */
+        routing_flush_early(
+            node->routing); /* spreads the work; there is no data plane to publish to */
         objects_drop_statuses(node->objects);
         unload(node);
         turns_end(&node->turns, &node->loop);
@@ -306,7 +307,7 @@ static void on_before_poll(uv_prepare_t *handle)
     ownership_turn(node->ownership);
     egress_turn(node->routing, gossip_net_core(node->net), facts_version(node->facts),
                 gossip_net_now());
-    routing_flush(node->routing);
+    routing_flush_early(node->routing);
     ownership_turned(node->ownership);
     routing_share_turn(node->routing);
     if (!upgrade_shares_folder(node)) {

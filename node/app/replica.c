@@ -312,7 +312,7 @@ static void on_persisted(void *owner, struct mail *mail)
     } else if (node->phase != NODE_STOPPING && node->writer != NULL) {
         /* This call can acknowledge a write that arrived in the same turn of the loop, and its
          * author then expects this node to serve it. */
-        routing_flush(node->routing);
+        routing_flush_early(node->routing);
         gossip_persisted(gossip_net_core(node->net), answer->token, answer->rc, gossip_net_now());
         if (answer->rc == RC_CORRUPT && !node->store_restarting) {
             begin_anew(node);

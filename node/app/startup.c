@@ -136,7 +136,7 @@ static bool has_peers(const struct node *node)
 /* Endpoints that are names get a moment to find their addresses, so that the first requests do. */
 static bool waits_for_names(struct node *node)
 {
-    routing_flush(node->routing); /* begins the look-ups */
+    routing_flush_early(node->routing); /* begins the look-ups */
     if (!routing_is_resolving(node->routing)) {
         return false;
     }

@@ -350,6 +350,7 @@ static void route_add(struct routing *routing, const struct object *object)
 void routing_change(struct routing *routing, const struct object *now, const struct object *before)
 {
     const struct kind *kind = now != NULL ? now->kind : before->kind;
+    routing->objects_changed = true;
     routing->blockers_changed |=
         unsupported_change(&routing->unsupported, now, before, routing->live == NULL);
     egress_change(routing, now, before);

@@ -75,6 +75,9 @@ void routing_change(struct routing *routing, const struct object *now, const str
 
 /* Compile what is marked. Cheap when nothing is. */
 void routing_flush(struct routing *routing);
+/* The same for a caller that reads no status. Until the first routing_flush, it only begins to
+ * resolve names, because routing_attach compiles everything anyway. */
+void routing_flush_early(struct routing *routing);
 
 /* ---- owners, with Shards (routing_shards.h) ---- */
 

@@ -506,7 +506,9 @@ static void flush_hosts(struct routing *routing)
             host = next;
             continue;
         }
-        if (host_is_elsewhere(host)) {
+        if (routing->is_deferring && host->route_count != 0) {
+            routing->has_deferred = true;
+        } else if (host_is_elsewhere(host)) {
             host_hand_on(routing, host);
         } else {
             host_compile(routing, host);
@@ -555,6 +557,8 @@ static void flush_pools(struct routing *routing, bool serving)
             mark_pool(routing, pool);
         } else if (pool->users == 0) {
             pool_free(routing, pool);
+        } else if (routing->is_deferring && !pool->had_names && !pool->is_loaded) {
+            routing->has_deferred = true;
         } else {
             flush_pool(routing, pool);
         }
@@ -629,7 +633,7 @@ static void flush_blockers(struct routing *routing)
     }
 }
 
-void routing_flush(struct routing *routing)
+static void flush(struct routing *routing)
 {
     if (routing->proxy != NULL) {
         proxy_begin(routing->proxy);
@@ -666,9 +670,10 @@ void routing_flush(struct routing *routing)
      * so that a change of both at once leaves no moment without endpoints. */
     flush_pools(routing, true);
     flush_hosts(routing);
-    if (routing->proxy != NULL) {
-        proxy_commit(routing->proxy);
+    if (routing->proxy != NULL) { /* hosts that only move to other owners change one by one */
+        (routing->objects_changed ? proxy_commit : proxy_commit_independent)(routing->proxy);
     }
+    routing->objects_changed = routing->hosts_wait;
     log_foreign(routing);
     tables_close_ports(routing);
     routing_tcp_flush(routing);
@@ -682,18 +687,38 @@ void routing_flush(struct routing *routing)
     routing_shards_flushed(routing);
 }
 
+static void mark_all(struct routing *routing)
+{
+    routing->has_deferred = false;
+    for (struct pool *pool = routing->pools; pool != NULL; pool = pool->hh.next) {
+        mark_pool(routing, pool);
+    }
+    for (struct host *host = routing->hosts; host != NULL; host = host->hh.next) {
+        mark_host(routing, host);
+    }
+}
+
+void routing_flush(struct routing *routing)
+{
+    routing->is_read = true;
+    if (routing->has_deferred) {
+        mark_all(routing);
+    }
+    flush(routing);
+}
+
+void routing_flush_early(struct routing *routing)
+{
+    routing->is_deferring = !routing->is_read;
+    flush(routing);
+    routing->is_deferring = false;
+}
+
 void routing_attach(struct routing *routing, struct proxy *proxy)
 {
     routing->proxy = proxy;
     routing->settings_marked = true;
-    struct pool *pool, *next_pool;
-    HASH_ITER (hh, routing->pools, pool, next_pool) {
-        mark_pool(routing, pool);
-    }
-    struct host *host, *next_host;
-    HASH_ITER (hh, routing->hosts, host, next_host) {
-        mark_host(routing, host);
-    }
+    mark_all(routing);
     for (struct route_table *table = routing->tables.by_name; table != NULL;
          table = table->hh.next) {
         table->changed = routing->tables.marked = true;

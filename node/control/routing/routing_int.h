@@ -113,8 +113,13 @@ struct routing {
     struct pool *marked_pools;
     const struct object *settings;
     struct unsupported unsupported;
-    bool blockers_changed; /* an unsupported object may have opened or closed any route */
-    bool grants_changed;   /* routing_grants.c */
+    bool blockers_changed;    /* an unsupported object may have opened or closed any route */
+    bool grants_changed;      /* routing_grants.c */
+    bool objects_changed;     /* since the last flush */
+    bool is_deferring;        /* in routing_flush_early */
+    bool has_deferred;        /* hosts and pools have lost their marks to it */
+    bool is_read;             /* routing_flush has been called */
+    struct pool *recent_pool; /* see pool_use */
     bool settings_marked;
     bool hosts_shared;  /* routes of several namespaces may have paths of one host */
     bool wildcards_own; /* Settings.admission.wildcardOwnsSubdomains */

@@ -10,6 +10,7 @@
 #include "node/control/routing/routing_egress.h"
 #include "node/control/routing/routing_int.h"
 #include "proto/unknown.h"
+#include "proto/validate.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -23,9 +24,15 @@ static const struct pool_extra no_extra;
 
 struct pool *pool_use(struct routing *routing, const char *name)
 {
-    struct pool *pool = NULL;
+    /* Objects tend to come in the order of their pools, and a large table misses the cache. */
+    struct pool *pool = routing->recent_pool;
     size_t len = strlen(name);
-    HASH_FIND(hh, routing->pools, name, len, pool);
+    if (pool != NULL && strcmp(pool->name, name) != 0) {
+        pool = pool->hh.next;
+    }
+    if (pool == NULL || strcmp(pool->name, name) != 0) {
+        HASH_FIND(hh, routing->pools, name, len, pool);
+    }
     if (pool == NULL) {
         pool = mem_new(MAX(sizeof(*pool), offsetof(struct pool, name) + len + 1));
         pool->routing = routing;
@@ -34,6 +41,7 @@ struct pool *pool_use(struct routing *routing, const char *name)
         memcpy(pool->name, name, len);
         HASH_ADD_KEYPTR(hh, routing->pools, pool->name, len, pool);
     }
+    routing->recent_pool = pool;
     pool->users++;
     mark_pool(routing, pool);
     return pool;
@@ -216,6 +224,8 @@ void pools_endpoint_change(struct routing *routing, const struct object *now,
     }
     if (pool_name_of(routing, now, name)) {
         struct pool *pool = pool_use(routing, name);
+        const char *address = endpoint_spec(now)->address;
+        pool->had_names |= address != NULL && !endpoint_address_is_ip(address);
         pool->endpoint_count++;
         if (pool->is_loaded) {
             node_add(pool, now);
@@ -354,6 +364,7 @@ void routing_release(const struct routing *routing, struct routing_mark mark)
 
 void pool_free(struct routing *routing, struct pool *pool)
 {
+    routing->recent_pool = NULL;
     HASH_DEL(routing->pools, pool);
     checks_drop(routing, pool);
     pool_unload(pool);

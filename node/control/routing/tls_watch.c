@@ -104,7 +104,8 @@ static void find_removed_keys(struct tls_watched *watched)
         {PEM_KEY_EXPOSED, "that API readers could see: rotate that key"},
         {PEM_KEY_REMOVED, "that was removed before storing, because the field is public"},
     };
-    for (size_t i = 0; i < ARRAY_LEN(markers); i++) {
+    char *any = private_keys_find_marker(&watched->object->message->base, "private key removed]");
+    for (size_t i = 0; any != NULL && i < ARRAY_LEN(markers); i++) {
         char *path = private_keys_find_marker(&watched->object->message->base, markers[i][0]);
         if (path != NULL) {
             tls_notices_add(&watched->keys,
@@ -112,6 +113,7 @@ static void find_removed_keys(struct tls_watched *watched)
         }
         mem_free(path);
     }
+    mem_free(any);
 }
 
 static struct tls_watched *find(const struct tls_watch *watch, const struct object *object)
