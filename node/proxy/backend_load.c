@@ -1,6 +1,7 @@
 /*
  * Reads the load of a backend and its endpoints from the counters of the workers.
  */
+#include "node/proxy/api/proxy_flows.h"
 #include "node/proxy/api/proxy_load.h"
 #include "node/proxy/route/queue.h"
 #include "node/proxy/worker/proxy_int.h"
@@ -18,6 +19,11 @@ static struct proxy_load load_of(const struct endpoint *endpoint)
         load.retries += slot != NULL ? counter_read(&slot->retries) : 0;
     }
     return load;
+}
+
+uint32_t backend_queued(const struct backend *backend)
+{
+    return place_waiting(backend);
 }
 
 struct proxy_load proxy_backend_load(const struct proxy *proxy, const char *name,

@@ -100,6 +100,7 @@ struct pool {
     bool starts_down : 1;  /* it has a check with startDown */
     bool is_shared : 1;    /* pool_routes.c */
     bool had_names : 1;    /* an endpoint is or was a DNS name */
+    bool is_finishing : 1; /* in routing_shards.finishing */
     bool marked : 1;
     bool is_loaded : 1;
     bool is_listed : 1; /* in routing->loaded_pools, which counts as a user */

@@ -16,6 +16,7 @@
 #include "node/base/timesrc.h"
 #include "node/control/cluster/objects.h"
 #include "node/control/routing/routing_int.h"
+#include "node/proxy/api/proxy_flows.h"
 #include "proto/validate.h"
 
 #include <stdio.h>
@@ -41,6 +42,19 @@ void shard_counts_move(uint32_t counts[SHARDS_MAX], uint64_t before, uint64_t no
 
 /* ---- use of pools ---- */
 
+/* Queued requests still need the endpoints of a host that has moved to other owners. */
+static void keep_if_busy(struct routing_shards *sharding, struct pool *pool)
+{
+    if (!pool->is_finishing && pool->backend != NULL &&
+        backend_in_flight(pool->backend) + backend_queued(pool->backend) != 0) {
+        pool->is_finishing = true;
+        pool->users++;
+        sharding->finishing =
+            mem_grow(sharding->finishing, sharding->finishing_count + 1, sizeof(struct pool *));
+        sharding->finishing[sharding->finishing_count++] = pool;
+    }
+}
+
 static void pools_activate(struct routing *routing, struct pool *const *pools, size_t count,
                            bool active)
 {
@@ -48,8 +62,24 @@ static void pools_activate(struct routing *routing, struct pool *const *pools, s
         struct pool *pool = pools[i];
         ASSERT(active || pool->active_count > 0);
         pool->active_count += active ? 1 : (uint32_t)-1;
+        if (pool->active_count == 0 && routing->proxy != NULL) {
+            keep_if_busy(&routing->sharding, pool);
+        }
         if (pool->active_count == (active ? 1 : 0)) {
             mark_pool(routing, pool);
+        }
+    }
+}
+
+static void release_finished_pools(struct routing *routing)
+{
+    struct routing_shards *sharding = &routing->sharding;
+    for (size_t i = sharding->finishing_count; i > 0; i--) {
+        struct pool *pool = sharding->finishing[i - 1];
+        if (backend_queued(pool->backend) == 0 || pool->active_count != 0) {
+            sharding->finishing[i - 1] = sharding->finishing[--sharding->finishing_count];
+            pool->is_finishing = false;
+            pool_release(routing, pool);
         }
     }
 }
@@ -72,7 +102,8 @@ static void tcp_route_activate(struct routing *routing, struct tcp_route *route,
 
 bool pool_is_active(const struct routing *routing, const struct pool *pool)
 {
-    return !routing->sharding.sharded || pool->active_count > 0 || pool_is_non_tls(pool);
+    return !routing->sharding.sharded || pool->active_count > 0 || pool->is_finishing ||
+           pool_is_non_tls(pool);
 }
 
 bool route_is_selected(const struct routing *routing, uint64_t mask)
@@ -619,6 +650,7 @@ bool routing_shards_moving(const struct routing *routing)
 void routing_shards_tick(struct routing *routing)
 {
     expire_demands(routing, time_mono_ms());
+    release_finished_pools(routing);
 }
 
 void routing_shards_keep(struct routing *routing, bool keeps)
@@ -738,5 +770,6 @@ void routing_shards_deinit(struct routing *routing)
     HASH_ITER (hh, sharding->hostless, hostless, next) {
         hostless_free(sharding, hostless);
     }
+    mem_free(sharding->finishing);
     shards_deinit(&sharding->shards);
 }

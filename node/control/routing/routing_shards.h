@@ -73,6 +73,8 @@ struct routing_shards {
     uint32_t route_counts[SHARDS_MAX]; /* Routes, by bit of their masks */
     uint32_t host_counts[SHARDS_MAX];
     struct hostless *hostless;
+    struct pool **finishing; /* active until their queues are empty; each counts as a user */
+    size_t finishing_count;
     struct host *entering;
     struct host *leaving;
     size_t entering_count, leaving_count;
