@@ -2,10 +2,10 @@
  * skeind: reads the settings and runs one node.
  */
 #include "node/app/dev.h"
+#include "node/app/heap.h"
 #include "node/app/isolation.h"
 #include "node/app/node.h"
 #include "node/app/preflight.h"
-#include "node/base/heap.h"
 #include "node/base/log.h"
 #include "node/base/log_output.h"
 #include "node/base/mem.h"

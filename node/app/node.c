@@ -13,12 +13,12 @@
 
 #include "node/app/cluster_warnings.h"
 #include "node/app/guard_ops.h"
+#include "node/app/heap.h"
 #include "node/app/key_purge.h"
 #include "node/app/members.h"
 #include "node/app/preflight.h"
 #include "node/app/reload.h"
 #include "node/base/check.h"
-#include "node/base/heap.h"
 #include "node/base/log.h"
 #include "node/base/log_output.h"
 #include "node/base/mem.h"

@@ -7,7 +7,7 @@
  * comparison also one host again and again. Prints nanoseconds, or between marks (marks.h) does
  * LOOKUPS_COUNTED look-ups for the instruction count.
  */
-#include "node/base/heap.h"
+#include "node/app/heap.h"
 #include "node/base/mem.h"
 #include "node/http/uri.h"
 #include "node/proxy/route/catalog.h"

@@ -308,4 +308,18 @@ void proxy_commit(struct proxy *proxy UNUSED)
 {
 }
 
+void proxy_commit_independent(struct proxy *proxy UNUSED)
+{
+}
+
+uint64_t backend_in_flight(const struct backend *backend UNUSED)
+{
+    return 0;
+}
+
+uint32_t backend_queued(const struct backend *backend UNUSED)
+{
+    return 0;
+}
+
 #endif

@@ -1,7 +1,7 @@
 /*
  * Tuning and trimming of glibc's allocator; see heap.h.
  */
-#include "node/base/heap.h"
+#include "node/app/heap.h"
 
 #include "node/base/file_read.h"
 #include "node/base/timesrc.h"

@@ -2,8 +2,8 @@
  * Returns freed memory to the kernel. By itself, glibc returns only the free end of each heap, so a
  * few live blocks keep the memory of a whole burst resident.
  */
-#ifndef SKEIN_NODE_BASE_HEAP_H
-#define SKEIN_NODE_BASE_HEAP_H
+#ifndef SKEIN_NODE_APP_HEAP_H
+#define SKEIN_NODE_APP_HEAP_H
 
 #include <stdint.h>
 
