@@ -43,9 +43,10 @@ static void set_release(struct qsbr_node *node)
 struct backend *backend_make(struct catalog *catalog, const char *name)
 {
     size_t slots = catalog->slot_count;
-    struct backend *backend = mem_lines(sizeof(*backend) + slots * sizeof(backend->slots[0]));
+    size_t size = sizeof(struct backend) + slots * sizeof(struct backend_slot *);
+    struct backend *backend = mem_new(size + strlen(name) + 1);
     backend->catalog = catalog;
-    backend->name = mem_strdup(name);
+    backend->name = memcpy((char *)backend + size, name, strlen(name) + 1);
     refcnt_init(&backend->refs);
     backend->slot_count = slots;
     int rc = pthread_mutex_init(&backend->lock, NULL);
@@ -79,7 +80,6 @@ void backend_destroy(struct backend *backend)
     for (size_t i = 0; i < backend->slot_count; i++) {
         mem_free(backend_slot_peek(backend, i));
     }
-    mem_free(backend->name);
     mem_free(backend);
 }
 
@@ -445,6 +445,25 @@ static struct endpoint_set *backups_new(const struct endpoint_set *set)
     return backups;
 }
 
+static void retire_sets(struct catalog *catalog, bool may_be_read)
+{
+    while (catalog->changed_backends != NULL) {
+        struct backend *backend = catalog->changed_backends;
+        struct endpoint_set *old = backend->other_set;
+        catalog->changed_backends = backend->next_changed;
+        backend->other_set = NULL;
+        backend_recount(backend);
+        mark_changes(catalog, old, atomic_load_explicit(&backend->set, memory_order_relaxed));
+        place_call_all_mt(backend);
+        if (may_be_read) {
+            qsbr_defer(&catalog->qsbr, &old->retired, set_release);
+        } else {
+            set_release(&old->retired);
+        }
+        backend_put(backend);
+    }
+}
+
 int backend_replace(struct backend *backend, const struct proxy_backend *policy,
                     const struct proxy_endpoint *endpoints, size_t count, struct err_info *err)
 {
@@ -467,15 +486,8 @@ int backend_replace(struct backend *backend, const struct proxy_backend *policy,
     }
     mem_free(made_of);
     set_zones_retire(old->zones);
-    if (old->count == 0 && old->zones == NULL && atomic_load(&backend->refs.count) == 1 &&
-        !atomic_load(&backend->touched)) {
-        /* No rule leads here, so a large transaction need not keep both sets. */
-        atomic_store(&backend->set, set);
-        backend_recount(backend);
-        mark_changes(catalog, old, set);
-        set_release(&old->retired);
-        return RC_OK;
-    }
+    bool is_unused = old->count == 0 && atomic_load(&backend->refs.count) == 1 &&
+                     !atomic_load(&backend->touched);
     if (backend->other_set != NULL) {
         set_release(&backend->other_set->retired); /* no worker has seen it */
     } else {
@@ -483,7 +495,13 @@ int backend_replace(struct backend *backend, const struct proxy_backend *policy,
         LL_PREPEND2(catalog->changed_backends, backend, next_changed);
     }
     backend->other_set = set;
-    if (!catalog->in_transaction) {
+    if (is_unused) { /* no rule leads here, so a large transaction need not keep both sets */
+        struct backend *others = backend->next_changed;
+        backend->next_changed = NULL;
+        backends_publish(catalog);
+        retire_sets(catalog, false);
+        catalog->changed_backends = others;
+    } else if (!catalog->in_transaction) {
         backends_publish(catalog);
         backends_retire(catalog);
     }
@@ -504,17 +522,7 @@ void backends_publish(struct catalog *catalog)
 
 void backends_retire(struct catalog *catalog)
 {
-    while (catalog->changed_backends != NULL) {
-        struct backend *backend = catalog->changed_backends;
-        struct endpoint_set *old = backend->other_set;
-        catalog->changed_backends = backend->next_changed;
-        backend->other_set = NULL;
-        backend_recount(backend);
-        mark_changes(catalog, old, atomic_load_explicit(&backend->set, memory_order_relaxed));
-        place_call_all_mt(backend);
-        qsbr_defer(&catalog->qsbr, &old->retired, set_release);
-        backend_put(backend);
-    }
+    retire_sets(catalog, true);
 }
 
 struct backend_slot *backend_slot_make(struct backend *backend, size_t idx)
