@@ -26,7 +26,7 @@ static bool is_comparable(const struct pool *pool, const struct addr *addr)
 
 size_t endpoints_in_index(const struct routing *routing)
 {
-    return HASH_COUNT(routing->nodes);
+    return routing->node_count;
 }
 
 /* ---- Shards ---- */

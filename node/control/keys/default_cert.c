@@ -22,8 +22,9 @@ static const char generated_host[] = "skein-default.invalid";
 
 bool default_cert_is(const struct row *row)
 {
-    return row->kind == kind_by_name("Certificate")->number &&
-           row->id_len == strlen(CERT_STANDARD) && memcmp(row->id, CERT_STANDARD, row->id_len) == 0;
+    return row->id_len == strlen(CERT_STANDARD) &&
+           memcmp(row->id, CERT_STANDARD, row->id_len) == 0 &&
+           row->kind == kind_by_name("Certificate")->number;
 }
 
 bool default_cert_is_generated(const uint8_t *packed, size_t len)

@@ -73,12 +73,11 @@ int routing_use_keys(struct routing *routing, const struct key_ring *ring, struc
     }
     token_keys_deinit(&routing->tokens);
     routing->tokens = tokens;
+    for (struct node_extra *at = routing->node_extras; at != NULL; at = at->hh.next) {
+        at->has_tokens = false;
+    }
     struct pool *pool, *next;
     HASH_ITER (hh, routing->pools, pool, next) {
-        struct endpoint_node *endpoint;
-        DL_FOREACH (pool->nodes, endpoint) {
-            endpoint->has_tokens = false;
-        }
         mark_pool(routing, pool);
     }
     return RC_OK;

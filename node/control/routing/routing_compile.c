@@ -25,22 +25,24 @@
 
 /* ---- pools ---- */
 
-/* Those of addresses are kept; those of names follow what they resolve to. */
+/* A large pool keeps those of addresses; those of names follow what they resolve to. */
 static void set_tokens(const struct routing *routing, const struct pool *pool,
                        struct pool_expansion *expansion)
 {
     for (size_t i = 0; i < expansion->count; i++) {
-        struct endpoint_node *node = expansion->nodes[i];
+        struct node_extra *kept = expansion->nodes[i]->extra;
         struct proxy_endpoint *endpoint = &expansion->endpoints[i];
-        if (!node->has_tokens) {
-            token_make(&routing->tokens, pool->name, endpoint);
-            node->has_tokens = node->host == NULL;
-            memcpy(node->token, endpoint->token, sizeof(node->token));
-            memcpy(node->old_token, endpoint->old_token, sizeof(node->old_token));
+        if (kept != NULL && kept->has_tokens) {
+            memcpy(endpoint->token, kept->token, sizeof(kept->token));
+            memcpy(endpoint->old_token, kept->old_token, sizeof(kept->old_token));
             continue;
         }
-        memcpy(endpoint->token, node->token, sizeof(node->token));
-        memcpy(endpoint->old_token, node->old_token, sizeof(node->old_token));
+        token_make(&routing->tokens, pool->name, endpoint);
+        if (kept != NULL) {
+            kept->has_tokens = expansion->nodes[i]->host == NULL;
+            memcpy(kept->token, endpoint->token, sizeof(kept->token));
+            memcpy(kept->old_token, endpoint->old_token, sizeof(kept->old_token));
+        }
     }
 }
 

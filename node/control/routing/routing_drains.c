@@ -26,8 +26,7 @@ void drains_change(struct routing *routing, const struct object *now, const stru
         drain->object = now;
         HASH_ADD_KEYPTR(hh, routing->drains, id, strlen(id), drain);
     }
-    struct endpoint_node *node = NULL;
-    HASH_FIND_STR(routing->nodes, id, node);
+    struct endpoint_node *node = endpoint_find_loaded(routing, id);
     if (node != NULL) {
         node->is_drained = now != NULL;
         mark_pool(routing, node->pool);

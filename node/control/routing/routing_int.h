@@ -100,8 +100,9 @@ struct routing {
     struct route *routes;
     struct host *hosts;
     struct pool *pools;
-    struct endpoint_node *nodes; /* of the loaded pools; see endpoint_find */
-    struct objects *objects;     /* NULL: the index holds pointers to all objects */
+    struct node_extra *node_extras;
+    size_t node_count;       /* of the loaded pools */
+    struct objects *objects; /* NULL: the index holds pointers to all objects */
     const struct kind *route_kind, *backend_kind, *endpoint_kind; /* with `objects` */
     struct pool **loaded_pools; /* a stack of idle pools that routing_release unloads */
     size_t loaded_pool_count, loaded_pool_size;

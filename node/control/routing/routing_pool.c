@@ -15,8 +15,8 @@
 #include <stdio.h>
 #include <string.h>
 
-/* A change of one endpoint reads all of its pool, so a larger pool keeps them decoded. */
-enum { PACKED_ENDPOINTS_MAX = 32 };
+/* A change of one endpoint reads all of its pool, so the nodes of a larger pool have extras. */
+enum { PLAIN_NODES_MAX = 32 };
 
 static const struct pool_extra no_extra;
 
@@ -126,19 +126,21 @@ void pools_backend_change(struct routing *routing, const struct object *now,
 const struct object *endpoint_object(const struct endpoint_node *node)
 {
     const struct routing *routing = node->pool->routing;
-    return node->held != NULL ? node->held
-                              : objects_find(routing->objects, routing->endpoint_kind, node->id);
+    return node->extra != NULL ? node->extra->object
+                               : objects_find(routing->objects, routing->endpoint_kind, node->id);
 }
 
 static void node_hold(struct endpoint_node *node, const struct object *object)
 {
     struct objects *objects = node->pool->routing->objects;
-    if (objects != NULL && node->held != NULL) {
-        objects_unpin(objects, node->held);
+    if (node->extra == NULL) {
+        return;
     }
-    node->held =
-        objects == NULL || node->pool->endpoint_count > PACKED_ENDPOINTS_MAX ? object : NULL;
-    if (objects != NULL && node->held != NULL) {
+    if (objects != NULL && node->extra->object != NULL) {
+        objects_unpin(objects, node->extra->object);
+    }
+    node->extra->object = object;
+    if (objects != NULL && object != NULL) {
         objects_pin(object);
     }
 }
@@ -159,18 +161,27 @@ static void node_add(struct pool *pool, const struct object *object)
     struct endpoint_node *node = mem_new(sizeof(*node) + len + 1);
     memcpy(node->id, object->id, len);
     node->pool = pool;
+    if (pool->routing->objects == NULL || pool->endpoint_count > PLAIN_NODES_MAX) {
+        node->extra = mem_new(sizeof(*node->extra));
+        node->extra->node = node;
+        HASH_ADD_KEYPTR(hh, pool->routing->node_extras, node->id, len, node->extra);
+    }
     node->is_drained = drains_find(pool->routing, node->id) != NULL;
     node_describe(node, object);
     node_address(node);
     DL_APPEND(pool->nodes, node);
-    HASH_ADD_KEYPTR(hh, pool->routing->nodes, node->id, len, node);
+    pool->routing->node_count++;
 }
 
 static void node_remove(struct endpoint_node *node)
 {
-    HASH_DEL(node->pool->routing->nodes, node);
+    node->pool->routing->node_count--;
     node_forget(node);
     node_hold(node, NULL);
+    if (node->extra != NULL) {
+        HASH_DEL(node->pool->routing->node_extras, node->extra);
+        mem_free(node->extra);
+    }
     DL_DELETE(node->pool->nodes, node);
     mem_free(node);
 }
@@ -207,9 +218,8 @@ void pools_endpoint_change(struct routing *routing, const struct object *now,
     char name[OBJECT_ID_MAX + 1];
     if (pool_name_of(routing, before, name)) {
         struct pool *pool = NULL;
-        struct endpoint_node *node = NULL;
+        struct endpoint_node *node = endpoint_find_loaded(routing, before->id);
         HASH_FIND_STR(routing->pools, name, pool);
-        HASH_FIND_STR(routing->nodes, before->id, node);
         ASSERT(pool != NULL);
         if (node != NULL && is_same_place(now, before)) {
             node_describe(node, now);
@@ -307,20 +317,33 @@ struct endpoint_node *pool_endpoints(const struct pool *pool)
     return pool->nodes;
 }
 
-struct endpoint_node *endpoint_find(const struct routing *routing, const char *id)
+static struct endpoint_node *find_node(const struct routing *routing, const char *id, bool loads)
 {
-    struct endpoint_node *node = NULL;
+    const struct node_extra *extra = NULL;
     struct pool *pool = NULL;
     const char *slash = strrchr(id, '/');
-    HASH_FIND_STR(routing->nodes, id, node);
-    if (node == NULL && slash != NULL) {
+    if (slash != NULL) {
         HASH_FIND(hh, routing->pools, id, (size_t)(slash - id), pool);
     }
-    if (pool != NULL && !pool->is_loaded) {
-        pool_load(pool);
-        HASH_FIND_STR(routing->nodes, id, node);
+    struct endpoint_node *node = pool == NULL ? NULL : loads ? pool_endpoints(pool) : pool->nodes;
+    HASH_FIND_STR(routing->node_extras, id, extra);
+    for (size_t i = 0; extra == NULL && node != NULL && i < PLAIN_NODES_MAX; i++) {
+        if (strcmp(node->id, id) == 0) {
+            return node;
+        }
+        node = node->next;
     }
-    return node;
+    return extra != NULL ? extra->node : NULL;
+}
+
+struct endpoint_node *endpoint_find(const struct routing *routing, const char *id)
+{
+    return find_node(routing, id, true);
+}
+
+struct endpoint_node *endpoint_find_loaded(const struct routing *routing, const char *id)
+{
+    return find_node(routing, id, false);
 }
 
 struct backend *pool_backend(const struct pool *pool)

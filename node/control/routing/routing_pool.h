@@ -12,13 +12,22 @@
 #include "node/control/routing/routing.h"
 #include "node/control/routing/routing_share.h"
 
+/* What makes the changes of a large pool cheap. */
+struct node_extra {
+    UT_hash_handle hh; /* by id */
+    struct endpoint_node *node;
+    const struct object *object;
+    bool has_tokens; /* those of the node's addr are known */
+    uint8_t token[PROXY_TOKEN_BYTES];
+    uint8_t old_token[PROXY_TOKEN_BYTES];
+};
+
 struct endpoint_node {
-    const struct object *held; /* NULL: endpoint_object looks it up */
+    struct node_extra *extra; /* NULL only for the first nodes of a pool */
     struct pool *pool;
     char *host;                        /* of a name, else NULL */
     struct resolver_watch *watch;      /* of a name that is in use */
     struct endpoint_node *prev, *next; /* in pool->nodes */
-    UT_hash_handle hh;                 /* by id */
     struct addr addr;                  /* unset: it is a name */
     uint16_t port;                     /* of a name */
     uint8_t written_by;                /* metadata.writtenBy */
@@ -27,9 +36,6 @@ struct endpoint_node {
     bool is_disabled : 1;
     bool is_drained : 1; /* it has an EndpointDrain */
     bool has_check : 1;  /* its spec has a healthCheck */
-    bool has_tokens : 1; /* those of addr are known */
-    uint8_t token[PROXY_TOKEN_BYTES];
-    uint8_t old_token[PROXY_TOKEN_BYTES];
     char id[];
 };
 
@@ -127,6 +133,8 @@ const struct object *endpoint_object(const struct endpoint_node *node);
 bool pool_is_idle(const struct pool *pool);
 struct endpoint_node *pool_endpoints(const struct pool *pool);
 struct endpoint_node *endpoint_find(const struct routing *routing, const char *id);
+/* The same without loading its pool. */
+struct endpoint_node *endpoint_find_loaded(const struct routing *routing, const char *id);
 /* NULL before a proxy is attached. */
 struct backend *pool_backend(const struct pool *pool);
 

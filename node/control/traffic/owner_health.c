@@ -109,25 +109,34 @@ static void withdraw_stale(struct owner_health *health)
     }
 }
 
+/* Of this pool, or of the next one that has any. */
+static struct endpoint_node *first_node(const struct pool *pool)
+{
+    while (pool != NULL && pool->nodes == NULL) {
+        pool = pool->hh.next;
+    }
+    return pool != NULL ? pool->nodes : NULL;
+}
+
 void owner_health_tick(struct owner_health *health)
 {
     const struct routing *routing = health->routing;
     struct endpoint_node *node = NULL;
     if (health->cursor != NULL) {
-        HASH_FIND_STR(routing->nodes, health->cursor, node);
+        node = endpoint_find_loaded(routing, health->cursor);
         MEM_FREE(health->cursor);
     }
     if (node == NULL) {
         bool has_subjects = routing->checked_pools != NULL ||
                             (routing->resolver != NULL && resolver_names(routing->resolver) > 0);
-        node = routing->sharding.sharded && has_subjects ? routing->nodes : NULL;
+        node = routing->sharding.sharded && has_subjects ? first_node(routing->pools) : NULL;
         health->pass++;
         health->up_count = health->down_count = 0;
     }
     size_t reported = 0;
     for (size_t i = 0; node != NULL && i < VISITS_PER_TICK && reported < REPORTS_PER_TICK; i++) {
         reported += report(health, node);
-        node = node->hh.next;
+        node = node->next != NULL ? node->next : first_node(node->pool->hh.next);
     }
     if (node != NULL) {
         health->cursor = mem_strdup(node->id);
