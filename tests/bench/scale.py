@@ -2,26 +2,30 @@
 """Measures what routes cost a node: resident memory, and CPU time until it is ready after a restart.
 
     tests/bench/scale.py memory                   # 50,000 routes; one node owns all, one owns none
-    tests/bench/scale.py shards --routes 500000   # 6 nodes, 2 owners for each host
+    tests/bench/scale.py shards --routes 500000   # 6 nodes, 2 owners for each host; then one is killed
 
 Each route has its own Backend with two endpoints. Memory per route is the resident set size minus
 that of the same node before it had routes.
 """
 
 import argparse
+import collections
 import os
 import random
 import sys
 import tempfile
+import threading
 import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
 
 from support.api import backend, documents, route  # noqa: E402
 from support.cluster import Cluster, Node  # noqa: E402
+from support.origin import Origin  # noqa: E402
 from support.wait import until  # noqa: E402
 
 BATCH = 500
+LIVE_HOSTS = 300  # these get requests
 PATIENCE = 1800
 SETTLE_SECONDS = 25  # a node returns free memory to the system within 20 s
 
@@ -71,9 +75,25 @@ def report(what: str, empty: dict[Node, int], routes: int) -> None:
 
 
 def restart(node: Node, peer: Node, extra: tuple[str, ...]) -> None:
-    node.kill()
+    if node.is_running():
+        node.kill()
     node.start(join=[peer.gossip_address], extra=extra).wait_ready(PATIENCE)
     print(f"{node.name} is ready after {cpu_seconds(node):.1f} CPU seconds", flush=True)
+
+
+def send_requests(node: Node, outcomes: collections.Counter[str], done: threading.Event) -> None:
+    while not done.wait(0.02):
+        try:
+            outcomes[str(node.get(f"live-{random.randrange(LIVE_HOSTS)}.test").status)] += 1
+        except OSError as error:
+            outcomes[type(error).__name__] += 1
+
+
+def wait_for_owners(cluster: Cluster) -> None:
+    nodes = cluster.running()
+    until(lambda: all(node.api.metric("skein_owner_members") == len(nodes) and
+                      node.api.metric("skein_owner_hosts_waiting") == 0 for node in nodes),
+          "all hosts have moved", PATIENCE, pause=5)
 
 
 def shard(**spec: object) -> str:
@@ -101,11 +121,24 @@ def shards(cluster: Cluster, options: argparse.Namespace) -> None:
     empty = {node: memory_of(node) for node in cluster}
     fill(cluster, options)
     report("after the writes", empty, options.routes)
-    print(f"{sum(node.api.metric('skein_gossip_deaths_total') for node in cluster):.0f} nodes were declared dead")
+    origin = Origin("app")
+    cluster[0].api.apply(documents(*(item for i in range(LIVE_HOSTS) for item in (
+        backend(f"live-{i}", origin.address), route(f"live-{i}", f"live-{i}.test", f"live-{i}")))), "?ack=all")
+    outcomes: collections.Counter[str] = collections.Counter()
+    done = threading.Event()
+    client = threading.Thread(target=send_requests, args=(cluster[2], outcomes, done), daemon=True)
+    client.start()
+    cluster[1].kill()
+    wait_for_owners(cluster)
+    report(f"without {cluster[1].name}", {node: empty[node] for node in cluster.running()}, options.routes)
     restart(cluster[1], cluster[0], ())
-    until(lambda: all(node.api.metric("skein_owner_hosts_waiting") == 0 for node in cluster), "no host moves",
-          PATIENCE, pause=5)
-    report(f"after a restart of {cluster[1].name}", empty, options.routes)
+    wait_for_owners(cluster)
+    done.set()
+    client.join()
+    origin.close()
+    report(f"after the return of {cluster[1].name}", empty, options.routes)
+    deaths = sum(node.api.metric("skein_gossip_deaths_total") for node in cluster)
+    print(f"responses meanwhile: {dict(outcomes)}; deaths that the nodes counted: {deaths:.0f}")
 
 
 def main() -> None:

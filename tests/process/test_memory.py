@@ -10,7 +10,7 @@ from support.proxy_driver import dial
 from support.wait import until
 
 ROUTES = 4000
-ROUTE_BYTES_MAX = 9000  # with a Backend, two endpoints and eight workers
+ROUTE_BYTES_MAX = 6000  # with a Backend, two endpoints and eight workers
 BATCH = 100
 CONNECTIONS = 800
 HEAD_BYTES = 28000
