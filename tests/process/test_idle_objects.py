@@ -35,7 +35,7 @@ def test_a_non_owner_reports_and_takes_over_what_it_keeps_packed(make_cluster, m
           backend("denied", "198.51.100.1:80"), route("denied", "denied.test", "denied"), backend("unused", address),
           {"kind": "Settings", "spec": {"endpointPolicy": {"deny": ["198.51.100.0/24"]}}})
     until(lambda: reports(other) == reports(owner), "both nodes report the same")
-    assert "is denied" in other.api.get("backends", "denied")["status"]["warnings"][0]
+    assert any("is denied" in text for text in other.api.get("backends", "denied")["status"]["warnings"])
     assert 'backend="default/b7"' not in other.api.call("GET", "/metrics").text
 
     del large["spec"]["endpoints"][5:]

@@ -14,9 +14,11 @@
 #include "tests/unit/node/control/routing/fake_forward.h"
 
 #include "node/proxy/api/proxy.h"
+#include "node/proxy/api/proxy_flows.h"
 #include "node/proxy/api/proxy_slots.h"
 #include "node/proxy/api/proxy_transaction.h"
 #include "node/tls/tls_cert.h"
+#include "tests/unit/node/control/routing/fake_listeners.h"
 
 #include <stdio.h>
 #include <string.h>
