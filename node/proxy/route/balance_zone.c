@@ -332,6 +332,38 @@ static const struct set_entry *pick_remote(const struct set_zones *zones,
     return balance_within(zones->groups[low].set, zones->balance, &remote);
 }
 
+static bool was_group_tried(const struct zone_group *group, const struct balance_ask *ask)
+{
+    for (uint32_t i = 0; i < group->set->usable_count; i++) {
+        for (size_t j = 0; j < ask->tried_count; j++) {
+            if (group->set->entries[i].endpoint == ask->tried[j]) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
+/* A zone tends to fail as a whole, so a retry draws one that has not failed, by its capacity. */
+static const struct set_entry *pick_for_retry(const struct set_zones *zones,
+                                              const struct balance_ask *ask)
+{
+    const struct endpoint_set *set = zones->set;
+    uint64_t total = 0;
+    for (uint32_t i = 0; i < zones->count; i++) {
+        const struct zone_group *group = &zones->groups[i];
+        uint64_t capacity = was_group_tried(group, ask) ? 0 : LOAD(group->capacity);
+        total += capacity;
+        if (capacity != 0 && rng_below(ask->rng, total) < capacity) {
+            set = group->set;
+        }
+    }
+    uint64_t turn = rng_below(ask->rng, UINT32_MAX);
+    struct balance_ask retry = *ask;
+    retry.turn = &turn;
+    return balance_within(set, zones->balance, &retry);
+}
+
 const struct set_entry *balance_by_zone(const struct endpoint_set *set,
                                         const struct balance_ask *ask)
 {
@@ -339,12 +371,13 @@ const struct set_entry *balance_by_zone(const struct endpoint_set *set,
     if (!prefers_zone(set)) {
         return balance_within(set, zones->balance, ask);
     }
-    if (ask->tried_count == 0) {
-        (void)atomic_fetch_add_explicit(&zones->picks, 1, memory_order_relaxed);
-    }
     if (ask->now_ms >= LOAD(zones->due_ms)) {
         (void)calculate_split(zones, ask->now_ms);
     }
+    if (ask->tried_count != 0) {
+        return pick_for_retry(zones, ask);
+    }
+    (void)atomic_fetch_add_explicit(&zones->picks, 1, memory_order_relaxed);
     const struct zone_group *local = LOAD(zones->local);
     bool stays = local != NULL && rng_below(ask->rng, WHOLE) < LOAD(zones->local_fraction);
     const struct set_entry *entry = stays ? balance_within(local->set, zones->balance, ask) : NULL;

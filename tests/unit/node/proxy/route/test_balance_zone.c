@@ -179,7 +179,9 @@ static void test_retries_limits_and_backups(UNUSED void **state)
     given[4].backup = true;
     publish();
     catalog_set_zones(&catalog, 1, (const struct proxy_zone_load[]){{1, 1}, {2, 1}}, 2);
-    assert_int_equal(pick(endpoint_at(0)), 1);
+    for (size_t i = 0; i < 40; i++) { /* a retry leaves the zone that failed */
+        assert_int_equal(pick(endpoint_at(i % 4)) / 2, 1 - i % 4 / 2);
+    }
     for (size_t i = 0; i < 4; i++) {
         int idx = pick(NULL);
         assert_int_equal(idx / 2, i / 2);
