@@ -12,12 +12,7 @@ def shard(owner):
 
 
 def reports(node):
-    """Returns what the node says about each object, except that only owners probe an endpoint."""
-    items = [item for kind in ("routes", "backends", "endpoints") for item in node.api.list(kind)]
-    for item in items:
-        if item["status"].get("message", "").startswith("only the owners"):
-            del item["status"]["message"]
-    return items
+    return [item for kind in ("routes", "backends", "endpoints") for item in node.api.list(kind)]
 
 
 def serves_all(node, hosts):

@@ -128,6 +128,14 @@ def test_the_zone_of_an_endpoint_is_kept_and_validated(nodes, origins):
         assert "preferZone" in apply(node, backend("kept", preferZone=True, balance=balance), expect=422).text
 
 
+def test_a_preference_without_a_matching_zone_is_reported(nodes):
+    for zone, count in (("A", 1), (None, 1), ("a", 0)):
+        endpoint = {"address": "127.0.0.1:9", **({"zone": zone} if zone else {})}
+        apply(nodes, backend("unmatched", endpoints=[endpoint], preferZone=True))
+        warnings = nodes[0].api.get("backends", "unmatched")["status"].get("warnings", [])
+        assert sum("preferZone has no effect" in text for text in warnings) == count
+
+
 def test_prefer_zone_follows_labels_and_failures(nodes, origins, make_origin):
     (a, b), port = origins, free_port()
     apply(nodes, zoned("web", [(a, "a"), (b, "b")], preferZone=True), route("web", "web.test", "web"),

@@ -107,6 +107,7 @@ static bool has_healthy_endpoint(const struct routing *routing, const struct poo
 
 static void explain_leases(struct explanation *explanation, const struct pool *pool)
 {
+    const Skein__BackendSpec *spec = pool_spec(pool);
     struct proxy_slots_total total = {0};
     if (pool->backend != NULL) {
         total = backend_slots_total(pool->backend);
@@ -117,6 +118,13 @@ static void explain_leases(struct explanation *explanation, const struct pool *p
                      "leases %llu, uses %llu and has %llu waiting",
                      (unsigned long long)total.limit, pool->name, (unsigned long long)total.leased,
                      (unsigned long long)total.used, (unsigned long long)total.waiting);
+    } else if (spec != NULL && spec->limits != NULL &&
+               spec->limits->scope == SKEIN__BACKEND_LIMITS__SCOPE__Cluster &&
+               !pool_is_active(pool->routing, pool)) {
+        explain_step(explanation,
+                     "all nodes share the slots of Backend %s (limits.scope); an owner's own API "
+                     "shows their use",
+                     pool->name);
     }
 }
 

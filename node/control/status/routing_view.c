@@ -182,7 +182,9 @@ static void node_health(const struct endpoint_node *node, size_t *ret_count,
         address_health(node, &node->addr, ret_health);
     }
     const struct routing *routing = node->pool->routing;
+    Skein__HealthCheck check;
     if (is_served_elsewhere(node->pool) && ret_health->message[0] == '\0' &&
+        (node->host != NULL || pool_merged_check(node->pool, &check)) &&
         (routing->owner_health == NULL ||
          !routing->owner_health(routing->owner_health_ctx, node->id, ret_health))) {
         say(ret_health, PROXY_HEALTH_UNKNOWN,

@@ -8,6 +8,8 @@
 #include "node/control/routing/routing_int.h"
 #include "node/control/status/status.h"
 
+#include <string.h>
+
 enum { DRAINS_NAMED_MAX = 5 };
 
 static char *drain_warning(const struct endpoint_node *node)
@@ -29,6 +31,26 @@ static char *check_warning(const struct endpoint_node *node)
                       endpoint_spec(endpoint_object(node))->address);
 }
 
+/* Returns a warning if preferZone is set but no endpoint is in the zone of a node. */
+static char *zone_warning(const struct pool *pool)
+{
+    const Skein__BackendSpec *spec = pool_spec(pool);
+    const struct owner_view *view = pool->routing->sharding.view;
+    if (spec == NULL || !spec->prefer_zone || pool->endpoint_count == 0 || view == NULL) {
+        return NULL;
+    }
+    for (const struct endpoint_node *node = pool_endpoints(pool); node != NULL; node = node->next) {
+        const char *zone = endpoint_spec(endpoint_object(node))->zone;
+        for (size_t i = 0; zone != NULL && i < view->count; i++) {
+            if (view->members[i].zone != NULL && strcmp(view->members[i].zone, zone) == 0) {
+                return NULL;
+            }
+        }
+    }
+    return mem_strdup(
+        "preferZone has no effect: no endpoint's zone equals the label zone of a node");
+}
+
 static void report_backend(const struct object *object, const struct pool *pool)
 {
     size_t drained = 0;
@@ -45,6 +67,7 @@ static void report_backend(const struct object *object, const struct pool *pool)
                                        drained - DRAINS_NAMED_MAX));
     }
     status_warn(object, ignored != NULL ? check_warning(ignored) : NULL);
+    status_warn(object, zone_warning(pool));
 }
 
 void status_endpoints(const struct routing *routing, const struct object *object)
