@@ -412,6 +412,7 @@ void routing_free(struct routing *routing)
     certs_deinit(routing);
     egress_free(routing);
     drains_clear(routing);
+    grants_clear(routing);
     tls_policy_unref(routing->tls_policy);
     prober_free(routing->prober);
     resolver_free(routing->resolver);

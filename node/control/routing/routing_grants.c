@@ -5,8 +5,15 @@
 
 #include "node/base/mem.h"
 #include "node/control/compile/admission.h"
+#include "node/control/routing/pool_routes.h"
 
 #include <string.h>
+
+/* A Backend whose allowNamespaces has changed since the last flush. */
+struct changed_grant {
+    UT_hash_handle hh;
+    char id[];
+};
 
 static const Skein__BackendSpec *spec_of(const struct object *backend)
 {
@@ -54,6 +61,13 @@ const char *pool_backend_id(const struct pool *pool)
     return slash != NULL && strchr(slash + 1, '/') != NULL ? slash + 1 : pool->name;
 }
 
+static bool has_changed(const struct routing *routing, const char *id)
+{
+    const struct changed_grant *grant = NULL;
+    HASH_FIND_STR(routing->changed_grants, id, grant);
+    return grant != NULL;
+}
+
 void grants_change(struct routing *routing, const struct object *now, const struct object *before)
 {
     const Skein__BackendSpec *left = spec_of(now);
@@ -62,43 +76,123 @@ void grants_change(struct routing *routing, const struct object *now, const stru
     for (size_t i = 0; same && i < left->n_allow_namespaces; i++) {
         same = strcmp(left->allow_namespaces[i], right->allow_namespaces[i]) == 0;
     }
-    routing->grants_changed = routing->grants_changed || !same;
-}
-
-static bool is_outdated(const struct routing *routing, const char *route, struct pool *const *pools,
-                        size_t count)
-{
-    for (size_t i = 0; i < count; i++) {
-        const char *id = pool_backend_id(pools[i]);
-        if (may_use(routing, route, id) != (id == pools[i]->name)) {
-            return true;
-        }
+    const struct object *backend = now != NULL ? now : before;
+    if (!same && backend != NULL && !has_changed(routing, backend->id)) {
+        size_t len = strlen(backend->id);
+        struct changed_grant *grant = mem_new(sizeof(*grant) + len + 1);
+        memcpy(grant->id, backend->id, len + 1);
+        HASH_ADD_KEYPTR(hh, routing->changed_grants, grant->id, (unsigned)len, grant);
     }
-    return false;
 }
 
-void grants_flush(struct routing *routing)
+static bool is_outdated(const struct routing *routing, const char *route, const struct pool *pool)
 {
-    if (!routing->grants_changed) {
+    const char *id = pool_backend_id(pool);
+    return may_use(routing, route, id) != (id == pool->name);
+}
+
+struct outdated_routes {
+    const struct pool *pool;
+    const struct route **items;
+    size_t count;
+};
+
+static bool add_if_outdated(void *arg, const struct route *route)
+{
+    struct outdated_routes *outdated = arg;
+    if (!route_extra(route)->is_repeat &&
+        is_outdated(outdated->pool->routing, route->id, outdated->pool)) {
+        outdated->items[outdated->count++] = route;
+    }
+    return true;
+}
+
+/* Indexes the Routes of a pool again if they have gained or lost access to its Backend. */
+static void update_routes(struct routing *routing, const char *pool_name)
+{
+    struct outdated_routes outdated = {0};
+    HASH_FIND_STR(routing->pools, pool_name, outdated.pool);
+    if (outdated.pool == NULL) {
         return;
     }
-    routing->grants_changed = false;
-    size_t room = (size_t)HASH_COUNT(routing->routes) + HASH_COUNT(routing->tcp.routes) + 1;
-    const struct object **outdated = mem_array(room, sizeof(const struct object *));
-    size_t count = 0;
-    for (const struct route *route = routing->routes; route != NULL; route = route->hh.next) {
-        if (!route_extra(route)->is_repeat &&
-            is_outdated(routing, route->id, route->pools, route->pool_count)) {
-            outdated[count++] = route_object(route);
-        }
+    outdated.items = mem_array((size_t)outdated.pool->route_count + 1, sizeof(void *));
+    pool_routes_each(outdated.pool, add_if_outdated, &outdated);
+    for (size_t i = 0; i < outdated.count; i++) {
+        struct routing_mark mark = routing_mark(routing);
+        const struct object *object = route_object(outdated.items[i]);
+        routing_change(routing, object, object);
+        routing_release(routing, mark);
     }
+    mem_free((void *)outdated.items);
+}
+
+/* Returns true if the Backend allows every namespace, so that any placeholder may stand for it. */
+static bool update_backend(struct routing *routing, const char *id)
+{
+    struct routing_mark mark = routing_mark(routing);
+    const struct pool *pool = NULL;
+    HASH_FIND_STR(routing->pools, id, pool);
+    bool allows_all = false;
+    update_routes(routing, id);
+    /* update_routes releases objects, so the Backend is looked up each time. */
+    for (size_t i = 0; pool != NULL && i < spec_of(pool_object(pool))->n_allow_namespaces; i++) {
+        const char *allowed = spec_of(pool_object(pool))->allow_namespaces[i];
+        char *placeholder = mem_printf("%s/%s", allowed, id);
+        allows_all |= strcmp(allowed, "*") == 0;
+        update_routes(routing, placeholder);
+        mem_free(placeholder);
+    }
+    routing_release(routing, mark);
+    return allows_all;
+}
+
+static void update_tcp_routes(struct routing *routing)
+{
+    const struct object **outdated =
+        mem_array((size_t)HASH_COUNT(routing->tcp.routes) + 1, sizeof(const struct object *));
+    size_t count = 0;
     for (const struct tcp_route *tcp = routing->tcp.routes; tcp != NULL; tcp = tcp->hh.next) {
-        if (is_outdated(routing, tcp->object->id, tcp->pools, tcp->pool_count)) {
-            outdated[count++] = tcp->object;
+        for (size_t i = 0; i < tcp->pool_count; i++) {
+            if (is_outdated(routing, tcp->object->id, tcp->pools[i])) {
+                outdated[count++] = tcp->object;
+                break;
+            }
         }
     }
     for (size_t i = 0; i < count; i++) {
         routing_change(routing, outdated[i], outdated[i]);
     }
     mem_free(outdated);
+}
+
+void grants_flush(struct routing *routing)
+{
+    if (routing->changed_grants == NULL) {
+        return;
+    }
+    bool allows_all = false;
+    for (const struct changed_grant *at = routing->changed_grants; at != NULL; at = at->hh.next) {
+        allows_all |= update_backend(routing, at->id);
+    }
+    /* Indexing a route appends pools, but frees none. */
+    for (const struct pool *pool = allows_all ? routing->pools : NULL; pool != NULL;
+         pool = pool->hh.next) {
+        const char *id = pool_backend_id(pool);
+        if (id != pool->name && has_changed(routing, id)) {
+            update_routes(routing, pool->name);
+        }
+    }
+    update_tcp_routes(routing);
+    grants_clear(routing);
+}
+
+void grants_clear(struct routing *routing)
+{
+    struct changed_grant *grant = routing->changed_grants;
+    HASH_CLEAR(hh, routing->changed_grants);
+    while (grant != NULL) {
+        struct changed_grant *next = grant->hh.next;
+        mem_free(grant);
+        grant = next;
+    }
 }

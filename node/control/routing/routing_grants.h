@@ -23,4 +23,6 @@ void grants_change(struct routing *routing, const struct object *now, const stru
 /* Indexes the routes again that gained or lost a grant. Costs O(routes) if any grant changed. */
 void grants_flush(struct routing *routing);
 
+void grants_clear(struct routing *routing);
+
 #endif

@@ -114,8 +114,8 @@ struct routing {
     struct pool *marked_pools;
     const struct object *settings;
     struct unsupported unsupported;
+    struct changed_grant *changed_grants; /* routing_grants.c */
     bool blockers_changed;    /* an unsupported object may have opened or closed any route */
-    bool grants_changed;      /* routing_grants.c */
     bool objects_changed;     /* since the last flush */
     bool is_deferring;        /* in routing_flush_early */
     bool has_deferred;        /* hosts and pools have lost their marks to it */
