@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+from pathlib import Path
 
 import pytest
 
@@ -9,6 +10,7 @@ from support.api import backend, documents, route, tcp_route
 from support.client import Load
 from support.cluster import Cluster
 from support.guards import ended, guarded, sometimes, warm
+from support.pki import Pki
 from support.ports import free_port
 from support.wait import SLOW, until
 
@@ -115,6 +117,27 @@ def test_a_rollback_restores_deletions_and_leaves_later_edits(cluster, make_orig
     assert node.get("moved.test").text == "good\n"
     assert [item["address"] for item in spec(node, "backends", "listed")["endpoints"]] == [
         "127.9.0.2:80", "127.9.0.3:80"]
+
+
+@pytest.mark.long
+def test_a_rollback_keeps_what_a_later_route_uses(cluster, make_origin, tmp_path):
+    node = cluster[0]
+    good, bad = make_origin("good"), make_origin("bad", status=lambda path: 500)
+    leaf = Pki(tmp_path).leaf("later.test")
+    pair = {"chain": Path(leaf.cert).read_text("ascii"), "key": Path(leaf.key).read_text("ascii")}
+    created = [item for name in ("taken", "spare") for item in (
+        backend("web", good.address, namespace=name),
+        {"kind": "Certificate", "metadata": {"name": "web", "namespace": name}, "spec": pair},
+        {"kind": "Listener", "metadata": {"name": name}, "spec": {"port": free_port()}})]
+    node.api.apply(site("broken", good.address))
+    guard = guarded(node, [backend("broken", bad.address), *created], "10m")
+    cluster[1].api.apply([route("r", "later.test", "web", namespace="taken", tls={"termination": "Edge"}),
+                          route("r", "listening.test", "broken", listeners=["http", "taken"])])
+    with Load([node.http_port], "broken.test", clients=1, pause=0.02):
+        assert ended(node, guard)["state"] == "RolledBack"
+    for name, status in (("taken", 200), ("spare", 404)):
+        for path in (f"namespaces/{name}/backends/web", f"namespaces/{name}/certificates/web", f"listeners/{name}"):
+            node.api.call("GET", f"/v1/{path}", expect=status)
 
 
 @pytest.mark.long

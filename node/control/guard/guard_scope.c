@@ -142,19 +142,21 @@ static void add_changed_route(struct builder *builder, const struct admin_change
     json_decref(after);
 }
 
-static void add_affected_route(struct builder *builder, const struct object *route,
+static void add_affected_route(struct builder *builder, const struct kind *kind, const char *id,
                                size_t target_count, bool by_backend)
 {
-    if (!flow_in_namespace(route->id, builder->namespace_)) {
+    if (!flow_in_namespace(id, builder->namespace_)) {
         return;
     }
     json_t *routes = value_at(builder->scope, "routes");
-    char *key = mem_printf("%s\t%s", route->id, route->kind->name);
+    char *key = mem_printf("%s\t%s", id, kind->name);
     bool is_new = json_object_get(routes, key) == NULL;
     if (is_new && by_backend && target_count > 1) {
-        json_t *spec = spec_json(route->message);
+        struct routing_mark mark = routing_mark(builder->routing);
+        json_t *spec = spec_json(objects_find(builder->objects, kind, id)->message);
         add_targets(builder, key, spec, spec);
         json_decref(spec);
+        routing_release(builder->routing, mark);
     }
     if (is_new || by_backend) {
         (void)json_object_set_new(routes, key, json_false());
@@ -175,9 +177,7 @@ static bool uses_changed_backend(const struct builder *builder, struct pool *con
 
 static void add_route_entry(struct builder *builder, const struct route *route, bool by_backend)
 {
-    struct routing_mark mark = routing_mark(builder->routing);
-    add_affected_route(builder, route_object(route), route->target_count, by_backend);
-    routing_release(builder->routing, mark);
+    add_affected_route(builder, kind_by_name("Route"), route->id, route->target_count, by_backend);
 }
 
 static bool add_backend_user(void *builder, const struct route *route)
@@ -217,7 +217,8 @@ static void add_affected_routes(struct builder *builder)
     for (const struct tcp_route *route = builder->routing->tcp.routes; route != NULL;
          route = route->hh.next) {
         if (uses_changed_backend(builder, route->pools, route->pool_count)) {
-            add_affected_route(builder, route->object, route->target_count, true);
+            add_affected_route(builder, route->object->kind, route->object->id, route->target_count,
+                               true);
         }
     }
 }

@@ -11,6 +11,7 @@
 #include "node/control/changes/change_set.h"
 #include "node/control/cluster/objects.h"
 #include "node/control/conflicts/list_row.h"
+#include "node/control/routing/pool_routes.h"
 #include "node/control/routing/routing_int.h"
 #include "proto/claims.h"
 #include "proto/unknown.h"
@@ -263,20 +264,56 @@ static bool note_route(struct planner *planner, const struct object *route,
     return true;
 }
 
-static void note_routes(struct planner *planner)
+/* Returns false if the route counts, which ends a search for a user of its Backend. */
+static bool note_entry(void *arg, const struct route *route)
+{
+    struct planner *planner = arg;
+    struct routing_mark mark = routing_mark(planner->source->routing);
+    const Skein__RouteSpec *spec = route_spec(route_object(route));
+    bool counts = note_route(planner, route_object(route), route->pools, route->pool_count,
+                             spec->tls != NULL);
+    for (size_t i = 0; counts && i < spec->n_listeners; i++) {
+        put(planner->needed, "Listener", spec->listeners[i], strlen(spec->listeners[i]));
+    }
+    routing_release(planner->source->routing, mark);
+    return !counts;
+}
+
+/* Decodes only the routes that the index shows as possible users of what the rollback deletes. */
+static void note_routes(struct planner *planner, const struct admin_change *changes, size_t count)
 {
     const struct routing *routing = planner->source->routing;
-    for (const struct route *route = routing->routes; route != NULL; route = route->hh.next) {
-        struct routing_mark mark = routing_mark(routing);
-        const Skein__RouteSpec *spec = route_spec(route_object(route));
-        if (note_route(planner, route_object(route), route->pools, route->pool_count,
-                       spec->tls != NULL)) {
-            for (size_t i = 0; i < spec->n_listeners; i++) {
-                put(planner->needed, "Listener", spec->listeners[i], strlen(spec->listeners[i]));
-            }
+    json_t *shared = json_object(); /* Listeners, and the namespaces of Certificates */
+    for (size_t i = 0; i < count; i++) {
+        const struct kind *kind = changes[i].kind;
+        const char *id = changes[i].id;
+        const struct pool *pool = NULL;
+        if (changes[i].message != NULL) {
+            continue;
         }
-        routing_release(routing, mark);
+        if (kind_is_backend(kind)) {
+            HASH_FIND_STR(routing->pools, id, pool);
+        } else if (kind->descriptor == &skein__certificate__descriptor ||
+                   kind->descriptor == &skein__listener__descriptor) {
+            put(shared, kind->name, id, strcspn(id, "/"));
+        }
+        if (pool != NULL) {
+            pool_routes_each(pool, note_entry, planner);
+        }
     }
+    for (const struct route *route = json_object_size(shared) > 0 ? routing->routes : NULL;
+         route != NULL; route = route->hh.next) {
+        bool may_use = has(shared, "Certificate", route->id, strcspn(route->id, "/"));
+        for (const struct route *at = route; !may_use && at != NULL;
+             at = route_extra(at)->sibling) {
+            const struct route_table *table = at->host->table;
+            may_use = table != NULL && has(shared, "Listener", table->name, strlen(table->name));
+        }
+        if (may_use) {
+            (void)note_entry(planner, route);
+        }
+    }
+    json_decref(shared);
     for (const struct tcp_route *route = routing->tcp.routes; route != NULL;
          route = route->hh.next) {
         (void)note_route(planner, route->object, route->pools, route->pool_count,
@@ -368,13 +405,7 @@ static void find_kept(struct planner *planner, const struct admin_change *change
             put(planner->kept, changes[i].kind->name, changes[i].id, strlen(changes[i].id));
         }
     }
-    for (size_t i = 0; i < undo->n_objects; i++) {
-        if (changes[i].message == NULL &&
-            changes[i].kind->descriptor != &skein__route__descriptor) {
-            note_routes(planner); /* it reads every route, and only such deletions need that */
-            break;
-        }
-    }
+    note_routes(planner, changes, undo->n_objects);
     for (size_t i = 0; i < undo->n_objects; i++) {
         const struct admin_change *change = &changes[i];
         if (change->message == NULL && is_needed(planner, change->kind, change->id)) {
