@@ -82,7 +82,7 @@ struct admin_ops {
     /* NULL when there is none. Valid until control returns to the loop. status is up to date. */
     const struct object *(*find)(void *ctx, const struct kind *kind, const char *id);
 
-    /* In ascending order of id; stop when visit returns false. status is valid in visit only. */
+    /* By id, until visit returns false. Only an Endpoint, without its status, outlives visit. */
     void (*each)(void *ctx, const struct kind *kind,
                  bool (*visit)(void *arg, const struct object *object), void *arg);
 
@@ -115,7 +115,7 @@ struct admin_ops {
     void (*check_host)(void *ctx, const struct kind *kind, const ProtobufCMessage *message,
                        struct faults *faults);
 
-    /* As each_from, without the cost of computing statuses. */
+    /* As each_from, without the cost of statuses. No object outlives its visit. */
     void (*each_stored)(void *ctx, const struct kind *kind, const char *from,
                         bool (*visit)(void *arg, const struct object *object), void *arg);
 

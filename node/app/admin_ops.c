@@ -2,6 +2,7 @@
  * What the admin API may ask of a node.
  */
 #include "admin/server/oldest_member.h"
+#include "admin/server/show.h"
 #include "node/app/cluster_warnings.h"
 #include "node/app/guard_ops.h"
 #include "node/app/members.h"
@@ -31,6 +32,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+
+enum { RELEASED_MAX = 16 }; /* decoded objects after one visit of a list */
 
 /* ---- reading ---- */
 
@@ -62,20 +65,14 @@ static const struct object *op_find(void *ctx, const struct kind *kind, const ch
     return object;
 }
 
-struct each_visit {
-    struct node *node;
-    bool (*visit)(void *arg, const struct object *object);
-    void *arg;
-};
-
-static bool visit_with_status(void *arg, const struct object *object)
+static bool visit_with_status(struct node *node, const struct object *object, object_visit visit,
+                              void *arg)
 {
-    struct each_visit *each = arg;
     bool is_asked_for = object->message->status != NULL; /* by op_find, in this turn */
-    fill_status(each->node, object);
-    bool goes_on = each->visit(each->arg, object);
+    fill_status(node, object);
+    bool goes_on = visit(arg, object);
     if (!is_asked_for) {
-        objects_drop_status(each->node->objects, object);
+        objects_drop_status(node->objects, object);
     }
     return goes_on;
 }
@@ -85,8 +82,19 @@ static void op_each_from(void *ctx, const struct kind *kind, const char *from,
 {
     struct node *node = ctx;
     routing_flush(node->routing);
-    struct each_visit each = {node, visit, arg};
-    objects_each(node->objects, kind, from, visit_with_status, &each);
+    char id[OBJECT_ID_MAX + 1];
+    bool is_after = snprintf(id, sizeof(id), "%s", from != NULL ? from : "") >= (int)sizeof(id);
+    for (; objects_next_id(node->objects, kind, is_after, id); is_after = true) {
+        struct routing_mark mark = routing_mark(node->routing);
+        if (!visit_with_status(node, objects_find(node->objects, kind, id), visit, arg)) {
+            return;
+        }
+        /* A plan keeps the Endpoints that it visits. The endpoints of a large Backend also stay
+         * until the turn ends, because the next route may need them again. */
+        if (!kind_is_endpoint(kind) && objects_mark(node->objects) <= mark.objects + RELEASED_MAX) {
+            routing_release(node->routing, mark);
+        }
+    }
 }
 
 static void op_each(void *ctx, const struct kind *kind,
@@ -99,7 +107,7 @@ static void op_each_stored(void *ctx, const struct kind *kind, const char *from,
                            bool (*visit)(void *arg, const struct object *object), void *arg)
 {
     struct node *node = ctx;
-    objects_each(node->objects, kind, from, visit, arg);
+    objects_scan(node->objects, kind, from, visit, arg);
 }
 
 static size_t op_count(void *ctx, const struct kind *kind, const char *namespace_)

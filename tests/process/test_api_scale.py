@@ -3,6 +3,7 @@
 import contextlib
 import http.client
 import json
+import signal
 from urllib.parse import urlencode
 
 import pytest
@@ -111,6 +112,38 @@ def test_scans_take_several_turns(node):
     node.api.apply(documents(*(labelled(route(name, f"{name}.test", "shared"), app="old") for name in ("a", "z"))))
     pruned = in_slices("/v1/apply?prune=true&selector=app=old", labelled(numbered(0), tier="web", app="old"))
     assert [item["name"] for item in pruned["items"] if item["action"] == "deleted"] == ["a", "z"]
+
+
+def test_prune_follows_changes_behind_its_cursor(node):
+    """The routes sort first, so the first slice of the prune has passed them when the other write arrives."""
+    def member(name, app):
+        return labelled(route(name, f"{name}.test", "shared"), app=app)
+
+    def race():
+        node.api.apply(documents(member("a-adopted", "other"), member("a-released", "shop"), member("a-stale", "shop")))
+        writes = [("?prune=true&selector=app=shop", member("a-kept", "shop")),
+                  ("", [member("a-adopted", "shop"), member("a-new", "shop"), member("a-released", "other")])]
+        with contextlib.ExitStack() as stack:
+            connections = [http.client.HTTPConnection("127.0.0.1", node.admin_port, timeout=60 * SLOW) for _ in writes]
+            for connection in connections:
+                stack.callback(connection.close)
+                connection.request("GET", "/readyz")
+                connection.getresponse().read()
+            node.process.send_signal(signal.SIGSTOP)  # the node then reads both requests in one turn
+            try:
+                for connection, (query, body) in zip(connections, writes):
+                    connection.request("POST", f"/v1/apply{query}", json.dumps(body))
+            finally:
+                node.process.send_signal(signal.SIGCONT)
+            pruned, changed = (json.load(connection.getresponse()) for connection in connections)
+        left = names(get(node, "routes", search="a-"))
+        for name in left:
+            node.api.delete("routes", name)
+        return changed["revision"] < pruned["revision"] and (pruned, left)
+
+    pruned, left = until(race, "the other write commits first", 30)
+    deleted = sorted(item["name"] for item in pruned["items"] if item["action"] == "deleted")
+    assert (deleted, left) == (["a-adopted", "a-new", "a-stale"], ["a-kept", "a-released"])
 
 
 @pytest.mark.long

@@ -14,6 +14,7 @@
 #include "admin/server/sift.h"
 
 #include "node/base/mem.h"
+#include "node/base/timesrc.h"
 #include "proto/export_header.h"
 #include "proto/json.h"
 #include "proto/manifest.h"
@@ -26,6 +27,7 @@
 enum {
     LIMIT_MAX = 100000,
     LOOKED_MAX = 500, /* objects a part: few may be wanted, and each takes some microseconds */
+    LOOKED_MIN = 32,  /* from then on, a part also ends when its time is up */
 };
 
 struct listing {
@@ -44,6 +46,7 @@ struct listing {
     bool has_more; /* the limit was reached before the end */
     struct buf *out;
     size_t part_end;
+    uint64_t end_ns; /* of this part */
     struct export_filter filter;
     struct list_order *order; /* NULL: by id; else the scan only selects the page */
     struct summary_scan scan; /* used if it has a kind */
@@ -88,6 +91,13 @@ static bool is_wanted(struct listing *listing, const struct object *object)
            sift_matches(&sift, object);
 }
 
+/* A status takes long if its Backend has many endpoints, so a count alone is no bound. */
+static bool is_part_full(const struct listing *listing)
+{
+    return listing->out->len >= listing->part_end || listing->looked >= LOOKED_MAX ||
+           (listing->looked >= LOOKED_MIN && time_mono_ns() >= listing->end_ns);
+}
+
 static bool visit(void *arg, const struct object *object)
 {
     struct listing *listing = arg;
@@ -114,7 +124,7 @@ static bool visit(void *arg, const struct object *object)
     }
     (void)snprintf(listing->after, sizeof(listing->after), "%s", object->id);
     listing->looked++;
-    listing->paused = listing->out->len >= listing->part_end || listing->looked >= LOOKED_MAX;
+    listing->paused = is_part_full(listing);
     return !listing->paused;
 }
 
@@ -176,7 +186,7 @@ static const struct kind *next_kind(const struct listing *listing, const struct 
 static bool put_page(struct listing *listing)
 {
     const struct call *call = listing->call;
-    while (listing->out->len < listing->part_end) {
+    for (; !is_part_full(listing); listing->looked++) {
         const char *id = list_order_next(listing->order);
         if (id == NULL) {
             return true;
@@ -195,6 +205,7 @@ static enum part produce(struct call *call, struct buf *out)
     size_t before = out->len;
     listing->out = out;
     listing->part_end = before + ADMIN_PART_BYTES;
+    listing->end_ns = time_mono_ns() + call->admin->turn_ns;
     listing->looked = 0;
     listing->paused = false;
     if (!listing->begun) {
@@ -205,7 +216,8 @@ static enum part produce(struct call *call, struct buf *out)
         const char *from =
             strcmp(listing->after, listing->prefix) > 0 ? listing->after : listing->prefix;
         if (listing->scan.kind != NULL) {
-            listing->paused = !summary_cache_scan(call->admin->summaries, &listing->scan);
+            listing->paused =
+                !summary_cache_scan(call->admin->summaries, &listing->scan, listing->end_ns);
         } else if (listing->implicit != NULL) {
             implicit_each(&call->admin->view, listing->kind, listing->implicit, from, visit,
                           listing);

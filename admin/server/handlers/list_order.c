@@ -128,11 +128,14 @@ static bool precedes(const struct list_order *order, const char *left, const cha
 
 void list_order_add(struct list_order *order, const struct summary *summary)
 {
+    order->total++;
+    if (order->key == BY_NAME && !order->descending && order->count == order->limit) {
+        return; /* summaries arrive in this order */
+    }
     char position[SUMMARY_KEY_MAX + 1 + OBJECT_ID_MAX + 1];
     char *end = put_key(position, order->key, summary);
     *end = ' ';
     (void)stpcpy(end + 1, summary_text(summary, SUMMARY_ID));
-    order->total++;
     if (order->after != NULL && !precedes(order, order->after, position)) {
         order->offset++;
         return;

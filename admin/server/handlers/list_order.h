@@ -17,6 +17,7 @@ MUST_CHECK int list_order_read(const struct query *query, struct list_order **re
                                struct err_info *err);
 void list_order_free(struct list_order *order);
 
+/* Summaries must arrive in the order of their ids. */
 void list_order_add(struct list_order *order, const struct summary *summary);
 
 /* After the last list_order_add, returns the ids of the page in order, and then NULL. */

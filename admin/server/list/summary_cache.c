@@ -7,6 +7,7 @@
 
 #include "node/base/hash.h"
 #include "node/base/mem.h"
+#include "node/base/timesrc.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -16,13 +17,17 @@ enum {
     CHUNK_SIZE = 256,
     SLICE_WORK = 32000, /* a visit costs 1 */
     COMPUTE_WORK = 64,
-    RECHECKS = 100, /* of each class in one scan */
+    RECHECK_RUN = 8, /* neighbors are sampled together, because they share compressed pages */
     IDLE_TICKS = 300,
     CHUNKS_FREED_PER_TICK = 128,
 };
 
 /* Each class has its own budget for rechecks. */
 enum summary_class { CLASS_TROUBLED = 0, CLASS_VOLATILE, CLASS_STABLE, CLASSES };
+
+/* How many summaries one scan samples. */
+static const unsigned rechecks[CLASSES] = {
+    [CLASS_TROUBLED] = 100, [CLASS_VOLATILE] = 100, [CLASS_STABLE] = 16};
 
 static const ProtobufCMessageDescriptor *const cached_kinds[] = {
     &skein__route__descriptor,       &skein__backend__descriptor,   &skein__endpoint__descriptor,
@@ -171,6 +176,7 @@ struct summary_slice {
     const char *from;
     uint64_t time;
     size_t work;
+    uint64_t end_ns;
 };
 
 static struct summary *compute(struct summary_slice *slice, const struct object *object)
@@ -182,7 +188,8 @@ static struct summary *compute(struct summary_slice *slice, const struct object 
     summary->time = slice->time;
     summary->is_volatile = inputs.is_volatile;
     slice->cache->computed++;
-    slice->work += COMPUTE_WORK;
+    /* A status takes long if its Backend has many endpoints. */
+    slice->work += time_mono_ns() < slice->end_ns ? COMPUTE_WORK : SLICE_WORK;
     return summary;
 }
 
@@ -206,12 +213,12 @@ static void fill(struct summary_slice *slice, const struct kind *kind)
 
 /* Some statuses change without a mark, so each scan also computes a random sample of each class. */
 static bool is_due(const struct summary_slice *slice, const struct summary *summary,
-                   uint64_t scan_number)
+                   uint64_t random)
 {
     const struct view *view = slice->cache->view;
-    uint64_t random = hash_mix64((uintptr_t)summary ^ scan_number << 48) >> 32;
+    enum summary_class class_ = class_of(summary);
     return summary->time <= slice->cache->invalid_time ||
-           random * slice->table->class_counts[class_of(summary)] >> 32 < RECHECKS ||
+           random * slice->table->class_counts[class_] >> 32 < rechecks[class_] ||
            view->ops->status_changed(summary->inputs, summary->input_count, summary->time);
 }
 
@@ -236,12 +243,13 @@ static void prefetch(const struct summary_chunk *chunk, size_t item)
     }
 }
 
-bool summary_cache_scan(struct summary_cache *cache, struct summary_scan *scan)
+bool summary_cache_scan(struct summary_cache *cache, struct summary_scan *scan, uint64_t end_ns)
 {
     struct summary_table *table = &cache->tables[table_number(scan->kind)];
     cache->last_time = cache->view->ops->status_time(cache->view->ctx, scan->number == 0);
     scan->number = scan->number != 0 ? scan->number : ++cache->scans;
-    struct summary_slice slice = {.cache = cache, .table = table, .time = cache->last_time};
+    struct summary_slice slice = {
+        .cache = cache, .table = table, .time = cache->last_time, .end_ns = end_ns};
     table->idle_ticks = 0;
     if (!table->is_complete) {
         fill(&slice, scan->kind);
@@ -261,7 +269,8 @@ bool summary_cache_scan(struct summary_cache *cache, struct summary_scan *scan)
             if (slice.work++ == 0 && strcmp(id, scan->after) == 0) {
                 continue;
             }
-            if (is_due(&slice, *summary, scan->number)) {
+            uint64_t run = (uintptr_t)&chunk->items[at.item - at.item % RECHECK_RUN];
+            if (is_due(&slice, *summary, hash_mix64(run ^ scan->number << 48) >> 32)) {
                 refresh(&slice, scan->kind, summary);
             }
             scan->visit(scan->arg, *summary);

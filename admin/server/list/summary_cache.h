@@ -29,8 +29,9 @@ void summary_cache_free(struct summary_cache *cache);
 bool summary_cache_serves(const struct summary_cache *cache, const struct kind *kind,
                           const char *namespace_);
 
-/* Visits one slice in the order of ids. Returns true after the last one. */
-bool summary_cache_scan(struct summary_cache *cache, struct summary_scan *scan);
+/* Visits one slice in the order of ids, and computes at most one summary after the monotonic time
+ * end_ns. Returns true after the last slice. */
+bool summary_cache_scan(struct summary_cache *cache, struct summary_scan *scan, uint64_t end_ns);
 
 void summary_cache_change(struct summary_cache *cache, const struct object *object, bool deleted);
 void summary_cache_invalidate(struct summary_cache *cache);

@@ -11,7 +11,7 @@
 #include <stdio.h>
 #include <string.h>
 
-enum { SLICE_ROUTES = 2000 };
+enum { SLICE_ROUTES = 500 }; /* in hash order, each route that is decoded opens another page */
 
 /* ---- one host or port ---- */
 
