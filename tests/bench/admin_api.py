@@ -6,7 +6,7 @@
 
 dashboard  CPU time of all nodes for one refresh of each page. Chromium opens the pages, and its requests are replayed.
 single     CPU time of all nodes for one read or write, and for one idle second.
-long       The longest wait of a concurrent /readyz request during each long call.
+long       The most CPU time that the control thread spends between two /readyz responses during each long call.
 
 Each part runs without Shards, and then with one. Background work during a measurement counts towards it.
 """
@@ -19,9 +19,9 @@ import json
 import os
 import sys
 import tempfile
-import threading
 import time
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -180,18 +180,24 @@ class Bench:
             while response.read(1 << 16):
                 pass
 
+    def control_ns(self) -> int:
+        """The CPU time of the first node's control thread. The kernel updates it at least once a timer tick."""
+        with open(f"/proc/{self.cluster[0].process.pid}/schedstat", encoding="ascii") as file:
+            return int(file.read().split()[0])
+
     def stall_ms(self, request: Request) -> float:
-        call = threading.Thread(target=self.stream, args=request)
-        worst = 0.0
-        with contextlib.closing(http.client.HTTPConnection("127.0.0.1", self.api.port, timeout=600)) as connection:
-            call.start()
-            while not worst or call.is_alive():
-                begin = time.monotonic()
+        worst = 0
+        connection = http.client.HTTPConnection("127.0.0.1", self.api.port, timeout=600)
+        with contextlib.closing(connection), ThreadPoolExecutor(1) as executor:
+            before = self.control_ns()
+            call = executor.submit(self.stream, *request)
+            while not worst or not call.done():
                 connection.request("GET", "/readyz")
                 connection.getresponse().read()
-                worst = max(worst, time.monotonic() - begin)
-                time.sleep(0.001)
-        return worst * 1e3
+                now = self.control_ns()
+                worst, before = max(worst, now - before), now
+            call.result()
+        return worst / 1e6
 
     def long(self, is_sharded: bool) -> Iterator[tuple[str, float]]:
         def dry_run(kind: str, name: str, spec: dict[str, Any]) -> Request:
@@ -213,7 +219,7 @@ class Bench:
                 "Namespace", "big", {"endpointPolicy": {"deny": ["192.0.2.0/24"]}}),
         })
         for name, request in calls.items():
-            yield f"stall: {name} (ms)", self.stall_ms(request)
+            yield f"stall: {name} (CPU ms)", self.stall_ms(request)
 
 
 def measure(bench: Bench, options: argparse.Namespace, folder: str) -> Results:
