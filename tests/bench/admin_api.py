@@ -233,13 +233,14 @@ def measure(bench: Bench, options: argparse.Namespace, folder: str) -> Results:
             recorded = record(os.path.join(folder, "browser"), bench.api.port, bench.token)
         for is_sharded in (False, True):
             if is_sharded:
-                bench.api.apply(documents(SHARD))
+                bench.api.apply(documents(SHARD), ack=None)  # settle waits for longer than an ack does
             bench.settle()
             parts = {"dashboard": bench.dashboard(recorded), "single": bench.single(), "long": bench.long(is_sharded)}
             for name, value in itertools.chain(*(parts[part] for part in options.only)):
                 results.setdefault(name, {})[f"{size}{', Shard' * is_sharded}"] = value
                 print(f"{size}{', Shard' * is_sharded}: {name}: {value:.1f}", file=sys.stderr)
-        bench.api.delete("shards", "all")
+        bench.api.delete("shards", "all", ack=None)
+        bench.settle()
     return results
 
 
