@@ -407,6 +407,7 @@ static int check_write(struct node *node, const struct admin_change *changes, si
     bool is_mixed = oldest_member(&node_admin_ops, node, &oldest);
     rc = routing_check_limits(node->routing, node->objects, changes, count,
                               is_mixed ? &oldest : NULL, err);
+    rc = rc != RC_OK ? rc : vips_check_changes(node->vips, changes, count, err);
     return rc != RC_OK ? rc : placement_check(node->routing, changes, count, err);
 }
 

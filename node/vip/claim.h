@@ -131,6 +131,7 @@ struct claim_vip {
     uint64_t key; /* of object and address; never 0 */
     int link;     /* this node's interface; 0: none */
     enum claim_quorum quorum;
+    bool is_routed;                           /* the network may send clients to a former owner */
     uint64_t detection_ms;                    /* spec.detectionTime; 0: unset */
     const struct claim_candidate *candidates; /* that say they are able, self included */
     size_t candidate_count;

@@ -61,6 +61,7 @@ struct vip {
     uint64_t key;
     int link;
     enum claim_quorum quorum;
+    bool is_routed;
     struct claim_timing timing; /* of the object */
     bool able;                  /* we are a candidate */
     uint64_t *ranks;            /* candidates, best first; owned */

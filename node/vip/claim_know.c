@@ -38,7 +38,7 @@ static void adopt(struct claim_core *core, struct vip *vip, uint64_t owner, uint
     if (vip->holds) {
         bool handed = vip->hand_to == owner;
         forget_ownership(core, vip);
-        core->ops->drop(core->ctx, vip->key, handed);
+        core->ops->drop(core->ctx, vip->key, handed || vip->is_routed);
         claim_report(core, handed ? CLAIM_EVENT_HANDED : CLAIM_EVENT_LOST, vip, owner, CLAIM_FINE);
         core->counters.handed += handed;
         core->counters.released += !handed;

@@ -113,6 +113,7 @@ static void set_vips(struct claim_core *core, const struct claim_world *world, u
         struct vip *vip = vip_find(core, world->vips[i].key);
         ASSERT(vip != NULL);
         vip->quorum = world->vips[i].quorum;
+        vip->is_routed = world->vips[i].is_routed;
         beat_set_detection(vip, world->vips[i].detection_ms, now_ms);
         rank_build(core, vip, &world->vips[i]);
         set_link(core, vip, world->vips[i].link, now_ms);

@@ -205,6 +205,22 @@ const struct netlink_address *machine_static(const struct machine *machine,
     return NULL;
 }
 
+bool machine_is_broadcast(const struct machine *machine, const struct addr *address)
+{
+    for (size_t i = 0; i < machine->address_count && address->sa.sa_family == AF_INET; i++) {
+        const struct netlink_address *subnet = &machine->addresses[i];
+        if (subnet->prefix <= 30 && in_subnet(subnet, address)) {
+            uint32_t mask = UINT32_MAX >> subnet->prefix;
+            uint32_t host = ntohl(address->in4.sin_addr.s_addr) & mask;
+            const struct netlink_link *link = machine_link(machine, subnet->ifindex);
+            if ((host == 0 || host == mask) && link != NULL && link->ethernet) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
 int machine_find_gateway(struct machine *machine, int family, int ifindex, uint64_t now_ms,
                          struct addr *ret_gateway)
 {

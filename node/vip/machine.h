@@ -66,6 +66,9 @@ bool machine_source(const struct machine *machine, int ifindex, const struct add
 const struct netlink_address *machine_static(const struct machine *machine,
                                              const struct addr *address);
 
+/* True for the first and the last address of an IPv4 subnet of the machine. */
+bool machine_is_broadcast(const struct machine *machine, const struct addr *address);
+
 /* As netlink_find_gateway, remembered for MACHINE_GATEWAY_MS. */
 MUST_CHECK int machine_find_gateway(struct machine *machine, int family, int ifindex,
                                     uint64_t now_ms, struct addr *ret_gateway);

@@ -366,6 +366,29 @@ int netlink_find_gateway(struct netlink *netlink, int family, int ifindex, struc
     return rc;
 }
 
+struct gateway_walk {
+    netlink_gateway_visit visit;
+    void *arg;
+};
+
+static void visit_gateways(void *arg, const struct nlmsghdr *message)
+{
+    const struct gateway_walk *walk = arg;
+    if (message->nlmsg_type == RTM_NEWROUTE) {
+        netlink_parse_gateways(message, walk->visit, walk->arg);
+    }
+}
+
+int netlink_each_gateway(struct netlink *netlink, netlink_gateway_visit visit, void *arg,
+                         struct err_info *err)
+{
+    struct gateway_walk walk = {visit, arg};
+    const struct rtmsg header = {.rtm_family = AF_UNSPEC};
+    union netlink_request out;
+    netlink_begin(&out, RTM_GETROUTE, NLM_F_REQUEST | NLM_F_DUMP, &header, sizeof(header));
+    return dump(netlink, &out, visit_gateways, &walk, err);
+}
+
 /* ---- changes ---- */
 
 int netlink_watch_open(int *ret_fd, struct err_info *err)

@@ -90,6 +90,11 @@ int netlink_set_arp(struct netlink *netlink, int ifindex, uint32_t ignore, uint3
 MUST_CHECK int netlink_find_gateway(struct netlink *netlink, int family, int ifindex,
                                     struct addr *ret_gateway, struct err_info *err);
 
+typedef void (*netlink_gateway_visit)(void *arg, const struct addr *gateway);
+/* The gateways of all routes in all tables, with repetitions. */
+int netlink_each_gateway(struct netlink *netlink, netlink_gateway_visit visit, void *arg,
+                         struct err_info *err);
+
 /* ---- changes ---- */
 
 /* What changed. Only the fields that the kind names are set. */

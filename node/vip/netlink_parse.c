@@ -194,3 +194,46 @@ bool netlink_parse_default_route(const struct nlmsghdr *message, int ifindex,
     *ret_route = route;
     return true;
 }
+
+static void visit_gateway(int family, const struct nlattr *attr, netlink_gateway_visit visit,
+                          void *arg)
+{
+    struct addr gateway;
+    if (mnl_attr_get_type(attr) == RTA_GATEWAY && take_addr(family, attr, &gateway)) {
+        visit(arg, &gateway);
+    }
+}
+
+static void visit_hops(int family, const struct nlattr *multipath, netlink_gateway_visit visit,
+                       void *arg)
+{
+    const char *hops = mnl_attr_get_payload(multipath);
+    size_t len = mnl_attr_get_payload_len(multipath);
+    struct rtnexthop hop;
+    for (size_t at = 0; at + sizeof(hop) <= len; at += ((size_t)hop.rtnh_len + 3) & ~(size_t)3) {
+        memcpy(&hop, hops + at, sizeof(hop));
+        if (hop.rtnh_len < sizeof(hop) || hop.rtnh_len > len - at) {
+            return;
+        }
+        EACH_ATTR(attr, hops + at + sizeof(hop), hops + at + hop.rtnh_len)
+        {
+            visit_gateway(family, attr, visit, arg);
+        }
+    }
+}
+
+void netlink_parse_gateways(const struct nlmsghdr *message, netlink_gateway_visit visit, void *arg)
+{
+    const struct rtmsg *route = netlink_payload(message, sizeof(*route));
+    if (route == NULL || (route->rtm_family != AF_INET && route->rtm_family != AF_INET6)) {
+        return;
+    }
+    EACH_ATTR(attr, mnl_nlmsg_get_payload_offset(message, sizeof(*route)),
+              mnl_nlmsg_get_payload_tail(message))
+    {
+        visit_gateway(route->rtm_family, attr, visit, arg);
+        if (mnl_attr_get_type(attr) == RTA_MULTIPATH) {
+            visit_hops(route->rtm_family, attr, visit, arg);
+        }
+    }
+}

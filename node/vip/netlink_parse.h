@@ -36,4 +36,7 @@ struct netlink_route {
 bool netlink_parse_default_route(const struct nlmsghdr *message, int ifindex,
                                  struct netlink_route *ret_route);
 
+/* Visits the gateway of each next hop of an RTM_NEWROUTE message. */
+void netlink_parse_gateways(const struct nlmsghdr *message, netlink_gateway_visit visit, void *arg);
+
 #endif

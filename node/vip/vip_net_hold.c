@@ -174,9 +174,14 @@ static struct vip_arp *find_arp(struct vip_net *net, int ifindex)
     return NULL;
 }
 
+static bool ignores_host_scope(uint32_t arp_ignore)
+{
+    return arp_ignore != 0 && arp_ignore != 4;
+}
+
 static int hush(struct vip_net *net, const struct vip_arp *arp, struct err_info *err)
 {
-    bool hushed = arp->ignore != 0 && arp->ignore != 4;
+    bool hushed = ignores_host_scope(arp->ignore);
     struct guard_record record = {
         .op = GUARD_ARP, .ifindex = arp->ifindex, .ignore = arp->ignore, .announce = arp->announce};
     int rc = vip_net_tell(net, &record, err);
@@ -192,6 +197,30 @@ void vip_net_hush_again(struct vip_net *net)
         if (net->arps[i].ifindex != 0) {
             (void)hush(net, &net->arps[i], NULL); /* the link may be gone */
         }
+    }
+}
+
+struct hush_check {
+    struct vip_net *net;
+    bool is_changed;
+};
+
+static void check_hush(void *arg, const struct netlink_link *link)
+{
+    struct hush_check *check = arg;
+    if (find_arp(check->net, link->link.ifindex) != NULL &&
+        (!ignores_host_scope(link->arp_ignore) || link->arp_announce < ARP_ANNOUNCE_BEST)) {
+        check->is_changed = true;
+    }
+}
+
+/* The kernel sends no notification for these settings, but one for each write by netlink. */
+void vip_net_repair_hush(struct vip_net *net)
+{
+    struct hush_check check = {.net = net};
+    if (netlink_each_link(&net->machine.netlink, check_hush, &check, NULL) == RC_OK &&
+        check.is_changed) {
+        vip_net_hush_again(net);
     }
 }
 

@@ -82,6 +82,7 @@ struct anycast {
     int loopback;
     bool verify; /* another program may have removed an address */
     uint64_t due_ms;
+    uint64_t arp_due_ms; /* the next check of the ARP settings */
 };
 
 struct vip_net {
@@ -138,6 +139,8 @@ int vip_net_hush_link(struct vip_net *net, int ifindex, struct err_info *err);
 void vip_net_unhush_link(struct vip_net *net, int ifindex);
 /* Applies the settings of all such links again. */
 void vip_net_hush_again(struct vip_net *net);
+/* Applies them again where another program has changed them. */
+void vip_net_repair_hush(struct vip_net *net);
 /* After a stall: first hear what others have claimed, then announce what is still ours. */
 void vip_net_mind_stall(struct vip_net *net, uint64_t now_ms);
 void vip_net_send_announcements(struct vip_net *net, uint64_t now_ms);

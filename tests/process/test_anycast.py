@@ -79,7 +79,8 @@ def test_one_node():
                 connection.request("GET", "/", headers={"Host": HOST})
                 assert connection.getresponse().read() == b"origin\n"
         until(lambda: (folder / "four").read_text().startswith("loss four"), "the command reports the loss")
-        until(lambda: status(node).get("problem") == "no ready node holds it", "the status says why")
+        until(lambda: status(node).get("problem") == "no ready node holds it: n1 is drained or not ready",
+              "the status says why")
         until(lambda: "holders" not in watch.moves()[-1], "the watch reports it")
         assert metric(node, "skein_vip_anycast_held") == 0
         node.process.terminate()

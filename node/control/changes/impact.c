@@ -8,6 +8,7 @@
 #include "admin/server/show.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
+#include "node/control/changes/impact_holders.h"
 #include "node/control/changes/losses.h"
 #include "node/control/changes/protection.h"
 #include "node/control/changes/suspects.h"
@@ -585,30 +586,15 @@ static void assess_addresses(struct preview *after, json_t *warnings)
     }
 }
 
-/* Whether the Node object with this name sets spec.drain, after `changes`. */
-static bool is_drained(struct objects *objects, const struct change_set *changes, const char *name)
-{
-    const struct kind *kind = kind_by_name("Node");
-    const struct admin_change *change = change_set_find(changes, kind, name);
-    const struct object *stored = objects_find(objects, kind, name);
-    const Skein__Node *node = change != NULL   ? (const void *)change->message
-                              : stored != NULL ? (const void *)stored->message
-                                               : NULL;
-    return node != NULL && node->spec != NULL && node->spec->drain;
-}
-
 static bool has_node_in_service(struct objects *objects, const struct change_set *changes,
                                 const struct owner_view *view, bool counts_returning)
 {
     const struct change_set none = {0};
     for (size_t i = 0; i < view->count; i++) {
         const struct owner_member *member = &view->members[i];
-        char id[MEMBER_ID_TEXT_MAX];
-        (void)status_member_id(member->id, id);
-        bool returns = counts_returning && !member->is_dead &&
-                       (is_drained(objects, &none, member->name) || is_drained(objects, &none, id));
-        if ((member->usable || returns) && !is_drained(objects, changes, member->name) &&
-            !is_drained(objects, changes, id)) {
+        bool returns =
+            counts_returning && !member->is_dead && impact_is_drained(objects, &none, member);
+        if ((member->usable || returns) && !impact_is_drained(objects, changes, member)) {
             return true;
         }
     }
@@ -740,6 +726,7 @@ static json_t *predict_slice(const struct impact_parts *parts,
     } else {
         progress->sweep.is_complete = true;
     }
+    impact_assess_holders(&assessment.before, after, warnings);
     losses_describe(&assessment.losses, warnings);
     if (!progress->sweep.is_complete) {
         json_decref(warnings);

@@ -125,6 +125,11 @@ static bool has_another(const struct drain *drain, const struct owner_member *ex
     return false;
 }
 
+static bool stays_in_service(const void *drain, const struct gossip_member *member)
+{
+    return member->ready && member->state == MEMBER_ALIVE && !drain_is_wanted(drain, member);
+}
+
 static int check_others(const struct drain *drain, const struct owner_member *member,
                         struct err_info *err)
 {
@@ -133,6 +138,13 @@ static int check_others(const struct drain *drain, const struct owner_member *me
             err, RC_CONFLICT,
             "%s is the last node in service; start or undrain another node first, or use --force",
             member->name);
+    }
+    const char *address = vips_held_only_by(drain->vips, member->id, stays_in_service, drain);
+    if (address != NULL) {
+        return err_set(err, RC_CONFLICT,
+                       "%s is the last holder of VirtualAddress %.200s: its traffic would stop; "
+                       "let another node hold it first, or use --force",
+                       member->name, address);
     }
     const struct shards *shards = routing_shards(drain->routing);
     for (size_t i = 0; i < shards->count; i++) {

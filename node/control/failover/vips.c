@@ -286,6 +286,7 @@ static void build_set(struct vips *vips)
     struct vips_set now;
     vips_set_build(&now, vips->parts.objects, &self, &before);
     vips->set = now;
+    vips_exclude_reserved(vips);
     vips_unpublish(vips);
     vips_commands_follow(vips);
     /* In an upgrade, the heartbeat socket has arrived. An isolated node may share its machine. */

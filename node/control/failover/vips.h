@@ -15,6 +15,7 @@
 #include "node/tls/key_file.h"
 #include "proto/object.h"
 
+struct gossip_member;
 struct vips;
 
 /* All borrowed. */
@@ -72,6 +73,15 @@ bool vips_awaits_routers(const struct vips *vips);
 
 /* True while a loss command of this node, or the gain command of its successor, is pending. */
 bool vips_awaits_commands(const struct vips *vips);
+
+/* RC_INVALID if a write asks for an address that a member or this node's network needs. */
+MUST_CHECK int vips_check_changes(const struct vips *vips, const struct admin_change *changes,
+                                  size_t count, struct err_info *err);
+
+/* The name of an anycast address that this member holds and no member that `stays`; NULL: none. */
+const char *vips_held_only_by(const struct vips *vips, uint64_t member,
+                              bool (*stays)(const void *arg, const struct gossip_member *other),
+                              const void *arg);
 
 /* Failover addresses that this node holds. */
 size_t vips_held(const struct vips *vips);

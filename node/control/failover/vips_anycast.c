@@ -27,11 +27,17 @@ bool vips_is_last_holder(const struct vips *vips, const struct vip_entry *entry)
            !entry->state.has_other_holder;
 }
 
+bool vips_is_bridging(const struct vips *vips, const struct vip_entry *entry, uint64_t now_ms)
+{
+    return !entry->anycast && vips->withdraw_ms == 0 && now_ms < entry->state.bridge_until_ms &&
+           (entry->view.owner == 0 ||
+            (vips->parts.settings->vip_command.count > 0 && vips_owner_is_gaining(vips, entry)));
+}
+
 static bool should_hold(const struct vips *vips, const struct vip_entry *entry, uint64_t now_ms)
 {
-    if (!entry->anycast) { /* after a change of mode, until the first owner has it */
-        return vips->withdraw_ms == 0 && entry->view.owner == 0 &&
-               now_ms < entry->state.bridge_until_ms;
+    if (!entry->anycast) {
+        return vips_is_bridging(vips, entry, now_ms);
     }
     return entry->able &&
            (vips->withdraw_ms == 0 || (entry->view.holds && now_ms < vips->withdraw_ms) ||
@@ -43,7 +49,8 @@ void vips_add_anycast(const struct vips *vips, struct beat_world *world, uint64_
     world->anycast = mem_array(vips->set.count + 1, sizeof(*world->anycast));
     for (size_t i = 0; i < vips->set.count; i++) {
         const struct vip_entry *entry = &vips->set.entries[i];
-        if (!entry->is_duplicate && (entry->anycast || entry->state.bridge_until_ms != 0)) {
+        if (!entry->is_duplicate && !entry->is_reserved &&
+            (entry->anycast || entry->state.bridge_until_ms != 0)) {
             world->anycast[world->anycast_count++] = (struct anycast_request){
                 entry->addr, entry->key, should_hold(vips, entry, now_ms), !entry->anycast};
         }
@@ -76,7 +83,7 @@ void vips_take_anycast(struct vips *vips, const struct beat_report *report)
 {
     for (size_t i = 0; i < report->anycast_count; i++) {
         struct vip_entry *entry = vips_set_find(&vips->set, report->anycast[i].key);
-        if (entry != NULL && entry->anycast) {
+        if (entry != NULL && entry->anycast && !entry->is_reserved) {
             take_view(vips, entry, &report->anycast[i]);
         }
     }

@@ -38,6 +38,7 @@ struct vips_job {
     bool running_gain;
     bool is_confirmed; /* the node has just won the claim */
     uint32_t failures; /* since the event or the last success */
+    uint32_t delays;   /* backoffs since then, or since a member returned */
     uint32_t gains;    /* attempts that have ended */
     uint64_t other_gains;
     uint64_t event_ms;
@@ -69,7 +70,7 @@ static void begin_event(struct vips *vips, struct vips_job *job, bool is_gain)
     }
     job->is_gain = job->is_confirmed = is_gain;
     job->is_finished = false;
-    job->failures = 0;
+    job->failures = job->delays = 0;
     job->event_ms = time_mono_ms();
     job->due_ms = vips->jobs_due_ms = 0;
     vips->facts_changed = true;
@@ -107,12 +108,27 @@ static void free_job(struct vips *vips, struct vips_job *job)
     mem_free(job);
 }
 
+/* A gain that failed while this node was cut off must not wait for its backoff afterwards. */
+static void retry_after_partition(struct vips *vips)
+{
+    size_t up = vips_census(vips).up;
+    for (struct vips_job *job = vips->jobs; job != NULL && up > vips->members_up;
+         job = job->hh.next) {
+        if (job->is_gain && !job->is_finished) {
+            job->delays = 0;
+            job->due_ms = vips->jobs_due_ms = 0;
+        }
+    }
+    vips->members_up = up;
+}
+
 void vips_commands_follow(struct vips *vips)
 {
     struct vips_job *job, *next;
     if (vips->parts.settings->vip_command.count == 0 || vips->thread == NULL) {
         return;
     }
+    retry_after_partition(vips);
     HASH_ITER (hh, vips->jobs, job, next) {
         const struct vip_entry *entry = vips_set_find(&vips->set, job->gained.key);
         if (job->is_gain && (entry == NULL || !entry->view.holds)) {
@@ -193,7 +209,8 @@ static void end_attempt(struct vips *vips, struct vips_job *job, uint64_t now_ms
         job->failures = 0;
         return;
     }
-    uint64_t backoff_ms = (uint64_t)BACKOFF_FIRST_MS << MIN(job->failures, 8U);
+    uint64_t backoff_ms = (uint64_t)BACKOFF_FIRST_MS << MIN(job->delays, 8U);
+    job->delays++;
     job->due_ms = now_ms + MIN(backoff_ms, (uint64_t)BACKOFF_MAX_MS);
     job->failures++;
     job->is_finished = !job->is_gain && job->failures == LOSS_ATTEMPTS;
@@ -205,6 +222,14 @@ static void end_attempt(struct vips *vips, struct vips_job *job, uint64_t now_ms
               job->failures, job->is_finished ? "no" : "yes", job->error);
 }
 
+/* After a change from Anycast, the loss follows the withdrawal. The owner's gain waits for it. */
+static bool may_start_loss(const struct vips *vips, const struct vips_job *job, uint64_t now_ms)
+{
+    const struct vip_entry *next =
+        vips_set_find(&vips->set, vips_key_of_other_mode(job->gained.key));
+    return next == NULL || next->view.holds || !vips_is_bridging(vips, next, now_ms);
+}
+
 static void start_due(struct vips *vips, bool gains, uint64_t now_ms)
 {
     for (struct vips_job *job = vips->jobs; job != NULL; job = job->hh.next) {
@@ -212,7 +237,8 @@ static void start_due(struct vips *vips, bool gains, uint64_t now_ms)
             continue;
         }
         if (!job->is_running && now_ms >= job->due_ms && vips->jobs_running < RUNNING_MAX &&
-            (!gains || job->is_confirmed || may_repeat_gain(vips, job, now_ms))) {
+            (gains ? job->is_confirmed || may_repeat_gain(vips, job, now_ms)
+                   : may_start_loss(vips, job, now_ms))) {
             start_attempt(vips, job);
         }
         vips->jobs_due_ms = MIN(vips->jobs_due_ms, MAX(job->due_ms, now_ms + POLL_MS));
@@ -250,17 +276,26 @@ void vips_commands_stop(struct vips *vips)
     }
 }
 
+bool vips_owner_is_gaining(const struct vips *vips, const struct vip_entry *entry)
+{
+    if (entry->view.holds) {
+        const struct vips_job *job = find_job(vips, entry);
+        return job == NULL || !job->is_gain || !job->is_finished;
+    }
+    struct vips_told told;
+    return !vips_told_read(vips, entry->key, entry->view.owner, &told) || !told.holds ||
+           told.command_pending;
+}
+
 /* The network may send the address's clients here until the new owner's gain has succeeded. */
 static bool awaits_successor(const struct vips *vips, const struct vips_job *job)
 {
     const struct vip_entry *entry = vips_set_find(&vips->set, job->gained.key);
-    struct vips_told told;
     if (entry == NULL || entry->anycast || entry->view.owner == 0 ||
         time_mono_ms() >= job->event_ms + BEAT_QUIET_MS) {
         return false;
     }
-    return !vips_told_read(vips, entry->key, entry->view.owner, &told) || !told.holds ||
-           told.command_pending;
+    return vips_owner_is_gaining(vips, entry);
 }
 
 bool vips_awaits_commands(const struct vips *vips)

@@ -66,6 +66,7 @@ struct vips {
     struct vips_job *jobs; /* of commands, by IP address */
     size_t jobs_running;
     uint64_t jobs_due_ms;
+    size_t members_up; /* when the jobs last followed the entries */
     uint64_t command_runs;
     uint64_t command_failures;
 
@@ -114,6 +115,14 @@ bool vips_is_last_holder(const struct vips *vips, const struct vip_entry *entry)
 /* Removes the anycast addresses that a killed process left. Not during an upgrade. */
 void vips_remove_stale(const struct vips *vips);
 
+/* True while this node keeps a former anycast address on `lo` for its first owner. */
+bool vips_is_bridging(const struct vips *vips, const struct vip_entry *entry, uint64_t now_ms);
+
+/* ---- vips_reserved.c ---- */
+
+/* Makes this node unable to hold the addresses that a member or the network needs. */
+void vips_exclude_reserved(struct vips *vips);
+
 /* ---- vips_holders.c ---- */
 
 /* Reads the members' facts into the entries' state, and reports moves. */
@@ -136,6 +145,8 @@ void vips_commands_turn(struct vips *vips, uint64_t now_ms);
 void vips_commands_stop(struct vips *vips);
 void vips_command_state(const struct vips *vips, const struct vip_entry *entry,
                         struct vips_command_state *ret_state);
+/* True until the gain command of the address's owner has succeeded. */
+bool vips_owner_is_gaining(const struct vips *vips, const struct vip_entry *entry);
 void vips_commands_metrics(const struct vips *vips, struct buf *out);
 
 /* ---- vips_majority.c ---- */

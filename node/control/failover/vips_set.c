@@ -28,8 +28,7 @@ uint64_t vips_key(const char *id, const struct addr *addr)
     return key != 0 ? key : 1;
 }
 
-/* The modes have different keys, so that a holder's fact never counts as a claim. */
-static uint64_t key_of_other_mode(uint64_t key)
+uint64_t vips_key_of_other_mode(uint64_t key)
 {
     return key != UINT64_MAX ? ~key : key;
 }
@@ -106,7 +105,7 @@ static void judge_link(struct vip_entry *entry, const Skein__VirtualAddressSpec 
     }
     int rc = self->link_find(&entry->addr, spec->interface, entry->link, &entry->ifindex, &err);
     if (rc == RC_NOT_FOUND && spec->interface == NULL && self->default_link_find != NULL &&
-        has_host_prefix(entry, spec->address)) {
+        entry->is_routed) {
         rc = self->default_link_find(&entry->addr, entry->link, &entry->ifindex, &err);
     }
     if (rc != RC_OK) {
@@ -152,7 +151,8 @@ static bool visit_object(void *arg, const struct object *object)
         .detection_ms = duration_ms(spec->detection_time, 0),
     };
     entry->anycast = spec->mode == SKEIN__VIRTUAL_ADDRESS_SPEC__MODE__Anycast;
-    entry->key = entry->anycast ? key_of_other_mode(entry->key) : entry->key;
+    entry->key = entry->anycast ? vips_key_of_other_mode(entry->key) : entry->key;
+    entry->is_routed = has_host_prefix(entry, spec->address);
     if (spec->has_quorum) {
         entry->quorum = spec->quorum == SKEIN__VIRTUAL_ADDRESS_SPEC__QUORUM__None
                             ? CLAIM_QUORUM_NONE
@@ -227,7 +227,7 @@ void vips_set_build(struct vips_set *set, struct objects *objects, const struct 
             set->entries[i].since_wall_ms = old->since_wall_ms;
             set->entries[i].state = old->state;
         }
-        old = vips_set_find(before, key_of_other_mode(set->entries[i].key));
+        old = vips_set_find(before, vips_key_of_other_mode(set->entries[i].key));
         if (old != NULL && old->anycast) {
             set->entries[i].state.bridge_until_ms = old->view.holds ? self->now_ms + BRIDGE_MS : 1;
         }

@@ -35,6 +35,8 @@ struct vip_entry {
     uint64_t detection_ms; /* 0: unset */
     bool anycast;
     bool is_duplicate; /* an older object has the address */
+    bool is_reserved;  /* a member or the network needs the address; see vips_reserved.c */
+    bool is_routed;    /* it is written as /32 or /128 */
     bool able;
     bool preferred;
     char problem[VIPS_PROBLEM_MAX]; /* why it is not able; "" when it is */
@@ -76,5 +78,8 @@ struct vip_entry *vips_set_named(const struct vips_set *set, const char *id);
 
 /* The key of an object's address in the Failover mode. Never 0. */
 uint64_t vips_key(const char *id, const struct addr *addr);
+
+/* The modes have different keys, so that a holder's fact never counts as a claim. */
+uint64_t vips_key_of_other_mode(uint64_t key);
 
 #endif

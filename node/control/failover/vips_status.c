@@ -171,39 +171,65 @@ static void add_holders(Skein__VirtualAddressStatus *status)
     qsort(status->holders, status->n_holders, sizeof(char *), compare_names);
 }
 
-/* The owner's trouble, else that nobody has it and why the first node says it has not. */
+static bool is_unselected(const Skein__VirtualAddressNode *row)
+{
+    return row->problem != NULL && strstr(row->problem, "does not select this node") != NULL;
+}
+
+/* How much a node's row says about why no node holds the address. */
+static int relevance(const Skein__VirtualAddressNode *row)
+{
+    if (is_unselected(row)) {
+        return 0;
+    }
+    if (strcmp(row->state, "Down") == 0) {
+        return 1;
+    }
+    return strcmp(row->state, "Unable") == 0 ? 2 : row->problem == NULL ? 3 : 4;
+}
+
+static char *vacancy_problem(const Skein__VirtualAddressStatus *status, bool anycast)
+{
+    const Skein__VirtualAddressNode *best = NULL;
+    for (size_t i = 0; i < status->n_nodes; i++) {
+        best =
+            best == NULL || relevance(status->nodes[i]) > relevance(best) ? status->nodes[i] : best;
+    }
+    if (best == NULL) {
+        return mem_strdup("no node holds it yet");
+    }
+    if (is_unselected(best)) {
+        return mem_printf("no node can hold it: %.400s or any other", best->problem);
+    }
+    if (strcmp(best->state, "Down") == 0) {
+        return mem_printf("no node can hold it: %s is down", best->node);
+    }
+    if (strcmp(best->state, "Unable") == 0) {
+        return mem_printf("no node can hold it: %.400s",
+                          best->problem != NULL ? best->problem : "no reason is known");
+    }
+    if (best->problem == NULL && anycast) {
+        return mem_printf("no ready node holds it: %s is drained or not ready", best->node);
+    }
+    return mem_strdup(best->problem != NULL ? best->problem : "no node holds it yet");
+}
+
+/* The owner's problem, else that of another node that could hold it. */
 static char *problem_of(const Skein__VirtualAddressStatus *status, bool anycast)
 {
-    const char *first = NULL;
-    bool able = false;
-    bool is_held = status->owner != NULL || status->n_holders > 0;
-    for (size_t i = 0; i < status->n_nodes; i++) {
-        if (strcmp(status->nodes[i]->state, "Owner") == 0 && status->nodes[i]->problem != NULL) {
-            return mem_strdup(status->nodes[i]->problem);
-        }
+    const char *problem = NULL;
+    if (status->owner == NULL && status->n_holders == 0) {
+        return vacancy_problem(status, anycast);
     }
     for (size_t i = 0; i < status->n_nodes; i++) {
         const Skein__VirtualAddressNode *row = status->nodes[i];
-        bool unable = strcmp(row->state, "Unable") == 0;
-        able = able || (!unable && strcmp(row->state, "Down") != 0);
-        if (row->problem == NULL || (is_held && unable)) {
-            continue;
+        if (row->problem != NULL && strcmp(row->state, "Unable") != 0 &&
+            strcmp(row->state, "Down") != 0 &&
+            (problem == NULL || strcmp(row->state, "Owner") == 0)) {
+            problem = row->problem;
         }
-        if (is_held && strcmp(row->state, "Down") != 0) {
-            return mem_strdup(row->problem);
-        }
-        first = first != NULL ? first : row->problem;
     }
-    if (is_held) {
-        return NULL;
-    }
-    if (!able && status->n_nodes > 0) {
-        return mem_printf("no node can hold it: %.400s",
-                          first != NULL ? first : "spec.nodeSelector selects none");
-    }
-    return mem_strdup(first != NULL ? first
-                      : anycast     ? "no ready node holds it"
-                                    : "no node holds it yet");
+    return problem != NULL ? mem_strdup(problem) : NULL;
 }
 
 void vips_status(struct vips *vips, const struct object *object)

@@ -171,6 +171,7 @@ static void add_vips(const struct vips_set *set, struct hearing *hearing, struct
         vips[slot] = (struct claim_vip){.key = entry->key,
                                         .link = entry->ifindex,
                                         .quorum = entry->quorum,
+                                        .is_routed = entry->is_routed,
                                         .detection_ms = entry->detection_ms,
                                         .candidates = candidates + candidate_count,
                                         .told = told + told_count};
