@@ -14,15 +14,15 @@ static struct {
     uint64_t slots[UINT16_MAX + 1];
 } marks;
 
-uint16_t change_slot(const char *name)
+uint32_t change_slot(const char *name)
 {
-    return (uint16_t)hash_sip64(0, 0, name, strlen(name));
+    return (uint32_t)hash_sip64(0, 0, name, strlen(name));
 }
 
-void change_mark_slot(uint16_t slot)
+void change_mark_slot(uint32_t slot)
 {
     if (marks.clock != 0) {
-        marks.slots[slot] = marks.clock + 1;
+        marks.slots[slot >> 16] = marks.slots[slot & UINT16_MAX] = marks.clock + 1;
     }
 }
 
@@ -57,8 +57,8 @@ uint64_t change_marks_now(void)
 bool change_marked_since(const uint16_t *slots, size_t count, uint64_t time)
 {
     bool is_marked = marks.all > time;
-    for (size_t i = 0; i < count; i++) {
-        is_marked |= marks.slots[slots[i]] > time;
+    for (size_t i = 0; i + 1 < count; i += 2) {
+        is_marked |= marks.slots[slots[i]] > time && marks.slots[slots[i + 1]] > time;
     }
     return is_marked;
 }

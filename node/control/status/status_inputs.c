@@ -23,17 +23,21 @@ struct shared_pool {
     UT_hash_handle hh;
     uint64_t time; /* of the condition */
     unsigned condition;
-    uint16_t slot;
+    uint32_t slot;
     char name[];
 };
 
-static void add(struct admin_status_inputs *inputs, uint16_t slot)
+static void add(struct admin_status_inputs *inputs, uint32_t slot)
 {
-    if (inputs->count < ADMIN_STATUS_INPUTS_MAX) {
-        inputs->slots[inputs->count++] = slot;
+    size_t at = 0;
+    if (inputs->count + 2 <= ADMIN_STATUS_INPUTS_MAX) {
+        at = inputs->count;
+        inputs->count += 2;
     } else {
-        inputs->slots[0] = change_slot(always);
+        slot = change_slot(always);
     }
+    inputs->slots[at] = (uint16_t)(slot >> 16);
+    inputs->slots[at + 1] = (uint16_t)slot;
 }
 
 static void add_failures(const struct status_sources *sources, const struct object *object,
@@ -77,7 +81,7 @@ static unsigned condition_of(const struct routing *routing, const struct pool *p
     return condition;
 }
 
-static uint16_t shared_slot(const struct status_sources *sources, const struct pool *pool)
+static uint32_t shared_slot(const struct status_sources *sources, const struct pool *pool)
 {
     struct shared_pool *shared = NULL;
     HASH_FIND_STR(*sources->shared_pools, pool->name, shared);
@@ -85,7 +89,7 @@ static uint16_t shared_slot(const struct status_sources *sources, const struct p
         size_t len = strlen(pool->name);
         shared = mem_new(sizeof(*shared) + len + 1);
         memcpy(shared->name, pool->name, len + 1);
-        shared->slot = (uint16_t)~change_slot(pool->name);
+        shared->slot = ~change_slot(pool->name);
         shared->condition = condition_of(sources->routing, pool);
         HASH_ADD_KEYPTR(hh, *sources->shared_pools, shared->name, (unsigned)len, shared);
     }

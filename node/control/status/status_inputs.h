@@ -14,7 +14,7 @@ struct shared_pool;
 struct status_sources {
     const struct routing *routing; /* flushed */
     struct shared_pool **shared_pools;
-    uint16_t (*report_slot)(const char *subject);
+    uint32_t (*report_slot)(const char *subject);
 };
 
 void status_inputs(const struct status_sources *sources, const struct object *object,

@@ -33,7 +33,9 @@ static void add_problem(const struct routing *routing, const struct pool *pool, 
     const json_t *cached = json_object_get(cache, pool->name);
     json_t *problem = NULL;
     if (cached != NULL) {
-        const uint16_t slots[] = {change_slot(pool->name), change_slot(CHANGE_REPORTS)};
+        uint32_t own = change_slot(pool->name), reports = change_slot(CHANGE_REPORTS);
+        const uint16_t slots[] = {(uint16_t)(own >> 16), (uint16_t)own, (uint16_t)(reports >> 16),
+                                  (uint16_t)reports};
         uint64_t time = (uint64_t)json_integer_value(json_array_get(cached, 1));
         if (!change_marked_since(slots, ARRAY_LEN(slots), time)) {
             problem = json_incref(json_array_get(cached, 0));

@@ -24,7 +24,7 @@ static void key_of(const char *subject, char key[KEY_LEN + 1])
     (void)snprintf(key, KEY_LEN + 1, "%016" PRIx64 "%016" PRIx64, hash[0], hash[1]);
 }
 
-uint16_t reports_slot(const char *subject)
+uint32_t reports_slot(const char *subject)
 {
     char key[KEY_LEN + 1];
     key_of(subject, key);

@@ -16,7 +16,7 @@ struct reports {
 };
 
 /* The slot that a report about this subject marks; see cluster/change_marks.h. */
-uint16_t reports_slot(const char *subject);
+uint32_t reports_slot(const char *subject);
 
 /* The handler for FACT_REPORTS; `arg` is a struct reports. */
 void reports_heard(void *arg, uint64_t member, uint16_t topic, const void *key, size_t key_len,
