@@ -158,6 +158,7 @@ static void change(size_t backend, bool live, uint64_t *ret_table_ns, uint64_t *
     routing_change(routing, what.now, what.before);
     objects_change_done(&what);
     routing_flush(routing);
+    routing_release(routing, (struct routing_mark){0});
     mark();
     uint64_t flushed = time_mono_ns();
     *ret_table_ns = applied - start;
@@ -246,6 +247,7 @@ int main(int argc, char **argv)
     }
     objects = objects_new();
     routing = routing_new();
+    routing_use_objects(routing, objects);
     build(routes);
     routing_attach(routing, proxy);
     measure(proxy, routes);

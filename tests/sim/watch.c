@@ -18,7 +18,8 @@ enum {
     SENT_MAX = 500,          /* twice what was ever seen, however many nodes there are */
     MEMORY_MAX = 1280 << 10, /* likewise, with early rumors and staged rows ... */
     MEMORY_AT_REST = 200 << 10,
-    MEMORY_OF_MEMBER = 12 << 10, /* ... and that for each member */
+    MEMORY_OF_PAGES = PACKED_MAP_OPEN_PAGES * (16 << 10), /* open ones, with their frames */
+    MEMORY_OF_MEMBER = 12 << 10,                          /* ... and that for each member */
 };
 
 /* ---- what only grows ---- */
@@ -126,7 +127,7 @@ static void look_at_caps(struct node *node)
                     SIM_FACT_GRAVES + facts->early_count);
     }
     look_at_cap(node, "bytes of memory", node->memory.most,
-                MEMORY_MAX + core->member_count * MEMORY_OF_MEMBER);
+                MEMORY_MAX + MEMORY_OF_PAGES + core->member_count * MEMORY_OF_MEMBER);
     node->sent = 0;
     node->memory.most = node->memory.bytes;
 }
@@ -142,7 +143,8 @@ void watch_at_rest(struct node *node)
     size_t data = 0;
     gossip_each_row(node->core, add_row_bytes, &data);
     look_at_cap(node, "bytes of memory at rest", node->memory.bytes,
-                MEMORY_AT_REST + 2 * data + node->core->member_count * MEMORY_OF_MEMBER / 3);
+                MEMORY_AT_REST + MEMORY_OF_PAGES + 2 * data +
+                    node->core->member_count * MEMORY_OF_MEMBER / 3);
 }
 
 void watch_node(struct node *node)
