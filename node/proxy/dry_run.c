@@ -115,6 +115,7 @@ static void route_request(struct exchange *exchange, const struct proxy_trace *t
                           struct exchange_answer *answer)
 {
     static const struct client_tls tls;
+    static struct binding_list no_bindings; /* only read */
     const struct addr client = exchange->client_addr;
     struct fwd_peer peer;
     fwd_peer_init(&peer, &client, trace->tls ? trace->https_port : HTTP_PORT, trace->tls);
@@ -123,6 +124,7 @@ static void route_request(struct exchange *exchange, const struct proxy_trace *t
         .peer = &peer,
         .client = &client,
         .tls = trace->tls ? &tls : NULL,
+        .bindings = &no_bindings,
     };
     answer->reason = exchange_route(exchange, &request, answer);
 }

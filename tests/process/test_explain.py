@@ -136,3 +136,12 @@ def test_a_refusing_non_owner_refuses_every_path(nodes):
         assert [explain(node, "http://exact.test/other")["status"] for node in nodes] == [404, 421]
     finally:
         set_mode("Forward")
+
+
+def test_a_fallback_with_http2_is_explained(shared, unique):
+    node = shared[0]
+    node.api.apply(documents(backend(unique, "127.0.0.1:9", protocol="Http2"), backend(f"{unique}-0"),
+                             route(unique, f"{unique}.test", to=[{"backend": f"{unique}-0", "weight": 0}],
+                                   fallback={"backend": unique})))
+    explained = node.api.call("POST", "/v1/explain", {"url": f"http://{unique}.test/"}, expect=200).json()
+    assert explained["route"] == f"default/{unique}"
