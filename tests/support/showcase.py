@@ -35,7 +35,8 @@ def objects(folder: Path, address: str) -> list[Any]:
         ("Certificate", "shop", {"chain": Path(leaf.cert).read_text(), "key": Path(leaf.key).read_text()}),
     ]
     return [*({"kind": kind, "metadata": {"name": name}, "spec": spec} for kind, name, spec in others),
-            backend("web", address, healthCheck={"type": "Tcp", "interval": "1s", "sharing": "Never"}),
+            backend("web", address, healthCheck={"type": "Tcp", "interval": "1s", "sharing": "Never"},
+                    limits={"requestsPerEndpoint": 1000, "scope": "Cluster"}),
             route("shop", HOST, "web", tls={"termination": "Edge", "insecure": "Allow"}),
             tcp_route("db", 9000, "web")]
 
