@@ -190,6 +190,9 @@ static struct entry *entry_find(struct objects *objects, const struct kind *kind
     struct entry *entry = NULL;
     struct packed_record record;
     HASH_FIND(hh, table->by_id, id, len, entry);
+    if (entry != NULL && entry->position == 0 && !entry->is_resident) {
+        push_loaded(objects, entry); /* the caller keeps it even if its last pin goes */
+    }
     return entry == NULL && objects_are_packed(kind) &&
                    packed_map_get(&table->records, id, len, &record)
                ? entry_load(objects, kind, &record)

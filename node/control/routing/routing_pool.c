@@ -256,9 +256,10 @@ static void load_nodes(struct pool *pool)
     const struct routing *routing = pool->routing;
     char id[OBJECT_ID_MAX + 2];
     char name[OBJECT_ID_MAX + 1];
-    size_t len = (size_t)snprintf(id, sizeof(id), "%s/", pool->name);
-    for (uint32_t count = 0; count < pool->endpoint_count;) {
-        bool found = objects_next_id(routing->objects, routing->endpoint_kind, id[len] != '\0', id);
+    bool is_after = false;
+    (void)snprintf(id, sizeof(id), "%s/", pool->name);
+    for (uint32_t count = 0; count < pool->endpoint_count; is_after = true) {
+        bool found = objects_next_id(routing->objects, routing->endpoint_kind, is_after, id);
         ASSERT(found); /* pools_endpoint_change has counted it */
         const struct object *object = objects_find(routing->objects, routing->endpoint_kind, id);
         if (pool_name_of(routing, object, name) && strcmp(name, pool->name) == 0) {

@@ -187,6 +187,30 @@ static void test_deleted_objects_leave_nothing(void **state)
     objects_free(objects);
 }
 
+static void test_a_found_object_outlives_its_pin(void **state)
+{
+    (void)state;
+    static const uint8_t bytes[] = {0x0a, 0x06, 0x0a, 0x01, 'a', 0x12, 0x01, 'b'};
+    const struct kind *kind = kind_by_name("Backend");
+    const struct row row = {
+        .kind = kind->number, .id = "a/b", .id_len = 3, .value = bytes, .value_len = sizeof(bytes)};
+    struct objects *objects = objects_new();
+    struct objects_change change;
+    objects_apply(objects, &row, &change);
+    objects_pin(change.now);
+    objects_change_done(&change);
+    objects_release(objects, 0);
+    const struct object *found = objects_find(objects, kind, "a/b");
+    size_t mark = objects_mark(objects);
+    assert_int_equal(mark, 1);
+    objects_unpin(objects, found);
+    objects_release(objects, mark);
+    assert_string_equal(found->message->metadata->name, "b");
+    objects_release(objects, 0);
+    assert_string_equal(objects_find(objects, kind, "a/b")->message->metadata->name, "b");
+    objects_free(objects);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -195,6 +219,7 @@ int main(void)
         cmocka_unit_test(test_versions_and_statuses),
         cmocka_unit_test(test_a_status_from_outside),
         cmocka_unit_test(test_lying_rows),
+        cmocka_unit_test(test_a_found_object_outlives_its_pin),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
