@@ -99,7 +99,10 @@ def test_a_grant_is_given_and_revoked_live(nodes, servers):
     apply(nodes, tcp_route("r", port, namespace="guest", to=to), backend("web", servers[1].address, namespace="guest"))
 
     def visible():
-        return api.get("routes", "r", "guest")["status"], explain(nodes[0], "grant.test")["backends"]
+        status = api.get("routes", "r", "guest")["status"]
+        # The 503s of this test become a problem a moment later.
+        status["problems"] = [text for text in status.get("problems", []) if "traffic is failing" not in text]
+        return status, explain(nodes[0], "grant.test")["backends"]
 
     absent = visible()
     assert absent[0]["missingBackends"] == ["host/web"]
