@@ -5,6 +5,7 @@
  * loss kills a running gain and ends its retries. A gain waits for a running loss. An owner repeats
  * its gain whenever a gain of another node ends after its own began, so the owner's comes last.
  */
+#include "node/base/check.h"
 #include "node/base/log.h"
 #include "node/base/mem.h"
 #include "node/base/metrics_text.h"
@@ -103,6 +104,7 @@ static void follow_held(struct vips *vips, const struct vip_entry *entry)
 
 static void free_job(struct vips *vips, struct vips_job *job)
 {
+    ASSERT(vips->jobs != NULL);
     HASH_DEL(vips->jobs, job);
     mem_free(job->gained.id);
     mem_free(job);

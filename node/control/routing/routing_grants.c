@@ -134,9 +134,9 @@ static bool update_backend(struct routing *routing, const char *id)
     HASH_FIND_STR(routing->pools, id, pool);
     bool allows_all = false;
     update_routes(routing, id);
-    /* update_routes releases objects, so the Backend is looked up each time. */
-    for (size_t i = 0; pool != NULL && i < spec_of(pool_object(pool))->n_allow_namespaces; i++) {
-        const char *allowed = spec_of(pool_object(pool))->allow_namespaces[i];
+    const Skein__BackendSpec *spec = spec_of(pool != NULL ? pool_object(pool) : NULL);
+    for (size_t i = 0; i < spec->n_allow_namespaces; i++) {
+        const char *allowed = spec->allow_namespaces[i];
         char *placeholder = mem_printf("%s/%s", allowed, id);
         allows_all |= strcmp(allowed, "*") == 0;
         update_routes(routing, placeholder);
