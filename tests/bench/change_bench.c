@@ -184,6 +184,7 @@ static void measure(struct proxy *proxy, size_t routes)
     rng_init(&rng, 1);
     size_t changes = marks_on ? CHANGES_COUNTED : CHANGES;
     size_t backend = 0;
+    routing_release(routing, (struct routing_mark){0}); /* what the set-up has decoded */
     if (marks_on) {
         mark();
         mark();
