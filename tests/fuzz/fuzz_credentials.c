@@ -7,9 +7,9 @@
 
 #include "node/base/mem.h"
 #include "node/http/uri.h"
+#include "node/proxy/auth/auth_credential.h"
+#include "node/proxy/auth/script_request.h"
 #include "node/proxy/exchange/identity.h"
-#include "node/proxy/filter/auth_credential.h"
-#include "node/proxy/filter/script_request.h"
 #include "node/proxy/log/access_redact.h"
 
 #include <string.h>

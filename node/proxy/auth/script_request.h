@@ -1,8 +1,8 @@
 /*
  * Recognizes requests whose client cannot show a sign-in page. Thread: any; pure.
  */
-#ifndef SKEIN_NODE_PROXY_FILTER_SCRIPT_REQUEST_H
-#define SKEIN_NODE_PROXY_FILTER_SCRIPT_REQUEST_H
+#ifndef SKEIN_NODE_PROXY_AUTH_SCRIPT_REQUEST_H
+#define SKEIN_NODE_PROXY_AUTH_SCRIPT_REQUEST_H
 
 #include "node/http/message.h"
 

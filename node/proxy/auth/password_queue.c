@@ -2,7 +2,7 @@
  * The password queue; see password_queue.h. It does not use libuv's thread pool, because clients
  * could then delay the admin API's jobs.
  */
-#include "node/proxy/filter/password_queue.h"
+#include "node/proxy/auth/password_queue.h"
 
 #include "node/base/mem.h"
 #include "node/proxy/exchange/affinity.h"

@@ -5,10 +5,10 @@
 #include "node/base/mem.h"
 #include "node/base/public_key.h"
 #include "node/base/timesrc.h"
+#include "node/proxy/auth/auth_credential.h"
+#include "node/proxy/auth/jwks_cache.h"
 #include "node/proxy/filter/auth.h"
-#include "node/proxy/filter/auth_credential.h"
 #include "node/proxy/filter/filter_table.h"
-#include "node/proxy/filter/jwks_cache.h"
 
 #include <stdio.h>
 #include <strings.h>

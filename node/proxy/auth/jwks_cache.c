@@ -1,7 +1,7 @@
 /*
  * Fetches and caches key sets; see jwks_cache.h.
  */
-#include "node/proxy/filter/jwks_cache.h"
+#include "node/proxy/auth/jwks_cache.h"
 
 #include "node/base/hashtable.h"
 #include "node/base/mem.h"

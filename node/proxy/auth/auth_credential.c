@@ -1,7 +1,7 @@
 /*
  * Reads credentials from a header, a query parameter or a cookie.
  */
-#include "node/proxy/filter/auth_credential.h"
+#include "node/proxy/auth/auth_credential.h"
 
 #include "node/http/uri.h"
 #include "node/proxy/exchange/affinity.h"

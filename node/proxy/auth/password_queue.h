@@ -2,8 +2,8 @@
  * Verifies passwords outside the event loop. Each worker has a bounded queue, a cache of accepted
  * logins, and at most one hashing thread. Thread: the worker's.
  */
-#ifndef SKEIN_NODE_PROXY_FILTER_PASSWORD_QUEUE_H
-#define SKEIN_NODE_PROXY_FILTER_PASSWORD_QUEUE_H
+#ifndef SKEIN_NODE_PROXY_AUTH_PASSWORD_QUEUE_H
+#define SKEIN_NODE_PROXY_AUTH_PASSWORD_QUEUE_H
 
 #include "node/auth/password.h"
 #include "node/proxy/exchange/exchange.h"

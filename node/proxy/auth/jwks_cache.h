@@ -2,8 +2,8 @@
  * The key sets that a worker has fetched. Routes with the same source share one entry, which
  * survives changes to those routes. Thread: the worker's.
  */
-#ifndef SKEIN_NODE_PROXY_FILTER_JWKS_CACHE_H
-#define SKEIN_NODE_PROXY_FILTER_JWKS_CACHE_H
+#ifndef SKEIN_NODE_PROXY_AUTH_JWKS_CACHE_H
+#define SKEIN_NODE_PROXY_AUTH_JWKS_CACHE_H
 
 #include "node/auth/jwt.h"
 #include "node/proxy/exchange/subrequest.h"

@@ -1,8 +1,8 @@
 /*
  * Finds the password, token or API key of a request. Thread: the worker's.
  */
-#ifndef SKEIN_NODE_PROXY_FILTER_AUTH_CREDENTIAL_H
-#define SKEIN_NODE_PROXY_FILTER_AUTH_CREDENTIAL_H
+#ifndef SKEIN_NODE_PROXY_AUTH_AUTH_CREDENTIAL_H
+#define SKEIN_NODE_PROXY_AUTH_AUTH_CREDENTIAL_H
 
 #include "node/proxy/exchange/filter.h"
 #include "proto/route_auth.h"

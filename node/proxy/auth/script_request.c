@@ -2,7 +2,7 @@
  * Tells scripts from navigations by Fetch Metadata, which browsers send only to secure origins, and
  * otherwise by older conventions.
  */
-#include "node/proxy/filter/script_request.h"
+#include "node/proxy/auth/script_request.h"
 
 #include <string.h>
 #include <strings.h>
