@@ -292,6 +292,12 @@ static const struct feature {
     {"0.3.0", "Listener", "denyPeers", NULL},
     {"0.3.0", "Settings", "headers.request.statuses", NULL},
     {"0.3.0", "Settings", "headers.response.statuses", NULL},
+    {"0.3.0", "Route", "auth.oidc", NULL},
+    {"0.3.0", "Route", "waf", NULL},
+    {"0.3.0", "Route", "tracing", NULL, IGNORABLE},
+    {"0.3.0", "Settings", "tracing", NULL, IGNORABLE},
+    {"0.3.0", "Settings", "acme.challenge", "Dns01", IGNORABLE},
+    {"0.3.0", "Settings", "acme.dns", NULL, IGNORABLE},
 };
 
 bool version_is_older(const char *version, const char *other)

@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 PROTO = Path(__file__).resolve().parents[2] / "proto"
 SCALARS = {"string": "string", "bool": "boolean", "uint32": "integer", "uint64": "integer", "bytes": "base64",
-           "Duration": "duration", "Time": "time", "Pair": "map of strings"}
+           "double": "number", "Duration": "duration", "Time": "time", "Pair": "map of strings"}
 INTRODUCTION = """# Object reference
 
 <!-- Generated: docs/reference/objects.py > docs/reference/objects.md -->
