@@ -1,3 +1,2 @@
 skein_unit(node_control LINK node_base node_place proto gossip_core gossip_net node_net node_tls node_proxy
   node_health node_vip store admin_server PkgConfig::yaml PkgConfig::libuv ${CMAKE_DL_LIBS})
-target_include_directories(node_control SYSTEM PUBLIC ${curl_INCLUDE_DIRS}) # see acme/libcurl.h

@@ -9,7 +9,7 @@
 
 #include "node/base/buf.h"
 #include "node/control/acme/fields.h"
-#include "node/control/acme/libcurl.h"
+#include "node/net/libcurl.h"
 #include "proto/acme.h"
 
 #include <stdatomic.h>

@@ -1,7 +1,7 @@
 /*
  * Loads libcurl on first use; see the header.
  */
-#include "node/control/acme/libcurl.h"
+#include "node/net/libcurl.h"
 
 #include <dlfcn.h>
 #include <string.h>

@@ -1,9 +1,9 @@
 /*
- * Loads libcurl on first use. Only ACME needs it, and with its dependencies it would add about 4 MB
- * of resident memory to every node.
+ * Loads libcurl on first use. Few features need it, and with its dependencies it would add about
+ * 4 MB of resident memory to every node.
  */
-#ifndef SKEIN_NODE_CONTROL_ACME_LIBCURL_H
-#define SKEIN_NODE_CONTROL_ACME_LIBCURL_H
+#ifndef SKEIN_NODE_NET_LIBCURL_H
+#define SKEIN_NODE_NET_LIBCURL_H
 
 #include "node/base/errors.h"
 
