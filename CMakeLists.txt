@@ -29,14 +29,34 @@ pkg_check_modules(openssl REQUIRED IMPORTED_TARGET openssl>=3.0)
 pkg_check_modules(curl REQUIRED IMPORTED_TARGET libcurl)
 find_path(UTHASH_INCLUDE uthash.h REQUIRED)
 
+# skein-waf is optional. Its one C++ file gets the compiler family and the flags of the C files.
+pkg_check_modules(modsecurity IMPORTED_TARGET modsecurity>=3.0.9)
+if(modsecurity_FOUND)
+  if(CMAKE_C_COMPILER_ID STREQUAL "Clang" AND NOT CMAKE_CXX_COMPILER)
+    set(CMAKE_CXX_COMPILER clang++)
+  endif()
+  include(CheckLanguage)
+  check_language(CXX)
+endif()
+if(modsecurity_FOUND AND CMAKE_CXX_COMPILER)
+  enable_language(CXX)
+  set(CMAKE_CXX_STANDARD 17)
+  foreach(suffix "" _DEBUG _RELEASE)
+    set(CMAKE_CXX_FLAGS${suffix} "${CMAKE_C_FLAGS${suffix}}")
+  endforeach()
+  set(SKEIN_WAF_UNIT node/waf)
+else()
+  message(STATUS "skein-waf is left out: it needs libmodsecurity and a C++ compiler")
+endif()
+
 # Warnings apply everywhere but in generated code and in llhttp's own sources.
 add_library(skein_flags INTERFACE)
 target_compile_definitions(skein_flags INTERFACE _GNU_SOURCE SKEIN_VERSION="${PROJECT_VERSION}")
 target_include_directories(skein_flags INTERFACE ${CMAKE_SOURCE_DIR})
 target_compile_options(skein_flags INTERFACE
   -Wall -Wextra -Wpedantic $<$<BOOL:${SKEIN_WERROR}>:-Werror>
-  -Wshadow -Wstrict-prototypes -Wmissing-prototypes
-  -Wold-style-definition -Wvla -Wpointer-arith -Wcast-qual -Wwrite-strings -Wformat=2 -Wundef
+  -Wshadow "$<$<COMPILE_LANGUAGE:C>:-Wstrict-prototypes;-Wmissing-prototypes;-Wold-style-definition>"
+  -Wvla -Wpointer-arith -Wcast-qual -Wwrite-strings -Wformat=2 -Wundef
   -Wimplicit-fallthrough -Wswitch-enum
   # snprintf into a sized buffer cuts on purpose here; gcc warns of it by guessing at lengths.
   $<$<C_COMPILER_ID:GNU>:-Wlogical-op -Wduplicated-cond -Wno-format-truncation>)
@@ -89,7 +109,7 @@ endfunction()
 
 # In the order of their layers: a unit links only units above it in this list.
 foreach(unit node/base node/place proto gossip/core node/tls node/net node/auth node/http store gossip/net node/proxy
-    node/health node/vip admin/import admin/server admin/kube node/control admin/cli node/app)
+    node/health node/vip admin/import admin/server admin/kube node/control admin/cli node/app ${SKEIN_WAF_UNIT})
   add_subdirectory(${unit})
 endforeach()
 add_subdirectory(deploy)

@@ -329,7 +329,7 @@ run_folder=$top/build/run
 [ ${#run_folder} -le 80 ] || run_folder=$(mktemp -d /tmp/skein.XXXXXX)
 
 say "Building build/release (log: build/release.log) ..."
-{ cmake --preset release && cmake --build --preset release --target skeind skeinctl; } \
+{ cmake --preset release && cmake --build --preset release --target skeind skeinctl skein-waf; } \
     >build/release.log 2>&1 || {
     tail -30 build/release.log >&2
     die "the build failed; the whole log is build/release.log"

@@ -31,7 +31,7 @@ def new_files():
     exempt = {(unit, name) for unit, names in rows for name in names.split()}
     listed = subprocess.check_output(["git", "-c", "safe.directory=*", "ls-files", "-co", "--exclude-standard"],
                                      cwd=TOP, text=True).splitlines()
-    return [path for path in listed if path.endswith((".c", ".h", ".py", ".sh", ".js"))
+    return [path for path in listed if path.endswith((".c", ".cc", ".h", ".py", ".sh", ".js"))
             and exempt_key(path) not in exempt and (TOP / path).exists()]
 
 
@@ -39,7 +39,7 @@ def commands(files, build):
     """The commands that check these files."""
     for path in files:
         # A header is checked with its source file, or by itself if that is exempt or does not exist.
-        if path.endswith(".c") or (path.endswith(".h") and path[:-1] + "c" not in files):
+        if path.endswith((".c", ".cc")) or (path.endswith(".h") and path[:-1] + "c" not in files):
             flags = ["-Wno-error", "-Wno-unknown-warning-option", *ANALYZER_BUDGET]
             flags += ["-Wno-unused-function", "-Wno-unused-variable"] if path.endswith(".h") else []
             # cmocka's assertions do not return on failure, which the analyzer cannot see.

@@ -24,6 +24,7 @@ LEVEL = {
     "proto": 1, "gossip/core": 1, "node/http": 1, "node/tls": 1, "node/auth": 1,
     "node/net": 2,
     "store": 3, "gossip/net": 3, "node/proxy": 3, "node/health": 3, "node/vip": 3, "admin/import": 3,
+    "node/waf": 3,
     "admin/server": 4, "admin/kube": 4,
     "node/control": 5,
     "node/app": 6, "admin/cli": 6,
@@ -52,20 +53,22 @@ ALLOWED = {
     "node/proxy": {"node/base", "proto", "node/auth", "node/http", "node/tls", "node/net"},
     "node/health": {"node/base", "node/http", "node/net", "node/tls"},
     "node/vip": {"node/base", "node/tls"},
+    "node/waf": {"node/base", "proto", "node/http", "node/net"},
     "admin/server": {"node/base", "proto", "node/http", "node/tls", "node/net"},
     # The last three are for what is done without a node: restoring a backup, and exporting from one.
     "admin/cli": {"node/base", "proto", "node/http", "node/tls", "node/net", "admin/import",
                   "store", "admin/server", "node/auth", "node/control"},
     "admin/kube": {"node/base", "proto", "admin/import"},
     "admin/import": {"node/base", "node/tls", "proto"},
-    "node/control": set(LEVEL) - {"node/control", "node/app", "admin/cli", "admin/kube"},
-    "node/app": set(LEVEL) - {"node/app", "admin/cli", "admin/kube"},
+    "node/control": set(LEVEL) - {"node/control", "node/app", "admin/cli", "admin/kube", "node/waf"},
+    "node/app": set(LEVEL) - {"node/app", "admin/cli", "admin/kube", "node/waf"},
 }
 
 # System headers that belong to a library: who may include them.
 LIBRARY_HEADERS = {
     r"uv\.h": {"node/net", "gossip/net", "node/proxy", "node/health", "admin/server",
-                "node/control", "node/app"},
+                "node/control", "node/app", "node/waf"},
+    r"modsecurity/.*": {"node/waf"},
     r"openssl/.*": {"node/auth", "node/tls", "gossip/net", "node/control", "node/app"},
     r"nghttp2/.*": {"node/health", "node/http", "node/proxy"},
     r"zlib\.h|brotli/.*": {"node/proxy"},
@@ -91,7 +94,7 @@ IMPURE = {
 }
 IMPURE_EXCEPTIONS = {}  # path: {header: reason}
 
-LINES_MAX = {".c": 800, ".h": 350}
+LINES_MAX = {".c": 800, ".cc": 800, ".h": 350}
 TEST_LINES_MAX = 1200
 FOLDER_FILES_MAX = 55
 COLUMNS_MAX = 100
@@ -111,7 +114,7 @@ README_FOLDERS = ("", "tests", "tests/bench", "deploy") + UNIT_FOLDERS
 MACHINE_PATHS = tuple("/" + name for name in ("work/", "tmp/skein/", "root/", "root\""))
 
 TEXT_FILES = (
-    ".c", ".h", ".py", ".sh", ".md", ".txt", ".yaml", ".yml", ".json", ".proto", ".cmake", ".conf",
+    ".c", ".cc", ".h", ".py", ".sh", ".md", ".txt", ".yaml", ".yml", ".json", ".proto", ".cmake", ".conf",
     ".service", ".toml", ".cfg", ".html", ".css", ".js", ".svg",
 )
 
@@ -155,11 +158,11 @@ def layer_of(path):
 
 def sources(tree, *suffixes):
     """C files of units, not of tests."""
-    return sorted(p for p in tree if unit_of(p) and p.endswith(suffixes or (".c", ".h")))
+    return sorted(p for p in tree if unit_of(p) and p.endswith(suffixes or (".c", ".cc", ".h")))
 
 
 def c_files(tree):
-    return sorted(p for p in tree if p.endswith((".c", ".h")))
+    return sorted(p for p in tree if p.endswith((".c", ".cc", ".h")))
 
 
 _TOKEN = re.compile(r'/\*.*?\*/|//[^\n]*|"(?:\\.|[^"\\\n])*"|\'(?:\\.|[^\'\\\n])*\'', re.S)
@@ -268,7 +271,7 @@ def rule_file_size(tree):
     bad = []
     for path in c_files(tree):
         lines = tree[path].count(b"\n")
-        limit = TEST_LINES_MAX if path.startswith("tests/") else LINES_MAX[path[-2:]]
+        limit = TEST_LINES_MAX if path.startswith("tests/") else LINES_MAX[os.path.splitext(path)[1]]
         if lines > limit:
             bad.append(f"{path}: {lines} lines, at most {limit}: split it by idea")
     return bad
@@ -302,7 +305,7 @@ def functions(source):
 def rule_function_size(tree):
     """Functions fit on a screen; a pure dispatcher may be longer, by name."""
     bad = []
-    for path in sorted(p for p in tree if p.endswith(".c")):
+    for path in sorted(p for p in tree if p.endswith((".c", ".cc"))):
         for name, line, length in functions(text(tree, path)):
             listed = f"{path}:{name}" in DISPATCHERS or path.startswith("tests/")
             limit = DISPATCHER_MAX if listed else FUNCTION_MAX

@@ -1,0 +1,13 @@
+skein_unit(node_waf CONVERSION LINK node_base proto node_http node_net PkgConfig::modsecurity)
+target_sources(node_waf PRIVATE engine.cc)
+# The C headers have designated initializers, an extension in C++17.
+set_source_files_properties(engine.cc PROPERTIES COMPILE_OPTIONS -Wno-pedantic)
+
+add_executable(skein-waf main.c)
+target_link_libraries(skein-waf PRIVATE node_waf)
+# skeind's static libraries name more shared libraries than this program uses.
+target_link_options(skein-waf PRIVATE -Wl,--as-needed)
+
+if(CMAKE_C_FLAGS MATCHES "-fsanitize")
+  target_compile_definitions(node_waf PRIVATE SKEIN_SANITIZED)
+endif()
