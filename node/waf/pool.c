@@ -236,7 +236,7 @@ static void on_loader_exit(uv_process_t *process, UNUSED int64_t code, int signa
     uv_close((uv_handle_t *)process, on_loader_closed);
     if (loader == pool->loading) {
         if (signal != 0) {
-            log_error("cannot load the rules", "error=the loader died of signal %d", signal);
+            log_error("cannot load the rules", "error=\"the loader died of signal %d\"", signal);
         }
         end_loading(pool, WAF_RULES_REFUSED);
     } else if (loader == pool->current) {
@@ -312,7 +312,7 @@ void waf_pool_load(struct waf_pool *pool)
         retire(loader);
         uv_close((uv_handle_t *)&loader->process, on_loader_closed);
     }
-    log_error("cannot load the rules", "error=cannot start a process: %s", uv_strerror(code));
+    log_error("cannot load the rules", "error=\"cannot start a process: %s\"", uv_strerror(code));
     pool->on_event(pool, WAF_RULES_REFUSED);
 }
 

@@ -89,7 +89,7 @@ static void fail_check(struct waf_connection *connection, int status, const char
 {
     uint32_t suppressed;
     if (log_limit_pass(&connection->server->failures, 10, &suppressed)) {
-        log_warn("no verdict", "status=%d namespace=%s request_id=%s suppressed=%u error=%s",
+        log_warn("no verdict", "status=%d namespace=%s request_id=%s suppressed=%u error=\"%s\"",
                  status, connection->log.tenant, connection->log.id, suppressed, reason);
     }
     respond_text(connection, status, reason);

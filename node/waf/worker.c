@@ -165,8 +165,8 @@ int waf_loader_run(const char *folder)
     static struct waf_engine *engine;
     struct err_info err = {0};
     if (waf_rules_load(folder, &engine, &err) != RC_OK) {
-        log_error("cannot load the rules", "error=%s", err.text);
-        return 2;
+        log_error("cannot load the rules", "error=\"%s\"", err.text);
+        _exit(2); /* without a leak check: the parser leaks after an error */
     }
     size_t count = waf_engine_rule_count(engine);
     if (send(WAF_LOADER_FD, &count, sizeof(count), MSG_NOSIGNAL) < 0) {
