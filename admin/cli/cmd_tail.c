@@ -32,6 +32,19 @@ static int write_bytes(const char *bytes, size_t len, void *out)
     return fwrite(bytes, 1, len, out) == len ? 0 : -1;
 }
 
+/* As in " waf=blocked:942100,949110". */
+static void print_waf(struct cli *cli, const json_t *item)
+{
+    const json_t *rules = json_object_get(item, "wafRules");
+    if (json_object_get(item, "waf") != NULL) {
+        fprintf(cli->out, " waf=%s", text_at_or(item, "waf", "-"));
+    }
+    for (size_t i = 0; i < json_array_size(rules); i++) {
+        fprintf(cli->out, "%c%lld", i == 0 ? ':' : ',',
+                json_integer_value(json_array_get(rules, i)));
+    }
+}
+
 static void print_request(struct cli *cli, json_t *item)
 {
     if (!cli_is_text(cli)) {
@@ -40,13 +53,15 @@ static void print_request(struct cli *cli, json_t *item)
         return;
     }
     terminal_flatten(item);
-    fprintf(cli->out, "%s %s %s %s %s %d %.1fms %s %s %s\n", text_at_or(item, "time", "-"),
+    fprintf(cli->out, "%s %s %s %s %s %d %.1fms %s %s %s", text_at_or(item, "time", "-"),
             text_at_or(item, "node", "-"), text_at_or(item, "client", "-"),
             text_at_or(item, "method", "-"), text_at_or(item, "path", "-"),
             (int)json_integer_value(json_object_get(item, "status")),
             json_number_value(json_object_get(item, "totalUs")) / 1000,
             text_at_or(item, "route", "-"), text_at_or(item, "endpoint", "-"),
             text_at_or(item, "reason", "-"));
+    print_waf(cli, item);
+    fputc('\n', cli->out);
 }
 
 static int poll_once(struct cli *cli, const json_t *previous, json_t **ret_response)

@@ -778,6 +778,8 @@ schemas:
       requestId: {type: string}
       userAgent: {type: string}
       grpcStatus: {type: string}
+      waf: {type: string}
+      wafRules: {type: array, items: {type: integer}}
       status: {type: integer}
       bytesIn: {type: integer}
       bytesOut: {type: integer}

@@ -10,6 +10,7 @@
 #include "proto/acme.h"
 #include "proto/route_auth.h"
 #include "proto/route_tls.h"
+#include "proto/route_waf.h"
 #include "proto/validate/match_groups.h"
 #include "proto/validate/validate_auth.h"
 
@@ -467,6 +468,7 @@ static void check_passthrough(struct faults *faults, const Skein__RouteSpec *spe
     check_absent(faults, "headers", spec->headers != NULL, why);
     check_absent(faults, "cors", spec->cors != NULL, why);
     check_absent(faults, "auth", spec->auth != NULL, why);
+    check_absent(faults, "waf", spec->waf != NULL, why);
     check_absent(faults, "mirrors", spec->n_mirrors != 0, why);
     check_absent(faults, "sticky", spec->sticky != NULL, why);
     check_absent(faults, "captures", spec->captures != NULL, why);
@@ -547,6 +549,7 @@ void validate_route(const ProtobufCMessage *message, struct faults *faults)
                  "unless tls.termination is Edge or Reencrypt");
     check_cors(faults, spec);
     check_auth_and_mirrors(faults, spec);
+    check_waf(faults, spec->waf);
     check_client_address(faults, spec->client_address);
     check_cidrs(faults, "allowFrom", spec->allow_from, spec->n_allow_from);
     check_cidrs(faults, "denyFrom", spec->deny_from, spec->n_deny_from);

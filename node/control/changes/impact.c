@@ -21,6 +21,7 @@
 #include "proto/acme.h"
 #include "proto/claims.h"
 #include "proto/route_auth.h"
+#include "proto/route_waf.h"
 #include "proto/unknown.h"
 
 #include <stdio.h>
@@ -191,9 +192,13 @@ static struct verdict judge_route(const struct routing *routing, const struct ro
     }
     for (size_t i = spec->n_mirrors; i < services.count; i++) {
         const char *name = services.targets[i]->backend;
-        if ((spec->fallback == NULL || name != spec->fallback->backend) &&
+        bool is_optional_waf = spec->waf != NULL && name == spec->waf->backend &&
+                               (!waf_blocks(spec->waf) || spec->waf->fail_open);
+        if (!is_optional_waf && (spec->fallback == NULL || name != spec->fallback->backend) &&
             (spec->error_backend == NULL || name != spec->error_backend->backend)) {
-            judge_backend(&verdict, route->pools[route->target_count + i]); /* for authentication */
+            judge_backend(
+                &verdict,
+                route->pools[route->target_count + i]); /* for authentication or the WAF */
         }
     }
     if (host_policy_denial(settings_spec_of(routing), host->name) != NULL) {

@@ -8,6 +8,7 @@
 #include "node/control/compile/compile_tls.h"
 #include "proto/json.h"
 #include "proto/route_tls.h"
+#include "proto/route_waf.h"
 
 #include <arpa/inet.h>
 #include <stdio.h>
@@ -254,7 +255,7 @@ bool route_serves_content(const Skein__RouteSpec *spec)
 bool route_restricts_access(const Skein__RouteSpec *spec, const Skein__SettingsSpec *settings)
 {
     return spec->auth != NULL || spec->n_allow_from + spec->n_deny_from > 0 ||
-           route_denies_all(spec) ||
+           waf_blocks(spec->waf) || route_denies_all(spec) ||
            (route_tls_terminates(spec->tls) &&
             compile_client_auth(spec->tls, settings != NULL ? settings->tls : NULL) != NULL);
 }

@@ -119,4 +119,13 @@ protection_rule rule_tls_profile;
 protection_rule rule_token_namespace;
 protection_rule rule_trusted_proxies;
 
+/* ---- protection_waf.c ---- */
+
+protection_rule rule_not_lower;  /* a number; `number` is its default */
+protection_rule rule_not_higher; /* the same */
+protection_rule rule_waf;
+protection_rule rule_waf_body;
+protection_rule rule_waf_exclusions;
+protection_rule rule_waf_streams;
+
 #endif

@@ -12,6 +12,8 @@
  */
 #include "node/control/changes/protection_rules.h"
 
+#include "proto/route_waf.h"
+
 #define ROW(message, name, class, ...)                                                             \
     {                                                                                              \
         .type = &skein__##message##__descriptor, .fields = (name), .loss = (class),                \
@@ -113,6 +115,19 @@ const struct protection_row protection_rows[] = {
     HARMLESS(jwks_source, "path host refresh"),
     ELSEWHERE(claim_header, "claim header"),
     ELSEWHERE(claim_requirement, "claim values"),
+
+    /* ---- WAF ---- */
+    ACCESS(route_spec, "waf", rule_waf),
+    GUARD(waf, "level", rule_not_lower, .number = WAF_DEFAULT_LEVEL),
+    GUARD(waf, "threshold", rule_not_higher, .number = WAF_DEFAULT_THRESHOLD),
+    GUARD(waf, "exclusions", rule_waf_exclusions),
+    GUARD(waf, "body_bytes", rule_waf_body, .number = WAF_DEFAULT_BODY_BYTES),
+    GUARD(waf, "oversize", rule_ranked, .text = "Reject Partial"),
+    GUARD(waf, "fail_open", rule_stays_off),
+    GUARD(waf, "stream_types", rule_waf_streams),
+    ELSEWHERE(waf, "backend namespace mode"),
+    HARMLESS(waf, "timeout"),
+    ELSEWHERE(waf_exclusion, "rules tags variables path"),
 
     /* ---- TLS of a Route or TcpRoute ---- */
     ACCESS(route_tls, "client_auth", rule_client_auth),

@@ -37,6 +37,7 @@ struct failing_route {
     uint64_t requests;
     uint64_t errors;
     uint64_t worst_errors;
+    uint64_t unchecked; /* forwarded without a verdict of the WAF; counted in `errors` too */
     const struct series *worst;
 };
 
@@ -95,7 +96,9 @@ static void count_window(struct failing_route **table, const struct meter *meter
             continue;
         }
         struct flow_counts sum = ring_sum(flow->slots, METER_SECONDS, first, meter->tick - 1);
-        uint64_t errors = flow->failure_tick >= first ? sum.values[FLOW_ERRORS] : 0;
+        uint64_t errors =
+            flow->failure_tick >= first ? sum.values[FLOW_ERRORS] + sum.values[FLOW_UNCHECKED] : 0;
+        route->unchecked += sum.values[FLOW_UNCHECKED];
         route->requests += sum.values[FLOW_REQUESTS];
         route->errors += errors;
         if (errors > route->worst_errors) {
@@ -131,6 +134,10 @@ static bool evaluate(struct failing_route *route, uint64_t tick, struct reports 
         route->backend = mem_strndup(backend, flow_key_prefix(backend, 1));
         flow_failure_text(&route->worst->failure, key + flow_key_prefix(key, 3) + 1, text + len,
                           sizeof(text) - len);
+        if (route->unchecked * 2 > route->errors) {
+            (void)snprintf(text, sizeof(text),
+                           "requests pass uninspected, because the WAF gives no verdict");
+        }
         bool has_endpoint = key[flow_key_prefix(key, 3) + 1] != '\0';
         mem_free(route->endpoint_cause);
         route->endpoint_cause =
@@ -149,7 +156,7 @@ static void sweep(struct failing_route **table, uint64_t tick, struct reports *r
     while (route != NULL) {
         struct failing_route *next = route->hh.next;
         if (reports != NULL && evaluate(route, tick, reports)) {
-            route->requests = route->errors = route->worst_errors = 0;
+            route->requests = route->errors = route->worst_errors = route->unchecked = 0;
             insert(table, route);
         } else {
             if (reports != NULL && route->reported_tick != 0) {

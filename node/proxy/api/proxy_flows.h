@@ -24,6 +24,7 @@ enum flow_field {
     FLOW_BUCKET = FLOW_CLASS + FLOW_CLASSES, /* plus the bucket of the duration */
     /* Local 4xx responses other than those of access rules, limits and spec.respond. */
     FLOW_UNSERVED = FLOW_BUCKET + FLOW_BUCKETS,
+    FLOW_UNCHECKED, /* forwarded without a verdict of the route's WAF */
     FLOW_FIELDS,
 };
 

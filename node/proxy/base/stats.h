@@ -112,6 +112,21 @@
       "Copies of requests for mirrors")                                                            \
     X(STAT_MIRROR_FAILED, "skein_mirror_requests_total", "result=\"failed\"", "")                  \
     X(STAT_MIRROR_DROPPED, "skein_mirror_requests_total", "result=\"dropped\"", "")                \
+    X(STAT_WAF_PASSED, "skein_waf_requests_total", "result=\"passed\"",                            \
+      "Requests on routes with a WAF, by result")                                                  \
+    X(STAT_WAF_BLOCKED, "skein_waf_requests_total", "result=\"blocked\"", "")                      \
+    X(STAT_WAF_DETECTED, "skein_waf_requests_total", "result=\"detected\"", "")                    \
+    X(STAT_WAF_REFUSED, "skein_waf_requests_total", "result=\"refused\"", "")                      \
+    X(STAT_WAF_FAILED, "skein_waf_requests_total", "result=\"failed\"", "")                        \
+    X(STAT_WAF_UNCHECKED, "skein_waf_requests_total", "result=\"unchecked\"", "")                  \
+    X(STAT_WAF_TIMEOUT, "skein_waf_failures_total", "reason=\"timeout\"",                          \
+      "Requests that got no verdict from a WAF, by reason")                                        \
+    X(STAT_WAF_UNREACHABLE, "skein_waf_failures_total", "reason=\"unreachable\"", "")              \
+    X(STAT_WAF_OVERLOADED, "skein_waf_failures_total", "reason=\"overloaded\"", "")                \
+    X(STAT_WAF_BAD_VERDICT, "skein_waf_failures_total", "reason=\"bad_verdict\"", "")              \
+    X(STAT_WAF_NO_MEMORY, "skein_waf_failures_total", "reason=\"memory\"", "")                     \
+    X(STAT_WAF_PARTIAL, "skein_waf_partial_checks_total", "",                                      \
+      "WAF checks that did not include the whole request body")                                    \
     X(STAT_H2_FAULT, "skein_http2_faults_total", "reason=\"protocol\"",                            \
       "HTTP/2 connections closed for a client's protocol error or flood")                          \
     X(STAT_H2_FLOOD, "skein_http2_faults_total", "reason=\"flood\"", "")                           \
@@ -150,12 +165,14 @@ enum stat_id {
     X(REASON_DENIED, 403, "denied", "Access from this address is not allowed")                     \
     X(REASON_CLIENT_CERTIFICATE, 403, "client_certificate",                                        \
       "A client certificate that this route accepts is needed")                                    \
+    X(REASON_WAF_BLOCKED, 403, "waf_blocked", "The web application firewall blocked the request")  \
     X(REASON_NO_ROUTE, 404, "no_route", "No route matches this host and path")                     \
     X(REASON_CONNECT_METHOD, 405, "connect_method", "CONNECT is not supported")                    \
     X(REASON_TRACE_METHOD, 405, "trace_method", "TRACE is not supported")                          \
     X(REASON_CLIENT_TIMEOUT, 408, "client_timeout", "The request did not arrive in time")          \
     X(REASON_BODY_TOO_BIG, 413, "body_too_big", "The request body is above the limit")             \
     X(REASON_URI_TOO_LONG, 414, "uri_too_long", "The request target is above the limit")           \
+    X(REASON_WAF_ENCODING, 415, "waf_encoding", "A compressed request body cannot be inspected")   \
     X(REASON_EXPECTATION, 417, "expectation", "The Expect header is not supported")                \
     X(REASON_RATE_LIMITED, 429, "rate_limited", "There were too many requests; try again later")   \
     X(REASON_TOO_MANY, 429, "too_many_at_once", "There are too many concurrent requests")          \
@@ -180,6 +197,8 @@ enum stat_id {
     X(REASON_ROUTE_FULL, 503, "route_full", "This route is at its limit of concurrent requests")   \
     X(REASON_ROUTE_BLOCKED, 503, "route_blocked", "This route is temporarily blocked")             \
     X(REASON_AUTH_UNAVAILABLE, 503, "auth_unavailable", "The credentials cannot be checked now")   \
+    X(REASON_WAF_UNAVAILABLE, 503, "waf_unavailable",                                              \
+      "The web application firewall cannot inspect the request now")                               \
     X(REASON_OVERLOAD, 503, "overload", "This node is out of resources")                           \
     X(REASON_CONNECT_TIMEOUT, 504, "connect_timeout", "No endpoint accepted a connection in time") \
     X(REASON_SERVER_TIMEOUT, 504, "server_timeout", "The endpoint did not respond in time")        \
@@ -222,6 +241,7 @@ struct stats {
 
     struct counter oldest_stream_ms; /* see streams.h; 0: not surveyed yet */
     struct counter grpc_calls[GRPC_STATUS_COUNT];
+    struct counter buffered_bytes; /* see body_budget.h */
 };
 
 static inline void stat_add(struct stats *stats, enum stat_id stat, uint64_t n)

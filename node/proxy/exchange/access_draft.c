@@ -378,6 +378,14 @@ static void put_name(struct exchange *exchange, enum access_item_id id, const ch
     }
 }
 
+void access_note_waf(struct exchange *exchange, const char *result, const char *rules)
+{
+    if (exchange->log != NULL) { /* as with the user, long headers cannot crowd these out */
+        put_name(exchange, ACCESS_ITEM_WAF, result);
+        put_name(exchange, ACCESS_ITEM_WAF_RULES, rules[0] != '\0' ? rules : NULL);
+    }
+}
+
 static bool is_of_tls(enum reason reason)
 {
     return reason == REASON_ENDPOINT_TLS || reason == REASON_ENDPOINT_CERTIFICATE;

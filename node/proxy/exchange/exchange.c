@@ -11,6 +11,7 @@
 #include "node/proxy/exchange/exchange_grpc.h"
 #include "node/proxy/exchange/filter.h"
 #include "node/proxy/exchange/identity.h"
+#include "node/proxy/exchange/request_buffer.h"
 #include "node/proxy/exchange/suspension.h"
 #include "node/proxy/log/access_log.h"
 #include "node/proxy/worker/proxy_int.h"
@@ -247,6 +248,25 @@ void exchange_answer_with(struct exchange *exchange, const struct exchange_answe
     host_unref(host);
 }
 
+static __attribute__((noinline)) void retain_body(struct exchange *exchange, const char *bytes,
+                                                  size_t len)
+{
+    chunkq_put(&exchange->worker->io.chunks, &exchange->body, bytes, len);
+    if (exchange->suspension != NULL) {
+        request_buffer_update(exchange);
+    }
+}
+
+/* The request is complete and has no upstream yet. Reading goes on, to notice a client that leaves.
+ */
+static __attribute__((noinline)) void end_while_waiting(struct exchange *exchange)
+{
+    exchange->client->ops->hold(exchange->client, false);
+    if (exchange->suspension != NULL) {
+        request_buffer_update(exchange);
+    }
+}
+
 void exchange_request_data(struct exchange *exchange, const char *bytes, size_t len)
 {
     struct upstream_side *upstream = exchange->upstream;
@@ -262,7 +282,7 @@ void exchange_request_data(struct exchange *exchange, const char *bytes, size_t 
         filters_on_request_body(exchange, bytes, len);
     }
     if (upstream == NULL) { /* it waits for a place: no more is read than was at hand */
-        chunkq_put(&exchange->worker->io.chunks, &exchange->body, bytes, len);
+        retain_body(exchange, bytes, len);
         return;
     }
     if (exchange->replayable) {
@@ -283,8 +303,8 @@ static inline void end_request(struct exchange *exchange, struct http_fields tra
     }
     if (exchange->upstream != NULL) {
         exchange->upstream->ops->end(exchange->upstream, trailers);
-    } else { /* it waits for a place: read on, to see the client go away */
-        exchange->client->ops->hold(exchange->client, false);
+    } else {
+        end_while_waiting(exchange);
     }
 }
 

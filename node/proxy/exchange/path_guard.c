@@ -119,7 +119,9 @@ static bool is_stricter(const struct exchange *exchange, const struct exchange_r
         other->policy != NULL && other->policy->denies_all && (own == NULL || !own->denies_all);
     bool is_exempt =
         knows_client && other->policy != NULL && cidr_set_has(other->policy->auth_exempt, &client);
-    return denies || client_address_is_unreadable(&client, request) ||
+    bool inspects = other->policy != NULL && other->policy->waf_id != 0 &&
+                    (own == NULL || own->waf_id != other->policy->waf_id);
+    return denies || inspects || client_address_is_unreadable(&client, request) ||
            (rule_needs_credentials(other) && !same_auth && !is_exempt) ||
            !exchange_passes_mtls(exchange, request, other) ||
            (knows_client && !policy_allows(other->policy, &client));

@@ -179,13 +179,21 @@ struct subrequest *subrequest_new(const struct exchange *parent, const struct pr
 struct subrequest *subrequest_new_get(const struct exchange *parent, const struct proxy_service *to,
                                       struct http_fields fields)
 {
+    return subrequest_new_with_body(parent, to, fields, 0);
+}
+
+struct subrequest *subrequest_new_with_body(const struct exchange *parent,
+                                            const struct proxy_service *to,
+                                            struct http_fields fields, size_t body_bytes)
+{
     const struct h1_limits limits = {H1_HEAD_BYTES_MAX, H1_FIELDS_MAX, H1_HEAD_BYTES_MAX};
     char *text = mem_printf("%s %s HTTP/1.1\r\n%.*s\r\n", to->method != NULL ? to->method : "GET",
                             to->path, (int)fields.len, fields.data);
     struct h1_field index[H1_FIELDS_MAX];
     struct h1_head head;
     struct h1_scan scan = {0};
-    struct h1_out how = {0};
+    struct h1_out how = {.framing = body_bytes != 0 ? H1_BODY_LENGTH : H1_BODY_NONE,
+                         .content_length = body_bytes};
     struct buf hops;
     struct subrequest *subrequest = NULL;
     h1_head_init(&head, index, H1_FIELDS_MAX);

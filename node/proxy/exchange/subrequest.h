@@ -45,6 +45,10 @@ struct subrequest *subrequest_new(const struct exchange *parent, const struct pr
 /* A request for to->path that has no body and may be repeated. The fields must include Host. */
 struct subrequest *subrequest_new_get(const struct exchange *parent, const struct proxy_service *to,
                                       struct http_fields fields);
+/* The same with a body of this length, which subrequest_add_body supplies. */
+struct subrequest *subrequest_new_with_body(const struct exchange *parent,
+                                            const struct proxy_service *to,
+                                            struct http_fields fields, size_t body_bytes);
 
 /* Buffers a part of the request body. */
 void subrequest_add_body(struct subrequest *subrequest, const char *bytes, size_t len);

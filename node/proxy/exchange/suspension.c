@@ -32,6 +32,10 @@ static void on_timeout(struct wheel_timer *timer)
 {
     static const char cause[] = "timed out";
     const struct suspension *suspension = CONTAINER_OF(timer, struct suspension, timer);
+    if (suspension->timeout_reason == REASON_NONE) {
+        filter_resume(suspension->exchange);
+        return;
+    }
     access_note(suspension->exchange, ACCESS_ITEM_CAUSE, cause, strlen(cause));
     exchange_answer(suspension->exchange, suspension->timeout_reason);
 }
@@ -77,7 +81,9 @@ void filter_resume(struct exchange *exchange)
     if (suspension == NULL) {
         return; /* the request has failed meanwhile, and waits for its error page */
     }
-    ASSERT(!suspension->resuming);
+    if (suspension->resuming) {
+        return;
+    }
     suspension->resuming = true;
     worker_defer(exchange->worker, &suspension->task, on_resume);
 }

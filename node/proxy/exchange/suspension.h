@@ -12,8 +12,9 @@
 struct suspension {
     struct exchange *exchange; /* NULL: it ended while the task was queued or running */
     struct request_copy *copy;
-    struct policy_base *base; /* a reference to the Settings that the request began with */
-    unsigned row;             /* the filter that waits */
+    struct policy_base *base;      /* a reference to the Settings that the request began with */
+    unsigned row;                  /* the filter that waits */
+    struct request_buffer *buffer; /* set while it reads the body (request_buffer.h) */
     enum reason timeout_reason;
     bool resuming;
     struct task task;
@@ -21,7 +22,8 @@ struct suspension {
 };
 
 /* Retains the request and pauses its body. The hook must then return EXCHANGE_SUSPENDED, and its
- * on_close must cancel the pending work. Not for a dry run. */
+ * on_close must cancel the pending work. With REASON_NONE, the timeout runs the hook again instead
+ * of sending a local response. Not for a dry run. */
 void filter_suspend(const struct filter *filter, uint32_t timeout_ms, enum reason timeout_reason);
 
 /* Runs the suspended hook again, and then the rest of the chain, at the end of this event. */

@@ -3,15 +3,13 @@
  * A copy never pauses the client. It is dropped when it would exceed a limit.
  */
 #include "node/base/mem.h"
-#include "node/proxy/exchange/filter.h"
+#include "node/proxy/exchange/request_buffer.h"
 #include "node/proxy/exchange/subrequest.h"
 #include "node/proxy/filter/filter_table.h"
 #include "proto/route_auth.h"
 
 enum {
     BODY_BYTES_MAX = 1 << 20,
-    WORKER_BYTES_MAX = 32 << 20,
-    COPY_OVERHEAD_BYTES = 4096,
     IN_FLIGHT_MAX = 512, /* per mirror and node */
     TIMEOUT_MS = 10000,
 };
@@ -30,7 +28,7 @@ struct mirror_config {
 struct mirror_copy {
     struct mirror *mirror;
     struct subrequest *subrequest;
-    size_t bytes; /* its part of held_bytes */
+    struct body_claim claim;
 };
 
 /* The copies that wait for the end of the request. */
@@ -58,22 +56,10 @@ static int compile(const struct filter_source *from, void **ret_config, struct e
     return RC_OK;
 }
 
-static void *start(struct worker *worker)
-{
-    (void)worker;
-    return mem_new(sizeof(size_t));
-}
-
-/* The memory that all copies on this worker hold. */
-static size_t *held_bytes(struct worker *worker)
-{
-    return filter_worker_state(worker, FILTER_ROW_mirror);
-}
-
 static void copy_free(struct worker *worker, struct mirror_copy *copy, enum stat_id result)
 {
     stat_add(&worker->stats, result, 1);
-    *held_bytes(worker) -= copy->bytes;
+    (void)worker_claim_resize(worker, &copy->claim, 0);
     worker->extra_files--;
     atomic_fetch_sub_explicit(&copy->mirror->in_flight, 1, memory_order_relaxed);
     subrequest_free(copy->subrequest);
@@ -93,11 +79,14 @@ static void add_copy(const struct filter *filter, struct mirror *mirror, struct 
     struct worker *worker = state->worker;
     struct mirror_copy *copy = mem_new(sizeof(*copy));
     copy->mirror = mirror;
-    copy->bytes = filter->exchange->head_len + COPY_OVERHEAD_BYTES;
-    *held_bytes(worker) += copy->bytes;
+    /* All mirrors share two accounts, so that copies cannot use up a route's memory for its WAF. */
+    copy->claim =
+        worker_claim_of(worker, (uint64_t[]){0, 0, filter->exchange->rule->route->identity});
     worker->extra_files++;
     if (atomic_fetch_add_explicit(&mirror->in_flight, 1, memory_order_relaxed) < IN_FLIGHT_MAX &&
-        *held_bytes(worker) <= WORKER_BYTES_MAX && worker_files(worker) < worker->files_max / 2 &&
+        worker_claim_resize(worker, &copy->claim,
+                            filter->exchange->head_len + BODY_BUDGET_OVERHEAD) &&
+        worker_files(worker) < worker->files_max / 2 &&
         (how->framing != H1_BODY_LENGTH || how->content_length <= BODY_BYTES_MAX)) {
         copy->subrequest = subrequest_new(filter->exchange, &to, &filter->request->message, how);
     }
@@ -122,13 +111,15 @@ static void on_request_body(void *arg, const char *bytes, size_t len)
 {
     struct mirror_state *state = arg;
     state->body_bytes += len;
-    if (state->body_bytes > BODY_BYTES_MAX ||
-        *held_bytes(state->worker) + state->count * len > WORKER_BYTES_MAX) {
+    bool fits = state->body_bytes <= BODY_BYTES_MAX;
+    for (size_t i = 0; i < state->count && fits; i++) {
+        struct body_claim *claim = &state->copies[i]->claim;
+        fits = worker_claim_resize(state->worker, claim, claim->bytes + len);
+    }
+    if (!fits) {
         drop_copies(state);
     }
     for (size_t i = 0; i < state->count; i++) {
-        state->copies[i]->bytes += len;
-        *held_bytes(state->worker) += len;
         subrequest_add_body(state->copies[i]->subrequest, bytes, len);
     }
 }
@@ -169,6 +160,4 @@ FILTER(mirror) = {
     .on_request_body = on_request_body,
     .on_request_end = on_request_end,
     .on_close = drop_copies,
-    .start = start,
-    .stop = mem_free,
 };

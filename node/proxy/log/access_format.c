@@ -227,13 +227,20 @@ static void put_json_items(struct pen *pen, const char *items, size_t len)
         [ACCESS_ITEM_ROUTE] = ",\"route\":",         [ACCESS_ITEM_BACKEND] = ",\"backend\":",
         [ACCESS_ITEM_ENDPOINT] = ",\"endpoint\":",   [ACCESS_ITEM_CAUSE] = ",\"cause\":",
         [ACCESS_ITEM_FORWARDED] = ",\"forwarded\":", [ACCESS_ITEM_GRPC_STATUS] = ",\"grpcStatus\":",
-        [ACCESS_ITEM_USER] = ",\"user\":",
+        [ACCESS_ITEM_USER] = ",\"user\":",           [ACCESS_ITEM_WAF] = ",\"waf\":",
     };
     const struct access_item *item;
     for (size_t at = 0; (item = access_item_next(items, len, &at)) != NULL;) {
         if (item->id < ACCESS_ITEM_SINGLE_COUNT && keys[item->id] != NULL) {
             put_text(pen, keys[item->id]);
             put_json_text(pen, access_item_value(item), item->len);
+        } else if (item->id == ACCESS_ITEM_WAF_RULES) {
+            put_text(pen, ",\"wafRules\":[");
+            /* A full record may have cut the list after a comma. */
+            put(pen, access_item_value(item),
+                item->len -
+                    (item->len != 0 && access_item_value(item)[item->len - 1] == ',' ? 1U : 0U));
+            put_byte(pen, ']');
         }
     }
 }
@@ -583,6 +590,18 @@ static void put_common_time(struct pen *pen, uint64_t wall_ms, struct access_sty
     put_text(pen, style->common_time);
 }
 
+static void put_waf(struct pen *pen, const struct access_record *record, const char *items)
+{
+    const struct access_item *item;
+    for (size_t at = 0; (item = access_item_next(items, record->items_len, &at)) != NULL;) {
+        if (item->id == ACCESS_ITEM_WAF || item->id == ACCESS_ITEM_WAF_RULES) {
+            put_text(pen, item->id == ACCESS_ITEM_WAF ? " \"waf:result=" : " \"waf:rules=");
+            put_plain_text(pen, access_item_value(item), item->len);
+            put_byte(pen, '"');
+        }
+    }
+}
+
 static void format_combined(struct pen *pen, const struct access_record *record, const char *items,
                             struct access_style *style)
 {
@@ -609,6 +628,7 @@ static void format_combined(struct pen *pen, const struct access_record *record,
     put_text(pen, end[0] != '\0' ? end : "-");
     put_quoted_item(pen, record, items, ACCESS_ITEM_REQUEST_ID);
     put_tls(pen, record, items);
+    put_waf(pen, record, items);
     put_captures(pen, record, items);
     put_byte(pen, '\n');
 }

@@ -80,6 +80,9 @@ void access_response(struct exchange *exchange, const struct h1_head *head, cons
 void access_note(struct exchange *exchange, enum access_item_id id, const char *text, size_t len);
 /* Records the identity that the route's authentication has verified. exchange->log may be NULL. */
 void access_note_user(struct exchange *exchange, const char *name, size_t len);
+/* Records the WAF's result once, and the IDs of the rules that matched. exchange->log may be NULL.
+ */
+void access_note_waf(struct exchange *exchange, const char *result, const char *rules);
 /* Captures the headers that the node vouches for from the fields that it adds to the request. */
 void access_capture_verified(struct exchange *exchange, struct http_fields added);
 /* The exchange is over. */

@@ -10,6 +10,7 @@
 #include "node/proxy/route/rate_limits.h"
 #include "node/tls/crypto.h"
 #include "proto/route_auth.h"
+#include "proto/route_waf.h"
 
 #include <strings.h>
 
@@ -59,12 +60,12 @@ struct policy *policy_new_forwarding(const struct proxy_names *identity)
 }
 
 /* Covers the route's namespace, because the names of Backends are relative to it. */
-static uint64_t auth_id(const char *route, const Skein__RouteAuth *auth)
+static uint64_t message_id(const char *route, const ProtobufCMessage *message)
 {
-    size_t len = skein__route_auth__get_packed_size(auth);
+    size_t len = protobuf_c_message_get_packed_size(message);
     uint8_t *packed = mem_new(len);
     uint8_t digest[SHA256_BYTES];
-    (void)skein__route_auth__pack(auth, packed);
+    (void)protobuf_c_message_pack(message, packed);
     crypto_hmac(route, strcspn(route, "/"), packed, len, digest);
     mem_wipe(packed, len);
     mem_free(packed);
@@ -142,7 +143,8 @@ static int policy_fill(struct policy *policy, struct catalog *catalog, const cha
     const Skein__RouteSpec *spec = policy->spec =
         policy_spec(from->spec != NULL ? from->spec : &no_route);
     const struct filter_source source = {spec, &no_settings, policy, &no_base};
-    policy->auth_id = spec->auth != NULL ? auth_id(route, spec->auth) : 0;
+    policy->auth_id = spec->auth != NULL ? message_id(route, &spec->auth->base) : 0;
+    policy->waf_id = waf_blocks(spec->waf) ? message_id(route, &spec->waf->base) : 0;
     unsigned status = spec->respond != NULL ? spec->respond->status : 0;
     policy->denies_all = status == 401 || status == 403 || status == 404 ||
                          (status >= 400 && spec->path_form == SKEIN__ROUTE_SPEC__PATH_FORM__Raw) ||

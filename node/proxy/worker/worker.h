@@ -17,6 +17,7 @@
 #include "node/http/h1_head.h"
 #include "node/http/h2_block.h"
 #include "node/http/status.h"
+#include "node/proxy/base/body_budget.h"
 #include "node/proxy/base/local_refs.h"
 #include "node/proxy/base/pool.h"
 #include "node/proxy/io/io_loop.h"
@@ -136,6 +137,7 @@ struct worker {
     struct recorder recorder;
     struct stats stats;
     void *filter_states[FILTERS_MAX]; /* by row; NULL until it is first needed */
+    struct body_budget body_budget;
 };
 
 _Static_assert(offsetof(struct worker, io) == 0, "io_loop_of relies on it");

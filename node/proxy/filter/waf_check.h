@@ -1,0 +1,35 @@
+/*
+ * The messages of a WAF check: builds the subrequest and reads the verdict (proto/waf.proto).
+ * Thread: the worker's.
+ */
+#ifndef SKEIN_NODE_PROXY_FILTER_WAF_CHECK_H
+#define SKEIN_NODE_PROXY_FILTER_WAF_CHECK_H
+
+#include "node/proxy/exchange/filter.h"
+#include "node/proxy/exchange/subrequest.h"
+#include "proto/waf_exclusion.h"
+
+enum { WAF_VERDICT_BYTES_MAX = 4096, WAF_VERDICT_RULES_MAX = 32 };
+
+struct waf_config {
+    const Skein__Waf *spec;
+    struct proxy_service service;
+    char *paths[]; /* of each exclusion: canonical, without a final slash; NULL: every request */
+};
+
+struct waf_result {
+    uint16_t status;                                           /* 0: the request passes */
+    char rules[WAF_VERDICT_RULES_MAX * sizeof("4294967295,")]; /* IDs with commas between them */
+};
+
+/* Whether the canonical path lies below the prefix, however a server reads it. */
+bool waf_path_is_below(const struct uri_path *path, const char *prefix);
+
+/* Prepares the check of a request with the first body_bytes of exchange->body. Returns NULL if the
+ * request is part of a loop. */
+struct subrequest *waf_check_new(const struct filter *filter, size_t body_bytes, bool truncated);
+
+/* Returns false unless the bytes are a verdict. */
+bool waf_result_read(const char *bytes, size_t len, struct waf_result *ret_result);
+
+#endif

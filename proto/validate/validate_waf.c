@@ -1,0 +1,86 @@
+/*
+ * Validates the `waf` of a Route.
+ */
+#include "proto/checks.h"
+#include "proto/route_waf.h"
+#include "proto/waf_exclusion.h"
+
+#include <string.h>
+
+enum { STREAM_TYPES_MAX = 16, STREAM_TYPE_BYTES_MAX = 128 };
+
+static void check_parts(struct faults *faults, const char *field, enum waf_exclusion_part part,
+                        char *const *texts, size_t count)
+{
+    static const size_t limits[] = {[WAF_EXCLUSION_RULE] = WAF_EXCLUSION_RULES_MAX,
+                                    [WAF_EXCLUSION_TAG] = WAF_EXCLUSION_TAGS_MAX,
+                                    [WAF_EXCLUSION_VARIABLE] = WAF_EXCLUSION_VARIABLES_MAX};
+    check_count(faults, field, count, limits[part]);
+    for (size_t i = 0; i < MIN(count, limits[part]); i++) {
+        struct err_info err;
+        size_t item = faults_enter_item(faults, field, i);
+        if (waf_exclusion_check(part, texts[i], &err) != RC_OK) {
+            fault_add(faults, "%s", err.text);
+        }
+        faults_leave(faults, item);
+    }
+}
+
+static void check_exclusion(struct faults *faults, const Skein__WafExclusion *exclusion)
+{
+    if (exclusion->n_rules + exclusion->n_tags == 0) {
+        fault_field(faults, "rules", "is missing; an exclusion needs rules or tags");
+    }
+    check_parts(faults, "rules", WAF_EXCLUSION_RULE, exclusion->rules, exclusion->n_rules);
+    check_parts(faults, "tags", WAF_EXCLUSION_TAG, exclusion->tags, exclusion->n_tags);
+    check_parts(faults, "variables", WAF_EXCLUSION_VARIABLE, exclusion->variables,
+                exclusion->n_variables);
+    check_path(faults, "path", exclusion->path);
+}
+
+static bool is_media_type(const char *text)
+{
+    static const char allowed[] =
+        "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-+._";
+    size_t type = strspn(text, allowed);
+    size_t subtype = text[type] == '/' ? strspn(text + type + 1, allowed) : 0;
+    return type != 0 && subtype != 0 && text[type + 1 + subtype] == '\0' &&
+           type + subtype < STREAM_TYPE_BYTES_MAX;
+}
+
+static void check_stream_types(struct faults *faults, const Skein__Waf *waf)
+{
+    check_count(faults, "streamTypes", waf->n_stream_types, STREAM_TYPES_MAX);
+    for (size_t i = 0; i < MIN(waf->n_stream_types, (size_t)STREAM_TYPES_MAX); i++) {
+        size_t item = faults_enter_item(faults, "streamTypes", i);
+        if (!is_media_type(waf->stream_types[i])) {
+            fault_add(faults, "expected a media type such as application/grpc, without parameters "
+                              "or wildcards");
+        }
+        faults_leave(faults, item);
+    }
+}
+
+void check_waf(struct faults *faults, const Skein__Waf *waf)
+{
+    if (waf == NULL) {
+        return;
+    }
+    size_t mark = faults_enter(faults, "waf");
+    check_backend_reference(faults, waf->namespace_, waf->backend);
+    check_u32(faults, "level", waf->has_level, waf->level, 1, WAF_LEVEL_MAX);
+    check_u32(faults, "threshold", waf->has_threshold, waf->threshold, 1, WAF_THRESHOLD_MAX);
+    check_u32(faults, "bodyBytes", waf->has_body_bytes, waf->body_bytes, 0, WAF_BODY_BYTES_MAX);
+    if (waf_body_bytes(waf) == 0 && waf->oversize != SKEIN__WAF__OVERSIZE__Partial) {
+        fault_field(faults, "bodyBytes", "0 inspects no body, and needs oversize: Partial");
+    }
+    check_duration(faults, "timeout", waf->timeout, 10, 60000);
+    check_stream_types(faults, waf);
+    check_count(faults, "exclusions", waf->n_exclusions, WAF_EXCLUSIONS_MAX);
+    for (size_t i = 0; i < MIN(waf->n_exclusions, (size_t)WAF_EXCLUSIONS_MAX); i++) {
+        size_t item = faults_enter_item(faults, "exclusions", i);
+        check_exclusion(faults, waf->exclusions[i]);
+        faults_leave(faults, item);
+    }
+    faults_leave(faults, mark);
+}
