@@ -97,6 +97,8 @@ export const PHASES = {
       || some((spec.auth.jwt.issuers || []).map((/** @type {any} */ one) => one.issuer)) || "any issuer")],
     ["auth_api_key", "API key", ({ spec }) => get(spec, "auth.apiKey") && withExemptions(spec, spec.auth.apiKey.header || "X-API-Key")],
     ["user_rate_limit", "User rate limit", ({ spec }) => rateLimits(spec, true)],
+    ["waf", "WAF", ({ route, spec }) => spec.waf && [backendLink(route, spec.waf), `; ${join(spec.waf.mode || "Block",
+      spec.waf.level && `level ${spec.waf.level}`, spec.waf.exclusions && "with exclusions", spec.waf.failOpen && "fails open")}`]],
     ["redirect", "Redirect", own("redirect", ({ status = 302, url, host, scheme }) =>
       `${status}${url || host || scheme ? ` to ${url || host || scheme.toLowerCase()}` : ""}`)],
     ["upgrades", "Upgrades", ({ spec }) => spec.upgrades === false && "off"],

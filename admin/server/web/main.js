@@ -12,6 +12,7 @@ import { loadRevisions, recentChanges, revisionTable } from "./history.js";
 import { date, idOf, kinds, link, mayWrite, objectLink, place, readableKinds, troubles } from "./kinds.js";
 import { listLink, loadTroubled, objectList, routesOf, suggestNamespaces, totalTiles } from "./objects.js";
 import { clearTraffic, loadTraffic, showTraffic, silentNodes, topRoutes } from "./traffic.js";
+import { showWaf } from "./waf.js";
 
 const POLL_MS = 5000;
 const POLL_MAX_MS = 30000;
@@ -242,6 +243,7 @@ async function objectPage(now) {
       revisions, ...readableBackends(route).map((backend) => loadRevisions("backends", backend))]));
     fills.push(fillCharts(traffic, changes.then((lists) => lists.flat()), { route: id }),
       fill("chain", async () => await object && filterChain(await object, await loadSettings())),
+      object.then((route) => place().open === id && showWaf(route), () => null),
       fill("targets", async () => await object && routeTree(await object)));
   } else if (kind === "backends") {
     fills.push(fill("targets", async () => await object && endpoints(await object, { from: now.from })),
@@ -269,6 +271,7 @@ function switchPage() {
     show(at(id), "Loading ...");
   }
   clearTraffic();
+  showWaf(null);
   window.scrollTo(0, 0);
   return true;
 }
