@@ -95,6 +95,8 @@ static const struct option_row {
     {OPTION_PATH, 0, "--path", "PREFIX", "Route only requests below this path."},
     {OPTION_DOMAIN, 0, "--domain", "DOMAIN",
      "Serve an OpenShift Route that has no host as `NAME-NAMESPACE.DOMAIN`."},
+    {OPTION_WAF_BACKEND, 0, "--waf-backend", "NAMESPACE/NAME",
+     "The Backend of `skein-waf`, for Ingresses that enable ModSecurity."},
     {OPTION_FILES_FROM, 0, "--files-from", "ADDRESS",
      "The nginx that keeps serving files and FastCGI: `HOST:PORT`, `http://HOST:PORT`, "
      "`https://HOST[:PORT]`, or `HOST` for the port on which the request arrived."},
@@ -243,6 +245,7 @@ static const char **text_option(struct args *args, option_set bit)
         {OPTION_NAME, &args->name},
         {OPTION_DOMAIN, &args->domain},
         {OPTION_FILES_FROM, &args->files_from},
+        {OPTION_WAF_BACKEND, &args->waf_backend},
         {OPTION_PATH, &args->path},
         {OPTION_ACME_CA, &args->acme_ca},
         {OPTION_ACME_EMAIL, &args->acme_email},

@@ -91,6 +91,7 @@ __extension__ typedef unsigned __int128 option_set;
 #define OPTION_REFERENCE      OPTION_BIT(42)
 #define OPTION_DOMAIN         OPTION_BIT(43)
 #define OPTION_ALL_NODES      OPTION_BIT(44)
+#define OPTION_WAF_BACKEND    OPTION_BIT(90)
 #define OPTION_FILES_FROM     OPTION_BIT(45)
 #define OPTION_ALLOW_DIR      OPTION_BIT(46)
 #define OPTION_TROUBLED       OPTION_BIT(50)
@@ -166,6 +167,7 @@ struct args {
     const char *reference;
     const char *domain;
     const char *files_from;
+    const char *waf_backend;
     const char *allowed_dirs[ARGS_DIRS_MAX];
     size_t allowed_dir_count;
     const char *headers[ARGS_HEADERS_MAX]; /* "Name: value" */

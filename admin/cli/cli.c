@@ -90,8 +90,8 @@ const struct command commands[] = {
      OPTION_NAMESPACE | OPTION_OUTPUT, 0, 2, cmd_guard,
      "`wait` exits with 1 if errors rose or the guard failed. `cancel` keeps the change."},
     {"import", "-f FILE", "Translate another router's configuration into a manifest.",
-     OPTION_FILE | OPTION_DOMAIN | OPTION_FILES_FROM | OPTION_ALLOW_DIR | OPTION_NAMESPACE |
-         OPTION_OUTPUT,
+     OPTION_FILE | OPTION_DOMAIN | OPTION_FILES_FROM | OPTION_WAF_BACKEND | OPTION_ALLOW_DIR |
+         OPTION_NAMESPACE | OPTION_OUTPUT,
      0, 0, cmd_import,
      "Reads nginx.conf, haproxy.cfg, and Kubernetes and OpenShift objects. "
      "Works offline and detects the format. Standard error lists what was approximated or left "

@@ -264,8 +264,15 @@ int cmd_import(struct cli *cli)
                         "https://HOST:PORT",
                         cli->args.files_from);
     }
+    const char *waf = cli->args.waf_backend;
+    const char *slash = waf != NULL ? strchr(waf, '/') : NULL;
+    if (waf != NULL && (slash == NULL || !name_is_label(waf, (size_t)(slash - waf)) ||
+                        !name_is_dns(slash + 1, strlen(slash + 1)))) {
+        return cli_fail(cli, CLI_USAGE, "--waf-backend: \"%s\" is not NAMESPACE/NAME", waf);
+    }
     struct import_run run = {.cli = cli, .access.bytes_left = IMPORT_BYTES_MAX};
     import_init(&run.import, domain != NULL ? canonical : NULL, cli_namespace(cli));
+    run.import.waf_backend = waf;
     run.kube = kube_new(&run.import);
     int code = allow_folders(&run);
     for (size_t i = 0; i < cli->args.file_count && code == CLI_OK; i++) {

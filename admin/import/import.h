@@ -34,11 +34,12 @@ struct import_place {
 };
 
 struct import {
-    const char *domain;     /* for routes without a host, or NULL */
-    const char *namespace_; /* for objects without a namespace */
-    json_t *objects;        /* array of validated manifest documents */
-    json_t *notes;          /* its keys are the lines "FILE:LINE: note: TEXT", in order */
-    json_t *ids;            /* its keys are "Kind/namespace/name" of the objects */
+    const char *domain;      /* for routes without a host, or NULL */
+    const char *namespace_;  /* for objects without a namespace */
+    const char *waf_backend; /* NAMESPACE/NAME of the Backend of skein-waf, or NULL */
+    json_t *objects;         /* array of validated manifest documents */
+    json_t *notes;           /* its keys are the lines "FILE:LINE: note: TEXT", in order */
+    json_t *ids;             /* its keys are "Kind/namespace/name" of the objects */
     size_t errors;
 };
 

@@ -40,6 +40,8 @@ struct kube_options {
     const char *config_map;       /* NAMESPACE/NAME of the ConfigMap of ingress-nginx */
     const char *default_secret;   /* NAMESPACE/NAME of the default certificate of Ingresses */
     const char *default_service;  /* NAMESPACE/NAME of the Service for custom-http-errors */
+    const char *waf_service;      /* NAMESPACE/NAME[:PORT] of the Service of skein-waf */
+    const char *waf_backend;      /* NAMESPACE/NAME of its Backend, if there is no Service */
     const char *const *classes;   /* further IngressClasses to serve, whatever their controller */
     size_t class_count;           /* of classes */
     bool no_external_names;       /* ExternalName Services have no endpoints */

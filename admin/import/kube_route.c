@@ -195,7 +195,7 @@ static bool allows_everyone(const json_t *networks)
 static bool restricts_access(const json_t *spec)
 {
     return !allows_everyone(value_at(spec, "allowFrom")) || value_at(spec, "denyFrom") != NULL ||
-           value_at(spec, "auth") != NULL;
+           value_at(spec, "auth") != NULL || text_is(text_at(spec, "waf.mode"), "Block");
 }
 
 void kube_emit_route(struct source *source, const json_t *at, json_t *host, json_t *spec)

@@ -51,7 +51,8 @@ static const char harmless_kinds[] =
 
 struct kube *kube_new(struct import *import)
 {
-    struct kube *kube = kube_model_new(&(struct kube_options){.domain = import->domain});
+    struct kube *kube = kube_model_new(
+        &(struct kube_options){.domain = import->domain, .waf_backend = import->waf_backend});
     kube->live = false;
     kube->import = import;
     kube->inputs = json_array();

@@ -35,6 +35,15 @@ static bool is_reference(const char *text)
     return len > 0 && text[len] == '/' && text[len + 1] != '\0' && is_name(text + len + 1);
 }
 
+static bool is_service_port(const char *text)
+{
+    char reference[512];
+    size_t len = strcspn(text, ":");
+    snprintf(reference, sizeof(reference), "%.*s", (int)len, text);
+    return is_reference(reference) &&
+           (text[len] == '\0' || (text[len + 1] != '\0' && is_short_name(text + len + 1)));
+}
+
 static bool is_ip(const char *text)
 {
     struct in6_addr ip;
@@ -127,6 +136,10 @@ static const struct flag {
      is_reference, "TLS Secret for Ingress hosts that have no certificate."},
     {"--default-backend-service", "NAMESPACE/NAME", FLAG_TEXT, AT(model.default_service),
      is_reference, "Service for the custom-http-errors of Ingresses without a default-backend."},
+    {"--waf-service", "NAMESPACE/NAME[:PORT]", FLAG_TEXT, AT(model.waf_service), is_service_port,
+     "Service of skein-waf, for Ingresses that enable ModSecurity."},
+    {"--waf-backend", "NAMESPACE/NAME", FLAG_TEXT, AT(model.waf_backend), is_reference,
+     "Backend of skein-waf, if it has no Service. It must allow the Ingresses' namespaces."},
     {"--no-external-names", "", FLAG_SWITCH, AT(model.no_external_names), NULL,
      "Do not send traffic to ExternalName Services."},
     {"--gateway-addresses", "IP,...", FLAG_TEXT, AT(model.address_pool), is_ip_list,

@@ -51,8 +51,10 @@ static void run_controller(const json_t *objects)
     struct results results = {.groups = json_object(), .statuses = json_array()};
     const struct kube_sink sink = {
         .arg = &results, .group = on_group, .status = on_status, .event = on_event};
-    struct kube *kube = kube_model_new(&(struct kube_options){
-        .domain = "apps.test", .address_pool = "192.0.2.1,192.0.2.2", .nginx_class = true});
+    struct kube *kube = kube_model_new(&(struct kube_options){.domain = "apps.test",
+                                                              .address_pool = "192.0.2.1,192.0.2.2",
+                                                              .waf_service = "skein/waf:80",
+                                                              .nginx_class = true});
     ledger_init(&results.ledger, "default");
     for (size_t i = 0; i < json_array_size(objects); i++) {
         json_t *object = json_array_get(objects, i);

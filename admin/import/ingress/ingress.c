@@ -102,6 +102,7 @@ static void read_annotations(struct source *source, const json_t *host)
         kube_set(policy, "blocksHost", json_true());
     }
     nginx_auth_and_mirror(source, host);
+    ingress_read_waf(source, host);
     (void)kube_annotation(source, NGINX "app-root"); /* these three are read elsewhere */
     (void)kube_annotation(source, NGINX "server-alias");
     (void)kube_annotation(source, NGINX "from-to-www-redirect");

@@ -147,6 +147,10 @@ void ingress_read_errors(struct source *source);
 void ingress_add_errors(struct source *source, const json_t *host, const json_t *backend,
                         json_t *spec);
 
+/* ---- ingress_waf.c ---- */
+
+void ingress_read_waf(struct source *source, const json_t *host);
+
 /* ---- ingress_class.c ---- */
 
 /* The class that the Ingress names, or else the default class, or "". */

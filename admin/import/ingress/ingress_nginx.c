@@ -316,10 +316,6 @@ void nginx_read_policy(struct source *source)
     if (!kube_flag(source, NGINX "enable-access-log", true)) {
         kube_set(route, "accessLog", json_false());
     }
-    if (kube_flag(source, NGINX "enable-modsecurity", false)) {
-        kube_report(source, KUBE_BLOCK, kube_annotation(source, NGINX "enable-modsecurity"),
-                    "enable-modsecurity cannot be translated");
-    }
     const json_t *prefix = kube_annotation(source, NGINX "x-forwarded-prefix");
     struct nginx_edit edit = {
         .name = "X-Forwarded-Prefix", .value = text_of(prefix), .in_request = true};

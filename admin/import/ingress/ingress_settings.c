@@ -37,8 +37,8 @@ static const char harmless_keys[] =
     "ssl-dh-param ssl-ecdh-curve enable-ocsp gzip-* brotli-* use-geoip* geoip2-* nginx-status-* "
     "annotations-risk-level annotation-value-word-blocklist strict-validate-path-type "
     "allow-backend-server-header enable-vts-status disable-ipv6-dns default-type otel-* otlp-* "
-    "opentelemetry-* zipkin-* jaeger-* datadog-* enable-open*=false enable-owasp-modsecurity-crs "
-    "modsecurity-snippet use-http2=true proxy-http-version=1.1 ignore-invalid-headers=true "
+    "opentelemetry-* zipkin-* jaeger-* datadog-* enable-open*=false "
+    "use-http2=true proxy-http-version=1.1 ignore-invalid-headers=true "
     "retry-non-idempotent=false disable-ipv6=false ssl-early-data=false limit-rate*=0 "
     "use-port-in-redirects=false relative-redirects forwarded-for-header=X-Forwarded-For";
 
@@ -53,7 +53,6 @@ static const struct setting {
     {"allowlist-source-range", INHERITED, true, NULL},
     {"denylist-source-range", INHERITED, true, NULL},
     {"global-auth-*", INHERITED, true, NULL},
-    {"enable-modsecurity", INHERITED, true, NULL},
     {"ssl-redirect", INHERITED, false, NULL},
     {"force-ssl-redirect", INHERITED, false, NULL},
     {"proxy-body-size", INHERITED, false, NULL},
@@ -68,6 +67,9 @@ static const struct setting {
     {"load-balance", INHERITED, false, NULL},
     {"upstream-hash-by", INHERITED, false, NULL},
     {"service-upstream", INHERITED, false, NULL},
+    {"enable-modsecurity", VALUE, true, NULL},
+    {"enable-owasp-modsecurity-crs", VALUE, false, NULL},
+    {"modsecurity-snippet", VALUE, false, NULL},
     {"block-cidrs", VALUE, true, NULL},
     {"block-user-agents", VALUE, true, NULL},
     {"block-referers", VALUE, true, NULL},
