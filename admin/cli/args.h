@@ -91,7 +91,7 @@ __extension__ typedef unsigned __int128 option_set;
 #define OPTION_REFERENCE      OPTION_BIT(42)
 #define OPTION_DOMAIN         OPTION_BIT(43)
 #define OPTION_ALL_NODES      OPTION_BIT(44)
-#define OPTION_WAF_BACKEND    OPTION_BIT(90)
+#define OPTION_WAF_BACKEND    OPTION_BIT(97)
 #define OPTION_FILES_FROM     OPTION_BIT(45)
 #define OPTION_ALLOW_DIR      OPTION_BIT(46)
 #define OPTION_TROUBLED       OPTION_BIT(50)

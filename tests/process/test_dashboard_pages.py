@@ -17,6 +17,7 @@ from support.client import Load
 from support.cluster import Cluster
 from support.origin import Origin
 from support.ports import free_port
+from support.waf_program import SkeinWaf
 from support.wait import until
 
 pytestmark = [pytest.mark.timing, pytest.mark.xdist_group("dashboard")]
@@ -251,6 +252,20 @@ def test_the_chain_has_the_order_of_the_filter_table(tier, page):
         assert all(f"[FILTER_{phase}]" in hooks[step] for step in steps), phase
     drawn_elsewhere = {"settings_always_headers", "always_headers", "error_backend", "fallback_headers", "body_limit"}
     assert {step for _, steps in phases for step in steps} == set(rows) - drawn_elsewhere
+
+
+def test_a_route_page_watches_the_matches_of_its_waf(tier, page, tmp_path):
+    with SkeinWaf(tmp_path) as waf:
+        apply(tier, backend("waf", waf.address), route("inspected", "waf.test", "web", waf={"backend": "waf", "mode": "Detect"}))
+        page.open(f"{tier[0].url}/#open=default/inspected")
+        page.wait_text("#chain", "WAF", "Detect")
+        page.wait_text("#waf", "Watch the host")
+        page.click("#waf-watch button")
+        page.wait_text("#waf", "No rule has matched")
+        with Load([tier[1].http_port], "waf.test", "/<img>?id=1%27%20or%20%271%27=%271", clients=1, pause=0.2):
+            page.wait_text("#waf", "detected", "942100", "GET /<img>")
+        page.click("#waf-watch button")
+        page.wait_text("#waf-watch", "Watch")
 
 
 def test_endpoint_load_is_summed_over_nodes_and_drains(tier, page):

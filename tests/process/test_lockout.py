@@ -116,6 +116,20 @@ def test_a_placeholder_of_settings_closes_every_endpoint(make_cluster, make_orig
 
 @pytest.mark.long
 @pytest.mark.timing
+def test_a_release_without_the_waf_closes_its_routes(make_cluster, make_origin):
+    new, old = cluster = make_cluster(2, workers=1)
+    start(new).wait_ready().api.apply(documents(
+        backend("web", make_origin("web").address), route("open", "a.test", "web"),
+        route("app", "a.test", "web", path="/app", waf={"backend": "absent", "failOpen": True})))
+    start(old, [new.gossip_address], program_of(releases.SECOND)).wait_ready()
+    cluster.wait_in_step()
+    assert new.get("a.test", "/app").status == 200
+    new.end()
+    until(lambda: [old.get("a.test", path).status for path in ("/", "/app", "//app")] == [200, 503, 403], "it is closed")
+
+
+@pytest.mark.long
+@pytest.mark.timing
 def test_releases_that_join_later_keep_new_features_closed(make_cluster, make_origin):
     """Eight nodes of three versions. Each version owns one host and forwards the others."""
     cluster = make_cluster(8, workers=1)

@@ -70,6 +70,14 @@ def limit(requests: int, **fields: Any) -> Document:
     return {"requests": requests, **fields}
 
 
+def waf(**fields: Any) -> Document:
+    return {"waf": {"backend": "b", **fields}}
+
+
+def excluding(*rules: str, **scope: Any) -> Document:
+    return waf(exclusions=[{"rules": list(rules), **scope}])
+
+
 def origins(*allowed: str) -> Document:
     return {"cors": {"allowOrigins": list(allowed)}}
 
@@ -88,6 +96,18 @@ LOOSENED = [
     ("Route", role("admin"), role("user", "admin"), "spec.auth.jwt.require would be less strict"),
     ("Route", jwt(issuer="i"), jwt(), "spec.auth.jwt.issuer would be removed"),
     ("Route", jwt(audiences=["a"]), jwt(audiences=["b", "a"]), "spec.auth.jwt.audiences"),
+    ("Route", waf(), {}, "spec.waf would be removed"),
+    ("Route", waf(), waf(mode="Detect"), "spec.waf would only detect"),
+    ("Route", waf(), waf(failOpen=True), "spec.waf.failOpen"),
+    ("Route", waf(level=2), waf(), "spec.waf.level"),
+    ("Route", waf(), waf(threshold=6), "spec.waf.threshold"),
+    ("Route", waf(bodyBytes=9), waf(oversize="Partial"), "spec.waf.oversize"),
+    ("Route", waf(oversize="Partial"), waf(oversize="Partial", bodyBytes=9), "spec.waf.bodyBytes"),
+    ("Route", waf(), waf(streamTypes=["a/b"]), "spec.waf.streamTypes"),
+    ("Route", excluding("5", "7"), excluding("1-9"), "spec.waf.exclusions"),
+    ("Route", excluding("5"), excluding("5", tags=["a"]), "spec.waf.exclusions"),
+    ("Route", excluding("5", path="/a/b"), excluding("5", path="/a"), "spec.waf.exclusions"),
+    ("Route", excluding("5", variables=["ARGS:a"]), excluding("5"), "spec.waf.exclusions"),
     ("Route", {"allowFrom": NETS}, {}, "spec.allowFrom would be removed"),
     ("Route", {"allowFrom": ["10.0.0.0/9"]}, {"allowFrom": NETS[:1]}, "spec.allowFrom would allow more"),
     ("Route", {"denyFrom": NETS}, {"denyFrom": NETS[:1]}, "spec.denyFrom would no longer cover"),

@@ -13,6 +13,9 @@
 #include <stdio.h>
 #include <strings.h>
 
+/* Checks are piling up if those of one worker wait with this many bytes. */
+enum { BACKLOG_BYTES = BODY_BUDGET_BYTES / 16 };
+
 /* What the check covers of the request body. */
 enum body_plan {
     BODY_NONE,
@@ -61,6 +64,18 @@ static void free_config(void *arg)
     mem_free(config);
 }
 
+static void *start(struct worker *worker)
+{
+    (void)worker;
+    return mem_new(sizeof(size_t));
+}
+
+/* The claims of this worker's requests that wait for a verdict. */
+static size_t *waiting_bytes(struct worker *worker)
+{
+    return filter_worker_state(worker, FILTER_ROW_waf);
+}
+
 /* ---- results ---- */
 
 static void note_cause(const struct filter *filter, const char *cause)
@@ -95,7 +110,10 @@ static enum reason no_verdict(const struct filter *filter, enum stat_id failure,
 {
     const struct waf_config *config = filter->config;
     struct exchange *exchange = filter->exchange;
-    bool forwards = !waf_blocks(config->spec) || config->spec->fail_open;
+    /* Otherwise a client could bypass a healthy WAF by filling its own share with slow uploads. */
+    bool is_outage =
+        failure != STAT_WAF_NO_MEMORY || *waiting_bytes(exchange->worker) >= BACKLOG_BYTES;
+    bool forwards = !waf_blocks(config->spec) || (config->spec->fail_open && is_outage);
     stat_add(&exchange->worker->stats, failure, 1);
     stat_add(&exchange->worker->stats, forwards ? STAT_WAF_UNCHECKED : STAT_WAF_FAILED, 1);
     access_note_waf(exchange, forwards ? "unchecked" : "failed", "");
@@ -173,11 +191,21 @@ static enum reason send_check(const struct filter *filter, struct waf_state *sta
                                         : REASON_NONE;
     }
     stat_add(&filter->exchange->worker->stats, STAT_WAF_PARTIAL, truncated);
+    *waiting_bytes(state->buffer.worker) += state->buffer.claim.bytes;
     state->check->on_done = on_done;
     state->check->owner = filter->exchange;
     filter_suspend(filter, config->service.timeout_ms, REASON_NONE);
     subrequest_send(state->check, HTTP_NO_FIELDS);
     return EXCHANGE_SUSPENDED;
+}
+
+static void end_check(struct waf_state *state)
+{
+    if (state->check != NULL) {
+        *waiting_bytes(state->buffer.worker) -= state->buffer.claim.bytes;
+        subrequest_free(state->check);
+        state->check = NULL;
+    }
 }
 
 /* ---- the body ---- */
@@ -346,8 +374,7 @@ static enum reason on_request(struct filter *filter)
                                                 : apply_verdict(filter, state);
     state = filter_state(filter, NULL);
     if (reason != EXCHANGE_SUSPENDED && state != NULL) {
-        subrequest_free(state->check);
-        state->check = NULL;
+        end_check(state);
         request_buffer_release_head(&state->buffer);
     }
     return reason;
@@ -365,7 +392,7 @@ static enum reason on_response(struct filter *filter)
 static void on_close(void *arg)
 {
     struct waf_state *state = arg;
-    subrequest_free(state->check);
+    end_check(state);
     request_buffer_release(&state->buffer);
 }
 
@@ -375,4 +402,6 @@ FILTER(waf) = {
     .free = free_config,
     .on = {[FILTER_REQUEST] = on_request, [FILTER_RESPONSE] = on_response},
     .on_close = on_close,
+    .start = start,
+    .stop = mem_free,
 };

@@ -1,0 +1,426 @@
+"""Routes with a WAF, on an owner and a non-owner: against the real skein-waf, and a mock that misbehaves."""
+
+import asyncio
+import collections
+import contextlib
+import gzip
+import http.client
+import json
+import os
+import socket
+import subprocess
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import grpc
+import pytest
+import websockets
+from test_authentication import EDGE, PLAIN, TIMEOUT, Handler, Server, curl, digest, login, send
+
+from support import h2
+from support.api import apply, backend, route
+from support.cluster import BIN, Cluster
+from support.non_owner import start_sharded
+from support.ports import free_port
+from support.waf_program import SkeinWaf, field
+from support.wait import until
+
+pytestmark = pytest.mark.xdist_group("waf")
+
+MIB = 1 << 20
+SQL = "/?id=1%27%20or%20%271%27=%271"
+SCRIPT = b"q=<script>alert(1)</script>"
+FORM = {"Content-Type": "application/x-www-form-urlencoded"}
+PASS, DENY = field(1, 1), field(1, 2) + field(2, 403) + field(3, 7) + field(3, 9)
+RESPONSES = {"/garbage": (200, b"\xff\xff"), "/empty": (200, b""), "/no-action": (200, field(3, 7)),
+             "/new-action": (200, field(1, 3)), "/huge": (200, PASS + field(9, bytes(5000))), "/other": (404, PASS),
+             "/busy": (503, b""), "/odd-status": (200, field(1, 2) + field(2, 200)), "/noted": (200, PASS + field(3, 5))}
+
+
+def unpack(data):
+    """Maps each field number of a protobuf message to its values."""
+    def varint():
+        nonlocal at
+        start = at
+        while data[(at := at + 1) - 1] & 128:
+            pass
+        return sum((byte & 127) << 7 * place for place, byte in enumerate(data[start:at]))
+
+    fields, at = collections.defaultdict(list), 0
+    while at < len(data):
+        key, value = varint(), varint()
+        fields[key >> 3].append(data[at:(at := at + value)] if key & 7 == 2 else value)
+    return fields
+
+
+class MockHandler(Handler):
+    """Denies what contains "evil". A check of /wait stays open until `release` is set."""
+
+    def do_POST(self):
+        check = unpack(self.read_body())
+        target, body = check[2][0].decode(), b"".join(check[5])
+        headers = [(unpack(header)[1][0].decode().lower(), unpack(header)[2][0].decode()) for header in check[4]]
+        self.server.seen[target].put({"body": body, "truncated": bool(check[6]), "headers": dict(headers),
+                                      "exclusions": len(check[13]), "tenant": check[14], "client": check[7]})
+        if target.startswith("/wait"):
+            self.server.release.wait(TIMEOUT)
+        status, verdict = RESPONSES.get(target, (200, DENY if b"evil" in body + repr((target, headers)).encode() else PASS))
+        with contextlib.suppress(OSError):
+            self.wfile.write(b"HTTP/1.1 %d X\r\nContent-Length: %d\r\n\r\n%s" % (status, len(verdict), verdict))
+
+
+@pytest.fixture(scope="module", name="nodes")
+def fixture_nodes(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("waf")
+    cluster = Cluster(folder, 2, workers=1)
+    cluster.access_log, arguments = Path(folder, "access.log"), cluster[0].arguments
+    cluster[0].arguments = lambda join=(): [*arguments(join)[:-1], str(cluster.access_log)]
+    with Server() as cluster.web, Server() as cluster.mock, SkeinWaf(folder) as real:
+        cluster.mock.RequestHandlerClass, cluster.mock.release = MockHandler, threading.Event()
+        try:
+            apply(start_sharded(cluster), backend("web", cluster.web.address, allowNamespaces=["*"]),
+                  backend("real", real.address), backend("mock", cluster.mock.address, allowNamespaces=["shop"]),
+                  backend("dead", f"127.0.0.1:{free_port()}"))
+            yield cluster
+        finally:
+            cluster.stop()
+
+
+@pytest.fixture(autouse=True)
+def nothing_stays_buffered(nodes):
+    nodes.mock.release.clear()
+    yield
+    nodes.mock.release.set()
+    until(lambda: buffered(nodes) == 0, "the budget is free again", 30)
+
+
+def buffered(nodes):
+    return nodes[0].api.metric("skein_request_buffer_bytes")
+
+
+def site(host, to="web", spec=None, **waf):
+    return route(host, host, to, tls=EDGE, waf={"backend": "mock", "timeout": "1m", **waf}, **spec or {})
+
+
+def logged(nodes, host, path):
+    def find():
+        lines = [json.loads(line) for line in nodes.access_log.read_text().split("\n")[:-1] if line.startswith("{")]
+        return [line for line in lines if line.get("host") == host and line["path"] == path]
+    return until(find, f"{host}{path} is in the access log")[-1]
+
+
+def statuses(nodes, host, *args, **options):
+    return {status for status, _, _ in curl(nodes, host, *args, **options)}
+
+
+def begin(node, host, path, *lines, source="127.0.0.1"):
+    sock = socket.create_connection(("127.0.0.1", node.http_port), TIMEOUT, (source, 0))
+    sock.sendall("\r\n".join([f"POST {path} HTTP/1.1", f"Host: {host}", *lines, "", ""]).encode())
+    return sock
+
+
+def finish(sock):
+    with sock:
+        response = http.client.HTTPResponse(sock)
+        response.begin()
+        return response.status, response.read()
+
+
+def explain(nodes, url, **question):
+    return nodes[0].api.call("POST", "/v1/explain", {"url": url, **question}, expect=200).json()
+
+
+def test_the_core_rule_set_blocks_attacks_and_names_its_rules(nodes):
+    apply(nodes, site("crs.test", backend="real"), site("detect.test", backend="real", mode="Detect"))
+    assert statuses(nodes, "crs.test", path="/?id=1") == statuses(nodes, "crs.test", body=b"q=hello") == {200}
+    assert statuses(nodes, "crs.test", path=SQL) == statuses(nodes, "crs.test", body=SCRIPT) == {403}
+    assert statuses(nodes, "crs.test", "-HTransfer-Encoding: chunked", body=b"a=" + b"x" * 9000 + b"&" + SCRIPT) == {403}
+    assert statuses(nodes, "crs.test", "-HContent-Type: application/json", body=b'{"a": ') == {400}
+    assert nodes.web.seen[SQL].empty() and statuses(nodes, "detect.test", path=SQL) == {200}
+    blocked, detected = logged(nodes, "crs.test", SQL), logged(nodes, "detect.test", SQL)
+    assert (blocked["waf"], blocked["reason"], detected["waf"]) == ("blocked", "waf_blocked", "detected")
+    assert 942100 in blocked["wafRules"] and detected["wafRules"] == blocked["wafRules"]
+    assert "wafRules" not in logged(nodes, "crs.test", "/?id=1")
+    metrics = nodes[0].api.metrics()
+    assert all(metrics[f'skein_waf_requests_total{{result="{name}"}}'] >= 4 for name in ("passed", "blocked", "detected"))
+
+
+def test_levels_thresholds_and_exclusions_reach_the_rules(nodes):
+    apply(nodes, site("strict.test", backend="real", level=4), site("lax.test", backend="real", threshold=100),
+          site("tuned.test", backend="real", exclusions=[{"tags": ["attack-sqli"], "path": "/sql/"},
+                                                         {"rules": ["941000-941999"], "variables": ["ARGS:q"]}]))
+    assert [send(nodes[1], host, path="/?a=%22b%22;{c}").status for host in ("strict.test", "tuned.test")] == [403, 200]
+    assert send(nodes[1], "lax.test", path=SQL).status == 200
+    assert (line := logged(nodes, "lax.test", SQL))["waf"] == "passed" and 942100 in line["wafRules"]
+    assert [send(nodes[1], "tuned.test", path=path + SQL).status for path in ("/sql", "/sqlx", "")] == [200, 403, 403]
+    assert [send(nodes[1], "tuned.test", FORM, "/", "POST", body).status for body in (SCRIPT, b"x" + SCRIPT)] == [200, 403]
+
+
+def test_no_spelling_of_a_path_leaves_the_waf_or_borrows_an_exclusion(nodes):
+    waf = {"backend": "mock", "exclusions": [{"rules": ["1"], "path": "/app/upload"}]}
+    apply(nodes, route("open", "paths", "web"), route("app", "paths", "web", path="/app", waf=waf),
+          route("same", "paths", "web", path="/same", waf=waf),
+          route("weak", "paths", "web", path="/weak", waf={**waf, "mode": "Detect"}),
+          {"kind": "Settings", "metadata": {"name": "default"}, "spec": {"dotSegments": "Keep"}})
+    try:
+        for path in ("//app/x", "/app;a/x", "/x/../app", "/x/%2e%2e/app", "/app%2Fx", "/weak/..;/app"):
+            assert send(nodes[1], "paths", path=path).status == 403
+            assert logged(nodes, "paths", path)["reason"] == "ambiguous_path"
+        assert [send(nodes[1], "paths", path=path).status for path in ("//weak", "/same/../app/x")] == [200, 200]
+        for count, rests in enumerate((["s", "/../admin", "/%2e%2E/admin", "/..;/admin", "/a;b", "/%252e%252e/admin",
+                                        "/a\\b", "/.%09./admin", "/%c0%ae%c0%ae/admin"], ["", "/", "/a%20b/.c.txt"])):
+            for path in (f"/app/upload{rest}" for rest in rests):
+                assert send(nodes[1], "paths", path=path).status == 200
+                assert nodes.mock.next(path)["exclusions"] == count, path
+    finally:
+        nodes[0].api.delete("settings", "default")
+    assert "waf.exclusions[0] applies" in str(explain(nodes, "http://paths/app/upload/x")["steps"])
+    steps = str(explain(nodes, "http://paths/app/explained")["steps"])
+    assert "the WAF at Backend default/mock" in steps and "exclusions" not in steps
+    assert nodes.mock.seen["/app/explained"].empty()
+
+
+@pytest.mark.parametrize("options", [[], ["-HTransfer-Encoding: chunked"], ["-HExpect: 100-continue"]])
+def test_the_endpoint_and_its_mirror_get_the_inspected_bytes(nodes, options):
+    with Server() as mirror:
+        apply(nodes, backend("mirror", mirror.address), site("bytes", spec={"mirrors": [{"backend": "mirror"}]}))
+        body = os.urandom(MIB).replace(b"evil", b"good")
+        for status, _, text in curl(nodes, "bytes", *options, "--expect100-timeout", "600", path="/bytes", body=body):
+            check, seen = nodes.mock.next("/bytes"), json.loads(text)
+            assert (status, seen["body"], mirror.next("/bytes")["body"]) == (200, digest(body), digest(body))
+            assert check["body"] == body and not check["truncated"] and "expect" not in seen
+            assert (check["headers"]["host"], check["tenant"], check["client"]) == ("bytes", [b"default"], [b"127.0.0.1"])
+            assert not any(name.startswith("skein") for name in check["headers"])
+        assert statuses(nodes, "bytes", *options, path="/denied", body=body[:-4] + b"evil") == {403}
+        assert nodes.web.seen["/denied"].empty() and mirror.seen["/denied"].empty()
+
+
+def test_trailers_are_inspected_and_forwarded(nodes):
+    apply(nodes, site("trailers"))
+    for node in nodes:
+        for value, expected in (("good", 200), ("evil", 403)):
+            sock = begin(node, "trailers", "/t", "Transfer-Encoding: chunked")
+            sock.sendall(f"1\r\na\r\n0\r\nX-Sum: {value}\r\n\r\n".encode())
+            assert finish(sock)[0] == expected
+        assert nodes.web.next("/t")["trailers"] == "x-sum: good"
+
+
+def test_bodies_beyond_the_limit(nodes):
+    apply(nodes, site("reject", bodyBytes=100), site("partial", bodyBytes=100, oversize="Partial"),
+          site("watch", bodyBytes=100, mode="Detect"), site("none", bodyBytes=0, oversize="Partial"),
+          site("limited", spec={"limits": {"bodyBytes": 50}}), site("largest", bodyBytes=16 * MIB))
+    body = b"x" * 100 + b"evil" * 100000
+    for options in ([], ["-HTransfer-Encoding: chunked"]):
+        assert statuses(nodes, "reject", *options, body=body[:100]) == {200}
+        assert statuses(nodes, "reject", *options, body=body[:101]) == {413}
+        assert statuses(nodes, "limited", *options, body=body[:51]) == {413}
+        for host, size in (("partial", 100), ("watch", 100), ("none", 0)):
+            for _, _, text in curl(nodes, host, *options, path="/big", body=body):
+                check = nodes.mock.next("/big")
+                assert (json.loads(text)["body"], check["body"], check["truncated"]) == (digest(body), body[:size], True)
+    with begin(nodes[1], "reject", "/early", "Content-Length: 101", "Expect: 100-continue") as sock:
+        assert sock.recv(12) == b"HTTP/1.1 413"
+    assert "waf.bodyBytes" in logged(nodes, "reject", "/early")["cause"]
+    assert send(nodes[1], "largest", None, "/", "POST", bytes(16 * MIB)).json()["body"] == digest(bytes(16 * MIB))
+
+
+def test_compressed_bodies_are_refused(nodes):
+    apply(nodes, site("gzip", failOpen=True), site("gzip-detect", mode="Detect"))
+    response = send(nodes[1], "gzip", {"Content-Encoding": "gzip"}, "/z", "POST", gzip.compress(b"evil"))
+    assert (response.status, response.headers["Accept-Encoding"]) == (415, "identity")
+    assert logged(nodes, "gzip", "/z")["reason"] == "waf_encoding"
+    assert send(nodes[1], "gzip", {"Content-Encoding": "Identity"}, "/", "POST", b"a").status == 200
+    assert send(nodes[1], "gzip-detect", {"Content-Encoding": "gzip"}, "/z", "POST", b"a").status == 200
+    assert "Content-Encoding" in logged(nodes, "gzip-detect", "/z")["cause"]
+
+
+def test_requests_without_a_verdict(nodes):
+    modes = {"closed": {}, "open": {"failOpen": True}, "detect": {"mode": "Detect"}}
+    apply(nodes, *(site(f"{name}.{mode}", **waf, **more) for mode, waf in modes.items() for name, more in (
+        ("mock", {}), ("slow", {"timeout": "100ms"}), ("dead", {"backend": "dead"}), ("absent", {"backend": "absent"}))))
+    malformed = ("/garbage", "/empty", "/no-action", "/new-action", "/huge", "/other")
+    cases = [("slow", "/wait", "waf.timeout"), ("dead", "/", "failed"), ("absent", "/", "no_endpoint"),
+             ("mock", "/busy", "overloaded"), *(("mock", path, "no verdict") for path in malformed)]
+    for name, path, cause in cases:
+        for mode in modes:
+            response = send(nodes[1], f"{name}.{mode}", None, path, "POST", b"body")
+            line = logged(nodes, f"{name}.{mode}", path)
+            assert (response.status, line["waf"]) == ((503, "failed") if mode == "closed" else (200, "unchecked"))
+            assert cause in line["cause"] and (mode == "closed" or response.json()["body"] == digest(b"body"))
+    assert send(nodes[1], "mock.open", path="/odd-status").status == 403
+    metrics = nodes[0].api.metrics()
+    for reason in ("timeout", "unreachable", "overloaded", "bad_verdict"):
+        assert metrics[f'skein_waf_failures_total{{reason="{reason}"}}'] >= 3
+    assert "absent" in str(nodes[1].api.get("routes", "absent.closed")["status"]["missingBackends"])
+    for host, text in (("dead.closed", "firewall cannot inspect"), ("dead.open", "pass uninspected")):
+        until(lambda: send(nodes[0], host) and text in str(nodes[1].api.get("routes", host)["status"].get("problems")),
+              f"the status of {host} has the problem", 30, pause=0.2)
+
+
+def test_a_waf_of_another_namespace_needs_a_grant_and_a_loop_ends(nodes):
+    shared = {"waf": {"backend": "mock", "namespace": "default"}}
+    routes = [route("a", f"{name}.tenant", namespace=name, respond={}, **shared) for name in ("shop", "other")]
+    apply(nodes, *routes, backend("self", f"127.0.0.1:{nodes[0].http_port}"), site("skein-waf", backend="self"))
+    assert [send(nodes[1], host, path="/grant").status for host in ("shop.tenant", "other.tenant")] == [200, 503]
+    assert nodes.mock.next("/grant")["tenant"] == [b"shop"] and nodes.mock.seen["/grant"].empty()
+    assert send(nodes[1], "shop.tenant", path="/evil").status == send(nodes[1], "skein-waf").status - 100 == 403
+
+
+def test_cheap_rejections_come_first_and_other_policies_still_apply(nodes):
+    apply(nodes, site("both", "dead", {
+        "auth": {"forward": {"backend": "web", "path": "/auth"}}, "fallback": {"backend": "web"},
+        "cors": {"allowOrigins": ["https://a.test"]}, "errorPages": [{"status": 403, "body": "sorry"}]}),
+        site("private", spec={"auth": PLAIN}), site("listed", spec={"denyFrom": ["127.0.0.0/8"]}),
+        site("pages", spec={"interceptErrors": [403], "errorBackend": {"backend": "web"}}))
+    assert [send(nodes[1], host, path="/cheap").status for host in ("private", "listed")] == [401, 403]
+    assert nodes.mock.seen["/cheap"].empty() and send(nodes[1], "private", login(), "/evil").status == 403
+    body = b"x" * 300000
+    for status, _, text in curl(nodes, "both", "-HExpect: 100-continue", body=body):
+        assert (status, json.loads(text)["body"]) == (200, digest(body))
+    for status, headers, text in curl(nodes, "both", "-HOrigin: https://a.test", body=body + b"evil"):
+        assert (status, headers["access-control-allow-origin"], text) == (403, ["https://a.test"], "sorry")
+    assert send(nodes[1], "pages", None, "/", "POST", b"evil").json()["x-code"] == "403"
+
+
+def test_many_streams_buffer_on_one_http2_connection(nodes):
+    apply(nodes, site("streams"))
+    body = os.urandom(200000).replace(b"evil", b"good")
+    with contextlib.closing(h2.dial(nodes[0].http_port, timeout=TIMEOUT)) as peer:
+        streams = [peer.open("/many", "POST", "streams", end=False) for _ in range(40)]
+        for stream in streams:  # together, more than the connection's window
+            peer.write(stream, body, end=False)
+        peer.reset(streams.pop())
+        peer.write(denied := streams.pop(), b"evil")
+        for stream in reversed(streams):
+            peer.head([("x-sum", "1")], stream=stream)
+        assert peer.answer(denied)[0] == 403
+        assert {json.loads(peer.answer(stream)[2])["body"] for stream in streams} == {digest(body)}
+
+
+def test_slow_and_departed_clients_hold_only_what_they_sent(nodes):
+    apply(nodes, site("patient"), site("hasty", spec={"timeouts": {"client": "1s"}}),
+          site("lenient", mode="Detect", timeout="200ms"))
+    with begin(nodes[1], "patient", "/left", f"Content-Length: {MIB}") as sock:
+        sock.sendall(bytes(10000))
+        until(lambda: 10000 < buffered(nodes) < 20000, "the bytes that arrived are counted")
+    with begin(nodes[0], "patient", "/wait-left", "Content-Length: 1") as sock:
+        sock.sendall(b"a")
+        nodes.mock.next("/wait-left")
+        sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, b"\1\0\0\0\0\0\0\0")
+    until(lambda: buffered(nodes) == 0, "the memory of both is free")
+    assert nodes.web.seen["/wait-left"].empty()
+    with begin(nodes[0], "hasty", "/trickle", f"Content-Length: {MIB}") as sock:
+        until(lambda: sock.send(b"x") and "/trickle" in nodes.access_log.read_text(), "the trickle is refused", 30)
+        assert logged(nodes, "hasty", "/trickle")["status"] == 408
+    sock = begin(nodes[1], "lenient", "/slowly", "Content-Length: 2")
+    assert nodes.mock.next("/slowly")["truncated"]
+    sock.sendall(b"ab")
+    assert json.loads(finish(sock)[1])["body"] == digest(b"ab")
+
+
+def test_a_stalled_waf_and_a_greedy_client_leave_room_for_others(nodes):
+    apply(nodes, site("greedy", bodyBytes=16 * MIB), site("modest"), site("greedy-open", bodyBytes=16 * MIB, failOpen=True),
+          site("greedy-detect", bodyBytes=16 * MIB, mode="Detect"))
+    body, waiting = bytes(15 * MIB), []
+    for _ in range(2):
+        waiting.append(begin(nodes[0], "greedy", "/wait-greedy", f"Content-Length: {len(body)}"))
+        waiting[-1].sendall(body)
+        nodes.mock.next("/wait-greedy")
+    assert statuses(nodes[:1], "greedy", path="/full", body=body) == {503}
+    assert "memory" in logged(nodes, "greedy", "/full")["cause"] and buffered(nodes) < 32 * MIB
+    for host in ("greedy-detect", "greedy-open"):
+        assert send(nodes[0], host, None, "/full", "POST", body).json()["body"] == digest(body)
+        assert logged(nodes, host, "/full")["waf"] == "unchecked"
+    for host in ("greedy", "modest"):
+        sock = begin(nodes[0], host, "/", f"Content-Length: {MIB}", source="127.0.0.2")
+        sock.sendall(bytes(MIB))
+        assert finish(sock)[0] == 200
+    assert nodes.web.seen["/wait-greedy"].empty()
+    nodes.mock.release.set()
+    assert [json.loads(finish(sock)[1])["body"] for sock in waiting] == [digest(body)] * 2
+
+
+def test_unfinished_uploads_do_not_make_a_route_fail_open(nodes):
+    apply(nodes, site("uploads", bodyBytes=16 * MIB, failOpen=True, spec={"timeouts": {"client": "5m"}}))
+    with contextlib.ExitStack() as stack:
+        for _ in range(2):
+            stack.enter_context(begin(nodes[0], "uploads", "/", f"Content-Length: {16 * MIB}")).sendall(bytes(15 * MIB))
+        until(lambda: buffered(nodes) > 30 * MIB, "both uploads are buffered", 30)
+        assert statuses(nodes[:1], "uploads", body=b"evil" * MIB) == {503}
+
+
+def test_websockets_grpc_and_other_streams(nodes):
+    def chat(port, path):
+        async def talk():
+            with socket.create_connection(("127.0.0.1", port), TIMEOUT) as sock:
+                async with websockets.connect(f"ws://socket{path}", sock=sock) as peer:
+                    await peer.send("evil")
+                    return await peer.recv()
+        return talk()
+
+    async def echo(peer, *_):
+        async for message in peer:
+            await peer.send(message)
+
+    async def sockets():
+        async with websockets.serve(echo, "127.0.0.1", socket_port):
+            for node in nodes:
+                assert await chat(node.http_port, "/") == "evil"
+                with pytest.raises(websockets.InvalidHandshake, match="403"):
+                    await chat(node.http_port, "/evil")
+
+    socket_port, rpc_port = free_port(), free_port()
+    server = grpc.server(ThreadPoolExecutor(2), handlers=[
+        grpc.method_handlers_generic_handler("t", {"Chat": grpc.stream_stream_rpc_method_handler(lambda x, _: x)})])
+    server.add_insecure_port(f"127.0.0.1:{rpc_port}")
+    server.start()
+    apply(nodes, backend("socket", f"127.0.0.1:{socket_port}"), backend("rpc", f"127.0.0.1:{rpc_port}", protocol="Http2"),
+          site("socket", "socket"), site("unary", "rpc"), site("duplex", "rpc", streamTypes=["application/grpc"]),
+          site("duplex-detect", "rpc", mode="Detect"), site("typed", streamTypes=["video/mp4"]))
+    asyncio.run(asyncio.wait_for(sockets(), TIMEOUT))
+    try:
+        for node, host in ((node, host) for node in nodes for host in ("unary", "duplex", "duplex-detect")):
+            options = [("grpc.default_authority", host), ("grpc.enable_http_proxy", 0)]
+            with grpc.insecure_channel(f"127.0.0.1:{node.http_port}", options) as channel:
+                call, answered = channel.stream_stream("/t/Chat"), threading.Event()
+                if host == "unary":
+                    assert list(call(iter([b"a" * 200000]), timeout=TIMEOUT)) == [b"a" * 200000]
+                    assert call(iter([b"evil"]), timeout=TIMEOUT).code() == grpc.StatusCode.PERMISSION_DENIED
+                    continue
+                replies = call((b"evil" for turn in range(2) if not turn or answered.wait(TIMEOUT)), timeout=TIMEOUT)
+                assert next(replies) == b"evil" and not answered.set() and list(replies) == [b"evil"]
+    finally:
+        server.stop(0)
+    kinds = ("Video/MP4; a=b", "video/mp4+json", "video/mp4;, text/plain")
+    assert [send(nodes[1], "typed", {"Content-Type": kind}, "/", "POST", b"evil").status for kind in kinds] == [200, 403, 403]
+
+
+def test_tail_and_the_combined_log_show_the_rules(nodes):
+    apply(nodes, site("tailed"))
+    with subprocess.Popen([os.path.join(BIN, "skeinctl"), "--server", nodes[1].url, "tail", "tailed", "--limit", "1"],
+                          stdout=subprocess.PIPE, text=True) as tail:
+        until(lambda: send(nodes[1], "tailed", path="/evil") and tail.poll() is not None, "tail has a line", 30)
+        assert tail.stdout.read().endswith(" waf_blocked waf=blocked:7,9\n")
+    nodes[0].api.put("settings", "default", {"accessLog": {"format": "combined"}})
+    try:
+        until(lambda: send(nodes[1], "tailed", path="/noted")
+              and ' "waf:result=passed" "waf:rules=5"\n' in nodes.access_log.read_text(), "the combined log has them")
+    finally:
+        nodes[0].api.delete("settings", "default")
+
+
+@pytest.mark.parametrize("waf, path", [
+    ({"backend": None}, "backend"), ({"level": 5}, "level"), ({"threshold": 0}, "threshold"),
+    ({"bodyBytes": 16 * MIB + 1}, "bodyBytes"), ({"bodyBytes": 0}, "bodyBytes"), ({"timeout": "2m"}, "timeout"),
+    ({"streamTypes": ["video/*"]}, "streamTypes[0]"), ({"exclusions": [{"path": "/a"}]}, "exclusions[0].rules"),
+    ({"exclusions": [{"rules": ["2-1"]}]}, "exclusions[0].rules[0]"),
+    ({"exclusions": [{"tags": ["a,ctl:ruleEngine=Off"]}]}, "exclusions[0].tags[0]"),
+    ({"exclusions": [{"rules": ["1"], "variables": ["TX:score"]}]}, "exclusions[0].variables[0]"),
+    ({"exclusions": [{"rules": ["1"], "variables": ['ARGS:a"']}]}, "exclusions[0].variables[0]"),
+    ({"exclusions": [{"rules": ["1"], "path": "/a/../b"}]}, "exclusions[0].path"), ({}, "")])
+def test_invalid_settings_are_refused(nodes, waf, path):
+    item = site("invalid", **waf)
+    item["spec"]["tls"] = {"termination": "Edge" if waf else "Passthrough"}
+    errors = apply(nodes, item, expect=422).json()["errors"]
+    assert [error["path"].split()[-1] for error in errors] == [f"spec.waf.{path}".rstrip(".")]
