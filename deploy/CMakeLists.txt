@@ -4,8 +4,14 @@ install(TARGETS skeind skeinctl skein-kube)
 install(FILES systemd/skein.sysusers.conf DESTINATION lib/sysusers.d RENAME skein.conf)
 install(FILES ../README.md TYPE DOC)
 install(DIRECTORY ../docs examples monitoring TYPE DOC PATTERN "*.py" EXCLUDE PATTERN "__pycache__" EXCLUDE)
-configure_file(install.cmake.in install.cmake @ONLY)
+foreach(script install install_functions install_waf)
+  configure_file(${script}.cmake.in ${script}.cmake @ONLY)
+endforeach()
 install(SCRIPT ${CMAKE_CURRENT_BINARY_DIR}/install.cmake)
+if(TARGET skein-waf)
+  install(TARGETS skein-waf COMPONENT waf OPTIONAL)
+  install(SCRIPT ${CMAKE_CURRENT_BINARY_DIR}/install_waf.cmake COMPONENT waf)
+endif()
 
 add_custom_target(reference
   COMMAND skeind --reference markdown > settings.md

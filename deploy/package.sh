@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 #
 # Builds build/skein_VERSION_ARCH.deb for the Debian release that this runs on, and prints its path.
+# With --waf, it builds the package skein-waf instead.
 # It installs missing build dependencies, as root or through sudo. Under sudo, it builds as the calling user.
 set -euo pipefail
 umask 022
@@ -8,38 +9,46 @@ cd "$(dirname "$0")/.."
 # shellcheck source=deploy/packages.sh
 . deploy/packages.sh
 
-suffix=
-if [ $# = 2 ] && [ "$1" = --suffix ] && [[ $2 =~ ^[+~][a-z0-9.+~]+$ ]]; then
-    suffix=$2
-elif [ $# != 0 ]; then
-    echo "usage: deploy/package.sh [--suffix +TEXT]    (the suffix is appended to the version)" >&2
-    exit 64
-fi
+name=skein component=Unspecified programs=(skeind skeinctl skein-kube) scripts=deploy/debian suffix=
+arguments=("$@")
+while [ $# != 0 ]; do
+    if [ "$1" = --waf ]; then
+        name=skein-waf component=waf programs=(skein-waf) scripts=deploy/debian/waf
+        shift
+    elif [ "$1" = --suffix ] && [[ ${2:-} =~ ^[+~][a-z0-9.+~]+$ ]]; then
+        suffix=$2
+        shift 2
+    else
+        echo "usage: deploy/package.sh [--waf] [--suffix +TEXT]    (the suffix is appended to the version)" >&2
+        exit 64
+    fi
+done
 
 packages_need "${packages_build[@]}" "${packages_deb[@]}" >&2
-continue_as_sudo_user deploy/package.sh "$@"
+continue_as_sudo_user deploy/package.sh "${arguments[@]}"
 cmake --preset release >&2
-cmake --build --preset release --target skeind skeinctl skein-kube >&2
+cmake --build --preset release --target "${programs[@]}" >&2
 
-version=$(build/release/skeind --version)
-version=${version#skeind }$suffix
+version=$("build/release/${programs[0]}" --version)
+version=${version#* }$suffix
 architecture=$(dpkg --print-architecture)
 maintainer="${DEBFULLNAME:-Local Skein build} <${DEBEMAIL:-unset@example.org}>"
 SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct 2>/dev/null || date +%s)}
 export SOURCE_DATE_EPOCH
 
 work=$PWD/build/package
-root=$work/debian/skein
-doc=$root/usr/share/doc/skein
+root=$work/debian/$name
+doc=$root/usr/share/doc/$name
 rm -rf "$work"
-DESTDIR=$root cmake --install build/release --prefix /usr >/dev/null
+DESTDIR=$root cmake --install build/release --prefix /usr --component $component >/dev/null
+mkdir -p "$doc"
 
 # Debian's conventions. Debian 12 still wants units in /lib.
 strip --remove-section=.comment --remove-section=.note "$root"/usr/bin/*
-mv "$root/usr/share/zsh/site-functions" "$root/usr/share/zsh/vendor-completions"
 if grep -qx VERSION_CODENAME=bookworm /etc/os-release; then
     mkdir "$root/lib"
     mv "$root/usr/lib/systemd" "$root/lib/"
+    rmdir --ignore-fail-on-non-empty "$root/usr/lib"
 fi
 cat >"$doc/changelog" <<END
 skein ($version) unstable; urgency=medium
@@ -49,15 +58,27 @@ skein ($version) unstable; urgency=medium
  -- $maintainer  $(date -uR -d "@$SOURCE_DATE_EPOCH")
 END
 gzip -9n "$doc/changelog" "$root"/usr/share/man/man?/*
-{ cat deploy/debian/copyright; echo; cat /usr/share/doc/libjs-chart.js/copyright; } >"$doc/copyright"
-install -D -m 644 deploy/debian/lintian-overrides "$root/usr/share/lintian/overrides/skein"
-install -D -t "$root/DEBIAN" deploy/debian/{postinst,prerm,postrm}
+library=
+if [ $name = skein ]; then
+    mv "$root/usr/share/zsh/site-functions" "$root/usr/share/zsh/vendor-completions"
+    { cat deploy/debian/copyright; echo; cat /usr/share/doc/libjs-chart.js/copyright; } >"$doc/copyright"
+    install -D -m 644 deploy/debian/lintian-overrides "$root/usr/share/lintian/overrides/skein"
+else
+    sed '/^$/,$d' deploy/debian/copyright >"$doc/copyright"
+    install -D -m 644 $scripts/lintian-overrides "$root/usr/share/lintian/overrides/skein-waf"
+    # The program works only with the upstream version of libmodsecurity that it was built for.
+    library=$(dpkg-query -W -f '${Depends}' libmodsecurity-dev | grep -o 'libmodsecurity3[a-z0-9]*')
+    upstream=$(pkg-config --modversion modsecurity)
+    library="$library (>= $upstream), $library (<< $upstream.1)"
+fi
+install -D -t "$root/DEBIAN" $scripts/{postinst,prerm,postrm}
 (cd "$root" && find . -type f ! -path './DEBIAN/*' -printf '%P\0' | sort -z | xargs -0 md5sum >DEBIAN/md5sums)
 
 cp deploy/debian/control "$work/debian/"
 zcat "$doc/changelog.gz" >"$work/debian/changelog"
-(cd "$work" && dpkg-shlibdeps "$root"/usr/bin/* && dpkg-gencontrol -P"$root" -Vskein:Maintainer="$maintainer")
+(cd "$work" && dpkg-shlibdeps "$root"/usr/bin/* &&
+    dpkg-gencontrol -p$name -P"$root" -Vskein:Maintainer="$maintainer" -Vskein:Library="$library")
 
-package=build/skein_${version}_$architecture.deb
+package=build/${name}_${version}_$architecture.deb
 dpkg-deb --root-owner-group --build "$root" "$package" >&2
 echo "./$package"

@@ -16,6 +16,7 @@ packages_test=(libcmocka-dev python3-pytest python3-pytest-xdist python3 git cur
 packages_test+=(llhttp groff-base) # package_llhttp resolves the first
 packages_test+=(python3-jsonschema promtool) # package_promtool resolves the second
 packages_test+=(apache2-utils python3-jwt)
+packages_test+=(libnginx-mod-http-modsecurity)
 packages_test+=(pebble)
 packages_gate=(clang clang-tidy shellcheck flake8 mypy eslint node-typescript)
 packages_long=(libclang-rt-dev testssl.sh debootstrap libcap2-bin) # tests/kubelet unpacks containerd and buildah itself

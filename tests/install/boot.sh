@@ -9,7 +9,7 @@ if [ $# = 2 ]; then
 fi
 cd "$1"
 units=etc/systemd/system
-find usr/lib/systemd/system usr/lib/systemd/system-generators $units -mindepth 1 ! -name 'skeind.*' -delete
+find usr/lib/systemd/system usr/lib/systemd/system-generators $units -mindepth 1 ! -name 'skeind.*' ! -name 'skein-waf.*' -delete
 for name in basic sysinit multi-user; do
     echo '[Unit]' >$units/$name.target
 done

@@ -41,17 +41,19 @@ class Release:
             git reset -q --hard origin/main
             cp "$(deploy/package.sh)" /skein.deb
             cp "$(deploy/package.sh --suffix +next)" /next.deb
+            cp "$(deploy/package.sh --waf)" /waf.deb
+            if dpkg-deb --field /skein.deb Depends | grep modsecurity; then exit 1; fi
             cmake --build --preset release
             if pkg-config --exists cmocka || grep -q -e -Werror build/release/build.ninja; then exit 1; fi
         """)
 
     def lintian(self):
         self.builder.install("lintian")
-        self.builder.run("lintian --allow-root --fail-on error,warning /skein.deb")
+        self.builder.run("lintian --allow-root --fail-on error,warning /skein.deb /waf.deb")
 
     def installed(self, name, *others):
         system = self.bare.derive(self.folder / name)
-        for path in (self.builder.files / "skein.deb", self.builder.files / "next.deb", HERE / "scenarios.sh"):
+        for path in (*(self.builder.files / f"{package}.deb" for package in ("skein", "next", "waf")), HERE / "scenarios.sh"):
             system.copy(path, "/")
         system.install(" ".join((*others, "/skein.deb", "busybox")))
         return system
@@ -60,7 +62,7 @@ class Release:
         self.installed("package").run("/scenarios.sh from_package", offline=True)
 
     def systemd(self):
-        system = self.installed("systemd", "systemd")
+        system = self.installed("systemd", "systemd", "/waf.deb")
         system.boot()
         assert (system.files / "passed").exists()
 
@@ -73,6 +75,7 @@ class Release:
     def container(self):
         image = self.bare.derive(self.folder / "image")
         config = container.build_image(TOP / "deploy/container/Containerfile", self.builder, image, self.name)
+        image.run(f"chroot --userspec={config['USER']} / skein-waf --check")
         container.run_compose(TOP / "deploy/container/compose.yaml", image, config)
 
 

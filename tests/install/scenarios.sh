@@ -95,12 +95,43 @@ from_package() {
     data_survives dpkg -i /next.deb
 }
 
+waf_responds() {
+    fails_with "$1" busybox wget -qO- --header 'Host: waf.test' "http://127.0.0.1/?$2"
+}
+
+protect_route() {
+    fails_with inactive systemctl is-active skein-waf
+    systemctl enable --now skein-waf
+    skeinctl apply -f - <<END
+{kind: Backend, metadata: {name: waf}, spec: {endpoints: [{address: "127.0.0.1:7948"}]}}
+---
+{kind: Backend, metadata: {name: protected}, spec: {endpoints: [{address: "127.0.0.1:3000"}]}}
+---
+{kind: Route, metadata: {name: protected}, spec: {host: waf.test, to: [{backend: protected}], waf: {backend: waf}}}
+END
+    eventually waf_responds 403 file=../../etc/passwd
+    [ "$(busybox wget -qO- --header 'Host: waf.test' http://127.0.0.1/)" = hello ]
+    local rules=/etc/modsecurity/crs/REQUEST-900-EXCLUSION-RULES-BEFORE-CRS.conf
+    echo 'SecRule ARGS:own "@streq rule" "id:1,phase:1,deny,status:418"' >>$rules
+    systemctl reload skein-waf
+    eventually waf_responds 418 own=rule
+    dpkg -i /waf.deb
+    eventually waf_responds 418 own=rule
+    echo SecNonsense >>$rules
+    fails_with failed systemctl reload skein-waf
+    waf_responds 418 own=rule
+    dpkg --purge skein-waf
+    waf_responds 503 harmless
+    [ -z "$(find /etc/systemd -name 'skein-waf.*')" ]
+}
+
 with_systemd() {
     fails_with inactive systemctl is-active skeind
     skeinctl init --name r1 --advertise 127.0.0.1
     systemctl enable --now skeind
     skeinctl expose app.test 127.0.0.1:3000
     eventually serves 80
+    protect_route
     upgrade_with dpkg -i /next.deb
     [ "$(systemctl show --property MainPID --value skeind)" = "$(node_pid)" ]
     dpkg --purge skein

@@ -113,11 +113,15 @@ class RunningPod:
         self._mount("/run", {"program": b""})
         self._mount("/var/lib", {})
         secrets = {volume["name"]: volume.get("secret") for volume in self.spec["volumes"]}
+        config_maps = {volume["name"]: volume.get("configMap") for volume in self.spec["volumes"]}
         for mount in self.container["volumeMounts"]:
             if secret := secrets.get(mount["name"]):
                 data = kube.get("Secret", secret["secretName"], namespace)["data"]
                 files = {name: base64.b64decode(content) for name, content in data.items()}
                 self._mount(mount["mountPath"], files, secret["defaultMode"])
+            elif config_map := config_maps.get(mount["name"]):
+                data = kube.get("ConfigMap", config_map["name"], namespace)["data"]
+                self._mount(mount["mountPath"], {name: text.encode() for name, text in data.items()})
             else:
                 self._mount(mount["mountPath"], {}, mode=0o775)
         if self.spec.get("automountServiceAccountToken", True):

@@ -153,6 +153,40 @@ def test_host_network(kube, make_ns, ns, pods, install, runner):
             "maxSurge": surge, "maxUnavailable": 1 - surge}
 
 
+def test_waf_protects_an_ingress_of_another_namespace(kube, make_ns, ns, pods, install, runner):
+    system = make_ns(**{"pod-security.kubernetes.io/warn": "restricted"})
+    kube.apply(objects.make("ConfigMap", system, "rules", data={"own.conf": """
+Include /etc/modsecurity/crs/crs-setup.conf
+SecRule ARGS:own "@streq rule" "id:1,phase:1,deny,status:418"
+Include /usr/share/modsecurity-crs/rules/*.conf
+"""}))
+    install(system, "--set=node.replicas=1,waf.enabled=true,waf.rulesConfigMap=rules")
+    node, = start_nodes(runner, kube.get("StatefulSet", "skein", system), 51)
+    waf = runner.start(kube.get("Deployment", "skein-waf", system), 0, f"{NETWORK}.52").wait_ready()
+    ingress = objects.ingress(ns, "web", "waf.example.com", class_name=system)
+    ingress["metadata"]["annotations"] = {f"nginx.ingress.kubernetes.io/{name}": value for name, value in (
+        ("enable-modsecurity", "true"), ("enable-owasp-core-rules", "true"),
+        ("modsecurity-snippet", "SecRuleEngine On"))}
+    kube.apply(*objects.service(ns, "web", pods[0]), ingress, objects.make(
+        "EndpointSlice", system, "skein-waf", labels={"kubernetes.io/service-name": "skein-waf"}, addressType="IPv4",
+        ports=[{"name": "checks", "port": waf.port("checks")}], endpoints=[{"addresses": [waf.address]}]))
+    runner.start(kube.get("Deployment", "skein-controller", system), 0, f"{NETWORK}.53").wait_ready()
+    wait_served([node], "waf.example.com")
+    assert [client.request(80, "GET", path, headers={"Host": "waf.example.com"}, host=node.address).status
+            for path in ("/?own=rule", "/?q=../../etc/passwd")] == [418, 403]
+
+
+def test_waf_objects_follow_the_values(helm):
+    def kinds(values):
+        text = helm("template", "skein", CHART, VALUES, "--set", values)
+        return {item["kind"] for item in yaml.safe_load_all(text) if item and item["metadata"]["name"] == "skein-waf"}
+
+    always = {"ServiceAccount", "Service", "Deployment", "PodDisruptionBudget"}
+    assert kinds("waf.enabled=false") == set()
+    assert kinds("waf.enabled=true") == always | {"NetworkPolicy"}
+    assert kinds("waf.enabled=true,strategy=HostNetwork") == always
+
+
 def test_own_secrets_give_a_reproducible_manifest(helm):
     text = helm("template", "skein", CHART, VALUES, "--set=runAsUser=null,ipFamily=IPv6",
                 "--set=existingSecrets.clusterKey=a,existingSecrets.adminServer=b,existingSecrets.adminClient=c")

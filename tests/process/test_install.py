@@ -44,3 +44,13 @@ def test_install_with_prefix_and_destdir(tmp_path):
     complete = '. "$0"; COMP_WORDS=(skeinctl expos); COMP_CWORD=1; _skeinctl "$1"; echo "${COMPREPLY[@]}"'
     assert output("bash", "-c", complete, prefix / "share/bash-completion/completions/skeinctl",
                   prefix / "bin/skeinctl") == "expose\n"
+
+
+def test_skein_waf_is_a_component_of_its_own(tmp_path):
+    output("cmake", "--install", BIN, "--prefix", tmp_path, "--component", "waf")
+    program, unit, page = sorted(path for path in tmp_path.rglob("*") if path.is_file())
+    assert f"\nExecStart={program} " in unit.read_text()
+    assert "--rules DIR" in output("groff", "-man", "-ww", "-Tascii", "-P-cbu", page)
+    assert output("systemd-analyze", "verify", "--man=no", "--recursive-errors=no", unit) == ""
+    output("systemd-analyze", "security", "--offline=yes", "--threshold=20", unit)
+    assert "modsecurity" in output("ldd", program) and "modsecurity" not in output("ldd", f"{BIN}/skeind")

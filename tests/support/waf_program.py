@@ -1,6 +1,7 @@
 """A real skein-waf with a client for its protocol, and a real nginx with ModSecurity to compare it with."""
 
 import collections
+import contextlib
 import json
 import os
 import re
@@ -10,7 +11,8 @@ import subprocess
 from pathlib import Path
 
 from . import client
-from .cluster import BIN
+from .api import apply, backend, route
+from .cluster import BIN, Cluster
 from .ports import free_port
 from .wait import SLOW, until
 
@@ -98,6 +100,20 @@ class SkeinWaf:
         sock = socket.create_connection(("127.0.0.1", self.port), timeout=30 * SLOW)
         sock.sendall(b"POST /v1/check HTTP/1.1\r\nHost: w\r\nContent-Length: %d\r\n\r\n%s" % (len(data), data))
         return sock
+
+
+@contextlib.contextmanager
+def protected_node(folder, origin, level=1, hosts=(HEADERS["Host"],)):
+    """Yields a node with one worker and the skein-waf that checks the requests for its hosts."""
+    cluster = Cluster(Path(folder, "cluster"), 1, workers=1)
+    with SkeinWaf(folder) as waf:
+        try:
+            apply(cluster.start(), backend("origin", origin), backend("waf", waf.address),
+                  *(route(f"r{number}", host, "origin", waf={"backend": "waf", "level": level})
+                    for number, host in enumerate(hosts)))
+            yield cluster[0], waf
+        finally:
+            cluster.stop()
 
 
 _NGINX = """

@@ -62,6 +62,26 @@ controller:
   affinity: {}
   priorityClassName: ""
 
+# Pods of skein-waf, for Ingresses that enable ModSecurity and for Routes with `waf`.
+waf:
+  enabled: false
+  replicas: 2
+  # Concurrent checks per pod. Use twice the number of CPUs that a pod gets.
+  workers: 4
+  # A ConfigMap in the release's namespace whose *.conf files replace Debian's Core Rule Set.
+  rulesConfigMap: ""
+  # LoadBalancer only: admit connections only from the nodes, and allow none from the pods.
+  networkPolicy: true
+  # More flags of skein-waf, for example [--log-format=json].
+  args: []
+  resources:
+    requests: {cpu: 500m, memory: 256Mi}
+  podAnnotations: {}
+  nodeSelector: {}
+  tolerations: []
+  affinity: {}
+  priorityClassName: ""
+
 # LoadBalancer only.
 service:
   type: LoadBalancer

@@ -8,7 +8,7 @@
 {{ include "skein.name" . }}-admin.{{ .Release.Namespace }}.svc
 {{- end }}
 
-{{/* The next three templates take a list: the root context, and "node" or "controller". */}}
+{{/* The next three templates take a list: the root context, and "node", "controller" or "waf". */}}
 {{- define "skein.selector" -}}
 app.kubernetes.io/name: skein
 app.kubernetes.io/instance: {{ (first .).Release.Name | quote }}

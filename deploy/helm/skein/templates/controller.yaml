@@ -33,6 +33,9 @@ spec:
             {{- with .Values.controller.defaultSslCertificate }}
             - --default-ssl-certificate={{ ternary "" (print $.Release.Namespace "/") (contains "/" .) }}{{ . }}
             {{- end }}
+            {{- if (.Values.waf).enabled }}
+            - --waf-service={{ .Release.Namespace }}/{{ $name }}-waf:7948
+            {{- end }}
             {{- range .Values.controller.args }}
             - {{ quote . }}
             {{- end }}

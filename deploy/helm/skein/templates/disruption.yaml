@@ -1,6 +1,8 @@
 {{- /* A DaemonSet gets no budget: kubectl drain does not evict its pods, and maxUnavailable does not support it. */}}
 {{- if .Values.disruptionBudget.create }}
-{{- range ternary (list "controller") (list "controller" "node") (eq .Values.strategy "HostNetwork") }}
+{{- $components := ternary (list "controller") (list "controller" "node") (eq .Values.strategy "HostNetwork") }}
+{{- if (.Values.waf).enabled }}{{ $components = append $components "waf" }}{{ end }}
+{{- range $components }}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
