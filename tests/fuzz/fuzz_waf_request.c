@@ -8,6 +8,8 @@
 
 #include <string.h>
 
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
+
 static void assert_printable(const char *text, size_t size)
 {
     ASSERT(memchr(text, '\0', size) != NULL);
