@@ -102,16 +102,18 @@ bool is_internal(const std::string &variable)
     return variable.rfind("TX:", 0) == 0 || variable.rfind("MATCHED_VAR", 0) == 0;
 }
 
-/* The part of the request that has just matched. The last rule of a chain often tests a copy. */
+/* The variable that has just matched. The last rule of a chain often tests a copy; if the chain
+ * matched only one part of the request, that is the original. */
 std::string matched_variable(Transaction &transaction)
 {
-    std::string name = transaction.m_variableMatchedVarName.m_value;
+    const std::string &last = transaction.m_variableMatchedVarName.m_value;
+    std::set<std::string> parts;
     for (const auto &earlier : transaction.m_variableMatchedVarsNames) {
-        if (is_internal(name) && !is_internal(earlier.first)) {
-            name = earlier.first;
+        if (!is_internal(earlier.first)) {
+            parts.insert(earlier.first);
         }
     }
-    return name;
+    return is_internal(last) && parts.size() == 1 ? *parts.begin() : last;
 }
 
 struct waf_run {

@@ -24,7 +24,8 @@ from support.waf_program import HEADERS, ModSecurityNginx, descendants, protecte
 # Name, body and requests per round.
 CELLS = [("GET", None, 50),
          ("1 kB of JSON, 25 fields", json.dumps({f"field{n}": "some ordinary words here" for n in range(25)}), 20),
-         ("36 kB of JSON, 900 fields", json.dumps({f"field{n}": "some ordinary words here" for n in range(900)}), 2)]
+         ("36 kB of JSON, 900 fields", json.dumps({f"field{n}": "some ordinary words here" for n in range(900)}), 2),
+         ("120 kB of JSON, 1 field", json.dumps({"text": "some ordinary words here " * 4800}), 1)]
 
 
 def cpu_ms(pids):
