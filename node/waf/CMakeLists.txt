@@ -1,7 +1,7 @@
 skein_unit(node_waf CONVERSION LINK node_base proto node_http node_net PkgConfig::modsecurity)
 target_sources(node_waf PRIVATE engine.cc)
 # The C headers have designated initializers, an extension in C++17.
-set_source_files_properties(engine.cc PROPERTIES COMPILE_OPTIONS -Wno-pedantic)
+set_source_files_properties(engine.cc PROPERTIES COMPILE_OPTIONS "-std=gnu++17;-Wno-pedantic")
 
 add_executable(skein-waf main.c)
 target_link_libraries(skein-waf PRIVATE node_waf)

@@ -30,7 +30,8 @@ CELLS = [("GET", None, 50),
 
 def cpu_ms(pids):
     return sum(int((task / "schedstat").read_text().split()[0])
-               for pid in pids for one in (pid, *descendants(pid)) for task in Path(f"/proc/{one}/task").iterdir()) / 1e6
+               for pid in pids for one in (pid, *descendants(pid))
+               for task in Path(f"/proc/{one}/task").iterdir()) / 1e6
 
 
 def run_round(port, pids, body, count):

@@ -53,7 +53,8 @@ class Release:
 
     def installed(self, name, *others):
         system = self.bare.derive(self.folder / name)
-        for path in (*(self.builder.files / f"{package}.deb" for package in ("skein", "next", "waf")), HERE / "scenarios.sh"):
+        packages = [self.builder.files / f"{package}.deb" for package in ("skein", "next", "waf")]
+        for path in (*packages, HERE / "scenarios.sh"):
             system.copy(path, "/")
         system.install(" ".join((*others, "/skein.deb", "busybox")))
         return system
