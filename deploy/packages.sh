@@ -18,6 +18,7 @@ packages_test+=(python3-jsonschema promtool) # package_promtool resolves the sec
 packages_test+=(apache2-utils python3-jwt)
 packages_test+=(libnginx-mod-http-modsecurity)
 packages_test+=(pebble)
+packages_test+=(python3-protobuf)
 packages_gate=(clang clang-tidy shellcheck flake8 mypy eslint node-typescript)
 packages_long=(libclang-rt-dev testssl.sh debootstrap libcap2-bin) # tests/kubelet unpacks containerd and buildah itself
 packages_long+=(postgresql bird2)

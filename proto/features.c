@@ -296,6 +296,10 @@ static const struct feature {
     {"0.3.0", "Route", "waf", NULL},
     {"0.3.0", "Route", "tracing", NULL, IGNORABLE},
     {"0.3.0", "Settings", "tracing", NULL, IGNORABLE},
+    {"0.3.0", "Route", "headers.request.value", "*%{trace.id}*"},
+    {"0.3.0", "Route", "headers.response.value", "*%{trace.id}*"},
+    {"0.3.0", "Settings", "headers.request.value", "*%{trace.id}*"},
+    {"0.3.0", "Settings", "headers.response.value", "*%{trace.id}*"},
     {"0.3.0", "Settings", "acme.challenge", "Dns01", IGNORABLE},
     {"0.3.0", "Settings", "acme.dns", NULL, IGNORABLE},
 };

@@ -18,6 +18,7 @@
 #include "proto/validate.h"
 
 #include <ctype.h>
+#include <float.h>
 #include <malloc.h>
 #include <math.h>
 #include <stdio.h>
@@ -86,7 +87,8 @@ static json_t *real_to_json(double number)
     if (isinf(number)) {
         return json_string(number > 0 ? "Infinity" : "-Infinity");
     }
-    return json_real(number);
+    bool is_whole = fabs(number) <= INT32_MAX && number == (double)(int32_t)number;
+    return is_whole ? json_integer((int32_t)number) : json_real(number);
 }
 
 static json_t *bytes_to_json(const ProtobufCBinaryData *data)
@@ -311,9 +313,36 @@ struct object_message *object_from_json(const json_t *document, const struct kin
     return (struct object_message *)(void *)message;
 }
 
+/* Returns the significant digits that keep every real number in the value exact. The default of 17
+ * would print 0.1 as 0.10000000000000001. */
+static unsigned real_digits(const json_t *value, unsigned digits)
+{
+    enum { DIGITS_MAX = 17 };
+    if (json_is_real(value)) {
+        for (char text[32]; digits < DIGITS_MAX; digits++) {
+            (void)snprintf(text, sizeof text, "%.*g", (int)digits, json_real_value(value));
+            if (strtod(text, NULL) == json_real_value(value)) {
+                break;
+            }
+        }
+    } else if (json_is_array(value)) {
+        for (size_t i = 0; i < json_array_size(value) && digits < DIGITS_MAX; i++) {
+            digits = real_digits(json_array_get(value, i), digits);
+        }
+    } else if (json_is_object(value)) {
+        json_t *object = unconst(value);
+        for (void *at = json_object_iter(object); at != NULL && digits < DIGITS_MAX;
+             at = json_object_iter_next(object, at)) {
+            digits = real_digits(json_object_iter_value(at), digits);
+        }
+    }
+    return digits;
+}
+
 char *json_text(const json_t *value, size_t indent)
 {
-    size_t flags = JSON_ENCODE_ANY | (indent != 0 ? JSON_INDENT(indent) : JSON_COMPACT);
+    size_t flags = JSON_ENCODE_ANY | (indent != 0 ? JSON_INDENT(indent) : JSON_COMPACT) |
+                   JSON_REAL_PRECISION(real_digits(value, DBL_DIG));
     char *text = json_dumps(value, flags);
     ASSERT(text != NULL);
     return text;

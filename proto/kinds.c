@@ -13,6 +13,7 @@
 #include "proto/json.h"
 #include "proto/object.h"
 #include "proto/route_auth.h"
+#include "proto/tracing.h"
 #include "proto/validate/validate_backend.h"
 
 #include <stddef.h>
@@ -40,6 +41,17 @@ ASSERT_SHAPE(Skein__VirtualAddress);
 ASSERT_SHAPE(Skein__Shard);
 ASSERT_SHAPE(Skein__Listener);
 ASSERT_SHAPE(Skein__EndpointDrain);
+
+static void keep_settings_secrets(ProtobufCMessage *now, const ProtobufCMessage *before)
+{
+    settings_keep_secrets(now, before);
+    tracing_keep_secret(now, before);
+}
+
+static ProtobufCMessage *without_settings_secrets(const ProtobufCMessage *message)
+{
+    return tracing_remove_secret(message, settings_without_secrets(message));
+}
 
 const struct kind kinds[] = {
     {.number = 1,
@@ -88,9 +100,9 @@ const struct kind kinds[] = {
      .namespaced = false,
      .descriptor = &skein__settings__descriptor,
      .validate = validate_settings,
-     .secrets = "spec.acme.eab.hmacKey",
-     .keep_secrets = settings_keep_secrets,
-     .without_secrets = settings_without_secrets,
+     .secrets = "spec.tracing.headers spec.acme.eab.hmacKey",
+     .keep_secrets = keep_settings_secrets,
+     .without_secrets = without_settings_secrets,
      .columns = "FORWARDED=spec.forwarded PROFILE=spec.tls.profile BALANCE=spec.balance"},
     {.number = 6,
      .name = "Node",

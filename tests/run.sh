@@ -161,6 +161,13 @@ recipe_programs() {
     fi
 }
 
+# The tracing tests decode spans with the official schema, and skip without it.
+otlp_schema() {
+    if [ ! -d build/otlp/conda-meta ] && command -v micromamba >/dev/null; then
+        micromamba create -q -y -p "$top/build/otlp" -c conda-forge --no-deps opentelemetry-proto=1.45.1
+    fi
+}
+
 kubelet() { kubernetes_programs && tests/kubelet/run.py; }
 
 # proxycheck PRESET [OPTION...]: the black-box suite, against the node of that build.
@@ -219,6 +226,7 @@ if [ $mode = full ]; then
 fi
 
 section packages packages
+section "OTLP schema" otlp_schema
 if [ $mode = long ]; then
     section "programs for recipes" recipe_programs
     PATH=$PATH:$top/build/recipes/bin

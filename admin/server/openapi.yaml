@@ -776,6 +776,8 @@ schemas:
       reason: {type: string}
       cause: {type: string}
       requestId: {type: string}
+      traceId: {type: string}
+      spanId: {type: string}
       userAgent: {type: string}
       grpcStatus: {type: string}
       waf: {type: string}

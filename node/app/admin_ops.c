@@ -27,6 +27,7 @@
 #include "node/control/status/status.h"
 #include "node/control/status/status_inputs.h"
 #include "node/control/traffic/reports.h"
+#include "node/proxy/api/proxy_tracing.h"
 #include "proto/lockout/endpoint_drain.h"
 
 #include <stdio.h>
@@ -49,6 +50,9 @@ static void fill_status(struct node *node, const struct object *object)
     }
     tls_watch_status(node->routing, object, status_warn);
     acme_status(node->acme, object);
+    if (object->kind->descriptor == &skein__settings__descriptor) {
+        status_warn(object, proxy_tracing_problem(node->proxy));
+    }
     conflicts_status(node->conflicts, object);
     tier_status(node->tier, object);
     crash_guard_status(node->crashes, object);

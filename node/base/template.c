@@ -27,6 +27,7 @@ static const struct variable {
     {"method", TEMPLATE_METHOD, IN_ALL},
     {"request.id", TEMPLATE_REQUEST_ID, IN_REQUEST | IN_RESPONSE},
     {"request.target", TEMPLATE_REQUEST_TARGET, IN_REQUEST | IN_RESPONSE},
+    {"trace.id", TEMPLATE_TRACE_ID, IN_REQUEST | IN_RESPONSE},
     {"route", TEMPLATE_ROUTE, IN_REQUEST | IN_RESPONSE},
     {"namespace", TEMPLATE_NAMESPACE, IN_REQUEST | IN_RESPONSE},
     {"backend", TEMPLATE_BACKEND, IN_REQUEST | IN_RESPONSE},

@@ -33,6 +33,7 @@ enum template_var {
     TEMPLATE_METHOD,             /* method */
     TEMPLATE_REQUEST_ID,         /* request.id */
     TEMPLATE_REQUEST_TARGET,     /* request.target: the path and any query, as they came */
+    TEMPLATE_TRACE_ID,           /* trace.id: empty unless the request is traced */
     TEMPLATE_ROUTE,              /* route: its name */
     TEMPLATE_NAMESPACE,          /* namespace: the route's */
     TEMPLATE_BACKEND,            /* backend: its name */

@@ -7,12 +7,14 @@
 #include "node/base/log_output.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
+#include "node/proxy/api/proxy_tracing.h"
 #include "node/proxy/base/cpu_count.h"
 #include "node/proxy/base/stats_text.h"
 #include "node/proxy/filter/filter_table.h"
 #include "node/proxy/io/listen.h"
 #include "node/proxy/log/access_log.h"
 #include "node/proxy/log/shake.h"
+#include "node/proxy/log/span_export.h"
 #include "node/proxy/route/forwarding.h"
 #include "node/proxy/tcp/listener_port.h"
 #include "node/proxy/tcp/tcp_port.h"
@@ -284,6 +286,7 @@ static void proxy_discard(struct proxy *proxy)
     cidr_set_free(proxy->proxy_trusted);
     mem_free(proxy->tcp_addrs);
     access_log_close(proxy->access_log);
+    span_exporter_free(proxy->spans);
     mem_free(proxy->workers);
     mem_free(proxy->listen_addrs);
     mem_free(proxy->node_name);
@@ -352,6 +355,7 @@ int proxy_start(const struct proxy_config *config, struct proxy **ret_proxy, str
     }
     atomic_init(&proxy->settings, settings);
     proxy->node_name = mem_strdup(config->node_name != NULL ? config->node_name : "");
+    proxy->spans = span_exporter_new(proxy->node_name, workers);
     proxy->workers = mem_array(workers, sizeof(*proxy->workers));
     proxy->listen_count = config->http_count + config->https_count + (config->hop != NULL ? 1 : 0);
     if (config->hop != NULL) {
@@ -438,6 +442,7 @@ void proxy_set_defaults(struct proxy *proxy, const struct proxy_defaults *defaul
         log_error("the previous settings remain in effect", "reason=\"%s\"", err.text);
         return;
     }
+    span_exporter_set(proxy->spans, defaults->spec != NULL ? defaults->spec->tracing : NULL);
     proxy_publish_settings(proxy); /* a transaction holds one change of them */
     proxy->next_settings = settings;
     if (!proxy->catalog.in_transaction) {
@@ -445,6 +450,11 @@ void proxy_set_defaults(struct proxy *proxy, const struct proxy_defaults *defaul
     }
     follow_access(proxy, defaults);
     proxy_reclaim(proxy);
+}
+
+char *proxy_tracing_problem(struct proxy *proxy)
+{
+    return proxy != NULL ? span_exporter_problem(proxy->spans) : NULL;
 }
 
 static void tls_settings_release(struct qsbr_node *node)
@@ -778,6 +788,7 @@ void proxy_metrics(struct proxy *proxy, struct buf *out)
     shake_metrics(proxy, acceptors, addresses, out);
     mem_free(acceptors);
     access_log_metrics(proxy->access_log, out);
+    span_exporter_metrics(proxy->spans, out);
     forwarding_metrics(&proxy->catalog, out);
     catalog_metrics(&proxy->catalog, out);
 }

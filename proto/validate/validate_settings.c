@@ -3,6 +3,7 @@
  */
 #include "proto/acme.h"
 #include "proto/checks.h"
+#include "proto/tracing.h"
 #include "proto/validate/match_groups.h"
 #include "proto/validate/validate_auth.h"
 #include "proto/validate/validate_endpoint_policy.h"
@@ -217,6 +218,7 @@ void validate_settings(const ProtobufCMessage *message, struct faults *faults)
                  "in Settings; set it in a Route");
     check_health(faults, spec->health_check);
     check_logging(faults, spec);
+    tracing_check(faults, spec->tracing);
     check_compression(faults, spec->compression);
     check_rest(faults, spec);
     faults_leave(faults, mark);

@@ -13,6 +13,7 @@
 #include "proto/utf8.h"
 
 #include <ctype.h>
+#include <stdlib.h>
 #include <string.h>
 #include <strings.h>
 #include <yaml.h>
@@ -117,8 +118,11 @@ static void emit_typed(yaml_emitter_t *emitter, const json_t *value)
 {
     char *text = json_text(value, 0);
     if (json_is_real(value) && strchr(text, 'e') != NULL) {
-        mem_free(text);
-        text = mem_printf("%.16e", json_real_value(value));
+        int decimals = 1;
+        do {
+            mem_free(text);
+            text = mem_printf("%.*e", decimals++, json_real_value(value));
+        } while (strtod(text, NULL) != json_real_value(value));
     }
     emit_scalar(emitter, text, YAML_PLAIN_SCALAR_STYLE);
     mem_free(text);

@@ -82,8 +82,11 @@ export const PHASES = {
     ["merge_slashes", "Merge slashes", ({ settings }) => settings.mergeSlashes && global("in the path")],
     ["trusted_proxies", "Trusted proxies", ({ settings }) => global(some(settings.trustedProxies))],
     ["request_id", "Request ID", ({ settings }) => global(get(settings, "uniqueId.header"))],
+    ["tracing", "Tracing", ({ spec, settings }) => settings.tracing && spec.tracing !== false
+      && global(`samples ${settings.tracing.percent === undefined ? 100 : settings.tracing.percent}%`)],
   ],
   REQUEST: [
+    ["untraced", "Tracing", ({ spec, settings }) => settings.tracing && spec.tracing === false && "off"],
     ["access_log", "Access log", ({ spec }) => (spec.accessLog === false ? "off" : spec.captures && "captures headers")],
     ["unusual_headers", "Unusual headers", own("dropUnusualHeaders", () => "removed")],
     ACCESS,

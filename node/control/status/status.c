@@ -17,6 +17,7 @@
 #include "node/control/status/status_listener.h"
 #include "node/control/status/status_place.h"
 #include "proto/path_warning.h"
+#include "proto/tracing.h"
 #include "proto/unknown.h"
 
 #include <stdio.h>
@@ -579,6 +580,7 @@ void status_fill(const struct routing *routing, const struct gossip *core,
     } else if (descriptor == &skein__settings__descriptor) {
         message->status = (ProtobufCMessage *)settings_status(routing);
         status_warn(object, non_tls_warning(routing, NULL));
+        status_warn(object, tracing_warning((const Skein__SettingsSpec *)message->spec));
         const char *error = routing_settings_error(routing);
         if (error != NULL) {
             status_warn(

@@ -12,6 +12,7 @@
 #include "node/proxy/exchange/filter.h"
 #include "node/proxy/exchange/identity.h"
 #include "node/proxy/exchange/request_buffer.h"
+#include "node/proxy/exchange/spans.h"
 #include "node/proxy/exchange/suspension.h"
 #include "node/proxy/log/access_log.h"
 #include "node/proxy/worker/proxy_int.h"
@@ -134,6 +135,7 @@ static void exchange_over(struct exchange *exchange)
     }
     if (exchange->policy != NULL || exchange->base != NULL) {
         suspension_end(exchange);
+        filters_on_log(exchange);
         filters_on_close(exchange);
     }
     if (local_refs_leave(&exchange->worker->refs, exchange->host)) {
@@ -155,6 +157,7 @@ static void exchange_fail(struct exchange *exchange)
 void exchange_stop_forwarding(struct exchange *exchange)
 {
     struct upstream_side *upstream = exchange->upstream;
+    spans_interrupt(exchange);
     suspension_end(exchange);
     place_cancel(&exchange->waiter);
     exchange_protocol(exchange)->cancel(exchange);
@@ -417,9 +420,15 @@ void exchange_response_head(struct exchange *exchange, struct http_message *resp
         }
         stat_add(&exchange->worker->stats, STAT_TUNNELS, 1);
         counter_add(&exchange->worker->stats.tunnels, 1);
+        if (exchange_is_traced(exchange) && !exchange->forwarded) {
+            spans_on_response(exchange, response);
+        }
     }
     exchange_note_head(exchange, head, response->bytes);
     if (UNLIKELY(exchange->forwarded)) {
+        if (exchange_is_traced(exchange)) {
+            spans_on_response(exchange, response);
+        }
         if (exchange_owner_closes(response)) {
             exchange_answer(exchange, REASON_CLOSED);
             return;

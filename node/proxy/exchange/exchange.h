@@ -28,6 +28,7 @@
 #include "node/http/h1_write.h"
 #include "node/proxy/exchange/binding.h"
 #include "node/proxy/exchange/exchange_account.h"
+#include "node/proxy/exchange/exchange_tracing.h"
 #include "node/proxy/exchange/upstream_protocol.h"
 #include "node/proxy/log/exchange_end.h"
 #include "node/proxy/route/attempt.h"
@@ -201,7 +202,7 @@ struct exchange {
     bool backs_off : 1;       /* `timer` ends the wait before a retry, instead of the exchange */
     bool client_of_route : 1; /* client_addr comes from spec.clientAddress; see client_address.h */
     uint8_t grpc_status;
-
+    uint8_t tracing;        /* enum tracing_mode */
     uint8_t request_id_len; /* 0: none was made */
     struct attempt attempt; /* zeroed up to its list of endpoints */
 
@@ -221,6 +222,7 @@ struct exchange {
     uint32_t backoff_ms;              /* with PROXY_RETRY_BACKOFF */
     uint64_t deadline_ms;             /* backs_off: of the whole exchange; 0: none */
     struct addr settings_client_addr; /* client_of_route: the client according to Settings */
+    struct exchange_tracing traced;
 };
 
 /* What the client's codec knows of a request. */

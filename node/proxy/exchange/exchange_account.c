@@ -10,6 +10,7 @@
  */
 #include "node/proxy/exchange/exchange.h"
 #include "node/proxy/exchange/exchange_grpc.h"
+#include "node/proxy/exchange/spans.h"
 #include "node/proxy/log/access_log.h"
 #include "node/proxy/route/forwarding.h"
 #include "node/proxy/worker/proxy_int.h"
@@ -112,8 +113,13 @@ void exchange_account(struct exchange *exchange)
 {
     struct worker *worker = exchange->worker;
     struct stats *stats = &worker->stats;
-    if (UNLIKELY(exchange->is_subrequest) && !exchange->request_done) {
-        return; /* it was never sent */
+    if (UNLIKELY(exchange->is_subrequest)) {
+        if (exchange_is_sampled(exchange)) {
+            spans_end(exchange); /* it has no FILTER_LOG */
+        }
+        if (!exchange->request_done) {
+            return; /* it was never sent */
+        }
     }
     bool head_is_now = exchange->head_ns != 0 && exchange->head_turn == worker->io.turn;
     uint64_t end_ns = head_is_now ? exchange->head_ns : uv_hrtime();

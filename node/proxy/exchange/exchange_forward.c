@@ -10,6 +10,7 @@
 #include "node/proxy/base/hop_note.h"
 #include "node/proxy/exchange/filter.h"
 #include "node/proxy/exchange/https_port.h"
+#include "node/proxy/exchange/spans.h"
 #include "node/proxy/log/access_log.h"
 #include "node/proxy/log/tls_info.h"
 #include "node/proxy/route/forwarding.h"
@@ -97,7 +98,7 @@ static enum reason write_head(struct exchange *exchange, const struct exchange_r
 {
     struct worker *worker = exchange->worker;
     struct addr local;
-    char line[HTTPS_PORT_LINE_MAX + HOP_NOTE_MAX + sizeof(BINDING_HOP_LINE)];
+    char line[HTTPS_PORT_LINE_MAX + HOP_NOTE_MAX + TRACE_HOP_LINE_MAX + sizeof(BINDING_HOP_LINE)];
     exchange->client->ops->local(exchange->client, &local);
     const struct hop_note note = {
         .client = *request->client,
@@ -110,6 +111,12 @@ static enum reason write_head(struct exchange *exchange, const struct exchange_r
     const struct h1_head *head = request->message.head;
     size_t line_len = https_port_write(line, exchange, request);
     line_len += hop_note_write(line + line_len, &note);
+    if (exchange_is_traced(exchange)) {
+        line_len += trace_write_hop(exchange, line + line_len);
+    }
+    if (exchange_is_sampled(exchange)) {
+        spans_forward(exchange, NULL);
+    }
     if (binding_has_credentials(head, request->message.bytes)) {
         memcpy(line + line_len, BINDING_HOP_LINE, sizeof(BINDING_HOP_LINE));
         line_len += strlen(BINDING_HOP_LINE);
@@ -193,8 +200,11 @@ bool exchange_owner_closes(const struct http_message *response)
 /* Nothing of the way to an owner counts any more. */
 static void forget_owner(struct exchange *exchange)
 {
+    /* A sampled request keeps its Settings, whose FILTER_LOG ends its spans. */
+    struct policy_base *kept = exchange_is_sampled(exchange) ? exchange->base : NULL;
+    exchange->base = kept != NULL ? NULL : exchange->base;
     filters_on_close(exchange); /* the request arrives again */
-    exchange->base = NULL;
+    exchange->base = kept;
     attempt_release(&exchange->attempt);
     exchange->attempt.failure = REASON_NONE;
     exchange->waiter.rank = 0;

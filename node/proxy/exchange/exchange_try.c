@@ -9,6 +9,7 @@
 #include "node/base/mem.h"
 #include "node/proxy/exchange/exchange_forward.h"
 #include "node/proxy/exchange/filter.h"
+#include "node/proxy/exchange/spans.h"
 #include "node/proxy/log/access_log.h"
 
 void exchange_forget_replay(struct exchange *exchange)
@@ -159,6 +160,7 @@ static __attribute__((noinline)) void connect_failed(struct exchange *exchange,
     const struct attempt_context context = context_of(exchange, endpoint);
     const struct attempt_failure failure = {
         .lost = attempt_classify(error), .error = error, .retryable = true};
+    spans_end_attempt(exchange, endpoint, 0, attempt_reason(failure.lost));
     enum attempt_action action = attempt_failed(&exchange->attempt, &context, &failure);
     place_give_back(exchange->worker, exchange->backend, endpoint);
     if (action == ATTEMPT_RETRY && has_backoff(exchange)) {
@@ -304,6 +306,7 @@ void exchange_race_won(struct exchange *exchange, struct upstream_side *upstream
     struct endpoint *before = exchange->endpoint;
     endpoint_connect_failed(before, worker_now(exchange->worker)); /* others shall not wait, too */
     attempt_exclude(&exchange->attempt, before);
+    spans_end_attempt(exchange, before, 0, REASON_NONE);
     detach(exchange);
     slow->ops->abandon(slow);
     exchange_note_sent(exchange, false);
@@ -325,6 +328,7 @@ void exchange_upstream_lost(struct exchange *exchange, enum lost lost, int error
                     (exchange->idempotent || unprocessed);
     const struct attempt_context context = context_of(exchange, endpoint);
     access_note(exchange, ACCESS_ITEM_ENDPOINT, endpoint->text, strlen(endpoint->text));
+    spans_end_attempt(exchange, endpoint, 0, attempt_reason(lost));
     if (unharmed && attempt_repeat(&exchange->attempt, &context, lost, exchange->reused)) {
         exchange->fresh_only = lost == LOST_CLOSED;
         repeat(exchange);
@@ -385,6 +389,7 @@ bool exchange_retry_status(struct exchange *exchange, uint16_t status)
     }
     counter_add(
         &endpoint_slot(endpoint, exchange->worker->io.idx)->traffic.responses[status / 100U], 1);
+    spans_end_attempt(exchange, endpoint, status, REASON_NONE);
     detach(exchange);
     upstream->ops->abandon(upstream);
     try_another(exchange);

@@ -8,6 +8,7 @@
 
 #include "node/proxy/api/proxy_explain.h"
 #include "node/proxy/exchange/identity.h"
+#include "node/proxy/exchange/spans.h"
 #include "node/proxy/exchange/suspension.h"
 #include "node/proxy/worker/proxy_int.h"
 
@@ -122,7 +123,9 @@ static enum reason run_phase(enum filter_phase phase, struct exchange *exchange,
         pending &= ~((filter_set)1 << row);
         filter->row = row;
         filter->config = chain->configs[row];
-        reason = chain->table[row]->on[phase](filter);
+        reason = UNLIKELY(exchange_is_sampled(exchange)) && phase == FILTER_REQUEST
+                     ? spans_run_filter(chain->table[row], filter)
+                     : chain->table[row]->on[phase](filter);
     }
     return reason;
 }
@@ -140,7 +143,9 @@ void filters_on_arrival(struct exchange *exchange, const struct exchange_request
         run_phase(FILTER_ARRIVAL, exchange, base, &(struct filter){.request = request});
     ASSERT(reason == REASON_NONE); /* only an owner may reject a request */
     /* All workers share the reference count, so it is touched only when necessary. */
-    if ((phases[FILTER_REQUEST] | phases[FILTER_RESPONSE] | phases[FILTER_LOCAL_RESPONSE]) != 0) {
+    filter_set later =
+        phases[FILTER_REQUEST] | phases[FILTER_RESPONSE] | phases[FILTER_LOCAL_RESPONSE];
+    if ((later != 0 || exchange_is_sampled(exchange)) && exchange->base == NULL) {
         if (local_refs_enter(&exchange->worker->refs, base, release_base)) {
             policy_base_ref(base);
         }
@@ -203,6 +208,9 @@ enum reason filters_on_response(struct exchange *exchange, struct http_message *
 {
     const struct buf *added = exchange_added_fields(exchange, response);
     struct filter filter = {.response = response, .answer = answer};
+    if (exchange_is_sampled(exchange)) {
+        spans_note_status(exchange, response->head->status);
+    }
     enum reason reason = run_phase(FILTER_RESPONSE, exchange, exchange->base, &filter);
     if (added->full) {
         *answer = (struct exchange_answer){0};
@@ -232,6 +240,15 @@ void filters_on_local_response(struct exchange *exchange, struct exchange_answer
     struct filter filter = {.answer = answer};
     (void)run_phase(FILTER_LOCAL_RESPONSE, exchange, exchange->base, &filter);
     answer->fields = http_fields_of(added);
+}
+
+void filters_on_log(struct exchange *exchange)
+{
+    filter_set rows = (exchange->policy != NULL ? exchange->policy->chain.phases[FILTER_LOG] : 0) |
+                      (exchange->base != NULL ? exchange->base->chain.phases[FILTER_LOG] : 0);
+    if (rows != 0) {
+        (void)run_phase(FILTER_LOG, exchange, exchange->base, &(struct filter){0});
+    }
 }
 
 struct exchange_answer filters_on_unreadable(struct worker *worker, struct client_side *side,

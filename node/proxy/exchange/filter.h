@@ -98,6 +98,7 @@ struct exchange_answer filters_on_unreadable(struct worker *worker, struct clien
 void filters_on_body(struct exchange *exchange, const char *bytes, size_t len);
 /* Returns false if the response must be aborted. */
 bool filters_on_body_end(struct exchange *exchange);
+void filters_on_log(struct exchange *exchange);
 void filters_on_close(struct exchange *exchange);
 /* Frees the states of a worker whose thread has ended. */
 void filters_stop(struct worker *worker);

@@ -8,6 +8,7 @@
 #include "node/proxy/exchange/affinity.h"
 #include "node/proxy/exchange/client_address.h"
 #include "node/proxy/exchange/exchange_loop.h"
+#include "node/proxy/exchange/spans.h"
 
 #include <utlist.h>
 
@@ -132,13 +133,35 @@ static struct chunk *encode_head(struct worker *worker, const struct http_messag
     return chunk;
 }
 
+/* Encodes the head with the parent's trace context in place of any other. */
+static struct chunk *encode_traced_head(const struct exchange *parent,
+                                        const struct http_message *request,
+                                        const struct h1_out *how, bool http2)
+{
+    struct h1_out own = *how;
+    struct buf added;
+    buf_init(&added, WORKER_HEAD_OUT_MAX);
+    if (how->extra_len != 0) {
+        (void)buf_put(&added, how->extra, how->extra_len);
+    }
+    trace_put_headers(parent, request, &added);
+    trace_headers_drop(request); /* also those that the filter has made */
+    own.extra = added.data;
+    own.extra_len = added.len;
+    struct chunk *head = added.full ? NULL : encode_head(parent->worker, request, &own, http2);
+    buf_deinit(&added);
+    return head;
+}
+
 struct subrequest *subrequest_new(const struct exchange *parent, const struct proxy_service *to,
                                   const struct http_message *request, const struct h1_out *how)
 {
     struct worker *worker = parent->worker;
     const struct proxy_defaults *defaults = worker_defaults(worker);
     bool http2 = backend_endpoints(to->backend)->policy.http2;
-    struct chunk *head = encode_head(worker, request, how, http2);
+    struct chunk *head = exchange_is_traced(parent)
+                             ? encode_traced_head(parent, request, how, http2)
+                             : encode_head(worker, request, how, http2);
     if (head == NULL) {
         return NULL;
     }
@@ -173,6 +196,7 @@ struct subrequest *subrequest_new(const struct exchange *parent, const struct pr
     exchange->timeouts.request_ms = exchange->timeouts.server_ms = to->timeout_ms;
     buf_init(&exchange->trailers, WORKER_SCRATCH_BYTES);
     exchange_set_retries(exchange, NULL, defaults);
+    spans_start_subrequest(exchange, parent, request, how);
     return subrequest;
 }
 

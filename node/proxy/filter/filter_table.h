@@ -11,6 +11,7 @@
     X(merge_slashes) /* before any filter that reads the path */                                   \
     X(trusted_proxies)                                                                             \
     X(request_id)                                                                                  \
+    X(untraced)                /* before any filter that rejects or sends a subrequest */          \
     X(access_log)              /* before any filter that rejects */                                \
     X(settings_always_headers) /* likewise */                                                      \
     X(always_headers)          /* likewise */                                                      \
@@ -46,7 +47,8 @@
     X(respond) /* after the response edits have saved their request values */                      \
     X(rewrite_response)                                                                            \
     X(intercept_errors) /* sees the response before any filter has acted on it */                  \
-    X(rewrite)          /* last, because it leaves the target in worker->value */
+    X(rewrite)          /* after all edits, because it leaves the target in worker->value */       \
+    X(tracing)          /* last, so that its traceparent is the only one */
 
 #define X(name) FILTER_ROW_##name,
 enum { FILTER_TABLE(X) FILTER_ROWS };

@@ -8,6 +8,7 @@
 #include "node/base/timesrc.h"
 #include "node/proxy/exchange/match_values.h"
 #include "node/proxy/exchange/path_match.h"
+#include "node/proxy/exchange/trace_propagation.h"
 #include "node/proxy/filter/auth.h"
 #include "node/proxy/log/tls_info.h"
 #include "node/proxy/route/hosts.h"
@@ -132,6 +133,12 @@ static struct template_value exchange_value(const struct exchange *exchange,
             request_id_randomize(unconst(exchange));
         }
         return value_of(exchange->request_id, exchange->request_id_len);
+    case TEMPLATE_TRACE_ID:
+        if (!exchange_is_traced(exchange)) {
+            break;
+        }
+        trace_id_format(exchange->traced.context.trace_id, TRACE_ID_BYTES, text);
+        return value_of(text, (size_t)2 * TRACE_ID_BYTES);
     case TEMPLATE_ROUTE:
         return exchange->rule != NULL ? half(exchange->rule->route->name, false) : value_of("", 0);
     case TEMPLATE_NAMESPACE:

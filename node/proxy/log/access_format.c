@@ -223,6 +223,7 @@ static void put_json_items(struct pen *pen, const char *items, size_t len)
         [ACCESS_ITEM_METHOD] = ",\"method\":",       [ACCESS_ITEM_HOST] = ",\"host\":",
         [ACCESS_ITEM_TARGET] = ",\"path\":",         [ACCESS_ITEM_AGENT] = ",\"userAgent\":",
         [ACCESS_ITEM_REFERER] = ",\"referer\":",     [ACCESS_ITEM_REQUEST_ID] = ",\"requestId\":",
+        [ACCESS_ITEM_TRACE_ID] = ",\"traceId\":",    [ACCESS_ITEM_SPAN_ID] = ",\"spanId\":",
         [ACCESS_ITEM_STICKY] = ",\"sticky\":",       [ACCESS_ITEM_LISTENER] = ",\"listener\":",
         [ACCESS_ITEM_ROUTE] = ",\"route\":",         [ACCESS_ITEM_BACKEND] = ",\"backend\":",
         [ACCESS_ITEM_ENDPOINT] = ",\"endpoint\":",   [ACCESS_ITEM_CAUSE] = ",\"cause\":",

@@ -1,10 +1,6 @@
 /*
  * Access log: rings of records and the thread that writes them; see access_log.h.
  *
- * A ring has one producer and one consumer. `head` is where the producer writes next, `tail` where
- * the consumer reads; both grow for ever and are taken modulo the size. A record never wraps: when
- * it does not fit before the end, the rest is skipped (a record length of 0 says so).
- *
  * Sleep and wake: the writer sets `sleeping`, looks at all rings once more, then waits for the
  * eventfd. A worker that put something looks at `sleeping` afterwards. Both are sequentially
  * consistent, so one of them sees the other.
@@ -17,6 +13,7 @@
 #include "node/base/timesrc.h"
 #include "node/proxy/base/stats_text.h"
 #include "node/proxy/log/access_message.h"
+#include "node/proxy/log/record_ring.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -27,7 +24,6 @@
 #include <unistd.h>
 
 enum {
-    RING_BYTES = 1 << 20,
     OUT_BYTES = 1 << 17, /* a line at its longest: six times a record, and what is before it */
     OUT_FULL_BYTES = 1 << 15,
     CHECK_FILE_MS = 1000,
@@ -40,11 +36,8 @@ enum {
 struct ring {
     _Alignas(CACHE_LINE) struct access_ring wants;
     struct access_log *log;
-    char *bytes;
     bool fresh; /* the producer put something since the last wake */
-    struct counter dropped;
-    _Alignas(CACHE_LINE) _Atomic uint64_t head;
-    _Alignas(CACHE_LINE) _Atomic uint64_t tail;
+    struct record_ring records;
 };
 
 struct access_log {
@@ -79,33 +72,13 @@ static struct ring *ring_of(struct access_ring *wants)
     return CONTAINER_OF(wants, struct ring, wants);
 }
 
-static void *ring_reserve(struct ring *ring, size_t size, uint64_t *ret_head)
-{
-    uint64_t head = atomic_load_explicit(&ring->head, memory_order_relaxed);
-    uint64_t tail = atomic_load_explicit(&ring->tail, memory_order_acquire);
-    size_t at = head % RING_BYTES;
-    size_t skip = RING_BYTES - at < size ? RING_BYTES - at : 0;
-    if (head + skip + size - tail > RING_BYTES) {
-        counter_add(&ring->dropped, 1);
-        return NULL;
-    }
-    if (skip != 0) {
-        memset(ring->bytes + at, 0, sizeof(uint32_t)); /* positions are multiples of 8 */
-        head += skip;
-        at = 0;
-    }
-    *ret_head = head;
-    return ring->bytes + at;
-}
-
 void access_log_put(struct worker *worker, struct access_record *record,
                     const struct access_items *items)
 {
     struct ring *ring = ring_of(worker->access);
     ASSERT(sizeof(*record) + items->len <= ACCESS_RECORD_MAX);
-    size_t size = (sizeof(*record) + items->len + 7) / 8 * 8;
-    uint64_t head;
-    char *at = ring_reserve(ring, size, &head);
+    size_t size = record_ring_round(sizeof(*record) + items->len);
+    char *at = record_ring_reserve(&ring->records, size);
     if (at == NULL) {
         return;
     }
@@ -116,7 +89,7 @@ void access_log_put(struct worker *worker, struct access_record *record,
     if (items->len != 0) {
         memcpy(at + sizeof(*record), items->bytes, items->len);
     }
-    atomic_store_explicit(&ring->head, head + size, memory_order_seq_cst);
+    record_ring_commit(&ring->records, size);
     ring->fresh = true;
 }
 
@@ -138,7 +111,7 @@ static uint64_t dropped_of(const struct access_log *log)
 {
     uint64_t sum = 0;
     for (size_t i = 0; i < log->ring_count; i++) {
-        sum += counter_read(&log->rings[i].dropped);
+        sum += counter_read(&log->rings[i].records.dropped);
     }
     return sum;
 }
@@ -268,27 +241,16 @@ static void send_record(struct access_log *log, const struct access_record *reco
 static bool ring_take(struct access_log *log, struct ring *ring)
 {
     log->style.combined = atomic_load_explicit(&log->combined, memory_order_relaxed);
-    uint64_t tail = atomic_load_explicit(&ring->tail, memory_order_relaxed);
-    uint64_t head = atomic_load_explicit(&ring->head, memory_order_seq_cst);
-    if (tail == head) {
+    if (!record_ring_refresh(&ring->records)) {
         return false;
     }
-    while (tail != head) {
-        const char *at = ring->bytes + tail % RING_BYTES;
-        uint32_t size;
-        memcpy(&size, at, sizeof(size));
-        if (size == 0) {
-            tail += RING_BYTES - tail % RING_BYTES;
-            continue;
-        }
-        const struct access_record *record = (const struct access_record *)(const void *)at;
+    for (const struct access_record *record; (record = record_ring_peek(&ring->records)) != NULL;) {
         if (log->socket != NULL) {
             send_record(log, record);
         } else {
-            access_format(&log->out, record, at + sizeof(*record), &log->style);
+            access_format(&log->out, record, (const char *)(record + 1), &log->style);
         }
-        tail += size;
-        atomic_store_explicit(&ring->tail, tail, memory_order_release);
+        record_ring_release(&ring->records, record->size);
         if (log->out.len > OUT_FULL_BYTES) {
             write_out(log);
         }
@@ -388,7 +350,7 @@ static void log_free(struct access_log *log)
         (void)close(log->wake_fd);
     }
     for (size_t i = 0; i < log->ring_count; i++) {
-        mem_free(log->rings[i].bytes);
+        mem_free(log->rings[i].records.bytes);
     }
     if (log->socket != NULL) {
         log_socket_close(log->socket);
@@ -445,7 +407,7 @@ int access_log_open(const char *where, const char *node, size_t workers,
     log->ring_count = workers;
     for (size_t i = 0; i < workers; i++) {
         log->rings[i].log = log;
-        log->rings[i].bytes = mem_new(RING_BYTES); /* real pages once they are used */
+        log->rings[i].records.bytes = mem_new(RECORD_RING_BYTES); /* real pages once used */
     }
     if (pthread_create(&log->thread, NULL, writer_main, log) != 0) {
         log_free(log);

@@ -60,6 +60,8 @@ enum access_item_id {
     ACCESS_ITEM_AGENT,
     ACCESS_ITEM_REFERER,
     ACCESS_ITEM_REQUEST_ID,
+    ACCESS_ITEM_TRACE_ID,
+    ACCESS_ITEM_SPAN_ID, /* of the server span, if the request is sampled */
     ACCESS_ITEM_STICKY,
     ACCESS_ITEM_LISTENER,
     ACCESS_ITEM_ROUTE,

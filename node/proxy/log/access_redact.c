@@ -48,6 +48,12 @@ static size_t mask_parameters(const struct rules *rules, char *text, size_t len)
     return out;
 }
 
+size_t access_redact_url(const struct rules *rules, char *text, size_t len)
+{
+    return credential_names_exist(ROUTE_CREDENTIAL_PARAMETER) ? mask_parameters(rules, text, len)
+                                                              : len;
+}
+
 /* Returns the new length of the item's value. */
 static size_t mask_item(const struct access_item *item, const struct rules *rules)
 {
@@ -74,9 +80,7 @@ static size_t mask_item(const struct access_item *item, const struct rules *rule
     default:
         return item->len;
     }
-    return credential_names_exist(ROUTE_CREDENTIAL_PARAMETER)
-               ? mask_parameters(rules, value, item->len)
-               : item->len;
+    return access_redact_url(rules, value, item->len);
 }
 
 void access_redact(struct access_items *items, const struct rules *rules)

@@ -12,4 +12,7 @@ struct rules;
  * the request's host. If they are NULL, the names that any route of the node uses count. */
 void access_redact(struct access_items *items, const struct rules *rules);
 
+/* Does the same to a URL or a request target, and returns its new length. */
+size_t access_redact_url(const struct rules *rules, char *text, size_t len);
+
 #endif

@@ -61,6 +61,11 @@ enum lost attempt_classify(int error)
     return shortage(error) != NULL ? LOST_LOCAL : LOST_CONNECT;
 }
 
+enum reason attempt_reason(enum lost lost)
+{
+    return policies[lost].reason;
+}
+
 static struct backend_slot *slot_of(const struct attempt_context *context)
 {
     return backend_slot(context->backend, context->worker_idx);

@@ -69,6 +69,9 @@ enum attempt_action {
 /* Classifies the errno of a connect, or of any step that prepares a connection. */
 enum lost attempt_classify(int error);
 
+/* Returns the reason that a client would get for this failure. */
+enum reason attempt_reason(enum lost lost);
+
 /* Counts and logs a failure, updates the endpoint's health, and decides what happens next. */
 enum attempt_action attempt_failed(struct attempt *attempt, const struct attempt_context *context,
                                    const struct attempt_failure *failure);

@@ -26,6 +26,7 @@ enum filter_phase {
     FILTER_UNAVAILABLE, /* no endpoint accepted the request; only filters of the route */
     FILTER_RESPONSE,    /* the endpoint's final response head, after any retries */
     FILTER_LOCAL_RESPONSE, /* a response of the node itself; the result is ignored */
+    FILTER_LOG,            /* the exchange has ended, in any way; the result is ignored */
     FILTER_PHASES,
 };
 

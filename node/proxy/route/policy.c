@@ -220,6 +220,12 @@ static int base_fill(struct policy_base *base, const struct proxy_defaults *from
     static const struct policy no_policy;
     Skein__SettingsSpec copy = from->spec != NULL ? *from->spec : no_settings;
     copy.acme = NULL; /* it has a secret */
+    Skein__Tracing tracing;
+    if (copy.tracing != NULL) {
+        tracing = *copy.tracing;
+        tracing.headers = NULL; /* likewise */
+        copy.tracing = &tracing;
+    }
     const Skein__SettingsSpec *spec = base->spec = (void *)message_compact(&copy.base);
     const struct filter_source source = {&no_route, spec, &no_policy, base};
     if (from->connections_per_client_max != 0) {

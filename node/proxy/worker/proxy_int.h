@@ -76,6 +76,7 @@ struct proxy {
     struct wish_box *wishes;             /* with hop_keys */
     _Atomic(struct challenges *) challenges;
     struct access_log *access_log;
+    struct span_exporter *spans;
     _Atomic(struct listener_port *) listener_ports;
     struct listener_port *closed_ports;
     _Atomic size_t shared_ports; /* open ports of the kind LISTENER_PORT_SHARED */

@@ -19,6 +19,7 @@ static const char *const names[TEMPLATE_VAR_COUNT] = {
     [TEMPLATE_NAMESPACE] = "namespace",
     [TEMPLATE_BACKEND] = "backend",
     [TEMPLATE_ENDPOINT] = "endpoint",
+    [TEMPLATE_TRACE_ID] = "trace.id",
     [TEMPLATE_NODE] = "node",
     [TEMPLATE_SCHEME] = "scheme",
     [TEMPLATE_LISTENER_PORT] = "listener.port",

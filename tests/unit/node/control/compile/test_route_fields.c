@@ -52,6 +52,7 @@ static const struct field_sample {
     {"upgrades", "false", "sometimes", FILTER_ROW_upgrades},
     {"sticky", "{}", "{cookie: 'a b'}", FILTER_ROW_sticky},
     {"accessLog", "false", "sometimes", FILTER_ROW_access_log},
+    {"tracing", "false", "sometimes", FILTER_ROW_untraced},
     {"captures", "{request: [{name: A}]}", "{request: [{}]}", FILTER_ROW_access_log},
     {"errorPages", "[{status: 503, body: x}]", "[{status: 200}]", FILTER_ROW_error_pages},
     {"rateLimits", "[{requests: 1}]", "[{}]", FILTER_ROW_rate_limit},
