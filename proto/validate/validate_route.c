@@ -10,8 +10,8 @@
 #include "proto/acme.h"
 #include "proto/route_auth.h"
 #include "proto/route_tls.h"
-#include "proto/route_waf.h"
 #include "proto/validate/match_groups.h"
+#include "proto/validate/route_waf.h"
 #include "proto/validate/validate_auth.h"
 
 #include <stdio.h>

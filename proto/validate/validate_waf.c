@@ -2,7 +2,7 @@
  * Validates the `waf` of a Route.
  */
 #include "proto/checks.h"
-#include "proto/route_waf.h"
+#include "proto/validate/route_waf.h"
 #include "proto/waf_exclusion.h"
 
 #include <string.h>

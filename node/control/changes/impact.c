@@ -21,8 +21,8 @@
 #include "proto/acme.h"
 #include "proto/claims.h"
 #include "proto/route_auth.h"
-#include "proto/route_waf.h"
 #include "proto/unknown.h"
+#include "proto/validate/route_waf.h"
 
 #include <stdio.h>
 #include <string.h>

@@ -8,7 +8,7 @@
 #include "node/control/compile/compile_tls.h"
 #include "proto/json.h"
 #include "proto/route_tls.h"
-#include "proto/route_waf.h"
+#include "proto/validate/route_waf.h"
 
 #include <arpa/inet.h>
 #include <stdio.h>

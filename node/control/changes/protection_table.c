@@ -12,7 +12,7 @@
  */
 #include "node/control/changes/protection_rules.h"
 
-#include "proto/route_waf.h"
+#include "proto/validate/route_waf.h"
 
 #define ROW(message, name, class, ...)                                                             \
     {                                                                                              \

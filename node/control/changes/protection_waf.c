@@ -3,8 +3,8 @@
  */
 #include "node/control/changes/protection_rules.h"
 
-#include "proto/route_waf.h"
 #include "proto/validate.h"
+#include "proto/validate/route_waf.h"
 #include "proto/waf_exclusion.h"
 
 #include <string.h>

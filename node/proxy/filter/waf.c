@@ -8,7 +8,7 @@
 #include "node/proxy/filter/filter_table.h"
 #include "node/proxy/filter/waf_check.h"
 #include "node/proxy/log/access_log.h"
-#include "proto/route_waf.h"
+#include "proto/validate/route_waf.h"
 
 #include <stdio.h>
 #include <strings.h>

@@ -5,7 +5,7 @@
 
 #include "node/base/mem.h"
 #include "node/proxy/exchange/client_address.h"
-#include "proto/route_waf.h"
+#include "proto/validate/route_waf.h"
 #include "proto/waf.pb-c.h"
 
 #include <stdio.h>

@@ -10,7 +10,7 @@
 #include "node/proxy/route/rate_limits.h"
 #include "node/tls/crypto.h"
 #include "proto/route_auth.h"
-#include "proto/route_waf.h"
+#include "proto/validate/route_waf.h"
 
 #include <strings.h>
 

@@ -1,8 +1,8 @@
 /*
  * The defaults and the validation of a Route's `waf`. Thread: pure.
  */
-#ifndef SKEIN_PROTO_ROUTE_WAF_H
-#define SKEIN_PROTO_ROUTE_WAF_H
+#ifndef SKEIN_PROTO_VALIDATE_ROUTE_WAF_H
+#define SKEIN_PROTO_VALIDATE_ROUTE_WAF_H
 
 #include "proto/fault.h"
 #include "proto/object.h"
