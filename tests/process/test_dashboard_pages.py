@@ -243,7 +243,7 @@ def test_the_chain_has_the_order_of_the_filter_table(tier, page):
 
     folder = Path(__file__).parents[2] / "node/proxy/filter"
     rows = re.findall(r"^ +X\((\w+)\)", (folder / "filter_table.h").read_text(), re.M)
-    source = "".join(path.read_text() for path in folder.glob("*.c"))
+    source = "".join(path.read_text() for path in folder.parent.glob("*/*.c"))
     hooks = dict(re.findall(r"^FILTER\((\w+)\) = \{(.*?)^\};", source, re.M | re.S))
     phases = page.run("import('./web/chain.js').then(({PHASES}) => Object.entries(PHASES)"
                       ".map(([phase, steps]) => [phase, steps.map(([row]) => row)]))")
@@ -256,7 +256,8 @@ def test_the_chain_has_the_order_of_the_filter_table(tier, page):
 
 def test_a_route_page_watches_the_matches_of_its_waf(tier, page, tmp_path):
     with SkeinWaf(tmp_path) as waf:
-        apply(tier, backend("waf", waf.address), route("inspected", "waf.test", "web", waf={"backend": "waf", "mode": "Detect"}))
+        apply(tier, backend("waf", waf.address),
+              route("inspected", "waf.test", "web", waf={"backend": "waf", "mode": "Detect"}))
         page.open(f"{tier[0].url}/#open=default/inspected")
         page.wait_text("#chain", "WAF", "Detect")
         page.wait_text("#waf", "Watch the host")

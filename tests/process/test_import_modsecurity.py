@@ -48,8 +48,10 @@ def run(objects, code=0, flag="waf/rules"):
     (GLOBAL, snippet("SecRuleEngine On"), RECOMMENDED | {"mode": "Block"}),
     ({}, ON | snippet("SecRuleEngine On\n" + DEFAULTS), RECOMMENDED),
     ({}, ON | snippet(DEFAULTS + "SecRuleEngine On\nSecRequestBodyAccess Off"), BLOCK | {"bodyBytes": 0}),
-    (GLOBAL | snippet("SecRuleEngine On") | {"allow-snippet-annotations": "false"}, snippet("SecRuleEngine Off"), BLOCK),
-    ({}, ON | snippet("SecRuleEngine On") | {"backend-protocol": "GRPC"}, BLOCK | {"streamTypes": ["application/grpc"]}),
+    (GLOBAL | snippet("SecRuleEngine On") | {"allow-snippet-annotations": "false"},
+     snippet("SecRuleEngine Off"), BLOCK),
+    ({}, ON | snippet("SecRuleEngine On") | {"backend-protocol": "GRPC"},
+     BLOCK | {"streamTypes": ["application/grpc"]}),
     ({}, ON | snippet(TUNED), {
         "mode": "Block", "oversize": "Reject", "bodyBytes": 16 << 20, "level": 2, "threshold": 4, "exclusions": [
             {"rules": ["920350", "913000-913999"], "tags": ["attack-php"]},

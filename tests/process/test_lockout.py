@@ -125,7 +125,8 @@ def test_a_release_without_the_waf_closes_its_routes(make_cluster, make_origin):
     cluster.wait_in_step()
     assert new.get("a.test", "/app").status == 200
     new.end()
-    until(lambda: [old.get("a.test", path).status for path in ("/", "/app", "//app")] == [200, 503, 403], "it is closed")
+    until(lambda: [old.get("a.test", path).status for path in ("/", "/app", "//app")] == [200, 503, 403],
+          "the route is closed")
 
 
 @pytest.mark.long

@@ -7,6 +7,8 @@ import gzip
 import http.client
 import json
 import os
+import re
+import select
 import socket
 import subprocess
 import threading
@@ -20,8 +22,10 @@ from test_authentication import EDGE, PLAIN, TIMEOUT, Handler, Server, curl, dig
 
 from support import h2
 from support.api import apply, backend, route
+from support.client import send_raw
 from support.cluster import BIN, Cluster
 from support.non_owner import start_sharded
+from support.origin import Origin
 from support.ports import free_port
 from support.waf_program import SkeinWaf, field
 from support.wait import until
@@ -35,7 +39,8 @@ FORM = {"Content-Type": "application/x-www-form-urlencoded"}
 PASS, DENY = field(1, 1), field(1, 2) + field(2, 403) + field(3, 7) + field(3, 9)
 RESPONSES = {"/garbage": (200, b"\xff\xff"), "/empty": (200, b""), "/no-action": (200, field(3, 7)),
              "/new-action": (200, field(1, 3)), "/huge": (200, PASS + field(9, bytes(5000))), "/other": (404, PASS),
-             "/busy": (503, b""), "/odd-status": (200, field(1, 2) + field(2, 200)), "/noted": (200, PASS + field(3, 5))}
+             "/busy": (503, b""), "/odd-status": (200, field(1, 2) + field(2, 200)),
+             "/noted": (200, PASS + field(3, 5))}
 
 
 def unpack(data):
@@ -65,7 +70,8 @@ class MockHandler(Handler):
                                       "exclusions": len(check[13]), "tenant": check[14], "client": check[7]})
         if target.startswith("/wait"):
             self.server.release.wait(TIMEOUT)
-        status, verdict = RESPONSES.get(target, (200, DENY if b"evil" in body + repr((target, headers)).encode() else PASS))
+        is_evil = b"evil" in body + repr((target, headers)).encode()
+        status, verdict = RESPONSES.get(target, (200, DENY if is_evil else PASS))
         with contextlib.suppress(OSError):
             self.wfile.write(b"HTTP/1.1 %d X\r\nContent-Length: %d\r\n\r\n%s" % (status, len(verdict), verdict))
 
@@ -135,7 +141,7 @@ def test_the_core_rule_set_blocks_attacks_and_names_its_rules(nodes):
     apply(nodes, site("crs.test", backend="real"), site("detect.test", backend="real", mode="Detect"))
     assert statuses(nodes, "crs.test", path="/?id=1") == statuses(nodes, "crs.test", body=b"q=hello") == {200}
     assert statuses(nodes, "crs.test", path=SQL) == statuses(nodes, "crs.test", body=SCRIPT) == {403}
-    assert statuses(nodes, "crs.test", "-HTransfer-Encoding: chunked", body=b"a=" + b"x" * 9000 + b"&" + SCRIPT) == {403}
+    assert statuses(nodes, "crs.test", "-HTransfer-Encoding: chunked", body=b"a=%09000d&%s" % (1, SCRIPT)) == {403}
     assert statuses(nodes, "crs.test", "-HContent-Type: application/json", body=b'{"a": ') == {400}
     assert nodes.web.seen[SQL].empty() and statuses(nodes, "detect.test", path=SQL) == {200}
     blocked, detected = logged(nodes, "crs.test", SQL), logged(nodes, "detect.test", SQL)
@@ -143,7 +149,8 @@ def test_the_core_rule_set_blocks_attacks_and_names_its_rules(nodes):
     assert 942100 in blocked["wafRules"] and detected["wafRules"] == blocked["wafRules"]
     assert "wafRules" not in logged(nodes, "crs.test", "/?id=1")
     metrics = nodes[0].api.metrics()
-    assert all(metrics[f'skein_waf_requests_total{{result="{name}"}}'] >= 4 for name in ("passed", "blocked", "detected"))
+    for name in ("passed", "blocked", "detected"):
+        assert metrics[f'skein_waf_requests_total{{result="{name}"}}'] >= 4
 
 
 def test_levels_thresholds_and_exclusions_reach_the_rules(nodes):
@@ -154,11 +161,12 @@ def test_levels_thresholds_and_exclusions_reach_the_rules(nodes):
     assert send(nodes[1], "lax.test", path=SQL).status == 200
     assert (line := logged(nodes, "lax.test", SQL))["waf"] == "passed" and 942100 in line["wafRules"]
     assert [send(nodes[1], "tuned.test", path=path + SQL).status for path in ("/sql", "/sqlx", "")] == [200, 403, 403]
-    assert [send(nodes[1], "tuned.test", FORM, "/", "POST", body).status for body in (SCRIPT, b"x" + SCRIPT)] == [200, 403]
+    assert [send(nodes[1], "tuned.test", FORM, "/", "POST", body).status
+            for body in (SCRIPT, b"x" + SCRIPT)] == [200, 403]
 
 
 def test_no_spelling_of_a_path_leaves_the_waf_or_borrows_an_exclusion(nodes):
-    waf = {"backend": "mock", "exclusions": [{"rules": ["1"], "path": "/app/upload"}]}
+    waf = {"backend": "mock", "timeout": "1m", "exclusions": [{"rules": ["1"], "path": "/app/upload"}]}
     apply(nodes, route("open", "paths", "web"), route("app", "paths", "web", path="/app", waf=waf),
           route("same", "paths", "web", path="/same", waf=waf),
           route("weak", "paths", "web", path="/weak", waf={**waf, "mode": "Detect"}),
@@ -190,7 +198,8 @@ def test_the_endpoint_and_its_mirror_get_the_inspected_bytes(nodes, options):
             check, seen = nodes.mock.next("/bytes"), json.loads(text)
             assert (status, seen["body"], mirror.next("/bytes")["body"]) == (200, digest(body), digest(body))
             assert check["body"] == body and not check["truncated"] and "expect" not in seen
-            assert (check["headers"]["host"], check["tenant"], check["client"]) == ("bytes", [b"default"], [b"127.0.0.1"])
+            assert check["headers"]["host"] == "bytes"
+            assert (check["tenant"], check["client"]) == ([b"default"], [b"127.0.0.1"])
             assert not any(name.startswith("skein") for name in check["headers"])
         assert statuses(nodes, "bytes", *options, path="/denied", body=body[:-4] + b"evil") == {403}
         assert nodes.web.seen["/denied"].empty() and mirror.seen["/denied"].empty()
@@ -218,7 +227,7 @@ def test_bodies_beyond_the_limit(nodes):
         for host, size in (("partial", 100), ("watch", 100), ("none", 0)):
             for _, _, text in curl(nodes, host, *options, path="/big", body=body):
                 check = nodes.mock.next("/big")
-                assert (json.loads(text)["body"], check["body"], check["truncated"]) == (digest(body), body[:size], True)
+                assert json.loads(text)["body"] == digest(body) and check["body"] == body[:size] and check["truncated"]
     with begin(nodes[1], "reject", "/early", "Content-Length: 101", "Expect: 100-continue") as sock:
         assert sock.recv(12) == b"HTTP/1.1 413"
     assert "waf.bodyBytes" in logged(nodes, "reject", "/early")["cause"]
@@ -238,7 +247,8 @@ def test_compressed_bodies_are_refused(nodes):
 def test_requests_without_a_verdict(nodes):
     modes = {"closed": {}, "open": {"failOpen": True}, "detect": {"mode": "Detect"}}
     apply(nodes, *(site(f"{name}.{mode}", **waf, **more) for mode, waf in modes.items() for name, more in (
-        ("mock", {}), ("slow", {"timeout": "100ms"}), ("dead", {"backend": "dead"}), ("absent", {"backend": "absent"}))))
+        ("mock", {}), ("slow", {"timeout": "100ms"}), ("dead", {"backend": "dead"}),
+        ("absent", {"backend": "absent"}))))
     malformed = ("/garbage", "/empty", "/no-action", "/new-action", "/huge", "/other")
     cases = [("slow", "/wait", "waf.timeout"), ("dead", "/", "failed"), ("absent", "/", "no_endpoint"),
              ("mock", "/busy", "overloaded"), *(("mock", path, "no verdict") for path in malformed)]
@@ -259,7 +269,7 @@ def test_requests_without_a_verdict(nodes):
 
 
 def test_a_waf_of_another_namespace_needs_a_grant_and_a_loop_ends(nodes):
-    shared = {"waf": {"backend": "mock", "namespace": "default"}}
+    shared = {"waf": {"backend": "mock", "namespace": "default", "timeout": "1m"}}
     routes = [route("a", f"{name}.tenant", namespace=name, respond={}, **shared) for name in ("shop", "other")]
     apply(nodes, *routes, backend("self", f"127.0.0.1:{nodes[0].http_port}"), site("skein-waf", backend="self"))
     assert [send(nodes[1], host, path="/grant").status for host in ("shop.tenant", "other.tenant")] == [200, 503]
@@ -281,6 +291,18 @@ def test_cheap_rejections_come_first_and_other_policies_still_apply(nodes):
     for status, headers, text in curl(nodes, "both", "-HOrigin: https://a.test", body=body + b"evil"):
         assert (status, headers["access-control-allow-origin"], text) == (403, ["https://a.test"], "sorry")
     assert send(nodes[1], "pages", None, "/", "POST", b"evil").json()["x-code"] == "403"
+
+
+def test_retries_and_pipelined_requests_keep_their_bodies(nodes):
+    with contextlib.closing(Origin("busy", status=lambda _: 503)) as busy, contextlib.closing(Origin("up")) as up:
+        apply(nodes, backend("pair", busy.address, up.address, balance="RoundRobin"),
+              site("retried", "pair", {"retries": {"attempts": 2, "on": ["Status"], "statuses": [503]}}))
+        bodies = [b"a" * 100000, b"evil", b"b" * 100000, b"c"]
+        for node in nodes:
+            sent = b"".join(b"PUT / HTTP/1.1\r\nHost: retried\r\nContent-Length: %d\r\n%s\r\n%s" % (
+                len(body), b"Connection: close\r\n" * (body == b"c"), body) for body in bodies)
+            assert re.findall(rb"HTTP/1.1 (\d+)", send_raw(node.http_port, sent, TIMEOUT)) == b"200 403 200 200".split()
+        assert busy.count and [body for *_, body in up.requests] == [bodies[0], *bodies[2:]] * 2
 
 
 def test_many_streams_buffer_on_one_http2_connection(nodes):
@@ -311,7 +333,7 @@ def test_slow_and_departed_clients_hold_only_what_they_sent(nodes):
     until(lambda: buffered(nodes) == 0, "the memory of both is free")
     assert nodes.web.seen["/wait-left"].empty()
     with begin(nodes[0], "hasty", "/trickle", f"Content-Length: {MIB}") as sock:
-        until(lambda: sock.send(b"x") and "/trickle" in nodes.access_log.read_text(), "the trickle is refused", 30)
+        until(lambda: select.select([sock], [], [], 0)[0] or not sock.send(b"x"), "the trickle is refused", 30)
         assert logged(nodes, "hasty", "/trickle")["status"] == 408
     sock = begin(nodes[1], "lenient", "/slowly", "Content-Length: 2")
     assert nodes.mock.next("/slowly")["truncated"]
@@ -320,7 +342,8 @@ def test_slow_and_departed_clients_hold_only_what_they_sent(nodes):
 
 
 def test_a_stalled_waf_and_a_greedy_client_leave_room_for_others(nodes):
-    apply(nodes, site("greedy", bodyBytes=16 * MIB), site("modest"), site("greedy-open", bodyBytes=16 * MIB, failOpen=True),
+    apply(nodes, site("greedy", bodyBytes=16 * MIB), site("modest"),
+          site("greedy-open", bodyBytes=16 * MIB, failOpen=True),
           site("greedy-detect", bodyBytes=16 * MIB, mode="Detect"))
     body, waiting = bytes(15 * MIB), []
     for _ in range(2):
@@ -359,6 +382,12 @@ def test_websockets_grpc_and_other_streams(nodes):
                     return await peer.recv()
         return talk()
 
+    def connect(path):
+        with contextlib.closing(h2.dial(nodes[0].http_port, timeout=TIMEOUT)) as peer:
+            stream = peer.open(path, "CONNECT", "socket", [(":protocol", "websocket"), ("sec-websocket-version", "13")],
+                               end=False)
+            return peer.until(lambda: stream.pairs) and stream.status
+
     async def echo(peer, *_):
         async for message in peer:
             await peer.send(message)
@@ -369,13 +398,15 @@ def test_websockets_grpc_and_other_streams(nodes):
                 assert await chat(node.http_port, "/") == "evil"
                 with pytest.raises(websockets.InvalidHandshake, match="403"):
                     await chat(node.http_port, "/evil")
+            assert [await asyncio.to_thread(connect, path) for path in ("/", "/evil")] == [200, 403]
 
     socket_port, rpc_port = free_port(), free_port()
     server = grpc.server(ThreadPoolExecutor(2), handlers=[
         grpc.method_handlers_generic_handler("t", {"Chat": grpc.stream_stream_rpc_method_handler(lambda x, _: x)})])
     server.add_insecure_port(f"127.0.0.1:{rpc_port}")
     server.start()
-    apply(nodes, backend("socket", f"127.0.0.1:{socket_port}"), backend("rpc", f"127.0.0.1:{rpc_port}", protocol="Http2"),
+    apply(nodes, backend("socket", f"127.0.0.1:{socket_port}"),
+          backend("rpc", f"127.0.0.1:{rpc_port}", protocol="Http2"),
           site("socket", "socket"), site("unary", "rpc"), site("duplex", "rpc", streamTypes=["application/grpc"]),
           site("duplex-detect", "rpc", mode="Detect"), site("typed", streamTypes=["video/mp4"]))
     asyncio.run(asyncio.wait_for(sockets(), TIMEOUT))
@@ -393,7 +424,17 @@ def test_websockets_grpc_and_other_streams(nodes):
     finally:
         server.stop(0)
     kinds = ("Video/MP4; a=b", "video/mp4+json", "video/mp4;, text/plain")
-    assert [send(nodes[1], "typed", {"Content-Type": kind}, "/", "POST", b"evil").status for kind in kinds] == [200, 403, 403]
+    assert [send(nodes[1], "typed", {"Content-Type": kind}, "/", "POST", b"evil").status
+            for kind in kinds] == [200, 403, 403]
+
+
+def test_a_node_stops_while_requests_wait_for_their_bodies_and_verdicts(nodes, make_cluster):
+    node = make_cluster(1, workers=1).start()[0]
+    apply(node, backend("web", nodes.web.address), backend("mock", nodes.mock.address), site("stop"))
+    with begin(node, "stop", "/", "Content-Length: 2"), begin(node, "stop", "/wait-stop", "Content-Length: 0"):
+        nodes.mock.next("/wait-stop")
+        node.end()
+    assert nodes.web.seen["/wait-stop"].empty()
 
 
 def test_tail_and_the_combined_log_show_the_rules(nodes):

@@ -7,7 +7,7 @@
 /* A snippet takes the place of the default file. */
 static void read_snippet(struct source *source, const json_t *at, const char *text, json_t *config)
 {
-    size_t line = modsecurity_read(text_or(text, MODSECURITY_DEFAULTS), config);
+    size_t line = modsecurity_read(text_or(text, "Include " MODSECURITY_DEFAULT_FILE), config);
     if (line != 0) {
         kube_report(source, KUBE_BLOCK, at,
                     "line %zu of modsecurity-snippet%s cannot be translated; custom rules belong "

@@ -166,7 +166,7 @@ static bool read_setting(const char *name, const char *value, json_t *config)
         return set_number(config, "waf.bodyBytes", value, WAF_BODY_BYTES_MAX);
     } else if (is(name, "SecAction")) {
         return read_actions(value, true, config);
-    } else if (is(name, "Include") && text_is(value, MODSECURITY_DEFAULTS + strlen("Include "))) {
+    } else if (is(name, "Include") && text_is(value, MODSECURITY_DEFAULT_FILE)) {
         kube_set(config, "waf.bodyBytes", json_integer(RECOMMENDED_BODY_BYTES));
         return read_setting("SecRuleEngine", "DetectionOnly", config) &&
                read_setting("SecRequestBodyAccess", "On", config) &&

@@ -8,7 +8,7 @@
 
 #include <jansson.h>
 
-#define MODSECURITY_DEFAULTS "Include /etc/nginx/modsecurity/modsecurity.conf"
+#define MODSECURITY_DEFAULT_FILE "/etc/nginx/modsecurity/modsecurity.conf"
 
 /*
  * Applies the directives to config, in which a later one overrides an earlier one. config gets

@@ -28,20 +28,21 @@ function render({ items, seen, dropped, error }) {
     note(`${items.length ? "" : "No rule has matched. "}Requests seen: ${count(seen)}${dropped ? `; missed: ${count(dropped)}` : ""}.`));
 }
 
+/** @type {(now: Watch, response: any) => void} */
+function collect(now, response) {
+  /** @type {any[]} */
+  const items = response.items.filter((/** @type {any} */ item) => item.route === now.route && item.waf);
+  now.session = response.session;
+  now.seen += items.length;
+  now.dropped += response.dropped || 0;
+  now.items = [...items.filter((item) => item.wafRules || item.waf !== "passed").reverse(), ...now.items].slice(0, SHOWN);
+}
+
 /** @type {(now: Watch, host: string) => Promise<void>} */
 async function poll(now, host) {
   if (watch !== now) return;
-  try {
-    const response = await call("GET", query("v1/tail", { host, namespace: now.route.split("/")[0], session: now.session }));
-    /** @type {any[]} */
-    const items = response.items.filter((/** @type {any} */ item) => item.route === now.route && item.waf);
-    now.session = response.session;
-    now.seen += items.length;
-    now.dropped += response.dropped || 0;
-    now.items = [...items.filter((item) => item.wafRules || item.waf !== "passed").reverse(), ...now.items].slice(0, SHOWN);
-  } catch (error) {
-    now.error = /** @type {Error} */ (error).message;
-  }
+  await call("GET", query("v1/tail", { host, namespace: now.route.split("/")[0], session: now.session }))
+    .then((response) => collect(now, response), (error) => { now.error = error.message; });
   if (watch !== now) return;
   render(now);
   if (now.error) stop();

@@ -357,9 +357,10 @@ static enum reason begin(const struct filter *filter)
     if (plan != BODY_BUFFERED) {
         return send_check(filter, state, plan == BODY_SKIPPED);
     }
-    /* Detect must not stall a stream until the client gives up. */
-    uint32_t timeout_ms =
-        waf_blocks(config->spec) ? exchange->timeouts.client_ms : config->service.timeout_ms;
+    /* Detect must not stall a stream until it times out. */
+    uint32_t timeout_ms = waf_blocks(config->spec)
+                              ? exchange->timeouts.client_ms
+                              : MIN(config->service.timeout_ms, exchange->timeouts.client_ms / 2);
     return filter_buffer_request(filter, &state->buffer, waf_body_bytes(config->spec), timeout_ms)
                ? EXCHANGE_SUSPENDED
                : check_buffered(filter, state);
