@@ -4,6 +4,7 @@
 #include "proto/acme.h"
 
 #include "node/base/mem.h"
+#include "proto/acme_dns.h"
 #include "proto/checks.h"
 #include "proto/unknown.h"
 
@@ -57,9 +58,9 @@ bool acme_is_requested(const Skein__RouteSpec *spec)
 
 const char *acme_host_error(const char *host)
 {
-    if (host[0] == '*') {
-        return "a wildcard host needs the DNS-01 challenge, which Skein does not support; use "
-               "exact hosts or upload a Certificate";
+    if (host_is_catch_all(host)) {
+        return "a wildcard certificate covers one label only; request it with a route for a host "
+               "such as *.example.com, or upload a Certificate";
     }
     if (host[strspn(host, "0123456789.")] == '\0' || strpbrk(host, "_:") != NULL) {
         return "the host must be a DNS name without underscores, and not an IP address";
@@ -166,13 +167,19 @@ void acme_check_settings(struct faults *faults, const Skein__Acme *acme)
     check_duration(faults, "namespaceWindow", acme->namespace_window, 1000, hour_ms * 24 * 30);
     check_duration(faults, "retryInterval", acme->retry_interval, 100, hour_ms * 6);
     check_duration(faults, "retainUnused", acme->retain_unused, 0, hour_ms * 24 * 365);
+    acme_dns_check(faults, acme);
     faults_leave(faults, mark);
+}
+
+static Skein__Acme *acme_of(const void *message)
+{
+    const Skein__SettingsSpec *spec = ((const Skein__Settings *)message)->spec;
+    return spec != NULL ? spec->acme : NULL;
 }
 
 static Skein__AcmeEab *eab_of(const void *message)
 {
-    const Skein__SettingsSpec *spec = ((const Skein__Settings *)message)->spec;
-    return spec != NULL && spec->acme != NULL ? spec->acme->eab : NULL;
+    return acme_of(message) != NULL ? acme_of(message)->eab : NULL;
 }
 
 void settings_keep_secrets(ProtobufCMessage *now, const ProtobufCMessage *before)
@@ -184,17 +191,19 @@ void settings_keep_secrets(ProtobufCMessage *now, const ProtobufCMessage *before
         strcmp(eab->key_id, stored->key_id) == 0) {
         eab->hmac_key = mem_strdup(stored->hmac_key);
     }
+    acme_dns_keep_secrets(acme_of(now), acme_of(before));
 }
 
 ProtobufCMessage *settings_without_secrets(const ProtobufCMessage *message)
 {
     Skein__AcmeEab *eab = eab_of(message);
     bool has_key = eab != NULL && eab->hmac_key != NULL;
-    if (!has_key && !message_may_hide_secrets(message)) {
+    if (!has_key && !acme_dns_has_secrets(acme_of(message)) && !message_may_hide_secrets(message)) {
         return NULL;
     }
     ProtobufCMessage *copy = message_copy(message);
     message_blank_unknown(copy);
+    acme_dns_wipe_secrets(acme_of(copy));
     if (has_key) {
         eab = eab_of(copy);
         mem_wipe(eab->hmac_key, strlen(eab->hmac_key));

@@ -6,6 +6,7 @@
 
 #include "proto/fault.h"
 #include "proto/json.h"
+#include "proto/json_path.h"
 #include "proto/scalar.h"
 
 #include <fnmatch.h>
@@ -36,6 +37,7 @@ static const struct feature {
     const char *pattern;   /* fnmatch pattern for a string or an enum name; NULL: any value */
     const char *ignorable; /* fnmatch pattern for the values that older nodes may ignore */
     size_t after; /* if the path ends at a list: the number of elements that older nodes accept */
+    const char *with; /* the path of a boolean that must be true as well, or NULL */
 } features[] = {
     {"0.2.0", "Backend", "allowNamespaces", NULL},
     {"0.2.0", "Backend", "endpoints.backup", NULL},
@@ -300,6 +302,7 @@ static const struct feature {
     {"0.3.0", "Route", "headers.response.value", "*%{trace.id}*"},
     {"0.3.0", "Settings", "headers.request.value", "*%{trace.id}*"},
     {"0.3.0", "Settings", "headers.response.value", "*%{trace.id}*"},
+    {"0.3.0", "Route", "host", "[*].*", .with = "tls.acme"},
     {"0.3.0", "Settings", "acme.challenge", "Dns01", IGNORABLE},
     {"0.3.0", "Settings", "acme.dns", NULL, IGNORABLE},
 };
@@ -340,6 +343,11 @@ static json_t *spec_to_json(const ProtobufCMessage *message)
 {
     const struct object_message *object = (const void *)message;
     return object != NULL && object->spec != NULL ? message_to_json(object->spec) : NULL;
+}
+
+static const json_t *if_applicable(const json_t *spec, const struct feature *feature)
+{
+    return feature->with == NULL || json_is_true(value_at(spec, feature->with)) ? spec : NULL;
 }
 
 static void report(const struct feature *feature, const json_t *use,
@@ -389,7 +397,9 @@ void object_check_features(const struct kind *kind, const ProtobufCMessage *mess
         }
         spec = spec != NULL ? spec : spec_to_json(message);
         stored_spec = stored_spec != NULL ? stored_spec : spec_to_json(stored);
-        const json_t *use = find_new_use(spec, stored_spec, feature->path, feature);
+        const json_t *use =
+            find_new_use(if_applicable(spec, feature), if_applicable(stored_spec, feature),
+                         feature->path, feature);
         if (use != NULL) {
             report(feature, use, member, faults);
         }
@@ -448,13 +458,27 @@ static void require_uses(const struct feature *feature, const ProtobufCMessage *
     }
 }
 
+static bool is_true_at(const ProtobufCMessage *message, const char *path)
+{
+    size_t len = strcspn(path, ".");
+    const ProtobufCFieldDescriptor *field = json_find_field(message->descriptor, path, len);
+    size_t count = 0;
+    const void *values = field != NULL ? message_field_values(message, field, &count) : NULL;
+    if (count == 0) {
+        return false;
+    }
+    return path[len] == '\0' ? *(const protobuf_c_boolean *)values != 0
+                             : is_true_at(*(ProtobufCMessage *const *)values, path + len + 1);
+}
+
 struct requirement object_requirement(const struct kind *kind, const ProtobufCMessage *message)
 {
     const ProtobufCMessage *spec = ((const struct object_message *)(const void *)message)->spec;
     struct requirement need = {0};
     for (size_t i = 0; spec != NULL && i < ARRAY_LEN(features); i++) {
         const struct feature *feature = &features[i];
-        if (strcmp(feature->kind, kind->name) == 0 && version_is_older(BASELINE, feature->since)) {
+        if (strcmp(feature->kind, kind->name) == 0 && version_is_older(BASELINE, feature->since) &&
+            (feature->with == NULL || is_true_at(spec, feature->with))) {
             require_uses(feature, spec, feature->path, &need);
         }
     }

@@ -100,7 +100,8 @@ const struct kind kinds[] = {
      .namespaced = false,
      .descriptor = &skein__settings__descriptor,
      .validate = validate_settings,
-     .secrets = "spec.tracing.headers spec.acme.eab.hmacKey",
+     .secrets = "spec.tracing.headers spec.acme.eab.hmacKey spec.acme.dns[].rfc2136.secret "
+                "spec.acme.dns[].webhook.authorization",
      .keep_secrets = keep_settings_secrets,
      .without_secrets = without_settings_secrets,
      .columns = "FORWARDED=spec.forwarded PROFILE=spec.tls.profile BALANCE=spec.balance"},

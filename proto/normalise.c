@@ -8,6 +8,7 @@
 #include "node/base/mem.h"
 #include "node/base/pem.h"
 #include "proto/acme.h"
+#include "proto/acme_dns.h"
 #include "proto/private_keys.h"
 #include "proto/route_auth.h"
 
@@ -132,6 +133,7 @@ static void normalise_settings(Skein__Settings *settings)
     if (ca != NULL) {
         set_text(&acme->directory, ca->directory);
     }
+    acme_dns_normalise(acme);
 }
 
 void object_normalise(const struct kind *kind, ProtobufCMessage *message)

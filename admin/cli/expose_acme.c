@@ -5,6 +5,7 @@
 
 #include "node/base/timesrc.h"
 #include "proto/acme.h"
+#include "proto/acme_dns.h"
 #include "proto/json_path.h"
 #include "proto/scalar.h"
 
@@ -139,6 +140,9 @@ int expose_acme_check(struct cli *cli, const json_t *response)
                                 "the cluster has no CA yet, and only a cluster admin may choose "
                                 "one; ask an admin to set Settings.acme, then repeat this command");
             }
+            if (strncmp(text, ACME_NO_DNS_TEXT, strlen(ACME_NO_DNS_TEXT)) == 0) {
+                return cli_fail(cli, CLI_REFUSED, "%s; a cluster admin can change that", text);
+            }
             if (strcmp(text, ACME_NO_HTTPS_TEXT) != 0) {
                 continue;
             }
@@ -171,11 +175,14 @@ static int judge_order(struct cli *cli, const char *host, const json_t *acme)
     if (strcmp(state, "Failed") != 0 || text_at_is(acme, "nextAttempt", "")) {
         return -1; /* without a delay, the node is trying the other type of challenge */
     }
+    const char *need = text_at_is(acme, "dnsProvider", "")
+                           ? "reach the cluster under that name on port 80 or 443"
+                           : "see the TXT record that the DNS provider writes";
     return cli_fail(cli, CLI_REFUSED,
                     "the route is stored, but %s has no certificate yet: %s\n"
-                    "  The cluster must reach the CA, and the CA must reach the cluster under that "
-                    "name on port 80 or 443.\n  Skein tries again at %s.",
-                    host, text_at(acme, "message"), text_at(acme, "nextAttempt"));
+                    "  The cluster must reach the CA, and the CA must %s.\n"
+                    "  Skein tries again at %s.",
+                    host, text_at(acme, "message"), need, text_at(acme, "nextAttempt"));
 }
 
 int expose_acme_wait(struct cli *cli, const char *host, const char *name)

@@ -609,6 +609,7 @@ static int op_explain(void *ctx, const json_t *question, const char *scope, json
     if (rc == RC_OK) {
         tier_explain(node->tier, *ret_json);
         crash_guard_explain(node->crashes, *ret_json);
+        acme_explain(node->acme, *ret_json);
     }
     return rc;
 }

@@ -125,6 +125,11 @@ static void make_route(struct placeholder *self, const Skein__RouteSpec *from,
     spec->priority = from->priority + (extent != EXTENT_EXACT);
     spec->has_priority = spec->priority != 0;
     restrict_handshake(self, spec);
+    if (spec->tls != NULL && spec->tls->acme && spec->host != NULL && spec->host[0] == '*') {
+        self->tls = *spec->tls; /* 0.2 refuses ACME for a wildcard host */
+        self->tls.has_acme = self->tls.acme = false;
+        spec->tls = &self->tls;
+    }
     close_http(self, spec, has_secrets);
 }
 

@@ -124,7 +124,7 @@ def test_aliases_serve_and_are_shown(node, make_origin):
     (["A.test"], {}, "aliases[0]: \"a.test\" is already the route's host"),
     (["b.test:8080"], {}, "aliases[0]"), ([""], {}, "aliases[0]"),
     ([f"h{i}.test" for i in range(101)], {}, "100"),
-    (["*.b.test"], {"tls": {**EDGE, "acme": True}}, "for aliases[0], a wildcard host needs"),
+    (["**.b.test"], {"tls": {**EDGE, "acme": True}}, "for aliases[0], a wildcard certificate covers one label"),
     (["*.b.test"], {"tls": {"termination": "Reencrypt"}}, "needs tls.serverName"),
     ([f"h{i}.test" for i in range(100)],
      {"errorPages": [{"status": code, "body": "x" * 30000} for code in (502, 503)]}, "use fewer aliases"),

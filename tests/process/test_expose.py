@@ -130,7 +130,7 @@ def test_acme_errors_write_nothing(node):
     before = node.api.call("GET", "/v1/export").text
     for words, code, text in [
         (["shop.example.com", "--acme"], 1, "no HTTPS listener"),
-        (["*.example.com", "--acme"], 2, "DNS-01"),
+        (["*.example.com", "--acme"], 1, "DNS-01"),
         (["192.0.2.1", "--acme"], 2, "not an IP address"),
         (["shop.internal", "--acme"], 1, "not a name in the public DNS"),
         (["shop.example.com", "--acme-ca", "letsencript"], 2, "letsencrypt-staging"),

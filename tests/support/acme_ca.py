@@ -157,7 +157,7 @@ class Proxy(http.server.BaseHTTPRequestHandler):
 class Ca:
     """Requires external account binding. `options` are added to Pebble's configuration."""
 
-    def __init__(self, folder, stack, **options):
+    def __init__(self, folder, stack, dns_server=None, **options):
         self.stack, self.folder, self.pki = stack, folder, Pki(folder)
         self.requests, self.tokens = [], {}
         self.reset()
@@ -180,7 +180,7 @@ class Ca:
         self.run("/usr/sbin/dnsmasq", "--no-daemon", "--conf-file=/dev/null", "--no-resolv", "--no-hosts",
                  "--bind-interfaces", "--listen-address=127.0.0.1", f"--port={dns}", "--address=/test/127.0.0.1",
                  "--local=/test/")
-        self.run("pebble", "-config", "pebble.json", "-strict", "-dnsserver", f"127.0.0.1:{dns}")
+        self.run("pebble", "-config", "pebble.json", "-strict", "-dnsserver", dns_server or f"127.0.0.1:{dns}")
         for port in (dns, management, self.port):
             until(lambda: socket.create_connection(("127.0.0.1", port)).close() is None, "the CA starts", 90)
         self.root = self.fetch(management, "GET", "/roots/0")[2].decode()

@@ -50,6 +50,7 @@ void acme_object_changed(struct acme *acme, const struct objects_change *change)
     if (acme == NULL || object == NULL) {
         return;
     }
+    wildcard_index_change(acme->wildcards, change);
     if (object->kind->descriptor == &skein__settings__descriptor) {
         set_config(acme, change->now);
     } else if (object->kind->descriptor == &skein__route__descriptor) {
@@ -98,17 +99,31 @@ static void start_renewal_check(struct acme *acme, const struct renewal_queue *q
     }
 }
 
+static void start_cleanup(struct acme *acme)
+{
+    const char *txt_id =
+        acme->jobs[ACME_CLEANUP_JOB] == NULL ? acme_next_txt_to_remove(acme) : NULL;
+    if (txt_id != NULL) {
+        acme->jobs[ACME_CLEANUP_JOB] = acme_job_new_cleanup(acme, txt_id);
+        (void)uv_timer_start(&acme->timer, on_timer, JOB_TICK_MS, JOB_TICK_MS);
+    }
+}
+
 static bool may_start(const struct acme *acme, const struct acme_target *target, uint64_t now_ms)
 {
     return now_ms >= target->renew_ms && now_ms >= acme_retry_time(acme, target->record) &&
-           !acme_is_busy(acme, target->namespace_) &&
+           (!target->resumes || now_ms >= (uint64_t)integer_at(target->record, "dns.checkAt")) &&
+           !acme_is_busy(acme, target->namespace_) && !acme_works_on(acme, target->record_id) &&
            (target->is_exempt || acme_quota_wait(acme, target->namespace_, now_ms) == 0);
 }
 
 /* The lowest rank goes first: renewals, then the namespace that has ordered least, then the host
- * that has failed least. */
+ * that has failed least. Checks of DNS servers that are slow to respond go last. */
 static uint64_t rank_of(const struct acme *acme, const struct acme_target *target, uint64_t now_ms)
 {
+    if (target->resumes && integer_at(target->record, "dns.slow") != 0) {
+        return UINT64_C(1) << 63 | (uint64_t)integer_at(target->record, "dns.checkAt");
+    }
     uint64_t failures = field_number(json_object_get(target->record, "retry"), "failures");
     uint64_t is_new = target->not_after_ms == 0;
     uint64_t used = target->is_exempt ? 0 : acme_quota_used(acme, target->namespace_, now_ms);
@@ -169,6 +184,7 @@ static size_t scan_routes(struct acme *acme)
         }
         start_renewal_check(acme, &scan.queue);
     }
+    start_cleanup(acme);
     if (acme->cleanup_writes == 0) {
         acme_clean_up(acme, wanted);
     }
@@ -189,6 +205,9 @@ static void elect(struct acme *acme)
     }
     const struct gossip_member *leader = acme_leader(acme);
     acme->is_leader = !abstains && leader != NULL && leader->is_self;
+    if (!abstains && !acme->is_leader) {
+        acme_take_over(acme);
+    }
 }
 
 void acme_turn(struct acme *acme, struct proxy *proxy)
@@ -200,6 +219,7 @@ void acme_turn(struct acme *acme, struct proxy *proxy)
         acme->records.proxy = proxy;
         records_publish(&acme->records);
     }
+    wildcard_index_turn(acme->wildcards);
     size_t records = json_object_size(acme->records.by_id);
     if ((acme->config != NULL || records > 0) && time_mono_ms() >= acme->next_scan_ms) {
         elect(acme);
@@ -235,6 +255,7 @@ struct acme *acme_new(const struct acme_parts *parts)
     acme->records = (struct acme_records){
         .parts = &acme->parts, .by_id = json_object(), .challenged = json_object()};
     acme->routes = json_object();
+    acme->wildcards = wildcard_index_new(&acme->records);
     (void)uv_timer_init(parts->loop, &acme->timer);
     acme->timer.data = acme;
     objects_each(parts->objects, kind_by_name("Settings"), NULL, add_loaded, acme);
@@ -255,6 +276,7 @@ void acme_stop(struct acme *acme)
     for (size_t i = 0; i < ACME_JOBS_MAX; i++) {
         acme_job_free(acme->jobs[i]);
     }
+    wildcard_index_free(acme->wildcards);
     json_decref(acme->routes);
     json_decref(acme->records.by_id);
     json_decref(acme->records.challenged);

@@ -44,6 +44,8 @@ void acme_turn(struct acme *acme, struct proxy *proxy);
 
 /* Adds to the status of a Route or of Settings, after status_fill. */
 void acme_status(const struct acme *acme, const struct object *object);
+/* Adds a step about the certificate to the result of `explain`. */
+void acme_explain(const struct acme *acme, json_t *explanation);
 void acme_metrics(const struct acme *acme, struct buf *out);
 
 #endif

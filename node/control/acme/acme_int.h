@@ -5,16 +5,30 @@
 #define SKEIN_NODE_CONTROL_ACME_ACME_INT_H
 
 #include "node/control/acme/records.h"
+#include "node/control/acme/wildcard.h"
 #include "proto/acme.h"
+#include "proto/acme_dns.h"
 
 enum {
     ACME_ORDERS_MAX = 4,
     ACME_RENEWAL_JOB = ACME_ORDERS_MAX, /* the slot for renewal information */
+    ACME_CLEANUP_JOB,                   /* the slot for removing TXT values */
     ACME_JOBS_MAX,
     ACME_ID_SIZE = ROW_ID_MAX + 1,
     ACME_DIGEST_SIZE = 33,
     RENEWAL_BATCH_MAX = 32,
+    ACME_CHALLENGE_TYPES = 3,
 };
+
+enum acme_dns_step {
+    ACME_DNS_LOOKUP,
+    ACME_DNS_UPDATE,
+    ACME_DNS_PROPAGATION,
+    ACME_DNS_CLEANUP,
+    ACME_DNS_STEPS,
+};
+
+extern const char *const acme_challenge_types[ACME_CHALLENGE_TYPES];
 
 struct acme_job;
 struct acme_session;
@@ -26,6 +40,7 @@ struct acme {
     char config_digest[ACME_DIGEST_SIZE];
     char account_id[ACME_ID_SIZE];
     json_t *routes; /* route id to namespace, for routes with tls.acme */
+    struct wildcard_index *wildcards;
     struct acme_job *jobs[ACME_JOBS_MAX];
     uv_timer_t timer; /* wakes the loop while jobs run */
     uint64_t next_scan_ms;
@@ -34,6 +49,8 @@ struct acme {
     unsigned cleanup_writes;
     uint64_t issued;
     uint64_t failed;
+    uint64_t validations[ACME_CHALLENGE_TYPES][2]; /* failed, valid */
+    uint64_t dns_errors[ACME_DNS_STEPS];
     uint64_t renewal_checks_ok;
     uint64_t renewal_checks_failed;
     uint64_t renewal_outages;      /* consecutive batches that found the CA unavailable */
@@ -54,11 +71,14 @@ struct acme_target {
     const json_t *record;  /* may be NULL */
     uint64_t not_after_ms; /* 0 without a certificate */
     uint64_t renew_ms;
-    const char *chain;       /* NULL without a certificate of the current CA */
-    const char *fingerprint; /* of that certificate */
-    const json_t *renewal;   /* the CA's renewal information about it; may be NULL */
-    bool resumes;            /* the record has an unexpired order of the current account */
-    bool is_exempt;          /* the next attempt does not count against the quota */
+    const char *chain;              /* NULL without a certificate of the current CA */
+    const char *fingerprint;        /* of that certificate */
+    const json_t *renewal;          /* the CA's renewal information about it; may be NULL */
+    bool resumes;                   /* the record has an unexpired order of the current account */
+    bool is_exempt;                 /* the next attempt does not count against the quota */
+    const char *challenge;          /* static: the type of the current or next order */
+    const Skein__AcmeDns *provider; /* NULL: the host cannot use DNS-01 */
+    char denial_text[WILDCARD_DENIAL_SIZE]; /* `denial` may point here */
 };
 
 void acme_digest(const void *bytes, size_t len, char out[ACME_DIGEST_SIZE]);
@@ -80,6 +100,10 @@ const json_t *acme_account(const struct acme *acme);
 /* Returns NULL if no node can order. */
 const struct gossip_member *acme_leader(const struct acme *acme);
 
+/* If DNS providers are configured and the leader's version lacks DNS-01, returns the handovers that
+ * select this node, provided that it is the next capable one. Otherwise returns 0. */
+uint64_t acme_handovers_to_self(const struct acme *acme);
+
 /* The earliest time of the next attempt for an account or host record, which may be NULL. */
 uint64_t acme_retry_time(const struct acme *acme, const json_t *record);
 
@@ -96,11 +120,15 @@ void acme_quota_charge(const struct acme *acme, const char *namespace_, json_t *
 struct acme_job *acme_job_new(struct acme *acme, const struct acme_target *target);
 /* Fetches renewal information. Takes the reference to the result of renewal_queue_batch. */
 struct acme_job *acme_job_new_renewal_check(struct acme *acme, json_t *batch);
+/* Removes the value of a txt record (job_dns.c). */
+struct acme_job *acme_job_new_cleanup(struct acme *acme, const char *txt_id);
 /* Runs the next step if the last one has ended. Returns false when the job is over. */
 bool acme_job_advance(struct acme_job *job);
 void acme_job_free(struct acme_job *job); /* accepts NULL */
 /* Whether a job works for this namespace; "" stands for the account. */
 bool acme_is_busy(const struct acme *acme, const char *namespace_);
+/* Whether a job orders for this host record, or removes one of its TXT values. */
+bool acme_works_on(const struct acme *acme, const char *record_id);
 
 /* ---- renewal_queue.c: which certificates the CA is asked about ---- */
 
@@ -123,5 +151,11 @@ void renewal_queue_finish(struct acme *acme, const struct acme_session *session,
 
 /* `wanted` maps the record ids that routes ask for to whether an order is due. */
 void acme_clean_up(struct acme *acme, const json_t *wanted);
+
+/* Returns the id of the txt record whose removal is most overdue, or NULL. */
+const char *acme_next_txt_to_remove(const struct acme *acme);
+
+/* Makes this node the leader if acme_handovers_to_self says so. */
+void acme_take_over(struct acme *acme);
 
 #endif

@@ -1,5 +1,6 @@
 /*
- * Removes the challenges, Certificates and records that no route asks for any more.
+ * Removes the challenges, Certificates and records that no route asks for any more, and replaces a
+ * leader that would remove those of DNS-01.
  */
 #include "node/base/log.h"
 #include "node/base/timesrc.h"
@@ -30,7 +31,10 @@ static bool delete_certificate(struct acme *acme, const json_t *record)
         return true;
     }
     struct err_info err = {0};
-    if (!acme_certificate_is_used(parts->routing, object, text_at(record, "host")) &&
+    const char *host = text_at(record, "host");
+    if (!acme_certificate_is_used(parts->routing, object, host) &&
+        (host[0] != '*' ||
+         !wildcard_is_used(acme->wildcards, text_at(record, "namespace"), host)) &&
         parts->ops->commit(parts->ctx, &change, 1, ADMIN_ACK_1, on_written, acme, &err) == RC_OK) {
         log_info("deleting an unused ACME certificate", "certificate=%s", id);
         acme->cleanup_writes++;
@@ -41,8 +45,7 @@ static bool delete_certificate(struct acme *acme, const json_t *record)
 static json_t *copy_without_order(const json_t *record)
 {
     json_t *copy = json_deep_copy(record);
-    (void)json_object_del(copy, "order");
-    (void)json_object_del(copy, "challenge");
+    record_drop_order(copy);
     return copy;
 }
 
@@ -74,6 +77,60 @@ static json_t *clean_unwanted(struct acme *acme, const json_t *record, uint64_t 
     return is_over ? json_null() : NULL;
 }
 
+static bool is_txt(const char *id)
+{
+    return strncmp(id, ACME_TXT_PREFIX, strlen(ACME_TXT_PREFIX)) == 0;
+}
+
+/* Without its provider, a TXT value can only be reported. */
+static json_t *clean_txt(const struct acme *acme, const json_t *txt)
+{
+    if (acme_dns_find(acme->config, text_at(txt, "provider")) != NULL) {
+        return NULL;
+    }
+    log_warn("an ACME TXT record stays, because its provider was removed",
+             "name=%s value=%s provider=%s", text_at(txt, "name"), text_at(txt, "value"),
+             text_at(txt, "provider"));
+    return json_null();
+}
+
+const char *acme_next_txt_to_remove(const struct acme *acme)
+{
+    const char *next = NULL, *id;
+    uint64_t next_ms = time_wall_ms();
+    json_t *txt;
+    json_object_foreach(acme->records.by_id, id, txt)
+    {
+        if (!is_txt(id) || acme_dns_find(acme->config, text_at(txt, "provider")) == NULL) {
+            continue;
+        }
+        const json_t *owner = json_object_get(acme->records.by_id, text_at(txt, "owner"));
+        bool is_needed = field_exists(owner, "order") && text_at_is(owner, "dns.txt", id);
+        if (!is_needed && acme_retry_time(acme, txt) < next_ms &&
+            !acme_works_on(acme, text_at(txt, "owner"))) {
+            next = id;
+            next_ms = acme_retry_time(acme, txt);
+        }
+    }
+    return next;
+}
+
+/* An older version elects by the same rule, so it follows a handover. */
+void acme_take_over(struct acme *acme)
+{
+    uint64_t handovers = acme->cleanup_writes == 0 ? acme_handovers_to_self(acme) : 0;
+    if (handovers == 0) {
+        return;
+    }
+    json_t *account =
+        acme_account(acme) != NULL ? json_deep_copy(acme_account(acme)) : json_object();
+    field_set_number(account, "handovers", handovers);
+    if (records_write(&acme->records, json_pack("{s:o}", acme->account_id, account), on_written,
+                      acme) == RC_OK) {
+        acme->cleanup_writes++;
+    }
+}
+
 void acme_clean_up(struct acme *acme, const json_t *wanted)
 {
     uint64_t now_ms = time_wall_ms();
@@ -88,6 +145,8 @@ void acme_clean_up(struct acme *acme, const json_t *wanted)
             char host_id[ACME_ID_SIZE];
             (void)snprintf(host_id, sizeof(host_id), "host/%s", id + 8);
             change = field_exists(wanted, host_id) ? NULL : json_null();
+        } else if (is_txt(id)) {
+            change = clean_txt(acme, record);
         } else if (field_exists(record, "host") &&
                    !acme_is_busy(acme, text_at(record, "namespace"))) {
             const json_t *is_due = json_object_get(wanted, id);

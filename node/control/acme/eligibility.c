@@ -3,6 +3,7 @@
  */
 #include "node/control/acme/eligibility.h"
 
+#include "node/control/compile/admission.h"
 #include "node/control/compile/compile.h"
 #include "node/control/routing/routing_hosts.h"
 #include "node/control/routing/routing_tls.h"
@@ -29,7 +30,7 @@ static uint64_t claim_age(const struct route *route)
         .hlc[CLAIM_ON_TARGET];
 }
 
-static const struct route *oldest_claim(const struct host *host, const struct route *oldest)
+const struct route *acme_oldest_claim(const struct host *host, const struct route *oldest)
 {
     for (const struct route *route = host->routes; route != NULL; route = route->next) {
         if (route->admitted && claim_age(route) < claim_age(oldest)) {
@@ -47,12 +48,12 @@ static bool is_claimed_elsewhere(const struct routing *routing, const struct rou
     do {
         const struct host *host = host_find(routing, table, route->host->name);
         if (host != NULL && host != route->host) {
-            oldest = oldest_claim(host, oldest);
+            oldest = acme_oldest_claim(host, oldest);
         }
         table = next_table(routing, table);
     } while (table != NULL);
     return !same_namespace(route_object(oldest), route_object(route)) &&
-           claim_age(oldest) < claim_age(oldest_claim(route->host, route));
+           claim_age(oldest) < claim_age(acme_oldest_claim(route->host, route));
 }
 
 static const char *denial_in_table(const struct routing *routing, const struct route *route)
@@ -82,6 +83,19 @@ const char *acme_route_denial(const struct routing *routing, const char *route_i
         }
     }
     return denial;
+}
+
+bool acme_holds_claim(const struct routing *routing, const char *route_id, const char *host_name)
+{
+    const struct route *route = route_entry(routing, route_id, host_name);
+    const struct route *oldest = route;
+    const struct route_table *table = NULL;
+    do {
+        const struct host *host = route != NULL ? host_find(routing, table, host_name) : NULL;
+        oldest = host != NULL ? acme_oldest_claim(host, oldest) : oldest;
+        table = next_table(routing, table);
+    } while (table != NULL);
+    return route != NULL && admission_same_namespace(oldest->id, route_id);
 }
 
 bool acme_certificate_is_used(const struct routing *routing, const struct object *certificate,

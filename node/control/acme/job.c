@@ -7,19 +7,19 @@
  *   order:   charge the quota, prepare, save the order, complete, save the Certificate and result
  *   renewal: fetch the windows, save them
  *
+ * job_dns.c has the further steps of DNS-01.
  * While the thread runs, it owns `session` and `record`.
  */
+#include "node/control/acme/job.h"
+
 #include "node/base/log.h"
 #include "node/base/mem.h"
 #include "node/base/rng.h"
 #include "node/base/timesrc.h"
-#include "node/control/acme/acme_int.h"
 #include "node/control/acme/chain.h"
 #include "node/control/acme/jose.h"
 #include "node/control/acme/protocol.h"
 #include "node/control/acme/renewal.h"
-
-#include <pthread.h>
 
 enum {
     DEFAULT_RETRY_MS = 5 * 60 * 1000,
@@ -34,28 +34,6 @@ enum {
     WRITE_RETRY_MS = 10 * 1000,
 };
 
-typedef void (*job_step)(struct acme_job *job);
-typedef bool (*job_work)(struct acme_session *session, json_t *record);
-
-struct acme_job {
-    struct acme *acme;
-    struct acme_session *session;
-    json_t *record;
-    char *record_id;
-    char *route_id;        /* NULL unless it is an order */
-    char *host;            /* of an order */
-    char *namespace_;      /* "" for the account, NULL for renewal checks */
-    bool is_exempt;        /* from the quota */
-    uint64_t renew_ms;     /* when the certificate became due */
-    uint64_t not_after_ms; /* when it expires; 0 without one */
-    char config_digest[ACME_DIGEST_SIZE];
-    job_step next; /* NULL: the job is over */
-    bool writing;
-    job_work work; /* not NULL while the thread exists */
-    pthread_t thread;
-    atomic_bool work_done;
-};
-
 /* ---- the two kinds of steps ---- */
 
 static void *thread_main(void *arg)
@@ -68,7 +46,7 @@ static void *thread_main(void *arg)
     return NULL;
 }
 
-static void start_work(struct acme_job *job, job_work work, job_step next)
+void job_start_work(struct acme_job *job, job_work work, job_step next)
 {
     job->work = work;
     job->work_done = false;
@@ -108,8 +86,7 @@ static void await_write(struct acme_job *job, int rc, job_step next)
     }
 }
 
-/* Writes the job's record together with `changes`. */
-static void save(struct acme_job *job, json_t *changes, job_step next)
+void job_save(struct acme_job *job, json_t *changes, job_step next)
 {
     (void)json_object_set(changes, job->record_id, job->record);
     await_write(job, records_write(&job->acme->records, changes, on_written, job), next);
@@ -123,20 +100,20 @@ static uint64_t retry_interval(const struct acme_job *job)
     return interval != NULL ? interval->ms : DEFAULT_RETRY_MS;
 }
 
-static uint64_t backoff(uint64_t first_ms, uint64_t doublings, uint64_t max_ms)
+uint64_t job_backoff(uint64_t first_ms, uint64_t doublings, uint64_t max_ms)
 {
     uint64_t ms = first_ms << MIN(doublings, UINT64_C(20));
     ms = MIN(ms, max_ms);
     return ms + rng_secret_u64() % (ms / 10 + 1);
 }
 
-static uint64_t failures_of(const struct acme_job *job, const json_t *record)
+uint64_t job_failures(const struct acme_job *job, const json_t *record)
 {
     const json_t *retry = json_object_get(record, "retry");
     return text_at_is(retry, "config", job->config_digest) ? field_number(retry, "failures") : 0;
 }
 
-static uint64_t outage_interval(const struct acme_job *job)
+uint64_t job_outage_interval(const struct acme_job *job)
 {
     return MIN(retry_interval(job), (uint64_t)OUTAGE_RETRY_MS);
 }
@@ -149,12 +126,11 @@ static json_t *new_retry(const struct acme_job *job, uint64_t delay_ms)
     return retry;
 }
 
-/* Records the result of the attempt and the delay before the next one. Returns the new member. */
-static json_t *set_retry(const struct acme_job *job, uint64_t delay_ms)
+json_t *job_set_retry(const struct acme_job *job, uint64_t delay_ms)
 {
     json_t *retry = new_retry(job, delay_ms);
     if (job->session->failure != ACME_OK) {
-        field_set_number(retry, "failures", failures_of(job, job->record) + 1);
+        field_set_number(retry, "failures", job_failures(job, job->record) + 1);
         field_set_text(retry, "error", job->session->error);
     }
     (void)json_object_set_new(job->record, "retry", retry);
@@ -165,10 +141,10 @@ static json_t *set_retry(const struct acme_job *job, uint64_t delay_ms)
 static void suspend_account(const struct acme_job *job)
 {
     uint64_t delay_ms =
-        backoff(outage_interval(job), failures_of(job, job->record), ACCOUNT_RETRY_MAX_MS);
+        job_backoff(job_outage_interval(job), job_failures(job, job->record), ACCOUNT_RETRY_MAX_MS);
     uint64_t asked_ms = MIN(job->session->retry_after_ms, (uint64_t)ACME_PAUSE_MAX_MS);
     (void)json_object_del(job->record, "registered");
-    (void)set_retry(job, MAX(delay_ms, asked_ms));
+    (void)job_set_retry(job, MAX(delay_ms, asked_ms));
 }
 
 static bool suggests_outage(enum acme_failure failure)
@@ -180,7 +156,7 @@ static bool suggests_outage(enum acme_failure failure)
 static uint64_t recovery_delay(const struct acme_job *job)
 {
     long status = job->session->status;
-    return status == 0 || status == 429 || status >= 500 ? outage_interval(job) : 0;
+    return status == 0 || status == 429 || status >= 500 ? job_outage_interval(job) : 0;
 }
 
 static void save_result(struct acme_job *job)
@@ -198,7 +174,7 @@ static void save_result(struct acme_job *job)
         (void)json_object_set_new(account, "retry", new_retry(job, delay_ms));
         (void)json_object_set_new(changes, job->acme->account_id, account);
     }
-    save(job, changes, NULL);
+    job_save(job, changes, NULL);
 }
 
 /* ---- the account ---- */
@@ -207,7 +183,7 @@ static void register_account(struct acme_job *job);
 
 static void save_next_key(struct acme_job *job)
 {
-    save(job, json_object(), register_account);
+    job_save(job, json_object(), register_account);
 }
 
 static void finish_account(struct acme_job *job)
@@ -235,7 +211,7 @@ static void finish_account(struct acme_job *job)
 
 static void register_account(struct acme_job *job)
 {
-    start_work(job, protocol_register, finish_account);
+    job_start_work(job, protocol_register, finish_account);
 }
 
 static void begin_account(struct acme_job *job)
@@ -245,7 +221,7 @@ static void begin_account(struct acme_job *job)
         return;
     }
     (void)json_object_set_new(job->record, "key", jose_generate_key());
-    save(job, json_object(), register_account);
+    job_save(job, json_object(), register_account);
 }
 
 /* ---- an order ---- */
@@ -300,18 +276,40 @@ static json_t *set_order_retry(const struct acme_job *job, uint64_t delay_ms)
     const struct acme_session *session = job->session;
     uint64_t asked_ms = fit_before(MIN(session->retry_after_ms, (uint64_t)ORDER_WAIT_MAX_MS),
                                    job->not_after_ms, retry_interval(job));
-    json_t *retry = set_retry(job, MAX(delay_ms, asked_ms));
+    json_t *retry = job_set_retry(job, MAX(delay_ms, asked_ms));
     if (session->status < 500 && session_problem_is(session, "rateLimited")) {
         field_set_number(retry, "retryAfter", time_wall_ms() + session->retry_after_ms);
     }
     return retry;
 }
 
-static void fail_order(struct acme_job *job)
+/* Returns the type to try after a failed validation, or NULL if there is no choice. With a DNS
+ * provider, every second attempt uses DNS-01. */
+static const char *next_challenge(const struct acme_job *job, uint64_t failures)
+{
+    if (job->session->config->challenge != SKEIN__ACME__CHALLENGE__Auto || job->host[0] == '*') {
+        return NULL;
+    }
+    if (job->uses_dns) {
+        return failures / 2 % 2 == 0 ? ACME_HTTP_01 : ACME_TLS_ALPN_01;
+    }
+    return job->provider != NULL ? ACME_DNS_01
+                                 : protocol_other_challenge(text_at(job->record, "type"));
+}
+
+static void count_validation(const struct acme_job *job, bool is_valid)
+{
+    for (size_t i = 0; i < ACME_CHALLENGE_TYPES && !job->has_dns_error; i++) {
+        job->acme->validations[i][is_valid] +=
+            text_at_is(job->record, "type", acme_challenge_types[i]);
+    }
+}
+
+void job_fail_order(struct acme_job *job)
 {
     const struct acme_session *session = job->session;
-    uint64_t failures = failures_of(job, job->record), first_ms = retry_interval(job);
-    uint64_t delay_ms = backoff(first_ms, failures > 0 ? failures - 1 : 0, ORDER_RETRY_MAX_MS);
+    uint64_t failures = job_failures(job, job->record), first_ms = retry_interval(job);
+    uint64_t delay_ms = job_backoff(first_ms, failures > 0 ? failures - 1 : 0, ORDER_RETRY_MAX_MS);
     delay_ms = fit_before(delay_ms, job->not_after_ms, first_ms);
     log_warn("ACME order failed", "route=%s host=%s reason=\"%s\"", job->route_id,
              text_at(job->record, "host"), session->error);
@@ -323,16 +321,17 @@ static void fail_order(struct acme_job *job)
         const char *type = text_at(job->record, "type");
         bool is_first = json_object_size(validation) == 0;
         field_set_text(validation, type, session->error);
-        if (session->config->challenge == SKEIN__ACME__CHALLENGE__Auto) {
-            field_set_text(job->record, "type", protocol_other_challenge(type));
+        count_validation(job, false);
+        const char *next = next_challenge(job, failures);
+        if (next != NULL) {
+            field_set_text(job->record, "type", next);
             delay_ms = is_first ? 0 : delay_ms;
         }
     } else if (retries_soon(session, failures)) {
         delay_ms = recovery_delay(job);
     }
     if (!can_resume(job, failures)) {
-        (void)json_object_del(job->record, "order");
-        (void)json_object_del(job->record, "challenge");
+        record_drop_order(job->record);
     }
     add_validation_errors(set_order_retry(job, delay_ms), validation);
     job->next = save_result;
@@ -345,27 +344,29 @@ static void finish_order(struct acme_job *job)
     log_info("ACME certificate issued", "route=%s host=%s", job->route_id,
              text_at(job->record, "host"));
     job->acme->issued++;
+    if (record_needs_validation(job->record)) {
+        count_validation(job, true);
+    }
     const json_t *order = json_object_get(job->record, "order");
     const json_t *previous = json_object_get(job->record, "issued");
     bool is_rapid = job->renew_ms != 0 && job->renew_ms <= field_number(previous, "holdUntil");
     uint64_t rapid = is_rapid ? field_number(previous, "rapid") + 1 : 0;
-    uint64_t hold_ms =
-        fit_before(backoff(retry_interval(job), rapid, UINT64_MAX), field_number(order, "notAfter"),
-                   MIN(retry_interval(job), (uint64_t)HOLD_MIN_MS));
+    uint64_t hold_ms = fit_before(job_backoff(retry_interval(job), rapid, UINT64_MAX),
+                                  field_number(order, "notAfter"),
+                                  MIN(retry_interval(job), (uint64_t)HOLD_MIN_MS));
     json_t *issued = json_pack("{s:s}", "fingerprint", text_at(order, "fingerprint"));
     field_set_number(issued, "holdUntil", time_wall_ms() + hold_ms);
     field_set_number(issued, "rapid", rapid);
     (void)json_object_set_new(job->record, "issued", issued);
-    (void)json_object_del(job->record, "order");
-    (void)json_object_del(job->record, "challenge");
-    (void)set_retry(job, hold_ms);
+    record_drop_order(job->record);
+    (void)job_set_retry(job, hold_ms);
     job->next = save_result;
 }
 
 static void save_certificate(struct acme_job *job)
 {
     if (job->session->failure != ACME_OK) {
-        fail_order(job);
+        job_fail_order(job);
         return;
     }
     const struct acme_parts *parts = &job->acme->parts;
@@ -396,44 +397,40 @@ static void save_certificate(struct acme_job *job)
     } else {
         (void)session_fail(job->session, ACME_DEFERRED, "cannot store the certificate: %s",
                            err.text);
-        fail_order(job);
+        job_fail_order(job);
     }
 }
 
-static void complete_order(struct acme_job *job)
+void job_complete_order(struct acme_job *job)
 {
-    start_work(job, protocol_complete, save_certificate);
+    job_start_work(job, protocol_complete, save_certificate);
 }
 
 static void save_order(struct acme_job *job)
 {
     if (job->session->failure != ACME_OK) {
-        fail_order(job);
+        job_fail_order(job);
+    } else if (job->uses_dns && record_needs_validation(job->record)) {
+        job_dns_present(job);
     } else {
-        save(job, json_object(), complete_order);
+        job_save(job, json_object(), job_complete_order);
     }
 }
 
-static void prepare_order(struct acme_job *job)
+void job_prepare_order(struct acme_job *job)
 {
-    start_work(job, protocol_prepare, save_order);
+    job_start_work(job, protocol_prepare, save_order);
 }
 
 static void begin_order(struct acme_job *job)
 {
-    Skein__Acme__Challenge challenge = job->session->config->challenge;
-    if (challenge != SKEIN__ACME__CHALLENGE__Auto || !field_exists(job->record, "type")) {
-        field_set_text(job->record, "type",
-                       challenge == SKEIN__ACME__CHALLENGE__TlsAlpn01 ? ACME_TLS_ALPN_01
-                                                                      : ACME_HTTP_01);
-    }
-    (void)json_object_del(job->record, "order");
-    (void)json_object_del(job->record, "challenge");
+    field_set_text(job->record, "type", job->challenge);
+    record_drop_order(job->record);
     json_t *changes = json_object();
     if (!job->is_exempt) {
         acme_quota_charge(job->acme, job->namespace_, changes);
     }
-    save(job, changes, prepare_order);
+    job_save(job, changes, job->uses_dns ? job_dns_locate : job_prepare_order);
 }
 
 /* ---- renewal information ---- */
@@ -455,12 +452,12 @@ static void finish_renewal_check(struct acme_job *job)
 
 static void begin_renewal_check(struct acme_job *job)
 {
-    start_work(job, renewal_fetch, finish_renewal_check);
+    job_start_work(job, renewal_fetch, finish_renewal_check);
 }
 
 /* ---- life cycle ---- */
 
-static struct acme_job *allocate_job(struct acme *acme)
+struct acme_job *job_allocate(struct acme *acme)
 {
     struct acme_job *job = mem_new(sizeof(*job));
     job->acme = acme;
@@ -471,7 +468,7 @@ static struct acme_job *allocate_job(struct acme *acme)
 
 struct acme_job *acme_job_new_renewal_check(struct acme *acme, json_t *batch)
 {
-    struct acme_job *job = allocate_job(acme);
+    struct acme_job *job = job_allocate(acme);
     job->record_id = mem_strdup("renewal");
     job->record = batch;
     job->next = begin_renewal_check;
@@ -493,9 +490,20 @@ static void describe_predecessor(struct acme_job *job, const struct acme_target 
     }
 }
 
+static void describe_challenge(struct acme_job *job, const struct acme_target *target)
+{
+    job->challenge = target->challenge;
+    job->provider = target->provider != NULL ? mem_strdup(target->provider->name) : NULL;
+    job->uses_dns = strcmp(target->challenge, ACME_DNS_01) == 0;
+    bool has_worked =
+        field_exists(job->record, "issued") && text_at_is(job->record, "type", ACME_DNS_01);
+    job->may_skip_dns = !acme_dns_is_required(job->session->config, job->host) && !has_worked &&
+                        job_failures(job, job->record) == 0;
+}
+
 struct acme_job *acme_job_new(struct acme *acme, const struct acme_target *target)
 {
-    struct acme_job *job = allocate_job(acme);
+    struct acme_job *job = job_allocate(acme);
     job->record_id = mem_strdup(target != NULL ? target->record_id : acme->account_id);
     job->namespace_ = mem_strdup(target != NULL ? target->namespace_ : "");
     if (target == NULL) {
@@ -509,7 +517,12 @@ struct acme_job *acme_job_new(struct acme *acme, const struct acme_target *targe
                                          : json_pack("{s:s,s:s}", "namespace", target->namespace_,
                                                      "host", target->host);
     describe_predecessor(job, target);
-    job->next = target->resumes ? prepare_order : begin_order;
+    describe_challenge(job, target);
+    job->owner_id = mem_strdup(job->record_id);
+    job->next = target->resumes ? job_prepare_order : begin_order;
+    if (target->resumes && job->uses_dns && value_at(job->record, "dns.presented") != NULL) {
+        job->next = job_dns_check;
+    }
     return job;
 }
 
@@ -524,7 +537,8 @@ static bool is_still_wanted(const struct acme_job *job)
     }
     struct acme_target target;
     acme_target_of(acme, job->route_id, job->host, &target);
-    return target.denial == NULL && strcmp(target.record_id, job->record_id) == 0;
+    return target.denial == NULL && strcmp(target.record_id, job->record_id) == 0 &&
+           (!job->uses_dns || target.provider != NULL);
 }
 
 bool acme_job_advance(struct acme_job *job)
@@ -561,8 +575,21 @@ void acme_job_free(struct acme_job *job)
     mem_free(job->record_id);
     mem_free(job->route_id);
     mem_free(job->host);
+    mem_free(job->provider);
+    mem_free(job->owner_id);
     mem_free(job->namespace_);
     mem_free(job);
+}
+
+bool acme_works_on(const struct acme *acme, const char *record_id)
+{
+    for (size_t i = 0; i < ACME_JOBS_MAX; i++) {
+        const char *owner_id = acme->jobs[i] != NULL ? acme->jobs[i]->owner_id : NULL;
+        if (owner_id != NULL && strcmp(owner_id, record_id) == 0) {
+            return true;
+        }
+    }
+    return false;
 }
 
 bool acme_is_busy(const struct acme *acme, const char *namespace_)

@@ -4,6 +4,7 @@
 #include "node/base/timesrc.h"
 #include "node/control/acme/acme_int.h"
 #include "node/control/acme/eligibility.h"
+#include "node/control/acme/protocol.h"
 #include "node/control/acme/renewal.h"
 #include "node/control/cluster/facts.h"
 #include "node/control/status/status.h"
@@ -13,6 +14,8 @@
 
 enum { ORDER_COST = 1000, DEFAULT_ORDERS = 30, DEFAULT_WINDOW_MS = 3 * 3600 * 1000 };
 enum { EXPIRED_ATTEMPTS = 3 /* later attempts for an expired certificate use the quota */ };
+
+const char *const acme_challenge_types[] = {ACME_HTTP_01, ACME_TLS_ALPN_01, ACME_DNS_01};
 
 void acme_digest(const void *bytes, size_t len, char out[ACME_DIGEST_SIZE])
 {
@@ -26,11 +29,15 @@ void acme_digest(const void *bytes, size_t len, char out[ACME_DIGEST_SIZE])
 void acme_certificate_id(const char *namespace_, const char *host, char out[ACME_ID_SIZE])
 {
     char digest[ACME_DIGEST_SIZE];
-    if (strlen("acme.") + strlen(host) > NAME_LONG_MAX_BYTES) {
+    bool is_wildcard = strncmp(host, "*.", 2) == 0;
+    const char *prefix = is_wildcard ? "acme-wildcard." : "acme.";
+    host += is_wildcard ? 2 : 0;
+    if (strlen(prefix) + strlen(host) > NAME_LONG_MAX_BYTES) {
         acme_digest(host, strlen(host), digest);
         host = digest;
+        prefix = is_wildcard ? "acme-wildcard-" : prefix;
     }
-    (void)snprintf(out, ACME_ID_SIZE, "%s/acme.%s", namespace_, host);
+    (void)snprintf(out, ACME_ID_SIZE, "%s/%s%s", namespace_, prefix, host);
 }
 
 const json_t *acme_account(const struct acme *acme)
@@ -92,6 +99,67 @@ const Skein__RouteSpec *acme_route_spec(const struct acme *acme, const char *rou
     return (const Skein__RouteSpec *)route->message->spec;
 }
 
+/* With DNS-01 the CA does not check that the host points at the cluster, so only these checks keep
+ * a tenant from the names of others. */
+static void select_provider(const struct acme *acme, struct acme_target *target)
+{
+    const Skein__Acme *config = acme->config;
+    bool is_required = acme_dns_is_required(config, target->host);
+    if (!is_required && config->challenge != SKEIN__ACME__CHALLENGE__Auto) {
+        return;
+    }
+    const char *denial = NULL;
+    const Skein__AcmeDns *provider =
+        acme_dns_select(config, target->namespace_, target->host, &denial);
+    if (provider != NULL &&
+        !acme_holds_claim(acme->parts.routing, target->route_id, target->host)) {
+        denial = "another namespace has the oldest claim on this host, and only it may use DNS-01";
+    } else if (provider != NULL && target->host[0] == '*') {
+        denial = wildcard_denial(acme->wildcards, config, target->namespace_, target->host,
+                                 target->denial_text);
+    }
+    target->provider = denial == NULL ? provider : NULL;
+    target->denial = is_required ? denial : NULL;
+}
+
+/* An order cannot continue with a provider that has changed, or with a type that is ruled out. */
+static bool challenge_can_resume(const struct acme *acme, const struct acme_target *target)
+{
+    if (!text_at_is(target->record, "type", ACME_DNS_01)) {
+        return !acme_dns_is_required(acme->config, target->host);
+    }
+    return target->provider != NULL &&
+           text_at_is(target->record, "dns.config", acme->config_digest);
+}
+
+/* Under Auto, the record has the type that worked last, or the one to try after a failure. */
+static const char *select_challenge(const struct acme *acme, const struct acme_target *target)
+{
+    const char *stored = NULL;
+    for (size_t i = 0; i < ACME_CHALLENGE_TYPES; i++) {
+        if (text_at_is(target->record, "type", acme_challenge_types[i])) {
+            stored = acme_challenge_types[i];
+        }
+    }
+    if (target->resumes && stored != NULL) {
+        return stored;
+    }
+    if (acme_dns_is_required(acme->config, target->host)) {
+        return ACME_DNS_01;
+    }
+    if (acme->config->challenge != SKEIN__ACME__CHALLENGE__Auto) {
+        return acme->config->challenge == SKEIN__ACME__CHALLENGE__TlsAlpn01 ? ACME_TLS_ALPN_01
+                                                                            : ACME_HTTP_01;
+    }
+    if (target->provider == NULL) {
+        return stored != NULL && strcmp(stored, ACME_DNS_01) != 0 ? stored : ACME_HTTP_01;
+    }
+    const json_t *retry = json_object_get(target->record, "retry");
+    bool failed_before_edit =
+        field_exists(retry, "error") && !text_at_is(retry, "config", acme->config_digest);
+    return stored == NULL || failed_before_edit ? ACME_DNS_01 : stored;
+}
+
 void acme_target_of(const struct acme *acme, const char *route_id, const char *host,
                     struct acme_target *ret_target)
 {
@@ -113,9 +181,11 @@ void acme_target_of(const struct acme *acme, const char *route_id, const char *h
     target->record = json_object_get(acme->records.by_id, target->record_id);
     const json_t *order = json_object_get(target->record, "order");
     uint64_t now_ms = time_wall_ms();
-    target->resumes = order != NULL &&
+    select_provider(acme, target);
+    target->resumes = order != NULL && challenge_can_resume(acme, target) &&
                       text_at_is(order, "account", text_at(acme_account(acme), "url")) &&
                       (!field_exists(order, "expires") || now_ms < field_number(order, "expires"));
+    target->challenge = select_challenge(acme, target);
     inspect_certificate(acme, target);
     target->is_exempt = target->resumes || is_renewal(target, now_ms);
 }
@@ -135,22 +205,42 @@ static int compare_members(const void *left, const void *right)
     return (a > b) - (a < b);
 }
 
-/* A leader that cannot reach the CA counts a handover, which selects the next candidate. */
-const struct gossip_member *acme_leader(const struct acme *acme)
+static size_t list_candidates(const struct gossip *core,
+                              const struct gossip_member *candidates[GOSSIP_MEMBERS_MAX])
 {
-    const struct gossip *core = acme->parts.core;
-    const struct gossip_member *candidates[GOSSIP_MEMBERS_MAX];
     size_t count = 0;
-    for (size_t i = 0; i < gossip_member_count(core) && count < ARRAY_LEN(candidates); i++) {
+    for (size_t i = 0; i < gossip_member_count(core) && count < GOSSIP_MEMBERS_MAX; i++) {
         if (can_lead(core, gossip_member_at(core, i))) {
             candidates[count++] = gossip_member_at(core, i);
         }
     }
-    if (count == 0) {
-        return NULL;
-    }
     qsort(candidates, count, sizeof(*candidates), compare_members);
-    return candidates[field_number(acme_account(acme), "handovers") % count];
+    return count;
+}
+
+/* A leader that cannot reach the CA counts a handover, which selects the next candidate. */
+const struct gossip_member *acme_leader(const struct acme *acme)
+{
+    const struct gossip_member *candidates[GOSSIP_MEMBERS_MAX];
+    size_t count = list_candidates(acme->parts.core, candidates);
+    return count > 0 ? candidates[field_number(acme_account(acme), "handovers") % count] : NULL;
+}
+
+uint64_t acme_handovers_to_self(const struct acme *acme)
+{
+    if (acme->config == NULL || acme->config->n_dns == 0) {
+        return 0;
+    }
+    const struct gossip_member *candidates[GOSSIP_MEMBERS_MAX];
+    size_t count = list_candidates(acme->parts.core, candidates);
+    uint64_t handovers = field_number(acme_account(acme), "handovers");
+    for (size_t i = 0; i < count; i++) {
+        const struct gossip_member *member = candidates[(handovers + i) % count];
+        if (strverscmp(member->version, "0.3.0") >= 0) {
+            return i > 0 && member->is_self ? handovers + i : 0;
+        }
+    }
+    return 0;
 }
 
 uint64_t acme_retry_time(const struct acme *acme, const json_t *record)

@@ -8,6 +8,7 @@
 #include "node/base/timesrc.h"
 #include "node/control/acme/chain.h"
 #include "node/control/acme/jose.h"
+#include "node/tls/crypto.h"
 #include "node/tls/tls_cert.h"
 #include "proto/scalar.h"
 
@@ -152,6 +153,15 @@ static const json_t *find_challenge(const json_t *authorization, const char *typ
     return NULL;
 }
 
+static void add_txt_value(json_t *record, const char *key_authorization)
+{
+    uint8_t digest[SHA256_BYTES];
+    crypto_sha256(key_authorization, strlen(key_authorization), digest);
+    char *value = base64url_encode(digest, sizeof(digest));
+    field_set_text(json_object_get(record, "dns"), "value", value);
+    mem_free(value);
+}
+
 static bool add_challenge(struct acme_session *session, json_t *record, const char *token)
 {
     if (!acme_is_base64url(token) || strlen(token) > TOKEN_MAX) {
@@ -160,6 +170,11 @@ static bool add_challenge(struct acme_session *session, json_t *record, const ch
     char *thumbprint = jose_thumbprint(json_object_get(session->account, "key"));
     json_t *challenge = json_pack("{s:s++}", "keyAuthorization", token, ".", thumbprint);
     mem_free(thumbprint);
+    if (text_at_is(record, "type", ACME_DNS_01)) {
+        add_txt_value(record, text_at(challenge, "keyAuthorization"));
+        json_decref(challenge); /* the data plane has nothing to serve */
+        return true;
+    }
     (void)json_object_set_new(record, "challenge", challenge);
     if (text_at_is(record, "type", ACME_HTTP_01)) {
         return true;
@@ -206,6 +221,7 @@ static bool accept_challenge(struct acme_session *session, json_t *record)
 {
     const char *other = protocol_other_challenge(text_at(record, "type"));
     if (session->config->challenge == SKEIN__ACME__CHALLENGE__Auto &&
+        !text_at_is(record, "type", ACME_DNS_01) &&
         find_challenge(session->json, text_at(record, "type")) == NULL &&
         find_challenge(session->json, other) != NULL) {
         field_set_text(record, "type", other);
@@ -245,6 +261,7 @@ bool protocol_prepare(struct acme_session *session, json_t *record)
         return false;
     }
     (void)json_object_del(record, "challenge");
+    (void)json_object_del(json_object_get(record, "dns"), "value");
     if (!text_at_is(session->json, "status", "pending") &&
         !text_at_is(session->json, "status", "invalid")) {
         return true;
@@ -410,7 +427,10 @@ static bool check_chain(struct acme_session *session, json_t *order, const char 
 bool protocol_complete(struct acme_session *session, json_t *record)
 {
     json_t *order = json_object_get(record, "order");
-    if ((field_exists(record, "challenge") && !validate(session, order, text_at(record, "type"))) ||
+    if (session->directory == NULL && !session_open(session)) {
+        return false;
+    }
+    if ((record_needs_validation(record) && !validate(session, order, text_at(record, "type"))) ||
         !finalize(session, order)) {
         return false;
     }

@@ -11,6 +11,7 @@
 
 #define ACME_HTTP_01     "http-01"
 #define ACME_TLS_ALPN_01 "tls-alpn-01"
+#define ACME_DNS_01      "dns-01"
 
 /* ---- account.c ---- */
 
@@ -26,6 +27,12 @@ void protocol_diagnose(struct acme_session *session);
 /* ---- protocol.c ---- */
 
 const char *protocol_other_challenge(const char *type);
+
+/* Whether protocol_prepare has found that the CA needs a challenge for a host record. */
+static inline bool record_needs_validation(const json_t *record)
+{
+    return field_exists(record, "challenge") || value_at(record, "dns.value") != NULL;
+}
 
 /* Creates or resumes the order of a host record, and adds the challenge if one is needed. A new
  * order names the certificate in the member `replaces`, if the CA accepts that. */

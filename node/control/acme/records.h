@@ -7,11 +7,16 @@
  *   host/NAMESPACE/HOST  namespace, host, type (of challenge), unusedSince, replaces,
  *                        order {url, account, authorization, key, csr, expires, stalled, misses},
  *                        challenge {keyAuthorization, chain, key},
+ *                        dns {config, provider, optional, name, zone, value, txt (an id), refused,
+ *                          servers [{name, addresses, configured, lags, error}] (still to check),
+ *                          confirmed, presented, visible, checkAt, waiting, slow},
  *                        issued {fingerprint, holdUntil, rapid (consecutive immediate renewals)}
  *   renewal/NAMESPACE/HOST  certificate (fingerprint), start, end, explanation, checked, next,
  *                        config, failures, error
+ *   txt/DIGEST           owner (the id of a host record), provider, zone, name, value: a TXT value
+ *                        that may exist, and is removed once its owner's order no longer names it
  *
- * Accounts and hosts also have retry {failures, error, at, config, retryAfter, directory}.
+ * Accounts, hosts and txt have retry {failures, error, at, config, retryAfter, directory}.
  * The delay `at` holds while `config` is current, and the rate limit of a host, `retryAfter`, while
  * `directory` is. Every tenant sees the account's error, so it never comes from an order.
  * retry.validation maps challenge types to their last errors.
@@ -24,12 +29,21 @@
 #include "node/control/acme/acme.h"
 #include "node/control/acme/fields.h"
 
+#define ACME_TXT_PREFIX "txt/"
+
 struct acme_records {
     const struct acme_parts *parts;
     json_t *by_id;
     json_t *challenged;  /* the subset of by_id that has a challenge */
     struct proxy *proxy; /* NULL until the node serves */
 };
+
+static inline void record_drop_order(json_t *record)
+{
+    (void)json_object_del(record, "order");
+    (void)json_object_del(record, "challenge");
+    (void)json_object_del(record, "dns");
+}
 
 void records_apply(struct acme_records *records, const struct row *row);
 

@@ -45,6 +45,9 @@ static struct progress progress_of(const struct acme *acme, const struct acme_ta
         progress.error =
             "the namespace has used its quota of orders (Settings.acme.namespaceOrders)";
     }
+    if (target->resumes && progress.error == NULL) {
+        progress.error = text_at_or(target->record, "dns.waiting", NULL);
+    }
     progress.next_ms = MAX(progress.next_ms, now_ms + wait_ms);
     progress.next_ms = progress.next_ms > now_ms ? progress.next_ms : 0;
     return progress;
@@ -87,6 +90,8 @@ static Skein__RouteAcmeStatus *host_status(const struct acme *acme, const char *
     status->renewal_window_end = time_or_null(field_number(target.renewal, "end"));
     status->renewal_explanation = text_or_null(target.renewal, "explanation");
     status->renewal_info_error = text_or_null(target.renewal, "error");
+    status->challenge = target.challenge != NULL ? mem_strdup(target.challenge) : NULL;
+    status->dns_provider = target.provider != NULL ? mem_strdup(target.provider->name) : NULL;
     status->message = progress.error != NULL ? mem_strdup(progress.error) : NULL;
     return status;
 }
@@ -112,6 +117,38 @@ static void report_route(const struct acme *acme, const struct object *route)
     alias_warnings_finish(&warnings);
 }
 
+/* Returns the number of TXT values that may exist, and the error of one that cannot be removed. */
+static size_t count_txt_records(const struct acme *acme, const char **ret_error)
+{
+    size_t count = 0;
+    const char *id;
+    json_t *record;
+    json_object_foreach(acme->records.by_id, id, record)
+    {
+        if (strncmp(id, ACME_TXT_PREFIX, strlen(ACME_TXT_PREFIX)) == 0) {
+            count++;
+            *ret_error = *ret_error != NULL ? *ret_error : error_of(record);
+        }
+    }
+    return count;
+}
+
+static void report_providers(const struct acme *acme, const struct object *settings)
+{
+    for (size_t i = 0; i < acme->config->n_dns; i++) {
+        const Skein__AcmeDns *provider = acme->config->dns[i];
+        if (provider->rfc2136 != NULL && provider->rfc2136->secret == NULL) {
+            status_warn(settings, mem_printf("ACME: dns[%zu] has no rfc2136.secret; a new name, "
+                                             "server or keyName needs it again",
+                                             i));
+        }
+    }
+    const char *error = NULL;
+    if (count_txt_records(acme, &error) > 0 && error != NULL) {
+        status_warn(settings, mem_printf("ACME: %s", error));
+    }
+}
+
 static void report_settings(const struct acme *acme, const struct object *settings)
 {
     Skein__SettingsStatus *status = (Skein__SettingsStatus *)settings->message->status;
@@ -130,6 +167,7 @@ static void report_settings(const struct acme *acme, const struct object *settin
                acme->config->eab->hmac_key == NULL) {
         status_warn(settings, mem_strdup("ACME: a new eab.keyId needs its eab.hmacKey"));
     }
+    report_providers(acme, settings);
 }
 
 void acme_status(const struct acme *acme, const struct object *object)
@@ -143,6 +181,27 @@ void acme_status(const struct acme *acme, const struct object *object)
     } else if (object->kind->descriptor == &skein__settings__descriptor && acme->config != NULL) {
         report_settings(acme, object);
     }
+}
+
+void acme_explain(const struct acme *acme, json_t *explanation)
+{
+    const char *route_id = text_at(explanation, "route");
+    if (acme == NULL || !text_at_is(explanation, "scheme", "https") ||
+        !field_exists(acme->routes, route_id)) {
+        return;
+    }
+    Skein__RouteAcmeStatus *status =
+        host_status(acme, route_id, text_at(explanation, "matchedHost"));
+    const char *state = protobuf_c_enum_descriptor_get_value(
+                            &skein__route_acme_status__state__descriptor, (int)status->state)
+                            ->name;
+    json_t *step = json_sprintf("the ACME certificate is %s%s%s%s%s", state,
+                                status->challenge != NULL ? ", with the challenge " : "",
+                                status->challenge != NULL ? status->challenge : "",
+                                status->message != NULL ? ": " : "",
+                                status->message != NULL ? status->message : "");
+    (void)json_array_append_new(json_object_get(explanation, "steps"), step);
+    message_free(&status->base);
 }
 
 /* A route counts once, with the state of the host that needs the most attention. */
@@ -163,6 +222,35 @@ static Skein__RouteAcmeStatus__State worst_state(const struct acme *acme, const 
         worst = urgency[state] > urgency[worst] ? state : worst;
     }
     return worst;
+}
+
+static void challenge_metrics(const struct acme *acme, struct buf *out)
+{
+    static const char *const steps[ACME_DNS_STEPS] = {
+        [ACME_DNS_LOOKUP] = "lookup",
+        [ACME_DNS_UPDATE] = "update",
+        [ACME_DNS_PROPAGATION] = "propagation",
+        [ACME_DNS_CLEANUP] = "cleanup",
+    };
+    text_family(out, "skein_acme_validations_total", "counter",
+                "Validations by the CA for the orders of this node.");
+    for (size_t i = 0; i < ACME_CHALLENGE_TYPES; i++) {
+        const char *type = acme_challenge_types[i];
+        text_sample(out, "skein_acme_validations_total",
+                    TEXT_LABELS("challenge", type, "result", "valid"), acme->validations[i][true]);
+        text_sample(out, "skein_acme_validations_total",
+                    TEXT_LABELS("challenge", type, "result", "failed"),
+                    acme->validations[i][false]);
+    }
+    text_family(out, "skein_acme_dns_errors_total", "counter",
+                "Failed steps of DNS-01 challenges on this node.");
+    for (size_t i = 0; i < ACME_DNS_STEPS; i++) {
+        text_sample(out, "skein_acme_dns_errors_total", TEXT_LABELS("step", steps[i]),
+                    acme->dns_errors[i]);
+    }
+    const char *error = NULL;
+    text_gauge(out, "skein_acme_dns_records", "TXT values that the cluster has yet to remove.",
+               count_txt_records(acme, &error));
 }
 
 void acme_metrics(const struct acme *acme, struct buf *out)
@@ -197,4 +285,5 @@ void acme_metrics(const struct acme *acme, struct buf *out)
                acme->is_leader && acme->config != NULL);
     text_gauge(out, "skein_acme_challenges", "ACME challenges that this node responds to.",
                json_object_size(acme->records.challenged));
+    challenge_metrics(acme, out);
 }

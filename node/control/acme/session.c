@@ -7,6 +7,7 @@
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
 #include "node/control/acme/jose.h"
+#include "proto/acme_dns.h"
 #include "proto/scalar.h"
 
 #include <stdarg.h>
@@ -43,6 +44,7 @@ void session_free(struct acme_session *session)
     if (eab != NULL && eab->hmac_key != NULL) {
         mem_wipe(eab->hmac_key, strlen(eab->hmac_key));
     }
+    acme_dns_wipe_secrets(session->config);
     if (session->multi != NULL) {
         session->curl.easy_cleanup(session->easy);
         (void)session->curl.multi_cleanup(session->multi);

@@ -19,6 +19,7 @@
 #include "node/control/routing/routing_hosts.h"
 #include "node/control/status/status.h"
 #include "proto/acme.h"
+#include "proto/acme_dns.h"
 #include "proto/claims.h"
 #include "proto/route_auth.h"
 #include "proto/unknown.h"
@@ -659,6 +660,13 @@ static void predict_acme(const struct preview *after, const struct object *objec
     const Skein__SettingsSpec *settings = settings_spec_of(after->routing);
     if (settings == NULL || settings->acme == NULL) {
         status_warn(object, mem_strdup(ACME_NO_CA_TEXT));
+    }
+    static const Skein__Acme unset = SKEIN__ACME__INIT;
+    const Skein__Acme *acme = settings != NULL && settings->acme != NULL ? settings->acme : &unset;
+    const char *host = route_spec(object)->host, *denial = NULL;
+    if (host != NULL && acme_dns_is_required(acme, host) &&
+        acme_dns_select(acme, object->message->metadata->namespace_, host, &denial) == NULL) {
+        status_warn(object, mem_strdup(denial));
     }
     if (route_spec(object)->n_listeners == 0 && !listens_for_https(after->live)) {
         status_warn(object, mem_strdup(ACME_NO_HTTPS_TEXT));

@@ -92,6 +92,8 @@ protection_rule rule_exempt_nets; /* CIDRs, of which none means none */
 /* ---- protection_fields.c: rules for particular fields ---- */
 
 protection_rule rule_acme_directory;
+protection_rule rule_acme_dns_grants;
+protection_rule rule_acme_dns_renewals;
 protection_rule rule_acme_renewal;
 protection_rule rule_allowed_domains;
 protection_rule rule_auth;

@@ -414,6 +414,24 @@ static struct egress_decision decide_port(const struct endpoint_node *node, cons
     return decision;
 }
 
+const char *egress_tenant_denial(struct routing *routing, const char *namespace_,
+                                 const struct addr *addr)
+{
+    const struct egress *egress = egress_of(routing);
+    const struct egress_decision decision = locate(routing, addr);
+    if (is_local(&decision.to) || addr_non_unicast(addr) != NULL) {
+        return "it is a local address";
+    }
+    const char *denial =
+        decision.listener != LISTEN_NONE ? "it is a listener of the cluster" : NULL;
+    const char *scopes[] = {"", namespace_};
+    for (size_t i = 0; i < ARRAY_LEN(scopes) && denial == NULL; i++) {
+        const struct egress_policy *policy = policy_find(egress, scopes[i]);
+        denial = policy != NULL ? policy_denial(policy, &decision) : NULL;
+    }
+    return denial;
+}
+
 /* 0: probes use the endpoint's port, or there are none. */
 static uint16_t probe_port(const struct endpoint_node *node)
 {

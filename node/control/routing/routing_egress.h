@@ -26,6 +26,11 @@ void egress_turn(struct routing *routing, struct gossip *core, uint64_t facts_ve
 void egress_warnings(const struct routing *routing, const struct object *object,
                      void (*warn)(const struct object *object, char *text));
 
+/* For an address that a tenant can choose outside a Backend, such as that of a name server. Local
+ * addresses and the cluster's listeners are always denied. Returns why (static), or NULL. */
+const char *egress_tenant_denial(struct routing *routing, const char *namespace_,
+                                 const struct addr *addr);
+
 /* ---- for the routing index ---- */
 
 /* Takes every change; only Settings, Namespaces and VirtualAddresses matter. */

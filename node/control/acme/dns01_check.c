@@ -1,0 +1,136 @@
+/*
+ * Checks whether the DNS servers show a TXT value, and decides when the CA may validate it.
+ */
+#include "node/base/timesrc.h"
+#include "node/control/acme/dns01.h"
+#include "node/control/acme/dns_transport.h"
+
+enum {
+    DEFAULT_TIMEOUT_MS = 2 * 60 * 1000,
+    ROUND_MS = 5000, /* after this time, a round queries no further server */
+    SERVER_TIMEOUT_MS = 12000,
+    INTERVAL_MIN_MS = 200,
+    INTERVAL_MAX_MS = 5000,
+};
+
+static bool has_text(const json_t *list, const char *text)
+{
+    for (size_t i = 0; i < json_array_size(list); i++) {
+        if (strcmp(text_of(json_array_get(list, i)), text) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* The first address that responds stands for the server. Sets the server's `error` if none does. */
+static bool shows_value(const struct acme_session *session, const json_t *dns, json_t *server,
+                        bool wants_recursion)
+{
+    const json_t *texts = json_object_get(server, "addresses");
+    struct dns_addresses addresses = {0};
+    struct err_info err = {0};
+    for (size_t i = 0; i < json_array_size(texts); i++) {
+        struct addr address;
+        if (addr_parse(text_of(json_array_get(texts, i)), &address, &err) == RC_OK) {
+            dns_addresses_add(&addresses, &address);
+        }
+    }
+    const struct dns_budget budget = {&session->cancelled, time_mono_ms() + SERVER_TIMEOUT_MS};
+    struct dns_response response = {0};
+    if (dns_query(&budget, &addresses, text_at(dns, "name"), ns_t_txt, wants_recursion, &response,
+                  &err) != RC_OK) {
+        field_set_text(server, "error", err.text);
+        return false;
+    }
+    (void)json_object_del(server, "error");
+    bool is_shown = has_text(response.values, text_at(dns, "value"));
+    field_set_number(server, "lags", !is_shown);
+    json_decref(response.values);
+    return is_shown;
+}
+
+/* Removes the servers that show the value. The others move to the end of the list, so that slow
+ * ones cannot keep the rest from being queried. */
+static void query_servers(const struct acme_session *session, const Skein__AcmeDns *provider,
+                          json_t *dns)
+{
+    json_t *servers = json_object_get(dns, "servers");
+    uint64_t end_ms = time_mono_ms() + ROUND_MS;
+    for (size_t left = json_array_size(servers); left > 0 && time_mono_ms() < end_ms; left--) {
+        json_t *server = json_array_get(servers, 0);
+        if (shows_value(session, dns, server, provider->n_check_servers > 0)) {
+            field_set_number(dns, "confirmed", field_number(dns, "confirmed") + 1);
+        } else {
+            (void)json_array_append(servers, server);
+        }
+        (void)json_array_remove(servers, 0);
+    }
+    field_set_number(dns, "slow", time_mono_ms() + ROUND_MS / 2 >= end_ms);
+}
+
+/* Prefers a server that has responded without the value to one that has never responded. */
+static const json_t *find_blocker(const json_t *servers, bool *ret_is_unreachable)
+{
+    *ret_is_unreachable = false;
+    for (size_t i = 0; i < json_array_size(servers); i++) {
+        const json_t *server = json_array_get(servers, i);
+        if (field_number(server, "lags") != 0 || !field_exists(server, "error")) {
+            return server;
+        }
+    }
+    *ret_is_unreachable = true;
+    return json_array_get(servers, 0);
+}
+
+static void describe_wait(json_t *dns, const json_t *server)
+{
+    const char *error = text_at(server, "error");
+    (void)json_object_set_new(dns, "waiting",
+                              json_sprintf("%s does not show the TXT record at %s%s%s",
+                                           text_at(server, "name"), text_at(dns, "name"),
+                                           error[0] != '\0' ? ": " : "", error));
+}
+
+static bool await_servers(struct acme_session *session, const Skein__AcmeDns *provider, json_t *dns)
+{
+    query_servers(session, provider, dns);
+    uint64_t now_ms = time_wall_ms();
+    uint64_t elapsed_ms = now_ms - MIN(now_ms, field_number(dns, "presented"));
+    bool has_timed_out =
+        elapsed_ms >= duration_ms(provider->propagation_timeout, DEFAULT_TIMEOUT_MS);
+    bool is_unreachable = false;
+    const json_t *blocker = find_blocker(json_object_get(dns, "servers"), &is_unreachable);
+    /* One dead name server must not stop all renewals: the CA's resolver will use another one. */
+    if (blocker == NULL || (has_timed_out && is_unreachable && provider->n_check_servers == 0 &&
+                            field_number(dns, "confirmed") > 0)) {
+        field_set_number(dns, "visible", now_ms);
+        (void)json_object_del(dns, "waiting");
+        (void)json_object_del(dns, "slow");
+        return true;
+    }
+    describe_wait(dns, blocker);
+    uint64_t interval_ms = MAX(elapsed_ms / 4, (uint64_t)INTERVAL_MIN_MS);
+    field_set_number(dns, "checkAt", now_ms + MIN(interval_ms, (uint64_t)INTERVAL_MAX_MS));
+    return !has_timed_out ||
+           DNS01_FAIL(session, "after propagationTimeout, %s", text_at(dns, "waiting"));
+}
+
+bool dns01_check(struct acme_session *session, json_t *record)
+{
+    json_t *dns = json_object_get(record, "dns");
+    const Skein__AcmeDns *provider = dns01_provider(session, dns);
+    if (provider == NULL ||
+        (!field_exists(dns, "visible") && !await_servers(session, provider, dns))) {
+        return false;
+    }
+    if (field_exists(dns, "visible")) {
+        uint64_t ready_ms =
+            field_number(dns, "visible") + duration_ms(provider->propagation_delay, 0);
+        (void)json_object_del(dns, "checkAt");
+        if (time_wall_ms() < ready_ms) {
+            field_set_number(dns, "checkAt", ready_ms);
+        }
+    }
+    return true;
+}

@@ -1,0 +1,70 @@
+/*
+ * What job.c and job_dns.c share. Thread: the control thread.
+ */
+#ifndef SKEIN_NODE_CONTROL_ACME_JOB_H
+#define SKEIN_NODE_CONTROL_ACME_JOB_H
+
+#include "node/control/acme/acme_int.h"
+
+#include <pthread.h>
+#include <stdatomic.h>
+
+typedef void (*job_step)(struct acme_job *job);
+typedef bool (*job_work)(struct acme_session *session, json_t *record);
+
+struct acme_job {
+    struct acme *acme;
+    struct acme_session *session;
+    json_t *record;
+    char *record_id;
+    char *route_id;        /* NULL unless it is an order */
+    char *host;            /* of an order */
+    char *namespace_;      /* "" for the account, NULL for other jobs */
+    bool is_exempt;        /* from the quota */
+    uint64_t renew_ms;     /* when the certificate became due */
+    uint64_t not_after_ms; /* when it expires; 0 without one */
+    const char *challenge; /* the type for a new order */
+    char *provider;        /* the DNS provider that the order may use, or NULL */
+    bool uses_dns;
+    bool may_skip_dns;   /* another type of challenge may be tried first */
+    bool is_first_write; /* no earlier attempt can have written the TXT value */
+    bool has_dns_error;  /* the order has failed before the CA validated anything */
+    char *owner_id;      /* the host record of an order or of a TXT value; otherwise NULL */
+    char config_digest[ACME_DIGEST_SIZE];
+    job_step next; /* NULL: the job is over */
+    bool writing;
+    job_work work; /* not NULL while the thread exists */
+    pthread_t thread;
+    atomic_bool work_done;
+};
+
+/* ---- job.c ---- */
+
+struct acme_job *job_allocate(struct acme *acme);
+
+/* Runs `work` on the job's thread, and then `next`. */
+void job_start_work(struct acme_job *job, job_work work, job_step next);
+
+/* Writes the job's record together with `changes`, whose reference it takes, and then runs `next`.
+ * If the cluster is busy, the current step runs again. */
+void job_save(struct acme_job *job, json_t *changes, job_step next);
+
+uint64_t job_backoff(uint64_t first_ms, uint64_t doublings, uint64_t max_ms);
+uint64_t job_outage_interval(const struct acme_job *job);
+/* The consecutive failures of a record under the current Settings. */
+uint64_t job_failures(const struct acme_job *job, const json_t *record);
+/* Records the result of the attempt and the delay before the next one. Returns the new member. */
+json_t *job_set_retry(const struct acme_job *job, uint64_t delay_ms);
+
+/* Steps of an order. */
+void job_prepare_order(struct acme_job *job);
+void job_complete_order(struct acme_job *job);
+void job_fail_order(struct acme_job *job);
+
+/* ---- job_dns.c: further steps of an order ---- */
+
+void job_dns_locate(struct acme_job *job);  /* continues with job_prepare_order */
+void job_dns_present(struct acme_job *job); /* continues with job_dns_check */
+void job_dns_check(struct acme_job *job);   /* continues with job_complete_order, or pauses */
+
+#endif

@@ -1,0 +1,228 @@
+/*
+ * Finds the names below a wildcard host that are not its namespace's: hosts of other namespaces,
+ * denied domains, and domains that a DNS provider reserves.
+ */
+#include "node/control/acme/wildcard.h"
+
+#include "node/base/mem.h"
+#include "node/control/acme/eligibility.h"
+#include "node/control/compile/admission.h"
+#include "node/control/routing/routing_tls.h"
+#include "proto/acme_dns.h"
+
+struct wildcard_index {
+    const struct routing *routing;
+    const struct acme_records *records;
+    /* Maps a suffix such as ".example.com" to {namespace: one of its hosts}. It has the suffixes of
+     * wildcard hosts, and of those that only have an ACME record left. NULL: not built. */
+    json_t *owners;
+    bool is_stale; /* a change may not have been flushed when `owners` was built */
+};
+
+struct wildcard_index *wildcard_index_new(const struct acme_records *records)
+{
+    struct wildcard_index *index = mem_new(sizeof(*index));
+    index->routing = records->parts->routing;
+    index->records = records;
+    return index;
+}
+
+static void drop_index(struct wildcard_index *index)
+{
+    json_decref(index->owners);
+    index->owners = NULL;
+}
+
+void wildcard_index_free(struct wildcard_index *index)
+{
+    drop_index(index);
+    mem_free(index);
+}
+
+/* ---- following changes ---- */
+
+static bool is_indexed(const struct wildcard_index *index, const char *host)
+{
+    const char *suffix = host != NULL ? strchr(host, '.') : NULL;
+    return host == NULL || host[0] == '*' ||
+           (suffix != NULL && field_exists(index->owners, suffix));
+}
+
+static bool affects_index(const struct wildcard_index *index, const struct object *object)
+{
+    if (object == NULL) {
+        return false;
+    }
+    const ProtobufCMessageDescriptor *type = object->kind->descriptor;
+    if (type != &skein__route__descriptor) {
+        return type == &skein__settings__descriptor || type == &skein__namespace__descriptor ||
+               type == &skein__shard__descriptor || type == &skein__listener__descriptor;
+    }
+    const Skein__RouteSpec *spec = route_spec(object);
+    bool affects = index->owners == NULL || spec == NULL || is_indexed(index, spec->host);
+    for (size_t i = 0; !affects && i < spec->n_aliases; i++) {
+        affects = is_indexed(index, spec->aliases[i]);
+    }
+    return affects;
+}
+
+void wildcard_index_change(struct wildcard_index *index, const struct objects_change *change)
+{
+    if (affects_index(index, change->now) || affects_index(index, change->before)) {
+        drop_index(index);
+        index->is_stale = true;
+    }
+}
+
+void wildcard_index_turn(struct wildcard_index *index)
+{
+    if (index->is_stale) {
+        drop_index(index);
+        index->is_stale = false;
+    }
+}
+
+/* ---- building ---- */
+
+static void add_owner(json_t *owners, const struct route *route)
+{
+    size_t len = route != NULL ? strcspn(route->id, "/") : 0;
+    if (route != NULL && json_object_getn(owners, route->id, len) == NULL) {
+        (void)json_object_setn_new(owners, route->id, len, json_string(route->host->name));
+    }
+}
+
+/* On a shared host, the owners are the namespaces of the oldest claim and of the TLS settings. */
+static void add_owners(json_t *owners, const struct host *host)
+{
+    const struct route *first = NULL;
+    for (const struct route *route = host->routes; route != NULL; route = route->next) {
+        if (route->admitted && first == NULL) {
+            first = route;
+        } else if (route->admitted && !admission_same_namespace(first->id, route->id)) {
+            add_owner(owners, acme_oldest_claim(host, first));
+            add_owner(owners, host_tls_decider(host));
+            return;
+        }
+    }
+    add_owner(owners, first);
+}
+
+static void build_index(struct wildcard_index *index)
+{
+    index->owners = json_object();
+    const char *id;
+    json_t *record;
+    json_object_foreach(index->records->by_id, id, record)
+    {
+        if (text_at(record, "host")[0] == '*') {
+            (void)json_object_set_new(index->owners, text_at(record, "host") + 1, json_object());
+        }
+    }
+    for (const struct host *host = index->routing->hosts; host != NULL; host = host->hh.next) {
+        if (strncmp(host->name, "*.", 2) == 0) {
+            (void)json_object_set_new(index->owners, host->name + 1, json_object());
+        }
+    }
+    for (const struct host *host = index->routing->hosts; host != NULL; host = host->hh.next) {
+        const char *suffix = host->name[0] != '*' ? strchr(host->name, '.') : NULL;
+        json_t *owners = suffix != NULL ? json_object_get(index->owners, suffix) : NULL;
+        if (owners != NULL) {
+            add_owners(owners, host);
+        }
+    }
+}
+
+/* ---- decisions ---- */
+
+static json_t *owners_below(struct wildcard_index *index, const char *wildcard)
+{
+    if (index->owners == NULL) {
+        build_index(index);
+    }
+    return json_object_get(index->owners, wildcard + 1);
+}
+
+bool wildcard_is_used(struct wildcard_index *index, const char *namespace_, const char *wildcard)
+{
+    return field_exists(owners_below(index, wildcard), namespace_);
+}
+
+static const char *find_foreign_host(struct wildcard_index *index, const char *namespace_,
+                                     const char *wildcard)
+{
+    json_t *owners = owners_below(index, wildcard);
+    const char *owner;
+    json_t *host;
+    json_object_foreach(owners, owner, host)
+    {
+        if (strcmp(owner, namespace_) != 0) {
+            return text_of(host);
+        }
+    }
+    return NULL;
+}
+
+static bool wildcard_covers(const char *wildcard, const char *name)
+{
+    const char *suffix = strchr(name, '.');
+    return name[0] != '*' && suffix != NULL && strcmp(suffix, wildcard + 1) == 0;
+}
+
+static bool find_denied_domain(const struct routing *routing, const char *wildcard,
+                               char out[NAME_LONG_MAX_BYTES + 1])
+{
+    const Skein__SettingsSpec *settings = settings_spec_of(routing);
+    const Skein__Admission *admission = settings != NULL ? settings->admission : NULL;
+    for (size_t i = 0; admission != NULL && i < admission->n_denied_domains; i++) {
+        if (host_canonical(admission->denied_domains[i], out, NULL) == RC_OK &&
+            wildcard_covers(wildcard, out)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static const char *find_reserved_domain(const Skein__Acme *config, const char *namespace_,
+                                        const char *wildcard)
+{
+    for (size_t i = 0; i < config->n_dns; i++) {
+        const Skein__AcmeDns *provider = config->dns[i];
+        for (size_t j = 0; provider->n_namespaces > 0 && j < provider->n_domains; j++) {
+            const char *denial = NULL;
+            if (wildcard_covers(wildcard, provider->domains[j]) &&
+                acme_dns_select(config, namespace_, provider->domains[j], &denial) == NULL) {
+                return provider->domains[j];
+            }
+        }
+    }
+    return NULL;
+}
+
+static const char *describe_denial(const char *name, const char *cause,
+                                   char out[WILDCARD_DENIAL_SIZE])
+{
+    (void)snprintf(out, WILDCARD_DENIAL_SIZE, "the certificate would cover %.253s, which %s", name,
+                   cause);
+    return out;
+}
+
+const char *wildcard_denial(struct wildcard_index *index, const Skein__Acme *config,
+                            const char *namespace_, const char *wildcard,
+                            char out[WILDCARD_DENIAL_SIZE])
+{
+    char denied[NAME_LONG_MAX_BYTES + 1];
+    if (find_denied_domain(index->routing, wildcard, denied)) {
+        return describe_denial(denied, "is in Settings.admission.deniedDomains", out);
+    }
+    const char *name = find_reserved_domain(config, namespace_, wildcard);
+    if (name != NULL) {
+        return describe_denial(name, "Settings.acme.dns reserves for other namespaces", out);
+    }
+    name = find_foreign_host(index, namespace_, wildcard);
+    return name != NULL ? describe_denial(name,
+                                          "another namespace owns; Settings.admission."
+                                          "wildcardOwnsSubdomains keeps later hosts out",
+                                          out)
+                        : NULL;
+}

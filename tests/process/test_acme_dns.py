@@ -1,0 +1,402 @@
+"""DNS-01 with Pebble and two Knot servers, in a private network. Pebble asks the secondary and reaches no node."""
+
+import contextlib
+import socket
+import ssl
+from pathlib import Path
+
+import pytest
+
+from support import releases
+from support.acme_ca import Ca
+from support.api import apply
+from support.cluster import Cluster
+from support.knot import ALGORITHMS, PRIMARY, SECONDARY, SECRET, Knot, Webhook
+from support.netns import private_network
+from support.wait import until
+from test_acme import handshake, reaches, settings, site, start, validate_at
+
+pytestmark = pytest.mark.xdist_group("acme_dns")
+SERVERS = "@ NS ns1.zone.test.\n@ NS ns2.zone.test.\n"
+ZONES = {
+    "zone.test": SERVERS + f"""ns1 A {PRIMARY}
+ns2 A {SECONDARY}
+ns2 AAAA 2001:db8::2
+dead A 192.0.2.3
+local A 127.0.0.9
+_acme-challenge.delegated CNAME delegated.validation
+_acme-challenge.customer CNAME customer.validation.test.
+_acme-challenge.astray CNAME www
+_acme-challenge.loop CNAME loop.validation
+loop.validation CNAME loop.validation
+*.public A 127.0.0.1
+*.aliased CNAME ns1
+""",
+    "validation.test": SERVERS,
+    "outage.test": SERVERS + "@ NS dead.zone.test.",
+    "tenant.test": "@ NS local.zone.test.",
+}
+
+
+def provider(key=None, **fields):
+    return {"name": "knot", "rfc2136": {"server": PRIMARY, "keyName": "hmac-sha256", "secret": SECRET, **(key or {})},
+            **fields}
+
+
+def hook(webhook, **fields):
+    return {"name": "hook", "webhook": {"url": webhook.url, "authorization": webhook.authorization}, **fields}
+
+
+def configure(node, ca, *providers, admission=None, **acme):
+    document = settings(ca, **{"dns": list(providers), "challenge": "Dns01", **acme})
+    document["spec"]["admission"] = admission or {}
+    return apply(node, document)
+
+
+def record(host):
+    return f"_acme-challenge.{host}"
+
+
+def cleaned(node, knot, *names):
+    until(lambda: node.api.metric("skein_acme_dns_records") == 0 and not any(map(knot.query, names)),
+          "the TXT records are removed", 60, 0.05)
+
+
+def total(cluster, sample):
+    return sum(node.api.metrics()[sample] for node in cluster)
+
+
+@pytest.fixture(scope="module", name="lab")
+def fixture_lab(tmp_path_factory):
+    with private_network(), contextlib.ExitStack() as stack:
+        knot = Knot(tmp_path_factory.mktemp("knot"), stack, ZONES)
+        yield knot, Ca(tmp_path_factory.mktemp("ca"), stack, dns_server=f"{SECONDARY}:53")
+
+
+@pytest.fixture(name="knot")
+def fixture_knot(lab):
+    yield lab[0]
+    lab[0].thaw()
+
+
+@pytest.fixture(name="ca")
+def fixture_ca(lab):
+    lab[1].reset()
+    lab[1].http.target = lab[1].tls.target = None
+    return lab[1]
+
+
+@pytest.fixture(scope="module", name="tier")
+def fixture_tier(tmp_path_factory, lab):
+    cluster = Cluster(tmp_path_factory.mktemp("tier"), 2, workers=1)
+    try:
+        start(cluster[0])
+        start(cluster[1], [cluster[0].gossip_address])
+        cluster.wait_ready()
+        apply(cluster[0], {"kind": "Shard", "metadata": {"name": "all"}, "spec": {"nodeSelector": "name=r1"}})
+        yield cluster
+    finally:
+        cluster.stop()
+
+
+@pytest.fixture(name="node")
+def fixture_node(tier, knot):
+    """The non-owner."""
+    yield tier[1]
+    for route in tier[1].api.call("GET", "/v1/routes").json()["items"]:
+        tier[1].api.delete("routes", route["metadata"]["name"], route["metadata"]["namespace"])
+    cleaned(tier[1], knot)
+
+
+def test_a_wildcard_and_its_apex_wait_for_the_secondary(tier, node, ca, knot):
+    configure(node, ca, provider({"keyName": "HMAC-SHA256.", "algorithm": "HMAC-SHA256.",
+                                  "secret": f" {SECRET[:20]}\n  {SECRET[20:]}\n"}, domains=["Zone.Test."]),
+              {**provider(), "name": "other", "domains": ["validation.test"], "checkServers": [PRIMARY],
+               "propagationDelay": "1h"}, challenge="Auto")
+    name = record("apps.zone.test")
+    knot.update("add", name, "of another client")
+    knot.freeze()
+    apply(node, site("apps", host="*.apps.zone.test", aliases=["apps.zone.test"]),
+          *(site(f"slow{i}", f"slow{i}", host=f"slow{i}.validation.test") for i in range(4)))
+    status = reaches(node, "apps", "Pending", f"ns2.zone.test does not show the TXT record at {name}")
+    assert (status["challenge"], status["dnsProvider"]) == ("dns-01", "knot")
+    until(lambda: len(knot.query(name)) == 3 and node.api.metric("skein_acme_dns_records") == 6,
+          "orders that wait hold no slot", 60)
+    assert not [request for request in ca.requests if request.path.startswith("/chalZ")]
+    knot.thaw()
+    assert reaches(node, "apps", "Issued")["certificate"] == "acme-wildcard.apps.zone.test"
+    until(lambda: knot.query(name) == ["of another client"], "only our values are removed", 60)
+    for member in tier:
+        until(lambda: handshake(member, "x.apps.zone.test", ca.root) != handshake(member, "apps.zone.test", ca.root),
+              "each host has its certificate", 30)
+    with pytest.raises(ssl.SSLError):
+        handshake(tier[0], "x.y.apps.zone.test", ca.root)
+    assert total(tier, 'skein_acme_validations_total{challenge="dns-01",result="valid"}') == 2
+    explained = node.api.call("POST", "/v1/explain", {"host": "x.apps.zone.test", "scheme": "https"}).json()
+    assert "the ACME certificate is Issued, with the challenge dns-01" in explained["steps"]
+    reaches(node, "slow0", "Pending", namespace="slow0")
+    node.api.delete("routes", "slow0", "slow0")
+    until(lambda: not knot.query(record("slow0.validation.test")), "the record goes with its route", 60)
+
+
+def test_every_algorithm_and_the_most_specific_provider(node, ca, knot):
+    configure(node, ca, provider({"keyName": "unknown"}, domains=["zone.test"]),
+              *(provider({"keyName": name, "algorithm": name}, name=name, domains=[f"{name}.zone.test"])
+                for name in ALGORITHMS))
+    apply(node, *(site(name, name, host=f"www.{name}.zone.test") for name in ALGORITHMS))
+    for name in ALGORITHMS:
+        assert reaches(node, name, "Issued", namespace=name)["dnsProvider"] == name
+
+
+def test_errors_name_their_cause(tier, node, ca, knot):
+    cases = {
+        "badsig": ({"secret": "d3Jvbmc="}, "BADSIG"),
+        "badkey": ({"keyName": "unknown"}, "BADKEY"),
+        "notauth": ({"zone": "notauth.zone.test"}, "NOTAUTH"),
+        "outside": ({"zone": "validation.test"}, "is outside rfc2136.zone"),
+        "closed": ({"server": f"{PRIMARY}:54"}, f"cannot connect to {PRIMARY}:54 over TCP: Connection refused"),
+    }
+    configure(node, ca, *(provider(key, name=name, domains=[f"{name}.zone.test"], checkServers=[SECONDARY])
+                          for name, (key, _) in cases.items()),
+              provider(domains=["late.zone.test"], propagationTimeout="1s"))
+    knot.freeze()
+    apply(node, *(site(name, name, host=f"*.{name}.zone.test") for name in (*cases, "late", "uncovered")))
+    for name, (_, message) in cases.items():
+        reaches(node, name, "Failed", message, name)
+    reaches(node, "late", "Failed", "after propagationTimeout, ns2.zone.test does not show", "late")
+    reaches(node, "uncovered", "Blocked", "no entry of Settings.acme.dns covers it", "uncovered")
+    cleaned(node, knot, record("late.zone.test"))
+    for step, count in (("lookup", 2), ("update", 3), ("propagation", 1)):
+        assert total(tier, f'skein_acme_dns_errors_total{{step="{step}"}}') >= count
+
+
+def test_cnames_lead_only_into_the_listed_domains(node, ca, knot):
+    configure(node, ca, provider(cnameDomains=["validation.zone.test", "validation.test"]))
+    apply(node, *(site(name, name, host=f"{name}.zone.test") for name in ("delegated", "astray", "loop")),
+          site("aliased", host="www.aliased.zone.test"))
+    reaches(node, "delegated", "Issued", namespace="delegated")
+    reaches(node, "aliased", "Issued")
+    reaches(node, "astray", "Failed", "CNAME to www.zone.test, which is not in the provider's cnameDomains", "astray")
+    reaches(node, "loop", "Failed", "CNAME chain loops", "loop")
+    assert not ca.orders("astray.zone.test")
+    with ca.hold("/chalZ") as arrival:  # Knot does not follow a CNAME into another zone for Pebble
+        apply(node, site("customer", host="customer.zone.test"))
+        arrival()
+        assert len(knot.query("customer.validation.test", server=SECONDARY)) == 1
+    cleaned(node, knot, "customer.validation.test", "delegated.validation.zone.test")
+
+
+def test_auto_falls_back_and_spares_hosts_of_wildcard_records(tier, node, ca, knot):
+    validate_at(ca, tier[0])
+    configure(node, ca, provider(domains=["zone.test"]),
+              provider({"keyName": "unknown"}, name="broken", domains=["local.zone.test", "ns1.zone.test"]),
+              challenge="Auto")
+    apply(node, site("public", host="www.public.zone.test"), site("unreachable", host="local.zone.test"))
+    assert reaches(node, "public", "Issued")["challenge"] == "http-01"
+    assert "BADKEY" in reaches(node, "unreachable", "Failed", "http-01 validation failed")["message"]
+    ca.http.target = None
+    apply(node, site("internal", host="internal.public.zone.test"))
+    assert reaches(node, "internal", "Issued")["challenge"] == "dns-01"
+
+
+def test_one_dead_name_server_only_delays(node, ca, knot):
+    configure(node, ca, provider(propagationTimeout="3s"))
+    apply(node, site("outage", host="*.outage.test"))
+    reaches(node, "outage", "Issued")
+
+
+def test_tenants_get_certificates_only_for_their_hosts(node, ca, knot):
+    providers = (provider(domains=["zone.test"]),
+                 provider(name="pay", domains=["pay.bank.zone.test"], namespaces=["pay"]))
+    admission = {"deniedDomains": ["Admin.corp.zone.test."], "ownership": "Shared"}
+    configure(node, ca, *providers, admission=admission)
+    plain = {"acme": False, "termination": "None"}
+    apply(node, site("shop", "b", plain, host="shop.mall.zone.test"))
+    blocked = {
+        "*.mall.zone.test": "shop.mall.zone.test, which another namespace owns",
+        "shop.mall.zone.test": "another namespace has the oldest claim",
+        "*.corp.zone.test": "deniedDomains",
+        "*.bank.zone.test": "reserves for other namespaces",
+        "pay.bank.zone.test": "does not list this namespace",
+    }
+    apply(node, *(site(f"r{i}", "a", host=host, path="/a") for i, host in enumerate(blocked)))
+    for i, (host, message) in enumerate(blocked.items()):
+        reaches(node, f"r{i}", "Blocked", message, "a")
+        assert not ca.orders(host)
+    node.api.delete("routes", "r1", "a")
+
+    with ca.hold("/certZ") as arrival:
+        node.api.delete("routes", "shop", "b")
+        arrival()
+        apply(node, site("late", "b", plain, host="late.mall.zone.test"))
+        reaches(node, "r0", "Blocked", "late.mall.zone.test", "a")
+    cleaned(node, knot, record("mall.zone.test"))
+    node.api.call("GET", "/v1/namespaces/a/certificates/acme-wildcard.mall.zone.test", expect=404)
+
+    configure(node, ca, *providers, admission={**admission, "wildcardOwnsSubdomains": True})
+    reaches(node, "r0", "Issued", namespace="a")
+    assert "PRIVATE KEY" not in node.api.call("GET", "/v1/namespaces/a/certificates/acme-wildcard.mall.zone.test").text
+    configure(node, ca, *providers, admission=admission)
+    assert "notAfter" in reaches(node, "r0", "Blocked", "late.mall.zone.test", "a")
+    with pytest.raises(ssl.SSLError):
+        apply(node, site("late", "b", {"acme": False}, host="late.mall.zone.test"))
+        until(lambda: node.api.get("routes", "late", "b")["status"]["admitted"], "the route is admitted")
+        handshake(node, "late.mall.zone.test", ca.root)
+
+
+def test_an_unused_wildcard_stays_while_its_namespace_has_a_covered_host(node, ca, knot):
+    configure(node, ca, provider(), retainUnused="0s", retryInterval="100ms")
+    apply(node, *(site(name, host=f"*.{name}.zone.test") for name in ("kept", "gone")),
+          site("user", tls={"acme": False}, host="user.kept.zone.test"))
+    for name in ("kept", "gone"):
+        reaches(node, name, "Issued")
+    for name in ("kept", "gone"):
+        node.api.delete("routes", name)
+    path = "/v1/namespaces/default/certificates/acme-wildcard.{}.zone.test"
+    until(lambda: node.api.call("GET", path.format("gone")).status == 404, "the certificate is deleted", 30)
+    handshake(node, "user.kept.zone.test", ca.root)
+
+
+def test_webhook(node, ca, knot):
+    webhook = Webhook(knot)
+    webhook.failing = {"/dns/cleanup"}
+    configure(node, ca, hook(webhook, resolvers=[f"{PRIMARY}:54", SECONDARY]), retryInterval="300ms")
+    result = node.ctl("expose", "*.hook.zone.test", "127.0.0.1:9", "--acme", timeout=90)
+    assert "acme-wildcard.hook.zone.test issued" in result.stdout, result.stderr
+    value, = knot.query(record("hook.zone.test"))
+    until(lambda: "cannot remove" in str(node.api.call("GET", "/v1/settings/default").json()["status"]["warnings"]),
+          "Settings report the failed cleanup", 30)
+    assert "internal details" not in node.api.call("GET", "/v1/settings/default").text
+    webhook.failing = set()
+    cleaned(node, knot, record("hook.zone.test"))
+    body = {"fqdn": "_acme-challenge.hook.zone.test.", "value": value}
+    assert webhook.requests[:2] == [(f"/dns/{verb}", webhook.authorization, body) for verb in ("present", "cleanup")]
+
+    configure(node, ca, {"name": "hook", "webhook": {"url": webhook.url + "/"}, "checkServers": [SECONDARY]})
+    apply(node, site("moved", host="*.moved.zone.test"))
+    reaches(node, "moved", "Failed", "401, and webhook.authorization is not set")
+    assert webhook.requests[-1][:2] == ("/dns/present", None)
+
+
+def test_name_servers_obey_the_address_policy(node, ca, knot):
+    webhook = Webhook(knot)
+    configure(node, ca, hook(webhook, resolvers=[PRIMARY]))
+    with socket.create_server(("127.0.0.9", 53)) as local:
+        apply(node, {"kind": "Namespace", "metadata": {"name": "fenced"},
+                     "spec": {"endpointPolicy": {"deny": [SECONDARY]}}},
+              site("local", host="*.tenant.test"), site("denied", "fenced", host="*.denied.zone.test"))
+        reaches(node, "local", "Failed", "local.zone.test at 127.0.0.9:53: it is a local address")
+        reaches(node, "denied", "Failed", "endpointPolicy.deny of its Namespace", "fenced")
+        local.setblocking(False)
+        with pytest.raises(BlockingIOError):
+            local.accept()
+    assert not webhook.requests
+
+
+def test_secrets(tier, node, ca, knot):
+    webhook = Webhook(knot)
+    secrets = (SECRET, webhook.authorization)
+    entries = [provider(domains=["zone.test"]), hook(webhook, domains=["validation.test"], checkServers=[SECONDARY])]
+    shown = [configure(node, ca, *entries, eab=None).text]
+    for member in tier:
+        shown += [member.api.call("GET", path, expect=200).text for path in ("/v1/settings", "/v1/export")]
+        for file in filter(Path.is_file, Path(member.folder).rglob("*")):
+            shown.append(file.read_bytes().decode("latin-1"))
+    assert not [secret for secret in secrets for text in shown if secret in text]
+
+    del entries[0]["rfc2136"]["secret"], entries[1]["webhook"]["authorization"]
+    configure(node, ca, *reversed(entries))
+    apply(node, site("update", host="*.secret.zone.test"), site("hook", host="*.secret.validation.test"))
+    reaches(node, "update", "Issued")
+    reaches(node, "hook", "Issued")
+    cleaned(node, knot)
+    entries[0]["rfc2136"]["server"] = SECONDARY
+    assert "has no rfc2136.secret" in configure(node, ca, *entries).text
+    apply(node, site("update", host="*.moved.zone.test"))
+    reaches(node, "update", "Failed", "has no rfc2136.secret")
+
+
+def test_invalid_input_and_impact(node, ca):
+    for providers, message in (
+            ([], "Dns01 needs at least one provider"), ([provider(), provider()], "same name"),
+            ([{"name": "a"}], "either rfc2136 or webhook"), ([provider(name=None)], "dns[0].name"),
+            ([provider(name=f"p{i}") for i in range(17)], "16"), ([provider(domains=["a b"])], "domains[0]"),
+            ([provider(resolvers=["[::1"])], "resolvers[0]"), ([provider(namespaces=["A"])], "namespaces[0]"),
+            ([provider({"server": "a:0"})], "rfc2136.server"), ([provider({"secret": "key:top secret"})], "base64"),
+            ([provider({"algorithm": "hmac-md5"})], "hmac-sha256"), ([provider({"keyName": "a..b"})], "keyName"),
+            ([{"name": "a", "webhook": {"url": "https://user:top secret@a.test"}}], "webhook.url"),
+            ([{"name": "a", "webhook": {"url": "http://a.test", "authorization": "top secret\r\nA: b"}}], "printable"),
+            ([{"name": "a", "webhook": {"url": "https://a.test", "ca": "text"}}], "webhook.ca")):
+        text = apply(node, settings(ca, dns=providers, challenge="Dns01"), expect=422).text
+        assert message in text and "top secret" not in text and "topsecret" not in text
+    for host in ("*", "**.zone.test"):
+        assert "covers one label only" in apply(node, site("a", host=host), expect=422).text
+    configure(node, ca, provider(domains=["zone.test"], namespaces=["a"]))
+    result = node.ctl("expose", "*.x.zone.test", "127.0.0.1:9", "--acme")
+    assert result.returncode == 1 and "does not list this namespace" in result.stderr
+    assert "would let more namespaces" in configure(node, ca, provider(domains=["zone.test"])).text
+    assert "would expire" in configure(node, ca, provider(domains=["a.zone.test"])).text
+    assert "would" not in configure(node, ca, provider(domains=["a.zone.test", "validation.test"])).text
+
+
+def leader_of(cluster):
+    def agreed():
+        name, = {node.api.call("GET", "/v1/settings/default").json()["status"]["acmeNode"] for node in cluster}
+        return next((node for node in cluster if node.name == name), None)
+
+    return until(agreed, "the nodes agree on a leader", 60)
+
+
+def test_a_successor_finishes_orders_and_removes_records(tmp_path, ca, knot):
+    cluster = Cluster(tmp_path, 3, workers=1)
+    try:
+        for node in cluster:
+            start(node, [] if node is cluster[0] else [cluster[0].gossip_address])
+        cluster.wait_ready()
+        configure(cluster[0], ca, provider())
+        knot.freeze()
+        apply(cluster[0], *(site(name, host=f"*.{name}.zone.test") for name in ("resumed", "deleted")))
+        names = [record(f"{name}.zone.test") for name in ("resumed", "deleted")]
+        until(lambda: all(map(knot.query, names)), "the records are written", 60)
+        orders = ca.orders("*.resumed.zone.test")
+        leader = leader_of(cluster)
+        leader.kill()
+        survivor = cluster.others(leader)[0]
+        survivor.api.delete("routes", "deleted", ack="1")
+        knot.thaw()
+        reaches(survivor, "resumed", "Issued")
+        cleaned(survivor, knot, *names)
+        assert ca.orders("*.resumed.zone.test") == orders
+    finally:
+        cluster.stop()
+
+
+@pytest.mark.long
+def test_a_rolled_back_leader_hands_over(tmp_path, ca, knot):
+    cluster = Cluster(tmp_path, 2, workers=1)
+    try:
+        start(cluster[0])
+        start(cluster[1], [cluster[0].gossip_address])
+        cluster.wait_ready()
+        configure(cluster[0], ca, provider())
+        apply(cluster[0], site("first", host="*.first.zone.test"), site("plain", tls={"acme": False}, host="*.a.test"))
+        reaches(cluster[0], "first", "Issued")
+        old = leader_of(cluster)
+        new, = cluster.others(old)
+        old.stop()
+        old.program = releases.skeind_of(releases.SECOND)
+        start(old, [new.gossip_address]).wait_ready()
+        cluster.wait_members()
+        until(lambda: leader_of(cluster) is new, "both versions elect the newer node", 60)
+        status = old.api.get("routes", "first")["status"]
+        assert status["admitted"] and SECRET not in old.api.call("GET", "/v1/export").text
+        handshake(old, "x.first.zone.test", ca.root)
+        for name, host in (("second", "*.second.zone.test"), ("plain", "*.a.test")):
+            assert "requires Skein 0.3.0" in apply(new, site(name, host=host), expect=(409, 422)).text
+        new.api.delete("certificates", "acme-wildcard.first.zone.test")
+        configure(new, ca, provider(), email="new@example.com")
+        apply(new, site("exact", host="exact.zone.test"))
+        for name in ("first", "exact"):
+            reaches(new, name, "Issued")
+    finally:
+        cluster.stop()
