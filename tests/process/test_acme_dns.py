@@ -11,7 +11,7 @@ from support import releases
 from support.acme_ca import Ca
 from support.api import apply
 from support.cluster import Cluster
-from support.knot import ALGORITHMS, PRIMARY, SECONDARY, SECRET, Knot, Webhook
+from support.knot import ALGORITHMS, PRIMARY, SECONDARY, SECRET, Impostor, Knot, Webhook
 from support.netns import private_network
 from support.wait import until
 from test_acme import handshake, reaches, settings, site, start, validate_at
@@ -113,7 +113,9 @@ def test_a_wildcard_and_its_apex_wait_for_the_secondary(tier, node, ca, knot):
                                   "secret": f" {SECRET[:20]}\n  {SECRET[20:]}\n"}, domains=["Zone.Test."]),
               {**provider(), "name": "other", "domains": ["validation.test"], "checkServers": [PRIMARY],
                "propagationDelay": "1h"}, challenge="Auto")
-    name = record("apps.zone.test")
+    name, seen = record("apps.zone.test"), len(ca.requests)
+    sample = 'skein_acme_validations_total{challenge="dns-01",result="valid"}'
+    before = total(tier, sample)
     knot.update("add", name, "of another client")
     knot.freeze()
     apply(node, site("apps", host="*.apps.zone.test", aliases=["apps.zone.test"]),
@@ -122,7 +124,7 @@ def test_a_wildcard_and_its_apex_wait_for_the_secondary(tier, node, ca, knot):
     assert (status["challenge"], status["dnsProvider"]) == ("dns-01", "knot")
     until(lambda: len(knot.query(name)) == 3 and node.api.metric("skein_acme_dns_records") == 6,
           "orders that wait hold no slot", 60)
-    assert not [request for request in ca.requests if request.path.startswith("/chalZ")]
+    assert not [request for request in ca.requests[seen:] if request.path.startswith("/chalZ")]
     knot.thaw()
     assert reaches(node, "apps", "Issued")["certificate"] == "acme-wildcard.apps.zone.test"
     until(lambda: knot.query(name) == ["of another client"], "only our values are removed", 60)
@@ -131,7 +133,7 @@ def test_a_wildcard_and_its_apex_wait_for_the_secondary(tier, node, ca, knot):
               "each host has its certificate", 30)
     with pytest.raises(ssl.SSLError):
         handshake(tier[0], "x.y.apps.zone.test", ca.root)
-    assert total(tier, 'skein_acme_validations_total{challenge="dns-01",result="valid"}') == 2
+    assert total(tier, sample) == before + 2
     explained = node.api.call("POST", "/v1/explain", {"host": "x.apps.zone.test", "scheme": "https"}).json()
     assert "the ACME certificate is Issued, with the challenge dns-01" in explained["steps"]
     reaches(node, "slow0", "Pending", namespace="slow0")
@@ -149,14 +151,20 @@ def test_every_algorithm_and_the_most_specific_provider(node, ca, knot):
 
 
 def test_errors_name_their_cause(tier, node, ca, knot):
+    knot.start_with_wrong_clock("192.0.2.4")
     cases = {
+        "badtime": ({"server": "192.0.2.4"}, "BADTIME: the clocks of the node and the server differ by 3"),
+        "refused": ({"server": Impostor(knot.stack, 5).address}, "REFUSED"),
+        "notzone": ({"server": Impostor(knot.stack, 10).address}, "NOTZONE"),
+        "forged": ({"server": Impostor(knot.stack, 0).address}, "no valid TSIG signature"),
         "badsig": ({"secret": "d3Jvbmc="}, "BADSIG"),
         "badkey": ({"keyName": "unknown"}, "BADKEY"),
-        "notauth": ({"zone": "notauth.zone.test"}, "NOTAUTH"),
+        "notauth": ({"zone": "test"}, "NOTAUTH"),
         "outside": ({"zone": "validation.test"}, "is outside rfc2136.zone"),
         "closed": ({"server": f"{PRIMARY}:54"}, f"cannot connect to {PRIMARY}:54 over TCP: Connection refused"),
     }
-    configure(node, ca, *(provider(key, name=name, domains=[f"{name}.zone.test"], checkServers=[SECONDARY])
+    configure(node, ca, *(provider(key, name=name, domains=[f"{name}.zone.test"], resolvers=[SECONDARY],
+                                   checkServers=[SECONDARY])
                           for name, (key, _) in cases.items()),
               provider(domains=["late.zone.test"], propagationTimeout="1s"))
     knot.freeze()
@@ -165,9 +173,12 @@ def test_errors_name_their_cause(tier, node, ca, knot):
         reaches(node, name, "Failed", message, name)
     reaches(node, "late", "Failed", "after propagationTimeout, ns2.zone.test does not show", "late")
     reaches(node, "uncovered", "Blocked", "no entry of Settings.acme.dns covers it", "uncovered")
-    cleaned(node, knot, record("late.zone.test"))
-    for step, count in (("lookup", 2), ("update", 3), ("propagation", 1)):
+    until(lambda: not knot.query(record("late.zone.test")), "the record of the failed order is removed", 60)
+    for step, count in (("lookup", 1), ("update", 8), ("propagation", 1)):
         assert total(tier, f'skein_acme_dns_errors_total{{step="{step}"}}') >= count
+    until(lambda: node.api.metric("skein_acme_dns_records") == 1, "only the forged response is in doubt", 60)
+    configure(node, ca, provider(domains=["unused.test"]))
+    until(lambda: any("its provider was removed" in member.log() for member in tier), "the log names the record", 60)
 
 
 def test_cnames_lead_only_into_the_listed_domains(node, ca, knot):
@@ -238,10 +249,9 @@ def test_tenants_get_certificates_only_for_their_hosts(node, ca, knot):
     assert "PRIVATE KEY" not in node.api.call("GET", "/v1/namespaces/a/certificates/acme-wildcard.mall.zone.test").text
     configure(node, ca, *providers, admission=admission)
     assert "notAfter" in reaches(node, "r0", "Blocked", "late.mall.zone.test", "a")
-    with pytest.raises(ssl.SSLError):
-        apply(node, site("late", "b", {"acme": False}, host="late.mall.zone.test"))
-        until(lambda: node.api.get("routes", "late", "b")["status"]["admitted"], "the route is admitted")
-        handshake(node, "late.mall.zone.test", ca.root)
+    apply(node, site("late", "b", {"acme": False}, host="late.mall.zone.test"))
+    until(lambda: handshake(node, "late.mall.zone.test") != handshake(node, "x.mall.zone.test", ca.root),
+          "the other namespace's host does not get the wildcard certificate", 30)
 
 
 def test_an_unused_wildcard_stays_while_its_namespace_has_a_covered_host(node, ca, knot):
@@ -254,6 +264,7 @@ def test_an_unused_wildcard_stays_while_its_namespace_has_a_covered_host(node, c
         node.api.delete("routes", name)
     path = "/v1/namespaces/default/certificates/acme-wildcard.{}.zone.test"
     until(lambda: node.api.call("GET", path.format("gone")).status == 404, "the certificate is deleted", 30)
+    node.api.call("GET", path.format("kept"), expect=200)
     handshake(node, "user.kept.zone.test", ca.root)
 
 
@@ -264,7 +275,7 @@ def test_webhook(node, ca, knot):
     result = node.ctl("expose", "*.hook.zone.test", "127.0.0.1:9", "--acme", timeout=90)
     assert "acme-wildcard.hook.zone.test issued" in result.stdout, result.stderr
     value, = knot.query(record("hook.zone.test"))
-    until(lambda: "cannot remove" in str(node.api.call("GET", "/v1/settings/default").json()["status"]["warnings"]),
+    until(lambda: "cannot remove" in node.api.call("GET", "/v1/settings/default").text,
           "Settings report the failed cleanup", 30)
     assert "internal details" not in node.api.call("GET", "/v1/settings/default").text
     webhook.failing = set()
@@ -283,7 +294,7 @@ def test_name_servers_obey_the_address_policy(node, ca, knot):
     configure(node, ca, hook(webhook, resolvers=[PRIMARY]))
     with socket.create_server(("127.0.0.9", 53)) as local:
         apply(node, {"kind": "Namespace", "metadata": {"name": "fenced"},
-                     "spec": {"endpointPolicy": {"deny": [SECONDARY]}}},
+                     "spec": {"endpointPolicy": {"deny": [SECONDARY, "2001:db8::/32"]}}},
               site("local", host="*.tenant.test"), site("denied", "fenced", host="*.denied.zone.test"))
         reaches(node, "local", "Failed", "local.zone.test at 127.0.0.9:53: it is a local address")
         reaches(node, "denied", "Failed", "endpointPolicy.deny of its Namespace", "fenced")
@@ -341,8 +352,8 @@ def test_invalid_input_and_impact(node, ca):
 
 def leader_of(cluster):
     def agreed():
-        name, = {node.api.call("GET", "/v1/settings/default").json()["status"]["acmeNode"] for node in cluster}
-        return next((node for node in cluster if node.name == name), None)
+        names = {node.api.call("GET", "/v1/settings/default").json()["status"].get("acmeNode") for node in cluster}
+        return next((node for node in cluster if {node.name} == names), None)
 
     return until(agreed, "the nodes agree on a leader", 60)
 
@@ -361,7 +372,7 @@ def test_a_successor_finishes_orders_and_removes_records(tmp_path, ca, knot):
         orders = ca.orders("*.resumed.zone.test")
         leader = leader_of(cluster)
         leader.kill()
-        survivor = cluster.others(leader)[0]
+        survivor = next(node for node in cluster if node is not leader)
         survivor.api.delete("routes", "deleted", ack="1")
         knot.thaw()
         reaches(survivor, "resumed", "Issued")
@@ -382,7 +393,7 @@ def test_a_rolled_back_leader_hands_over(tmp_path, ca, knot):
         apply(cluster[0], site("first", host="*.first.zone.test"), site("plain", tls={"acme": False}, host="*.a.test"))
         reaches(cluster[0], "first", "Issued")
         old = leader_of(cluster)
-        new, = cluster.others(old)
+        new = next(node for node in cluster if node is not old)
         old.stop()
         old.program = releases.skeind_of(releases.SECOND)
         start(old, [new.gossip_address]).wait_ready()

@@ -2,8 +2,11 @@
 
 import base64
 import contextlib
+import glob
 import http.server
 import json
+import os
+import socketserver
 import subprocess
 import threading
 from pathlib import Path
@@ -23,7 +26,7 @@ class Knot:
         for zone, records in zones.items():
             (folder / f"{zone}.zone").write_text(f"$TTL 60\n@ SOA ns1.zone.test. ops 1 60 1 600 60\n{records}\n")
         keys = "".join(f"  - id: {name}\n    algorithm: {name}\n    secret: {SECRET}\n" for name in ALGORITHMS)
-        self.start(PRIMARY, SECONDARY, f"""key:\n{keys}acl:
+        self.primary_config = (f"""key:\n{keys}acl:
   - id: update
     key: [{", ".join(ALGORITHMS)}]
     action: update
@@ -32,10 +35,17 @@ class Knot:
     address: {SECONDARY}
     action: transfer
 """, f"    file: {folder}/%s.zone\n    acl: [update, peer]\n    notify: peer\n")
+        self.start(PRIMARY, SECONDARY, *self.primary_config)
         self.start(SECONDARY, PRIMARY, f"acl:\n  - id: peer\n    address: {PRIMARY}\n    action: notify\n",
                    "    acl: peer\n    master: peer\n")
 
-    def start(self, address: str, peer: str, sections: str, template: str) -> None:
+    def start_with_wrong_clock(self, address: str) -> None:
+        """Starts another primary, whose clock is an hour ahead."""
+        library, = glob.glob("/usr/lib/*/faketime/libfaketimeMT.so.1")
+        self.start(address, SECONDARY, *self.primary_config, LD_PRELOAD=library, FAKETIME="+1h",
+                   FAKETIME_DONT_FAKE_MONOTONIC="1")
+
+    def start(self, address: str, peer: str, sections: str, template: str, **env: str) -> None:
         home = self.folder / address
         home.mkdir()
         subprocess.run(["ip", "address", "add", f"{address}/32", "dev", "lo"], check=True)
@@ -59,7 +69,8 @@ remote:
 {template}zone:
 """ + "".join(f"  - domain: {zone}\n" for zone in self.zones))
         with open(home / "log", "ab") as log:
-            process = subprocess.Popen(["/usr/sbin/knotd", "-c", home / "knot.conf"], stdout=log, stderr=log)
+            process = subprocess.Popen(["/usr/sbin/knotd", "-c", home / "knot.conf"], stdout=log, stderr=log,
+                                       env={**os.environ, **env})
         self.stack.callback(process.wait)
         self.stack.callback(process.kill)
         until(lambda: all(self.query(zone, "SOA", address) for zone in self.zones), "Knot has its zones", 60)
@@ -86,6 +97,25 @@ remote:
     def thaw(self) -> None:
         self.control_secondary("zone-thaw")
         self.control_secondary("zone-refresh")
+
+
+class Impostor(socketserver.ThreadingTCPServer):
+    """Responds to every DNS request with the request itself and `rcode`, so a signature is present but wrong."""
+
+    daemon_threads = True
+
+    def __init__(self, stack: contextlib.ExitStack, rcode: int) -> None:
+        class Handler(socketserver.StreamRequestHandler):
+            def handle(self) -> None:
+                prefix = self.rfile.read(2)
+                request = self.rfile.read(int.from_bytes(prefix, "big"))
+                self.wfile.write(prefix + request[:2] + bytes([request[2] | 0x80, rcode]) + request[4:])
+
+        super().__init__(("127.0.0.1", 0), Handler)
+        self.address = f"127.0.0.1:{self.server_address[1]}"
+        threading.Thread(target=self.serve_forever, args=(0.05,), daemon=True).start()
+        stack.callback(self.server_close)
+        stack.callback(self.shutdown)
 
 
 class Webhook(http.server.ThreadingHTTPServer):
