@@ -211,7 +211,7 @@ def test_auto_falls_back_and_spares_hosts_of_wildcard_records(tier, node, ca, kn
 
 
 def test_one_dead_name_server_only_delays(node, ca, knot):
-    configure(node, ca, provider(propagationTimeout="3s"))
+    configure(node, ca, provider(propagationTimeout="1s"), retryInterval="200ms")
     apply(node, site("outage", host="*.outage.test"))
     reaches(node, "outage", "Issued")
 
