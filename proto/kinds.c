@@ -8,7 +8,7 @@
  * shared admin certificate). A number is never given to another meaning, also when its kind is
  * gone.
  */
-#include "proto/acme.h"
+#include "proto/acme/acme.h"
 #include "proto/checks.h"
 #include "proto/json.h"
 #include "proto/object.h"

@@ -7,8 +7,8 @@
 
 #include "node/base/mem.h"
 #include "node/base/pem.h"
-#include "proto/acme.h"
-#include "proto/acme_dns.h"
+#include "proto/acme/acme.h"
+#include "proto/acme/acme_dns.h"
 #include "proto/private_keys.h"
 #include "proto/route_auth.h"
 

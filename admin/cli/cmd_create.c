@@ -8,7 +8,7 @@
 #include "node/auth/password.h"
 #include "node/base/mem.h"
 #include "node/tls/crypto.h"
-#include "proto/acme.h"
+#include "proto/acme/acme.h"
 #include "proto/json_path.h"
 #include "proto/validate.h"
 

@@ -4,8 +4,8 @@
 #include "admin/cli/expose.h"
 
 #include "node/base/timesrc.h"
-#include "proto/acme.h"
-#include "proto/acme_dns.h"
+#include "proto/acme/acme.h"
+#include "proto/acme/acme_dns.h"
 #include "proto/json_path.h"
 #include "proto/scalar.h"
 

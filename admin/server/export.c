@@ -5,7 +5,7 @@
 
 #include "admin/server/plan.h"
 #include "node/tls/tls_cert.h"
-#include "proto/acme.h"
+#include "proto/acme/acme.h"
 #include "proto/claims.h"
 #include "proto/unknown.h"
 

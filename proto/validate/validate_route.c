@@ -7,7 +7,7 @@
 #include "proto/checks.h"
 #include "proto/validate/route_path.h"
 
-#include "proto/acme.h"
+#include "proto/acme/acme.h"
 #include "proto/route_auth.h"
 #include "proto/route_tls.h"
 #include "proto/validate/match_groups.h"

@@ -1,7 +1,7 @@
 /*
  * What makes Settings acceptable: cluster-wide defaults, one object named "default".
  */
-#include "proto/acme.h"
+#include "proto/acme/acme.h"
 #include "proto/checks.h"
 #include "proto/tracing.h"
 #include "proto/validate/match_groups.h"

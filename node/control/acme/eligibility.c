@@ -7,7 +7,7 @@
 #include "node/control/compile/compile.h"
 #include "node/control/routing/routing_hosts.h"
 #include "node/control/routing/routing_tls.h"
-#include "proto/acme.h"
+#include "proto/acme/acme.h"
 #include "proto/claims.h"
 
 #include <string.h>

@@ -10,7 +10,7 @@
 #include "node/base/buf.h"
 #include "node/control/acme/fields.h"
 #include "node/net/libcurl.h"
-#include "proto/acme.h"
+#include "proto/acme/acme.h"
 
 #include <stdatomic.h>
 

@@ -4,7 +4,7 @@
 #include "node/control/changes/protection_rules.h"
 
 #include "node/control/compile/compile_tls.h"
-#include "proto/acme.h"
+#include "proto/acme/acme.h"
 #include "proto/route_auth.h"
 #include "proto/route_tls.h"
 #include "proto/validate.h"

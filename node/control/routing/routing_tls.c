@@ -7,7 +7,7 @@
 #include "node/base/timesrc.h"
 #include "node/control/compile/compile.h"
 #include "node/control/compile/compile_tls.h"
-#include "proto/acme.h"
+#include "proto/acme/acme.h"
 #include "proto/route_tls.h"
 
 #include <stdio.h>

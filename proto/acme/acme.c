@@ -1,10 +1,10 @@
 /*
  * ACME in the object model; see the header.
  */
-#include "proto/acme.h"
+#include "proto/acme/acme.h"
 
 #include "node/base/mem.h"
-#include "proto/acme_dns.h"
+#include "proto/acme/acme_dns.h"
 #include "proto/checks.h"
 #include "proto/unknown.h"
 

@@ -1,10 +1,10 @@
 /*
  * Normalizes, validates and selects the DNS providers of Settings.acme, and handles their secrets.
  */
-#include "proto/acme_dns.h"
+#include "proto/acme/acme_dns.h"
 
 #include "node/base/mem.h"
-#include "proto/acme.h"
+#include "proto/acme/acme.h"
 #include "proto/checks.h"
 #include "proto/scalar.h"
 

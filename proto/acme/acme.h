@@ -1,8 +1,8 @@
 /*
  * ACME in the object model: validation, the secret in Settings, and issued Certificates.
  */
-#ifndef SKEIN_PROTO_ACME_H
-#define SKEIN_PROTO_ACME_H
+#ifndef SKEIN_PROTO_ACME_ACME_H
+#define SKEIN_PROTO_ACME_ACME_H
 
 #include "proto/object.h"
 

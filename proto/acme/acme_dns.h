@@ -2,8 +2,8 @@
  * The DNS providers of Settings.acme: canonical forms, validation, secrets, and which provider
  * validates a host. Thread: pure.
  */
-#ifndef SKEIN_PROTO_ACME_DNS_H
-#define SKEIN_PROTO_ACME_DNS_H
+#ifndef SKEIN_PROTO_ACME_ACME_DNS_H
+#define SKEIN_PROTO_ACME_ACME_DNS_H
 
 #include "proto/validate.h"
 
