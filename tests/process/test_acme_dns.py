@@ -3,12 +3,13 @@
 import contextlib
 import socket
 import ssl
+import time
 from pathlib import Path
 
 import pytest
 
 from support import releases
-from support.acme_ca import Ca
+from support.acme_ca import Ca, window
 from support.api import apply
 from support.cluster import Cluster
 from support.knot import ALGORITHMS, PRIMARY, SECONDARY, SECRET, Impostor, Knot, Webhook
@@ -268,6 +269,16 @@ def test_an_unused_wildcard_stays_while_its_namespace_has_a_covered_host(node, c
     handshake(node, "user.kept.zone.test", ca.root)
 
 
+def test_a_wildcard_is_renewed(tier, node, ca, knot):
+    configure(node, ca, provider(), retryInterval="200ms")
+    apply(node, site("renewed", host="*.renewed.zone.test"))
+    reaches(node, "renewed", "Issued")
+    first = until(lambda: handshake(tier[0], "x.renewed.zone.test", ca.root), "the certificate is served", 30)
+    ca.renewal_info = lambda identifier: window(time.time() - 7200, time.time() - 3600)
+    configure(node, ca, provider(), retryInterval="300ms")
+    until(lambda: handshake(tier[0], "x.renewed.zone.test", ca.root) != first, "the certificate is renewed", 60, 0.1)
+
+
 def test_webhook(node, ca, knot):
     webhook = Webhook(knot)
     webhook.failing = {"/dns/cleanup"}
@@ -305,9 +316,10 @@ def test_name_servers_obey_the_address_policy(node, ca, knot):
 
 
 def test_secrets(tier, node, ca, knot):
-    webhook = Webhook(knot)
+    webhook = Webhook(knot, ca.server_context)
     secrets = (SECRET, webhook.authorization)
     entries = [provider(domains=["zone.test"]), hook(webhook, domains=["validation.test"], checkServers=[SECONDARY])]
+    entries[1]["webhook"]["ca"] = ca.settings["ca"]
     shown = [configure(node, ca, *entries, eab=None).text]
     for member in tier:
         shown += [member.api.call("GET", path, expect=200).text for path in ("/v1/settings", "/v1/export")]

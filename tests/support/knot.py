@@ -7,6 +7,7 @@ import http.server
 import json
 import os
 import socketserver
+import ssl
 import subprocess
 import threading
 from pathlib import Path
@@ -123,10 +124,12 @@ class Webhook(http.server.ThreadingHTTPServer):
 
     authorization = "Bearer webhook-token"
 
-    def __init__(self, knot: Knot) -> None:
+    def __init__(self, knot: Knot, tls: ssl.SSLContext | None = None) -> None:
         super().__init__(("127.0.0.1", 0), _WebhookHandler)
         self.knot = knot
-        self.url = f"http://127.0.0.1:{self.server_port}/dns"
+        if tls:
+            self.socket = tls.wrap_socket(self.socket, server_side=True)
+        self.url = f"{'https' if tls else 'http'}://127.0.0.1:{self.server_port}/dns"
         self.requests: list[tuple[str, str | None, dict[str, str]]] = []
         self.failing: set[str] = set()
         threading.Thread(target=self.serve_forever, args=(0.05,), daemon=True).start()

@@ -17,25 +17,27 @@ struct acme_job {
     struct acme_session *session;
     json_t *record;
     char *record_id;
-    char *route_id;        /* NULL unless it is an order */
-    char *host;            /* of an order */
-    char *namespace_;      /* "" for the account, NULL for other jobs */
-    bool is_exempt;        /* from the quota */
-    uint64_t renew_ms;     /* when the certificate became due */
-    uint64_t not_after_ms; /* when it expires; 0 without one */
-    const char *challenge; /* the type for a new order */
-    char *provider;        /* the DNS provider that the order may use, or NULL */
+    char *owner_id;   /* the host record of an order or of a TXT value; otherwise NULL */
+    char *namespace_; /* "" for the account, NULL for renewal checks and cleanup */
+    job_step next;    /* NULL: the job is over */
+    job_work work;    /* not NULL while the thread exists */
+    pthread_t thread;
+    atomic_bool work_done;
+    bool writing;
+    char config_digest[ACME_DIGEST_SIZE];
+
+    /* Only for orders. */
+    bool is_exempt; /* from the quota */
     bool uses_dns;
     bool may_skip_dns;   /* another type of challenge may be tried first */
     bool is_first_write; /* no earlier attempt can have written the TXT value */
     bool has_dns_error;  /* the order has failed before the CA validated anything */
-    char *owner_id;      /* the host record of an order or of a TXT value; otherwise NULL */
-    char config_digest[ACME_DIGEST_SIZE];
-    job_step next; /* NULL: the job is over */
-    bool writing;
-    job_work work; /* not NULL while the thread exists */
-    pthread_t thread;
-    atomic_bool work_done;
+    char *route_id;      /* NULL unless it is an order */
+    char *host;
+    const char *challenge; /* the type for a new order */
+    char *provider;        /* the DNS provider that the order may use, or NULL */
+    uint64_t renew_ms;     /* when the certificate became due */
+    uint64_t not_after_ms; /* when it expires; 0 without one */
 };
 
 /* ---- job.c ---- */
