@@ -69,7 +69,7 @@ const struct kind kinds[] = {
      .namespaced = true,
      .descriptor = &skein__route__descriptor,
      .validate = validate_route,
-     .secrets = "spec.auth.basic.users spec.auth.jwt.secret "
+     .secrets = "spec.auth.basic.users spec.auth.jwt.secret spec.auth.oidc.clientSecret "
                 "spec.auth.apiKey.keys[].key spec.auth.apiKey.keys[].sha256",
      .keep_secrets = route_keep_secrets,
      .without_secrets = route_without_secrets,

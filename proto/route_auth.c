@@ -75,8 +75,29 @@ const char *route_identity_header(const Skein__RouteAuth *auth, size_t index)
     if (auth != NULL && auth->forward != NULL && index < auth->forward->n_response_headers) {
         return auth->forward->response_headers[index];
     }
-    bool has_claim = auth != NULL && auth->jwt != NULL && index < auth->jwt->n_claim_headers;
-    return has_claim ? auth->jwt->claim_headers[index]->header : NULL;
+    struct route_claims claims = route_claims(auth);
+    if (index < claims.header_count) {
+        return claims.headers[index]->header;
+    }
+    if (auth == NULL || auth->oidc == NULL) {
+        return NULL;
+    }
+    const char *tokens[] = {auth->oidc->access_token_header, auth->oidc->id_token_header};
+    index = index - claims.header_count + (tokens[0] == NULL);
+    return index < ARRAY_LEN(tokens) ? tokens[index] : NULL;
+}
+
+struct route_claims route_claims(const Skein__RouteAuth *auth)
+{
+    if (auth != NULL && auth->jwt != NULL) {
+        return (struct route_claims){true, auth->jwt->claim_headers, auth->jwt->n_claim_headers,
+                                     auth->jwt->require, auth->jwt->n_require};
+    }
+    if (auth != NULL && auth->oidc != NULL) {
+        return (struct route_claims){true, auth->oidc->claim_headers, auth->oidc->n_claim_headers,
+                                     auth->oidc->require, auth->oidc->n_require};
+    }
+    return (struct route_claims){0};
 }
 
 bool route_auth_names_user(const Skein__RouteAuth *auth)
@@ -145,6 +166,9 @@ void route_visit_names(const Skein__RouteSpec *spec, void (*visit)(void *, struc
         {ROUTE_CREDENTIAL_PARAMETER, credential.query},
         {ROUTE_CREDENTIAL_PARAMETER, credential.cookie},
         {ROUTE_IDENTITY_HEADER, auth->forward != NULL ? auth->forward->user_from : NULL},
+        {ROUTE_CREDENTIAL_PARAMETER, auth->oidc != NULL ? ROUTE_SESSION_COOKIE : NULL},
+        {ROUTE_CREDENTIAL_HEADER, auth->oidc != NULL ? auth->oidc->access_token_header : NULL},
+        {ROUTE_CREDENTIAL_HEADER, auth->oidc != NULL ? auth->oidc->id_token_header : NULL},
     };
     for (size_t i = 0; i < ARRAY_LEN(names); i++) {
         if (names[i].name != NULL) {
@@ -240,6 +264,9 @@ void route_auth_normalise(Skein__RouteAuth *auth)
             normalise_host(&auth->jwt->issuers[i]->jwks_from->host);
         }
     }
+    if (auth->oidc != NULL) {
+        trim_end(auth->oidc->client_secret);
+    }
     for (size_t i = 0; auth->api_key != NULL && i < auth->api_key->n_keys; i++) {
         Skein__ApiKey *key = auth->api_key->keys[i];
         if (key == NULL) {
@@ -285,6 +312,7 @@ static bool visit_secrets(const ProtobufCMessage *message, bool remove)
     const Skein__RouteAuth *auth = auth_of_route(message);
     bool found = auth->basic != NULL && visit_secret(&auth->basic->users, remove);
     found |= auth->jwt != NULL && visit_secret(&auth->jwt->secret, remove);
+    found |= auth->oidc != NULL && visit_secret(&auth->oidc->client_secret, remove);
     for (size_t i = 0; auth->api_key != NULL && i < auth->api_key->n_keys; i++) {
         found |= visit_secret(&auth->api_key->keys[i]->key, remove);
         found |= visit_secret(&auth->api_key->keys[i]->sha256, remove);
@@ -335,6 +363,25 @@ static bool may_keep_secret(const Skein__JwtAuth *now, const Skein__JwtAuth *sto
                   shares_keys_with(stored, now->issuers[i]->issuer);
     }
     return allowed;
+}
+
+static bool lacks_client_secret(const Skein__OidcAuth *now, const Skein__OidcAuth *stored)
+{
+    return now != NULL && now->client_secret == NULL && stored != NULL &&
+           stored->client_secret != NULL;
+}
+
+static bool is_same_text(const char *a, const char *b)
+{
+    return a != NULL && b != NULL ? strcmp(a, b) == 0 : a == b;
+}
+
+/* The node sends the secret to the issuer, whose identity the CA certificates decide. */
+static bool may_keep_client_secret(const Skein__OidcAuth *now, const Skein__OidcAuth *stored)
+{
+    return stored->client_secret[0] == '\0' ||
+           (is_same_text(now->issuer, stored->issuer) && is_same_text(now->ca, stored->ca) &&
+            is_same_text(now->client_id, stored->client_id));
 }
 
 static bool is_named(const Skein__ApiKey *key, const char *name)
@@ -397,6 +444,10 @@ void route_keep_secrets(ProtobufCMessage *now, const ProtobufCMessage *before)
         may_keep_secret(auth->jwt, stored->jwt)) {
         auth->jwt->secret = mem_strdup(stored->jwt->secret);
     }
+    if (lacks_client_secret(auth->oidc, stored->oidc) &&
+        may_keep_client_secret(auth->oidc, stored->oidc)) {
+        auth->oidc->client_secret = mem_strdup(stored->oidc->client_secret);
+    }
     for (size_t i = 0;
          auth->api_key != NULL && stored->api_key != NULL && i < auth->api_key->n_keys; i++) {
         if (is_first_without_hash(auth->api_key, i)) {
@@ -413,6 +464,11 @@ void route_check_kept_keys(const ProtobufCMessage *now, const ProtobufCMessage *
         fault_field(faults, "spec.auth.jwt.secret",
                     "is missing, and the stored one is not kept for another issuer; state the "
                     "secret again, or give each issuer its own keys");
+    }
+    if (lacks_client_secret(auth_of_route(now)->oidc, auth_of_route(before)->oidc)) {
+        fault_field(faults, "spec.auth.oidc.clientSecret",
+                    "is missing, and the stored one is not kept when issuer, clientId or ca "
+                    "changes; state the secret again, or \"\" for a public client");
     }
     const Skein__ApiKeyAuth *auth = auth_of_route(now)->api_key;
     const Skein__ApiKeyAuth *stored = auth_of_route(before)->api_key;
@@ -531,9 +587,9 @@ char *route_rate_limit_warning(const Skein__RouteSpec *spec)
             return mem_printf("the rate limit by the header %s counts by client address, because "
                               "auth sets that header later; use key: User%s",
                               search.name,
-                              spec->auth->jwt != NULL       ? " or key: Claim"
-                              : spec->auth->forward != NULL ? " with auth.forward.userFrom"
-                                                            : "");
+                              route_claims(spec->auth).exist ? " or key: Claim"
+                              : spec->auth->forward != NULL  ? " with auth.forward.userFrom"
+                                                             : "");
         }
     }
     return NULL;

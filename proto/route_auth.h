@@ -8,6 +8,8 @@
 #include "proto/object.h"
 
 #define ROUTE_API_KEY_HEADER "X-API-Key"
+/* Starts the name of every cookie of auth.oidc, after an optional __Host-. */
+#define ROUTE_SESSION_COOKIE "skein-oidc-"
 
 enum { ROUTE_MIRRORS_MAX = 4, ROUTE_ISSUERS_MAX = 8, ROUTE_SERVICES_MAX = 16 };
 
@@ -23,6 +25,18 @@ void route_services(const Skein__RouteSpec *spec, struct route_services *ret_ser
 
 /* Returns the name of an identity header, or NULL after the last one. auth may be NULL. */
 const char *route_identity_header(const Skein__RouteAuth *auth, size_t index);
+
+/* The rules that auth.jwt and auth.oidc have in common. */
+struct route_claims {
+    bool exist; /* the method has claims */
+    Skein__ClaimHeader *const *headers;
+    size_t header_count;
+    Skein__ClaimRequirement *const *require;
+    size_t require_count;
+};
+
+/* auth may be NULL. */
+struct route_claims route_claims(const Skein__RouteAuth *auth);
 
 /* Returns whether the method verifies a user's name. auth may be NULL. */
 bool route_auth_names_user(const Skein__RouteAuth *auth);
@@ -77,7 +91,7 @@ void route_auth_normalise(Skein__RouteAuth *auth);
 /* Returns whether the text is an unexpanded variable, such as ${NAME}, {{ name }} or <name>. */
 bool route_secret_is_placeholder(const char *text);
 
-/* Refuses a Route whose stored API keys or JWT secret route_keep_secrets could not assign. */
+/* Refuses a Route whose stored API keys or secret route_keep_secrets could not assign. */
 void route_check_kept_keys(const ProtobufCMessage *now, const ProtobufCMessage *before,
                            struct faults *faults);
 

@@ -204,10 +204,15 @@ static void add_protection(struct table *table, const json_t *route)
         const char *path;
         const char *other_path;
     } rows[] = {
-        {"basic", "auth.basic", ""},       {"forward", "auth.forward", ""},
-        {"jwt", "auth.jwt", ""},           {"apiKey", "auth.apiKey", ""},
-        {"exempt", "auth.exempt", ""},     {"allow", "allowFrom", "allowPeers"},
-        {"deny", "denyFrom", "denyPeers"}, {"rateLimit", "rateLimit", "rateLimits"},
+        {"basic", "auth.basic", ""},
+        {"forward", "auth.forward", ""},
+        {"jwt", "auth.jwt", ""},
+        {"apiKey", "auth.apiKey", ""},
+        {"oidc", "auth.oidc", ""},
+        {"exempt", "auth.exempt", ""},
+        {"allow", "allowFrom", "allowPeers"},
+        {"deny", "denyFrom", "denyPeers"},
+        {"rateLimit", "rateLimit", "rateLimits"},
     };
     const json_t *spec = json_object_get(route, "spec");
     struct buf cell;

@@ -3,6 +3,8 @@
  */
 #include "admin/server/provenance.h"
 
+#include "proto/validate/route_oidc.h"
+
 Skein__Metadata__WrittenBy provenance_of(const struct who *who)
 {
     if (who->namespace_[0] != '\0') {
@@ -14,6 +16,9 @@ Skein__Metadata__WrittenBy provenance_of(const struct who *who)
 
 static bool chooses_addresses(const struct object_message *message)
 {
+    if (message->base.descriptor == &skein__route__descriptor) {
+        return route_oidc((const void *)message->spec) != NULL;
+    }
     return message->base.descriptor == &skein__tcp_route__descriptor && message->spec != NULL &&
            ((const Skein__TcpRouteSpec *)(const void *)message->spec)->n_addresses != 0;
 }

@@ -55,6 +55,7 @@ static void fill_status(struct node *node, const struct object *object)
     }
     conflicts_status(node->conflicts, object);
     tier_status(node->tier, object);
+    oidc_status(node->oidc, object);
     crash_guard_status(node->crashes, object);
 }
 

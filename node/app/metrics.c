@@ -169,6 +169,7 @@ void node_metrics(struct node *node, struct buf *out)
     rate_sync_metrics(&node->rate_sync, out);
     lease_sync_metrics(node->leases, out);
     tickets_metrics(node->tickets, out);
+    oidc_metrics(node->oidc, out);
     conflicts_metrics(node->conflicts, out);
     vips_metrics(node->vips, out);
     if (node->routing != NULL) {

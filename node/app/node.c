@@ -182,6 +182,7 @@ static int open_data_plane(struct node *node, struct err_info *err)
     ownership_attach(node->ownership, node->proxy, &data_addr);
     routing_attach(node->routing, node->proxy);
     tickets_attach(node->tickets, node->proxy);
+    oidc_attach(node->oidc, node->proxy);
     node->drain.proxy = node->proxy;
     routing_flush(node->routing); /* opens the ports of TcpRoutes */
     takeover_report_readiness(node);
@@ -364,6 +365,7 @@ static void on_second(uv_timer_t *timer)
         proxy_reclaim(node->proxy);
         routing_tcp_tick(node->routing);
         routing_certs_tick(node->routing);
+        oidc_tick(node->oidc);
     }
     if (node->phase == NODE_SERVING) {
         history_tick(node->history);
@@ -554,6 +556,7 @@ static void begin_stop(struct node *node)
     node_writes_abort(node);
     acme_stop(node->acme);
     node->acme = NULL;
+    oidc_stop(node->oidc);
     keyring_stop(node->keyring);
     cert_checks_stop(node->checks);
     peers_free(node->peers);
@@ -680,6 +683,7 @@ static void cleanup(struct node *node)
     node->net = NULL;
     lease_sync_free(node->leases);
     guards_free(node->guards);
+    oidc_free(node->oidc);
     tier_free(node->tier);
     crash_guard_free(node->crashes);
     admin_cert_deinit(&node->admin_cert);

@@ -37,6 +37,7 @@
 #include "node/control/keys/default_cert.h"
 #include "node/control/keys/keyring.h"
 #include "node/control/keys/tickets.h"
+#include "node/control/oidc/oidc.h"
 #include "node/control/ownership/ownership.h"
 #include "node/control/routing/routing.h"
 #include "node/control/status/census.h"
@@ -152,6 +153,7 @@ struct node {
     struct default_cert default_cert;
     struct admin_cert admin_cert;
     struct acme *acme;
+    struct oidc *oidc;
     const char *serve_reason; /* set once only health verdicts delay serving */
     struct drain drain;
     struct readiness readiness;

@@ -60,6 +60,7 @@ static void serve_object(void *ctx, const struct row *row)
         census_change(&node->census, change.now, change.before);
         acme_object_changed(node->acme, &change);
         tier_object_changed(node->tier, &change);
+        oidc_object_changed(node->oidc, &change);
         crash_guard_object_changed(node->crashes, change.now != NULL ? change.now : change.before);
         vips_object_changed(node->vips, (change.now != NULL ? change.now : change.before)->kind);
         node->change_count++;

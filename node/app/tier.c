@@ -69,6 +69,11 @@ const struct meter *tier_meter(const struct tier *tier)
     return tier->meter;
 }
 
+struct reports *tier_reports(struct tier *tier)
+{
+    return &tier->reports;
+}
+
 void tier_tick(struct tier *tier)
 {
     if (tier->node->proxy != NULL) {

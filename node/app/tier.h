@@ -16,6 +16,7 @@ struct tier *tier_new(struct node *node);
 void tier_free(struct tier *tier); /* accepts NULL */
 
 const struct meter *tier_meter(const struct tier *tier);
+struct reports *tier_reports(struct tier *tier);
 
 /* Call once per second. */
 void tier_tick(struct tier *tier);

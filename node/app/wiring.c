@@ -132,6 +132,7 @@ static void on_keys_changed(void *ctx, const struct key_ring *ring)
     ASSERT(rc == RC_OK); /* the same worked at the start */
     if (node->proxy != NULL) {
         proxy_set_hop_keys(node->proxy, node->hop_keys[0], node->hop_key_count);
+        oidc_update_keys(node->oidc);
     }
 }
 
@@ -244,6 +245,8 @@ int wiring_start(struct node *node, struct err_info *err)
         (struct node_fact_handler){.heard = votes_heard, .arg = node->votes};
     routing_share(node->routing, &node->loop, node->votes);
     node->tier = tier_new(node);
+    node->oidc = oidc_new(&(struct oidc_parts){&node->loop, node->net, node->objects, node->routing,
+                                               node->keyring, tier_reports(node->tier)});
     guard_ops_start(node);
     peer_check_serve(node);
     node->drain = (struct drain){

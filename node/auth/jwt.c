@@ -206,6 +206,13 @@ struct jwt_result jwt_validate(const char *token, size_t len, const struct jwt_k
     return result;
 }
 
+struct jwt_result jwt_claims_parse(const char *text)
+{
+    struct jwt_result result = {.payload = mem_strdup(text)};
+    result.claims = json_index_new(result.payload, strlen(text));
+    return result;
+}
+
 void jwt_result_deinit(struct jwt_result *result)
 {
     MEM_FREE(result->claims);
@@ -231,7 +238,7 @@ const char *jwt_peek_issuer(const char *token, size_t len, struct buf *out)
     return error;
 }
 
-static const struct json_node *unique_claim(const struct jwt_result *result, const char *name)
+const struct json_node *jwt_find_claim(const struct jwt_result *result, const char *name)
 {
     struct claim_search search = {0};
     const struct json_node *value = find_claim(result->claims, name, &search);
@@ -274,7 +281,7 @@ static bool is_value(const struct json_node *node, const char *value)
 
 bool jwt_claim_contains(const struct jwt_result *result, const char *name, const char *value)
 {
-    const struct json_node *claim = unique_claim(result, name);
+    const struct json_node *claim = jwt_find_claim(result, name);
     bool found = is_value(claim, value) ||
                  (json_node_is(claim, '"') && is_scope_claim(name) && has_word(claim, value));
     for (const struct json_node *at = NULL; !found && (at = json_node_next(claim, at)) != NULL;) {
@@ -285,7 +292,7 @@ bool jwt_claim_contains(const struct jwt_result *result, const char *name, const
 
 bool jwt_put_claim(const struct jwt_result *result, const char *name, struct buf *out)
 {
-    const struct json_node *value = unique_claim(result, name);
+    const struct json_node *value = jwt_find_claim(result, name);
     if (!json_node_is(value, '[')) {
         return !json_node_is(value, 'n') && json_node_put(value, out);
     }

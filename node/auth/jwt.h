@@ -45,11 +45,16 @@ struct jwt_result {
 /* keys may be NULL. */
 struct jwt_result jwt_validate(const char *token, size_t len, const struct jwt_keys *keys,
                                const struct jwt_rules *rules, uint64_t wall_ms);
+/* Wraps claims that were verified earlier. Unless the text is a JSON object, there are none. */
+struct jwt_result jwt_claims_parse(const char *text);
 void jwt_result_deinit(struct jwt_result *result);
 
 /* Appends the `iss` claim of a token that is not verified yet, for choosing its keys. Returns the
  * reason why there is none, or NULL. */
 const char *jwt_peek_issuer(const char *token, size_t len, struct buf *out);
+
+/* Returns NULL if the claim is absent or repeated. */
+const struct json_node *jwt_find_claim(const struct jwt_result *result, const char *name);
 
 /* Returns whether a claim is this value or a list that contains it. Numbers and booleans are
  * compared by their JSON text. Only a scope claim is also split at spaces. */

@@ -88,6 +88,12 @@ static void set_connection_options(const struct libcurl *curl, struct fetch *fet
         (void)curl->easy_setopt(easy, CURLOPT_CAINFO, NULL);
         (void)curl->easy_setopt(easy, CURLOPT_CAPATH, NULL);
         mem_free(copy);
+        return;
+    }
+    /* With a directory as well as a bundle, libcurl parses the bundle again for each connection. */
+    char *bundle = NULL;
+    if (curl->easy_getinfo(easy, CURLINFO_CAINFO, &bundle) == CURLE_OK && bundle != NULL) {
+        (void)curl->easy_setopt(easy, CURLOPT_CAPATH, NULL);
     }
 }
 

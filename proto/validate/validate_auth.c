@@ -99,15 +99,17 @@ static void check_auth(struct faults *faults, const Skein__RouteSpec *spec)
     const Skein__RouteAuth *auth = spec->auth;
     size_t mark = faults_enter(faults, "auth");
     int methods = (auth->basic != NULL) + (auth->forward != NULL) + (auth->jwt != NULL) +
-                  (auth->api_key != NULL);
+                  (auth->api_key != NULL) + (auth->oidc != NULL);
     if (methods != 1) {
-        fault_add(faults, "expected exactly one of basic, forward, jwt and apiKey");
+        fault_add(faults, "expected exactly one of basic, forward, jwt, apiKey and oidc");
     } else if (auth->basic != NULL) {
         check_basic(faults, auth->basic);
     } else if (auth->forward != NULL) {
         check_forward_auth(faults, auth->forward);
     } else if (auth->jwt != NULL) {
-        check_jwt_auth(faults, auth->jwt);
+        check_jwt_auth(faults, auth);
+    } else if (auth->oidc != NULL) {
+        check_oidc_auth(faults, spec);
     } else if (auth->api_key != NULL) {
         check_api_key_auth(faults, auth->api_key);
         check_absent(faults, "apiKey.keepKey", auth->api_key->keep_key && spec->n_to == 0,
@@ -140,10 +142,10 @@ static void check_auth_in_text(struct faults *faults, const Skein__RouteAuth *au
     const char *error = NULL;
     if ((used & TEMPLATE_BIT(TEMPLATE_AUTH_USER)) != 0 && !route_auth_names_user(auth)) {
         error = "%{auth.user} is available only in the edits of a Route with auth.basic, auth.jwt, "
-                "auth.apiKey or auth.forward.userFrom";
-    } else if ((used & TEMPLATE_BIT(TEMPLATE_AUTH_CLAIM)) != 0 &&
-               (auth == NULL || auth->jwt == NULL)) {
-        error = "%{auth.claim.NAME} is available only in the edits of a Route with auth.jwt";
+                "auth.oidc, auth.apiKey or auth.forward.userFrom";
+    } else if ((used & TEMPLATE_BIT(TEMPLATE_AUTH_CLAIM)) != 0 && !route_claims(auth).exist) {
+        error = "%{auth.claim.NAME} is available only in the edits of a Route with auth.jwt or "
+                "auth.oidc";
     } else if ((used & TEMPLATE_BIT(TEMPLATE_AUTH_HEADER)) != 0 &&
                (auth == NULL || auth->forward == NULL)) {
         error = "%{auth.header.NAME} is available only in the edits of a Route with auth.forward";

@@ -9,8 +9,12 @@
 enum { AUTH_ITEMS_MAX = 32, AUTH_TEXT_MAX = 2048 };
 
 void check_forward_auth(struct faults *faults, const Skein__ForwardAuth *forward);
-void check_jwt_auth(struct faults *faults, const Skein__JwtAuth *jwt);
+void check_jwt_auth(struct faults *faults, const Skein__RouteAuth *auth);
 void check_api_key_auth(struct faults *faults, const Skein__ApiKeyAuth *auth);
+void check_oidc_auth(struct faults *faults, const Skein__RouteSpec *spec);
+
+/* The fields claimHeaders and require. */
+void check_claim_rules(struct faults *faults, const Skein__RouteAuth *auth);
 
 /* The requestHeaders of a fallback or an error Backend. */
 void check_service_headers(struct faults *faults, Skein__HeaderAction *const *actions,

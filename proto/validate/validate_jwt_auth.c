@@ -139,8 +139,27 @@ static void check_requirement(struct faults *faults, const Skein__ClaimRequireme
     }
 }
 
-void check_jwt_auth(struct faults *faults, const Skein__JwtAuth *jwt)
+void check_claim_rules(struct faults *faults, const Skein__RouteAuth *auth)
 {
+    struct route_claims rules = route_claims(auth);
+    check_count(faults, "claimHeaders", rules.header_count, AUTH_ITEMS_MAX);
+    for (size_t i = 0; i < MIN(rules.header_count, (size_t)AUTH_ITEMS_MAX); i++) {
+        size_t item = faults_enter_item(faults, "claimHeaders", i);
+        check_auth_text(faults, "claim", rules.headers[i]->claim);
+        check_header_name(faults, "header", rules.headers[i]->header);
+        faults_leave(faults, item);
+    }
+    check_count(faults, "require", rules.require_count, REQUIREMENTS_MAX);
+    for (size_t i = 0; i < MIN(rules.require_count, (size_t)REQUIREMENTS_MAX); i++) {
+        size_t item = faults_enter_item(faults, "require", i);
+        check_requirement(faults, rules.require[i]);
+        faults_leave(faults, item);
+    }
+}
+
+void check_jwt_auth(struct faults *faults, const Skein__RouteAuth *auth)
+{
+    const Skein__JwtAuth *jwt = auth->jwt;
     size_t mark = faults_enter(faults, "jwt");
     check_keys(faults, jwt);
     check_people_text(faults, "issuer", jwt->issuer, AUTH_TEXT_MAX);
@@ -153,18 +172,6 @@ void check_jwt_auth(struct faults *faults, const Skein__JwtAuth *jwt)
     check_token(faults, "cookie", jwt->cookie, "cookie name");
     check_duration(faults, "clockSkew", jwt->clock_skew, 0, 3600000);
     check_audiences(faults, jwt->audiences, jwt->n_audiences);
-    check_count(faults, "claimHeaders", jwt->n_claim_headers, AUTH_ITEMS_MAX);
-    for (size_t i = 0; i < MIN(jwt->n_claim_headers, (size_t)AUTH_ITEMS_MAX); i++) {
-        size_t item = faults_enter_item(faults, "claimHeaders", i);
-        check_auth_text(faults, "claim", jwt->claim_headers[i]->claim);
-        check_header_name(faults, "header", jwt->claim_headers[i]->header);
-        faults_leave(faults, item);
-    }
-    check_count(faults, "require", jwt->n_require, REQUIREMENTS_MAX);
-    for (size_t i = 0; i < MIN(jwt->n_require, (size_t)REQUIREMENTS_MAX); i++) {
-        size_t item = faults_enter_item(faults, "require", i);
-        check_requirement(faults, jwt->require[i]);
-        faults_leave(faults, item);
-    }
+    check_claim_rules(faults, auth);
     faults_leave(faults, mark);
 }

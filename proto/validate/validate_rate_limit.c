@@ -4,6 +4,7 @@
 #include "node/base/mem.h"
 #include "proto/checks.h"
 #include "proto/rate_limit.h"
+#include "proto/route_auth.h"
 #include "proto/route_tls.h"
 
 #include <stdio.h>
@@ -84,12 +85,13 @@ static void check_key_source(struct faults *faults, const Skein__RateLimit *limi
                     list->is_tcp      ? "in a TcpRoute"
                     : list->is_stream ? "with termination: Stream"
                                       : "with termination: Passthrough");
-    } else if (limit->key == SKEIN__RATE_LIMIT__KEY__Claim && (auth == NULL || auth->jwt == NULL)) {
-        fault_field(faults, "key", "Claim needs auth.jwt");
+    } else if (limit->key == SKEIN__RATE_LIMIT__KEY__Claim && !route_claims(auth).exist) {
+        fault_field(faults, "key", "Claim needs auth.jwt or auth.oidc");
     } else if (limit->key == SKEIN__RATE_LIMIT__KEY__User &&
                (auth == NULL || (auth->forward != NULL && auth->forward->user_from == NULL))) {
-        fault_field(faults, "key",
-                    "User needs auth.basic, auth.jwt, auth.apiKey or auth.forward.userFrom");
+        fault_field(
+            faults, "key",
+            "User needs auth.basic, auth.jwt, auth.oidc, auth.apiKey or auth.forward.userFrom");
     }
 }
 

@@ -35,7 +35,7 @@ LAYERS = {
     "node/proxy": ("api", "base", "io", "route", "worker", "log", "exchange", "filter", "auth", "upstream",
                    "client", "tcp"),
     "node/control": ("cluster", "config", "compile", "routing", "ownership", "status", "failover", "keys", "changes",
-                     "conflicts", "traffic", "guard", "crash", "acme", "lease"),
+                     "conflicts", "traffic", "guard", "crash", "acme", "lease", "oidc"),
 }
 
 # What a unit may include besides its own files. Nobody may include what is not below it (LEVEL).

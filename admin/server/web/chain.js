@@ -99,6 +99,7 @@ export const PHASES = {
     ["auth_jwt", "JWT", ({ spec }) => get(spec, "auth.jwt") && withExemptions(spec, spec.auth.jwt.issuer
       || some((spec.auth.jwt.issuers || []).map((/** @type {any} */ one) => one.issuer)) || "any issuer")],
     ["auth_api_key", "API key", ({ spec }) => get(spec, "auth.apiKey") && withExemptions(spec, spec.auth.apiKey.header || "X-API-Key")],
+    ["auth_oidc", "OpenID Connect", ({ spec }) => get(spec, "auth.oidc") && withExemptions(spec, spec.auth.oidc.issuer)],
     ["user_rate_limit", "User rate limit", ({ spec }) => rateLimits(spec, true)],
     ["waf", "WAF", ({ route, spec }) => spec.waf && [backendLink(route, spec.waf), `; ${join(spec.waf.mode || "Block",
       spec.waf.level && `level ${spec.waf.level}`, spec.waf.exclusions && "with exclusions", spec.waf.failOpen && "fails open")}`]],

@@ -190,6 +190,13 @@ const char *rule_issuers(const struct field_change *change)
     return NULL;
 }
 
+const char *rule_oidc_issuer(const struct field_change *change)
+{
+    return same_text(field_pointer(&change->before), field_pointer(&change->after))
+               ? NULL
+               : "would accept another issuer";
+}
+
 const char *rule_required_claims(const struct field_change *change)
 {
     Skein__ClaimRequirement *const *before = change->before.items;

@@ -109,6 +109,7 @@ protection_rule rule_hsts_age;
 protection_rule rule_issuers;
 protection_rule rule_listen_addresses;
 protection_rule rule_listeners;
+protection_rule rule_oidc_issuer;
 protection_rule rule_rate_limits;
 protection_rule rule_request_edits;
 protection_rule rule_required_claims;

@@ -113,6 +113,14 @@ const struct protection_row protection_rows[] = {
     HARMLESS(jwt_issuer, "jwks public_keys"),
     ELSEWHERE(jwks_source, "backend namespace"),
     HARMLESS(jwks_source, "path host refresh"),
+    ACCESS(route_auth, "oidc", rule_if_both),
+    ACCESS(oidc_auth, "issuer", rule_oidc_issuer),
+    ACCESS(oidc_auth, "require", rule_required_claims),
+    GUARD(oidc_auth, "ca", rule_ca_bundle),
+    GUARD(oidc_auth, "session_lifetime", rule_limit, .number = 12 * 3600000),
+    ELSEWHERE(oidc_auth, "claim_headers access_token_header id_token_header"),
+    HARMLESS(oidc_auth, "client_id client_secret scopes callback_path logout_path after_logout "
+                        "parameters clock_skew sign_in_for"),
     ELSEWHERE(claim_header, "claim header"),
     ELSEWHERE(claim_requirement, "claim values"),
 

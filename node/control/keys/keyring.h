@@ -61,6 +61,11 @@ enum { KEYRING_IDS_TEXT_MAX = KEY_FILE_KEYS_MAX * 9 + 1 };
 /* The IDs of the keys in use, in file order: 8 hexadecimal digits and a space for each. */
 void keyring_format_ids(const struct keyring *keyring, char text[KEYRING_IDS_TEXT_MAX]);
 
+struct oidc_keys;
+
+/* The keys of auth.oidc's cookies, including those of cluster keys that were retired recently. */
+void keyring_session_keys(const struct keyring *keyring, struct oidc_keys *ret_keys);
+
 /* Which keys there are, who seals with them and who has them; nothing secret. A new reference. */
 json_t *keyring_show(struct keyring *keyring);
 

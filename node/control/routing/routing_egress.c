@@ -359,11 +359,17 @@ static const char *policy_denial(const struct egress_policy *policy,
     return NULL;
 }
 
-/* The Backend counts as well as the Endpoint, because it defines the probe's request. */
-static const char *writer_denial(const struct endpoint_node *node,
+/* The object that names an address. */
+struct egress_source {
+    const char *id; /* starts with the namespace and a slash */
+    unsigned writer;
+    const char *local_denial; /* NULL: local addresses are treated like others */
+};
+
+static const char *writer_denial(const struct egress_source *source,
                                  const struct egress_decision *decision, bool tenants_allowed)
 {
-    unsigned writer = MAX(node->written_by, node->pool->written_by);
+    unsigned writer = source->writer;
     if (writer == SKEIN__METADATA__WRITTEN_BY__Admin || decision->listener == LISTEN_NONE) {
         return NULL;
     }
@@ -371,7 +377,7 @@ static const char *writer_denial(const struct endpoint_node *node,
         return "only an admin may use it (metadata.writtenBy)";
     }
     bool is_own = decision->route != NULL &&
-                  admission_same_namespace(decision->route->object->id, node->pool->name);
+                  admission_same_namespace(decision->route->object->id, source->id);
     return writer == SKEIN__METADATA__WRITTEN_BY__Editor || tenants_allowed || is_own
                ? NULL
                : "a tenant needs endpointPolicy.clusterListeners: Allow";
@@ -387,18 +393,19 @@ static bool is_local(const struct addr *addr)
                 : ntohl(addr->in4.sin_addr.s_addr) >> 16 == LINK_LOCAL_PREFIX);
 }
 
-static struct egress_decision decide_port(const struct endpoint_node *node, const struct addr *addr)
+static struct egress_decision
+decide_for(struct routing *routing, const struct egress_source *source, const struct addr *addr)
 {
-    const struct egress *egress = egress_of(node->pool->routing);
+    const struct egress *egress = egress_of(routing);
     char namespace_[OBJECT_ID_MAX + 1];
-    size_t len = strcspn(node->pool->name, "/");
-    memcpy(namespace_, node->pool->name, len);
+    size_t len = strcspn(source->id, "/");
+    memcpy(namespace_, source->id, len);
     namespace_[len] = '\0';
     const char *scopes[] = {"", namespace_};
-    struct egress_decision decision = locate(node->pool->routing, addr);
+    struct egress_decision decision = locate(routing, addr);
     bool tenants_allowed = false;
-    if (node->pool->denies_local && is_local(&decision.to)) {
-        decision.denial = "it is a local address, and the Backend has denyLocalAddresses";
+    if (is_local(&decision.to)) {
+        decision.denial = source->local_denial;
     }
     for (size_t i = 0; i < ARRAY_LEN(scopes) && decision.denial == NULL; i++) {
         const struct egress_policy *policy = policy_find(egress, scopes[i]);
@@ -409,7 +416,7 @@ static struct egress_decision decide_port(const struct endpoint_node *node, cons
         }
     }
     if (decision.denial == NULL) {
-        decision.denial = writer_denial(node, &decision, tenants_allowed);
+        decision.denial = writer_denial(source, &decision, tenants_allowed);
     }
     return decision;
 }
@@ -430,6 +437,35 @@ const char *egress_tenant_denial(struct routing *routing, const char *namespace_
         denial = policy != NULL ? policy_denial(policy, &decision) : NULL;
     }
     return denial;
+}
+
+/* The Backend counts as well as the Endpoint, because it defines the probe's request. */
+static struct egress_decision decide_port(const struct endpoint_node *node, const struct addr *addr)
+{
+    const struct egress_source source = {
+        node->pool->name, MAX(node->written_by, node->pool->written_by),
+        node->pool->denies_local ? "it is a local address, and the Backend has denyLocalAddresses"
+                                 : NULL};
+    return decide_for(node->pool->routing, &source, addr);
+}
+
+const char *egress_provider_denial(struct routing *routing, const char *namespace_, unsigned writer,
+                                   const struct addr *addr)
+{
+    const struct egress_policy *settings = policy_find(egress_of(routing), "");
+    const struct egress_policy *own = policy_find(routing->egress, namespace_);
+    bool has_allow_list =
+        (settings != NULL && settings->allow != NULL) || (own != NULL && own->allow != NULL);
+    char id[OBJECT_ID_MAX + 2];
+    (void)snprintf(id, sizeof(id), "%s/", namespace_);
+    const struct egress_source source = {
+        id, writer,
+        writer >= SKEIN__METADATA__WRITTEN_BY__Tenant && !has_allow_list
+            ? "a tenant needs endpointPolicy.allow for a local address"
+            : NULL};
+    struct egress_decision decision = decide_for(routing, &source, addr);
+    bool is_internal = decision.listener == LISTEN_ADMIN || decision.listener == LISTEN_CLUSTER;
+    return is_internal ? "it is an admin or node-to-node port of this cluster" : decision.denial;
 }
 
 /* 0: probes use the endpoint's port, or there are none. */

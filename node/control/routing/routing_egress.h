@@ -31,6 +31,12 @@ void egress_warnings(const struct routing *routing, const struct object *object,
 const char *egress_tenant_denial(struct routing *routing, const char *namespace_,
                                  const struct addr *addr);
 
+/* Returns why a Route of this namespace and metadata.writtenBy may not reach its OpenID provider at
+ * addr, or NULL. The text is static. Because a provider names further URLs, this is stricter than
+ * for an Endpoint: internal ports are closed to admins too, and local addresses to tenants. */
+const char *egress_provider_denial(struct routing *routing, const char *namespace_, unsigned writer,
+                                   const struct addr *addr);
+
 /* ---- for the routing index ---- */
 
 /* Takes every change; only Settings, Namespaces and VirtualAddresses matter. */

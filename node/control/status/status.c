@@ -15,6 +15,7 @@
 #include "node/control/status/status_aliases.h"
 #include "node/control/status/status_endpoints.h"
 #include "node/control/status/status_listener.h"
+#include "node/control/status/status_oidc.h"
 #include "node/control/status/status_place.h"
 #include "proto/path_warning.h"
 #include "proto/tracing.h"
@@ -565,6 +566,7 @@ void status_fill(const struct routing *routing, const struct gossip *core,
     if (descriptor == &skein__route__descriptor) {
         message->status = (ProtobufCMessage *)route_status(routing, object);
         status_aliases(routing, core, object);
+        status_oidc(routing, object);
         status_warn(object, path_pattern_warning((const Skein__RouteSpec *)message->spec));
         status_warn(object, path_replacement_warning((const Skein__RouteSpec *)message->spec));
     } else if (descriptor == &skein__tcp_route__descriptor) {

@@ -10,6 +10,7 @@
 #include "node/control/routing/routing_int.h"
 #include "node/control/routing/routing_probe_tls.h"
 #include "proto/acme/acme.h"
+#include "proto/validate/route_oidc.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -106,6 +107,9 @@ static void add_route(const struct status_sources *sources, const struct object 
     }
     add(inputs, change_slot(object->message->metadata->namespace_));
     add_failures(sources, object, inputs);
+    if (route_oidc(spec) != NULL) {
+        add(inputs, change_slot(CHANGE_REPORTS));
+    }
     const struct route *route = NULL;
     HASH_FIND_STR(sources->routing->routes, object->id, route);
     for (size_t i = 0; route != NULL && i < route->pool_count; i++) {

@@ -6,11 +6,11 @@
 #include "node/base/public_key.h"
 #include "node/base/timesrc.h"
 #include "node/proxy/auth/auth_credential.h"
+#include "node/proxy/auth/claim_rules.h"
 #include "node/proxy/auth/jwks_cache.h"
 #include "node/proxy/filter/auth.h"
 #include "node/proxy/filter/filter_table.h"
 
-#include <stdio.h>
 #include <strings.h>
 
 enum { CLOCK_SKEW_MS = 60000, JWKS_REFRESH_MS = 300000 };
@@ -181,32 +181,6 @@ static const struct token_issuer *find_issuer(const struct jwt_config *config,
     return found;
 }
 
-static bool meets(const struct jwt_result *token, const Skein__ClaimRequirement *requirement)
-{
-    bool found = false;
-    for (size_t i = 0; i < requirement->n_values && !found; i++) {
-        found = jwt_claim_contains(token, requirement->claim, requirement->values[i]);
-    }
-    return found;
-}
-
-/* Only the log and explain name the claim. The client learns nothing about the route's rules. */
-static enum reason authorize(const struct filter *filter, const struct jwt_result *token)
-{
-    const struct jwt_config *config = filter->config;
-    for (size_t i = 0; i < config->spec->n_require; i++) {
-        if (!meets(token, config->spec->require[i])) {
-            char cause[ACCESS_CAUSE_MAX];
-            (void)snprintf(cause, sizeof(cause), "the claim %.200s has none of the required values",
-                           config->spec->require[i]->claim);
-            http_fields_add(filter->added, "WWW-Authenticate",
-                            "Bearer error=\"insufficient_scope\"");
-            return auth_reject(filter, REASON_INSUFFICIENT_SCOPE, cause);
-        }
-    }
-    return REASON_NONE;
-}
-
 static enum reason validate(const struct filter *filter, const struct token_issuer *issuer,
                             struct auth_credential token)
 {
@@ -225,7 +199,12 @@ static enum reason validate(const struct filter *filter, const struct token_issu
         state->query_token = token.in_query ? mem_strndup(token.at, token.len) : NULL;
         identity_strip_query(filter->exchange, &filter->request->message);
         (void)auth_accept(filter);
-        return authorize(filter, &state->result);
+        enum reason reason = claim_rules_authorize(filter, &state->result);
+        if (reason != REASON_NONE) {
+            http_fields_add(filter->added, "WWW-Authenticate",
+                            "Bearer error=\"insufficient_scope\"");
+        }
+        return reason;
     }
     if (state->result.needs_keys && may_wait && jwks_wait(&state->waiter, &from->source)) {
         /* The fetch times out first, so that the request can still use the previous keys. */
@@ -291,26 +270,13 @@ static enum reason on_forward(struct filter *filter)
 {
     const struct jwt_config *config = filter->config;
     const struct jwt_state *state = filter_state(filter, NULL);
-    struct buf *value = &filter->exchange->worker->value;
     identity_strip_head(filter->exchange, &filter->request->message, true);
     auth_drop_aliases(filter, config->where.header);
     if (state != NULL && state->query_token != NULL) {
         move_token_to_header(filter, state->query_token);
     }
-    for (size_t i = 0; state != NULL && i < config->spec->n_claim_headers; i++) {
-        const char *claim = config->spec->claim_headers[i]->claim;
-        const char *header = config->spec->claim_headers[i]->header;
-        buf_reset(value);
-        if (!auth_claim(filter->exchange, claim, value)) {
-            FILTER_STEP(filter->exchange, "%s is not set: the token has no text in the claim %s",
-                        header, claim);
-        } else if (!auth_fits_in_header(value)) {
-            FILTER_STEP(filter->exchange,
-                        "%s is not set: the claim %s has a control character or an outer space",
-                        header, claim);
-        } else {
-            http_fields_add(filter->added, header, value->data);
-        }
+    if (state != NULL) {
+        claim_rules_add_headers(filter);
     }
     return REASON_NONE;
 }

@@ -6,6 +6,7 @@
 #include "node/base/hash.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
+#include "node/http/cookie.h"
 #include "node/http/h1_edit.h"
 #include "node/proxy/route/balance.h"
 #include "node/proxy/route/rules.h"
@@ -14,12 +15,6 @@
 #include <strings.h>
 
 enum { TOKEN_TEXT_LEN = PROXY_TOKEN_BYTES * 4 / 3 };
-
-/* A run of bytes of the request; at NULL: there is none. */
-struct run {
-    const char *at;
-    size_t len;
-};
 
 /* ---- tokens as text: base64url without padding (RFC 4648 5) ---- */
 
@@ -42,7 +37,7 @@ static int digit_value(char c)
     return at != NULL ? (int)(at - digits) : -1;
 }
 
-static bool token_parse(struct run text, uint8_t ret_token[PROXY_TOKEN_BYTES])
+static bool token_parse(struct template_value text, uint8_t ret_token[PROXY_TOKEN_BYTES])
 {
     if (text.len != TOKEN_TEXT_LEN) {
         return false;
@@ -65,48 +60,14 @@ static bool token_parse(struct run text, uint8_t ret_token[PROXY_TOKEN_BYTES])
 
 /* ---- cookies of a request (RFC 6265 4.2.1) ---- */
 
-struct cookie {
-    struct run pair; /* without white space around it */
-    struct run name;
-    struct run value;
-};
-
-/* The next pair of a Cookie field's value; *cursor starts at 0. */
-static bool cookie_next(struct run text, size_t *cursor, struct cookie *ret_cookie)
-{
-    size_t at = *cursor;
-    while (at < text.len && (text.at[at] == ';' || text.at[at] == ' ' || text.at[at] == '\t')) {
-        at++;
-    }
-    if (at == text.len) {
-        return false;
-    }
-    const char *end = memchr(text.at + at, ';', text.len - at);
-    size_t stop = end != NULL ? (size_t)(end - text.at) : text.len;
-    *cursor = stop;
-    while (text.at[stop - 1] == ' ' || text.at[stop - 1] == '\t') {
-        stop--;
-    }
-    struct run pair = {.at = text.at + at, .len = stop - at};
-    const char *equals = memchr(pair.at, '=', pair.len);
-    size_t name_len = equals != NULL ? (size_t)(equals - pair.at) : 0;
-    *ret_cookie = (struct cookie){
-        .pair = pair,
-        .name = {.at = pair.at, .len = name_len},
-        .value = {.at = equals != NULL ? equals + 1 : pair.at,
-                  .len = equals != NULL ? pair.len - name_len - 1 : pair.len},
-    };
-    return true;
-}
-
 static bool is_named(const struct cookie *cookie, const char *name, size_t len)
 {
     return cookie->name.len == len && memcmp(cookie->name.at, name, len) == 0;
 }
 
-static struct run field_value(const struct h1_field *field, const char *bytes)
+static struct template_value field_value(const struct h1_field *field, const char *bytes)
 {
-    return (struct run){.at = bytes + field->value.off, .len = field->value.len};
+    return (struct template_value){.at = bytes + field->value.off, .len = field->value.len};
 }
 
 static const struct h1_field *first_cookies(const struct h1_head *head)
@@ -115,7 +76,8 @@ static const struct h1_field *first_cookies(const struct h1_head *head)
 }
 
 /* The first cookie of this name. */
-static struct run find_cookie(const struct exchange_request *request, const char *name, size_t len)
+static struct template_value find_cookie(const struct exchange_request *request, const char *name,
+                                         size_t len)
 {
     const struct h1_field *field = first_cookies(request->message.head);
     for (; field != NULL; field = h1_find_next(request->message.head, field)) {
@@ -127,19 +89,19 @@ static struct run find_cookie(const struct exchange_request *request, const char
             }
         }
     }
-    return (struct run){0};
+    return (struct template_value){0};
 }
 
 bool affinity_read_cookie(const struct exchange_request *request, const char *name, struct buf *out)
 {
-    struct run value = find_cookie(request, name, strlen(name));
+    struct template_value value = find_cookie(request, name, strlen(name));
     if (value.at != NULL) {
         (void)buf_put(out, value.at, value.len);
     }
     return value.at != NULL;
 }
 
-static struct run find_header(const struct exchange_request *request, const char *name)
+static struct template_value find_header(const struct exchange_request *request, const char *name)
 {
     const struct h1_head *head = request->message.head;
     size_t len = strlen(name);
@@ -150,7 +112,7 @@ static struct run find_header(const struct exchange_request *request, const char
             return field_value(field, request->message.bytes);
         }
     }
-    return (struct run){0};
+    return (struct template_value){0};
 }
 
 /* ---- the sticky cookie or header ---- */
@@ -161,8 +123,9 @@ static struct backend *find_holder(struct exchange *exchange,
 {
     const struct rule *rule = exchange->rule;
     const struct sticky *sticky = rule->sticky;
-    struct run text = sticky->is_header ? find_header(request, sticky->cookie)
-                                        : find_cookie(request, sticky->cookie, sticky->cookie_len);
+    struct template_value text = sticky->is_header
+                                     ? find_header(request, sticky->cookie)
+                                     : find_cookie(request, sticky->cookie, sticky->cookie_len);
     uint8_t token[PROXY_TOKEN_BYTES];
     if (text.at == NULL || !token_parse(text, token)) {
         return NULL;
@@ -242,7 +205,7 @@ void affinity_hide_cookie(struct exchange *exchange, const struct exchange_reque
         if (field->id != H1_COOKIE || field->drop || field->hop) {
             continue; /* none, or it does not go out anyway */
         }
-        struct run text = field_value(field, request->message.bytes);
+        struct template_value text = field_value(field, request->message.bytes);
         struct cookie cookie;
         size_t cursor = 0;
         while (!field->drop && cookie_next(text, &cursor, &cookie)) {
@@ -311,7 +274,8 @@ uint64_t affinity_client_key(const struct addr *client)
                : key_of(PROXY_HASH_CLIENT, &client->in4.sin_addr, sizeof(struct in_addr));
 }
 
-static struct run find_parameter(const struct exchange_request *request, const char *name)
+static struct template_value find_parameter(const struct exchange_request *request,
+                                            const char *name)
 {
     const struct h1_head *head = request->message.head;
     const char *query = request->message.bytes + head->query.off;
@@ -320,15 +284,16 @@ static struct run find_parameter(const struct exchange_request *request, const c
     struct uri_param param;
     while (head->has_query && uri_query_next(query, head->query.len, &cursor, &param)) {
         if (param.name_len == len && memcmp(param.name, name, len) == 0) {
-            return (struct run){.at = param.value, .len = param.value_len};
+            return (struct template_value){.at = param.value, .len = param.value_len};
         }
     }
-    return (struct run){0};
+    return (struct template_value){0};
 }
 
 /* Empty: the client's address is the key. */
-static struct run find_key(const struct proxy_backend *policy,
-                           const struct exchange_request *request, struct run path)
+static struct template_value find_key(const struct proxy_backend *policy,
+                                      const struct exchange_request *request,
+                                      struct template_value path)
 {
     const char *name = policy->hash_name != NULL ? policy->hash_name : "";
     switch (policy->hash_on) {
@@ -343,10 +308,10 @@ static struct run find_key(const struct proxy_backend *policy,
     case PROXY_HASH_PATH:
         return path;
     case PROXY_HASH_HOST:
-        return (struct run){.at = request->message.head->host_name,
-                            .len = request->message.head->host_name_len};
+        return (struct template_value){.at = request->message.head->host_name,
+                                       .len = request->message.head->host_name_len};
     }
-    return (struct run){0};
+    return (struct template_value){0};
 }
 
 static __attribute__((noinline)) void hash_request(struct exchange *exchange,
@@ -354,7 +319,8 @@ static __attribute__((noinline)) void hash_request(struct exchange *exchange,
                                                    const struct uri_path *path,
                                                    const struct proxy_backend *policy)
 {
-    struct run key = find_key(policy, request, (struct run){.at = path->at, .len = path->len});
+    struct template_value key =
+        find_key(policy, request, (struct template_value){.at = path->at, .len = path->len});
     exchange->hash = key.len == 0 ? affinity_client_key(&exchange->client_addr)
                                   : key_of(policy->hash_on, key.at, key.len);
 }
@@ -378,9 +344,9 @@ enum proxy_bound backend_bound(const struct backend *backend, const struct proxy
         .message = {.head = unconst(binding->head), .bytes = binding->bytes}};
     struct balance_ask ask = {.now_ms = time_mono_ms()};
     if (binding->cookie != NULL) {
-        struct run text = binding->is_header
-                              ? find_header(&request, binding->cookie)
-                              : find_cookie(&request, binding->cookie, strlen(binding->cookie));
+        struct template_value text =
+            binding->is_header ? find_header(&request, binding->cookie)
+                               : find_cookie(&request, binding->cookie, strlen(binding->cookie));
         uint8_t token[PROXY_TOKEN_BYTES];
         struct endpoint *endpoint =
             text.at != NULL && token_parse(text, token) ? set_find_token(set, token) : NULL;
@@ -399,8 +365,8 @@ enum proxy_bound backend_bound(const struct backend *backend, const struct proxy
     if (set->policy.balance != BALANCE_HASH) {
         return PROXY_UNBOUND;
     }
-    struct run path = {.at = binding->path, .len = strlen(binding->path)};
-    struct run key = find_key(&set->policy, &request, path);
+    struct template_value path = {.at = binding->path, .len = strlen(binding->path)};
+    struct template_value key = find_key(&set->policy, &request, path);
     if (key.len == 0 && binding->client == NULL) {
         return PROXY_UNBOUND;
     }

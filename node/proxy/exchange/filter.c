@@ -8,6 +8,7 @@
 
 #include "node/proxy/api/proxy_explain.h"
 #include "node/proxy/exchange/identity.h"
+#include "node/proxy/exchange/session_cookies.h"
 #include "node/proxy/exchange/spans.h"
 #include "node/proxy/exchange/suspension.h"
 #include "node/proxy/worker/proxy_int.h"
@@ -164,6 +165,9 @@ __attribute__((noinline)) void filters_on_refusal(struct exchange *exchange,
         return;
     }
     exchange->policy = rule->policy;
+    if (rule->policy->guarded.hides_sessions) {
+        session_cookies_hide(&request->message, NULL);
+    }
     buf_reset(&exchange->worker->value);
     (void)run_phase(FILTER_REFUSAL, exchange, NULL, &(struct filter){.request = request});
 }
@@ -187,7 +191,11 @@ enum reason filters_on_forward(struct exchange *exchange, const struct exchange_
                                struct h1_out *out)
 {
     struct filter filter = {.request = request, .path = path, .out = out};
-    return run_phase(FILTER_FORWARD, exchange, base, &filter);
+    enum reason reason = run_phase(FILTER_FORWARD, exchange, base, &filter);
+    if (exchange->policy != NULL && UNLIKELY(exchange->policy->guarded.hides_sessions)) {
+        session_cookies_trim(&request->message, filter.added);
+    }
+    return reason;
 }
 
 void filters_on_send(struct exchange *exchange, const struct exchange_request *request,

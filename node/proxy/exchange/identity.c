@@ -5,6 +5,7 @@
 
 #include "node/http/header_alias.h"
 #include "node/http/uri.h"
+#include "node/proxy/exchange/session_cookies.h"
 #include "node/proxy/route/policy.h"
 #include "node/proxy/worker/proxy_int.h"
 
@@ -66,6 +67,9 @@ void identity_strip_head(const struct exchange *exchange, const struct http_mess
             field->drop = true;
             field->name.len = field->value.len = 0; /* templates also read dropped fields */
         }
+    }
+    if (has_identity && rule->policy->guarded.hides_sessions) {
+        session_cookies_hide(request, rule->policy->oidc_id);
     }
 }
 

@@ -29,6 +29,7 @@ static const struct auth_identity *identity_of(const struct exchange *exchange)
         .row = auth->basic != NULL     ? FILTER_ROW_auth_basic
                : auth->forward != NULL ? FILTER_ROW_auth_forward
                : auth->jwt != NULL     ? FILTER_ROW_auth_jwt
+               : auth->oidc != NULL    ? FILTER_ROW_auth_oidc
                                        : FILTER_ROW_auth_api_key,
     };
     const struct auth_identity *identity = filter_state(&filter, NULL);
@@ -82,10 +83,11 @@ static bool put_identity_header(const struct exchange *exchange, const char *nam
         if (strcasecmp(header, name) != 0) {
             continue;
         }
+        struct route_claims claims = route_claims(auth);
         bool found = auth->forward != NULL ? auth_header(exchange, name, out)
-                     : auth->jwt != NULL
-                         ? auth_claim(exchange, auth->jwt->claim_headers[i]->claim, out)
-                         : auth_user(exchange, out);
+                     : claims.exist        ? i < claims.header_count &&
+                                          auth_claim(exchange, claims.headers[i]->claim, out)
+                                    : auth_user(exchange, out);
         if (!found) {
             buf_reset(out);
         }

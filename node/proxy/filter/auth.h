@@ -18,7 +18,7 @@ enum { AUTH_SERVICE_TIMEOUT_MS = 5000 };
 
 /* A Basic user, the name of an API key, the claim `sub`, or the header of auth.forward.userFrom. */
 bool auth_user(const struct exchange *exchange, struct buf *out);
-/* A claim of the JWT. Users and claims are unique only together with the claim `iss`. */
+/* A claim of the JWT or session. Users and claims are unique only together with the claim `iss`. */
 bool auth_claim(const struct exchange *exchange, const char *name, struct buf *out);
 /* A header of the auth service's 2xx response. Several values are joined by commas. */
 bool auth_header(const struct exchange *exchange, const char *name, struct buf *out);

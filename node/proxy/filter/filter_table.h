@@ -32,6 +32,7 @@
     X(auth_forward)                                                                                \
     X(auth_jwt)                                                                                    \
     X(auth_api_key)                                                                                \
+    X(auth_oidc)                                                                                   \
     X(user_rate_limit) /* after all authentication */                                              \
     X(waf) /* after every cheaper rejection, and before any filter that copies the body */         \
     X(mirror)                                                                                      \

@@ -7,6 +7,7 @@
 #include "node/http/uri.h"
 #include "node/proxy/route/policy.h"
 #include "node/proxy/route/rules.h"
+#include "proto/validate/route_oidc.h"
 
 #include <string.h>
 
@@ -16,8 +17,9 @@ static bool is_credential_parameter(const struct rules *rules, const char *text,
 {
     char name[PARAMETER_BYTES_MAX];
     size_t name_len = 0;
-    return uri_decode(text, len, false, name, sizeof(name), &name_len) == RC_OK &&
-           rules_have_credential(rules, ROUTE_CREDENTIAL_PARAMETER, name, name_len);
+    return route_session_cookie(text, len) != NULL ||
+           (uri_decode(text, len, false, name, sizeof(name), &name_len) == RC_OK &&
+            rules_have_credential(rules, ROUTE_CREDENTIAL_PARAMETER, name, name_len));
 }
 
 static size_t put_mask(char *out, size_t hidden_len)
@@ -61,7 +63,9 @@ static size_t mask_item(const struct access_item *item, const struct rules *rule
     const char *name = access_item_name(item);
     switch (item->id) {
     case ACCESS_ITEM_COOKIE:
-        return rules_have_credential(rules, ROUTE_CREDENTIAL_PARAMETER, name, item->name_len)
+        return route_session_cookie(name, item->name_len) != NULL ||
+                       rules_have_credential(rules, ROUTE_CREDENTIAL_PARAMETER, name,
+                                             item->name_len)
                    ? put_mask(value, item->len)
                    : item->len;
     case ACCESS_ITEM_REQUEST_FIELD:

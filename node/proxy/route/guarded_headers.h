@@ -28,6 +28,7 @@ struct guarded_headers {
     struct guarded_header *items;
     size_t count;
     bool has_identity;
+    bool hides_sessions; /* a route of the host has auth.oidc; implies has_identity */
     bool owns_inherited;
     struct guarded_headers *inherited; /* identity headers of other routes; may be NULL */
 };

@@ -4,14 +4,18 @@
  */
 #include "node/proxy/route/policy.h"
 
+#include "node/base/byte_order.h"
 #include "node/base/mem.h"
+#include "node/proxy/api/proxy_oidc.h"
 #include "node/proxy/route/backend.h"
 #include "node/proxy/route/catalog.h"
 #include "node/proxy/route/rate_limits.h"
 #include "node/tls/crypto.h"
 #include "proto/route_auth.h"
+#include "proto/validate/route_oidc.h"
 #include "proto/validate/route_waf.h"
 
+#include <inttypes.h>
 #include <strings.h>
 
 static const Skein__RouteSpec no_route = SKEIN__ROUTE_SPEC__INIT;
@@ -72,6 +76,15 @@ static uint64_t message_id(const char *route, const ProtobufCMessage *message)
     uint64_t id;
     memcpy(&id, digest, sizeof(id));
     return id | 1;
+}
+
+char *proxy_oidc_id(const char *route, const Skein__OidcAuth *spec)
+{
+    char *text = route_oidc_identity(route, spec);
+    uint8_t digest[SHA256_BYTES];
+    crypto_sha256(text, strlen(text), digest);
+    mem_free(text);
+    return mem_printf("%016" PRIx64 "%016" PRIx64, get_be64(digest), get_be64(digest + 8));
 }
 
 static void guard_headers(struct policy *policy, const Skein__RouteSpec *spec)
@@ -145,6 +158,7 @@ static int policy_fill(struct policy *policy, struct catalog *catalog, const cha
     const struct filter_source source = {spec, &no_settings, policy, &no_base};
     policy->auth_id = spec->auth != NULL ? message_id(route, &spec->auth->base) : 0;
     policy->waf_id = waf_blocks(spec->waf) ? message_id(route, &spec->waf->base) : 0;
+    policy->oidc_id = route_oidc(spec) != NULL ? proxy_oidc_id(route, route_oidc(spec)) : NULL;
     unsigned status = spec->respond != NULL ? spec->respond->status : 0;
     policy->denies_all = status == 401 || status == 403 || status == 404 ||
                          (status >= 400 && spec->path_form == SKEIN__ROUTE_SPEC__PATH_FORM__Raw) ||
@@ -198,6 +212,7 @@ void policy_free(struct policy *policy)
     }
     mem_free(policy->services);
     message_compact_free((ProtobufCMessage *)policy->spec);
+    mem_free(policy->oidc_id);
     mem_free(policy->captures);
     guarded_headers_deinit(&policy->guarded);
     mem_free(policy);

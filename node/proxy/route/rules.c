@@ -413,6 +413,23 @@ static void inherit_identity(struct rules *rules, const struct proxy_rule *from,
     }
 }
 
+/* A browser sends the cookies of auth.oidc to every path of the host, whoever owns it. */
+static void hide_sessions(struct rules *rules)
+{
+    bool has_sessions = false;
+    for (uint32_t i = 0; i < rules->count; i++) {
+        has_sessions |= rules->rules[i].policy != NULL && rules->rules[i].policy->oidc_id != NULL;
+    }
+    for (uint32_t i = 0; has_sessions && i < rules->count; i++) {
+        struct rule *rule = &rules->rules[i];
+        if (rule->termination != PROXY_PASSTHROUGH &&
+            (rule->policy != NULL || rule->target_count != 0)) {
+            rule->policy = rule->policy != NULL ? rule->policy : mem_new(sizeof(*rule->policy));
+            rule->policy->guarded.hides_sessions = rule->policy->guarded.has_identity = true;
+        }
+    }
+}
+
 int rules_init(struct rules *rules, struct catalog *catalog, const struct proxy_rule *from,
                size_t count, struct err_info *err)
 {
@@ -443,6 +460,7 @@ int rules_init(struct rules *rules, struct catalog *catalog, const struct proxy_
             inherit_identity(rules, from, i);
         }
     }
+    hide_sessions(rules);
     rules->index = index_new(rules, from);
     return RC_OK;
 }

@@ -34,6 +34,8 @@ static const struct field_sample {
     {"auth", "{forward: {backend: a}}", "{forward: {}}", FILTER_ROW_auth_forward},
     {"auth", "{jwt: {}}", "{jwt: {secret: x}}", FILTER_ROW_auth_jwt},
     {"auth", "{apiKey: {}}", "{apiKey: {keys: [{name: a, key: x}]}}", FILTER_ROW_auth_api_key},
+    {"auth", "{oidc: {issuer: \"https://a.test\", clientId: a}}", "{oidc: {}}",
+     FILTER_ROW_auth_oidc},
     {"waf", "{backend: a}", "{backend: a, level: 5}", FILTER_ROW_waf},
     {"mirrors", "[{backend: a}]", "[{}]", FILTER_ROW_mirror},
     {"hsts", "{maxAge: 1h}", "{}", FILTER_ROW_hsts},

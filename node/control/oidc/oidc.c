@@ -1,0 +1,259 @@
+/*
+ * Connects the workers, the control thread and the provider thread.
+ */
+#include "node/base/mem.h"
+#include "node/base/metrics_text.h"
+#include "node/control/keys/keyring.h"
+#include "node/control/oidc/oidc_int.h"
+#include "node/control/routing/routing_egress.h"
+#include "proto/validate/route_oidc.h"
+
+#include <string.h>
+#include <utlist.h>
+
+/* The provider thread waits while the control thread applies the endpoint address policy. */
+struct address_check {
+    const char *namespace_;
+    unsigned writer;
+    const struct addr *address;
+    const char *denial;
+};
+
+static const char stopping[] = "the node is starting or stopping";
+
+/* ---- other threads ---- */
+
+static bool submit_mt(struct proxy_oidc *port, struct oidc_call *call)
+{
+    struct oidc *oidc = CONTAINER_OF(port, struct oidc, port);
+    (void)pthread_mutex_lock(&oidc->lock);
+    bool is_open = !oidc->is_closed;
+    if (is_open) {
+        DL_APPEND(oidc->calls, call);
+        (void)uv_async_send(&oidc->wakeup);
+    }
+    (void)pthread_mutex_unlock(&oidc->lock);
+    return is_open;
+}
+
+static void copy_keys_mt(struct proxy_oidc *port, struct oidc_keys *ret_keys)
+{
+    struct oidc *oidc = CONTAINER_OF(port, struct oidc, port);
+    (void)pthread_mutex_lock(&oidc->lock);
+    *ret_keys = oidc->keys;
+    (void)pthread_mutex_unlock(&oidc->lock);
+}
+
+static void on_finished_mt(void *ctx, struct provider_job *job)
+{
+    struct oidc *oidc = ctx;
+    (void)pthread_mutex_lock(&oidc->lock);
+    DL_APPEND(oidc->finished, job);
+    (void)uv_async_send(&oidc->wakeup);
+    (void)pthread_mutex_unlock(&oidc->lock);
+}
+
+static const char *deny_mt(void *ctx, const char *namespace_, unsigned writer,
+                           const struct addr *address)
+{
+    struct oidc *oidc = ctx;
+    struct address_check check = {namespace_, writer, address, stopping};
+    (void)pthread_mutex_lock(&oidc->lock);
+    oidc->check = &check;
+    (void)uv_async_send(&oidc->wakeup);
+    while (oidc->check != NULL && !oidc->is_closed) {
+        (void)pthread_cond_wait(&oidc->decided, &oidc->lock);
+    }
+    oidc->check = NULL;
+    (void)pthread_mutex_unlock(&oidc->lock);
+    return check.denial;
+}
+
+/* ---- jobs ---- */
+
+const struct object *oidc_route_of(const struct oidc *oidc, const struct oidc_record *request)
+{
+    const struct object *route = objects_find(oidc->parts.objects, kind_by_name("Route"),
+                                              request->texts[OIDC_REQUEST_ROUTE]);
+    const Skein__OidcAuth *spec =
+        route != NULL ? route_oidc((const void *)route->message->spec) : NULL;
+    if (spec == NULL || spec->issuer == NULL || spec->client_id == NULL) {
+        return NULL;
+    }
+    char *id = proxy_oidc_id(route->id, spec);
+    bool is_same = strcmp(id, request->texts[OIDC_REQUEST_CLIENT]) == 0;
+    mem_free(id);
+    return is_same ? route : NULL;
+}
+
+void oidc_run(struct oidc *oidc, const struct oidc_record *request,
+              void (*done)(void *arg, struct oidc_record *result), void *arg)
+{
+    const struct object *route = oidc->is_serving ? oidc_route_of(oidc, request) : NULL;
+    if (route == NULL) {
+        done(arg,
+             provider_failure(OIDC_BUSY, oidc->is_serving ? "the route has changed" : stopping));
+        return;
+    }
+    struct err_info err = {0};
+    if (oidc->providers == NULL) {
+        oidc->providers =
+            providers_start(&(struct provider_ops){deny_mt, on_finished_mt, oidc}, &err);
+    }
+    if (oidc->providers == NULL) {
+        struct oidc_record *result = provider_failure(OIDC_FAILED, err.text);
+        oidc_problems_note(oidc, request, result);
+        done(arg, result);
+        return;
+    }
+    struct provider_job *job = mem_new(sizeof(*job));
+    job->spec = (void *)message_copy(&route_oidc((const void *)route->message->spec)->base);
+    job->namespace_ = mem_strndup(route->id, strcspn(route->id, "/"));
+    job->writer = (unsigned)route->message->metadata->written_by;
+    job->request = oidc_record_new(request);
+    job->done = done;
+    job->arg = arg;
+    providers_submit(oidc->providers, job);
+}
+
+static void finish_job(struct oidc *oidc, struct provider_job *job)
+{
+    char *secret = job->spec->client_secret;
+    oidc->counts[job->request->numbers[OIDC_REQUEST_OPERATION]]
+                [job->result->numbers[OIDC_RESULT_OUTCOME]]++;
+    if (oidc->is_serving) {
+        oidc_problems_note(oidc, job->request, job->result);
+    }
+    job->done(job->arg, job->result);
+    mem_wipe(secret, secret != NULL ? strlen(secret) : 0);
+    message_free(&job->spec->base);
+    mem_free(job->namespace_);
+    oidc_record_free(job->request);
+    mem_free(job);
+}
+
+static void finish_call(void *arg, struct oidc_record *result)
+{
+    struct oidc_call *call = arg;
+    call->result = result;
+    call->done(call);
+}
+
+static void on_wakeup(uv_async_t *handle)
+{
+    struct oidc *oidc = handle->data;
+    (void)pthread_mutex_lock(&oidc->lock);
+    struct oidc_call *calls = oidc->calls;
+    struct provider_job *jobs = oidc->finished;
+    struct address_check *check = oidc->check;
+    oidc->calls = NULL;
+    oidc->finished = NULL;
+    if (check != NULL) {
+        check->denial = egress_provider_denial(oidc->parts.routing, check->namespace_,
+                                               check->writer, check->address);
+        oidc->check = NULL;
+        (void)pthread_cond_signal(&oidc->decided);
+    }
+    (void)pthread_mutex_unlock(&oidc->lock);
+    for (struct provider_job *next = NULL; jobs != NULL; jobs = next) {
+        next = jobs->next;
+        finish_job(oidc, jobs);
+    }
+    for (struct oidc_call *next = NULL; calls != NULL; calls = next) {
+        next = calls->next;
+        if (calls->request->numbers[OIDC_REQUEST_OPERATION] == OIDC_REFRESH && oidc->is_serving) {
+            oidc_refreshes_submit(oidc->refreshes, calls);
+        } else {
+            oidc_run(oidc, calls->request, finish_call, calls);
+        }
+    }
+}
+
+/* ---- life cycle ---- */
+
+struct oidc *oidc_new(const struct oidc_parts *parts)
+{
+    struct oidc *oidc = mem_new(sizeof(*oidc));
+    oidc->port.submit = submit_mt;
+    oidc->port.copy_keys = copy_keys_mt;
+    oidc->parts = *parts;
+    oidc->refreshes = oidc_refreshes_new(oidc);
+    (void)pthread_mutex_init(&oidc->lock, NULL);
+    (void)pthread_cond_init(&oidc->decided, NULL);
+    int status = uv_async_init(parts->loop, &oidc->wakeup, on_wakeup);
+    ASSERT(status == 0);
+    oidc->wakeup.data = oidc;
+    return oidc;
+}
+
+void oidc_update_keys(struct oidc *oidc)
+{
+    struct oidc_keys keys;
+    keyring_session_keys(oidc->parts.keyring, &keys);
+    if (!crypto_equal(&keys, &oidc->keys, sizeof(keys))) {
+        (void)pthread_mutex_lock(&oidc->lock);
+        memcpy(&oidc->keys, &keys, sizeof(keys));
+        (void)pthread_mutex_unlock(&oidc->lock);
+        atomic_fetch_add(&oidc->port.keys_version, 1);
+    }
+    mem_wipe(&keys, sizeof(keys));
+}
+
+void oidc_attach(struct oidc *oidc, struct proxy *proxy)
+{
+    oidc->is_serving = true;
+    oidc_update_keys(oidc);
+    proxy_set_oidc(proxy, &oidc->port);
+}
+
+void oidc_tick(struct oidc *oidc)
+{
+    oidc_update_keys(oidc);
+    oidc_refreshes_tick(oidc->refreshes);
+    oidc_problems_tick(oidc);
+}
+
+void oidc_metrics(const struct oidc *oidc, struct buf *out)
+{
+    static const char metric[] = "skein_auth_oidc_operations_total";
+    static const char *const operations[] = {"discovery", "sign_in", "refresh", "logout"};
+    static const char *const outcomes[] = {"failed", "ok", "rejected", "limited"};
+    text_family(out, metric, "counter",
+                "Operations of auth.oidc that this node ran with a provider.");
+    for (size_t i = 0; i < OIDC_OPERATIONS; i++) {
+        for (size_t j = 0; j < OIDC_OUTCOMES; j++) {
+            text_sample(out, metric, TEXT_LABELS("operation", operations[i], "result", outcomes[j]),
+                        oidc != NULL ? oidc->counts[i][j] : 0);
+        }
+    }
+}
+
+void oidc_stop(struct oidc *oidc)
+{
+    if (oidc == NULL) {
+        return;
+    }
+    oidc->is_serving = false;
+    (void)pthread_mutex_lock(&oidc->lock);
+    oidc->is_closed = true;
+    (void)pthread_cond_signal(&oidc->decided);
+    (void)pthread_mutex_unlock(&oidc->lock);
+    providers_stop(oidc->providers);
+    oidc->providers = NULL;
+    on_wakeup(&oidc->wakeup);
+    oidc_refreshes_stop(oidc->refreshes);
+    uv_close((uv_handle_t *)&oidc->wakeup, NULL);
+}
+
+void oidc_free(struct oidc *oidc)
+{
+    if (oidc == NULL) {
+        return;
+    }
+    oidc_refreshes_free(oidc->refreshes);
+    oidc_problems_free(oidc);
+    (void)pthread_mutex_destroy(&oidc->lock);
+    (void)pthread_cond_destroy(&oidc->decided);
+    mem_wipe(&oidc->keys, sizeof(oidc->keys));
+    mem_free(oidc);
+}

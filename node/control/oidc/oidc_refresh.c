@@ -1,0 +1,360 @@
+/*
+ * Refreshes each session once, however many nodes and workers get its requests. A provider that
+ * rotates refresh tokens takes a second use for theft and ends the session.
+ *
+ * A rendezvous hash of the token ranks the members. The first one refreshes and remembers the
+ * result for requests that still have the old cookie. If it is down or cannot reach the provider,
+ * the next one takes its place.
+ */
+#include "node/base/byte_order.h"
+#include "node/base/hash.h"
+#include "node/base/hashtable.h"
+#include "node/base/mem.h"
+#include "node/base/rng.h"
+#include "node/base/timesrc.h"
+#include "node/control/oidc/oidc_int.h"
+#include "proto/features.h"
+
+#include <string.h>
+#include <utlist.h>
+
+enum {
+    REMEMBER_MS = 120000,
+    REMEMBER_BYTES = 16 << 20, /* for each namespace */
+    MEMBERS_TRIED = 3,
+    RPC_TIMEOUT_MS = PROVIDER_JOB_MS + 2000,
+    RPCS_MAX = 160, /* the node has 256 for all purposes */
+    RPCS_PER_NAMESPACE = 32,
+    NAMESPACE_SLOTS = 512,
+};
+
+static const char method[] = "oidc.refresh";
+
+/* The share of a namespace, or of the few whose names have the same hash. */
+struct refresh_share {
+    struct refresh *remembered; /* oldest first */
+    size_t bytes;
+    size_t rpcs;
+};
+
+/* A call of this node's workers. */
+struct refresh_call {
+    struct oidc_refreshes *owner;
+    struct oidc_call *call; /* NULL after oidc_refreshes_stop */
+    struct refresh_share *share;
+    uint64_t hash;
+    uint64_t rank_below; /* of the member that was tried last */
+    unsigned tries;
+    bool tried_here;
+    bool is_queued; /* for want of a free RPC */
+    uint64_t deadline_ms;
+    struct refresh_call *prev, *next;
+};
+
+struct refresh_waiter {
+    struct refresh_call *local; /* NULL: another node waits for `reply` */
+    struct rpc_reply reply;
+    struct refresh_waiter *next;
+};
+
+/* A refresh that this node runs or remembers. */
+struct refresh {
+    struct oidc_refreshes *owner;
+    uint8_t key[SHA256_BYTES];
+    struct refresh_share *share;
+    struct refresh_waiter *waiters;
+    struct oidc_record *result; /* NULL while it runs */
+    uint64_t expires_ms;
+    struct refresh *prev, *next;
+    UT_hash_handle hh;
+};
+
+struct oidc_refreshes {
+    struct oidc *oidc;
+    struct refresh *table;
+    struct refresh_call *calls;
+    size_t rpcs;
+    uint64_t hash_key;
+    struct refresh_share shares[NAMESPACE_SLOTS];
+};
+
+/* The Route is left out, because several may share the session. */
+static void key_of(const struct oidc_record *request, uint8_t ret_key[SHA256_BYTES])
+{
+    struct oidc_record *part = oidc_record_new(&(struct oidc_record){
+        .numbers = {request->numbers[OIDC_REQUEST_GENERATION]},
+        .texts = {request->texts[OIDC_REQUEST_CLIENT], request->texts[OIDC_REQUEST_GRANT]}});
+    crypto_sha256(part->bytes, part->len, ret_key);
+    oidc_record_free(part);
+}
+
+static struct refresh_share *share_of(struct oidc_refreshes *refreshes,
+                                      const struct oidc_record *request)
+{
+    const char *route = request->texts[OIDC_REQUEST_ROUTE];
+    uint64_t hash = hash_sip64(refreshes->hash_key, 0, route, strcspn(route, "/"));
+    return &refreshes->shares[hash % NAMESPACE_SLOTS];
+}
+
+/* ---- on the node that refreshes ---- */
+
+static void take_result(struct refresh_call *call, struct oidc_record *result);
+
+static void deliver(const struct refresh_waiter *waiter, const struct oidc_record *result)
+{
+    if (waiter->local != NULL) {
+        take_result(waiter->local, oidc_record_new(result));
+    } else {
+        rpc_respond(waiter->reply, result->bytes, result->len);
+    }
+}
+
+static void forget_oldest(struct oidc_refreshes *refreshes, struct refresh_share *share)
+{
+    struct refresh *oldest = share->remembered;
+    share->bytes -= sizeof(*oldest) + oldest->result->len;
+    DL_DELETE(share->remembered, oldest);
+    HASH_DEL(refreshes->table, oldest);
+    oidc_record_free(oldest->result);
+    mem_free(oldest);
+}
+
+static void on_refreshed(void *arg, struct oidc_record *result)
+{
+    struct refresh *refresh = arg;
+    struct oidc_refreshes *refreshes = refresh->owner;
+    struct refresh_share *share = refresh->share;
+    struct refresh_waiter *waiters = refresh->waiters;
+    uint64_t outcome = result->numbers[OIDC_RESULT_OUTCOME];
+    /* After any other failure the token may still be valid, so the next request tries again. */
+    if (outcome == OIDC_OK || outcome == OIDC_REJECTED ||
+        result->texts[OIDC_RESULT_REFRESH_TOKEN][0] != '\0') {
+        while (share->bytes > REMEMBER_BYTES) {
+            forget_oldest(refreshes, share);
+        }
+        refresh->result = oidc_record_new(result);
+        refresh->expires_ms = time_mono_ms() + REMEMBER_MS;
+        share->bytes += sizeof(*refresh) + result->len;
+        DL_APPEND(share->remembered, refresh);
+    } else {
+        HASH_DEL(refreshes->table, refresh);
+        mem_free(refresh);
+    }
+    for (struct refresh_waiter *next = NULL; waiters != NULL; waiters = next) {
+        next = waiters->next;
+        deliver(waiters, result);
+        mem_free(waiters);
+    }
+    oidc_record_free(result);
+}
+
+static void refresh_here(struct oidc_refreshes *refreshes, const struct oidc_record *request,
+                         struct refresh_waiter waiter)
+{
+    uint8_t key[SHA256_BYTES];
+    struct refresh *refresh = NULL;
+    key_of(request, key);
+    HASH_FIND(hh, refreshes->table, key, sizeof(key), refresh);
+    if (refresh != NULL && refresh->result != NULL) {
+        deliver(&waiter, refresh->result);
+        return;
+    }
+    bool is_new = refresh == NULL;
+    if (is_new) {
+        refresh = mem_new(sizeof(*refresh));
+        refresh->owner = refreshes;
+        refresh->share = share_of(refreshes, request);
+        memcpy(refresh->key, key, sizeof(key));
+        HASH_ADD(hh, refreshes->table, key, sizeof(key), refresh);
+    }
+    waiter.next = refresh->waiters;
+    refresh->waiters = mem_dup(&waiter, sizeof(waiter));
+    if (is_new) {
+        oidc_run(refreshes->oidc, request, on_refreshed, refresh);
+    }
+}
+
+static void serve(void *ctx, struct rpc_reply reply, const void *body, size_t len)
+{
+    struct oidc_record *request = oidc_record_parse(body, len);
+    if (request != NULL && request->numbers[OIDC_REQUEST_OPERATION] == OIDC_REFRESH) {
+        refresh_here(ctx, request, (struct refresh_waiter){.reply = reply});
+    } else {
+        rpc_fail(reply, "the request is malformed");
+    }
+    oidc_record_free(request);
+}
+
+/* ---- on the node that has the request ---- */
+
+static void complete(struct refresh_call *call, struct oidc_record *result)
+{
+    if (call->call != NULL) {
+        call->call->result = result;
+        call->call->done(call->call);
+    } else {
+        oidc_record_free(result);
+    }
+    DL_DELETE(call->owner->calls, call);
+    mem_free(call);
+}
+
+/* Returns NULL when it is this node's turn. It is the last resort. */
+static const struct gossip_member *next_member(struct refresh_call *call)
+{
+    const struct gossip *core = gossip_net_core(call->owner->oidc->parts.net);
+    const struct gossip_member *best = NULL;
+    uint64_t best_rank = 0;
+    for (size_t i = 0; call->tries < MEMBERS_TRIED && i < gossip_member_count(core); i++) {
+        const struct gossip_member *member = gossip_member_at(core, i);
+        uint64_t rank = hash_mix64(call->hash ^ hash_mix64(member->id));
+        bool is_capable = member->is_self || (member->version[0] != '\0' &&
+                                              !version_is_older(member->version, "0.3.0"));
+        if (is_capable && member->state <= MEMBER_SUSPECT && rank < call->rank_below &&
+            rank >= best_rank) {
+            best = member;
+            best_rank = rank;
+        }
+    }
+    call->rank_below = best_rank;
+    call->tries = best != NULL ? call->tries + 1 : MEMBERS_TRIED;
+    return best != NULL && !best->is_self ? best : NULL;
+}
+
+static void dispatch_queued(struct oidc_refreshes *refreshes);
+
+static void on_response(void *arg, const struct rpc_result *results, size_t count)
+{
+    struct refresh_call *call = arg;
+    struct oidc_refreshes *refreshes = call->owner;
+    struct oidc_record *result = count == 1 && results[0].rc == RC_OK
+                                     ? oidc_record_parse(results[0].body, results[0].len)
+                                     : NULL;
+    refreshes->rpcs--;
+    call->share->rpcs--;
+    take_result(call, result != NULL
+                          ? result
+                          : provider_failure(OIDC_BUSY, "no node has refreshed the session"));
+    dispatch_queued(refreshes);
+}
+
+static void dispatch(struct refresh_call *call)
+{
+    struct oidc_refreshes *refreshes = call->owner;
+    const struct oidc_record *request = call->call->request;
+    const struct refresh_call before = *call;
+    const struct gossip_member *member = next_member(call);
+    call->is_queued = false;
+    if (member == NULL && call->tried_here) {
+        complete(call, provider_failure(OIDC_FAILED, "no node can reach the provider"));
+    } else if (member == NULL) {
+        call->tried_here = true;
+        refresh_here(refreshes, request, (struct refresh_waiter){.local = call});
+    } else {
+        const struct rpc_request rpc = {.member = member->id,
+                                        .method = method,
+                                        .body = request->bytes,
+                                        .len = request->len,
+                                        .timeout_ms = RPC_TIMEOUT_MS};
+        bool has_room = refreshes->rpcs < RPCS_MAX && call->share->rpcs < RPCS_PER_NAMESPACE;
+        if (has_room &&
+            rpc_call(refreshes->oidc->parts.net, &rpc, on_response, call, NULL) == RC_OK) {
+            refreshes->rpcs++;
+            call->share->rpcs++;
+        } else {
+            *call = before;
+            call->is_queued = true;
+        }
+    }
+}
+
+static void take_result(struct refresh_call *call, struct oidc_record *result)
+{
+    uint64_t outcome = result->numbers[OIDC_RESULT_OUTCOME];
+    bool is_final = outcome == OIDC_OK || outcome == OIDC_REJECTED ||
+                    result->numbers[OIDC_RESULT_WAS_SENT] != 0;
+    size_t members = gossip_member_count(gossip_net_core(call->owner->oidc->parts.net));
+    if (is_final || !call->owner->oidc->is_serving || time_mono_ms() >= call->deadline_ms ||
+        (call->tried_here && call->tries >= MIN(members, (size_t)MEMBERS_TRIED))) {
+        complete(call, result);
+    } else {
+        oidc_record_free(result);
+        dispatch(call);
+    }
+}
+
+static void dispatch_queued(struct oidc_refreshes *refreshes)
+{
+    uint64_t now_ms = time_mono_ms();
+    for (struct refresh_call *call = refreshes->calls, *next = NULL; call != NULL; call = next) {
+        next = call->next;
+        if (call->is_queued && now_ms >= call->deadline_ms) {
+            complete(call, provider_failure(OIDC_BUSY, "too many refreshes wait for other nodes"));
+        } else if (call->is_queued && refreshes->rpcs < RPCS_MAX &&
+                   call->share->rpcs < RPCS_PER_NAMESPACE) {
+            dispatch(call);
+        }
+    }
+}
+
+void oidc_refreshes_submit(struct oidc_refreshes *refreshes, struct oidc_call *from)
+{
+    uint8_t key[SHA256_BYTES];
+    key_of(from->request, key);
+    struct refresh_call *call = mem_new(sizeof(*call));
+    *call = (struct refresh_call){.owner = refreshes,
+                                  .call = from,
+                                  .share = share_of(refreshes, from->request),
+                                  .hash = get_be64(key),
+                                  .rank_below = UINT64_MAX,
+                                  .deadline_ms =
+                                      time_mono_ms() + OIDC_CALL_TIMEOUT_MS - PROVIDER_JOB_MS};
+    DL_APPEND(refreshes->calls, call);
+    dispatch(call);
+}
+
+/* ---- life cycle ---- */
+
+struct oidc_refreshes *oidc_refreshes_new(struct oidc *oidc)
+{
+    struct oidc_refreshes *refreshes = mem_new(sizeof(*refreshes));
+    refreshes->oidc = oidc;
+    refreshes->hash_key = rng_secret_u64();
+    rpc_register(oidc->parts.net, method, serve, refreshes);
+    return refreshes;
+}
+
+static void forget_before(struct oidc_refreshes *refreshes, uint64_t time_ms)
+{
+    for (size_t i = 0; refreshes->table != NULL && i < NAMESPACE_SLOTS; i++) {
+        struct refresh_share *share = &refreshes->shares[i];
+        while (share->remembered != NULL && share->remembered->expires_ms <= time_ms) {
+            forget_oldest(refreshes, share);
+        }
+    }
+}
+
+void oidc_refreshes_tick(struct oidc_refreshes *refreshes)
+{
+    forget_before(refreshes, time_mono_ms());
+    dispatch_queued(refreshes);
+}
+
+void oidc_refreshes_stop(struct oidc_refreshes *refreshes)
+{
+    for (struct refresh_call *call = refreshes->calls; call != NULL; call = call->next) {
+        call->call->result = provider_failure(OIDC_BUSY, "the node is stopping");
+        call->call->done(call->call);
+        call->call = NULL;
+        call->is_queued = false;
+    }
+}
+
+void oidc_refreshes_free(struct oidc_refreshes *refreshes)
+{
+    while (refreshes->calls != NULL) {
+        complete(refreshes->calls, NULL);
+    }
+    forget_before(refreshes, UINT64_MAX);
+    mem_free(refreshes);
+}

@@ -1,0 +1,212 @@
+/*
+ * Merges a worker's calls to providers, limits them, and holds the worker's copy of the keys.
+ */
+#include "node/proxy/auth/oidc_calls.h"
+
+#include "node/base/hash.h"
+#include "node/base/hashtable.h"
+#include "node/base/mem.h"
+#include "node/proxy/exchange/affinity.h"
+#include "node/proxy/exchange/suspension.h"
+#include "node/proxy/filter/filter_table.h"
+#include "node/proxy/worker/proxy_int.h"
+
+#include <utlist.h>
+
+enum {
+    KEEP_MS = 1000,
+    SLOTS = 2048,
+    PENDING_MAX = 512,       /* for one client ID and operation */
+    SIGN_IN_COST_MS = 1000,  /* an address may fail once a second, */
+    SIGN_IN_DEBT_MS = 32000, /* after a burst of 32 */
+};
+
+struct shared_call {
+    struct oidc_call call;
+    struct worker_callback finished;
+    struct oidc_worker *owner;
+    uint8_t key[SHA256_BYTES];
+    struct oidc_waiter *waiters;
+    uint16_t *pending;
+    uint64_t *debt;      /* NULL unless it is a sign-in */
+    uint64_t expires_ms; /* 0: it is not done */
+    struct shared_call *prev, *next;
+    UT_hash_handle hh;
+};
+
+struct oidc_worker {
+    struct worker *worker;
+    struct crypto *crypto;
+    struct oidc_keys keys;
+    uint64_t keys_version;
+    struct shared_call *calls;
+    struct shared_call *done; /* oldest first */
+    uint64_t hash_key;
+    uint16_t pending[SLOTS];
+    uint64_t debts[SLOTS]; /* the time at which an address has paid for its failed sign-ins */
+};
+
+void proxy_set_oidc(struct proxy *proxy, struct proxy_oidc *port)
+{
+    proxy->oidc = port;
+}
+
+static void call_free(struct oidc_worker *state, struct shared_call *shared)
+{
+    HASH_DEL(state->calls, shared);
+    oidc_record_free(shared->call.request);
+    oidc_record_free(shared->call.result);
+    mem_free(shared);
+}
+
+static void drop_expired(struct oidc_worker *state)
+{
+    while (state->done != NULL && state->done->expires_ms <= worker_now(state->worker)) {
+        struct shared_call *oldest = state->done;
+        DL_DELETE(state->done, oldest);
+        call_free(state, oldest);
+    }
+}
+
+static void on_finished(struct worker_mail *mail)
+{
+    struct shared_call *shared = CONTAINER_OF(mail, struct shared_call, finished.mail);
+    const struct oidc_record *result = shared->call.result;
+    (*shared->pending)--;
+    if (shared->debt != NULL && result->numbers[OIDC_RESULT_OUTCOME] == OIDC_OK) {
+        *shared->debt -= MIN(*shared->debt, (uint64_t)SIGN_IN_COST_MS);
+    }
+    shared->expires_ms = worker_now(shared->owner->worker) + KEEP_MS;
+    DL_APPEND(shared->owner->done, shared);
+    for (struct oidc_waiter *waiter = shared->waiters; waiter != NULL; waiter = waiter->next) {
+        waiter->call = NULL;
+        waiter->result = oidc_record_new(result);
+        filter_resume(waiter->exchange);
+    }
+    shared->waiters = NULL;
+}
+
+static void on_done_mt(struct oidc_call *call)
+{
+    struct shared_call *shared = CONTAINER_OF(call, struct shared_call, call);
+    bool delivered = worker_send_mt(shared->owner->worker, &shared->finished.mail);
+    (void)delivered; /* otherwise the worker has stopped, and oidc_worker_stop frees the call */
+}
+
+static size_t slot_of(const struct oidc_worker *state, const char *id, uint64_t number)
+{
+    return hash_sip64(state->hash_key, number, id, strlen(id)) % SLOTS;
+}
+
+/* Returns why the call was not submitted, or NULL. */
+static const char *submit(struct shared_call *shared, const struct exchange *exchange)
+{
+    struct oidc_worker *state = shared->owner;
+    struct proxy_oidc *port = state->worker->proxy->oidc;
+    uint64_t operation = shared->call.request->numbers[OIDC_REQUEST_OPERATION];
+    const char *id = exchange->policy->oidc_id;
+    shared->pending = &state->pending[slot_of(state, id, operation)];
+    if (*shared->pending >= PENDING_MAX) {
+        return "too many requests wait for the provider";
+    }
+    if (operation == OIDC_SIGN_IN) {
+        uint64_t now_ms = worker_now(state->worker);
+        shared->debt =
+            &state->debts[slot_of(state, id, affinity_client_key(&exchange->client_addr))];
+        if (*shared->debt >= now_ms + SIGN_IN_DEBT_MS) {
+            return "too many sign-ins of this client address have failed";
+        }
+        *shared->debt = MAX(*shared->debt, now_ms) + SIGN_IN_COST_MS;
+    }
+    if (!port->submit(port, &shared->call)) {
+        return "the node is stopping";
+    }
+    (*shared->pending)++;
+    return NULL;
+}
+
+bool oidc_calls_start(struct oidc_waiter *waiter, const struct oidc_record *request)
+{
+    struct oidc_worker *state = filter_worker_state(waiter->exchange->worker, FILTER_ROW_auth_oidc);
+    struct oidc_record *copy = oidc_record_new(request);
+    struct shared_call *shared = NULL;
+    uint8_t key[SHA256_BYTES];
+    crypto_sha256(copy->bytes, copy->len, key);
+    drop_expired(state);
+    HASH_FIND(hh, state->calls, key, sizeof(key), shared);
+    if (shared != NULL) {
+        oidc_record_free(copy);
+    } else {
+        shared = mem_new(sizeof(*shared));
+        shared->call = (struct oidc_call){.request = copy, .done = on_done_mt};
+        shared->finished =
+            (struct worker_callback){.mail.kind = WORKER_MAIL_CALLBACK, .run = on_finished};
+        shared->owner = state;
+        memcpy(shared->key, key, sizeof(key));
+        HASH_ADD(hh, state->calls, key, sizeof(key), shared);
+        const char *error = submit(shared, waiter->exchange);
+        if (error != NULL) {
+            call_free(state, shared);
+            waiter->result = oidc_record_new(&(struct oidc_record){
+                .numbers[OIDC_RESULT_OUTCOME] = OIDC_BUSY, .texts[OIDC_RESULT_ERROR] = error});
+            return false;
+        }
+    }
+    if (shared->expires_ms != 0) {
+        waiter->result = oidc_record_new(shared->call.result);
+        return false;
+    }
+    waiter->call = shared;
+    DL_APPEND(shared->waiters, waiter);
+    return true;
+}
+
+void oidc_calls_leave(struct oidc_waiter *waiter)
+{
+    if (waiter->call != NULL) {
+        DL_DELETE(waiter->call->waiters, waiter);
+        waiter->call = NULL;
+    }
+    oidc_record_free(waiter->result);
+    waiter->result = NULL;
+}
+
+bool oidc_scope_of(const struct filter *filter, struct oidc_scope *ret_scope)
+{
+    const struct exchange *exchange = filter->exchange;
+    const struct h1_head *head = filter->request->message.head;
+    struct oidc_worker *state = filter_worker_state(exchange->worker, FILTER_ROW_auth_oidc);
+    struct proxy_oidc *port = exchange->worker->proxy->oidc;
+    uint64_t version = port != NULL ? atomic_load(&port->keys_version) : 0;
+    if (port != NULL && version != state->keys_version) {
+        state->keys_version = version;
+        port->copy_keys(port, &state->keys);
+    }
+    drop_expired(state);
+    *ret_scope =
+        (struct oidc_scope){state->crypto,   &state->keys,        exchange->policy->oidc_id,
+                            head->host_name, head->host_name_len, exchange->secure};
+    return state->crypto != NULL && state->keys.count != 0;
+}
+
+void *oidc_worker_start(struct worker *worker)
+{
+    struct oidc_worker *state = mem_new(sizeof(*state));
+    state->worker = worker;
+    state->hash_key = rng_secret_u64();
+    if (crypto_new(&state->crypto, NULL) != RC_OK) {
+        state->crypto = NULL;
+    }
+    return state;
+}
+
+void oidc_worker_stop(void *arg)
+{
+    struct oidc_worker *state = arg;
+    while (state->calls != NULL) {
+        call_free(state, state->calls);
+    }
+    crypto_free(state->crypto);
+    mem_wipe(&state->keys, sizeof(state->keys));
+    mem_free(state);
+}

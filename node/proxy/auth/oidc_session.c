@@ -1,0 +1,241 @@
+/*
+ * Builds sessions. A session holds what all routes of the host that share it need, and lists those
+ * needs. A route whose needs are not listed starts a new sign-in, after which they are.
+ */
+#include "node/base/hash.h"
+#include "node/base/mem.h"
+#include "node/base/timesrc.h"
+#include "node/proxy/auth/oidc_filter.h"
+#include "node/proxy/filter/filter_table.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+enum {
+    NEEDS_MAX = 256,
+    LOGOUT_HINT_MAX = 2500, /* a larger ID token is not worth sending with every request */
+};
+
+/* ---- needs ---- */
+
+static void add_need(struct oidc_config *config, struct oidc_need need)
+{
+    uint64_t hash = hash_sip64(need.kind, 0, need.claim.name, strlen(need.claim.name));
+    for (size_t i = 0; i < need.claim.value_count; i++) {
+        hash = hash_sip64(hash, 1, need.claim.values[i], strlen(need.claim.values[i]));
+    }
+    (void)snprintf(need.tag, sizeof(need.tag), "%08" PRIx32, (uint32_t)hash);
+    config->needs = mem_grow(config->needs, config->need_count + 1, sizeof(need));
+    config->needs[config->need_count++] = need;
+}
+
+static void add_whole_claim(void *config, const char *name, size_t len)
+{
+    add_need(config, (struct oidc_need){.claim.name = mem_strndup(name, len)});
+}
+
+void oidc_needs_init(struct oidc_config *config, const Skein__RouteSpec *route)
+{
+    const Skein__OidcAuth *spec = config->spec;
+    route_visit_claims(route, add_whole_claim, config);
+    for (size_t i = 0; i < spec->n_require; i++) {
+        const Skein__ClaimRequirement *rule = spec->require[i];
+        add_need(config, (struct oidc_need){
+                             .claim = {mem_strdup(rule->claim), rule->values, rule->n_values}});
+    }
+    if (spec->access_token_header != NULL) {
+        add_need(config,
+                 (struct oidc_need){.kind = OIDC_NEEDS_ACCESS_TOKEN, .claim.name = mem_strdup("")});
+    }
+    if (spec->id_token_header != NULL) {
+        add_need(config,
+                 (struct oidc_need){.kind = OIDC_NEEDS_ID_TOKEN, .claim.name = mem_strdup("")});
+    }
+}
+
+void oidc_needs_deinit(struct oidc_config *config)
+{
+    for (size_t i = 0; i < config->need_count; i++) {
+        mem_free(unconst(config->needs[i].claim.name));
+    }
+    mem_free(config->needs);
+}
+
+static bool has_tag(const char *tags, const struct oidc_need *need)
+{
+    for (size_t at = 0, len = strlen(tags); at + OIDC_TAG_CHARS <= len; at += OIDC_TAG_CHARS) {
+        if (memcmp(tags + at, need->tag, OIDC_TAG_CHARS) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool oidc_session_meets(const struct oidc_record *session, const struct oidc_config *config)
+{
+    bool meets = true;
+    for (size_t i = 0; meets && i < config->need_count; i++) {
+        meets = has_tag(session->texts[OIDC_SESSION_NEEDS], &config->needs[i]);
+    }
+    return meets;
+}
+
+const struct oidc_config *oidc_config_of(const struct exchange *exchange, const struct rule *rule)
+{
+    const struct policy *policy = rule != NULL ? rule->policy : NULL;
+    bool shares = policy != NULL && policy->oidc_id != NULL &&
+                  strcmp(policy->oidc_id, exchange->policy->oidc_id) == 0;
+    return shares ? policy->chain.configs[FILTER_ROW_auth_oidc] : NULL;
+}
+
+/* The needs of all routes that share the session. */
+struct host_needs {
+    char tags[(NEEDS_MAX * OIDC_TAG_CHARS) + 1];
+    struct oidc_claim_use claims[NEEDS_MAX];
+    size_t count;
+    size_t claim_count;
+    bool overflow;
+    bool access_token;
+    bool id_token;
+    uint64_t lifetime_ms;
+};
+
+static void merge_need(struct host_needs *all, const struct oidc_need *need)
+{
+    if (all->count == NEEDS_MAX) {
+        all->overflow = true;
+        return;
+    }
+    memcpy(all->tags + (all->count++ * OIDC_TAG_CHARS), need->tag, sizeof(need->tag));
+    all->access_token |= need->kind == OIDC_NEEDS_ACCESS_TOKEN;
+    all->id_token |= need->kind == OIDC_NEEDS_ID_TOKEN;
+    if (need->kind == OIDC_NEEDS_CLAIM) {
+        all->claims[all->claim_count++] = need->claim;
+    }
+}
+
+/* With `within`, only the needs among these tags count. The caller frees the result. */
+static struct host_needs *gather_needs(const struct exchange *exchange, const char *within)
+{
+    const struct rules *rules = &exchange->host->rules;
+    struct host_needs *all = mem_new(sizeof(*all));
+    for (uint32_t i = 0; i < rules->count; i++) {
+        const struct oidc_config *config = oidc_config_of(exchange, &rules->rules[i]);
+        for (size_t j = 0; config != NULL && j < config->need_count; j++) {
+            const struct oidc_need *need = &config->needs[j];
+            if (!has_tag(all->tags, need) && (within == NULL || has_tag(within, need))) {
+                merge_need(all, need);
+            }
+        }
+        all->lifetime_ms = MAX(all->lifetime_ms, config != NULL ? config->lifetime_ms : 0);
+    }
+    return all;
+}
+
+char *oidc_session_claim_names(const struct exchange *exchange)
+{
+    struct host_needs *needs = gather_needs(exchange, NULL);
+    struct buf names;
+    size_t len = 0;
+    buf_init(&names, WORKER_LINES_MAX);
+    for (size_t i = 0; i < needs->claim_count; i++) {
+        (void)buf_printf(&names, "%s\n", needs->claims[i].name);
+    }
+    mem_free(needs);
+    return buf_take(&names, &len);
+}
+
+/* ---- sessions ---- */
+
+static const char *text_or(const char *text, const char *fallback)
+{
+    return text[0] != '\0' ? text : fallback;
+}
+
+/* Returns NULL if the claims do not fit. */
+static struct oidc_record *build(const struct host_needs *needs, const struct oidc_record *result,
+                                 const struct oidc_record *previous)
+{
+    const char *const *got = result->texts;
+    struct oidc_record session = *previous;
+    session.texts[OIDC_SESSION_REFRESH_TOKEN] =
+        text_or(got[OIDC_RESULT_REFRESH_TOKEN], previous->texts[OIDC_SESSION_REFRESH_TOKEN]);
+    if (result->numbers[OIDC_RESULT_OUTCOME] != OIDC_OK) {
+        return oidc_record_new(&session);
+    }
+    const char *id_token =
+        text_or(got[OIDC_RESULT_ID_TOKEN], previous->texts[OIDC_SESSION_ID_TOKEN]);
+    bool is_hint = got[OIDC_RESULT_URL][0] != '\0' && strlen(id_token) <= LOGOUT_HINT_MAX;
+    uint64_t expires_ms = result->numbers[OIDC_RESULT_EXPIRES_MS];
+    if (needs->id_token && got[OIDC_RESULT_ID_TOKEN][0] != '\0') {
+        expires_ms = MIN(expires_ms, result->numbers[OIDC_RESULT_ID_EXPIRES_MS]);
+    }
+    const struct oidc_claim_sources sources = {got[OIDC_RESULT_ID_CLAIMS],
+                                               got[OIDC_RESULT_USERINFO],
+                                               previous->texts[OIDC_SESSION_CLAIMS]};
+    struct buf claims;
+    buf_init(&claims, OIDC_SEALED_CHARS_MAX);
+    oidc_claims_select(&sources, needs->claims, needs->claim_count, &claims);
+    session.numbers[OIDC_SESSION_EXPIRES_MS] = expires_ms;
+    session.texts[OIDC_SESSION_CLAIMS] = claims.data;
+    session.texts[OIDC_SESSION_NEEDS] = needs->tags;
+    session.texts[OIDC_SESSION_ACCESS_TOKEN] =
+        needs->access_token ? got[OIDC_RESULT_ACCESS_TOKEN] : "";
+    session.texts[OIDC_SESSION_ID_TOKEN] = needs->id_token || is_hint ? id_token : "";
+    struct oidc_record *built = claims.full || needs->overflow ? NULL : oidc_record_new(&session);
+    buf_deinit(&claims);
+    return built;
+}
+
+static void set_session(const struct filter *filter, struct oidc_record *session,
+                        const char *sealed, uint64_t age_s)
+{
+    struct oidc_state *state = filter_state(filter, NULL);
+    struct oidc_scope scope;
+    (void)oidc_scope_of(filter, &scope);
+    oidc_record_free(state->cookies.session);
+    state->cookies.session = session;
+    buf_reset(&state->set_cookies);
+    oidc_cookies_put_session(&scope, sealed, age_s, state->cookies.chunks, &state->set_cookies);
+}
+
+void oidc_session_end(const struct filter *filter)
+{
+    set_session(filter, NULL, "", 0);
+}
+
+enum reason oidc_session_store(const struct filter *filter, const struct oidc_record *result,
+                               const struct oidc_record *previous)
+{
+    uint64_t now_ms = time_wall_ms();
+    const struct oidc_record fresh = {.numbers[OIDC_SESSION_START_MS] = now_ms,
+                                      .texts = {"", "", "", "", ""}};
+    previous = previous != NULL ? previous : &fresh;
+    /* Without a new ID token, the claims that the session has not kept are unknown. */
+    bool has_claims = result->texts[OIDC_RESULT_ID_CLAIMS][0] != '\0';
+    struct host_needs *needs =
+        gather_needs(filter->exchange, has_claims ? NULL : previous->texts[OIDC_SESSION_NEEDS]);
+    struct oidc_record *session = build(needs, result, previous);
+    uint64_t end_ms = previous->numbers[OIDC_SESSION_START_MS] + needs->lifetime_ms;
+    mem_free(needs);
+
+    struct oidc_scope scope;
+    (void)oidc_scope_of(filter, &scope);
+    char *sealed = session != NULL ? oidc_seal(&scope, OIDC_FOR_SESSION, session) : NULL;
+    /* Cookies above the header limit would make every later request to the host fail. */
+    size_t room = (size_t)worker_defaults(filter->exchange->worker)->header_bytes_max / 4 * 3;
+    bool fits = sealed != NULL && strlen(sealed) <= MIN(room, (size_t)OIDC_SEALED_CHARS_MAX);
+    if (fits) {
+        set_session(filter, session, sealed, ((end_ms - MIN(end_ms, now_ms)) / 1000) + 1);
+    } else {
+        oidc_record_free(session);
+        oidc_session_end(filter);
+    }
+    mem_free(sealed);
+    return fits
+               ? REASON_NONE
+               : oidc_fail(filter, 500,
+                           "Your tokens and claims are too large for a session. Please tell the "
+                           "administrator of this site.\n",
+                           "the session is too large for its cookies; pass fewer claims or tokens");
+}

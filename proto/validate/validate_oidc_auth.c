@@ -1,0 +1,153 @@
+/*
+ * Validates auth.oidc of a Route. No message quotes the client secret.
+ */
+#include "proto/validate/route_oidc.h"
+#include "proto/validate/validate_auth.h"
+
+#include <ctype.h>
+#include <string.h>
+#include <strings.h>
+
+enum { PARAMETERS_MAX = 16, WORD_MAX = 256, CA_BYTES_MAX = 65536 };
+
+static bool is_word(const char *text, const char *forbidden, size_t max)
+{
+    bool valid = text != NULL && text[0] != '\0' && strlen(text) <= max;
+    for (const char *at = text; valid && *at != '\0'; at++) {
+        valid = isgraph((unsigned char)*at) && strchr(forbidden, *at) == NULL;
+    }
+    return valid;
+}
+
+static void check_issuer(struct faults *faults, const char *issuer)
+{
+    if (issuer == NULL) {
+        fault_field(faults, "issuer",
+                    "is missing; expected a URL such as https://login.example.com");
+        return;
+    }
+    size_t skip = strncmp(issuer, "https://", 8) == 0  ? 8
+                  : strncmp(issuer, "http://", 7) == 0 ? 7
+                                                       : 0;
+    size_t host_len = strcspn(issuer + skip, "/");
+    if (skip == 0 || host_len == 0 || memchr(issuer + skip, '@', host_len) != NULL ||
+        !is_word(issuer, "?#\"<>\\{}", AUTH_TEXT_MAX)) {
+        fault_field(faults, "issuer",
+                    "expected an https:// URL of at most %d bytes, without a user, query, fragment "
+                    "or placeholder",
+                    AUTH_TEXT_MAX);
+    } else if (strstr(issuer, "/.well-known/openid-configuration") != NULL) {
+        fault_field(
+            faults, "issuer",
+            "is the URL of the discovery document; remove /.well-known/openid-configuration");
+    }
+}
+
+static void check_plain_path(struct faults *faults, const char *field, const char *path)
+{
+    if (path != NULL && !route_oidc_path_is_plain(path, strlen(path))) {
+        fault_field(faults, field,
+                    "expected a path of at most %d bytes that starts with / and has only segments "
+                    "of letters, digits and -._~",
+                    OIDC_PATH_MAX);
+    }
+}
+
+static void check_paths(struct faults *faults, const Skein__RouteSpec *spec)
+{
+    const Skein__OidcAuth *oidc = spec->auth->oidc;
+    char storage[OIDC_PATH_MAX + 1];
+    const char *callback = route_oidc_callback(spec, storage);
+    check_plain_path(faults, "callbackPath", oidc->callback_path);
+    check_plain_path(faults, "logoutPath", oidc->logout_path);
+    check_auth_url(faults, "afterLogout", oidc->after_logout, false);
+    if (callback == NULL) {
+        fault_field(
+            faults, "callbackPath",
+            "is missing, and has a default only below a plain path prefix; name a path that "
+            "this route matches, or the callback of another route with the same client");
+    } else if (oidc->logout_path != NULL && strcmp(callback, oidc->logout_path) == 0) {
+        fault_field(faults, "logoutPath", "must differ from the callback path");
+    }
+    if (oidc->logout_path != NULL && oidc->after_logout != NULL &&
+        strcmp(oidc->logout_path, oidc->after_logout) == 0) {
+        fault_field(faults, "afterLogout", "must differ from logoutPath");
+    }
+}
+
+static void check_parameters(struct faults *faults, const Skein__OidcAuth *oidc)
+{
+    static const char *const reserved[] = {
+        "client_id",     "client_secret", "code_challenge", "code_challenge_method",
+        "nonce",         "redirect_uri",  "request",        "request_uri",
+        "response_mode", "response_type", "scope",          "state"};
+    check_count(faults, "parameters", oidc->n_parameters, PARAMETERS_MAX);
+    for (size_t i = 0; i < MIN(oidc->n_parameters, (size_t)PARAMETERS_MAX); i++) {
+        const Skein__Pair *pair = oidc->parameters[i];
+        if (!is_word(pair->key, "&=#%+", WORD_MAX)) {
+            fault_field(faults, "parameters",
+                        "expected names of 1 to %d printable characters without &=#%%+", WORD_MAX);
+            continue;
+        }
+        for (size_t j = 0; j < ARRAY_LEN(reserved); j++) {
+            if (strcmp(pair->key, reserved[j]) == 0) {
+                fault_field(faults, "parameters", "must not set %s, which the node controls",
+                            reserved[j]);
+            }
+        }
+        check_people_text(faults, "parameters", pair->value, OIDC_PATH_MAX);
+    }
+}
+
+static void check_token_header(struct faults *faults, const Skein__RouteAuth *auth,
+                               const char *field, const char *header)
+{
+    if (header == NULL) {
+        return;
+    }
+    size_t uses = 0;
+    for (size_t i = 0; i < auth->oidc->n_claim_headers; i++) {
+        const char *other = auth->oidc->claim_headers[i]->header;
+        uses += other != NULL && strcasecmp(other, header) == 0;
+    }
+    const char *access = auth->oidc->access_token_header;
+    uses += access != NULL && access != header && strcasecmp(access, header) == 0;
+    check_header_name(faults, field, header);
+    if (uses != 0) {
+        fault_field(faults, field, "names a header that another field of auth.oidc sets");
+    }
+}
+
+void check_oidc_auth(struct faults *faults, const Skein__RouteSpec *spec)
+{
+    const Skein__OidcAuth *oidc = spec->auth->oidc;
+    size_t mark = faults_enter(faults, "oidc");
+    check_issuer(faults, oidc->issuer);
+    check_auth_text(faults, "clientId", oidc->client_id);
+    if (oidc->client_secret != NULL && strlen(oidc->client_secret) > AUTH_TEXT_MAX) {
+        fault_field(faults, "clientSecret", "must have at most %d bytes", AUTH_TEXT_MAX);
+    }
+    check_count(faults, "scopes", oidc->n_scopes, AUTH_ITEMS_MAX);
+    for (size_t i = 0; i < MIN(oidc->n_scopes, (size_t)AUTH_ITEMS_MAX); i++) {
+        size_t item = faults_enter_item(faults, "scopes", i);
+        if (!is_word(oidc->scopes[i], "\"\\", WORD_MAX)) {
+            fault_add(faults, "expected one scope of 1 to %d printable characters, without spaces",
+                      WORD_MAX);
+        }
+        faults_leave(faults, item);
+    }
+    check_claim_rules(faults, spec->auth);
+    check_paths(faults, spec);
+    check_parameters(faults, oidc);
+    if (oidc->ca != NULL && strlen(oidc->ca) > CA_BYTES_MAX) {
+        fault_field(faults, "ca", "must have at most %d bytes", CA_BYTES_MAX);
+    } else {
+        check_pem(faults, "ca", oidc->ca, "CERTIFICATE");
+    }
+    check_duration(faults, "sessionLifetime", oidc->session_lifetime, 1000,
+                   OIDC_LIFETIME_MAX_S * UINT64_C(1000));
+    check_duration(faults, "clockSkew", oidc->clock_skew, 0, 3600000);
+    check_token_header(faults, spec->auth, "accessTokenHeader", oidc->access_token_header);
+    check_token_header(faults, spec->auth, "idTokenHeader", oidc->id_token_header);
+    faults_leave(faults, mark);
+}
