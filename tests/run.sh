@@ -153,7 +153,7 @@ kubernetes() {
     SKEIN_BIN=$top/build/$1 SKEIN_TEST_SLOW=$2 pytest --durations=10 tests/kube -m "$3"
 }
 
-# The single sign-on recipe runs the real oauth2-proxy, and skips without it.
+# A recipe runs the real oauth2-proxy, and skips without it.
 recipe_programs() {
     local prefix=$top/build/recipes
     if [ ! -x "$prefix/bin/oauth2-proxy" ] && command -v micromamba >/dev/null; then
@@ -166,6 +166,12 @@ otlp_schema() {
     if [ ! -d build/otlp/conda-meta ] && command -v micromamba >/dev/null; then
         micromamba create -q -y -p "$top/build/otlp" -c conda-forge --no-deps opentelemetry-proto=1.45.1
     fi
+}
+
+# The single sign-on tests use a real OpenID provider, and skip without it. Version 9 needs a newer Node.js than Debian 12 has.
+oidc_provider() {
+    [ -d build/oidc-provider/node_modules/oidc-provider ] ||
+        npm install --prefix build/oidc-provider --no-audit --no-fund --ignore-scripts --save-exact oidc-provider@8.8.1
 }
 
 kubelet() { kubernetes_programs && tests/kubelet/run.py; }
@@ -226,6 +232,7 @@ if [ $mode = full ]; then
 fi
 
 section packages packages
+section "OpenID provider" oidc_provider
 section "OTLP schema" otlp_schema
 if [ $mode = long ]; then
     section "programs for recipes" recipe_programs

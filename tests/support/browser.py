@@ -16,13 +16,13 @@ FLAGS = ["--headless", "--no-sandbox", "--disable-gpu", "--no-first-run", "--dis
 
 
 class Browser:
-    def __init__(self, folder):
+    def __init__(self, folder, *flags):
         self.socket, child = socket.socketpair()
         self.socket.settimeout(120 * SLOW)
         with child:  # Chromium reads descriptor 3 and writes descriptor 4.
             self.process = subprocess.Popen(
-                ["sh", "-c", 'exec chromium "$@" 3<&0 4<&0 </dev/null', "sh", *FLAGS, f"--user-data-dir={folder}",
-                 "about:blank"],
+                ["sh", "-c", 'exec chromium "$@" 3<&0 4<&0 </dev/null', "sh", *FLAGS, *flags,
+                 f"--user-data-dir={folder}", "about:blank"],
                 stdin=child, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, start_new_session=True)
         self.ids, self.unread, self.events, self.session, self.tab = itertools.count(1), b"", [], {}, None
 

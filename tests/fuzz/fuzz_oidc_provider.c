@@ -1,0 +1,51 @@
+/* unit: node_auth */
+/*
+ * The input is read as a discovery document, a token response, claims and an encoded record.
+ */
+#include "tests/fuzz/support/target.h"
+
+#include "node/auth/oidc_claims.h"
+#include "node/auth/oidc_message.h"
+#include "node/auth/oidc_record.h"
+#include "node/base/mem.h"
+
+#include <string.h>
+
+static void select_claims(const struct oidc_claim_sources *sources)
+{
+    static char value[] = "a\"b";
+    char *const values[] = {value};
+    const struct oidc_claim_use uses[] = {{"groups", values, 1}, {"a.b", NULL, 0}, {"a", NULL, 0}};
+    struct buf out;
+    buf_init(&out, 1 << 20);
+    oidc_claims_select(sources, uses, ARRAY_LEN(uses), &out);
+    struct jwt_result selected = jwt_claims_parse(out.data);
+    ASSERT(out.full || selected.claims != NULL);
+    mem_free(oidc_subject(&selected));
+    jwt_result_deinit(&selected);
+    buf_deinit(&out);
+}
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
+{
+    struct oidc_metadata metadata;
+    const char *error = oidc_metadata_parse((const char *)data, size, "https://a", &metadata);
+    for (size_t i = 0; error == NULL && i < OIDC_ENDPOINTS; i++) {
+        const char *url = metadata.urls[i];
+        ASSERT(url == NULL ? i >= OIDC_USERINFO
+                           : strncmp(url, "https://", 8) == 0 && strpbrk(url, " \r\n") == NULL);
+    }
+    oidc_metadata_deinit(&metadata);
+    for (unsigned status = 200; status <= 400; status += 200) {
+        struct oidc_tokens tokens = oidc_tokens_parse(status, (const char *)data, size);
+        ASSERT(tokens.grant == OIDC_GRANTED ? strpbrk(tokens.access, "\r\n") == NULL
+                                            : tokens.error != NULL);
+        oidc_tokens_deinit(&tokens);
+    }
+    char *text = mem_strndup((const char *)data, size);
+    select_claims(&(struct oidc_claim_sources){text, "", ""});
+    select_claims(&(struct oidc_claim_sources){"", text, text});
+    mem_free(text);
+    oidc_record_free(oidc_record_parse(data, size));
+    return 0;
+}

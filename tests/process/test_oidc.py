@@ -1,0 +1,252 @@
+"""auth.oidc against a scripted provider, through a non-owner. test_oidc_browser.py uses a real provider."""
+
+import itertools
+import secrets
+import threading
+
+import pytest
+
+from support.api import backend, route
+from support.cluster import Cluster
+from support.echo import Echo, ok
+from support.non_owner import start_sharded
+from support.oidc import MockProvider, Visitor, as_json, query_of
+from support.wait import until
+
+pytestmark = pytest.mark.xdist_group("oidc")
+NUMBERS = itertools.count()
+EMAIL = [{"claim": "email", "header": "X-Email"}]
+
+
+class Site:
+    def __init__(self, nodes):
+        self.api, self.port, self.nodes = nodes[0].api, nodes[1].http_port, nodes
+        self.provider, self.app = MockProvider(), Echo()
+        self.name = f"s{next(NUMBERS)}"
+        self.host = f"{self.name}.test"
+        self.api.apply(backend(self.name, self.app.address))
+
+    def route(self, suffix="", spec=None, **oidc):
+        auth = {"oidc": {"issuer": self.provider.issuer, "clientId": "app", "clientSecret": "hidden", **oidc}}
+        return route(self.name + suffix, self.host, self.name, auth=auth, **(spec or {}))
+
+    def serve(self, *routes):
+        self.api.apply(list(routes or [self.route()]))
+        until(lambda: self.visitor().get("/", "POST").status == 401, "the route is served")
+        return self.visitor()
+
+    def visitor(self):
+        return Visitor(self.port, self.host)
+
+    def status(self, name=None, namespace="default"):
+        return str(self.nodes[1].api.get("routes", name or self.name, namespace)["status"])
+
+    def shows(self, text, *where):
+        until(lambda: text in self.status(*where), f"the status has {text!r}")
+
+
+@pytest.fixture(scope="module")
+def nodes(tmp_path_factory):
+    cluster = start_sharded(Cluster(tmp_path_factory.mktemp("oidc"), 2))
+    cluster[0].api.put("settings", "default", {"trustedProxies": ["127.0.0.0/8"]})
+    yield cluster
+    cluster.stop()
+
+
+@pytest.fixture
+def site(nodes):
+    site = Site(nodes)
+    yield site
+    site.provider.close()
+    site.app.close()
+
+
+def test_the_endpoint_gets_claims_and_no_route_gets_the_cookies(site):
+    edits = {"headers": {"request": [{"name": "X-Who", "value": "%{auth.user} %{auth.claim.org.id}"}]}}
+    site.provider.claims = {"org": {"id": 7}}
+    ann = site.serve(site.route(spec=edits, claimHeaders=EMAIL, accessTokenHeader="Authorization"),
+                     route(site.name + "-open", site.host, site.name, path="/open"))
+    ann.cookies["first"] = "1"
+    done = ann.sign_in(site.provider, "/a?b=c")
+    assert (done.headers["Location"], done.headers["Cache-Control"]) == (f"http://{site.host}/a?b=c", "no-store")
+    assert "HttpOnly; SameSite=Lax" in done.headers["Set-Cookie"]
+    ann.cookies["last"] = "2"
+    assert ann.get(X_Email="forged", Authorization="forged").status == 200
+    assert [site.app.last().fields(name) for name in ("X-Email", "X-Who", "Authorization")] == [
+        ["ann@example.com"], ["ann 7"], ["Bearer access"]]
+    for path in ("/", "/open"):
+        assert ann.get(path).status == 200 and b"Cookie: first=1; last=2\r\n" in site.app.last().head + b"\r\n"
+        assert b"skein-oidc" not in site.app.last().head
+    assert "hidden" not in str(site.api.get("routes", site.name))
+    assert site.provider.issuer in site.nodes[0].ctl("explain", f"http://{site.host}/").stdout
+
+    assert ann.get("/oauth2/logout").status == 200 and site.provider.count("/revoke") == 1
+    assert ann.get().status == 302
+    assert ann.get(Sec_Fetch_Mode="cors").status == 401
+
+
+def test_the_return_address_stays_on_the_host(site):
+    site.serve()
+    for path in ("//evil.test/", "/\\evil.test", "/%2F/evil.test", "/?next=//evil.test"):
+        done = site.visitor().sign_in(site.provider, path, X_Forwarded_Host="evil.test")
+        assert done.headers["Location"].startswith(f"http://{site.host}/")
+    ann = Visitor(site.port, f"{site.host}:8443")
+    done = ann.sign_in(site.provider, X_Forwarded_Proto="https")
+    assert done.headers["Location"] == f"https://{site.host}:8443/"
+    assert done.headers["Set-Cookie"].startswith("__Host-") and done.headers["Set-Cookie"].endswith("; Secure")
+
+
+def test_a_session_is_bound_to_its_host_and_meets_each_routes_rules(site):
+    def strict(name, group):
+        return site.route(name, {"path": f"/{name}", "pathType": "Exact"}, callbackPath="/oauth2/callback",
+                          require=[{"claim": "groups", "values": [group]}])
+
+    site.provider.claims = {"groups": ["staff"] + [f"group-{number:030}" for number in range(200)]}
+    ann = site.serve(site.route(spec={"aliases": [f"alias.{site.host}"]}), strict("admin", "admins"))
+    ann.sign_in(site.provider)
+    assert (ann.get().status, ann.get("/admin").status) == (200, 403)
+    site.serve(strict("staff", "staff"))
+    ann.sign_in(site.provider, "/staff")
+    assert ann.get("/staff").status == 200 and len(str(ann.cookies)) < 500
+    assert "may not match" not in site.status(site.name + "staff")
+    ann.host = f"alias.{site.host}"
+    assert ann.get().status == 302
+
+    site.serve(site.route("lost", {"path": "/lost", "pathType": "Exact"}, callbackPath="/elsewhere"))
+    assert "may not match" in site.status(site.name + "lost") and site.visitor().get("/lost").status == 503
+
+
+def test_callbacks_that_are_reloaded_foreign_or_forged(site):
+    ann, eve = site.serve(), site.visitor()
+    callback = site.provider.authorize(ann.get("/page").headers["Location"])
+    assert eve.get(callback).headers["Location"].startswith(site.provider.issuer)
+    for bad in (callback + "&state=again", callback + "&iss=http://other.test", callback[:-4], callback + "%00"):
+        assert ann.get(bad).status == 400
+    assert ann.get(callback + "&error=access_denied").status == 403
+    assert site.provider.count("/token") == 0
+    assert {ann.get(callback).headers["Location"] for _ in range(2)} == {f"http://{site.host}/page"}
+    assert site.provider.count("/token") == 1
+
+    answer = site.visitor().get()
+    for _ in range(3):  # a browser that keeps no cookies
+        answer = site.visitor().get(site.provider.authorize(answer.headers["Location"]))
+    assert answer.status == 400 and "cookies" in answer.text
+
+
+@pytest.mark.parametrize("claims, fields, problem", [
+    ({"iss": "http://other.test"}, {}, "issuer"), ({"aud": "other"}, {}, "audience"), ({"exp": 1}, {}, "expired"),
+    ({"aud": ["app", "other"]}, {}, "azp"), ({"nonce": "other"}, {}, "nonce"), ({"sub": "eve"}, {}, "UserInfo"),
+    ({}, {"id_token": "eyJhbGciOiJub25lIn0.e30."}, "malformed"), ({}, {"id_token": None}, "no ID token"),
+    ({}, {"access_token": "a\r\nX: y"}, "malformed"), ({}, {"padding": "x" * 200000}, "larger than")])
+def test_bad_token_responses_make_no_session(site, claims, fields, problem):
+    site.provider.claims, site.provider.fields = claims, fields
+    ann = site.serve(site.route(claimHeaders=EMAIL))
+    assert ann.sign_in(site.provider).status == 503 and len(ann.cookies) == 1
+    site.shows(problem)
+
+
+def test_an_unknown_key_is_fetched_and_a_forged_one_refused(site):
+    assert site.serve().sign_in(site.provider).status == 302
+    for publish, status in ((False, 503), (True, 302)):
+        site.provider.new_key(publish)
+        assert site.visitor().sign_in(site.provider).status == status
+    assert site.provider.count("/keys") == 3
+
+
+def test_large_sessions_are_split_or_refused(site):
+    site.provider.fields = {"access_token": "a" * 12000, "expires_in": 1}
+    ann = site.serve(site.route(accessTokenHeader="X-Token"))
+    ann.sign_in(site.provider)
+    assert ann.get().status == 200 and len(site.app.last().field("X-Token")) == 12000 and len(ann.cookies) == 6
+    site.provider.fields = {}
+    until(lambda: ann.get().status == 200 and len(ann.cookies) == 2, "the stale chunks are deleted")
+    site.provider.fields = {"access_token": "a" * 20000}
+    answer = site.visitor().sign_in(site.provider)
+    assert answer.status == 500 and "too large" in answer.text
+
+
+def test_refreshes_survive_outages_and_end_with_the_grant(site):
+    provider = site.provider
+    provider.fields = {"expires_in": 1}
+    site.app.answers["/"] = ok(b"page", "Cache-Control: public, max-age=600")
+    site.app.answers["/ws"] = b"HTTP/1.1 101 Switching Protocols\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\r\n"
+    site.app.answers["/broken"] = b"nonsense\r\n\r\n"
+    ann = site.serve(site.route(claimHeaders=EMAIL))
+    ann.sign_in(provider)
+
+    def refreshed(path, **headers):
+        return until(lambda: [a for a in [ann.get(path, **headers)] if "Set-Cookie" in a.headers], "a refresh")[0]
+
+    assert refreshed("/").headers.get_all("Cache-Control") == ["no-store"]
+    assert refreshed("/ws", Connection="upgrade", Upgrade="websocket").status == 101
+    assert refreshed("/broken").status == 502
+    for path in ("/token", "/me"):  # the second fails after the refresh token has been replaced
+        working, provider.answers[path] = provider.answers[path], ok(b"", status="502 Bad Gateway")
+        until(lambda: ann.get().status == 503, "the route fails closed")
+        provider.answers[path] = working
+        until(lambda: ann.get().status == 200, "the session works again")
+    provider.claims = {"sub": "eve"}
+    until(lambda: ann.get(Accept="application/json").status == 401, "another user ends the session")
+    provider.claims = {}
+    ann.sign_in(provider)
+    provider.refresh_tokens.clear()
+    until(lambda: ann.get().status == 302, "invalid_grant ends the session")
+    assert len(ann.cookies) == 1
+
+
+def test_floods_and_a_slow_provider_stay_contained(site, nodes):
+    eve = site.serve()
+    state = query_of(eve.get().headers["Location"])["state"]
+    statuses = [eve.get(f"/oauth2/callback?state={state}&code={secrets.token_hex(4)}").status for _ in range(200)]
+    assert 503 in statuses and site.provider.count("/token") < 150
+    assert site.provider.count("/.well-known/openid-configuration") == 1
+
+    slow, other, release = Site(nodes), Site(nodes), threading.Event()
+    slow.provider.answers["/token"] = lambda _: release.wait(60) and as_json({"error": "invalid_client"}, "401 No")
+    waiting = threading.Thread(target=slow.serve().sign_in, args=(slow.provider,))
+    ann = other.serve()
+    waiting.start()
+    until(lambda: slow.provider.count("/token"), "the slow provider has the request")
+    assert ann.sign_in(other.provider).status == 302 and ann.get().status == 200
+    release.set()
+    waiting.join()
+    slow.shows("check clientId and clientSecret")
+
+
+def test_discovery_errors_and_the_address_policy_show_in_the_status(site):
+    site.provider.metadata["issuer"] += "/"
+    assert site.serve().get().status == 503
+    site.shows("ends with a slash")
+
+    made = site.api.call("POST", "/v1/tokens", {"metadata": {"name": site.name}, "spec": {
+        "role": "Editor", "namespace": "default"}}, expect=201).json()
+    asked = len(site.provider.requests)
+    issuer = site.provider.issuer.replace("127.0.0.1", "localhost") + "/tenant"
+    site.api.apply(site.route("tenant", {"path": "/tenant"}, issuer=issuer),
+                   headers={"Authorization": "Bearer " + made["secret"]})
+    site.shows("a tenant needs endpointPolicy.allow", site.name + "tenant")
+    site.api.put("namespaces", "closed", {"endpointPolicy": {"deny": ["127.0.0.0/8", "::1/128"]}})
+    site.api.apply({**route("r", "closed.test", "none", namespace="closed", auth={"oidc": {
+        "issuer": issuer, "clientId": "app"}})})
+    site.shows("endpointPolicy.deny of its Namespace", "r", "closed")
+    site.api.apply(site.route("admin", {"path": "/admin"}, issuer=site.nodes[0].url))
+    site.shows("admin or node-to-node port", site.name + "admin")
+    assert not [one for one in site.provider.requests[asked:] if one.path.startswith("/tenant")]
+
+
+def test_the_stored_secret_goes_to_no_other_issuer(site):
+    ann, kept = site.serve(), site.route(scopes=["email"])
+    del kept["spec"]["auth"]["oidc"]["clientSecret"]
+    site.serve(kept)
+    ann.sign_in(site.provider)
+    assert site.provider.last().field("Authorization") == "Basic YXBwOmhpZGRlbg=="
+    kept["spec"]["auth"]["oidc"]["issuer"] += "/other"
+    assert "state the secret again" in site.api.apply(kept, expect=422).text
+    patch = {"spec": {"auth": {"oidc": {"issuer": site.provider.issuer + "/other"}}}}
+    site.api.write("PATCH", site.api.path("routes", site.name), patch,
+                   {"Content-Type": "application/merge-patch+json"}, expect=422)
+    site.serve(site.route(clientSecret=""))
+    site.visitor().sign_in(site.provider)
+    assert site.provider.last().field("Authorization") is None and b"client_id=app" in site.provider.last().body
+    for bad in ({"issuer": "login.test"}, {"scopes": ["a b"]}, {"parameters": {"state": "a"}}, {"callbackPath": "//a"}):
+        assert next(iter(bad)) in site.api.apply(site.route(**bad), expect=422).text
