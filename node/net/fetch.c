@@ -94,6 +94,7 @@ static void set_connection_options(const struct libcurl *curl, struct fetch *fet
     char *bundle = NULL;
     if (curl->easy_getinfo(easy, CURLINFO_CAINFO, &bundle) == CURLE_OK && bundle != NULL) {
         (void)curl->easy_setopt(easy, CURLOPT_CAPATH, NULL);
+        (void)curl->easy_setopt(easy, CURLOPT_CA_CACHE_TIMEOUT, 300L);
     }
 }
 

@@ -3,6 +3,7 @@
 import itertools
 import secrets
 import threading
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -11,6 +12,7 @@ from support.cluster import Cluster
 from support.echo import Echo, ok
 from support.non_owner import start_sharded
 from support.oidc import MockProvider, Visitor, as_json, query_of
+from support.pki import Pki, server_context
 from support.wait import until
 
 pytestmark = pytest.mark.xdist_group("oidc")
@@ -197,8 +199,17 @@ def test_refreshes_survive_outages_and_end_with_the_grant(site):
 def test_floods_and_a_slow_provider_stay_contained(site, nodes):
     eve = site.serve()
     state = query_of(eve.get().headers["Location"])["state"]
-    statuses = [eve.get(f"/oauth2/callback?state={state}&code={secrets.token_hex(4)}").status for _ in range(200)]
-    assert 503 in statuses and site.provider.count("/token") < 150
+
+    def flood(number):
+        return eve.get(f"/oauth2/callback?state={state}&code={secrets.token_hex(4)}",
+                       X_Forwarded_For=f"192.0.2.{number % 4}").status
+
+    with ThreadPoolExecutor(4) as pool:
+        until(lambda: 503 in list(pool.map(flood, range(100))), "the flood is limited", 30)
+        rest = pool.map(flood, range(100))
+        ann = site.visitor()
+        assert ann.sign_in(site.provider, X_Forwarded_For="198.51.100.1").status == 302 and ann.get().status == 200
+        assert 503 in list(rest)
     assert site.provider.count("/.well-known/openid-configuration") == 1
 
     slow, other, release = Site(nodes), Site(nodes), threading.Event()
@@ -250,3 +261,28 @@ def test_the_stored_secret_goes_to_no_other_issuer(site):
     assert site.provider.last().field("Authorization") is None and b"client_id=app" in site.provider.last().body
     for bad in ({"issuer": "login.test"}, {"scopes": ["a b"]}, {"parameters": {"state": "a"}}, {"callbackPath": "//a"}):
         assert next(iter(bad)) in site.api.apply(site.route(**bad), expect=422).text
+
+
+def test_without_a_refresh_token_the_session_ends_with_its_tokens(site):
+    site.provider.fields = {"expires_in": 1, "refresh_token": None}
+    ann = site.serve(site.route(), site.route("long", {"path": "/long"}, sessionLifetime="1h"))
+    ann.sign_in(site.provider)
+    until(lambda: ann.get().status == 302, "the session ends")
+    assert ann.get("/long").status == 200
+
+
+def test_an_https_provider_is_verified_for_each_route(site, tmp_path):
+    pki = Pki(tmp_path)
+    site.provider.close()
+    site.provider = MockProvider(server_context(pki.leaf("127.0.0.1")))
+    with open(pki.authority().cert) as file:
+        ca = file.read()
+    assert site.serve().get().status == 503
+    site.shows("certificate")
+    ann = site.serve(site.route("own", {"path": "/own"}, ca=ca))
+    assert ann.sign_in(site.provider, "/own").status == 302 and ann.get("/own").status == 200
+    site.provider.metadata["token_endpoint"] = f"http://{site.provider.address}/token"
+    site.serve(site.route("plain", {"path": "/plain"}, ca=ca, clientId="plain"),
+               site.route("system", {"path": "/system"}, clientId="system"))
+    site.shows("not https:// like the issuer", site.name + "plain")
+    site.shows("certificate", site.name + "system")

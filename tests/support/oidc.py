@@ -1,9 +1,12 @@
 """A scripted OpenID provider, and a client with a cookie jar."""
 
 import base64
+import contextlib
 import hashlib
 import json
 import secrets
+import socket
+import ssl
 import time
 from typing import Any
 from urllib.parse import parse_qsl, urlencode, urlsplit
@@ -26,9 +29,10 @@ def query_of(url: str) -> dict[str, str]:
 class MockProvider(Echo):
     """Checks PKCE and rotates refresh tokens. `claims` and `fields` override those of its token responses."""
 
-    def __init__(self) -> None:
+    def __init__(self, tls: ssl.SSLContext | None = None) -> None:
+        self.tls = tls
         super().__init__()
-        self.issuer = f"http://{self.address}"
+        self.issuer = f"{'https' if tls else 'http'}://{self.address}"
         self.codes: dict[str, dict[str, str]] = {}
         self.refresh_tokens: set[str] = set()
         self.claims: dict[str, Any] = {}
@@ -40,6 +44,10 @@ class MockProvider(Echo):
         self.answers = {"/.well-known/openid-configuration": lambda _: as_json(self.metadata),
                         "/token": self.token, "/me": lambda _: as_json(self.userinfo)}
         self.new_key(publish=True)
+
+    def _serve(self, connection: socket.socket) -> None:
+        with contextlib.suppress(OSError):
+            super()._serve(self.tls.wrap_socket(connection, server_side=True) if self.tls else connection)
 
     def new_key(self, publish: bool) -> None:
         self.key = rsa.generate_private_key(65537, 2048)

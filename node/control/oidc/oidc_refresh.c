@@ -257,10 +257,13 @@ static void dispatch(struct refresh_call *call)
                                         .len = request->len,
                                         .timeout_ms = RPC_TIMEOUT_MS};
         bool has_room = refreshes->rpcs < RPCS_MAX && call->share->rpcs < RPCS_PER_NAMESPACE;
-        if (has_room &&
-            rpc_call(refreshes->oidc->parts.net, &rpc, on_response, call, NULL) == RC_OK) {
+        int rc = has_room ? rpc_call(refreshes->oidc->parts.net, &rpc, on_response, call, NULL)
+                          : RC_BUSY;
+        if (rc == RC_OK) {
             refreshes->rpcs++;
             call->share->rpcs++;
+        } else if (rc != RC_BUSY) { /* after an upgrade, the old process has no peers */
+            take_result(call, provider_failure(OIDC_BUSY, "no node has refreshed the session"));
         } else {
             *call = before;
             call->is_queued = true;

@@ -323,7 +323,9 @@ static bool request_tokens(struct provider_task *task)
     const char *const *request = task->job->request->texts;
     bool is_sign_in = operation_of(task) == OIDC_SIGN_IN;
     uint64_t now_ms = time_mono_ms();
-    if (is_sign_in && provider->debt_ms >= now_ms + SIGN_IN_DEBT_MS) {
+    /* Anyone can fail, so this limit must not stop the users who have not. */
+    bool is_in_debt = provider->debt_ms >= now_ms + SIGN_IN_DEBT_MS;
+    if (is_sign_in && is_in_debt && task->job->request->numbers[OIDC_REQUEST_HAS_FAILED] != 0) {
         return fail(task, OIDC_BUSY, "too many sign-ins with this provider have failed");
     }
     if (now_ms + SEND_MARGIN_MS >= task->deadline_ms) {
@@ -343,7 +345,7 @@ static bool request_tokens(struct provider_task *task)
         return false;
     }
     if (is_sign_in) {
-        provider->debt_ms = MAX(provider->debt_ms, now_ms) + SIGN_IN_COST_MS;
+        provider->debt_ms = MAX(provider->debt_ms, now_ms) + (is_in_debt ? 0 : SIGN_IN_COST_MS);
         provider->sign_ins++;
         task->counts_as_sign_in = true;
     }

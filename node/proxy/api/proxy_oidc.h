@@ -20,6 +20,7 @@ enum oidc_request_number {
     OIDC_REQUEST_GENERATION, /* tells the refreshes of a session apart if its token does not change
                               */
     OIDC_REQUEST_HAS_ISSUER, /* the callback had the parameter `iss` */
+    OIDC_REQUEST_HAS_FAILED, /* a sign-in from the client's address has failed recently */
 };
 
 enum oidc_request_text {

@@ -146,7 +146,10 @@ static enum reason check_session(struct filter *filter)
         if (session->texts[OIDC_SESSION_REFRESH_TOKEN][0] != '\0') {
             return refresh(filter);
         }
-        if (config->spec->access_token_header != NULL || config->spec->id_token_header != NULL) {
+        /* Nothing would tell the node that the provider has disabled the user. */
+        const Skein__OidcAuth *spec = config->spec;
+        if (spec->session_lifetime == NULL || spec->access_token_header != NULL ||
+            spec->id_token_header != NULL) {
             return oidc_sign_in(filter, "the tokens have expired, and there is no refresh token");
         }
     }

@@ -19,6 +19,13 @@ enum {
     PENDING_MAX = 512,       /* for one client ID and operation */
     SIGN_IN_COST_MS = 1000,  /* an address may fail once a second, */
     SIGN_IN_DEBT_MS = 32000, /* after a burst of 32 */
+    FAILURE_MEMORY_MS = 60000,
+};
+
+/* The sign-ins from one address to one client ID. */
+struct sign_in_history {
+    uint64_t debt_ms; /* the time at which the failed and pending ones are paid for */
+    uint64_t failed_until_ms;
 };
 
 struct shared_call {
@@ -28,8 +35,8 @@ struct shared_call {
     uint8_t key[SHA256_BYTES];
     struct oidc_waiter *waiters;
     uint16_t *pending;
-    uint64_t *debt;      /* NULL unless it is a sign-in */
-    uint64_t expires_ms; /* 0: it is not done */
+    struct sign_in_history *history; /* NULL unless it is a sign-in */
+    uint64_t expires_ms;             /* 0: it is not done */
     struct shared_call *prev, *next;
     UT_hash_handle hh;
 };
@@ -43,7 +50,7 @@ struct oidc_worker {
     struct shared_call *done; /* oldest first */
     uint64_t hash_key;
     uint16_t pending[SLOTS];
-    uint64_t debts[SLOTS]; /* the time at which an address has paid for its failed sign-ins */
+    struct sign_in_history histories[SLOTS];
 };
 
 void proxy_set_oidc(struct proxy *proxy, struct proxy_oidc *port)
@@ -73,8 +80,11 @@ static void on_finished(struct worker_mail *mail)
     struct shared_call *shared = CONTAINER_OF(mail, struct shared_call, finished.mail);
     const struct oidc_record *result = shared->call.result;
     (*shared->pending)--;
-    if (shared->debt != NULL && result->numbers[OIDC_RESULT_OUTCOME] == OIDC_OK) {
-        *shared->debt -= MIN(*shared->debt, (uint64_t)SIGN_IN_COST_MS);
+    struct sign_in_history *history = shared->history;
+    if (history != NULL && result->numbers[OIDC_RESULT_OUTCOME] == OIDC_OK) {
+        history->debt_ms -= MIN(history->debt_ms, (uint64_t)SIGN_IN_COST_MS);
+    } else if (history != NULL && result->numbers[OIDC_RESULT_WAS_SENT] != 0) {
+        history->failed_until_ms = worker_now(shared->owner->worker) + FAILURE_MEMORY_MS;
     }
     shared->expires_ms = worker_now(shared->owner->worker) + KEEP_MS;
     DL_APPEND(shared->owner->done, shared);
@@ -98,6 +108,18 @@ static size_t slot_of(const struct oidc_worker *state, const char *id, uint64_t 
     return hash_sip64(state->hash_key, number, id, strlen(id)) % SLOTS;
 }
 
+/* One IPv6 client has a whole /64. */
+static struct sign_in_history *history_of(struct oidc_worker *state,
+                                          const struct exchange *exchange)
+{
+    struct addr client = exchange->client_addr;
+    if (client.sa.sa_family == AF_INET6 && !IN6_IS_ADDR_V4MAPPED(&client.in6.sin6_addr)) {
+        memset(client.in6.sin6_addr.s6_addr + 8, 0, 8);
+    }
+    return &state->histories[slot_of(state, exchange->policy->oidc_id,
+                                     affinity_client_key(&client))];
+}
+
 /* Returns why the call was not submitted, or NULL. */
 static const char *submit(struct shared_call *shared, const struct exchange *exchange)
 {
@@ -111,12 +133,16 @@ static const char *submit(struct shared_call *shared, const struct exchange *exc
     }
     if (operation == OIDC_SIGN_IN) {
         uint64_t now_ms = worker_now(state->worker);
-        shared->debt =
-            &state->debts[slot_of(state, id, affinity_client_key(&exchange->client_addr))];
-        if (*shared->debt >= now_ms + SIGN_IN_DEBT_MS) {
+        struct sign_in_history *history = shared->history = history_of(state, exchange);
+        if (history->debt_ms >= now_ms + SIGN_IN_DEBT_MS) {
             return "too many sign-ins of this client address have failed";
         }
-        *shared->debt = MAX(*shared->debt, now_ms) + SIGN_IN_COST_MS;
+        history->debt_ms = MAX(history->debt_ms, now_ms) + SIGN_IN_COST_MS;
+        struct oidc_record marked = *shared->call.request;
+        marked.numbers[OIDC_REQUEST_HAS_FAILED] = now_ms < history->failed_until_ms;
+        struct oidc_record *request = oidc_record_new(&marked);
+        oidc_record_free(shared->call.request);
+        shared->call.request = request;
     }
     if (!port->submit(port, &shared->call)) {
         return "the node is stopping";
