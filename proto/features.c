@@ -296,6 +296,7 @@ static const struct feature {
     {"0.3.0", "Settings", "headers.response.statuses", NULL},
     {"0.3.0", "Route", "auth.oidc", NULL},
     {"0.3.0", "Route", "waf", NULL},
+    {"0.3.0", "Backend", "wafOnly", NULL},
     {"0.3.0", "Route", "tracing", NULL, IGNORABLE},
     {"0.3.0", "Settings", "tracing", NULL, IGNORABLE},
     {"0.3.0", "Route", "headers.request.value", "*%{trace.id}*"},

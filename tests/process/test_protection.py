@@ -138,6 +138,7 @@ LOOSENED = [
     ("Listener", {"denyPeers": NETS}, {}, "spec.denyPeers would be removed"),
     ("Backend", {"tls": {"serverName": "b.test"}}, {}, "spec.tls would be removed"),
     ("Backend", {"tls": {"serverName": "b.test"}}, {"tls": {"verify": "Skip"}}, "spec.tls.verify"),
+    ("Backend", {"wafOnly": True}, {}, "spec.wafOnly"),
     ("Backend", {"allowNamespaces": ["a"]}, {"allowNamespaces": ["*"]}, "every namespace"),
     ("Namespace", {"endpointPolicy": {"deny": NETS}}, {}, "spec.endpointPolicy.deny"),
     ("Settings", {"endpointPolicy": {"clusterListeners": "Deny"}}, {}, "clusterListeners"),

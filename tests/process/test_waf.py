@@ -21,7 +21,7 @@ import websockets
 from test_authentication import EDGE, PLAIN, TIMEOUT, Handler, Server, curl, digest, login, send
 
 from support import h2
-from support.api import apply, backend, route
+from support.api import apply, backend, route, tcp_route
 from support.client import send_raw
 from support.cluster import BIN, Cluster
 from support.non_owner import start_sharded
@@ -275,6 +275,36 @@ def test_a_waf_of_another_namespace_needs_a_grant_and_a_loop_ends(nodes):
     assert [send(nodes[1], host, path="/grant").status for host in ("shop.tenant", "other.tenant")] == [200, 503]
     assert nodes.mock.next("/grant")["tenant"] == [b"shop"] and nodes.mock.seen["/grant"].empty()
     assert send(nodes[1], "shop.tenant", path="/evil").status == send(nodes[1], "skein-waf").status - 100 == 403
+
+
+def test_only_waf_backend_can_name_a_backend_with_waf_only(nodes):
+    def shared(**spec):
+        return backend("shared", nodes.mock.address, **spec)
+
+    def results(names=("check", "target", "both", "own", "auth")):
+        return [send(nodes[1], f"{name}.only", None, "/", "POST", field(2, "/")).status for name in names]
+
+    named = {"backend": "shared", "namespace": "default"}
+    waf = {"waf": {**named, "timeout": "1m"}}
+    uses = {"check": {"respond": {}, **waf}, "target": {"to": [named]}, "both": {"to": [named], **waf},
+            "auth": {"respond": {}, "auth": {"forward": named}}, "own": {"to": [named]}}
+    routes = [route(name, f"{name}.only", namespace="default" if name == "own" else "shop") for name in uses]
+    for item, spec in zip(routes, uses.values()):
+        item["spec"].update(spec)
+    tcp = tcp_route("raw", free_port(), namespace="shop")
+    tcp["spec"]["to"] = [named]
+    apply(nodes, *routes, tcp)
+    for grant in ("shop", "*"):
+        apply(nodes, shared(allowNamespaces=[grant], wafOnly=True))
+        assert results() == [200, 503, 503, 503, 503]
+        for kind, name in (("routes", "both"), ("routes", "auth"), ("tcproutes", "raw")):
+            assert "wafOnly" in str(nodes[1].api.get(kind, name, "shop")["status"]["problems"])
+        apply(nodes, shared(allowNamespaces=[grant]))
+        assert results(("check", "target", "both", "own")) == [200] * 4
+    warnings = str(apply(nodes, shared(allowNamespaces=["*"], wafOnly=True)).json()["warnings"])
+    assert "shop/target" in warnings and "shop/check" not in warnings
+    apply(nodes, shared(wafOnly=True))
+    assert results() == [503] * 5 and "wafOnly" not in str(nodes[1].api.get("routes", "target", "shop")["status"])
 
 
 def test_cheap_rejections_come_first_and_other_policies_still_apply(nodes):

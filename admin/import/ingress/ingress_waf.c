@@ -31,7 +31,8 @@ static void name_backend(struct source *source, const json_t *host, const json_t
                                         .name = text_of(json_array_get(parts, 1)),
                                         .port = text_of(json_array_get(parts, 2))};
     const char *home = kube_home(source, host);
-    json_t *options = kube_keep(kube, json_pack("{ss}", "balance", "LeastConn"));
+    json_t *options =
+        kube_keep(kube, json_pack("{ss sb}", "balance", "LeastConn", "wafOnly", true));
     kube_set_text(waf, "backend",
                   kube->options.waf_service != NULL ? kube_backend(source, home, &service, options)
                                                     : service.name);

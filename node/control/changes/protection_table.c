@@ -186,6 +186,7 @@ const struct protection_row protection_rows[] = {
     GUARD(backend_spec, "tls", rule_backend_tls),
     GUARD(backend_spec, "limits", rule_nested),
     GUARD(backend_spec, "allow_namespaces", rule_grants),
+    GUARD(backend_spec, "waf_only", rule_stays_on),
     GUARD(backend_spec, "deny_local_addresses", rule_stays_on),
     ELSEWHERE(backend_spec, "endpoints"),
     HARMLESS(backend_spec, "balance hash health_check passive_check slow_start protocol "

@@ -384,8 +384,9 @@ static void compare_backend(struct losses *losses, const char *id)
     }
     const Skein__BackendSpec *old = pool_spec(before);
     const Skein__BackendSpec *spec = pool_is_usable(after) ? pool_spec(after) : NULL;
-    if (spec == NULL || loses_entries(old->allow_namespaces, old->n_allow_namespaces,
-                                      spec->allow_namespaces, spec->n_allow_namespaces)) {
+    if (spec == NULL || (spec->waf_only && !old->waf_only) ||
+        loses_entries(old->allow_namespaces, old->n_allow_namespaces, spec->allow_namespaces,
+                      spec->n_allow_namespaces)) {
         insert(losses->backends, id);
     }
 }

@@ -9,9 +9,10 @@
 
 #include <string.h>
 
-/* A Backend whose allowNamespaces has changed since the last flush. */
+/* A Backend whose allowNamespaces or wafOnly has changed since the last flush. */
 struct changed_grant {
     UT_hash_handle hh;
+    bool waf_only; /* before or after; then access depends on the field that refers to it */
     char id[];
 };
 
@@ -23,13 +24,16 @@ static const Skein__BackendSpec *spec_of(const struct object *backend)
                : &empty;
 }
 
-static bool may_use(const struct routing *routing, const char *route, const char *id)
+static bool may_use(const struct routing *routing, const char *route, const char *id, bool as_waf)
 {
+    const struct pool *pool = NULL;
+    HASH_FIND_STR(routing->pools, id, pool);
+    if (pool != NULL && pool->waf_only && !as_waf) {
+        return false;
+    }
     if (admission_same_namespace(route, id)) {
         return true;
     }
-    const struct pool *pool = NULL;
-    HASH_FIND_STR(routing->pools, id, pool);
     const Skein__BackendSpec *spec = spec_of(pool != NULL ? pool_object(pool) : NULL);
     size_t len = strcspn(route, "/");
     for (size_t i = 0; i < spec->n_allow_namespaces; i++) {
@@ -49,7 +53,11 @@ struct pool *pool_refer(struct routing *routing, const struct object *route, con
     char *placeholder = mem_printf("%s/%s/%s", own, namespace_ != NULL ? namespace_ : own,
                                    backend != NULL ? backend : "");
     const char *id = placeholder + strlen(own) + 1;
-    struct pool *pool = pool_use(routing, may_use(routing, route->id, id) ? id : placeholder);
+    const Skein__Waf *waf =
+        route->kind->descriptor == &skein__route__descriptor ? route_spec(route)->waf : NULL;
+    bool as_waf = waf != NULL && waf->backend == backend;
+    struct pool *pool =
+        pool_use(routing, may_use(routing, route->id, id, as_waf) ? id : placeholder);
     pool->route_count++;
     mem_free(placeholder);
     return pool;
@@ -61,34 +69,48 @@ const char *pool_backend_id(const struct pool *pool)
     return slash != NULL && strchr(slash + 1, '/') != NULL ? slash + 1 : pool->name;
 }
 
-static bool has_changed(const struct routing *routing, const char *id)
+bool pool_is_only_for_waf(const struct pool *pool, const char *route)
 {
-    const struct changed_grant *grant = NULL;
+    const char *id = pool_backend_id(pool);
+    return id != pool->name && may_use(pool->routing, route, id, true);
+}
+
+static struct changed_grant *find_change(const struct routing *routing, const char *id)
+{
+    struct changed_grant *grant = NULL;
     HASH_FIND_STR(routing->changed_grants, id, grant);
-    return grant != NULL;
+    return grant;
 }
 
 void grants_change(struct routing *routing, const struct object *now, const struct object *before)
 {
     const Skein__BackendSpec *left = spec_of(now);
     const Skein__BackendSpec *right = spec_of(before);
-    bool same = left->n_allow_namespaces == right->n_allow_namespaces;
+    bool same =
+        left->n_allow_namespaces == right->n_allow_namespaces && left->waf_only == right->waf_only;
     for (size_t i = 0; same && i < left->n_allow_namespaces; i++) {
         same = strcmp(left->allow_namespaces[i], right->allow_namespaces[i]) == 0;
     }
     const struct object *backend = now != NULL ? now : before;
-    if (!same && backend != NULL && !has_changed(routing, backend->id)) {
+    if (same || backend == NULL) {
+        return;
+    }
+    struct changed_grant *grant = find_change(routing, backend->id);
+    if (grant == NULL) {
         size_t len = strlen(backend->id);
-        struct changed_grant *grant = mem_new(sizeof(*grant) + len + 1);
+        grant = mem_new(sizeof(*grant) + len + 1);
         memcpy(grant->id, backend->id, len + 1);
         HASH_ADD_KEYPTR(hh, routing->changed_grants, grant->id, (unsigned)len, grant);
     }
+    grant->waf_only = grant->waf_only || left->waf_only || right->waf_only;
 }
 
 static bool is_outdated(const struct routing *routing, const char *route, const struct pool *pool)
 {
     const char *id = pool_backend_id(pool);
-    return may_use(routing, route, id) != (id == pool->name);
+    const struct changed_grant *change = find_change(routing, id);
+    return (change != NULL && change->waf_only) ||
+           may_use(routing, route, id, false) != (id == pool->name);
 }
 
 struct outdated_routes {
@@ -172,13 +194,13 @@ void grants_flush(struct routing *routing)
     }
     bool allows_all = false;
     for (const struct changed_grant *at = routing->changed_grants; at != NULL; at = at->hh.next) {
-        allows_all |= update_backend(routing, at->id);
+        allows_all |= update_backend(routing, at->id) || at->waf_only;
     }
     /* Indexing a route appends pools, but frees none. */
     for (const struct pool *pool = allows_all ? routing->pools : NULL; pool != NULL;
          pool = pool->hh.next) {
         const char *id = pool_backend_id(pool);
-        if (id != pool->name && has_changed(routing, id)) {
+        if (id != pool->name && find_change(routing, id) != NULL) {
             update_routes(routing, pool->name);
         }
     }

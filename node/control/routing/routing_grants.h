@@ -10,12 +10,16 @@
 
 #include "node/control/routing/routing_int.h"
 
-/* A NULL namespace is the route's own. Release the pool with pools_release. */
+/* A NULL namespace is the route's own. `backend` points into the route, which tells wafOnly whether
+ * it is waf.backend. Release the pool with pools_release. */
 struct pool *pool_refer(struct routing *routing, const struct object *route, const char *namespace_,
                         const char *backend);
 
 /* The id of the Backend that a pool or a placeholder stands for. */
 const char *pool_backend_id(const struct pool *pool);
+
+/* Whether this is a placeholder only because the Backend has wafOnly. */
+bool pool_is_only_for_waf(const struct pool *pool, const char *route);
 
 /* Reports a change of a Backend. Either object may be NULL. */
 void grants_change(struct routing *routing, const struct object *now, const struct object *before);

@@ -103,6 +103,7 @@ static void describe_backend(struct pool *pool, const struct object *backend)
     pool->written_by = metadata != NULL ? (uint8_t)MIN((unsigned)metadata->written_by, 255U) : 0;
     pool->has_tls = spec != NULL && spec->tls != NULL;
     pool->has_check = spec != NULL && spec->health_check != NULL;
+    pool->waf_only = spec != NULL && spec->waf_only;
     pool->denies_local = spec != NULL && spec->deny_local_addresses;
     pool->target_stale = true;
     if (refusal != NULL || pool->extra->refusal != NULL) {

@@ -102,6 +102,7 @@ struct pool {
     bool has_tls : 1;
     bool has_check : 1;
     bool denies_local : 1;
+    bool waf_only : 1;
     bool target_stale : 1; /* the object, or its certificate, has changed */
     bool starts_down : 1;  /* it has a check with startDown */
     bool is_shared : 1;    /* pool_routes.c */

@@ -4,6 +4,7 @@
 #include "node/control/status/status_problems.h"
 
 #include "node/control/cluster/change_marks.h"
+#include "node/control/routing/routing_grants.h"
 #include "node/control/routing/routing_hosts.h"
 #include "node/control/routing/routing_int.h"
 #include "node/control/routing/routing_tcp.h"
@@ -87,6 +88,10 @@ void status_backend_problems(const struct routing *routing, const struct object 
         bool is_unused = i < target_count && targets[i]->has_weight && targets[i]->weight == 0;
         if (!is_unused && pools[i]->exists) {
             add_problem(routing, pools[i], cache, problems);
+        } else if (pool_is_only_for_waf(pools[i], route->id)) {
+            (void)json_array_append_new(
+                problems, json_sprintf("Backend %s has wafOnly, so only waf.backend can name it",
+                                       pool_backend_id(pools[i])));
         }
     }
 }
