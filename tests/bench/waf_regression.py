@@ -95,6 +95,8 @@ def main():
             refused = [side for side, verdict, rules in zip(("skeind", "nginx"), verdicts, (ours, theirs))
                        if verdict != "pass" and not rules]
             kind = f"refused before the rules by {' and '.join(refused)}" if refused else "different"
+            if not refused and not re.search(rb"(?im)^host:", data):
+                kind = "without Host, for which skeind uses its own address"
             counts[kind] += 1
             print(f"{name}: {kind}: Skein {statuses[0]} {sorted(ours)}, nginx {statuses[1]} {sorted(theirs)}")
     print(*(f"{count:6} {kind}" for kind, count in sorted(counts.items())), sep="\n")

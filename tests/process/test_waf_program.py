@@ -108,8 +108,10 @@ def test_exclusions(waf, exclusion, status):
     ("XML", {"body": "<a>1' OR '1'='1</a>", "kind": "text/xml"}),
     ("ARGS:json.a.b", {"body": json.dumps({"a": {"b": XSS}}), "kind": "application/cloudevents+json"})])
 def test_excluded_variables(waf, variable, options):
-    assert waf.check(**options).status == 403
-    assert waf.check(**options, exclusions=[{"rules": ["930000-944999"], "variables": [variable]}]) == (200, [])
+    any_type = {"rules": ["920420"]}
+    assert waf.check(**options, exclusions=[any_type]).status == 403
+    exclusion = {"rules": ["930000-944999"], "variables": [variable]}
+    assert waf.check(**options, exclusions=[any_type, exclusion]) == (200, [])
 
 
 @pytest.mark.parametrize("kind, start, ends", [

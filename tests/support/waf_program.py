@@ -128,6 +128,7 @@ http {{
     access_log off;
     client_body_temp_path tmp; proxy_temp_path tmp; fastcgi_temp_path tmp; uwsgi_temp_path tmp; scgi_temp_path tmp;
     client_body_buffer_size 1m;
+    ignore_invalid_headers off;  # or nginx drops names such as X_Filename before the rules see them
     keepalive_requests 1000000;
     upstream origin {{ server {origin}; keepalive 8; }}
     server {{
