@@ -7,7 +7,7 @@ packages_build=(gcc libc6-dev cmake ninja-build pkg-config protobuf-c-compiler l
     libuv1-dev libssl-dev libnghttp2-dev libsqlite3-dev libjansson-dev libyaml-dev libcurl4-openssl-dev uthash-dev
     libsystemd-dev libc-ares-dev libmnl-dev libnftnl-dev zlib1g-dev libbrotli-dev libzstd-dev libpcre2-dev
     libaprutil1-dev libjs-chart.js)
-packages_build+=(g++ libmodsecurity-dev modsecurity-crs) # only for skein-waf
+packages_build+=(g++ libjemalloc-dev libmodsecurity-dev modsecurity-crs) # only for skein-waf
 packages_deb=(dpkg-dev)
 packages_demo=(nginx curl)
 packages_test=(libcmocka-dev python3-pytest python3-pytest-xdist python3 git curl nginx procps valgrind strace

@@ -8,6 +8,10 @@ target_link_libraries(skein-waf PRIVATE node_waf)
 # skeind's static libraries name more shared libraries than this program uses.
 target_link_options(skein-waf PRIVATE -Wl,--as-needed)
 
+pkg_check_modules(jemalloc IMPORTED_TARGET jemalloc)
 if(CMAKE_C_FLAGS MATCHES "-fsanitize")
   target_compile_definitions(node_waf PRIVATE SKEIN_SANITIZED)
+elseif(jemalloc_FOUND)
+  # libmodsecurity spends much of its time allocating short strings.
+  target_link_libraries(skein-waf PRIVATE PkgConfig::jemalloc)
 endif()
