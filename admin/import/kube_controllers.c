@@ -50,7 +50,7 @@ static const char nginx_harmless[] =
     /* buffers, logs and traces */
     "proxy-buffer* proxy-busy-buffers-size proxy-max-temp-file-size proxy-request-buffering "
     "client-body-buffer-size proxy-http-version=1.1 http2-push-preload enable-rewrite-log "
-    "enable-opentelemetry=false enable-opentracing=false enable-influxdb influxdb-* "
+    "opentelemetry-* enable-opentracing=false enable-influxdb influxdb-* "
     "ssl-prefer-server-ciphers connection-proxy-header=keep-alive connection-proxy-header=upgrade "
     "preserve-trailing-slash=true use-port-in-redirects=false relative-redirects "
     "secure-backends=false enable-owasp-core-rules modsecurity-transaction-id "
@@ -73,7 +73,7 @@ static const char nginx_invented[] =
     "content-security-* referrer-policy access-log* log-* max-*";
 static const char nginx_untranslated[] =
     "proxy-http-version proxy-ssl-* connection-proxy-header upstream-hash-by* global-rate-limit* "
-    "session-cookie-domain session-cookie-conditional-samesite-none enable-opentelemetry "
+    "session-cookie-domain session-cookie-conditional-samesite-none "
     "enable-opentracing use-port-in-redirects";
 
 static const struct controller {

@@ -47,3 +47,13 @@ def test_a_lost_global_rule_denies_requests(data, message):
     result = run([ingress("app", "app.test"), config({"block-cidrs": "192.0.2.1"}, "other"), config(data)], code=1)
     assert any(message in line for line in result.stderr.splitlines() if "error:" in line)
     assert [spec["respond"]["status"] for spec in specs(result, "Route")] == [403]
+
+
+@pytest.mark.parametrize("switch, expected", [("true", None), ("false", False)])
+def test_the_opentelemetry_switches_are_accepted(switch, expected):
+    annotations = {"enable-opentelemetry": switch, "opentelemetry-trust-incoming-span": "false"}
+    result = run([config({"enable-opentelemetry": "true", "otlp-collector-host": "collector.test"}),
+                  ingress("app", "app.test", annotations=annotations)])
+    [spec] = specs(result, "Route")
+    assert spec["to"] and spec.get("tracing") is expected
+    assert ("Settings.tracing" in result.stderr) == (switch == "true")

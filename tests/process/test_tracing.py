@@ -187,7 +187,7 @@ def test_the_hop_between_nodes(site):
         ("GET default/" + host.split(".")[0], "SERVER", site.owner.name, hop.id, "a=1"),
         ("GET", "CLIENT", site.owner.name, owner.id, "a=1")]
     assert [span.flags for span in spans] == [0x301, 0x101, 0x301, 0x101]
-    assert hop.get("server.port", STATUS) == (site.owner.gossip_port, 200)
+    assert hop.get("server.address", STATUS, "skein.backend") == ("127.0.0.1", 200, None)
     assert context_of(site.echo.last())[1] == attempt.id
 
 
@@ -197,7 +197,7 @@ def test_tls_that_a_non_owner_relays_has_only_the_spans_of_the_owner(site):
     context.set_alpn_protocols(["h2"])
     with context.wrap_socket(socket.create_connection(("127.0.0.1", site.front.https_port)),
                              server_hostname=host) as sock:
-        assert h2.Peer(sock).ask(host=host, scheme="https", fields=list(parent.items())).status == 200
+        assert h2.Peer(sock).ask(host=host, scheme="https", fields=list(parent.items()))[0] == 200
     server, attempt = site.trace(trace, 2)
     assert server.get("url.scheme", "network.protocol.version", "server.port") == ("https", "2", 443)
     assert server.node == attempt.node == site.owner.name
@@ -280,6 +280,22 @@ def test_authentication_and_subrequests(site):
     mirror.close()
 
 
+def test_one_span_covers_the_body_and_the_verdict_of_a_waf(site):
+    waf = Echo()
+    waf.answers["/v1/check"] = ok(b"\x08\x01")  # Pass
+    site.apply(backend("waf", waf.address))
+    trace, parent = new_trace()
+    with socket.create_connection(("127.0.0.1", site.owner.http_port), 60) as sock:
+        sock.sendall(f"POST / HTTP/1.1\r\nHost: {site.web(waf={'backend': 'waf'})}\r\nContent-Length: 2\r\n"
+                     f"Expect: 100-continue\r\ntraceparent: {parent['traceparent']}\r\n\r\n".encode())
+        assert sock.recv(100).startswith(b"HTTP/1.1 100")
+        sock.sendall(b"ok")
+        server, wait, check, attempt = site.trace(trace, 4)
+    assert (wait.name, check.parent, attempt.parent, server.get(STATUS)) == ("waf", wait.id, server.id, (200,))
+    assert context_of(waf.last())[1] == check.id
+    waf.close()
+
+
 def test_outcomes(site):
     host, arrived, release = site.web(), threading.Event(), threading.Event()
     site.echo.answers.update({"/404": ok(b"", status="404 No"), "/500": ok(b"", status="500 Oops"),
@@ -289,7 +305,7 @@ def test_outcomes(site):
     paged = site.web(interceptErrors=[500], errorBackend={"backend": "pages"})
     traces = {"404": send(site.owner, host, "/404", status=404), "500": send(site.owner, host, "/500", status=500),
               "no route": send(site.owner, "unknown.test", status=404),
-              "dead": send(site.owner, site.web(f"127.0.0.1:{free_port()}"), status=503),
+              "dead": send(site.owner, site.web(f"127.0.0.1:{free_port()}"), status=502),
               "paged": send(site.owner, paged, "/500", status=500)}
     traces["cut"], parent = new_trace()
     send_lines(site.owner, host, f"traceparent: {parent['traceparent']}", start="GET /cut HTTP/1.1")
@@ -308,7 +324,7 @@ def test_outcomes(site):
     assert outcomes("404") == [(404, None, None, False), (404, "404", None, True)]
     assert outcomes("500") == [(500, "500", None, True)] * 2
     assert outcomes("no route", 1) == [(404, None, "no_route", False)]
-    assert outcomes("dead") == [(503, "503", "connect_failed", True), (None, "connect_failed", "connect_failed", True)]
+    assert outcomes("dead") == [(502, "502", "connect_failed", True), (None, "connect_failed", "connect_failed", True)]
     assert outcomes("paged", 3) == [(500, "500", "intercepted", True), (500, "500", None, True),
                                     (200, None, None, False)]
     assert outcomes("cut") == [(200, "bad_response", "bad_response", True)] * 2

@@ -316,6 +316,12 @@ void nginx_read_policy(struct source *source)
     if (!kube_flag(source, NGINX "enable-access-log", true)) {
         kube_set(route, "accessLog", json_false());
     }
+    if (!kube_flag(source, NGINX "enable-opentelemetry", true)) {
+        kube_set(route, "tracing", json_false());
+    } else if (kube_annotation(source, NGINX "enable-opentelemetry") != NULL) {
+        kube_report(source, KUBE_NOTE, kube_annotation(source, NGINX "enable-opentelemetry"),
+                    "enable-opentelemetry takes effect if Skein has Settings.tracing");
+    }
     const json_t *prefix = kube_annotation(source, NGINX "x-forwarded-prefix");
     struct nginx_edit edit = {
         .name = "X-Forwarded-Prefix", .value = text_of(prefix), .in_request = true};

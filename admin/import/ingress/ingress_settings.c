@@ -37,7 +37,7 @@ static const char harmless_keys[] =
     "ssl-dh-param ssl-ecdh-curve enable-ocsp gzip-* brotli-* use-geoip* geoip2-* nginx-status-* "
     "annotations-risk-level annotation-value-word-blocklist strict-validate-path-type "
     "allow-backend-server-header enable-vts-status disable-ipv6-dns default-type otel-* otlp-* "
-    "opentelemetry-* zipkin-* jaeger-* datadog-* enable-open*=false "
+    "opentelemetry-* zipkin-* jaeger-* datadog-* enable-open*=false enable-opentelemetry "
     "use-http2=true proxy-http-version=1.1 ignore-invalid-headers=true "
     "retry-non-idempotent=false disable-ipv6=false ssl-early-data=false limit-rate*=0 "
     "use-port-in-redirects=false relative-redirects forwarded-for-header=X-Forwarded-For";

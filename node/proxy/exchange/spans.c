@@ -346,6 +346,9 @@ void spans_end_attempt(struct exchange *exchange, const struct endpoint *endpoin
     };
     export_attempt(exchange, endpoint, &record);
     trace_renew_span_id(exchange);
+    if (exchange->upstream != NULL && exchange->sent_ns == 0) {
+        exchange->sent_ns = record.start_ns; /* so that the next attempt reads the clock */
+    }
 }
 
 /* ---- the end ---- */

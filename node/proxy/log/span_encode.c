@@ -120,13 +120,21 @@ static void read_texts(struct span_record *record, span_bytes texts[SPAN_TEXTS])
     }
 }
 
-/* The signatures that the conventions name, and OAuth's bearer token. */
+/* The signatures that the conventions name, and the tokens and authorization code of OAuth. */
 static bool is_secret_parameter(const uint8_t *name, size_t len)
 {
     static const char *const names[] = {
-        "AWSAccessKeyId",   "Signature",       "sig",
-        "X-Amz-Credential", "X-Amz-Signature", "X-Amz-Security-Token",
-        "X-Goog-Signature", "access_token",
+        "AWSAccessKeyId",
+        "Signature",
+        "sig",
+        "X-Amz-Credential",
+        "X-Amz-Signature",
+        "X-Amz-Security-Token",
+        "X-Goog-Signature",
+        "access_token",
+        "id_token",
+        "id_token_hint",
+        "code",
     };
     for (size_t i = 0; i < ARRAY_LEN(names); i++) {
         if (len == strlen(names[i]) && memcmp(name, names[i], len) == 0) {
