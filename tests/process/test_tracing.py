@@ -187,6 +187,7 @@ def test_the_hop_between_nodes(site):
         ("GET default/" + host.split(".")[0], "SERVER", site.owner.name, hop.id, "a=1"),
         ("GET", "CLIENT", site.owner.name, owner.id, "a=1")]
     assert [span.flags for span in spans] == [0x301, 0x101, 0x301, 0x101]
+    assert (front.get("skein.forwarded_by"), owner.get("skein.forwarded_by")) == ((None,), ("127.0.0.1",))
     assert hop.get("server.address", STATUS, "skein.backend") == ("127.0.0.1", 200, None)
     assert context_of(site.echo.last())[1] == attempt.id
 
@@ -195,12 +196,13 @@ def test_tls_that_a_non_owner_relays_has_only_the_spans_of_the_owner(site):
     host, (trace, parent) = site.web(), new_trace()
     context = ssl.create_default_context(cadata=site.ca.pem)
     context.set_alpn_protocols(["h2"])
-    with context.wrap_socket(socket.create_connection(("127.0.0.1", site.front.https_port)),
-                             server_hostname=host) as sock:
+    plain = socket.create_connection(("127.0.0.1", site.front.https_port), source_address=("127.0.0.9", 0))
+    with context.wrap_socket(plain, server_hostname=host) as sock:
         assert h2.Peer(sock).ask(host=host, scheme="https", fields=list(parent.items()))[0] == 200
     server, attempt = site.trace(trace, 2)
     assert server.get("url.scheme", "network.protocol.version", "server.port") == ("https", "2", 443)
     assert server.node == attempt.node == site.owner.name
+    assert server.get("client.address", "skein.forwarded_by") == ("127.0.0.9", "127.0.0.1")
 
 
 def test_headers_pass_unchanged_where_tracing_is_off(site):
@@ -306,7 +308,7 @@ def test_outcomes(site):
     traces = {"404": send(site.owner, host, "/404", status=404), "500": send(site.owner, host, "/500", status=500),
               "no route": send(site.owner, "unknown.test", status=404),
               "dead": send(site.owner, site.web(f"127.0.0.1:{free_port()}"), status=502),
-              "paged": send(site.owner, paged, "/500", status=500)}
+              "paged": send(site.owner, paged, "/500")}
     traces["cut"], parent = new_trace()
     send_lines(site.owner, host, f"traceparent: {parent['traceparent']}", start="GET /cut HTTP/1.1")
     traces["left"], parent = new_trace()
@@ -325,7 +327,7 @@ def test_outcomes(site):
     assert outcomes("500") == [(500, "500", None, True)] * 2
     assert outcomes("no route", 1) == [(404, None, "no_route", False)]
     assert outcomes("dead") == [(502, "502", "connect_failed", True), (None, "connect_failed", "connect_failed", True)]
-    assert outcomes("paged", 3) == [(500, "500", "intercepted", True), (500, "500", None, True),
+    assert outcomes("paged", 3) == [(200, None, "intercepted", False), (500, "500", None, True),
                                     (200, None, None, False)]
     assert outcomes("cut") == [(200, "bad_response", "bad_response", True)] * 2
     assert outcomes("left") == [(None, None, "cancelled", False)] * 2

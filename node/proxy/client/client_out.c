@@ -384,6 +384,11 @@ static void side_local(const struct client_side *side, struct addr *ret_local)
     client_local(CONTAINER_OF(unconst(side), struct client, side), ret_local);
 }
 
+static bool side_peer(const struct client_side *side, struct addr *ret_peer)
+{
+    return io_peer_addr(CONTAINER_OF(unconst(side), struct client, side)->sock.fd, ret_peer);
+}
+
 static const struct client_tls *side_tls(const struct client_side *side)
 {
     return CONTAINER_OF(unconst(side), struct client, side)->tls;
@@ -400,6 +405,7 @@ static struct sock *side_raw(struct client_side *side)
 
 const struct client_ops client_side_ops = {
     .local = side_local,
+    .peer = side_peer,
     .tls = side_tls,
     .interim = side_interim,
     .head = side_head,

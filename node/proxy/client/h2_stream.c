@@ -4,6 +4,7 @@
 #include "node/base/mem.h"
 #include "node/proxy/client/h2_int.h"
 #include "node/proxy/exchange/filter.h"
+#include "node/proxy/io/socket.h"
 #include "node/proxy/worker/proxy_int.h"
 
 #include <utlist.h>
@@ -550,6 +551,12 @@ static void side_local(const struct client_side *side, struct addr *ret_local)
     client_local(CONTAINER_OF(unconst(side), struct h2_stream, side)->client, ret_local);
 }
 
+static bool side_peer(const struct client_side *side, struct addr *ret_peer)
+{
+    return io_peer_addr(CONTAINER_OF(unconst(side), struct h2_stream, side)->client->sock.fd,
+                        ret_peer);
+}
+
 static const struct client_tls *side_tls(const struct client_side *side)
 {
     return CONTAINER_OF(unconst(side), struct h2_stream, side)->client->tls;
@@ -563,6 +570,7 @@ static struct sock *side_raw(struct client_side *side)
 
 static const struct client_ops side_ops = {
     .local = side_local,
+    .peer = side_peer,
     .tls = side_tls,
     .interim = side_interim,
     .head = side_head,

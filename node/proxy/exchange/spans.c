@@ -166,6 +166,12 @@ void spans_start(struct exchange *exchange, const struct exchange_request *reque
     if (agent != NULL) {
         texts[SPAN_TEXT_AGENT] = text_of(message->bytes + agent->value.off, agent->value.len);
     }
+    struct addr node;
+    char node_text[ADDR_TEXT_MAX];
+    if (request->arrival != ARRIVED_DIRECTLY &&
+        exchange->client->ops->peer(exchange->client, &node)) {
+        texts[SPAN_TEXT_FORWARDER] = name_of(addr_format_ip(&node, node_text));
+    }
     if (exchange->traced.keeps_state) {
         texts[SPAN_TEXT_STATE] = state_of(exchange, message);
     }

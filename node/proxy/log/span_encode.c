@@ -233,6 +233,7 @@ static void describe_server(struct span_builder *builder)
     add_text(attributes, LITERAL("network.peer.address"), texts[SPAN_TEXT_PEER]);
     add_text(attributes, LITERAL("user_agent.original"), texts[SPAN_TEXT_AGENT]);
     add_text(attributes, LITERAL("http.route"), texts[SPAN_TEXT_ROUTE]);
+    add_text(attributes, LITERAL("skein.forwarded_by"), texts[SPAN_TEXT_FORWARDER]);
     add_text(attributes, LITERAL("skein.route"), texts[SPAN_TEXT_NAME]);
 }
 

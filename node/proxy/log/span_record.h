@@ -21,10 +21,11 @@ enum span_text {
     SPAN_TEXT_STATE, /* tracestate */
     SPAN_TEXT_HOST,
     SPAN_TEXT_AGENT,
-    SPAN_TEXT_PEER,   /* the peer's IP address, or the endpoint as address:port */
-    SPAN_TEXT_NAME,   /* of the route, the Backend or the filter */
-    SPAN_TEXT_ROUTE,  /* the route's path */
-    SPAN_TEXT_TARGET, /* the last one, because redaction shortens it */
+    SPAN_TEXT_PEER,      /* the peer's IP address, or the endpoint as address:port */
+    SPAN_TEXT_NAME,      /* of the route, the Backend or the filter */
+    SPAN_TEXT_ROUTE,     /* the route's path */
+    SPAN_TEXT_FORWARDER, /* the IP address of the non-owner */
+    SPAN_TEXT_TARGET,    /* the last one, because redaction shortens it */
     SPAN_TEXTS,
 };
 

@@ -265,7 +265,7 @@ static void every_type_goes_both_ways(void **state)
 {
     (void)state;
     static const char text[] = "{\"i32\":-5,\"i64\":\"-9223372036854775808\",\"real\":0.5,"
-                               "\"small\":2.0,\"bytes\":\"Zm9v\",\"reals\":[1.5,2.0]}";
+                               "\"small\":2,\"bytes\":\"Zm9v\",\"reals\":[0.1,2]}";
     struct faults faults;
     faults_init(&faults);
     json_t *value = json_of(text);

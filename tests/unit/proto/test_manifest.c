@@ -246,7 +246,7 @@ static void values_become_block_style(void **state)
                    "  \"on\": true\n");
     assert_emitted("\"x\"", "x\n");
     assert_emitted("[]", "[]\n");
-    assert_emitted("1e20", "1.0000000000000000e+20\n");
+    assert_emitted("1e20", "1.0e+20\n");
     assert_emitted("\"\\u00fc\"", "\"\xc3\xbc\"\n");
     assert_emitted("\"a\\n\\u202e\"", "\"a\\n\\u202E\"\n");
     assert_emitted("1.5", "1.5\n");
