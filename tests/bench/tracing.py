@@ -1,7 +1,7 @@
 #!/usr/bin/python3
 """The cost of tracing: the CPU time of the whole node per request, with tracing off, at 1% and at 100%.
 
-    tests/bench/tracing.py                   # alternating rounds; about a minute
+    tests/bench/tracing.py                   # alternating rounds; about two minutes
     tests/bench/tracing.py --instructions    # user-space instructions under callgrind instead
 """
 
@@ -14,7 +14,6 @@ import statistics
 import subprocess
 import sys
 import tempfile
-import time
 from pathlib import Path
 from typing import Any, Iterator, Optional
 
@@ -30,7 +29,7 @@ from support.proxy_driver import dial  # noqa: E402
 from support.wait import until  # noqa: E402
 
 PERCENTS = (None, 1, 100)
-CONNECTIONS, HOSTS, ROUND_SECONDS = 64, 100, 0.5
+CONNECTIONS, HOSTS, WARM_UP_SECONDS = 64, 100, 0.2
 COUNTED_ROUNDS = 300
 
 
@@ -68,18 +67,16 @@ def flush(router: Any, url: str) -> None:
     until(has_stopped, "the exporter has stopped", 60, 0.002)
 
 
-def process_cpu_ns(pid: int) -> int:
-    """Includes the threads that have ended."""
-    return time.clock_gettime_ns(~pid << 3 | 2)
-
-
 def time_round(router: Any, wrk: Any, url: str, percent: Optional[int]) -> dict[str, float]:
-    before = process_cpu_ns(router.process.pid)
+    """The exporter has started and has a backlog when the measured second begins, so that second has an export."""
     configure(router, url, percent)
-    result = wrk.run(router.ports["plain"], CONNECTIONS, ROUND_SECONDS)
+    wrk.run(router.ports["plain"], CONNECTIONS, WARM_UP_SECONDS)
+    before = machine.cpu_ns([router.process.pid])
+    result = wrk.run(router.ports["plain"], CONNECTIONS, 1)
+    used = machine.cpu_ns([router.process.pid]) - before
     flush(router, url)
     assert result["errors"] == 0, result
-    return {**result, "cpu": (process_cpu_ns(router.process.pid) - before) / result["requests"] / 1000}
+    return {**result, "cpu": used / result["requests"] / 1000}
 
 
 def interval(ratios: list[float]) -> str:
@@ -130,7 +127,9 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--rounds", type=int, default=30)
     parser.add_argument("--instructions", action="store_true")
+    parser.add_argument("--nice", type=int, default=0, help="the priority of all its processes")
     options = parser.parse_args()
+    os.nice(options.nice)
     os.sched_setaffinity(0, machine.REST_CPUS)  # the collector runs in this process
     collector = Collector(decodes=False)
     with tempfile.TemporaryDirectory() as folder, start(folder, options.instructions) as router:
