@@ -7,6 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from support import h2
 from support.api import backend, route
 from support.cluster import Cluster
 from support.echo import Echo, ok
@@ -50,7 +51,7 @@ class Site:
 @pytest.fixture(scope="module")
 def nodes(tmp_path_factory):
     cluster = start_sharded(Cluster(tmp_path_factory.mktemp("oidc"), 2))
-    cluster[0].api.put("settings", "default", {"trustedProxies": ["127.0.0.0/8"]})
+    cluster[0].api.put("settings", "default", {"trustedProxies": ["127.0.0.0/8"], "accessLog": {"enabled": True}})
     yield cluster
     cluster.stop()
 
@@ -286,3 +287,26 @@ def test_an_https_provider_is_verified_for_each_route(site, tmp_path):
                site.route("system", {"path": "/system"}, clientId="system"))
     site.shows("not https:// like the issuer", site.name + "plain")
     site.shows("certificate", site.name + "system")
+
+
+def test_with_http2_mirrors_rate_limits_exempt_clients_and_the_log(site):
+    site.provider.claims = {"team": "red"}
+    protected = site.route(claimHeaders=EMAIL, spec={
+        "mirrors": [{"backend": site.name}], "captures": {"request": [{"name": "Cookie", "maxLength": 1000}]},
+        "rateLimits": [{"requests": 1, "window": "1h", "key": "Claim", "claim": "team"}]})
+    protected["spec"]["auth"]["exempt"] = ["192.0.2.0/24"]
+    ann, other = site.serve(protected), site.visitor()
+    for visitor in (ann, other):
+        visitor.sign_in(site.provider)
+    peer = h2.dial(site.port)
+    crumbs = [("cookie", f"{name}={value}") for name, value in {**ann.cookies, "own": "1"}.items()]
+    assert peer.ask("/h2", host=site.host, fields=crumbs)[0] == 200
+    peer.close()
+    until(lambda: len(site.app.requests) == 2, "the endpoint and the mirror have the request")
+    assert [one.fields("Cookie") for one in site.app.requests] == [["own=1"]] * 2
+    assert other.get(X_Forwarded_For="198.51.100.1").status == 429
+    assert ann.get("/exempt", X_Forwarded_For="192.0.2.1", X_Email="forged").status == 200
+    assert b"forged" not in site.app.last().head and b"skein-oidc" not in site.app.last().head
+    line = until(lambda: [one for one in site.nodes[0].log().splitlines() if '"/h2"' in one], "the log has it")[0]
+    assert '"user":"ann"' in line
+    assert not [value for value in ann.cookies.values() for node in site.nodes if value in node.log()]
