@@ -43,7 +43,8 @@ static void put_value(const struct jwt_result *source, const struct oidc_claim_u
     }
     (void)buf_putc(out, '[');
     for (size_t i = 0; i < count; i++) {
-        for (size_t j = 0; j < uses[i].value_count && strcmp(uses[i].name, name) == 0; j++) {
+        bool applies = uses[i].values != NULL && strcmp(uses[i].name, name) == 0;
+        for (size_t j = 0; applies && j < uses[i].value_count; j++) {
             if (jwt_claim_contains(source, name, uses[i].values[j])) {
                 put_item(out, uses[i].values[j]);
             }

@@ -181,13 +181,12 @@ static struct oidc_tokens read_refusal(unsigned status, const struct json_node *
     struct oidc_tokens tokens = {.grant = OIDC_GRANT_FAILED,
                                  .error = has_code ? oidc_error_code(error->at + 1, error->len - 2)
                                                    : "no OAuth error code"};
-    if (status >= 400 && status <= 403 && is_text(error, "invalid_grant")) {
-        tokens.grant = OIDC_GRANT_REJECTED;
-    } else if (status == 401 || is_text(error, "invalid_client") ||
-               is_text(error, "unauthorized_client")) {
+    bool is_spent = status >= 400 && status <= 403 && is_text(error, "invalid_grant");
+    bool is_temporary = is_text(error, "server_error") || is_text(error, "temporarily_unavailable");
+    if (!is_spent && (status == 401 || is_text(error, "invalid_client") ||
+                      is_text(error, "unauthorized_client"))) {
         tokens.grant = OIDC_CLIENT_REJECTED;
-    } else if ((status == 400 || status == 403) && has_code && !is_text(error, "server_error") &&
-               !is_text(error, "temporarily_unavailable")) {
+    } else if (is_spent || ((status == 400 || status == 403) && has_code && !is_temporary)) {
         tokens.grant = OIDC_GRANT_REJECTED;
     }
     return tokens;

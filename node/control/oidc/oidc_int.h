@@ -40,7 +40,7 @@ void oidc_run(struct oidc *oidc, const struct oidc_record *request,
 /* ---- oidc_refresh.c ---- */
 
 struct oidc_refreshes *oidc_refreshes_new(struct oidc *oidc);
-void oidc_refreshes_submit(struct oidc_refreshes *refreshes, struct oidc_call *call);
+void oidc_refreshes_submit(struct oidc_refreshes *refreshes, struct oidc_call *from);
 void oidc_refreshes_tick(struct oidc_refreshes *refreshes);
 /* Completes the calls that wait for other nodes. */
 void oidc_refreshes_stop(struct oidc_refreshes *refreshes);

@@ -112,6 +112,7 @@ static void deliver(const struct refresh_waiter *waiter, const struct oidc_recor
 static void forget_oldest(struct oidc_refreshes *refreshes, struct refresh_share *share)
 {
     struct refresh *oldest = share->remembered;
+    ASSERT(oldest != NULL && refreshes->table != NULL);
     share->bytes -= sizeof(*oldest) + oldest->result->len;
     DL_DELETE(share->remembered, oldest);
     HASH_DEL(refreshes->table, oldest);

@@ -60,6 +60,7 @@ void proxy_set_oidc(struct proxy *proxy, struct proxy_oidc *port)
 
 static void call_free(struct oidc_worker *state, struct shared_call *shared)
 {
+    ASSERT(state->calls != NULL);
     HASH_DEL(state->calls, shared);
     oidc_record_free(shared->call.request);
     oidc_record_free(shared->call.result);
