@@ -18,7 +18,7 @@ packages_test+=(python3-jsonschema promtool) # package_promtool resolves the sec
 packages_test+=(apache2-utils python3-jwt)
 packages_test+=(libnginx-mod-http-modsecurity)
 packages_test+=(pebble knot knot-dnsutils)
-packages_test+=(python3-protobuf)
+packages_test+=(python3-protobuf npm)
 packages_gate=(clang clang-tidy shellcheck flake8 mypy eslint node-typescript)
 packages_long=(libclang-rt-dev testssl.sh debootstrap libcap2-bin) # tests/kubelet unpacks containerd and buildah itself
 packages_long+=(postgresql bird2)
@@ -32,8 +32,8 @@ package_installed() {
         package_installed libllhttp-dev || package_installed node-llhttp
         return
     fi
-    if [ "$1" = promtool ]; then
-        command -v promtool >/dev/null
+    if [ "$1" = promtool ] || [ "$1" = npm ]; then # other builds of Node.js include npm
+        command -v "$1" >/dev/null
         return
     fi
     [ "$(dpkg-query -W -f '${db:Status-Status}' "$1" 2>/dev/null)" = installed ]
