@@ -6,9 +6,23 @@
 #include "node/waf/request.h"
 #include "node/waf/rules.h"
 
+#include <dlfcn.h>
 #include <string.h>
+#include <valgrind/valgrind.h>
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
+int pcre2_jit_compile_8(void *code, uint32_t options);
+
+/* Compiled expressions read whole vectors past the end of a string, which valgrind reports. This
+ * function replaces PCRE2's, so that libmodsecurity uses the interpreter there. */
+int pcre2_jit_compile_8(void *code, uint32_t options)
+{
+    union {
+        void *symbol;
+        int (*call)(void *code, uint32_t options);
+    } real = {dlsym(RTLD_NEXT, "pcre2_jit_compile_8")};
+    return RUNNING_ON_VALGRIND ? -1 : real.call(code, options);
+}
 
 static void assert_printable(const char *text, size_t size)
 {
