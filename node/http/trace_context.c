@@ -25,6 +25,7 @@ void trace_id_format(const uint8_t *id, size_t len, char *out)
     static const char pairs[] = ROW("0") ROW("1") ROW("2") ROW("3") ROW("4") ROW("5") ROW("6")
         ROW("7") ROW("8") ROW("9") ROW("a") ROW("b") ROW("c") ROW("d") ROW("e") ROW("f");
 #undef ROW
+#pragma GCC unroll 16
     for (size_t i = 0; i < len; i++) {
         memcpy(out + 2 * i, pairs + 2 * (size_t)id[i], 2);
     }

@@ -65,6 +65,16 @@ static void check_text(ProtobufCBinaryData text)
     ASSERT(text.len == 0 || utf8_is_valid((const char *)text.data, text.len));
 }
 
+/* Our Span does not declare its attributes. The field's data starts with its length. */
+static void check_attribute(const ProtobufCMessageUnknownField *field)
+{
+    size_t skip = (field->data[0] & 0x80) != 0 ? 2 : 1;
+    Otlp__KeyValue *pair = otlp__key_value__unpack(NULL, field->len - skip, field->data + skip);
+    ASSERT(pair != NULL);
+    check_text(pair->value->string_value);
+    otlp__key_value__free_unpacked(pair, NULL);
+}
+
 static void check_span(const uint8_t *data, size_t size, enum span_type type)
 {
     struct span_record *record = mem_new(sizeof(*record) + SPAN_TEXTS_BYTES_MAX);
@@ -75,18 +85,28 @@ static void check_span(const uint8_t *data, size_t size, enum span_type type)
         record->lens[i] = (uint16_t)MIN(size, max);
         memcpy(record->texts + at, data, record->lens[i]);
     }
-    struct buf out;
+    static struct span_cache cache; /* it outlives the input, so that a wrong hit shows */
+    static struct span_cache empty;
+    struct buf out, fresh;
     buf_init(&out, SPAN_ENCODED_MAX);
-    span_encode(record, 0, &out);
+    buf_init(&fresh, SPAN_ENCODED_MAX);
+    memset(&empty, 0, sizeof(empty));
+    span_encode(&cache, record, 0, &out);
+    span_encode(&empty, record, 0, &fresh);
+    ASSERT(out.len == fresh.len && memcmp(out.data, fresh.data, out.len) == 0);
     Otlp__ScopeSpans *spans = otlp__scope_spans__unpack(NULL, out.len, (uint8_t *)out.data);
     ASSERT(spans != NULL);
-    check_text(spans->span->name);
-    check_text(spans->span->trace_state);
-    for (size_t i = 0; i < spans->span->n_attributes; i++) {
-        check_text(spans->span->attributes[i]->value->string_value);
+    Otlp__Span *span = otlp__span__unpack(NULL, spans->span.len, spans->span.data);
+    ASSERT(span != NULL && span->base.n_unknown_fields != 0);
+    check_text(span->name);
+    check_text(span->trace_state);
+    for (size_t i = 0; i < span->base.n_unknown_fields; i++) {
+        check_attribute(&span->base.unknown_fields[i]);
     }
+    otlp__span__free_unpacked(span, NULL);
     otlp__scope_spans__free_unpacked(spans, NULL);
     buf_deinit(&out);
+    buf_deinit(&fresh);
     mem_free(record);
 }
 

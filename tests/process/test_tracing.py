@@ -397,10 +397,13 @@ def test_a_node_of_the_second_release(make_cluster, old_owns):
     owner, front = start_sharded(make_cluster(2, workers=1))
     old, new = (owner, front) if old_owns else (front, owner)
     collector, echo = otlp.Collector(), Echo()
-    apply(owner, settings(collector.url), backend("web", echo.address), route("web", "a.test", "web"))
+    apply(owner, settings(collector.url))  # the API refuses this while an older member runs
     old.stop()
     old.program = releases.skeind_of(releases.SECOND)
     old.start([new.gossip_address], ("--cluster.ownerJoin", "300ms", "--node.labels", f"name={old.name}")).wait_ready()
+    until(lambda: all(node.api.metric("skein_owner_members") == 2 for node in (old, new)), "the old node counts")
+    apply(new, backend("web", echo.address), route("web", "a.test", "web"), ack=None)
+    until(lambda: all(node.get("a.test").status == 200 for node in (owner, front)), "the route is served")
 
     def forward():
         before = front.api.metric("skein_forward_sent_total")

@@ -1,6 +1,5 @@
 """Settings.tracing as an object, and the export to collectors that are slow, dead or wrong."""
 
-import http.client
 import json
 import os
 import ssl
@@ -9,7 +8,7 @@ import time
 
 import pytest
 
-from support import otlp, x509
+from support import client, otlp, x509
 from support.api import apply, route
 from support.cluster import Cluster
 from support.ports import free_port
@@ -58,11 +57,9 @@ def configure(node, url, expect=(200, 201), **tracing):
 
 
 def send(node, count=1, path="/"):
-    connection = http.client.HTTPConnection("127.0.0.1", node.http_port, timeout=60)
-    for _ in range(count):
-        connection.request("GET", path, headers={"Host": "a.test"})
-        assert connection.getresponse().read() == b"ok"
-    connection.close()
+    head = f"GET {path} HTTP/1.1\r\nHost: a.test\r\n".encode()
+    responses = client.send_raw(node.http_port, (head + b"\r\n") * (count - 1) + head + b"Connection: close\r\n\r\n")
+    assert responses.count(b"HTTP/1.1 200 ") == count
     node.sent += count
 
 
@@ -167,7 +164,8 @@ def test_a_stalled_collector_costs_only_counted_spans(node, collector):
     stalled = otlp.Collector(decodes=False)
     stalled.reply = lambda: release.wait(120) and (503, {}, b"")
     configure(node, stalled.url)
-    until(lambda: send(node, 500, "/" + "x" * 2000) or node.counted().get("full"), "the buffers are full", 60)
+    path = "/?" + "sig=1&" * 340  # redaction doubles it
+    until(lambda: any(send(node, 100, path) for _ in range(5)) or node.counted().get("full"), "the buffers fill", 60)
     until(lambda: warnings(node), "the status reports it")
     configure(node, collector.url)
     until(lambda: sum(node.counted().values()) == node.sent, "the new collector gets the waiting spans")

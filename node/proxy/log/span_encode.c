@@ -19,18 +19,17 @@ enum {
     FLAG_KNOWS_REMOTE = 0x100,
     FLAG_PARENT_IS_REMOTE = 0x200,
     GRPC_DATA_LOSS = 15,
-    ATTRIBUTES_MAX = 40,
 };
 
 typedef ProtobufCBinaryData span_bytes;
 
 #define LITERAL(text) ((span_bytes){sizeof(text) - 1, unconst(text)})
 
+/* The packed attributes of a span, with room for the rest of it. */
 struct span_attributes {
-    size_t count;
-    Otlp__KeyValue *list[ATTRIBUTES_MAX];
-    Otlp__KeyValue pairs[ATTRIBUTES_MAX];
-    Otlp__AnyValue values[ATTRIBUTES_MAX];
+    struct span_cache *cache;
+    size_t len;
+    uint8_t packed[SPAN_ENCODED_MAX];
 };
 
 /* A span while it is being built, with room for the values that are not in its record. */
@@ -64,31 +63,74 @@ static size_t append(char *out, size_t at, span_bytes text)
 
 /* ---- attributes ---- */
 
-static Otlp__AnyValue *add_value(struct span_attributes *attributes, span_bytes key)
+/* An empty text selects the number. */
+static Otlp__AnyValue value_of(span_bytes text, int64_t number)
 {
-    size_t i = attributes->count++;
-    ASSERT(i < ATTRIBUTES_MAX);
-    attributes->values[i] = (Otlp__AnyValue)OTLP__ANY_VALUE__INIT;
-    attributes->pairs[i] = (Otlp__KeyValue){PROTOBUF_C_MESSAGE_INIT(&otlp__key_value__descriptor),
-                                            key, &attributes->values[i]};
-    attributes->list[i] = &attributes->pairs[i];
-    return &attributes->values[i];
+    Otlp__AnyValue value = OTLP__ANY_VALUE__INIT;
+    value.has_string_value = text.len != 0;
+    value.string_value = text;
+    value.has_int_value = text.len == 0;
+    value.int_value = number;
+    return value;
+}
+
+static size_t pack_attribute(span_bytes key, span_bytes text, int64_t number, uint8_t *out)
+{
+    Otlp__AnyValue value = value_of(text, number);
+    Otlp__KeyValue pair = {PROTOBUF_C_MESSAGE_INIT(&otlp__key_value__descriptor), key, &value};
+    Otlp__SpanAttribute attribute = {PROTOBUF_C_MESSAGE_INIT(&otlp__span_attribute__descriptor),
+                                     &pair};
+    return otlp__span_attribute__pack(&attribute, out);
+}
+
+/* The hash reads only both ends of the text. A collision costs no more than a miss. */
+static struct span_cache_entry *find_entry(struct span_cache *cache, span_bytes key,
+                                           span_bytes text, int64_t number)
+{
+    const uint64_t odd = UINT64_C(0x9e3779b97f4a7c15);
+    uint64_t first = text.len != 0 ? text.data[text.len - 1] : 0;
+    uint64_t last = 0;
+    if (text.len >= sizeof(first)) {
+        memcpy(&first, text.data, sizeof(first));
+        memcpy(&last, text.data + text.len - sizeof(last), sizeof(last));
+    }
+    uint64_t hash = (((uintptr_t)key.data + (uint64_t)number) * odd ^ first) * odd;
+    hash = (hash ^ hash >> 32 ^ last) * odd;
+    return &cache->entries[hash / (UINT64_MAX / SPAN_CACHE_ENTRIES + 1)];
+}
+
+/* A key always has the same type. For a text, `number` is its length. */
+static void add_attribute(struct span_attributes *attributes, span_bytes key, span_bytes text,
+                          int64_t number)
+{
+    struct span_cache_entry *entry = find_entry(attributes->cache, key, text, number);
+    uint8_t *out = attributes->packed + attributes->len;
+    if (entry->key == key.data && entry->number == number &&
+        memcmp(entry->packed + entry->len - text.len, text.data, text.len) == 0) {
+        memcpy(out, entry->packed, entry->len);
+        attributes->len += entry->len;
+        return;
+    }
+    size_t len = pack_attribute(key, text, number, out);
+    attributes->len += len;
+    if (len <= sizeof(entry->packed)) {
+        entry->key = key.data;
+        entry->number = number;
+        entry->len = (uint8_t)len;
+        memcpy(entry->packed, out, len);
+    }
 }
 
 static void add_text(struct span_attributes *attributes, span_bytes key, span_bytes text)
 {
     if (text.len != 0) {
-        Otlp__AnyValue *value = add_value(attributes, key);
-        value->has_string_value = true;
-        value->string_value = text;
+        add_attribute(attributes, key, text, (int64_t)text.len);
     }
 }
 
 static void add_number(struct span_attributes *attributes, span_bytes key, int64_t number)
 {
-    Otlp__AnyValue *value = add_value(attributes, key);
-    value->has_int_value = true;
-    value->int_value = number;
+    add_attribute(attributes, key, LITERAL(""), number);
 }
 
 /* A collector refuses the whole batch for one string that is not UTF-8. */
@@ -324,12 +366,14 @@ static void pack_measured(const ProtobufCMessage *message, struct buf *out)
     pack(message, protobuf_c_message_get_packed_size(message), out);
 }
 
-void span_encode(struct span_record *record, uint64_t clock_offset_ns, struct buf *spans)
+void span_encode(struct span_cache *cache, struct span_record *record, uint64_t clock_offset_ns,
+                 struct buf *spans)
 {
     struct span_builder builder; /* too large to zero for each span */
     Otlp__Span *span = &builder.span;
     builder.record = record;
-    builder.attributes.count = 0;
+    builder.attributes.cache = cache;
+    builder.attributes.len = 0;
     read_texts(record, builder.texts);
     *span = (Otlp__Span)OTLP__SPAN__INIT;
     span->trace_id = bytes_of(record->context.trace_id, TRACE_ID_BYTES);
@@ -350,11 +394,13 @@ void span_encode(struct span_record *record, uint64_t clock_offset_ns, struct bu
         describe_client(&builder);
     }
     describe_outcome(&builder);
-    span->attributes = builder.attributes.list;
-    span->n_attributes = builder.attributes.count;
+    struct span_attributes *attributes = &builder.attributes;
     Otlp__ScopeSpans wrapper = OTLP__SCOPE_SPANS__INIT;
-    wrapper.span = span;
-    pack(&wrapper.base, SPAN_ENCODED_MAX, spans); /* measuring would cost half as much again */
+    wrapper.has_span = true;
+    wrapper.span.data = attributes->packed;
+    wrapper.span.len =
+        attributes->len + otlp__span__pack(span, attributes->packed + attributes->len);
+    pack(&wrapper.base, SPAN_ENCODED_MAX, spans);
 }
 
 void span_encode_scope(struct buf *spans)
@@ -367,23 +413,28 @@ void span_encode_scope(struct buf *spans)
     pack_measured(&wrapper.base, spans);
 }
 
+static void put_resource_attribute(const char *key, const char *text, struct buf *out)
+{
+    if (key == NULL || text == NULL || text[0] == '\0') {
+        return;
+    }
+    Otlp__AnyValue value = value_of(text_of(text), 0);
+    Otlp__KeyValue pair = {PROTOBUF_C_MESSAGE_INIT(&otlp__key_value__descriptor), text_of(key),
+                           &value};
+    Otlp__ResourceAttribute attribute = {
+        PROTOBUF_C_MESSAGE_INIT(&otlp__resource_attribute__descriptor), &pair};
+    pack_measured(&attribute.base, out);
+}
+
 void span_encode_resource(const Skein__Tracing *spec, const char *node, struct buf *out)
 {
-    struct span_attributes attributes = {0};
-    add_text(&attributes, LITERAL("service.name"),
-             text_of(spec->service_name != NULL ? spec->service_name : "skein"));
-    add_text(&attributes, LITERAL("service.instance.id"), text_of(node));
-    add_text(&attributes, LITERAL("service.version"), LITERAL(SKEIN_VERSION));
-    for (size_t i = 0; i < spec->n_attributes && attributes.count < ATTRIBUTES_MAX; i++) {
-        const Skein__Pair *pair = spec->attributes[i];
-        if (pair->key != NULL && pair->value != NULL) {
-            add_text(&attributes, text_of(pair->key), text_of(pair->value));
-        }
+    put_resource_attribute("service.name",
+                           spec->service_name != NULL ? spec->service_name : "skein", out);
+    put_resource_attribute("service.instance.id", node, out);
+    put_resource_attribute("service.version", SKEIN_VERSION, out);
+    for (size_t i = 0; i < spec->n_attributes; i++) {
+        put_resource_attribute(spec->attributes[i]->key, spec->attributes[i]->value, out);
     }
-    Otlp__Resource resource = OTLP__RESOURCE__INIT;
-    resource.attributes = attributes.list;
-    resource.n_attributes = attributes.count;
-    pack_measured(&resource.base, out);
 }
 
 void span_encode_request(const struct buf *resource, const struct buf *spans, struct buf *out)

@@ -12,7 +12,7 @@
 enum {
     BATCH_BYTES_MAX = 512 << 10,
     BATCH_AGE_MS = 1000,
-    RESOURCE_BYTES_MAX = 1 << 20, /* what an object can hold */
+    RESOURCE_BYTES_MAX = 4 << 20, /* more than an object can hold */
     RESPONSE_BYTES_MAX = 64 << 10,
     SENDING_MAX = 4,
     REQUEST_TIMEOUT_MS = 10000,
@@ -23,12 +23,12 @@ enum {
 
 void span_queue_init(struct span_queue *queue, struct span_counts *counts)
 {
-    *queue = (struct span_queue){.counts = counts};
+    *queue = (struct span_queue){.counts = counts, .cache = mem_new(sizeof(*queue->cache))};
     buf_init(&queue->resource, RESOURCE_BYTES_MAX);
     buf_init(&queue->spans, BATCH_BYTES_MAX);
     for (size_t i = 0; i < SPAN_BATCHES_MAX; i++) {
         queue->batches[i].queue = queue;
-        buf_init(&queue->batches[i].body, 2 * RESOURCE_BYTES_MAX);
+        buf_init(&queue->batches[i].body, (size_t)2 * RESOURCE_BYTES_MAX);
         buf_init(&queue->batches[i].fetch.response, RESPONSE_BYTES_MAX);
     }
 }
@@ -68,6 +68,7 @@ void span_queue_deinit(struct span_queue *queue)
     }
     buf_deinit(&queue->resource);
     buf_deinit(&queue->spans);
+    mem_free(queue->cache);
 }
 
 void span_queue_configure(struct span_queue *queue, const Skein__Tracing *spec, const char *node)
@@ -115,7 +116,7 @@ bool span_queue_add(struct span_queue *queue, struct span_record *record, uint64
         span_encode_scope(&queue->spans);
         queue->opened_ms = time_mono_ms();
     }
-    span_encode(record, clock_offset_ns, &queue->spans);
+    span_encode(queue->cache, record, clock_offset_ns, &queue->spans);
     return true;
 }
 

@@ -41,6 +41,7 @@ struct span_queue {
     char *ca;
     struct tracing_headers secrets;
     const char *headers[TRACING_HEADERS_MAX + 2];
+    struct span_cache *cache;
     struct buf resource;
     struct buf spans; /* of the batch that is filling */
     size_t span_count;
