@@ -10,6 +10,7 @@
 #include <string_view>
 #include <vector>
 
+#include <dlfcn.h>
 #include <modsecurity/modsecurity.h>
 #include <modsecurity/rule_message.h>
 #include <modsecurity/rule_with_actions.h>
@@ -37,6 +38,10 @@ struct waf_engine {
 
 namespace
 {
+
+enum { ARGUMENTS_RULE = 200007, ARGUMENTS_MAX = 1000 };
+
+char invalid_pattern[200]; /* the last one that PCRE2 refused */
 
 /* The ASCII look-alikes of code points (code page 20127), for t:urlDecodeUni; '#' means none. The
  * recommended configuration reads them from a file that the library's packages do not have. */
@@ -222,6 +227,13 @@ void apply_settings(const waf_engine &engine, const Request &request, Transactio
     if (request.body_truncated) {
         tx->storeOrUpdateFirst("skein_truncated", "1");
     }
+    if (request.body.len != 0) {
+        std::string_view body(reinterpret_cast<char *>(request.body.data), request.body.len);
+        size_t first = body.find_first_not_of(" \t\r\n");
+        bool is_json =
+            first != std::string_view::npos && (body[first] == '{' || body[first] == '[');
+        tx->storeOrUpdateFirst("skein_body", is_json ? "json" : "form");
+    }
     for (size_t i = 0; i < request.n_exclusions; i++) {
         exclude(engine, *request.exclusions[i], request, transaction);
     }
@@ -250,15 +262,64 @@ void append_body(const Request &request, Transaction &transaction)
                                   strlen(end.suffix));
 }
 
+/* Before version 3.0.12, the library ends the path at an escaped question mark (CVE-2024-1019). */
+void restore_path(const std::string &target, Transaction &transaction)
+{
+    const std::string raw = target.substr(0, target.find_first_of("?#"));
+    if (strcasestr(raw.c_str(), "%3f") == nullptr) {
+        return;
+    }
+    std::string path;
+    for (size_t i = 0; i < raw.size(); i++) {
+        bool is_escape = raw[i] == '%' && strspn(&raw[i + 1], "0123456789abcdefABCDEF") >= 2;
+        path +=
+            is_escape ? static_cast<char>(std::stoi(raw.substr(i + 1, 2), nullptr, 16)) : raw[i];
+        i += is_escape ? 2 : 0;
+    }
+    transaction.m_variableRequestFilename.set(path, 0);
+    transaction.m_variablePathInfo.set(path, 0);
+    transaction.m_variableRequestBasename.set(path.substr(path.find_last_of("/\\") + 1), 0);
+}
+
+/* Rules for one host must match every spelling that its route serves. */
+void normalize_server_name(Transaction &transaction)
+{
+    std::string &name = transaction.m_variableServerName.m_value;
+    std::transform(name.begin(), name.end(), name.begin(),
+                   [](unsigned char c) { return static_cast<char>(tolower(c)); });
+    if (!name.empty() && name.back() == '.') {
+        name.pop_back();
+    }
+}
+
+/* The library silently drops the arguments beyond its limit. That is only safe while the rule
+ * that denies such requests is active. */
+bool denies_many_arguments(const Transaction &transaction)
+{
+    auto has = [](const auto &list, auto test) {
+        return std::any_of(list.begin(), list.end(), test);
+    };
+    return !transaction.m_rules->m_exceptions.contains(ARGUMENTS_RULE) &&
+           !has(transaction.m_ruleRemoveById, [](int id) { return id == ARGUMENTS_RULE; }) &&
+           !has(transaction.m_ruleRemoveTargetById,
+                [](const auto &target) { return target.first == ARGUMENTS_RULE; }) &&
+           !has(transaction.m_ruleRemoveByIdRange, [](const auto &range) {
+               return range.first <= ARGUMENTS_RULE && ARGUMENTS_RULE <= range.second;
+           });
+}
+
 void run_phases(const Request &request, waf_run &run)
 {
     Transaction &transaction = *run.transaction;
+    auto &arguments_limit = transaction.m_rules->m_argumentsLimit;
+    arguments_limit.m_set = false;
     transaction.processConnection(request.client_ip != nullptr ? request.client_ip : "0.0.0.0",
                                   static_cast<int>(request.client_port),
                                   request.server_ip != nullptr ? request.server_ip : "0.0.0.0",
                                   static_cast<int>(request.server_port));
     transaction.processURI(text_of(request.target).c_str(), request.method,
                            request.version != nullptr ? request.version : "1.1");
+    restore_path(text_of(request.target), transaction);
     if (is_denied(run)) {
         return;
     }
@@ -266,10 +327,13 @@ void run_phases(const Request &request, waf_run &run)
         transaction.addRequestHeader(text_of(request.headers[i]->name),
                                      text_of(request.headers[i]->value));
     }
+    normalize_server_name(transaction);
     transaction.processRequestHeaders();
     if (is_denied(run)) {
         return;
     }
+    arguments_limit.m_value = ARGUMENTS_MAX;
+    arguments_limit.m_set = denies_many_arguments(transaction);
     append_body(request, transaction);
     if (!is_denied(run)) {
         transaction.processRequestBody();
@@ -285,14 +349,27 @@ int load(waf_engine &engine, const char *configuration, err_info *err)
                        MODSECURITY_VERSION, engine.library.whoAmI().c_str());
     }
     engine.library.setServerLogCb(record_match, modsecurity::RuleMessageLogProperty);
-    if (engine.set.load(configuration, "(base configuration)") < 0) {
+    int count = engine.set.load(configuration, "(base configuration)");
+    if (invalid_pattern[0] != '\0') {
+        copy_printable(err->text, std::string("invalid regular expression: ") + invalid_pattern);
+        return RC_INVALID;
+    }
+    if (count < 0) {
         std::string error = engine.set.getParserError();
-        copy_printable(err->text, error.substr(0, error.find_last_not_of(" \n") + 1));
+        error.erase(error.find_last_not_of(" \n") + 1);
+        if (error.find("Rule id: 2000") != std::string::npos) {
+            error += "; leave out modsecurity.conf, whose rules are built in as 200000 to 200099";
+        }
+        copy_printable(err->text, error);
         return RC_INVALID;
     }
     if (engine.set.m_secRuleEngine != modsecurity::RulesSetProperties::EnabledRuleEngine) {
         return err_set(err, RC_INVALID,
                        "SecRuleEngine must stay On; to only log, set a route's waf.mode to Detect");
+    }
+    if (engine.set.m_secRequestBodyAccess != modsecurity::RulesSetProperties::TrueConfigBoolean) {
+        return err_set(err, RC_INVALID,
+                       "SecRequestBodyAccess must stay On; a route's waf.bodyBytes limits bodies");
     }
     if (!engine.set.m_unicodeMapTable.m_set) {
         map_look_alikes(engine.set.m_unicodeMapTable);
@@ -308,6 +385,22 @@ int load(waf_engine &engine, const char *configuration, err_info *err)
 }
 
 } // namespace
+
+/* libmodsecurity accepts a rule whose expression does not compile, and never matches it. This
+ * function takes the place of PCRE2's in order to notice that. */
+extern "C" void *pcre2_compile_8(const char *pattern, size_t len, uint32_t options, int *ret_error,
+                                 size_t *ret_offset, void *context)
+{
+    static auto *const real =
+        reinterpret_cast<decltype(&pcre2_compile_8)>(dlsym(RTLD_NEXT, "pcre2_compile_8"));
+    void *code = real(pattern, len, options, ret_error, ret_offset, context);
+    if (code == nullptr) {
+        copy_printable(
+            invalid_pattern,
+            std::string_view(pattern, strnlen(pattern, std::min(len, sizeof(invalid_pattern)))));
+    }
+    return code;
+}
 
 int waf_engine_load(const char *configuration, waf_engine **ret_engine, err_info *err)
 {

@@ -14,7 +14,8 @@
 #define DEBIAN_RULES "/usr/share/modsecurity-crs/rules/"
 #define PATH_BYTES   "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-./"
 
-/* The rules have the IDs of modsecurity.conf-recommended. The route limits the size of a body. */
+/* The rules have the IDs of modsecurity.conf-recommended. The route limits the size of a body.
+ * 200008 and 200009 parse a body without Content-Type, as many applications do. */
 static const char base[] =
     "SecRuleEngine On\n"
     "SecRequestBodyAccess On\n"
@@ -22,7 +23,6 @@ static const char base[] =
     "SecRequestBodyNoFilesLimit 33554432\n"
     "SecRequestBodyLimitAction Reject\n"
     "SecRequestBodyJsonDepthLimit 512\n"
-    "SecArgumentsLimit 1000\n"
     "SecXmlExternalEntity Off\n"
     "SecTmpSaveUploadedFiles Off\n"
     "SecUploadKeepFiles Off\n"
@@ -31,6 +31,12 @@ static const char base[] =
     "\"id:200000,phase:1,t:none,t:lowercase,pass,nolog,ctl:requestBodyProcessor=XML\"\n"
     "SecRule REQUEST_HEADERS:Content-Type \"^application/(?:[a-z0-9.-]+[+])?json\" "
     "\"id:200001,phase:1,t:none,t:lowercase,pass,nolog,ctl:requestBodyProcessor=JSON\"\n"
+    "SecRule &REQUEST_HEADERS:Content-Type \"@eq 0\" "
+    "\"id:200008,phase:1,t:none,pass,nolog,chain\"\n"
+    "SecRule TX:skein_body \"@streq json\" \"t:none,ctl:requestBodyProcessor=JSON\"\n"
+    "SecRule &REQUEST_HEADERS:Content-Type \"@eq 0\" "
+    "\"id:200009,phase:1,t:none,pass,nolog,chain\"\n"
+    "SecRule TX:skein_body \"@streq form\" \"t:none,ctl:requestBodyProcessor=URLENCODED\"\n"
     "SecRule &TX:skein_truncated \"@eq 1\" "
     "\"id:200090,phase:1,t:none,pass,nolog,ctl:ruleRemoveById=200002-200004\"\n"
     "SecRule &ARGS \"@ge 1000\" \"id:200007,phase:2,t:none,log,deny,status:400,"
@@ -131,6 +137,27 @@ static int write_configuration(struct buf *text, const char *setup, const glob_t
     return rc == RC_OK && text->full ? err_set(err, RC_TOO_BIG, "too many rule files") : rc;
 }
 
+/* The Core Rule Set reports a missing or inconsistent setup by failing every request with 500. */
+static int try_rules(struct waf_engine *engine, struct err_info *err)
+{
+    if (waf_engine_rule_count(engine) == 0) {
+        return err_set(err, RC_NOT_FOUND, "the files have no rules for requests (phase 1 or 2)");
+    }
+    Skein__Waf__WafRequest request = SKEIN__WAF__WAF_REQUEST__INIT;
+    request.method = unconst("GET");
+    request.target = (ProtobufCBinaryData){1, unconst("/")};
+    struct waf_result result;
+    if (!waf_engine_check(engine, &request, &result)) {
+        return err_set(err, RC_INVALID, "libmodsecurity fails for GET /");
+    }
+    if (result.status == 500 && result.count > 0) {
+        const struct waf_match *last = &result.matches[result.count - 1];
+        return err_set(err, RC_INVALID, "rule %u fails even GET / with 500: %s", last->rule,
+                       last->message);
+    }
+    return RC_OK;
+}
+
 int waf_rules_load(const char *folder, struct waf_engine **ret_engine, struct err_info *err)
 {
     glob_t files = {0};
@@ -144,9 +171,7 @@ int waf_rules_load(const char *folder, struct waf_engine **ret_engine, struct er
                                                                       : NULL;
     rc = rc == RC_OK ? write_configuration(&text, setup, &files, err) : rc;
     rc = rc == RC_OK ? waf_engine_load(text.data, ret_engine, err) : rc;
-    if (rc == RC_OK && waf_engine_rule_count(*ret_engine) == 0) {
-        rc = err_set(err, RC_NOT_FOUND, "the files have no rules for requests (phase 1 or 2)");
-    }
+    rc = rc == RC_OK ? try_rules(*ret_engine, err) : rc;
     globfree(&files);
     buf_deinit(&text);
     return rc != RC_OK && folder != NULL ? err_prefix(err, rc, "%s", folder) : rc;

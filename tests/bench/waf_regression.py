@@ -97,6 +97,9 @@ def main():
             kind = f"refused before the rules by {' and '.join(refused)}" if refused else "different"
             if not refused and not re.search(rb"(?im)^host:", data):
                 kind = "without Host, for which skeind uses its own address"
+            if not refused and ours > theirs and not re.search(rb"(?im)^content-type:", data) \
+                    and data.partition(b"\r\n\r\n")[2]:
+                kind = "a body without Content-Type, which only skein-waf parses"
             counts[kind] += 1
             print(f"{name}: {kind}: Skein {statuses[0]} {sorted(ours)}, nginx {statuses[1]} {sorted(theirs)}")
     print(*(f"{count:6} {kind}" for kind, count in sorted(counts.items())), sep="\n")

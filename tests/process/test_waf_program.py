@@ -27,6 +27,7 @@ SecAction "id:3,phase:1,pass,nolog,initcol:global=global"
 SecRule GLOBAL:seen "@eq 1" "id:4,phase:1,deny,log"
 SecAction "id:5,phase:1,pass,nolog,setvar:global.seen=1"
 SecRule ARGS "@streq away" "id:6,phase:2,log,redirect:/elsewhere"
+SecRule SERVER_NAME "@streq closed.test" "id:8,phase:1,deny,log"
 """
 SLOW_TARGET = "/?" + "&".join(["x=" + "a" * 60 + "!bcc"] * 990)
 
@@ -122,6 +123,32 @@ def test_the_last_value_of_a_truncated_body_is_inspected(waf, kind, start, ends)
     for end in ends:
         assert waf.check("/", start % "fine" + end, kind, truncated=True) == (200, []), end
         assert 942100 in waf.check("/", start % "1' OR '1'='1' -- " + end, kind, truncated=True).rules, end
+
+
+def test_an_escaped_question_mark_does_not_end_the_path(waf):
+    assert [waf.check(target).status for target in (
+        "/a%3fb.bak", "/a%3F%3Cscript%3Ealert(1)%3C%2Fscript%3E?x=1", "/a%3fb/?x=1", "/a%3f%")] == [403, 403, 200, 200]
+
+
+def test_a_body_without_a_type_is_parsed(waf):
+    for body in (f"a={SQL}", ' {"a": "1\' OR \'1\'=\'1"}'):
+        assert 942100 in waf.check("/", body).rules
+        assert waf.check("/", body, exclusions=[{"rules": ["200008-200009"]}]).status == 200
+    assert [waf.check("/", body).status for body in ("a=1", '{"a": 1}', "")] == [200] * 3
+
+
+def test_without_the_limit_on_arguments_all_are_inspected(own):
+    many = "a=1&" * 1100
+    for exclusion in ({"rules": ["200007"]}, {"rules": ["200007"], "variables": ["ARGS"]}):
+        assert own.check("/", many, FORM, exclusions=[exclusion]).status == 200
+        assert own.check("/", many + "b=bad", FORM, exclusions=[exclusion]).rules == [1]
+        assert own.check(f"/?{many}b=bad", exclusions=[exclusion]).rules == [1]
+        assert own.check("/", json.dumps([1] * 1100 + ["bad"]), JSON, exclusions=[exclusion]).rules == [1]
+    assert own.check("/", many, FORM) == (400, [200007])
+
+
+def test_server_name_is_canonical(own):
+    assert own.check(headers={"Host": "CLOSED.test.:8080"}) == (403, [8])
 
 
 def test_external_entities_are_not_read(waf, tmp_path):
@@ -227,7 +254,11 @@ def test_an_upstream_release_with_plugins(tmp_path):
 @pytest.mark.parametrize("files, error", [
     ({}, "no rule files"), ({"a.conf": "# empty\n"}, "no rules for requests"), ({"a b.conf": ""}, "a b.conf"),
     ({"a.conf": DENY.format("a", 1), "b.conf": "\n\nSecNonsense On\n"}, "b.conf. Line: 3"),
-    ({"a.conf": DENY.format("a", 1) + "SecRuleEngine DetectionOnly\n"}, "must stay On")])
+    ({"a.conf": DENY.format("a", 1) + "SecRuleEngine DetectionOnly\n"}, "must stay On"),
+    ({"a.conf": DENY.format("a", 1) + "SecRequestBodyAccess Off\n"}, "must stay On"),
+    ({"a.conf": DENY.format("a", 200000)}, "leave out modsecurity.conf"),
+    ({"a.conf": 'SecRule ARGS "@rx a(b" "id:1,deny"\n'}, "invalid regular expression: a(b"),
+    ({"a.conf": "Include /usr/share/modsecurity-crs/rules/*.conf\n"}, "rule 901001")])
 def test_invalid_rules_stop_the_start(tmp_path, files, error):
     for name, text in files.items():
         (tmp_path / name).write_text(text)
