@@ -322,7 +322,7 @@ def rule_dead_functions(tree):
     # Functions are matched by name, so a name clash can hide a dead function but never reports a live one.
     uses = collections.defaultdict(set)
     exported = {}
-    pending = {"main"}
+    pending = {"main", "pcre2_compile_8"}  # libmodsecurity calls the second, in node/waf
     for path in sources(tree):
         code = code_only(text(tree, path))
         lines = code.split("\n")
