@@ -61,6 +61,20 @@ bool waf_rule_range(const char *text, uint32_t *ret_first, uint32_t *ret_last)
     return rest != NULL && *rest == '\0' && *ret_first <= *ret_last;
 }
 
+bool waf_covers_blocking_rule(const char *text)
+{
+    enum { BLOCKING_RULE = 949110 };
+    static const char *const tags[] = {"application-multi", "language-multi",     "platform-multi",
+                                       "attack-generic",    "anomaly-evaluation", "OWASP_CRS"};
+    uint32_t first, last;
+    bool covers =
+        waf_rule_range(text, &first, &last) && first <= BLOCKING_RULE && last >= BLOCKING_RULE;
+    for (size_t i = 0; i < ARRAY_LEN(tags); i++) {
+        covers = covers || strcmp(text, tags[i]) == 0;
+    }
+    return covers;
+}
+
 static bool consists_of(const char *text, const char *allowed)
 {
     return text[0] != '\0' && text[strspn(text, allowed)] == '\0';

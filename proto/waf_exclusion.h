@@ -31,6 +31,9 @@ enum waf_exclusion_part {
 MUST_CHECK int waf_exclusion_check(enum waf_exclusion_part part, const char *text,
                                    struct err_info *err);
 
+/* Whether this rule ID, range or tag covers 949110, by which the Core Rule Set blocks. */
+bool waf_covers_blocking_rule(const char *text);
+
 /* Reads a rule ID or a range of them. Returns false for malformed text. */
 bool waf_rule_range(const char *text, uint32_t *ret_first, uint32_t *ret_last);
 

@@ -96,7 +96,8 @@ static const struct option_row {
     {OPTION_DOMAIN, 0, "--domain", "DOMAIN",
      "Serve an OpenShift Route that has no host as `NAME-NAMESPACE.DOMAIN`."},
     {OPTION_WAF_BACKEND, 0, "--waf-backend", "NAMESPACE/NAME",
-     "The Backend of `skein-waf`, for Ingresses that enable ModSecurity."},
+     "The Backend of `skein-waf`, for Ingresses that enable ModSecurity. It does not apply to "
+     "nginx.conf."},
     {OPTION_FILES_FROM, 0, "--files-from", "ADDRESS",
      "The nginx that keeps serving files and FastCGI: `HOST:PORT`, `http://HOST:PORT`, "
      "`https://HOST[:PORT]`, or `HOST` for the port on which the request arrived."},

@@ -226,6 +226,10 @@ static void add_protection(struct table *table, const json_t *route)
             add_word(&cell, rows[i].word);
         }
     }
+    if (is_set(spec, "waf")) {
+        add_word(&cell,
+                 strcmp(text_at_or(spec, "waf.mode", ""), "Detect") == 0 ? "wafDetect" : "waf");
+    }
     table_add(table, cell.data);
     buf_deinit(&cell);
 }

@@ -27,4 +27,7 @@ static inline uint32_t waf_body_bytes(const Skein__Waf *waf)
 
 void check_waf(struct faults *faults, const Skein__Waf *waf);
 
+/* Returns text that the caller frees, or NULL if there is nothing to warn of. waf may be NULL. */
+char *route_waf_warning(const Skein__Waf *waf);
+
 #endif

@@ -1,6 +1,7 @@
 /*
- * Validates the `waf` of a Route.
+ * Validates the `waf` of a Route, and warns of settings that defeat it.
  */
+#include "node/base/mem.h"
 #include "proto/checks.h"
 #include "proto/validate/route_waf.h"
 #include "proto/waf_exclusion.h"
@@ -83,4 +84,44 @@ void check_waf(struct faults *faults, const Skein__Waf *waf)
         faults_leave(faults, item);
     }
     faults_leave(faults, mark);
+}
+
+static char *exclusion_warning(const Skein__WafExclusion *exclusion, size_t index)
+{
+    if (exclusion->path != NULL && strchr(exclusion->path, '*') != NULL) {
+        return mem_printf(
+            "spec.waf.exclusions[%zu].path is a literal prefix, so its * matches only a *", index);
+    }
+    bool is_total = exclusion->n_variables == 0 &&
+                    (exclusion->path == NULL || strcmp(exclusion->path, "/") == 0);
+    for (size_t i = 0; is_total && i < exclusion->n_rules + exclusion->n_tags; i++) {
+        const char *text =
+            i < exclusion->n_rules ? exclusion->rules[i] : exclusion->tags[i - exclusion->n_rules];
+        if (waf_covers_blocking_rule(text)) {
+            return mem_printf(
+                "spec.waf.exclusions[%zu]: excluding %s turns off the rule by which the Core Rule "
+                "Set blocks, so attacks pass; exclude the other rules that matched",
+                index, text);
+        }
+    }
+    return NULL;
+}
+
+char *route_waf_warning(const Skein__Waf *waf)
+{
+    static const char *const parsed[] = {"json", "xml", "urlencoded", "multipart/"};
+    char *text = NULL;
+    for (size_t i = 0; waf != NULL && i < waf->n_exclusions && text == NULL; i++) {
+        text = exclusion_warning(waf->exclusions[i], i);
+    }
+    for (size_t i = 0; waf != NULL && i < waf->n_stream_types; i++) {
+        for (size_t j = 0; j < ARRAY_LEN(parsed) && text == NULL; j++) {
+            if (strcasestr(waf->stream_types[i], parsed[j]) != NULL) {
+                text = mem_printf(
+                    "spec.waf.streamTypes: any client can send an uninspected body as %s",
+                    waf->stream_types[i]);
+            }
+        }
+    }
+    return text;
 }

@@ -12,8 +12,8 @@ from support.waf_program import SkeinWaf
 ON = {"enable-modsecurity": "true", "enable-owasp-core-rules": "true"}
 GLOBAL = {"enable-modsecurity": "true", "enable-owasp-modsecurity-crs": "true"}
 DEFAULTS = "Include /etc/nginx/modsecurity/modsecurity.conf\n"
-RECOMMENDED = {"mode": "Detect", "oversize": "Reject", "bodyBytes": 13107200}
-BLOCK = {"mode": "Block", "oversize": "Partial"}
+RECOMMENDED = {"mode": "Detect", "oversize": "Reject", "bodyBytes": 1 << 20}
+BLOCK = RECOMMENDED | {"mode": "Block"}
 TUNED = r"""
 # Tuned for the shop
 secruleengine on
@@ -47,18 +47,40 @@ def run(objects, code=0, flag="waf/rules"):
     ({}, ON | snippet("SecRuleEngine On"), BLOCK), (GLOBAL | snippet("SecRuleEngine On"), ON, BLOCK),
     (GLOBAL, snippet("SecRuleEngine On"), RECOMMENDED | {"mode": "Block"}),
     ({}, ON | snippet("SecRuleEngine On\n" + DEFAULTS), RECOMMENDED),
-    ({}, ON | snippet(DEFAULTS + "SecRuleEngine On\nSecRequestBodyAccess Off"), BLOCK | {"bodyBytes": 0}),
+    ({}, ON | snippet(DEFAULTS + "SecRuleEngine On\nSecRequestBodyAccess Off"),
+     BLOCK | {"bodyBytes": 0, "oversize": "Partial"}),
     (GLOBAL | snippet("SecRuleEngine On") | {"allow-snippet-annotations": "false"},
      snippet("SecRuleEngine Off"), BLOCK),
     ({}, ON | snippet("SecRuleEngine On") | {"backend-protocol": "GRPC"},
      BLOCK | {"streamTypes": ["application/grpc"]}),
     ({}, ON | snippet(TUNED), {
-        "mode": "Block", "oversize": "Reject", "bodyBytes": 16 << 20, "level": 2, "threshold": 4, "exclusions": [
+        "mode": "Block", "oversize": "Reject", "bodyBytes": 1 << 20, "level": 2, "threshold": 4, "exclusions": [
             {"rules": ["920350", "913000-913999"], "tags": ["attack-php"]},
             {"tags": ["attack-sqli"], "variables": ["ARGS:sql", "REQUEST_COOKIES:a"]}]})])
 def test_switches_and_snippets(settings, annotations, expected):
     [spec] = specs(run([config(settings), ingress("app", "app.test", annotations=annotations)]), "Route")
     assert spec["to"] and spec.get("waf") == (expected and {"backend": "rules", "namespace": "waf", **expected})
+
+
+@pytest.mark.parametrize("size, text, limit, oversize, note", [
+    ("8m", "", 8 << 20, "Reject", None), ("50m", "", 16 << 20, "Reject", "larger uploads get 413"),
+    ("0", "SecRequestBodyLimit 52428800", 16 << 20, "Reject", "larger uploads get 413"),
+    ("0", "SecRequestBodyLimitAction ProcessPartial", 16 << 20, "Partial", "passes uninspected"),
+    ("50m", DEFAULTS, 13107200, "Reject", None)])
+def test_the_inspected_size_follows_what_nginx_inspected(size, text, limit, oversize, note):
+    result = run([ingress("a", "a.test", annotations=ON | snippet(text + "\nSecRuleEngine On") | {
+        "proxy-body-size": size})])
+    waf = specs(result, "Route")[0]["waf"]
+    assert (waf["bodyBytes"], waf["oversize"], waf["timeout"]) == (limit, oversize, "1m")
+    assert note in result.stderr if note else "16 MiB" not in result.stderr
+
+
+@pytest.mark.parametrize("text, code, message", [
+    ("SecRuleEngine On\n" + DEFAULTS, 0, "overrides the SecRuleEngine On"), ("SecRuleEngine On", 0, "arguments"),
+    ("SecRuleEngine On\nSecRuleRemoveById 949000-949999", 0, "attacks pass"), ("SecRuleEngine Onn", 1, "its value"),
+    ("#\n SecRuleUpdateTargetByTag a !ARGS:/a/", 1, "without patterns"), ("SecRule a b c", 1, "custom rules")])
+def test_surprises_are_reported(text, code, message):
+    assert message in run([ingress("a", "a.test", annotations=ON | snippet(text))], code).stderr
 
 
 @pytest.mark.parametrize("text", [

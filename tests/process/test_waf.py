@@ -82,11 +82,12 @@ def fixture_nodes(tmp_path_factory):
     cluster = Cluster(folder, 2, workers=1)
     cluster.access_log, arguments = Path(folder, "access.log"), cluster[0].arguments
     cluster[0].arguments = lambda join=(): [*arguments(join)[:-1], str(cluster.access_log)]
-    with Server() as cluster.web, Server() as cluster.mock, SkeinWaf(folder) as real:
+    with Server() as cluster.web, Server() as cluster.mock, SkeinWaf(folder) as cluster.real:
         cluster.mock.RequestHandlerClass, cluster.mock.release = MockHandler, threading.Event()
         try:
             apply(start_sharded(cluster), backend("web", cluster.web.address, allowNamespaces=["*"]),
-                  backend("real", real.address), backend("mock", cluster.mock.address, allowNamespaces=["shop"]),
+                  backend("real", cluster.real.address),
+                  backend("mock", cluster.mock.address, allowNamespaces=["shop"]),
                   backend("dead", f"127.0.0.1:{free_port()}"))
             yield cluster
         finally:
@@ -147,6 +148,9 @@ def test_the_core_rule_set_blocks_attacks_and_names_its_rules(nodes):
     blocked, detected = logged(nodes, "crs.test", SQL), logged(nodes, "detect.test", SQL)
     assert (blocked["waf"], blocked["reason"], detected["waf"]) == ("blocked", "waf_blocked", "detected")
     assert 942100 in blocked["wafRules"] and detected["wafRules"] == blocked["wafRules"]
+    until(lambda: blocked["requestId"] in nodes.real.log_file.read_text(), "both logs have the same request ID")
+    table = {line.split()[0]: line.split() for line in nodes[1].ctl("get", "routes").stdout.splitlines()}
+    assert "waf" in table["crs.test"] and "wafDetect" in table["detect.test"]
     assert "wafRules" not in logged(nodes, "crs.test", "/?id=1")
     metrics = nodes[0].api.metrics()
     for name in ("passed", "blocked", "detected"):
@@ -479,6 +483,17 @@ def test_tail_and_the_combined_log_show_the_rules(nodes):
               and ' "waf:result=passed" "waf:rules=5"\n' in nodes.access_log.read_text(), "the combined log has them")
     finally:
         nodes[0].api.delete("settings", "default")
+
+
+@pytest.mark.parametrize("waf, text", [
+    ({"exclusions": [{"rules": ["942100", "949110"]}]}, "attacks pass"), ({"streamTypes": ["a/json"]}, "uninspected"),
+    ({"exclusions": [{"tags": ["attack-generic"]}]}, "attacks pass"),
+    ({"exclusions": [{"rules": ["1"], "path": "/a/*"}]}, "literal prefix"),
+    ({"exclusions": [{"rules": ["949110"], "path": "/a"}], "streamTypes": ["application/grpc"]}, None)])
+def test_settings_that_defeat_the_waf_get_a_warning(nodes, waf, text):
+    response = apply(nodes, route("warned", "warned", "web", waf={"backend": "mock", **waf})).text
+    warnings = nodes[0].api.get("routes", "warned")["status"].get("warnings")
+    assert text in response and text in warnings[0] if text else not warnings
 
 
 @pytest.mark.parametrize("waf, path", [

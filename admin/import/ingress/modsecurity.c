@@ -115,6 +115,8 @@ static bool exclude(json_t *config, bool is_tag, const char *text, json_t *varia
         kube_append(config, "waf.exclusions", last);
     }
     kube_append(last, list, json_string_nocheck(text));
+    kube_set(config, "neverBlocks",
+             variables == NULL && waf_covers_blocking_rule(text) ? json_true() : NULL);
     return waf_exclusion_check(is_tag ? WAF_EXCLUSION_TAG : WAF_EXCLUSION_RULE, text, NULL) ==
            RC_OK;
 }
@@ -163,10 +165,13 @@ static bool read_setting(const char *name, const char *value, json_t *config)
     } else if (is(name, "SecRequestBodyLimitAction") && matches("Reject ProcessPartial", value)) {
         kube_set_text(config, "waf.oversize", is(value, "Reject") ? "Reject" : "Partial");
     } else if (is(name, "SecRequestBodyLimit")) {
-        return set_number(config, "waf.bodyBytes", value, WAF_BODY_BYTES_MAX);
+        return set_number(config, "waf.bodyBytes", value, INT32_MAX);
     } else if (is(name, "SecAction")) {
         return read_actions(value, true, config);
     } else if (is(name, "Include") && text_is(value, MODSECURITY_DEFAULT_FILE)) {
+        kube_set(config, "hasDefaults", json_true());
+        kube_set(config, "overridesOn",
+                 text_is(text_at(config, "waf.mode"), "Block") ? json_true() : NULL);
         kube_set(config, "waf.bodyBytes", json_integer(RECOMMENDED_BODY_BYTES));
         return read_setting("SecRuleEngine", "DetectionOnly", config) &&
                read_setting("SecRequestBodyAccess", "On", config) &&

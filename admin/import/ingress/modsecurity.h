@@ -12,8 +12,9 @@
 
 /*
  * Applies the directives to config, in which a later one overrides an earlier one. config gets
- * "waf" with fields of a Route's waf, and the booleans "off", "noBody" and "hasCoreRules".
- * Returns 0, or the number of the first line that cannot be translated.
+ * "waf" with fields of a Route's waf, whose bodyBytes may be too large, and the booleans "off",
+ * "noBody", "hasCoreRules", "hasDefaults", "neverBlocks" and "overridesOn" (the default file
+ * follows SecRuleEngine On). Returns 0, or the number of the first line that cannot be translated.
  */
 size_t modsecurity_read(const char *text, json_t *config);
 

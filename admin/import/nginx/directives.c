@@ -187,7 +187,9 @@ bool ngx_check_directive(struct config *config, struct scope *scope,
                          const struct nginx_directive *directive)
 {
     const char *name = WORD(directive, 0);
-    const char *fault = "is not supported";
+    const char *fault = strncmp(name, "modsecurity", strlen("modsecurity")) == 0
+                            ? "is not translated (remove it, and add spec.waf to the Routes)"
+                            : "is not supported";
     bool is_misplaced = false;
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         const struct row *row = &rows[i];

@@ -20,6 +20,7 @@
 #include "proto/path_warning.h"
 #include "proto/tracing.h"
 #include "proto/unknown.h"
+#include "proto/validate/route_waf.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -116,7 +117,8 @@ static Skein__RouteStatus *route_status(const struct routing *routing, const str
     }
     status->missing_backends =
         missing_backends(view.missing, used, count, &status->n_missing_backends);
-    char *const warnings[] = {route_auth_warning(spec), route_rate_limit_warning(spec)};
+    char *const warnings[] = {route_auth_warning(spec), route_rate_limit_warning(spec),
+                              route_waf_warning(spec->waf)};
     for (size_t i = 0; i < ARRAY_LEN(warnings); i++) {
         if (warnings[i] != NULL) {
             status->warnings = mem_grow(status->warnings, status->n_warnings + 1, sizeof(char *));

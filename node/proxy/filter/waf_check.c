@@ -5,6 +5,7 @@
 
 #include "node/base/mem.h"
 #include "node/proxy/exchange/client_address.h"
+#include "node/proxy/filter/policy_keep.h"
 #include "proto/validate/route_waf.h"
 #include "proto/waf.pb-c.h"
 
@@ -157,10 +158,17 @@ static void add_settings(struct check_message *message, const struct filter *fil
     (void)snprintf(message->tenant, sizeof(message->tenant), "%.*s", (int)strcspn(route, "/"),
                    route);
     request->tenant = message->tenant;
-    if (exchange->request_id_len != 0) {
-        request->request_id =
-            memcpy(message->request_id, exchange->request_id, exchange->request_id_len);
+    /* The ID that the access log has, by which the two logs can be joined. */
+    const struct http_message *from = &filter->request->message;
+    const struct h1_field *given = h1_find(from->head, H1_X_REQUEST_ID);
+    if (exchange->request_id_len == 0 && (given == NULL || given->value.len == 0)) {
+        request_id_randomize(filter->exchange);
     }
+    request->request_id =
+        exchange->request_id_len != 0 || given == NULL
+            ? memcpy(message->request_id, exchange->request_id, exchange->request_id_len)
+            : memcpy(message->request_id, from->bytes + given->value.off,
+                     MIN((size_t)given->value.len, (size_t)EXCHANGE_ID_MAX));
 }
 
 /* Returns the packed message, followed by the key and the length of its body. */
