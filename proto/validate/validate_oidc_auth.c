@@ -69,9 +69,13 @@ static void check_paths(struct faults *faults, const Skein__RouteSpec *spec)
     } else if (oidc->logout_path != NULL && strcmp(callback, oidc->logout_path) == 0) {
         fault_field(faults, "logoutPath", "must differ from the callback path");
     }
-    if (oidc->logout_path != NULL && oidc->after_logout != NULL &&
-        strcmp(oidc->logout_path, oidc->after_logout) == 0) {
-        fault_field(faults, "afterLogout", "must differ from logoutPath");
+    const char *prefix = spec->path != NULL ? spec->path : "";
+    const char *logout =
+        route_oidc_path(oidc->logout_path, prefix, strlen(prefix), OIDC_LOGOUT_SUFFIX, storage);
+    const char *after = oidc->after_logout;
+    if (logout != NULL && after != NULL && strcspn(after, "?") == strlen(logout) &&
+        strncmp(logout, after, strlen(logout)) == 0) {
+        fault_field(faults, "afterLogout", "must differ from the logout path");
     }
 }
 

@@ -110,7 +110,7 @@ def test_a_session_is_bound_to_its_host_and_meets_each_routes_rules(site):
     assert (ann.get().status, ann.get("/admin").status) == (200, 403)
     site.serve(strict("staff", "staff"))
     ann.sign_in(site.provider, "/staff")
-    assert ann.get("/staff").status == 200 and len(str(ann.cookies)) < 500
+    assert ann.get("/staff").status == 200 and len(str(ann.cookies)) < 600
     assert "may not match" not in site.status(site.name + "staff")
     ann.host = f"alias.{site.host}"
     assert ann.get().status == 302
@@ -144,7 +144,7 @@ def test_callbacks_that_are_reloaded_foreign_or_forged(site):
 def test_bad_token_responses_make_no_session(site, claims, fields, problem):
     site.provider.claims, site.provider.fields = claims, fields
     ann = site.serve(site.route(claimHeaders=EMAIL))
-    assert ann.sign_in(site.provider).status == 503 and len(ann.cookies) == 1
+    assert ann.sign_in(site.provider).status == 503 and not ann.chunks()
     site.shows(problem)
 
 
@@ -160,9 +160,9 @@ def test_large_sessions_are_split_or_refused(site):
     site.provider.fields = {"access_token": "a" * 12000, "expires_in": 1}
     ann = site.serve(site.route(accessTokenHeader="X-Token"))
     ann.sign_in(site.provider)
-    assert ann.get().status == 200 and len(site.app.last().field("X-Token")) == 12000 and len(ann.cookies) == 6
+    assert ann.get().status == 200 and len(site.app.last().field("X-Token")) == 12000 and len(ann.chunks()) == 5
     site.provider.fields = {}
-    until(lambda: ann.get().status == 200 and len(ann.cookies) == 2, "the stale chunks are deleted")
+    until(lambda: ann.get().status == 200 and len(ann.chunks()) == 1, "the stale chunks are deleted")
     site.provider.fields = {"access_token": "a" * 20000}
     answer = site.visitor().sign_in(site.provider)
     assert answer.status == 500 and "too large" in answer.text
@@ -194,7 +194,7 @@ def test_refreshes_survive_outages_and_end_with_the_grant(site):
     ann.sign_in(provider)
     provider.refresh_tokens.clear()
     until(lambda: ann.get().status == 302, "invalid_grant ends the session")
-    assert len(ann.cookies) == 1
+    assert not ann.chunks()
 
 
 def test_floods_and_a_slow_provider_stay_contained(site, nodes):
@@ -260,7 +260,8 @@ def test_the_stored_secret_goes_to_no_other_issuer(site):
     site.serve(site.route(clientSecret=""))
     site.visitor().sign_in(site.provider)
     assert site.provider.last().field("Authorization") is None and b"client_id=app" in site.provider.last().body
-    for bad in ({"issuer": "login.test"}, {"scopes": ["a b"]}, {"parameters": {"state": "a"}}, {"callbackPath": "//a"}):
+    for bad in ({"issuer": "login.test"}, {"scopes": ["a b"]}, {"parameters": {"state": "a"}}, {"callbackPath": "//a"},
+                {"afterLogout": "/oauth2/logout"}):
         assert next(iter(bad)) in site.api.apply(site.route(**bad), expect=422).text
 
 
@@ -309,4 +310,77 @@ def test_with_http2_mirrors_rate_limits_exempt_clients_and_the_log(site):
     assert b"forged" not in site.app.last().head and b"skein-oidc" not in site.app.last().head
     line = until(lambda: [one for one in site.nodes[0].log().splitlines() if '"/h2"' in one], "the log has it")[0]
     assert '"user":"ann"' in line
-    assert not [value for value in ann.cookies.values() for node in site.nodes if value in node.log()]
+    assert not [value for value in ann.chunks() for node in site.nodes if value in node.log()]
+    assert "/oauth2/callback?code=***&state=***" in site.nodes[0].log()
+
+
+def test_a_slow_response_or_an_old_cookie_does_not_undo_a_logout(site):
+    site.provider.fields = {"expires_in": 1}
+    ann, copy = site.serve(), site.visitor()
+    ann.sign_in(site.provider)
+    site.provider.fields, copy.cookies = {}, dict(ann.cookies)
+    until(lambda: "Set-Cookie" in ann.get().headers, "a refresh")
+    restored = dict(ann.cookies)
+    ann.get("/oauth2/logout")
+    ann.cookies.update(restored)
+    assert ann.get().status == 302
+    old = dict(copy.cookies)  # a worker repeats its last result for a second
+    until(lambda: copy.cookies.update(old) or copy.get().status == 302, "the nodes have forgotten the refresh")
+    ann.sign_in(site.provider)
+    assert ann.get().status == 200
+
+
+def test_sessions_together_stay_below_the_header_limit(site):
+    ann = site.serve(site.route(accessTokenHeader="X-Token"),
+                     site.route("b", {"path": "/b"}, accessTokenHeader="X-Token", scopes=["b"]))
+    for size, first in ((100, 200), (12000, 302)):
+        site.provider.fields = {"access_token": "a" * size}
+        ann.cookies.clear()
+        for path in ("/", "/b"):
+            ann.sign_in(site.provider, path)
+        assert (ann.get("/b").status, ann.get().status) == (200, first)
+
+
+def test_refusals_explain_themselves(site):
+    site.provider.claims = {"email": "boss@example.com", "email_verified": False}
+    ann = site.serve(site.route(claimHeaders=EMAIL), site.route("any", {"path": "/any"}, claimHeaders=EMAIL, require=[
+        {"claim": "email_verified", "values": ["true", "false"]}]))
+    ann.sign_in(site.provider)
+    refusal = ann.get()
+    assert refusal.status == 403 and 'href="/oauth2/logout"' in refusal.text and ann.get("/any").status == 200
+    assert ann.get("/oauth2/callback").headers["Location"] == f"http://{site.host}/"
+
+    other = site.visitor()
+    other.get(site.provider.authorize(other.get().headers["Location"]) + "&error=invalid_scope")
+    site.shows("invalid_scope")
+    site.provider.claims, site.provider.answers["/me"] = {}, ok(b"", status="401 Unauthorized")
+    for _ in range(4):  # a browser that loses only the session
+        other.sign_in(site.provider)
+        other.cookies = {name: value for name, value in other.cookies.items() if value not in other.chunks()}
+    assert other.get().status == 400
+    site.shows("UserInfo refuses")
+
+
+def test_an_old_cookie_survives_the_loss_of_the_node_that_refreshed(cluster):
+    site = Site(cluster)
+    site.provider.fields = {"expires_in": 1}
+    site.serve()
+    visitors = [site.visitor() for _ in range(12)]
+    for visitor in visitors:
+        visitor.sign_in(site.provider)
+    site.provider.fields, old = {}, [dict(visitor.cookies) for visitor in visitors]
+    for visitor in visitors:
+        until(lambda: "Set-Cookie" in visitor.get().headers, "a refresh")
+    asked = site.provider.count("/token")
+
+    def old_cookies_work(node):
+        for visitor, cookies in zip(visitors, old):
+            visitor.port, visitor.cookies = node.http_port, dict(cookies)
+            assert visitor.get().status == 200
+
+    cluster[1].kill()
+    old_cookies_work(cluster[0])
+    cluster.restart(cluster[1])
+    cluster.wait_ready()
+    old_cookies_work(cluster[1])
+    assert site.provider.count("/token") == asked

@@ -97,6 +97,9 @@ class Visitor:
                 del self.cookies[name]
         return answer
 
+    def chunks(self) -> list[str]:
+        return [value for name, value in self.cookies.items() if "skein-oidc" in name and name[-1].isdigit()]
+
     def sign_in(self, provider: MockProvider, path: str = "/", **headers: str) -> Answer:
         """Returns the response to the callback."""
         start = self.get(path, "GET", **headers)

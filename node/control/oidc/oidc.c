@@ -139,6 +139,27 @@ static void finish_call(void *arg, struct oidc_record *result)
     call->done(call);
 }
 
+static void start_call(struct oidc *oidc, struct oidc_call *call)
+{
+    const struct oidc_record *request = call->request;
+    uint64_t operation = request->numbers[OIDC_REQUEST_OPERATION];
+    if (!oidc->is_serving) {
+        finish_call(call, provider_failure(OIDC_BUSY, stopping));
+    } else if (operation == OIDC_REPORT) {
+        struct oidc_record *result =
+            provider_failure(OIDC_FAILED, request->texts[OIDC_REQUEST_GRANT]);
+        oidc_problems_note(oidc, request, result);
+        finish_call(call, result);
+    } else if (operation == OIDC_REFRESH) {
+        oidc_refreshes_submit(oidc->refreshes, call);
+    } else {
+        if (operation == OIDC_SIGN_OUT) {
+            oidc_refreshes_forget(oidc->refreshes, request);
+        }
+        oidc_run(oidc, request, finish_call, call);
+    }
+}
+
 static void on_wakeup(uv_async_t *handle)
 {
     struct oidc *oidc = handle->data;
@@ -161,11 +182,7 @@ static void on_wakeup(uv_async_t *handle)
     }
     for (struct oidc_call *next = NULL; calls != NULL; calls = next) {
         next = calls->next;
-        if (calls->request->numbers[OIDC_REQUEST_OPERATION] == OIDC_REFRESH && oidc->is_serving) {
-            oidc_refreshes_submit(oidc->refreshes, calls);
-        } else {
-            oidc_run(oidc, calls->request, finish_call, calls);
-        }
+        start_call(oidc, calls);
     }
 }
 

@@ -41,6 +41,8 @@ void oidc_run(struct oidc *oidc, const struct oidc_record *request,
 
 struct oidc_refreshes *oidc_refreshes_new(struct oidc *oidc);
 void oidc_refreshes_submit(struct oidc_refreshes *refreshes, struct oidc_call *from);
+/* Makes all nodes forget the results that lead to the session of this logout. */
+void oidc_refreshes_forget(struct oidc_refreshes *refreshes, const struct oidc_record *logout);
 void oidc_refreshes_tick(struct oidc_refreshes *refreshes);
 /* Completes the calls that wait for other nodes. */
 void oidc_refreshes_stop(struct oidc_refreshes *refreshes);

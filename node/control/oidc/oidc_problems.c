@@ -56,7 +56,8 @@ void oidc_problems_note(struct oidc *oidc, const struct oidc_record *request,
     const char *route = request->texts[OIDC_REQUEST_ROUTE];
     uint64_t operation = request->numbers[OIDC_REQUEST_OPERATION];
     uint64_t outcome = result->numbers[OIDC_RESULT_OUTCOME];
-    bool failed = outcome == OIDC_FAILED && oidc_route_of(oidc, request) != NULL;
+    bool has_warning = outcome == OIDC_OK && result->texts[OIDC_RESULT_ERROR][0] != '\0';
+    bool failed = (outcome == OIDC_FAILED || has_warning) && oidc_route_of(oidc, request) != NULL;
     struct oidc_problem *problem = find(oidc, route, failed);
     uint32_t suppressed = 0;
     if (failed) {

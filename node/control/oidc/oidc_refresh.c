@@ -4,7 +4,8 @@
  *
  * A rendezvous hash of the token ranks the members. The first one refreshes and remembers the
  * result for requests that still have the old cookie. If it is down or cannot reach the provider,
- * the next one takes its place.
+ * the next one takes its place. That one therefore gets a copy of each result, and a node that has
+ * just started asks it before refreshing.
  */
 #include "node/base/byte_order.h"
 #include "node/base/hash.h"
@@ -22,13 +23,17 @@ enum {
     REMEMBER_MS = 120000,
     REMEMBER_BYTES = 16 << 20, /* for each namespace */
     MEMBERS_TRIED = 3,
-    RPC_TIMEOUT_MS = PROVIDER_JOB_MS + 2000,
+    RPC_TIMEOUT_MS = PROVIDER_JOB_MS + 3000,
     RPCS_MAX = 160, /* the node has 256 for all purposes */
     RPCS_PER_NAMESPACE = 32,
     NAMESPACE_SLOTS = 512,
+    BRIEF_TIMEOUT_MS = 2000,
 };
 
 static const char method[] = "oidc.refresh";
+static const char copy_method[] = "oidc.copy";     /* length (4) | request | result */
+static const char recall_method[] = "oidc.recall"; /* the key */
+static const char forget_method[] = "oidc.forget"; /* the request of a logout */
 
 /* The share of a namespace, or of the few whose names have the same hash. */
 struct refresh_share {
@@ -63,6 +68,7 @@ struct refresh {
     uint8_t key[SHA256_BYTES];
     struct refresh_share *share;
     struct refresh_waiter *waiters;
+    struct oidc_record *request;
     struct oidc_record *result; /* NULL while it runs */
     uint64_t expires_ms;
     struct refresh *prev, *next;
@@ -74,6 +80,7 @@ struct oidc_refreshes {
     struct refresh *table;
     struct refresh_call *calls;
     size_t rpcs;
+    uint64_t started_ms;
     uint64_t hash_key;
     struct refresh_share shares[NAMESPACE_SLOTS];
 };
@@ -109,37 +116,125 @@ static void deliver(const struct refresh_waiter *waiter, const struct oidc_recor
     }
 }
 
-static void forget_oldest(struct oidc_refreshes *refreshes, struct refresh_share *share)
+static size_t size_of(const struct refresh *refresh)
 {
-    struct refresh *oldest = share->remembered;
-    ASSERT(oldest != NULL && refreshes->table != NULL);
-    share->bytes -= sizeof(*oldest) + oldest->result->len;
-    DL_DELETE(share->remembered, oldest);
-    HASH_DEL(refreshes->table, oldest);
-    oidc_record_free(oldest->result);
-    mem_free(oldest);
+    return sizeof(*refresh) + refresh->request->len + refresh->result->len;
+}
+
+/* Returns the refresh with the request's key, which is new if it has no request yet. */
+static struct refresh *find_or_add(struct oidc_refreshes *refreshes,
+                                   const struct oidc_record *request)
+{
+    uint8_t key[SHA256_BYTES];
+    struct refresh *refresh = NULL;
+    key_of(request, key);
+    HASH_FIND(hh, refreshes->table, key, sizeof(key), refresh);
+    if (refresh == NULL) {
+        refresh = mem_new(sizeof(*refresh));
+        refresh->owner = refreshes;
+        refresh->share = share_of(refreshes, request);
+        memcpy(refresh->key, key, sizeof(key));
+        HASH_ADD(hh, refreshes->table, key, sizeof(key), refresh);
+    }
+    return refresh;
+}
+
+static void forget(struct oidc_refreshes *refreshes, struct refresh *refresh)
+{
+    ASSERT(refresh != NULL && refreshes->table != NULL);
+    if (refresh->result != NULL) {
+        refresh->share->bytes -= size_of(refresh);
+        DL_DELETE(refresh->share->remembered, refresh);
+    }
+    HASH_DEL(refreshes->table, refresh);
+    oidc_record_free(refresh->request);
+    oidc_record_free(refresh->result);
+    mem_free(refresh);
+}
+
+static void remember(struct refresh *refresh, const struct oidc_record *result)
+{
+    struct refresh_share *share = refresh->share;
+    while (share->bytes > REMEMBER_BYTES) {
+        forget(refresh->owner, share->remembered);
+    }
+    refresh->result = oidc_record_new(result);
+    refresh->expires_ms = time_mono_ms() + REMEMBER_MS;
+    share->bytes += size_of(refresh);
+    DL_APPEND(share->remembered, refresh);
+}
+
+static uint64_t rank_of(uint64_t hash, const struct gossip_member *member)
+{
+    return hash_mix64(hash ^ hash_mix64(member->id));
+}
+
+/* The running member with the highest rank below `below`, or NULL. */
+static const struct gossip_member *best_member(const struct oidc_refreshes *refreshes,
+                                               uint64_t hash, uint64_t below, bool may_be_self)
+{
+    const struct gossip *core = gossip_net_core(refreshes->oidc->parts.net);
+    const struct gossip_member *best = NULL;
+    for (size_t i = 0; i < gossip_member_count(core); i++) {
+        const struct gossip_member *member = gossip_member_at(core, i);
+        bool is_capable = member->is_self ? may_be_self
+                                          : member->version[0] != '\0' &&
+                                                !version_is_older(member->version, "0.3.0");
+        if (is_capable && member->state <= MEMBER_SUSPECT && rank_of(hash, member) < below &&
+            (best == NULL || rank_of(hash, member) > rank_of(hash, best))) {
+            best = member;
+        }
+    }
+    return best;
+}
+
+static void ignore_results(void *arg, const struct rpc_result *results, size_t count)
+{
+    (void)arg;
+    (void)results;
+    (void)count;
+}
+
+/* Calls the member that would take this node's place. Returns false if `done` does not follow. */
+static bool call_standby(struct refresh *refresh, struct rpc_request rpc, rpc_done done)
+{
+    const struct oidc *oidc = refresh->owner->oidc;
+    const struct gossip_member *standby =
+        oidc->is_serving ? best_member(refresh->owner, get_be64(refresh->key), UINT64_MAX, false)
+                         : NULL;
+    rpc.member = standby != NULL ? standby->id : 0;
+    rpc.timeout_ms = BRIEF_TIMEOUT_MS;
+    return standby != NULL && rpc_call(oidc->parts.net, &rpc, done, refresh, NULL) == RC_OK;
+}
+
+static void send_copy(struct refresh *refresh)
+{
+    const struct oidc_record *request = refresh->request;
+    size_t len = 4 + request->len + refresh->result->len;
+    uint8_t *body = mem_new(len);
+    put_be32(body, (uint32_t)request->len);
+    memcpy(body + 4, request->bytes, request->len);
+    memcpy(body + 4 + request->len, refresh->result->bytes, refresh->result->len);
+    (void)call_standby(
+        refresh,
+        (struct rpc_request){.method = copy_method, .body = body, .len = len, .perishable = true},
+        ignore_results);
+    mem_wipe(body, len);
+    mem_free(body);
 }
 
 static void on_refreshed(void *arg, struct oidc_record *result)
 {
     struct refresh *refresh = arg;
-    struct oidc_refreshes *refreshes = refresh->owner;
-    struct refresh_share *share = refresh->share;
     struct refresh_waiter *waiters = refresh->waiters;
     uint64_t outcome = result->numbers[OIDC_RESULT_OUTCOME];
     /* After any other failure the token may still be valid, so the next request tries again. */
     if (outcome == OIDC_OK || outcome == OIDC_REJECTED ||
         result->texts[OIDC_RESULT_REFRESH_TOKEN][0] != '\0') {
-        while (share->bytes > REMEMBER_BYTES) {
-            forget_oldest(refreshes, share);
-        }
-        refresh->result = oidc_record_new(result);
-        refresh->expires_ms = time_mono_ms() + REMEMBER_MS;
-        share->bytes += sizeof(*refresh) + result->len;
-        DL_APPEND(share->remembered, refresh);
+        remember(refresh, result);
+        send_copy(refresh);
     } else {
-        HASH_DEL(refreshes->table, refresh);
-        mem_free(refresh);
+        forget(refresh->owner, refresh);
     }
     for (struct refresh_waiter *next = NULL; waiters != NULL; waiters = next) {
         next = waiters->next;
@@ -149,29 +244,105 @@ static void on_refreshed(void *arg, struct oidc_record *result)
     oidc_record_free(result);
 }
 
+static struct oidc_record *response_of(const struct rpc_result *results, size_t count)
+{
+    return count == 1 && results[0].rc == RC_OK ? oidc_record_parse(results[0].body, results[0].len)
+                                                : NULL;
+}
+
+static void on_recalled(void *arg, const struct rpc_result *results, size_t count)
+{
+    struct refresh *refresh = arg;
+    struct oidc_record *result = response_of(results, count);
+    if (result != NULL) {
+        on_refreshed(refresh, result);
+    } else {
+        oidc_run(refresh->owner->oidc, refresh->request, on_refreshed, refresh);
+    }
+}
+
 static void refresh_here(struct oidc_refreshes *refreshes, const struct oidc_record *request,
                          struct refresh_waiter waiter)
 {
-    uint8_t key[SHA256_BYTES];
-    struct refresh *refresh = NULL;
-    key_of(request, key);
-    HASH_FIND(hh, refreshes->table, key, sizeof(key), refresh);
-    if (refresh != NULL && refresh->result != NULL) {
+    struct refresh *refresh = find_or_add(refreshes, request);
+    if (refresh->result != NULL) {
         deliver(&waiter, refresh->result);
         return;
     }
-    bool is_new = refresh == NULL;
-    if (is_new) {
-        refresh = mem_new(sizeof(*refresh));
-        refresh->owner = refreshes;
-        refresh->share = share_of(refreshes, request);
-        memcpy(refresh->key, key, sizeof(key));
-        HASH_ADD(hh, refreshes->table, key, sizeof(key), refresh);
-    }
     waiter.next = refresh->waiters;
     refresh->waiters = mem_dup(&waiter, sizeof(waiter));
-    if (is_new) {
-        oidc_run(refreshes->oidc, request, on_refreshed, refresh);
+    if (refresh->request != NULL) {
+        return;
+    }
+    refresh->request = oidc_record_new(request);
+    const struct rpc_request recall = {.method = recall_method,
+                                       .body = refresh->key,
+                                       .len = sizeof(refresh->key),
+                                       .perishable = true};
+    if (time_mono_ms() > refreshes->started_ms + (2 * (uint64_t)REMEMBER_MS) ||
+        !call_standby(refresh, recall, on_recalled)) {
+        oidc_run(refreshes->oidc, refresh->request, on_refreshed, refresh);
+    }
+}
+
+static void serve_copy(void *ctx, struct rpc_reply reply, const void *body, size_t len)
+{
+    const uint8_t *bytes = body;
+    bool is_whole = len >= 4 && get_be32(bytes) <= len - 4;
+    size_t split = is_whole ? get_be32(bytes) : 0;
+    struct oidc_record *request = is_whole ? oidc_record_parse(bytes + 4, split) : NULL;
+    struct oidc_record *result =
+        is_whole ? oidc_record_parse(bytes + 4 + split, len - 4 - split) : NULL;
+    struct refresh *refresh = request != NULL && result != NULL ? find_or_add(ctx, request) : NULL;
+    if (refresh != NULL && refresh->request == NULL) {
+        refresh->request = oidc_record_new(request);
+        remember(refresh, result);
+    }
+    oidc_record_free(request);
+    oidc_record_free(result);
+    rpc_respond(reply, "", 0);
+}
+
+static void serve_recall(void *ctx, struct rpc_reply reply, const void *body, size_t len)
+{
+    const struct oidc_refreshes *refreshes = ctx;
+    const struct refresh *refresh = NULL;
+    if (len == SHA256_BYTES) {
+        HASH_FIND(hh, refreshes->table, body, SHA256_BYTES, refresh);
+    }
+    const struct oidc_record *result = refresh != NULL ? refresh->result : NULL;
+    rpc_respond(reply, result != NULL ? result->bytes : "", result != NULL ? result->len : 0);
+}
+
+static void serve_forget(void *ctx, struct rpc_reply reply, const void *body, size_t len)
+{
+    struct oidc_record *logout = oidc_record_parse(body, len);
+    struct refresh *refresh = logout != NULL ? share_of(ctx, logout)->remembered : NULL;
+    for (struct refresh *next = NULL; refresh != NULL; refresh = next) {
+        const char *const *asked = refresh->request->texts;
+        const char *token = logout->texts[OIDC_REQUEST_GRANT];
+        next = refresh->next;
+        if (strcmp(asked[OIDC_REQUEST_CLIENT], logout->texts[OIDC_REQUEST_CLIENT]) == 0 &&
+            (strcmp(asked[OIDC_REQUEST_GRANT], token) == 0 ||
+             strcmp(refresh->result->texts[OIDC_RESULT_REFRESH_TOKEN], token) == 0)) {
+            forget(ctx, refresh);
+        }
+    }
+    oidc_record_free(logout);
+    rpc_respond(reply, "", 0);
+}
+
+void oidc_refreshes_forget(struct oidc_refreshes *refreshes, const struct oidc_record *logout)
+{
+    const struct rpc_request rpc = {.member = RPC_ALL_MEMBERS,
+                                    .method = forget_method,
+                                    .body = logout->bytes,
+                                    .len = logout->len,
+                                    .timeout_ms = BRIEF_TIMEOUT_MS,
+                                    .perishable = true};
+    if (logout->texts[OIDC_REQUEST_GRANT][0] != '\0') {
+        int rc = rpc_call(refreshes->oidc->parts.net, &rpc, ignore_results, NULL, NULL);
+        (void)rc; /* the results expire in any case */
     }
 }
 
@@ -203,21 +374,10 @@ static void complete(struct refresh_call *call, struct oidc_record *result)
 /* Returns NULL when it is this node's turn. It is the last resort. */
 static const struct gossip_member *next_member(struct refresh_call *call)
 {
-    const struct gossip *core = gossip_net_core(call->owner->oidc->parts.net);
-    const struct gossip_member *best = NULL;
-    uint64_t best_rank = 0;
-    for (size_t i = 0; call->tries < MEMBERS_TRIED && i < gossip_member_count(core); i++) {
-        const struct gossip_member *member = gossip_member_at(core, i);
-        uint64_t rank = hash_mix64(call->hash ^ hash_mix64(member->id));
-        bool is_capable = member->is_self || (member->version[0] != '\0' &&
-                                              !version_is_older(member->version, "0.3.0"));
-        if (is_capable && member->state <= MEMBER_SUSPECT && rank < call->rank_below &&
-            rank >= best_rank) {
-            best = member;
-            best_rank = rank;
-        }
-    }
-    call->rank_below = best_rank;
+    const struct gossip_member *best =
+        call->tries < MEMBERS_TRIED ? best_member(call->owner, call->hash, call->rank_below, true)
+                                    : NULL;
+    call->rank_below = best != NULL ? rank_of(call->hash, best) : 0;
     call->tries = best != NULL ? call->tries + 1 : MEMBERS_TRIED;
     return best != NULL && !best->is_self ? best : NULL;
 }
@@ -228,9 +388,7 @@ static void on_response(void *arg, const struct rpc_result *results, size_t coun
 {
     struct refresh_call *call = arg;
     struct oidc_refreshes *refreshes = call->owner;
-    struct oidc_record *result = count == 1 && results[0].rc == RC_OK
-                                     ? oidc_record_parse(results[0].body, results[0].len)
-                                     : NULL;
+    struct oidc_record *result = response_of(results, count);
     refreshes->rpcs--;
     call->share->rpcs--;
     take_result(call, result != NULL
@@ -324,7 +482,11 @@ struct oidc_refreshes *oidc_refreshes_new(struct oidc *oidc)
     struct oidc_refreshes *refreshes = mem_new(sizeof(*refreshes));
     refreshes->oidc = oidc;
     refreshes->hash_key = rng_secret_u64();
+    refreshes->started_ms = time_mono_ms();
     rpc_register(oidc->parts.net, method, serve, refreshes);
+    rpc_register(oidc->parts.net, copy_method, serve_copy, refreshes);
+    rpc_register(oidc->parts.net, recall_method, serve_recall, refreshes);
+    rpc_register(oidc->parts.net, forget_method, serve_forget, refreshes);
     return refreshes;
 }
 
@@ -333,7 +495,7 @@ static void forget_before(struct oidc_refreshes *refreshes, uint64_t time_ms)
     for (size_t i = 0; refreshes->table != NULL && i < NAMESPACE_SLOTS; i++) {
         struct refresh_share *share = &refreshes->shares[i];
         while (share->remembered != NULL && share->remembered->expires_ms <= time_ms) {
-            forget_oldest(refreshes, share);
+            forget(refreshes, share->remembered);
         }
     }
 }

@@ -103,6 +103,9 @@ void provider_transfer_error(const struct provider_transfer *transfer, const cha
         (void)err_set(err, RC_PEER, "%s failed with status %u", what, fetch->status);
     } else if (fetch->rc == RC_AUTH && transfer->denial != NULL) {
         (void)err_set(err, RC_AUTH, "%s failed: %s: %s", what, fetch->error.text, transfer->denial);
+    } else if (fetch->rc == RC_AUTH) {
+        (void)err_set(err, RC_AUTH, "%s failed: %.120s; a private CA belongs in auth.oidc.ca", what,
+                      fetch->error.text);
     } else {
         (void)err_set(err, fetch->rc, "%s failed: %s", what, fetch->error.text);
     }

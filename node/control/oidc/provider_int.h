@@ -61,6 +61,7 @@ struct provider_task {
     struct buf body;
     struct buf authorization;
     const char *headers[3];
+    const char *warning; /* static; accompanies a success */
     bool uses_post;
     bool has_retried;
     bool was_sent;

@@ -102,6 +102,7 @@ static bool succeed(struct provider_task *task, const char *userinfo)
     result.texts[OIDC_RESULT_REFRESH_TOKEN] = task->tokens.refresh;
     result.texts[OIDC_RESULT_ID_CLAIMS] = task->id_token.payload;
     result.texts[OIDC_RESULT_USERINFO] = userinfo;
+    result.texts[OIDC_RESULT_ERROR] = task->warning;
     task->job->result = oidc_record_new(&result);
     return true;
 }
@@ -122,6 +123,8 @@ static bool await_userinfo(struct provider_task *task)
     }
     /* An access token for another audience is not valid there. The claims are then absent. */
     if (fetch->rc == RC_OK && fetch->status >= 400 && fetch->status <= 403) {
+        task->warning =
+            "UserInfo refuses the access token, so claims that the ID token lacks are absent";
         return succeed(task, NULL);
     }
     if (fetch->rc != RC_OK || fetch->status != 200) {

@@ -13,7 +13,14 @@
 struct proxy;
 
 /* Requests and results travel between nodes, so the numbers of these enums do not change. */
-enum oidc_operation { OIDC_DISCOVER, OIDC_SIGN_IN, OIDC_REFRESH, OIDC_SIGN_OUT, OIDC_OPERATIONS };
+enum oidc_operation {
+    OIDC_DISCOVER,
+    OIDC_SIGN_IN,
+    OIDC_REFRESH,
+    OIDC_SIGN_OUT,
+    OIDC_OPERATIONS,
+    OIDC_REPORT = 100, /* contacts no provider; the grant is a text for the status */
+};
 
 enum oidc_request_number {
     OIDC_REQUEST_OPERATION,

@@ -75,6 +75,16 @@ enum reason oidc_fail(const struct filter *filter, uint16_t status, const char *
                        cause);
 }
 
+void oidc_report(const struct filter *filter, const char *problem)
+{
+    struct oidc_waiter waiter = {.exchange = filter->exchange};
+    const struct oidc_record request = {
+        .numbers = {OIDC_REPORT},
+        .texts = {filter->exchange->rule->route->name, filter->exchange->policy->oidc_id, problem}};
+    (void)oidc_calls_start(&waiter, &request);
+    oidc_calls_leave(&waiter);
+}
+
 enum reason oidc_unavailable(const struct filter *filter, const struct oidc_record *result)
 {
     return auth_reject(filter, REASON_AUTH_UNAVAILABLE, result->texts[OIDC_RESULT_ERROR]);
@@ -156,7 +166,15 @@ static enum reason check_session(struct filter *filter)
     state->claims = jwt_claims_parse(session->texts[OIDC_SESSION_CLAIMS]);
     state->identity.token = &state->claims;
     (void)auth_accept(filter);
-    return claim_rules_authorize(filter, &state->claims);
+    if (config->checks_email && jwt_claim_contains(&state->claims, "email_verified", "false")) {
+        oidc_offer_sign_out(filter, "your email address is not verified");
+        return auth_reject(filter, REASON_INSUFFICIENT_SCOPE, "the claim email_verified is false");
+    }
+    enum reason reason = claim_rules_authorize(filter, &state->claims);
+    if (reason != REASON_NONE) {
+        oidc_offer_sign_out(filter, "your account has no access to this page");
+    }
+    return reason;
 }
 
 /* ---- hooks ---- */
@@ -165,6 +183,21 @@ static bool is_path(const struct filter *filter, const char *path)
 {
     return path != NULL && strlen(path) == filter->path->len &&
            memcmp(path, filter->path->at, filter->path->len) == 0;
+}
+
+static enum reason explain(const struct filter *filter)
+{
+    const struct rule *rule = filter->exchange->rule;
+    const struct h1_head *head = filter->request->message.head;
+    char storage[OIDC_PATH_MAX + 1];
+    if (is_path(filter, oidc_logout_path(rule, storage))) {
+        return auth_reject(filter, REASON_REDIRECT, "the node ends the session of auth.oidc here");
+    }
+    if (head->has_query && is_path(filter, oidc_callback_path(rule, storage))) {
+        return auth_reject(filter, REASON_REDIRECT,
+                           "the node completes sign-ins of auth.oidc here");
+    }
+    return oidc_explain(filter);
 }
 
 static enum reason on_request(struct filter *filter)
@@ -177,7 +210,7 @@ static enum reason on_request(struct filter *filter)
     bool is_exempt = auth_is_exempt(filter);
     if (is_exempt || exchange->trace != NULL) {
         session_cookies_hide(request, NULL);
-        return is_exempt ? REASON_NONE : oidc_explain(filter);
+        return is_exempt ? REASON_NONE : explain(filter);
     }
     struct oidc_scope scope;
     if (!oidc_scope_of(filter, &scope)) {
@@ -186,6 +219,10 @@ static enum reason on_request(struct filter *filter)
     struct oidc_state initial = {.cookies = oidc_cookies_read(&scope, request),
                                  .waiter.exchange = exchange};
     buf_init(&initial.set_cookies, WORKER_LINES_MAX);
+    buf_init(&initial.evictions, WORKER_LINES_MAX);
+    if (initial.cookies.has_others) {
+        oidc_cookies_put_others(&scope, request, &initial.evictions);
+    }
     (void)filter_save(filter, &initial, sizeof(initial));
     session_cookies_hide(request, NULL);
     char storage[OIDC_PATH_MAX + 1];
@@ -250,6 +287,7 @@ static void on_close(void *arg)
     oidc_record_free(state->cookies.session);
     oidc_record_free(state->attempt);
     buf_deinit(&state->set_cookies);
+    buf_deinit(&state->evictions);
 }
 
 FILTER(auth_oidc) = {

@@ -3,7 +3,8 @@
  * so each value has an AES-GCM key of its own, derived from the salt and the scope.
  *
  * The cookies are skein-oidc-ID-0 to -5 for the session and skein-oidc-ID-b for the browser. The
- * first chunk starts with the number of chunks, so that a leftover chunk does no harm.
+ * first chunk starts with the number of chunks, so that a leftover chunk does no harm. The suffix
+ * -e marks a session as ended, and -n counts sign-ins to detect a loop.
  */
 #include "node/proxy/auth/oidc_cookie.h"
 
@@ -14,13 +15,16 @@
 #include "node/http/cookie.h"
 #include "node/http/uri.h"
 #include "node/proxy/exchange/session_cookies.h"
-#include "proto/route_auth.h"
+#include "proto/validate/route_oidc.h"
 
+#include <ctype.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
-enum { SALT_BYTES = 16, HEADER_BYTES = 4 + SALT_BYTES, NAME_BYTES = 48, BROWSER_SUFFIX = 'b' };
+enum { SALT_BYTES = 16, HEADER_BYTES = 4 + SALT_BYTES, NAME_BYTES = 48 };
+enum { BROWSER_SUFFIX = 'b', ENDED_SUFFIX = 'e', COUNT_SUFFIX = 'n' };
+enum { COUNT_AGE_S = 10, OTHERS_MAX = 32 };
 
 static struct aead *derive(const struct oidc_scope *scope, enum oidc_purpose purpose,
                            const struct oidc_key *key, const uint8_t *header)
@@ -120,10 +124,32 @@ static void read_browser(struct template_value value, char *out)
     }
 }
 
+static uint64_t read_number(struct template_value value)
+{
+    uint64_t number = 0;
+    for (size_t i = 0; i < value.len && isdigit((unsigned char)value.at[i]); i++) {
+        number = (number * 10) + (uint64_t)(value.at[i] - '0');
+    }
+    return number;
+}
+
+/* `own` is the result of format_name. The name must be safe to repeat in Set-Cookie. */
+static bool is_other_chunk(struct template_value name, const char *own, size_t len)
+{
+    size_t id_at = len - SESSION_COOKIE_ID_LEN - 1;
+    bool is_other = name.len == len + 1 && memcmp(name.at, own, id_at) == 0 &&
+                    memcmp(name.at, own, len) != 0 && isdigit((unsigned char)name.at[len]);
+    for (size_t i = id_at; is_other && i < len; i++) {
+        is_other = isxdigit((unsigned char)name.at[i]) || name.at[i] == '-';
+    }
+    return is_other;
+}
+
 struct oidc_cookies oidc_cookies_read(const struct oidc_scope *scope,
                                       const struct http_message *request)
 {
     struct oidc_cookies found = {0};
+    uint64_t ended_ms = 0;
     struct template_value chunks[OIDC_CHUNKS_MAX] = {0};
     char name[NAME_BYTES];
     size_t len = format_name(scope, name);
@@ -133,18 +159,28 @@ struct oidc_cookies oidc_cookies_read(const struct oidc_scope *scope,
         struct cookie cookie;
         for (size_t cursor = 0; field->id == H1_COOKIE && cookie_next(line, &cursor, &cookie);) {
             if (cookie.name.len != len + 1 || memcmp(cookie.name.at, name, len) != 0) {
+                found.has_others |= is_other_chunk(cookie.name, name, len);
                 continue;
             }
             unsigned index = (unsigned)(cookie.name.at[len] - '0');
             if (cookie.name.at[len] == BROWSER_SUFFIX) {
                 read_browser(cookie.value, found.browser);
+            } else if (cookie.name.at[len] == ENDED_SUFFIX) {
+                ended_ms = read_number(cookie.value);
+            } else if (cookie.name.at[len] == COUNT_SUFFIX) {
+                found.sign_ins = (uint8_t)read_number(cookie.value);
             } else if (index < OIDC_CHUNKS_MAX && (found.chunks >> index & 1) == 0) {
                 found.chunks |= 1U << index;
+                found.session_bytes += cookie.pair.len;
                 chunks[index] = cookie.value;
             }
         }
     }
     found.session = open_chunks(scope, chunks);
+    if (found.session != NULL && found.session->numbers[0] == ended_ms) {
+        oidc_record_free(found.session);
+        found.session = NULL;
+    }
     return found;
 }
 
@@ -192,4 +228,39 @@ void oidc_cookies_put_browser(const struct oidc_scope *scope, const char *browse
     size_t mark = open_cookie(scope, BROWSER_SUFFIX, fields);
     (void)buf_puts(fields, browser);
     close_cookie(scope, mark, age_s, fields);
+}
+
+void oidc_cookies_put_ended(const struct oidc_scope *scope, uint64_t start_ms, uint64_t age_s,
+                            struct buf *fields)
+{
+    size_t mark = open_cookie(scope, ENDED_SUFFIX, fields);
+    (void)buf_printf(fields, "%" PRIu64, start_ms);
+    close_cookie(scope, mark, age_s, fields);
+}
+
+void oidc_cookies_put_sign_ins(const struct oidc_scope *scope, unsigned count, struct buf *fields)
+{
+    size_t mark = open_cookie(scope, COUNT_SUFFIX, fields);
+    (void)buf_printf(fields, "%u", count);
+    close_cookie(scope, mark, count != 0 ? COUNT_AGE_S : 0, fields);
+}
+
+void oidc_cookies_put_others(const struct oidc_scope *scope, const struct http_message *request,
+                             struct buf *fields)
+{
+    char name[NAME_BYTES];
+    size_t len = format_name(scope, name);
+    size_t count = 0;
+    for (uint32_t i = 0; i < request->head->field_count; i++) {
+        const struct h1_field *field = &request->head->fields[i];
+        const struct template_value line = {request->bytes + field->value.off, field->value.len};
+        struct cookie cookie;
+        for (size_t cursor = 0; field->id == H1_COOKIE && cookie_next(line, &cursor, &cookie);) {
+            if (is_other_chunk(cookie.name, name, len) && count++ < OTHERS_MAX) {
+                size_t mark = http_fields_open(fields, "Set-Cookie");
+                (void)buf_printf(fields, "%.*s=", (int)cookie.name.len, cookie.name.at);
+                close_cookie(scope, mark, 0, fields);
+            }
+        }
+    }
 }

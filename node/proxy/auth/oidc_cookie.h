@@ -38,6 +38,9 @@ struct oidc_cookies {
     struct oidc_record *session;          /* NULL: there is no authentic one */
     unsigned chunks;                      /* one bit for each chunk that the browser has */
     char browser[OIDC_BROWSER_CHARS + 1]; /* ties sign-ins to this browser; "": none */
+    unsigned sign_ins;                    /* that have completed within seconds of each other */
+    size_t session_bytes;                 /* of the chunks */
+    bool has_others;                      /* the browser has other sessions on the host */
 };
 
 struct oidc_cookies oidc_cookies_read(const struct oidc_scope *scope,
@@ -49,5 +52,14 @@ void oidc_cookies_put_session(const struct oidc_scope *scope, const char *sealed
                               unsigned chunks, struct buf *fields);
 void oidc_cookies_put_browser(const struct oidc_scope *scope, const char *browser, uint64_t age_s,
                               struct buf *fields);
+
+/* Voids the session that began at this time, even if a slow response sets its cookies again. */
+void oidc_cookies_put_ended(const struct oidc_scope *scope, uint64_t start_ms, uint64_t age_s,
+                            struct buf *fields);
+/* A count of 0 deletes the cookie. */
+void oidc_cookies_put_sign_ins(const struct oidc_scope *scope, unsigned count, struct buf *fields);
+/* Appends fields that delete the chunks of the host's other sessions. */
+void oidc_cookies_put_others(const struct oidc_scope *scope, const struct http_message *request,
+                             struct buf *fields);
 
 #endif

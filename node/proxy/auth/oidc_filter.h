@@ -33,6 +33,7 @@ struct oidc_config {
     uint64_t lifetime_ms;
     struct oidc_need *needs;
     size_t need_count;
+    bool checks_email; /* it uses `email`, and does not itself use `email_verified` */
 };
 
 /* Continues the request phase with the result of a call. */
@@ -43,6 +44,7 @@ struct oidc_state {
     struct jwt_result claims;
     struct oidc_cookies cookies;
     struct buf set_cookies; /* fields for the response, whichever it is */
+    struct buf evictions;   /* fields that delete the other sessions of the host */
     struct oidc_waiter waiter;
     oidc_step *next;
     unsigned refreshes;
@@ -57,6 +59,8 @@ enum reason oidc_call(struct filter *filter, struct oidc_record request, oidc_st
 /* Responds with a static text for the user, unless the route has a page for the status. */
 enum reason oidc_fail(const struct filter *filter, uint16_t status, const char *page,
                       const char *cause);
+/* Shows a problem of the configuration in the Route's status. */
+void oidc_report(const struct filter *filter, const char *problem);
 enum reason oidc_unavailable(const struct filter *filter, const struct oidc_record *result);
 
 /* ---- oidc_session.c ---- */
@@ -77,6 +81,8 @@ char *oidc_session_claim_names(const struct exchange *exchange);
 enum reason oidc_session_store(const struct filter *filter, const struct oidc_record *result,
                                const struct oidc_record *previous);
 void oidc_session_end(const struct filter *filter);
+/* The longest sessionLifetime of the routes that share the session. */
+uint64_t oidc_session_lifetime_ms(const struct exchange *exchange);
 
 /* ---- oidc_sign_in.c ---- */
 
@@ -89,6 +95,8 @@ enum reason oidc_sign_in(struct filter *filter, const char *cause);
 /* For a request to the callback path. Returns REASON_NONE if it is not from a provider. */
 enum reason oidc_finish_sign_in(struct filter *filter);
 enum reason oidc_sign_out(struct filter *filter);
+/* Gives a browser that is refused a page with a link to the logout. `why` is static HTML. */
+void oidc_offer_sign_out(const struct filter *filter, const char *why);
 enum reason oidc_explain(const struct filter *filter);
 
 #endif

@@ -13,8 +13,12 @@
 
 enum {
     NEEDS_MAX = 256,
+    HEAD_RESERVE = 4096,    /* for the longer targets and fields of later requests */
     LOGOUT_HINT_MAX = 2500, /* a larger ID token is not worth sending with every request */
 };
+
+static const char too_large[] =
+    "a session is too large for its cookies; pass fewer claims or tokens";
 
 /* ---- needs ---- */
 
@@ -34,6 +38,15 @@ static void add_whole_claim(void *config, const char *name, size_t len)
     add_need(config, (struct oidc_need){.claim.name = mem_strndup(name, len)});
 }
 
+static bool uses_claim(const struct oidc_config *config, const char *name)
+{
+    bool found = false;
+    for (size_t i = 0; i < config->need_count && !found; i++) {
+        found = strcmp(config->needs[i].claim.name, name) == 0;
+    }
+    return found;
+}
+
 void oidc_needs_init(struct oidc_config *config, const Skein__RouteSpec *route)
 {
     const Skein__OidcAuth *spec = config->spec;
@@ -42,6 +55,11 @@ void oidc_needs_init(struct oidc_config *config, const Skein__RouteSpec *route)
         const Skein__ClaimRequirement *rule = spec->require[i];
         add_need(config, (struct oidc_need){
                              .claim = {mem_strdup(rule->claim), rule->values, rule->n_values}});
+    }
+    /* Where users register themselves, they can enter any address. */
+    config->checks_email = uses_claim(config, "email") && !uses_claim(config, "email_verified");
+    if (config->checks_email) {
+        add_whole_claim(config, "email_verified", strlen("email_verified"));
     }
     if (spec->access_token_header != NULL) {
         add_need(config,
@@ -138,11 +156,25 @@ char *oidc_session_claim_names(const struct exchange *exchange)
     struct buf names;
     size_t len = 0;
     buf_init(&names, WORKER_LINES_MAX);
+    bool has_email = false;
     for (size_t i = 0; i < needs->claim_count; i++) {
-        (void)buf_printf(&names, "%s\n", needs->claims[i].name);
+        const char *name = needs->claims[i].name;
+        has_email = has_email || strcmp(name, "email") == 0;
+        /* If a provider has email_verified, it comes with the address. */
+        if (!has_email || strcmp(name, "email_verified") != 0) {
+            (void)buf_printf(&names, "%s\n", name);
+        }
     }
     mem_free(needs);
     return buf_take(&names, &len);
+}
+
+uint64_t oidc_session_lifetime_ms(const struct exchange *exchange)
+{
+    struct host_needs *needs = gather_needs(exchange, NULL);
+    uint64_t lifetime_ms = needs->lifetime_ms;
+    mem_free(needs);
+    return lifetime_ms;
 }
 
 /* ---- sessions ---- */
@@ -197,6 +229,14 @@ static void set_session(const struct filter *filter, struct oidc_record *session
     state->cookies.session = session;
     buf_reset(&state->set_cookies);
     oidc_cookies_put_session(&scope, sealed, age_s, state->cookies.chunks, &state->set_cookies);
+    /* Several sessions together can exceed the header limit too. The head's length still includes
+     * the cookies that were hidden. */
+    size_t head_len = filter->request->message.head->len - state->cookies.session_bytes;
+    size_t limit = worker_defaults(filter->exchange->worker)->header_bytes_max;
+    if (session != NULL && state->evictions.len != 0 &&
+        head_len + state->set_cookies.len + HEAD_RESERVE > limit) {
+        (void)buf_put(&state->set_cookies, state->evictions.data, state->evictions.len);
+    }
 }
 
 void oidc_session_end(const struct filter *filter)
@@ -230,12 +270,12 @@ enum reason oidc_session_store(const struct filter *filter, const struct oidc_re
     } else {
         oidc_record_free(session);
         oidc_session_end(filter);
+        oidc_report(filter, too_large);
     }
     mem_free(sealed);
-    return fits
-               ? REASON_NONE
-               : oidc_fail(filter, 500,
-                           "Your tokens and claims are too large for a session. Please tell the "
-                           "administrator of this site.\n",
-                           "the session is too large for its cookies; pass fewer claims or tokens");
+    return fits ? REASON_NONE
+                : oidc_fail(filter, 500,
+                            "Your tokens and claims are too large for a session. Please tell the "
+                            "administrator of this site.\n",
+                            too_large);
 }

@@ -17,7 +17,7 @@
 
 #include <stdio.h>
 
-enum { STATE_MS = 30 * 60000, RESTARTS_MAX = 2, TARGET_MAX = 2048 };
+enum { STATE_MS = 30 * 60000, RESTARTS_MAX = 2, TARGET_MAX = 2048, LOOPS_MAX = 4 };
 enum state_number { STATE_START_MS, STATE_RESTARTS };
 enum state_text { STATE_BROWSER, STATE_VERIFIER, STATE_NONCE, STATE_TARGET };
 
@@ -81,7 +81,8 @@ static void put_parameter(struct buf *url, char *separator, const char *name, co
 
 static size_t open_location(const struct filter *filter, const char *url, char *ret_separator)
 {
-    filter->answer->status = 302;
+    *filter->answer =
+        (struct exchange_answer){.status = 302, .content_type = "text/plain", .body = ""};
     http_fields_add(filter->added, "Cache-Control", "no-store");
     size_t mark = http_fields_open(filter->added, "Location");
     (void)buf_puts(filter->added, url);
@@ -230,6 +231,13 @@ enum reason oidc_sign_in(struct filter *filter, const char *cause)
     if (!callback_is_reachable(filter)) {
         return auth_reject(filter, REASON_AUTH_UNAVAILABLE, unreachable_callback);
     }
+    struct oidc_state *state = filter_state(filter, NULL);
+    if (state->cookies.session == NULL && state->cookies.sign_ins >= LOOPS_MAX) {
+        return oidc_fail(filter, 400,
+                         "Your browser did not send its session cookie. Allow cookies for this "
+                         "site, wait ten seconds, and open the page again.\n",
+                         "the browser does not keep the session cookies");
+    }
     const struct oidc_record request = {.numbers = {OIDC_DISCOVER}};
     enum reason reason = oidc_call(filter, request, on_discovered);
     return reason == REASON_UNAUTHORIZED ? auth_reject(filter, reason, cause) : reason;
@@ -252,13 +260,17 @@ static enum reason restart(struct filter *filter, const char *cause)
 
 static enum reason on_signed_in(struct filter *filter, const struct oidc_record *result)
 {
-    const struct oidc_state *state = filter_state(filter, NULL);
+    struct oidc_state *state = filter_state(filter, NULL);
     uint64_t outcome = result->numbers[OIDC_RESULT_OUTCOME];
     if (outcome != OIDC_OK) {
         return outcome == OIDC_REJECTED ? restart(filter, result->texts[OIDC_RESULT_ERROR])
                                         : oidc_unavailable(filter, result);
     }
+    unsigned sign_ins = state->cookies.session == NULL ? state->cookies.sign_ins + 1 : 0;
     enum reason reason = oidc_session_store(filter, result, NULL);
+    struct oidc_scope scope;
+    (void)oidc_scope_of(filter, &scope);
+    oidc_cookies_put_sign_ins(&scope, reason == REASON_NONE ? sign_ins : 0, &state->set_cookies);
     return reason != REASON_NONE ? reason
                                  : redirect_home(filter, state->attempt->texts[STATE_TARGET]);
 }
@@ -308,6 +320,11 @@ static enum reason check_callback(struct filter *filter, const struct oidc_callb
         char cause[96];
         (void)snprintf(cause, sizeof(cause), "the provider refused the sign-in with %s",
                        oidc_error_code(error, strlen(error)));
+        if (strcmp(error, "invalid_scope") == 0 || strcmp(error, "invalid_request") == 0 ||
+            strcmp(error, "unauthorized_client") == 0 ||
+            strcmp(error, "unsupported_response_type") == 0) {
+            oidc_report(filter, cause);
+        }
         return oidc_fail(filter, 403, "The identity provider has refused the sign-in.\n", cause);
     }
     if (strlen(attempt->texts[STATE_BROWSER]) != OIDC_BROWSER_CHARS ||
@@ -327,6 +344,13 @@ enum reason oidc_finish_sign_in(struct filter *filter)
     struct oidc_callback callback = oidc_callback_parse(request->bytes + query.off, query.len);
     enum reason reason = callback.state != NULL ? check_callback(filter, &callback) : REASON_NONE;
     oidc_callback_deinit(&callback);
+    const struct rule *rule = filter->exchange->rule;
+    if (reason == REASON_NONE && rule->path_type == PATH_PREFIX &&
+        rule->path_len < filter->path->len && filter->path->len > 1) {
+        char *home = mem_strndup(rule->path_len != 0 ? rule->path : "/", MAX(rule->path_len, 1));
+        reason = redirect_home(filter, home);
+        mem_free(home);
+    }
     return reason;
 }
 
@@ -368,11 +392,39 @@ enum reason oidc_sign_out(struct filter *filter)
     state->cookies.session = NULL;
     oidc_session_end(filter);
     state->cookies.session = session; /* on_signed_out needs its ID token */
+    struct oidc_scope scope;
+    (void)oidc_scope_of(filter, &scope);
+    oidc_cookies_put_sign_ins(&scope, 0, &state->set_cookies);
+    if (session != NULL) {
+        oidc_cookies_put_ended(&scope, session->numbers[OIDC_SESSION_START_MS],
+                               oidc_session_lifetime_ms(filter->exchange) / 1000,
+                               &state->set_cookies);
+    }
     const struct oidc_record request = {
         .numbers = {OIDC_SIGN_OUT},
         .texts[OIDC_REQUEST_GRANT] =
             session != NULL ? session->texts[OIDC_SESSION_REFRESH_TOKEN] : ""};
     return oidc_call(filter, request, on_signed_out);
+}
+
+void oidc_offer_sign_out(const struct filter *filter, const char *why)
+{
+    /* The response is written or copied in this event, after the filter's state is gone. */
+    static _Thread_local char page[OIDC_PATH_MAX + 256];
+    const Skein__RouteSpec *route = filter->exchange->policy->spec;
+    char storage[OIDC_PATH_MAX + 1];
+    const char *logout = oidc_logout_path(filter->exchange->rule, storage);
+    if (logout == NULL || !may_redirect(filter) ||
+        policy_page(route->error_pages, route->n_error_pages, 403).body != NULL) {
+        return;
+    }
+    (void)snprintf(page, sizeof(page),
+                   "<!DOCTYPE html>\n<title>403 Forbidden</title>\n<p>You are signed in, but %s.\n"
+                   "<a href=\"%s\">Sign out</a> to try again.\n",
+                   why, logout);
+    filter->answer->content_type = "text/html; charset=utf-8";
+    filter->answer->body = page;
+    filter->answer->body_len = strlen(page);
 }
 
 enum reason oidc_explain(const struct filter *filter)

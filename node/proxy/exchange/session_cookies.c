@@ -23,14 +23,18 @@ static void hide_in_field(struct h1_field *field, char *value, const char *kept_
     size_t len = 0;
     bool changed = false;
     for (size_t cursor = 0, start = 0; cookie_next(text, &cursor, &cookie); start = cursor) {
+        size_t end = cursor;
         if (is_hidden(&cookie, kept_id)) {
             changed = true;
-            continue;
+            if (kept_id == NULL) {
+                continue;
+            }
+            end = (size_t)(cookie.value.at - value);
         }
         /* A later pair keeps the separator before it. */
         start = len == 0 && changed ? (size_t)(cookie.pair.at - value) : start;
-        memmove(value + len, value + start, cursor - start);
-        len += cursor - start;
+        memmove(value + len, value + start, end - start);
+        len += end - start;
     }
     if (changed) {
         memset(value + len, ' ', field->value.len - len);

@@ -22,6 +22,13 @@ static bool is_credential_parameter(const struct rules *rules, const char *text,
             rules_have_credential(rules, ROUTE_CREDENTIAL_PARAMETER, name, name_len));
 }
 
+/* What an OpenID provider sends to auth.oidc. */
+static bool is_callback_parameter(const char *name, size_t len)
+{
+    return (len == strlen("code") && memcmp(name, "code", len) == 0) ||
+           (len == strlen("state") && memcmp(name, "state", len) == 0);
+}
+
 static size_t put_mask(char *out, size_t hidden_len)
 {
     size_t len = MIN(hidden_len, (size_t)MASK_BYTES);
@@ -33,11 +40,15 @@ static size_t put_mask(char *out, size_t hidden_len)
  * also be part of another one's value, as in /login?next=/app?token=secret. */
 static size_t mask_parameters(const struct rules *rules, char *text, size_t len)
 {
+    bool is_callback = memmem(text, len, "state=", strlen("state=")) != NULL &&
+                       rules_have_credential(rules, ROUTE_CREDENTIAL_PARAMETER,
+                                             ROUTE_SESSION_COOKIE, strlen(ROUTE_SESSION_COOKIE));
     size_t out = 0;
     size_t name = 0; /* where the current name starts in the output */
     for (size_t at = 0; at < len;) {
         char byte = text[out++] = text[at++];
-        if (byte == '=' && is_credential_parameter(rules, text + name, out - 1 - name)) {
+        if (byte == '=' && (is_credential_parameter(rules, text + name, out - 1 - name) ||
+                            (is_callback && is_callback_parameter(text + name, out - 1 - name)))) {
             size_t start = at;
             while (at < len && text[at] != '&' &&
                    (text[at] != ';' || at + 1 == len || text[at + 1] != ' ')) {
