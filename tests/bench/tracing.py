@@ -127,9 +127,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--rounds", type=int, default=30)
     parser.add_argument("--instructions", action="store_true")
-    parser.add_argument("--nice", type=int, default=0, help="the priority of all its processes")
     options = parser.parse_args()
-    os.nice(options.nice)
     os.sched_setaffinity(0, machine.REST_CPUS)  # the collector runs in this process
     collector = Collector(decodes=False)
     with tempfile.TemporaryDirectory() as folder, start(folder, options.instructions) as router:
@@ -137,8 +135,9 @@ def main() -> None:
             count_instructions(router, folder, collector.url)
         else:
             measure_time(router, folder, collector.url, options.rounds)
-        exported, dropped = (router.api.metric(f"skein_tracing_spans_{name}_total") for name in ("exported", "dropped"))
-        print(f"{exported:.0f} spans exported, {dropped:.0f} dropped")
+        for name, value in router.api.metrics().items():
+            if name.startswith("skein_tracing_spans"):
+                print(f"{name} {value:.0f}")
     collector.close()
 
 

@@ -232,8 +232,8 @@ static void route_templates(void **state)
         "as %{host}; write %% for the character itself\nspec.headers.request[1].name: "
         "Expect cannot be changed\nspec.headers.response[0].value: %{request.header.} is "
         "not a variable here; accepted: client.address, client.port, host, path, query, "
-        "method, request.id, request.target, route, namespace, backend, endpoint, node, scheme, "
-        "listener.port, time, random, request.header.NAME, "
+        "method, request.id, request.target, trace.id, route, namespace, backend, endpoint, node, "
+        "scheme, listener.port, time, random, request.header.NAME, "
         "request.query.NAME, "
         "request.cookie.NAME, forwardedFor, response.header.NAME, auth.user, "
         "auth.claim.NAME, auth.header.NAME, cert.*, tls.*\n");
