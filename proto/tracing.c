@@ -6,6 +6,7 @@
 #include "node/base/mem.h"
 #include "node/base/user_text.h"
 #include "proto/checks.h"
+#include "proto/route_auth.h"
 
 #include <ctype.h>
 #include <stdlib.h>
@@ -40,7 +41,10 @@ static bool decode_value(char *text)
     char *out = text;
     for (const char *at = text; *at != '\0'; at++, out++) {
         *out = *at;
-        if (at[0] == '%' && isxdigit((unsigned char)at[1]) && isxdigit((unsigned char)at[2])) {
+        if (at[0] == '%') {
+            if (!isxdigit((unsigned char)at[1]) || !isxdigit((unsigned char)at[2])) {
+                return false;
+            }
             *out = (char)strtol((const char[]){at[1], at[2], '\0'}, NULL, 16);
             at += 2;
         }
@@ -79,8 +83,12 @@ static const char *add_header(struct tracing_headers *headers, const char *entry
         error = "has no valid header name before its '='";
     } else if (is_reserved_header(name)) {
         error = "names a header that the exporter sets itself";
+    } else if (route_secret_is_placeholder(value)) {
+        error = "has a value that looks like a variable that was not replaced; if it is the real "
+                "value, percent-encode its punctuation";
     } else if (!decode_value(value)) {
-        error = "has a value that is empty or not printable ASCII";
+        error = "has a value that is empty, is not printable ASCII, or has a % that starts no "
+                "escape; write %25 for that character";
     } else {
         headers->lines[headers->count++] = mem_printf("%s: %s", name, value);
     }
@@ -252,10 +260,16 @@ void tracing_keep_secret(ProtobufCMessage *now, const ProtobufCMessage *before)
 {
     Skein__Tracing *tracing = tracing_of(now);
     const Skein__Tracing *stored = tracing_of(before);
-    if (tracing != NULL && tracing->headers == NULL && tracing->url != NULL && stored != NULL &&
-        stored->headers != NULL && stored->url != NULL && strcmp(tracing->url, stored->url) == 0) {
+    if (tracing == NULL || tracing->headers != NULL || stored == NULL || stored->headers == NULL) {
+        return;
+    }
+    char *url = tracing_export_url(tracing->url);
+    char *stored_url = tracing_export_url(stored->url);
+    if (stored->headers[0] == '\0' || strcmp(url, stored_url) == 0) { /* "" reveals nothing */
         tracing->headers = mem_strdup(stored->headers);
     }
+    mem_free(url);
+    mem_free(stored_url);
 }
 
 ProtobufCMessage *tracing_remove_secret(const ProtobufCMessage *settings, ProtobufCMessage *copy)

@@ -169,6 +169,10 @@ void suggest_field(const ProtobufCMessageDescriptor *type, const ProtobufCMessag
         fault_add(faults, "is not known; did you mean aliases? It lists the hosts besides host");
         return;
     }
+    if (type == &skein__tracing__descriptor && strcmp(key, "endpoint") == 0) {
+        fault_add(faults, "is not known; did you mean url?");
+        return;
+    }
     char name[JSON_NAME_MAX];
     size_t distance = nearest_field(type, key, name);
     if (distance > 1 && (suggest_other_level(type, parent, key, 0, faults) ||

@@ -333,6 +333,15 @@ def test_outcomes(site):
     assert outcomes("left") == [(None, None, "cancelled", False)] * 2
 
 
+def test_a_hop_adds_no_error_to_a_trace(site):
+    refused = send(site.front, site.web(denyFrom=["0.0.0.0/0"]), status=403)
+    site.apply(route("closed", "closed.test", respond={"close": True}))
+    closed, parent = new_trace()
+    assert send_lines(site.front, "closed.test", f"traceparent: {parent['traceparent']}") == b""
+    for trace, status in (refused, 403), (closed, None):
+        assert [(span.get(STATUS), span.failed) for span in site.trace(trace, 3)] == [((status,), False)] * 3
+
+
 def test_grpc_and_websockets(site):
     endpoint = h2_site.Endpoint(lambda request: h2_site.headers(
         request.stream, ("content-type", "application/grpc"), ("grpc-status", request.fields[":path"][1:]), end=True))
@@ -362,10 +371,11 @@ def test_grpc_and_websockets(site):
 def test_text_of_clients_is_bounded_valid_and_without_credentials(site):
     key = "a-secret-key-of-sufficient-length"
     guarded = site.web(auth={"apiKey": {"query": "key", "keys": [{"name": "a", "key": key}]}})
-    spans = site.trace(send(site.front, guarded, f"/?a=1&key={key}&sig=private&sig=", Cookie="private"), 5)
+    query = f"/?a=1&key={key}&sig=private&sig=&Access%5Ftoken=private&b=1;code=private&c=/d?id_token=private&decode=1"
+    spans = site.trace(send(site.front, guarded, query, Cookie="private"), 5)
     assert key not in str(spans) and "private" not in str(spans)
     assert {span.attributes["url.query"] for span in spans if span.kind == "SERVER"} == {
-        "a=1&key=***&sig=REDACTED&sig="}
+        "a=1&key=***&sig=REDACTED&sig=&Access%5Ftoken=REDACTED&b=1;code=REDACTED&c=/d?id_token=REDACTED&decode=1"}
 
     trace, parent = new_trace()
     agent = "\xff\xc3\xa9\t" + "x" * 507 + "\xc3\xa9"  # the limit splits the last character

@@ -78,12 +78,14 @@ def test_invalid_settings_are_refused(node):
                                               f"http://user:{SECRET}@c", "http://c/a b", "http://c/#a")),
         *(("percent", {"percent": number}) for number in (-1, 100.5, "many")),
         *(("headers", {"headers": text}) for text in (SECRET, f"Authorization: {SECRET}=", f"a={SECRET}%0d%0ab: c",
-                                                      "a=", f"Content-Length={SECRET}", "a=b," * 17)),
+                                                      "a=", "a=%zz", "a=Bearer ${TOKEN}", "a=b," * 17,
+                                                      f"Content-Length={SECRET}")),
         ("serviceName", {"serviceName": ""}), ("attributes", {"attributes": {"service.name": "a"}}),
         ("ca", {"ca": x509.issue("ca").pem}), ("followParent", {"followParent": "Sometimes"}),
     ]:
         text = configure(node, expect=422, **{"url": url, **tracing}).text
         assert f"spec.tracing.{field}" in text and SECRET not in text, tracing
+    assert "did you mean url?" in configure(node, url, expect=422, endpoint=url).text
     assert "OTLP over gRPC" in configure(node, "http://127.0.0.1:4317").text
 
 
@@ -123,7 +125,16 @@ def test_headers_are_secret_and_stay_with_their_url(node, collector):
         for name in names:
             with open(os.path.join(folder, name), "rb") as file:
                 assert SECRET.encode() not in file.read()
-    node.api.write("PATCH", "/v1/settings/default", {"spec": {"tracing": {"url": collector.url + "/other"}}})
+
+    def move(path, query="?strict", expect=200):
+        patch = {"spec": {"tracing": {"url": collector.url + path}}}
+        return node.api.write("PATCH", f"/v1/settings/default{query}", patch, expect=expect).text
+
+    move("/v1/traces")  # the same destination
+    assert exported(collector.url)[1] == f"Bearer {SECRET},"
+    refusal = move("/other", expect=409)
+    assert "tracing.headers would be removed" in refusal and SECRET not in refusal
+    move("/other", "")
     assert exported(collector.url + "/other") == ("/other", None)
     configure(node, collector.url, headers=headers)
     assert exported(collector.url, headers="") == ("/v1/traces", None)
@@ -150,6 +161,7 @@ def test_refusals_are_counted_and_explained(node, collector):
                         (partial(1, "old\x1b[2J"), "1 of 1 spans: old?"),
                         ((307, {"Location": collector.url + "/moved"}, b""), "redirects are not followed"),
                         (partial(2 ** 60, f"bad key {SECRET}"), "rejected 1 of 1 spans"),
+                        ((200, {}, b"\r\n<html>Jaeger UI</html>"), "a web page instead of OTLP"),
                         ((200, {}, b"x" * 100000), "the response is larger than")]:
         collector.reply = lambda: reply
         send(node)
@@ -203,7 +215,7 @@ def test_the_certificate_of_the_collector_is_verified(node, tmp_path):
     collector = otlp.Collector(context)
     configure(node, collector.url)
     send(node)
-    wait_warning(node, "certificate")
+    wait_warning(node, "check tracing.ca")
     assert collector.requests == []
     configure(node, collector.url, ca=ca.pem)
     until(lambda: node.counted() == {"exported": 1}, "the span is exported")

@@ -272,8 +272,9 @@ const struct protection_row protection_rows[] = {
     HARMLESS(acme_eab, "key_id hmac_key"),
     HARMLESS(unique_id, "header format"),
     HARMLESS(route_spec, "tracing"),
-    HARMLESS(settings_spec, "tracing"),
-    HARMLESS(tracing, "url percent follow_parent service_name attributes headers ca"),
+    GUARD(settings_spec, "tracing", rule_if_both),
+    GUARD(tracing, "headers", rule_kept), /* a new url drops them, and no read would show it */
+    HARMLESS(tracing, "url percent follow_parent service_name attributes ca"),
     HARMLESS(settings_access_log, "enabled format empty_requests"),
     GUARD(namespace_spec, "endpoint_policy", rule_nested),
     HARMLESS(namespace_spec, "description"),

@@ -3,6 +3,7 @@
  */
 #include "node/proxy/exchange/spans.h"
 
+#include "node/proxy/exchange/exchange_forward.h"
 #include "node/proxy/exchange/exchange_grpc.h"
 #include "node/proxy/exchange/suspension.h"
 #include "node/proxy/log/access_log.h"
@@ -469,7 +470,7 @@ void spans_on_response(struct exchange *exchange, const struct http_message *res
 {
     if (exchange->forwarded && trace_is_declined(response)) {
         spans_cancel(exchange);
-    } else if (exchange_is_sampled(exchange)) {
+    } else if (exchange_is_sampled(exchange) && !exchange_owner_closes(response)) {
         spans_note_status(exchange, response->head->status);
         if (exchange->tunnel) { /* it may last for days */
             spans_end(exchange);

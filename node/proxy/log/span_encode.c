@@ -5,10 +5,12 @@
 
 #include "node/base/mem.h"
 #include "node/http/grpc.h"
+#include "node/http/uri.h"
 #include "node/proxy/base/stats.h"
 #include "proto/otlp.pb-c.h"
 #include "proto/utf8.h"
 
+#include <ctype.h>
 #include <stdio.h>
 
 enum {
@@ -162,50 +164,40 @@ static void read_texts(struct span_record *record, span_bytes texts[SPAN_TEXTS])
     }
 }
 
-/* The signatures that the conventions name, and the tokens and authorization code of OAuth. */
-static bool is_secret_parameter(const uint8_t *name, size_t len)
+/* The signatures that the conventions name, and the credentials of OAuth, in any spelling. */
+static bool is_secret_parameter(const uint8_t *text, size_t len)
 {
-    static const char *const names[] = {
-        "AWSAccessKeyId",
-        "Signature",
-        "sig",
-        "X-Amz-Credential",
-        "X-Amz-Signature",
-        "X-Amz-Security-Token",
-        "X-Goog-Signature",
-        "access_token",
-        "id_token",
-        "id_token_hint",
-        "code",
-    };
-    for (size_t i = 0; i < ARRAY_LEN(names); i++) {
-        if (len == strlen(names[i]) && memcmp(name, names[i], len) == 0) {
-            return true;
-        }
+    static const char names[] =
+        " awsaccesskeyid signature sig x-amz-credential x-amz-signature x-amz-security-token"
+        " x-goog-signature access_token id_token id_token_hint refresh_token client_secret code"
+        " password ";
+    char word[64] = " ";
+    size_t name_len = 0;
+    if (uri_decode((const char *)text, len, false, word + 1, sizeof(word) - 2, &name_len) !=
+            RC_OK ||
+        memchr(word + 1, ' ', name_len) != NULL) {
+        return false;
     }
-    return false;
+    word[1 + name_len] = ' ';
+    word[2 + name_len] = '\0';
+    return strcasestr(names, word) != NULL;
 }
 
-/* The worker has already masked the credentials of routes. The query at most triples. */
+/* The worker has already masked the credentials of routes. A parameter can also follow a semicolon
+ * or be part of another one's value, as in next=/app?code=1. The query at most triples. */
 static span_bytes redact_query(span_bytes query, char *out)
 {
     size_t len = 0;
-    while (query.len != 0) {
-        const uint8_t *separator = memchr(query.data, '&', query.len);
-        size_t size = separator != NULL ? (size_t)(separator - query.data) : query.len;
-        const uint8_t *equals = memchr(query.data, '=', size);
-        size_t name_len = equals != NULL ? (size_t)(equals - query.data) : size;
-        if (name_len + 1 < size && is_secret_parameter(query.data, name_len)) {
-            len = append(out, len, bytes_of(query.data, name_len + 1));
+    for (size_t at = 0, name = 0; at < query.len;) {
+        uint8_t byte = query.data[at++];
+        out[len++] = (char)byte;
+        if (byte == '=' && at < query.len && query.data[at] != '&' &&
+            is_secret_parameter(query.data + name, at - 1 - name)) {
+            const uint8_t *end = memchr(query.data + at, '&', query.len - at);
+            at = end != NULL ? (size_t)(end - query.data) : query.len;
             len = append(out, len, LITERAL("REDACTED"));
-        } else {
-            len = append(out, len, bytes_of(query.data, size));
         }
-        if (separator != NULL) {
-            out[len++] = '&';
-            size++;
-        }
-        query = bytes_of(query.data + size, query.len - size);
+        name = byte == '&' || byte == ';' || byte == '?' || byte == '=' ? at : name;
     }
     return bytes_of(out, len);
 }
@@ -318,7 +310,8 @@ static bool is_grpc_server_error(unsigned status)
 static const char *error_type(struct span_builder *builder)
 {
     const struct span_record *record = builder->record;
-    bool is_server = record->type == SPAN_SERVER;
+    /* A hop follows the server's rules, so that a trace has the same errors on every node. */
+    bool is_server = record->type == SPAN_SERVER || record->type == SPAN_HOP;
     if (record->has_failed) {
         return reason_row((enum reason)record->reason)->label;
     }
@@ -454,6 +447,12 @@ void span_decode_response(const char *body, size_t len, size_t sent,
     Otlp__ExportResponse *response =
         len != 0 ? otlp__export_response__unpack(NULL, len, (const uint8_t *)body) : NULL;
     if (response == NULL) {
+        size_t at = 0;
+        while (at < len && isspace((unsigned char)body[at])) {
+            at++;
+        }
+        ret_rejection->is_web_page = at < len && body[at] == '<';
+        ret_rejection->count = ret_rejection->is_web_page ? sent : 0;
         return;
     }
     const Otlp__PartialSuccess *partial = response->partial_success;

@@ -41,10 +41,12 @@ enum { SPAN_MESSAGE_MAX = 200 };
 
 struct span_rejection {
     size_t count;
+    bool is_web_page;
     char message[SPAN_MESSAGE_MAX + 1]; /* printable ASCII; may be empty */
 };
 
-/* Reads the partial success in a 2xx response to `sent` spans. Any other body rejects none. */
+/* Reads the partial success in a 2xx response to `sent` spans. A web page rejects them all, and any
+ * other body none. */
 void span_decode_response(const char *body, size_t len, size_t sent,
                           struct span_rejection *ret_rejection);
 

@@ -146,7 +146,11 @@ static void on_accepted(struct span_queue *queue, struct span_batch *batch)
     span_decode_response(batch->fetch.response.data, batch->fetch.response.len, batch->span_count,
                          &rejection);
     queue->problem.text[0] = '\0';
-    if (rejection.count != 0) {
+    if (rejection.is_web_page) {
+        (void)err_set(
+            &queue->problem, RC_INVALID,
+            "the response is a web page instead of OTLP; check the port and path of tracing.url");
+    } else if (rejection.count != 0) {
         bool is_shown = rejection.message[0] != '\0' && !quotes_secret(queue, rejection.message);
         (void)err_set(&queue->problem, RC_INVALID, "the collector rejected %zu of %zu spans%s%s",
                       rejection.count, batch->span_count, is_shown ? ": " : "",
@@ -202,7 +206,9 @@ static void on_done(struct fetch *fetch)
     }
     counter_add(&queue->counts->errors, 1);
     if (fetch->rc != RC_OK) {
-        queue->problem = fetch->error;
+        (void)err_set(&queue->problem, fetch->rc,
+                      "the request to the collector failed: %.300s; check tracing.%s",
+                      fetch->error.text, fetch->rc == RC_AUTH ? "ca" : "url");
     } else {
         (void)err_set(&queue->problem, RC_IO, "the collector responded with %u%s", fetch->status,
                       hint_for(queue, fetch->status));
