@@ -137,7 +137,7 @@ def test_a_wildcard_and_its_apex_wait_for_the_secondary(tier, node, ca, knot):
     assert total(tier, sample) == before + 2
     explained = node.api.call("POST", "/v1/explain", {"host": "x.apps.zone.test", "scheme": "https"}).json()
     assert "the ACME certificate is Issued, with the challenge dns-01" in explained["steps"]
-    reaches(node, "slow0", "Pending", namespace="slow0")
+    reaches(node, "slow0", "Pending", "waiting for propagationDelay", "slow0")
     node.api.delete("routes", "slow0", "slow0")
     until(lambda: not knot.query(record("slow0.validation.test")), "the record goes with its route", 60)
 
@@ -225,7 +225,7 @@ def test_tenants_get_certificates_only_for_their_hosts(node, ca, knot):
     plain = {"acme": False, "termination": "None"}
     apply(node, site("shop", "b", plain, host="shop.mall.zone.test"))
     blocked = {
-        "*.mall.zone.test": "shop.mall.zone.test, which another namespace owns",
+        "*.mall.zone.test": "an exact host that another namespace owns",
         "shop.mall.zone.test": "another namespace has the oldest claim",
         "*.corp.zone.test": "deniedDomains",
         "*.bank.zone.test": "reserves for other namespaces",
@@ -235,13 +235,14 @@ def test_tenants_get_certificates_only_for_their_hosts(node, ca, knot):
     for i, (host, message) in enumerate(blocked.items()):
         reaches(node, f"r{i}", "Blocked", message, "a")
         assert not ca.orders(host)
+    assert "shop" not in str(node.api.get("routes", "r0", "a")["status"])
     node.api.delete("routes", "r1", "a")
 
     with ca.hold("/certZ") as arrival:
         node.api.delete("routes", "shop", "b")
         arrival()
         apply(node, site("late", "b", plain, host="late.mall.zone.test"))
-        reaches(node, "r0", "Blocked", "late.mall.zone.test", "a")
+        reaches(node, "r0", "Blocked", "another namespace owns", "a")
     cleaned(node, knot, record("mall.zone.test"))
     node.api.call("GET", "/v1/namespaces/a/certificates/acme-wildcard.mall.zone.test", expect=404)
 
@@ -249,7 +250,7 @@ def test_tenants_get_certificates_only_for_their_hosts(node, ca, knot):
     reaches(node, "r0", "Issued", namespace="a")
     assert "PRIVATE KEY" not in node.api.call("GET", "/v1/namespaces/a/certificates/acme-wildcard.mall.zone.test").text
     configure(node, ca, *providers, admission=admission)
-    assert "notAfter" in reaches(node, "r0", "Blocked", "late.mall.zone.test", "a")
+    assert "notAfter" in reaches(node, "r0", "Blocked", "another namespace owns", "a")
     apply(node, site("late", "b", {"acme": False}, host="late.mall.zone.test"))
     until(lambda: handshake(node, "late.mall.zone.test") != handshake(node, "x.mall.zone.test", ca.root),
           "the other namespace's host does not get the wildcard certificate", 30)
@@ -300,6 +301,25 @@ def test_webhook(node, ca, knot):
     assert webhook.requests[-1][:2] == ("/dns/present", None)
 
 
+def test_a_late_present_is_undone_even_after_a_rename(node, ca, knot):
+    webhook = Webhook(knot)
+    webhook.may_present.clear()
+    configure(node, ca, hook(webhook, checkServers=[SECONDARY]), retryInterval="200ms")
+    try:
+        apply(node, site("slow", host="*.slow.zone.test"))
+        until(lambda: webhook.requests, "the webhook is called", 60)
+        node.api.delete("routes", "slow")
+        until(lambda: "/dns/cleanup" in webhook.completed, "cleanup overtakes", 60)
+    finally:
+        webhook.may_present.set()
+    until(lambda: "/dns/present" in webhook.completed, "the value is written", 60)
+    count = len(webhook.completed)
+    configure(node, ca, hook(webhook, name="renamed", checkServers=[SECONDARY]), retryInterval="200ms")
+    until(lambda: len(webhook.completed) > count and not knot.query(record("slow.zone.test")), "it is removed", 60)
+    assert node.api.metric("skein_acme_dns_records") == 1
+    configure(node, ca, provider())
+
+
 def test_name_servers_obey_the_address_policy(node, ca, knot):
     webhook = Webhook(knot)
     configure(node, ca, hook(webhook, resolvers=[PRIMARY]))
@@ -328,11 +348,15 @@ def test_secrets(tier, node, ca, knot):
     assert not [secret for secret in secrets for text in shown if secret in text]
 
     del entries[0]["rfc2136"]["secret"], entries[1]["webhook"]["authorization"]
-    configure(node, ca, *reversed(entries))
+    assert "would lose" not in configure(node, ca, *reversed(entries)).text
     apply(node, site("update", host="*.secret.zone.test"), site("hook", host="*.secret.validation.test"))
     reaches(node, "update", "Issued")
     reaches(node, "hook", "Issued")
     cleaned(node, knot)
+    for changed in ([{**entries[0], "name": "renamed"}, entries[1]],
+                    [{**entries[0], "rfc2136": {"server": SECONDARY, "keyName": "hmac-sha256"}}, entries[1]],
+                    [entries[0], {**entries[1], "webhook": {"url": webhook.url + "/other"}}]):
+        assert "would lose the secret" in apply(node, settings(ca, dns=changed), query="?dryRun").text
     entries[0]["rfc2136"]["server"] = SECONDARY
     assert "has no rfc2136.secret" in configure(node, ca, *entries).text
     apply(node, site("update", host="*.moved.zone.test"))
@@ -358,7 +382,7 @@ def test_invalid_input_and_impact(node, ca):
     result = node.ctl("expose", "*.x.zone.test", "127.0.0.1:9", "--acme")
     assert result.returncode == 1 and "does not list this namespace" in result.stderr
     assert "would let more namespaces" in configure(node, ca, provider(domains=["zone.test"])).text
-    assert "would expire" in configure(node, ca, provider(domains=["a.zone.test"])).text
+    assert "fewer domains" in configure(node, ca, provider(domains=["a.zone.test"])).text
     assert "would" not in configure(node, ca, provider(domains=["a.zone.test", "validation.test"])).text
 
 

@@ -127,11 +127,14 @@ class Webhook(http.server.ThreadingHTTPServer):
     def __init__(self, knot: Knot, tls: ssl.SSLContext | None = None) -> None:
         super().__init__(("127.0.0.1", 0), _WebhookHandler)
         self.knot = knot
+        self.completed: list[str] = []
         if tls:
             self.socket = tls.wrap_socket(self.socket, server_side=True)
         self.url = f"{'https' if tls else 'http'}://127.0.0.1:{self.server_port}/dns"
         self.requests: list[tuple[str, str | None, dict[str, str]]] = []
         self.failing: set[str] = set()
+        self.may_present = threading.Event()
+        self.may_present.set()
         threading.Thread(target=self.serve_forever, args=(0.05,), daemon=True).start()
         knot.stack.callback(self.server_close)
         knot.stack.callback(self.shutdown)
@@ -146,6 +149,8 @@ class _WebhookHandler(http.server.BaseHTTPRequestHandler):
     def do_POST(self) -> None:
         body = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
         self.server.requests.append((self.path, self.headers["Authorization"], body))
+        if self.path == "/dns/present":
+            self.server.may_present.wait()
         if self.headers["Authorization"] != self.server.authorization:
             self.send_error(401)
         elif self.path in self.server.failing:
@@ -153,5 +158,7 @@ class _WebhookHandler(http.server.BaseHTTPRequestHandler):
         else:
             self.server.knot.update({"/dns/present": "add", "/dns/cleanup": "delete"}[self.path], body["fqdn"],
                                     body["value"])
-            self.send_response(200)
-            self.end_headers()
+            self.server.completed.append(self.path)
+            with contextlib.suppress(OSError):  # the node may have given up
+                self.send_response(200)
+                self.end_headers()

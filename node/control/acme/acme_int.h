@@ -78,7 +78,6 @@ struct acme_target {
     bool is_exempt;                 /* the next attempt does not count against the quota */
     const char *challenge;          /* static: the type of the current or next order */
     const Skein__AcmeDns *provider; /* NULL: the host cannot use DNS-01 */
-    char denial_text[WILDCARD_DENIAL_SIZE]; /* `denial` may point here */
 };
 
 void acme_digest(const void *bytes, size_t len, char out[ACME_DIGEST_SIZE]);

@@ -5,6 +5,7 @@
 #include "node/base/log.h"
 #include "node/base/timesrc.h"
 #include "node/control/acme/acme_int.h"
+#include "node/control/acme/dns01.h"
 #include "node/control/acme/eligibility.h"
 
 enum { DEFAULT_RETAIN_MS = 7 * 24 * 3600 * 1000, BATCH_MAX = 32 };
@@ -85,7 +86,7 @@ static bool is_txt(const char *id)
 /* Without its provider, a TXT value can only be reported. */
 static json_t *clean_txt(const struct acme *acme, const json_t *txt)
 {
-    if (acme_dns_find(acme->config, text_at(txt, "provider")) != NULL) {
+    if (dns01_provider_of_txt(acme->config, txt) != NULL) {
         return NULL;
     }
     log_warn("an ACME TXT record stays, because its provider was removed",
@@ -101,7 +102,7 @@ const char *acme_next_txt_to_remove(const struct acme *acme)
     json_t *txt;
     json_object_foreach(acme->records.by_id, id, txt)
     {
-        if (!is_txt(id) || acme_dns_find(acme->config, text_at(txt, "provider")) == NULL) {
+        if (!is_txt(id) || dns01_provider_of_txt(acme->config, txt) == NULL) {
             continue;
         }
         const json_t *owner = json_object_get(acme->records.by_id, text_at(txt, "owner"));

@@ -24,6 +24,14 @@ bool dns01_locate(struct acme_session *session, json_t *record);
 /* Returns the provider that `dns` names, or fails and returns NULL. */
 const Skein__AcmeDns *dns01_provider(struct acme_session *session, const json_t *dns);
 
+/* Returns a new reference to a value that identifies where a provider writes, and with which key.
+ */
+json_t *dns01_destination(const Skein__AcmeDns *provider);
+
+/* Returns the provider that can remove the value of a txt record, or NULL. It is found by its
+ * destination, so that it may have been renamed, or else by its name. Does not block. */
+const Skein__AcmeDns *dns01_provider_of_txt(const Skein__Acme *config, const json_t *txt);
+
 /* Adds the TXT value and sets `dns.presented`. A failure sets `dns.refused` if it is certain that
  * nothing was written. */
 bool dns01_present(struct acme_session *session, json_t *record);

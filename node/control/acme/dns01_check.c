@@ -105,7 +105,7 @@ static bool await_servers(struct acme_session *session, const Skein__AcmeDns *pr
     if (blocker == NULL || (has_timed_out && is_unreachable && provider->n_check_servers == 0 &&
                             field_number(dns, "confirmed") > 0)) {
         field_set_number(dns, "visible", now_ms);
-        (void)json_object_del(dns, "waiting");
+
         (void)json_object_del(dns, "slow");
         return true;
     }
@@ -128,8 +128,11 @@ bool dns01_check(struct acme_session *session, json_t *record)
         uint64_t ready_ms =
             field_number(dns, "visible") + duration_ms(provider->propagation_delay, 0);
         (void)json_object_del(dns, "checkAt");
+        (void)json_object_del(dns, "waiting");
         if (time_wall_ms() < ready_ms) {
             field_set_number(dns, "checkAt", ready_ms);
+            field_set_text(dns, "waiting",
+                           "the TXT record is visible; waiting for propagationDelay");
         }
     }
     return true;

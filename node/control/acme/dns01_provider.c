@@ -37,6 +37,30 @@ const Skein__AcmeDns *dns01_provider(struct acme_session *session, const json_t 
     return provider;
 }
 
+json_t *dns01_destination(const Skein__AcmeDns *provider)
+{
+    const Skein__AcmeRfc2136 *update = provider->rfc2136;
+    return update != NULL
+               ? json_pack("[s?s?]", update->server, update->key_name)
+               : json_pack("[s?]", provider->webhook != NULL ? provider->webhook->url : NULL);
+}
+
+const Skein__AcmeDns *dns01_provider_of_txt(const Skein__Acme *config, const json_t *txt)
+{
+    const Skein__AcmeDns *named = acme_dns_find(config, text_at(txt, "provider"));
+    const Skein__AcmeDns *found = NULL;
+    for (size_t i = 0; config != NULL && i < config->n_dns; i++) {
+        const Skein__AcmeDns *provider = config->dns[i];
+        json_t *destination = dns01_destination(provider);
+        if (provider->name != NULL && (found == NULL || provider == named) &&
+            json_equal(destination, json_object_get(txt, "destination"))) {
+            found = provider;
+        }
+        json_decref(destination);
+    }
+    return found != NULL ? found : named;
+}
+
 /* The functions below return RC_AUTH or RC_CLOSED if it is certain that nothing was changed. */
 
 /* ---- RFC 2136 ---- */
@@ -183,6 +207,10 @@ bool dns01_present(struct acme_session *session, json_t *record)
     int rc = change_record(session, dns, true);
     if (rc == RC_OK) {
         field_set_number(dns, "presented", time_wall_ms());
+        (void)json_object_set_new(
+            dns, "waiting",
+            json_sprintf("checking that the DNS servers show the TXT record at %s",
+                         text_at(dns, "name")));
     } else if (rc == RC_AUTH || rc == RC_CLOSED) {
         (void)json_object_set_new(dns, "refused", json_true());
     }

@@ -14,7 +14,13 @@
 #include "node/control/acme/job.h"
 #include "node/control/routing/routing_egress.h"
 
-enum { CLEANUP_ATTEMPTS = 16, CLEANUP_RETRY_MAX_MS = 3600 * 1000 };
+enum {
+    CLEANUP_ATTEMPTS = 16,
+    CLEANUP_RETRY_MAX_MS = 3600 * 1000,
+    /* How long a provider may still act on a request whose response nobody has seen. */
+    LATE_UPDATE_MS = 20 * 1000,
+    LATE_WEBHOOK_MS = 5 * 60 * 1000,
+};
 
 static json_t *dns_of(const struct acme_job *job)
 {
@@ -108,6 +114,18 @@ void job_dns_check(struct acme_job *job)
     }
 }
 
+/* The txt record of an order, without the time until which the value may still appear. */
+static json_t *new_txt(const struct acme_job *job)
+{
+    const json_t *dns = dns_of(job);
+    const Skein__AcmeDns *provider = acme_dns_find(job->session->config, job->provider);
+    json_t *txt = json_pack("{s:s,s:s,s:s,s:s,s:s}", "owner", job->record_id, "provider",
+                            job->provider, "zone", text_at(dns, "zone"), "name",
+                            text_at(dns, "name"), "value", text_at(dns, "value"));
+    (void)json_object_set_new(txt, "destination", dns01_destination(provider));
+    return txt;
+}
+
 static void fail_presenting(struct acme_job *job)
 {
     (void)has_failed(job, ACME_DNS_UPDATE);
@@ -116,7 +134,11 @@ static void fail_presenting(struct acme_job *job)
 static void finish_presenting(struct acme_job *job)
 {
     if (job->session->failure == ACME_OK) {
-        job_save(job, json_object(), job_dns_check);
+        json_t *changes = json_object();
+        if (job->is_first_write) {
+            (void)json_object_set_new(changes, text_at(dns_of(job), "txt"), new_txt(job));
+        }
+        job_save(job, changes, job_dns_check);
     } else if (job->is_first_write && field_exists(dns_of(job), "refused")) {
         job_save(job, json_pack("{s:n}", text_at(dns_of(job), "txt")), fail_presenting);
     } else {
@@ -132,15 +154,16 @@ static void present_record(struct acme_job *job)
 void job_dns_present(struct acme_job *job)
 {
     json_t *dns = dns_of(job);
-    json_t *txt = json_pack("{s:s,s:s,s:s,s:s,s:s}", "owner", job->record_id, "provider",
-                            text_at(dns, "provider"), "zone", text_at(dns, "zone"), "name",
-                            text_at(dns, "name"), "value", text_at(dns, "value"));
+    json_t *txt = new_txt(job);
     char *identity = json_dumps(txt, JSON_COMPACT);
     ASSERT(identity != NULL);
     char digest[ACME_DIGEST_SIZE];
     acme_digest(identity, strlen(identity), digest);
     mem_free(identity);
     (void)json_object_set_new(dns, "txt", json_sprintf(ACME_TXT_PREFIX "%s", digest));
+    bool is_webhook = acme_dns_find(job->session->config, job->provider)->webhook != NULL;
+    field_set_number(txt, "lateUntil",
+                     time_wall_ms() + (is_webhook ? LATE_WEBHOOK_MS : LATE_UPDATE_MS));
     job->is_first_write = !field_exists(job->acme->records.by_id, text_at(dns, "txt"));
     job_save(job, json_pack("{s:o}", text_at(dns, "txt"), txt), present_record);
 }
@@ -152,8 +175,27 @@ static void save_cleanup(struct acme_job *job)
     job_save(job, json_object(), NULL);
 }
 
+/* A removal can overtake a request to add the value that was abandoned or timed out. It is
+ * therefore repeated until that request can no longer take effect. */
+static bool repeats_cleanup(const struct acme_job *job)
+{
+    uint64_t late_ms = field_number(job->record, "lateUntil");
+    uint64_t started_ms = field_number(job->record, "started");
+    if (job->session->failure != ACME_OK || started_ms >= late_ms) {
+        return false;
+    }
+    uint64_t repeats = field_number(job->record, "repeats");
+    field_set_number(job->record, "repeats", repeats + 1);
+    (void)job_set_retry(job, job_backoff(job_outage_interval(job), repeats, late_ms - started_ms));
+    return true;
+}
+
 static void finish_cleanup(struct acme_job *job)
 {
+    job->next = save_cleanup;
+    if (repeats_cleanup(job)) {
+        return;
+    }
     uint64_t failures = job_failures(job, job->record);
     bool is_over = job->session->failure == ACME_OK || failures + 1 >= CLEANUP_ATTEMPTS;
     if (job->session->failure != ACME_OK) {
@@ -169,7 +211,6 @@ static void finish_cleanup(struct acme_job *job)
         json_decref(job->record);
         job->record = json_null();
     }
-    job->next = save_cleanup;
 }
 
 static void begin_cleanup(struct acme_job *job)
@@ -183,6 +224,8 @@ struct acme_job *acme_job_new_cleanup(struct acme *acme, const char *txt_id)
     job->record_id = mem_strdup(txt_id);
     job->record = json_deep_copy(json_object_get(acme->records.by_id, txt_id));
     job->owner_id = mem_strdup(text_at(job->record, "owner"));
+    field_set_text(job->record, "provider", dns01_provider_of_txt(acme->config, job->record)->name);
+    field_set_number(job->record, "started", time_wall_ms());
     job->next = begin_cleanup;
     return job;
 }

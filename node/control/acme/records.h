@@ -13,8 +13,9 @@
  *                        issued {fingerprint, holdUntil, rapid (consecutive immediate renewals)}
  *   renewal/NAMESPACE/HOST  certificate (fingerprint), start, end, explanation, checked, next,
  *                        config, failures, error
- *   txt/DIGEST           owner (the id of a host record), provider, zone, name, value: a TXT value
- *                        that may exist, and is removed once its owner's order no longer names it
+ *   txt/DIGEST           owner (the id of a host record), provider, destination, zone, name, value,
+ *                        lateUntil, started, repeats (of the removal): a TXT value that may exist,
+ *                        and is removed once its owner's order no longer names it
  *
  * Accounts, hosts and txt have retry {failures, error, at, config, retryAfter, directory}.
  * The delay `at` holds while `config` is current, and the rate limit of a host, `retryAfter`, while

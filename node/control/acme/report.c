@@ -117,20 +117,26 @@ static void report_route(const struct acme *acme, const struct object *route)
     alias_warnings_finish(&warnings);
 }
 
-/* Returns the number of TXT values that may exist, and the error of one that cannot be removed. */
-static size_t count_txt_records(const struct acme *acme, const char **ret_error)
+struct txt_summary {
+    size_t count;      /* of the TXT values that may exist */
+    size_t failed;     /* of those whose removal has failed */
+    const char *error; /* of one of them */
+};
+
+static struct txt_summary summarize_txt(const struct acme *acme)
 {
-    size_t count = 0;
+    struct txt_summary summary = {0};
     const char *id;
     json_t *record;
     json_object_foreach(acme->records.by_id, id, record)
     {
         if (strncmp(id, ACME_TXT_PREFIX, strlen(ACME_TXT_PREFIX)) == 0) {
-            count++;
-            *ret_error = *ret_error != NULL ? *ret_error : error_of(record);
+            summary.count++;
+            summary.failed += error_of(record) != NULL;
+            summary.error = summary.error != NULL ? summary.error : error_of(record);
         }
     }
-    return count;
+    return summary;
 }
 
 static void report_providers(const struct acme *acme, const struct object *settings)
@@ -143,9 +149,10 @@ static void report_providers(const struct acme *acme, const struct object *setti
                                              i));
         }
     }
-    const char *error = NULL;
-    if (count_txt_records(acme, &error) > 0 && error != NULL) {
-        status_warn(settings, mem_printf("ACME: %s", error));
+    const struct txt_summary txt = summarize_txt(acme);
+    if (txt.error != NULL) {
+        status_warn(settings, mem_printf("ACME: %s (TXT values whose removal has failed: %zu)",
+                                         txt.error, txt.failed));
     }
 }
 
@@ -248,9 +255,8 @@ static void challenge_metrics(const struct acme *acme, struct buf *out)
         text_sample(out, "skein_acme_dns_errors_total", TEXT_LABELS("step", steps[i]),
                     acme->dns_errors[i]);
     }
-    const char *error = NULL;
     text_gauge(out, "skein_acme_dns_records", "TXT values that the cluster has yet to remove.",
-               count_txt_records(acme, &error));
+               summarize_txt(acme).count);
 }
 
 void acme_metrics(const struct acme *acme, struct buf *out)

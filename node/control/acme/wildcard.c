@@ -13,7 +13,7 @@
 struct wildcard_index {
     const struct routing *routing;
     const struct acme_records *records;
-    /* Maps a suffix such as ".example.com" to {namespace: one of its hosts}. It has the suffixes of
+    /* Maps a suffix such as ".example.com" to {namespace: true}. It has the suffixes of
      * wildcard hosts, and of those that only have an ACME record left. NULL: not built. */
     json_t *owners;
     bool is_stale; /* a change may not have been flushed when `owners` was built */
@@ -86,9 +86,8 @@ void wildcard_index_turn(struct wildcard_index *index)
 
 static void add_owner(json_t *owners, const struct route *route)
 {
-    size_t len = route != NULL ? strcspn(route->id, "/") : 0;
-    if (route != NULL && json_object_getn(owners, route->id, len) == NULL) {
-        (void)json_object_setn_new(owners, route->id, len, json_string(route->host->name));
+    if (route != NULL) {
+        (void)json_object_setn_new(owners, route->id, strcspn(route->id, "/"), json_true());
     }
 }
 
@@ -148,43 +147,28 @@ bool wildcard_is_used(struct wildcard_index *index, const char *namespace_, cons
     return field_exists(owners_below(index, wildcard), namespace_);
 }
 
-static const char *find_foreign_host(struct wildcard_index *index, const char *namespace_,
-                                     const char *wildcard)
-{
-    json_t *owners = owners_below(index, wildcard);
-    const char *owner;
-    json_t *host;
-    json_object_foreach(owners, owner, host)
-    {
-        if (strcmp(owner, namespace_) != 0) {
-            return text_of(host);
-        }
-    }
-    return NULL;
-}
-
 static bool wildcard_covers(const char *wildcard, const char *name)
 {
     const char *suffix = strchr(name, '.');
     return name[0] != '*' && suffix != NULL && strcmp(suffix, wildcard + 1) == 0;
 }
 
-static bool find_denied_domain(const struct routing *routing, const char *wildcard,
-                               char out[NAME_LONG_MAX_BYTES + 1])
+static bool covers_denied_domain(const struct routing *routing, const char *wildcard)
 {
+    char domain[NAME_LONG_MAX_BYTES + 1];
     const Skein__SettingsSpec *settings = settings_spec_of(routing);
     const Skein__Admission *admission = settings != NULL ? settings->admission : NULL;
     for (size_t i = 0; admission != NULL && i < admission->n_denied_domains; i++) {
-        if (host_canonical(admission->denied_domains[i], out, NULL) == RC_OK &&
-            wildcard_covers(wildcard, out)) {
+        if (host_canonical(admission->denied_domains[i], domain, NULL) == RC_OK &&
+            wildcard_covers(wildcard, domain)) {
             return true;
         }
     }
     return false;
 }
 
-static const char *find_reserved_domain(const Skein__Acme *config, const char *namespace_,
-                                        const char *wildcard)
+static bool covers_reserved_domain(const Skein__Acme *config, const char *namespace_,
+                                   const char *wildcard)
 {
     for (size_t i = 0; i < config->n_dns; i++) {
         const Skein__AcmeDns *provider = config->dns[i];
@@ -192,37 +176,26 @@ static const char *find_reserved_domain(const Skein__Acme *config, const char *n
             const char *denial = NULL;
             if (wildcard_covers(wildcard, provider->domains[j]) &&
                 acme_dns_select(config, namespace_, provider->domains[j], &denial) == NULL) {
-                return provider->domains[j];
+                return true;
             }
         }
     }
-    return NULL;
+    return false;
 }
 
-static const char *describe_denial(const char *name, const char *cause,
-                                   char out[WILDCARD_DENIAL_SIZE])
-{
-    (void)snprintf(out, WILDCARD_DENIAL_SIZE, "the certificate would cover %.253s, which %s", name,
-                   cause);
-    return out;
-}
-
+/* Tenants see the text, so it names neither the hosts of others nor the contents of Settings. */
 const char *wildcard_denial(struct wildcard_index *index, const Skein__Acme *config,
-                            const char *namespace_, const char *wildcard,
-                            char out[WILDCARD_DENIAL_SIZE])
+                            const char *namespace_, const char *wildcard)
 {
-    char denied[NAME_LONG_MAX_BYTES + 1];
-    if (find_denied_domain(index->routing, wildcard, denied)) {
-        return describe_denial(denied, "is in Settings.admission.deniedDomains", out);
+    if (covers_denied_domain(index->routing, wildcard)) {
+        return "the certificate would cover a name in Settings.admission.deniedDomains";
     }
-    const char *name = find_reserved_domain(config, namespace_, wildcard);
-    if (name != NULL) {
-        return describe_denial(name, "Settings.acme.dns reserves for other namespaces", out);
+    if (covers_reserved_domain(config, namespace_, wildcard)) {
+        return "the certificate would cover a domain that Settings.acme.dns reserves for other "
+               "namespaces";
     }
-    name = find_foreign_host(index, namespace_, wildcard);
-    return name != NULL ? describe_denial(name,
-                                          "another namespace owns; Settings.admission."
-                                          "wildcardOwnsSubdomains keeps later hosts out",
-                                          out)
-                        : NULL;
+    const json_t *owners = owners_below(index, wildcard);
+    return json_object_size(owners) > (field_exists(owners, namespace_) ? 1 : 0)
+               ? "the certificate would cover an exact host that another namespace owns"
+               : NULL;
 }

@@ -8,8 +8,6 @@
 
 #include "node/control/acme/records.h"
 
-enum { WILDCARD_DENIAL_SIZE = 512 };
-
 /* The exact hosts below wildcard hosts. It is built on demand, in two passes over all hosts. */
 struct wildcard_index;
 
@@ -21,10 +19,9 @@ void wildcard_index_change(struct wildcard_index *index, const struct objects_ch
 /* Call after routing_flush, in every loop iteration. */
 void wildcard_index_turn(struct wildcard_index *index);
 
-/* Returns `out`, filled with why the namespace may not have the certificate, or else NULL. */
+/* Returns why the namespace may not have the certificate (static), or NULL. */
 const char *wildcard_denial(struct wildcard_index *index, const Skein__Acme *config,
-                            const char *namespace_, const char *wildcard,
-                            char out[WILDCARD_DENIAL_SIZE]);
+                            const char *namespace_, const char *wildcard);
 
 /* Whether the namespace owns an exact host that the wildcard covers. */
 bool wildcard_is_used(struct wildcard_index *index, const char *namespace_, const char *wildcard);

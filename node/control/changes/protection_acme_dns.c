@@ -72,8 +72,41 @@ const char *rule_acme_dns_grants(const struct field_change *change)
     return NULL;
 }
 
+static bool lacks_secret_of(const Skein__AcmeDns *provider, const Skein__AcmeDns *old)
+{
+    if (provider->rfc2136 != NULL) {
+        return provider->rfc2136->secret == NULL && old->rfc2136 != NULL &&
+               old->rfc2136->secret != NULL;
+    }
+    return provider->webhook != NULL && provider->webhook->authorization == NULL &&
+           old->webhook != NULL && old->webhook->authorization != NULL &&
+           old->webhook->authorization[0] != '\0';
+}
+
+/* A provider with a new name counts as the successor of every one whose name is gone. */
+static bool discards_secret(const struct field_change *change)
+{
+    const Skein__Acme before = providers_of(&change->before);
+    const Skein__Acme after = providers_of(&change->after);
+    for (size_t i = 0; i < before.n_dns; i++) {
+        const Skein__AcmeDns *successor = acme_dns_find(&after, before.dns[i]->name);
+        for (size_t j = 0; j < after.n_dns; j++) {
+            bool succeeds = successor != NULL ? after.dns[j] == successor
+                                              : acme_dns_find(&before, after.dns[j]->name) == NULL;
+            if (succeeds && lacks_secret_of(after.dns[j], before.dns[i])) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
 const char *rule_acme_dns_renewals(const struct field_change *change)
 {
+    if (discards_secret(change)) {
+        return "would lose the secret of a provider whose name, server, keyName or url changes, so "
+               "certificates that need DNS-01 would expire; give the secret again";
+    }
     return grants_more_anywhere(&change->before, &change->after, false)
                ? "would cover fewer domains or namespaces, so certificates that need DNS-01 "
                  "would expire"
