@@ -92,7 +92,7 @@ def test_custom_rules_deny_the_ingress(text):
     text = "SecRuleEngine On\n" + text
     for settings, annotations in (({}, ON | snippet(text)), (GLOBAL | snippet(text), {})):
         result = run([config(settings), ingress("app", "app.test", annotations=annotations)], code=1)
-        assert "line 2 of modsecurity-snippet" in result.stderr
+        assert "line 2 of modsecurity-snippet" in result.stderr and "arguments" not in result.stderr
         assert [spec["respond"]["status"] for spec in specs(result, "Route")] == [403]
 
 

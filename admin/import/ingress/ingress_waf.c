@@ -77,7 +77,8 @@ static void report_surprises(struct source *source, const json_t *at, const json
          "overrides the SecRuleEngine On before it"},
         {blocks && value_at(config, "neverBlocks") != NULL,
          "the snippet removes rule 949110, by which the Core Rule Set blocks, so attacks pass"},
-        {blocks && value_at(config, "hasDefaults") == NULL,
+        {blocks && value_at(config, "hasDefaults") == NULL &&
+             !json_is_true(value_at(config, "noBody")),
          "skein-waf also refuses malformed bodies and those with 1,000 or more arguments, as the "
          "default modsecurity.conf does"},
     };
@@ -141,7 +142,7 @@ void ingress_read_waf(struct source *source, const json_t *host)
     if (snippet != NULL || !is_global) {
         read_snippet(source, snippet, text_of(snippet), config);
     }
-    if (json_is_true(value_at(config, "off"))) {
+    if (source->blocked || json_is_true(value_at(config, "off"))) {
         return;
     }
     json_t *waf = value_at(config, "waf");
