@@ -274,7 +274,8 @@ static void add_secret_change(const struct kind *kind, const struct object_messa
         }
         json_t *bare = json_object();
         (void)json_object_set(bare, "path", json_object_get(entry, "path"));
-        (void)json_object_set_new(bare, "new", json_string("(hidden)"));
+        const char *side = json_object_get(entry, "new") != NULL ? "new" : "old";
+        (void)json_object_set_new(bare, side, json_string("(hidden)"));
         (void)json_array_append_new(diff, bare);
     }
     json_decref(shown);

@@ -349,6 +349,7 @@ def test_secrets(tier, node, ca, knot):
 
     del entries[0]["rfc2136"]["secret"], entries[1]["webhook"]["authorization"]
     assert "would lose" not in configure(node, ca, *reversed(entries)).text
+    configure(node, ca, *entries)
     apply(node, site("update", host="*.secret.zone.test"), site("hook", host="*.secret.validation.test"))
     reaches(node, "update", "Issued")
     reaches(node, "hook", "Issued")
@@ -356,7 +357,10 @@ def test_secrets(tier, node, ca, knot):
     for changed in ([{**entries[0], "name": "renamed"}, entries[1]],
                     [{**entries[0], "rfc2136": {"server": SECONDARY, "keyName": "hmac-sha256"}}, entries[1]],
                     [entries[0], {**entries[1], "webhook": {"url": webhook.url + "/other"}}]):
-        assert "would lose the secret" in apply(node, settings(ca, dns=changed), query="?dryRun").text
+        response = apply(node, settings(ca, dns=changed), query="?dryRun")
+        assert "would lose the secret" in response.text
+    hidden = [entry for entry in response.json()["items"][0]["diff"] if "(hidden)" in entry.values()]
+    assert {"path": "spec.acme.dns[1].webhook.authorization", "old": "(hidden)"} in hidden
     entries[0]["rfc2136"]["server"] = SECONDARY
     assert "has no rfc2136.secret" in configure(node, ca, *entries).text
     apply(node, site("update", host="*.moved.zone.test"))

@@ -135,8 +135,10 @@ static json_t *public_diff(const struct kind *kind, const json_t *before, const 
     for (size_t i = 0; i < json_array_size(full); i++) {
         const char *path = json_string_value(json_object_get(json_array_get(full, i), "path"));
         if (json_object_get(shown, path) == NULL) {
+            const char *side =
+                json_object_get(json_array_get(full, i), "new") != NULL ? "new" : "old";
             (void)json_array_append_new(diff,
-                                        json_pack("{s:s, s:s}", "path", path, "new", "(hidden)"));
+                                        json_pack("{s:s, s:s}", "path", path, side, "(hidden)"));
         }
     }
     json_decref(shown);
