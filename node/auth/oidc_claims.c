@@ -77,6 +77,11 @@ void oidc_claims_select(const struct oidc_claim_sources *sources, const struct o
         const char *name = uses[i].name;
         bool in_token = jwt_find_claim(&token, name) != NULL &&
                         (is_fresh || !jwt_claim_contains(&token, "", name));
+        /* The flag belongs to the address that it came with. */
+        if (strcmp(name, "email_verified") == 0 && jwt_find_claim(&token, "email") == NULL &&
+            jwt_find_claim(&userinfo, "email") != NULL) {
+            in_token = false;
+        }
         bool in_userinfo = !(in_token && is_fresh) && jwt_find_claim(&userinfo, name) != NULL;
         if ((!in_token && !in_userinfo) || !is_first_use(uses, i)) {
             continue;

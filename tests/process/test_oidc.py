@@ -384,3 +384,14 @@ def test_an_old_cookie_survives_the_loss_of_the_node_that_refreshed(cluster):
     cluster.wait_ready()
     old_cookies_work(cluster[1])
     assert site.provider.count("/token") == asked
+
+
+def test_an_unverified_address_is_refused_wherever_the_flag_is(site):
+    site.provider.userinfo["email_verified"] = False
+    site.serve(site.route(require=[{"claim": "email", "values": ["ann@example.com"]}],
+                          claimHeaders=[{"claim": "email_verified", "header": "X-Verified"}]))
+    for claims, status in (({"email": "ann@example.com"}, 403), ({"email_verified": True}, 403),
+                           ({"email": "ann@example.com", "email_verified": True}, 200)):
+        site.provider.claims, ann = claims, site.visitor()
+        ann.sign_in(site.provider)
+        assert ann.get().status == status

@@ -33,7 +33,7 @@ struct oidc_config {
     uint64_t lifetime_ms;
     struct oidc_need *needs;
     size_t need_count;
-    bool checks_email; /* it uses `email`, and does not itself use `email_verified` */
+    bool checks_email; /* it uses `email`, and `require` has no `email_verified` */
 };
 
 /* Continues the request phase with the result of a call. */

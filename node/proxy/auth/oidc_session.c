@@ -38,11 +38,12 @@ static void add_whole_claim(void *config, const char *name, size_t len)
     add_need(config, (struct oidc_need){.claim.name = mem_strndup(name, len)});
 }
 
-static bool uses_claim(const struct oidc_config *config, const char *name)
+static bool uses_claim(const struct oidc_config *config, const char *name, bool in_require)
 {
     bool found = false;
     for (size_t i = 0; i < config->need_count && !found; i++) {
-        found = strcmp(config->needs[i].claim.name, name) == 0;
+        const struct oidc_claim_use *use = &config->needs[i].claim;
+        found = strcmp(use->name, name) == 0 && (!in_require || use->values != NULL);
     }
     return found;
 }
@@ -57,7 +58,8 @@ void oidc_needs_init(struct oidc_config *config, const Skein__RouteSpec *route)
                              .claim = {mem_strdup(rule->claim), rule->values, rule->n_values}});
     }
     /* Where users register themselves, they can enter any address. */
-    config->checks_email = uses_claim(config, "email") && !uses_claim(config, "email_verified");
+    config->checks_email =
+        uses_claim(config, "email", false) && !uses_claim(config, "email_verified", true);
     if (config->checks_email) {
         add_whole_claim(config, "email_verified", strlen("email_verified"));
     }
@@ -156,14 +158,8 @@ char *oidc_session_claim_names(const struct exchange *exchange)
     struct buf names;
     size_t len = 0;
     buf_init(&names, WORKER_LINES_MAX);
-    bool has_email = false;
     for (size_t i = 0; i < needs->claim_count; i++) {
-        const char *name = needs->claims[i].name;
-        has_email = has_email || strcmp(name, "email") == 0;
-        /* If a provider has email_verified, it comes with the address. */
-        if (!has_email || strcmp(name, "email_verified") != 0) {
-            (void)buf_printf(&names, "%s\n", name);
-        }
+        (void)buf_printf(&names, "%s\n", needs->claims[i].name);
     }
     mem_free(needs);
     return buf_take(&names, &len);
