@@ -3,6 +3,7 @@
 import contextlib
 import socket
 import ssl
+import subprocess
 import time
 from pathlib import Path
 
@@ -24,6 +25,7 @@ ZONES = {
 ns2 A {SECONDARY}
 ns2 AAAA 2001:db8::2
 dead A 192.0.2.3
+a A 192.0.2.9
 local A 127.0.0.9
 _acme-challenge.delegated CNAME delegated.validation
 _acme-challenge.customer CNAME customer.validation.test.
@@ -35,6 +37,7 @@ loop.validation CNAME loop.validation
 """,
     "validation.test": SERVERS,
     "outage.test": SERVERS + "@ NS dead.zone.test.",
+    "silent.test": SERVERS + "@ NS a.zone.test.",  # Knot lists it first
     "tenant.test": "@ NS local.zone.test.",
 }
 
@@ -215,6 +218,15 @@ def test_one_dead_name_server_only_delays(node, ca, knot):
     configure(node, ca, provider(propagationTimeout="1s"), retryInterval="200ms")
     apply(node, site("outage", host="*.outage.test"))
     reaches(node, "outage", "Issued")
+
+
+@pytest.mark.long
+def test_a_silent_name_server_does_not_use_up_the_time_of_the_others(node, ca, knot):
+    subprocess.run(["ip", "address", "add", "192.0.2.9/32", "dev", "lo"], check=True)
+    with socket.create_server(("192.0.2.9", 53)):
+        configure(node, ca, provider(propagationTimeout="1s"), retryInterval="1h")
+        apply(node, site("silent", host="*.silent.test"))
+        reaches(node, "silent", "Issued")
 
 
 def test_tenants_get_certificates_only_for_their_hosts(node, ca, knot):

@@ -62,6 +62,7 @@ static void query_servers(const struct acme_session *session, const Skein__AcmeD
         if (shows_value(session, dns, server, provider->n_check_servers > 0)) {
             field_set_number(dns, "confirmed", field_number(dns, "confirmed") + 1);
         } else {
+            field_set_number(server, "queried", time_wall_ms());
             (void)json_array_append(servers, server);
         }
         (void)json_array_remove(servers, 0);
@@ -92,13 +93,24 @@ static void describe_wait(json_t *dns, const json_t *server)
                                            error[0] != '\0' ? ": " : "", error));
 }
 
+/* A slow server must not use up the time in which the others would have been queried. */
+static bool were_queried_since(const json_t *servers, uint64_t time_ms)
+{
+    bool all = true;
+    for (size_t i = 0; i < json_array_size(servers); i++) {
+        all = all && field_number(json_array_get(servers, i), "queried") >= time_ms;
+    }
+    return all;
+}
+
 static bool await_servers(struct acme_session *session, const Skein__AcmeDns *provider, json_t *dns)
 {
     query_servers(session, provider, dns);
     uint64_t now_ms = time_wall_ms();
     uint64_t elapsed_ms = now_ms - MIN(now_ms, field_number(dns, "presented"));
-    bool has_timed_out =
-        elapsed_ms >= duration_ms(provider->propagation_timeout, DEFAULT_TIMEOUT_MS);
+    uint64_t deadline_ms = field_number(dns, "presented") +
+                           duration_ms(provider->propagation_timeout, DEFAULT_TIMEOUT_MS);
+    bool has_timed_out = were_queried_since(json_object_get(dns, "servers"), deadline_ms);
     bool is_unreachable = false;
     const json_t *blocker = find_blocker(json_object_get(dns, "servers"), &is_unreachable);
     /* One dead name server must not stop all renewals: the CA's resolver will use another one. */
