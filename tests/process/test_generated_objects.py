@@ -89,6 +89,17 @@ def hints(pki, port):
         r"^(Listener|TcpRoute)\.addresses": ["127.0.0.1", "127.0.0.9"],
         r"^Listener\.namespaces": ["default", "*", "other"],
         r"^Route\.listeners": ["http", "https", "o0", "o1", "absent"],
+        r"oidc\.issuer|tracing\.url": [f"http://127.0.0.1:{port}"],
+        r"oidc\.(clientId|clientSecret|scopes)|serviceName": ["a", "b"],
+        r"oidc\.(callbackPath|logoutPath|afterLogout)": ["/a/in", "/a/out", "/bye"],
+        r"TokenHeader": ["X-Token", "Authorization"],
+        r"tracing\.percent": [0, 0.1, 100],
+        r"tracing\.headers": ["a=b"],
+        r"exclusions\.rules": ["942100", "920000-920999"],
+        r"exclusions\.tags": ["attack-sqli"],
+        r"exclusions\.variables": ["ARGS:a", "REQUEST_COOKIES"],
+        r"streamTypes": ["application/grpc"],
+        r"waf\.level": [1, 4],
         r"[pP]ort": [port],
         r"^VirtualAddress\.address": ["127.0.0.9/8", "::1"],
         r"[aA]ddress": [f"127.0.0.1:{port}"],
@@ -145,10 +156,12 @@ class Subject:
     def start(self):
         self.node.start(extra=["--listen.https", f"127.0.0.1:{self.https_port}"]).wait_ready()
 
-    def request(self, address, host, path, tls=False):
+    def request(self, address, host, path, tls=False, proxy_header=False):
         """The response status, or None if the connection ends without one."""
         with socket.create_connection(address, 10 * SLOW, ("127.0.0.1", 0)) as plain:
             try:
+                if proxy_header:
+                    plain.sendall(b"PROXY TCP4 127.0.0.1 127.0.0.1 1024 80\r\n")
                 with self.context.wrap_socket(plain, server_hostname=host) if tls else plain as sock:
                     sock.sendall(f"GET {path} HTTP/1.1\r\nHost: {host}\r\n\r\n".encode())
                     with http.client.HTTPResponse(sock) as response:
@@ -227,7 +240,7 @@ class Subject:
             expected = {ORIGIN_STATUS if serves else None}
             if self.may_fail_upstream(explained, spec.get("tls", {})):
                 expected.add(None)
-            got = self.request((address, spec["port"]), "localhost", "/", "tls" in spec)
+            got = self.request((address, spec["port"]), "localhost", "/", "tls" in spec, spec.get("proxyProtocol"))
             assert got in expected, f"tcp {got} {explained} {item}"
         return True
 
@@ -293,9 +306,10 @@ def test_accepted_objects_are_served_as_reported(make_cluster, pki, origin_port,
     node = subject.node
     texts = ["localhost", "localhost", "", "/a", "\u00fc\n", "*", f"http://127.0.0.1:{origin_port}"]
     generator = Generator(node.api, seed, hints(pki, origin_port), texts)
-    certificates = populate(node.api, generator, sharded=seed % 2 == 1)
-    if len(generator.accepted) <= 2 * len(generator.missed()):  # each schema change alters what a seed covers
-        certificates += populate(node.api, generator, sharded=seed % 2 == 1)
+    certificates = []
+    for _ in range(3):  # each schema change alters what a seed covers
+        if len(generator.accepted) <= 2 * len(generator.missed()):
+            certificates += populate(node.api, generator, sharded=seed % 2 == 1)
     missed = generator.missed()
     show(f"{len(generator.accepted)} fields accepted, {len(missed)} missed")
     assert len(generator.accepted) > 2 * len(missed), missed
@@ -304,13 +318,13 @@ def test_accepted_objects_are_served_as_reported(make_cluster, pki, origin_port,
     node.end()
     subject.start()
     assert subject.check() == decisions
-    exported = node.api.call("GET", "/v1/export", expect=200).json()
+    exported = node.api.call("GET", "/v1/export", expect=200).text  # apply recognizes an export by its first line
     # With `balance: First`, the exported list also stores the order of endpoints that were added one by one.
     ordered = {("Backend", item["metadata"]["name"]) for item in node.api.list("backends")
                if item["spec"].get("balance") == "First"}
     assert {item["action"] for item in node.api.apply(exported).json()["items"]
             if (item["kind"], item["name"]) not in ordered} == {"unchanged"}
-    assert node.api.call("GET", "/v1/export", expect=200).json() == exported
+    assert node.api.call("GET", "/v1/export", expect=200).text == exported
 
     node.end()
     node.wipe()
