@@ -1,7 +1,7 @@
 #!/usr/bin/python3
 """Measures CPU time and latency per request: skeind with skein-waf, beside nginx with ModSecurity and the same rules.
 
-One client sends harmless requests one after the other. Rounds are short and alternate between the two.
+Each client sends harmless requests one after the other. Rounds are short and alternate between the two.
 """
 
 import argparse
@@ -13,6 +13,7 @@ import statistics
 import sys
 import tempfile
 import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 sys.dont_write_bytecode = True
@@ -21,11 +22,13 @@ sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from support.origin import Nginx  # noqa: E402
 from support.waf_program import HEADERS, ModSecurityNginx, descendants, protected_node  # noqa: E402
 
-# Name, body and requests per round.
-CELLS = [("GET", None, 50),
-         ("1 kB of JSON, 25 fields", json.dumps({f"field{n}": "some ordinary words here" for n in range(25)}), 20),
-         ("36 kB of JSON, 900 fields", json.dumps({f"field{n}": "some ordinary words here" for n in range(900)}), 2),
-         ("120 kB of JSON, 1 field", json.dumps({"text": "some ordinary words here " * 4800}), 1)]
+WORDS = "some ordinary words here"
+# Name, body, requests per client and round, and clients.
+CELLS = [("GET", None, 50, 1),
+         ("GET, 8 clients", None, 25, 8),
+         ("1 kB of JSON, 25 fields", json.dumps({f"field{n}": WORDS for n in range(25)}), 20, 1),
+         ("36 kB of JSON, 900 fields", json.dumps({f"field{n}": WORDS for n in range(900)}), 2, 1),
+         ("120 kB of JSON, 1 field", json.dumps({"text": f"{WORDS} " * 4800}), 1, 1)]
 
 
 def cpu_ms(pids):
@@ -34,12 +37,11 @@ def cpu_ms(pids):
                for task in Path(f"/proc/{one}/task").iterdir()) / 1e6
 
 
-def run_round(port, pids, body, count):
-    """Returns the CPU time per request and the median latency, in milliseconds."""
+def run_client(port, body, count):
+    """Returns the latencies in milliseconds."""
     headers = {**HEADERS, **({"Content-Type": "application/json"} if body else {})}
     latencies = []
     with contextlib.closing(http.client.HTTPConnection("127.0.0.1", port)) as connection:
-        before = cpu_ms(pids)
         for _ in range(count):
             start = time.perf_counter()
             connection.request("POST" if body else "GET", "/shop?item=12", body and body.encode(), headers)
@@ -47,7 +49,15 @@ def run_round(port, pids, body, count):
             response.read()
             latencies.append((time.perf_counter() - start) * 1e3)
             assert response.status == (405 if body else 200), response.status  # the origin has only static files
-        return (cpu_ms(pids) - before) / count, statistics.median(latencies)
+    return latencies
+
+
+def run_round(port, pids, body, count, clients):
+    """Returns the CPU time per request and the median latency, in milliseconds."""
+    before = cpu_ms(pids)
+    with ThreadPoolExecutor(clients) as pool:
+        latencies = sum(pool.map(lambda _: run_client(port, body, count), range(clients)), [])
+    return (cpu_ms(pids) - before) / len(latencies), statistics.median(latencies)
 
 
 def main():
@@ -61,10 +71,10 @@ def main():
         node, waf = stack.enter_context(protected_node(folder, origin.address))
         sides = [(node.http_port, [node.process.pid, waf.process.pid]), (nginx.port, [nginx.process.pid])]
         print("| Request | CPU, Skein | CPU, nginx | Ratio (quartiles) | Latency, Skein | Latency, nginx |")
-        for name, body, count in CELLS:
+        for name, *load in CELLS:
             rounds = []
             for number in range(args.rounds + 1):
-                results = {side: run_round(*sides[side], body, count) for side in (number % 2, 1 - number % 2)}
+                results = {side: run_round(*sides[side], *load) for side in (number % 2, 1 - number % 2)}
                 rounds.append((results[0][0], results[1][0], results[0][1], results[1][1]))
             del rounds[0]  # warms up
             ours, theirs, our_latency, their_latency = map(statistics.median, zip(*rounds))
