@@ -116,17 +116,21 @@ def test_a_placeholder_of_settings_closes_every_endpoint(make_cluster, make_orig
 
 @pytest.mark.long
 @pytest.mark.timing
-def test_a_release_without_the_waf_closes_its_routes(make_cluster, make_origin):
+def test_a_release_without_the_waf_and_oidc_closes_their_routes(make_cluster, make_origin):
     new, old = cluster = make_cluster(2, workers=1)
     start(new).wait_ready().api.apply(documents(
         backend("web", make_origin("web").address), route("open", "a.test", "web"),
-        route("app", "a.test", "web", path="/app", waf={"backend": "absent", "failOpen": True})))
+        route("app", "a.test", "web", path="/app", waf={"backend": "absent", "failOpen": True}),
+        route("wiki", "b.test", "web", auth={"oidc": {"issuer": "http://127.0.0.1:1", "clientId": "a",
+                                                      "clientSecret": "hidden"}})))
     start(old, [new.gossip_address], program_of(releases.SECOND)).wait_ready()
     cluster.wait_in_step()
     assert new.get("a.test", "/app").status == 200
     new.end()
     until(lambda: [old.get("a.test", path).status for path in ("/", "/app", "//app")] == [200, 503, 403],
           "the route is closed")
+    assert old.get("b.test").status == 401
+    assert "hidden" not in old.api.call("GET", "/v1/export", expect=200).text
 
 
 @pytest.mark.long

@@ -2,6 +2,7 @@
 
 import itertools
 import secrets
+import signal
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
@@ -384,6 +385,42 @@ def test_an_old_cookie_survives_the_loss_of_the_node_that_refreshed(cluster):
     cluster.wait_ready()
     old_cookies_work(cluster[1])
     assert site.provider.count("/token") == asked
+
+
+@pytest.mark.long
+def test_eight_nodes_refresh_once_while_one_is_frozen_one_dies_and_one_is_new(make_cluster):
+    cluster = make_cluster(8, workers=1)
+    for node in cluster.nodes[:7]:
+        node.start(join=[] if node is cluster[0] else [cluster[0].gossip_address]).wait_ready()
+    cluster.wait_members()
+    site = Site(cluster)
+    site.provider.fields = {"expires_in": 1}
+    site.serve()
+    visitors = [site.visitor() for _ in range(25)]
+    for visitor in visitors:
+        visitor.sign_in(site.provider)
+    site.provider.fields = {}
+    cluster[7].start(join=[cluster[0].gossip_address]).wait_ready()
+    cluster.wait_members()
+    until(lambda: "Set-Cookie" in visitors[-1].get().headers, "the last session has expired")
+    asked = site.provider.count("/token")
+
+    def status(visitor, node):
+        cookie = "; ".join(f"{name}={value}" for name, value in visitor.cookies.items())
+        return node.get(site.host, headers={"Cookie": cookie}, timeout=60).status
+
+    cluster[2].process.send_signal(signal.SIGSTOP)
+    cluster[3].kill()
+    try:
+        with ThreadPoolExecutor(72) as pool:
+            statuses = pool.map(lambda pair: status(*pair),
+                                itertools.product(visitors[:-1], [cluster[0], cluster[4], cluster[7]]))
+            assert list(statuses) == [200] * 72
+        assert site.provider.count("/token") == asked + 24
+    finally:
+        cluster[2].process.send_signal(signal.SIGCONT)
+    cluster.wait_members()
+    assert site.provider.count("/token") == asked + 24  # a second use of a token would end its session
 
 
 def test_an_unverified_address_is_refused_wherever_the_flag_is(site):
