@@ -117,7 +117,7 @@ const struct protection_row protection_rows[] = {
     ACCESS(oidc_auth, "issuer", rule_oidc_issuer),
     ACCESS(oidc_auth, "require", rule_required_claims),
     GUARD(oidc_auth, "ca", rule_ca_bundle),
-    GUARD(oidc_auth, "session_lifetime", rule_limit, .number = 12 * 3600000),
+    GUARD(oidc_auth, "session_lifetime", rule_limit, .number = UINT64_C(12) * 3600000),
     ELSEWHERE(oidc_auth, "claim_headers access_token_header id_token_header"),
     HARMLESS(oidc_auth, "client_id client_secret scopes callback_path logout_path after_logout "
                         "parameters clock_skew sign_in_for"),
