@@ -78,11 +78,12 @@ def test_a_weak_intermediate_is_served_with_a_warning(site):
 def test_ciphers_must_fit_the_certificate(site):
     has_dhe = subprocess.run(["openssl", "ciphers", "DHE"], capture_output=True, check=False).returncode == 0
     exchange = "DHE" if has_dhe else "ECDHE"  # some builds of OpenSSL have no DHE ciphers
-    custom = edge(profile="Custom", minVersion="1.2", ciphers=[f"{exchange}-RSA-AES128-GCM-SHA256"])
+    cipher = f"{exchange}-RSA-AES128-GCM-SHA256"
+    custom = edge(profile="Custom", minVersion="1.2", ciphers=[cipher])
     assert "a trial handshake with TLS 1.2 failed" in site.apply(custom)
     site.apply(issue("a.example.test", site.root, key=rsa.generate_private_key(65537, 2048)).document())
     assert site.warnings("routes", "r") == ""
-    assert site.curl("--tls-max", "1.2") == 200
+    assert site.curl("--tls-max", "1.2", "--ciphers", cipher) == 200  # curl may not offer it by default
 
 
 def test_what_can_never_serve_is_refused(site):
