@@ -8,6 +8,7 @@ packages_build=(gcc libc6-dev cmake ninja-build pkg-config protobuf-c-compiler l
     libsystemd-dev libc-ares-dev libmnl-dev libnftnl-dev zlib1g-dev libbrotli-dev libzstd-dev libpcre2-dev
     libaprutil1-dev libjs-chart.js)
 packages_build+=(g++ libjemalloc-dev libmodsecurity-dev modsecurity-crs) # only for skein-waf
+packages_build+=(libngtcp2-dev libnghttp3-dev) # only for HTTP/3
 packages_deb=(dpkg-dev)
 packages_demo=(nginx curl)
 packages_test=(libcmocka-dev python3-pytest python3-pytest-xdist python3 git curl nginx procps valgrind strace

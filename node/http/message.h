@@ -10,7 +10,7 @@
 #include "node/base/buf.h"
 #include "node/http/h1_head.h"
 
-enum http_version { HTTP_1_0 = 10, HTTP_1_1 = 11, HTTP_2 = 20 };
+enum http_version { HTTP_1_0 = 10, HTTP_1_1 = 11, HTTP_2 = 20, HTTP_3 = 30 };
 
 /* A request or response head. Everything is borrowed for one call. */
 struct http_message {

@@ -33,7 +33,7 @@ LEVEL = {
 # Units with subfolders. A subfolder may include those listed before it; the unit's own folder may include all.
 LAYERS = {
     "node/proxy": ("api", "base", "io", "route", "worker", "log", "exchange", "cache", "filter", "auth",
-                   "upstream", "client", "tcp"),
+                   "upstream", "client", "tcp", "udp", "quic"),
     "node/control": ("cluster", "config", "compile", "routing", "ownership", "status", "purge", "failover", "keys",
                      "changes", "conflicts", "traffic", "guard", "crash", "acme", "lease", "oidc"),
 }

@@ -60,6 +60,7 @@ struct proxy_defaults {
     bool ignore_empty;       /* close silently when a connection ends without a request */
     bool encrypt_forwarding; /* plain HTTP and TCP reach other nodes over TLS */
     bool http1_only;         /* clients are not served by HTTP/2 */
+    bool http3;              /* HTTPS listeners also serve QUIC */
     uint32_t connections_per_client_max; /* 0: no limit */
     const Skein__SettingsSpec *spec;     /* filters are compiled from it; may be NULL */
 };

@@ -65,6 +65,7 @@ struct proxy_host_tls {
     struct tls_cert *cert;     /* NULL: the default one */
     struct tls_policy *policy; /* NULL: the default one */
     bool tickets_off;
+    bool http3_off;
     enum proxy_http2 http2;
     const char *connection_group; /* "SET/NAME"; NULL: none */
 };

@@ -30,6 +30,7 @@ struct host_tls {
     uint32_t group_name;
     bool is_stream; /* the node terminates TLS before it relays */
     bool tickets_off;
+    bool http3_off;
     enum proxy_http2 http2;
 };
 
@@ -39,6 +40,13 @@ static inline bool host_offers_http2(const struct host_tls *tls,
 {
     bool inherits = tls == NULL || tls->http2 == PROXY_HTTP2_DEFAULT;
     return inherits ? !defaults->http1_only : tls->http2 == PROXY_HTTP2_ON;
+}
+
+/* Whether clients of a host may use HTTP/3. tls may be NULL. */
+static inline bool host_offers_http3(const struct host_tls *tls,
+                                     const struct proxy_defaults *defaults)
+{
+    return defaults->http3 && (tls == NULL || !tls->http3_off);
 }
 
 /* One host with its rules; immutable once published. */

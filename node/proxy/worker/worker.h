@@ -138,6 +138,10 @@ struct worker {
     struct stats stats;
     void *filter_states[FILTERS_MAX]; /* by row; NULL until it is first needed */
     struct body_budget body_budget;
+    struct quic_worker *quic;       /* HTTP/3 connections; allocated on first use */
+    struct quic_steering *steering; /* quic/quic_steer.h */
+    struct datagram_hop *datagram_hop;
+    struct udp_worker *udp; /* flows of UdpRoutes */
 };
 
 _Static_assert(offsetof(struct worker, io) == 0, "io_loop_of relies on it");

@@ -1,0 +1,33 @@
+/*
+ * HTTP/3 connections of a worker, as the rest of the data plane sees them. docs/design/quic.md
+ * describes the design. Thread: the worker's.
+ */
+#ifndef SKEIN_NODE_PROXY_QUIC_QUIC_H
+#define SKEIN_NODE_PROXY_QUIC_QUIC_H
+
+#include "node/proxy/io/datagram_path.h"
+
+struct acceptor;
+struct worker;
+
+struct quic_datagram {
+    struct datagram datagram;
+    uint64_t table; /* the route table of the listener that the client sent to */
+    /* The acceptor under which a new connection is counted and logged: that of the HTTPS listener,
+     * or the hop acceptor of `table` if another node relays. NULL: it cannot open a connection. */
+    struct acceptor *acceptor;
+    bool was_steered; /* it was passed here because of its connection ID */
+};
+
+/* The version of ngtcp2 at run time, such as "1.11.0". NULL if this build has no HTTP/3. Any
+ * thread. */
+const char *quic_library_version(void);
+
+/* Handles one datagram. The caller settles the worker afterwards, at the latest after a batch. */
+void quic_receive(struct worker *worker, const struct quic_datagram *in);
+
+/* Closes the libuv handles and all connections. */
+void quic_stop(struct worker *worker);
+void quic_deinit(struct worker *worker);
+
+#endif
