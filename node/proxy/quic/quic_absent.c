@@ -1,0 +1,25 @@
+/*
+ * quic.h in a build without ngtcp2 and nghttp3, which opens no QUIC port.
+ */
+#include "node/proxy/quic/quic.h"
+
+#ifndef SKEIN_HTTP3
+
+const char *quic_library_version(void)
+{
+    return NULL;
+}
+
+void quic_receive(UNUSED struct worker *worker, UNUSED const struct quic_datagram *in)
+{
+}
+
+void quic_stop(UNUSED struct worker *worker)
+{
+}
+
+void quic_deinit(UNUSED struct worker *worker)
+{
+}
+
+#endif
