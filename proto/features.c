@@ -309,6 +309,10 @@ static const struct feature {
     {"0.3.0", "Route", "host", "[*].*", .with = "tls.acme"},
     {"0.3.0", "Settings", "acme.challenge", "Dns01", IGNORABLE},
     {"0.3.0", "Settings", "acme.dns", NULL, IGNORABLE},
+    {"0.3.0", "Route", "tls.http3", NULL, IGNORABLE},
+    {"0.3.0", "Settings", "tls.http3", NULL, IGNORABLE},
+    {"0.3.0", "Backend", "protocol", "Udp"},
+    {"0.3.0", "UdpRoute", "", NULL, IGNORABLE}, /* older nodes never read its rows */
 };
 
 bool version_is_older(const char *version, const char *other)
