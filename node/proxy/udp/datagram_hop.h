@@ -1,0 +1,40 @@
+/*
+ * Carries the datagrams of clients between nodes, each in a sealed envelope (envelope.h).
+ *
+ * The node that a client sends to wraps the datagram and keeps no state. The node that serves it
+ * finds the first node in path.via and returns responses there. What arrived from another node
+ * never goes on to a third one. docs/design/quic-steering.md describes the design.
+ *
+ * Datagrams are copied and sent at the end of the current event, so that consecutive ones share a
+ * system call. What cannot be sent then is dropped and counted. Thread: the worker's.
+ */
+#ifndef SKEIN_NODE_PROXY_UDP_DATAGRAM_HOP_H
+#define SKEIN_NODE_PROXY_UDP_DATAGRAM_HOP_H
+
+#include "node/proxy/udp/envelope.h"
+
+struct datagram_socket;
+struct worker;
+
+/* Whether the member with this forwarding address (the address of a PROXY_PROTOCOL_HOP endpoint) is
+ * running and accepts envelopes. Release 0.2 does not. */
+bool datagram_hop_reaches(struct worker *worker, const struct addr *owner);
+
+/*
+ * Sends a client's datagram to the member with this forwarding address. All datagrams of one peer
+ * reach the same worker there. Returns false if the datagram was dropped: the member is not
+ * reachable, the datagram is above ENVELOPE_PAYLOAD_MAX, or it came from another node.
+ */
+bool datagram_hop_relay(struct worker *worker, const struct addr *owner,
+                        const struct envelope *envelope);
+
+/* Sends an envelope to the UDP address of a member, such as a response to its path.via. */
+void datagram_hop_send(struct worker *worker, const struct addr *to,
+                       const struct envelope *envelope);
+
+/* Sends a response that came back in an envelope to path.peer, from path.local. The caller has
+ * checked that `socket` serves that address; NULL counts the response as dropped. */
+void datagram_hop_deliver(struct worker *worker, struct datagram_socket *socket,
+                          const struct datagram *response);
+
+#endif
