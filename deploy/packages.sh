@@ -20,6 +20,7 @@ packages_test+=(apache2-utils python3-jwt)
 packages_test+=(libnginx-mod-http-modsecurity)
 packages_test+=(pebble knot knot-dnsutils)
 packages_test+=(python3-protobuf npm)
+packages_test+=(ngtcp2-client python3-certifi python3-openssl python3-service-identity) # the last three for aioquic
 packages_gate=(clang clang-tidy shellcheck flake8 mypy eslint node-typescript)
 packages_long=(libclang-rt-dev testssl.sh debootstrap libcap2-bin) # tests/kubelet unpacks containerd and buildah itself
 packages_long+=(postgresql bird2)

@@ -168,6 +168,15 @@ otlp_schema() {
     fi
 }
 
+# The HTTP/3 tests skip without aioquic. Debian 13 has a package for it, and Debian 12 does not.
+http3_client() {
+    if package_installed python3-aioquic || apt-cache policy python3-aioquic 2>/dev/null | grep 'Candidate: [0-9]'; then
+        PACKAGES_LOG=$logs/packages.log packages_need python3-aioquic
+    elif ! compgen -G 'build/aioquic/conda-meta/aioquic-*' >/dev/null && command -v micromamba >/dev/null; then
+        micromamba create -q -y -p "$top/build/aioquic" -c conda-forge --no-deps aioquic=1.3.0 pylsqpack=0.3.24
+    fi
+}
+
 # npm_package NAME VERSION: installs it into build/NAME. The tests that use it skip without it.
 npm_package() {
     [ -d "build/$1/node_modules/$1" ] ||
@@ -235,6 +244,7 @@ section packages packages
 section "OpenID provider" npm_package oidc-provider 8.8.1 # version 9 needs a newer Node.js than Debian 12 has
 section "HTTP cache tests" npm_package http-cache-tests 0.4.5
 section "OTLP schema" otlp_schema
+section "HTTP/3 client" http3_client
 if [ $mode = long ]; then
     section "programs for recipes" recipe_programs
     PATH=$PATH:$top/build/recipes/bin
