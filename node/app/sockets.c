@@ -6,51 +6,51 @@
 #include "node/app/node.h"
 #include "node/base/mem.h"
 
-#include <fcntl.h>
-#include <limits.h>
-#include <signal.h>
+#include <stdio.h>
 #include <string.h>
 
-/* Marks the sockets that Skein created, as opposed to a service manager. The kernel keeps this
- * signal number with the socket across upgrades, and never sends it because O_ASYNC is off. */
-enum { CREATED_BY_SKEIN = SIGURG };
+enum { STORED_NAME_MAX = ADDR_TEXT_MAX + 4 };
 
 /* Names in the descriptor store cannot contain colons. */
-static const char *stored_name(const struct addr *addr, char name[ADDR_TEXT_MAX])
+static const char *stored_name(const struct addr *addr, int type, char name[STORED_NAME_MAX])
 {
-    (void)addr_format(addr, name);
+    char text[ADDR_TEXT_MAX];
+    (void)snprintf(name, STORED_NAME_MAX, "%s%s", type == SOCK_DGRAM ? "udp_" : "",
+                   addr_format(addr, text));
     for (char *at = strchr(name, ':'); at != NULL; at = strchr(at, ':')) {
         *at = '_';
     }
     return name;
 }
 
-static void on_opened(void *arg, const struct addr *addr, int fd)
+static void on_opened(void *arg, const struct addr *addr, int type, int fd)
 {
     struct node *node = arg;
     struct open_sockets *open = &node->sockets;
-    char name[ADDR_TEXT_MAX];
+    char name[STORED_NAME_MAX];
     open->items = mem_grow(open->items, open->count + 1, sizeof(*open->items));
-    open->items[open->count++] = (struct open_socket){*addr, fd};
-    if (!inherited_has(node->inherited, addr)) {
-        (void)fcntl(fd, F_SETSIG, CREATED_BY_SKEIN);
-    }
+    open->items[open->count++] = (struct open_socket){*addr, type, fd};
     if (open->stored) {
-        notify_store(&node->notify, fd, stored_name(addr, name));
+        notify_store(&node->notify, fd, stored_name(addr, type, name));
     }
 }
 
-static void on_closed(void *arg, const struct addr *addr)
+static bool is_at(const struct open_socket *item, const struct addr *addr, int type)
+{
+    return item->type == type && addr_compare(&item->addr, addr) == 0;
+}
+
+static void on_closed(void *arg, const struct addr *addr, int type)
 {
     struct node *node = arg;
     struct open_sockets *open = &node->sockets;
-    char name[ADDR_TEXT_MAX];
+    char name[STORED_NAME_MAX];
     for (size_t i = open->count; i-- > 0;) {
-        if (addr_compare(&open->items[i].addr, addr) == 0) {
+        if (is_at(&open->items[i], addr, type)) {
             open->items[i] = open->items[--open->count];
         }
     }
-    notify_store_drop(&node->notify, stored_name(addr, name));
+    notify_store_drop(&node->notify, stored_name(addr, type, name));
 }
 
 struct proxy_keeper sockets_keeper(struct node *node)
@@ -58,7 +58,7 @@ struct proxy_keeper sockets_keeper(struct node *node)
     return (struct proxy_keeper){on_opened, on_closed, node};
 }
 
-/* True if the settings name this address, or a TcpRoute could use it. */
+/* True if the settings name this address, or a TcpRoute or UdpRoute could use it. */
 static bool fits_settings(const struct node *node, const struct addr *addr)
 {
     const struct settings_resolved *resolved = node->resolved;
@@ -95,12 +95,17 @@ static bool fits_settings(const struct node *node, const struct addr *addr)
 static bool keep_if_current(void *arg, const struct inherited_socket *item)
 {
     struct node *node = arg;
-    char name[ADDR_TEXT_MAX];
-    bool of_socket_unit = strcmp(item->name, stored_name(&item->addr, name)) != 0;
+    char name[STORED_NAME_MAX];
+    bool of_socket_unit = strcmp(item->name, stored_name(&item->addr, item->type, name)) != 0;
     if (of_socket_unit || fits_settings(node, &item->addr)) {
         return true;
     }
-    (void)shutdown(item->fd, SHUT_RDWR); /* frees the port now; the manager closes its copy later */
+    /* Both calls free the port now. The manager closes its copy later. */
+    if (item->type == SOCK_DGRAM) {
+        inherited_refuse_new(item->fd);
+    } else {
+        (void)shutdown(item->fd, SHUT_RDWR);
+    }
     notify_store_drop(&node->notify, name);
     return false;
 }
@@ -110,13 +115,28 @@ void sockets_drop_stale(struct node *node)
     inherited_filter(node->inherited, keep_if_current, node);
 }
 
+static bool is_open(const struct open_sockets *open, const struct inherited_socket *item)
+{
+    for (size_t i = 0; i < open->count; i++) {
+        if (is_at(&open->items[i], &item->addr, item->type)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static bool unstore_if_unused(void *arg, const struct inherited_socket *item)
 {
     struct node *node = arg;
-    char name[ADDR_TEXT_MAX];
-    if (item->taken == 0 && item->path == NULL) {
-        notify_store_drop(&node->notify,
-                          *item->name != '\0' ? item->name : stored_name(&item->addr, name));
+    char name[STORED_NAME_MAX];
+    bool is_unread = item->type == SOCK_DGRAM && !is_open(&node->sockets, item);
+    if (is_unread) {
+        inherited_refuse_new(item->fd); /* the previous process holds it until it exits */
+    }
+    if (is_unread || (item->taken == 0 && item->path == NULL)) {
+        notify_store_drop(&node->notify, *item->name != '\0'
+                                             ? item->name
+                                             : stored_name(&item->addr, item->type, name));
     }
     return false;
 }
@@ -127,18 +147,32 @@ void sockets_store(struct node *node)
     inherited_filter(node->inherited, unstore_if_unused, node);
     for (size_t i = 0; i < node->sockets.count; i++) {
         const struct open_socket *item = &node->sockets.items[i];
-        char name[ADDR_TEXT_MAX];
-        notify_store(&node->notify, item->fd, stored_name(&item->addr, name));
+        char name[STORED_NAME_MAX];
+        notify_store(&node->notify, item->fd, stored_name(&item->addr, item->type, name));
     }
     node->sockets.stored = true;
 }
 
-void sockets_unstore(struct node *node)
+static void unstore_type(struct node *node, int type)
 {
     for (size_t i = 0; i < node->sockets.count; i++) {
-        char name[ADDR_TEXT_MAX];
-        notify_store_drop(&node->notify, stored_name(&node->sockets.items[i].addr, name));
+        const struct open_socket *item = &node->sockets.items[i];
+        char name[STORED_NAME_MAX];
+        if (item->type == type) {
+            notify_store_drop(&node->notify, stored_name(&item->addr, type, name));
+        }
     }
+}
+
+void sockets_unstore_datagram(struct node *node)
+{
+    unstore_type(node, SOCK_DGRAM);
+}
+
+void sockets_unstore(struct node *node)
+{
+    unstore_type(node, SOCK_STREAM);
+    unstore_type(node, SOCK_DGRAM);
     node->sockets.stored = false;
 }
 
@@ -147,13 +181,9 @@ void sockets_refuse_new(const struct node *node)
     if (node->sockets.stored && node->notify.enabled) {
         return; /* clients wait in the stored sockets for the next process */
     }
-    /* No SYN matches a socket that is bound to a nonexistent interface. Undoing that would take a
-     * privilege, so a service manager's sockets are left alone. Before Linux 5.7 the call fails. */
-    const int interface = INT_MAX;
     for (size_t i = 0; i < node->sockets.count; i++) {
-        int fd = node->sockets.items[i].fd;
-        if (fcntl(fd, F_GETSIG) == CREATED_BY_SKEIN) {
-            (void)setsockopt(fd, SOL_SOCKET, SO_BINDTOIFINDEX, &interface, sizeof(interface));
+        if (node->sockets.items[i].type == SOCK_STREAM) { /* open connections need the UDP ones */
+            inherited_refuse_new(node->sockets.items[i].fd);
         }
     }
 }

@@ -12,7 +12,8 @@ struct node;
 
 struct open_socket {
     struct addr addr;
-    int fd; /* a worker owns it; invalid after proxy_drain */
+    int type; /* SOCK_STREAM or SOCK_DGRAM */
+    int fd;   /* a worker owns it; invalid after proxy_drain */
 };
 
 struct open_sockets {
@@ -35,6 +36,10 @@ void sockets_unstore(struct node *node);
 /* Refuses new clients but lets TCP handshakes in progress finish, which closing a listener would
  * reset. Call it shortly before the final proxy_drain; it cannot be undone. */
 void sockets_refuse_new(const struct node *node);
+
+/* Removes the UDP sockets from the descriptor store before the next process takes over, which
+ * stores those that it uses. Version 0.2 would leave them there, bound and unread. */
+void sockets_unstore_datagram(struct node *node);
 
 /* Sends these sockets and those in node->inherited. */
 void sockets_send(struct node *node, struct handoff *channel);

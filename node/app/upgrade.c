@@ -201,7 +201,9 @@ static uint64_t retirement_deadline(const struct node *node)
 static void commit(struct node *node)
 {
     struct upgrade *upgrade = &node->upgrade;
+    proxy_hand_over(node->proxy);
     if (!upgrade->channel.is_external) {
+        sockets_unstore_datagram(node);
         char line[32];
         (void)snprintf(line, sizeof(line), "MAINPID=%d", upgrade->successor);
         notify_say(&node->notify, line);

@@ -9,6 +9,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <netinet/in.h>
+#include <signal.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
@@ -16,6 +17,10 @@
 #include <sys/un.h>
 #include <systemd/sd-daemon.h>
 #include <unistd.h>
+
+/* The kernel keeps this signal number with the socket, and never sends it because O_ASYNC is off.
+ */
+enum { CREATED_BY_SKEIN = SIGURG };
 
 struct inherited {
     struct inherited_socket *items;
@@ -31,7 +36,9 @@ static bool describe(struct inherited_socket *item)
     } at = {{0}};
     socklen_t len = sizeof(at);
     struct stat info;
-    if (sd_is_socket(item->fd, AF_UNSPEC, SOCK_STREAM, 1) <= 0 ||
+    item->type =
+        sd_is_socket_inet(item->fd, AF_UNSPEC, SOCK_DGRAM, -1, 0) > 0 ? SOCK_DGRAM : SOCK_STREAM;
+    if ((item->type == SOCK_STREAM && sd_is_socket(item->fd, AF_UNSPEC, SOCK_STREAM, 1) <= 0) ||
         getsockname(item->fd, &at.any, &len) != 0 || fstat(item->fd, &info) != 0) {
         return false;
     }
@@ -103,20 +110,21 @@ void inherited_free(struct inherited *inherited)
     }
 }
 
-static bool matches(const struct inherited_socket *item, const struct addr *addr)
+static bool matches(const struct inherited_socket *item, const struct addr *addr, int type)
 {
-    return item->path == NULL &&
+    return item->type == type && item->path == NULL &&
            (addr_compare(&item->addr, addr) == 0 ||
             (item->dual_stack && addr_is_any(addr) && addr_port(addr) == addr_port(&item->addr)));
 }
 
 /* The one of this address that was taken least often. */
-static struct inherited_socket *find(const struct inherited *inherited, const struct addr *addr)
+static struct inherited_socket *find(const struct inherited *inherited, const struct addr *addr,
+                                     int type)
 {
     struct inherited_socket *best = NULL;
     for (size_t i = 0; inherited != NULL && i < inherited->count; i++) {
         struct inherited_socket *item = &inherited->items[i];
-        if (matches(item, addr) && (best == NULL || item->taken < best->taken)) {
+        if (matches(item, addr, type) && (best == NULL || item->taken < best->taken)) {
             best = item;
         }
     }
@@ -125,7 +133,7 @@ static struct inherited_socket *find(const struct inherited *inherited, const st
 
 bool inherited_has(const struct inherited *inherited, const struct addr *addr)
 {
-    return find(inherited, addr) != NULL;
+    return find(inherited, addr, SOCK_STREAM) != NULL;
 }
 
 static int take(struct inherited_socket *item)
@@ -141,7 +149,21 @@ static int take(struct inherited_socket *item)
 
 int inherited_take(struct inherited *inherited, const struct addr *addr)
 {
-    return take(find(inherited, addr));
+    return take(find(inherited, addr, SOCK_STREAM));
+}
+
+size_t inherited_count_datagram(const struct inherited *inherited, const struct addr *addr)
+{
+    size_t count = 0;
+    for (size_t i = 0; inherited != NULL && i < inherited->count; i++) {
+        count += matches(&inherited->items[i], addr, SOCK_DGRAM);
+    }
+    return count;
+}
+
+int inherited_take_datagram(struct inherited *inherited, const struct addr *addr)
+{
+    return take(find(inherited, addr, SOCK_DGRAM));
 }
 
 int inherited_take_unix(struct inherited *inherited, const char *path)
@@ -174,10 +196,23 @@ void inherited_filter(struct inherited *inherited,
 
 static bool is_elsewhere(void *addr, const struct inherited_socket *item)
 {
-    return !matches(item, addr);
+    return !matches(item, addr, SOCK_STREAM);
 }
 
 void inherited_drop(struct inherited *inherited, const struct addr *addr)
 {
     inherited_filter(inherited, is_elsewhere, unconst(addr));
+}
+
+void inherited_mark_created(int fd)
+{
+    (void)fcntl(fd, F_SETSIG, CREATED_BY_SKEIN);
+}
+
+void inherited_refuse_new(int fd)
+{
+    const int interface = INHERITED_NO_INTERFACE;
+    if (fcntl(fd, F_GETSIG) == CREATED_BY_SKEIN) {
+        (void)setsockopt(fd, SOL_SOCKET, SO_BINDTOIFINDEX, &interface, sizeof(interface));
+    }
 }

@@ -14,6 +14,7 @@ struct inherited;
 
 struct inherited_socket {
     int fd;
+    int type;         /* SOCK_STREAM or SOCK_DGRAM */
     struct addr addr; /* unset for a unix socket */
     char *name;       /* in the service manager; "" if it came from elsewhere */
     char *path;       /* of a unix socket, or NULL */
@@ -27,11 +28,13 @@ struct inherited *inherited_new(void);
 /* The sockets of sd_listen_fds(3), whose variables leave the environment. Never NULL. */
 struct inherited *inherited_read(void);
 
-/* Takes ownership of fd. Closes it if it is no listening stream socket or already in the set. */
+/* Takes ownership of fd. Closes it if it is neither a listening stream socket nor a UDP socket, or
+ * if it is already in the set. */
 void inherited_add(struct inherited *inherited, int fd, const char *name);
 
 void inherited_free(struct inherited *inherited);
 
+/* This function, inherited_take and inherited_drop see only stream sockets. */
 bool inherited_has(const struct inherited *inherited, const struct addr *addr);
 
 /*
@@ -41,11 +44,25 @@ bool inherited_has(const struct inherited *inherited, const struct addr *addr);
 int inherited_take(struct inherited *inherited, const struct addr *addr);
 int inherited_take_unix(struct inherited *inherited, const char *path);
 
+/* As many calls of inherited_take_datagram as there are UDP sockets return each of them once. */
+size_t inherited_count_datagram(const struct inherited *inherited, const struct addr *addr);
+int inherited_take_datagram(struct inherited *inherited, const struct addr *addr);
+
 /* Closes the sockets of this address. */
 void inherited_drop(struct inherited *inherited, const struct addr *addr);
 
 /* Visits every socket, and closes those for which keep returns false. */
 void inherited_filter(struct inherited *inherited,
                       bool (*keep)(void *arg, const struct inherited_socket *item), void *arg);
+
+enum { INHERITED_NO_INTERFACE = INT32_MAX };
+
+/* Marks a socket that Skein created, as opposed to a service manager. The mark is inherited. */
+void inherited_mark_created(int fd);
+
+/* Detaches a marked socket from the network for all processes that hold it, by binding it to
+ * INHERITED_NO_INTERFACE: no SYN or datagram matches it any more. Undoing that would take a
+ * privilege, so a service manager's sockets are left alone. It does nothing before Linux 5.7. */
+void inherited_refuse_new(int fd);
 
 #endif

@@ -21,6 +21,7 @@
 #include "node/proxy/tcp/tcp_port.h"
 #include "node/proxy/thread.h"
 #include "node/proxy/worker/challenges.h"
+#include "node/proxy/worker/datagram_group.h"
 #include "node/proxy/worker/proxy_int.h"
 #include "node/proxy/worker/wish.h"
 #include "node/tls/crypto.h"
@@ -274,6 +275,7 @@ static void proxy_discard(struct proxy *proxy)
     }
     tcp_ports_deinit(proxy);
     listener_ports_deinit(proxy);
+    datagram_groups_deinit(proxy);
     proxy->worker_count = 0;
     settings_free(atomic_load_explicit(&proxy->settings, memory_order_relaxed));
     tls_settings_free(atomic_load_explicit(&proxy->tls, memory_order_relaxed));

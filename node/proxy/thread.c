@@ -21,6 +21,7 @@
 #include "node/proxy/tcp/tcp.h"
 #include "node/proxy/upstream/race.h"
 #include "node/proxy/upstream/upstream.h"
+#include "node/proxy/worker/datagram_group.h"
 #include "node/proxy/worker/hop_tls.h"
 #include "node/proxy/worker/proxy_int.h"
 #include "node/proxy/worker/wish.h"
@@ -384,6 +385,7 @@ void thread_deinit(struct worker *worker)
     regex_scratch_free(worker->value_regex);
     mem_free(worker->paths);
     hop_tls_deinit(worker);
+    datagram_worker_deinit(worker);
     tls_lib_free(worker->tls);
     pool_deinit(&worker->client_pool);
     pool_deinit(&worker->work_pool);

@@ -50,12 +50,14 @@ struct proxy_hop {
 struct proxy_wish {
     char host[PROXY_HOST_MAX + 1]; /* "": a port */
     uint16_t port;
+    uint16_t is_udp; /* the port is a UdpRoute's; no bool, so that the struct has no padding */
 };
 
-/* Who holds a copy of each listening socket, so that it outlives a restart. Control thread. */
+/* Who holds a copy of each listening socket, so that it outlives a restart. `type` is SOCK_STREAM
+ * or SOCK_DGRAM. Control thread. */
 struct proxy_keeper {
-    void (*opened)(void *arg, const struct addr *addr, int fd); /* NULL: nobody */
-    void (*closed)(void *arg, const struct addr *addr);         /* for good */
+    void (*opened)(void *arg, const struct addr *addr, int type, int fd); /* NULL: nobody */
+    void (*closed)(void *arg, const struct addr *addr, int type);         /* for good */
     void *arg;
 };
 
@@ -272,6 +274,10 @@ enum { PROXY_SILENT_MS = 1100 };
 /* True if a tunnel, TCP connection or streamed response that began by since_ms was still open at
  * the last proxy_is_alive. Only while winding down. */
 bool proxy_has_stream_since(const struct proxy *proxy, uint64_t since_ms);
+
+/* Stops reading the UDP sockets, because the next process reads them. Workers can still send on
+ * them. Call it before proxy_drain. */
+void proxy_hand_over(struct proxy *proxy);
 
 /* Stop accepting, answer what is in flight with "Connection: close", close idle connections. Wait
  * for proxy_is_drained, then proxy_free. */

@@ -9,6 +9,7 @@
 #include "node/proxy/api/proxy_defaults.h"
 #include "node/proxy/api/proxy_listener.h"
 #include "node/proxy/api/proxy_tls.h"
+#include "node/proxy/api/proxy_udp.h"
 
 struct backend;
 struct proxy;
@@ -47,6 +48,7 @@ struct proxy_tcp {
     const struct proxy_tcp_tls *tls; /* NULL: the bytes pass unchanged */
     struct proxy_peers peers;
     enum proxy_greeting greeting;
+    struct proxy_udp udp; /* only for proxy_udp_set */
 
     /* With the port. None: the addresses of listen.tcp. A specific address takes precedence over
      * another route's wildcard. */

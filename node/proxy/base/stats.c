@@ -139,6 +139,7 @@ void stats_format(struct stats *const *blocks, size_t count, struct buf *out)
          offsetof(struct stats, h2_clients)},
         {"skein_http2_streams", "gauge", "Open HTTP/2 client streams",
          offsetof(struct stats, h2_streams)},
+        {"skein_udp_flows", "gauge", "Open flows of UDP routes", offsetof(struct stats, udp_flows)},
         {"skein_request_buffer_bytes", "gauge", "Bytes of requests retained for WAFs and mirrors",
          offsetof(struct stats, buffered_bytes)},
     };

@@ -59,6 +59,24 @@
     X(STAT_TCP_BYTES_IN, "skein_tcp_bytes_total", "direction=\"in\"",                              \
       "Bytes of TCP routes, from clients and to them")                                             \
     X(STAT_TCP_BYTES_OUT, "skein_tcp_bytes_total", "direction=\"out\"", "")                        \
+    X(STAT_UDP_FLOWS, "skein_udp_flows_total", "", "Flows opened for UDP routes")                  \
+    X(STAT_UDP_EVICTED, "skein_udp_flows_evicted_total", "",                                       \
+      "UDP flows ended to make room for others")                                                   \
+    X(STAT_UDP_DATAGRAMS_IN, "skein_udp_datagrams_total", "direction=\"in\"",                      \
+      "Datagrams of UDP routes, from clients and to them")                                         \
+    X(STAT_UDP_DATAGRAMS_OUT, "skein_udp_datagrams_total", "direction=\"out\"", "")                \
+    X(STAT_UDP_BYTES_IN, "skein_udp_bytes_total", "direction=\"in\"",                              \
+      "Bytes of UDP routes, from clients and to them")                                             \
+    X(STAT_UDP_BYTES_OUT, "skein_udp_bytes_total", "direction=\"out\"", "")                        \
+    X(STAT_UDP_DENIED, "skein_udp_datagrams_dropped_total", "reason=\"denied\"",                   \
+      "Datagrams of UDP routes that were dropped")                                                 \
+    X(STAT_UDP_LIMITED, "skein_udp_datagrams_dropped_total", "reason=\"limited\"", "")             \
+    X(STAT_UDP_FULL, "skein_udp_datagrams_dropped_total", "reason=\"full\"", "")                   \
+    X(STAT_UDP_UNAVAILABLE, "skein_udp_datagrams_dropped_total", "reason=\"unavailable\"", "")     \
+    X(STAT_UDP_LOOP, "skein_udp_datagrams_dropped_total", "reason=\"loop\"", "")                   \
+    X(STAT_UDP_UNSENT, "skein_udp_datagrams_dropped_total", "reason=\"send_failed\"", "")          \
+    X(STAT_DATAGRAM_REFUSED, "skein_datagram_send_failures_total", "",                             \
+      "Datagrams to clients and other nodes that the kernel refused")                              \
     X(STAT_PROXY_HEADER_FAULT, "skein_proxy_header_faults_total", "",                              \
       "Connections closed because their PROXY header was missing, malformed or late")              \
     X(STAT_PEER_DENIED, "skein_peers_denied_total", "",                                            \
@@ -249,6 +267,7 @@ struct stats {
     struct counter clients;    /* open now */
     struct counter upstreams;  /* open now, idle included */
     struct counter tunnels;    /* open now */
+    struct counter udp_flows;  /* open now */
     struct counter h2_clients; /* open now, that speak HTTP/2 */
     struct counter h2_streams; /* open now */
 

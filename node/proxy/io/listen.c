@@ -94,6 +94,7 @@ int io_listen(const struct addr *addr, enum io_bind where, int *ret_fd, struct a
     if (!io_local_addr(fd, ret_addr)) {
         return listen_failed(fd, addr, "getsockname", err);
     }
+    inherited_mark_created(fd);
     *ret_fd = fd;
     return RC_OK;
 }

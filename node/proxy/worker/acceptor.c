@@ -24,7 +24,7 @@ int proxy_listen(struct proxy *proxy, struct addr *addr, enum io_bind where, int
                  ? io_listen_inherit(proxy->inherited, addr, ret_fd, err)
                  : io_listen(addr, where, ret_fd, addr, err);
     if (rc == RC_OK && proxy->keeper.opened != NULL) {
-        proxy->keeper.opened(proxy->keeper.arg, addr, *ret_fd);
+        proxy->keeper.opened(proxy->keeper.arg, addr, SOCK_STREAM, *ret_fd);
     }
     return rc;
 }
@@ -33,7 +33,7 @@ void proxy_forget_addr(const struct proxy *proxy, const struct addr *addr)
 {
     inherited_drop(proxy->inherited, addr);
     if (proxy->keeper.closed != NULL) {
-        proxy->keeper.closed(proxy->keeper.arg, addr);
+        proxy->keeper.closed(proxy->keeper.arg, addr, SOCK_STREAM);
     }
 }
 

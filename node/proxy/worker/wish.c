@@ -57,7 +57,7 @@ bool wish_make(struct worker *worker, struct wish *wish, const struct proxy_wish
     if (box == NULL || worker->wish_count >= WISHES_MAX || worker->stopping) {
         return false;
     }
-    struct proxy_wish key = {.port = what->port}; /* all its bytes are defined */
+    struct proxy_wish key = {.port = what->port, .is_udp = what->is_udp}; /* no padding */
     memcpy(key.host, what->host, strnlen(what->host, sizeof(key.host) - 1));
     struct wish_group *group = NULL;
     HASH_FIND(hh, worker->wishes, &key, sizeof(key), group);

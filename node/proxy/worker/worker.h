@@ -104,8 +104,8 @@ struct worker {
     struct conn_slots slots;
     struct handshake_pace handshake_pace;
     uint64_t idle_count;
-    uint64_t extra_files; /* for further HTTP/2 streams of a connection, and for raced connects */
-    uint64_t tcp_listeners;
+    uint64_t extra_files;   /* for further HTTP/2 streams of a connection, and for raced connects */
+    uint64_t tcp_listeners; /* and the UDP sockets that it reads */
     struct utls *utls_kept; /* utlist: sessions with endpoints, without a connection (utls.h) */
     size_t utls_kept_count;
     struct log_limit upstream_tls_log;
@@ -141,7 +141,8 @@ struct worker {
     struct quic_worker *quic;       /* HTTP/3 connections; allocated on first use */
     struct quic_steering *steering; /* quic/quic_steer.h */
     struct datagram_hop *datagram_hop;
-    struct udp_worker *udp; /* flows of UdpRoutes */
+    struct datagram_worker *datagrams; /* datagram_group.h */
+    struct udp_worker *udp;            /* flows of UdpRoutes */
 };
 
 _Static_assert(offsetof(struct worker, io) == 0, "io_loop_of relies on it");
