@@ -274,7 +274,7 @@ struct cache_request *cache_request_begin(const struct filter *filter, struct ca
         .config = query->config,
         .cache = query->config->cache,
         .is_head = query->is_head,
-        .is_multiplexed = filter->request->message.version == HTTP_2,
+        .is_multiplexed = filter->request->message.version >= HTTP_2,
         .waiter = {.worker = worker, .on_wake = on_unlocked},
         .timer = {.entry.kind = WHEEL_CALLBACK, .on_timeout = on_lock_timeout},
         .memory = memory,

@@ -403,7 +403,7 @@ static uint16_t status_for_client(const struct exchange *exchange)
     const struct span_draft *draft = draft_of(exchange);
     if (exchange->response_begun) {
         uint16_t status = exchange->status != 0 ? exchange->status : draft->status;
-        return exchange->tunnel && draft->version == HTTP_2 ? 200 : status;
+        return exchange->tunnel && draft->version >= HTTP_2 ? 200 : status;
     }
     if (exchange->reason == REASON_CLOSED || exchange->status == 0) {
         return 0;

@@ -422,7 +422,7 @@ static enum reason drop_upgrade(struct filter *filter)
     }
     /* An extended CONNECT has no ordinary form: any 2xx would tell the client that a tunnel is
      * open. */
-    if (request->version == HTTP_2) {
+    if (request->version >= HTTP_2) {
         return REASON_CONNECT_METHOD;
     }
     request->head->upgrade = false; /* Upgrade is hop-by-hop, so it is now left out */

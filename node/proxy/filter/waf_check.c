@@ -186,7 +186,9 @@ static uint8_t *encode(const struct filter *filter, size_t body_bytes, bool trun
     request->method = mem_strndup(from->bytes + head->method.off, head->method.len);
     request->has_target = true;
     request->target = bytes_of(target, strlen(target));
-    request->version = unconst(from->version == HTTP_2     ? "2.0"
+    /* Older releases of the Core Rule Set block HTTP/3 as an unknown version, and exempt only
+     * HTTP/2 from their rules about Content-Length. */
+    request->version = unconst(from->version >= HTTP_2     ? "2.0"
                                : from->version == HTTP_1_0 ? "1.0"
                                                            : "1.1");
     request->has_body_truncated = request->body_truncated = truncated;

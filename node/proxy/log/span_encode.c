@@ -220,7 +220,8 @@ static span_bytes add_http(struct span_builder *builder)
         add_number(attributes, LITERAL("rpc.grpc.status_code"), record->grpc_status);
     }
     add_text(attributes, LITERAL("network.protocol.version"),
-             record->version == HTTP_2     ? LITERAL("2")
+             record->version == HTTP_3     ? LITERAL("3")
+             : record->version == HTTP_2   ? LITERAL("2")
              : record->version == HTTP_1_0 ? LITERAL("1.0")
                                            : LITERAL("1.1"));
     if (record->port != 0) {
