@@ -132,7 +132,7 @@ static void read_listen_address(struct frontends *all, struct bind bind, const c
                          : *host == '/'            ? "unix"
                                                    : "tcp";
     if (among(family, "quic4 quic6")) {
-        NOTE(config, line, "Skein has no HTTP/3");
+        NOTE(config, line, "set Settings.tls.http3: true to serve HTTP/3 on every HTTPS port");
         return;
     }
     if (among(family, "unix abns abnsz")) {

@@ -106,7 +106,7 @@ static void add_server(struct config *config, json_t *index, struct list *socket
         return;
     }
     if (ngx_has_word(listen, 2, "quic http3")) {
-        NOTE(config, listen, "Skein has no HTTP/3");
+        NOTE(config, listen, "set Settings.tls.http3: true to serve HTTP/3 on every HTTPS port");
         return;
     }
     const char *key = TEXT(config, "%s %ld", read.address, read.port);
