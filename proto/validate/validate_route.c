@@ -113,6 +113,8 @@ static void check_tls(struct faults *faults, const Skein__RouteSpec *spec)
         check_absent(faults, "profile", !terminated && tls->has_profile, unless_terminated);
         check_absent(faults, "http2", !is_https(spec) && tls->has_http2,
                      "unless termination is Edge or Reencrypt");
+        check_absent(faults, "http3", !is_https(spec) && tls->has_http3,
+                     "unless termination is Edge or Reencrypt");
         check_absent(faults, "clientAuth", !terminated && tls->client_auth != NULL,
                      unless_terminated);
         check_absent(faults, "destinationCa", !reencrypt && tls->destination_ca != NULL,

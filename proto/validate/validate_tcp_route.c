@@ -104,6 +104,7 @@ static void check_tcp_tls(struct faults *faults, const Skein__RouteTls *tls)
     check_absent(faults, "redirectStatus", tls->has_redirect_status, "in a TcpRoute");
     check_absent(faults, "redirectPort", tls->has_redirect_port, "in a TcpRoute");
     check_absent(faults, "http2", tls->has_http2, "in a TcpRoute; use alpn");
+    check_absent(faults, "http3", tls->has_http3, "in a TcpRoute");
     check_absent(faults, "connectionGroup", tls->connection_group != NULL, "in a TcpRoute");
     check_absent(faults, "acme", tls->has_acme,
                  "in a TcpRoute, which has no host; name the Certificate of a Route");

@@ -36,7 +36,7 @@ INAPPLICABLE = {"TcpRoute.to.respond", "TcpRoute.to.headers", "Route.tls.alpn", 
                 "TcpRoute.to.rewrite",
                 *(f"TcpRoute.{limit}.{field}" for limit in ("rateLimit", "rateLimits")
                   for field in ("header", "claim", "responseHeaders")),
-                *(f"TcpRoute.tls.{field}" for field in ("acme", "http2", "insecure", "redirectStatus"))}
+                *(f"TcpRoute.tls.{field}" for field in ("acme", "http2", "http3", "insecure", "redirectStatus"))}
 
 
 class AnyProtocol(socketserver.BaseRequestHandler):

@@ -123,6 +123,8 @@ export const PHASES = {
   ],
   UNAVAILABLE: [["fallback", "Fallback", ({ route, spec }) => spec.fallback && backendLink(route, spec.fallback)]],
   RESPONSE: [
+    ["alt_svc", "HTTP/3", ({ spec, settings }) => ["Edge", "Reencrypt"].includes(get(spec, "tls.termination"))
+      && (spec.tls.http3 ?? spec.tls.http2 ?? true) && global(get(settings, "tls.http3") && "Alt-Svc")],
     ["intercept_errors", "Intercept errors", ({ spec }) => !get(spec, "errorBackend.localOnly") && some(spec.interceptErrors)],
     ["rewrite_response", "Rewrite", own("rewrite", ({ responses, location, cookiePath, cookieDomain }) =>
       join((responses || location) && "Location", (responses || cookiePath || cookieDomain) && "cookies"))],

@@ -126,4 +126,5 @@ void compile_settings(const Skein__SettingsSpec *spec, struct proxy_defaults *de
         spec->closed_client == SKEIN__SETTINGS_SPEC__CLOSED_CLIENT__Continue;
     defaults->encrypt_forwarding = spec->has_encrypt_forwarding && spec->encrypt_forwarding;
     defaults->http1_only = spec->tls != NULL && spec->tls->has_http2 && !spec->tls->http2;
+    defaults->http3 = spec->tls != NULL && spec->tls->http3;
 }

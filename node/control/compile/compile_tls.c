@@ -3,10 +3,13 @@
  */
 #include "node/control/compile/compile_tls.h"
 
+#include "node/base/mem.h"
 #include "node/control/compile/compile.h"
 #include "node/tls/tls_trial.h"
 #include "proto/route_tls.h"
 #include "proto/validate.h"
+
+#include <string.h>
 
 enum {
     INSPECT_MS = 5000,
@@ -191,6 +194,45 @@ bool compile_tickets_off(const Skein__RouteTls *tls, const Skein__SettingsTls *s
         return !tls->tickets;
     }
     return compile_has_mtls(tls, settings);
+}
+
+/* ---- HTTP/3 ---- */
+
+bool compile_allows_quic(const Skein__RouteTls *tls, const Skein__SettingsTls *settings)
+{
+    static const char *const usable[] = {"TLS_AES_128_GCM_SHA256", "TLS_AES_256_GCM_SHA384",
+                                         "TLS_CHACHA20_POLY1305_SHA256"};
+    struct tls_custom custom;
+    bool allows =
+        take_profile(tls, settings, &custom) != TLS_PROFILE_CUSTOM || custom.ciphersuite_count == 0;
+    for (size_t i = 0; i < custom.ciphersuite_count; i++) {
+        for (size_t j = 0; j < ARRAY_LEN(usable); j++) {
+            allows = allows || strcmp(custom.ciphersuites[i], usable[j]) == 0;
+        }
+    }
+    return allows;
+}
+
+char *compile_http3_warning(const Skein__SettingsTls *settings, const char *library)
+{
+    if (settings == NULL || !settings->http3) {
+        return NULL;
+    }
+    if (library == NULL) {
+        return mem_strdup("spec.tls.http3 has no effect on this node, which was built without "
+                          "ngtcp2 and nghttp3");
+    }
+    const char *suites = compile_allows_quic(NULL, settings)
+                             ? NULL
+                             : "spec.tls.ciphersuites has no AES-GCM or ChaCha20-Poly1305 suite, "
+                               "so hosts that use this profile are not served over HTTP/3";
+    if (strncmp(library, "0.", 2) != 0) {
+        return suites != NULL ? mem_strdup(suites) : NULL;
+    }
+    return mem_printf("spec.tls.http3: this node has ngtcp2 %s, in which a client may be able to "
+                      "trigger an assertion that stops the node; use ngtcp2 1.0 or later on "
+                      "untrusted networks%s%s",
+                      library, suites != NULL ? "; " : "", suites != NULL ? suites : "");
 }
 
 /* ---- rules ---- */

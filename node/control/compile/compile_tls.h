@@ -46,6 +46,13 @@ MUST_CHECK int compile_tls_policy_check(const Skein__RouteTls *tls,
 /* No tickets: asked for, or since clients show certificates and nobody asked for tickets. */
 bool compile_tickets_off(const Skein__RouteTls *tls, const Skein__SettingsTls *settings);
 
+/* Whether the TLS profile has a cipher suite that QUIC can use. Both arguments may be NULL. */
+bool compile_allows_quic(const Skein__RouteTls *tls, const Skein__SettingsTls *settings);
+
+/* Returns what limits Settings.tls.http3 (mem_free), or NULL. `library` is the version of ngtcp2,
+ * or NULL in a build without it. `settings` may be NULL. */
+char *compile_http3_warning(const Skein__SettingsTls *settings, const char *library);
+
 /* How endpoints of a Reencrypt route are asked. host: canonical, of the route. */
 MUST_CHECK int compile_reencrypt(const Skein__RouteTls *tls, const char *host,
                                  struct tls_target **ret_target, struct err_info *err);

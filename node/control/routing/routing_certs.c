@@ -105,6 +105,7 @@ void certs_deinit(struct routing *routing)
     routing->certs.standard = NULL;
     tls_watch_deinit(&routing->certs.watch);
     MEM_FREE(routing->certs.policy_warning);
+    MEM_FREE(routing->certs.http3_warning);
     HASH_ITER (hh, routing->certs.by_id, cert, next) {
         ASSERT(cert->users == 1); /* its object's */
         certs_release(routing, cert);

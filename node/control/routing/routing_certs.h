@@ -83,6 +83,8 @@ struct certs {
     struct tls_watch watch;
     struct tls_trial_cache trials;
     char *policy_warning;     /* about the TLS policy of Settings; NULL: none */
+    char *http3_warning;      /* the one that was logged last; NULL: none */
+    bool http3;               /* of the Settings that the hosts were planned with */
     int64_t looked_s;         /* when expiry warnings were last logged; unix time */
     struct tls_period steady; /* no certificate becomes valid or invalid within this period */
     uv_timer_t *timer;        /* wakes the loop when that period ends; NULL: no loop */

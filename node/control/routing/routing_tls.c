@@ -7,6 +7,7 @@
 #include "node/base/timesrc.h"
 #include "node/control/compile/compile.h"
 #include "node/control/compile/compile_tls.h"
+#include "node/proxy/api/proxy_http3.h"
 #include "proto/acme/acme.h"
 #include "proto/route_tls.h"
 
@@ -398,6 +399,58 @@ static enum proxy_http2 choose_http2(struct host *host)
     return enabled ? PROXY_HTTP2_ON : PROXY_HTTP2_OFF;
 }
 
+static bool enables_http3(const struct route *route)
+{
+    return is_terminated(route) && route_spec(route_object(route))->tls->http3;
+}
+
+static bool disables_http3(const struct route *route)
+{
+    const Skein__RouteTls *tls = route_spec(route_object(route))->tls;
+    return is_terminated(route) && tls->has_http3 && !tls->http3;
+}
+
+const char *host_http3_obstacle(const struct routing *routing, const struct host *host)
+{
+    const struct route *decider = host_tls_decider(host);
+    if (decider == NULL || route_tls_relays(route_spec(route_object(decider))->tls)) {
+        return "the host is relayed as a TCP stream";
+    }
+    if (oldest(host, disables_http3) != NULL) {
+        return "a route of this host sets tls.http3 to false";
+    }
+    /* Such a host needs HTTP/1.1, for example for NTLM, or must not share connections. */
+    const struct route *http2 = oldest(host, sets_http2);
+    if (http2 != NULL && !route_spec(route_object(http2))->tls->http2 &&
+        oldest(host, enables_http3) == NULL) {
+        return "this host has tls.http2 set to false, and no route sets tls.http3 to true";
+    }
+    if (!compile_allows_quic(route_spec(route_object(decider))->tls, settings_tls(routing))) {
+        return "the host's TLS profile has no AES-GCM or ChaCha20-Poly1305 suite of TLS 1.3";
+    }
+    return NULL;
+}
+
+/* Returns whether the host is off. Warns the routes that ask for HTTP/3 and do not get it. */
+static bool settle_http3(const struct routing *routing, struct host *host, struct route *decider)
+{
+    const Skein__SettingsTls *settings = settings_tls(routing);
+    const Skein__RouteTls *tls = route_spec(route_object(decider))->tls;
+    const char *obstacle = host_http3_obstacle(routing, host);
+    bool is_on = settings != NULL && settings->http3;
+    const char *why = is_on ? obstacle : "Settings.tls.http3 is off";
+    for (struct route *route = host->routes; why != NULL && route != NULL; route = route->next) {
+        if (route->admitted && enables_http3(route)) {
+            warn(route, mem_printf("spec.tls.http3 has no effect: %s", why));
+        }
+    }
+    if (is_on && tls->has_profile && !tls->has_http3 && !route_tls_relays(tls) &&
+        !compile_allows_quic(tls, settings)) {
+        warn(decider, mem_printf("the host is not served over HTTP/3: %s", obstacle));
+    }
+    return obstacle != NULL;
+}
+
 static bool sets_connection_group(const struct route *route)
 {
     return is_terminated(route) && route_spec(route_object(route))->tls->connection_group != NULL;
@@ -461,6 +514,7 @@ void host_tls_plan(struct routing *routing, struct host *host, struct host_tls_p
     struct err_info err = {0};
     ret_plan->is_set = true;
     ret_plan->tls.http2 = choose_http2(host);
+    ret_plan->tls.http3_off = settle_http3(routing, host, decider);
     ret_plan->tls.connection_group = choose_connection_group(host);
     ret_plan->tls.tickets_off = compile_tickets_off(tls, settings_tls(routing));
     if (compile_tls_has_policy(tls) &&
@@ -518,6 +572,17 @@ static void set_policy(struct routing *routing, const Skein__SettingsTls *tls)
     }
 }
 
+static void log_http3_warning(struct routing *routing, const Skein__SettingsTls *tls)
+{
+    char *text = compile_http3_warning(tls, proxy_http3_library());
+    const char *before = routing->certs.http3_warning;
+    if (text != NULL && routing->proxy != NULL && (before == NULL || strcmp(text, before) != 0)) {
+        log_warn("Settings: HTTP/3 needs attention", "reason=\"%s\"", text);
+    }
+    mem_free(routing->certs.http3_warning);
+    routing->certs.http3_warning = text;
+}
+
 void routing_tls_flush(struct routing *routing)
 {
     const Skein__SettingsSpec *spec =
@@ -528,8 +593,11 @@ void routing_tls_flush(struct routing *routing)
     certs_set_standard(routing, tls != NULL ? tls->default_certificate : NULL);
     set_policy(routing, tls);
     struct proxy_tls to = compile_proxy_tls(spec);
-    if (to.tickets_off != routing->tickets_off) {
+    log_http3_warning(routing, tls);
+    bool http3 = tls != NULL && tls->http3;
+    if (to.tickets_off != routing->tickets_off || http3 != routing->certs.http3) {
         routing->tickets_off = to.tickets_off;
+        routing->certs.http3 = http3;
         struct host *host, *next;
         HASH_ITER (hh, routing->hosts, host, next) {
             if (host->tls != NULL) {

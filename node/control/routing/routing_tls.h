@@ -33,6 +33,9 @@ void host_tls_deinit(struct host_tls_plan *plan);
 const struct route *host_tls_decider(const struct host *host);
 /* Whether the host's handshakes ask for a client certificate. */
 bool host_has_mtls(const struct routing *routing, const struct host *host);
+/* For a host that terminates TLS: why it is not served over HTTP/3 even if Settings enable that, or
+ * NULL. */
+const char *host_http3_obstacle(const struct routing *routing, const struct host *host);
 /* Whether the route needs another TLS policy than the decider's. Changes nothing. */
 bool route_loses_tls(const struct routing *routing, const struct route *route,
                      const struct route *decider);

@@ -211,6 +211,23 @@ static const struct host *find_host(const struct routing *routing, const struct 
     return question->scope[0] == '\0' ? host : NULL;
 }
 
+static void explain_http3(struct explanation *explanation, const struct question *question,
+                          const struct host *host)
+{
+    const Skein__ListenerSpec *listener = table_spec(question->table);
+    const char *obstacle = listener != NULL && listener->proxy_protocol
+                               ? "the Listener expects PROXY headers"
+                               : host_http3_obstacle(explanation->routing, host);
+    if (obstacle != NULL) {
+        explain_step(explanation, "HTTP/3 is not offered: %s", obstacle);
+    } else {
+        explain_step(explanation,
+                     "HTTP/3 is offered with Alt-Svc on UDP port %d; the status of Settings shows "
+                     "if a node cannot serve it",
+                     question->url_port >= 0 ? (int)question->url_port : 443);
+    }
+}
+
 static int explain_request(struct explanation *explanation, struct question *question,
                            struct err_info *err)
 {
@@ -279,6 +296,9 @@ static int explain_request(struct explanation *explanation, struct question *que
     if (way == WAY_REFUSE) {
         explain_result(explanation, 421, "refused: this node does not serve the host");
     } else if (route != NULL) {
+        if (protocol == BUILTIN_HTTPS && question->defaults->http3) {
+            explain_http3(explanation, question, host);
+        }
         (void)json_array_extend(explanation->steps, explanation->trace_steps);
         explain_outcome(explanation, question, route, way);
         explain_cache(explanation, question, route, way);

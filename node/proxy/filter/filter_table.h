@@ -50,6 +50,7 @@
     X(intercept_errors) /* sees the response before any filter has acted on it */                  \
     X(rewrite)          /* after all edits, because it leaves the target in worker->value */       \
     X(tracing)          /* after all edits, so that its traceparent is the only one */             \
+    X(alt_svc)          /* edits the response before the header rules do */                        \
     X(cache_settings)                                                                              \
     X(cache) /* sees the request after all edits, and the response before any */
 

@@ -186,6 +186,7 @@ static int tls_make(struct host *host, const struct proxy_rule *rules, size_t co
     if (from != NULL) {
         tls->tickets_off = from->tickets_off;
         tls->http2 = from->http2;
+        tls->http3_off = from->http3_off;
         tls->cert = from->cert;
         tls->policy = from->policy;
         if (tls->cert != NULL) {

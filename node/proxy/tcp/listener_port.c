@@ -12,6 +12,7 @@
 #include "node/proxy/log/shake.h"
 #include "node/proxy/route/peer_filter.h"
 #include "node/proxy/worker/proxy_int.h"
+#include "node/proxy/worker/quic_tables.h"
 
 #include <unistd.h>
 
@@ -355,6 +356,7 @@ void listener_ports_deinit(struct proxy *proxy)
         unpublish(proxy->listener_ports);
     }
     free_closed(proxy, true);
+    quic_tables_set(proxy, NULL, 0);
 }
 
 /* ---- lookups ---- */

@@ -75,6 +75,7 @@ struct proxy {
     struct addr hop_addr;                /* what other nodes connect to */
     struct wish_box *wishes;             /* with hop_keys */
     _Atomic(struct challenges *) challenges;
+    _Atomic(struct quic_tables *) quic_tables;
     struct proxy_oidc *oidc; /* NULL: nothing talks to OpenID providers */
     struct access_log *access_log;
     struct span_exporter *spans;

@@ -119,6 +119,39 @@ static void test_settings(void **state)
     assert_false(tls.strict_sni || tls.tickets_off);
 }
 
+static void test_http3_warnings(void **state)
+{
+    (void)state;
+    char *suites[] = {unconst("TLS_AES_128_CCM_SHA256"), unconst("TLS_AES_256_GCM_SHA384")};
+    const struct {
+        bool http3;
+        const char *library;
+        size_t suites;
+        const char *expected;
+    } cases[] = {
+        {false, NULL, 1, NULL},
+        {true, "1.11.0", 0, NULL},
+        {true, "10.0.0", 2, NULL},
+        {true, NULL, 0, "built without ngtcp2"},
+        {true, "0.12.1", 0, "has ngtcp2 0.12.1"},
+        {true, "0.12.1", 1, "; spec.tls.ciphersuites"},
+        {true, "1.0.0", 1, "spec.tls.ciphersuites"},
+    };
+    assert_null(compile_http3_warning(NULL, NULL));
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        Skein__SettingsTls settings = SKEIN__SETTINGS_TLS__INIT;
+        settings.has_http3 = settings.has_profile = true;
+        settings.http3 = cases[i].http3;
+        settings.profile = SKEIN__TLS_PROFILE__Custom;
+        settings.ciphersuites = suites;
+        settings.n_ciphersuites = cases[i].suites;
+        char *text = compile_http3_warning(&settings, cases[i].library);
+        assert_int_equal(text != NULL, cases[i].expected != NULL);
+        assert_true(text == NULL || strstr(text, cases[i].expected) != NULL);
+        mem_free(text);
+    }
+}
+
 static void test_reencrypt(void **state)
 {
     (void)state;
@@ -209,9 +242,10 @@ static void test_words(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_rules),        cmocka_unit_test(test_whose_word_counts),
-        cmocka_unit_test(test_settings),     cmocka_unit_test(test_reencrypt),
-        cmocka_unit_test(test_certificates), cmocka_unit_test(test_words),
+        cmocka_unit_test(test_rules),          cmocka_unit_test(test_whose_word_counts),
+        cmocka_unit_test(test_settings),       cmocka_unit_test(test_reencrypt),
+        cmocka_unit_test(test_certificates),   cmocka_unit_test(test_words),
+        cmocka_unit_test(test_http3_warnings),
     };
     int failed = cmocka_run_group_tests(tests, set_up, tear_down);
     compile_store_free(&store);

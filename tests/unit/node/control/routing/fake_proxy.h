@@ -15,6 +15,7 @@
 
 #include "node/proxy/api/proxy.h"
 #include "node/proxy/api/proxy_flows.h"
+#include "node/proxy/api/proxy_http3.h"
 #include "node/proxy/api/proxy_slots.h"
 #include "node/proxy/api/proxy_transaction.h"
 #include "node/tls/tls_cert.h"
@@ -300,6 +301,11 @@ void proxy_set_defaults(struct proxy *proxy UNUSED, const struct proxy_defaults 
     if (fake.on_defaults != NULL) {
         fake.on_defaults(defaults);
     }
+}
+
+const char *proxy_http3_library(void)
+{
+    return "1.11.0";
 }
 
 void proxy_begin(struct proxy *proxy UNUSED)
