@@ -37,6 +37,7 @@
 #include "node/control/status/status_inputs.h"
 #include "node/net/loop.h"
 #include "node/proxy/api/proxy_cache.h"
+#include "node/proxy/api/proxy_datagrams.h"
 #include "node/tls/crypto.h"
 #include "proto/json.h"
 
@@ -176,6 +177,7 @@ static int open_data_plane(struct node *node, struct err_info *err)
         node->proxy = NULL;
         return rc;
     }
+    proxy_set_hop_udp_port(node->proxy, node->resolved->hop_udp_port);
     own_ports(node);
     rate_sync_start(&node->rate_sync, &node->loop, node->net, node->proxy);
     lease_sync_attach(node->leases, node->proxy);
@@ -368,6 +370,7 @@ static void on_second(uv_timer_t *timer)
     if (node->proxy != NULL) {
         proxy_reclaim(node->proxy);
         proxy_cache_maintain(node->proxy);
+        proxy_datagrams_tick(node->proxy);
         routing_tcp_tick(node->routing);
         routing_certs_tick(node->routing);
         oidc_tick(node->oidc);

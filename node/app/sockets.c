@@ -97,7 +97,10 @@ static bool keep_if_current(void *arg, const struct inherited_socket *item)
     struct node *node = arg;
     char name[STORED_NAME_MAX];
     bool of_socket_unit = strcmp(item->name, stored_name(&item->addr, item->type, name)) != 0;
-    if (of_socket_unit || fits_settings(node, &item->addr)) {
+    struct addr hop_udp = node->resolved->hop;
+    addr_set_port(&hop_udp, node->resolved->hop_udp_port);
+    bool is_hop_udp = item->type == SOCK_DGRAM && addr_compare(&item->addr, &hop_udp) == 0;
+    if (of_socket_unit || is_hop_udp || fits_settings(node, &item->addr)) {
         return true;
     }
     /* Both calls free the port now. The manager closes its copy later. */

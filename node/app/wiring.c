@@ -106,6 +106,7 @@ static int start_ownership(struct node *node, struct err_info *err)
         .name = node->settings->node_name,
         .labels = node->settings->node_labels,
         .capacity = node->settings->capacity,
+        .udp_port = node->resolved->hop_udp_port,
         .join_ms = node->settings->owner_join_ms,
         .loss_ms = node->settings->owner_loss_ms,
     };

@@ -12,6 +12,7 @@
 #include "node/proxy/listener_slot.h"
 #include "node/proxy/log/access_log.h"
 #include "node/proxy/lost_node.h"
+#include "node/proxy/quic/quic_ingress.h"
 #include "node/proxy/route/queue.h"
 #include "node/proxy/streams.h"
 #include "node/proxy/tcp/greet.h"
@@ -160,6 +161,7 @@ static void thread_stop(struct worker *worker)
     io_loop_catch_up(&worker->io);
     worker_settle(worker);
     upstream_close_all(worker);
+    quic_steering_stop(worker);
     io_loop_stop(&worker->io);
 }
 

@@ -147,6 +147,7 @@ static void view_node(struct heard *heard)
     if (node->data_address != NULL && addr_parse(node->data_address, &addr, NULL) == RC_OK) {
         view->data_addr = addr;
     }
+    view->udp_port = node->udp_port <= UINT16_MAX ? (uint16_t)node->udp_port : 0;
     view->ready = node->has_ready && node->ready;
     view->draining = node->has_draining && node->draining;
     view->settled = node->has_settled && node->settled;
@@ -290,6 +291,8 @@ int facts_publish(struct facts *facts, struct gossip *core, const struct node_fa
     node.settled = self->settled;
     node.has_ready_wall_ms = self->ready_wall_ms != 0;
     node.ready_wall_ms = self->ready_wall_ms;
+    node.has_udp_port = self->udp_port != 0;
+    node.udp_port = self->udp_port;
     node.awaited = unconst(self->awaited);
     node.n_awaited = self->awaited_count;
     if (self->data_addr.sa.sa_family != AF_UNSPEC) {

@@ -47,6 +47,7 @@ struct node_fact {
     size_t label_count;
     uint32_t capacity;     /* 1..FACT_CAPACITY_MAX */
     struct addr data_addr; /* its cluster port for data; unset: it has none */
+    uint16_t udp_port;     /* on that address, for the datagrams of clients; 0: none */
     bool ready;
     bool draining;
     bool settled; /* it counts as an owner */

@@ -41,12 +41,13 @@ struct settings {
     uint32_t owner_loss_ms;      /* dead for so long before it does not */
 
     struct text_list listen_http;
-    struct text_list listen_https;  /* where clients speak TLS */
-    char *tls_key_log;              /* file for debugging; "": none */
-    struct text_list listen_tcp;    /* IP addresses on which ports of TcpRoutes open */
-    char *listen_cluster;           /* "": host of cluster_bind, any port */
-    struct text_list proxy_trusted; /* networks whose connections begin with a PROXY header */
-    uint64_t connections_max;       /* client connections of the node; 0: from the file limit */
+    struct text_list listen_https;    /* where clients speak TLS */
+    char *tls_key_log;                /* file for debugging; "": none */
+    struct text_list listen_tcp;      /* IP addresses on which ports of TcpRoutes open */
+    char *listen_cluster;             /* "": host of cluster_bind, any port */
+    uint32_t listen_cluster_udp_port; /* 0: automatic */
+    struct text_list proxy_trusted;   /* networks whose connections begin with a PROXY header */
+    uint64_t connections_max;         /* client connections of the node; 0: from the file limit */
 
     char *cluster_bind;
     char *cluster_beat_bind; /* "": host of cluster_bind, any port */
@@ -94,6 +95,7 @@ struct settings_resolved {
     struct addr cluster_bind;
     struct addr hop;               /* where other nodes hand over traffic; its port may be 0 */
     struct addr hop_advertise;     /* what they connect to; never the any-address, the same port */
+    uint16_t hop_udp_port;         /* 0: the number that `hop` gets */
     struct addr cluster_beat;      /* where beats for virtual addresses arrive; its port may be 0 */
     struct addr cluster_advertise; /* never the any-address */
     struct addr cluster_join[SETTINGS_LIST_MAX];

@@ -309,6 +309,27 @@ static int resolve_hop(const struct settings *settings, struct settings_resolved
     return RC_OK;
 }
 
+/* `skeinctl init` gives the heartbeats, which use UDP, the number of the hop's TCP port. */
+static int resolve_hop_udp(const struct settings *settings, struct settings_resolved *resolved,
+                           struct err_info *err)
+{
+    uint32_t port = settings->listen_cluster_udp_port;
+    uint16_t beat = addr_port(&resolved->cluster_beat);
+    if (port > UINT16_MAX) {
+        return err_set(err, RC_INVALID, "listen.clusterUdpPort: %u is above 65535", port);
+    }
+    if (port != 0 && (port == beat || port == addr_port(&resolved->cluster_bind))) {
+        return err_set(err, RC_INVALID, "listen.clusterUdpPort: %s uses UDP port %u already",
+                       port == beat ? "cluster.beatBind" : "cluster.bind", port);
+    }
+    if (port == 0) {
+        port = addr_port(&resolved->hop);
+        port += port != 0 && port == beat && port < UINT16_MAX;
+    }
+    resolved->hop_udp_port = (uint16_t)port;
+    return RC_OK;
+}
+
 int settings_resolve(const struct settings *settings, struct settings_resolved *ret_resolved,
                      struct err_info *err)
 {
@@ -343,6 +364,7 @@ int settings_resolve(const struct settings *settings, struct settings_resolved *
     rc = resolve_peers(settings, &resolved, err);
     rc = rc != RC_OK ? rc : resolve_advertise(settings, &resolved, err);
     rc = rc != RC_OK ? rc : resolve_hop(settings, &resolved, err);
+    rc = rc != RC_OK ? rc : resolve_hop_udp(settings, &resolved, err);
     rc = rc != RC_OK ? rc : resolve_admin(settings, &resolved, err);
     if (rc == RC_OK) {
         *ret_resolved = resolved;

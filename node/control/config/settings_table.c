@@ -44,6 +44,10 @@ const struct setting settings_table[] = {
     {"listen.cluster", SETTING_TEXT, FIELD(listen_cluster), "", NULL,
      "TCP address for traffic that other nodes forward. Set it if a firewall must allow the port. "
      "Default: the host of `cluster.bind` and any port."},
+    {"listen.clusterUdpPort", SETTING_COUNT, FIELD(listen_cluster_udp_port), "0", NULL,
+     "UDP port on the host of `listen.cluster` for the HTTP/3 and UdpRoute datagrams that other "
+     "nodes relay. It opens when one of them is in use. 0 means the port of `listen.cluster`, or "
+     "the next one if `cluster.beatBind` has that port."},
     {"listen.proxyProtocol.trusted", SETTING_LIST, FIELD(proxy_trusted), "", NULL,
      "Networks (CIDRs) whose connections start with a PROXY protocol header."},
     {"listen.maxConnections", SETTING_COUNT64, FIELD(connections_max), "0", NULL,

@@ -13,6 +13,7 @@
 #include "node/control/ownership/load.h"
 #include "node/control/ownership/routing_place.h"
 #include "node/control/ownership/zone_load.h"
+#include "node/proxy/api/proxy_datagrams.h"
 
 #include <inttypes.h>
 #include <string.h>
@@ -32,6 +33,7 @@ struct ownership {
     uint32_t join_ms;
     uint32_t loss_ms;
     struct addr data_addr;
+    uint16_t udp_port;
     uint64_t self;
 
     bool ready;
@@ -146,6 +148,16 @@ static void settle(struct ownership *ownership, const struct owner_candidate *ca
     }
 }
 
+/* The port is published before it opens, so that peers can use it as soon as they need it. */
+static uint16_t published_udp_port(const struct ownership *ownership)
+{
+    if (ownership->proxy != NULL && !ownership->stopped &&
+        proxy_hop_udp_problem(ownership->proxy) != NULL) {
+        return 0;
+    }
+    return ownership->udp_port != 0 ? ownership->udp_port : addr_port(&ownership->data_addr);
+}
+
 static void say(struct ownership *ownership)
 {
     const struct node_fact self = {
@@ -154,6 +166,7 @@ static void say(struct ownership *ownership)
         .label_count = ownership->label_count,
         .capacity = ownership->capacity,
         .data_addr = ownership->data_addr,
+        .udp_port = published_udp_port(ownership),
         .ready = ownership->ready && !ownership->draining,
         .draining = ownership->draining,
         .settled = ownership->settled && !ownership->draining,
@@ -252,6 +265,28 @@ static void probe_members(struct ownership *ownership, const struct owner_candid
     }
 }
 
+/* For datagrams that belong to other nodes. */
+static void publish_members(const struct ownership *ownership,
+                            const struct owner_candidate *candidates, size_t count)
+{
+    static const struct node_fact no_fact;
+    struct proxy_member *members = mem_array(count + 1, sizeof(*members));
+    size_t used = 0;
+    for (const struct owner_candidate *at = candidates; at < candidates + count; at++) {
+        if (at->id != ownership->self) {
+            const struct node_fact *fact = at->fact != NULL ? at->fact : &no_fact;
+            members[used++] = (struct proxy_member){
+                .name = at->name,
+                .hop_addr = fact->data_addr,
+                .udp_port = fact->udp_port,
+                .is_running = at->state == MEMBER_ALIVE || at->state == MEMBER_SUSPECT,
+            };
+        }
+    }
+    proxy_set_members(ownership->proxy, members, used);
+    mem_free(members);
+}
+
 static void refresh(struct ownership *ownership)
 {
     size_t count = 0;
@@ -263,6 +298,9 @@ static void refresh(struct ownership *ownership)
     struct owner_view *view =
         owner_view_new(candidates, count, ownership->self, ownership->loss_ms);
     probe_members(ownership, candidates, count);
+    if (ownership->proxy != NULL && !ownership->stopped) {
+        publish_members(ownership, candidates, count);
+    }
     mem_free(candidates);
     ownership->touched = false;
     ownership->facts_version = facts_version(ownership->parts.facts);
@@ -451,6 +489,7 @@ int ownership_new(const struct ownership_parts *parts, const struct ownership_co
     ownership->labels = labels;
     ownership->label_count = label_count;
     ownership->capacity = config->capacity;
+    ownership->udp_port = config->udp_port;
     ownership->join_ms = config->join_ms;
     ownership->loss_ms = config->loss_ms;
     ownership->self = gossip_origin(parts->core).node;

@@ -32,8 +32,9 @@ struct ownership_config {
     const char *name;
     const char *labels; /* "zone=a,rack=7" */
     uint32_t capacity;
-    uint32_t join_ms; /* ready for so long before it counts */
-    uint32_t loss_ms; /* dead for so long before it does not */
+    uint16_t udp_port; /* for datagrams from other nodes; 0: the number of the data port */
+    uint32_t join_ms;  /* ready for so long before it counts */
+    uint32_t loss_ms;  /* dead for so long before it does not */
 };
 
 /* RC_INVALID: labels. */

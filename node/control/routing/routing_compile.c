@@ -17,6 +17,7 @@
 #include "node/control/routing/routing_grants.h"
 #include "node/control/routing/routing_rules.h"
 #include "node/control/routing/routing_tls.h"
+#include "node/proxy/api/proxy_datagrams.h"
 #include "node/proxy/api/proxy_transaction.h"
 #include "proto/unknown.h"
 
@@ -680,6 +681,9 @@ static void flush(struct routing *routing)
     tables_close_ports(routing);
     routing_tcp_flush(routing);
     tables_open_ports(routing);
+    if (routing->proxy != NULL && routing->live == NULL) {
+        proxy_update_datagram_ports(routing->proxy);
+    }
     if (egress_flush(routing)) {
         flush_pools(routing, true);
     }

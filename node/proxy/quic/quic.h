@@ -26,6 +26,12 @@ const char *quic_library_version(void);
 /* Handles one datagram. The caller settles the worker afterwards, at the latest after a batch. */
 void quic_receive(struct worker *worker, const struct quic_datagram *in);
 
+/* Sends GOAWAY on all connections, which close after their requests. */
+void quic_drain_all(struct worker *worker);
+
+/* The number of connections, including those in their handshake. Any thread. */
+uint64_t quic_connection_count(const struct worker *worker);
+
 /* Closes the libuv handles and all connections. */
 void quic_stop(struct worker *worker);
 void quic_deinit(struct worker *worker);

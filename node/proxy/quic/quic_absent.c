@@ -14,6 +14,15 @@ void quic_receive(UNUSED struct worker *worker, UNUSED const struct quic_datagra
 {
 }
 
+void quic_drain_all(UNUSED struct worker *worker)
+{
+}
+
+uint64_t quic_connection_count(UNUSED const struct worker *worker)
+{
+    return 0;
+}
+
 void quic_stop(UNUSED struct worker *worker)
 {
 }

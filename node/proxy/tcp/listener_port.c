@@ -200,6 +200,7 @@ static void publish(struct listener_port *port)
     struct proxy *proxy = port->proxy;
     port->next = proxy->listener_ports;
     proxy->listener_ports = port;
+    proxy->listeners_version++;
     proxy->shared_ports += port->kind == LISTENER_PORT_SHARED;
     listener_port_start(port);
 }
@@ -311,6 +312,7 @@ static void unpublish(struct listener_port *port)
             link = &at->next;
         }
         *link = port->next;
+        proxy->listeners_version++;
     }
     proxy->shared_ports -= port->kind == LISTENER_PORT_SHARED;
     certs_replace(port, NULL);

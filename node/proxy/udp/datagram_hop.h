@@ -5,7 +5,7 @@
  * finds the first node in path.via and returns responses there. What arrived from another node
  * never goes on to a third one. docs/design/quic-steering.md describes the design.
  *
- * Datagrams are copied and sent at the end of the current event, so that consecutive ones share a
+ * Datagrams are copied and sent at the end of the loop turn, so that consecutive ones share a
  * system call. What cannot be sent then is dropped and counted. Thread: the worker's.
  */
 #ifndef SKEIN_NODE_PROXY_UDP_DATAGRAM_HOP_H
@@ -13,8 +13,9 @@
 
 #include "node/proxy/udp/envelope.h"
 
-struct datagram_socket;
 struct worker;
+
+typedef void (*datagram_handler)(struct worker *worker, void *ctx, const struct datagram *datagram);
 
 /* Whether the member with this forwarding address (the address of a PROXY_PROTOCOL_HOP endpoint) is
  * running and accepts envelopes. Release 0.2 does not. */
@@ -32,9 +33,26 @@ bool datagram_hop_relay(struct worker *worker, const struct addr *owner,
 void datagram_hop_send(struct worker *worker, const struct addr *to,
                        const struct envelope *envelope);
 
-/* Sends a response that came back in an envelope to path.peer, from path.local. The caller has
- * checked that `socket` serves that address; NULL counts the response as dropped. */
-void datagram_hop_deliver(struct worker *worker, struct datagram_socket *socket,
-                          const struct datagram *response);
+/* Sends a response that came back in an envelope to path.peer, from path.local. It is dropped
+ * unless this node has that address open in a datagram group with this handler. Returns the group's
+ * ctx, or NULL. */
+void *datagram_hop_deliver(struct worker *worker, datagram_handler handler,
+                           const struct datagram *response);
+
+enum datagram_node_state {
+    DATAGRAM_NODE_REACHABLE,
+    DATAGRAM_NODE_UNREACHABLE, /* it may well be alive */
+    DATAGRAM_NODE_GONE,
+};
+
+/* Looks up the member with this tag. Sets its UDP address if it is reachable. */
+enum datagram_node_state datagram_hop_locate(struct worker *worker, uint32_t tag,
+                                             struct addr *ret_addr);
+
+/* The handler of the UDP port between nodes. */
+void datagram_hop_receive(struct worker *worker, void *ctx, const struct datagram *datagram);
+
+/* Pings the members that are neither running nor gone. */
+void datagram_hop_ping_absent(struct worker *worker);
 
 #endif

@@ -81,7 +81,9 @@ struct proxy {
     struct span_exporter *spans;
     _Atomic(struct listener_port *) listener_ports;
     struct listener_port *closed_ports;
-    _Atomic size_t shared_ports; /* open ports of the kind LISTENER_PORT_SHARED */
+    _Atomic uint64_t listeners_version; /* rises after each change of listener_ports */
+    struct datagram_hub *hub;           /* udp/datagram_hub.h */
+    _Atomic size_t shared_ports;        /* open ports of the kind LISTENER_PORT_SHARED */
     _Atomic(struct datagram_ports *) datagram_ports; /* datagram_group.h */
     _Atomic(struct udp_ports *) udp_ports;           /* of UdpRoutes */
     _Atomic bool is_handed_over;                     /* see proxy_hand_over */

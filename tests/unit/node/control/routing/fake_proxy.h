@@ -14,6 +14,7 @@
 #include "tests/unit/node/control/routing/fake_forward.h"
 
 #include "node/proxy/api/proxy.h"
+#include "node/proxy/api/proxy_datagrams.h"
 #include "node/proxy/api/proxy_flows.h"
 #include "node/proxy/api/proxy_http3.h"
 #include "node/proxy/api/proxy_slots.h"
@@ -309,6 +310,10 @@ const char *proxy_http3_library(void)
 }
 
 void proxy_begin(struct proxy *proxy UNUSED)
+{
+}
+
+void proxy_update_datagram_ports(struct proxy *proxy UNUSED)
 {
 }
 

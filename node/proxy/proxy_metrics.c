@@ -1,0 +1,96 @@
+/*
+ * Writes the metrics of the data plane, by adding up the workers' counters.
+ */
+#include "node/proxy/api/proxy.h"
+
+#include "node/base/mem.h"
+#include "node/proxy/base/stats_text.h"
+#include "node/proxy/cache/cache_store.h"
+#include "node/proxy/log/access_log.h"
+#include "node/proxy/log/shake.h"
+#include "node/proxy/log/span_export.h"
+#include "node/proxy/route/forwarding.h"
+#include "node/proxy/tcp/listener_port.h"
+#include "node/proxy/tcp/tcp_port.h"
+#include "node/proxy/udp/datagram_hub.h"
+#include "node/proxy/worker/proxy_int.h"
+
+/* Of the listeners for HTTP; the port of a TCP route is known by its route. */
+static void listener_metrics(const struct proxy *proxy, const struct acceptor *const *all,
+                             size_t addresses, struct buf *out)
+{
+    static const struct {
+        const char *metric;
+        const char *type;
+        const char *help;
+        size_t offset;
+    } rows[] = {
+        {"skein_listener_connections_total", "counter", "Connections accepted by a listener",
+         offsetof(struct acceptor, accepted)},
+        {"skein_listener_connections", "gauge", "HTTP connections open now, by listener",
+         offsetof(struct acceptor, open)},
+        {"skein_listener_pauses_total", "counter",
+         "Times that accepting paused because a connection or file limit was reached",
+         offsetof(struct acceptor, paused_count)},
+    };
+    struct buf label;
+    buf_init(&label, 256);
+    for (size_t row = 0; row < ARRAY_LEN(rows); row++) {
+        text_family(out, rows[row].metric, rows[row].type, rows[row].help);
+        for (size_t i = 0; i < addresses; i++) {
+            uint64_t sum = 0;
+            for (size_t j = 0; j < proxy->worker_count; j++) {
+                const char *acceptor = (const char *)all[i * proxy->worker_count + j];
+                sum += counter_read((const void *)(acceptor + rows[row].offset));
+            }
+            buf_reset(&label);
+            text_label(&label, "listener", all[i * proxy->worker_count]->text);
+            text_series(out, rows[row].metric, &label, "", sum);
+        }
+    }
+    buf_deinit(&label);
+}
+
+/* The same for what their handshakes came to. */
+static void shake_metrics(const struct proxy *proxy, const struct acceptor *const *all,
+                          size_t addresses, struct buf *out)
+{
+    struct shake_counts *sums = mem_lines(MAX(addresses, (size_t)1) * sizeof(*sums));
+    const char **names = mem_array(addresses, sizeof(*names));
+    size_t count = 0;
+    for (size_t i = 0; i < addresses; i++) {
+        if (all[i * proxy->worker_count]->shakes == NULL) {
+            continue;
+        }
+        names[count] = all[i * proxy->worker_count]->text;
+        for (size_t j = 0; j < proxy->worker_count; j++) {
+            shake_merge(&sums[count], all[i * proxy->worker_count + j]->shakes);
+        }
+        count++;
+    }
+    shake_format(sums, names, count, out);
+    mem_free(names);
+    mem_free(sums);
+}
+
+void proxy_metrics(struct proxy *proxy, struct buf *out)
+{
+    struct stats **blocks = mem_array(proxy->worker_count, sizeof(*blocks));
+    for (size_t i = 0; i < proxy->worker_count; i++) {
+        blocks[i] = &proxy->workers[i]->stats;
+    }
+    stats_format(blocks, proxy->worker_count, out);
+    mem_free(blocks);
+    size_t addresses = 0;
+    const struct acceptor **acceptors = listener_acceptors(proxy, &addresses);
+    listener_metrics(proxy, acceptors, addresses, out);
+    acceptors = tcp_ports_add_tls(proxy, acceptors, &addresses);
+    shake_metrics(proxy, acceptors, addresses, out);
+    mem_free(acceptors);
+    access_log_metrics(proxy->access_log, out);
+    span_exporter_metrics(proxy->spans, out);
+    cache_metrics(proxy->catalog.cache, out);
+    datagram_hub_metrics(proxy, out);
+    forwarding_metrics(&proxy->catalog, out);
+    catalog_metrics(&proxy->catalog, out);
+}

@@ -1,0 +1,271 @@
+/*
+ * Sends and receives envelopes on the UDP port between nodes.
+ */
+#include "node/proxy/udp/datagram_hop.h"
+
+#include "node/base/hash.h"
+#include "node/base/mem.h"
+#include "node/base/timesrc.h"
+#include "node/proxy/udp/datagram_hub.h"
+#include "node/proxy/udp/datagram_nodes.h"
+#include "node/proxy/udp/envelope_mail.h"
+#include "node/proxy/worker/datagram_group.h"
+
+enum {
+    TRAIN_SEGMENTS_MAX = 64, /* the kernel's limit for one GSO call */
+    TRAIN_BYTES_MAX = ENVELOPE_BYTES_MAX,
+    /* A node that has known its peers for this long has heard of every member. */
+    MEMBERS_COMPLETE_MS = 30000,
+};
+
+/* Datagrams of one path and size, of which the last may be shorter. They leave in one GSO call. */
+struct datagram_train {
+    struct datagram_path path;
+    size_t count;
+    size_t segment;
+    size_t len;
+    uint8_t bytes[TRAIN_BYTES_MAX];
+};
+
+struct hop_buffers {
+    struct worker *worker;
+    struct task flush;
+    bool is_flush_due;
+    struct datagram_train to_node;
+    struct datagram_train to_client;
+    uint8_t opened[ENVELOPE_BYTES_MAX];
+};
+
+/* ---- batching ---- */
+
+static struct hop_buffers *buffers_of(struct worker *worker)
+{
+    struct datagram_hop *hop = worker->datagram_hop;
+    if (UNLIKELY(hop->buffers == NULL)) {
+        hop->buffers = mem_new(sizeof(*hop->buffers));
+        hop->buffers->worker = worker;
+    }
+    return hop->buffers;
+}
+
+static void send_train(struct worker *worker, struct datagram_train *train)
+{
+    if (train->count != 0 &&
+        !datagram_send(worker, &train->path, train->bytes, train->len, train->segment)) {
+        counter_add(&worker->datagram_hop->stats[HUB_NO_PORT], train->count);
+    }
+    train->count = train->len = 0;
+}
+
+static void send_trains(struct task *task)
+{
+    struct hop_buffers *buffers = CONTAINER_OF(task, struct hop_buffers, flush);
+    buffers->is_flush_due = false;
+    send_train(buffers->worker, &buffers->to_node);
+    send_train(buffers->worker, &buffers->to_client);
+}
+
+static bool fits_train(const struct datagram_train *train, const struct datagram_path *path,
+                       size_t len)
+{
+    return len != 0 && len <= train->segment && train->len == train->count * train->segment &&
+           train->count < TRAIN_SEGMENTS_MAX && train->len + len <= TRAIN_BYTES_MAX &&
+           addr_compare(&train->path.peer, &path->peer) == 0 &&
+           addr_compare(&train->path.local, &path->local) == 0;
+}
+
+/* Returns the place for the bytes of one more datagram. */
+static uint8_t *extend_train(struct hop_buffers *buffers, struct datagram_train *train,
+                             const struct datagram_path *path, size_t len)
+{
+    if (train->count == 0 || !fits_train(train, path, len)) {
+        send_train(buffers->worker, train);
+        train->path = *path;
+        train->segment = len;
+    }
+    if (!buffers->is_flush_due) {
+        buffers->is_flush_due = true;
+        worker_defer_last(buffers->worker, &buffers->flush, send_trains);
+    }
+    train->count++;
+    train->len += len;
+    return train->bytes + train->len - len;
+}
+
+/* ---- sending ---- */
+
+static struct datagram_nodes *nodes_of(struct worker *worker)
+{
+    worker_online(worker);
+    return worker->proxy->hub->nodes;
+}
+
+/* The node has one socket address, so it can send only within that address family. */
+static bool can_send_to(struct worker *worker, const struct addr *to)
+{
+    const struct addr *own = &worker->proxy->hub->listen;
+    if (to->sa.sa_family == AF_UNSPEC || to->sa.sa_family != own->sa.sa_family) {
+        return false;
+    }
+    const struct datagram_group_config *group = datagram_group_find(worker, own);
+    return group != NULL && group->on_datagram == datagram_hop_receive;
+}
+
+void datagram_hop_send(struct worker *worker, const struct addr *to,
+                       const struct envelope *envelope)
+{
+    const struct datagram_hub *hub = worker->proxy->hub;
+    if (envelope->datagram.len > ENVELOPE_PAYLOAD_MAX) {
+        hub_count(worker, HUB_TOO_BIG);
+        return;
+    }
+    if (!can_send_to(worker, to)) {
+        hub_count(worker, HUB_UNREACHABLE);
+        return;
+    }
+    struct hop_buffers *buffers = buffers_of(worker);
+    struct envelope from_here = *envelope;
+    from_here.datagram.path.via = hub->advertise;
+    const struct datagram_path path = {.peer = *to, .local = hub->listen};
+    const struct envelope_context context = {datagram_hub_keys(worker), to, time_wall_ms()};
+    uint8_t *out =
+        extend_train(buffers, &buffers->to_node, &path, envelope->datagram.len + ENVELOPE_OVERHEAD);
+    envelope_seal(&context, &context.keys->items[0], &from_here, out);
+    hub_count(worker, HUB_SENT);
+}
+
+static const struct addr *udp_addr_of(struct worker *worker, const struct addr *hop_addr)
+{
+    const struct datagram_node *node = datagram_nodes_by_hop(nodes_of(worker), hop_addr);
+    return node != NULL && can_send_to(worker, &node->udp_addr) ? &node->udp_addr : NULL;
+}
+
+bool datagram_hop_reaches(struct worker *worker, const struct addr *owner)
+{
+    return udp_addr_of(worker, owner) != NULL;
+}
+
+bool datagram_hop_relay(struct worker *worker, const struct addr *owner,
+                        const struct envelope *envelope)
+{
+    if (envelope->datagram.path.via.sa.sa_family != AF_UNSPEC) {
+        hub_count(worker, HUB_MISDIRECTED);
+        return false;
+    }
+    const struct addr *to = udp_addr_of(worker, owner);
+    if (to == NULL) {
+        hub_count(worker, HUB_UNREACHABLE);
+        return false;
+    }
+    datagram_hop_send(worker, to, envelope);
+    return envelope->datagram.len <= ENVELOPE_PAYLOAD_MAX;
+}
+
+void *datagram_hop_deliver(struct worker *worker, datagram_handler handler,
+                           const struct datagram *response)
+{
+    const struct datagram_group_config *group = datagram_group_find(worker, &response->path.local);
+    if (group == NULL || group->on_datagram != handler || response->len > TRAIN_BYTES_MAX) {
+        hub_count(worker, HUB_NO_PORT);
+        return NULL;
+    }
+    struct hop_buffers *buffers = buffers_of(worker);
+    memcpy(extend_train(buffers, &buffers->to_client, &response->path, response->len),
+           response->bytes, response->len);
+    return group->ctx;
+}
+
+/* ---- members that are not running ---- */
+
+static void ping_if_due(struct worker *worker, struct datagram_node *node)
+{
+    if (datagram_node_begin_ping(node, worker_now(worker))) {
+        const struct envelope ping = {.kind = ENVELOPE_PING, .key = node->tag};
+        datagram_hop_send(worker, &node->udp_addr, &ping);
+    }
+}
+
+void datagram_hop_ping_absent(struct worker *worker)
+{
+    struct datagram_nodes *nodes = nodes_of(worker);
+    for (size_t i = 0; nodes != NULL && i < nodes->count; i++) {
+        struct datagram_node *node = &nodes->items[i];
+        if (datagram_nodes_by_tag(nodes, node->tag) == node &&
+            !datagram_node_is_gone(node, worker_now(worker))) {
+            ping_if_due(worker, node);
+        }
+    }
+}
+
+enum datagram_node_state datagram_hop_locate(struct worker *worker, uint32_t tag,
+                                             struct addr *ret_addr)
+{
+    struct datagram_node *node = datagram_nodes_by_tag(nodes_of(worker), tag);
+    if (node == NULL) {
+        uint64_t since_ms = worker->proxy->hub->has_peers_since_ms;
+        return since_ms != 0 && worker_now(worker) >= since_ms + MEMBERS_COMPLETE_MS
+                   ? DATAGRAM_NODE_GONE
+                   : DATAGRAM_NODE_UNREACHABLE;
+    }
+    /* A ping that is sent now has had no time to be answered, so it does not count yet. */
+    bool is_gone = datagram_node_is_gone(node, worker_now(worker));
+    ping_if_due(worker, node);
+    if (is_gone) {
+        return DATAGRAM_NODE_GONE;
+    }
+    *ret_addr = node->udp_addr;
+    return can_send_to(worker, ret_addr) ? DATAGRAM_NODE_REACHABLE : DATAGRAM_NODE_UNREACHABLE;
+}
+
+/* ---- receiving ---- */
+
+static void on_ping(struct worker *worker, const struct envelope *ping)
+{
+    if (ping->key == worker->proxy->hub->tag) {
+        const struct envelope pong = {.kind = ENVELOPE_PONG, .key = ping->key};
+        datagram_hop_send(worker, &ping->datagram.path.via, &pong);
+    }
+}
+
+static void on_pong(struct worker *worker, const struct envelope *pong)
+{
+    struct datagram_node *node = datagram_nodes_by_tag(nodes_of(worker), (uint32_t)pong->key);
+    if (node != NULL) {
+        datagram_node_note_pong(node);
+    }
+}
+
+/* The kernel gives everything from one node to the same socket, so it cannot spread the clients. */
+static size_t worker_of_peer(const struct proxy *proxy, const struct addr *peer)
+{
+    uint8_t bytes[HOP_ADDR_BYTES];
+    hop_addr_put(bytes, peer);
+    return hash_fold64(proxy->hub->hash_key, bytes, sizeof(bytes)) % proxy->worker_count;
+}
+
+void datagram_hop_receive(struct worker *worker, UNUSED void *ctx, const struct datagram *datagram)
+{
+    const struct datagram_hub *hub = worker->proxy->hub;
+    const struct envelope_context context = {datagram_hub_keys(worker), &hub->advertise,
+                                             time_wall_ms()};
+    struct envelope envelope;
+    int rc = envelope_open(&context, datagram->bytes, datagram->len, buffers_of(worker)->opened,
+                           &envelope);
+    if (rc != RC_OK) {
+        hub_count_refusal(worker, rc);
+        return;
+    }
+    hub_count(worker, HUB_RECEIVED);
+    bool is_for_owner = envelope.kind == ENVELOPE_QUIC_OPEN || envelope.kind == ENVELOPE_UDP;
+    size_t idx =
+        is_for_owner ? worker_of_peer(worker->proxy, &envelope.datagram.path.peer) : worker->io.idx;
+    if (envelope.kind == ENVELOPE_PING) {
+        on_ping(worker, &envelope);
+    } else if (envelope.kind == ENVELOPE_PONG) {
+        on_pong(worker, &envelope);
+    } else if (idx != worker->io.idx) {
+        (void)envelope_mail_send(worker, idx, &envelope); /* it counts a drop */
+    } else {
+        hub->on_envelope(worker, &envelope);
+    }
+}

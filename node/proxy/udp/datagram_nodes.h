@@ -1,0 +1,50 @@
+/*
+ * The other members of the cluster, as workers find them by tag or by address.
+ *
+ * A member that gossip reports as dead or left may still serve its connections: it drains, or only
+ * its gossip fails. So it counts as gone only after it has also ignored pings on its UDP port.
+ */
+#ifndef SKEIN_NODE_PROXY_UDP_DATAGRAM_NODES_H
+#define SKEIN_NODE_PROXY_UDP_DATAGRAM_NODES_H
+
+#include "node/proxy/api/proxy_datagrams.h"
+#include "node/proxy/base/qsbr.h"
+
+struct datagram_node {
+    uint32_t tag;
+    bool is_running;
+    struct addr hop_addr;
+    struct addr udp_addr; /* unset: it accepts no datagrams */
+
+    /* All workers write these, and only while the member is not running. */
+    _Atomic uint32_t unanswered;    /* pings since the last pong */
+    _Atomic uint64_t first_ping_ms; /* of those */
+    _Atomic uint64_t last_ping_ms;
+};
+
+/* Release it with mem_free. */
+struct datagram_nodes {
+    struct qsbr_node retired;
+    size_t count;
+    struct datagram_node items[]; /* by tag, and among equal tags the running member first */
+};
+
+/* The tag depends only on the name, so it survives restarts. */
+uint32_t datagram_node_tag(const char *name);
+
+/* Returns NULL if the members are the same as in `old`, which may be NULL. */
+struct datagram_nodes *datagram_nodes_new(const struct datagram_nodes *old,
+                                          const struct proxy_member *members, size_t count);
+
+/* Both accept NULL, and return NULL if there is no such member. The second finds only one that is
+ * running and accepts datagrams. */
+struct datagram_node *datagram_nodes_by_tag(struct datagram_nodes *nodes, uint32_t tag);
+const struct datagram_node *datagram_nodes_by_hop(const struct datagram_nodes *nodes,
+                                                  const struct addr *hop_addr);
+
+/* Returns true, and records a ping, if the caller should send one now. */
+bool datagram_node_begin_ping(struct datagram_node *node, uint64_t now_ms);
+void datagram_node_note_pong(struct datagram_node *node);
+bool datagram_node_is_gone(const struct datagram_node *node, uint64_t now_ms);
+
+#endif
