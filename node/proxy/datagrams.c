@@ -11,6 +11,7 @@
 #include "node/proxy/udp/datagram_hop.h"
 #include "node/proxy/udp/datagram_hub.h"
 #include "node/proxy/udp/datagram_nodes.h"
+#include "node/proxy/udp/udp.h"
 #include "node/proxy/worker/datagram_group.h"
 
 static void on_envelope(struct worker *worker, const struct envelope *envelope)
@@ -22,8 +23,10 @@ static void on_envelope(struct worker *worker, const struct envelope *envelope)
         quic_ingress_envelope(worker, envelope);
         break;
     case ENVELOPE_UDP:
+        udp_receive_relayed(worker, envelope);
+        break;
     case ENVELOPE_UDP_RESPONSE:
-        hub_count(worker, HUB_NO_PORT);
+        udp_deliver_response(worker, envelope);
         break;
     case ENVELOPE_PING: /* datagram_hop.c handles these two */
     case ENVELOPE_PONG:

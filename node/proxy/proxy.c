@@ -22,6 +22,7 @@
 #include "node/proxy/tcp/tcp_port.h"
 #include "node/proxy/thread.h"
 #include "node/proxy/udp/datagram_hub.h"
+#include "node/proxy/udp/udp.h"
 #include "node/proxy/worker/challenges.h"
 #include "node/proxy/worker/datagram_group.h"
 #include "node/proxy/worker/proxy_int.h"
@@ -281,6 +282,7 @@ static void proxy_discard(struct proxy *proxy)
     }
     tcp_ports_deinit(proxy);
     listener_ports_deinit(proxy);
+    udp_ports_deinit(proxy);
     datagram_groups_deinit(proxy);
     proxy->worker_count = 0;
     settings_free(atomic_load_explicit(&proxy->settings, memory_order_relaxed));
@@ -633,8 +635,8 @@ void proxy_drain(struct proxy *proxy)
 
 bool proxy_is_drained(const struct proxy *proxy)
 {
-    bool drained =
-        atomic_load(&proxy->workers_draining) == proxy->worker_count && spread_is_settled(proxy);
+    bool drained = atomic_load(&proxy->workers_draining) == proxy->worker_count &&
+                   spread_is_settled(proxy) && udp_is_drained(proxy);
     for (size_t i = 0; drained && i < proxy->worker_count; i++) {
         drained = !atomic_load(&proxy->workers[i]->has_clients);
     }

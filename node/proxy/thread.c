@@ -20,6 +20,7 @@
 #include "node/proxy/tcp/park.h"
 #include "node/proxy/tcp/peers.h"
 #include "node/proxy/tcp/tcp.h"
+#include "node/proxy/udp/udp.h"
 #include "node/proxy/upstream/race.h"
 #include "node/proxy/upstream/upstream.h"
 #include "node/proxy/worker/datagram_group.h"
@@ -137,6 +138,7 @@ static void thread_drain(struct worker *worker)
     }
     worker->draining = worker->parting = true;
     client_drain_all(worker);
+    udp_drain(worker);
     atomic_fetch_add(&worker->proxy->workers_draining, 1);
 }
 
@@ -153,6 +155,7 @@ static void thread_stop(struct worker *worker)
     client_close_all(worker);
     subrequests_stop(worker);
     tcp_close_all(worker);
+    udp_stop(worker);
     greet_cut(worker, NULL);
     hello_cut(worker);
     park_cut(worker, NULL);
@@ -387,6 +390,7 @@ void thread_deinit(struct worker *worker)
     regex_scratch_free(worker->value_regex);
     mem_free(worker->paths);
     hop_tls_deinit(worker);
+    udp_deinit(worker);
     datagram_worker_deinit(worker);
     tls_lib_free(worker->tls);
     pool_deinit(&worker->client_pool);

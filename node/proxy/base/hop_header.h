@@ -37,6 +37,7 @@ enum hop_kind {
     HOP_HTTP, /* requests of many clients, each with a note (hop_note.h); no ends in the header */
     HOP_TLS,  /* what a client of a TLS listener sends, untouched */
     HOP_TCP,  /* the same of the port of a TcpRoute: that of the destination */
+    HOP_UDP,  /* only in counters: datagrams travel in envelopes */
 };
 
 /* Keys of the cluster, for this purpose. The first one proves, all are believed. */

@@ -600,7 +600,7 @@ void access_log_tcp(struct worker *worker, const struct tcp_record *from)
         return;
     }
     struct access_record record;
-    record_init(&record, ACCESS_TCP, from->client);
+    record_init(&record, from->is_udp ? ACCESS_UDP : ACCESS_TCP, from->client);
     record.queue_us =
         from->sent_ns != 0 ? span_us(from->start_ns, from->sent_ns) : ACCESS_TIME_NONE;
     record.connect_us = span_us(from->sent_ns, from->connected_ns);

@@ -10,7 +10,7 @@
 #include <string.h>
 #include <unistd.h>
 
-enum { BUFFER_BYTES = 4 << 20 };
+enum { BUFFER_BYTES = 4 << 20, ERRORS_PER_CALL = 32 };
 
 static bool set_option(int fd, int level, int name, int value)
 {
@@ -127,6 +127,10 @@ int datagram_dial(const struct addr *addr, int *ret_fd)
         return errno;
     }
     (void)set_option(fd, IPPROTO_IP, IP_MTU_DISCOVER, IP_PMTUDISC_OMIT);
+    /* Otherwise the kernel hides that a host is unreachable. */
+    bool is_ipv6 = addr->sa.sa_family == AF_INET6;
+    (void)set_option(fd, is_ipv6 ? IPPROTO_IPV6 : IPPROTO_IP, is_ipv6 ? IPV6_RECVERR : IP_RECVERR,
+                     1);
     if (connect(fd, &addr->sa, addr_len(addr)) != 0) {
         int error = errno;
         (void)close(fd);
@@ -135,4 +139,11 @@ int datagram_dial(const struct addr *addr, int *ret_fd)
     }
     *ret_fd = fd;
     return 0;
+}
+
+void datagram_clear_errors(int fd)
+{
+    struct msghdr header = {0};
+    for (int i = 0; i < ERRORS_PER_CALL && recvmsg(fd, &header, MSG_ERRQUEUE) >= 0; i++) {
+    }
 }

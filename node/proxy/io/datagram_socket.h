@@ -27,8 +27,10 @@ MUST_CHECK int datagram_bind(const struct addr *addr, enum io_bind where, int *r
 /* Sets the options of a bound socket, whether it is new or inherited. */
 struct datagram_socket datagram_configure(int fd, bool dont_fragment);
 
-/* Opens a socket that is connected to an endpoint. Returns 0 or an errno. */
+/* Opens a socket that is connected to an endpoint. Returns 0 or an errno. The socket reports every
+ * ICMP error, and IO_ERROR until datagram_clear_errors. */
 MUST_CHECK int datagram_dial(const struct addr *addr, int *ret_fd);
+void datagram_clear_errors(int fd);
 
 /* ---- receiving ---- */
 

@@ -391,6 +391,7 @@ static void format_json(struct pen *pen, const struct access_record *record, con
     static const char *const kinds[] = {[ACCESS_HTTP] = "\",\"kind\":\"http\",\"node\":",
                                         [ACCESS_HTTP_EMPTY] = "\",\"kind\":\"empty\",\"node\":",
                                         [ACCESS_TCP] = "\",\"kind\":\"tcp\",\"node\":",
+                                        [ACCESS_UDP] = "\",\"kind\":\"udp\",\"node\":",
                                         [ACCESS_TLS] = "\",\"kind\":\"tls\",\"node\":"};
     put_text(pen, "{\"time\":\"");
     put_json_time(pen, record->wall_ms, style);
@@ -559,8 +560,10 @@ static void put_timers(struct pen *pen, const struct access_record *record)
 
 static void put_request_line(struct pen *pen, const struct access_record *record, const char *items)
 {
-    if (record->kind == ACCESS_TCP || record->kind == ACCESS_TLS) {
-        put_text(pen, record->kind == ACCESS_TCP ? "\"TCP " : "\"TLS ");
+    if (record->kind == ACCESS_TCP || record->kind == ACCESS_UDP || record->kind == ACCESS_TLS) {
+        put_text(pen, record->kind == ACCESS_TCP   ? "\"TCP "
+                      : record->kind == ACCESS_UDP ? "\"UDP "
+                                                   : "\"TLS ");
         put_plain_item(pen, record, items, ACCESS_ITEM_LISTENER);
     } else {
         put_byte(pen, '"');

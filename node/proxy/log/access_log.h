@@ -94,7 +94,8 @@ void access_tls_failed(struct worker *worker, const struct shake_end *end, enum 
 /* A request whose head could not be read, or never came; when the log wants that. */
 void access_refused(struct worker *worker, const struct exchange_refusal *refusal);
 
-/* One TCP connection that is over. NULL and 0: there was none. Borrowed for the call. */
+/* One TCP connection or UDP flow that is over. NULL and 0: there was none. Borrowed for the call.
+ */
 struct tcp_record {
     const struct addr *client; /* the peer, or what its PROXY header says */
     const char *listener;      /* "0.0.0.0:5432" */
@@ -114,6 +115,7 @@ struct tcp_record {
     uint32_t retries;             /* endpoints tried before it */
     enum reason reason;           /* why it was refused or could not be connected */
     enum exchange_end end;        /* EXCHANGE_END_NONE: both sides finished */
+    bool is_udp;
 };
 
 /* Nothing when the log is off; a route that wants none is the caller's to leave out. */

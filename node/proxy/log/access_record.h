@@ -35,6 +35,7 @@ enum access_kind {
     ACCESS_HTTP_EMPTY, /* a connection that asked for nothing */
     ACCESS_TCP,
     ACCESS_TLS, /* a handshake that came to nothing; reason is of shake.h */
+    ACCESS_UDP,
 };
 
 /* Who ended it is enum exchange_end; this is when. */

@@ -73,7 +73,7 @@ uint64_t forwarding_sum_all(const struct catalog *catalog, enum forward_fate fat
     uint64_t sum = 0;
     const struct proxy_forward *forward;
     DL_FOREACH (catalog->forwards, forward) {
-        for (size_t kind = 0; kind < FORWARD_KINDS; kind++) {
+        for (size_t kind = 0; kind <= HOP_TCP - HOP_HTTP; kind++) {
             sum += sum_kind(forward, fate, kind);
         }
     }
@@ -105,7 +105,7 @@ void forwarding_metrics(const struct catalog *catalog, struct buf *out)
                                 "Requests and connections forwarded to an owner in another zone"},
     };
     static const char *const labels[FORWARD_KINDS] = {"kind=\"http\"", "kind=\"tls\"",
-                                                      "kind=\"tcp\""};
+                                                      "kind=\"tcp\"", "kind=\"udp\""};
     if (catalog->forwards == NULL) {
         return;
     }

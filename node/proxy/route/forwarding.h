@@ -26,7 +26,7 @@ enum forward_fate {
     FORWARD_FATE_COUNT,
 };
 
-enum { FORWARD_KINDS = HOP_TCP };
+enum { FORWARD_KINDS = HOP_UDP };
 
 struct forward_slot {
     _Alignas(CACHE_LINE) struct counter counts[FORWARD_FATE_COUNT][FORWARD_KINDS];
@@ -61,7 +61,7 @@ void forwarding_count_zone(struct proxy_forward *forward, size_t idx, const stru
 /* At the end of the catalog, whoever still refers to one. */
 void forwarding_drop_all(struct catalog *catalog);
 
-/* Over all shards, workers and kinds. Control thread. */
+/* Requests and connections, but not datagrams, over all shards and workers. Control thread. */
 uint64_t forwarding_sum_all(const struct catalog *catalog, enum forward_fate fate);
 
 /* Prometheus text of all, appended. Control thread. */

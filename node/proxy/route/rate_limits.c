@@ -8,10 +8,12 @@
 
 #include <ctype.h>
 
-/* `route` is "namespace/name", after "tcp " if the route takes connections. */
+/* `route` is "namespace/name", after "tcp " or "udp " if the route takes connections or flows. */
 static const char *without_kind(const char *route)
 {
-    return strncmp(route, "tcp ", strlen("tcp ")) == 0 ? route + strlen("tcp ") : route;
+    size_t len = strlen("tcp ");
+    return strncmp(route, "tcp ", len) == 0 || strncmp(route, "udp ", len) == 0 ? route + len
+                                                                                : route;
 }
 
 static uint8_t tenant_of(const struct limiter *limiter, const char *route)

@@ -81,11 +81,37 @@ uint64_t proxy_route_identity(const char *route, bool is_tcp_route)
     return is_tcp_route ? tcp_route_identity(identity) : identity;
 }
 
-int tcp_rule_new(struct catalog *catalog, const struct proxy_tcp *tcp, struct tcp_rule **ret_rule,
-                 struct err_info *err)
+static bool keeps_share(const struct rule *rule, const struct backend *backend)
 {
-    /* Limits go by the name, and an HTTP route may have the same one. */
-    char *name = mem_printf("tcp %s", tcp->route);
+    for (uint32_t i = 0; i < rule->target_count; i++) {
+        if (rule->targets[i].backend == backend) {
+            return rule->targets[i].keeps_share;
+        }
+    }
+    return false;
+}
+
+struct backend *rule_draw_usable(const struct rule *rule, struct rng *rng)
+{
+    struct backend *backend = rule_draw(rule, rng);
+    for (uint32_t i = 0; backend != NULL && backend_endpoints(backend)->usable_count == 0; i++) {
+        if (i == 0 && keeps_share(rule, backend)) {
+            return backend;
+        }
+        if (i == rule->target_count) {
+            return backend; /* they are all alike */
+        }
+        bool weighs = rule->targets[i].weight_end != (i == 0 ? 0 : rule->targets[i - 1].weight_end);
+        backend = weighs ? rule->targets[i].backend : backend;
+    }
+    return backend;
+}
+
+int port_rule_new(struct catalog *catalog, const char *protocol, const struct proxy_tcp *tcp,
+                  struct tcp_rule **ret_rule, struct err_info *err)
+{
+    /* Limits go by the name, and a route of another kind may have the same one. */
+    char *name = mem_printf("%s %s", protocol, tcp->route);
     struct proxy_rule from = {
         .route = name,
         .path = "",

@@ -1,5 +1,5 @@
 /*
- * The compiled, immutable rule of a TcpRoute or of a TLS passthrough host.
+ * The compiled, immutable rule of a TcpRoute, a UdpRoute or a TLS passthrough host.
  */
 #ifndef SKEIN_NODE_PROXY_ROUTE_TCP_RULE_H
 #define SKEIN_NODE_PROXY_ROUTE_TCP_RULE_H
@@ -38,9 +38,21 @@ static inline const struct rule *tcp_rule_of(const struct tcp_rule *rule)
     return &rule->rules.rules[0];
 }
 
-/* One reference. On failure nothing is held. Control thread. */
-MUST_CHECK int tcp_rule_new(struct catalog *catalog, const struct proxy_tcp *tcp,
-                            struct tcp_rule **ret_rule, struct err_info *err);
+/* One reference. On failure nothing is held. protocol: "tcp" or "udp". Control thread. */
+MUST_CHECK int port_rule_new(struct catalog *catalog, const char *protocol,
+                             const struct proxy_tcp *tcp, struct tcp_rule **ret_rule,
+                             struct err_info *err);
+
+MUST_CHECK static inline int tcp_rule_new(struct catalog *catalog, const struct proxy_tcp *tcp,
+                                          struct tcp_rule **ret_rule, struct err_info *err)
+{
+    return port_rule_new(catalog, "tcp", tcp, ret_rule, err);
+}
+
+/* Draws a target by weight. If it has no usable endpoint and does not keep its share, returns
+ * another that has one. NULL: no target has a weight. A worker, online. */
+struct backend *rule_draw_usable(const struct rule *rule, struct rng *rng);
+
 /* Any thread. */
 void tcp_rule_ref(struct tcp_rule *rule);
 void tcp_rule_unref(struct tcp_rule *rule);

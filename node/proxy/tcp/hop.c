@@ -75,6 +75,7 @@ void hop_arrived(struct worker *worker, struct acceptor *acceptor, int fd, const
         }
         break; /* this node does not know the route, or cannot open its port */
     case HOP_NONE:
+    case HOP_UDP:
         break;
     }
     tls_engine_free(tls);

@@ -9,6 +9,7 @@
 #include "node/proxy/log/access_log.h"
 #include "node/proxy/route/half_close.h"
 #include "node/proxy/route/rate_limits.h"
+#include "node/proxy/tcp/tcp_account.h"
 #include "node/proxy/tcp/tcp_handshake.h"
 
 #include <unistd.h>
@@ -19,27 +20,6 @@ enum { OWNER_PROBE_S = 2 }; /* by then an owner has forgotten a connection that 
 
 /* ---- the end ---- */
 
-/* Records bytes as they move, and the connection when it ends. */
-static void record_flow(struct tcp *tcp, uint64_t in, uint64_t out)
-{
-    bool ended = tcp->state == TCP_GONE;
-    struct flow_source source = {.route = tcp->rule->route,
-                                 .backend = tcp->backend,
-                                 .tcp_route = !tcp->through,
-                                 .failed = ended && reason_row(tcp->failure)->status >= 500};
-    flow_source_endpoint(&source, tcp->endpoint, &tcp->attempt);
-    struct recorder_table *table = recorder_open(&tcp->worker->recorder);
-    struct proxy_flow *flow = recorder_flow(table, &source);
-    flow->counts.values[FLOW_REQUESTS] += ended;
-    flow->counts.values[FLOW_BYTES_IN] += in;
-    flow->counts.values[FLOW_BYTES_OUT] += out;
-    if (source.failed) {
-        flow->counts.values[FLOW_ERRORS]++;
-        flow->failure = (struct flow_failure){(uint16_t)tcp->failure, 0, tcp->attempt.error};
-    }
-    recorder_close(&tcp->worker->recorder, table);
-}
-
 /* What moved since the last time, into the counters. */
 static void count_traffic(struct tcp *tcp)
 {
@@ -48,23 +28,17 @@ static void count_traffic(struct tcp *tcp)
     uint64_t out = tcp->down.bytes - tcp->down.counted;
     tcp->up.counted = tcp->up.bytes;
     tcp->down.counted = tcp->down.bytes;
-    if (tcp_rule_of(tcp->rule)->forward == NULL) {
-        record_flow(tcp, in, out);
-    }
-    if (tcp->backend != NULL) {
-        backend_touch(tcp->backend);
-    }
-    struct traffic *const places[] = {
-        &route_slot(tcp->rule->route, worker->io.idx)->traffic,
-        tcp->backend != NULL ? &tcp_slot(tcp)->traffic : NULL,
-        tcp->endpoint != NULL ? &endpoint_slot(tcp->endpoint, worker->io.idx)->traffic : NULL,
+    const struct stream_traffic traffic = {
+        .tcp_route = !tcp->through,
+        .is_ended = tcp->state == TCP_GONE,
+        .failure = tcp->failure,
+        .backend = tcp->backend,
+        .endpoint = tcp->endpoint,
+        .attempt = &tcp->attempt,
+        .bytes_in = in,
+        .bytes_out = out,
     };
-    for (size_t i = 0; i < ARRAY_LEN(places); i++) {
-        if (places[i] != NULL) {
-            counter_add(&places[i]->bytes_in, in);
-            counter_add(&places[i]->bytes_out, out);
-        }
-    }
+    stream_account(worker, tcp->rule, &traffic);
     stat_add(&worker->stats, STAT_TCP_BYTES_IN, in);
     stat_add(&worker->stats, STAT_TCP_BYTES_OUT, out);
 }

@@ -41,33 +41,6 @@ static bool tcp_admit(struct tcp *tcp, const struct policy *policy, const struct
     return true;
 }
 
-static bool keeps_share(const struct rule *rule, const struct backend *backend)
-{
-    for (uint32_t i = 0; i < rule->target_count; i++) {
-        if (rule->targets[i].backend == backend) {
-            return rule->targets[i].keeps_share;
-        }
-    }
-    return false;
-}
-
-/* One by weight; if that has nobody to ask, another one that has. NULL: the rule has none. */
-static struct backend *draw_backend(const struct rule *rule, struct rng *rng)
-{
-    struct backend *backend = rule_draw(rule, rng);
-    for (uint32_t i = 0; backend != NULL && backend_endpoints(backend)->usable_count == 0; i++) {
-        if (i == 0 && keeps_share(rule, backend)) {
-            return backend;
-        }
-        if (i == rule->target_count) {
-            return backend; /* they are all alike */
-        }
-        bool weighs = rule->targets[i].weight_end != (i == 0 ? 0 : rule->targets[i - 1].weight_end);
-        backend = weighs ? rule->targets[i].backend : backend;
-    }
-    return backend;
-}
-
 static uint32_t or_default(uint32_t own, uint32_t standard)
 {
     return own != 0 ? own : standard;
@@ -148,7 +121,7 @@ void tcp_dispatch(struct tcp *tcp, struct backend *backend)
 {
     struct worker *worker = tcp->worker;
     tcp->backend =
-        backend != NULL ? backend : draw_backend(tcp_rule_of(tcp->rule), &worker->io.rng);
+        backend != NULL ? backend : rule_draw_usable(tcp_rule_of(tcp->rule), &worker->io.rng);
     if (tcp->backend == NULL) {
         tcp_fail(tcp, REASON_NO_ENDPOINT);
         return;

@@ -356,10 +356,15 @@ uint64_t tcp_port_key(uint16_t number, const struct tcp_rule *rule)
     return (uint64_t)number << KEY_PORT_SHIFT | rule->route->identity >> (64 - KEY_PORT_SHIFT);
 }
 
+uint16_t tcp_port_of_key(uint64_t key)
+{
+    return (uint16_t)(key >> KEY_PORT_SHIFT);
+}
+
 struct tcp_rule *tcp_port_find(struct worker *worker, uint64_t key, uint16_t number,
                                struct acceptor **ret_acceptor)
 {
-    number = key != 0 ? (uint16_t)(key >> KEY_PORT_SHIFT) : number;
+    number = key != 0 ? tcp_port_of_key(key) : number;
     const struct tcp_port *port = port_find(worker->proxy, number);
     const struct tcp_table *table = port != NULL ? port->table : NULL;
     for (size_t i = 0; table != NULL && i < table->count; i++) {

@@ -46,6 +46,7 @@ struct tcp_rule *tcp_port_rule(const struct tcp_port *port, int fd);
 
 /* Identifies a route and its port on all nodes. Never 0. */
 uint64_t tcp_port_key(uint16_t number, const struct tcp_rule *rule);
+uint16_t tcp_port_of_key(uint64_t key);
 
 /* The rule with this key, and an acceptor of it that need not be listening. The key 0 stands for
  * the route without addresses on the port `number`. Returns NULL if there is none. */

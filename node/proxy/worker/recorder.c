@@ -42,8 +42,9 @@ static char *put_part(char *at, const char *text, char separator)
 
 struct proxy_flow *recorder_flow(struct recorder_table *table, const struct flow_source *source)
 {
-    uint64_t id = recorder_flow_id(source->route, source->backend,
-                                   source->endpoint_identity + source->tcp_route);
+    uint64_t id =
+        recorder_flow_id(source->route, source->backend,
+                         source->endpoint_identity + source->tcp_route + 2U * source->udp_route);
     struct proxy_flow *flow = recorder_find(table, id);
     if (flow != NULL) {
         return flow;
@@ -56,7 +57,11 @@ struct proxy_flow *recorder_flow(struct recorder_table *table, const struct flow
     char address[ADDR_TEXT_MAX];
     char *key = table->keys + table->used.key_bytes;
     char *end = put_part(key, source->route != NULL ? source->route->name : "", '\t');
-    end = put_part(end, source->tcp_route ? "TcpRoute" : "Route", '\t');
+    end = put_part(end,
+                   source->tcp_route   ? "TcpRoute"
+                   : source->udp_route ? "UdpRoute"
+                                       : "Route",
+                   '\t');
     end = put_part(end, source->backend != NULL ? source->backend->name : "", '\t');
     end = put_part(end, source->endpoint != NULL ? addr_format(source->endpoint, address) : "", 0);
     table->used.key_bytes += (size_t)(end - key);

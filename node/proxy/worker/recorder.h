@@ -55,6 +55,7 @@ struct flow_source {
     const struct addr *endpoint;
     uint64_t endpoint_identity;
     bool tcp_route;
+    bool udp_route;
     bool failed; /* may use the part of the table that is reserved for failures */
 };
 

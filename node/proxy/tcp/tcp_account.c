@@ -1,0 +1,50 @@
+/*
+ * Records bytes as they move, and a connection or flow when it ends.
+ */
+#include "node/proxy/tcp/tcp_account.h"
+
+static void record_flow(struct worker *worker, const struct tcp_rule *rule,
+                        const struct stream_traffic *traffic)
+{
+    struct flow_source source = {.route = rule->route,
+                                 .backend = traffic->backend,
+                                 .tcp_route = traffic->tcp_route,
+                                 .udp_route = traffic->udp_route,
+                                 .failed = traffic->is_ended &&
+                                           reason_row(traffic->failure)->status >= 500};
+    flow_source_endpoint(&source, traffic->endpoint, traffic->attempt);
+    struct recorder_table *table = recorder_open(&worker->recorder);
+    struct proxy_flow *flow = recorder_flow(table, &source);
+    flow->counts.values[FLOW_REQUESTS] += traffic->is_ended;
+    flow->counts.values[FLOW_BYTES_IN] += traffic->bytes_in;
+    flow->counts.values[FLOW_BYTES_OUT] += traffic->bytes_out;
+    if (source.failed) {
+        flow->counts.values[FLOW_ERRORS]++;
+        flow->failure =
+            (struct flow_failure){(uint16_t)traffic->failure, 0, traffic->attempt->error};
+    }
+    recorder_close(&worker->recorder, table);
+}
+
+void stream_account(struct worker *worker, const struct tcp_rule *rule,
+                    const struct stream_traffic *traffic)
+{
+    size_t idx = worker->io.idx;
+    if (tcp_rule_of(rule)->forward == NULL) {
+        record_flow(worker, rule, traffic);
+    }
+    if (traffic->backend != NULL) {
+        backend_touch(traffic->backend);
+    }
+    struct traffic *const places[] = {
+        &route_slot(rule->route, idx)->traffic,
+        traffic->backend != NULL ? &backend_slot(traffic->backend, idx)->traffic : NULL,
+        traffic->endpoint != NULL ? &endpoint_slot(traffic->endpoint, idx)->traffic : NULL,
+    };
+    for (size_t i = 0; i < ARRAY_LEN(places); i++) {
+        if (places[i] != NULL) {
+            counter_add(&places[i]->bytes_in, traffic->bytes_in);
+            counter_add(&places[i]->bytes_out, traffic->bytes_out);
+        }
+    }
+}

@@ -1,0 +1,153 @@
+/*
+ * A flow: the datagrams between one client address and one address of a UdpRoute, which a connected
+ * socket carries to one endpoint.
+ *
+ * A flow begins as tentative, and may then be evicted. It is established once the client sends
+ * again after a response. A retired flow has left the table and only waits for its last responses.
+ * Thread: the worker's, online.
+ */
+#ifndef SKEIN_NODE_PROXY_UDP_UDP_FLOW_H
+#define SKEIN_NODE_PROXY_UDP_UDP_FLOW_H
+
+#include "node/base/hashtable.h"
+#include "node/proxy/io/datagram_path.h"
+#include "node/proxy/log/exchange_end.h"
+#include "node/proxy/route/attempt.h"
+#include "node/proxy/udp/udp_port.h"
+#include "node/proxy/worker/worker.h"
+
+enum {
+    UDP_CHECK_MS = 2000, /* between two runs of a flow's timer, at most */
+    UDP_TENANTS = UINT8_MAX + 1,
+};
+
+struct udp_flow {
+    UT_hash_handle hh;
+    struct datagram_path key; /* see udp_table_find */
+    struct addr via;          /* the node that relayed the latest datagram, or unset */
+    struct poller_item item;
+    int fd; /* -1: none */
+    uint16_t source_port;
+    bool is_established;
+    bool is_retired;
+    bool is_ended;
+    bool is_silent; /* the endpoint was found to answer neither this flow nor any other */
+    bool is_on_demand;
+
+    struct worker *worker;
+    struct udp_rule *rule;
+    struct backend *backend; /* a target of the rule */
+    struct endpoint *endpoint;
+    struct limiter_place *client_slot;
+    struct udp_flow *prev; /* utlist: in its share */
+    struct udp_flow *next;
+
+    uint32_t pending; /* responses that are expected; one per request if the rule has no number */
+    uint64_t opened_ms;
+    uint64_t active_ms;   /* the latest datagram in either direction */
+    uint64_t request_ms;  /* the latest one of the client */
+    uint64_t response_ms; /* the latest one of the endpoint; 0: none */
+    uint64_t waiting_ms;  /* the first request after the latest response; 0: none */
+    struct wheel_timer timer;
+    struct task release;
+
+    /* Copies of the first datagrams, each after a uint16_t length, for another endpoint. */
+    uint8_t *held;
+    size_t held_len;
+    bool can_retry; /* `held` has all that was sent */
+    struct attempt attempt;
+
+    uint64_t bytes_in;
+    uint64_t bytes_out;
+    uint64_t counted_in; /* of these, what the route's counters have */
+    uint64_t counted_out;
+    uint64_t start_ns; /* 0: the flow is not logged */
+    uint64_t first_ns;
+};
+
+struct udp_tenant {
+    uint32_t tentative;
+    uint32_t established;
+};
+
+struct udp_worker {
+    struct worker *worker;
+    struct udp_node *node;
+    uint64_t hash_key[2];
+    struct udp_flow *table; /* uthash */
+    struct udp_share *shares;
+    uint32_t flows;
+    uint32_t established;
+    uint32_t flows_max;
+    struct udp_parked *parked; /* utlist: datagrams that wait for on-demand activation */
+    size_t parked_bytes;
+    uint64_t drain_ms; /* when the drain began; 0: it delays nothing */
+    struct wheel_timer drain_timer;
+    struct udp_tenant tenants[UDP_TENANTS];
+};
+
+/* ---- udp_table.c ---- */
+
+/* Allocates the state on first use. The node must have a udp_node. */
+struct udp_worker *udp_worker_of(struct worker *worker);
+
+struct udp_flow *udp_table_find(struct udp_worker *udp, const struct datagram_path *path);
+
+/* Counts one more flow of the rule's route, which udp_table_add must follow. If a limit is reached,
+ * this evicts a tentative flow or returns false. */
+MUST_CHECK bool udp_table_reserve(struct udp_worker *udp, const struct udp_rule *rule);
+void udp_table_add(struct udp_flow *flow, const struct datagram_path *path);
+
+/* Notes a datagram of the client. */
+void udp_table_touch(struct udp_flow *flow);
+
+/* The flow is no longer found, and is the first to be evicted. */
+void udp_table_retire(struct udp_flow *flow);
+void udp_table_remove(struct udp_flow *flow);
+
+/* Calls `visit` for the flows of a port, or of all ports if it is 0. It may end or retire the flow
+ * that it gets, and no other. */
+void udp_table_each(struct udp_worker *udp, uint16_t port, void (*visit)(struct udp_flow *flow));
+
+/* ---- udp_flow.c ---- */
+
+/* Applies the rule's access lists and limits, and sends the datagram on a new flow. `avoid`, which
+ * may be NULL, is not chosen as its endpoint. */
+void udp_flow_open(struct udp_worker *udp, struct udp_rule *rule, const struct datagram *datagram,
+                   struct endpoint *avoid, bool is_on_demand);
+
+/* Lets the flow wait for its last responses, or ends it if it expects none. */
+void udp_flow_retire(struct udp_flow *flow);
+
+/* The memory stays valid until the end of the event. */
+void udp_flow_end(struct udp_flow *flow, enum exchange_end why, enum reason reason);
+
+/* Brings the port's flows in line with its current rules. */
+void udp_flows_review(struct worker *worker, uint16_t port);
+
+/* ---- udp_upstream.c ---- */
+
+/* Opens the socket to an endpoint of flow->backend. Returns false if it has ended the flow. */
+MUST_CHECK bool udp_upstream_open(struct udp_flow *flow);
+void udp_upstream_close(struct udp_flow *flow);
+
+/* Returns false if the endpoint's error has ended the flow, and the datagram was not sent. */
+MUST_CHECK bool udp_upstream_send(struct udp_flow *flow, const struct datagram *datagram);
+
+/* Whether the client's next datagram should begin a flow to another endpoint. */
+bool udp_upstream_is_unfit(struct udp_flow *flow);
+
+/* Runs with the flow's timer: drops the held datagrams, and detects a silent endpoint. */
+void udp_upstream_check(struct udp_flow *flow);
+
+/* Whether a datagram from this peer was sent by a flow of this process. */
+bool udp_is_own_source(const struct udp_node *node, const struct addr *peer);
+
+/* ---- udp_receive.c ---- */
+
+/* The on_datagram of every UdpRoute's sockets. */
+void udp_receive(struct worker *worker, void *ctx, const struct datagram *datagram);
+
+void udp_drop_parked(struct udp_worker *udp);
+
+#endif

@@ -1,0 +1,323 @@
+/*
+ * Connects a flow to an endpoint, moves its datagrams, and reacts to the endpoint's errors.
+ */
+#include "node/proxy/udp/udp_flow.h"
+
+#include "node/base/crash_subject.h"
+#include "node/base/mem.h"
+#include "node/proxy/exchange/affinity.h"
+#include "node/proxy/io/socket.h"
+#include "node/proxy/route/queue.h"
+#include "node/proxy/udp/datagram_hop.h"
+#include "node/proxy/worker/datagram_group.h"
+
+#include <errno.h>
+#include <unistd.h>
+
+enum {
+    HELD_BYTES_MAX = 4096,
+    TRUSTED_MS = 10000, /* after a response, only a closed port ends the flow */
+};
+
+static void on_events(struct poller_item *item, uint32_t events);
+
+/* ---- the flow's own address ---- */
+
+static uint32_t source_tag(const struct addr *addr)
+{
+    return (uint32_t)affinity_client_key(addr) | 1;
+}
+
+bool udp_is_own_source(const struct udp_node *node, const struct addr *peer)
+{
+    uint32_t tag = atomic_load_explicit(&node->sources[addr_port(peer)], memory_order_relaxed);
+    return tag != 0 && tag == source_tag(peer);
+}
+
+static void set_source_tag(const struct udp_flow *flow, uint32_t tag)
+{
+    atomic_store_explicit(&flow->worker->udp->node->sources[flow->source_port], tag,
+                          memory_order_release);
+}
+
+/* ---- choosing and leaving an endpoint ---- */
+
+static struct place_ask ask_for(const struct udp_flow *flow)
+{
+    bool is_hashed = backend_endpoints(flow->backend)->policy.balance == BALANCE_HASH;
+    return (struct place_ask){.backend = flow->backend,
+                              .hash = is_hashed ? affinity_client_key(&flow->key.peer) : 0,
+                              .tried = flow->attempt.tried,
+                              .tried_count = flow->attempt.tried_count};
+}
+
+/* Returns 0 or an errno. */
+static int dial(struct udp_flow *flow)
+{
+    int fd = -1;
+    int error = datagram_dial(&flow->endpoint->addr, &fd);
+    if (error != 0) {
+        return error;
+    }
+    struct addr source;
+    flow->item.on_events = on_events;
+    if (!io_local_addr(fd, &source) || !poller_listen(&flow->worker->io.poller, fd, &flow->item)) {
+        error = errno;
+        (void)close(fd);
+        return error;
+    }
+    flow->fd = fd;
+    flow->source_port = addr_port(&source);
+    set_source_tag(flow, source_tag(&source));
+    return 0;
+}
+
+void udp_upstream_close(struct udp_flow *flow)
+{
+    if (flow->fd >= 0) {
+        set_source_tag(flow, 0);
+        poller_remove(&flow->worker->io.poller, flow->fd, &flow->item);
+        (void)close(flow->fd);
+        flow->fd = -1;
+    }
+    if (flow->endpoint != NULL) {
+        place_give_back(flow->worker, flow->backend, flow->endpoint);
+        endpoint_unref(flow->endpoint);
+        flow->endpoint = NULL;
+    }
+}
+
+static enum attempt_action report(struct udp_flow *flow, enum lost lost, int error)
+{
+    const struct attempt_context context = {.stats = &flow->worker->stats,
+                                            .worker_idx = flow->worker->io.idx,
+                                            .now_ms = worker_now(flow->worker),
+                                            .backend = flow->backend,
+                                            .endpoint = flow->endpoint};
+    const struct attempt_failure failure = {
+        .lost = lost, .error = error, .retryable = flow->can_retry};
+    return attempt_failed(&flow->attempt, &context, &failure);
+}
+
+/* Leaves the endpoint after its error. Returns false if that has ended the flow. */
+static bool leave_for_retry(struct udp_flow *flow, int error)
+{
+    enum lost lost = attempt_classify(error);
+    if (report(flow, lost, error) != ATTEMPT_RETRY) {
+        udp_flow_end(flow, lost == LOST_LOCAL ? EXCHANGE_END_RESOURCE : EXCHANGE_END_ENDPOINT,
+                     flow->attempt.failure);
+        return false;
+    }
+    udp_upstream_close(flow);
+    return true;
+}
+
+/* Returns 0 if the error concerns only one datagram, or may be a brief one on the way. */
+static int lasting_error(const struct udp_flow *flow, int error)
+{
+    if (error == 0) {
+        return 0;
+    }
+    datagram_clear_errors(flow->fd);
+    bool is_trusted =
+        flow->response_ms != 0 && worker_now(flow->worker) - flow->response_ms < TRUSTED_MS;
+    bool is_brief = error == EAGAIN || error == ENOBUFS || error == ENOMEM || error == EMSGSIZE ||
+                    (is_trusted && error != ECONNREFUSED);
+    return is_brief ? 0 : error;
+}
+
+/* Returns 0, also if only this datagram is lost, or the errno of the endpoint's failure. */
+static int transmit(struct udp_flow *flow, const uint8_t *bytes, size_t len)
+{
+    if (io_send(flow->fd, bytes, len) >= 0) {
+        return 0;
+    }
+    int error = lasting_error(flow, errno);
+    stat_add(&flow->worker->stats, STAT_UDP_UNSENT, error == 0);
+    return error;
+}
+
+static int transmit_held(struct udp_flow *flow)
+{
+    int error = 0;
+    for (size_t at = 0; error == 0 && at < flow->held_len;) {
+        uint16_t len = 0;
+        memcpy(&len, flow->held + at, sizeof(len));
+        error = transmit(flow, flow->held + at + sizeof(len), len);
+        at += sizeof(len) + len;
+    }
+    return error;
+}
+
+bool udp_upstream_open(struct udp_flow *flow)
+{
+    for (;;) {
+        const struct place_ask ask = ask_for(flow);
+        struct endpoint *endpoint = NULL;
+        if (place_take(flow->worker, &ask, &endpoint) != PLACE_TAKEN) {
+            bool has_failed = flow->attempt.has_failed;
+            udp_flow_end(flow, has_failed ? EXCHANGE_END_ENDPOINT : EXCHANGE_END_RESOURCE,
+                         has_failed ? flow->attempt.failure : REASON_NO_ENDPOINT);
+            return false;
+        }
+        endpoint_ref(endpoint);
+        flow->endpoint = endpoint;
+        int error = dial(flow);
+        error = error != 0 ? error : transmit_held(flow);
+        if (error == 0 || !leave_for_retry(flow, error)) {
+            return error == 0;
+        }
+    }
+}
+
+bool udp_upstream_is_unfit(struct udp_flow *flow)
+{
+    uint32_t flags = endpoint_flags(flow->endpoint);
+    if (LIKELY(flags == 0 && !flow->is_silent)) {
+        return false;
+    }
+    flags = backend_check_flags(flow->backend, flow->endpoint, worker_now(flow->worker));
+    flags &= backend_panics(flow->backend) ? ~(uint32_t)ENDPOINT_OUT : UINT32_MAX;
+    if ((flags & (ENDPOINT_REMOVED | ENDPOINT_DOWN)) != 0) {
+        return true;
+    }
+    struct place_ask ask = ask_for(flow);
+    ask.tried = &flow->endpoint;
+    ask.tried_count = 1;
+    return (flow->is_silent || ((flags & ENDPOINT_EJECTED) != 0 && flow->waiting_ms != 0)) &&
+           place_is_there(flow->worker, &ask);
+}
+
+/* ---- from the client ---- */
+
+static void drop_held(struct udp_flow *flow)
+{
+    MEM_FREE(flow->held);
+    flow->held_len = 0;
+    flow->can_retry = false;
+}
+
+static void hold(struct udp_flow *flow, const struct datagram *datagram)
+{
+    uint16_t len = (uint16_t)datagram->len;
+    size_t total = flow->held_len + sizeof(len) + datagram->len;
+    if (total > HELD_BYTES_MAX) {
+        drop_held(flow);
+        return;
+    }
+    flow->held = mem_grow(flow->held, total, 1);
+    memcpy(flow->held + flow->held_len, &len, sizeof(len));
+    memcpy(flow->held + flow->held_len + sizeof(len), datagram->bytes, len);
+    flow->held_len = total;
+}
+
+bool udp_upstream_send(struct udp_flow *flow, const struct datagram *datagram)
+{
+    struct worker *worker = flow->worker;
+    const struct proxy_udp *config = &flow->rule->config;
+    if (flow->can_retry) {
+        hold(flow, datagram);
+    }
+    int error = transmit(flow, datagram->bytes, datagram->len);
+    if (error != 0 && !(leave_for_retry(flow, error) && udp_upstream_open(flow))) {
+        return false;
+    }
+    uint64_t pending = (uint64_t)flow->pending + (config->has_responses ? config->responses : 1);
+    flow->pending = (uint32_t)MIN(pending, (uint64_t)UINT32_MAX);
+    flow->active_ms = flow->request_ms = worker_now(worker);
+    flow->waiting_ms = flow->waiting_ms != 0 ? flow->waiting_ms : flow->request_ms;
+    flow->bytes_in += datagram->len;
+    stat_add(&worker->stats, STAT_UDP_DATAGRAMS_IN, 1);
+    stat_add(&worker->stats, STAT_UDP_BYTES_IN, datagram->len);
+    return true;
+}
+
+/* Servers ignore some requests, such as malformed ones, which any client can send. Silence counts
+ * against an endpoint only if it has not answered any other flow either. */
+void udp_upstream_check(struct udp_flow *flow)
+{
+    const struct proxy_udp *config = &flow->rule->config;
+    drop_held(flow);
+    if (config->has_responses && flow->pending != 0 && flow->waiting_ms != 0 && !flow->is_silent &&
+        worker_now(flow->worker) - flow->waiting_ms >=
+            MIN(config->idle_ms, (uint32_t)UDP_CHECK_MS) &&
+        backend_good_ms(flow->worker->proxy, flow->backend, &flow->endpoint->addr) <=
+            flow->waiting_ms) {
+        flow->is_silent = true;
+        (void)report(flow, LOST_TIMEOUT, 0); /* nothing is held that could be sent again */
+    }
+}
+
+/* ---- to the client ---- */
+
+static void send_to_client(struct udp_flow *flow, const struct datagram *from)
+{
+    struct worker *worker = flow->worker;
+    const struct datagram response = {
+        {.peer = flow->key.peer, .local = flow->key.local}, from->bytes, from->len};
+    bool is_sent = false;
+    if (flow->via.sa.sa_family == AF_UNSPEC) {
+        is_sent = datagram_send(worker, &response.path, response.bytes, response.len, 0);
+    } else if (response.len <= ENVELOPE_PAYLOAD_MAX) {
+        const struct envelope envelope = {ENVELOPE_UDP_RESPONSE, flow->rule->key, response};
+        datagram_hop_send(worker, &flow->via, &envelope);
+        is_sent = true;
+    }
+    stat_add(&worker->stats, is_sent ? STAT_UDP_DATAGRAMS_OUT : STAT_UDP_UNSENT, 1);
+    if (is_sent) {
+        stat_add(&worker->stats, STAT_UDP_BYTES_OUT, response.len);
+        flow->bytes_out += response.len;
+    }
+}
+
+static void on_response(struct udp_flow *flow, const struct datagram *response)
+{
+    const struct proxy_udp *config = &flow->rule->config;
+    uint64_t now_ms = worker_now(flow->worker);
+    if (flow->response_ms == 0) {
+        drop_held(flow);
+        endpoint_connected(flow->endpoint);
+        flow->first_ns = flow->start_ns != 0 ? uv_hrtime() : 0;
+    }
+    endpoint_note_good(flow->endpoint, flow->worker->io.idx, now_ms);
+    flow->response_ms = now_ms;
+    flow->waiting_ms = 0;
+    flow->is_silent = false;
+    if (config->has_responses && config->responses == 0) {
+        return;
+    }
+    send_to_client(flow, response);
+    flow->active_ms = now_ms;
+    flow->pending -= flow->pending != 0;
+    if (config->has_responses && flow->pending == 0) {
+        udp_flow_end(flow, EXCHANGE_END_NONE, REASON_NONE);
+    } else if ((endpoint_flags(flow->endpoint) & ENDPOINT_REMOVED) != 0) {
+        udp_flow_retire(flow); /* or it could keep the flow alive by sending */
+    }
+}
+
+static void on_events(struct poller_item *item, uint32_t events)
+{
+    struct udp_flow *flow = CONTAINER_OF(item, struct udp_flow, item);
+    struct worker *worker = flow->worker;
+    struct datagram_batch *batch = datagram_worker_batch(worker);
+    crash_attribute(flow->rule->crash_subject);
+    worker_online(worker);
+    int error = datagram_batch_read(batch, flow->fd, 0);
+    if (error == 0 && (events & IO_ERROR) != 0) {
+        datagram_clear_errors(flow->fd);
+    }
+    error = lasting_error(flow, error);
+    if (error != 0) {
+        (void)datagram_batch_read(batch, flow->fd, 0); /* an error overtakes earlier responses */
+    }
+    for (const struct datagram *response;
+         !flow->is_ended && (response = datagram_batch_next(batch)) != NULL;) {
+        on_response(flow, response);
+    }
+    if (error != 0 && !flow->is_ended &&
+        !(leave_for_retry(flow, error) && udp_upstream_open(flow))) {
+        stat_add(&worker->stats, STAT_UDP_UNAVAILABLE, 1);
+    }
+    worker_settle(worker);
+}
