@@ -6,7 +6,6 @@
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
 #include "node/control/cluster/objects.h"
-#include "node/control/compile/compile_tls.h"
 #include "node/control/compile/host_policy.h"
 #include "node/control/routing/cert_expiry.h"
 #include "node/control/routing/routing_egress.h"
@@ -16,10 +15,10 @@
 #include "node/control/routing/routing_probe_tls.h"
 #include "node/control/status/status_aliases.h"
 #include "node/control/status/status_endpoints.h"
+#include "node/control/status/status_http3.h"
 #include "node/control/status/status_listener.h"
 #include "node/control/status/status_oidc.h"
 #include "node/control/status/status_place.h"
-#include "node/proxy/api/proxy_http3.h"
 #include "proto/path_warning.h"
 #include "proto/tracing.h"
 #include "proto/unknown.h"
@@ -604,10 +603,8 @@ void status_fill(const struct routing *routing, const struct gossip *core,
     } else if (descriptor == &skein__settings__descriptor) {
         message->status = (ProtobufCMessage *)settings_status(routing);
         status_warn(object, non_tls_warning(routing, NULL));
-        const Skein__SettingsSpec *spec = (const Skein__SettingsSpec *)message->spec;
-        status_warn(object, tracing_warning(spec));
-        status_warn(object,
-                    compile_http3_warning(spec != NULL ? spec->tls : NULL, proxy_http3_library()));
+        status_warn(object, tracing_warning((const Skein__SettingsSpec *)message->spec));
+        status_http3_settings(routing, object);
         const char *error = routing_settings_error(routing);
         if (error != NULL) {
             status_warn(

@@ -7,6 +7,7 @@
 #include "node/control/routing/routing_hosts.h"
 #include "node/control/routing/routing_int.h"
 #include "node/control/status/status.h"
+#include "node/control/status/status_http3.h"
 
 static void set_reason(const struct route_table *table, Skein__ListenerStatus *status)
 {
@@ -54,6 +55,7 @@ void status_listener(const struct routing *routing, const struct object *object)
         }
     }
     status_warn(object, non_tls_warning(routing, table));
+    status_http3_listener(routing, table, object);
     for (size_t i = 0; i < table->cert_count; i++) {
         const struct cert *cert = table->certs[i];
         if (cert->tls == NULL) {

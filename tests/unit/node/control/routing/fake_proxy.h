@@ -313,6 +313,16 @@ void proxy_begin(struct proxy *proxy UNUSED)
 {
 }
 
+const char *proxy_quic_problem(const struct proxy *proxy UNUSED, uint64_t table UNUSED)
+{
+    return NULL;
+}
+
+const char *proxy_hop_udp_problem(const struct proxy *proxy UNUSED)
+{
+    return NULL;
+}
+
 void proxy_update_datagram_ports(struct proxy *proxy UNUSED)
 {
 }
