@@ -5,6 +5,7 @@
 
 #include "node/base/hash.h"
 #include "node/base/mem.h"
+#include "proto/validate/port_route.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -16,8 +17,7 @@ enum { ENTRY_TEXT_MAX = 1 + 17 * (CLAIM_SUBJECTS + 1) };
 
 bool kind_has_claims(const struct kind *kind)
 {
-    return kind->descriptor == &skein__route__descriptor ||
-           kind->descriptor == &skein__tcp_route__descriptor ||
+    return kind->descriptor == &skein__route__descriptor || kind_is_port_route(kind) ||
            kind->descriptor == &skein__listener__descriptor ||
            kind->descriptor == &skein__virtual_address__descriptor ||
            kind->descriptor == &skein__shard__descriptor;
@@ -40,8 +40,8 @@ static uint64_t key_of(const struct object *object, size_t host)
         target = host == 0 ? route->host : route->aliases[host - 1];
     } else if (type == &skein__virtual_address__descriptor) {
         target = ((const Skein__VirtualAddressSpec *)spec)->address;
-    } else if (type == &skein__tcp_route__descriptor) {
-        port = ((const Skein__TcpRouteSpec *)spec)->port;
+    } else if (kind_is_port_route(object->kind)) {
+        port = PORT_SPEC(spec)->port;
     } else if (type == &skein__listener__descriptor) {
         port = ((const Skein__ListenerSpec *)spec)->port;
     }

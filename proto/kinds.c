@@ -2,7 +2,7 @@
  * The table of kinds. Everything that knows all kinds reads it from here: the API's paths, the
  * CLI's names, the numbers on disk and on the wire.
  *
- * Numbers of kinds to come, so that nobody takes them: 14 to 31 are
+ * Numbers of kinds to come, so that nobody takes them: 15 to 31 are
  * kept for further kinds; 32 to 255 for replicated rows that are not objects (32 ticket keys, 33
  * keys of the cluster, 34 conflicts, 35 history, 36 endpoint lists, 37 guards, 40 ACME, 41 cache
  * purges, 48 the shared admin certificate). A number is never given to another meaning, also when
@@ -14,6 +14,7 @@
 #include "proto/object.h"
 #include "proto/route_auth.h"
 #include "proto/tracing.h"
+#include "proto/validate/port_route.h"
 #include "proto/validate/validate_backend.h"
 
 #include <stddef.h>
@@ -41,6 +42,7 @@ ASSERT_SHAPE(Skein__VirtualAddress);
 ASSERT_SHAPE(Skein__Shard);
 ASSERT_SHAPE(Skein__Listener);
 ASSERT_SHAPE(Skein__EndpointDrain);
+ASSERT_SHAPE(Skein__UdpRoute);
 
 static void keep_settings_secrets(ProtobufCMessage *now, const ProtobufCMessage *before)
 {
@@ -179,6 +181,15 @@ const struct kind kinds[] = {
      .descriptor = &skein__endpoint_drain__descriptor,
      .validate = validate_endpoint_drain,
      .columns = "REASON=spec.reason"},
+    {.number = 14,
+     .name = "UdpRoute",
+     .plural = "udproutes",
+     .alias = "ur",
+     .namespaced = true,
+     .descriptor = &skein__udp_route__descriptor,
+     .validate = validate_udp_route,
+     .columns = "PORT=spec.port BACKENDS=spec.to[].backend ADMITTED=status.admitted "
+                "REASON=status.reason"},
     {.name = NULL},
 };
 

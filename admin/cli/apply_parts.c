@@ -12,6 +12,7 @@
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
 #include "proto/json_path.h"
+#include "proto/validate/port_route.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -68,7 +69,7 @@ static void classify(struct entry *entry)
     const ProtobufCMessageDescriptor *type = kind != NULL ? kind->descriptor : NULL;
     entry->is_endpoint = type == &skein__endpoint__descriptor;
     entry->rank = type == &skein__shard__descriptor ? RANK_SHARD : RANK_OTHER;
-    if (type == &skein__route__descriptor || type == &skein__tcp_route__descriptor) {
+    if (type == &skein__route__descriptor || (kind != NULL && kind_is_port_route(kind))) {
         entry->rank = RANK_ROUTE;
         entry->order = route_order_of(json_object_get(entry->document, "spec"));
     } else if (entry->is_endpoint || type == &skein__backend__descriptor) {

@@ -45,7 +45,8 @@ const struct command commands[] = {
     {"get", "KIND[,KIND...] [NAME...]", "List objects, or show the named ones.",
      OPTION_OUTPUT | OPTION_NAMESPACE | OPTION_ALL_NAMESPACES | OPTION_SELECTOR | OPTION_TROUBLED,
      0, ARGS_WORDS_MAX, cmd_get,
-     "`get all`, and `get --troubled` without a kind, list Routes, TcpRoutes and Backends."},
+     "`get all`, and `get --troubled` without a kind, list Routes, TcpRoutes, UdpRoutes and "
+     "Backends."},
     {"describe", "KIND NAME...", "Show objects with their status and related objects.",
      OPTION_NAMESPACE, 2, ARGS_WORDS_MAX, cmd_describe, NULL},
     {"apply", "-f FILE", "Create or update the objects of a manifest.",
@@ -159,7 +160,7 @@ const struct command commands[] = {
     {"explain", "URL", "Show how a request would be routed, and why.",
      OPTION_OUTPUT | OPTION_NODE | OPTION_HEADER | OPTION_METHOD | OPTION_CLIENT | OPTION_LISTENER |
          OPTION_RESPONSE_HEADER | OPTION_RESPONSE_STATUS,
-     1, 1, cmd_explain, "Use `tcp://:PORT` for a TcpRoute."},
+     1, 1, cmd_explain, "Use `tcp://:PORT` for a TcpRoute, and `udp://:PORT` for a UdpRoute."},
     {"backup", "FILE", "Save a node's database to a local file.", 0, 1, 1, cmd_backup,
      "`-` writes to standard output, unless that is a terminal."},
     {"restore", "FILE", "Restore a backup into the data folder of a stopped node.",

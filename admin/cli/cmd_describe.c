@@ -12,6 +12,7 @@
 #include "node/base/timesrc.h"
 #include "proto/json_path.h"
 #include "proto/manifest.h"
+#include "proto/validate/port_route.h"
 
 #include <string.h>
 
@@ -171,12 +172,13 @@ static bool print_routes(struct cli *cli, const char *namespace_, const char *ba
         {"metadata.name", "spec.port", "status.admitted", "status.reason"}};
     static const char *const titles[2][4] = {{"ROUTE", "HOST", "PATH", "ADMITTED"},
                                              {"TCPROUTE", "PORT", "ADMITTED", "REASON"}};
-    bool tcp = strcmp(plural, "tcproutes") == 0;
+    bool tcp = strcmp(plural, "routes") != 0;
+    bool udp = strcmp(plural, "udproutes") == 0;
     json_t *list = fetch_all(cli, namespace_, plural);
     struct table table;
     table_init(&table, ARRAY_LEN(titles[tcp]));
     for (size_t i = 0; i < ARRAY_LEN(titles[tcp]); i++) {
-        table_add(&table, titles[tcp][i]);
+        table_add(&table, udp && i == 0 ? "UDPROUTE" : titles[tcp][i]);
     }
     size_t i;
     json_t *route;
@@ -188,7 +190,7 @@ static bool print_routes(struct cli *cli, const char *namespace_, const char *ba
     }
     if (table.cell_count > ARRAY_LEN(titles[tcp])) {
         print_indented(cli, &table, plural);
-    } else if (!tcp) {
+    } else if (!tcp || udp) {
         fputs("  routes: none\n", cli->out);
     }
     table_deinit(&table);
@@ -212,13 +214,14 @@ static int describe(struct cli *cli, const struct kind *kind, const json_t *obje
     print_part(cli, object, "spec");
     print_part(cli, object, "status");
     bool good = true;
-    if (kind->descriptor == &skein__route__descriptor ||
-        kind->descriptor == &skein__tcp_route__descriptor) {
+    if (kind->descriptor == &skein__route__descriptor || kind_is_port_route(kind)) {
         good = print_endpoints(cli, namespace_, NULL, object);
     } else if (kind->descriptor == &skein__backend__descriptor) {
+        bool is_udp = strcmp(text_at(object, "spec.protocol"), "Udp") == 0;
         good = print_endpoints(cli, namespace_, name, NULL) &&
-               print_routes(cli, namespace_, name, "routes") &&
-               print_routes(cli, namespace_, name, "tcproutes");
+               (is_udp ? print_routes(cli, namespace_, name, "udproutes")
+                       : print_routes(cli, namespace_, name, "routes") &&
+                             print_routes(cli, namespace_, name, "tcproutes"));
     }
     return good ? CLI_OK : CLI_REFUSED;
 }

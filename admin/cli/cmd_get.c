@@ -7,6 +7,7 @@
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
 #include "proto/json_path.h"
+#include "proto/validate/port_route.h"
 
 #include <ctype.h>
 #include <string.h>
@@ -70,6 +71,11 @@ static bool wants_troubled(const struct cli *cli)
 }
 
 /* Append the objects of one kind to items: those named, or all that are asked for. */
+static bool lists_all(const struct cli *cli)
+{
+    return cli->args.word_count < 2 || strcmp(cli->args.words[1], "all") == 0;
+}
+
 static int fetch_list(struct cli *cli, const struct kind *kind, json_t *items)
 {
     struct buf path;
@@ -88,7 +94,12 @@ static int fetch_list(struct cli *cli, const struct kind *kind, json_t *items)
     bool is_dump = (cli->args.output == OUTPUT_JSON || cli->args.output == OUTPUT_YAML) &&
                    cli->args.word_count > 1 && strchr(cli->args.words[1], ',') != NULL;
     int code = is_dump ? CLI_OK : ask_for_implicit(cli, kind, &path);
-    code = code == CLI_OK ? cli_get(cli, path.data, &list) : code;
+    /* A node of version 0.2 has no UdpRoutes, which must not make `get all` fail. */
+    bool is_missing = false;
+    bool is_optional = kind_is_udp_route(kind) && lists_all(cli);
+    const struct request request = {.method = "GET", .path = path.data};
+    code = code == CLI_OK ? cli_call(cli, &request, &list, is_optional ? &is_missing : NULL) : code;
+    code = is_missing ? CLI_OK : code;
     if (code == CLI_OK) {
         (void)json_array_extend(items, json_object_get(list, "items"));
     }
@@ -135,6 +146,9 @@ static const char *wide_columns(const struct kind *kind, bool wide)
 {
     if (wide && kind->descriptor == &skein__virtual_address__descriptor) {
         return "MODE=spec.mode";
+    }
+    if (wide && kind_is_udp_route(kind)) {
+        return "ADDRESSES=spec.addresses";
     }
     return wide && kind->descriptor == &skein__tcp_route__descriptor
                ? "ADDRESSES=spec.addresses TLS-CERTIFICATE=spec.tls.certificate"
@@ -323,8 +337,8 @@ static void print_table(struct cli *cli, const struct kind *kind, const json_t *
     char title[64], path[128];
     struct table table;
     /* These columns follow AGE, so that the others keep their positions. */
-    bool with_protection = kind->descriptor == &skein__route__descriptor ||
-                           kind->descriptor == &skein__tcp_route__descriptor;
+    bool with_protection =
+        kind->descriptor == &skein__route__descriptor || kind_is_port_route(kind);
     bool with_problems =
         with_protection || kind->descriptor == &skein__backend__descriptor || wants_troubled(cli);
     table_init(&table, count_columns(columns, with_namespace) + with_protection + with_problems);
@@ -411,7 +425,7 @@ static int get_kind(struct cli *cli, const struct kind *kind, bool more, json_t 
     } else if (!cli_is_text(cli)) {
         (void)json_array_extend(all, items);
     } else if (json_array_size(items) > 0) {
-        if (cli->args.word_count < 2 || strcmp(cli->args.words[1], "all") == 0) {
+        if (lists_all(cli)) {
             fprintf(cli->out, "%s:\n", kind->plural);
         }
         print_table(cli, kind, items);
@@ -460,8 +474,8 @@ int cmd_get(struct cli *cli)
         return cli_fail(cli, CLI_USAGE, "--namespace and --all-namespaces cannot be combined");
     }
     json_t *all = json_array();
-    bool is_all = args->word_count < 2 || strcmp(args->words[1], "all") == 0;
-    char *list = mem_strdup(is_all ? "routes,tcproutes,backends" : args->words[1]);
+    char *list =
+        mem_strdup(lists_all(cli) ? "routes,tcproutes,udproutes,backends" : args->words[1]);
     bool several = strchr(list, ',') != NULL;
     if (named && several) {
         mem_free(list);

@@ -13,6 +13,7 @@
 #include "proto/json.h"
 #include "proto/route_auth.h"
 #include "proto/unknown.h"
+#include "proto/validate/port_route.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -445,8 +446,8 @@ static void note_route(struct plan *plan, const struct object_message *message, 
         route_services(spec, &services);
         note_targets(plan, message->metadata, services.targets, services.count, step);
         note_targets(plan, message->metadata, spec->to, spec->n_to, step);
-    } else if (message->base.descriptor == &skein__tcp_route__descriptor) {
-        const Skein__TcpRouteSpec *spec = (const void *)message->spec;
+    } else if (message_is_port_route(message)) {
+        const Skein__TcpRouteSpec *spec = PORT_SPEC(message->spec);
         if (spec->non_tls != NULL) {
             Skein__Target target = {.backend = spec->non_tls->backend,
                                     .namespace_ = spec->non_tls->namespace_};

@@ -3,6 +3,7 @@
  */
 #include "admin/server/provenance.h"
 
+#include "proto/validate/port_route.h"
 #include "proto/validate/route_oidc.h"
 
 Skein__Metadata__WrittenBy provenance_of(const struct who *who)
@@ -19,8 +20,8 @@ static bool chooses_addresses(const struct object_message *message)
     if (message->base.descriptor == &skein__route__descriptor) {
         return route_oidc((const void *)message->spec) != NULL;
     }
-    return message->base.descriptor == &skein__tcp_route__descriptor && message->spec != NULL &&
-           ((const Skein__TcpRouteSpec *)(const void *)message->spec)->n_addresses != 0;
+    return message_is_port_route(message) && message->spec != NULL &&
+           PORT_SPEC(message->spec)->n_addresses != 0;
 }
 
 static bool applies(Skein__Metadata__WrittenBy writer, const struct object_message *message)

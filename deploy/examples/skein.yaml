@@ -12,7 +12,7 @@ node:
 listen:
   http: ["0.0.0.0:80"]
   https: ["0.0.0.0:443"]            # TLS termination and passthrough; [] disables both
-  tcp: ["0.0.0.0"]                  # addresses on which TcpRoutes listen
+  tcp: ["0.0.0.0"]                  # addresses on which TcpRoutes and UdpRoutes listen
   cluster: "0.0.0.0:7947"           # traffic that other nodes forward to this one (TCP)
   proxyProtocol: {trusted: []}      # networks of balancers that send a PROXY header, e.g. 10.0.0.0/24
 

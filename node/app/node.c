@@ -74,6 +74,12 @@ static void own_ports(struct node *node)
     struct addr hop;
     proxy_hop_addr(node->proxy, &hop);
     routing_tcp_own_port(node->routing, addr_port(&hop), "listen.cluster");
+    struct addr hop_udp = node->resolved->hop;
+    uint16_t udp_port = node->resolved->hop_udp_port;
+    addr_set_port(&hop_udp, udp_port != 0 ? udp_port : addr_port(&hop));
+    egress_own_udp(node->routing, &node->resolved->cluster_bind, "cluster.bind");
+    egress_own_udp(node->routing, &node->resolved->cluster_beat, "cluster.beatBind");
+    egress_own_udp(node->routing, &hop_udp, "listen.clusterUdpPort");
     if (node->resolved->admin_listen.sa.sa_family != AF_UNSPEC) {
         routing_tcp_own_port(node->routing, addr_port(&node->resolved->admin_listen),
                              "admin.listen");

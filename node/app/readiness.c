@@ -48,7 +48,8 @@ static bool is_key_rejected(const struct node *node)
 const char *readiness_missing_config(const struct node *node)
 {
     /* A rejection is not authenticated, so it never stops a node that has routes. */
-    if (is_key_rejected(node) && count_of(node, "Route") + count_of(node, "TcpRoute") == 0) {
+    if (is_key_rejected(node) &&
+        count_of(node, "Route") + count_of(node, "TcpRoute") + count_of(node, "UdpRoute") == 0) {
         return "wrong cluster key: a peer rejects this node's key, and this node has no routes; "
                "copy cluster.keyFile from a member and send SIGHUP";
     }

@@ -56,7 +56,7 @@ static bool needs_restart(const struct node *node, const struct settings *edited
            strcmp(edited->data_dir, node->settings->data_dir) != 0 ||
            strcmp(edited->cluster_key_file, node->settings->cluster_key_file) != 0 ||
            (moves_heartbeats && has_any(node, "VirtualAddress")) ||
-           (moves_tcp && has_any(node, "TcpRoute")) ||
+           (moves_tcp && (has_any(node, "TcpRoute") || has_any(node, "UdpRoute"))) ||
            any_overlaps(node, resolved->http, edited->listen_http.count) ||
            any_overlaps(node, resolved->https, edited->listen_https.count) ||
            upgrade_overlaps(node, &resolved->hop) ||

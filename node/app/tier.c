@@ -17,6 +17,7 @@
 #include "node/control/traffic/merge.h"
 #include "node/control/traffic/owner_health.h"
 #include "node/control/traffic/tails.h"
+#include "proto/validate/port_route.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -353,7 +354,7 @@ void tier_status(const struct tier *tier, const struct object *object)
     if (object->kind->descriptor == &skein__route__descriptor) {
         Skein__RouteStatus *status = (Skein__RouteStatus *)object->message->status;
         status->problems = problems_of(tier, object, &status->n_problems);
-    } else if (object->kind->descriptor == &skein__tcp_route__descriptor) {
+    } else if (kind_is_port_route(object->kind)) {
         Skein__TcpRouteStatus *status = (Skein__TcpRouteStatus *)object->message->status;
         status->problems = problems_of(tier, object, &status->n_problems);
     } else if (kind_is_backend(object->kind) &&
@@ -369,8 +370,7 @@ void tier_status(const struct tier *tier, const struct object *object)
 
 void tier_explain(const struct tier *tier, json_t *explanation)
 {
-    bool tcp = strcmp(rpc_json_text(explanation, "scheme"), "tcp") == 0;
-    const char *kind = tcp ? "TcpRoute" : "Route";
+    const char *kind = route_kind_of_scheme(rpc_json_text(explanation, "scheme"));
     const char *id = rpc_json_text(explanation, "route");
     json_t *problems = failures_of(&tier->reports, kind, id);
     if (problems != NULL) {

@@ -6,6 +6,7 @@
 #include "proto/validate/validate_backend.h"
 
 #include "node/base/mem.h"
+#include "proto/validate/port_route.h"
 #include "proto/validate/zone.h"
 
 #include <ctype.h>
@@ -349,6 +350,7 @@ void validate_backend(const ProtobufCMessage *message, struct faults *faults)
     check_grants(faults, spec);
     check_tls(faults, spec->tls);
     check_pool(faults, spec->pool);
+    check_udp_backend(faults, spec);
     check_proxy_tlvs(faults, spec);
     check_u32(faults, "panicPercent", spec->has_panic_percent, spec->panic_percent, 0, 100);
     check_duration(faults, "resolveInterval", spec->resolve_interval, 1000, 86400000);

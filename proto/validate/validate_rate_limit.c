@@ -1,11 +1,12 @@
 /*
- * Validates the rate limits of a Route or a TcpRoute.
+ * Validates the rate limits of a Route, a TcpRoute or a UdpRoute.
  */
 #include "node/base/mem.h"
 #include "proto/checks.h"
 #include "proto/rate_limit.h"
 #include "proto/route_auth.h"
 #include "proto/route_tls.h"
+#include "proto/validate/port_route.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -24,8 +25,8 @@ struct limit_list {
     Skein__RateLimit *const *items;
     size_t count;
     const Skein__RouteAuth *auth;
-    bool is_tcp;
-    bool is_passthrough; /* also with is_stream */
+    const char *in_port_route; /* "in a TcpRoute" or "in a UdpRoute"; NULL: a Route */
+    bool is_passthrough;       /* also with is_stream */
     bool is_stream;
 };
 
@@ -80,11 +81,11 @@ static void check_key_source(struct faults *faults, const Skein__RateLimit *limi
     /* Released versions accept this in a Passthrough route, and count all clients together. */
     bool is_released =
         !list->is_stream && limit == list->single && limit->key == SKEIN__RATE_LIMIT__KEY__Header;
-    if (needs_request && (list->is_tcp || (list->is_passthrough && !is_released))) {
+    if (needs_request && (list->in_port_route != NULL || (list->is_passthrough && !is_released))) {
         fault_field(faults, "key", "must be ClientAddress or Route %s",
-                    list->is_tcp      ? "in a TcpRoute"
-                    : list->is_stream ? "with termination: Stream"
-                                      : "with termination: Passthrough");
+                    list->in_port_route != NULL ? list->in_port_route
+                    : list->is_stream           ? "with termination: Stream"
+                                                : "with termination: Passthrough");
     } else if (limit->key == SKEIN__RATE_LIMIT__KEY__Claim && !route_claims(auth).exist) {
         fault_field(faults, "key", "Claim needs auth.jwt or auth.oidc");
     } else if (limit->key == SKEIN__RATE_LIMIT__KEY__User &&
@@ -117,11 +118,12 @@ static void check_limit(struct faults *faults, const Skein__RateLimit *limit,
     }
     check_group(faults, limit->group);
     check_u32(faults, "status", limit->has_status, limit->status, 400, 599);
-    check_absent(faults, "status", limit->has_status && (list->is_tcp || list->is_passthrough),
-                 "where a limit closes the connection: in a TcpRoute, Passthrough or Stream");
+    check_absent(faults, "status",
+                 limit->has_status && (list->in_port_route != NULL || list->is_passthrough),
+                 "where a limit sends no response: in a TcpRoute, UdpRoute, Passthrough or Stream");
     check_cidrs(faults, "exempt", limit->exempt, limit->n_exempt);
-    check_absent(faults, "responseHeaders", list->is_tcp && limit->response_headers,
-                 "in a TcpRoute");
+    check_absent(faults, "responseHeaders", list->in_port_route != NULL && limit->response_headers,
+                 list->in_port_route);
     check_absent(faults, "requests", list->is_passthrough && limit->has_requests,
                  list->is_stream ? "with termination: Stream, where requests are not seen"
                                  : "with termination: Passthrough, where requests are not seen");
@@ -202,7 +204,22 @@ void check_tcp_rate_limits(struct faults *faults, const Skein__TcpRouteSpec *spe
         .single = spec->rate_limit,
         .items = spec->rate_limits,
         .count = spec->n_rate_limits,
-        .is_tcp = true,
+        .in_port_route = "in a TcpRoute",
     };
     check_list(faults, &list);
+}
+
+void check_udp_rate_limit(struct faults *faults, const Skein__RateLimit *limit)
+{
+    if (limit == NULL) {
+        return;
+    }
+    if (limit->has_connections) {
+        check_absent(faults, "rateLimit.connections", true,
+                     "in a UdpRoute; use limits.flows or limits.flowsPerClient");
+    } else if (!limit->has_requests) {
+        fault_field(faults, "rateLimit.requests", "is missing; expected a number of new flows");
+    } else {
+        check_list(faults, &(struct limit_list){.single = limit, .in_port_route = "in a UdpRoute"});
+    }
 }

@@ -236,13 +236,13 @@ void check_targets(struct faults *faults, Skein__Target *const *targets, size_t 
             check_backend_reference(faults, target->namespace_, target->backend);
         } else {
             check_absent(faults, "respond", !is_http,
-                         "in a TcpRoute or with termination: Passthrough or Stream");
+                         "in a TcpRoute or UdpRoute, or with termination: Passthrough or Stream");
             check_absent(faults, "backend", target->backend != NULL, "together with respond");
             check_absent(faults, "namespace", target->namespace_ != NULL, "together with respond");
             check_fixed_response(faults, target->respond);
         }
         check_absent(faults, "headers", !is_http && target->headers != NULL,
-                     "in a TcpRoute or with termination: Passthrough or Stream");
+                     "in a TcpRoute or UdpRoute, or with termination: Passthrough or Stream");
         check_absent(faults, "keepShare", is_http && target->has_keep_share,
                      "unless termination is Passthrough or Stream");
         check_headers(faults, target->headers);

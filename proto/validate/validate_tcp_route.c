@@ -5,6 +5,7 @@
  * faults rather than ignored.
  */
 #include "proto/checks.h"
+#include "proto/validate/port_route.h"
 #include "proto/validate/validate_listener.h"
 
 #include <string.h>
@@ -146,6 +147,18 @@ static void check_tcp_non_tls(struct faults *faults, const Skein__TcpRouteSpec *
     }
 }
 
+void check_port_route(struct faults *faults, const Skein__TcpRouteSpec *spec)
+{
+    if (!spec->has_port) {
+        fault_field(faults, "port", "is missing; expected a number from 1 to 65535");
+    }
+    check_u32(faults, "port", spec->has_port, spec->port, 1, 65535);
+    check_targets(faults, spec->to, spec->n_to, false);
+    check_listen_addresses(faults, spec->addresses, spec->n_addresses);
+    check_cidrs(faults, "allowFrom", spec->allow_from, spec->n_allow_from);
+    check_cidrs(faults, "denyFrom", spec->deny_from, spec->n_deny_from);
+}
+
 void validate_tcp_route(const ProtobufCMessage *message, struct faults *faults)
 {
     static const Skein__TcpRouteSpec empty = SKEIN__TCP_ROUTE_SPEC__INIT;
@@ -154,17 +167,10 @@ void validate_tcp_route(const ProtobufCMessage *message, struct faults *faults)
         spec = &empty;
     }
     size_t mark = faults_enter(faults, "spec");
-    if (!spec->has_port) {
-        fault_field(faults, "port", "is missing; expected a number from 1 to 65535");
-    }
-    check_u32(faults, "port", spec->has_port, spec->port, 1, 65535);
-    check_targets(faults, spec->to, spec->n_to, false);
-    check_listen_addresses(faults, spec->addresses, spec->n_addresses);
+    check_port_route(faults, spec);
     check_tcp_tls(faults, spec->tls);
     check_tcp_non_tls(faults, spec, ((const Skein__TcpRoute *)(const void *)message)->metadata);
     check_tcp_timeouts(faults, spec->timeouts, spec->tls != NULL);
-    check_cidrs(faults, "allowFrom", spec->allow_from, spec->n_allow_from);
-    check_cidrs(faults, "denyFrom", spec->deny_from, spec->n_deny_from);
     check_cidrs(faults, "allowPeers", spec->allow_peers, spec->n_allow_peers);
     check_cidrs(faults, "denyPeers", spec->deny_peers, spec->n_deny_peers);
     check_tcp_rate_limits(faults, spec);

@@ -153,8 +153,10 @@ static void read_listeners(const struct world *world)
     const struct addr *to = &gossip_member_at(world->core, 1)->addr;
     (void)listeners_update(listeners, world->core, &(struct listeners_input){0},
                            (struct gossip_now){.mono_ms = world->now_ms});
-    ASSERT(listeners_find(listeners, to) <= LISTEN_CLOSED_PORT);
-    (void)listeners_tcp_is_open(listeners, to, false);
+    for (int is_udp = 0; is_udp < 2; is_udp++) {
+        ASSERT(listeners_find(listeners, to, is_udp) <= LISTEN_CLOSED_PORT);
+        (void)listeners_tcp_is_open(listeners, to, is_udp, false);
+    }
     listeners_free(listeners);
 }
 

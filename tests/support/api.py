@@ -111,6 +111,7 @@ _KINDS = {
     "endpoints": "Endpoint",
     "settings": "Settings",
     "tcproutes": "TcpRoute",
+    "udproutes": "UdpRoute",
     "nodes": "Node",
     "shards": "Shard",
     "listeners": "Listener",
@@ -131,6 +132,11 @@ def tcp_route(name, port, *targets, namespace="default", **spec):
     to = [{"backend": t} if isinstance(t, str) else {"backend": t[0], "weight": t[1]} for t in targets]
     return {"kind": "TcpRoute", "metadata": {"namespace": namespace, "name": name},
             "spec": {"port": port, "to": to, **spec}}
+
+
+def udp_route(name, port, *targets, namespace="default", **spec):
+    """A UdpRoute object, with the arguments of tcp_route."""
+    return {**tcp_route(name, port, *targets, namespace=namespace, **spec), "kind": "UdpRoute"}
 
 
 def backend(name, *addresses, namespace="default", **spec):

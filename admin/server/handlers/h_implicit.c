@@ -28,8 +28,9 @@ static json_int_t count_of(const struct view *view, const char *kind, const char
 static bool add_namespace(void *arg, const char *name)
 {
     const struct namespace_list *list = arg;
-    json_int_t routes =
-        count_of(list->view, "Route", name) + count_of(list->view, "TcpRoute", name);
+    json_int_t routes = count_of(list->view, "Route", name) +
+                        count_of(list->view, "TcpRoute", name) +
+                        count_of(list->view, "UdpRoute", name);
     (void)json_object_set_new(list->all, name,
                               json_pack("{s:I,s:I}", "routes", routes, "backends",
                                         count_of(list->view, "Backend", name)));

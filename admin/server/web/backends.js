@@ -3,7 +3,7 @@ import { call, find, objectPath, query, user } from "./api.js";
 import { h, list, mark, table } from "./dom.js";
 import { drainButton } from "./drain.js";
 import { count, FIGURE_TITLES, figureCells, note, number } from "./figures.js";
-import { date, idOf, kinds, link, mayWrite, objectLink, place, troubles } from "./kinds.js";
+import { date, idOf, kinds, link, mayWrite, objectLink, place, portUrl, troubles } from "./kinds.js";
 import { loadTraffic } from "./traffic.js";
 
 /** @typedef {import("./figures.js").Figures} Figures */
@@ -125,6 +125,6 @@ export async function routeTree(route) {
     target.backend ? await backendBranch(backendId(route, target), idOf(route)) : "a fixed response",
   ]));
   const { Serves, To } = kinds.routes.columns;
-  return h("div", { class: "tree" }, h("code", {}, route.kind === "Route" ? Serves(route) : `tcp://:${route.spec.port}`),
+  return h("div", { class: "tree" }, h("code", {}, route.kind === "Route" ? Serves(route) : portUrl(route)),
     list(branches.length ? branches : [To(route)]));
 }

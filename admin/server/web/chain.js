@@ -163,6 +163,11 @@ const CLIENT_ADDRESS = ["", "Client address", own("clientAddress", ({ header = "
 /** @type {Step} */
 const PEERS = ["", "Peer list", ({ spec }) => join(some(spec.denyPeers, "deny "), some(spec.allowPeers, "allow "))];
 
+/** @type {Step} */
+const FLOWS = ["", "Flows", ({ spec: { limits = {}, idleTimeout = "30s", responses } }) => join(`idle timeout ${idleTimeout}`,
+  limits.flows && `${limits.flows} per node`, limits.flowsPerClient && `${limits.flowsPerClient} per client`,
+  responses !== undefined && `${responses} response${responses === 1 ? "" : "s"} per datagram`)];
+
 /** @type {(label: string, steps: Step[], source: Source) => Node | null} */
 function row(label, steps, source) {
   const items = steps.flatMap(([, title, describe]) => {
@@ -181,6 +186,7 @@ export function filterChain(route, settings) {
   const { spec } = route;
   const source = { route, spec, settings: settings || {} };
   const hidden = settings ? null : note("This token cannot read the Settings, which may add steps.");
+  if (route.kind === "UdpRoute") return [row("Flow", [ACCESS, RATE_LIMIT, FLOWS, PROXY[0]], source)];
   if (route.kind === "TcpRoute" || ["Passthrough", "Stream"].includes(get(spec, "tls.termination"))) {
     return [row("Connection", [PEERS, ACCESS, RATE_LIMIT, ...TLS, ...PROXY, ...PHASES.UNAVAILABLE], source), hidden];
   }

@@ -67,6 +67,9 @@ function balancing({ spec: { balance, preferZone, limits = {} } }) {
 const commands = ({ status: { nodes = [] } = {} }) => list(nodes.filter(({ command }) => command)
   .map(({ node, command }) => (command.includes("failed") ? mark("bad", `${node}: ${command}`) : `${node}: ${command}`))) ?? "-";
 
+/** @param {any} route A TcpRoute or UdpRoute. */
+export const portUrl = (route) => `${route.kind === "UdpRoute" ? "udp" : "tcp"}://:${route.spec.port}`;
+
 export const kinds = {
   routes: {
     title: "Routes",
@@ -81,6 +84,12 @@ export const kinds = {
   tcproutes: {
     title: "TCP routes",
     name: "TcpRoute",
+    namespaced: true,
+    columns: { Port: ({ spec }) => `${spec.port}`, To: targets, State: state("admitted") },
+  },
+  udproutes: {
+    title: "UDP routes",
+    name: "UdpRoute",
     namespaced: true,
     columns: { Port: ({ spec }) => `${spec.port}`, To: targets, State: state("admitted") },
   },

@@ -242,7 +242,7 @@ async function objectPage(now) {
     fill("history", async () => revisionTable(kind, id, await revisions)),
     fill("definition", () => object, (found) => found && h("pre", { tabindex: 0 }, JSON.stringify(found, null, 2))),
   ];
-  if (kind === "routes" || kind === "tcproutes") {
+  if (["routes", "tcproutes", "udproutes"].includes(kind)) {
     const traffic = loadTraffic({ route: id, limit: 1 });
     const changes = object.then((route) => Promise.all([
       revisions, ...readableBackends(route).map((backend) => loadRevisions("backends", backend))]));

@@ -2,7 +2,7 @@
 import { call, query, user } from "./api.js";
 import { at, h, list, mark, show, table } from "./dom.js";
 import { count, note } from "./figures.js";
-import { date, idOf, kinds, link, objectLink, place, readableKinds, troubles } from "./kinds.js";
+import { date, idOf, kinds, link, objectLink, place, portUrl, readableKinds, troubles } from "./kinds.js";
 import { interpret } from "./search.js";
 
 /** @typedef {{objects: Record<string, number>, namespaces: string[]}} Totals */
@@ -10,7 +10,7 @@ import { interpret } from "./search.js";
 
 const PAGE = 25;
 const TROUBLED_SHOWN = 5;
-const TILES = ["routes", "tcproutes", "backends", "certificates"];
+const TILES = ["routes", "tcproutes", "udproutes", "backends", "certificates"];
 
 /**
  * The sort key of a column. A "-" makes descending order the first choice.
@@ -23,6 +23,9 @@ const SORT_KEYS = {
 
 /** @type {Record<string, any>} */
 const KINDS = kinds;
+
+/** @param {string} title */
+const inSentence = (title) => title.replace(/^(?!TCP|UDP)./, (first) => first.toLowerCase());
 
 const scrollToList = () => /** @type {Element} */ (at("objects-title")).scrollIntoView();
 
@@ -53,7 +56,7 @@ export async function objectList() {
   if (!page.total && !backend && meaning.backends.length) page = await load({ backend: meaning.backends.join(",") });
   /** @type {{items: any[], offset: number, total: number}} */
   const { items, offset = 0, total = items.length } = page;
-  const what = title.toLowerCase().replace("tcp", "TCP");
+  const what = inSentence(title);
   const cells = { ...columns, Modified: (/** @type {any} */ item) => date(item.metadata.modified) };
   const rows = items.map((item) => [
     h("a", { href: link({ ...now, open: idOf(item) }) }, idOf(item)), ...Object.values(cells).map((cell) => cell(item)),
@@ -79,7 +82,7 @@ export const loadTroubled = () => Promise.all(readableKinds().map(async ([kind, 
 
 /** @type {(totals: Totals, troubled: Troubled[]) => Node[]} */
 export function totalTiles({ objects }, troubled) {
-  return troubled.filter(({ kind }) => TILES.includes(kind)).map(({ kind, title, total }) => h("div", {},
+  return troubled.filter(({ kind }) => TILES.includes(kind) && (kind !== "udproutes" || objects[kind])).map(({ kind, title, total }) => h("div", {},
     listLink({ kind }, [h("strong", {}, count(objects[kind])), " ", objects[kind] === 1 ? title.slice(0, -1) : title]),
     kind === "backends" ? h("small", { class: "faint" }, `${count(objects.endpoints)} endpoint${objects.endpoints === 1 ? "" : "s"}`) : null,
     total ? h("small", {}, listLink({ kind, troubled: 1 }, mark("bad", `${count(total)} with problems`))) : null));
@@ -92,16 +95,16 @@ export function suggestNamespaces({ namespaces }) {
 
 /** @param {string} id The id of a Backend, which need not exist. */
 export async function routesOf(id) {
-  const pages = await Promise.all(["routes", "tcproutes"].map(async (kind) =>
+  const pages = await Promise.all(["routes", "tcproutes", "udproutes"].map(async (kind) =>
     ({ kind, ...await call("GET", query(`v1/${kind}`, { backend: id, sort: "name", limit: PAGE })) })));
   const rows = pages.flatMap(({ kind, items }) => items.map((/** @type {any} */ route) => [
     objectLink(route.kind, idOf(route), `${route.kind} ${idOf(route)}`),
-    kind === "routes" ? KINDS.routes.columns.Serves(route) : `tcp://:${route.spec.port}`,
+    kind === "routes" ? KINDS.routes.columns.Serves(route) : portUrl(route),
     list(troubles(route)) || mark("good", "admitted"),
   ]));
   return [
     rows.length ? table(["Route", "Serves", "State"], rows) : note(`No route${user.namespace ? " of this namespace" : ""} uses this Backend.`),
     ...pages.filter(({ total }) => total > PAGE).map(({ kind, total }) =>
-      h("p", {}, h("a", { href: link({ kind, backend: id }) }, `All ${count(total)} ${kind === "routes" ? "routes" : "TCP routes"}`))),
+      h("p", {}, h("a", { href: link({ kind, backend: id }) }, `All ${count(total)} ${inSentence(KINDS[kind].title)}`))),
   ];
 }

@@ -10,6 +10,8 @@ import { idOf, link, objectLink, place } from "./kinds.js";
  * @property {unknown[]} lines Findings to show above the list.
  */
 
+/** @type {Record<string, string>} */
+const PORT_KINDS = { tcp: "TcpRoute", udp: "UdpRoute" };
 const ENDPOINTS_SHOWN = 10;
 
 /** @type {{text: string, time: number, result: Promise<any>}} */
@@ -30,7 +32,7 @@ function parseUrl(text) {
  */
 async function firstRoute(text, url) {
   const schemes = url && text.includes("://") ? [url.protocol] : ["http:", "https:"];
-  const candidates = !url || url.protocol === "tcp:" ? [text] : [url.host, url.hostname]
+  const candidates = !url || ["tcp:", "udp:"].includes(url.protocol) ? [text] : [url.host, url.hostname]
     .flatMap((host) => schemes.map((scheme) => `${scheme}//${host}${url.pathname}${url.search}`));
   for (const candidate of new Set(candidates)) {
     const result = await call("POST", "v1/explain", { url: candidate })
@@ -77,12 +79,12 @@ export async function interpret(search, namespace) {
     findEndpoints(isUrl && url && url.host ? url.host : search, namespace),
   ]);
   if (result) {
-    const kind = result.scheme === "tcp" ? "TcpRoute" : "Route";
+    const kind = PORT_KINDS[result.scheme] || "Route";
     lines.unshift([objectLink(kind, result.route, `${kind} ${result.route}`), ` matches this URL: ${result.result}`]);
   } else if (isUrl && !lines.length) {
     lines.push(user.namespace ? `No route of namespace ${user.namespace} matches this URL.` : "No route matches this URL.");
   }
   const host = isUrl && url && url.hostname ? url.hostname : search;
-  const matched = result && (result.scheme === "tcp" ? result.route : result.matchedHost);
+  const matched = result && (PORT_KINDS[result.scheme] ? result.route : result.matchedHost);
   return { text: isUrl && matched ? matched : host, backends, lines };
 }

@@ -38,6 +38,7 @@ struct verdict {
     size_t dead_count;
     size_t alive_count;
     bool has_tls;
+    bool is_udp;
     bool serves_plain; /* it passes on or redirects plain HTTP requests */
     bool denies_plain;
     bool bad_certificate;
@@ -229,8 +230,9 @@ static struct verdict judge_route(const struct routing *routing, const struct ro
 
 static struct verdict judge_tcp_route(const struct routing *routing, const struct tcp_route *route)
 {
-    const Skein__TcpRouteSpec *spec = (const void *)route->object->message->spec;
+    const Skein__TcpRouteSpec *spec = tcp_spec(route->object);
     struct verdict verdict = judge_targets(route->pools, spec->to, route->target_count);
+    verdict.is_udp = route->claims->is_udp;
     if (tcp_route_non_tls(route) != NULL) {
         judge_backend(&verdict, tcp_route_non_tls(route));
     }
@@ -238,7 +240,12 @@ static struct verdict judge_tcp_route(const struct routing *routing, const struc
         verdict.outage = "the route would have no valid Certificate";
     }
     if (!route->admitted) {
-        verdict.outage = "an older claim would have the port";
+        bool by_listener = route->claimed_by != NULL && strchr(route->claimed_by, '/') == NULL;
+        verdict.outage = route->claims->is_udp && by_listener
+                             ? "HTTP/3 would have the port"
+                             : "an older claim would have the port";
+    } else if (route->claims->is_udp && port_own_use(routing, route->claims) != NULL) {
+        verdict.outage = "the node would use the port itself, for HTTP/3 or between nodes";
     }
     judge_shards(&verdict, routing, route->mask);
     return verdict;
@@ -259,7 +266,12 @@ static char *regression(struct verdict before, struct verdict after)
     if (after.dead != NULL && (after.dead_count > before.dead_count || after.alive_count == 0)) {
         const char *id = pool_backend_id(after.dead);
         const char *why = "have no usable endpoint";
-        if (id != after.dead->name) {
+        const struct pool *real = NULL;
+        HASH_FIND_STR(after.dead->routing->pools, id, real);
+        if (id != after.dead->name && real != NULL && real->exists &&
+            real->is_udp != before.is_udp) {
+            why = "have a protocol that the route cannot use, or not allow its namespace";
+        } else if (id != after.dead->name) {
             why = "not exist or not allow the route's namespace";
         } else if (!pool_serves(after.dead)) {
             why = !after.dead->exists ? "not exist" : "have unusable TLS settings";
@@ -384,8 +396,7 @@ static void compare_routes(struct assessment *assessment)
         }
     }
     for (const struct tcp_route *old = before->tcp.routes; old != NULL; old = old->hh.next) {
-        const struct tcp_route *route = NULL;
-        HASH_FIND_STR(after->tcp.routes, old->object->id, route);
+        const struct tcp_route *route = tcp_route_find(after, old->object->kind, old->object->id);
         if (route != NULL) {
             note(assessment, route->object, NULL,
                  regression(judge_tcp_route(before, old), judge_tcp_route(after, route)));

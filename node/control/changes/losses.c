@@ -106,12 +106,12 @@ static bool takes_address(const Skein__TcpRouteSpec *from, const Skein__TcpRoute
     return takes;
 }
 
-/* Compares a TcpRoute with those that get its addresses. Returns whether it gives or gets any. */
+/* Compares a route with those that get its addresses. Returns whether it gives or gets any. */
 static bool trade_addresses(const struct preview *after, const struct admin_change *change,
                             const struct object *old, struct protection_query query)
 {
-    const Skein__TcpRouteSpec *before = (const void *)old->message->spec;
-    const Skein__TcpRouteSpec *next = (const void *)spec_of(change->message);
+    const Skein__TcpRouteSpec *before = tcp_spec(old);
+    const Skein__TcpRouteSpec *next = PORT_SPEC(spec_of(change->message));
     struct finding finding = *(const struct finding *)query.context;
     bool trades = false;
     if (text_list_is_within((struct text_list){before->addresses, before->n_addresses},
@@ -123,17 +123,17 @@ static bool trade_addresses(const struct preview *after, const struct admin_chan
     query.context = &finding;
     for (size_t i = 0; i < after->changes.count; i++) {
         const struct admin_change *other = &after->changes.items[i];
-        const Skein__TcpRouteSpec *spec = (const void *)spec_of(other->message);
+        const Skein__TcpRouteSpec *spec = PORT_SPEC(spec_of(other->message));
         if (other->kind != change->kind || other == change ||
             (spec != NULL && spec->port != next->port)) {
             continue;
         }
         const struct object *stored = objects_find(after->objects, other->kind, other->id);
-        trades |= stored != NULL && takes_address((const void *)stored->message->spec, next);
+        trades |= stored != NULL && takes_address(tcp_spec(stored), next);
         if (takes_address(before, spec)) {
             const struct object successor = {.kind = other->kind, .id = other->id};
             finding.successor = &successor;
-            protection_compare(&query, &before->base, spec_of(other->message));
+            protection_compare(&query, old->message->spec, spec_of(other->message));
             trades = true;
         }
     }
@@ -164,7 +164,7 @@ void losses_from_edits(struct loss_list *list, const struct preview *after)
         finding.id = change->id;
         query.backends_use_tls = type == &skein__route__descriptor && route != NULL &&
                                  route->spec->tls != NULL && backends_use_tls(after, route);
-        query.trades_addresses = type == &skein__tcp_route__descriptor && old != NULL &&
+        query.trades_addresses = kind_is_port_route(change->kind) && old != NULL &&
                                  change->message != NULL &&
                                  trade_addresses(after, change, old, query);
         protection_compare(&query, old != NULL ? old->message->spec : NULL,
@@ -216,8 +216,7 @@ void losses_from_takeover(struct loss_list *list, const struct preview *after,
 
 static bool holds_port(const struct routing *routing, const struct tcp_route *route)
 {
-    const struct tcp_route *own = NULL;
-    HASH_FIND_STR(routing->tcp.routes, route->object->id, own);
+    const struct tcp_route *own = tcp_route_find(routing, route->object->kind, route->object->id);
     return own != NULL && own->admitted && own->claims->port == route->claims->port;
 }
 
@@ -228,7 +227,7 @@ void losses_from_ports(struct loss_list *list, const struct preview *before,
          old = old->hh.next) {
         const struct tcp_claims *claims = NULL;
         if (old->admitted && !holds_port(after->routing, old)) {
-            HASH_FIND(hh, after->routing->tcp.claims, &old->claims->port, sizeof(uint32_t), claims);
+            claims = tcp_claims_find(after->routing, old->claims->key);
         }
         for (const struct tcp_route *at = claims != NULL ? claims->routes : NULL; at != NULL;
              at = at->next) {

@@ -80,8 +80,7 @@ bool preview_add_routes(struct preview *preview, const struct preview *from)
     bool any = false;
     for (const struct preview_item *item = from->items; item != NULL; item = item->hh.next) {
         const struct kind *kind = item->object.kind;
-        if (kind->descriptor == &skein__route__descriptor ||
-            kind->descriptor == &skein__tcp_route__descriptor) {
+        if (kind->descriptor == &skein__route__descriptor || kind_is_port_route(kind)) {
             any |= preview_add(preview, kind, item->object.id) != NULL;
         }
     }
@@ -111,11 +110,12 @@ static void add_host(struct preview *preview, const struct route_table *table, c
 
 static void add_port(struct preview *preview, uint32_t port)
 {
-    const struct tcp_claims *claims = NULL;
-    HASH_FIND(hh, preview->live->tcp.claims, &port, sizeof(port), claims);
-    for (const struct tcp_route *at = claims != NULL ? claims->routes : NULL; at != NULL;
-         at = at->next) {
-        (void)add_object(preview, at->object);
+    for (uint32_t key = port; key < 2 * PORT_UDP; key += PORT_UDP) {
+        const struct tcp_claims *claims = tcp_claims_find(preview->live, key);
+        for (const struct tcp_route *at = claims != NULL ? claims->routes : NULL; at != NULL;
+             at = at->next) {
+            (void)add_object(preview, at->object);
+        }
     }
 }
 
@@ -212,9 +212,8 @@ static void follow(struct preview *preview, const struct object *object)
         }
     } else if (type == &skein__endpoint_drain__descriptor) {
         add(preview, "Endpoint", object->id);
-    } else if (type == &skein__tcp_route__descriptor) {
-        const struct tcp_route *route = NULL;
-        HASH_FIND_STR(preview->routing->tcp.routes, object->id, route);
+    } else if (kind_is_port_route(object->kind)) {
+        const struct tcp_route *route = tcp_route_find(preview->routing, object->kind, object->id);
         if (route != NULL) {
             add_port_rivals(preview, route->claims->port);
             if (route->tls != NULL) {

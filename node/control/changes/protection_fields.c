@@ -8,6 +8,7 @@
 #include "proto/route_auth.h"
 #include "proto/route_tls.h"
 #include "proto/validate.h"
+#include "proto/validate/port_route.h"
 
 #include <string.h>
 #include <strings.h>
@@ -542,9 +543,11 @@ struct rate_limit_list {
 
 static struct rate_limit_list rate_limits_of(const ProtobufCMessage *message)
 {
-    return message->descriptor == &skein__route_spec__descriptor
-               ? RATE_LIMITS((const Skein__RouteSpec *)message)
-               : RATE_LIMITS((const Skein__TcpRouteSpec *)message);
+    if (message->descriptor == &skein__route_spec__descriptor) {
+        return RATE_LIMITS((const Skein__RouteSpec *)message);
+    }
+    const Skein__TcpRouteSpec *spec = PORT_SPEC(message);
+    return RATE_LIMITS(spec);
 }
 
 static const Skein__RateLimit *rate_limit_at(struct rate_limit_list list, size_t index)

@@ -12,6 +12,7 @@
  */
 #include "node/control/changes/protection_rules.h"
 
+#include "node/proxy/api/proxy_udp.h"
 #include "proto/validate/route_waf.h"
 
 #define ROW(message, name, class, ...)                                                             \
@@ -185,6 +186,17 @@ const struct protection_row protection_rows[] = {
     HARMLESS(tcp_route_spec, "timeouts retries access_log"),
     GUARD(tcp_route_limits, "connections", rule_limit),
     ELSEWHERE(backend_reference, "backend namespace"),
+
+    /* ---- UdpRoute ---- */
+    ACCESS(udp_route_spec, "allow_from", rule_allow_nets, .text = "deny_from"),
+    ACCESS(udp_route_spec, "addresses", rule_listen_addresses),
+    TRAFFIC(udp_route_spec, "addresses", rule_listen_addresses),
+    GUARD(udp_route_spec, "rate_limit", rule_rate_limits),
+    GUARD(udp_route_spec, "limits", rule_nested),
+    ELSEWHERE(udp_route_spec, "deny_from port to"),
+    HARMLESS(udp_route_spec, "idle_timeout responses access_log"),
+    GUARD(udp_route_limits, "flows", rule_limit, .number = PROXY_UDP_FLOWS),
+    GUARD(udp_route_limits, "flows_per_client", rule_limit),
 
     /* ---- Listener ---- */
     GUARD(listener_spec, "allow_peers", rule_allow_nets, .text = "deny_peers"),

@@ -265,8 +265,8 @@ void suspects_add_deletions(struct preview *before, struct preview *after)
         const struct admin_change *change = &after->changes.items[i];
         const struct object *old = objects_find(after->objects, change->kind, change->id);
         const struct tcp_route *tcp = NULL;
-        if (old != NULL && change->kind->descriptor == &skein__tcp_route__descriptor) {
-            HASH_FIND_STR(after->live->tcp.routes, change->id, tcp);
+        if (old != NULL && kind_is_port_route(change->kind)) {
+            tcp = tcp_route_find(after->live, change->kind, change->id);
         }
         for (const struct tcp_route *at = tcp != NULL ? tcp->claims->routes : NULL; at != NULL;
              at = at->next) {
@@ -384,7 +384,7 @@ static void compare_backend(struct losses *losses, const char *id)
     }
     const Skein__BackendSpec *old = pool_spec(before);
     const Skein__BackendSpec *spec = pool_is_usable(after) ? pool_spec(after) : NULL;
-    if (spec == NULL || (spec->waf_only && !old->waf_only) ||
+    if (spec == NULL || (spec->waf_only && !old->waf_only) || after->is_udp != before->is_udp ||
         loses_entries(old->allow_namespaces, old->n_allow_namespaces, spec->allow_namespaces,
                       spec->n_allow_namespaces)) {
         insert(losses->backends, id);
@@ -533,8 +533,10 @@ static void add_tcp_suspects(const struct losses *losses)
         add_namespace(losses, at->object);
     }
     preview_settle(losses->after);
+    bool gains_http3 = losses->after->routing->tcp.has_http3 && !losses->after->live->tcp.has_http3;
     for (const struct tcp_route *at = routes; at != NULL; at = at->hh.next) {
         if (uses_lost_backend(losses, at->pools, at->pool_count) ||
+            (gains_http3 && at->claims->is_udp) ||
             selection_changes(losses, at->object, at->mask)) {
             (void)preview_add(losses->after, at->object->kind, at->object->id);
         }

@@ -1,5 +1,5 @@
 /*
- * One sorted table of every address and port of the cluster, rebuilt by each update.
+ * Sorted tables of every TCP and UDP address and port of the cluster, rebuilt by each update.
  */
 #include "node/control/cluster/listeners.h"
 
@@ -40,7 +40,7 @@ _Static_assert(sizeof(struct listen_record) == 20 && sizeof(struct listen_entry)
 struct listeners {
     struct listen_list own;
     struct listen_list interfaces;
-    struct listen_list table;
+    struct listen_list tables[2]; /* by is_udp */
 };
 
 static const struct addr no_address;
@@ -95,7 +95,8 @@ void listeners_free(struct listeners *listeners)
 {
     mem_free(listeners->own.items);
     mem_free(listeners->interfaces.items);
-    mem_free(listeners->table.items);
+    mem_free(listeners->tables[false].items);
+    mem_free(listeners->tables[true].items);
     mem_free(listeners);
 }
 
@@ -187,13 +188,34 @@ static bool is_this_machine(const struct listeners *listeners, const struct addr
     return found;
 }
 
+/* What a record stands for in the table of one protocol; LISTEN_NONE leaves it out. */
+static uint8_t kind_in_table(const struct listen_record *record, bool is_udp)
+{
+    uint8_t kind = record->kind;
+    if (!is_udp) {
+        return kind != LISTEN_INTERFACE && kind <= LISTEN_CLOSED_PORT ? kind : LISTEN_NONE;
+    }
+    bool is_default_address = kind == LISTEN_TCP_ROUTES && (record->port[0] | record->port[1]) == 0;
+    if (is_default_address || kind == LISTEN_UDP_ROUTE) {
+        return LISTEN_TCP_ROUTES;
+    }
+    if (kind == LISTEN_CLOSED_UDP_PORT) {
+        return LISTEN_CLOSED_PORT;
+    }
+    if (kind == LISTEN_CLUSTER || kind == LISTEN_CLUSTER_UDP) {
+        return LISTEN_CLUSTER;
+    }
+    return kind == LISTEN_HTTPS ? kind : LISTEN_NONE;
+}
+
 /* In the table, a wildcard entry stands for the loopback addresses of this machine. */
 static void expand_member(struct listen_list *table, const struct listen_list *list,
-                          uint32_t member, bool is_local)
+                          uint32_t member, bool is_local, bool is_udp)
 {
     for (size_t i = 0; i < list->count; i++) {
         struct listen_record record = list->items[i].record;
-        if (record.kind == LISTEN_INTERFACE || record.kind > LISTEN_CLOSED_PORT) {
+        record.kind = kind_in_table(&record, is_udp);
+        if (record.kind == LISTEN_NONE) {
             continue;
         }
         bool wildcard = is_wildcard(&record);
@@ -210,10 +232,24 @@ static void expand_member(struct listen_list *table, const struct listen_list *l
     }
 }
 
+/* Sorts the new table and takes it over. Returns whether it differs from the old one. */
+static bool replace_table(struct listen_list *old, struct listen_list table)
+{
+    bool changed = table.count != old->count;
+    if (table.count > 0) {
+        qsort(table.items, table.count, sizeof(*table.items), compare_entries);
+        changed =
+            changed || memcmp(table.items, old->items, table.count * sizeof(*table.items)) != 0;
+    }
+    mem_free(old->items);
+    *old = table;
+    return changed;
+}
+
 bool listeners_update(struct listeners *listeners, struct gossip *core,
                       const struct listeners_input *input, struct gossip_now now)
 {
-    struct listen_list table = {0};
+    struct listen_list tables[2] = {0};
     struct listen_list list = {0};
     read_interfaces(&listeners->interfaces);
     append_all(&list, &listeners->own);
@@ -224,6 +260,10 @@ bool listeners_update(struct listeners *listeners, struct gossip *core,
     for (size_t i = 0; i < input->open_count; i++) {
         const struct listen_address *open = &input->open[i];
         append(&list, record_of(open->kind, &open->addr, addr_port(&open->addr)), 0);
+    }
+    for (size_t i = 0; i < input->closed_udp_count; i++) {
+        append(&list, record_of(LISTEN_CLOSED_UDP_PORT, &no_address, input->closed_udp_ports[i]),
+               0);
     }
     publish(core, &list, now);
     for (uint32_t i = 0; i < gossip_member_count(core); i++) {
@@ -240,18 +280,12 @@ bool listeners_update(struct listeners *listeners, struct gossip *core,
         for (size_t j = 0; j < input->virtual_count; j++) {
             append(&list, record_of(LISTEN_INTERFACE, &input->virtual_addrs[j], 0), 0);
         }
-        expand_member(&table, &list, i, is_local);
+        expand_member(&tables[false], &list, i, is_local, false);
+        expand_member(&tables[true], &list, i, is_local, true);
     }
     mem_free(list.items);
-    bool changed = table.count != listeners->table.count;
-    if (table.count > 0) {
-        qsort(table.items, table.count, sizeof(*table.items), compare_entries);
-        changed = changed || memcmp(table.items, listeners->table.items,
-                                    table.count * sizeof(*table.items)) != 0;
-    }
-    mem_free(listeners->table.items);
-    listeners->table = table;
-    return changed;
+    bool changed = replace_table(&listeners->tables[false], tables[false]);
+    return replace_table(&listeners->tables[true], tables[true]) || changed;
 }
 
 /* ---- lookups ---- */
@@ -288,41 +322,47 @@ static struct listen_list equal_range(const struct listen_list *table,
                                 .count = high - low};
 }
 
-static struct listen_list entries_at(const struct listeners *listeners, const struct addr *to,
+static struct listen_list entries_at(const struct listen_list *table, const struct addr *to,
                                      uint16_t port)
 {
     struct listen_record key = record_of(LISTEN_NONE, to, port);
-    struct listen_list found = equal_range(&listeners->table, &key);
+    struct listen_list found = equal_range(table, &key);
     if (found.count == 0 && is_loopback(&key)) {
         memset(key.ip, 0, sizeof(key.ip));
-        found = equal_range(&listeners->table, &key);
+        found = equal_range(table, &key);
     }
     return found;
 }
 
-enum listen_kind listeners_find(const struct listeners *listeners, const struct addr *to)
+enum listen_kind listeners_find(const struct listeners *listeners, const struct addr *to,
+                                bool is_udp)
 {
-    struct listen_list found = entries_at(listeners, to, addr_port(to));
+    const struct listen_list *table = &listeners->tables[is_udp];
+    struct listen_list found = entries_at(table, to, addr_port(to));
     if (found.items == NULL) {
-        found = entries_at(listeners, to, 0);
+        found = entries_at(table, to, 0);
     }
     return found.items != NULL ? (enum listen_kind)found.items[0].record.kind : LISTEN_NONE;
 }
 
-bool listeners_tcp_is_open(const struct listeners *listeners, const struct addr *to,
+bool listeners_tcp_is_open(const struct listeners *listeners, const struct addr *to, bool is_udp,
                            bool is_open_here)
 {
-    if (entries_at(listeners, to, addr_port(to)).count != 0) {
-        return true; /* an address of spec.addresses */
+    const struct listen_list *table = &listeners->tables[is_udp];
+    struct listen_list found = entries_at(table, to, addr_port(to));
+    for (size_t i = 0; i < found.count; i++) {
+        if (found.items[i].record.kind == LISTEN_TCP_ROUTES) {
+            return true; /* an address of spec.addresses */
+        }
     }
-    struct listen_list found = entries_at(listeners, to, 0);
+    found = entries_at(table, to, 0);
     struct listen_entry closed = {.record =
                                       record_of(LISTEN_CLOSED_PORT, &no_address, addr_port(to))};
     for (size_t i = 0; found.items != NULL && i < found.count; i++) {
         closed.member = found.items[i].member;
         if (closed.member == 0 ? is_open_here
-                               : bsearch(&closed, listeners->table.items, listeners->table.count,
-                                         sizeof(closed), compare_entries) == NULL) {
+                               : bsearch(&closed, table->items, table->count, sizeof(closed),
+                                         compare_entries) == NULL) {
             return true;
         }
     }

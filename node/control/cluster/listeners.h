@@ -1,5 +1,5 @@
 /*
- * The TCP addresses on which the members of the cluster listen, as seen from this node.
+ * The addresses on which the members of the cluster listen, as seen from this node.
  *
  * Each node publishes its listeners and interface addresses as FACT_LISTENERS. A wildcard listener
  * stands for every address of its machine and every virtual address. A member that publishes
@@ -22,6 +22,10 @@ enum listen_kind {
     LISTEN_TCP_ROUTES = 5,  /* port 0: an address of listen.tcp; else one of a TcpRoute */
     LISTEN_INTERFACE = 6,   /* port 0: an address of the machine */
     LISTEN_CLOSED_PORT = 7, /* no address: a TcpRoute port that the member has not opened */
+    /* The same two for UdpRoutes. Lookups return LISTEN_TCP_ROUTES for both kinds of route. */
+    LISTEN_UDP_ROUTE = 8,
+    LISTEN_CLOSED_UDP_PORT = 9,
+    LISTEN_CLUSTER_UDP = 10, /* lookups return LISTEN_CLUSTER */
 };
 
 struct listeners;
@@ -37,7 +41,9 @@ struct listeners_input {
     size_t virtual_count;
     const uint16_t *closed_ports;
     size_t closed_count;
-    const struct listen_address *open; /* of Listeners, and of TcpRoutes outside listen.tcp */
+    const uint16_t *closed_udp_ports;
+    size_t closed_udp_count;
+    const struct listen_address *open; /* of Listeners, and of routes outside listen.tcp */
     size_t open_count;
 };
 
@@ -54,12 +60,13 @@ bool listeners_update(struct listeners *listeners, struct gossip *core,
 /* Where the kernel sends a connect to addr: unmapped, and loopback for 0.0.0.0 and [::]. */
 struct addr listeners_destination(const struct addr *addr);
 
-/* The listener at a destination. LISTEN_TCP_ROUTES: a TcpRoute with this port would listen there.
- */
-enum listen_kind listeners_find(const struct listeners *listeners, const struct addr *to);
+/* The listener at a destination. LISTEN_TCP_ROUTES: a route with this port would listen there.
+ * With is_udp, LISTEN_HTTPS stands for HTTP/3, whether that is on or not. */
+enum listen_kind listeners_find(const struct listeners *listeners, const struct addr *to,
+                                bool is_udp);
 
-/* Whether a member has opened a TcpRoute's port at this destination. */
-bool listeners_tcp_is_open(const struct listeners *listeners, const struct addr *to,
+/* Whether a member has opened a route's port at this destination. */
+bool listeners_tcp_is_open(const struct listeners *listeners, const struct addr *to, bool is_udp,
                            bool is_open_here);
 
 #endif

@@ -133,9 +133,9 @@ struct proxy_backend compile_backend(const Skein__BackendSpec *spec,
     if (spec == NULL) {
         spec = &empty;
     }
-    const Skein__HealthCheck *check = spec->health_check == NULL && settings != NULL
-                                          ? settings->health_check
-                                          : spec->health_check;
+    bool inherits_check = spec->health_check == NULL && settings != NULL &&
+                          spec->protocol != SKEIN__BACKEND_SPEC__PROTOCOL__Udp;
+    const Skein__HealthCheck *check = inherits_check ? settings->health_check : spec->health_check;
     struct proxy_backend backend = {
         .close_on_down = check != NULL && check->close_on_down,
         .ordered_backups = spec->ordered_backups,

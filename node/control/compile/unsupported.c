@@ -39,6 +39,7 @@ static const struct kind_effect {
 } kind_effects[] = {
     {"Route", EFFECT_REFUSED, "rejects its requests"},
     {"TcpRoute", EFFECT_REFUSED, "keeps its port closed"},
+    {"UdpRoute", EFFECT_REFUSED, "keeps its port closed"},
     {"Backend", EFFECT_REFUSED, "sends it no traffic"},
     {"Endpoint", EFFECT_REFUSED, "sends it no traffic"},
     {"Certificate", EFFECT_REFUSED, "does not use it"},

@@ -40,7 +40,8 @@ const struct setting settings_table[] = {
     {"listen.https", SETTING_LIST, FIELD(listen_https), "", "127.0.0.1:8443",
      "Addresses for HTTPS and TLS passthrough."},
     {"listen.tcp", SETTING_LIST, FIELD(listen_tcp), "0.0.0.0", "127.0.0.1",
-     "IP addresses on which TcpRoute ports open; `off` disables them on this node."},
+     "IP addresses on which the ports of TcpRoutes and UdpRoutes open; `off` disables them on this "
+     "node."},
     {"listen.cluster", SETTING_TEXT, FIELD(listen_cluster), "", NULL,
      "TCP address for traffic that other nodes forward. Set it if a firewall must allow the port. "
      "Default: the host of `cluster.bind` and any port."},

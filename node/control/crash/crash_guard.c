@@ -18,8 +18,10 @@
 #include "node/control/crash/crash_handler.h"
 #include "node/control/status/status.h"
 #include "node/proxy/api/proxy.h"
+#include "node/proxy/api/proxy_udp.h"
 #include "node/tls/crypto.h"
 #include "proto/features.h"
+#include "proto/validate/port_route.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -62,14 +64,15 @@ struct crash_guard {
 
 static bool is_route(const struct kind *kind)
 {
-    return kind->descriptor == &skein__route__descriptor ||
-           kind->descriptor == &skein__tcp_route__descriptor;
+    return kind->descriptor == &skein__route__descriptor || kind_is_port_route(kind);
 }
 
 static uint64_t subject_of(const struct object *route)
 {
     bool tcp = route->kind->descriptor == &skein__tcp_route__descriptor;
-    return crash_subject(proxy_route_identity(route->id, tcp), CRASH_SERVING);
+    uint64_t identity = proxy_route_identity(route->id, tcp);
+    return crash_subject(kind_is_udp_route(route->kind) ? udp_route_identity(identity) : identity,
+                         CRASH_SERVING);
 }
 
 static void each_route(struct objects *objects, bool (*visit)(void *, const struct object *),
@@ -77,6 +80,7 @@ static void each_route(struct objects *objects, bool (*visit)(void *, const stru
 {
     objects_scan(objects, kind_by_name("Route"), NULL, visit, arg);
     objects_each(objects, kind_by_name("TcpRoute"), NULL, visit, arg);
+    objects_each(objects, kind_by_name("UdpRoute"), NULL, visit, arg);
 }
 
 struct route_search {
@@ -415,16 +419,21 @@ void crash_guard_status(const struct crash_guard *guard, const struct object *ob
 
 void crash_guard_explain(const struct crash_guard *guard, json_t *explanation)
 {
-    bool tcp = strcmp(rpc_json_text(explanation, "scheme"), "tcp") == 0;
-    const struct block *block = find_block(guard->blocks, kind_by_name(tcp ? "TcpRoute" : "Route"),
-                                           rpc_json_text(explanation, "route"));
+    const struct kind *kind =
+        kind_by_name(route_kind_of_scheme(rpc_json_text(explanation, "scheme")));
+    const struct block *block =
+        find_block(guard->blocks, kind, rpc_json_text(explanation, "route"));
     if (block == NULL) {
         return;
     }
     char *text = describe_block(block);
     json_int_t status = json_integer_value(json_object_get(explanation, "status"));
-    json_t *result = status != 0 ? json_sprintf("%d: %s", (int)status, text)
-                                 : json_sprintf("the connection is closed: %s", text);
+    json_t *result = status != 0
+                         ? json_sprintf("%d: %s", (int)status, text)
+                         : json_sprintf("%s: %s",
+                                        kind_is_udp_route(kind) ? "the datagrams are dropped"
+                                                                : "the connection is closed",
+                                        text);
     (void)json_object_set_new(explanation, "result", result);
     mem_free(text);
 }

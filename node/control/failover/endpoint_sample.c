@@ -73,7 +73,7 @@ static uint64_t mark_shards(struct routing *routing, uint64_t selecting)
     }
     for (const struct tcp_route *route = routing->tcp.routes; route != NULL;
          route = route->hh.next) {
-        if (route->admitted) {
+        if (route->admitted && !route->claims->is_udp) { /* the sample is probed over TCP */
             uint64_t shards = (route->mask | unsharded) & selecting;
             used |= mark_pools(route->pools, route->pool_count, shards);
         }

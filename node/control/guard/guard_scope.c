@@ -26,8 +26,7 @@ struct builder {
 
 static bool is_route(const struct kind *kind)
 {
-    return kind->descriptor == &skein__route__descriptor ||
-           kind->descriptor == &skein__tcp_route__descriptor;
+    return kind->descriptor == &skein__route__descriptor || kind_is_port_route(kind);
 }
 
 static json_t *spec_json(const void *message)

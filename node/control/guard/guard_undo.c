@@ -354,8 +354,8 @@ static bool lost_its_backend(const struct guard_undo_source *source,
         const Skein__RouteSpec *spec = (const void *)before->spec;
         to = spec->to;
         count = spec->n_to;
-    } else if (before->base.descriptor == &skein__tcp_route__descriptor) {
-        const Skein__TcpRouteSpec *spec = (const void *)before->spec;
+    } else if (message_is_port_route(before)) {
+        const Skein__TcpRouteSpec *spec = PORT_SPEC(before->spec);
         to = spec->to;
         count = spec->n_to;
     }

@@ -463,10 +463,10 @@ static int on_activate_host(void *ctx, const char *host)
     return routing_demand_host(ownership->parts.routing, host);
 }
 
-static int on_activate_tcp(void *ctx, uint16_t port)
+static int on_activate_tcp(void *ctx, uint32_t port_key)
 {
     struct ownership *ownership = ctx;
-    return routing_demand_tcp(ownership->parts.routing, port);
+    return routing_demand_tcp(ownership->parts.routing, port_key);
 }
 
 static const struct forward_ops forward_ops = {

@@ -67,27 +67,21 @@ static uint64_t claims_mask(const struct tcp_claims *claims)
     return mask;
 }
 
-bool routing_tcp_place(const struct routing *routing, const char *id,
+bool routing_tcp_place(const struct routing *routing, const struct kind *kind, const char *id,
                        struct routing_place_view *ret_view)
 {
-    const struct tcp_route *route = NULL;
+    const struct tcp_route *route = tcp_route_find(routing, kind, id);
     *ret_view = (struct routing_place_view){0};
-    HASH_FIND_STR(routing->tcp.routes, id, route);
     if (route == NULL || routing->sharding.shards.count == 0) {
         return route != NULL;
     }
     uint64_t mask = route->mask != 0 ? claims_mask(route->claims) : 0;
-    fill_view(&routing->sharding, route->mask, mask, port_place_key(route->claims->port), ret_view);
+    fill_view(&routing->sharding, route->mask, mask, port_place_key(route->claims->key), ret_view);
     ret_view->active = route->active;
     return true;
 }
 
 /* ---- all of them ---- */
-
-static void port_name(const struct tcp_claims *claims, char out[16])
-{
-    (void)snprintf(out, 16, "tcp:%u", claims->port);
-}
 
 /*
  * Walks the buckets of the hash table in the order of their reversed bits. The table only doubles,
@@ -148,10 +142,9 @@ bool routing_each_spot(const struct routing *routing, uint32_t *cursor,
     const struct tcp_claims *claims;
     for (claims = routing->tcp.claims; claims != NULL; claims = claims->hh.next) {
         char name[16];
-        port_name(claims, name);
         const struct routing_spot spot = {
-            .name = name,
-            .key = port_place_key(claims->port),
+            .name = port_place_name(claims->key, name),
+            .key = port_place_key(claims->key),
             .mask = claims_mask(claims),
             .routes = claims->route_count,
         };
@@ -305,7 +298,7 @@ static void preview_ports(struct preview *preview)
         for (route = claims->routes; route != NULL; route = route->next) {
             after |= shards_select(preview->after, route->object);
         }
-        compare_spot(preview, claims_mask(claims), after, port_place_key(claims->port),
+        compare_spot(preview, claims_mask(claims), after, port_place_key(claims->key),
                      claims->routes != NULL ? claims->routes->object->id : "");
     }
 }

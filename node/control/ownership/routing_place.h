@@ -30,13 +30,13 @@ struct routing_place_view {
 /* Also covers the owners that are not shown. */
 bool routing_place_owns(const struct routing_place_view *view, uint64_t member);
 
-/* Of one entry of a Route, or of a TcpRoute by object id. False: it is not in the index. */
+/* Of one entry of a Route, or of a TcpRoute or UdpRoute. False: it is not in the index. */
 bool routing_place_of(const struct routing *routing, const struct route *route,
                       struct routing_place_view *ret_view);
-bool routing_tcp_place(const struct routing *routing, const char *id,
+bool routing_tcp_place(const struct routing *routing, const struct kind *kind, const char *id,
                        struct routing_place_view *ret_view);
 
-/* A host, or a port as "tcp:9000", as the index has it. */
+/* A host, or a port as "tcp:9000" or "udp:53", as the index has it. */
 struct routing_spot {
     const char *name;
     uint64_t key;

@@ -82,7 +82,7 @@ struct claim_write claim_write_make(const struct routing *routing,
         char key[KEY_SIZE];
         if (type == &skein__route__descriptor) {
             add_hosts(&write, routing, &changes[i]);
-        } else if (type == &skein__tcp_route__descriptor || type == &skein__listener__descriptor) {
+        } else if (kind_is_port_route(changes[i].kind) || type == &skein__listener__descriptor) {
             (void)json_object_set_new_nocheck(write.ports,
                                               port_key(changes[i].kind, changes[i].id, key),
                                               json_integer((json_int_t)i));

@@ -278,7 +278,7 @@ int forward_host(struct forward *forward, struct forward_set *set, uint64_t tabl
     return proxy_host_set(forward->proxy, table, host, &rule, 1, NULL, err);
 }
 
-int forward_tcp(struct forward *forward, struct forward_set *set, uint16_t port,
+int forward_tcp(struct forward *forward, struct forward_set *set, uint32_t port_key,
                 struct proxy_tcp *routes, struct err_info *err)
 {
     ASSERT(forward->proxy != NULL);
@@ -289,7 +289,8 @@ int forward_tcp(struct forward *forward, struct forward_set *set, uint16_t port,
         tcp->forward = set->shard->counts;
         tcp->forward_refuse = set->refuse;
     }
-    int rc = proxy_tcp_set(forward->proxy, port, routes, err);
+    int rc = (port_key >= PORT_UDP ? proxy_udp_set : proxy_tcp_set)(
+        forward->proxy, (uint16_t)port_key, routes, err);
     for (struct proxy_tcp *tcp = routes; tcp != NULL; tcp = tcp->next) {
         tcp->targets = NULL;
     }
@@ -324,8 +325,9 @@ static int activate(struct forward *forward, const struct proxy_wish *wish)
     if (forward->ops == NULL) {
         return RC_UNSUPPORTED;
     }
+    uint32_t port_key = wish->port + (wish->is_udp != 0 ? (uint32_t)PORT_UDP : 0);
     return wish->host[0] != '\0' ? forward->ops->activate_host(forward->ctx, wish->host)
-                                 : forward->ops->activate_tcp(forward->ctx, wish->port);
+                                 : forward->ops->activate_tcp(forward->ctx, port_key);
 }
 
 /* False: it is not settled yet. */

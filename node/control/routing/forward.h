@@ -25,6 +25,9 @@ struct key_ring;
 
 enum { FORWARD_OWNERS_MAX = 64 }; /* of one set; further ones are left out */
 
+/* Added to a port number where TCP and UDP ports share a table. The sum is called a port key. */
+enum { PORT_UDP = 1 << 16 };
+
 struct forward_ops {
     /*
      * Serve it here from now on, for at least a minute after the last call, although others own
@@ -33,7 +36,7 @@ struct forward_ops {
      * here already. RC_NOT_FOUND: no route has it. Else it cannot be served now.
      */
     int (*activate_host)(void *ctx, const char *host);
-    int (*activate_tcp)(void *ctx, uint16_t port);
+    int (*activate_tcp)(void *ctx, uint32_t port_key);
 };
 
 /* Both may be NULL in tests: then nothing is served on demand. ops and ctx are borrowed. */
@@ -78,8 +81,8 @@ MUST_CHECK int forward_host(struct forward *forward, struct forward_set *set, ui
                             const char *host, unsigned kinds, const struct proxy_timeouts *timeouts,
                             struct proxy_names identity, struct err_info *err);
 
-/* As proxy_tcp_set, after it has pointed each route of the list at the set. */
-MUST_CHECK int forward_tcp(struct forward *forward, struct forward_set *set, uint16_t port,
+/* As proxy_tcp_set or proxy_udp_set, after it has pointed each route of the list at the set. */
+MUST_CHECK int forward_tcp(struct forward *forward, struct forward_set *set, uint32_t port_key,
                            struct proxy_tcp *routes, struct err_info *err);
 
 /* What ops answered RC_AGAIN for has been handed over, or will not be: look again. */

@@ -371,7 +371,7 @@ void routing_change(struct routing *routing, const struct object *now, const str
     } else if (kind->descriptor == &skein__backend__descriptor) {
         pools_backend_change(routing, now, before);
         grants_change(routing, now, before);
-    } else if (kind->descriptor == &skein__tcp_route__descriptor) {
+    } else if (kind_is_port_route(kind)) {
         routing_tcp_change(routing, now, before);
     } else if (kind->descriptor == &skein__listener__descriptor) {
         tables_change(routing, now, before);
@@ -381,6 +381,7 @@ void routing_change(struct routing *routing, const struct object *now, const str
     } else if (kind->descriptor == &skein__certificate__descriptor) {
         certs_change(routing, now, before);
     } else if (kind->descriptor == &skein__settings__descriptor) {
+        udp_routes_follow_settings(routing, now);
         routing->settings = now;
         routing->settings_marked = true;
     }

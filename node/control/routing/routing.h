@@ -113,7 +113,7 @@ void routing_shards_metrics(const struct routing *routing, struct buf *out);
 
 /* forward_ops: serve it here for a while although others own it. */
 int routing_demand_host(struct routing *routing, const char *name);
-int routing_demand_tcp(struct routing *routing, uint16_t port);
+int routing_demand_tcp(struct routing *routing, uint32_t port_key);
 
 /* What the index knows of one host of a Route. */
 struct routing_route_view {
@@ -132,7 +132,7 @@ struct routing_route_view {
 void routing_route_view(const struct routing *routing, const struct route *route,
                         struct routing_route_view *ret_view);
 
-/* The same of one TcpRoute. */
+/* The same of one TcpRoute or UdpRoute. */
 struct routing_tcp_view {
     bool admitted;
     bool open;               /* this node listens on its port */
@@ -147,7 +147,7 @@ struct routing_tcp_view {
     bool missing[PROXY_TARGETS_MAX];
 };
 /* False: it has no valid port. Flush first. */
-bool routing_tcp_view(const struct routing *routing, const char *id,
+bool routing_tcp_view(const struct routing *routing, const struct object *object,
                       struct routing_tcp_view *ret_view);
 
 /* About once a second: ports that could not be opened are tried again. */
@@ -161,6 +161,8 @@ void routing_certs_tick(struct routing *routing);
 
 /* The node itself listens here; setting is static. For the text of a conflict. */
 void routing_tcp_own_port(struct routing *routing, uint16_t port, const char *setting);
+/* The same for a UDP port, which no UdpRoute gets. */
+void routing_udp_own_port(struct routing *routing, uint16_t port, const char *setting);
 
 /* Of one backend (by "namespace/name"), O(its endpoints). */
 struct routing_pool_view {

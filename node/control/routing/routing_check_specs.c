@@ -16,6 +16,9 @@ static const Skein__EndpointCheck *own_check(const struct endpoint_node *node)
 
 bool pool_merged_check(const struct pool *pool, Skein__HealthCheck *ret_check)
 {
+    if (pool->is_udp && !pool->has_check) {
+        return false; /* the check of Settings needs a TCP port */
+    }
     const Skein__BackendSpec *spec = pool->has_check ? pool_spec(pool) : NULL;
     const Skein__SettingsSpec *settings = settings_spec_of(pool->routing);
     return compile_check_merge(spec != NULL ? spec->health_check : NULL,

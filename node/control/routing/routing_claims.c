@@ -109,7 +109,7 @@ static bool renews_target(const struct routing *routing, const struct claim_writ
                           const struct object *stored, const struct object *next, size_t number)
 {
     bool is_http = next->kind->descriptor == &skein__route__descriptor;
-    bool is_tcp = next->kind->descriptor == &skein__tcp_route__descriptor;
+    bool is_tcp = kind_is_port_route(next->kind);
     if ((is_http || is_tcp) && !is_selected(routing, stored) && is_selected(routing, next)) {
         return true;
     }

@@ -1,5 +1,5 @@
 /*
- * The endpoint address policy, and loops among TcpRoutes and Passthrough routes.
+ * The endpoint address policy, and loops among TcpRoutes, UdpRoutes and Passthrough routes.
  *
  * A relayed byte stream cannot carry a hop count, so its loops are found in the configuration: each
  * pool records the TcpRoute ports that it connects to, and a search follows them.
@@ -36,7 +36,7 @@ struct egress_policy {
 
 /* Listeners of the cluster that relay a byte stream. */
 struct egress_links {
-    uint32_t ports[CHAIN_PORTS_MAX]; /* of TcpRoutes, or a link_of one route */
+    uint32_t ports[CHAIN_PORTS_MAX]; /* port keys, or a link_of one route */
     uint16_t count;
     bool overflow;
     bool https;
@@ -177,6 +177,14 @@ void egress_listen(struct routing *routing, enum listen_kind kind, const struct 
     routing->egress->is_listening = true;
 }
 
+void egress_own_udp(struct routing *routing, const struct addr *addr, const char *setting)
+{
+    if (addr_port(addr) != 0) {
+        routing_udp_own_port(routing, addr_port(addr), setting);
+        egress_listen(routing, LISTEN_CLUSTER_UDP, addr);
+    }
+}
+
 /* Free the result with mem_free. */
 static struct listen_address *open_listeners(const struct routing *routing, size_t *count)
 {
@@ -202,8 +210,9 @@ static struct listen_address *open_listeners(const struct routing *routing, size
         for (size_t i = 0; is_open && i < route->addresses.count; i++) {
             if (!tcp_address_is_default(routing, &route->addresses.items[i])) {
                 open = mem_grow(open, *count + 1, sizeof(*open));
-                open[(*count)++] =
-                    (struct listen_address){LISTEN_TCP_ROUTES, route->addresses.items[i]};
+                open[(*count)++] = (struct listen_address){
+                    route->claims->is_udp ? LISTEN_UDP_ROUTE : LISTEN_TCP_ROUTES,
+                    route->addresses.items[i]};
             }
         }
     }
@@ -221,14 +230,17 @@ void egress_turn(struct routing *routing, struct gossip *core, uint64_t facts_ve
     }
     egress->refresh_ms = now.mono_ms + REFRESH_MS;
     egress->facts_version = facts_version;
-    uint16_t *closed = mem_array(HASH_COUNT(routing->tcp.claims) + 1, sizeof(*closed));
+    size_t room = HASH_COUNT(routing->tcp.claims) + 1;
+    uint16_t *closed = mem_array(2 * room, sizeof(*closed));
     struct listeners_input input = {.virtual_addrs = egress->virtual_addrs,
                                     .virtual_count = egress->virtual_count,
-                                    .closed_ports = closed};
+                                    .closed_ports = closed,
+                                    .closed_udp_ports = closed + room};
     for (const struct tcp_claims *port = routing->tcp.claims; port != NULL; port = port->hh.next) {
         bool may_open = routing->proxy == NULL || (port->marked && !port->troubled);
         if (!port->open && !may_open) {
-            closed[input.closed_count++] = (uint16_t)port->port;
+            closed[port->is_udp ? room + input.closed_udp_count++ : input.closed_count++] =
+                (uint16_t)port->port;
         }
     }
     struct listen_address *open = open_listeners(routing, &input.open_count);
@@ -241,11 +253,11 @@ void egress_turn(struct routing *routing, struct gossip *core, uint64_t facts_ve
 
 /* ---- loops ---- */
 
-/* The port, and above it a hash that tells apart the routes that share it. */
+/* The port key, and above it a hash that tells apart the routes that share it. */
 static uint32_t link_of(const struct tcp_route *route)
 {
     uint64_t hash = hash_sip64(0, 0, route->object->id, strlen(route->object->id));
-    return (uint32_t)(hash | 1) << 16 | route->claims->port;
+    return (uint32_t)(hash | 1) << 17 | route->claims->key;
 }
 
 static void link_port(struct egress_links *links, uint32_t port)
@@ -282,10 +294,10 @@ static void link_all(struct egress_links *links, const struct egress_links *more
 /* Adds what the routes of one link lead to. Returns whether one of them uses the pool. */
 static bool follow_link(const struct pool *pool, uint32_t link, struct egress_links *reached)
 {
-    const struct tcp_claims *claims = tcp_claims_find(pool->routing, link & UINT16_MAX);
+    const struct tcp_claims *claims = tcp_claims_find(pool->routing, link % (2 * PORT_UDP));
     for (const struct tcp_route *route = claims != NULL ? claims->routes : NULL; route != NULL;
          route = route->next) {
-        bool linked = route->admitted && (link <= UINT16_MAX || link == link_of(route));
+        bool linked = route->admitted && (link < 2 * PORT_UDP || link == link_of(route));
         for (size_t i = 0; linked && i < route->pool_count; i++) {
             if (route->pools[i] == pool) {
                 return true;
@@ -304,14 +316,16 @@ static const char *loop_denial(const struct pool *pool, const struct egress_deci
     link_listener(&reached, decision);
     for (size_t i = 0; i < reached.count && !reached.overflow; i++) {
         if (follow_link(pool, reached.ports[i], &reached)) {
-            return "connections would loop back to this Backend";
+            return pool->is_udp ? "datagrams would loop back to this Backend"
+                                : "connections would loop back to this Backend";
         }
     }
     if (reached.https && pool_is_non_tls(pool)) {
         return "nonTls connections could loop";
     }
     if (reached.overflow) {
-        return "it leads to more than 32 TcpRoutes";
+        return pool->is_udp ? "it leads to more than 32 UdpRoutes"
+                            : "it leads to more than 32 TcpRoutes";
     }
     /* The server name is unchanged, so the HTTPS listener would select the same route again. */
     return reached.https && pool_has_relay(pool) ? "Stream or Passthrough connections would loop"
@@ -320,16 +334,20 @@ static const char *loop_denial(const struct pool *pool, const struct egress_deci
 
 /* ---- the decision ---- */
 
-static struct egress_decision locate(const struct routing *routing, const struct addr *addr)
+static struct egress_decision locate(const struct routing *routing, const struct addr *addr,
+                                     bool is_udp)
 {
     const struct listeners *listeners = routing->egress->listeners;
     struct egress_decision decision = {.to = listeners_destination(addr)};
-    decision.listener = listeners_find(listeners, &decision.to);
-    if (decision.listener == LISTEN_TCP_ROUTES) {
-        const struct tcp_route *route = tcp_route_at(routing, &decision.to);
-        if (route != NULL && listeners_tcp_is_open(listeners, &decision.to, route->claims->open)) {
+    decision.listener = listeners_find(listeners, &decision.to, is_udp);
+    bool is_quic = is_udp && decision.listener == LISTEN_HTTPS; /* a UdpRoute may have its port */
+    if (decision.listener == LISTEN_TCP_ROUTES || is_quic) {
+        const struct tcp_route *route = tcp_route_at(routing, &decision.to, is_udp);
+        if (route != NULL &&
+            listeners_tcp_is_open(listeners, &decision.to, is_udp, route->claims->open)) {
+            decision.listener = LISTEN_TCP_ROUTES;
             decision.route = route;
-        } else {
+        } else if (!is_quic) {
             decision.listener = LISTEN_NONE;
         }
     }
@@ -364,6 +382,7 @@ struct egress_source {
     const char *id; /* starts with the namespace and a slash */
     unsigned writer;
     const char *local_denial; /* NULL: local addresses are treated like others */
+    bool is_udp;
 };
 
 static const char *writer_denial(const struct egress_source *source,
@@ -402,7 +421,7 @@ decide_for(struct routing *routing, const struct egress_source *source, const st
     memcpy(namespace_, source->id, len);
     namespace_[len] = '\0';
     const char *scopes[] = {"", namespace_};
-    struct egress_decision decision = locate(routing, addr);
+    struct egress_decision decision = locate(routing, addr, source->is_udp);
     bool tenants_allowed = false;
     if (is_local(&decision.to)) {
         decision.denial = source->local_denial;
@@ -425,7 +444,7 @@ const char *egress_tenant_denial(struct routing *routing, const char *namespace_
                                  const struct addr *addr)
 {
     const struct egress *egress = egress_of(routing);
-    const struct egress_decision decision = locate(routing, addr);
+    const struct egress_decision decision = locate(routing, addr, false);
     if (is_local(&decision.to) || addr_non_unicast(addr) != NULL) {
         return "it is a local address";
     }
@@ -440,12 +459,14 @@ const char *egress_tenant_denial(struct routing *routing, const char *namespace_
 }
 
 /* The Backend counts as well as the Endpoint, because it defines the probe's request. */
-static struct egress_decision decide_port(const struct endpoint_node *node, const struct addr *addr)
+static struct egress_decision decide_port(const struct endpoint_node *node, const struct addr *addr,
+                                          bool is_udp)
 {
     const struct egress_source source = {
         node->pool->name, MAX(node->written_by, node->pool->written_by),
         node->pool->denies_local ? "it is a local address, and the Backend has denyLocalAddresses"
-                                 : NULL};
+                                 : NULL,
+        is_udp};
     return decide_for(node->pool->routing, &source, addr);
 }
 
@@ -462,14 +483,15 @@ const char *egress_provider_denial(struct routing *routing, const char *namespac
         id, writer,
         writer >= SKEIN__METADATA__WRITTEN_BY__Tenant && !has_allow_list
             ? "a tenant needs endpointPolicy.allow for a local address"
-            : NULL};
+            : NULL,
+        false};
     struct egress_decision decision = decide_for(routing, &source, addr);
     bool is_internal = decision.listener == LISTEN_ADMIN || decision.listener == LISTEN_CLUSTER;
     return is_internal ? "it is an admin or node-to-node port of this cluster" : decision.denial;
 }
 
-/* 0: probes use the endpoint's port, or there are none. */
-static uint16_t probe_port(const struct endpoint_node *node)
+/* 0: probes go where the traffic goes, or there are none. Probes never use UDP. */
+static uint16_t probe_port(const struct endpoint_node *node, const struct addr *addr)
 {
     Skein__HealthCheck check;
     if (endpoint_is_unchecked(node) || !pool_merged_check(node->pool, &check)) {
@@ -478,22 +500,22 @@ static uint16_t probe_port(const struct endpoint_node *node)
     if (node->has_check) {
         (void)compile_check_override(endpoint_spec(endpoint_object(node))->health_check, &check);
     }
-    return check.has_port ? (uint16_t)check.port : 0;
+    return check.has_port ? (uint16_t)check.port : node->pool->is_udp ? addr_port(addr) : 0;
 }
 
 static struct egress_decision decide(const struct endpoint_node *node, const struct addr *addr)
 {
-    struct egress_decision traffic = decide_port(node, addr);
+    struct egress_decision traffic = decide_port(node, addr, node->pool->is_udp);
     if (traffic.denial == NULL && traffic.listener != LISTEN_NONE) {
         traffic.denial = loop_denial(node->pool, &traffic);
     }
-    uint16_t port = probe_port(node);
+    uint16_t port = probe_port(node, addr);
     if (traffic.denial != NULL || port == 0) {
         return traffic;
     }
     struct addr probed = *addr;
     addr_set_port(&probed, port);
-    struct egress_decision probe = decide_port(node, &probed);
+    struct egress_decision probe = decide_port(node, &probed, false);
     probe.is_probe = true;
     return probe.denial != NULL || traffic.listener == LISTEN_NONE ? probe : traffic;
 }
@@ -505,6 +527,7 @@ static char *describe(const struct egress_decision *decision)
         [LISTEN_ADMIN] = "admin API",      [LISTEN_CLUSTER] = "node-to-node port",
         [LISTEN_HTTP] = "HTTP listener",   [LISTEN_HTTPS] = "HTTPS listener",
         [LISTEN_TCP_ROUTES] = "TcpRoute ", [LISTEN_CLOSED_PORT] = "port",
+        [LISTEN_UDP_ROUTE] = "UdpRoute ",
     };
     char to[ADDR_TEXT_MAX];
     (void)addr_format(&decision->to, to);
@@ -514,8 +537,10 @@ static char *describe(const struct egress_decision *decision)
     const char *effect = decision->listener == LISTEN_ADMIN
                              ? "without admin.tls, requests sent there have admin rights"
                              : "its access lists see a node as the client";
+    bool is_udp = decision->route != NULL && decision->route->claims->is_udp;
     return mem_printf("%s%s is this cluster's %s%s%s: %s", to,
-                      decision->is_probe ? " (healthCheck.port)" : "", names[decision->listener],
+                      decision->is_probe ? " (healthCheck.port)" : "",
+                      names[is_udp ? LISTEN_UDP_ROUTE : decision->listener],
                       decision->route != NULL ? decision->route->object->id : "",
                       decision->denial != NULL ? " and is denied" : "",
                       decision->denial != NULL ? decision->denial : effect);
@@ -570,15 +595,16 @@ static void survey_endpoint(struct egress_survey *survey, const struct endpoint_
     if (node->host != NULL && !pool_is_active(routing, node->pool)) {
         /* Only the owners resolve this name, so assume that it may be a member's. */
         survey->depends_on_routes = true;
-        if (tcp_claims_find(routing, node->port) != NULL) {
-            link_port(&survey->links, node->port);
+        uint32_t port_key = node->port + (node->pool->is_udp ? (uint32_t)PORT_UDP : 0);
+        if (tcp_claims_find(routing, port_key) != NULL) {
+            link_port(&survey->links, port_key);
         }
     }
     for (size_t i = 0; i < count; i++) {
         struct egress_decision decision = decide(node, &addrs[i]);
         struct addr to = listeners_destination(&addrs[i]);
-        if (listeners_find(routing->egress->listeners, &to) != LISTEN_NONE) {
-            struct egress_decision traffic = locate(routing, &to);
+        if (listeners_find(routing->egress->listeners, &to, node->pool->is_udp) != LISTEN_NONE) {
+            struct egress_decision traffic = locate(routing, &to, node->pool->is_udp);
             link_listener(&survey->links, &traffic);
             survey->depends_on_routes = true;
         }
@@ -743,9 +769,8 @@ void egress_warnings(const struct routing *routing, const struct object *object,
         if (route != NULL) {
             warn_of_pools(route->pools, route->pool_count, object, warn);
         }
-    } else if (type == &skein__tcp_route__descriptor) {
-        const struct tcp_route *route = NULL;
-        HASH_FIND_STR(routing->tcp.routes, object->id, route);
+    } else if (kind_is_port_route(object->kind)) {
+        const struct tcp_route *route = tcp_route_find(routing, object->kind, object->id);
         if (route != NULL) {
             warn_of_pools(route->pools, route->pool_count, object, warn);
         }

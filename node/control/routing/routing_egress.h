@@ -18,6 +18,10 @@ struct pool;
 /* Registers a listener of this node. Call egress_turn after the last, before routing_attach. */
 void egress_listen(struct routing *routing, enum listen_kind kind, const struct addr *addr);
 
+/* The same for a UDP socket between nodes, whose port it also keeps from UdpRoutes. An address
+ * without a port is ignored. `setting` is static. */
+void egress_own_udp(struct routing *routing, const struct addr *addr, const char *setting);
+
 /* Refreshes the cluster's listeners once a second, and when facts_version has changed. */
 void egress_turn(struct routing *routing, struct gossip *core, uint64_t facts_version,
                  struct gossip_now now);

@@ -245,8 +245,8 @@ int port_forward(struct routing *routing, struct tcp_claims *claims, struct prox
         port_unforward(routing, claims);
         return RC_OK;
     }
-    struct forward_set *set = take_set(sharding, claims->place->mask, port_place_key(claims->port));
-    int rc = forward_tcp(sharding->forward, set, (uint16_t)claims->port, routes, err);
+    struct forward_set *set = take_set(sharding, claims->place->mask, port_place_key(claims->key));
+    int rc = forward_tcp(sharding->forward, set, claims->key, routes, err);
     if (rc != RC_OK) {
         forward_put(sharding->forward, set);
         return rc;

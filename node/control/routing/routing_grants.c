@@ -9,10 +9,10 @@
 
 #include <string.h>
 
-/* A Backend whose allowNamespaces or wafOnly has changed since the last flush. */
+/* A Backend whose allowNamespaces, wafOnly or use of UDP has changed since the last flush. */
 struct changed_grant {
     UT_hash_handle hh;
-    bool waf_only; /* before or after; then access depends on the field that refers to it */
+    bool by_use; /* wafOnly or UDP, before or after; then access depends on what refers to it */
     char id[];
 };
 
@@ -24,11 +24,20 @@ static const Skein__BackendSpec *spec_of(const struct object *backend)
                : &empty;
 }
 
-static bool may_use(const struct routing *routing, const char *route, const char *id, bool as_waf)
+enum backend_use { USE_TCP, USE_WAF, USE_UDP };
+
+static enum backend_use use_by(const struct object *route)
+{
+    return kind_is_udp_route(route->kind) ? USE_UDP : USE_TCP;
+}
+
+static bool may_use(const struct routing *routing, const char *route, const char *id,
+                    enum backend_use use)
 {
     const struct pool *pool = NULL;
     HASH_FIND_STR(routing->pools, id, pool);
-    if (pool != NULL && pool->waf_only && !as_waf) {
+    if ((pool != NULL && pool->waf_only && use != USE_WAF) ||
+        (pool != NULL && pool->is_udp) != (use == USE_UDP)) {
         return false;
     }
     if (admission_same_namespace(route, id)) {
@@ -55,9 +64,8 @@ struct pool *pool_refer(struct routing *routing, const struct object *route, con
     const char *id = placeholder + strlen(own) + 1;
     const Skein__Waf *waf =
         route->kind->descriptor == &skein__route__descriptor ? route_spec(route)->waf : NULL;
-    bool as_waf = waf != NULL && waf->backend == backend;
-    struct pool *pool =
-        pool_use(routing, may_use(routing, route->id, id, as_waf) ? id : placeholder);
+    enum backend_use use = waf != NULL && waf->backend == backend ? USE_WAF : use_by(route);
+    struct pool *pool = pool_use(routing, may_use(routing, route->id, id, use) ? id : placeholder);
     pool->route_count++;
     mem_free(placeholder);
     return pool;
@@ -72,7 +80,25 @@ const char *pool_backend_id(const struct pool *pool)
 bool pool_is_only_for_waf(const struct pool *pool, const char *route)
 {
     const char *id = pool_backend_id(pool);
-    return id != pool->name && may_use(pool->routing, route, id, true);
+    const struct pool *real = NULL;
+    HASH_FIND_STR(pool->routing->pools, id, real);
+    return id != pool->name && real != NULL && real->waf_only &&
+           may_use(pool->routing, route, id, USE_WAF);
+}
+
+const char *pool_protocol_error(const struct pool *pool, const struct object *route)
+{
+    const char *id = pool_backend_id(pool);
+    const struct pool *real = NULL;
+    if (id != pool->name) {
+        HASH_FIND_STR(pool->routing->pools, id, real);
+    }
+    if (real == NULL || !real->exists || real->is_udp == kind_is_udp_route(route->kind) ||
+        !may_use(pool->routing, route->id, id, real->is_udp ? USE_UDP : USE_TCP)) {
+        return NULL;
+    }
+    return real->is_udp ? "has protocol Udp, so only a UdpRoute can use it"
+                        : "does not have protocol Udp, so a UdpRoute cannot use it";
 }
 
 static struct changed_grant *find_change(const struct routing *routing, const char *id)
@@ -86,8 +112,10 @@ void grants_change(struct routing *routing, const struct object *now, const stru
 {
     const Skein__BackendSpec *left = spec_of(now);
     const Skein__BackendSpec *right = spec_of(before);
-    bool same =
-        left->n_allow_namespaces == right->n_allow_namespaces && left->waf_only == right->waf_only;
+    bool udp_changes = (left->protocol == SKEIN__BACKEND_SPEC__PROTOCOL__Udp) !=
+                       (right->protocol == SKEIN__BACKEND_SPEC__PROTOCOL__Udp);
+    bool same = left->n_allow_namespaces == right->n_allow_namespaces &&
+                left->waf_only == right->waf_only && !udp_changes;
     for (size_t i = 0; same && i < left->n_allow_namespaces; i++) {
         same = strcmp(left->allow_namespaces[i], right->allow_namespaces[i]) == 0;
     }
@@ -102,15 +130,17 @@ void grants_change(struct routing *routing, const struct object *now, const stru
         memcpy(grant->id, backend->id, len + 1);
         HASH_ADD_KEYPTR(hh, routing->changed_grants, grant->id, (unsigned)len, grant);
     }
-    grant->waf_only = grant->waf_only || left->waf_only || right->waf_only;
+    grant->by_use = grant->by_use || left->waf_only || right->waf_only || udp_changes;
+    routing->tls_marked |= udp_changes && routing->tables.non_tls.count != 0;
 }
 
-static bool is_outdated(const struct routing *routing, const char *route, const struct pool *pool)
+static bool is_outdated(const struct routing *routing, const char *route, const struct pool *pool,
+                        enum backend_use use)
 {
     const char *id = pool_backend_id(pool);
     const struct changed_grant *change = find_change(routing, id);
-    return (change != NULL && change->waf_only) ||
-           may_use(routing, route, id, false) != (id == pool->name);
+    return (change != NULL && change->by_use) ||
+           may_use(routing, route, id, use) != (id == pool->name);
 }
 
 struct outdated_routes {
@@ -123,7 +153,7 @@ static bool add_if_outdated(void *arg, const struct route *route)
 {
     struct outdated_routes *outdated = arg;
     if (!route_extra(route)->is_repeat &&
-        is_outdated(outdated->pool->routing, route->id, outdated->pool)) {
+        is_outdated(outdated->pool->routing, route->id, outdated->pool, USE_TCP)) {
         outdated->items[outdated->count++] = route;
     }
     return true;
@@ -175,7 +205,7 @@ static void update_tcp_routes(struct routing *routing)
     size_t count = 0;
     for (const struct tcp_route *tcp = routing->tcp.routes; tcp != NULL; tcp = tcp->hh.next) {
         for (size_t i = 0; i < tcp->pool_count; i++) {
-            if (is_outdated(routing, tcp->object->id, tcp->pools[i])) {
+            if (is_outdated(routing, tcp->object->id, tcp->pools[i], use_by(tcp->object))) {
                 outdated[count++] = tcp->object;
                 break;
             }
@@ -194,7 +224,7 @@ void grants_flush(struct routing *routing)
     }
     bool allows_all = false;
     for (const struct changed_grant *at = routing->changed_grants; at != NULL; at = at->hh.next) {
-        allows_all |= update_backend(routing, at->id) || at->waf_only;
+        allows_all |= update_backend(routing, at->id) || at->by_use;
     }
     /* Indexing a route appends pools, but frees none. */
     for (const struct pool *pool = allows_all ? routing->pools : NULL; pool != NULL;

@@ -3,6 +3,7 @@
  *
  * A reference without a grant resolves to a placeholder pool, ROUTE-NAMESPACE/NAMESPACE/BACKEND. No
  * object can have that id, so the route sees a missing Backend and has no effect on the real one.
+ * The same holds if a UdpRoute names a Backend of another protocol, or another route a UDP Backend.
  * Thread: the control thread.
  */
 #ifndef SKEIN_NODE_CONTROL_ROUTING_ROUTING_GRANTS_H
@@ -20,6 +21,10 @@ const char *pool_backend_id(const struct pool *pool);
 
 /* Whether this is a placeholder only because the Backend has wafOnly. */
 bool pool_is_only_for_waf(const struct pool *pool, const char *route);
+
+/* If this is a placeholder only because of the Backend's protocol, returns the reason, which
+ * continues "Backend NAME ". Otherwise returns NULL. */
+const char *pool_protocol_error(const struct pool *pool, const struct object *route);
 
 /* Reports a change of a Backend. Either object may be NULL. */
 void grants_change(struct routing *routing, const struct object *now, const struct object *before);

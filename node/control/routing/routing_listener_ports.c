@@ -27,7 +27,7 @@ static uint16_t setting_port(const struct routing *routing, const char *setting)
 {
     for (size_t i = 0; i < routing->tcp.own_count; i++) {
         if (strcmp(routing->tcp.own[i].setting, setting) == 0) {
-            return routing->tcp.own[i].port;
+            return (uint16_t)routing->tcp.own[i].port;
         }
     }
     return 0;
@@ -115,9 +115,11 @@ static const struct object *find_winner(const struct routing *routing,
 
 static void mark_tcp_port(struct routing *routing, uint16_t port)
 {
-    struct tcp_claims *claims = tcp_claims_find(routing, port);
-    if (claims != NULL) {
-        tcp_claims_mark(routing, claims);
+    for (uint32_t key = port; key < 2 * PORT_UDP; key += PORT_UDP) { /* UDP because of HTTP/3 */
+        struct tcp_claims *claims = tcp_claims_find(routing, key);
+        if (claims != NULL) {
+            tcp_claims_mark(routing, claims);
+        }
     }
 }
 

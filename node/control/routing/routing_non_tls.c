@@ -4,6 +4,7 @@
  * grant.
  */
 #include "node/base/mem.h"
+#include "node/control/routing/routing_grants.h"
 #include "node/control/routing/routing_int.h"
 
 static void add_use(struct routing *routing, uint64_t table, const char *listener,
@@ -13,10 +14,12 @@ static void add_use(struct routing *routing, uint64_t table, const char *listene
     if (to == NULL || to->backend == NULL) {
         return;
     }
-    char *id =
-        mem_printf("%s/%s", to->namespace_ != NULL ? to->namespace_ : "default", to->backend);
-    struct pool *pool = pool_use(routing, id);
-    mem_free(id);
+    char *placeholder = /* as in routing_grants.h */
+        mem_printf("/%s/%s", to->namespace_ != NULL ? to->namespace_ : "default", to->backend);
+    struct pool *pool = NULL;
+    HASH_FIND_STR(routing->pools, placeholder + 1, pool);
+    pool = pool_use(routing, pool != NULL && pool->is_udp ? placeholder : placeholder + 1);
+    mem_free(placeholder);
     pool->route_count++;
     uses->pools = mem_grow(uses->pools, uses->count + 1, sizeof(struct pool *));
     uses->items = mem_grow(uses->items, uses->count + 1, sizeof(*uses->items));
@@ -81,7 +84,10 @@ bool pool_is_non_tls(const struct pool *pool)
 char *non_tls_warning(const struct routing *routing, const struct route_table *table)
 {
     const struct pool *pool = non_tls_pool(routing, table);
-    return pool != NULL && !pool->exists
-               ? mem_printf("Backend %s of nonTls does not exist", pool->name)
-               : NULL;
+    if (pool == NULL || pool->exists) {
+        return NULL;
+    }
+    const char *id = pool_backend_id(pool);
+    return mem_printf("Backend %s of nonTls %s", id,
+                      id != pool->name ? "has protocol Udp" : "does not exist");
 }

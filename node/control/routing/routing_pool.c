@@ -104,6 +104,7 @@ static void describe_backend(struct pool *pool, const struct object *backend)
     pool->has_tls = spec != NULL && spec->tls != NULL;
     pool->has_check = spec != NULL && spec->health_check != NULL;
     pool->waf_only = spec != NULL && spec->waf_only;
+    pool->is_udp = spec != NULL && spec->protocol == SKEIN__BACKEND_SPEC__PROTOCOL__Udp;
     pool->denies_local = spec != NULL && spec->deny_local_addresses;
     pool->target_stale = true;
     if (refusal != NULL || pool->extra->refusal != NULL) {

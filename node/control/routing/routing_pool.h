@@ -1,9 +1,9 @@
 /*
  * The part of the routing index (routing_int.h) that stands for Backends and their Endpoints.
  *
- * A pool is idle if no route that this node serves, and no TcpRoute, uses it. An idle pool has no
- * endpoint nodes and no backend in the data plane. The functions below load them on demand, until
- * routing_release. Thread: the control thread.
+ * A pool is idle if no route that this node serves, and no TcpRoute or UdpRoute, uses it. An idle
+ * pool has no endpoint nodes and no backend in the data plane. The functions below load them on
+ * demand, until routing_release. Thread: the control thread.
  */
 #ifndef SKEIN_NODE_CONTROL_ROUTING_ROUTING_POOL_H
 #define SKEIN_NODE_CONTROL_ROUTING_ROUTING_POOL_H
@@ -95,14 +95,15 @@ struct pool {
     uint32_t name_count; /* of `nodes`: DNS names */
     uint32_t route_count;
     uint32_t repeat_count; /* the part of route_count that is of further entries of a Route */
-    uint32_t tcp_count;    /* the part of it that is of TcpRoutes */
+    uint32_t tcp_count;    /* the part of it that is of TcpRoutes and UdpRoutes */
     uint32_t active_count; /* mentions in routes that are compiled here, while there are Shards */
-    uint8_t written_by;    /* this and the next four describe the Backend */
+    uint8_t written_by;    /* this and the next six describe the Backend */
     bool exists : 1;       /* false: a missing backend */
     bool has_tls : 1;
     bool has_check : 1;
     bool denies_local : 1;
     bool waf_only : 1;
+    bool is_udp : 1;
     bool target_stale : 1; /* the object, or its certificate, has changed */
     bool starts_down : 1;  /* it has a check with startDown */
     bool is_shared : 1;    /* pool_routes.c */

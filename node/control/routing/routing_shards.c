@@ -268,11 +268,17 @@ void host_place_free(struct routing *routing, struct host *host)
 
 /* ---- ports ---- */
 
-uint64_t port_place_key(uint32_t port)
+const char *port_place_name(uint32_t port_key, char out[16])
+{
+    (void)snprintf(out, 16, "%s:%u", port_key >= PORT_UDP ? "udp" : "tcp", port_key % PORT_UDP);
+    return out;
+}
+
+uint64_t port_place_key(uint32_t port_key)
 {
     char text[16];
-    int len = snprintf(text, sizeof(text), "tcp:%u", port);
-    return place_key(text, (size_t)len);
+    const char *name = port_place_name(port_key, text);
+    return place_key(name, strlen(name));
 }
 
 static void decide_port(struct routing *routing, struct tcp_claims *claims)
@@ -289,7 +295,7 @@ static void decide_port(struct routing *routing, struct tcp_claims *claims)
     }
     place->owned =
         sharding->shards.count == 0 ||
-        shards_own(&sharding->shards, place->mask, port_place_key(claims->port), sharding->self);
+        shards_own(&sharding->shards, place->mask, port_place_key(claims->key), sharding->self);
     DL_FOREACH (claims->routes, route) {
         tcp_route_activate(routing, route,
                            (place->owned || place->demand_ms != 0) &&
@@ -738,12 +744,10 @@ int routing_demand_host(struct routing *routing, const char *name)
     return rc;
 }
 
-int routing_demand_tcp(struct routing *routing, uint16_t port)
+int routing_demand_tcp(struct routing *routing, uint32_t port_key)
 {
     struct routing_shards *sharding = &routing->sharding;
-    struct tcp_claims *claims = NULL;
-    uint32_t number = port;
-    HASH_FIND(hh, routing->tcp.claims, &number, sizeof(number), claims);
+    struct tcp_claims *claims = tcp_claims_find(routing, port_key);
     if (claims == NULL || claims->route_count == 0) {
         return RC_NOT_FOUND;
     }

@@ -3,7 +3,7 @@
  *
  * Part of the routing index (routing_int.h). Without Shard objects nothing here costs more than a
  * test of one flag: every route is served on every node. With them each host and each port of a
- * TcpRoute has a place:
+ * TcpRoute or UdpRoute has a place:
  *
  *   active     its routes are compiled here: this node owns it, or was asked on demand
  *   not active it is forwarded to its owners, or refused
@@ -139,7 +139,9 @@ bool port_is_elsewhere(const struct tcp_claims *claims);
 MUST_CHECK int port_forward(struct routing *routing, struct tcp_claims *claims,
                             struct proxy_tcp *routes, bool *ret_open, struct err_info *err);
 void port_unforward(struct routing *routing, struct tcp_claims *claims);
-uint64_t port_place_key(uint32_t port);
+/* Writes "tcp:9000" or "udp:53", and returns it. */
+const char *port_place_name(uint32_t port_key, char out[16]);
+uint64_t port_place_key(uint32_t port_key);
 
 /* Updates route_counts or host_counts for one mask that changes. */
 void shard_counts_move(uint32_t counts[SHARDS_MAX], uint64_t before, uint64_t now);

@@ -109,7 +109,7 @@ static void find_able(struct share *share)
     const struct tcp_route *tcp;
     for (tcp = routing->tcp.routes; tcp != NULL; tcp = tcp->hh.next) {
         if (tcp->active) {
-            owner_bits(share, tcp->mask, port_place_key(tcp->claims->port), bits, words);
+            owner_bits(share, tcp->mask, port_place_key(tcp->claims->key), bits, words);
             mark_able(share, tcp->pools, tcp->pool_count, bits, words);
         }
     }

@@ -1,5 +1,5 @@
 /*
- * TcpRoutes: admission by port, and their way into the data plane; see routing_tcp.h.
+ * TcpRoutes and UdpRoutes: admission by port, and their way into the data plane; see routing_tcp.h.
  */
 #include "node/control/routing/routing_tcp.h"
 
@@ -12,7 +12,10 @@
 #include "node/control/routing/routing_int.h"
 #include "proto/claims.h"
 
+#include <stdio.h>
 #include <string.h>
+
+enum { ROUTE_KEY_SIZE = OBJECT_ID_MAX + 8 };
 
 void tcp_claims_mark(struct routing *routing, struct tcp_claims *claims)
 {
@@ -25,20 +28,39 @@ void tcp_claims_mark(struct routing *routing, struct tcp_claims *claims)
 
 /* ---- the index ---- */
 
-struct tcp_claims *tcp_claims_find(const struct routing *routing, uint32_t port)
+struct tcp_claims *tcp_claims_find(const struct routing *routing, uint32_t port_key)
 {
     struct tcp_claims *claims = NULL;
-    HASH_FIND(hh, routing->tcp.claims, &port, sizeof(port), claims);
+    HASH_FIND(hh, routing->tcp.claims, &port_key, sizeof(port_key), claims);
     return claims;
 }
 
-static struct tcp_claims *claims_use(struct routing *routing, uint32_t port)
+static const char *route_key(const struct kind *kind, const char *id, char out[ROUTE_KEY_SIZE])
 {
-    struct tcp_claims *claims = tcp_claims_find(routing, port);
+    (void)snprintf(out, ROUTE_KEY_SIZE, "%u %s", kind->number, id);
+    return out;
+}
+
+struct tcp_route *tcp_route_find(const struct routing *routing, const struct kind *kind,
+                                 const char *id)
+{
+    char buffer[ROUTE_KEY_SIZE];
+    const char *key = route_key(kind, id, buffer);
+    struct tcp_route *route = NULL;
+    HASH_FIND_STR(routing->tcp.routes, key, route);
+    return route;
+}
+
+static struct tcp_claims *claims_use(struct routing *routing, uint32_t port, bool is_udp)
+{
+    uint32_t key = is_udp ? port + PORT_UDP : port;
+    struct tcp_claims *claims = tcp_claims_find(routing, key);
     if (claims == NULL) {
         claims = mem_new(sizeof(*claims));
+        claims->key = key;
         claims->port = port;
-        HASH_ADD(hh, routing->tcp.claims, port, sizeof(claims->port), claims);
+        claims->is_udp = is_udp;
+        HASH_ADD(hh, routing->tcp.claims, key, sizeof(claims->key), claims);
     }
     return claims;
 }
@@ -53,8 +75,7 @@ static void claims_free(struct routing *routing, struct tcp_claims *claims)
 
 static void tcp_route_remove(struct routing *routing, const struct object *object)
 {
-    struct tcp_route *route = NULL;
-    HASH_FIND_STR(routing->tcp.routes, object->id, route);
+    struct tcp_route *route = tcp_route_find(routing, object->kind, object->id);
     if (route == NULL) {
         return;
     }
@@ -72,6 +93,7 @@ static void tcp_route_remove(struct routing *routing, const struct object *objec
     mem_free(route->trouble);
     mem_free(route->refusal);
     mem_free(route->claimed_by);
+    mem_free(route->key);
     mem_free(route);
 }
 
@@ -108,12 +130,14 @@ static void tcp_route_add(struct routing *routing, const struct object *object)
         route->pools[i]->tcp_count++;
     }
     tcp_route_tls_add(routing, route);
-    route->claims = claims_use(routing, spec->port);
+    route->claims = claims_use(routing, spec->port, kind_is_udp_route(object->kind));
     DL_PREPEND(route->claims->routes, route);
     route->claims->route_count++;
     tcp_route_shards_add(routing, route);
     tcp_claims_mark(routing, route->claims);
-    HASH_ADD_KEYPTR(hh, routing->tcp.routes, object->id, strlen(object->id), route);
+    char key[ROUTE_KEY_SIZE];
+    route->key = mem_strdup(route_key(object->kind, object->id, key));
+    HASH_ADD_KEYPTR(hh, routing->tcp.routes, route->key, strlen(route->key), route);
 }
 
 void routing_tcp_change(struct routing *routing, const struct object *now,
@@ -124,6 +148,22 @@ void routing_tcp_change(struct routing *routing, const struct object *now,
     }
     if (now != NULL) {
         tcp_route_add(routing, now);
+    }
+}
+
+void udp_routes_follow_settings(struct routing *routing, const struct object *settings)
+{
+    const Skein__SettingsSpec *spec =
+        settings != NULL ? (const void *)settings->message->spec : NULL;
+    bool has_http3 = spec != NULL && spec->tls != NULL && spec->tls->http3;
+    if (has_http3 == routing->tcp.has_http3) {
+        return;
+    }
+    routing->tcp.has_http3 = has_http3;
+    for (struct tcp_claims *at = routing->tcp.claims; at != NULL; at = at->hh.next) {
+        if (at->is_udp) {
+            tcp_claims_mark(routing, at);
+        }
     }
 }
 
@@ -173,6 +213,17 @@ static struct proxy_policy compile_tcp_policy(const Skein__TcpRouteSpec *spec)
     return policy;
 }
 
+static struct proxy_udp compile_flows(const Skein__UdpRouteSpec *spec)
+{
+    return (struct proxy_udp){
+        .idle_ms = (uint32_t)duration_ms(spec->idle_timeout, 0),
+        .flows = spec->limits != NULL ? spec->limits->flows : 0,
+        .flows_per_client = spec->limits != NULL ? spec->limits->flows_per_client : 0,
+        .has_responses = spec->has_responses,
+        .responses = spec->responses,
+    };
+}
+
 /* An admitted route on its way to the data plane. */
 struct compiled_tcp {
     struct tcp_route *route;
@@ -203,6 +254,9 @@ static void compile_tcp_route(const struct routing *routing, struct compile_stor
     if (out->tcp.closed) {
         return;
     }
+    if (route->claims->is_udp) {
+        out->tcp.udp = compile_flows((const void *)route->object->message->spec);
+    }
     result->rc = tcp_route_check_addresses(routing, route, &result->err);
     if (result->rc == RC_OK && !port_is_elsewhere(route->claims)) {
         for (size_t i = 0; i < route->target_count; i++) {
@@ -224,14 +278,24 @@ static void compile_tcp_route(const struct routing *routing, struct compile_stor
     out->tcp.closed = result->rc != RC_OK;
 }
 
-const char *routing_own_setting(const struct routing_tcp *tcp, uint32_t port)
+const char *routing_own_setting(const struct routing_tcp *tcp, uint32_t port_key)
 {
     for (size_t i = 0; i < tcp->own_count; i++) {
-        if (tcp->own[i].port == port) {
+        if (tcp->own[i].port == port_key) {
             return tcp->own[i].setting;
         }
     }
     return NULL;
+}
+
+const char *port_own_use(const struct routing *routing, const struct tcp_claims *claims)
+{
+    const char *own = routing_own_setting(&routing->tcp, claims->key);
+    if (own == NULL && claims->is_udp && routing->tcp.has_http3) {
+        const char *tcp = routing_own_setting(&routing->tcp, claims->port);
+        return tcp != NULL && strcmp(tcp, "listen.https") == 0 ? "HTTP/3 on listen.https" : NULL;
+    }
+    return own;
 }
 
 /* Keep the reason; a new one is told once. */
@@ -243,13 +307,13 @@ static void note_trouble(struct routing *routing, struct tcp_route *route,
         MEM_FREE(route->trouble);
         return;
     }
-    const char *own = routing_own_setting(&routing->tcp, claims->port);
+    const char *own = port_own_use(routing, claims);
     char *text = own != NULL
                      ? mem_printf("%s (a port of this node itself: %s)", result->err.text, own)
                      : mem_strdup(result->err.text);
     if (route->trouble == NULL || strcmp(route->trouble, text) != 0) {
-        log_warn("a TCP port is not open", "port=%u route=%s reason=\"%s\"", claims->port,
-                 route->object->id, text);
+        log_warn(claims->is_udp ? "a UDP port is not open" : "a TCP port is not open",
+                 "port=%u route=%s reason=\"%s\"", claims->port, route->object->id, text);
     }
     mem_free(route->trouble);
     route->trouble = text;
@@ -260,8 +324,10 @@ static void note_trouble(struct routing *routing, struct tcp_route *route,
 static void close_port(struct routing *routing, struct tcp_claims *claims)
 {
     if (claims->open) {
-        proxy_tcp_remove(routing->proxy, (uint16_t)claims->port);
-        log_info("a TCP port is closed", "port=%u", claims->port);
+        (claims->is_udp ? proxy_udp_remove : proxy_tcp_remove)(routing->proxy,
+                                                               (uint16_t)claims->port);
+        log_info(claims->is_udp ? "a UDP port is closed" : "a TCP port is closed", "port=%u",
+                 claims->port);
     }
     claims->open = false;
     port_unforward(routing, claims);
@@ -281,9 +347,9 @@ static void publish_port(struct routing *routing, struct tcp_claims *claims,
     bool elsewhere = port_is_elsewhere(claims);
     struct proxy_tcp_result all = {0};
     if (opens) {
-        all.rc = elsewhere
-                     ? port_forward(routing, claims, &list->tcp, &opens, &all.err)
-                     : proxy_tcp_set(routing->proxy, (uint16_t)claims->port, &list->tcp, &all.err);
+        all.rc = elsewhere ? port_forward(routing, claims, &list->tcp, &opens, &all.err)
+                           : (claims->is_udp ? proxy_udp_set : proxy_tcp_set)(
+                                 routing->proxy, (uint16_t)claims->port, &list->tcp, &all.err);
     }
     for (size_t i = 0; i < count; i++) {
         bool has_own = list[i].tcp.closed || list[i].result.rc != RC_OK;
@@ -294,7 +360,8 @@ static void publish_port(struct routing *routing, struct tcp_claims *claims,
         return;
     }
     if (!claims->open) {
-        log_info("listening", "protocol=tcp port=%u route=%s", claims->port, first);
+        log_info("listening", "protocol=%s port=%u route=%s", claims->is_udp ? "udp" : "tcp",
+                 claims->port, first);
     }
     claims->open = true;
     if (!elsewhere) {
@@ -367,21 +434,29 @@ void routing_tcp_tick(struct routing *routing)
     }
 }
 
+static void add_own_port(struct routing_tcp *tcp, uint32_t port_key, const char *setting)
+{
+    if (port_key % PORT_UDP != 0 && tcp->own_count < ARRAY_LEN(tcp->own)) {
+        tcp->own[tcp->own_count++] = (struct tcp_own_port){.port = port_key, .setting = setting};
+    }
+}
+
 void routing_tcp_own_port(struct routing *routing, uint16_t port, const char *setting)
 {
-    struct routing_tcp *tcp = &routing->tcp;
-    if (port != 0 && tcp->own_count < ARRAY_LEN(tcp->own)) {
-        tcp->own[tcp->own_count++] = (struct tcp_own_port){.port = port, .setting = setting};
-    }
+    add_own_port(&routing->tcp, port, setting);
+}
+
+void routing_udp_own_port(struct routing *routing, uint16_t port, const char *setting)
+{
+    add_own_port(&routing->tcp, (uint32_t)port + PORT_UDP, setting);
 }
 
 /* ---- looking, end ---- */
 
-bool routing_tcp_view(const struct routing *routing, const char *id,
+bool routing_tcp_view(const struct routing *routing, const struct object *object,
                       struct routing_tcp_view *ret_view)
 {
-    struct tcp_route *route = NULL;
-    HASH_FIND_STR(routing->tcp.routes, id, route);
+    const struct tcp_route *route = tcp_route_find(routing, object->kind, object->id);
     if (route == NULL) {
         return false;
     }
@@ -398,7 +473,8 @@ bool routing_tcp_view(const struct routing *routing, const char *id,
         .non_tls_bypasses = tcp_route_non_tls_bypasses(routing, route),
     };
     for (size_t i = 0; i < route->target_count; i++) {
-        ret_view->missing[i] = !route->pools[i]->exists;
+        ret_view->missing[i] =
+            !route->pools[i]->exists && pool_protocol_error(route->pools[i], object) == NULL;
     }
     return true;
 }

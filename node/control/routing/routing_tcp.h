@@ -1,5 +1,6 @@
 /*
- * TcpRoutes: who has which port, and whether it is open here.
+ * TcpRoutes and UdpRoutes: who has which port, and whether it is open here. Both kinds use the
+ * tables and functions below, in which a port key (forward.h) tells their ports apart.
  *
  * Of several routes with one address the oldest has it, on every node alike. A port that
  * cannot be opened is told in log and status, and tried again every few seconds; nothing else is
@@ -10,7 +11,9 @@
 #define SKEIN_NODE_CONTROL_ROUTING_ROUTING_TCP_H
 
 #include "node/base/hashtable.h"
+#include "node/control/routing/forward.h"
 #include "node/control/routing/routing.h"
+#include "proto/validate/port_route.h"
 
 struct admin_change;
 struct claim_write;
@@ -37,9 +40,10 @@ struct tcp_route_tls {
     struct tcp_route *cert_prev, *cert_next;
 };
 
-/* One TcpRoute object. */
+/* One TcpRoute or UdpRoute object. */
 struct tcp_route {
     const struct object *object;
+    char *key; /* its kind and id */
     struct tcp_claims *claims;
     char *refusal; /* why this version cannot carry it out; NULL: it can */
     char *trouble; /* why it is not open here, or not on all addresses; NULL: it is */
@@ -50,7 +54,7 @@ struct tcp_route {
     uint64_t mask;    /* the shards that select it; 0 while there are none */
     bool active;      /* its pools count it as in force here; while there are Shards */
     struct tcp_route *prev, *next;
-    UT_hash_handle hh; /* by object id */
+    UT_hash_handle hh; /* by key */
     uint32_t target_count;
     uint32_t pool_count;
     struct pool *pools[]; /* target_count of spec.to, then that of spec.nonTls */
@@ -58,7 +62,9 @@ struct tcp_route {
 
 /* One port and all that want it. */
 struct tcp_claims {
+    uint32_t key; /* the port key */
     uint32_t port;
+    bool is_udp;
     struct tcp_route *routes; /* the oldest claim first */
     size_t route_count;
     bool open;                /* the data plane has it */
@@ -67,12 +73,12 @@ struct tcp_claims {
     struct port_place *place; /* NULL: there are no Shards */
     struct tcp_claims *marked_next;
     bool marked;
-    UT_hash_handle hh; /* by port */
+    UT_hash_handle hh; /* by key */
 };
 
 /* A port that the node itself listens on, for the text of a conflict. */
 struct tcp_own_port {
-    uint16_t port;
+    uint32_t port;       /* a port key */
     const char *setting; /* static */
 };
 
@@ -83,13 +89,12 @@ struct routing_tcp {
     struct tcp_own_port own[TCP_OWN_PORTS_MAX];
     size_t own_count;
     unsigned ticks;
+    bool has_http3;     /* Settings.tls.http3 */
     bool ports_changed; /* since the last egress_flush */
 };
 
-static inline const Skein__TcpRouteSpec *tcp_spec(const struct object *object)
-{
-    return (const Skein__TcpRouteSpec *)object->message->spec;
-}
+/* The spec of a TcpRoute, or the same fields of a UdpRoute; see PORT_SPEC. */
+#define tcp_spec(object) PORT_SPEC((object)->message->spec)
 
 static inline struct pool *tcp_route_non_tls(const struct tcp_route *route)
 {
@@ -97,14 +102,22 @@ static inline struct pool *tcp_route_non_tls(const struct tcp_route *route)
 }
 
 /* Returns NULL if no route names the port. */
-struct tcp_claims *tcp_claims_find(const struct routing *routing, uint32_t port);
+struct tcp_claims *tcp_claims_find(const struct routing *routing, uint32_t port_key);
+/* Returns NULL if the index has no such route. */
+struct tcp_route *tcp_route_find(const struct routing *routing, const struct kind *kind,
+                                 const char *id);
 
 /* As routing_change, of this kind. */
 void routing_tcp_change(struct routing *routing, const struct object *now,
                         const struct object *before);
 
 /* The node setting that uses this port, or NULL. */
-const char *routing_own_setting(const struct routing_tcp *tcp, uint32_t port);
+const char *routing_own_setting(const struct routing_tcp *tcp, uint32_t port_key);
+/* The same, including the use of listen.https for HTTP/3. */
+const char *port_own_use(const struct routing *routing, const struct tcp_claims *claims);
+
+/* Marks the UDP ports if the new Settings, which may be NULL, turn HTTP/3 on or off. */
+void udp_routes_follow_settings(struct routing *routing, const struct object *settings);
 
 void tcp_claims_mark(struct routing *routing, struct tcp_claims *claims);
 
@@ -125,7 +138,7 @@ void routing_tcp_deinit(struct routing *routing);
 /* Free the items with mem_free. */
 struct tcp_addresses tcp_addresses_of(const struct object *route);
 
-/* Whether the route and a Listener want the same connections. */
+/* Whether the route and a Listener want the same connections or datagrams. */
 bool tcp_route_meets_listener(const struct routing *routing, const struct tcp_route *route,
                               const struct route_table *table);
 /* The Listener or older route that keeps this one from its port, or NULL. Only the Listeners before
@@ -135,12 +148,13 @@ const struct object *tcp_route_rival(const struct routing *routing, const struct
 /* Whether this new version of a stored route adds an address that another object has. */
 bool tcp_route_joins_claim(const struct routing *routing, const struct claim_write *write,
                            const struct object *next);
-/* RC_INVALID: the change makes an admitted TcpRoute lose its claim by adding an address. */
+/* RC_INVALID: the change makes an admitted route lose its claim by adding an address. */
 MUST_CHECK int tcp_route_check_edit(const struct routing *routing, const struct claim_write *write,
                                     const struct admin_change *change, struct err_info *err);
 
-/* The admitted route for connections to this address and port, or NULL. */
-const struct tcp_route *tcp_route_at(const struct routing *routing, const struct addr *addr);
+/* The admitted route for traffic to this address and port, or NULL. */
+const struct tcp_route *tcp_route_at(const struct routing *routing, const struct addr *addr,
+                                     bool is_udp);
 
 /* Whether listen.tcp names the address, or has a wildcard for it and it is not loopback. */
 bool tcp_address_is_default(const struct routing *routing, const struct addr *addr);

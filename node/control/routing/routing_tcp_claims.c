@@ -1,10 +1,10 @@
 /*
- * Decides which TcpRoutes may share a port, and which addresses a route may listen on.
+ * Decides which TcpRoutes or UdpRoutes may share a port, and on which addresses they may listen.
  *
  * A route without addresses claims the whole port, because listen.tcp differs between nodes. Claims
  * of different namespaces must not overlap. Within a namespace, a specific address takes precedence
  * over a wildcard. A route that waits for an older one still keeps younger ones out, so that it
- * never takes an address from a route that is serving.
+ * never takes an address from a route that is serving. HTTP/3 takes precedence over every UdpRoute.
  */
 #include "admin/server/admin.h"
 #include "node/base/cidr.h"
@@ -67,14 +67,21 @@ static bool routes_conflict(const struct tcp_route *a, const struct tcp_route *b
     return found;
 }
 
+static bool serves_http3(const struct routing *routing, const struct route_table *table)
+{
+    const Skein__ListenerSpec *spec = table_spec(table);
+    return routing->tcp.has_http3 && spec != NULL && table_is_https(table) && !spec->proxy_protocol;
+}
+
 bool tcp_route_meets_listener(const struct routing *routing, const struct tcp_route *route,
                               const struct route_table *table)
 {
-    if (table->port != route->claims->port || table->address_count == 0) {
+    if (table->port != route->claims->port || table->address_count == 0 ||
+        (route->claims->is_udp && !serves_http3(routing, table))) {
         return false;
     }
     if (route->addresses.count == 0) { /* it cannot open a port of the node itself */
-        return routing_own_setting(&routing->tcp, table->port) == NULL;
+        return port_own_use(routing, route->claims) == NULL;
     }
     bool found = table_spec(table) == NULL || table_spec(table)->n_addresses == 0;
     for (size_t i = 0; i < table->address_count && !found; i++) {
@@ -149,8 +156,7 @@ static const struct object *find_holder(const struct routing *routing,
 static const struct tcp_route *stored_on_port(const struct routing *routing,
                                               const struct object *next)
 {
-    const struct tcp_route *stored = NULL;
-    HASH_FIND_STR(routing->tcp.routes, next->id, stored);
+    const struct tcp_route *stored = tcp_route_find(routing, next->kind, next->id);
     return stored != NULL && stored->claims->port == tcp_spec(next)->port ? stored : NULL;
 }
 
@@ -173,7 +179,7 @@ int tcp_route_check_edit(const struct routing *routing, const struct claim_write
 {
     const struct object next = {
         .kind = change->kind, .id = change->id, .message = unconst(change->message)};
-    bool is_tcp = next.kind->descriptor == &skein__tcp_route__descriptor && next.message != NULL;
+    bool is_tcp = kind_is_port_route(next.kind) && next.message != NULL;
     const struct tcp_route *stored = is_tcp ? stored_on_port(routing, &next) : NULL;
     if (stored == NULL || !stored->admitted) {
         return RC_OK;
@@ -191,9 +197,9 @@ int tcp_route_check_edit(const struct routing *routing, const struct claim_write
     if (holder != NULL) {
         char text[ADDR_TEXT_MAX];
         rc = err_set(err, RC_INVALID,
-                     "TcpRoute %s cannot add %s on port %u: %s %s has a claim there, so the route "
+                     "%s %s cannot add %s on port %u: %s %s has a claim there, so the route "
                      "would lose all its addresses",
-                     next.id,
+                     next.kind->name, next.id,
                      all.count > 0 ? addr_format_ip(route.addresses.items, text) : "all addresses",
                      stored->claims->port, holder->kind->name, holder->id);
     }
@@ -203,9 +209,11 @@ int tcp_route_check_edit(const struct routing *routing, const struct claim_write
 
 /* ---- lookup ---- */
 
-const struct tcp_route *tcp_route_at(const struct routing *routing, const struct addr *addr)
+const struct tcp_route *tcp_route_at(const struct routing *routing, const struct addr *addr,
+                                     bool is_udp)
 {
-    const struct tcp_claims *claims = tcp_claims_find(routing, addr_port(addr));
+    const struct tcp_claims *claims =
+        tcp_claims_find(routing, addr_port(addr) + (is_udp ? (uint32_t)PORT_UDP : 0));
     const struct tcp_route *wildcard = NULL;
     for (const struct tcp_route *at = claims != NULL ? claims->routes : NULL; at != NULL;
          at = at->next) {
@@ -237,7 +245,10 @@ bool tcp_address_is_default(const struct routing *routing, const struct addr *ad
 int tcp_route_check_addresses(const struct routing *routing, const struct tcp_route *route,
                               struct err_info *err)
 {
-    const char *own = routing_own_setting(&routing->tcp, route->claims->port);
+    const char *own = port_own_use(routing, route->claims);
+    if (route->claims->is_udp && own != NULL) {
+        return err_set(err, RC_INVALID, "no UdpRoute may use the port %u", route->claims->port);
+    }
     if (route->addresses.count != 0 && own != NULL && strcmp(own, "listen.http") != 0 &&
         strcmp(own, "listen.https") != 0) {
         return err_set(err, RC_INVALID, "no address may use the port %u", route->claims->port);

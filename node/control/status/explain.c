@@ -306,11 +306,11 @@ static int explain_request(struct explanation *explanation, struct question *que
     return RC_OK;
 }
 
-/* Evaluates the access lists of a TcpRoute. */
+/* Evaluates the access lists of a TcpRoute or UdpRoute. */
 static int dry_run_port(struct explanation *explanation, struct question *question,
                         const struct object *route, struct err_info *err)
 {
-    const Skein__TcpRouteSpec *spec = (const Skein__TcpRouteSpec *)route->message->spec;
+    const Skein__TcpRouteSpec *spec = tcp_spec(route);
     struct proxy_policy *policy = compile_make(explanation->store, 1, sizeof(*policy));
     struct proxy_rule *rule = compile_make(explanation->store, 1, sizeof(*rule));
     policy->allow_from = compile_texts(spec->allow_from, spec->n_allow_from);
@@ -326,26 +326,29 @@ static int explain_port(struct explanation *explanation, struct question *questi
                         struct err_info *err)
 {
     uint32_t port = (uint32_t)question->port;
+    const char *kind = route_kind_of_scheme(question->scheme);
+    bool is_udp = strcmp(question->scheme, "udp") == 0;
     const struct tcp_route *route = explain_find_tcp_route(explanation, question);
     (void)json_object_set_new(explanation->json, "port", json_integer(port));
-    if (route == NULL && explain_non_tls(explanation, question)) {
+    if (route == NULL && !is_udp && explain_non_tls(explanation, question)) {
         put_way(explanation, WAY_SERVE);
         return RC_OK;
     }
     if (route == NULL) {
         put_way(explanation, WAY_NONE);
-        explain_step(explanation, "no admitted TcpRoute has the port %u%s", port,
+        explain_step(explanation, "no admitted %s has the port %u%s", kind, port,
                      question->address.sa.sa_family != AF_UNSPEC ? " on this address" : "");
         explain_result(explanation, 0, "the port is not open for a route");
         return RC_OK;
     }
-    explain_step(explanation, "TcpRoute %s has the port %u", route->object->id, port);
+    explain_step(explanation, "%s %s has the port %u", kind, route->object->id, port);
     put_text(explanation->json, "route", route->object->id);
     struct routing_place_view view;
-    (void)routing_tcp_place(explanation->routing, route->object->id, &view); /* it is there */
+    (void)routing_tcp_place(explanation->routing, route->object->kind, route->object->id,
+                            &view); /* it is there */
     enum way way = put_owners(explanation, &view);
     put_way(explanation, way);
-    const Skein__TcpRouteSpec *spec = (const Skein__TcpRouteSpec *)route->object->message->spec;
+    const Skein__TcpRouteSpec *spec = tcp_spec(route->object);
     const char *refusal = tcp_route_refusal(explanation->routing, route);
     if (refusal != NULL) {
         explain_step(explanation, "this version cannot activate the route: %s", refusal);
@@ -364,14 +367,17 @@ static int explain_port(struct explanation *explanation, struct question *questi
     } else if (route->trouble != NULL && way == WAY_SERVE && explanation->asked->is_self) {
         explain_result(explanation, 0, "the port is not open: %s", route->trouble);
     } else if (explanation->trace.status != 0) {
-        explain_result(explanation, 0, "the connection is closed: %s", explanation->trace.cause);
+        explain_result(explanation, 0, "%s: %s",
+                       is_udp ? "the datagrams are dropped" : "the connection is closed",
+                       explanation->trace.cause);
     } else if (tcp_route_certificate_error(route) != NULL) {
         explain_result(explanation, 0, "TLS clients are refused: Certificate %s %s",
                        route->tls->cert->id, tcp_route_certificate_error(route));
     } else if (ready == 0) {
-        explain_result(explanation, 0, "connections are closed: no endpoint is ready");
+        explain_result(explanation, 0, "%s: no endpoint is ready",
+                       is_udp ? "datagrams are dropped" : "connections are closed");
     } else {
-        explain_served(explanation, "connections go", way);
+        explain_served(explanation, is_udp ? "flows go" : "connections go", way);
     }
     return rc;
 }

@@ -30,7 +30,7 @@ struct question {
     const char *scope; /* see explain */
     const struct proxy_defaults *defaults;
     Skein__ExplainQuestion *asked; /* owned; texts below are of it */
-    const char *scheme;            /* "http", "https", "tcp"; static */
+    const char *scheme;            /* "http", "https", "tcp", "udp"; static */
     const char *authority;         /* as it was given */
     size_t authority_len;
     const char *target; /* path and query, as they were given; may be empty */
@@ -38,8 +38,8 @@ struct question {
     char host[URI_HOST_MAX + 1]; /* canonical, as is the path */
     char path[EXPLAIN_PATH_MAX];
     bool had_dots;
-    unsigned long port;              /* of tcp */
-    struct addr address;             /* of tcp, with the port; unset: the URL names none */
+    unsigned long port;              /* of tcp and udp */
+    struct addr address;             /* with that port; unset: the URL names none */
     int32_t url_port;                /* of http and https; -1: none */
     const struct route_table *table; /* NULL: listen.http or listen.https */
 
@@ -47,7 +47,8 @@ struct question {
     bool has_client;
     struct addr client;
 
-    /* The head that the client sends; not with tcp. head.fault: why the data plane refuses it. */
+    /* The head that the client sends; not with a port. head.fault: why the data plane refuses it.
+     */
     struct buf bytes;
     bool names_host;
     struct h1_head head;
@@ -108,14 +109,14 @@ void explain_zone_preference(struct explanation *explanation, const struct pool 
 
 /* ---- explain_tcp.c ---- */
 
-/* The admitted TcpRoute for the question's port and address, or NULL. */
+/* The admitted TcpRoute or UdpRoute for the question's port and address, or NULL. */
 const struct tcp_route *explain_find_tcp_route(struct explanation *explanation,
                                                const struct question *question);
 /* Adds the steps for allowPeers, denyPeers and proxyProtocol. Sets the result and returns false if
  * the lists refuse the client. */
 bool explain_peers(struct explanation *explanation, const struct question *question,
                    struct proxy_peers peers, bool has_header);
-/* Adds the steps for the route's addresses and TLS. */
+/* Adds the steps for the route's addresses, TLS and flows. */
 void explain_tcp_route(struct explanation *explanation, const struct tcp_route *route);
 /* Sets the result if the port is that of an HTTPS listener with nonTls; false if it is not. */
 bool explain_non_tls(struct explanation *explanation, const struct question *question);

@@ -19,22 +19,27 @@ enum { METHOD_MAX = 64 };
 static int take_scheme(struct question *question, const char *text, size_t len,
                        struct err_info *err)
 {
-    static const char *const schemes[] = {"http", "https", "tcp"};
+    static const char *const schemes[] = {"http", "https", "tcp", "udp"};
     for (size_t i = 0; i < ARRAY_LEN(schemes); i++) {
         if (strlen(schemes[i]) == len && strncmp(schemes[i], text, len) == 0) {
             question->scheme = schemes[i];
             return RC_OK;
         }
     }
-    return err_set(err, RC_INVALID, "\"%.*s\" is not one of http, https, tcp",
+    return err_set(err, RC_INVALID, "\"%.*s\" is not one of http, https, tcp, udp",
                    (int)MIN(len, (size_t)40), text);
+}
+
+static bool names_port(const struct question *question)
+{
+    return strncmp(question->scheme, "http", strlen("http")) != 0;
 }
 
 static int take_host(struct question *question, const char *text, size_t len, struct err_info *err)
 {
     struct uri_host host;
     char *end = NULL;
-    if (strcmp(question->scheme, "tcp") == 0) {
+    if (names_port(question)) {
         const char *colon = memrchr(text, ':', len);
         question->port = colon != NULL ? strtoul(colon + 1, &end, 10) : 0;
         size_t ip_len = colon != NULL ? (size_t)(colon - text) : 0;
@@ -46,7 +51,8 @@ static int take_host(struct question *question, const char *text, size_t len, st
         }
         return question->port >= 1 && question->port <= UINT16_MAX
                    ? RC_OK
-                   : err_set(err, RC_INVALID, "expected the port of a TcpRoute, as in tcp://:9000");
+                   : err_set(err, RC_INVALID, "expected the port of a %s, as in %s://:9000",
+                             route_kind_of_scheme(question->scheme), question->scheme);
     }
     if (uri_host_canon(text, len, question->host, &host) != RC_OK) {
         return err_set(err, RC_INVALID,
@@ -202,9 +208,9 @@ static int take_response(struct question *question, struct err_info *err)
     if (!asked->has_response_status && asked->n_response_headers == 0) {
         return RC_OK;
     }
-    if (strcmp(question->scheme, "tcp") == 0) {
-        return err_set(err, RC_INVALID,
-                       "responseStatus and responseHeaders do not apply to a TcpRoute");
+    if (names_port(question)) {
+        return err_set(err, RC_INVALID, "responseStatus and responseHeaders do not apply to a %s",
+                       route_kind_of_scheme(question->scheme));
     }
     if (status < 200 || status > 599) {
         return err_set(err, RC_INVALID, "responseStatus: %u is not between 200 and 599", status);
@@ -253,11 +259,12 @@ int question_read(const json_t *json, const struct proxy_defaults *defaults,
     rc = rc != RC_OK ? rc : take_address(question, err);
     rc = rc != RC_OK ? rc : take_client(question, err);
     rc = rc != RC_OK ? rc : take_response(question, err);
-    if (rc == RC_OK && strcmp(question->scheme, "tcp") != 0) {
+    if (rc == RC_OK && !names_port(question)) {
         return take_head(question, err);
     }
     if (rc == RC_OK && (question->asked->method != NULL || question->asked->n_headers != 0)) {
-        return err_set(err, RC_INVALID, "method and headers do not apply to a TcpRoute");
+        return err_set(err, RC_INVALID, "method and headers do not apply to a %s",
+                       route_kind_of_scheme(question->scheme));
     }
     return rc;
 }

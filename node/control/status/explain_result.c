@@ -128,7 +128,8 @@ static void explain_leases(struct explanation *explanation, const struct pool *p
     }
 }
 
-static size_t put_backend(struct explanation *explanation, json_t *json, const struct pool *pool)
+static size_t put_backend(struct explanation *explanation, const struct object *route, json_t *json,
+                          const struct pool *pool)
 {
     json_t *endpoints = json_array();
     size_t ready = 0, usable = 0, backups = 0;
@@ -170,7 +171,10 @@ static size_t put_backend(struct explanation *explanation, json_t *json, const s
     (void)json_object_set_new(json, "endpointCount",
                               json_integer((json_int_t)pool->endpoint_count));
     (void)json_object_set_new(json, "ready", json_integer((json_int_t)ready));
-    if (pool_backend_id(pool) != pool->name) {
+    const char *error = route != NULL ? pool_protocol_error(pool, route) : NULL;
+    if (error != NULL) {
+        (void)json_object_set_new(json, "problem", json_sprintf("it %s", error));
+    } else if (pool_backend_id(pool) != pool->name) {
         put_text(json, "problem",
                  "there is no such Backend, or its allowNamespaces lacks the route's namespace");
     } else if (!pool->exists) {
@@ -197,7 +201,7 @@ static json_t *put_fallback(struct explanation *explanation, const struct object
     for (size_t i = 0; spec->fallback != NULL && i < services.count; i++) {
         if (services.targets[i]->backend == spec->fallback->backend) {
             json_t *json = json_pack("{s:b, s:i, s:i}", "fallback", 1, "weight", 0, "percent", 0);
-            explanation->fallback_ready = put_backend(explanation, json, pools[i]);
+            explanation->fallback_ready = put_backend(explanation, route, json, pools[i]);
             explanation->fallback_is_up = explanation->fallback_ready != 0 &&
                                           has_healthy_endpoint(explanation->routing, pools[i]);
             return json;
@@ -229,7 +233,7 @@ size_t explain_backends(struct explanation *explanation, const struct object *ro
             continue;
         }
         json_t *json = json_object();
-        size_t ready = put_backend(explanation, json, pools[i]);
+        size_t ready = put_backend(explanation, route, json, pools[i]);
         explanation->ready += weight > 0 ? ready : 0;
         (void)json_object_set_new(json, "weight", json_integer(weight));
         (void)json_object_set_new(json, "percent",

@@ -1,19 +1,22 @@
 /*
- * The parts of explain for tcp:// URLs that depend on addresses, TLS and nonTls.
+ * The parts of explain for tcp:// and udp:// URLs that depend on addresses, TLS, nonTls and flows.
  */
+#include "node/control/compile/compile.h"
 #include "node/control/compile/compile_peers.h"
 #include "node/control/routing/routing_grants.h"
 #include "node/control/routing/routing_int.h"
 #include "node/control/status/explain_int.h"
+#include "proto/scalar.h"
 
 const struct tcp_route *explain_find_tcp_route(struct explanation *explanation,
                                                const struct question *question)
 {
+    bool is_udp = strcmp(question->scheme, "udp") == 0;
     if (question->address.sa.sa_family != AF_UNSPEC) {
-        return tcp_route_at(explanation->routing, &question->address);
+        return tcp_route_at(explanation->routing, &question->address, is_udp);
     }
     const struct tcp_claims *claims =
-        tcp_claims_find(explanation->routing, (uint32_t)question->port);
+        tcp_claims_find(explanation->routing, (uint32_t)question->port + (is_udp ? PORT_UDP : 0));
     const struct tcp_route *found = NULL;
     size_t count = 0;
     for (const struct tcp_route *at = claims != NULL ? claims->routes : NULL; at != NULL;
@@ -22,8 +25,8 @@ const struct tcp_route *explain_find_tcp_route(struct explanation *explanation,
         found = at->admitted && (found == NULL || at->addresses.count == 0) ? at : found;
     }
     if (count > 1) {
-        explain_step(explanation, "%zu TcpRoutes share the port; choose one with tcp://ADDRESS:%lu",
-                     count, question->port);
+        explain_step(explanation, "%zu %ss share the port; choose one with %s://ADDRESS:%lu", count,
+                     route_kind_of_scheme(question->scheme), question->scheme, question->port);
     }
     return found;
 }
@@ -73,6 +76,19 @@ static void explain_tls(struct explanation *explanation, const struct tcp_route 
     }
 }
 
+static void explain_flows(struct explanation *explanation, const Skein__UdpRouteSpec *spec)
+{
+    char idle[DURATION_TEXT_MAX];
+    explain_step(explanation, "a flow stays on one endpoint and ends after %s without a datagram",
+                 duration_format(duration_ms(spec->idle_timeout, PROXY_UDP_IDLE_MS), idle));
+    if (spec->has_responses && spec->responses == 0) {
+        explain_step(explanation, "nothing is sent to the client (responses: 0)");
+    } else if (spec->has_responses) {
+        explain_step(explanation, "it ends earlier once each datagram has had %u response%s",
+                     spec->responses, spec->responses == 1 ? "" : "s");
+    }
+}
+
 void explain_tcp_route(struct explanation *explanation, const struct tcp_route *route)
 {
     for (size_t i = 0; i < route->addresses.count; i++) {
@@ -82,6 +98,9 @@ void explain_tcp_route(struct explanation *explanation, const struct tcp_route *
     }
     if (route->tls != NULL) {
         explain_tls(explanation, route);
+    }
+    if (route->claims->is_udp) {
+        explain_flows(explanation, (const void *)route->object->message->spec);
     }
 }
 

@@ -5,6 +5,7 @@
 #include "node/control/routing/routing_int.h"
 
 #include "node/control/routing/routing_egress.h"
+#include "node/control/routing/routing_grants.h"
 #include "node/control/routing/routing_hosts.h"
 #include "node/control/routing/routing_srv.h"
 #include "node/net/resolver.h"
@@ -37,7 +38,8 @@ void routing_route_view(const struct routing *routing, const struct route *route
         extra->tls_warning != NULL && tls != NULL &&
         (tls->shown_count == 0 || tls->shown[0].cert->tls == NULL);
     for (size_t i = 0; i < route->pool_count; i++) {
-        ret_view->missing[i] = !route->pools[i]->exists;
+        ret_view->missing[i] = !route->pools[i]->exists &&
+                               pool_protocol_error(route->pools[i], route_object(route)) == NULL;
     }
 }
 

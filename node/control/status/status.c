@@ -19,6 +19,7 @@
 #include "node/control/status/status_listener.h"
 #include "node/control/status/status_oidc.h"
 #include "node/control/status/status_place.h"
+#include "node/control/status/status_problems.h"
 #include "proto/path_warning.h"
 #include "proto/tracing.h"
 #include "proto/unknown.h"
@@ -164,7 +165,7 @@ static Skein__TcpRouteStatus *tcp_route_status(const struct routing *routing,
     status->has_admitted = true;
     status->has_reason = true;
     struct routing_tcp_view view;
-    if (!routing_tcp_view(routing, object->id, &view)) {
+    if (!routing_tcp_view(routing, object, &view)) {
         status->reason = SKEIN__TCP_ROUTE_STATUS__REASON__Invalid;
         status->message = mem_strdup("spec.port is not valid on this node's version");
         return status;
@@ -173,9 +174,13 @@ static Skein__TcpRouteStatus *tcp_route_status(const struct routing *routing,
     if (!view.admitted && view.claimed_by != NULL) {
         status->reason = SKEIN__TCP_ROUTE_STATUS__REASON__PortAlreadyClaimed;
         status->claimed_by = mem_strdup(view.claimed_by);
-        status->message = mem_printf(
-            "the older %s %s has this port; this route takes over when that one is deleted",
-            strchr(view.claimed_by, '/') != NULL ? "route" : "Listener", view.claimed_by);
+        bool by_route = strchr(view.claimed_by, '/') != NULL;
+        status->message =
+            !by_route && kind_is_udp_route(object->kind)
+                ? mem_printf("Listener %s serves HTTP/3 on this port", view.claimed_by)
+                : mem_printf("the older %s %s has this port; this route takes over when that one "
+                             "is deleted",
+                             by_route ? "route" : "Listener", view.claimed_by);
     } else if (view.refusal != NULL) {
         status->reason = SKEIN__TCP_ROUTE_STATUS__REASON__Invalid;
         status->message = mem_strdup(view.refusal);
@@ -189,7 +194,7 @@ static Skein__TcpRouteStatus *tcp_route_status(const struct routing *routing,
         status->message = mem_printf("Certificate %s %s, so TLS clients are refused",
                                      view.certificate, view.certificate_error);
     }
-    const Skein__TcpRouteSpec *spec = (const Skein__TcpRouteSpec *)object->message->spec;
+    const Skein__TcpRouteSpec *spec = tcp_spec(object);
     status->missing_backends =
         missing_backends(view.missing, spec->to, view.target_count, &status->n_missing_backends);
     if (view.non_tls_missing && spec->non_tls->backend != NULL) {
@@ -569,7 +574,7 @@ static void warn_of_unsupported(const struct routing *routing, const struct obje
 {
     const ProtobufCMessageDescriptor *type = object->kind->descriptor;
     const char *note = unsupported_note(&routing->unsupported, object);
-    bool has_reason = type == &skein__route__descriptor || type == &skein__tcp_route__descriptor ||
+    bool has_reason = type == &skein__route__descriptor || kind_is_port_route(object->kind) ||
                       type == &skein__backend__descriptor ||
                       type == &skein__certificate__descriptor;
     if (note != NULL && !(has_reason && object_is_unsupported(&object->message->base))) {
@@ -588,10 +593,12 @@ void status_fill(const struct routing *routing, const struct gossip *core,
         message->status = (ProtobufCMessage *)route_status(routing, object);
         status_aliases(routing, core, object);
         status_oidc(routing, object);
+        status_udp_warnings(routing, object);
         status_warn(object, path_pattern_warning((const Skein__RouteSpec *)message->spec));
         status_warn(object, path_replacement_warning((const Skein__RouteSpec *)message->spec));
-    } else if (descriptor == &skein__tcp_route__descriptor) {
+    } else if (kind_is_port_route(object->kind)) {
         message->status = (ProtobufCMessage *)tcp_route_status(routing, object);
+        status_udp_warnings(routing, object);
     } else if (descriptor == &skein__backend__descriptor) {
         message->status = (ProtobufCMessage *)backend_status(routing, object);
     } else if (descriptor == &skein__endpoint__descriptor) {

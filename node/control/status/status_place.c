@@ -47,7 +47,7 @@ void status_tcp_place(const struct routing *routing, const struct object *object
                       Skein__TcpRouteStatus *status)
 {
     struct routing_place_view place;
-    if (!routing_tcp_place(routing, object->id, &place) || !place.sharded) {
+    if (!routing_tcp_place(routing, object->kind, object->id, &place) || !place.sharded) {
         return;
     }
     if (place.shard_count == 0) {

@@ -3,11 +3,13 @@
  */
 #include "node/control/status/status_problems.h"
 
+#include "node/base/mem.h"
 #include "node/control/cluster/change_marks.h"
 #include "node/control/routing/routing_grants.h"
 #include "node/control/routing/routing_hosts.h"
 #include "node/control/routing/routing_int.h"
 #include "node/control/routing/routing_tcp.h"
+#include "node/control/status/status.h"
 
 enum { UNCACHED_ENDPOINTS_MAX = 16 };
 
@@ -59,39 +61,65 @@ static void add_problem(const struct routing *routing, const struct pool *pool, 
     json_decref(problem);
 }
 
-void status_backend_problems(const struct routing *routing, const struct object *route,
-                             json_t *cache, json_t *problems)
+/* The pools of the targets come first. */
+struct used_pools {
+    struct pool *const *items;
+    size_t count;
+    Skein__Target *const *targets;
+    size_t target_count;
+};
+
+static struct used_pools pools_of(const struct routing *routing, const struct object *route)
 {
-    struct pool *const *pools = NULL;
-    Skein__Target *const *targets = NULL;
-    size_t pool_count = 0;
-    size_t target_count = 0;
+    struct used_pools pools = {.count = 0};
     if (route->kind->descriptor == &skein__route__descriptor) {
         const struct route *entry = route_entry(routing, route->id, NULL);
         if (entry != NULL) {
-            pools = entry->pools;
-            pool_count = entry->pool_count;
-            targets = route_spec(route)->to;
-            target_count = entry->target_count;
+            pools = (struct used_pools){entry->pools, entry->pool_count, route_spec(route)->to,
+                                        entry->target_count};
         }
     } else {
-        const struct tcp_route *entry = NULL;
-        HASH_FIND_STR(routing->tcp.routes, route->id, entry);
+        const struct tcp_route *entry = tcp_route_find(routing, route->kind, route->id);
         if (entry != NULL) {
-            pools = entry->pools;
-            pool_count = entry->pool_count;
-            targets = ((const Skein__TcpRouteSpec *)route->message->spec)->to;
-            target_count = entry->target_count;
+            const Skein__TcpRouteSpec *spec = tcp_spec(route);
+            pools =
+                (struct used_pools){entry->pools, entry->pool_count, spec->to, entry->target_count};
         }
     }
-    for (size_t i = 0; i < pool_count; i++) {
-        bool is_unused = i < target_count && targets[i]->has_weight && targets[i]->weight == 0;
-        if (!is_unused && pools[i]->exists) {
-            add_problem(routing, pools[i], cache, problems);
-        } else if (pool_is_only_for_waf(pools[i], route->id)) {
+    return pools;
+}
+
+void status_backend_problems(const struct routing *routing, const struct object *route,
+                             json_t *cache, json_t *problems)
+{
+    struct used_pools pools = pools_of(routing, route);
+    for (size_t i = 0; i < pools.count; i++) {
+        const struct pool *pool = pools.items[i];
+        bool is_unused =
+            i < pools.target_count && pools.targets[i]->has_weight && pools.targets[i]->weight == 0;
+        if (!is_unused && pool->exists) {
+            add_problem(routing, pool, cache, problems);
+        } else if (pool_is_only_for_waf(pool, route->id)) {
             (void)json_array_append_new(
                 problems, json_sprintf("Backend %s has wafOnly, so only waf.backend can name it",
-                                       pool_backend_id(pools[i])));
+                                       pool_backend_id(pool)));
         }
+    }
+}
+
+void status_udp_warnings(const struct routing *routing, const struct object *route)
+{
+    struct used_pools pools = pools_of(routing, route);
+    for (size_t i = 0; i < pools.count; i++) {
+        const char *error = pool_protocol_error(pools.items[i], route);
+        if (error != NULL) {
+            status_warn(route, mem_printf("Backend %s %s", pool_backend_id(pools.items[i]), error));
+        }
+    }
+    const struct tcp_route *entry =
+        kind_is_udp_route(route->kind) ? tcp_route_find(routing, route->kind, route->id) : NULL;
+    const char *own = entry != NULL ? port_own_use(routing, entry->claims) : NULL;
+    if (own != NULL) {
+        status_warn(route, mem_printf("the port stays closed: this node uses it for %s", own));
     }
 }

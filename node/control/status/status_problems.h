@@ -1,5 +1,5 @@
 /*
- * Finds the Backends of a Route or TcpRoute that cannot take traffic. Thread: the control thread.
+ * Finds the Backends of a route that cannot take traffic. Thread: the control thread.
  */
 #ifndef SKEIN_NODE_CONTROL_STATUS_STATUS_PROBLEMS_H
 #define SKEIN_NODE_CONTROL_STATUS_STATUS_PROBLEMS_H
@@ -16,5 +16,9 @@
  */
 void status_backend_problems(const struct routing *routing, const struct object *route,
                              json_t *cache, json_t *problems);
+
+/* Adds a warning to a route of any kind for each Backend whose protocol it cannot use, and to a
+ * UdpRoute if this node needs its port. */
+void status_udp_warnings(const struct routing *routing, const struct object *route);
 
 #endif

@@ -82,15 +82,15 @@ static void finds_listeners_of_all_members(void **state)
     assert_false(listeners_update(listeners, NULL, &input, (struct gossip_now){0}));
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct addr to = listeners_destination(at(cases[i].address));
-        if (listeners_find(listeners, &to) != cases[i].kind) {
+        if (listeners_find(listeners, &to, false) != cases[i].kind) {
             fail_msg("%s", cases[i].address);
         }
     }
-    assert_true(listeners_tcp_is_open(listeners, at("203.0.113.2:91"), false));
-    assert_false(listeners_tcp_is_open(listeners, at("203.0.113.2:90"), true));
+    assert_true(listeners_tcp_is_open(listeners, at("203.0.113.2:91"), false, false));
+    assert_false(listeners_tcp_is_open(listeners, at("203.0.113.2:90"), false, true));
     members[1].state = MEMBER_DEAD;
     assert_true(listeners_update(listeners, NULL, &input, (struct gossip_now){0}));
-    assert_int_equal(listeners_find(listeners, at("203.0.113.2:81")), LISTEN_NONE);
+    assert_int_equal(listeners_find(listeners, at("203.0.113.2:81"), false), LISTEN_NONE);
     listeners_free(listeners);
 }
 

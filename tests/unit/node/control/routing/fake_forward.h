@@ -89,7 +89,7 @@ int forward_host(struct forward *forward, struct forward_set *set, uint64_t tabl
     return RC_OK;
 }
 
-int forward_tcp(struct forward *forward, struct forward_set *set, uint16_t port,
+int forward_tcp(struct forward *forward, struct forward_set *set, uint32_t port,
                 struct proxy_tcp *routes, struct err_info *err)
 {
     char name[16];

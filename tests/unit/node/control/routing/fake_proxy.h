@@ -50,8 +50,10 @@ struct fake_host {
     bool has_policy;
 };
 
+enum { FAKE_UDP = 1 << 16 };
+
 struct fake_port {
-    uint16_t number;
+    uint32_t number; /* from FAKE_UDP on for UDP */
     bool open;
     char route[64];
     size_t targets;
@@ -61,6 +63,8 @@ struct fake_port {
     uint32_t attempts; /* 99 if the route does not set it */
     size_t allowed;
     bool log_off;
+    struct backend *target; /* the first one */
+    struct proxy_udp udp;
 };
 
 static struct {
@@ -117,7 +121,7 @@ static inline struct fake_host *fake_host(const char *name)
 }
 
 /* Returns an empty record for a port that was never opened. */
-static inline struct fake_port *fake_port(uint16_t number)
+static inline struct fake_port *fake_port(uint32_t number)
 {
     size_t i = 0;
     while (fake.ports[i].number != 0 && fake.ports[i].number != number) {
@@ -245,8 +249,7 @@ int proxy_host_set(struct proxy *proxy, uint64_t table, const char *host,
 
 /* ---- ports ---- */
 
-int proxy_tcp_set(struct proxy *proxy UNUSED, uint16_t port, const struct proxy_tcp *tcp,
-                  struct err_info *err)
+static inline int fake_port_set(uint32_t port, const struct proxy_tcp *tcp, struct err_info *err)
 {
     fake.tcp_calls++;
     if (fake.tcp_result != RC_OK) {
@@ -263,9 +266,28 @@ int proxy_tcp_set(struct proxy *proxy UNUSED, uint16_t port, const struct proxy_
         .attempts = tcp->policy->retries.set ? tcp->policy->retries.attempts : 99,
         .allowed = tcp->policy->allow_from.count,
         .log_off = tcp->policy->access_log_off,
+        .target = tcp->target_count > 0 ? tcp->targets[0].backend : NULL,
+        .udp = tcp->udp,
     };
     (void)snprintf(record->route, sizeof(record->route), "%s", tcp->route);
     return RC_OK;
+}
+
+int proxy_tcp_set(struct proxy *proxy UNUSED, uint16_t port, const struct proxy_tcp *tcp,
+                  struct err_info *err)
+{
+    return fake_port_set(port, tcp, err);
+}
+
+int proxy_udp_set(struct proxy *proxy UNUSED, uint16_t port, const struct proxy_tcp *routes,
+                  struct err_info *err)
+{
+    return fake_port_set(FAKE_UDP + port, routes, err);
+}
+
+void proxy_udp_remove(struct proxy *proxy UNUSED, uint16_t port)
+{
+    fake_port(FAKE_UDP + port)->open = false;
 }
 
 void proxy_tcp_remove(struct proxy *proxy UNUSED, uint16_t port)

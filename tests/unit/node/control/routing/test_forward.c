@@ -26,7 +26,7 @@ static int on_host(void *ctx, const char *host)
     return world.rc;
 }
 
-static int on_tcp(void *ctx, uint16_t port)
+static int on_tcp(void *ctx, uint32_t port)
 {
     (void)ctx;
     assert_int_equal(port, 5432);

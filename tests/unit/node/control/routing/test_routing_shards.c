@@ -279,7 +279,7 @@ static void ports_follow(void **state)
     settle(world);
     assert_int_equal(endpoints_of("shop/b"), 1);
     struct routing_place_view view;
-    assert_true(routing_tcp_place(world->routing, "shop/r", &view));
+    assert_true(routing_tcp_place(world->routing, kind_by_name("TcpRoute"), "shop/r", &view));
     assert_true(view.owned && view.active);
 }
 

@@ -1,5 +1,5 @@
 /*
- * TcpRoutes: who has a port, what the data plane is told, and what the status says of it.
+ * TcpRoutes and UdpRoutes: who has a port, what the data plane is told, and what the status says.
  */
 #include "tests/support/unit.h"
 
@@ -10,6 +10,7 @@
 #include "node/control/cluster/owner_view.h"
 #include "node/control/routing/routing.h"
 #include "node/control/status/status.h"
+#include "tests/unit/proto/objects.h"
 
 #include <stdio.h>
 
@@ -92,13 +93,32 @@ static void put_tcp(const char *name, uint32_t port, void (*change)(Skein__TcpRo
     put("TcpRoute", id, &route.base);
 }
 
-static void look(const char *id)
+static void apply(const char *kind, const char *name, const char *spec)
 {
-    const struct object *object = objects_find(objects, kind_by_name("TcpRoute"), id);
+    bool has_namespace = kind_by_name(kind)->namespaced;
+    char *text = mem_printf("kind: %s\nmetadata: {name: %s%s}\nspec: {%s}", kind, name,
+                            has_namespace ? ", namespace: shop" : "", spec);
+    char *id = mem_printf("%s%s", has_namespace ? "shop/" : "", name);
+    struct object_message *message = object_of(text, NULL);
+    put(kind, id, &message->base);
+    message_free(&message->base);
+    mem_free(id);
+    mem_free(text);
+    routing_flush(routing);
+}
+
+static void look_at(const char *kind, const char *id)
+{
+    const struct object *object = objects_find(objects, kind_by_name(kind), id);
     assert_non_null(object);
     status_fill(routing, NULL, object);
     status = (Skein__TcpRouteStatus *)object->message->status;
     assert_non_null(status);
+}
+
+static void look(const char *id)
+{
+    look_at("TcpRoute", id);
 }
 
 /* ---- tests ---- */
@@ -271,6 +291,70 @@ static void what_is_not_understood_is_not_served(void **state)
     assert_non_null(strstr(status->message, "rateLimit.key"));
 }
 
+static void tcp_and_udp_share_a_name_and_a_number(void **state)
+{
+    (void)state;
+    put_tcp("dns", 53, NULL);
+    apply("UdpRoute", "dns",
+          "port: 53, to: [{backend: b}], idleTimeout: 5s, responses: 0, allowFrom: [10.0.0.0/8], "
+          "limits: {flows: 9, flowsPerClient: 2}, accessLog: false");
+    const struct fake_port *udp = fake_port(FAKE_UDP + 53);
+    assert_true(fake_port(53)->open && udp->open && udp->log_off && udp->udp.has_responses);
+    assert_int_equal(udp->allowed, 1);
+    assert_int_equal(udp->udp.idle_ms, 5000);
+    assert_int_equal(udp->udp.flows, 9);
+    assert_int_equal(udp->udp.flows_per_client, 2);
+
+    apply("UdpRoute", "younger", "port: 53, to: [{backend: b}]");
+    look_at("UdpRoute", "shop/younger");
+    assert_int_equal(status->reason, SKEIN__TCP_ROUTE_STATUS__REASON__PortAlreadyClaimed);
+    put("UdpRoute", "shop/dns", NULL);
+    routing_flush(routing);
+    assert_string_equal(udp->route, "shop/younger");
+    assert_false(udp->udp.has_responses);
+    assert_string_equal(fake_port(53)->route, "shop/dns");
+    put("TcpRoute", "shop/dns", NULL);
+    routing_flush(routing);
+    assert_true(!fake_port(53)->open && udp->open);
+}
+
+static void a_backend_serves_only_its_protocol(void **state)
+{
+    (void)state;
+    apply("TcpRoute", "r", "port: 53, to: [{backend: b}]");
+    apply("UdpRoute", "r", "port: 53, to: [{backend: b}]");
+    for (int round = 0; round < 4; round++) {
+        bool is_udp = round % 2 == 1;
+        apply("Backend", "b", is_udp ? "protocol: Udp" : "protocol: Tcp");
+        assert_int_equal(strcmp(fake_port(FAKE_UDP + 53)->target->name, "shop/b") == 0, is_udp);
+        assert_int_equal(strcmp(fake_port(53)->target->name, "shop/b") == 0, !is_udp);
+        look_at(is_udp ? "TcpRoute" : "UdpRoute", "shop/r");
+        assert_int_equal(status->n_missing_backends, 0);
+        assert_int_equal(status->n_warnings, 1);
+        assert_non_null(strstr(status->warnings[0], "protocol Udp"));
+    }
+}
+
+static void udp_routes_stay_off_the_ports_of_the_node(void **state)
+{
+    (void)state;
+    routing_udp_own_port(routing, 7946, "cluster.bind");
+    routing_tcp_own_port(routing, 443, "listen.https");
+    apply("UdpRoute", "gossip", "port: 7946, to: [{backend: b}]");
+    assert_int_equal(fake.tcp_calls, 0);
+    look_at("UdpRoute", "shop/gossip");
+    assert_int_equal(status->reason, SKEIN__TCP_ROUTE_STATUS__REASON__PortNotAvailable);
+    assert_non_null(strstr(status->message, "cluster.bind"));
+
+    apply("UdpRoute", "quic", "port: 443, to: [{backend: b}]");
+    assert_true(fake_port(FAKE_UDP + 443)->open);
+    apply("Settings", "default", "tls: {http3: true}");
+    assert_false(fake_port(FAKE_UDP + 443)->open);
+    put("Settings", "default", NULL);
+    routing_flush(routing);
+    assert_true(fake_port(FAKE_UDP + 443)->open);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -280,6 +364,9 @@ int main(void)
         cmocka_unit_test_setup_teardown(a_port_that_is_taken_is_tried_again, begin, finish),
         cmocka_unit_test_setup_teardown(without_addresses_it_is_not_tried_again, begin, finish),
         cmocka_unit_test_setup_teardown(what_is_not_understood_is_not_served, begin, finish),
+        cmocka_unit_test_setup_teardown(tcp_and_udp_share_a_name_and_a_number, begin, finish),
+        cmocka_unit_test_setup_teardown(a_backend_serves_only_its_protocol, begin, finish),
+        cmocka_unit_test_setup_teardown(udp_routes_stay_off_the_ports_of_the_node, begin, finish),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,0 +1,80 @@
+/*
+ * Validates UdpRoutes and the Backends that they use.
+ */
+#include "proto/checks.h"
+#include "proto/validate/port_route.h"
+#include "proto/validate/validate_listener.h"
+
+enum {
+    FLOWS_MAX = 1000000,
+    RESPONSES_MAX = 1000,
+    IDLE_MS_MIN = 100,
+    IDLE_MS_MAX = 24 * 3600 * 1000,
+};
+
+const Skein__TcpRouteSpec *port_route_spec(const ProtobufCMessage *spec, Skein__TcpRouteSpec *view)
+{
+    if (spec == NULL || spec->descriptor != &skein__udp_route_spec__descriptor) {
+        return (const void *)spec;
+    }
+    const Skein__UdpRouteSpec *udp = (const void *)spec;
+    skein__tcp_route_spec__init(view);
+    view->has_port = udp->has_port;
+    view->port = udp->port;
+    view->to = udp->to;
+    view->n_to = udp->n_to;
+    view->addresses = udp->addresses;
+    view->n_addresses = udp->n_addresses;
+    view->allow_from = udp->allow_from;
+    view->n_allow_from = udp->n_allow_from;
+    view->deny_from = udp->deny_from;
+    view->n_deny_from = udp->n_deny_from;
+    view->rate_limit = udp->rate_limit;
+    view->has_access_log = udp->has_access_log;
+    view->access_log = udp->access_log;
+    return view;
+}
+
+static void check_flow_limits(struct faults *faults, const Skein__UdpRouteLimits *limits)
+{
+    if (limits == NULL) {
+        return;
+    }
+    size_t mark = faults_enter(faults, "limits");
+    check_u32(faults, "flows", limits->has_flows, limits->flows, 1, FLOWS_MAX);
+    check_u32(faults, "flowsPerClient", limits->has_flows_per_client, limits->flows_per_client, 1,
+              FLOWS_MAX);
+    faults_leave(faults, mark);
+}
+
+void validate_udp_route(const ProtobufCMessage *message, struct faults *faults)
+{
+    static const Skein__UdpRouteSpec empty = SKEIN__UDP_ROUTE_SPEC__INIT;
+    const Skein__UdpRoute *route = (const void *)message;
+    const Skein__UdpRouteSpec *spec = route->spec != NULL ? route->spec : &empty;
+    size_t mark = faults_enter(faults, "spec");
+    check_port_route(faults, PORT_SPEC(&spec->base));
+    check_duration(faults, "idleTimeout", spec->idle_timeout, IDLE_MS_MIN, IDLE_MS_MAX);
+    check_u32(faults, "responses", spec->has_responses, spec->responses, 0, RESPONSES_MAX);
+    check_flow_limits(faults, spec->limits);
+    check_udp_rate_limit(faults, spec->rate_limit);
+    faults_leave(faults, mark);
+}
+
+void check_udp_backend(struct faults *faults, const Skein__BackendSpec *spec)
+{
+    static const char why[] = "with protocol Udp";
+    if (spec->protocol != SKEIN__BACKEND_SPEC__PROTOCOL__Udp) {
+        return;
+    }
+    check_absent(faults, "tls", spec->tls != NULL, why);
+    check_absent(faults, "pool", spec->pool != NULL, why);
+    check_absent(faults, "proxyProtocol",
+                 spec->proxy_protocol != SKEIN__BACKEND_SPEC__PROXY_PROTOCOL__Off, why);
+    check_absent(faults, "wafOnly", spec->waf_only, why);
+    check_absent(faults, "limits", spec->limits != NULL,
+                 "with protocol Udp; use limits.flows of the UdpRoute");
+    if (spec->hash != NULL && spec->hash->on != SKEIN__HASH__ON__ClientAddress) {
+        fault_field(faults, "hash.on", "must be ClientAddress with protocol Udp");
+    }
+}
