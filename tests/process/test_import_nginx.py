@@ -428,6 +428,25 @@ def test_the_redirect_of_an_unauthorized_request_becomes_the_sign_in():
     assert "lacks the parameter why" in notes and routes[0]["limits"] == {"bodyBytes": 1}
 
 
+def test_udp_servers_become_udp_routes():
+    text = """stream { limit_conn_zone $binary_remote_addr zone=each:1m;
+        upstream dns { server 192.0.2.1:53; server 192.0.2.2:53 backup; }
+        server { listen 53; listen 53 udp reuseport; deny 10.0.0.0/8; limit_conn each 20;
+                 proxy_timeout 2s; proxy_responses 1; proxy_pass dns; } }"""
+    backends = {document["metadata"]["name"]: document["spec"]["protocol"]
+                for document in json.loads(translate(text).stdout) if document["kind"] == "Backend"}
+    (tcp,), (udp,) = specs(text, "TcpRoute")[0], specs(text, "UdpRoute")[0]
+    assert [backends[spec.pop("to")[0]["backend"]] for spec in (tcp, udp)] == ["Tcp", "Udp"]
+    assert udp == {"port": 53, "denyFrom": ["10.0.0.0/8"], "limits": {"flowsPerClient": 20}, "idleTimeout": "2s",
+                   "responses": 1}
+
+
+@pytest.mark.parametrize("lines", ["listen 53 udp proxy_protocol;", "listen 53 udp; proxy_protocol on;",
+                                   "listen 53 udp; proxy_responses many;", "listen 53 udp; proxy_requests 1;"])
+def test_an_unsupported_udp_server_stays_closed(lines):
+    assert specs(f"stream {{ server {{ {lines} proxy_pass 192.0.2.1:53; }} }}", "UdpRoute", code=1)[0] == []
+
+
 def test_upstreams_and_compression():
     text = """upstream app { least_conn; server a:1 weight=3 max_fails=2 fail_timeout=30s; server b backup;
                              server c:3 down; keepalive 8; }

@@ -57,6 +57,7 @@ struct socket {
     const struct nginx_directive *directive;
     const char *address; /* "*" for all */
     long port;
+    bool udp;
     bool tls;
     bool proxy_protocol;
     bool has_default;

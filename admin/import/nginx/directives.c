@@ -99,6 +99,7 @@ static const struct row {
     {FLAG, STREAMS, 1, 1, "proxy_protocol proxy_ssl ssl_preread proxy_next_upstream"},
     {TIME, WEB | STREAMS, 1, 1, "proxy_connect_timeout"},
     {TIME, STREAMS, 1, 1, "proxy_timeout"},
+    {READ, STREAMS, 1, 1, "proxy_responses"},
     {TIME, WEB, 1, 1,
      "proxy_read_timeout proxy_send_timeout grpc_connect_timeout grpc_read_timeout "
      "grpc_send_timeout fastcgi_read_timeout uwsgi_read_timeout client_body_timeout send_timeout "

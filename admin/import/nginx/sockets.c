@@ -69,7 +69,12 @@ static const char *read_listen(struct config *config, const struct nginx_directi
 {
     for (size_t i = 2; i < listen->words.count; i++) {
         const char *option = WORD(listen, i);
-        if (!among(TEXT(config, "%.*s", (int)strcspn(option, "="), option),
+        if (socket->udp && among(option, "udp ssl proxy_protocol quic http3")) {
+            if (!same(option, "udp")) {
+                return TEXT(config, "the parameter %s cannot be used with udp", option);
+            }
+        } else if (
+            !among(TEXT(config, "%.*s", (int)strcspn(option, "="), option),
                    "default_server default ssl http2 spdy quic http3 proxy_protocol reuseport bind "
                    "deferred backlog rcvbuf sndbuf ipv6only so_keepalive fastopen accept_filter")) {
             return TEXT(config, "the parameter %s is not supported", option);
@@ -87,7 +92,7 @@ static const char *read_listen(struct config *config, const struct nginx_directi
     if (socket->port < 1 || socket->port > UINT16_MAX ||
         addr_parse(TEXT(config, "%s:1", same(host, "localhost") ? "127.0.0.1" : host), &addr,
                    NULL) != RC_OK) {
-        return "expected a TCP port, with or without an IP address";
+        return "expected a port, with or without an IP address";
     }
     socket->address =
         addr_is_any(&addr) ? "*" : addr_format_ip(&addr, draft_new(&config->draft, ADDR_TEXT_MAX));
@@ -98,6 +103,7 @@ static void add_server(struct config *config, json_t *index, struct list *socket
                        struct scope *server, const struct nginx_directive *listen)
 {
     struct socket read = {.directive = listen, .address = "*", .port = 80};
+    read.udp = server->context == IN_STREAM_SERVER && ngx_has_word(listen, 2, "udp");
     const char *fault = listen != server->directive ? read_listen(config, listen, &read) : NULL;
     if (fault != NULL) {
         LOST(config, listen, "listen %s: %s; the server's traffic is refused", WORD(listen, 1),
@@ -109,7 +115,7 @@ static void add_server(struct config *config, json_t *index, struct list *socket
         NOTE(config, listen, "set Settings.tls.http3: true to serve HTTP/3 on every HTTPS port");
         return;
     }
-    const char *key = TEXT(config, "%s %ld", read.address, read.port);
+    const char *key = TEXT(config, "%s %ld %d", read.address, read.port, read.udp);
     struct socket *socket = draft_find(index, key);
     if (socket == NULL) {
         socket = memcpy(NEW(config, struct socket), &read, sizeof(read));
@@ -184,7 +190,8 @@ void ngx_open_socket(struct config *config, struct socket *socket, json_t *spec)
 {
     const char *own = socket->tls ? "https" : "http";
     bool is_wildcard = same(socket->address, "*");
-    const char *claim = TEXT(config, "bind %s %ld", socket->address, socket->port);
+    const char *claim =
+        TEXT(config, "bind %s %ld%s", socket->address, socket->port, socket->udp ? " udp" : "");
     if (json_object_get(config->import->ids, claim) != NULL) {
         LOST(config, socket->directive, "another block or file has this port, so it is left out");
         return;
@@ -210,7 +217,7 @@ void ngx_open_socket(struct config *config, struct socket *socket, json_t *spec)
         socket->listener = ngx_emit(config, "Listener", TEXT(config, "port-%ld", socket->port),
                                     socket->directive, spec);
     }
-    if (is_wildcard && (socket->port == 80 || socket->port == 443)) {
+    if (is_wildcard && !socket->udp && (socket->port == 80 || socket->port == 443)) {
         NOTE(config, socket->directive, "set listen.%s of each node to another port than %ld",
              socket->port == 80 ? "http" : "https", socket->port);
     }

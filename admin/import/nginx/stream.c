@@ -1,8 +1,35 @@
 /*
- * Translates the servers of the stream block into TcpRoutes, or into Passthrough routes if a map
- * selects the upstream by the TLS server name.
+ * Translates the servers of the stream block into TcpRoutes and UdpRoutes, or into Passthrough
+ * routes if a map selects the upstream by the TLS server name.
  */
 #include "admin/import/nginx/walk.h"
+
+/* Adds the fields of a UdpRoute, whose flows are nginx's sessions. */
+static void put_flows(struct walk *walk, json_t *spec)
+{
+    const struct scope *server = walk->server;
+    const json_t *rates = json_object_get(spec, "rateLimits");
+    json_t *limits = KEEP(walk->config, json_object());
+    for (size_t i = 0; i < json_array_size(rates); i++) {
+        const json_t *rate = json_array_get(rates, i);
+        const char *name = text_at_is(rate, "key", "Route") ? "flows" : "flowsPerClient";
+        json_int_t count = integer_at(rate, "connections");
+        if (json_object_get(limits, name) == NULL || count < integer_at(limits, name)) {
+            put(limits, name, json_integer(count));
+        }
+    }
+    (void)json_object_del(spec, "rateLimits");
+    put(spec, "limits", json_object_size(limits) > 0 ? json_incref(limits) : NULL);
+    put(spec, "idleTimeout",
+        ngx_duration(ngx_milliseconds(ngx_value(server, "proxy_timeout", "10m"))));
+    const struct nginx_directive *responses = ngx_setting(server, "proxy_responses");
+    if (responses != NULL) {
+        put(spec, "responses", json_integer(draft_number(WORD(responses, 1))));
+    }
+    if (ngx_is_on(server, "proxy_protocol", false) || ngx_is_on(server, "proxy_ssl", false)) {
+        PROBLEM(walk, walk->socket->directive, "UDP has no proxy_protocol and no proxy_ssl");
+    }
+}
 
 /* Returns the fields that do not depend on the upstream, or NULL if the port stays closed. */
 static json_t *read_common(struct walk *walk)
@@ -23,6 +50,10 @@ static json_t *read_common(struct walk *walk)
         return NULL;
     }
     ngx_put_limits(walk, spec);
+    if (walk->socket->udp) {
+        put_flows(walk, spec);
+        return spec;
+    }
     put(spec, "timeouts",
         json_pack("{so so}", "connect",
                   ngx_timeout(server, "proxy_connect_timeout", "proxy_connect_timeout"), "tunnel",
@@ -38,7 +69,8 @@ static json_t *with_target(struct walk *walk, const struct nginx_directive *at, 
     const struct scope *server = walk->server;
     const char *target = ngx_text(walk, at, text, AS_CONSTANT);
     json_t *spec = KEEP(config, json_deep_copy(common));
-    json_t *backend = KEEP(config, json_pack("{ss}", "protocol", "Tcp"));
+    json_t *backend =
+        KEEP(config, json_pack("{ss}", "protocol", walk->socket->udp ? "Udp" : "Tcp"));
     put(backend, "proxyProtocol",
         ngx_is_on(server, "proxy_protocol", false) ? json_string("V1") : NULL);
     if (ngx_has_unix_socket(config, server, target)) {
@@ -165,7 +197,8 @@ static void route_port(struct walk *walk, struct socket *socket, const struct ng
     (void)ngx_put_peers(config, socket, walk->server, spec);
     ngx_open_socket(config, socket, NULL);
     if (socket->listener != NULL) {
-        (void)ngx_emit(config, "TcpRoute", TEXT(config, "port-%ld", socket->port), pass, spec);
+        (void)ngx_emit(config, socket->udp ? "UdpRoute" : "TcpRoute",
+                       TEXT(config, "port-%ld", socket->port), pass, spec);
     }
 }
 
@@ -192,7 +225,7 @@ void ngx_translate_stream(struct config *config, const struct scope *stream)
         if (pass == NULL) {
             PROBLEM(&walk, server->directive, "the server has no proxy_pass");
         } else if (common != NULL && walk.problem == NULL && same(WORD(map, 0), "map") &&
-                   !socket->tls && same(WORD(map, 1), "$ssl_preread_server_name") &&
+                   !socket->tls && !socket->udp && same(WORD(map, 1), "$ssl_preread_server_name") &&
                    ngx_is_on(server, "ssl_preread", false)) {
             route_by_name(&walk, socket, map, common);
         } else if (common != NULL) {
