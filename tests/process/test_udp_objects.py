@@ -305,7 +305,10 @@ def test_version_0_2_keeps_the_rows_and_serves_nothing(make_cluster, make_origin
     for new in (udp_route("new", free_port(), "one"), udp_backend("new", servers[0])):
         assert f"member {old.name} runs 0.2.0" in apply(writer, new, expect=422).text
     writer.api.delete("udproutes", "gone")
+    apply(writer, udp_route("dns", port, "one", idleTimeout="5s"), expect=422)
     cluster.wait_in_step()
+    for path in ("export", "history", "conflicts", "namespaces/default/endpoints"):
+        old.api.call("GET", f"/v1/{path}", expect=200)
 
     writer.end()
     old.end()
