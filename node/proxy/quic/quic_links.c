@@ -1,16 +1,15 @@
 /*
- * The sockets between the workers of different processes. They are SOCK_SEQPACKET, because a
- * datagram socket queues only net.unix.max_dgram_qlen messages, which can be as few as 10.
+ * Listens for the workers of other processes, and connects to them on demand.
  */
 #include "node/proxy/quic/quic_links.h"
 
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
+#include "node/proxy/io/abstract_socket.h"
 #include "node/proxy/udp/datagram_hub.h"
 
 #include <errno.h>
 #include <stdio.h>
-#include <sys/un.h>
 #include <unistd.h>
 
 enum {
@@ -19,7 +18,6 @@ enum {
     UNAUTHENTICATED_MAX = 8, /* incoming links that have not sent a valid envelope yet */
     MESSAGE_MAX = 4096,
     CALLS_PER_EVENT = 64,
-    SEND_BUFFER_BYTES = 2 << 20, /* net.core.wmem_max may allow less */
     RECONNECT_MS = 1000,
 };
 
@@ -51,17 +49,11 @@ static void link_close(struct quic_link *link)
     link->is_authenticated = link->was_refused = false;
 }
 
-static socklen_t socket_name(const struct quic_issuer *issuer, struct sockaddr_un *ret_name)
+static const char *link_name(const struct quic_issuer *issuer, char name[ABSTRACT_NAME_MAX])
 {
-    *ret_name = (struct sockaddr_un){.sun_family = AF_UNIX};
-    int len = snprintf(ret_name->sun_path + 1, sizeof(ret_name->sun_path) - 1,
-                       "skein-quic-%08x-%06x-%u", issuer->tag, issuer->generation, issuer->worker);
-    return (socklen_t)(offsetof(struct sockaddr_un, sun_path) + 1 + (size_t)len);
-}
-
-static int open_unix_socket(void)
-{
-    return socket(AF_UNIX, SOCK_SEQPACKET | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+    (void)snprintf(name, ABSTRACT_NAME_MAX, "skein-quic-%08x-%06x-%u", issuer->tag,
+                   issuer->generation, issuer->worker);
+    return name;
 }
 
 /* ---- receiving ---- */
@@ -72,7 +64,7 @@ static bool read_message(struct quic_link *link)
     struct worker *worker = link->links->worker;
     uint8_t sealed[MESSAGE_MAX];
     uint8_t opened[MESSAGE_MAX];
-    ssize_t len = recv(link->fd, sealed, sizeof(sealed), MSG_DONTWAIT);
+    ssize_t len = abstract_socket_receive(link->fd, sealed, sizeof(sealed));
     if (len <= 0) {
         if (len == 0 || (errno != EAGAIN && errno != EINTR)) {
             link_close(link);
@@ -128,7 +120,7 @@ static void on_connect(struct poller_item *item, UNUSED uint32_t events)
     struct quic_links *links = CONTAINER_OF(item, struct quic_links, listener.item);
     struct poller *poller = &links->worker->io.poller;
     for (size_t i = 0; i < CALLS_PER_EVENT; i++) {
-        int fd = accept4(links->listener.fd, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC);
+        int fd = abstract_socket_accept(links->listener.fd);
         if (fd < 0) {
             return;
         }
@@ -151,11 +143,9 @@ bool quic_links_listen(struct quic_links *links, const struct quic_issuer *self)
     if (LIKELY(listener->fd >= 0)) {
         return true;
     }
-    struct sockaddr_un name;
-    socklen_t len = socket_name(self, &name);
-    listener->fd = open_unix_socket();
-    if (listener->fd >= 0 && bind(listener->fd, (const struct sockaddr *)&name, len) == 0 &&
-        listen(listener->fd, INCOMING_MAX) == 0 &&
+    char name[ABSTRACT_NAME_MAX];
+    listener->fd = abstract_socket_listen(link_name(self, name));
+    if (listener->fd >= 0 &&
         poller_add(&links->worker->io.poller, listener->fd, &listener->item, false)) {
         return true;
     }
@@ -163,7 +153,7 @@ bool quic_links_listen(struct quic_links *links, const struct quic_issuer *self)
     uint32_t suppressed = 0;
     if (log_limit_pass(&limit, 1, &suppressed)) {
         log_warn("cannot open a Unix socket, so HTTP/3 connections would not survive an upgrade",
-                 "name=@%s reason=\"%s\"", name.sun_path + 1, strerror(error));
+                 "name=@%s reason=\"%s\"", name, strerror(error));
     }
     link_close(listener);
     return false;
@@ -198,22 +188,12 @@ static struct quic_link *outgoing_slot(struct quic_links *links, const struct qu
 static void link_connect(struct quic_link *link, const struct quic_issuer *to)
 {
     struct worker *worker = link->links->worker;
-    struct sockaddr_un name;
-    socklen_t len = socket_name(to, &name);
-    const int buffer_bytes = SEND_BUFFER_BYTES;
+    char name[ABSTRACT_NAME_MAX];
     link->to = *to;
     link->since_ms = worker_now(worker);
-    link->was_refused = false;
-    link->fd = open_unix_socket();
-    if (link->fd < 0) {
-        return;
-    }
-    (void)setsockopt(link->fd, SOL_SOCKET, SO_SNDBUF, &buffer_bytes, sizeof(buffer_bytes));
-    if (connect(link->fd, (const struct sockaddr *)&name, len) != 0) {
-        bool was_refused = errno == ECONNREFUSED;
-        link_close(link);
-        link->was_refused = was_refused;
-    } else if (!poller_listen(&worker->io.poller, link->fd, &link->item)) {
+    link->fd = abstract_socket_connect(link_name(to, name));
+    link->was_refused = link->fd < 0 && errno == ECONNREFUSED;
+    if (link->fd >= 0 && !poller_listen(&worker->io.poller, link->fd, &link->item)) {
         link_close(link);
     }
 }
@@ -238,7 +218,7 @@ int quic_links_send(struct quic_links *links, const struct quic_issuer *to,
     uint8_t sealed[MESSAGE_MAX];
     const struct envelope_context context = {worker->datagram_hop->keys, NULL, time_wall_ms()};
     envelope_seal(&context, key, envelope, sealed);
-    if (send(link->fd, sealed, len, MSG_DONTWAIT | MSG_NOSIGNAL) >= 0) {
+    if (abstract_socket_send(link->fd, sealed, len) >= 0) {
         return RC_OK;
     }
     /* A link may be full because it was never accepted. A new one wakes the listener. */

@@ -263,7 +263,6 @@ void quic_ports_deinit(struct proxy *proxy)
             port_release(port); /* datagram_groups_deinit frees the others */
         }
     }
-    quic_tables_set(proxy, NULL, 0);
     mem_free(ports->listeners);
     MEM_FREE(proxy->hub->quic_ports);
 }

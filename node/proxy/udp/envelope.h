@@ -1,5 +1,5 @@
 /*
- * The format in which a client's datagram travels between nodes, or between the processes of a node.
+ * The format in which a client's datagram travels between nodes, or between a node's processes.
  *
  *   clear    version 1, key hint 1, nonce 12
  *   sealed   kind 1, time 6 (ms since 1970), key 8, peer 18, local 18, via 18, the datagram
