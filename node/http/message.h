@@ -18,7 +18,7 @@ struct http_message {
     const char *bytes;    /* what the spans of the index refer to */
     struct buf *added;    /* list of the fields that the proxy adds; NULL: none */
     uint8_t version;      /* enum http_version, as received */
-    bool end_stream;      /* HTTP/2: the head had END_STREAM; see http_message_is_complete */
+    bool end_stream;      /* HTTP/2, HTTP/3: the stream ended; see http_message_is_complete */
 };
 
 /* Whether neither body nor trailers follow the head. */
@@ -28,7 +28,7 @@ static inline bool http_message_is_complete(const struct http_message *message)
     if (head->framing == H1_BODY_NONE) {
         return !head->upgrade;
     }
-    return message->version == HTTP_2
+    return message->version >= HTTP_2
                ? message->end_stream
                : head->framing == H1_BODY_LENGTH && head->content_length == 0;
 }

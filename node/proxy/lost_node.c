@@ -70,10 +70,11 @@ void lost_node_on_mail(struct worker *worker, struct worker_mail *message)
         next = tcp->next;
         abort_tcp(tcp, lost);
     }
-    struct client *next = NULL;
-    for (struct client *client = worker->clients; lost->inbound && client != NULL; client = next) {
-        next = client->next;
-        if (client->over && comes_from(client->sock.fd, &lost->addr)) {
+    struct client_conn *next = NULL;
+    for (struct client_conn *conn = worker->clients; lost->inbound && conn != NULL; conn = next) {
+        struct client *client = client_of_conn(conn);
+        next = conn->next;
+        if (client != NULL && client->over && comes_from(client->sock.fd, &lost->addr)) {
             io_reset_on_close(client->sock.fd);
             client_lost(client);
         }

@@ -3,18 +3,9 @@
  */
 #include "node/proxy/streams.h"
 
-#include "node/proxy/client/h2_int.h"
+#include "node/proxy/client/client_conn.h"
 #include "node/proxy/tcp/tcp.h"
 #include "node/proxy/worker/proxy_int.h"
-
-enum { NS_PER_MS = 1000000 };
-
-static uint64_t earlier(uint64_t oldest_ms, const struct exchange *exchange)
-{
-    return exchange != NULL && exchange->response_begun
-               ? MIN(oldest_ms, exchange->start_ns / NS_PER_MS)
-               : oldest_ms;
-}
 
 void streams_survey(struct worker *worker)
 {
@@ -22,12 +13,9 @@ void streams_survey(struct worker *worker)
         return;
     }
     uint64_t oldest_ms = worker->tcps != NULL ? worker->tcps->accepted_ms : UINT64_MAX;
-    for (const struct client *client = worker->clients; client != NULL; client = client->next) {
-        oldest_ms = earlier(oldest_ms, client->side.exchange);
-        const struct h2_stream *stream = client->state == CLIENT_H2 ? client->h2->streams : NULL;
-        for (; stream != NULL; stream = stream->next) {
-            oldest_ms = earlier(oldest_ms, stream->side.exchange);
-        }
+    for (const struct client_conn *conn = worker->clients; conn != NULL; conn = conn->next) {
+        uint64_t since_ms = conn->ops->oldest_response_ms(conn);
+        oldest_ms = MIN(oldest_ms, since_ms);
     }
     counter_set(&worker->stats.oldest_stream_ms, oldest_ms);
 }

@@ -12,6 +12,7 @@
 #include "node/proxy/listener_slot.h"
 #include "node/proxy/log/access_log.h"
 #include "node/proxy/lost_node.h"
+#include "node/proxy/quic/quic.h"
 #include "node/proxy/quic/quic_ingress.h"
 #include "node/proxy/route/queue.h"
 #include "node/proxy/streams.h"
@@ -152,7 +153,8 @@ static void thread_stop(struct worker *worker)
     while (worker->listening != NULL) {
         acceptor_abandon(worker->listening);
     }
-    client_close_all(worker);
+    client_conns_abort(worker);
+    quic_stop(worker);
     subrequests_stop(worker);
     tcp_close_all(worker);
     udp_stop(worker);
@@ -288,7 +290,7 @@ static void list_holders(struct overload *overload, enum overload_resource resou
                          struct holder_list *list)
 {
     struct worker *worker = CONTAINER_OF(overload, struct worker, overload);
-    client_list_holders(worker, resource, list);
+    client_conns_list_holders(worker, resource, list);
     for (struct tcp *tcp = worker->tcps; tcp != NULL; tcp = tcp->next) {
         bool silent = tcp->state == TCP_HANDSHAKE;
         const struct holder holder = {.shed = shed_tcp,
@@ -380,6 +382,7 @@ void thread_deinit(struct worker *worker)
     }
     local_refs_trim(&worker->refs);
     filters_stop(worker);
+    quic_deinit(worker);
     io_loop_deinit(&worker->io);
     ASSERT(worker->clients == NULL && worker->upstreams == NULL && worker->tcps == NULL);
     h2_block_deinit(&worker->spare_block);

@@ -8,14 +8,15 @@
 #include "node/proxy/base/hop_note.h"
 #include "node/proxy/client/client_int.h"
 #include "node/proxy/client/default_host.h"
-#include "node/proxy/client/h2.h"
+#include "node/proxy/client/h2_int.h"
 #include "node/proxy/exchange/filter.h"
 #include "node/proxy/io/sock_tls.h"
 #include "node/proxy/route/half_close.h"
 #include "node/proxy/worker/proxy_int.h"
 
 #include <unistd.h>
-#include <utlist.h>
+
+static const struct client_conn_ops conn_ops;
 
 static struct client *of_sock(struct sock *sock)
 {
@@ -73,16 +74,11 @@ void client_close(struct client *client)
     struct worker *worker = worker_of(client);
     ASSERT(client->side.exchange == NULL);
     client->state = CLIENT_CLOSED;
-    limiter_leave(client->place);
-    client->place = NULL;
-    DL_DELETE(worker->clients, client);
     wheel_clear(&worker->io.wheel, &client->timer);
-    worker_client_closed(worker);
-    counter_add(&client->acceptor->open, UINT64_MAX); /* one less */
-    if (UNLIKELY(client->tls != NULL)) {
+    client_conn_close(worker, &client->conn);
+    if (UNLIKELY(client->conn.tls != NULL)) {
         client_tls_closed(client);
     }
-    binding_list_close(&client->bindings);
     sock_close(&client->sock);
 }
 
@@ -93,7 +89,7 @@ static void client_free(struct client *client)
     chunkq_clear(&worker->io.chunks, &client->in);
     client_end_work(client);
     mem_free(client->local);
-    mem_free(client->tls);
+    mem_free(client->conn.tls);
     pool_put(&worker->client_pool, client);
 }
 
@@ -148,10 +144,10 @@ static void log_refusal(const struct client *client, struct exchange_refusal wha
         what.head_len = kept->end - kept->start;
     }
     what.head_size = what.head_len;
-    what.client = &client->addr;
-    what.listener = client->acceptor->text;
+    what.client = &client->conn.addr;
+    what.listener = client->conn.acceptor->text;
     what.start_ns = client->start_ns;
-    what.tls = client->tls;
+    what.tls = client->conn.tls;
     exchange_refused(worker_of(client), &what);
 }
 
@@ -164,7 +160,7 @@ static void answer_refusal(struct client *client, struct exchange_refusal what)
     client->http10 = false;
     client->is_head = false;
     const struct exchange_answer answer =
-        filters_on_unreadable(worker_of(client), &client->side, &client->addr, what.reason);
+        filters_on_unreadable(worker_of(client), &client->side, &client->conn.addr, what.reason);
     client_put_answer(client, &answer);
 }
 
@@ -203,18 +199,18 @@ static void begin_exchange(struct client *client, const char *bytes,
     h1_body_init(&work->body, head->framing, head->content_length, NULL, &work->trailers);
     const struct exchange_request request = {
         .message = {.head = head, .bytes = bytes, .version = HTTP_1_0 + head->minor},
-        .peer = &client->peer,
-        .client = &client->addr,
+        .peer = &client->conn.peer,
+        .client = &client->conn.addr,
         .start_ns = client->start_ns,
         .routed_ns = routed_ns,
-        .tls = client->tls,
-        .listener = client->acceptor->text,
+        .tls = client->conn.tls,
+        .listener = client->conn.acceptor->text,
         .arrival = client->noted  ? ARRIVED_NOTED
                    : client->over ? ARRIVED_OVER
                                   : ARRIVED_DIRECTLY,
         .note = note,
-        .table = client->noted ? note->table : client->acceptor->table,
-        .bindings = &client->bindings,
+        .table = client->noted ? note->table : client->conn.acceptor->table,
+        .bindings = &client->conn.bindings,
     };
     if (UNLIKELY(head->host.len == 0)) {
         exchange_start_without_host(worker, &client->side, &request);
@@ -227,7 +223,7 @@ static void begin_exchange(struct client *client, const char *bytes,
         client->keepalive_ms = exchange->timeouts.keepalive_ms;
         client->tunnel_ms = exchange->timeouts.tunnel_ms;
         client_arm(client);
-        if (UNLIKELY(client->tls != NULL) && client->tls->fresh) {
+        if (UNLIKELY(client->conn.tls != NULL) && client->conn.tls->fresh) {
             client_tls_first_request(client);
         }
     }
@@ -243,9 +239,9 @@ static bool take_note(struct client *client, const struct h1_head *head, const c
         return false;
     }
     *ret_note = note;
-    bool same = client->local != NULL && client->peer.secure == note.secure &&
+    bool same = client->local != NULL && client->conn.peer.secure == note.secure &&
                 addr_compare(client->local, &note.local) == 0 &&
-                addr_compare(&client->addr, &note.client) == 0;
+                addr_compare(&client->conn.addr, &note.client) == 0;
     if (same) {
         return true; /* as the request before it: texts are dear */
     }
@@ -253,8 +249,8 @@ static bool take_note(struct client *client, const struct h1_head *head, const c
         client->local = mem_new(sizeof(*client->local));
     }
     *client->local = note.local;
-    client->addr = note.client;
-    fwd_peer_init(&client->peer, &note.client, addr_port(&note.local), note.secure);
+    client->conn.addr = note.client;
+    fwd_peer_init(&client->conn.peer, &note.client, addr_port(&note.local), note.secure);
     return true;
 }
 
@@ -263,7 +259,7 @@ static bool take_note(struct client *client, const struct h1_head *head, const c
 static bool speaks_h2(const struct client *client, const struct proxy_defaults *defaults,
                       const char *bytes, size_t len)
 {
-    return client->tls == NULL && !client->over && !client->noted && !defaults->http1_only &&
+    return client->conn.tls == NULL && !client->over && !client->noted && !defaults->http1_only &&
            h2_is_preface(bytes, len);
 }
 
@@ -635,7 +631,7 @@ static bool client_went_on(struct client *client)
 
 void client_timeout(struct client *client)
 {
-    if (UNLIKELY(client->tls != NULL)) {
+    if (UNLIKELY(client->conn.tls != NULL)) {
         sock_tls_ticket(&client->sock); /* nothing when it has gone out */
     }
     if (client_went_on(client)) {
@@ -691,20 +687,19 @@ struct client *client_begin(struct worker *worker, const struct client_origin *o
     struct acceptor *acceptor = origin->acceptor;
     const struct addr *local = origin->local;
     memset(client, 0, sizeof(*client));
-    client->place = place;
+    client->conn.place = place;
     sock_init(&client->sock, worker, &client_sock_ops, origin->fd);
     client->side.ops = &client_side_ops;
     client->state = CLIENT_IDLE;
-    client->addr = *origin->peer;
-    client->acceptor = acceptor;
+    client->conn.addr = *origin->peer;
+    client->conn.acceptor = acceptor;
     client->over = acceptor->hop;
     client->noted = origin->noted;
-    counter_add(&acceptor->open, 1);
     client->local = UNLIKELY(local != NULL) ? mem_dup(local, sizeof(*local)) : NULL;
-    fwd_peer_init(&client->peer, origin->peer, local != NULL ? addr_port(local) : acceptor->port,
-                  secure);
-    DL_APPEND(worker->clients, client);
-    worker_client_opened(worker);
+    fwd_peer_init(&client->conn.peer, origin->peer,
+                  local != NULL ? addr_port(local) : acceptor->port, secure);
+    client->conn.ops = &conn_ops;
+    client_conn_open(worker, &client->conn);
     stat_add(&worker->stats, STAT_CLIENT_ACCEPTED, 1);
     client_touch(client);
     client->client_ms = settings->defaults.timeouts.client_ms;
@@ -750,51 +745,54 @@ void client_read_fresh(struct worker *worker)
     }
 }
 
+static void conn_drain(struct client_conn *conn, bool listener_closed)
+{
+    struct client *client = client_of_conn(conn);
+    struct worker *worker = worker_of(client);
+    client->keep = client->keep && !listener_closed;
+    if (client->state == CLIENT_H2) {
+        h2_part(client);
+    } else if (client->state != CLIENT_IDLE ||
+               (!listener_closed && client->sock.tls != NULL && client->sock.tls->job != NULL)) {
+        return; /* it waits for this node, and keeps its timeout */
+    } else if (!listener_closed && client->start_ns == 0) {
+        worker_deadline(worker, &client->timer, CLIENT_LINGER_MS); /* it is about to ask */
+    } else if (!listener_closed &&
+               client->progress_ms + CLIENT_DRAIN_GRACE_MS > worker_now(worker)) {
+        worker_deadline(worker, &client->timer, CLIENT_DRAIN_GRACE_MS);
+    } else {
+        client_close_idle(client);
+    }
+}
+
+static void conn_abort(struct client_conn *conn)
+{
+    client_give_up(client_of_conn(conn), SHAKE_STOPPING);
+    client_lost(client_of_conn(conn));
+}
+
+static uint64_t conn_oldest_response_ms(const struct client_conn *conn)
+{
+    const struct client *client = client_of_conn(conn);
+    return client->state == CLIENT_H2 ? client_mux_oldest_response_ms(&client->h2->mux)
+                                      : exchange_response_since_ms(client->side.exchange);
+}
+
+static const struct client_conn_ops conn_ops = {conn_drain, conn_abort, client_list_holders,
+                                                conn_oldest_response_ms};
+
+struct client *client_of_conn(const struct client_conn *conn)
+{
+    return conn->ops == &conn_ops ? CONTAINER_OF(unconst(conn), struct client, conn) : NULL;
+}
+
 void client_drain_all(struct worker *worker)
 {
-    struct client *client;
-    struct client *next;
-    client_read_fresh(worker); /* one that was accepted has its request served */
-    DL_FOREACH_SAFE (worker->clients, client, next) {
-        if (client->state == CLIENT_H2) {
-            h2_part(client);
-        } else if (client->sock.tls != NULL && client->sock.tls->job != NULL) {
-            continue; /* it waits for this node, and keeps its timeout */
-        } else if (client->state == CLIENT_IDLE && client->start_ns == 0) {
-            worker_deadline(worker, &client->timer, CLIENT_LINGER_MS); /* it is about to ask */
-        } else if (client->state == CLIENT_IDLE &&
-                   client->progress_ms + CLIENT_DRAIN_GRACE_MS > worker_now(worker)) {
-            worker_deadline(worker, &client->timer, CLIENT_DRAIN_GRACE_MS);
-        } else if (client->state == CLIENT_IDLE) {
-            client_close_idle(client);
-        }
-    }
+    client_drain_acceptor(worker, NULL);
 }
 
 void client_drain_acceptor(struct worker *worker, const struct acceptor *acceptor)
 {
-    struct client *client;
-    struct client *next;
-    client_read_fresh(worker);
-    DL_FOREACH_SAFE (worker->clients, client, next) {
-        if (client->acceptor != acceptor) {
-            continue;
-        }
-        client->keep = false;
-        if (client->state == CLIENT_H2) {
-            h2_part(client);
-        } else if (client->state == CLIENT_IDLE) {
-            client_close_idle(client);
-        }
-    }
-}
-
-void client_close_all(struct worker *worker)
-{
-    struct client *client;
-    struct client *next;
-    DL_FOREACH_SAFE (worker->clients, client, next) {
-        client_give_up(client, SHAKE_STOPPING);
-        client_lost(client);
-    }
+    client_read_fresh(worker); /* one that was accepted has its request served */
+    client_conns_drain(worker, acceptor);
 }

@@ -24,8 +24,7 @@
 #define SKEIN_NODE_PROXY_CLIENT_CLIENT_H
 
 #include "node/http/h1_body.h"
-#include "node/proxy/exchange/exchange.h"
-#include "node/proxy/log/tls_info.h"
+#include "node/proxy/client/client_conn.h"
 #include "node/tls/tls_lib.h"
 
 enum client_state {
@@ -50,10 +49,7 @@ struct client {
     struct sock sock;
     struct client_side side;
     struct wheel_entry timer;
-    struct client *prev; /* utlist: the worker's */
-    struct client *next;
-    struct acceptor *acceptor; /* it came by */
-    struct task resume;        /* takes up what is pipelined */
+    struct task resume; /* takes up what is pipelined */
     enum client_state state;
 
     bool resuming : 1; /* the task is queued */
@@ -81,14 +77,13 @@ struct client {
     uint64_t start_ns;        /* first byte of this request, or the last one; 0: none came */
     struct chunkq in;         /* an incomplete head, or what is pipelined */
     struct client_work *work; /* NULL: idle, and nothing is in `in` */
-    struct addr addr;         /* the peer's, or what its PROXY header says */
     struct addr *local;       /* where it went to, once told or asked for; NULL: ask the socket */
-    struct limiter_place *place; /* among the connections of this peer */
-    struct client_tls *tls;      /* NULL: it speaks in clear */
-    struct h2 *h2;               /* NULL: it speaks HTTP/1 */
-    struct binding_list bindings;
-    struct fwd_peer peer;
+    struct h2 *h2;            /* NULL: it speaks HTTP/1 */
+    struct client_conn conn;
 };
+
+/* Returns NULL for a connection that does not run over TCP. */
+struct client *client_of_conn(const struct client_conn *conn);
 
 /* Take the descriptor of an accepted connection. local: where it went to, as a PROXY header says;
  * NULL: where it came in. */
@@ -127,16 +122,11 @@ bool client_any_established(struct worker *worker);
 /* Before the next poll: read those that were accepted in this turn. */
 void client_read_fresh(struct worker *worker);
 
-/* Lists the connections and streams that load shedding may end. */
-void client_list_holders(struct worker *worker, enum overload_resource resource,
-                         struct holder_list *list);
-
 /* The worker drains: busy connections close after their response, idle ones now or, if they were
  * used recently, after a grace period for one more request. */
 void client_drain_all(struct worker *worker);
 /* The same for the clients of one acceptor, which has closed. */
 void client_drain_acceptor(struct worker *worker, const struct acceptor *acceptor);
-void client_close_all(struct worker *worker);
 void client_timeout(struct client *client);
 
 #endif

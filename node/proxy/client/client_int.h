@@ -60,6 +60,10 @@ void client_tls_first_request(struct client *client);
 /* It is ended here; if it has not shaken hands, this is why. Also for one that speaks in clear. */
 void client_give_up(struct client *client, enum shake_failure failure);
 
+/* client_conn_ops.list_holders; in client_shed.c */
+void client_list_holders(struct client_conn *conn, enum overload_resource resource,
+                         struct holder_list *list);
+
 /* Which answer a malformed request gets. */
 enum reason client_fault_reason(enum h1_fault fault);
 

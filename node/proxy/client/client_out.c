@@ -391,7 +391,7 @@ static bool side_peer(const struct client_side *side, struct addr *ret_peer)
 
 static const struct client_tls *side_tls(const struct client_side *side)
 {
-    return CONTAINER_OF(unconst(side), struct client, side)->tls;
+    return CONTAINER_OF(unconst(side), struct client, side)->conn.tls;
 }
 
 static struct sock *side_raw(struct client_side *side)

@@ -12,11 +12,21 @@ enum {
 
 static void shed_stream(const struct holder *holder)
 {
-    const struct client *client = holder->owner;
-    const struct h2_stream *stream =
-        nghttp2_session_get_stream_user_data(client->h2->session, holder->stream_id);
-    if (stream != NULL && stream->side.exchange != NULL) {
-        exchange_answer(stream->side.exchange, REASON_OVERLOAD);
+    const struct client_mux *mux = holder->owner;
+    for (const struct client_stream *at = mux->streams; at != NULL; at = at->next) {
+        if ((int32_t)at->id == holder->stream_id && at->side.exchange != NULL) {
+            exchange_answer(at->side.exchange, REASON_OVERLOAD);
+            return;
+        }
+    }
+}
+
+void client_mux_shed_requests(struct client_mux *mux)
+{
+    for (const struct client_stream *at = mux->streams; at != NULL; at = at->next) {
+        if (at->side.exchange != NULL) {
+            exchange_answer(at->side.exchange, REASON_OVERLOAD);
+        }
     }
 }
 
@@ -25,11 +35,7 @@ static void shed_connection(const struct holder *holder)
 {
     struct client *client = holder->owner;
     if (client->state == CLIENT_H2) {
-        for (const struct h2_stream *at = client->h2->streams; at != NULL; at = at->next) {
-            if (at->side.exchange != NULL) {
-                exchange_answer(at->side.exchange, REASON_OVERLOAD);
-            }
-        }
+        client_mux_shed_requests(&client->h2->mux);
         h2_refuse_streams(client);
         h2_push(client);
     } else if (client->side.exchange != NULL) {
@@ -53,7 +59,7 @@ static enum holder_state exchange_state(const struct exchange *exchange, bool pa
     return uploading && slow ? HOLDER_STALLED : HOLDER_ACTIVE;
 }
 
-static enum holder_state stream_state(const struct h2_stream *stream)
+static enum holder_state stream_state(const struct client_stream *stream)
 {
     if (stream->side.exchange != NULL) {
         return exchange_state(stream->side.exchange, stream->held);
@@ -61,13 +67,13 @@ static enum holder_state stream_state(const struct h2_stream *stream)
     return stream->heading || stream->discarding ? HOLDER_STALLED : HOLDER_ACTIVE;
 }
 
-static void list_streams(struct client *client, struct holder_list *list)
+static void list_streams(struct client_mux *mux, struct holder_list *list)
 {
-    for (const struct h2_stream *at = client->h2->streams; at != NULL; at = at->next) {
+    for (const struct client_stream *at = mux->streams; at != NULL; at = at->next) {
         if (at->side.exchange != NULL) {
             const struct holder holder = {.shed = shed_stream,
-                                          .owner = client,
-                                          .stream_id = at->id,
+                                          .owner = mux,
+                                          .stream_id = (int32_t)at->id,
                                           .state = stream_state(at),
                                           .since_ms = at->start_ns / NS_PER_MS};
             holder_list_add(list, client_address_of_settings(at->side.exchange), &holder);
@@ -75,44 +81,50 @@ static void list_streams(struct client *client, struct holder_list *list)
     }
 }
 
-static void list_connection(struct client *client, struct holder_list *list)
+void client_mux_list_holders(struct client_mux *mux, enum overload_resource resource,
+                             struct holder holder, struct holder_list *list)
 {
+    /* The connection that is asking for room must not be closed under its library's callback. */
+    if (resource == OVERLOAD_DESCRIPTORS && (mux->exchanges > 1 || mux->inside)) {
+        list_streams(mux, list);
+        return;
+    }
+    if (mux->streams != NULL) {
+        holder.state = HOLDER_IDLE;
+        holder.since_ms = mux->streams->start_ns / NS_PER_MS;
+    }
+    for (const struct client_stream *at = mux->streams; at != NULL; at = at->next) {
+        enum holder_state state = stream_state(at);
+        holder.state = MAX(holder.state, state);
+    }
+    holder_list_add(list, &mux->conn->addr, &holder);
+}
+
+void client_list_holders(struct client_conn *conn, enum overload_resource resource,
+                         struct holder_list *list)
+{
+    if (resource == OVERLOAD_HANDSHAKES && (conn->tls == NULL || !conn->tls->counted)) {
+        return;
+    }
+    struct client *client = client_of_conn(conn);
     const struct exchange *exchange = client->side.exchange;
     struct holder holder = {
         .shed = shed_connection, .owner = client, .since_ms = client->start_ns / NS_PER_MS};
     if (exchange != NULL) {
         holder.state = exchange_state(exchange, client->held);
-    } else if (client->state == CLIENT_H2 && client->h2->streams != NULL) {
-        holder.since_ms = client->h2->streams->start_ns / NS_PER_MS;
-        for (const struct h2_stream *at = client->h2->streams; at != NULL; at = at->next) {
-            enum holder_state state = stream_state(at);
-            holder.state = MAX(holder.state, state);
-        }
     } else if (sock_waiting(&client->sock) != 0) {
         holder.state = HOLDER_ACTIVE;
     } else if (client->state == CLIENT_HEAD) {
         holder.state = HOLDER_STALLED;
     } else {
         holder.state = client->start_ns == 0 ? HOLDER_SILENT : HOLDER_IDLE;
-        holder.since_ms = client->state == CLIENT_H2 ? client->h2->since_ms : client->progress_ms;
+        holder.since_ms =
+            client->state == CLIENT_H2 ? client->h2->mux.since_ms : client->progress_ms;
     }
-    holder_list_add(list, exchange != NULL ? client_address_of_settings(exchange) : &client->addr,
-                    &holder);
-}
-
-void client_list_holders(struct worker *worker, enum overload_resource resource,
-                         struct holder_list *list)
-{
-    for (struct client *client = worker->clients; client != NULL; client = client->next) {
-        if (resource == OVERLOAD_HANDSHAKES && (client->tls == NULL || !client->tls->counted)) {
-            continue;
-        }
-        /* The session that is asking for room must not be closed under nghttp2's callback. */
-        if (resource == OVERLOAD_DESCRIPTORS && client->state == CLIENT_H2 &&
-            (client->h2->exchanges > 1 || client->h2->inside)) {
-            list_streams(client, list);
-        } else {
-            list_connection(client, list);
-        }
+    if (client->state == CLIENT_H2) {
+        client_mux_list_holders(&client->h2->mux, resource, holder, list);
+    } else {
+        holder_list_add(list, exchange != NULL ? client_address_of_settings(exchange) : &conn->addr,
+                        &holder);
     }
 }

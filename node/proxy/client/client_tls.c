@@ -10,23 +10,23 @@
 
 void client_tls_opened(struct client *client)
 {
-    if (tls_client_opened(client->sock.worker, client->acceptor, client->tls)) {
+    if (tls_client_opened(client->sock.worker, client->conn.acceptor, client->conn.tls)) {
         h2_begin(client);
     }
 }
 
 void client_tls_closed(struct client *client)
 {
-    if (client->tls->counted) {
-        tls_client_failed(client->sock.worker, client->acceptor, &client->addr, client->tls,
-                          client->sock.tls->job == NULL);
+    if (client->conn.tls->counted) {
+        tls_client_failed(client->sock.worker, client->conn.acceptor, &client->conn.addr,
+                          client->conn.tls, client->sock.tls->job == NULL);
     }
 }
 
 void client_give_up(struct client *client, enum shake_failure failure)
 {
-    if (UNLIKELY(client->tls != NULL)) {
-        client->tls->failure = failure;
+    if (UNLIKELY(client->conn.tls != NULL)) {
+        client->conn.tls->failure = failure;
     }
 }
 
@@ -34,7 +34,7 @@ void client_give_up(struct client *client, enum shake_failure failure)
  * come again, as many do when endpoints are slow, that costs no full handshake. */
 void client_tls_first_request(struct client *client)
 {
-    client->tls->fresh = false;
+    client->conn.tls->fresh = false;
     worker_deadline(client->sock.worker, &client->timer,
                     MIN(client->client_ms, (uint32_t)CLIENT_TICKET_MS));
 }
@@ -42,7 +42,7 @@ void client_tls_first_request(struct client *client)
 bool client_any_established(struct worker *worker)
 {
     enum { ESTABLISHED_NS = 1000 * 1000 * 1000 };
-    const struct client *oldest = worker->clients;
+    const struct client_conn *oldest = worker->clients;
     return oldest != NULL &&
            (oldest->tls == NULL || worker_turn_ns(worker) - oldest->tls->start_ns > ESTABLISHED_NS);
 }
@@ -61,8 +61,8 @@ void client_accept_tls(struct worker *worker, const struct client_origin *origin
                              });
         return;
     }
-    client->tls = tls_client_new(worker, origin->acceptor, secure->engine, secure->policy,
-                                 secure->server_name);
+    client->conn.tls = tls_client_new(worker, origin->acceptor, secure->engine, secure->policy,
+                                      secure->server_name);
     sock_start_tls(&client->sock, secure->engine, TLS_SERVER);
     client->sock.tls->forwarded = origin->acceptor->hop;
     sock_tls_input(&client->sock, bytes, len);

@@ -10,22 +10,13 @@
 
 #include <utlist.h>
 
-/*
- * Frames that ask for work and bring nothing (PING, SETTINGS, empty DATA, WINDOW_UPDATE, PRIORITY)
- * cost a client patience, streams that come to nothing much more of it; responses and time give it
- * back. Without any left the connection shuts down gracefully, because a browser repeats requests,
- * even a POST, that an abrupt close leaves unanswered. It is aborted if the client overdraws by as
- * much again. Of a flood of CONTINUATION frames nghttp2 takes care, and of streams beyond the
- * limit.
+/* client_stream.h describes the flood budget. PING, SETTINGS, empty DATA, WINDOW_UPDATE and
+ * PRIORITY draw on it. nghttp2 handles floods of CONTINUATION frames, and streams beyond the limit.
  */
 enum {
-    H2_PATIENCE_MAX = 10000,
-    H2_PATIENCE_PER_S = 2000,
-    H2_PATIENCE_RESET = 20,   /* so 500 at once, and 100 a second */
     H2_PATIENCE_BYTES = 1024, /* of a response: some clients acknowledge each 4 KiB, twice */
-    H2_PART_MS = 1000,
-    H2_OUTBOUND_MAX = 10000, /* frames that wait because the client does not read */
-    H2_WRITE_BYTES = 49152,  /* written at once, and one frame more */
+    H2_OUTBOUND_MAX = 10000,  /* frames that wait because the client does not read */
+    H2_WRITE_BYTES = 49152,   /* written at once, and one frame more */
 };
 
 static struct worker *worker_of(const struct client *client)
@@ -56,16 +47,11 @@ static struct h2_stream *stream_of(nghttp2_session *session, int32_t id)
     return nghttp2_session_get_stream_user_data(session, id);
 }
 
-static void pay(struct h2 *h2, int32_t patience)
-{
-    h2->patience = MIN(h2->patience + patience, (int32_t)H2_PATIENCE_MAX);
-}
-
 /* After the final GOAWAY a reset starts no work, so it costs no more than any other frame. */
 static void charge_reset(struct h2 *h2)
 {
     if (!h2->flooded) {
-        pay(h2, -H2_PATIENCE_RESET);
+        client_mux_earn(&h2->mux, -FLOOD_COST_RESET);
     }
 }
 
@@ -77,9 +63,9 @@ static int on_begin_frame(nghttp2_session *session, const nghttp2_frame_hd *hd, 
         hd->type == NGHTTP2_DATA && (hd->length != 0 || (hd->flags & NGHTTP2_FLAG_END_STREAM) != 0);
     struct h2 *h2 = client->h2;
     if (!is_data && (hd->type != NGHTTP2_HEADERS || h2->flooded)) {
-        h2->patience--;
+        h2->mux.flood_budget--;
     }
-    if (h2->patience < 0 && !h2->flooded) {
+    if (h2->mux.flood_budget < 0 && !h2->flooded) {
         h2->flooded = true;
         stat_add(&worker_of(client)->stats, STAT_H2_FLOOD, 1);
         h2_refuse_streams(client);
@@ -102,12 +88,14 @@ static int on_begin_headers(nghttp2_session *session, const nghttp2_frame *frame
     h2_block_begin(&client->h2->head);
     if (frame->headers.cat == NGHTTP2_HCAT_REQUEST) {
         struct h2_stream *stream = h2_stream_new(client, frame->hd.stream_id);
-        client->h2->last_accepted = stream->id;
-        (void)nghttp2_session_set_stream_user_data(session, stream->id, stream); /* it is there */
+        client->h2->last_accepted = frame->hd.stream_id;
+        (void)nghttp2_session_set_stream_user_data(session, frame->hd.stream_id,
+                                                   stream); /* it is there */
         /* Unless the client says otherwise (RFC 9218), responses take turns: a large one is not to
          * keep others waiting. */
         const nghttp2_extpri turns = {.urgency = NGHTTP2_EXTPRI_DEFAULT_URGENCY, .inc = 1};
-        (void)nghttp2_session_change_extpri_stream_priority(session, stream->id, &turns, 0);
+        (void)nghttp2_session_change_extpri_stream_priority(session, frame->hd.stream_id, &turns,
+                                                            0);
     }
     return 0;
 }
@@ -130,12 +118,17 @@ static void take_headers(struct client *client, const nghttp2_frame *frame,
     if (frame->headers.cat == NGHTTP2_HCAT_REQUEST) {
         if (h2->head.priority.len != 0) {
             const nghttp2_extpri priority = h2_block_priority(&h2->head);
-            (void)nghttp2_session_change_extpri_stream_priority(h2->session, stream->id, &priority,
-                                                                0);
+            (void)nghttp2_session_change_extpri_stream_priority(h2->session, frame->hd.stream_id,
+                                                                &priority, 0);
         }
-        h2_stream_request(stream, (frame->hd.flags & NGHTTP2_FLAG_END_STREAM) == 0);
-    } else if ((frame->hd.flags & NGHTTP2_FLAG_END_STREAM) == 0 || stream->websocket != NULL) {
-        h2_stream_abort(stream, NGHTTP2_PROTOCOL_ERROR); /* RFC 9113 8.1 and 8.5 */
+        client->start_ns = stream->base.start_ns;
+        client_stream_request(&stream->base, &h2->head, h2->head_size,
+                              (frame->hd.flags & NGHTTP2_FLAG_END_STREAM) == 0);
+        if (worker_of(client)->parting) {
+            h2_part(client);
+        }
+    } else if ((frame->hd.flags & NGHTTP2_FLAG_END_STREAM) == 0 || stream->base.websocket != NULL) {
+        client_stream_abort(&stream->base, STREAM_MALFORMED); /* RFC 9113 8.1 and 8.5 */
     } else {
         h2_stream_end(stream, true);
     }
@@ -179,7 +172,7 @@ static int on_data_chunk(nghttp2_session *session, uint8_t flags, int32_t id, co
     (void)arg;
     (void)nghttp2_session_consume_connection(session, len); /* fails for lack of memory only */
     if (stream != NULL) {
-        h2_stream_data(stream, (const char *)bytes, len);
+        client_stream_data(&stream->base, (const char *)bytes, len);
     }
     return 0;
 }
@@ -209,14 +202,14 @@ static int on_frame_send(nghttp2_session *session, const nghttp2_frame *frame, v
     struct client *client = arg;
     bool is_data = frame->hd.type == NGHTTP2_DATA;
     if (is_data) {
-        pay(client->h2, 3 + (int32_t)frame->hd.length / H2_PATIENCE_BYTES);
+        client_mux_earn(&client->h2->mux, 3 + (int32_t)frame->hd.length / H2_PATIENCE_BYTES);
     }
     if ((is_data || frame->hd.type == NGHTTP2_HEADERS) &&
         (frame->hd.flags & NGHTTP2_FLAG_END_STREAM) != 0) {
         struct h2_stream *stream = stream_of(session, frame->hd.stream_id);
-        pay(client->h2, H2_PATIENCE_RESET);
-        if (stream != NULL && !stream->request_done && !stream->tunnel) {
-            h2_stream_discard(stream);
+        client_mux_earn(&client->h2->mux, FLOOD_COST_RESET);
+        if (stream != NULL) {
+            client_stream_sent(&stream->base);
         }
     } else if (frame->hd.type == NGHTTP2_RST_STREAM &&
                frame->rst_stream.error_code != NGHTTP2_NO_ERROR) {
@@ -269,7 +262,7 @@ static void pump(struct client *client)
     struct sock *sock = &client->sock;
     struct buf *out = &worker_of(client)->head_out;
     ssize_t n = 1;
-    h2->inside = true;
+    h2->mux.inside = true;
     while (n > 0 && sock_waiting(sock) <= SOCK_FULL_BYTES) {
         const uint8_t *bytes;
         buf_reset(out);
@@ -279,7 +272,7 @@ static void pump(struct client *client)
         }
         sock_write(sock, out->data, out->len);
     }
-    h2->inside = false;
+    h2->mux.inside = false;
     if (n > 0) {
         sock_want_drain(sock);
     }
@@ -287,7 +280,7 @@ static void pump(struct client *client)
 
 void h2_push(struct client *client)
 {
-    if (!client->h2->inside && client->state == CLIENT_H2) {
+    if (!client->h2->mux.inside && client->state == CLIENT_H2) {
         client->h2->pushing = true;
         pump(client);
         client->h2->pushing = false;
@@ -333,19 +326,6 @@ void h2_flush_soon(struct client *client)
     }
 }
 
-/* Time gives patience back. */
-static void refill(struct client *client)
-{
-    struct h2 *h2 = client->h2;
-    uint64_t now_ms = now_of(client);
-    uint64_t gained =
-        MIN((now_ms - h2->paid_ms) * H2_PATIENCE_PER_S / 1000, (uint64_t)H2_PATIENCE_MAX);
-    if (gained != 0) {
-        pay(h2, (int32_t)gained);
-        h2->paid_ms = now_ms;
-    }
-}
-
 /* Passes input to nghttp2 and reports the errors that it ignores. Negative: nghttp2's error. */
 static ssize_t receive(struct h2 *h2, const uint8_t *bytes, size_t len)
 {
@@ -371,10 +351,10 @@ static ssize_t receive(struct h2 *h2, const uint8_t *bytes, size_t len)
 void h2_input(struct client *client, const char *bytes, size_t len)
 {
     struct h2 *h2 = client->h2;
-    refill(client);
-    h2->inside = true;
+    client_mux_refill(&h2->mux);
+    h2->mux.inside = true;
     ssize_t n = receive(h2, (const uint8_t *)bytes, len);
-    h2->inside = false;
+    h2->mux.inside = false;
     if (!h2->in_block) { /* a connection holds memory only for an incomplete header block */
         h2_block_move_memory(&worker_of(client)->spare_block, &h2->head);
         h2_block_deinit(&h2->head);
@@ -385,7 +365,7 @@ void h2_input(struct client *client, const char *bytes, size_t len)
         client_lost(client);
         return;
     }
-    if (h2->patience < -H2_PATIENCE_MAX ||
+    if (h2->mux.flood_budget < -FLOOD_BUDGET_MAX ||
         nghttp2_session_get_outbound_queue_size(h2->session) > H2_OUTBOUND_MAX) {
         abort_flood(h2);
     }
@@ -469,23 +449,22 @@ void h2_begin(struct client *client)
     client->state = CLIENT_H2;
     client->sock.ops = &h2_sock_ops;
     client->keepalive_ms = defaults->timeouts.keepalive_ms;
-    h2->since_ms = h2->moved_ms = h2->paid_ms = now_of(client);
-    h2->patience = H2_PATIENCE_MAX;
+    client_mux_init(&h2->mux, &h2_mux_ops, worker, &client->conn, HTTP_2);
     h2_block_init(&h2->head, defaults->header_bytes_max);
     h2_frames_init(&h2->frames);
     make_session(client);
     const nghttp2_settings_entry settings[] = {
         {NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS,
-         defaults->h2_streams_max != 0 ? defaults->h2_streams_max : H2_STREAMS_DEFAULT},
+         defaults->h2_streams_max != 0 ? defaults->h2_streams_max : MUX_STREAMS_DEFAULT},
         {NGHTTP2_SETTINGS_ENABLE_CONNECT_PROTOCOL, 1},
-        {NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE, H2_STREAM_WINDOW},
+        {NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE, MUX_STREAM_WINDOW},
         {NGHTTP2_SETTINGS_MAX_HEADER_LIST_SIZE, defaults->header_bytes_max},
         {NGHTTP2_SETTINGS_NO_RFC7540_PRIORITIES, 1},
     };
     int rc = nghttp2_submit_settings(h2->session, NGHTTP2_FLAG_NONE, settings, ARRAY_LEN(settings));
     ASSERT(rc == 0);
     rc = nghttp2_session_set_local_window_size(h2->session, NGHTTP2_FLAG_NONE, 0,
-                                               H2_CONNECTION_WINDOW);
+                                               MUX_CONNECTION_WINDOW);
     ASSERT(rc == 0);
     stat_add(&worker->stats, STAT_H2_CONNECTIONS, 1);
     counter_add(&worker->stats.h2_clients, 1);
@@ -496,7 +475,7 @@ void h2_free(struct client *client)
 {
     struct h2 *h2 = client->h2;
     if (h2 != NULL) {
-        ASSERT(h2->streams == NULL);
+        ASSERT(h2->mux.streams == NULL);
         counter_add(&worker_of(client)->stats.h2_clients, UINT64_MAX); /* one less */
         nghttp2_session_del(h2->session);
         h2_block_deinit(&h2->head);
@@ -506,10 +485,10 @@ void h2_free(struct client *client)
 
 void h2_cancel(struct client *client)
 {
-    struct h2_stream *stream, *next;
-    DL_FOREACH_SAFE (client->h2->streams, stream, next) {
-        (void)nghttp2_session_set_stream_user_data(client->h2->session, stream->id, NULL);
-        h2_stream_closed(stream);
+    struct client_stream *stream, *next;
+    DL_FOREACH_SAFE (client->h2->mux.streams, stream, next) {
+        (void)nghttp2_session_set_stream_user_data(client->h2->session, (int32_t)stream->id, NULL);
+        h2_stream_closed(h2_stream_of(stream));
     }
 }
 
@@ -518,10 +497,10 @@ void h2_part(struct client *client)
     struct h2 *h2 = client->h2;
     if (!h2->parting) {
         h2->parting = true;
-        h2->since_ms = now_of(client);
+        h2->mux.since_ms = now_of(client);
         (void)nghttp2_submit_shutdown_notice(h2->session);
         (void)nghttp2_submit_ping(h2->session, NGHTTP2_FLAG_NONE, NULL);
-        worker_deadline(worker_of(client), &client->timer, H2_PART_MS);
+        worker_deadline(worker_of(client), &client->timer, MUX_GOAWAY_MS);
         h2_flush_soon(client);
     }
 }
@@ -539,14 +518,14 @@ static void arm(struct client *client, uint64_t due_ms)
 void h2_refuse_streams(struct client *client)
 {
     client->h2->parting = true;
-    client->h2->since_ms = now_of(client);
+    client->h2->mux.since_ms = now_of(client);
     say_last(client);
-    arm(client, now_of(client) + H2_PART_MS);
+    arm(client, now_of(client) + MUX_GOAWAY_MS);
 }
 
-void h2_arm_stream(struct h2_stream *stream)
+void h2_arm(struct client_mux *mux, uint64_t due_ms)
 {
-    arm(stream->client, stream->progress_ms + stream->client_ms);
+    arm(CONTAINER_OF(mux->conn, struct client, conn), due_ms);
 }
 
 void h2_idle(struct client *client)
@@ -557,7 +536,7 @@ void h2_idle(struct client *client)
     }
     h2_block_deinit(&h2->head); /* an idle connection holds no buffer */
     if (!h2->parting) {
-        h2->since_ms = now_of(client);
+        h2->mux.since_ms = now_of(client);
         worker_deadline(worker_of(client), &client->timer, client->keepalive_ms);
     }
 }
@@ -565,7 +544,7 @@ void h2_idle(struct client *client)
 /* The client takes nothing of what is there for it. */
 static bool is_stuck(struct client *client)
 {
-    uint64_t idle_ms = now_of(client) - client->h2->moved_ms;
+    uint64_t idle_ms = now_of(client) - client->h2->mux.moved_ms;
     return sock_waiting(&client->sock) != 0 ? !sock_progressed(&client->sock)
                                             : idle_ms >= client->client_ms;
 }
@@ -574,10 +553,10 @@ static bool is_stuck(struct client *client)
  * the connection. */
 static void time_streams(struct client *client)
 {
-    struct h2_stream *stream, *next;
+    struct client_stream *stream, *next;
     uint64_t now_ms = now_of(client);
     bool asked = false, stuck = false;
-    DL_FOREACH_SAFE (client->h2->streams, stream, next) {
+    DL_FOREACH_SAFE (client->h2->mux.streams, stream, next) {
         if (stream->progress_ms + stream->client_ms <= now_ms) {
             stuck = asked ? stuck : is_stuck(client);
             asked = true;
@@ -585,11 +564,11 @@ static void time_streams(struct client *client)
                 client_lost(client); /* it would not hear of it either */
                 return;
             }
-            h2_stream_late(stream, stuck);
+            h2_stream_late(h2_stream_of(stream), stuck);
         }
     }
-    DL_FOREACH (client->h2->streams, stream) {
-        h2_arm_stream(stream);
+    DL_FOREACH (client->h2->mux.streams, stream) {
+        client_stream_arm(stream);
     }
 }
 
@@ -597,21 +576,22 @@ void h2_timeout(struct client *client)
 {
     struct h2 *h2 = client->h2;
     uint64_t now_ms = now_of(client);
-    if (h2->parting && !h2->parted && now_ms - h2->since_ms >= H2_PART_MS) {
+    if (h2->parting && !h2->parted && now_ms - h2->mux.since_ms >= MUX_GOAWAY_MS) {
         say_last(client); /* it does not answer */
-        h2->since_ms = now_ms;
-    } else if (h2->streams == NULL && h2->parted && now_ms - h2->since_ms >= H2_PART_MS) {
+        h2->mux.since_ms = now_ms;
+    } else if (h2->mux.streams == NULL && h2->parted &&
+               now_ms - h2->mux.since_ms >= MUX_GOAWAY_MS) {
         client_lost(client); /* nor does it take what is said */
         return;
-    } else if (h2->streams == NULL && !h2->parting) {
+    } else if (h2->mux.streams == NULL && !h2->parting) {
         h2_part(client);
         return;
     }
-    if (h2->streams != NULL) {
+    if (h2->mux.streams != NULL) {
         time_streams(client);
     }
     if (h2->parting && client->state == CLIENT_H2) {
-        arm(client, now_ms + H2_PART_MS);
+        arm(client, now_ms + MUX_GOAWAY_MS);
     }
     h2_flush_soon(client);
 }

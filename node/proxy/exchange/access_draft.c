@@ -558,7 +558,7 @@ static uint8_t put_refused_head(struct access_items *items, const struct exchang
             access_item_put(items, parts[i].id, parts[i].text, parts[i].len, parts[i].max);
         }
     }
-    return refusal->h2 ? 20 : (uint8_t)(10 + found.minor);
+    return refusal->version != 0 ? refusal->version : (uint8_t)(10 + found.minor);
 }
 
 void access_refused(struct worker *worker, const struct exchange_refusal *refusal)

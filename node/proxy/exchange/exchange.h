@@ -252,7 +252,7 @@ struct exchange_refusal {
     uint64_t start_ns;            /* first byte; 0: not a byte came */
     enum reason reason;           /* REASON_NONE: the client went away, nothing was answered */
     const struct client_tls *tls; /* NULL: the client speaks in clear */
-    bool h2;                      /* it came by HTTP/2 */
+    uint8_t version;              /* HTTP_2 or HTTP_3; 0: as the head says */
     /* Spans of head; NULL: head is HTTP/1 text. */
     const struct h1_salvage *salvage;
     const char *head; /* the part of the request head that arrived, unvalidated; may be NULL */

@@ -108,6 +108,13 @@ static bool needs_http1(const struct exchange *exchange, const struct exchange_r
            server_name[0] != '\0' && strcmp(server_name, request->message.head->host_name) != 0;
 }
 
+/* The same for a host that has opted out of HTTP/3. */
+static bool needs_tcp(const struct exchange *exchange, const struct exchange_request *request)
+{
+    return UNLIKELY(request->message.version == HTTP_3) && exchange->host->tls != NULL &&
+           exchange->host->tls->http3_off;
+}
+
 /* Groups of different sets ignore each other, so no tenant can put another's hosts in a group. */
 __attribute__((noinline)) static bool is_in_other_group(const struct exchange *exchange,
                                                         const struct exchange_request *request)
@@ -147,6 +154,7 @@ enum reason exchange_check_scheme(struct exchange *exchange, const struct exchan
         return REASON_NONE;
     }
     if (!is_directed(exchange, request->tls) || needs_http1(exchange, request) ||
+        needs_tcp(exchange, request) ||
         (UNLIKELY(rule->in_connection_group) && is_in_other_group(exchange, request))) {
         return REASON_MISDIRECTED;
     }

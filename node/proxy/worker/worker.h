@@ -41,7 +41,7 @@ enum {
     WORKER_HEAD_OUT_MAX = 130000, /* an outgoing head: the largest incoming one and what is added */
 };
 
-struct client;
+struct client_conn;
 struct upstream;
 struct tls_ctx;
 struct tls_lib;
@@ -87,7 +87,7 @@ struct worker {
     struct acceptor *listening;  /* utlist: all that accept, those of TCP ports too */
     struct acceptor *held;       /* utlist: those that wait for the handshake thread */
     bool accepting_paused;       /* some of them are paused */
-    struct client *clients;      /* utlist: all that are open */
+    struct client_conn *clients; /* utlist: all that are open */
     struct upstream *upstreams;  /* utlist: all that are open */
     struct tcp *tcps;            /* utlist: all that are open */
     struct greet *greets;        /* utlist: all that are open */

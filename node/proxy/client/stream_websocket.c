@@ -1,10 +1,11 @@
 /*
- * WebSockets over HTTP/2 (RFC 8441). The exchange and the endpoint see an HTTP/1.1 upgrade request
- * without a body. After the endpoint's 101 the stream's DATA frames are the tunnel.
+ * WebSockets over HTTP/2 and HTTP/3 (RFC 8441, RFC 9220). The exchange and the endpoint see an
+ * HTTP/1.1 upgrade request without a body. After the endpoint's 101 the stream's DATA frames are
+ * the tunnel.
  */
 #include "node/base/mem.h"
 #include "node/http/h1_edit.h"
-#include "node/proxy/client/h2_int.h"
+#include "node/proxy/client/client_stream.h"
 #include "node/proxy/log/access_log.h"
 #include "node/proxy/route/half_close.h"
 #include "node/tls/websocket_key.h"
@@ -12,26 +13,25 @@
 static const char key_name[] = "sec-websocket-key";
 static const char accept_name[] = "sec-websocket-accept";
 
-struct h2_websocket {
+struct stream_websocket {
     struct websocket_key challenge;
     /* Data that arrived before the 101, at most one window. An endpoint that declines the upgrade
      * would read it as another request. */
     struct chunkq early;
 };
 
-bool h2_websocket_begin(struct h2_stream *stream)
+bool stream_websocket_begin(struct client_stream *stream, struct h2_block *block)
 {
     stream->websocket = mem_new(sizeof(*stream->websocket));
     struct websocket_key *challenge = &stream->websocket->challenge;
     if (!websocket_key_generate(challenge)) {
         return false;
     }
-    h2_block_field(&stream->client->h2->head, key_name, strlen(key_name), challenge->key,
-                   WEBSOCKET_KEY_LEN);
+    h2_block_field(block, key_name, strlen(key_name), challenge->key, WEBSOCKET_KEY_LEN);
     return true;
 }
 
-void h2_websocket_drop_client_key(struct http_message *request)
+void stream_websocket_drop_client_key(struct http_message *request)
 {
     bool has_own = false; /* which is the last one */
     for (uint32_t i = request->head->field_count; i-- > 0;) {
@@ -44,21 +44,21 @@ void h2_websocket_drop_client_key(struct http_message *request)
     }
 }
 
-void h2_websocket_free(struct h2_stream *stream)
+void stream_websocket_free(struct client_stream *stream)
 {
-    chunkq_clear(&h2_stream_worker(stream)->io.chunks, &stream->websocket->early);
+    chunkq_clear(&stream->mux->worker->io.chunks, &stream->websocket->early);
     mem_free(stream->websocket);
 }
 
-void h2_websocket_buffer(struct h2_stream *stream, const char *bytes, size_t len)
+void stream_websocket_buffer(struct client_stream *stream, const char *bytes, size_t len)
 {
-    chunkq_put(&h2_stream_worker(stream)->io.chunks, &stream->websocket->early, bytes, len);
+    chunkq_put(&stream->mux->worker->io.chunks, &stream->websocket->early, bytes, len);
 }
 
-bool h2_websocket_check(struct client_side *side, struct http_message *response)
+bool stream_websocket_check(struct client_side *side, struct http_message *response)
 {
     static const char cause[] = "response: the endpoint did not complete the WebSocket handshake";
-    const struct h2_stream *stream = CONTAINER_OF(side, struct h2_stream, side);
+    const struct client_stream *stream = CONTAINER_OF(side, struct client_stream, side);
     struct h1_head *head = response->head;
     if (head->status >= 300) { /* any 2xx would tell the client that the tunnel is open */
         return true;
@@ -75,28 +75,28 @@ bool h2_websocket_check(struct client_side *side, struct http_message *response)
     return true;
 }
 
-static void set_timeout(struct h2_stream *stream, uint32_t timeout_ms)
+static void set_timeout(struct client_stream *stream, uint32_t timeout_ms)
 {
     stream->client_ms = timeout_ms;
-    stream->progress_ms = worker_now(h2_stream_worker(stream));
-    h2_arm_stream(stream);
+    stream->progress_ms = worker_now(stream->mux->worker);
+    client_stream_arm(stream);
 }
 
-void h2_websocket_open(struct h2_stream *stream)
+void stream_websocket_open(struct client_stream *stream)
 {
     struct chunkq *early = &stream->websocket->early;
     stream->tunnel = true;
     set_timeout(stream, stream->side.exchange->timeouts.tunnel_ms);
     for (const struct chunk *chunk = early->head; chunk != NULL; chunk = chunk->next) {
-        h2_stream_data(stream, chunk->bytes + chunk->start, chunk->end - chunk->start);
+        client_stream_data(stream, chunk->bytes + chunk->start, chunk->end - chunk->start);
     }
-    chunkq_clear(&h2_stream_worker(stream)->io.chunks, early);
+    chunkq_clear(&stream->mux->worker->io.chunks, early);
     if (stream->request_done) {
-        h2_websocket_client_finished(stream);
+        stream_websocket_client_finished(stream);
     }
 }
 
-void h2_websocket_client_finished(struct h2_stream *stream)
+void stream_websocket_client_finished(struct client_stream *stream)
 {
     struct exchange *exchange = stream->side.exchange;
     if (stream->tunnel && exchange != NULL) {
@@ -106,7 +106,7 @@ void h2_websocket_client_finished(struct h2_stream *stream)
     }
 }
 
-void h2_websocket_endpoint_finished(struct h2_stream *stream)
+void stream_websocket_endpoint_finished(struct client_stream *stream)
 {
     uint32_t fin_ms = stream->side.exchange->timeouts.server_fin_ms;
     set_timeout(stream, half_closed_tunnel_ms(stream->client_ms, fin_ms));
