@@ -72,6 +72,7 @@ void tls_lib_free(struct tls_lib *lib)
     cache_clear(&lib->certs);
     X509_STORE_free(lib->system);
     BIO_free(lib->bio);
+    tls_quic_algorithms_free(lib);
     tls_ticket_end(lib);
     if (lib->provider != NULL) {
         (void)OSSL_PROVIDER_unload(lib->provider); /* nothing is left that uses it */
@@ -148,10 +149,13 @@ int tls_lib_accept(struct tls_lib *lib, const struct tls_accept *accept, struct 
                    struct tls_engine **ret_eng, struct err_info *err)
 {
     tls_err_clear();
-    const uint8_t *digest = tls_policy_digest(accept->policy);
+    uint8_t digest[TLS_DIGEST_BYTES];
+    memcpy(digest, tls_policy_digest(accept->policy), sizeof(digest));
+    digest[0] ^= accept->quic; /* QUIC has its own context */
     struct tls_item *server = cache_find(&lib->servers, digest, TLS_DIGEST_BYTES);
     if (server == NULL) {
-        SSL_CTX *ctx = tls_make_server(lib, accept->policy);
+        SSL_CTX *ctx = accept->quic ? tls_make_quic_server(lib, accept->policy)
+                                    : tls_make_server(lib, accept->policy);
         if (ctx == NULL) {
             return tls_err_take(err, RC_INVALID, "the policy cannot be used");
         }

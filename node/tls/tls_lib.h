@@ -48,6 +48,7 @@ struct tls_accept {
     const char *alpn;
     bool h2;   /* ALPN: h2 is taken before http/1.1 */
     bool acme; /* ALPN: select acme-tls/1, which the client has offered */
+    bool quic; /* the engine is driven by tls_quic.h */
     /* A full handshake stops with RC_BUSY before its key exchange and signature. */
     bool pauses;
 };

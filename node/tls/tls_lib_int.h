@@ -8,6 +8,7 @@
 #include "node/tls/tls_cert_int.h"
 #include "node/tls/tls_impl.h"
 #include "node/tls/tls_lib.h"
+#include "node/tls/tls_quic.h"
 
 #include <openssl/provider.h>
 #include <openssl/x509.h>
@@ -41,6 +42,12 @@ struct ticket_derived {
     uint8_t mac_key[32];
 };
 
+struct tls_quic_algorithms {
+    EVP_KDF_CTX *kdf;
+    EVP_CIPHER *packet;
+    EVP_CIPHER *header;
+};
+
 struct tls_lib {
     struct tls_lib_config config;
     OSSL_LIB_CTX *libctx;
@@ -53,6 +60,7 @@ struct tls_lib {
     uint64_t parsed; /* certificates, ever */
     EVP_CIPHER *ticket_cipher;
     EVP_KDF *kdf;
+    struct tls_quic_algorithms quic[TLS_QUIC_SUITES];
     struct ticket_derived derived[TICKET_DERIVED_MAX]; /* by hash; a newer one takes the place */
 };
 
@@ -80,8 +88,19 @@ bool tls_make_common(SSL_CTX *ctx, const struct tls_policy *policy);
 SSL_CTX *tls_make_server(struct tls_lib *lib, const struct tls_policy *policy);
 SSL_CTX *tls_make_client(struct tls_lib *lib, const struct tls_target *target);
 
+/* Appends the line to the key log, if there is one. */
+void tls_log_key_line(const SSL *ssl, const char *line);
+
 /* Of IPv4 or IPv6, rather than a DNS name. */
 bool tls_is_address(const char *name);
+
+/* ---- tls_quic.c, tls_quic_keys.c ---- */
+
+SSL_CTX *tls_make_quic_server(struct tls_lib *lib, const struct tls_policy *policy);
+/* The key with which a client would seal TLS records. */
+struct tls_quic_key *tls_quic_record_key(struct tls_lib *lib, const struct tls_quic_secret *secret,
+                                         uint8_t ret_iv[TLS_QUIC_IV_BYTES]);
+void tls_quic_algorithms_free(struct tls_lib *lib);
 
 /* ---- tls_ticket.c ---- */
 

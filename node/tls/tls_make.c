@@ -163,12 +163,12 @@ static X509_STORE *system_store(struct tls_lib *lib)
     return lib->system;
 }
 
-static void on_key_line(const SSL *ssl, const char *line)
+void tls_log_key_line(const SSL *ssl, const char *line)
 {
     const struct tls_session *own = SSL_get_app_data(ssl);
     const struct iovec parts[] = {{.iov_base = unconst(line), .iov_len = strlen(line)},
                                   {.iov_base = unconst("\n"), .iov_len = 1}};
-    if (writev(own->lib->config.keylog_fd, parts, 2) < 0) {
+    if (own->lib->config.keylog_fd >= 0 && writev(own->lib->config.keylog_fd, parts, 2) < 0) {
         return; /* a help for debugging: nobody is served worse without it */
     }
 }
@@ -318,7 +318,7 @@ SSL_CTX *tls_make_server(struct tls_lib *lib, const struct tls_policy *policy)
     SSL_CTX_set_alpn_select_cb(ctx, on_alpn, NULL);
     (void)SSL_CTX_set_tlsext_status_cb(ctx, on_status);
     if (lib->config.keylog_fd >= 0) {
-        SSL_CTX_set_keylog_callback(ctx, on_key_line);
+        SSL_CTX_set_keylog_callback(ctx, tls_log_key_line);
     }
     return ctx;
 }
@@ -394,7 +394,7 @@ SSL_CTX *tls_make_client(struct tls_lib *lib, const struct tls_target *target)
         tls_host_add_key_share(ctx, target->policy->groups);
     }
     if (lib->config.keylog_fd >= 0) {
-        SSL_CTX_set_keylog_callback(ctx, on_key_line);
+        SSL_CTX_set_keylog_callback(ctx, tls_log_key_line);
     }
     return ctx;
 }
