@@ -29,6 +29,16 @@ pkg_check_modules(openssl REQUIRED IMPORTED_TARGET openssl>=3.0)
 pkg_check_modules(curl REQUIRED IMPORTED_TARGET libcurl)
 find_path(UTHASH_INCLUDE uthash.h REQUIRED)
 
+option(SKEIN_HTTP3 "serve HTTP/3 if ngtcp2 and nghttp3 are installed" ON)
+if(SKEIN_HTTP3)
+  pkg_check_modules(http3 IMPORTED_TARGET libngtcp2>=0.12.1 libnghttp3>=0.8.0)
+endif()
+if(SKEIN_HTTP3 AND http3_FOUND)
+  set(SKEIN_HAS_HTTP3 ON)
+else()
+  message(STATUS "HTTP/3 is left out: it needs libngtcp2 and libnghttp3")
+endif()
+
 # skein-waf is optional. Its one C++ file gets the compiler family and the flags of the C files.
 pkg_check_modules(modsecurity IMPORTED_TARGET modsecurity>=3.0.9)
 if(modsecurity_FOUND)
@@ -85,12 +95,15 @@ function(skein_link_hot name)
   endif()
 endfunction()
 
-# skein_unit(<name> [CONVERSION] LINK <libraries...>): the *.c of the folder and its subfolders
-# as the static library <name>.
+# skein_unit(<name> [CONVERSION] [EXCLUDE <regex>] LINK <libraries...>): the *.c of the folder and its
+# subfolders as the static library <name>.
 function(skein_unit name)
-  cmake_parse_arguments(unit "CONVERSION" "" "LINK" ${ARGN})
+  cmake_parse_arguments(unit "CONVERSION" "EXCLUDE" "LINK" ${ARGN})
   file(GLOB_RECURSE sources CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/*.c)
   list(FILTER sources EXCLUDE REGEX "/main\\.c$")
+  if(unit_EXCLUDE)
+    list(FILTER sources EXCLUDE REGEX "${unit_EXCLUDE}")
+  endif()
   if(NOT sources)
     message(FATAL_ERROR "${CMAKE_CURRENT_SOURCE_DIR} has no sources")
   endif()

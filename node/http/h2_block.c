@@ -296,6 +296,21 @@ bool h2_block_is_websocket(const struct h2_block *block)
            h1_same_word(pseudo_at(block, H2_PROTOCOL), "websocket", 9);
 }
 
+bool h2_block_looks_bodiless(const struct h2_block *block)
+{
+    if (!pseudo_is(block, H2_METHOD, "GET") && !pseudo_is(block, H2_METHOD, "HEAD") &&
+        !pseudo_is(block, H2_METHOD, "OPTIONS") && !pseudo_is(block, H2_METHOD, "DELETE")) {
+        return false;
+    }
+    for (size_t i = 0; i < h2_block_count(block); i++) {
+        unsigned id = field_at(block, i).id;
+        if (id == H1_CONTENT_LENGTH || id == H1_EXPECT) {
+            return false;
+        }
+    }
+    return block->fault == H1_FAULT_NONE;
+}
+
 static enum h1_fault finish(struct h2_block *block, bool end_stream, struct h1_head *head,
                             struct http_message *ret_message)
 {

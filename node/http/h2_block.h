@@ -55,6 +55,9 @@ void h2_block_field(struct h2_block *block, const char *name, size_t name_len, c
 /* Whether the request is an extended CONNECT for a WebSocket (RFC 8441). */
 bool h2_block_is_websocket(const struct h2_block *block);
 
+/* Whether the method and the fields suggest a request without a body. */
+bool h2_block_looks_bodiless(const struct h2_block *block);
+
 /*
  * One of these four finishes the block. A body without Content-Length gets H1_BODY_CHUNKED.
  * A WebSocket request becomes a GET with `upgrade` set. Trailers lose the fields that

@@ -157,6 +157,23 @@
       "Requests that went to an endpoint after waiting for cache.lockTimeout")                     \
     X(STAT_CACHE_BACKGROUND, "skein_cache_background_fetches_total", "",                           \
       "Requests that the cache sent to an endpoint without a client")                              \
+    X(STAT_H3_CONNECTIONS, "skein_http3_connections_total", "",                                    \
+      "HTTP/3 client connections established")                                                     \
+    X(STAT_H3_FAULT, "skein_http3_faults_total", "reason=\"protocol\"",                            \
+      "HTTP/3 connections closed for an error or a limit")                                         \
+    X(STAT_H3_FLOOD, "skein_http3_faults_total", "reason=\"flood\"", "")                           \
+    X(STAT_H3_MEMORY, "skein_http3_faults_total", "reason=\"memory\"", "")                         \
+    X(STAT_H3_ASSERTION, "skein_http3_faults_total", "reason=\"assertion\"", "")                   \
+    X(STAT_H3_RESET_CLIENT, "skein_http3_resets_total", "reason=\"client\"",                       \
+      "HTTP/3 streams that ended early")                                                           \
+    X(STAT_H3_RESET_FAULT, "skein_http3_resets_total", "reason=\"protocol\"", "")                  \
+    X(STAT_H3_RESET_REFUSED, "skein_http3_resets_total", "reason=\"refused\"", "")                 \
+    X(STAT_H3_RESET_LATE, "skein_http3_resets_total", "reason=\"stalled\"", "")                    \
+    X(STAT_H3_RESET_CUT, "skein_http3_resets_total", "reason=\"response_cut\"", "")                \
+    X(STAT_QUIC_RETRIES, "skein_quic_retries_total", "",                                           \
+      "Retry packets sent to validate a client's address")                                         \
+    X(STAT_QUIC_MIGRATIONS, "skein_quic_migrations_total", "",                                     \
+      "New client addresses that QUIC connections have validated")                                 \
     X(STAT_H2_FAULT, "skein_http2_faults_total", "reason=\"protocol\"",                            \
       "HTTP/2 connections closed for a client's protocol error or flood")                          \
     X(STAT_H2_FLOOD, "skein_http2_faults_total", "reason=\"flood\"", "")                           \
@@ -270,6 +287,8 @@ struct stats {
     struct counter udp_flows;  /* open now */
     struct counter h2_clients; /* open now, that speak HTTP/2 */
     struct counter h2_streams; /* open now */
+    struct counter h3_clients;
+    struct counter h3_streams;
 
     struct counter oldest_stream_ms; /* see streams.h; 0: not surveyed yet */
     struct counter grpc_calls[GRPC_STATUS_COUNT];

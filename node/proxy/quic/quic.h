@@ -10,6 +10,10 @@
 struct acceptor;
 struct worker;
 
+/* A crash in the QUIC libraries counts for this subject (node/base/crash_subject.h) and not for a
+ * route. While it is blocked, all QUIC datagrams are dropped and clients use TCP. */
+#define QUIC_CRASH_SUBJECT ((uint64_t)0x485454502f330000)
+
 struct quic_datagram {
     struct datagram datagram;
     uint64_t table; /* the route table of the listener that the client sent to */
@@ -32,7 +36,7 @@ void quic_drain_all(struct worker *worker);
 /* The number of connections, including those in their handshake. Any thread. */
 uint64_t quic_connection_count(const struct worker *worker);
 
-/* Closes the libuv handles and all connections. */
+/* Closes the libuv handles. The connections have been closed by client_conns_abort. */
 void quic_stop(struct worker *worker);
 void quic_deinit(struct worker *worker);
 

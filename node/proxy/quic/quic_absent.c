@@ -3,8 +3,6 @@
  */
 #include "node/proxy/quic/quic.h"
 
-#ifndef SKEIN_HTTP3
-
 const char *quic_library_version(void)
 {
     return NULL;
@@ -30,5 +28,3 @@ void quic_stop(UNUSED struct worker *worker)
 void quic_deinit(UNUSED struct worker *worker)
 {
 }
-
-#endif

@@ -83,6 +83,7 @@ struct catalog {
         *filters; /* the filter table; set before any policy is compiled */
     struct hosts hosts;
     struct backend *backends;           /* utlist, in order of making */
+    _Atomic size_t forward_count;       /* their number, for workers */
     struct backend *changed_backends;   /* with a set to publish; each holds a reference */
     bool in_transaction;                /* see api/proxy_transaction.h */
     struct route *routes;               /* uthash by name */

@@ -21,6 +21,7 @@ struct proxy_forward *forwarding_new(struct catalog *catalog, const char *shard)
     forward->users = 1;
     forward->slot_count = slots;
     DL_APPEND(catalog->forwards, forward);
+    catalog->forward_count++;
     return forward;
 }
 
@@ -35,6 +36,7 @@ void forwarding_unref(struct proxy_forward *forward)
 {
     if (forward != NULL && --forward->users == 0) {
         DL_DELETE(forward->catalog->forwards, forward);
+        forward->catalog->forward_count--;
         mem_free(forward->shard);
         mem_free(forward);
     }

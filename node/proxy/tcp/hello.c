@@ -149,6 +149,14 @@ static void terminate_stream(struct worker *worker, const struct arrival *arriva
     tcp_accept_through(worker, &origin, plan->passthrough, arrival->bytes, arrival->len);
 }
 
+void hello_ticket_domain(const struct hello_plan *plan, uint64_t table, uint8_t *ret_domain)
+{
+    hello_domain(plan->host, plan->policy, ret_domain);
+    for (size_t i = 0; i < sizeof(uint64_t); i++) { /* a ticket is valid on one listener */
+        ret_domain[i] ^= (uint8_t)(table >> 8 * i);
+    }
+}
+
 static void terminate(struct worker *worker, const struct arrival *arrival,
                       const struct hello_plan *plan)
 {
@@ -156,10 +164,7 @@ static void terminate(struct worker *worker, const struct arrival *arrival,
     struct client_secure secure = {.policy = plan->policy, .server_name = arrival->server_name};
     struct err_info err = {.text = "TLS is not available"};
     if (plan->tickets) {
-        hello_domain(plan->host, plan->policy, domain);
-        for (size_t i = 0; i < sizeof(uint64_t); i++) { /* a ticket is valid on one listener */
-            domain[i] ^= (uint8_t)(arrival->acceptor->table >> 8 * i);
-        }
+        hello_ticket_domain(plan, arrival->acceptor->table, domain);
     }
     if (UNLIKELY(plan->passthrough != NULL)) {
         terminate_stream(worker, arrival, plan, plan->tickets ? domain : NULL);
@@ -200,12 +205,10 @@ static bool respond_to_challenge(struct worker *worker, const struct arrival *ar
     return cert != NULL;
 }
 
-/* What is said in the hello decides. */
-static void decide(struct worker *worker, const struct arrival *arrival)
+const struct host *hello_find_plan(struct worker *worker, uint64_t table, const char *name,
+                                   struct hello_plan *ret_plan)
 {
     const struct proxy_tls *defaults = worker_tls(worker); /* makes it online */
-    const char *name = arrival->server_name;
-    uint64_t table = arrival->acceptor->table;
     const struct host *host = hosts_find_tls(&worker->catalog->hosts, table, name);
     struct proxy_tls of_listener;
     if (UNLIKELY(table != PROXY_TABLE_DEFAULT) && defaults != NULL) {
@@ -213,8 +216,16 @@ static void decide(struct worker *worker, const struct arrival *arrival)
         listener_override_tls(worker, table, name, &of_listener);
         defaults = &of_listener;
     }
+    hello_plan(defaults, host, name[0] != '\0', ret_plan);
+    return host;
+}
+
+/* What is said in the hello decides. */
+static void decide(struct worker *worker, const struct arrival *arrival)
+{
     struct hello_plan plan;
-    hello_plan(defaults, host, name[0] != '\0', &plan);
+    const struct host *host =
+        hello_find_plan(worker, arrival->acceptor->table, arrival->server_name, &plan);
     if (plan.passthrough != NULL && plan.refusal == NULL &&
         UNLIKELY(host->tls->passthroughs != NULL)) {
         static const struct hello_refusal other_client = {

@@ -28,6 +28,8 @@
 #include "node/proxy/io/wheel.h"
 
 struct acceptor;
+struct hello_plan;
+struct host;
 struct tcp_origin;
 
 struct hello {
@@ -61,6 +63,12 @@ void hello_refuse_unserved(struct worker *worker, const struct tcp_origin *origi
  * is online. */
 bool hello_host(struct worker *worker, uint64_t table, const char *bytes, size_t len,
                 char ret_host[PROXY_HOST_MAX + 1]);
+
+/* Finds the host of a server name, or NULL, and how its clients are served on a listener. */
+const struct host *hello_find_plan(struct worker *worker, uint64_t table, const char *name,
+                                   struct hello_plan *ret_plan);
+/* Writes the TLS_DIGEST_BYTES within which the plan's sessions resume. */
+void hello_ticket_domain(const struct hello_plan *plan, uint64_t table, uint8_t *ret_domain);
 
 /* Before the next poll: look at those that were accepted in this turn. */
 void hello_read_fresh(struct worker *worker);

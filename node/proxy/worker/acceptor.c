@@ -42,8 +42,7 @@ static enum overload_resource scarce_resource(const struct worker *worker)
     return worker_files(worker) >= worker->files_max ? OVERLOAD_DESCRIPTORS : OVERLOAD_CONNECTIONS;
 }
 
-/* Reserves room for one more connection, until the end of this turn. */
-static bool reserve(struct worker *worker)
+bool acceptor_reserve(struct worker *worker)
 {
     return worker_files(worker) < worker->files_max &&
            conn_slots_reserve(&worker->slots, worker->client_count);
@@ -55,16 +54,16 @@ static bool may_accept_when_full(struct worker *worker)
 {
     enum overload_resource resource = scarce_resource(worker);
     while (worker_shed(worker, resource, NULL)) {
-        if (reserve(worker)) {
+        if (acceptor_reserve(worker)) {
             return true;
         }
     }
     return overload_is_hogged(&worker->overload, resource, worker_now(worker));
 }
 
-static bool make_room(struct worker *worker, const struct addr *peer)
+bool acceptor_make_room(struct worker *worker, const struct addr *peer)
 {
-    while (!reserve(worker)) {
+    while (!acceptor_reserve(worker)) {
         if (!worker_shed(worker, scarce_resource(worker), peer)) {
             return false;
         }
@@ -97,7 +96,7 @@ static bool accept_one(struct acceptor *acceptor)
         return false;
     }
     counter_add(&acceptor->accepted, 1);
-    if (UNLIKELY(!make_room(worker, &peer))) {
+    if (UNLIKELY(!acceptor_make_room(worker, &peer))) {
         stat_add(&worker->stats, STAT_CLIENT_SHED, 1);
         (void)close(fd); /* nothing was written to it */
     } else if (!spread_offer(acceptor, fd, &peer)) {
@@ -140,7 +139,7 @@ static void on_events(struct poller_item *item, uint32_t events)
         }
         acceptor->budget = (uint32_t)MIN(allowance, (uint64_t)acceptor->budget);
     }
-    if (UNLIKELY(!reserve(worker)) && !may_accept_when_full(worker)) {
+    if (UNLIKELY(!acceptor_reserve(worker)) && !may_accept_when_full(worker)) {
         if (scarce_resource(worker) == OVERLOAD_CONNECTIONS) {
             conn_slots_set_waiting(&worker->slots, true);
             worker_shed_elsewhere(worker);
@@ -154,7 +153,7 @@ static void on_events(struct poller_item *item, uint32_t events)
             acceptor->patience = PATIENCE;
             break;
         }
-        if (i + 1 < acceptor->budget && !reserve(worker)) {
+        if (i + 1 < acceptor->budget && !acceptor_reserve(worker)) {
             break; /* the next event shows whether another connection waits */
         }
     }
@@ -241,7 +240,7 @@ void acceptor_close(struct acceptor *acceptor)
 {
     struct worker *worker = acceptor->worker;
     /* What the kernel already queued would be reset (tcp_migrate_req is off by default). */
-    while (!acceptor->closed && reserve(worker) && accept_one(acceptor)) {
+    while (!acceptor->closed && acceptor_reserve(worker) && accept_one(acceptor)) {
     }
     acceptor_abandon(acceptor);
 }

@@ -65,6 +65,10 @@ void acceptor_defer(struct acceptor *acceptor, bool on);
 void acceptor_pause(struct acceptor *acceptor);
 void acceptor_resume(struct acceptor *acceptor);
 
+/* These reserve room for one more connection until the end of the turn. The second one sheds. */
+bool acceptor_reserve(struct worker *worker);
+bool acceptor_make_room(struct worker *worker, const struct addr *peer);
+
 /* Call at the end of a turn while worker->held is not empty. */
 void acceptor_release_held(struct worker *worker);
 

@@ -1,0 +1,193 @@
+/*
+ * Reassembles the ClientHello of a QUIC connection. Its server name decides, as it does over TCP
+ * (tcp/hello.h), whether this node serves the client, relays it to an owner or refuses it.
+ */
+#include "node/base/byte_order.h"
+#include "node/proxy/exchange/tls_client.h"
+#include "node/proxy/quic/conn.h"
+#include "node/proxy/route/forwarding.h"
+#include "node/proxy/route/tcp_rule.h"
+#include "node/proxy/tcp/hello.h"
+#include "node/proxy/tcp/hello_plan.h"
+#include "node/proxy/worker/proxy_int.h"
+
+enum {
+    ALERT_DECODE_ERROR = 50,
+    ALERT_INTERNAL_ERROR = 80,
+    ALERT_UNRECOGNIZED_NAME = 112,
+    ALERT_NO_APPLICATION_PROTOCOL = 120,
+};
+
+static const struct hello_refusal malformed = {SHAKE_HELLO, STAT_TLS_HELLO_FAULT,
+                                               ALERT_DECODE_ERROR, "the ClientHello is malformed"};
+static const struct hello_refusal no_alpn = {SHAKE_ALPN, STAT_TLS_FAILED,
+                                             ALERT_NO_APPLICATION_PROTOCOL, "QUIC requires ALPN"};
+static const struct hello_refusal tcp_only = {SHAKE_ALPN, STAT_TLS_FAILED,
+                                              ALERT_NO_APPLICATION_PROTOCOL,
+                                              "this host is not served over HTTP/3"};
+static const struct hello_refusal wrong_node = {
+    SHAKE_NAME, STAT_TLS_NAME_UNKNOWN, ALERT_UNRECOGNIZED_NAME, "another node serves this host"};
+static const struct hello_refusal unserved = {SHAKE_INTERNAL, STAT_TLS_FAILED, ALERT_INTERNAL_ERROR,
+                                              "no node that owns this host could be reached"};
+static const struct hello_refusal blocked = {SHAKE_INTERNAL, STAT_TLS_FAILED, ALERT_INTERNAL_ERROR,
+                                             "handshakes for this host crashed nodes"};
+
+static void report(struct quic_conn *conn, const struct hello_refusal *refusal, const char *name)
+{
+    stat_add(&conn->mux.worker->stats, refusal->stat, 1);
+    shake_failed(conn->mux.worker, &(const struct shake_end){.acceptor = conn->client.acceptor,
+                                                             .client = &conn->client.addr,
+                                                             .server_name = name,
+                                                             .why = refusal->why,
+                                                             .failure = refusal->failure,
+                                                             .start_ns = conn->opening->start_ns});
+}
+
+void quic_hello_report(struct quic_conn *conn, enum shake_failure failure)
+{
+    report(conn, &(const struct hello_refusal){.failure = failure, .stat = STAT_TLS_HELLO_LATE},
+           NULL);
+}
+
+static void refuse(struct quic_conn *conn, const struct hello_refusal *refusal, const char *name)
+{
+    report(conn, refusal, name);
+    quic_conn_close(conn, QUIC_ERROR_TRANSPORT,
+                    refusal->alert != 0 ? NGTCP2_CRYPTO_ERROR | refusal->alert
+                                        : NGTCP2_CONNECTION_REFUSED);
+}
+
+bool quic_hello_append(struct quic_conn *conn, const uint8_t *bytes, size_t len)
+{
+    static const uint8_t record_header[] = {22, 3, 3, 0, 0}; /* tls_hello_read expects records */
+    struct buf *hello = &conn->opening->hello;
+    if (hello->len == 0) {
+        (void)buf_put(hello, record_header, sizeof(record_header)); /* it fits */
+    }
+    if (buf_put(hello, bytes, len) != RC_OK) {
+        report(conn, hello_refusal_of(TLS_HELLO_TOO_BIG), NULL);
+        return false;
+    }
+    put_be16(hello->data + 3, (uint16_t)(hello->len - sizeof(record_header)));
+    return true;
+}
+
+void quic_hello_commit(struct quic_conn *conn)
+{
+    conn->opening->may_relay = false;
+    quic_held_free(conn->opening->held);
+    conn->opening->held = NULL;
+}
+
+/* ---- serving ---- */
+
+static void terminate(struct quic_conn *conn, const struct hello_plan *plan, const char *name)
+{
+    struct worker *worker = conn->mux.worker;
+    struct acceptor *acceptor = conn->client.acceptor;
+    uint8_t domain[TLS_DIGEST_BYTES];
+    hello_ticket_domain(plan, acceptor->table, domain);
+    domain[TLS_DIGEST_BYTES - 1] ^= HTTP_3; /* sessions of TCP do not resume here */
+    const struct tls_accept accept = {.policy = plan->policy,
+                                      .cert = plan->cert,
+                                      .domain = plan->tickets ? domain : NULL,
+                                      .alpn = "\x02h3",
+                                      .quic = true};
+    struct tls_engine *engine = NULL;
+    struct err_info err = {0};
+    if (tls_lib_accept(worker->tls, &accept, &worker->io.cipher, &engine, &err) != RC_OK) {
+        const struct hello_refusal internal = {SHAKE_INTERNAL, STAT_TLS_FAILED,
+                                               ALERT_INTERNAL_ERROR, err.text};
+        refuse(conn, &internal, name);
+        return;
+    }
+    quic_hello_commit(conn);
+    conn->state = QUIC_HANDSHAKE;
+    conn->client.tls = tls_client_new(worker, acceptor, engine, plan->policy, name);
+    counter_add(&acceptor->accepted, 1);
+    stat_add(&worker->stats, STAT_CLIENT_ACCEPTED, 1);
+    worker_deadline(worker, &conn->http_timer.entry,
+                    worker_defaults(worker)->timeouts.client_header_ms);
+    quic_flush_soon(conn);
+    (void)quic_conn_check(conn, quic_tls_begin(conn));
+}
+
+/* ---- hosts that other nodes own ---- */
+
+static void decide(struct quic_conn *conn);
+
+static void on_served(struct wish *wish, UNUSED bool served)
+{
+    decide(CONTAINER_OF(wish, struct quic_opening, wish)->conn);
+}
+
+static void forward(struct quic_conn *conn, const struct host *host, const char *name)
+{
+    struct worker *worker = conn->mux.worker;
+    struct quic_opening *opening = conn->opening;
+    const struct rule *rule = tcp_rule_of(host->tls->passthrough);
+    bool is_relayed = conn->client.acceptor->hop;
+    if (rule->forward_refuse && !is_relayed) {
+        forwarding_count(rule->forward, worker->io.idx, FORWARD_REFUSED, HOP_TLS);
+        refuse(conn, &wrong_node, name);
+        return;
+    }
+    if (opening->may_relay && quic_relay_begin(conn, name)) {
+        quic_conn_close(conn, QUIC_ERROR_SILENT, 0);
+        return;
+    }
+    struct proxy_wish what = {0};
+    (void)host_format(host, what.host);
+    opening->wish.on_answer = on_served;
+    if (opening->has_waited || !wish_make(worker, &opening->wish, &what)) {
+        refuse(conn, &unserved, name);
+        return;
+    }
+    forwarding_count(rule->forward, worker->io.idx,
+                     is_relayed ? FORWARD_RECEIVED : FORWARD_ON_DEMAND, HOP_TLS);
+    quic_hello_commit(conn);
+    opening->has_waited = true;
+    conn->state = QUIC_WAITING;
+}
+
+/* ---- the decision ---- */
+
+static void decide(struct quic_conn *conn)
+{
+    struct worker *worker = conn->mux.worker;
+    const struct buf *bytes = &conn->opening->hello;
+    struct tls_hello hello;
+    enum tls_hello_result result =
+        bytes->len != 0 ? tls_hello_read((const uint8_t *)bytes->data, bytes->len, &hello)
+                        : TLS_HELLO_MORE;
+    if (result != TLS_HELLO_OK) {
+        if (result != TLS_HELLO_MORE) {
+            refuse(conn, result == TLS_HELLO_TOO_BIG ? hello_refusal_of(result) : &malformed, NULL);
+        }
+        return;
+    }
+    struct hello_plan plan;
+    const char *name = hello.server_name;
+    const struct host *host = hello_find_plan(worker, conn->client.acceptor->table, name, &plan);
+    if (!hello.has_alpn) {
+        refuse(conn, &no_alpn, name);
+    } else if (plan.passthrough != NULL && tcp_rule_of(plan.passthrough)->forward != NULL) {
+        forward(conn, host, name);
+    } else if (plan.passthrough != NULL || (plan.host != NULL && plan.host->tls->http3_off)) {
+        refuse(conn, &tcp_only, name);
+    } else if (plan.refusal != NULL) {
+        refuse(conn, plan.refusal, name);
+    } else if (plan.host != NULL && crash_is_blocked(plan.host->tls->crash_subject)) {
+        refuse(conn, &blocked, name);
+    } else {
+        terminate(conn, &plan, name);
+    }
+}
+
+void quic_hello_advance(struct quic_conn *conn, const struct datagram *datagram)
+{
+    if (conn->opening->may_relay && !quic_hold(&conn->opening->held, datagram)) {
+        quic_hello_commit(conn);
+    }
+    decide(conn);
+}

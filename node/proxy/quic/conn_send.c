@@ -1,0 +1,147 @@
+/*
+ * Writes a connection's packets, paces them, and sends them in batches for GSO.
+ *
+ * Pacing is a token bucket here, because that of ngtcp2 asks for a timer after every packet and
+ * needs finer timers than the event loop has.
+ */
+#include "node/proxy/quic/conn.h"
+
+enum {
+    PACING_GAIN = 2,       /* congestion windows per round trip */
+    BURST_MS = 2,          /* timers fire up to a millisecond late */
+    BURST_MIN = 32768,     /* bytes */
+    BURST_MAX = 512 << 10, /* also the share of one connection in a turn of the loop */
+};
+
+/* Datagrams for one path. All but the last have the same length. */
+struct batch {
+    struct quic_conn *conn;
+    struct addr peer;
+    uint8_t *start;
+    size_t len;
+    size_t segment;
+};
+
+static void send_batch(struct batch *batch)
+{
+    const struct quic_conn *conn = batch->conn;
+    if (batch->len != 0) {
+        bool is_other = addr_compare(&batch->peer, &conn->other_path.peer) == 0;
+        struct datagram_path path = is_other ? conn->other_path : conn->path;
+        path.peer = batch->peer;
+        quic_send(conn->mux.worker, &path, batch->start, batch->len, batch->segment);
+        batch->start += batch->len;
+        batch->len = 0;
+    }
+}
+
+/* The datagram lies directly behind the batch. A probe of the path's MTU travels alone. */
+static void add_datagram(struct batch *batch, const ngtcp2_addr *remote, size_t len, bool is_probe)
+{
+    uint8_t *out = batch->conn->mux.worker->quic->out;
+    if (batch->len != 0 &&
+        (len > batch->segment || memcmp(remote->addr, &batch->peer.sa, remote->addrlen) != 0)) {
+        send_batch(batch);
+    }
+    if (batch->len == 0) {
+        addr_from_sockaddr(remote->addr, &batch->peer);
+        batch->segment = len;
+    }
+    batch->len += len;
+    bool is_full =
+        batch->start + batch->len > out + (QUIC_BATCH_DATAGRAMS - 1) * QUIC_DATAGRAM_MAX ||
+        batch->len >= QUIC_BATCH_DATAGRAMS * batch->segment;
+    if (len < batch->segment || is_probe || is_full) {
+        send_batch(batch);
+        batch->start = out;
+    }
+}
+
+static size_t datagram_max(const struct quic_conn *conn)
+{
+    return conn->path.via.sa.sa_family != AF_UNSPEC ? QUIC_RELAYED_DATAGRAM_MAX : QUIC_DATAGRAM_MAX;
+}
+
+/* Returns the rate in bytes per nanosecond. */
+static double refill(struct quic_conn *conn, uint64_t now_ns)
+{
+    ngtcp2_conn_info info;
+    ngtcp2_conn_get_conn_info(conn->lib, &info);
+    double rate = PACING_GAIN * (double)info.cwnd / (double)MAX(info.smoothed_rtt, (uint64_t)1);
+    double burst = MIN(MAX(rate * BURST_MS * QUIC_NS_PER_MS, (double)BURST_MIN), (double)BURST_MAX);
+    double credit = (double)conn->credit + rate * (double)(now_ns - conn->paced_ns);
+    conn->credit = (int64_t)MIN(credit, burst);
+    conn->paced_ns = now_ns;
+    return rate;
+}
+
+/* Fills one datagram from the streams in order. Returns its length, 0 or an error. */
+static ngtcp2_ssize write_datagram(struct quic_conn *conn, ngtcp2_path *path, uint8_t *out,
+                                   uint64_t now_ns)
+{
+    size_t size = datagram_max(conn);
+    bool may_add = conn->credit > 0 && conn->state == QUIC_OPEN;
+    for (;;) {
+        struct h3_offer offer = {.stream_id = -1};
+        ngtcp2_ssize taken = -1;
+        if (may_add) {
+            h3_offer(conn, &offer);
+        }
+        ngtcp2_ssize len =
+            ngtcp2_conn_writev_stream(conn->lib, path, NULL, out, size, &taken, offer.flags,
+                                      offer.stream_id, offer.data, offer.data_count, now_ns);
+        if (taken >= 0) {
+            h3_taken(conn, &offer, (size_t)taken);
+        }
+        if (len == NGTCP2_ERR_STREAM_DATA_BLOCKED || len == NGTCP2_ERR_STREAM_SHUT_WR ||
+            len == NGTCP2_ERR_STREAM_NOT_FOUND) {
+            h3_declined(conn, &offer, len == NGTCP2_ERR_STREAM_DATA_BLOCKED);
+        } else if (len != NGTCP2_ERR_WRITE_MORE) {
+            return len;
+        }
+    }
+}
+
+int quic_send_packets(struct quic_conn *conn)
+{
+    struct worker *worker = conn->mux.worker;
+    struct batch batch = {.conn = conn, .start = worker->quic->out};
+    uint64_t now_ns = worker_turn_ns(worker);
+    double rate = refill(conn, now_ns);
+    size_t path_max = ngtcp2_conn_get_path_max_tx_udp_payload_size(conn->lib);
+    ngtcp2_path_storage path;
+    ngtcp2_path_storage_zero(&path);
+    ngtcp2_ssize len;
+    do {
+        len = write_datagram(conn, &path.path, batch.start + batch.len, now_ns);
+        if (len > 0) {
+            conn->credit -= len;
+            add_datagram(&batch, &path.path.remote, (size_t)len, (size_t)len > path_max);
+        }
+    } while (len > 0 && conn->credit > 0);
+    send_batch(&batch);
+    conn->resume_ns =
+        conn->credit > 0 ? 0 : now_ns + 1 + (uint64_t)((double)(1 - conn->credit) / rate);
+    return len < 0 ? (int)len : 0;
+}
+
+int quic_send_close(struct quic_conn *conn, UNUSED void *unused)
+{
+    struct worker *worker = conn->mux.worker;
+    struct batch batch = {.conn = conn, .peer = conn->path.peer, .start = worker->quic->out};
+    ngtcp2_ccerr error;
+    ngtcp2_ccerr_default(&error);
+    if (conn->error.kind == QUIC_ERROR_TRANSPORT) {
+        ngtcp2_ccerr_set_transport_error(&error, conn->error.code, NULL, 0);
+    } else if (conn->state == QUIC_OPEN) {
+        ngtcp2_ccerr_set_application_error(&error, conn->error.code, NULL, 0);
+    } else {
+        ngtcp2_ccerr_set_transport_error(&error, NGTCP2_CONNECTION_REFUSED, NULL, 0);
+    }
+    ngtcp2_ssize len = ngtcp2_conn_write_connection_close(conn->lib, NULL, NULL, batch.start,
+                                                          NGTCP2_MAX_UDP_PAYLOAD_SIZE, &error,
+                                                          worker_turn_ns(worker));
+    batch.len = batch.segment = len > 0 ? (size_t)len : 0;
+    send_batch(&batch);
+    return 0;
+}

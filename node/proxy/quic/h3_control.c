@@ -1,0 +1,145 @@
+/*
+ * The unidirectional streams of an HTTP/3 client: its control stream and those of QPACK. Nothing on
+ * them changes how it is served, so they are only validated.
+ */
+#include "node/proxy/quic/conn.h"
+
+enum {
+    TYPE_CONTROL = 0,
+    TYPE_PUSH = 1,
+    TYPE_ENCODER = 2,
+    TYPE_DECODER = 3,
+    BYTES_PER_UNIT = 16, /* of the flood budget */
+    SETTING_CONNECT_PROTOCOL = 0x8,
+    SET_CAPACITY_TO_ZERO = 0x20,
+};
+
+static struct h3_uni_stream *find(struct quic_conn *conn, int64_t id)
+{
+    return id / 4 < H3_UNI_STREAMS_MAX ? &conn->h3.uni[id / 4] : NULL;
+}
+
+static int begin_stream(struct quic_conn *conn, struct h3_uni_stream *stream, uint64_t type)
+{
+    enum h3_uni_kind kind = type == TYPE_CONTROL   ? H3_UNI_CONTROL
+                            : type == TYPE_ENCODER ? H3_UNI_ENCODER
+                            : type == TYPE_DECODER ? H3_UNI_DECODER
+                                                   : H3_UNI_IGNORED;
+    bool is_second = false;
+    for (size_t i = 0; kind != H3_UNI_IGNORED && i < H3_UNI_STREAMS_MAX; i++) {
+        is_second = is_second || conn->h3.uni[i].kind == kind;
+    }
+    stream->kind = kind;
+    return is_second || type == TYPE_PUSH ? h3_fail(conn, H3_STREAM_CREATION_ERROR) : 0;
+}
+
+/* ---- the control stream ---- */
+
+static int begin_frame(struct quic_conn *conn, const struct h3_frame *frame)
+{
+    struct h3_session *h3 = &conn->h3;
+    if (frame->type != H3_SETTINGS && !h3->has_settings) {
+        return h3_fail(conn, H3_MISSING_SETTINGS);
+    }
+    if (frame->type == H3_DATA || frame->type == H3_HEADERS || h3_frame_is_forbidden(frame->type) ||
+        (frame->type == H3_SETTINGS && h3->has_settings)) {
+        return h3_fail(conn, H3_FRAME_UNEXPECTED);
+    }
+    if (frame->type == H3_CANCEL_PUSH) {
+        return h3_fail(conn, H3_ID_ERROR); /* nothing is ever pushed */
+    }
+    if ((frame->type == H3_GOAWAY || frame->type == H3_MAX_PUSH_ID) &&
+        (frame->left == 0 || frame->left > H3_VARINT_MAX)) {
+        return h3_fail(conn, H3_FRAME_ERROR);
+    }
+    h3->has_settings = true;
+    return h3_charge(conn, 1);
+}
+
+static int read_settings(struct quic_conn *conn, struct h3_varint *varint, struct h3_input in)
+{
+    const uint64_t of_http2 = 0x3d; /* RFC 9114 7.2.4.1: 0, 2, 3, 4 and 5 */
+    struct h3_session *h3 = &conn->h3;
+    while (h3_read_varint(varint, &in)) {
+        uint64_t bit = h3->setting_id == 0 && varint->value < 64 ? (uint64_t)1 << varint->value : 0;
+        if ((bit & (h3->settings_seen | of_http2)) != 0 ||
+            (h3->setting_id == SETTING_CONNECT_PROTOCOL + 1 && varint->value > 1)) {
+            return h3_fail(conn, H3_SETTINGS_ERROR);
+        }
+        h3->settings_seen |= bit;
+        h3->setting_id = h3->setting_id == 0 ? varint->value + 1 : 0;
+    }
+    bool is_cut = h3->control_frame.left == 0 && (h3->setting_id != 0 || varint->left != 0);
+    return is_cut ? h3_fail(conn, H3_FRAME_ERROR) : 0;
+}
+
+static int read_control(struct quic_conn *conn, struct h3_uni_stream *stream, struct h3_input in)
+{
+    struct h3_frame *frame = &conn->h3.control_frame;
+    int rv = 0;
+    while (rv == 0 && in.len != 0) {
+        if (frame->part != H3_IN_PAYLOAD) {
+            if (!h3_read_frame_header(frame, &in)) {
+                break;
+            }
+            rv = begin_frame(conn, frame);
+        }
+        const struct h3_input payload = h3_read_payload(frame, &in);
+        if (rv == 0 && frame->type == H3_SETTINGS) {
+            rv = read_settings(conn, &stream->varint, payload);
+        }
+    }
+    return rv;
+}
+
+/* ---- QPACK ---- */
+
+static int read_encoder(struct quic_conn *conn, struct h3_input in)
+{
+    for (size_t i = 0; i < in.len; i++) {
+        if (in.bytes[i] != SET_CAPACITY_TO_ZERO) {
+            return h3_fail(conn, H3_QPACK_ENCODER_STREAM_ERROR);
+        }
+    }
+    return 0;
+}
+
+/* Without a dynamic table only Stream Cancellation is valid. varint.left marks its further bytes.
+ */
+static int read_decoder(struct quic_conn *conn, struct h3_uni_stream *stream, struct h3_input in)
+{
+    for (size_t i = 0; i < in.len; i++) {
+        uint8_t byte = in.bytes[i];
+        if (stream->varint.left == 0 && (byte & 0xc0U) != 0x40) {
+            return h3_fail(conn, H3_QPACK_DECODER_STREAM_ERROR);
+        }
+        stream->varint.left = stream->varint.left != 0 ? byte >= 0x80 : byte == 0x7f;
+    }
+    return 0;
+}
+
+int h3_uni_input(struct quic_conn *conn, int64_t id, struct h3_input in)
+{
+    struct h3_uni_stream *stream = find(conn, id);
+    int rv = h3_charge(conn, (int32_t)(in.len / BYTES_PER_UNIT) + 1);
+    if (rv != 0 || stream == NULL) {
+        return rv != 0 ? rv : h3_fail(conn, H3_EXCESSIVE_LOAD);
+    }
+    if (stream->kind == H3_UNI_NEW && h3_read_varint(&stream->varint, &in)) {
+        rv = begin_stream(conn, stream, stream->varint.value);
+    }
+    return rv != 0                          ? rv
+           : stream->kind == H3_UNI_CONTROL ? read_control(conn, stream, in)
+           : stream->kind == H3_UNI_ENCODER ? read_encoder(conn, in)
+           : stream->kind == H3_UNI_DECODER ? read_decoder(conn, stream, in)
+                                            : 0;
+}
+
+int h3_uni_ended(struct quic_conn *conn, int64_t id)
+{
+    const struct h3_uni_stream *stream = find(conn, id);
+    bool is_critical =
+        stream != NULL && stream->kind != H3_UNI_NEW && stream->kind != H3_UNI_IGNORED;
+    return is_critical ? h3_fail(conn, H3_CLOSED_CRITICAL_STREAM)
+                       : h3_charge(conn, FLOOD_COST_RESET);
+}
