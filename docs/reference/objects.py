@@ -100,9 +100,10 @@ def main() -> None:
     reference.add("Metadata")
     print(INTRODUCTION)
     for kind in sorted(name for name, fields in reference.messages.items() if fields[0].type == "Metadata"):
-        print(f"| {kind} | {link(kind + 'Spec')} | {link(kind + 'Status')} |")
-        reference.add(kind + "Spec", kind + ".")
-        reference.add(kind + "Status")
+        _, spec, status = reference.messages[kind]
+        print(f"| {kind} | {link(spec.type)} | {link(status.type)} |")
+        reference.add(spec.type, kind + ".")
+        reference.add(status.type)
     if reference.unused:
         sys.exit(f"proto/fields.txt describes fields that do not exist: {sorted(reference.unused)}")
     for message, rows in reference.tables.items():

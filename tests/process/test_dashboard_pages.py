@@ -11,7 +11,7 @@ import pytest
 import yaml
 from test_admin_security import Files, Secure
 
-from support.api import apply, backend, route, tcp_route
+from support.api import apply, backend, route, tcp_route, udp_route
 from support.browser import Browser
 from support.client import Load
 from support.cluster import Cluster
@@ -204,6 +204,19 @@ def test_lists_are_filtered_sorted_and_searched_by_the_node(tier, page):
     page.wait_text("#users", "Route many/r000", "TcpRoute many/db", "All 120 routes")
     page.click("#users p a")
     page.wait_text("#objects", "use Backend many/pool", "1\u201325 of 120")
+
+
+def test_a_udp_route_has_a_list_and_a_page(tier, page):
+    port = free_port()
+    apply(tier, backend("dns", f"127.0.0.1:{free_port()}", namespace="udp", protocol="Udp"),
+          udp_route("dns", port, "dns", namespace="udp", responses=1, limits={"flowsPerClient": 7}))
+    page.open(tier[0].url)
+    page.wait_text("#totals", "1 UDP route")
+    page.type("#search input", f"udp://:{port}")
+    page.wait_text("#objects", "UdpRoute udp/dns matches this URL")
+    page.click(".findings a")
+    page.wait_text("#chain", "7 per client", "1 response per datagram")
+    page.wait_text("#targets", f"udp://:{port}", "udp/dns")
 
 
 def test_charts_zoom_together(tier, page):

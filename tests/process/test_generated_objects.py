@@ -24,7 +24,7 @@ SEEDS = ([int(os.environ["SKEIN_SEED"])] if "SKEIN_SEED" in os.environ
          else range(40 if os.environ.get("SKEIN_LONG") == "1" else 2))
 # Kinds are listed by name because the defaults of a new kind might make the node contact other hosts.
 COUNTS = {"Namespace": 1, "Node": 1, "Shard": 2, "Certificate": 2, "Settings": 3, "Backend": 8, "Endpoint": 8,
-          "Listener": 3, "Route": 40, "TcpRoute": 5, "VirtualAddress": 1}
+          "Listener": 3, "Route": 40, "TcpRoute": 5, "UdpRoute": 3, "VirtualAddress": 1}
 ORIGIN_STATUS = 203
 # These fields keep most requests from an endpoint, so only some routes get them.
 RARE_FIELDS = {"Route.listeners", "Route.match", "Route.priority", "Route.respond", "Route.to.respond",
@@ -33,7 +33,8 @@ RARE_FIELDS = {"Route.listeners", "Route.match", "Route.priority", "Route.respon
 INAPPLICABLE = {"TcpRoute.to.respond", "TcpRoute.to.headers", "Route.tls.alpn", "Route.headers.request.always",
                 "Route.to.headers.request.always", "Route.auth.forward.requestHeaders.always",
                 "Settings.headers.request.always", "Settings.retries.backoff", "TcpRoute.retries.backoff",
-                "TcpRoute.to.rewrite",
+                "TcpRoute.to.rewrite", "UdpRoute.to.respond", "UdpRoute.to.headers", "UdpRoute.to.rewrite",
+                *(f"UdpRoute.rateLimit.{field}" for field in ("header", "claim", "responseHeaders", "connections")),
                 *(f"TcpRoute.{limit}.{field}" for limit in ("rateLimit", "rateLimits")
                   for field in ("header", "claim", "responseHeaders")),
                 *(f"TcpRoute.tls.{field}" for field in ("acme", "http2", "http3", "insecure", "redirectStatus"))}
@@ -85,8 +86,8 @@ def hints(pki, port):
     return {
         r"^Route\.(host|aliases)": [*(f"h{i}.example.test" for i in range(20)), "*.example.test", "H1.Example.test.",
                                     "127.0.0.1", "a.1", "*", "**.test"],
-        r"^(TcpRoute|Listener)\.port": [free_port() for _ in range(4)],
-        r"^(Listener|TcpRoute)\.addresses": ["127.0.0.1", "127.0.0.9"],
+        r"^(TcpRoute|UdpRoute|Listener)\.port": [free_port() for _ in range(4)],
+        r"^(Listener|TcpRoute|UdpRoute)\.addresses": ["127.0.0.1", "127.0.0.9"],
         r"^Listener\.namespaces": ["default", "*", "other"],
         r"^Route\.listeners": ["http", "https", "o0", "o1", "absent"],
         r"oidc\.issuer|tracing\.url": [f"http://127.0.0.1:{port}"],
@@ -219,8 +220,8 @@ class Subject:
             targets = chosen["spec"].get("to", []) if chosen else []
             expected |= {None if to["respond"].get("close") else to["respond"].get("status", 200)
                          for to in targets if "respond" in to}
-            if chosen and chosen["spec"].get("respond", {}).get("close") and expected == {444}:
-                expected = {None}
+            if chosen and chosen["spec"].get("respond", {}).get("close") and 444 in expected:
+                expected = expected - {444} | {None}
             if scheme == "https" and tls.get("termination") in ("Passthrough", "Stream"):
                 expected = {code if code == ORIGIN_STATUS else None for code in expected}
             if scheme == "https" and "TLS handshakes fail" in str(status):
@@ -258,7 +259,7 @@ class Subject:
         for item in ports:
             until(lambda: self.check_port(item), "the port is served as explained", 5, 0.2)
         return [(identity(item), *map(item["status"].get, ("reason", "claimedBy", "host")))
-                for item in [*routes.values(), *ports]]
+                for item in [*routes.values(), *ports, *api.list("udproutes")]]
 
 
 def may_yield(spec, chosen):

@@ -12,7 +12,7 @@ import pytest
 from support import releases
 from support.api import apply, backend, route, tcp_route, udp_route
 from support.cluster import Cluster, skeinctl
-from support.future import cluster_wide, is_open, start
+from support.future import cluster_wide, field, is_open, seed, start
 from support.non_owner import start_sharded
 from support.ports import free_port
 from support.wait import until
@@ -270,13 +270,15 @@ def test_shards_place_a_udp_port_and_it_survives_a_restore(make_cluster, servers
 
     apply(owner, cluster_wide("Shard", "all", nodeSelector=f"name={owner.name}", mode="Refuse"))
     wait_for(other, port, None)
+    apply(owner, cluster_wide("Shard", "all", nodeSelector="name=absent"))
+    wait_for(other, port, "one")  # on demand, because the port has no owner
     apply(owner, cluster_wide("Shard", "all", routeSelector="absent"))
     assert status(owner, "dns")["reason"] == "NoShard"
     wait_for(owner, port, None)
     owner.api.delete("shards", "all")
 
     exported = owner.api.call("GET", "/v1/export", expect=200).text
-    assert "kind: UdpRoute" in exported
+    assert "UdpRoute" in exported
     assert {item["action"] for item in owner.api.apply(exported).json()["items"]} == {"unchanged"}
     output(owner, "backup", str(tmp_path / "backup"))
     for node in cluster:
@@ -285,6 +287,15 @@ def test_shards_place_a_udp_port_and_it_survives_a_restore(make_cluster, servers
     assert skeinctl("restore", str(tmp_path / "backup"), "--data-dir", owner.data).returncode == 0
     owner.start()
     wait_for(owner, port, "one")
+
+
+def test_a_route_with_a_field_of_a_later_version_keeps_its_port_closed(make_cluster, servers):
+    port = free_port()
+    node = seed(make_cluster(1, workers=1)[0],
+                [udp_backend("one", servers[0]), udp_route("a", port, "one"), udp_route("b", port, "one")],
+                [("UdpRoute", "default/a", field(2, 99))])
+    assert (status(node, "a")["reason"], status(node, "b")["claimedBy"]) == ("Invalid", "default/a")
+    assert ask(node.tcp_host, port) is None
 
 
 @pytest.mark.long

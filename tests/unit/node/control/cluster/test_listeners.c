@@ -94,8 +94,28 @@ static void finds_listeners_of_all_members(void **state)
     listeners_free(listeners);
 }
 
+static void keeps_tcp_and_udp_ports_apart(void **state)
+{
+    (void)state;
+    const struct listen_address open[] = {{LISTEN_UDP_ROUTE, *at("127.0.0.5:53")},
+                                          {LISTEN_TCP_ROUTES, *at("127.0.0.5:54")}};
+    const struct listeners_input input = {.open = open, .open_count = ARRAY_LEN(open)};
+    struct listeners *listeners = listeners_new();
+    listeners_add(listeners, LISTEN_ADMIN, at("127.0.0.1:79"));
+    listeners_add(listeners, LISTEN_CLUSTER_UDP, at("127.0.0.1:7948"));
+    assert_true(listeners_update(listeners, NULL, &input, (struct gossip_now){0}));
+    assert_int_equal(listeners_find(listeners, at("127.0.0.1:79"), true), LISTEN_NONE);
+    assert_int_equal(listeners_find(listeners, at("127.0.0.1:7948"), true), LISTEN_CLUSTER);
+    assert_int_equal(listeners_find(listeners, at("127.0.0.1:7948"), false), LISTEN_NONE);
+    assert_int_equal(listeners_find(listeners, at("127.0.0.5:53"), true), LISTEN_TCP_ROUTES);
+    assert_int_equal(listeners_find(listeners, at("127.0.0.5:53"), false), LISTEN_NONE);
+    assert_int_equal(listeners_find(listeners, at("127.0.0.5:54"), true), LISTEN_NONE);
+    listeners_free(listeners);
+}
+
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(finds_listeners_of_all_members)};
+    const struct CMUnitTest tests[] = {cmocka_unit_test(finds_listeners_of_all_members),
+                                       cmocka_unit_test(keeps_tcp_and_udp_ports_apart)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
