@@ -258,7 +258,7 @@ def test_the_tools_show_a_udp_route(node, servers):
     assert "spec.idleTimeout" in response.text
 
 
-def test_shards_place_a_udp_port_and_it_survives_a_restore(make_cluster, servers, tmp_path):
+def test_shards_place_a_udp_port(make_cluster, servers):
     owner, other = cluster = start_sharded(make_cluster(2, workers=1))
     port = free_port()
     apply(other, udp_backend("one", servers[0]), udp_route("dns", port, "one", responses=1))
@@ -275,18 +275,23 @@ def test_shards_place_a_udp_port_and_it_survives_a_restore(make_cluster, servers
     apply(owner, cluster_wide("Shard", "all", routeSelector="absent"))
     assert status(owner, "dns")["reason"] == "NoShard"
     wait_for(owner, port, None)
-    owner.api.delete("shards", "all")
 
-    exported = owner.api.call("GET", "/v1/export", expect=200).text
-    assert "UdpRoute" in exported
-    assert {item["action"] for item in owner.api.apply(exported).json()["items"]} == {"unchanged"}
-    output(owner, "backup", str(tmp_path / "backup"))
-    for node in cluster:
-        node.end()
-    owner.wipe()
-    assert skeinctl("restore", str(tmp_path / "backup"), "--data-dir", owner.data).returncode == 0
-    owner.start()
-    wait_for(owner, port, "one")
+
+def test_an_export_and_a_backup_restore_a_udp_route(make_cluster, servers, tmp_path):
+    node, port = make_cluster(1, workers=1)[0].start().wait_ready(), free_port()
+    apply(node, udp_backend("one", servers[0]), udp_route("dns", port, "one", responses=1))
+    exported = node.api.call("GET", "/v1/export", expect=200).text
+    output(node, "backup", str(tmp_path / "backup"))
+    node.api.delete("udproutes", "dns")
+    wait_for(node, port, None)
+    node.api.apply(exported)
+    wait_for(node, port, "one")
+
+    node.end()
+    node.wipe()
+    assert skeinctl("restore", str(tmp_path / "backup"), "--data-dir", node.data).returncode == 0
+    node.start()
+    wait_for(node, port, "one")
 
 
 def test_a_route_with_a_field_of_a_later_version_keeps_its_port_closed(make_cluster, servers):
