@@ -13,7 +13,7 @@ import time
 import pytest
 
 from support import client
-from support.api import backend, route, tcp_route
+from support.api import backend, route, tcp_route, udp_route
 from support.browser import Browser
 from support.crashes import FATAL, EchoOrigin, Supervisor, objects, start_faulty, start_faulty_cluster, status_of
 from support.ports import free_port
@@ -225,6 +225,16 @@ def test_a_tcp_route_is_blocked_too(make_cluster):
     connect()
     assert is_blocked(node, "tcproutes", "db") and "TcpRoute default/db" in node.log()
     assert "crashed nodes" in explain(node, f"tcp://{node.tcp_host}:{port}")["result"]
+
+
+def test_a_udp_route_is_blocked_too(make_cluster):
+    port, fatal_port = free_port(), free_port()
+    node = start_faulty(make_cluster(1)[0], SKEIN_FATAL_PORT=str(fatal_port)).wait_ready()
+    node.api.apply([backend("dns", f"127.0.0.1:{fatal_port}", protocol="Udp"), udp_route("dns", port, "dns")])
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock:
+        crash(node, lambda: sock.sendto(b"?", (node.tcp_host, port)), 3)
+    assert is_blocked(node, "udproutes", "dns") and "UdpRoute default/dns" in node.log()
+    assert "crashed nodes" in explain(node, f"udp://{node.tcp_host}:{port}")["result"]
 
 
 @pytest.mark.parametrize("owners, pooled, encrypted, deaths", [
