@@ -1,0 +1,210 @@
+"""UdpRoutes in upgrades, restarts and drains, and through nodes that do not own them."""
+
+import contextlib
+import os
+import signal
+import socket
+
+import pytest
+
+from support import releases
+from support.api import apply, udp_route
+from support.cluster import SKEIND
+from support.non_owner import start_sharded
+from support.ports import free_port
+from support.udp import DNS_ANSWER, DNS_NAME, Client, DnsLoad, Server, dig, dnsmasq, dropped, udp_backend
+from support.upgrade import Generations, install, start_installed
+from support.wait import until
+from test_manager import Manager
+from test_upgrade import STAGES, expect_failure, install_faulty, install_script
+
+
+@pytest.fixture(name="stack")
+def fixture_stack(make_cluster):
+    """Ends before the clusters do."""
+    with contextlib.ExitStack() as stack:
+        yield stack
+
+
+@pytest.fixture(name="server")
+def fixture_server():
+    with contextlib.closing(Server()) as server:
+        yield server
+
+
+def add_route(node, name, address, **spec):
+    port = free_port()
+    apply(node, udp_backend(name, address), udp_route(name, port, name, **spec))
+    return port
+
+
+def serves_all_sockets(node, port):
+    """The kernel spreads these clients over the sockets of the port."""
+    for _ in range(30):
+        with Client(node.tcp_host, port) as client:
+            assert client.ask(b"x") == b"x"
+    return True
+
+
+def test_upgrades_lose_no_query(make_cluster, stack):
+    node = start_installed(make_cluster(1, workers=3)[0])
+    processes = stack.enter_context(contextlib.closing(Generations(node.data)))
+    address = stack.enter_context(dnsmasq())
+    ports = [add_route(node, "counted", address, responses=1), add_route(node, "open", address)]
+    with DnsLoad(node.tcp_host, ports[0]) as counted, DnsLoad(node.tcp_host, ports[1]) as uncounted:
+        install_faulty(node, STAGES["synced"], signal.SIGKILL)
+        expect_failure(node, "exited")
+        for workers in (1, 5):
+            install_script(node, f'#!/bin/bash\nexec -a "$0" {SKEIND} "$@" --node.workers {workers}\n')
+            counted.wait_for_more()
+            processes.upgrade()
+            assert processes[-2].exits()
+            assert sum(name.startswith("skein_worker_connections{") for name in node.api.metrics()) == workers
+        counted.wait_for_more()
+    assert counted.lost + uncounted.lost == []
+    assert dig(node.tcp_host, ports[0], DNS_NAME) == DNS_ANSWER
+
+
+def test_the_old_process_delivers_outstanding_responses(make_cluster, stack, server):
+    node = start_installed(make_cluster(1)[0])
+    processes = stack.enter_context(contextlib.closing(Generations(node.data)))
+    port, removed = (add_route(node, name, server.address) for name in ("kept", "removed"))
+    client = stack.enter_context(Client(node.tcp_host, port))
+    old = processes[0]
+
+    old.send_signal(signal.SIGUSR2)
+    sources = set()
+
+    def is_replaced():
+        """A request is outstanding when the old process stops reading."""
+        data = b"mute %d" % len(server.received)
+        client.send(data)
+        sources.add(server.source_of(data))
+        return processes.current_pid() != old.pid and len(sources) > 1
+
+    client.send(b"mute")
+    source = server.source_of(b"mute")
+    until(is_replaced, "the new process has the client", 30)
+    server.sock.sendto(b"late", source)
+    assert client.recv(9) == b"late"
+
+    node.api.delete("udproutes", "removed")
+    apply(node, udp_route("again", removed, "kept"))
+    assert serves_all_sockets(node, removed)
+
+    def exits_although_busy():
+        server.sock.sendto(b"pushed", source)
+        client.send(b"mute")
+        return old.exits(0.02)
+
+    until(exits_although_busy, "the old process exits", 10)
+
+
+def test_a_draining_node_serves_until_its_responses_have_arrived(make_cluster, stack, server):
+    node = make_cluster(1).start()[0]
+    port = add_route(node, "r", server.address, responses=1)
+    client = stack.enter_context(Client(node.tcp_host, port))
+    node.terminate()
+
+    def refuses_tcp():
+        client.send(b"mute")
+        with socket.socket() as sock:
+            return sock.connect_ex(("127.0.0.1", node.http_port)) != 0
+
+    until(refuses_tcp, "the node drains")
+    assert serves_all_sockets(node, port)
+    server.sock.sendto(b"late", server.source_of(b"mute"))
+    assert client.recv(9) == b"late"
+    node.cut_short()
+    node.check_end()
+
+
+def test_sockets_of_the_service_manager(make_cluster, stack, server, tmp_path):
+    node = make_cluster(1)[0]
+    node.tcp_host = "0.0.0.0"
+    manager = stack.enter_context(contextlib.closing(Manager(str(tmp_path))))
+    manager.start(node, [])
+    stored, of_unit = add_route(node, "stored", server.address), add_route(node, "unit", server.address)
+    until(lambda: manager.hear() and len(manager.store[f"udp_0.0.0.0_{of_unit}"]) == 2, "the sockets are stored")
+    node.end()
+    manager.hear()
+
+    for fd in manager.store.pop(f"udp_0.0.0.0_{of_unit}"):
+        os.close(fd)
+    unit, unused = (socket.socket(socket.AF_INET6, socket.SOCK_DGRAM) for _ in range(2))
+    unused_port = free_port()
+    with unit, unused:
+        unit.bind(("::", of_unit))
+        unused.bind(("::", unused_port))
+        clients = [stack.enter_context(Client("127.0.0.9", port)) for port in 10 * [stored]]
+        for client in clients:
+            client.send(b"queued")
+        node.workers = 3
+        manager.start(node, [("dns.socket", unit.fileno()), ("unused.socket", unused.fileno()), *manager.held()])
+    assert [client.recv(9) for client in clients] == 10 * [b"queued"]
+    for host in ("127.0.0.9", "::1"):
+        assert stack.enter_context(Client(host, of_unit)).ask(b"x") == b"x"
+    with pytest.raises(ConnectionRefusedError):
+        stack.enter_context(Client("127.0.0.1", unused_port)).ask()
+
+
+def forwarded(node, counter):
+    return sum(value for name, value in node.api.metrics().items()
+               if name.startswith(f"skein_forward_{counter}_total") and 'kind="udp"' in name)
+
+
+def test_a_non_owner_relays_and_survives_its_owners(make_cluster, stack, server):
+    first, second, front = cluster = start_sharded(make_cluster(3))
+    front.api.apply({"kind": "Shard", "metadata": {"name": "all"},
+                     "spec": {"nodeSelector": f"name in ({first.name}, {second.name})"}})
+    port = add_route(front, "echo", server.address, denyFrom=["127.8.0.2"])
+    dns = add_route(front, "dns", stack.enter_context(dnsmasq()), responses=1)
+
+    def flows():
+        return [node.api.metric("skein_udp_flows") for node in cluster]
+
+    def both_own():
+        with Client(front.tcp_host, port) as client:
+            client.ask_until(b"x", b"x")
+        return all(flows()[:2]) and not flows()[2]
+
+    until(both_own, "both owners have flows", 40)
+    before = flows()
+    clients = {b"%d" % i: stack.enter_context(Client(front.tcp_host, port)) for i in range(40)}
+    for _ in range(3):
+        assert all(client.ask(name) == name for name, client in clients.items())
+    assert all(len({source for data, source in server.received if data == name}) == 1 for name in clients)
+    assert all(now > then for now, then in zip(flows()[:2], before)) and flows()[2] == 0
+    assert forwarded(front, "sent") >= 120
+    for data in (b"", os.urandom(65408)):
+        assert clients[b"0"].ask(data) == data
+    assert dig(front.tcp_host, dns, DNS_NAME) == DNS_ANSWER
+    stack.enter_context(Client(front.tcp_host, port, "127.8.0.2")).send(b"denied")
+    until(lambda: sum(dropped(node, "denied") for node in cluster) == 1, "the client's own address is denied")
+
+    first.kill()
+    for name, client in clients.items():
+        client.ask_until(name + b"!", name + b"!")
+    moved = sum(server.source_of(name) != server.source_of(name + b"!") for name in clients)
+    assert 0 < moved < len(clients)
+
+    second.kill()
+    for name, client in clients.items():
+        client.ask_until(name + b"?", name + b"?")
+    assert forwarded(front, "on_demand") > 0
+    assert b"denied" not in dict(server.received)
+
+
+@pytest.mark.long
+def test_version_0_2_takes_over_from_a_process_with_udp_sockets(make_cluster, stack, server):
+    node = start_installed(make_cluster(1)[0])
+    processes = stack.enter_context(contextlib.closing(Generations(node.data)))
+    port = add_route(node, "r", server.address)
+    install(node, releases.skeind_of("0.2.0"))
+    processes.upgrade()
+    assert processes[0].exits()
+    with pytest.raises(ConnectionRefusedError):
+        stack.enter_context(Client(node.tcp_host, port)).ask()
+    install(node)
+    processes.upgrade()
+    assert serves_all_sockets(node, port)
