@@ -169,7 +169,7 @@ def test_flows_are_balanced_by_weight_and_stay(node, site):
 def test_a_closed_endpoint_costs_no_query(site):
     first, second = site.server(b"1"), site.server(b"2")
     site.endpoints(f"127.0.0.1:{free_port()}", first, second, balance="First")
-    site.route(idleTimeout="1s")
+    site.route()
     client = site.client()
     client.send(b"A")
     client.send(b"AAAA")
@@ -203,7 +203,7 @@ def test_flows_leave_an_endpoint_that_is_removed_or_down(site):
 def test_a_silent_endpoint_is_ejected_but_ignored_requests_eject_none(node, site):
     first, second = site.server(b"1"), site.server(b"2")
     site.endpoints(first, second, balance="First", passiveCheck={"failures": 1})
-    site.route(responses=1, idleTimeout="1s")
+    site.route(responses=1, idleTimeout="2s")
     site.client().send(b"mute")
     first.source_of(b"mute")
     busy = site.client()
@@ -278,6 +278,21 @@ def test_a_flood_evicts_no_established_flow_and_locks_nobody_out(node, site):
     assert node.api.metric("skein_udp_flows") <= flows + 155
     assert are_intact(server, established)
     site.client().ask_until(b"new", b"new")
+
+
+def test_busy_flows_cannot_keep_a_full_table(make_cluster, stack):
+    site = Site(stack, make_cluster(1, workers=1).start()[0], "small")
+    site.serve(limits={"flows": 8})
+    holders, newcomer = [site.client() for _ in range(8)], site.client()
+    assert [holder.ask(b"x") for holder in 2 * holders] == 16 * [b"x"]
+
+    def is_served():
+        for holder in holders:
+            holder.send(b"again")
+        newcomer.send(b"new")
+        return newcomer.take(0.02)
+
+    until(is_served, "the newcomer gets a flow")
 
 
 def test_a_flood_leaves_descriptors_for_http_and_other_tenants(make_cluster, make_origin, stack, tmp_path):

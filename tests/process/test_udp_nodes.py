@@ -9,14 +9,13 @@ import pytest
 
 from support import releases
 from support.api import apply, udp_route
-from support.cluster import SKEIND
 from support.non_owner import start_sharded
 from support.ports import free_port
 from support.udp import DNS_ANSWER, DNS_NAME, Client, DnsLoad, Server, dig, dnsmasq, dropped, udp_backend
 from support.upgrade import Generations, install, start_installed
 from support.wait import until
 from test_manager import Manager
-from test_upgrade import STAGES, expect_failure, install_faulty, install_script
+from test_upgrade import STAGES, expect_failure, install_faulty
 
 
 @pytest.fixture(name="stack")
@@ -46,16 +45,22 @@ def serves_all_sockets(node, port):
     return True
 
 
-def test_upgrades_lose_no_query(make_cluster, stack):
-    node = start_installed(make_cluster(1, workers=3)[0])
+def test_upgrades_lose_no_query(make_cluster, stack, tmp_path):
+    node, settings = make_cluster(1)[0], tmp_path / "skein.yaml"
+    arguments = node.arguments()
+    at = arguments.index("--node.workers")
+    node.arguments = lambda _: [*arguments[:at], *arguments[at + 2:], "--config", str(settings)]
+    settings.write_text("node: {workers: 3}")
+    start_installed(node)
     processes = stack.enter_context(contextlib.closing(Generations(node.data)))
     address = stack.enter_context(dnsmasq())
     ports = [add_route(node, "counted", address, responses=1), add_route(node, "open", address)]
     with DnsLoad(node.tcp_host, ports[0]) as counted, DnsLoad(node.tcp_host, ports[1]) as uncounted:
         install_faulty(node, STAGES["synced"], signal.SIGKILL)
         expect_failure(node, "exited")
+        install(node)
         for workers in (1, 5):
-            install_script(node, f'#!/bin/bash\nexec -a "$0" {SKEIND} "$@" --node.workers {workers}\n')
+            settings.write_text(f"node: {{workers: {workers}}}")
             counted.wait_for_more()
             processes.upgrade()
             assert processes[-2].exits()

@@ -10,7 +10,7 @@
 
 struct udp_flow;
 
-/* The flows of one route on one worker. Both lists begin with the flow that was idle longest. */
+/* The flows of one route on one worker. The next one to be evicted is the first tentative one. */
 struct udp_share {
     _Alignas(CACHE_LINE) struct udp_flow *tentative; /* utlist */
     struct udp_flow *established;                    /* utlist */

@@ -13,8 +13,9 @@
 #include <utlist.h>
 
 enum {
-    /* A flow is safe from its own route for so long, which also bounds the rate of evictions. */
-    EVICTION_IDLE_MS = 250,
+    /* A new flow is safe from its own route for so long, which bounds the rate of evictions. Its
+     * activity does not count, or a few datagrams per second would keep it for good. */
+    EVICTION_AGE_MS = 250,
     /* A namespace may have so many established flows for each one that is still possible. */
     TENANT_SHARE = 4,
 };
@@ -211,11 +212,9 @@ void udp_table_touch(struct udp_flow *flow)
     /* A client that gets no responses proves itself by sending for a while. */
     bool is_proven =
         flow->response_ms != 0 || worker_now(flow->worker) - flow->opened_ms >= UDP_CHECK_MS;
-    unlink_flow(flow);
     if (is_proven && may_establish(flow)) {
+        unlink_flow(flow);
         link_established(flow);
-    } else {
-        link_tentative(flow);
     }
 }
 
@@ -225,7 +224,7 @@ static bool evict(struct udp_worker *udp, struct udp_share *share, const struct 
 {
     struct udp_flow *flow = share != NULL ? share->tentative : NULL;
     if (flow == NULL || (share == own && !flow->is_retired &&
-                         worker_now(udp->worker) - flow->request_ms < EVICTION_IDLE_MS)) {
+                         worker_now(udp->worker) - flow->opened_ms < EVICTION_AGE_MS)) {
         return false;
     }
     stat_add(&udp->worker->stats, STAT_UDP_EVICTED, 1);
