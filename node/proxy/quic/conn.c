@@ -9,7 +9,9 @@
 enum {
     OPENING_BYTES_MAX = 1 << 20, /* that ngtcp2 may allocate for a connection */
     OPEN_BYTES_MAX = 16 << 20,
-    PACK_AFTER_MS = 1000, /* without a stream or a packet */
+    ORDINARY_BYTES = 512 << 10,
+    EXCESS_BYTES_MAX = 256 << 20, /* of a worker's connections together */
+    PACK_AFTER_MS = 1000,         /* without a stream or a packet */
     KEEP_ALIVE_MIN_MS = 250,
     KEEP_ALIVE_MAX_MS = 15000, /* below the UDP timeout of most NATs */
 };
@@ -34,6 +36,7 @@ static void end_opening(struct quic_conn *conn)
     struct quic_worker *quic = conn->mux.worker->quic;
     quic->opening--;
     quic->unvalidated -= !opening->is_validated;
+    quic_hello_dequeue(conn);
     wish_cancel(&opening->wish);
     tls_quic_free(opening->tls);
     quic_held_free(opening->held);
@@ -56,6 +59,7 @@ static void account_end(struct quic_conn *conn)
     struct client_conn *client = &conn->client;
     if (conn->state == QUIC_HANDSHAKE && client->tls->counted) {
         tls_client_failed(worker, client->acceptor, &client->addr, client->tls, true);
+        worker->quic->abandoned += !conn->opening->is_validated;
     } else if (conn->state == QUIC_OPEN) {
         counter_add(&worker->stats.h3_clients, UINT64_MAX); /* one less */
         if (conn->h3.streams_opened == 0) {
@@ -91,22 +95,37 @@ void quic_conn_close(struct quic_conn *conn, enum quic_error_kind kind, uint64_t
     for (size_t i = 0; i < QUIC_KEYS_MAX; i++) {
         tls_quic_key_free(conn->keys[i]);
     }
+    worker->quic->excess_bytes -= conn->excess_bytes;
     quic_memory_deinit(&conn->memory);
     client_conn_close(worker, &conn->client);
     quic_flush_soon(conn);
 }
 
+/* A few bytes behind a gap in each stream make ngtcp2 allocate much, so clients pay little for it.
+ */
+static bool fits_memory(struct quic_conn *conn)
+{
+    struct quic_worker *quic = conn->mux.worker->quic;
+    size_t bytes = conn->memory.bytes + conn->h3.section_bytes;
+    size_t excess = bytes > ORDINARY_BYTES ? bytes - ORDINARY_BYTES : 0;
+    bool has_grown = excess > conn->excess_bytes;
+    quic->excess_bytes += excess - conn->excess_bytes;
+    conn->excess_bytes = excess;
+    return !has_grown ||
+           (bytes <= (conn->state == QUIC_OPEN ? OPEN_BYTES_MAX : OPENING_BYTES_MAX) &&
+            quic->excess_bytes <= EXCESS_BYTES_MAX);
+}
+
 bool quic_conn_check(struct quic_conn *conn, int rv)
 {
     struct stats *stats = &conn->mux.worker->stats;
-    size_t bytes_max = conn->state == QUIC_OPEN ? OPEN_BYTES_MAX : OPENING_BYTES_MAX;
     if (conn->error.kind != QUIC_ERROR_NONE || rv == NGTCP2_ERR_DRAINING ||
         rv == NGTCP2_ERR_DROP_CONN || rv == NGTCP2_ERR_RETRY || rv == NGTCP2_ERR_IDLE_CLOSE) {
         quic_conn_close(conn, QUIC_ERROR_SILENT, 0);
     } else if (rv != 0) {
         stat_add(stats, STAT_H3_FAULT, 1);
         quic_conn_close(conn, QUIC_ERROR_TRANSPORT, ngtcp2_err_infer_quic_transport_error_code(rv));
-    } else if (UNLIKELY(conn->memory.bytes > bytes_max)) {
+    } else if (UNLIKELY(!fits_memory(conn))) {
         stat_add(stats, STAT_H3_MEMORY, 1);
         quic_conn_close(conn, QUIC_ERROR_HTTP3, H3_EXCESSIVE_LOAD);
     }

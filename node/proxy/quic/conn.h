@@ -3,7 +3,7 @@
  *
  *   state      event                                        next
  *   HELLO      the ClientHello is complete                  HANDSHAKE, WAITING, or relayed (CLOSED)
- *   WAITING    the host is now served on this node          HANDSHAKE
+ *   WAITING    its turn, or the host is served here         HANDSHAKE
  *   HANDSHAKE  the client's Finished                        OPEN
  *   any        an error, a timeout, the end of a shutdown   CLOSED
  *
@@ -48,6 +48,8 @@ struct quic_held {
 /* What a connection needs only until it is open. */
 struct quic_opening {
     struct quic_conn *conn;
+    struct quic_opening *prev; /* utlist: quic_worker.queue; NULL: it is not in it */
+    struct quic_opening *next;
     ngtcp2_cid first_cid; /* to which the client sent */
     struct buf hello;     /* a TLS record header, then the client's Initial CRYPTO data */
     /* While `may_relay` is set, nothing has been sent, and these are all datagrams so far. */
@@ -74,11 +76,12 @@ struct quic_conn {
     struct datagram_path other_path; /* of the address that was used last besides it */
     struct agenda_entry timer;       /* in nanoseconds */
     struct wheel_timer http_timer;
-    struct task task;   /* flushes it, or frees it */
-    uint64_t expiry_ns; /* of ngtcp2's next timer */
-    uint64_t resume_ns; /* pacing lets it send again; 0: it does not wait for that */
-    uint64_t paced_ns;  /* `credit` was last refilled */
-    int64_t credit;     /* bytes that pacing allows now */
+    struct task task;    /* flushes it, or frees it */
+    uint64_t expiry_ns;  /* of ngtcp2's next timer */
+    uint64_t resume_ns;  /* pacing lets it send again; 0: it does not wait for that */
+    uint64_t paced_ns;   /* `credit` was last refilled */
+    int64_t credit;      /* bytes that pacing allows now */
+    size_t excess_bytes; /* of memory, beyond what every connection may have */
     struct quic_error error;
     enum quic_state state;
     enum tls_quic_suite suite;
@@ -97,6 +100,13 @@ struct quic_worker {
     struct wheel_timer relay_timer;
     size_t opening;     /* connections that are not open yet */
     size_t unvalidated; /* those of them that came without a Retry token */
+    size_t abandoned;   /* unvalidated handshakes that failed recently */
+    uint64_t abandoned_ms;
+    size_t excess_bytes;        /* of all connections */
+    size_t unacknowledged;      /* response bytes of all connections */
+    struct quic_opening *queue; /* utlist: their handshakes begin one per turn of the loop */
+    uv_idle_t queue_runner;
+    uint64_t handshake_turn; /* 1 + the turn in which the last one began */
     struct tls_quic_key *retry_key;
     struct pool stream_pool;
     struct quic_pages pages;
@@ -154,6 +164,8 @@ bool quic_hello_append(struct quic_conn *conn, const uint8_t *bytes, size_t len)
 void quic_hello_advance(struct quic_conn *conn, const struct datagram *datagram);
 /* Stops withholding packets: the connection stays on this node. */
 void quic_hello_commit(struct quic_conn *conn);
+/* Removes it from the queue of handshakes, if it is there. */
+void quic_hello_dequeue(struct quic_conn *conn);
 /* Counts and logs a connection that ends before TLS has begun. */
 void quic_hello_report(struct quic_conn *conn, enum shake_failure failure);
 

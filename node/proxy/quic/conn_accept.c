@@ -13,6 +13,7 @@ enum {
     IDLE_MIN_MS = 45000,  /* three keep-alive intervals */
     IDLE_EXTRA_MS = 5000, /* GOAWAY ends an idle connection before QUIC's timeout does */
     UNVALIDATED_SHARE = 4,
+    ABANDONED_MS = 40, /* for which a failed handshake counts, after those before it */
 };
 
 struct first_packet {
@@ -57,6 +58,16 @@ static size_t handshakes_per_worker(struct worker *worker)
     return MAX(worker_tls(worker)->handshakes_max / worker->proxy->worker_count, (size_t)1);
 }
 
+/* A forger can end its handshake at once, after the node has paid for the signature. */
+static size_t recently_abandoned(struct quic_worker *quic, size_t max)
+{
+    uint64_t now_ms = worker_now(quic->worker);
+    uint64_t forgiven = (now_ms - quic->abandoned_ms) / ABANDONED_MS;
+    quic->abandoned_ms += forgiven * ABANDONED_MS;
+    quic->abandoned = MIN(quic->abandoned - MIN(quic->abandoned, (size_t)forgiven), max);
+    return quic->abandoned;
+}
+
 /* Forged addresses can occupy a quarter of the handshakes or connections, and cause no shedding. */
 static bool needs_retry(struct worker *worker)
 {
@@ -64,7 +75,8 @@ static bool needs_retry(struct worker *worker)
     if (worker->slots.limit->max != 0) {
         share = MIN(share, (size_t)worker->slots.limit->equal_share);
     }
-    return worker->quic->unvalidated >= share / UNVALIDATED_SHARE ||
+    return worker->quic->unvalidated + recently_abandoned(worker->quic, share) >=
+               share / UNVALIDATED_SHARE ||
            atomic_load_explicit(&worker->proxy->handshakes, memory_order_relaxed) >=
                worker_tls(worker)->handshakes_max / UNVALIDATED_SHARE ||
            worker->quic->opening >= share || !acceptor_reserve(worker);

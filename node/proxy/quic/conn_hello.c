@@ -11,6 +11,8 @@
 #include "node/proxy/tcp/hello_plan.h"
 #include "node/proxy/worker/proxy_int.h"
 
+#include <utlist.h>
+
 enum {
     ALERT_DECODE_ERROR = 50,
     ALERT_INTERNAL_ERROR = 80,
@@ -81,6 +83,49 @@ void quic_hello_commit(struct quic_conn *conn)
 
 /* ---- serving ---- */
 
+static void decide(struct quic_conn *conn);
+
+void quic_hello_dequeue(struct quic_conn *conn)
+{
+    if (conn->opening->prev != NULL) {
+        DL_DELETE(conn->mux.worker->quic->queue, conn->opening);
+        conn->opening->prev = NULL;
+    }
+}
+
+static void run_queue(uv_idle_t *handle)
+{
+    struct quic_worker *quic = CONTAINER_OF(handle, struct quic_worker, queue_runner);
+    if (quic->queue == NULL) {
+        (void)uv_idle_stop(handle); /* cannot fail */
+        return;
+    }
+    struct quic_conn *conn = quic->queue->conn;
+    if (conn->error.kind == QUIC_ERROR_NONE) {
+        decide(conn);
+    }
+    worker_settle(quic->worker);
+}
+
+/* Signatures are slow, and the packets of open connections wait in the same socket. So a turn of
+ * the loop begins only one handshake. Returns false if this one has to wait. */
+static bool take_turn(struct quic_conn *conn)
+{
+    struct worker *worker = conn->mux.worker;
+    struct quic_worker *quic = worker->quic;
+    bool is_first = quic->queue == conn->opening;
+    if (is_first || (quic->queue == NULL && quic->handshake_turn != worker->io.turn + 1)) {
+        quic->handshake_turn = worker->io.turn + 1;
+        quic_hello_dequeue(conn);
+        return true;
+    }
+    quic_hello_commit(conn);
+    conn->state = QUIC_WAITING;
+    DL_APPEND(quic->queue, conn->opening);
+    (void)uv_idle_start(&quic->queue_runner, run_queue); /* fails only without a callback */
+    return false;
+}
+
 static void terminate(struct quic_conn *conn, const struct hello_plan *plan, const char *name)
 {
     struct worker *worker = conn->mux.worker;
@@ -114,8 +159,6 @@ static void terminate(struct quic_conn *conn, const struct hello_plan *plan, con
 
 /* ---- hosts that other nodes own ---- */
 
-static void decide(struct quic_conn *conn);
-
 static void on_served(struct wish *wish, UNUSED bool served)
 {
     decide(CONTAINER_OF(wish, struct quic_opening, wish)->conn);
@@ -146,6 +189,7 @@ static void forward(struct quic_conn *conn, const struct host *host, const char 
     forwarding_count(rule->forward, worker->io.idx,
                      is_relayed ? FORWARD_RECEIVED : FORWARD_ON_DEMAND, HOP_TLS);
     quic_hello_commit(conn);
+    quic_hello_dequeue(conn);
     opening->has_waited = true;
     conn->state = QUIC_WAITING;
 }
@@ -179,7 +223,7 @@ static void decide(struct quic_conn *conn)
         refuse(conn, plan.refusal, name);
     } else if (plan.host != NULL && crash_is_blocked(plan.host->tls->crash_subject)) {
         refuse(conn, &blocked, name);
-    } else {
+    } else if (take_turn(conn)) {
         terminate(conn, &plan, name);
     }
 }

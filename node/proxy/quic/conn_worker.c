@@ -28,6 +28,7 @@ static struct quic_worker *worker_begin(struct worker *worker)
     agenda_init(&quic->timers);
     pool_init(&quic->stream_pool, sizeof(struct h3_stream), STREAMS_KEPT);
     int rc = uv_timer_init(&worker->io.loop, &quic->timer);
+    rc = rc != 0 ? rc : uv_idle_init(&worker->io.loop, &quic->queue_runner);
     ASSERT(rc == 0);
     worker->quic = quic;
     return quic;
@@ -43,6 +44,7 @@ void quic_stop(struct worker *worker)
     if (worker->quic != NULL) {
         quic_relays_stop(worker->quic);
         uv_close((uv_handle_t *)&worker->quic->timer, NULL);
+        uv_close((uv_handle_t *)&worker->quic->queue_runner, NULL);
     }
 }
 

@@ -99,9 +99,9 @@ struct h3_qpack {
 };
 
 void h3_qpack_deinit(struct h3_qpack *qpack);
-/* Returns false if the encoding is invalid. `bytes` NULL stands for a section that was too large
- * to keep; the block then has that error. */
-bool h3_qpack_decode(struct h3_qpack *qpack, const uint8_t *bytes, size_t len, size_t bytes_max);
+/* Returns false if the encoding is invalid. is_cut: the section is too large, and this is its
+ * start. */
+bool h3_qpack_decode(struct h3_qpack *qpack, struct h3_input in, bool is_cut, size_t bytes_max);
 /* Returns false if the fields are too large. */
 bool h3_qpack_encode(struct h3_qpack *qpack, const struct h2_fields *fields);
 
@@ -135,8 +135,9 @@ struct h3_stream {
     bool is_blocked : 1; /* by its flow control */
     bool is_dead : 1;    /* nothing can be sent any more */
     bool wants_reset : 1;
-    bool is_changed : 1; /* in h3_session.changed */
-    bool is_closed : 1;  /* by ngtcp2; the next flush frees it */
+    bool is_abandoned : 1; /* the client has not confirmed the reset in time */
+    bool is_changed : 1;   /* in h3_session.changed */
+    bool is_closed : 1;    /* by ngtcp2; the next flush frees it */
 };
 
 /* A unidirectional stream of the client. */

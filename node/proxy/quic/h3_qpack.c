@@ -60,26 +60,23 @@ static void mark_too_big(struct h2_block *block)
     block->fault = block->fault != H1_FAULT_NONE ? block->fault : H1_FAULT_HEAD_TOO_BIG;
 }
 
-bool h3_qpack_decode(struct h3_qpack *qpack, const uint8_t *bytes, size_t len, size_t bytes_max)
+bool h3_qpack_decode(struct h3_qpack *qpack, struct h3_input in, bool is_cut, size_t bytes_max)
 {
+    size_t len = in.len;
     begin_section(qpack, bytes_max);
-    if (bytes == NULL) {
-        qpack->block_size = len;
-        mark_too_big(&qpack->block);
-        return true;
-    }
     for (uint8_t flags = 0; (flags & NGHTTP3_QPACK_DECODE_FLAG_FINAL) == 0;) {
         nghttp3_qpack_nv field;
-        nghttp3_ssize used = nghttp3_qpack_decoder_read_request(qpack->decoder, qpack->context,
-                                                                &field, &flags, bytes, len, 1);
-        if (used < 0 || (flags & NGHTTP3_QPACK_DECODE_FLAG_BLOCKED) != 0 ||
-            (used == 0 && flags == 0)) {
+        nghttp3_ssize used = nghttp3_qpack_decoder_read_request(
+            qpack->decoder, qpack->context, &field, &flags, in.bytes, in.len, !is_cut);
+        if (used < 0 || (flags & NGHTTP3_QPACK_DECODE_FLAG_BLOCKED) != 0 || flags == 0) {
             drop_decoder(qpack); /* it refuses all input after an error */
             mark_too_big(&qpack->block);
-            return used == NGHTTP3_ERR_QPACK_HEADER_TOO_LARGE;
+            qpack->block_size = MAX(qpack->block_size, len);
+            return used == NGHTTP3_ERR_QPACK_HEADER_TOO_LARGE ||
+                   (is_cut && used >= 0 && flags == 0);
         }
-        bytes += used;
-        len -= (size_t)used;
+        in.bytes += used;
+        in.len -= (size_t)used;
         if ((flags & NGHTTP3_QPACK_DECODE_FLAG_EMIT) != 0) {
             add_field(qpack, &field);
         }

@@ -8,7 +8,8 @@
 #include "node/proxy/quic/conn.h"
 
 enum {
-    SECTION_SLACK = 1024,         /* beyond limits.headerBytes, so that the log shows the request */
+    SECTION_SLACK =
+        1024, /* beyond limits.headerBytes, since an encoding may be longer than its text */
     SECTION_BYTES_MAX = 1 << 20,  /* that all streams of a connection may buffer */
     IGNORED_BYTES_PER_UNIT = 256, /* of the flood budget */
     DEFAULT_URGENCY = 3,
@@ -51,10 +52,8 @@ static int keep_section(struct h3_stream *stream, struct h3_input piece)
 static int decode(struct h3_stream *stream, struct h3_input section)
 {
     bool is_valid =
-        stream->is_oversized
-            ? h3_qpack_decode(qpack_of(stream), NULL, stream->frame.left, header_bytes_max(stream))
-            : section.len != 0 && h3_qpack_decode(qpack_of(stream), section.bytes, section.len,
-                                                  header_bytes_max(stream));
+        section.len != 0 &&
+        h3_qpack_decode(qpack_of(stream), section, stream->is_oversized, header_bytes_max(stream));
     return is_valid ? 0 : h3_fail(conn_of(stream), H3_QPACK_DECOMPRESSION_FAILED);
 }
 
@@ -91,6 +90,18 @@ static int begin_kept_request(struct h3_stream *stream, bool has_body)
     return rv;
 }
 
+/* Keeps the start of the section for the log, and skips the rest. The response is 431. */
+static int read_oversized(struct h3_stream *stream, struct h3_input piece)
+{
+    size_t room = stream->section.cap_bytes - stream->section.len;
+    int rv = keep_section(stream, (struct h3_input){piece.bytes, MIN(piece.len, room)});
+    if (rv != 0 || piece.len < room) {
+        return rv;
+    }
+    stream->frame.type = UINT64_MAX;
+    return stream->has_trailers ? 0 : begin_kept_request(stream, true);
+}
+
 /* is_last: the stream ends behind this piece. */
 static int read_section(struct h3_stream *stream, struct h3_input piece, bool is_last)
 {
@@ -111,21 +122,15 @@ static int read_section(struct h3_stream *stream, struct h3_input piece, bool is
     return rv;
 }
 
-static int begin_section(struct h3_stream *stream)
+static void begin_section(struct h3_stream *stream)
 {
-    bool is_oversized = stream->frame.left > header_bytes_max(stream) + SECTION_SLACK;
+    size_t bytes_max = header_bytes_max(stream) + SECTION_SLACK;
     stream->has_trailers = !stream->base.heading;
+    stream->is_oversized = stream->frame.left > bytes_max;
+    buf_init(&stream->section, bytes_max);
     if (stream->has_trailers && stream->base.websocket != NULL) {
         client_stream_abort(&stream->base, STREAM_MALFORMED);
     }
-    buf_init(&stream->section, is_oversized ? 0 : (size_t)stream->frame.left);
-    stream->is_oversized = is_oversized;
-    if (!is_oversized) {
-        return 0;
-    }
-    int rv = stream->has_trailers ? 0 : begin_kept_request(stream, true); /* responds with 431 */
-    stream->frame.type = UINT64_MAX;                                      /* it is skipped */
-    return rv;
 }
 
 static int begin_frame(struct h3_stream *stream)
@@ -144,7 +149,10 @@ static int begin_frame(struct h3_stream *stream)
     if (stream->has_trailers || (type == H3_DATA && stream->base.heading)) {
         return h3_fail(conn, H3_FRAME_UNEXPECTED);
     }
-    return type == H3_HEADERS ? begin_section(stream) : h3_charge(conn, stream->frame.left == 0);
+    if (type == H3_HEADERS) {
+        begin_section(stream);
+    }
+    return h3_charge(conn, stream->frame.left == 0);
 }
 
 static int end_request(struct h3_stream *stream)
@@ -184,7 +192,8 @@ int h3_request_input(struct h3_stream *stream, struct h3_input in, bool is_end)
         }
         const struct h3_input piece = h3_read_payload(frame, &in);
         if (frame->type == H3_HEADERS) {
-            rv = read_section(stream, piece, is_end && in.len == 0);
+            rv = stream->is_oversized ? read_oversized(stream, piece)
+                                      : read_section(stream, piece, is_end && in.len == 0);
         } else if (frame->type != H3_DATA) {
             rv = h3_charge(conn_of(stream), (int32_t)(piece.len / IGNORED_BYTES_PER_UNIT));
         } else if (piece.len != 0) {

@@ -9,6 +9,8 @@
 
 enum {
     UNACKNOWLEDGED_MAX = 8 << 20, /* of a connection: 640 Mbit/s at a round trip of 100 ms */
+    WORKER_UNACKNOWLEDGED_MAX = 256 << 20,
+    UNACKNOWLEDGED_MIN = 64 << 10, /* of a connection, while its worker is at that limit */
     TURN_BYTES = 16384,
     FIRST_CHUNK_MAX = 16000,
     BYTES_PER_UNIT = 1024, /* of the flood budget */
@@ -60,6 +62,13 @@ void h3_schedule(struct h3_stream *stream)
     DL_APPEND_ELEM2(h3->ready, after, stream, ready_prev, ready_next);
 }
 
+static bool may_send_more(struct quic_conn *conn)
+{
+    bool is_scarce = conn->mux.worker->quic->unacknowledged >= WORKER_UNACKNOWLEDGED_MAX;
+    return conn->h3.unacknowledged < (is_scarce ? UNACKNOWLEDGED_MIN : UNACKNOWLEDGED_MAX) &&
+           ngtcp2_conn_get_max_data_left(conn->lib) != 0;
+}
+
 void h3_offer(struct quic_conn *conn, struct h3_offer *offer)
 {
     struct h3_session *h3 = &conn->h3;
@@ -72,9 +81,7 @@ void h3_offer(struct quic_conn *conn, struct h3_offer *offer)
         offer->flags = NGTCP2_WRITE_STREAM_FLAG_MORE;
         return;
     }
-    if (stream == NULL ||
-        (stream->unsent != 0 && (h3->unacknowledged >= UNACKNOWLEDGED_MAX ||
-                                 ngtcp2_conn_get_max_data_left(conn->lib) == 0))) {
+    if (stream == NULL || (stream->unsent != 0 && !may_send_more(conn))) {
         return;
     }
     size_t left = stream->unsent;
@@ -99,6 +106,7 @@ void h3_taken(struct quic_conn *conn, const struct h3_offer *offer, size_t len)
         return;
     }
     conn->h3.unacknowledged += len;
+    conn->mux.worker->quic->unacknowledged += len;
     stream->unsent -= len;
     stream->cursor_at += len;
     while (stream->unsent != 0 && stream->cursor_at >= stream->cursor->end) {
@@ -131,6 +139,7 @@ void h3_acknowledged(struct h3_stream *stream, size_t len)
 {
     struct client_mux *mux = stream->base.mux;
     conn_of(stream)->h3.unacknowledged -= len;
+    mux->worker->quic->unacknowledged -= len;
     chunkq_drop(&mux->worker->io.chunks, &stream->out, len);
     client_mux_earn(mux, (int32_t)(len / BYTES_PER_UNIT));
     mux->moved_ms = worker_now(mux->worker);

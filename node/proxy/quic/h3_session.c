@@ -95,9 +95,15 @@ void h3_refuse_streams(struct quic_conn *conn)
 bool h3_has_finished(const struct quic_conn *conn)
 {
     const struct h3_session *h3 = &conn->h3;
-    return conn->mux.streams == NULL &&
-           (h3->shutdown == H3_FINISHED ||
-            (h3->shutdown == H3_REFUSING && h3->streams_opened >= (uint64_t)h3->next_id / 4));
+    if (h3->shutdown != H3_FINISHED) {
+        return h3->shutdown == H3_REFUSING && conn->mux.streams == NULL &&
+               h3->streams_opened >= (uint64_t)h3->next_id / 4;
+    }
+    struct client_stream *base = conn->mux.streams;
+    while (base != NULL && of_base(base)->is_abandoned) {
+        base = base->next;
+    }
+    return base == NULL;
 }
 
 enum h3_error h3_closing_code(const struct quic_conn *conn)
@@ -190,6 +196,7 @@ static void stream_free(struct quic_conn *conn, struct h3_stream *stream)
     client_stream_close(&stream->base);
     h3_drop_section(stream);
     conn->h3.unacknowledged -= stream->out.len - stream->unsent;
+    worker->quic->unacknowledged -= stream->out.len - stream->unsent;
     chunkq_clear(&worker->io.chunks, &stream->out);
     counter_add(&worker->stats.h3_streams, UINT64_MAX); /* one less */
     pool_put(&worker->quic->stream_pool, stream);
@@ -421,7 +428,9 @@ static void time_out_stream(struct quic_conn *conn, struct h3_stream *stream)
     bool is_stuck = now_of(conn) - conn->mux.moved_ms >= base->client_ms;
     if (stream->reset_code != 0) { /* the client ignores the reset, so the stream would stay */
         client_stream_touch(base);
-        (void)quic_conn_fail(conn, QUIC_ERROR_HTTP3, H3_EXCESSIVE_LOAD);
+        stream->is_abandoned = true;
+        h3_shut_down(conn);
+        quic_flush_soon(conn);
     } else if (base->heading) {
         h3_stream_reset(stream, H3_REQUEST_INCOMPLETE);
     } else {
