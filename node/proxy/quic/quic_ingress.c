@@ -53,11 +53,6 @@ static const struct quic_listener_match *match_listener(struct worker *worker,
     return match;
 }
 
-static bool opens_connections(struct worker *worker)
-{
-    return !worker->draining && worker_defaults(worker)->http3;
-}
-
 void quic_ingress_datagram(struct worker *worker, UNUSED void *ctx, const struct datagram *datagram)
 {
     if (worker->stopping) {
@@ -77,8 +72,9 @@ void quic_ingress_datagram(struct worker *worker, UNUSED void *ctx, const struct
         hub_count(worker, HUB_PROXY_PROTOCOL);
         return;
     }
+    /* A replaced process must not refuse a client, whose next attempt reaches the new one. */
     bool may_open = acceptor != NULL && acceptor->tls &&
-                    acceptor->greeting != PROXY_GREETING_ALWAYS && opens_connections(worker);
+                    acceptor->greeting != PROXY_GREETING_ALWAYS && !worker->proxy->is_handed_over;
     const struct quic_datagram in = {
         .datagram = *datagram,
         .table = acceptor != NULL ? acceptor->table : PROXY_TABLE_DEFAULT,
@@ -109,10 +105,12 @@ void quic_ingress_envelope(struct worker *worker, const struct envelope *envelop
     } else if (envelope->kind == ENVELOPE_QUIC) {
         quic_steer_envelope(worker, envelope);
     } else {
+        /* After silence the other node tries the next owner, but a refusal ends the connection. */
+        bool may_open = !worker->draining && worker_defaults(worker)->http3;
         const struct quic_datagram in = {
             .datagram = envelope->datagram,
             .table = envelope->key,
-            .acceptor = opens_connections(worker) ? hop_acceptor_of(worker, envelope->key) : NULL,
+            .acceptor = may_open ? hop_acceptor_of(worker, envelope->key) : NULL,
         };
         quic_receive(worker, &in);
     }
