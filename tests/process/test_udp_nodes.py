@@ -200,6 +200,22 @@ def test_a_non_owner_relays_and_survives_its_owners(make_cluster, stack, server)
     assert b"denied" not in dict(server.received)
 
 
+def test_upgrades_of_an_owner_and_a_non_owner_lose_no_query(make_cluster, stack):
+    owner, front = cluster = start_sharded(make_cluster(2))
+    port = add_route(front, "dns", stack.enter_context(dnsmasq()), responses=1)
+    until(lambda: dig(front.tcp_host, port, DNS_NAME) == DNS_ANSWER and owner.api.metric("skein_udp_flows_total"),
+          "the owner serves")
+    generations = [stack.enter_context(contextlib.closing(Generations(node.data))) for node in cluster]
+    with DnsLoad(front.tcp_host, port) as load:
+        for processes in 2 * generations:
+            load.wait_for_more()
+            processes.upgrade()
+            assert processes[-2].exits()
+        load.wait_for_more()
+    assert load.lost == []
+    assert forwarded(front, "sent") > 0 and front.api.metric("skein_udp_flows_total") == 0
+
+
 @pytest.mark.long
 def test_version_0_2_takes_over_from_a_process_with_udp_sockets(make_cluster, stack, server):
     node = start_installed(make_cluster(1)[0])

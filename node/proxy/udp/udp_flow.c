@@ -14,6 +14,8 @@
 enum {
     RESPONSE_WAIT_MS = 5000, /* the timeout of the C library's DNS resolver */
     SURPLUS_WAIT_MS = 500,   /* for further responses, if the rule does not state their number */
+    /* Another worker may still be passing on a relayed datagram when this one begins to drain. */
+    DRAIN_MARGIN_MS = 100,
 };
 
 /* ---- the end ---- */
@@ -260,7 +262,8 @@ void udp_flows_review(struct worker *worker, uint16_t port)
 static bool list_delays_exit(const struct udp_worker *udp, const struct udp_flow *list)
 {
     uint64_t now_ms = worker_now(udp->worker);
-    while (list != NULL && (list->opened_ms > udp->drain_ms || now_ms >= response_deadline(list))) {
+    uint64_t latest_ms = udp->drain_ms + DRAIN_MARGIN_MS;
+    while (list != NULL && (list->opened_ms > latest_ms || now_ms >= response_deadline(list))) {
         list = list->next;
     }
     return list != NULL;
@@ -289,10 +292,10 @@ static void on_drain_timer(struct wheel_timer *timer)
 
 void udp_drain(struct worker *worker)
 {
-    struct udp_worker *udp = worker->udp;
-    if (udp == NULL) {
+    if (udp_node_of(worker->proxy) == NULL) {
         return;
     }
+    struct udp_worker *udp = udp_worker_of(worker);
     if (worker->proxy->is_handed_over) { /* their clients reach the next process now */
         worker_online(worker);
         udp_table_each(udp, 0, udp_flow_retire);
@@ -300,7 +303,7 @@ void udp_drain(struct worker *worker)
     udp->drain_ms = worker_now(worker);
     udp->node->draining++;
     udp->drain_timer = (struct wheel_timer){{.kind = WHEEL_CALLBACK}, on_drain_timer};
-    on_drain_timer(&udp->drain_timer);
+    worker_deadline(worker, &udp->drain_timer.entry, DRAIN_MARGIN_MS);
 }
 
 bool udp_is_drained(const struct proxy *proxy)

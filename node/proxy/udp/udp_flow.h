@@ -81,7 +81,7 @@ struct udp_worker {
     uint32_t flows_max;
     struct udp_parked *parked; /* utlist: datagrams that wait for on-demand activation */
     size_t parked_bytes;
-    uint64_t drain_ms; /* when the drain began; 0: it delays nothing */
+    uint64_t drain_ms; /* when the drain began */
     struct wheel_timer drain_timer;
     struct udp_tenant tenants[UDP_TENANTS];
 };
