@@ -350,7 +350,7 @@ bool listeners_tcp_is_open(const struct listeners *listeners, const struct addr 
 {
     const struct listen_list *table = &listeners->tables[is_udp];
     struct listen_list found = entries_at(table, to, addr_port(to));
-    for (size_t i = 0; i < found.count; i++) {
+    for (size_t i = 0; found.items != NULL && i < found.count; i++) {
         if (found.items[i].record.kind == LISTEN_TCP_ROUTES) {
             return true; /* an address of spec.addresses */
         }
