@@ -225,7 +225,7 @@ const char *ngx_emit_backend(struct config *config, const struct scope *scope,
     if (!text_at_is(spec, "protocol", "Udp")) {
         put(route, "retries",
             read_retries(config, scope, json_array_size(json_object_get(spec, "endpoints"))));
-    } else if (json_object_del(spec, "limits") == 0) {
+    } else if (upstream != NULL && json_object_del(spec, "limits") == 0) {
         LOST(config, upstream, "max_conns is not supported for UDP");
     }
     return ngx_emit(config, "Backend", target, upstream != NULL ? upstream : at, spec);
