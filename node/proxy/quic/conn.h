@@ -207,6 +207,8 @@ int quic_send_close(struct quic_conn *conn, void *unused);
  * error of ngtcp2. If the library fails an assertion, only this connection is lost.
  */
 int quic_call(struct quic_conn *conn, int (*run)(struct quic_conn *conn, void *arg), void *arg);
+/* Returns only if `caller`, the address of a failed assertion, is not in ngtcp2 under quic_call. */
+void quic_guard_escape(const void *caller, const char *test, const char *function);
 /* Code with state of its own that calls ngtcp2, such as OpenSSL, must not be jumped over. It runs
  * between these two calls. */
 void *quic_guard_suspend(void);

@@ -3,16 +3,14 @@
  *
  * Distributions build the library with its assertions, and a peer can reach some of them in older
  * versions. The library has no state besides the connection, and conn_memory.c frees that without
- * its help. So this program defines the two functions with which an assertion ends, and returns to
- * quic_call if the library is their caller. For all other callers they are those of the C library.
+ * its help. So conn_abort.c reports every failed assertion here, and one of the library
+ * returns to quic_call.
  */
 #include "node/base/log.h"
 #include "node/proxy/quic/conn.h"
 
-#include <assert.h>
 #include <dlfcn.h>
 #include <setjmp.h>
-#include <stdlib.h>
 
 struct guard {
     jmp_buf escape;
@@ -20,32 +18,21 @@ struct guard {
 
 static _Thread_local struct guard *current;
 
-/* Looked up before main, because dlsym is not safe in a process that is failing. */
-static union {
-    void *symbol;
-    void (*abort)(void);
-    void (*assert_fail)(const char *test, const char *file, unsigned line, const char *function);
-} next_abort, next_assert_fail;
-
-__attribute__((constructor)) static void find_next(void)
-{
-    next_abort.symbol = dlsym(RTLD_NEXT, "abort");
-    next_assert_fail.symbol = dlsym(RTLD_NEXT, "__assert_fail");
-}
-
 static const void *object_of(const void *address)
 {
     Dl_info info;
     return dladdr(address, &info) != 0 ? info.dli_fbase : NULL;
 }
 
-static void escape_if_library(const void *caller, const char *test, const char *function)
+void quic_guard_escape(const void *caller, const char *test, const char *function)
 {
     if (current == NULL) {
         return;
     }
+    static const char own_data =
+        1; /* a statically linked library cannot be told from this program */
     const void *object = object_of(caller);
-    if (object != object_of(ngtcp2_version(0)->version_str) || object == object_of(&next_abort)) {
+    if (object != object_of(ngtcp2_version(0)->version_str) || object == object_of(&own_data)) {
         return;
     }
     static _Thread_local struct log_limit limit;
@@ -57,30 +44,6 @@ static void escape_if_library(const void *caller, const char *test, const char *
     }
     _longjmp(current->escape, 1);
 }
-
-/* NOLINTBEGIN: the C library declares these two */
-__attribute__((noreturn)) void __assert_fail(const char *test, const char *file, unsigned line,
-                                             const char *function);
-
-__attribute__((used, noinline)) void __assert_fail(const char *test, const char *file,
-                                                   unsigned line, const char *function)
-{
-    escape_if_library(__builtin_return_address(0), test, function);
-    if (next_assert_fail.symbol != NULL) {
-        next_assert_fail.assert_fail(test, file, line, function);
-    }
-    __builtin_trap();
-}
-
-__attribute__((used, noinline)) void abort(void)
-{
-    escape_if_library(__builtin_return_address(0), "unreachable", "unknown");
-    if (next_abort.symbol != NULL) {
-        next_abort.abort();
-    }
-    __builtin_trap();
-}
-/* NOLINTEND */
 
 static __attribute__((noinline)) int
 run_guarded(struct quic_conn *conn, int (*run)(struct quic_conn *conn, void *arg), void *arg)
