@@ -8,6 +8,7 @@ import pytest
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 
+from support import h2, h3  # noqa: E402
 from support.cluster import BIN, SKEIND, Cluster  # noqa: E402
 from support.origin import Nginx, Origin  # noqa: E402
 from support.proxy_driver import OK, Driver, Script  # noqa: E402
@@ -49,17 +50,24 @@ def pytest_runtest_makereport(item, call):
             report.sections.append(("node logs", cluster.logs()))
 
 
+@pytest.fixture(params=[h2, h3], ids=["h2", "h3"])
+def proto(request):
+    """Runs a test over HTTP/2 and over HTTP/3. The two client modules have the same interface."""
+    return request.param
+
+
 @pytest.fixture
-def world():
+def world(request):
     """world(handler=, answer=, **driver settings) -> (driver, origin); ended with the test.
 
     The driver routes a.test to the origin, as backend "b", unless serve is false. origin= replaces the scripted one.
     """
     made = []
+    has_http3 = "proto" in request.fixturenames and request.getfixturevalue("proto") is h3
 
     def make(handler=None, answer=OK, serve=True, origin=None, **settings):
         origin = origin or Script(handler, answer)
-        driver = Driver(**settings)
+        driver = (h3.Driver if has_http3 else Driver)(**settings)
         made.append((driver, origin))
         if serve:
             driver.serve(origin)

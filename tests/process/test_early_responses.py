@@ -11,7 +11,7 @@ import urllib.request
 
 import pytest
 
-from support import h2
+from support import h2, h3
 from support.h2_site import Endpoint, data, headers, open_site, reset
 from support.ports import free_port
 from support.proxy_driver import Script, dial
@@ -59,6 +59,7 @@ def site(tmp_path_factory):
             "h2-endpoint": opened.serve(early2),
         }
         assert opened.owner.get(opened.hosts["rate"]).status == 422
+        h3.enable(opened.owner)
         for size in (4, 40):
             (opened.log.parent / str(size)).write_bytes(bytes(size * MIB))
         yield opened
@@ -115,6 +116,15 @@ def test_curl(site, path, options):
         assert (case, done.stdout, done.stderr) == (case, str(CASES[case]), "")
 
 
+@pytest.mark.parametrize("path", ["owner", "front"])
+def test_http3(site, path):
+    for case, status in CASES.items():
+        with h3.connect(getattr(site, path), site.hosts[case]) as peer:
+            stream = peer.open(method="POST", end=False)
+            peer.write(stream, bytes(150_000))
+            assert (case, peer.answer(stream)[0], stream.stopped) == (case, status, None)
+
+
 @pytest.mark.parametrize("head,status", [("X: " + "x" * 40000, 431), ("Content-Length: 1", 400), ("Expect: x", 417)],
                          ids=["431", "400", "417"])
 def test_a_refused_head(site, head, status):
@@ -139,11 +149,22 @@ def test_an_aborted_early_response_arrives_as_far_as_it_goes(site, path):
 
 @pytest.mark.long
 @pytest.mark.timing
-@pytest.mark.parametrize("version", ["1.1", "2"])
+@pytest.mark.parametrize("version", ["1.1", "2", "3"])
 @pytest.mark.parametrize("pause,limit", [(3, 30), (7, 5)], ids=["total", "idle"])
 def test_the_rest_is_discarded_for_a_limited_time(site, version, pause, limit):
     host, began = site.hosts["auth"], time.monotonic()
-    if version == "2":
+    if version == "3":
+        with h3.connect(site.owner, host) as peer:
+            stream = peer.open("/", "POST", end=False)
+            assert peer.answer(stream)[0] == 401
+
+            def is_stopped():
+                peer.write(stream, b"x", end=False)
+                peer.ping()
+                return stream.stopped == h3.NO_ERROR
+
+            until(is_stopped, "the stream is stopped", 40, pause)
+    elif version == "2":
         with contextlib.closing(h2.dial(site.owner.http_port)) as peer:
             stream = peer.open("/", "POST", host, end=False)
             assert peer.answer(stream)[0] == 401

@@ -11,7 +11,7 @@ import grpc
 import pytest
 from grpc import StatusCode
 
-from support import h2
+from support import h2, h3
 from support.h2_site import Endpoint, data, headers, open_site, reset
 from support.ports import free_port
 from support.wait import SLOW, until
@@ -88,6 +88,7 @@ class Server:
 @pytest.fixture(scope="module")
 def site(tmp_path_factory):
     with open_site(tmp_path_factory.mktemp("grpc")) as opened:
+        h3.enable(opened.owner)
         yield opened
         assert opened.front.api.metric("skein_forward_on_demand_total") == 0
 
@@ -180,22 +181,44 @@ def test_errors_deadlines_and_cancellation(link):
 
 
 @pytest.mark.parametrize("path", ["owner", "front"])
-def test_trailers_only_responses_stay_one_frame(site, own, path):
+def test_trailers_only_responses_stay_one_frame(site, proto, own, path):
     endpoint = own(Endpoint(lambda request: headers(request.stream, GRPC_TYPE, ("grpc-status", "5"), end=True)))
     for host, status in ((site.serve(endpoint.address), "5"), (site.serve(), "14")):
-        peer = own(h2.dial(getattr(site, path).http_port))
+        peer = own(proto.connect(getattr(site, path), host))
         stream = peer.open("/t/Echo", "POST", host, [GRPC_TYPE])
         peer.until(lambda: stream.pairs)
         assert stream.ended and stream.status == 200 and stream.fields["grpc-status"] == status
         assert stream.fields["content-type"] == "application/grpc"
 
 
+@pytest.mark.parametrize("path", ["owner", "front"])
+def test_calls_of_a_frame_level_client(site, proto, own, path):
+    """grpcio has no HTTP/3, so this test frames the messages itself."""
+    server = own(Server())
+    host = site.serve(server.address)
+    peer, fields = own(proto.connect(getattr(site, path), host)), [GRPC_TYPE, ("te", "trailers")]
+    stream, sent = peer.open("/t/Chat", "POST", host, fields, end=False), b""
+    for text in (b"one", os.urandom(100_000), b""):
+        message = len(text).to_bytes(5, "big") + text
+        peer.write(stream, message, end=False)
+        sent += message
+        peer.until(lambda: stream.body == sent)
+    peer.write(stream, b"")
+    assert peer.answer(stream)[0] == 200 and dict(stream.trailers)["grpc-status"] == "0"
+    assert peer.ask("/t/Fail", "POST", bytes(5), host=host, fields=fields)[1]["grpc-status"] == "5"
+    assert server.ended.get(timeout=TIMEOUT) == "Chat"
+    stream = peer.open("/t/Hang", "POST", host, fields, end=False)
+    peer.write(stream, bytes(5))
+    server.deadlines.get(timeout=TIMEOUT)
+    peer.reset(stream)
+    assert server.ended.get(timeout=TIMEOUT) == "Hang"
+
+
 @pytest.mark.parametrize("method", ["GET", "HEAD"])
-def test_only_a_post_gets_its_error_as_status_200(site, own, method):
+def test_only_a_post_gets_its_error_as_status_200(site, proto, own, method):
     """A cache or an authentication subrequest would take the 200 for a success."""
-    peer = own(h2.dial(site.owner.http_port))
     for host, status in ((site.serve(policy={"denyFrom": ["127.0.0.0/8"]}), 403), (site.serve(), 503)):
-        assert peer.ask("/", method, host=host, fields=[GRPC_TYPE])[0] == status
+        assert own(proto.connect(site.owner, host)).ask("/", method, host=host, fields=[GRPC_TYPE])[0] == status
 
 
 @pytest.mark.parametrize("path", ["owner", "front"])

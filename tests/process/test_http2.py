@@ -1,4 +1,7 @@
-"""HTTP/2 from clients, HTTP/1.1 to endpoints: what passes, what is translated, and who waits for whom."""
+"""HTTP/2 from clients, HTTP/1.1 to endpoints: what passes, what is translated, and who waits for whom.
+
+Tests that take `proto` also run over HTTP/3.
+"""
 
 import hashlib
 import random
@@ -12,6 +15,7 @@ from support.proxy_driver import dial as dial_h1
 from support.wait import SLOW, until
 
 BLOCK = random.Random(2).randbytes(1_000_003)  # no multiple of it is one of a frame or a buffer
+SLOW_CLIENT_BYTES = 1_500_000  # for aioquic; test_http3_clients.py transfers more
 
 
 def content(size):
@@ -56,14 +60,14 @@ def stalled(count):
 
 
 @pytest.mark.smoke
-def test_methods(world):
+def test_methods(world, proto):
     def answer(line):
         if line.startswith("HEAD"):
             return b"HTTP/1.1 200 OK\r\nContent-Length: 12345\r\n\r\n"
         return OK
 
     driver, origin = world(answer=answer, workers=1)
-    peer = h2.dial(driver.port)
+    peer = proto.connect(driver)
     for _ in range(3):
         status, fields, body = peer.ask("/x?y=z")
         assert (status, fields["content-length"], body) == (200, "2", b"ok")
@@ -84,7 +88,7 @@ def test_methods(world):
 
 
 @pytest.mark.parametrize("coding", ["length", "chunked", "close"])
-def test_bodies_of_responses(world, coding):
+def test_bodies_of_responses(world, proto, coding):
     def handler(wire, _):
         while True:
             size = int(origin.request(wire)[0].split()[1][1:])
@@ -102,7 +106,7 @@ def test_bodies_of_responses(world, coding):
                 return
 
     driver, origin = world(handler)
-    peer = h2.dial(driver.port)
+    peer = proto.connect(driver)
     for size in (0, 1, 16383, 16384, 16385, 300_000):
         status, fields, body = peer.ask(f"/{size}")
         assert status == 200 and body == content(size), size
@@ -110,8 +114,9 @@ def test_bodies_of_responses(world, coding):
 
 
 @pytest.mark.parametrize("window, size", [(1, 300), (100, 20_000), (h2.WINDOW, 64 << 20), (16 << 20, 16 << 20)])
-def test_large_responses_keep_to_the_window(world, window, size):
+def test_large_responses_keep_to_the_window(world, proto, window, size):
     """The client fails when more comes than it has allowed."""
+    size = size if proto is h2 else min(size, SLOW_CLIENT_BYTES)
 
     def handler(wire, _):
         origin.request(wire)
@@ -120,7 +125,7 @@ def test_large_responses_keep_to_the_window(world, window, size):
             wire.send(BLOCK[:size - at])
 
     driver, origin = world(handler)
-    body = h2.dial(driver.port, window=window, timeout=30).ask()[2]
+    body = proto.connect(driver, window=window, timeout=30).ask()[2]
     assert len(body) == size and body == content(size)
 
 
@@ -149,7 +154,9 @@ def test_windows_that_are_opened_in_small_steps(world):
 
 
 @pytest.mark.parametrize("length, size", [(True, 16 << 20), (False, 64 << 20)], ids=["length", "chunked"])
-def test_large_uploads(world, length, size):
+def test_large_uploads(world, proto, length, size):
+    size = size if proto is h2 else SLOW_CLIENT_BYTES
+
     def handler(wire, _):
         _, fields, _ = wire.head()
         assert ("content-length" in fields) == length
@@ -159,7 +166,7 @@ def test_large_uploads(world, length, size):
     driver, _ = world(handler)
     body = content(size)
     fields = [("content-length", str(size))] if length else []
-    answer = h2.dial(driver.port, timeout=30).ask(method="POST", body=body, fields=fields)
+    answer = proto.connect(driver, timeout=30).ask(method="POST", body=body, fields=fields)
     assert answer[2].decode() == hashlib.sha256(body).hexdigest()
 
 
@@ -200,14 +207,14 @@ def test_what_nobody_reads_uses_up_no_window(world):
     assert [len(body) for _, _, body in origin.requests] == [90_000]
 
 
-def test_bodyless_responses(world):
+def test_bodyless_responses(world, proto):
     def answer(line):
         if "/204" in line:
             return b"HTTP/1.1 204 No Content\r\n\r\n"
         return b"HTTP/1.1 304 Not Modified\r\nContent-Length: 1000\r\nETag: \"x\"\r\n\r\n"
 
     driver, origin = world(answer=answer, workers=1)
-    peer = h2.dial(driver.port)
+    peer = proto.connect(driver)
     for _ in range(3):
         status, fields, body = peer.ask("/204")
         assert status == 204 and "content-length" not in fields and not body
@@ -216,7 +223,7 @@ def test_bodyless_responses(world):
     assert origin.accepted == 1
 
 
-def test_trailers_pass_both_ways(world):
+def test_trailers_pass_both_ways(world, proto):
     """As gRPC has them: the status comes behind the messages."""
     seen = []
 
@@ -229,7 +236,7 @@ def test_trailers_pass_both_ways(world):
                       "0\r\nGrpc-Status: 0\r\ngrpc-message: fine\r\n\r\n")
 
     driver, _ = world(handler)
-    peer = h2.dial(driver.port)
+    peer = proto.connect(driver)
     for _ in range(2):
         stream = peer.open("/s/M", "POST", end=False,
                            fields=[("te", "trailers"), ("content-type", "application/grpc")])
@@ -242,7 +249,7 @@ def test_trailers_pass_both_ways(world):
         assert (body, trailers.lower()) == (b"\0\0\0\0\2hi", b"x-sum: 7\r\n")
 
 
-def test_messages_pass_as_they_come(world):
+def test_messages_pass_as_they_come(world, proto):
     """Neither side of a conversation waits for more than what was said."""
 
     def handler(wire, _):
@@ -254,7 +261,7 @@ def test_messages_pass_as_they_come(world):
         wire.send("0\r\n\r\n")
 
     driver, _ = world(handler)
-    peer = h2.dial(driver.port)
+    peer = proto.connect(driver)
     stream = peer.open(method="POST", end=False)
     for word in (b"one", b"two", b"three"):
         peer.write(stream, word, end=False)
@@ -263,7 +270,7 @@ def test_messages_pass_as_they_come(world):
     assert peer.answer(stream)[2] == b"ONETWOTHREE"
 
 
-def test_interim_responses(world):
+def test_interim_responses(world, proto):
     def handler(wire, _):
         while True:
             _, fields, _ = wire.head()
@@ -274,7 +281,7 @@ def test_interim_responses(world):
             wire.send(b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%s" % (len(body), body))
 
     driver, _ = world(handler)
-    peer = h2.dial(driver.port)
+    peer = proto.connect(driver)
     stream = peer.open()
     assert peer.answer(stream)[0] == 200
     assert stream.interim == [[(":status", "103"), ("link", "</a.css>")]]
@@ -284,14 +291,14 @@ def test_interim_responses(world):
     assert peer.answer(stream)[2] == b"body"
 
 
-def test_fields_are_translated(world):
+def test_fields_are_translated(world, proto):
     def answer(_):
         return (b"HTTP/1.1 200 OK\r\nConnection: X-Hop, keep-alive\r\nX-Hop: 1\r\nKeep-Alive: timeout=9\r\n"
                 b"Proxy-Connection: x\r\nX-UPPER: Kept\r\nSet-Cookie: a=1\r\nSet-Cookie: b=2\r\n"
                 b"Content-Length: 2\r\n\r\nok")
 
     driver, origin = world(answer=answer)
-    peer = h2.dial(driver.port)
+    peer = proto.connect(driver)
     stream = peer.open(host="A.test:8080", fields=[
         ("cookie", "a=1"), ("x-one", "1"), ("cookie", "b=2"), ("x-two", "a"), ("cookie", "c=3"),
         ("x-two", "b"), ("x-forwarded-for", "9.9.9.9"), ("proxy", "evil"), ("te", "trailers")])
@@ -304,24 +311,24 @@ def test_fields_are_translated(world):
     assert (fields["x-one"], fields["x-two"]) == ("1", "a, b")
     assert fields["host"].lower() == "a.test:8080"
     assert fields["x-forwarded-for"] == "9.9.9.9, 127.0.0.1"
-    assert fields["x-forwarded-proto"] == "http"
+    assert fields["x-forwarded-proto"] == proto.SCHEME
     assert fields["x-forwarded-host"].lower() == "a.test:8080"
     assert "proxy" not in fields and not any(name.startswith(":") for name in fields)
 
 
-def test_the_host_may_be_a_field(world):
+def test_the_host_may_be_a_field(world, proto):
     """From a proxy that translates HTTP/1.1, without :authority."""
     driver, origin = world()
-    peer = h2.dial(driver.port)
-    begin = [(":method", "GET"), (":scheme", "http"), (":path", "/")]
+    peer = proto.connect(driver)
+    begin = [(":method", "GET"), (":scheme", proto.SCHEME), (":path", "/")]
     assert peer.answer(peer.head([*begin, ("host", "a.test")]))[0] == 200
     assert peer.answer(peer.head([*begin, (":authority", "a.test"), ("host", "a.test")]))[0] == 200
     assert [fields["host"] for _, fields, _ in origin.requests] == ["a.test"] * 2
 
 
-def test_own_answers(world):
+def test_own_answers(world, proto):
     driver, origin = world(header_bytes_max=4096, uri_bytes_max=1000, body_bytes_max=100)
-    peer = h2.dial(driver.port)
+    peer = proto.connect(driver)
     many = [(f"x-{i}", "y") for i in range(200)]
     cases = [
         (404, {"host": "unknown.test"}),
@@ -347,9 +354,9 @@ def test_own_answers(world):
 # ---- many on one connection ----
 
 
-def test_hundred_streams_interleaved(world):
+def test_hundred_streams_interleaved(world, proto):
     """All wait for the last one, and each gets its own."""
-    count, size = 100, 50_000
+    count, size = 100, 50_000 if proto is h2 else 20_000
     together = threading.Barrier(count)
 
     def handler(wire, _):
@@ -359,7 +366,7 @@ def test_hundred_streams_interleaved(world):
         wire.send(b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%s" % (len(body), body))
 
     driver, _ = world(handler)
-    peer = h2.dial(driver.port)
+    peer = proto.connect(driver)
     peer.ping()
     assert peer.settings.get(h2.STREAMS_MAX, count) >= count
     bodies = [content(size + i)[i:] for i in range(count)]
@@ -469,7 +476,7 @@ def test_an_endpoint_that_does_not_read_holds_back_its_stream_alone(world, gate)
 
 
 @pytest.mark.parametrize("coding", ["length", "chunked"])
-def test_an_endpoint_that_dies_in_a_body_ends_its_stream_alone(world, gate, coding):
+def test_an_endpoint_that_dies_in_a_body_ends_its_stream_alone(world, proto, gate, coding):
     def handler(wire, _):
         while True:
             line = origin.request(wire)[0]
@@ -484,18 +491,18 @@ def test_an_endpoint_that_dies_in_a_body_ends_its_stream_alone(world, gate, codi
             wire.send(OK)
 
     driver, origin = world(handler)
-    peer = h2.dial(driver.port)
+    peer = proto.connect(driver)
     stays, dies = peer.open("/stays"), peer.open("/dies")
     peer.until(lambda: dies.body == b"abc")
     gate.set()
     with pytest.raises(h2.Reset) as reset:
         peer.answer(dies)
-    assert reset.value.args[0] != h2.NO_ERROR
+    assert reset.value.args[0] != proto.NO_ERROR
     assert peer.answer(stays)[2] == b"ok"
     assert peer.ask()[2] == b"ok"
 
 
-def test_a_reset_cancels_the_work_upstream(world):
+def test_a_reset_cancels_the_work_upstream(world, proto):
     asked = threading.Semaphore(0)
 
     def handler(wire, _):
@@ -505,7 +512,7 @@ def test_a_reset_cancels_the_work_upstream(world):
         assert wire.rest() == b""
 
     driver, origin = world(handler)
-    peer = h2.dial(driver.port)
+    peer = proto.connect(driver)
     streams = [peer.open("/wait"), peer.open("/wait", "POST", end=False)]
     for _ in streams:
         assert asked.acquire(timeout=10 * SLOW)
@@ -516,7 +523,7 @@ def test_a_reset_cancels_the_work_upstream(world):
     until(lambda: driver.metrics()["skein_client_aborts_total"] == 2, "they are counted")
 
 
-def test_a_client_that_leaves_ends_all_its_work(world):
+def test_a_client_that_leaves_ends_all_its_work(world, proto):
     asked = threading.Semaphore(0)
 
     def handler(wire, _):
@@ -525,7 +532,7 @@ def test_a_client_that_leaves_ends_all_its_work(world):
         wire.rest()
 
     driver, origin = world(handler)
-    peer = h2.dial(driver.port)
+    peer = proto.connect(driver)
     for _ in range(30):
         peer.open()
     for _ in range(30):
@@ -534,10 +541,10 @@ def test_a_client_that_leaves_ends_all_its_work(world):
     until(lambda: origin.open == 0 and driver.connections() == 0, "both sides are closed")
 
 
-def test_other_endpoints_are_tried(world):
+def test_other_endpoints_are_tried(world, proto):
     driver, origin = world()
     driver.backend("b", "127.0.0.1:1", origin, balance="rr")
-    peer = h2.dial(driver.port)
+    peer = proto.connect(driver)
     for _ in range(6):
         assert peer.ask()[0] == 200
     assert driver.metrics()["skein_retries_total"] >= 1
@@ -547,7 +554,7 @@ def test_other_endpoints_are_tried(world):
     assert peer.ask()[0] == 503
 
 
-def test_an_answer_before_the_body_is_in(world):
+def test_an_answer_before_the_body_is_in(world, proto):
     """The client learns of it, may stop sending, and keeps its connection."""
 
     def handler(wire, _):
@@ -555,13 +562,13 @@ def test_an_answer_before_the_body_is_in(world):
         wire.send("HTTP/1.1 403 Forbidden\r\nContent-Length: 4\r\nConnection: close\r\n\r\nnope")
 
     driver, _ = world(handler)
-    peer = h2.dial(driver.port)
+    peer = proto.connect(driver)
     for _ in range(5):
         stream = peer.open(method="POST", end=False, fields=[("content-length", "700000")])
         peer.until(lambda: stream.ended)
         assert (stream.status, stream.body) == (403, b"nope")
         peer.ping()
-        assert stream.reset in (None, h2.NO_ERROR)
+        assert stream.reset in (None, proto.NO_ERROR)
         if stream.reset is None:
             peer.reset(stream)
 
@@ -587,7 +594,7 @@ def test_silence_of_endpoints_is_not_that_of_clients(world):
     assert peer.end() == h2.NO_ERROR
 
 
-def test_a_reader_that_never_reads_is_cut_off(world):
+def test_a_reader_that_never_reads_is_cut_off(world, proto):
     """And its stream alone, as long as others of the connection go on."""
 
     def handler(wire, _):
@@ -600,16 +607,16 @@ def test_a_reader_that_never_reads_is_cut_off(world):
                 wire.send(BLOCK[:65536])
 
     driver, origin = world(handler, client_ms=500)
-    peer = h2.dial(driver.port)
+    peer = proto.connect(driver)
     stream = peer.open("/endless")
     stream.held = True
     while not stream.over:
         assert peer.ask()[0] == 200
-    assert stream.reset == h2.CANCEL
+    assert stream.reset == proto.CANCEL
     until(lambda: origin.open <= 1, "the endpoint's side is closed")
 
 
-def test_places_are_those_of_requests(world, gate):
+def test_places_are_those_of_requests(world, proto, gate):
     """Two at once for a client, however many streams its connection has."""
     asked = threading.Semaphore(0)
 
@@ -623,7 +630,7 @@ def test_places_are_those_of_requests(world, gate):
     driver, _ = world(handler, workers=1)
     driver.rule("/", "b", at_once=2)
     driver.host()
-    peer = h2.dial(driver.port)
+    peer = proto.connect(driver)
     slow = [peer.open("/slow") for _ in range(2)]
     for _ in slow:
         assert asked.acquire(timeout=10 * SLOW)
@@ -635,12 +642,12 @@ def test_places_are_those_of_requests(world, gate):
     assert [peer.ask()[0] for _ in range(3)] == [200] * 3
 
 
-def test_large_heads_of_responses(world):
+def test_large_heads_of_responses(world, proto):
     """What clients of HTTP/1.1 get, those of HTTP/2 get."""
     fields = b"".join(b"X-%d: %s\r\n" % (i, b"v" * 900) for i in range(30))
     driver, _ = world(answer=b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n" + fields + b"\r\nok")
     assert get(dial_h1(driver.port))[1]["x-29"] == "v" * 900
-    peer = h2.dial(driver.port)
+    peer = proto.connect(driver)
     for _ in range(3):
         status, found, body = peer.ask()
         assert (status, body) == (200, b"ok")

@@ -8,12 +8,12 @@ import threading
 
 import pytest
 
-from support import h2
+from support import h2, h3
 from support.chaos import is_sanitized
 from support.client import end_sending
 from support.h2 import frame
 from support.origin import Nginx
-from support.proxy_driver import Driver, Script
+from support.proxy_driver import Script
 from support.wait import SLOW, until
 
 pytestmark = pytest.mark.smoke
@@ -27,7 +27,7 @@ MEMORY_KIB = 6 * 1024
 def driver(tmp_path_factory):
     """a.test is a script, b.test a server that bears a thousand connections at once."""
     nginx = Nginx(tmp_path_factory.mktemp("origin"), "nginx")
-    driver = Driver(workers=1, client_header_ms=1000, client_ms=1000)
+    driver = h3.Driver(workers=1, client_header_ms=1000, client_ms=1000)
     driver.backend("nginx", nginx)
     driver.rule("/", "nginx")
     driver.host("b.test")
@@ -46,8 +46,8 @@ def node(driver, request):
     assert witness.ask("/witness")[0] == 200
     peers = [witness]
 
-    def dial(**more):
-        peers.append(h2.dial(driver.port, **more))
+    def dial(proto=h2, **more):
+        peers.append(proto.connect(driver, **more))
         return peers[-1]
 
     before = driver.memory_kib()
@@ -164,12 +164,21 @@ def test_heads_that_are_none(node, name, plain):
     assert [line for line, _, _ in seen(node)] == ["GET /after HTTP/1.1"]
 
 
+def test_malformed_heads_over_http3(node):
+    peer = node.dial(h3)
+    for name, pairs in HEADS.items():
+        pairs = [(":scheme", "https") if pair == (":scheme", "http") else pair for pair in pairs]
+        assert refused(peer, peer.head(pairs)) in (400, h3.MALFORMED), name
+    assert peer.ask("/after")[0] == 200
+    assert [line for line, _, _ in seen(node)] == ["GET /after HTTP/1.1"]
+
+
 @pytest.mark.parametrize("length, sent", [(5, b"abc"), (2, b"abc"), (3, b"")])
-def test_bodies_of_another_length(node, length, sent):
-    peer = node.dial()
+def test_bodies_of_another_length(node, proto, length, sent):
+    peer = node.dial(proto)
     stream = peer.head([*POST, ("content-length", str(length))], end=False)
-    peer.send(frame(h2.DATA, h2.END_STREAM, stream.number, sent))
-    assert refused(peer, stream) in (400, h2.PROTOCOL_ERROR)
+    peer.write(stream, sent)
+    assert refused(peer, stream) in (400, proto.MALFORMED)
     assert peer.ask("/after")[0] == 200
     assert [line for line, _, _ in seen(node)] == ["GET /after HTTP/1.1"], "half a request is none"
 
@@ -184,19 +193,19 @@ TRAILERS = {
 
 
 @pytest.mark.parametrize("name", TRAILERS)
-def test_trailers_that_are_none(node, name):
-    peer = node.dial()
+def test_trailers_that_are_none(node, proto, name):
+    peer = node.dial(proto)
     stream = peer.head(POST, end=False)
     peer.write(stream, b"abc", end=False)
     peer.head(TRAILERS[name], stream=stream)
-    assert refused(peer, stream) in (400, 431, h2.PROTOCOL_ERROR)
+    assert refused(peer, stream) in (400, 431, proto.MALFORMED)
     assert peer.ask("/after")[0] == 200
     assert [line for line, _, _ in seen(node)] == ["GET /after HTTP/1.1"]
 
 
-def test_trailers_that_say_how_long_the_body_was(node):
+def test_trailers_that_say_how_long_the_body_was(node, proto):
     """Fields of the framing are none behind it: they do not pass, whatever becomes of the rest."""
-    peer = node.dial()
+    peer = node.dial(proto)
     stream = peer.head(POST, end=False)
     peer.write(stream, b"abc", end=False)
     peer.head([("content-length", "1"), ("host", "other.test")], stream=stream)
@@ -410,9 +419,9 @@ def test_rapid_reset(node):
     assert node.metrics()["skein_upstream_connections_total"] - before < 700
 
 
-def test_some_resets_are_no_attack(node):
+def test_some_resets_are_no_attack(node, proto):
     """A browser that leaves a page with a hundred pictures, and does so again."""
-    peer = node.dial()
+    peer = node.dial(proto)
     for _ in range(3):
         for stream in [peer.open(host="b.test") for _ in range(90)]:
             peer.reset(stream)

@@ -1,4 +1,4 @@
-"""WebSockets over HTTP/2 (RFC 8441), through the owner of a route and through a non-owner."""
+"""WebSockets over HTTP/2 (RFC 8441) and HTTP/3 (RFC 9220), through the owner of a route and through a non-owner."""
 
 import asyncio
 import base64
@@ -13,10 +13,12 @@ import subprocess
 import threading
 
 import pytest
+from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from websockets.legacy.server import serve
 
-from support import h2
+from support import h2, h3, quic
 from support.api import backend, documents, route
+from support.browser import Browser
 from support.cluster import Cluster
 from support.non_owner import start_sharded
 from support.proxy_driver import OK, Script, Wire
@@ -24,6 +26,7 @@ from support.wait import SLOW
 
 pytestmark = pytest.mark.xdist_group("http2-websocket")
 
+BOTH = {"termination": "Edge", "insecure": "Allow"}
 SWITCH = b"HTTP/1.1 101 OK\r\nConnection: upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Accept: %s\r\n\r\n"
 REFUSALS = {"/ok": OK, "/wrong-key": SWITCH % (b"A" * 28), "/denied": b"HTTP/1.1 403 No\r\nContent-Length: 0\r\n\r\n"}
 PAGE = b"""<script>
@@ -95,10 +98,11 @@ def fixture_tier(tmp_path_factory):
         address = stack.enter_context(application(events))
         stack.callback(cluster.stop)
         start_sharded(cluster)[0].api.apply(documents(
-            {"kind": "Settings", "metadata": {"name": "default"}, "spec": {"limits": {"headerCount": 1024}}},
+            {"kind": "Settings", "metadata": {"name": "default"},
+             "spec": {"limits": {"headerCount": 1024}, "tls": {"http3": True}}},
             backend("raw", raw.address), backend("app", address), backend("plain", plain.address),
-            route("raw", "a.test", "raw"), route("plain", "plain.test", "plain"),
-            route("idle", "idle.test", "raw", timeouts={"tunnel": "300ms"}),
+            route("raw", "a.test", "raw", tls=BOTH), route("plain", "plain.test", "plain", tls=BOTH),
+            route("idle", "idle.test", "raw", tls=BOTH, timeouts={"tunnel": "300ms"}),
             route("app", "app.test", "app", tls={"termination": "Edge"})))
         yield cluster
 
@@ -109,8 +113,8 @@ def fixture_entry(tier, request):
 
 
 @pytest.fixture(name="peer")
-def fixture_peer(entry):
-    with contextlib.closing(h2.dial(entry.http_port)) as peer:
+def fixture_peer(entry, proto):
+    with contextlib.closing(proto.connect(entry)) as peer:
         yield peer
         assert peer.ask(host="plain.test")[0] == 200, "the connection outlives its WebSockets"
 
@@ -121,8 +125,8 @@ def connect(peer, path, host="a.test", protocol="websocket"):
 
 
 @pytest.mark.parametrize("size", [0, 10, 3 << 20])
-def test_echo_with_early_data_and_half_close(peer, size):
-    data = os.urandom(size)
+def test_echo_with_early_data_and_half_close(peer, proto, size):
+    data = os.urandom(size if proto is h2 else size // 4)
     stream = connect(peer, "/echo")
     peer.write(stream, data)
     status, fields, body = peer.answer(stream)
@@ -130,10 +134,13 @@ def test_echo_with_early_data_and_half_close(peer, size):
     assert not {"sec-websocket-accept", "content-length"} & set(fields)
 
 
-def test_client_sends_after_the_endpoint_has_finished(tier, peer):
+def test_client_sends_after_the_endpoint_has_finished(tier, proto, peer):
     stream = connect(peer, "/half-close")
     assert peer.answer(stream)[2] == b"<"
-    peer.send(h2.frame(h2.DATA, h2.END_STREAM, stream.number, b"last words"))
+    if proto is h2:
+        peer.send(h2.frame(h2.DATA, h2.END_STREAM, stream.number, b"last words"))
+    else:
+        peer.write(stream, b"last words")
     assert tier.next_event() == b"last words"
 
 
@@ -182,3 +189,18 @@ def test_chromium(tier, entry, tmp_path):
             assert [tier.next_event(), tier.next_event()] == ["h2", "/result/true/chat/4000/true"]
         finally:
             os.killpg(browser.pid, signal.SIGKILL)
+
+
+@pytest.mark.long
+@pytest.mark.timing
+def test_chromium_over_http3(tier, tmp_path):
+    """The forwarder's port has no TCP."""
+    with h3.connect(tier[0], "app.test") as peer:
+        key = peer.link.certificate.public_key().public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
+    with quic.Forwarder(tier[0].https_port) as nat, contextlib.closing(Browser(
+            tmp_path, "--host-resolver-rules=MAP app.test 127.0.0.1, MAP * ~NOTFOUND",
+            "--enable-features=EnableWebsocketsOverHttp3", f"--origin-to-force-quic-on=app.test:{nat.port}",
+            f"--ignore-certificate-errors-spki-list={base64.b64encode(hashlib.sha256(key).digest()).decode()}"
+    )) as browser:
+        browser.open(f"https://app.test:{nat.port}/")
+        assert [tier.next_event(), tier.next_event()] == ["h2", "/result/true/chat/4000/true"]

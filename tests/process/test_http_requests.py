@@ -6,6 +6,7 @@ import ssl
 
 import pytest
 
+from support import h3
 from support.api import documents, route
 from support.edge import Edge
 from support.proxy_driver import Wire, get
@@ -14,18 +15,20 @@ from support.proxy_driver import Wire, get
 @pytest.fixture(name="edge", scope="module")
 def fixture_edge(tmp_path_factory):
     with Edge(tmp_path_factory.mktemp("edge")) as edge:
+        h3.enable(edge.node)
         yield edge
 
 
 def status_of(edge, version, target, value="x"):
-    if version == "2.0":
-        return edge.http2().ask(target, fields=[("x-value", value)])[0]
+    if version != "1.1":
+        peer = edge.http2() if version == "2.0" else h3.connect(edge)
+        return peer.ask(target, fields=[("x-value", value)])[0]
     wire = edge.http1()
     wire.send(b"GET %s HTTP/1.1\r\nHost: a.test\r\nX-Value: %s\r\n\r\n" % (target, value.encode()))
     return wire.response()[0]
 
 
-@pytest.mark.parametrize("version", ["1.1", "2.0"])
+@pytest.mark.parametrize("version", ["1.1", "2.0", "3.0"])
 def test_unescaped_utf8_in_the_target(edge, version):
     for target in (b"/find?city=Z\xc3\xbcrich", b"/\xc3\xa0", b"/a/long/path/to/\xe6\x9d\xb1/and/on", b"/latin\xfc"):
         assert status_of(edge, version, target) == 200
@@ -80,7 +83,7 @@ def test_declined_upgrade_opens_no_tunnel(edge):
     assert "/hidden" not in edge.seen
 
 
-@pytest.mark.parametrize("version", ["1.1", "2.0"])
+@pytest.mark.parametrize("version", ["1.1", "2.0", "3.0"])
 def test_log_of_oversized_requests(edge, version):
     assert status_of(edge, version, f"/big-{version}".encode(), "a" * 40000) == 431
     record = edge.logged(f"/big-{version}")

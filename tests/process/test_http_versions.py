@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from support import h2
+from support import h2, h3
 from support.h2_site import Endpoint, data, headers, open_site, reset
 from support.proxy_driver import Script, dial
 
@@ -39,7 +39,7 @@ class Message:
         return [value for key, value in self.fields if key == name]
 
     def others(self, ignored=frozenset()):
-        return [pair for pair in self.fields if pair[0] not in FRAMING | ignored]
+        return [pair for pair in self.fields if pair[0] not in FRAMING | ignored | {"alt-svc"}]
 
 
 def lines(pairs):
@@ -79,7 +79,8 @@ class Link:
 
     def __init__(self, site, path, client, protocol):
         self.site, self.port, self.protocol = site, getattr(site, path).http_port, protocol
-        self.ask = self.ask_http2 if client == "Http2" else self.ask_http1
+        self.ask = self.ask_http1 if client == "Http1" else self.ask_stream
+        self.node, self.proto = getattr(site, path), h3 if client == "Http3" else h2
         self.endpoint = (Endpoint(self.respond_http2, {h2.INITIAL_WINDOW: 1 << 24}) if protocol == "Http2"
                          else Script(self.serve_http1))
         self.host = self.route()
@@ -132,8 +133,8 @@ class Link:
                     return response
                 interim.append((response.start, response.fields))
 
-    def ask_http2(self, request, host):
-        with contextlib.closing(h2.dial(self.port)) as peer:
+    def ask_stream(self, request, host):
+        with contextlib.closing(self.proto.connect(self.node, host.strip())) as peer:
             method, target = request.start.split(" ", 1)
             stream = peer.open(target, method, host, request.head(), end=request.body is None)
             if request.body is not None:
@@ -149,10 +150,12 @@ class Link:
 @pytest.fixture(scope="module")
 def site(tmp_path_factory):
     with open_site(tmp_path_factory.mktemp("versions")) as opened:
+        h3.enable(opened.owner)
         yield opened
 
 
-@pytest.fixture(scope="module", params=itertools.product(["owner", "front"], *[["Http1", "Http2"]] * 2), ids="-".join)
+@pytest.fixture(scope="module", ids="-".join,
+                params=itertools.product(["owner", "front"], ["Http1", "Http2", "Http3"], ["Http1", "Http2"]))
 def link(request, site):
     made = Link(site, *request.param)
     with contextlib.closing(made.endpoint):
@@ -208,7 +211,7 @@ def test_hop_by_hop_and_forwarded_fields(link):
                                                      ("x-forwarded-for", "192.0.2.1")]), Message(200, hop, b""))
     assert seen.others(ADDED) == [("te", "trailers")] and response.others() == []
     assert ", ".join(seen.values("x-forwarded-for")) == "192.0.2.1, 127.0.0.1"
-    assert seen.values("x-forwarded-proto") == ["http"] and seen.values("x-forwarded-host") == [link.host]
+    assert seen.values("x-forwarded-proto") == [link.proto.SCHEME] and seen.values("x-forwarded-host") == [link.host]
 
 
 @pytest.mark.parametrize("sized", [True, False])

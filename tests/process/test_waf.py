@@ -20,7 +20,7 @@ import pytest
 import websockets
 from test_authentication import EDGE, PLAIN, TIMEOUT, Handler, Server, curl, digest, login, send
 
-from support import h2
+from support import h2, h3
 from support.api import apply, backend, route, tcp_route
 from support.client import send_raw
 from support.cluster import BIN, Cluster
@@ -89,6 +89,7 @@ def fixture_nodes(tmp_path_factory):
                   backend("real", cluster.real.address),
                   backend("mock", cluster.mock.address, allowNamespaces=["shop"]),
                   backend("dead", f"127.0.0.1:{free_port()}"))
+            h3.enable(cluster[0])
             yield cluster
         finally:
             cluster.stop()
@@ -339,10 +340,10 @@ def test_retries_and_pipelined_requests_keep_their_bodies(nodes):
         assert busy.count and [body for *_, body in up.requests] == [bodies[0], *bodies[2:]] * 2
 
 
-def test_many_streams_buffer_on_one_http2_connection(nodes):
+def test_many_streams_buffer_on_one_http2_connection(nodes, proto):
     apply(nodes, site("streams"))
     body = os.urandom(200000).replace(b"evil", b"good")
-    with contextlib.closing(h2.dial(nodes[0].http_port, timeout=TIMEOUT)) as peer:
+    with contextlib.closing(proto.connect(nodes[0], "streams", timeout=TIMEOUT)) as peer:
         streams = [peer.open("/many", "POST", "streams", end=False) for _ in range(40)]
         for stream in streams:  # together, more than the connection's window
             peer.write(stream, body, end=False)

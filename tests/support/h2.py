@@ -23,6 +23,8 @@ TABLE_SIZE, ENABLE_PUSH, STREAMS_MAX, INITIAL_WINDOW, FRAME_MAX, LIST_MAX = rang
  FRAME_SIZE_ERROR, REFUSED_STREAM, CANCEL, COMPRESSION_ERROR, CONNECT_ERROR,
  ENHANCE_YOUR_CALM) = range(12)
 
+MALFORMED = PROTOCOL_ERROR
+SCHEME, VERSION = "http", "2.0"
 FRAME_BYTES = 16384
 WINDOW = 65535
 OF_CONNECTIONS = {"connection", "keep-alive", "proxy-connection", "transfer-encoding", "upgrade"}
@@ -314,6 +316,11 @@ class Peer:
 def dial(port, **more):
     """With prior knowledge, on a plain port."""
     return Peer(socket.create_connection(("127.0.0.1", port), timeout=10 * SLOW), **more)
+
+
+def connect(server, name=None, **more):
+    """Like h3.connect: to a Node or a Driver."""
+    return dial(getattr(server, "http_port", None) or server.port, **more)
 
 
 def dial_quietly(port):

@@ -4,10 +4,13 @@ aioquic provides QUIC and ls-qpack provides QPACK. Frames are read, and credited
 """
 
 import contextlib
+import tempfile
 import weakref
 
-from support import h2, quic
+from support import h2, proxy_driver, quic, x509
 from support.h2 import Reset
+from support.ports import free_port
+from support.wait import SLOW
 
 with contextlib.suppress(ModuleNotFoundError):  # quic.require() skips the test
     import pylsqpack
@@ -19,6 +22,8 @@ TABLE_SIZE, LIST_MAX, BLOCKED_STREAMS, ENABLE_CONNECT = 1, 6, 7, 8
  FRAME_ERROR, EXCESSIVE_LOAD, ID_ERROR, SETTINGS_ERROR, MISSING_SETTINGS, REQUEST_REJECTED, CANCEL,
  REQUEST_INCOMPLETE, MESSAGE_ERROR, CONNECT_ERROR) = range(0x100, 0x110)
 DECOMPRESSION_FAILED, ENCODER_STREAM_ERROR, DECODER_STREAM_ERROR = range(0x200, 0x203)
+MALFORMED = MESSAGE_ERROR
+SCHEME, VERSION = "https", "3.0"
 WINDOW = 1 << 18
 
 
@@ -280,3 +285,34 @@ class Peer:
 
     def __exit__(self, *_):
         self.close()
+
+
+def connect(server, name="a.test", **options):
+    """To a Node with an `https_port`, or to a Driver.
+
+    It retransmits its ClientHello late, because a non-owner takes that for the failure of the owner.
+    """
+    return Peer(server.https_port, name, **{"initial_rtt": 2 * SLOW, **options})
+
+
+def enable(node, tls=None, **spec):
+    """Replaces the Settings with ones that turn HTTP/3 on."""
+    node.api.put("settings", "default", {"tls": {"http3": True, **(tls or {})}, **spec})
+
+
+class Driver(proxy_driver.Driver):
+    """A data plane that serves every rule over HTTP/3 too. `leaf` is its only certificate."""
+
+    def __init__(self, leaf=None, tls="", **settings):
+        self.https_port = free_port()
+        super().__init__(listen_tls=(f"127.0.0.1:{self.https_port}",), http3=1, **settings)
+        self.leaf = leaf or x509.issue("a.test", x509.issue("ca"))
+        with tempfile.NamedTemporaryFile("w") as chain, tempfile.NamedTemporaryFile("w") as key:
+            print(self.leaf.chain, file=chain, flush=True)
+            print(self.leaf.key_pem, file=key, flush=True)
+            self.cmd(f"cert default {chain.name} {key.name}")
+        self.cmd("policy default-policy")
+        self.cmd(f"tls default default-policy {tls}")
+
+    def rule(self, *words, **options):
+        super().rule(*words, **{"term": "edge", "insecure": "allow", **options})

@@ -82,6 +82,11 @@ class _Quic(connection.QuicConnection if connection else object):
             builder.start_frame(frame[0], capacity=len(frame)).push_bytes(frame[1:])
             self.raw_frames = self.raw_frames[1:]
 
+    def _connect(self, now):
+        """After a Retry, aioquic would count its first packets as in flight for ever."""
+        self._loss._cc.bytes_in_flight = 0
+        super()._connect(now=now)
+
     def _serialize_transport_parameters(self):
         encoded = super()._serialize_transport_parameters()
         return self.edit_parameters(encoded) if self.edit_parameters else encoded
@@ -166,9 +171,11 @@ class Connection:
                 datagram, sender = sock.recvfrom(65536, socket.MSG_DONTWAIT)
             except BlockingIOError:
                 return
+            if sock is not self.sock:
+                continue
             self.bytes_received += len(datagram)
             self.senders.add(sender[:2])
-            if self.deaf or sock is not self.sock:
+            if self.deaf or self.quic._close_event:
                 continue
             if len(datagram) >= 21 and datagram[-16:] == self.quic._peer_cid.stateless_reset_token:
                 self.closed = self.closed or Closed(STATELESS_RESET)
