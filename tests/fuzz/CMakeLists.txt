@@ -4,7 +4,7 @@
 # stored inputs of corpus/<what> through it as an ordinary test, so that what was found once stays found.
 
 # Two further units, which README.md describes. Only libFuzzer calls the mutations.
-add_library(fuzz_node STATIC support/live_node.c support/sandbox.c support/traffic.c)
+add_library(fuzz_node STATIC support/live_node.c support/quic_peer.c support/sandbox.c support/traffic.c)
 target_link_libraries(fuzz_node PUBLIC node_app)
 add_library(fuzz_mutate INTERFACE)
 add_library(fuzz_mutate_objects OBJECT support/mutate_json.c support/mutate_pem.c)

@@ -189,7 +189,7 @@ static void wait_for_client(void)
     (void)poll(&(struct pollfd){.fd = client.fd, .events = POLLIN}, 1, WAIT_MS);
 }
 
-static void settle(void)
+void traffic_settle(void)
 {
     (void)step_all();
     for (int quiet = 0; quiet < QUIET_PINGS; quiet = step_all() ? 0 : quiet + 1) {
@@ -208,16 +208,21 @@ static void begin(const struct traffic_options *chosen)
     peer_open(&client, live_connect(options.port));
     if (client.is_open && options.client_tls != NULL) {
         peer_start_tls(&client, options.client_tls);
-        settle();
+        traffic_settle();
+    }
+}
+
+void traffic_end(void)
+{
+    for (size_t i = 0; i < ENDPOINTS_MAX; i++) {
+        peer_close(&endpoints[i]);
     }
 }
 
 static int finish(void)
 {
     peer_close(&client);
-    for (size_t i = 0; i < ENDPOINTS_MAX; i++) {
-        peer_close(&endpoints[i]);
-    }
+    traffic_end();
     return (int)strtol(status_line + strlen("HTTP/1.1 "), NULL, 10);
 }
 
@@ -236,7 +241,7 @@ int traffic_request(const struct traffic_options *chosen, const char *request)
     begin(chosen);
     if (client.is_open) {
         (void)buf_puts(&client.pending, request);
-        settle();
+        traffic_settle();
     }
     return finish();
 }
@@ -261,7 +266,7 @@ static void peer_act(struct peer *peer, char action, const uint8_t *bytes, size_
     }
 }
 
-static void act(char action, const uint8_t *bytes, size_t len)
+void traffic_act(char action, const uint8_t *bytes, size_t len)
 {
     if (action == 'C' || action == 'c') {
         peer_act(&client, action, bytes, len);
@@ -270,13 +275,33 @@ static void act(char action, const uint8_t *bytes, size_t len)
             peer_act(&endpoints[i], action, bytes, len);
         }
     }
-    settle();
+    traffic_settle();
 }
 
-static bool is_marker(const uint8_t *at, size_t left)
+static bool is_marker(const uint8_t *at, size_t left, const char *actions)
 {
     return left >= MARKER_LEN && at[0] == '<' && at[2] == '>' && at[1] != 0 &&
-           strchr("CEceXR", at[1]) != NULL;
+           strchr(actions, at[1]) != NULL;
+}
+
+bool traffic_next_step(const uint8_t *script, size_t len, const char *actions,
+                       struct traffic_step *step)
+{
+    size_t start = 0;
+    if (step->count++ > 0) {
+        start = (size_t)(step->bytes - script) + step->len + MARKER_LEN;
+        if (start > len || step->count > STEPS_MAX) {
+            return false;
+        }
+        step->action = (char)script[start - 2];
+    }
+    size_t end = start;
+    while (end < len && !is_marker(script + end, len - end, actions)) {
+        end++;
+    }
+    step->bytes = script + start;
+    step->len = end - start;
+    return true;
 }
 
 int traffic_script(enum live_port port, const uint8_t *script, size_t len)
@@ -288,20 +313,13 @@ int traffic_script_with(const struct traffic_options *chosen, const uint8_t *scr
 {
     begin(chosen);
     ASSERT(client.is_open);
-    char action = 'C';
-    for (size_t start = 0, steps = 0; start <= len && client.is_open && steps < STEPS_MAX;
-         steps++) {
-        size_t end = start;
-        while (end < len && !is_marker(script + end, len - end)) {
-            end++;
-        }
-        act(action, script + start, end - start);
-        action = (char)(end < len ? script[end + 1] : 0);
-        start = end + MARKER_LEN;
+    struct traffic_step step = {.action = 'C'};
+    while (client.is_open && traffic_next_step(script, len, "CEceXR", &step)) {
+        traffic_act(step.action, step.bytes, step.len);
     }
     client.closes = true;
     while (client.is_open) {
-        act('X', NULL, 0);
+        traffic_act('X', NULL, 0);
         if (client.is_open) {
             wait_for_client();
         }

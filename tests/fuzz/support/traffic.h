@@ -40,4 +40,22 @@ int traffic_request(const struct traffic_options *chosen, const char *request);
 int traffic_script(enum live_port port, const uint8_t *script, size_t len);
 int traffic_script_with(const struct traffic_options *chosen, const uint8_t *script, size_t len);
 
+/* One step of a script. The first one has no marker: its action is that of the initial value. */
+struct traffic_step {
+    char action;
+    const uint8_t *bytes;
+    size_t len;
+    size_t count; /* of the steps so far */
+};
+
+/* Advances to the next step, given the letters that make a marker. False: the script has ended. */
+bool traffic_next_step(const uint8_t *script, size_t len, const char *actions,
+                       struct traffic_step *step);
+
+/* For a target with a client of its own. The first function runs a step of the endpoints, the
+ * second only waits for the node, and the third closes the endpoints' connections. */
+void traffic_act(char action, const uint8_t *bytes, size_t len);
+void traffic_settle(void);
+void traffic_end(void);
+
 #endif
