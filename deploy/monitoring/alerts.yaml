@@ -24,6 +24,11 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: A route is blocked because it crashed nodes. The dashboard and the log name it.
+      - alert: SkeinHttp3Blocked
+        expr: skein_http3_blocked > 0
+        labels: {severity: warning}
+        annotations:
+          summary: HTTP/3 is blocked because it crashed nodes, and clients use TCP. The log has the backtraces.
       - alert: SkeinUpgradeFailed
         expr: skein_upgrade_failures_total > 0
         for: 5m

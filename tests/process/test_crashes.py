@@ -12,7 +12,7 @@ import time
 
 import pytest
 
-from support import client
+from support import client, h3, quic
 from support.api import backend, route, tcp_route, udp_route
 from support.browser import Browser
 from support.crashes import FATAL, EchoOrigin, Supervisor, objects, start_faulty, start_faulty_cluster, status_of
@@ -252,6 +252,47 @@ def test_a_fatal_request_reaches_at_most_two_owners(make_cluster, origin, owners
     assert front.api.metric("skein_forward_on_demand_total") == 0
     assert sum(line.split()[1] == FATAL for line, _, _ in origin.requests) == deaths
     assert status_of(front.http_port, "good.test") == 200
+
+
+def test_crashes_in_http3_block_only_http3(make_cluster, origin):
+    cluster = start_faulty_cluster(make_cluster(2, workers=1))
+    victim, survivor = cluster
+    settings = {"kind": "Settings", "metadata": {"name": "default"}, "spec": {"tls": {"http3": True}}}
+    survivor.api.apply([settings, *objects(origin, tls={"termination": "Edge"})])
+
+    def alt_svc(node):
+        sock = socket.create_connection(("127.0.0.1", node.https_port), 10 * SLOW)
+        with ssl._create_unverified_context().wrap_socket(sock, server_hostname="buggy.test") as tls:
+            tls.sendall(b"GET / HTTP/1.1\r\nHost: buggy.test\r\n\r\n")
+            head = tls.recv(4096).lower()
+        assert head.startswith(b"http/1.1 200")
+        return b"alt-svc" in head
+
+    for marker in ("abort", "segv", "stack"):
+        assert alt_svc(survivor)
+        with h3.Peer(victim.https_port, "buggy.test") as peer:
+            peer.open(fields=[("x-literal", f"FATAL-{marker}"), ("x-padding", "x" * 2000)])
+            assert victim.wait_exit() != 0
+        start_faulty(victim, cluster).wait_ready()
+    for node in cluster:
+        until(lambda: node.api.metric("skein_http3_blocked") == 1, f"{node.name} blocks HTTP/3")
+        assert not alt_svc(node) and not is_blocked(node) and node.api.metric("skein_blocked_routes") == 0
+        assert node.log().count('route="HTTP/3"') == 3 and "HTTP/3 is blocked" in node.log()
+        assert any("HTTP/3 is blocked until" in text
+                   for text in node.api.get("settings", "default")["status"]["warnings"])
+        assert any("HTTP/3 is not offered: it is blocked" in step
+                   for step in explain(node, "https://buggy.test/")["steps"])
+    with contextlib.closing(quic.Connection(survivor.https_port, "buggy.test")) as link:
+        until(lambda: link.bytes_sent > 2 * 1200, "the client repeats its first datagram")
+        assert link.bytes_received == 0
+
+        settings["spec"]["limits"] = {"http2Streams": 50}
+        survivor.api.apply(settings)
+        link.established()
+    for node in cluster:
+        with h3.Peer(node.https_port, "buggy.test") as peer:
+            assert peer.ask()[0] == 200
+        assert alt_svc(node) and "HTTP/3 is no longer blocked" in node.log()
 
 
 def test_survivors_block_the_route_although_no_crashed_node_returns(make_cluster, origin):

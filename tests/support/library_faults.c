@@ -3,8 +3,8 @@
  *
  * Input that contains "FATAL-abort" fails an assertion inside OpenSSL, "FATAL-segv" makes zlib read
  * unmapped memory, and "FATAL-stack" overflows the stack. The input is a response that is being
- * compressed, the subject of a regular expression, or a password. A TLS handshake with the server
- * name fatal.test aborts, and so does a connect to the port in SKEIN_FATAL_PORT.
+ * compressed, the subject of a regular expression, a password, or an HTTP/3 header. A TLS handshake
+ * with the server name fatal.test aborts, and so does a connect to the port in SKEIN_FATAL_PORT.
  */
 #define PCRE2_CODE_UNIT_WIDTH 8
 
@@ -12,6 +12,7 @@
 #include <netinet/in.h>
 #include <openssl/ssl.h>
 #include <pcre2.h>
+#include <stddef.h>
 #include <stdlib.h>
 #include <string.h>
 #include <zlib.h>
@@ -20,6 +21,9 @@
 #define REAL(name) (__extension__(__typeof__(&(name))) dlsym(RTLD_NEXT, #name))
 
 int apr_password_validate(const char *password, const char *hash);
+ptrdiff_t nghttp3_qpack_decoder_read_request(void *decoder, void *stream, void *field,
+                                             uint8_t *flags, const uint8_t *bytes, size_t len,
+                                             int is_end);
 
 static void abort_in_openssl(void)
 {
@@ -65,6 +69,17 @@ int apr_password_validate(const char *password, const char *hash)
 {
     crash_on_marker(password, strlen(password));
     return REAL(apr_password_validate)(password, hash);
+}
+
+ptrdiff_t nghttp3_qpack_decoder_read_request(void *decoder, void *stream, void *field,
+                                             uint8_t *flags, const uint8_t *bytes, size_t len,
+                                             int is_end)
+{
+    if (len != 0) {
+        crash_on_marker(bytes, len);
+    }
+    return REAL(nghttp3_qpack_decoder_read_request)(decoder, stream, field, flags, bytes, len,
+                                                    is_end);
 }
 
 /* OpenSSL learns the name in the first call, so this aborts on the client's second flight. */

@@ -18,6 +18,7 @@
 #include "node/control/crash/crash_handler.h"
 #include "node/control/status/status.h"
 #include "node/proxy/api/proxy.h"
+#include "node/proxy/api/proxy_http3.h"
 #include "node/proxy/api/proxy_udp.h"
 #include "node/tls/crypto.h"
 #include "proto/features.h"
@@ -67,8 +68,17 @@ static bool is_route(const struct kind *kind)
     return kind->descriptor == &skein__route__descriptor || kind_is_port_route(kind);
 }
 
+/* Settings stand for HTTP/3, which is blocked by the same rules as a route. */
+static bool is_http3(const struct kind *kind)
+{
+    return kind->descriptor == &skein__settings__descriptor;
+}
+
 static uint64_t subject_of(const struct object *route)
 {
+    if (is_http3(route->kind)) {
+        return QUIC_CRASH_SUBJECT;
+    }
     bool tcp = route->kind->descriptor == &skein__tcp_route__descriptor;
     uint64_t identity = proxy_route_identity(route->id, tcp);
     return crash_subject(kind_is_udp_route(route->kind) ? udp_route_identity(identity) : identity,
@@ -103,8 +113,8 @@ static char *describe_subject(void *ctx, uint64_t subject)
                                                              ", in a TLS handshake", ""};
     const struct crash_guard *guard = ctx;
     struct route_search search = {.subject = subject};
-    if (subject == 0) {
-        return mem_strdup("none");
+    if (subject == 0 || subject == QUIC_CRASH_SUBJECT) {
+        return mem_strdup(subject == 0 ? "none" : "HTTP/3");
     }
     each_route(guard->objects, match_subject, &search);
     return search.found == NULL ? mem_strdup("a route that no longer exists")
@@ -273,7 +283,14 @@ static void log_changes(const struct block_list *before, const struct block_list
     for (size_t i = 0; i < now->count; i++) {
         const struct block *block = &now->items[i];
         char until[TIME_TEXT_MAX];
-        if (find_block(before, block->kind, block->id) == NULL) {
+        if (find_block(before, block->kind, block->id) != NULL) {
+            continue;
+        }
+        if (is_http3(block->kind)) {
+            log_error("HTTP/3 is blocked because it crashed nodes three times in five minutes",
+                      "until=%s hint=\"an edit of Settings lifts the block\"",
+                      time_format_wall(block->until_ms, until));
+        } else {
             log_error("a route is blocked because it crashed nodes three times in five minutes",
                       "kind=%s route=%s until=%s hint=\"an edit of the route lifts the block\"",
                       block->kind->name, block->id, time_format_wall(block->until_ms, until));
@@ -281,7 +298,12 @@ static void log_changes(const struct block_list *before, const struct block_list
     }
     for (size_t i = 0; i < before->count; i++) {
         const struct block *block = &before->items[i];
-        if (find_block(now, block->kind, block->id) == NULL) {
+        if (find_block(now, block->kind, block->id) != NULL) {
+            continue;
+        }
+        if (is_http3(block->kind)) {
+            log_info("HTTP/3 is no longer blocked", "kind=%s", block->kind->name);
+        } else {
             log_info("a route is no longer blocked", "kind=%s route=%s", block->kind->name,
                      block->id);
         }
@@ -296,6 +318,7 @@ static void update_blocks(struct crash_guard *guard)
     objects_each(guard->objects, kind_by_name("Settings"), NULL, read_setting, &enabled);
     guard->blocks = mem_new(sizeof(*guard->blocks));
     if (enabled && guard->history.count >= CRASH_LIMIT) {
+        objects_each(guard->objects, kind_by_name("Settings"), NULL, evaluate_route, guard);
         each_route(guard->objects, evaluate_route, guard);
     }
     enforce_blocks(guard);
@@ -400,7 +423,13 @@ static void add_block(const struct block *block, char ***problems, size_t *count
 void crash_guard_status(const struct crash_guard *guard, const struct object *object)
 {
     const struct block *block = find_block(guard->blocks, object->kind, object->id);
-    if (block != NULL && object->kind->descriptor == &skein__route__descriptor) {
+    if (block != NULL && is_http3(object->kind)) {
+        char until[TIME_TEXT_MAX];
+        status_warn(object, mem_printf("HTTP/3 is blocked until %s or until Settings are edited, "
+                                       "because it crashed nodes three times in five minutes; "
+                                       "clients use TCP",
+                                       time_format_wall(block->until_ms, until)));
+    } else if (block != NULL && object->kind->descriptor == &skein__route__descriptor) {
         Skein__RouteStatus *status = (Skein__RouteStatus *)object->message->status;
         add_block(block, &status->problems, &status->n_problems, &status->blocked_until);
         status->reason = status->admitted ? SKEIN__ROUTE_STATUS__REASON__Blocked : status->reason;
@@ -440,10 +469,14 @@ void crash_guard_explain(const struct crash_guard *guard, json_t *explanation)
 
 void crash_guard_metrics(const struct crash_guard *guard, struct buf *out)
 {
+    bool http3 =
+        guard->blocks->count > 0 && is_http3(guard->blocks->items[0].kind); /* it is first */
     text_gauge(out, "skein_last_crash_timestamp_seconds",
                "Unix time of this node's latest crash, or 0.", guard->own_crash_ms / 1000);
     text_gauge(out, "skein_blocked_routes", "Routes that are blocked because they crashed nodes.",
-               guard->blocks->count);
+               guard->blocks->count - http3);
+    text_gauge(out, "skein_http3_blocked", "1 while HTTP/3 is blocked because it crashed nodes.",
+               http3);
 }
 
 /* ---- life cycle ---- */

@@ -38,7 +38,7 @@ void crash_guard_members_changed(struct crash_guard *guard);
 /* Applies what has changed. Call in every turn of the loop, before the node starts to serve. */
 void crash_guard_turn(struct crash_guard *guard, bool serving);
 
-/* Adds a block to the status of a Route or TcpRoute, and to the result of explain. */
+/* Adds a block to the status of a route or of Settings, and to the result of explain. */
 void crash_guard_status(const struct crash_guard *guard, const struct object *object);
 void crash_guard_explain(const struct crash_guard *guard, json_t *explanation);
 

@@ -4,6 +4,7 @@
 #include "node/control/status/explain.h"
 
 #include "admin/server/problem.h"
+#include "node/base/crash_subject.h"
 #include "node/base/mem.h"
 #include "node/control/compile/compile.h"
 #include "node/control/compile/compile_peers.h"
@@ -15,6 +16,7 @@
 #include "node/control/status/explain_int.h"
 #include "node/http/uri.h"
 #include "node/proxy/api/proxy_challenges.h"
+#include "node/proxy/api/proxy_http3.h"
 
 #include <stdarg.h>
 #include <stdio.h>
@@ -218,6 +220,11 @@ static void explain_http3(struct explanation *explanation, const struct question
     const char *obstacle = listener != NULL && listener->proxy_protocol
                                ? "the Listener expects PROXY headers"
                                : host_http3_obstacle(explanation->routing, host);
+    if (proxy_http3_library() == NULL) {
+        obstacle = "this build has no HTTP/3";
+    } else if (crash_is_blocked(QUIC_CRASH_SUBJECT)) {
+        obstacle = "it is blocked because it crashed nodes; see the status of Settings";
+    }
     if (obstacle != NULL) {
         explain_step(explanation, "HTTP/3 is not offered: %s", obstacle);
     } else {

@@ -5,6 +5,7 @@
  * cache, so that no stored response contains it.
  */
 #include "node/http/uri.h"
+#include "node/proxy/api/proxy_http3.h"
 #include "node/proxy/exchange/filter.h"
 #include "node/proxy/filter/filter_table.h"
 #include "node/proxy/worker/proxy_int.h"
@@ -42,7 +43,7 @@ static bool client_can_reach_quic(const struct filter *filter)
 {
     const struct exchange *exchange = filter->exchange;
     const struct exchange_request *request = filter->request;
-    if (request->tls == NULL || exchange->trace != NULL ||
+    if (request->tls == NULL || exchange->trace != NULL || crash_is_blocked(QUIC_CRASH_SUBJECT) ||
         (exchange->peer_trusted && fwd_is_proxied(request->message.head))) {
         return false;
     }

@@ -5,14 +5,11 @@
 #ifndef SKEIN_NODE_PROXY_QUIC_QUIC_H
 #define SKEIN_NODE_PROXY_QUIC_QUIC_H
 
+#include "node/proxy/api/proxy_http3.h"
 #include "node/proxy/io/datagram_path.h"
 
 struct acceptor;
 struct worker;
-
-/* A crash in the QUIC libraries counts for this subject (node/base/crash_subject.h) and not for a
- * route. While it is blocked, all QUIC datagrams are dropped and clients use TCP. */
-#define QUIC_CRASH_SUBJECT ((uint64_t)0x485454502f330000)
 
 struct quic_datagram {
     struct datagram datagram;
