@@ -10,7 +10,7 @@ import time
 import jwt
 import pytest
 
-from support import client, h2, h2_site, otlp, releases
+from support import client, h2, h2_site, h3, otlp, releases
 from support.api import apply, backend, route
 from support.echo import Echo, ok
 from support.non_owner import start_sharded
@@ -203,6 +203,14 @@ def test_tls_that_a_non_owner_relays_has_only_the_spans_of_the_owner(site):
     assert server.get("url.scheme", "network.protocol.version", "server.port") == ("https", "2", 443)
     assert server.node == attempt.node == site.owner.name
     assert server.get("client.address", "skein.forwarded_by") == ("127.0.0.9", "127.0.0.1")
+
+
+def test_a_span_names_http3(site):
+    site.configure(tls={"http3": True})
+    host, (trace, parent) = site.web(), new_trace()
+    with h3.Peer(site.owner.https_port, host) as peer:
+        assert peer.ask(fields=list(parent.items()))[0] == 200
+    assert [span.get("network.protocol.version") for span in site.trace(trace, 2)] == [("3",), ("1.1",)]
 
 
 def test_headers_pass_unchanged_where_tracing_is_off(site):

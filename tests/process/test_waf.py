@@ -158,6 +158,16 @@ def test_the_core_rule_set_blocks_attacks_and_names_its_rules(nodes):
         assert metrics[f'skein_waf_requests_total{{result="{name}"}}'] >= 4
 
 
+def test_the_core_rule_set_accepts_http3(nodes):
+    apply(nodes, site("h3.test", backend="real"),
+          {"kind": "Settings", "metadata": {"name": "default"}, "spec": {"tls": {"http3": True}}})
+    form = [("user-agent", "test"), ("content-type", FORM["Content-Type"])]
+    with h3.Peer(nodes[0].https_port, "h3.test") as peer:
+        assert [peer.ask(path, fields=form[:1])[0] for path in ("/h3", SQL)] == [200, 403]
+        assert [peer.ask("/form", "POST", body, fields=form)[0] for body in (b"q=hello", SCRIPT)] == [200, 403]
+    assert logged(nodes, "h3.test", "/h3")["version"] == "3.0"
+
+
 def test_levels_thresholds_and_exclusions_reach_the_rules(nodes):
     apply(nodes, site("strict.test", backend="real", level=4), site("lax.test", backend="real", threshold=100),
           site("tuned.test", backend="real", exclusions=[{"tags": ["attack-sqli"], "path": "/sql/"},

@@ -229,9 +229,8 @@ char *compile_http3_warning(const Skein__SettingsTls *settings, const char *libr
     if (strncmp(library, "0.", 2) != 0) {
         return suites != NULL ? mem_strdup(suites) : NULL;
     }
-    return mem_printf("spec.tls.http3: this node has ngtcp2 %s, in which a client may be able to "
-                      "trigger an assertion that stops the node; use ngtcp2 1.0 or later on "
-                      "untrusted networks%s%s",
+    return mem_printf("spec.tls.http3: this node has ngtcp2 %s, which lacks later fixes for "
+                      "hostile input; use ngtcp2 1.0 or later on untrusted networks%s%s",
                       library, suites != NULL ? "; " : "", suites != NULL ? suites : "");
 }
 
