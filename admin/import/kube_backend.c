@@ -20,15 +20,21 @@ static const char *pod_port(const json_t *port)
     return text_or(text_at(port, "targetPort"), text_at(port, "port"));
 }
 
+const char *kube_port_protocol(const struct service_ref *ref)
+{
+    return ref->is_udp ? "UDP" : "TCP";
+}
+
 /* Searches the ports of a Service or an EndpointSlice. */
-static const json_t *find_port(const json_t *ports, const char *wanted, bool is_pod_port)
+static const json_t *find_port(const json_t *ports, const char *protocol, const char *wanted,
+                               bool is_pod_port)
 {
     const json_t *port;
     KUBE_EACH(port, ports)
     {
-        bool is_tcp = text_is(text_or(text_at(port, "protocol"), "TCP"), "TCP");
-        if (is_tcp && (*wanted == '\0' || text_is(wanted, text_at(port, "name")) ||
-                       text_is(wanted, is_pod_port ? pod_port(port) : text_at(port, "port")))) {
+        if (text_is(text_or(text_at(port, "protocol"), "TCP"), protocol) &&
+            (*wanted == '\0' || text_is(wanted, text_at(port, "name")) ||
+             text_is(wanted, is_pod_port ? pod_port(port) : text_at(port, "port")))) {
             return port;
         }
     }
@@ -38,7 +44,8 @@ static const json_t *find_port(const json_t *ports, const char *wanted, bool is_
 const json_t *kube_service_port(struct kube *kube, const struct service_ref *ref)
 {
     const json_t *service = kube_find(kube, "Service", ref->namespace_, ref->name);
-    return find_port(value_at(service, "spec.ports"), ref->port, ref->is_pod_port);
+    return find_port(value_at(service, "spec.ports"), kube_port_protocol(ref), ref->port,
+                     ref->is_pod_port);
 }
 
 static bool has_condition(const json_t *endpoint, const char *name, bool fallback)
@@ -83,7 +90,8 @@ static void add_slices(struct kube *kube, const struct service_ref *ref, const c
         graph_facts(kube->graph, kube_printf(kube, "slices %s/%s", ref->namespace_, ref->name));
     for (void *at = json_object_iter(slices); at != NULL; at = json_object_iter_next(slices, at)) {
         const json_t *slice = kube_object(kube, json_object_iter_key(at));
-        const json_t *port = find_port(value_at(slice, "ports"), wanted, false);
+        const json_t *port =
+            find_port(value_at(slice, "ports"), kube_port_protocol(ref), wanted, false);
         if (port == NULL ||
             (*ref->port != '\0' && *wanted == '\0' && *text_at(port, "name") != '\0')) {
             continue;
@@ -205,7 +213,9 @@ static const char *import_backend(struct source *source, const char *namespace_,
         /* With the port in the name, separate imports do not redirect each other's routes. */
         char name[IMPORT_NAME_SIZE];
         import_name(kube->import, "Backend", namespace_,
-                    kube_printf(kube, "%s-%s", service->name, service->port), name);
+                    kube_printf(kube, "%s-%s%s", service->name, service->port,
+                                service->is_udp ? "-udp" : ""),
+                    name);
         bool valid =
             kube_emit(source, NULL, kube_document(kube, "Backend", namespace_, name, spec));
         (void)json_object_set_new(kube->emitted, key, json_string(valid ? name : ""));
@@ -235,8 +245,8 @@ static const char *request_backend(struct source *source, const char *namespace_
     } else if (kube_service_port(kube, service) == NULL &&
                value_at(object, "spec.externalName") == NULL &&
                !(service->is_pod_port && is_number(service->port))) {
-        kube_report_as(source, "BackendNotFound", KUBE_NOTE, NULL, "Service %s has no TCP port %s",
-                       service->name, service->port);
+        kube_report_as(source, "BackendNotFound", KUBE_NOTE, NULL, "Service %s has no %s port %s",
+                       service->name, kube_port_protocol(service), service->port);
     }
     const char *key = kube_printf(kube, "backend %s/%s", service->namespace_, name);
     json_t *fact = graph_publish(kube->graph, key);
@@ -297,7 +307,8 @@ static void add_endpoint_policies(struct kube *kube, const struct service_ref *s
         }
     }
     /* The OpenShift router probes the pods of a Route as soon as there is a choice. */
-    if (service->is_pod_port && active > 1 && value_at(spec, "healthCheck") == NULL) {
+    if (service->is_pod_port && !service->is_udp && active > 1 &&
+        value_at(spec, "healthCheck") == NULL) {
         kube_set_text(spec, "healthCheck.type", "Tcp");
     }
 }
@@ -311,7 +322,8 @@ void kube_backend_task(struct kube *kube, const char *key)
                                   .port = text_of(json_array_get(fields, 2)),
                                   .is_pod_port = json_is_true(json_array_get(fields, 3)),
                                   .app_protocol = json_is_true(json_array_get(fields, 4)),
-                                  .cluster_ip = value_at(request, "clusterIp") != NULL};
+                                  .cluster_ip = value_at(request, "clusterIp") != NULL,
+                                  .is_udp = text_at_is(request, "options.protocol", "Udp")};
     json_t *spec = value_at(request, "options");
     kube_set(spec, "endpoints", json_array());
     resolve(kube, &service, text_at(request, "externalPort"), spec);

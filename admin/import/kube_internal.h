@@ -80,6 +80,7 @@ struct service_ref {
     bool is_pod_port;  /* a number is the pod's port instead of the Service's */
     bool app_protocol; /* the port's appProtocol can select HTTP/2 */
     bool cluster_ip;   /* the Service's own address takes the place of its pods */
+    bool is_udp;       /* the port's protocol is UDP instead of TCP */
 };
 
 #define KUBE_EACH(item, array)                                                                     \
@@ -210,6 +211,7 @@ static inline bool kube_is_foreign(const struct source *source)
  */
 const char *kube_backend(struct source *source, const char *namespace_,
                          const struct service_ref *service, json_t *options);
+const char *kube_port_protocol(const struct service_ref *ref); /* "TCP" or "UDP" */
 const json_t *kube_service_port(struct kube *kube, const struct service_ref *ref);
 void kube_backend_task(struct kube *kube, const char *key);
 

@@ -50,10 +50,11 @@ static const struct graph_rule rules[] = {
     {"GRPCRoute/", gateway_route_task},
     {"TLSRoute/", gateway_route_task},
     {"TCPRoute/", gateway_route_task},
+    {"UDPRoute/", gateway_route_task},
     {"domain ", kube_domain_task},
     {"host ", kube_host_task},
     {"Middleware/", ingress_middleware_task}, /* after the hosts that use it */
-    {"port ", gateway_tcp_task},
+    {"port ", gateway_layer4_task},
     {"retained ", kube_retained_task},
     {"backend ", kube_backend_task},
     {"certificate ", kube_certificate_task},

@@ -6,9 +6,10 @@
  * whatever order they arrive. Pure. Thread: the owner's.
  *
  * Kinds: Route, Ingress, IngressClass, GatewayClass, Gateway, ListenerSet, HTTPRoute, GRPCRoute,
- * TLSRoute, TCPRoute, ReferenceGrant, BackendTLSPolicy, Service, EndpointSlice, Secret, ConfigMap,
- * Namespace. Skein's own Shards are put in the same way, for their selectors and domains.
- * The id of an object is "Kind/namespace/name", with an empty namespace for cluster-wide kinds.
+ * TLSRoute, TCPRoute, UDPRoute, ReferenceGrant, BackendTLSPolicy, Service, EndpointSlice, Secret,
+ * ConfigMap, Namespace. Skein's own Shards are put in the same way, for their selectors and
+ * domains. The id of an object is "Kind/namespace/name", with an empty namespace for cluster-wide
+ * kinds.
  */
 #ifndef SKEIN_ADMIN_IMPORT_KUBE_MODEL_H
 #define SKEIN_ADMIN_IMPORT_KUBE_MODEL_H
@@ -20,7 +21,7 @@
 /* Marks a Route that only keeps requests from wildcards. It does not count for had_host. */
 #define KUBE_NO_CLAIM_ANNOTATION "skein.dev/no-claim"
 
-/* On Listeners and TcpRoutes: the addresses and ports that Gateways hold, as a JSON object. */
+/* On Listeners, TcpRoutes and UdpRoutes: the addresses and ports that Gateways hold, as JSON. */
 #define KUBE_HOLDINGS_ANNOTATION "skein.dev/holdings"
 /* Marks a Route on a host that another namespace owns. */
 #define KUBE_GUEST_ANNOTATION "skein.dev/guest"
@@ -56,8 +57,8 @@ struct kube_sink {
     /*
      * The new, complete content of a group: an array of validated manifest documents, empty if the
      * group is gone. A group is the Routes of one host, one Backend with its spec.endpoints, one
-     * Certificate, one Namespace, one Listener or one TcpRoute. No object ever changes its group.
-     * Groups come in no particular order.
+     * Certificate, one Namespace, one Listener, one TcpRoute or one UdpRoute. No object ever
+     * changes its group. Groups come in no particular order.
      */
     void (*group)(void *arg, const char *key, json_t *documents);
     /* kube_model_status may have something to write for this object. */

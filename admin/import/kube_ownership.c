@@ -305,8 +305,7 @@ void kube_claim_for_listener(const struct source *owner, const json_t *listener)
     const char *table = text_at(listener, "table");
     /* A listener keeps its hostname while its Secret is missing. */
     if (!kube->live || *table == '\0' || value_at(listener, "faults.Conflicted") != NULL ||
-        value_at(owner->fact, "faults.Programmed") != NULL ||
-        text_is(text_at(listener, "protocol"), "TCP")) {
+        value_at(owner->fact, "faults.Programmed") != NULL || gateway_is_layer4(listener)) {
         return;
     }
     const struct claim claim = {.kind = owner->kind,

@@ -27,7 +27,7 @@ void kube_set_conditions(const struct report *report, json_t *entry, const json_
 void gateway_class_status(const struct report *report, json_t *status);
 void gateway_status(const struct report *report, json_t *status);
 void gateway_set_status(const struct report *report, json_t *status);
-/* Skein reports an unusable TCP port on the TcpRoute, and the Gateway API on the listener. */
+/* Skein reports an unusable TCP or UDP port on the route, and the Gateway API on the listener. */
 bool gateway_concerns_port(const json_t *refusal);
 
 #endif

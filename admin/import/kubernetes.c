@@ -21,6 +21,7 @@ static const struct known_kind {
     {"GRPCRoute", "gateway.networking.k8s.io/"},
     {"TLSRoute", "gateway.networking.k8s.io/"},
     {"TCPRoute", "gateway.networking.k8s.io/"},
+    {"UDPRoute", "gateway.networking.k8s.io/"},
     {"Gateway", "gateway.networking.k8s.io/"},
     {"ListenerSet", "gateway.networking.k8s.io/"},
     {"ReferenceGrant", "gateway.networking.k8s.io/"},

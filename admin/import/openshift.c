@@ -249,6 +249,7 @@ static void add_target(struct source *source, const json_t *target, const char *
                                   text_at(source->object, "spec.port.targetPort"),
                                   true,
                                   !has_termination(source, "Passthrough"),
+                                  false,
                                   false};
     uint64_t weight = 0;
     if (!count_parse(text_or(text_at(target, "weight"), "100"), &weight) ||

@@ -5,6 +5,7 @@
 #include "admin/kube/controller.h"
 
 #include "admin/import/kube_zone.h"
+#include "admin/kube/http3_setting.h"
 #include "admin/kube/lease.h"
 #include "admin/kube/reports.h"
 #include "admin/kube/writer.h"
@@ -25,6 +26,7 @@ struct controller {
     struct ledger ledger;
     struct tier tier;
     struct writer writer;
+    struct http3_setting http3;
     struct reports reports;
     struct lease lease;
     struct probes *probes;
@@ -191,6 +193,7 @@ static void step(struct controller *self)
         }
     }
     lease_step(&self->lease, is_eligible(self, now), now);
+    http3_setting_step(&self->http3, may_write(self), now);
     if (may_write(self) && self->writer.plan != NULL) {
         writer_step(&self->writer, now);
         if (self->writer.plan != NULL) {
@@ -213,7 +216,8 @@ static void step(struct controller *self)
 
 static void write_metrics(const struct controller *self, struct buf *out)
 {
-    size_t writes = self->writer.count - self->writer.done,
+    size_t writes = self->writer.count - self->writer.done +
+                    (self->is_active && http3_setting_is_pending(&self->http3)),
            reports = self->leads ? reports_pending(&self->reports) : 0;
     text_gauge(out, "skein_kube_leader", "1 while this replica holds the Lease.", self->leads);
     text_gauge(out, "skein_kube_synced", "1 while this replica leads and has nothing to write.",
@@ -296,6 +300,7 @@ void controller_run(const struct options *options, const struct remote *api, con
                  .ledger = &self.ledger,
                  .addresses = &self.addresses},
         .writer = {.tier = &self.tier},
+        .http3 = {.tier = &self.tier, .is_wanted = options->http3},
         .clean_ms = time_mono_ms() + CLEAN_MS,
     };
     self.tier.model = self.model;
@@ -311,6 +316,7 @@ void controller_run(const struct options *options, const struct remote *api, con
         transfers_run(api->multi, probes->fds, PROBE_FDS, TICK_MS);
     }
     writer_end(&self.writer);
+    transfer_end(&self.http3.transfer);
     tier_close(&self.tier);
     reports_deinit(&self.reports);
     sources_free(self.sources);

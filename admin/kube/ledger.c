@@ -8,6 +8,7 @@
 #include "proto/fault.h"
 #include "proto/features.h"
 #include "proto/json.h"
+#include "proto/validate/port_route.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -37,7 +38,7 @@ static bool is_named(const struct kind *kind, const char *name)
 
 bool entry_is_route(const struct entry *entry)
 {
-    return is_named(entry->kind, "Route") || is_named(entry->kind, "TcpRoute");
+    return is_named(entry->kind, "Route") || kind_is_port_route(entry->kind);
 }
 
 bool ledger_manages(const struct kind *kind)

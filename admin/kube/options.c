@@ -147,6 +147,7 @@ static const struct flag {
     {"--gateway-static-addresses", "CIDR,...", FLAG_TEXT, AT(model.static_addresses),
      is_network_list,
      "Addresses or networks that Gateways get only by naming them in spec.addresses."},
+    {"--http3", "", FLAG_SWITCH, AT(http3), NULL, "Keep tls.http3 on in the Settings of Skein."},
     {"--ignore-kind", "KIND", FLAG_LIST, AT(ignored_kinds), sources_is_optional,
      "Treat an optional kind, such as Route, as not installed. Repeatable."},
     {"--address", "ADDRESS", FLAG_LIST, AT(addresses), is_address,

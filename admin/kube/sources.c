@@ -51,6 +51,7 @@ static const struct resource {
     {"ReferenceGrant", GATEWAY, "referencegrants", POLICY, 500, {"v1", "v1beta1"}},
     {"BackendTLSPolicy", GATEWAY, "backendtlspolicies", POLICY, 500, {"v1", "v1alpha3"}},
     {"ListenerSet", GATEWAY, "listenersets", OPTIONAL, 500, {"v1"}},
+    {"UDPRoute", GATEWAY, "udproutes", OPTIONAL, 500, {"v1", "v1alpha2"}},
 };
 
 static const char SECRET_FILTER[] = "&fieldSelector=type!%3Dhelm.sh/release.v1,"

@@ -19,8 +19,8 @@ enum {
 };
 
 enum { SURVEY_MEMBERS, SURVEY_VIRTUAL_ADDRESSES, SURVEY_FIRST_KIND };
-static const char *const SURVEYED[] = {"cluster", "virtualaddresses", "routes", "tcproutes",
-                                       "listeners"};
+static const char *const SURVEYED[] = {"cluster",   "virtualaddresses", "routes",
+                                       "tcproutes", "udproutes",        "listeners"};
 
 static void reader_reset(struct tier_reader *reader)
 {
@@ -42,6 +42,7 @@ void tier_close(struct tier *tier)
     reader_reset(&tier->list);
     tier_discard_survey(tier);
     value_replace(&tier->holdings, NULL);
+    value_replace(&tier->settings, NULL);
     tier->state = TIER_DOWN;
     tier->due_ms = 0;
 }
@@ -80,12 +81,14 @@ static json_t *take_page(struct tier *tier, struct tier_reader *reader, const ch
 
 static bool is_listed(const struct kind *kind)
 {
-    return ledger_manages(kind) || strcmp(kind->name, "Shard") == 0;
+    return ledger_manages(kind) || strcmp(kind->name, "Shard") == 0 ||
+           strcmp(kind->name, "Settings") == 0;
 }
 
 static void observe_holdings(struct tier *tier, const json_t *object, bool exists)
 {
-    if (!text_at_is(object, "kind", "Listener") && !text_at_is(object, "kind", "TcpRoute")) {
+    if (!text_at_is(object, "kind", "Listener") && !text_at_is(object, "kind", "TcpRoute") &&
+        !text_at_is(object, "kind", "UdpRoute")) {
         return;
     }
     char *id = mem_printf("%s/%s", text_at(object, "metadata.namespace"),
@@ -126,6 +129,8 @@ static void observe(struct tier *tier, json_t *object, bool exists, uint64_t now
         kube_model_put(tier->model, "Shard", object);
     } else if (text_at_is(object, "kind", "Shard")) {
         kube_model_delete(tier->model, "Shard", object);
+    } else if (text_at_is(object, "kind", "Settings")) {
+        value_replace(&tier->settings, exists ? json_incref(object) : NULL);
     }
 }
 

@@ -23,8 +23,9 @@ struct tier {
     struct ledger *ledger;
     struct kube *model; /* receives the Shards */
     struct addresses *addresses;
-    json_t *holdings; /* of Gateways, by the managed Listener or TcpRoute that records them */
+    json_t *holdings; /* of Gateways, by the managed Listener or route that records them */
     bool holdings_changed;
+    json_t *settings; /* the Settings object, or NULL */
     enum tier_state state;
     struct transfer watch;
     struct tier_reader list, survey;

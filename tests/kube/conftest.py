@@ -79,7 +79,7 @@ def make_ns(kube):
 
     yield make
     for name, kind in itertools.product(made, ("Route", "Ingress", "HTTPRoute", "GRPCRoute", "TLSRoute", "TCPRoute",
-                                               "ListenerSet", "Gateway")):
+                                               "UDPRoute", "ListenerSet", "Gateway")):
         kube.delete(kind, None, name)
 
 

@@ -29,8 +29,8 @@ ADMIN_TOKEN = "lab-admin"
 GATEWAY = "gateway.networking.k8s.io/v1"
 RBAC = "rbac.authorization.k8s.io/v1"
 CUSTOM = {"Route": "route.openshift.io/v1", **dict.fromkeys(
-    "GatewayClass Gateway ListenerSet HTTPRoute GRPCRoute TLSRoute TCPRoute ReferenceGrant BackendTLSPolicy".split(),
-    GATEWAY)}
+    ("GatewayClass Gateway ListenerSet HTTPRoute GRPCRoute TLSRoute TCPRoute UDPRoute ReferenceGrant "
+     "BackendTLSPolicy").split(), GATEWAY)}
 VERSIONS = {
     **CUSTOM,
     **dict.fromkeys(["Role", "RoleBinding", "ClusterRole", "ClusterRoleBinding"], RBAC),
@@ -262,6 +262,40 @@ class Pod(socketserver.ThreadingTCPServer):
         self.socket.shutdown(socket.SHUT_RDWR)
         self.shutdown()
         self.server_close()
+
+
+class _UdpHandler(socketserver.BaseRequestHandler):
+    def handle(self):
+        self.request[1].sendto(self.server.name.encode(), self.client_address)
+
+
+class UdpPod(socketserver.UDPServer):
+    """The UDP side of a Pod, as a context manager. It responds to each datagram with the pod's name."""
+
+    PORT = 9090
+
+    def __init__(self, pod):
+        self.name = pod.name
+        super().__init__((pod.ip, self.PORT), _UdpHandler)
+        threading.Thread(target=self.serve_forever, args=(0.05,), daemon=True).start()
+
+    def __exit__(self, *error):
+        self.shutdown()
+        self.server_close()
+
+
+def ask_udp(address, port, timeout=0.5 * SLOW):
+    """The response to one datagram of a new flow: a UdpPod's name, "closed", or None if there is none."""
+    with socket.socket(type=socket.SOCK_DGRAM) as sock:
+        sock.settimeout(timeout)
+        sock.connect((address, port))
+        sock.send(b"who")
+        try:
+            return sock.recv(100).decode()
+        except ConnectionRefusedError:
+            return "closed"
+        except TimeoutError:
+            return None
 
 
 def run_controller(*flags):

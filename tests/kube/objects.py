@@ -3,6 +3,8 @@
 import base64
 import pathlib
 
+from lab import UdpPod
+
 
 def make(kind, namespace, name, labels=None, annotations=None, **fields):
     metadata = {"name": name, "namespace": namespace, "labels": labels, "annotations": annotations}
@@ -21,6 +23,14 @@ def service(namespace, name, *pods, port=80):
     """A Service and its EndpointSlice."""
     ports = [{"name": "http", "port": port, "targetPort": pods[0].port if pods else 8080}]
     return [make("Service", namespace, name, spec={"ports": ports}), endpoint_slice(namespace, name, *pods)]
+
+
+def udp_service(namespace, name, *pods):
+    """Like service(), with a second port 80 that leads to each pod's lab.UdpPod."""
+    made, endpoints = service(namespace, name, *pods)
+    made["spec"]["ports"].append({"name": "udp", "protocol": "UDP", "port": 80, "targetPort": UdpPod.PORT})
+    endpoints["ports"].append({"name": "udp", "protocol": "UDP", "port": UdpPod.PORT})
+    return [made, endpoints]
 
 
 def encoded(path):

@@ -185,4 +185,4 @@ def test_conditions_and_features(site):
               InsecureFrontendValidationMode=None)
     features = until(lambda: site.kube.get("GatewayClass", "skein")["status"]["supportedFeatures"], "features", 60)
     names = [feature["name"] for feature in features]
-    assert names == sorted(set(names)) and "ListenerSet" in names and "UDPRoute" not in names
+    assert names == sorted(set(names)) and "ListenerSet" in names and "UDPRoute" in names

@@ -314,8 +314,9 @@ def test_unreadable_input_prints_no_route(text, message):
 
 
 def test_other_routing_kinds_are_errors():
-    other = resource("gateway.networking.k8s.io/v1", "UDPRoute", "dns", {})
-    assert "error: UDPRoute dns: this kind is not translated" in run([ingress("a", "a.test"), other], code=1).stderr
+    other = resource("gateway.networking.x-k8s.io/v1alpha1", "XListenerSet", "more", {})
+    result = run([ingress("a", "a.test"), other], code=1)
+    assert "error: XListenerSet more: this kind is not translated" in result.stderr
 
 
 @pytest.mark.timing
@@ -387,6 +388,24 @@ def test_other_gateway_ports(site):
     until(lambda: [request(port, "GET", "/", host=site.node.tcp_host).text for port in ports.values()] == [
         "a\n", "b\n"], "both ports serve")
     assert site.reaches("any.test") == 404
+
+
+def test_tcp_and_udp_on_one_port_number():
+    def ports(udp, tcp):
+        return [{"name": "udp", "port": udp, "protocol": "UDP"}, {"name": "tcp", "port": tcp}]
+
+    attached = {"parentRefs": [{"name": "edge"}], "rules": [{"backendRefs": [{"name": "dns", "port": 53}]}]}
+    pods = resource("discovery.k8s.io/v1", "EndpointSlice", "dns", None, labels={"kubernetes.io/service-name": "dns"})
+    result = run([
+        resource(GATEWAY_API, "Gateway", "edge", {"listeners": [
+            {"name": protocol.lower(), "protocol": protocol, "port": 53} for protocol in ("TCP", "UDP")]}),
+        resource("v1", "Service", "dns", {"ports": ports(53, 53)}),
+        {**pods, "ports": ports(1053, 2053), "endpoints": [{"addresses": ["192.0.2.1"]}]},
+        *(resource(GATEWAY_API, kind, "dns", attached) for kind in ("TCPRoute", "UDPRoute"))])
+    assert [(str(spec["port"]), spec["to"][0]["backend"]) for kind in ("TcpRoute", "UdpRoute")
+            for spec in specs(result, kind)] == [("53", "dns-53"), ("53", "dns-53-udp")]
+    assert {spec.get("protocol"): [item["address"] for item in spec["endpoints"]]
+            for spec in specs(result, "Backend")} == {None: ["192.0.2.1:2053"], "Udp": ["192.0.2.1:1053"]}
 
 
 def test_listener_sets():

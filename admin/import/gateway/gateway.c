@@ -51,7 +51,26 @@ const char *gateway_transport(const json_t *listener)
     if (text_is(protocol, "HTTP")) {
         return "Http";
     }
+    if (text_is(protocol, "UDP")) {
+        return "Udp";
+    }
     return text_is(protocol, "TCP") ? "Tcp" : "";
+}
+
+bool gateway_is_udp(const json_t *listener)
+{
+    return text_is(text_at(listener, "protocol"), "UDP");
+}
+
+bool gateway_is_layer4(const json_t *listener)
+{
+    return text_is(text_at(listener, "protocol"), "TCP") || gateway_is_udp(listener);
+}
+
+const char *gateway_port_id(struct kube *kube, const json_t *listener)
+{
+    const char *port = text_at(listener, "port");
+    return gateway_is_udp(listener) ? kube_printf(kube, "%s/udp", port) : port;
 }
 
 static bool terminates_tls(const json_t *given)
@@ -68,14 +87,11 @@ static const char *protocol_kinds(struct source *owner, const json_t *given, jso
     if (text_is(protocol, "HTTP") || (text_is(protocol, "HTTPS") && !passthrough)) {
         return "HTTPRoute GRPCRoute";
     }
-    if (text_is(protocol, "TCP")) {
-        return "TCPRoute";
-    }
-    if (text_is(protocol, "TLS")) {
-        return "TLSRoute";
+    if (text_is(protocol, "TLS") || gateway_is_layer4(given)) {
+        return kube_printf(owner->kube, "%sRoute", protocol);
     }
     gateway_disable(owner, listener, "Accepted", "UnsupportedProtocol",
-                    "the protocol must be HTTP, HTTPS with the mode Terminate, TLS or TCP");
+                    "the protocol must be HTTP, HTTPS with the mode Terminate, TLS, TCP or UDP");
     return "";
 }
 
@@ -194,7 +210,7 @@ static json_t *new_listener(struct source *owner, const struct source *gateway, 
     const char *port = text_at(given, "port");
     const char *protocol = text_at(given, "protocol");
     json_t *namespaces = value_at(given, "allowedRoutes.namespaces");
-    const char *hostname = text_is(protocol, "TCP") ? "" : text_at(given, "hostname");
+    const char *hostname = gateway_is_layer4(given) ? "" : text_at(given, "hostname");
     json_t *listener =
         json_pack("{ss ss ss ss sO*}", "name", name, "port", port, "protocol", protocol, "host",
                   gateway_host(owner->kube, hostname), "namespaces", namespaces);

@@ -35,16 +35,21 @@ bool gateway_is_ip(const char *text);
 /* Records a fault of a listener or a whole plan, which is then not programmed. */
 void gateway_disable(struct source *owner, json_t *part, const char *type, const char *reason,
                      const char *message);
-/* The protocol of a listener's socket: "Http", "Https" or "Tcp"; "" if it can have none. */
+/* The protocol of a listener's socket: "Http", "Https", "Tcp" or "Udp"; "" if it can have none. */
 const char *gateway_transport(const json_t *listener);
+bool gateway_is_udp(const json_t *listener);
+/* Whether the protocol is TCP or UDP. Such a listener has no hosts, and one route gets its port. */
+bool gateway_is_layer4(const json_t *listener);
+/* Identifies the port, such as "53" or "53/udp". Listeners with different ids never conflict. */
+const char *gateway_port_id(struct kube *kube, const json_t *listener);
 
 /* ---- gateway_ports.c: all owners together ---- */
 
 /*
  * The fact of each owner is its plan. "before" and "now" record who holds what, as text:
  *
- *   address IP           the namespace            port PORT [IP]      the transport; for TCP, with
- *   GATEWAY-ID           its addresses                                the namespace
+ *   address IP           the namespace            port PORT-ID [IP]   the transport; for TCP and
+ *   GATEWAY-ID           its addresses                                UDP, with the namespace
  *   certificates TABLE   the namespace whose certificates the Listener selects from
  */
 struct gateway_allotment {
@@ -78,7 +83,7 @@ bool gateway_is_isolated(struct kube *kube, const json_t *listener, const char *
 void gateway_request_listeners(const struct gateway_allotment *all);
 void gateway_listener_task(struct kube *kube, const char *key);
 json_t *gateway_binding(struct kube *kube, const json_t *listener, const char *host);
-/* Stores holdings in the document of a Listener or TcpRoute, for the next leader. */
+/* Stores holdings in the document of a Listener, TcpRoute or UdpRoute, for the next leader. */
 void gateway_record_holdings(struct kube *kube, json_t *document, const json_t *holdings);
 
 /* ---- gateway_names.c ---- */
@@ -133,6 +138,6 @@ json_t *gateway_rules(const struct source *source, const char *home);
 void gateway_survey(struct kube *kube, json_t *host);
 void gateway_translate(struct source *source, json_t *host);
 void gateway_finish(struct kube *kube, json_t *host);
-void gateway_tcp_task(struct kube *kube, const char *key);
+void gateway_layer4_task(struct kube *kube, const char *key);
 
 #endif

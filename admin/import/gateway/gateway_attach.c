@@ -109,7 +109,7 @@ static void join(struct source *source, const struct parent *parent, const json_
     if (!kube->live) {
         check_merge(source, parent, table);
     }
-    if (text_is(source->kind, "TCPRoute")) {
+    if (gateway_is_layer4(listener)) {
         json_t *fact = graph_publish(kube->graph, text_at(listener, "group"));
         (void)json_object_update(fact, value_at(listener, "socket"));
         kube_set(fact, "blocked", source->blocked ? json_true() : NULL);

@@ -1,5 +1,5 @@
 /*
- * Combines the Gateway API routes of one host or TCP port.
+ * Combines the Gateway API routes of one host, or of one TCP or UDP port.
  *
  * Skein's precedence equals that of the Gateway API, except that ties go to the route that Skein
  * received first and that a host never falls back to a wildcard. Where either matters, the rules of
@@ -332,18 +332,19 @@ void gateway_finish(struct kube *kube, json_t *host)
     }
 }
 
-void gateway_tcp_task(struct kube *kube, const char *key)
+void gateway_layer4_task(struct kube *kube, const char *key)
 {
     size_t count = 0;
     struct source *routes = kube_sources(kube, key, &count);
     const char *port = text_at(routes->fact, "port");
+    bool is_udp = text_is(routes->kind, "UDPRoute");
+    const char *kind = is_udp ? "UdpRoute" : "TcpRoute";
     const json_t *rule = json_array_get(gateway_rules(routes, routes->namespace_), 0);
     char buffer[IMPORT_NAME_SIZE];
-    const char *name = kube->live ? kube_stable_name(kube, routes->name, key)
-                                  : import_name(kube->import, "TcpRoute", routes->namespace_,
-                                                routes->name, buffer);
-    json_t *document =
-        kube_document(kube, "TcpRoute", routes->namespace_, name, value_at(rule, "spec"));
+    const char *name =
+        kube->live ? kube_stable_name(kube, routes->name, key)
+                   : import_name(kube->import, kind, routes->namespace_, routes->name, buffer);
+    json_t *document = kube_document(kube, kind, routes->namespace_, name, value_at(rule, "spec"));
     kube_set_text(document, "spec.port", port);
     kube_set(document, "spec.addresses", json_incref(value_at(routes->fact, "addresses")));
     kube_set(document, "metadata.labels", json_incref(value_at(routes->object, "metadata.labels")));
@@ -353,7 +354,8 @@ void gateway_tcp_task(struct kube *kube, const char *key)
     }
     for (size_t i = 1; i < count; i++) {
         kube_report_as(&routes[i], "PortAlreadyClaimed", KUBE_NOTE, NULL,
-                       "the older TCPRoute %s gets the connections to port %s", routes->name, port);
+                       "the older %s %s gets the %s to port %s", routes->kind, routes->name,
+                       is_udp ? "datagrams" : "connections", port);
     }
     mem_free(routes);
 }

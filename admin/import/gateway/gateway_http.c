@@ -431,7 +431,7 @@ static json_t *http_action(struct source *source, const char *home, const json_t
     return spec;
 }
 
-/* The rules of a TLSRoute or TCPRoute have no matches, so their backends share the connections. */
+/* The rules of TLS, TCP and UDP routes have no matches, so their backends share the traffic. */
 static json_t *stream_rule(struct source source, const char *home, const json_t *rules)
 {
     json_t *refs = kube_keep(source.kube, json_array());

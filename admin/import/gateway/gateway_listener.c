@@ -105,7 +105,7 @@ void gateway_request_listeners(const struct gateway_allotment *all)
         {
             if (has_own_listener(listener)) {
                 request_listener(all, &all->owners[i], listener);
-                (void)json_object_del(listener, "socket"); /* only TCPRoutes read it */
+                (void)json_object_del(listener, "socket"); /* only layer 4 routes read it */
             }
         }
     }

@@ -6,7 +6,7 @@
 enum { NAMESPACE_LISTENERS_MAX = 4096 }; /* on one Gateway */
 
 struct merge {
-    json_t *transports; /* "GATEWAY-ID PORT" -> transport */
+    json_t *transports; /* "GATEWAY-ID PORT-ID" -> transport */
     json_t *hostnames;  /* hostname_key -> listener */
     json_t *counts;     /* "GATEWAY-ID NAMESPACE" -> number of listeners */
 };
@@ -14,13 +14,13 @@ struct merge {
 static const char *port_key(struct kube *kube, const json_t *listener)
 {
     return kube_printf(kube, "%s %s", text_at(listener, "binding.gateway"),
-                       text_at(listener, "port"));
+                       gateway_port_id(kube, listener));
 }
 
 static const char *hostname_key(struct kube *kube, const json_t *listener, const char *host)
 {
     return kube_printf(kube, "hostname %s %s", text_at(listener, "binding.gateway"),
-                       kube_host_key(kube, text_at(listener, "port"), host));
+                       kube_host_key(kube, gateway_port_id(kube, listener), host));
 }
 
 static bool takes_part(const json_t *listener)
@@ -53,7 +53,7 @@ static void check_siblings(struct source *owner, json_t *listener)
     KUBE_EACH(other, value_at(owner->fact, "listeners"))
     {
         if (other == listener || !text_is(text_at(listener, "port"), text_at(other, "port")) ||
-            !takes_part(other)) {
+            gateway_is_udp(listener) != gateway_is_udp(other) || !takes_part(other)) {
             continue;
         }
         bool same_transport = text_is(gateway_transport(listener), gateway_transport(other));

@@ -13,15 +13,17 @@ enum { NAMESPACE_TABLES_MAX = 128 }; /* half of the Listeners that a Skein clust
 
 struct ports {
     const struct gateway_allotment *all;
-    json_t *users;     /* "port PORT [IP]" -> "USE TABLE" */
-    json_t *dedicated; /* port -> the set of transports on addresses of Gateways */
+    json_t *users;     /* "port PORT-ID [IP]" -> "USE TABLE" */
+    json_t *dedicated; /* port id -> the set of transports on addresses of Gateways */
     json_t *tables;    /* namespace -> the set of its Listeners */
+    json_t *udp;       /* port -> namespace -> {"shared"}, for the UDP listeners that have it */
 };
 
 /* What a listener asks for. */
 struct socket {
-    const char *port, *transport, *table;
-    const char *use;   /* the transport; for TCP, which cannot be shared, with the namespace */
+    const char *port, *port_id, *transport, *table;
+    bool is_exclusive; /* TCP and UDP ports cannot be shared */
+    const char *use;   /* the transport; for an exclusive port, with the namespace */
     const char *user;  /* the use and the table */
     json_t *addresses; /* NULL for the shared ones */
     json_t *keys;
@@ -50,23 +52,27 @@ static struct socket socket_of(const struct source *owner, const json_t *gateway
     struct kube *kube = owner->kube;
     struct socket socket = {
         .port = text_at(listener, "port"),
+        .port_id = gateway_port_id(kube, listener),
         .transport = gateway_transport(listener),
+        .is_exclusive = gateway_is_layer4(listener),
         .addresses = value_at(gateway, "usesNodes") == NULL ? value_at(gateway, "addresses") : NULL,
         .keys = kube_keep(kube, json_array())};
-    socket.table = kube_printf(kube, "gateway-%s", socket.port);
+    socket.table =
+        kube_printf(kube, "gateway-%s%s", socket.port, gateway_is_udp(listener) ? "-udp" : "");
     if (socket.addresses != NULL) {
         socket.table = kube_stable_name(kube, socket.table, kube_dump(kube, socket.addresses));
     } else {
-        (void)json_array_append_new(socket.keys, json_sprintf("port %s", socket.port));
+        (void)json_array_append_new(socket.keys, json_sprintf("port %s", socket.port_id));
     }
     const json_t *address;
     KUBE_EACH(address, socket.addresses)
     {
         (void)json_array_append_new(socket.keys,
-                                    json_sprintf("port %s %s", socket.port, text_of(address)));
+                                    json_sprintf("port %s %s", socket.port_id, text_of(address)));
     }
-    socket.use = text_is(socket.transport, "Tcp") ? kube_printf(kube, "Tcp %s", owner->namespace_)
-                                                  : socket.transport;
+    socket.use = socket.is_exclusive
+                     ? kube_printf(kube, "%s %s", socket.transport, owner->namespace_)
+                     : socket.transport;
     socket.user = kube_printf(kube, "%s %s", socket.use, socket.table);
     return socket;
 }
@@ -74,14 +80,35 @@ static struct socket socket_of(const struct source *owner, const json_t *gateway
 /* Skein lets a specific address take precedence over the shared ones only between Listeners. */
 static bool overlaps(const struct ports *ports, const struct socket *socket)
 {
-    bool is_tcp = text_is(socket->transport, "Tcp");
     if (socket->addresses == NULL) {
-        const json_t *transports = json_object_get(ports->dedicated, socket->port);
-        return is_tcp ? transports != NULL : value_at(transports, "Tcp") != NULL;
+        const json_t *transports = json_object_get(ports->dedicated, socket->port_id);
+        return socket->is_exclusive ? transports != NULL : value_at(transports, "Tcp") != NULL;
     }
     const char *shared = text_of(
-        json_object_get(ports->users, kube_printf(ports->all->kube, "port %s", socket->port)));
-    return *shared != '\0' && (is_tcp || strncmp(shared, "Tcp", strlen("Tcp")) == 0);
+        json_object_get(ports->users, kube_printf(ports->all->kube, "port %s", socket->port_id)));
+    return *shared != '\0' && (socket->is_exclusive || strncmp(shared, "Tcp", strlen("Tcp")) == 0);
+}
+
+/*
+ * Nodes prefer HTTP/3 to a UdpRoute, so a new HTTPS Listener could take the UDP port of another
+ * namespace, now or once HTTP/3 is turned on. No UDP listener may keep others from port 443.
+ */
+static bool displaces_udp(const struct ports *ports, const struct source *owner,
+                          const struct socket *socket)
+{
+    if (!text_is(socket->transport, "Https") || is_node_port(socket)) {
+        return false;
+    }
+    const char *namespace_;
+    json_t *use;
+    json_object_foreach(json_object_get(ports->udp, socket->port), namespace_, use)
+    {
+        if (!text_is(namespace_, owner->namespace_) &&
+            (socket->addresses == NULL || value_at(use, "shared") != NULL)) {
+            return true;
+        }
+    }
+    return false;
 }
 
 /* Why the listener cannot have its port, or NULL. */
@@ -90,7 +117,7 @@ static const char *find_obstacle(const struct ports *ports, const struct source 
 {
     struct kube *kube = owner->kube;
     if (socket->addresses == NULL &&
-        (text_is(socket->port, "80") || text_is(socket->port, "443"))) {
+        (text_is(socket->port_id, "80") || text_is(socket->port_id, "443"))) {
         return is_node_port(socket) ? NULL
                                     : kube_printf(kube, "port %s is in use for %s", socket->port,
                                                   text_is(socket->port, "80") ? "Http" : "Https");
@@ -110,13 +137,12 @@ static const char *find_obstacle(const struct ports *ports, const struct source 
     }
     if (overlaps(ports, socket)) {
         return kube_printf(kube,
-                           "port %s is in use; with TCP, the shared addresses and those of a "
+                           "port %s is in use; with %s, the shared addresses and those of a "
                            "Gateway cannot have the same port",
-                           socket->port);
+                           socket->port, text_is(socket->transport, "Udp") ? "UDP" : "TCP");
     }
     const json_t *tables = json_object_get(ports->tables, owner->namespace_);
-    if (kube->live && !text_is(socket->transport, "Tcp") &&
-        json_object_size(tables) >= NAMESPACE_TABLES_MAX &&
+    if (kube->live && !socket->is_exclusive && json_object_size(tables) >= NAMESPACE_TABLES_MAX &&
         json_object_get(tables, socket->table) == NULL) {
         return "a namespace can open at most 128 ports for HTTP and TLS";
     }
@@ -141,14 +167,18 @@ static void take(const struct ports *ports, const struct source *owner, const js
     }
     (void)json_object_update(ports->all->now, holdings);
     if (socket->addresses != NULL) {
-        (void)kube_child(kube_child(ports->dedicated, socket->port), socket->transport);
+        (void)kube_child(kube_child(ports->dedicated, socket->port_id), socket->transport);
+    }
+    if (gateway_is_udp(listener)) {
+        json_t *use = kube_child(kube_child(ports->udp, socket->port), owner->namespace_);
+        kube_set(use, "shared", socket->addresses == NULL ? json_true() : NULL);
     }
     kube_set_text(listener, "table", socket->table);
     kube_set(listener, "socket",
              json_pack("{ss* sO* so}", "port", is_node_port(socket) ? NULL : socket->port,
                        "addresses", socket->addresses, "holdings", holdings));
-    const char *group = kube_printf(kube, "port %s", socket->port);
-    if (!text_is(socket->transport, "Tcp")) {
+    const char *group = kube_printf(kube, "port %s", socket->port_id);
+    if (!socket->is_exclusive) {
         (void)kube_child(kube_child(ports->tables, owner->namespace_), socket->table);
         group = kube_printf(kube, "listener %s", socket->table);
     } else if (socket->addresses != NULL) {
@@ -211,6 +241,10 @@ static void offer_port(const struct ports *ports, struct source *owner, json_t *
         return;
     }
     const char *obstacle = find_obstacle(ports, owner, &socket);
+    if (obstacle == NULL && evidence != HELD_BEFORE && displaces_udp(ports, owner, &socket)) {
+        obstacle = kube_printf(
+            owner->kube, "HTTP/3 would need UDP port %s, which another Gateway uses", socket.port);
+    }
     if (obstacle == NULL) {
         take(ports, owner, gateway, &socket, listener);
     } else if (evidence == NO_EVIDENCE) {
@@ -222,7 +256,7 @@ static void assign_ports(const struct gateway_allotment *all)
 {
     struct kube *kube = all->kube;
     struct ports ports = {all, kube_keep(kube, json_object()), kube_keep(kube, json_object()),
-                          kube_keep(kube, json_object())};
+                          kube_keep(kube, json_object()), kube_keep(kube, json_object())};
     json_t *reserved = kube_merged_facts(kube, "class ports");
     for (void *at = json_object_iter(reserved); at != NULL;
          at = json_object_iter_next(reserved, at)) {
@@ -255,7 +289,7 @@ static void reserve_host(const struct source *owner, const json_t *listener)
                                                    : value_at(listener, "binding.secrets") != NULL;
     bool is_needed =
         kube->live && has_handshakes && value_at(listener, "faults.Programmed") == NULL;
-    if (*table == '\0' || text_is(text_at(listener, "protocol"), "TCP") ||
+    if (*table == '\0' || gateway_is_layer4(listener) ||
         value_at(owner->fact, "faults.Programmed") != NULL ||
         (!is_needed && value_at(listener, "covered") == NULL)) {
         return;

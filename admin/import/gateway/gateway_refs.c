@@ -203,7 +203,8 @@ static struct service_ref service_of(const struct source *source, const json_t *
                                     text_or(text_at(ref, "namespace"), source->namespace_),
                                 .name = text_at(ref, "name"),
                                 .port = text_at(ref, "port"),
-                                .app_protocol = gateway_is_http(source)};
+                                .app_protocol = gateway_is_http(source),
+                                .is_udp = text_is(source->kind, "UDPRoute")};
 }
 
 /* An import denies the rule of an invalid reference. The controller fails only its share. */
@@ -223,7 +224,7 @@ static bool resolves(struct source *source, const struct service_ref *service)
         cause = "the Service does not exist";
     } else if (kube->live && kube_service_port(kube, service) == NULL &&
                value_at(object, "spec.externalName") == NULL) {
-        cause = "the Service has no such TCP port";
+        cause = kube_printf(kube, "the Service has no such %s port", kube_port_protocol(service));
     } else {
         return true;
     }
@@ -309,6 +310,7 @@ json_t *gateway_target(struct source *source, const char *home, const json_t *re
         return NULL;
     }
     kube_set_text(options, "protocol", text_is(source->kind, "GRPCRoute") ? "Http2" : "");
+    kube_set_text(options, "protocol", service.is_udp ? "Udp" : "");
     bool foreign = source->kube->live && !text_is(home, service.namespace_);
     return json_pack("{ss ss*}", "backend", kube_backend(source, home, &service, options),
                      "namespace", foreign ? service.namespace_ : NULL);

@@ -53,6 +53,7 @@ static const char *const supported_features[] = {
     "TLSRoute",
     "TLSRouteModeMixed",
     "TLSRouteModeTerminate",
+    "UDPRoute",
 };
 
 void gateway_class_status(const struct report *report, json_t *status)
@@ -81,7 +82,7 @@ static void add_late_faults(const struct report *report, json_t *listener)
     }
     const json_t *refusal = json_object_iter_value(json_object_iter(
         graph_value(kube->graph, kube_printf(kube, "refusal %s", text_at(listener, "group")))));
-    if (!text_is(text_at(listener, "protocol"), "TCP") || gateway_concerns_port(refusal)) {
+    if (!gateway_is_layer4(listener) || gateway_concerns_port(refusal)) {
         kube_copy_fault(listener, "Accepted", "PortUnavailable", refusal);
         kube_copy_fault(listener, "Programmed", "Invalid", refusal);
     }

@@ -39,7 +39,7 @@ rules:
   - apiGroups: [route.openshift.io]
     resources: [routes/status]
     verbs: [patch]
-  {{- $kinds := list "gatewayclasses" "gateways" "listenersets" "httproutes" "grpcroutes" "tlsroutes" "tcproutes" "backendtlspolicies" }}
+  {{- $kinds := list "gatewayclasses" "gateways" "listenersets" "httproutes" "grpcroutes" "tlsroutes" "tcproutes" "udproutes" "backendtlspolicies" }}
   - apiGroups: [gateway.networking.k8s.io]
     resources: [{{ join ", " $kinds }}, referencegrants]
     verbs: [list, watch]
