@@ -14,6 +14,7 @@ import objects
 from pod_runner import NETWORK, Runner
 from support import client
 from support.cluster import TOP, skeinctl
+from support.quic import gtlsclient
 from support.wait import SLOW, until
 
 pytestmark = pytest.mark.timing
@@ -38,11 +39,12 @@ def install(kube, helm):
     """Installs or upgrades the release. Its classes are named after the namespace."""
     namespaces = set()
 
-    def run(namespace, *args):
+    def run(namespace, *args, fails=False):
         namespaces.add(namespace)
         output = helm("upgrade", "--install", "skein", CHART, "-n", namespace, VALUES, "--disable-openapi-validation",
-                      f"--set=ingressClass.name={namespace},gatewayClass.name={namespace}", *args)
+                      f"--set=ingressClass.name={namespace},gatewayClass.name={namespace}", *args, fails=fails)
         assert "Warning" not in output
+        return output
 
     yield run
     for namespace in namespaces:
@@ -187,6 +189,63 @@ def test_waf_objects_follow_the_values(helm):
     assert kinds("waf.enabled=true,strategy=HostNetwork") == always
 
 
+def service_ports(service):
+    return [(port["port"], port.get("protocol", "TCP"), port["targetPort"]) for port in service["spec"]["ports"]]
+
+
+def test_http3_and_udp_routes(kube, make_ns, ns, pods, install, runner):
+    system, leaf = make_ns(), kube.pki.leaf("localhost")
+    install(system, "--set=node.replicas=2,http3=true,service.extraUdpPorts={53},ports.https=8443")
+    assert service_ports(kube.get("Service", "skein", system))[2:] == [(443, "UDP", 8443), (53, "UDP", 53)]
+    nodes = start_nodes(runner, kube.get("StatefulSet", "skein", system), 61, 62)
+    with lab.UdpPod(pods[0]):
+        kube.apply(
+            *objects.service(ns, "web", pods[0]), *objects.udp_service(ns, "dns", pods[0]),
+            objects.tls_secret(ns, "pair", leaf),
+            objects.ingress(ns, "web", "localhost", class_name=system,
+                            tls=[{"hosts": ["localhost"], "secretName": "pair"}]),
+            objects.make("Gateway", ns, "dns", spec={
+                "gatewayClassName": system, "listeners": [{"name": "dns", "port": 53, "protocol": "UDP"}]}),
+            objects.make("UDPRoute", ns, "dns", spec={
+                "parentRefs": [{"name": "dns"}], "rules": [{"backendRefs": [{"name": "dns", "port": 80}]}]}))
+        controller = runner.start(kube.get("Deployment", "skein-controller", system), 0, f"{NETWORK}.63").wait_ready()
+        for node in nodes:
+            until(lambda: lab.ask_udp(node.address, 53) == pods[0].name, f"{node.name} serves the UDPRoute", 60)
+            until(lambda: gtlsclient((node.address, 8443), "https://localhost/")[0] == [200],
+                  f"{node.name} serves HTTP/3", 60)
+    wait_status(kube, "UDPRoute", "dns", ns, "Accepted")
+    assert not re.search("forbidden", controller.log(), re.I)
+
+
+def test_an_upgrade_never_confuses_tcp_and_udp_ports(kube, make_ns, install):
+    system, tcp = make_ns(), [(80, "TCP", "http"), (443, "TCP", "https")]
+
+    def upgrade(values, *flags, **options):
+        output = install(system, f"--set={values}", *flags, **options)
+        return output if options else service_ports(kube.get("Service", "skein", system))
+
+    assert upgrade("http3=false", "--server-side=false") == tcp
+    assert "cannot change port 443" in upgrade("http3=true", fails=True)
+    assert upgrade("http3=true,service.separateUdp=true") == tcp
+    assert service_ports(kube.get("Service", "skein-udp", system)) == [(443, "UDP", 443)]
+    assert upgrade("http3=false", "--server-side=true") == tcp
+    assert upgrade("http3=true") == [*tcp, (443, "UDP", 443)]
+    assert upgrade("http3=false") == tcp
+
+
+def test_udp_ports_follow_the_values(helm):
+    text = helm("template", "skein", CHART, VALUES, f"--set={INTERNAL},http3=true,ports.gossip=7948",
+                "--set=service.separateUdp=true,service.udpAnnotations.b=udp,service.annotations.a=all",
+                "--set=extraIngressClasses[0].service.loadBalancerSourceRanges={10.0.0.0/8}")
+    made = {item["metadata"]["name"]: item for item in yaml.safe_load_all(text) if item and item["kind"] == "Service"}
+    assert service_ports(made["skein-ingress-internal-udp"]) == [(443, "UDP", 8443)]
+    assert made["skein-ingress-internal-udp"]["spec"]["loadBalancerSourceRanges"] == ["10.0.0.0/8"]
+    assert [made[name]["metadata"]["annotations"] for name in ("skein", "skein-udp")] == [
+        {"a": "all"}, {"a": "all", "b": "udp"}]
+    assert "skein.dev/publish" not in made["skein-udp"]["metadata"]["labels"]
+    assert "--listen.clusterUdpPort=7949" in text
+
+
 def test_own_secrets_give_a_reproducible_manifest(helm):
     text = helm("template", "skein", CHART, VALUES, "--set=runAsUser=null,ipFamily=IPv6",
                 "--set=existingSecrets.clusterKey=a,existingSecrets.adminServer=b,existingSecrets.adminClient=c")
@@ -216,6 +275,7 @@ def test_further_class_has_its_own_service(helm):
     ("image.repository=", "image.repository is required"), ("node.replica=2", "replica"),
     ("ports.admin=443", "appears twice"), ("existingSecrets.adminServer=own", "or neither"),
     (f"{INTERNAL},ports.admin=8080", "port number appears twice"),
+    ("service.extraUdpPorts={7948}", "between each other"), ("http3=true,service.extraUdpPorts={443}", "HTTP/3"),
     ("extraIngressClasses[0].name=a", "needs httpPort"),
     (f"{INTERNAL},extraIngressClasses[0].addresses={{10.0.0.1}}", "need the strategy HostNetwork"),
     (f"{INTERNAL},ingressClass.name=internal", "class internal appears twice")])

@@ -23,6 +23,9 @@ ports:
   forward: 7947
   admin: 7980
 
+# Serve HTTP/3. The controller sets tls.http3 in Skein's Settings, and each Service with port 443 also gets UDP 443.
+http3: false
+
 node:
   # LoadBalancer only.
   replicas: 3
@@ -93,6 +96,12 @@ service:
   loadBalancerSourceRanges: []
   # TCP ports of Gateway listeners and TcpRoutes, other than 80 and 443.
   extraPorts: []
+  # UDP ports of Gateway listeners and UdpRoutes. With http3, also list the HTTPS ports among extraPorts.
+  extraUdpPorts: []
+  # Put the UDP ports of each Service into a second one, NAME-udp. HTTP/3 needs the same address on both.
+  separateUdp: false
+  # Further annotations of those second Services.
+  udpAnnotations: {}
 
 storage:
   # Keep the data in a PersistentVolumeClaim (LoadBalancer) or on the machine (HostNetwork) instead of an emptyDir.
@@ -115,7 +124,7 @@ ingressClass:
 #   - name: internal
 #     httpPort: 8080
 #     httpsPort: 8443
-#     # Optional. It takes the keys of service, except extraPorts.
+#     # Optional. It takes the keys of service, except extraPorts and those for UDP.
 #     service: {annotations: {}, loadBalancerSourceRanges: [10.0.0.0/8]}
 # An entry may also have default (true or false) and, with HostNetwork, addresses (a list of IP addresses).
 extraIngressClasses: []

@@ -113,19 +113,10 @@ away from the data that an earlier one left on the machines, which it could not 
 {{- end -}}
 {{- end }}
 
-{{/* The part of a Service's spec that the user chooses. It takes the values of that Service. */}}
-{{- define "skein.exposure" -}}
-{{- $type := .type | default "LoadBalancer" -}}
-type: {{ $type }}
-{{- if ne $type "ClusterIP" }}
-externalTrafficPolicy: {{ .externalTrafficPolicy | default "Local" }}
-{{- end }}
-{{- with .loadBalancerClass }}
-loadBalancerClass: {{ quote . }}
-{{- end }}
-{{- with .loadBalancerSourceRanges }}
-loadBalancerSourceRanges: {{ toJson . }}
-{{- end }}
+{{/* The UDP port on which nodes relay datagrams to each other. Heartbeats have the number of ports.forward. */}}
+{{- define "skein.relayPort" -}}
+{{- $next := add1 .Values.ports.forward -}}
+{{ ternary (add1 $next) $next (eq $next (int64 .Values.ports.gossip)) }}
 {{- end }}
 
 {{/* The settings of skeind, before node.settings overrides them. */}}
@@ -146,6 +137,9 @@ listen.http: "{{ $any }}:{{ .Values.ports.http }}"
 listen.https: "{{ $any }}:{{ .Values.ports.https }}"
 listen.tcp: {{ trimAll "[]" $any | quote }}
 listen.cluster: "{{ $own }}:{{ .Values.ports.forward }}"
+{{- if ne (include "skein.relayPort" . | int64) (add1 .Values.ports.forward) }}
+listen.clusterUdpPort: {{ include "skein.relayPort" . }}
+{{- end }}
 cluster.bind: "{{ $own }}:{{ .Values.ports.gossip }}"
 cluster.beatBind: "{{ $own }}:{{ .Values.ports.forward }}"
 cluster.join: {{ include "skein.name" . }}-peers.{{ .Release.Namespace }}.svc:{{ .Values.ports.gossip }}

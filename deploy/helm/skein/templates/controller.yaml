@@ -33,6 +33,9 @@ spec:
             {{- with .Values.controller.defaultSslCertificate }}
             - --default-ssl-certificate={{ ternary "" (print $.Release.Namespace "/") (contains "/" .) }}{{ . }}
             {{- end }}
+            {{- if .Values.http3 }}
+            - --http3
+            {{- end }}
             {{- if (.Values.waf).enabled }}
             - --waf-service={{ .Release.Namespace }}/{{ $name }}-waf:7948
             {{- end }}

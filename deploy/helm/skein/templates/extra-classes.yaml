@@ -38,20 +38,11 @@ metadata:
 spec:
   controller: skein.dev/ingress
 {{- if $hasService }}
-{{- $values := .service | default dict }}
----
-apiVersion: v1
-kind: Service
-metadata:
-  name: {{ $service }}
-  namespace: {{ $.Release.Namespace | quote }}
-  labels: {{- include "skein.labels" (list $ "node") | nindent 4 }}
-  annotations: {{ $values.annotations | default dict | toJson }}
-spec:
-  {{- include "skein.exposure" $values | nindent 2 }}
-  selector: {{- include "skein.selector" (list $ "node") | nindent 4 }}
-  ports:
-    - {name: http, port: 80, targetPort: {{ .httpPort }}}
-    - {name: https, port: 443, targetPort: {{ .httpsPort }}}
+{{- $tcp := list (dict "name" "http" "port" 80 "targetPort" .httpPort) (dict "name" "https" "port" 443 "targetPort" .httpsPort) }}
+{{- $udp := list }}
+{{- if $.Values.http3 }}
+{{- $udp = list (dict "name" "http3" "port" 443 "targetPort" .httpsPort "protocol" "UDP") }}
+{{- end }}
+{{- include "skein.publicServices" (dict "root" $ "name" $service "values" (.service | default dict) "tcp" $tcp "udp" $udp) }}
 {{- end }}
 {{- end }}

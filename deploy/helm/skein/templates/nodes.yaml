@@ -22,6 +22,20 @@
 {{- if ne (len $ports) (len (toStrings $ports | uniq)) }}
 {{- fail "a port number appears twice in ports, service.extraPorts and extraIngressClasses" }}
 {{- end }}
+{{- $udp := list .Values.ports.gossip .Values.ports.forward (include "skein.relayPort" . | int) }}
+{{- if .Values.http3 }}
+{{- $udp = concat $udp (list .Values.ports.https 443 | toStrings | uniq) }}
+{{- range .Values.extraIngressClasses }}
+{{- if and .httpsPort (not .addresses) }}
+{{- $udp = append $udp .httpsPort }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- range .Values.service.extraUdpPorts }}
+{{- if has (toString .) (toStrings $udp) }}
+{{- fail (print "service.extraUdpPorts has " . ", which the nodes use for HTTP/3 or between each other") }}
+{{- end }}
+{{- end }}
 apiVersion: apps/v1
 kind: {{ ternary "DaemonSet" "StatefulSet" $host }}
 metadata:
@@ -90,6 +104,7 @@ spec:
             {{- end }}
             - {name: SKEIN_SERVER, value: "unix:///var/lib/skein/admin.sock"}
           {{- /* On the host network, declared ports would keep the scheduler from starting a second pod. */}}
+          {{- /* A patch would merge a UDP port with the TCP port of the same number, so Services use numbers for UDP. */}}
           {{- if not $handover }}
           ports:
             {{- range $key, $port := .Values.ports }}

@@ -27,23 +27,16 @@ spec:
   ports:
     - {name: admin, port: {{ .Values.ports.admin }}, targetPort: {{ ternary .Values.ports.admin "admin" (eq .Values.strategy "HostNetwork") }}}
 {{- if eq .Values.strategy "LoadBalancer" }}
----
-apiVersion: v1
-kind: Service
-metadata:
-  name: {{ $name }}
-  namespace: {{ .Release.Namespace | quote }}
-  labels: {{- include "skein.labels" $node | nindent 4 }}
-    # The controller copies this Service's addresses into the status of Ingresses and Gateways.
-    skein.dev/publish: "true"
-  annotations: {{ toJson .Values.service.annotations }}
-spec:
-  {{- include "skein.exposure" .Values.service | nindent 2 }}
-  selector: {{- include "skein.selector" $node | nindent 4 }}
-  ports:
-    - {name: http, port: 80, targetPort: http}
-    - {name: https, port: 443, targetPort: https}
-    {{- range .Values.service.extraPorts }}
-    - {name: tcp-{{ . }}, port: {{ . }}}
-    {{- end }}
+{{- $tcp := list (dict "name" "http" "port" 80 "targetPort" "http") (dict "name" "https" "port" 443 "targetPort" "https") }}
+{{- range .Values.service.extraPorts }}
+{{- $tcp = append $tcp (dict "name" (print "tcp-" .) "port" . "targetPort" .) }}
+{{- end }}
+{{- $udp := list }}
+{{- if .Values.http3 }}
+{{- $udp = list (dict "name" "http3" "port" 443 "targetPort" .Values.ports.https "protocol" "UDP") }}
+{{- end }}
+{{- range .Values.service.extraUdpPorts }}
+{{- $udp = append $udp (dict "name" (print "udp-" .) "port" . "targetPort" . "protocol" "UDP") }}
+{{- end }}
+{{- include "skein.publicServices" (dict "root" . "name" $name "values" .Values.service "tcp" $tcp "udp" $udp "publish" true) }}
 {{- end }}

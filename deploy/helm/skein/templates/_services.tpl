@@ -1,0 +1,83 @@
+{{/*
+The Service through which clients reach the nodes, and with service.separateUdp a second one for UDP.
+It takes a dict of root, name, values (the keys of service), the port lists tcp and udp, and publish.
+*/}}
+{{- define "skein.publicServices" -}}
+{{- $service := .root.Values.service -}}
+{{- $annotations := .values.annotations | default dict -}}
+{{- $separate := and $service.separateUdp .udp -}}
+{{- $ports := ternary .tcp (concat .tcp .udp) (not (empty $separate)) -}}
+{{- include "skein.publicService" (merge (dict "ports" $ports "annotations" $annotations) .) -}}
+{{- if $separate -}}
+{{- $annotations = mergeOverwrite (deepCopy $annotations) ($service.udpAnnotations | default dict) -}}
+{{- $name := print .name "-udp" -}}
+{{- if gt (len $name) 63 -}}
+{{- fail (print "the Service name " $name " exceeds 63 characters: shorten the name of the class") -}}
+{{- end -}}
+{{- include "skein.publicService" (dict "root" .root "name" $name "values" .values "ports" .udp "annotations" $annotations) -}}
+{{- end -}}
+{{- end }}
+
+{{- define "skein.publicService" -}}
+{{- include "skein.checkPortPatch" . -}}
+{{- $node := list .root "node" -}}
+{{- $type := .values.type | default "LoadBalancer" }}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ .name }}
+  namespace: {{ .root.Release.Namespace | quote }}
+  labels: {{- include "skein.labels" $node | nindent 4 }}
+    {{- if .publish }}
+    # The controller copies this Service's addresses into the status of Ingresses and Gateways.
+    skein.dev/publish: "true"
+    {{- end }}
+  annotations: {{ toJson .annotations }}
+spec:
+  type: {{ $type }}
+  {{- if ne $type "ClusterIP" }}
+  externalTrafficPolicy: {{ .values.externalTrafficPolicy | default "Local" }}
+  {{- end }}
+  {{- with .values.loadBalancerClass }}
+  loadBalancerClass: {{ quote . }}
+  {{- end }}
+  {{- with .values.loadBalancerSourceRanges }}
+  loadBalancerSourceRanges: {{ toJson . }}
+  {{- end }}
+  selector: {{- include "skein.selector" $node | nindent 4 }}
+  ports:
+    {{- range .ports }}
+    - {{ toJson . }}
+    {{- end }}
+{{- end }}
+
+{{/*
+A client-side patch identifies a Service's ports by number alone. Where TCP and UDP share a number, it
+can change the wrong one, and so close the HTTPS port. This refuses such an upgrade unless Helm applies
+the Service on the server, which also compares the protocol.
+*/}}
+{{- define "skein.checkPortPatch" -}}
+{{- $stored := lookup "v1" "Service" .root.Release.Namespace .name -}}
+{{- $isApplied := false -}}
+{{- range dig "metadata" "managedFields" list $stored -}}
+{{- $isApplied = or $isApplied (and (eq .manager "helm") (eq .operation "Apply")) -}}
+{{- end -}}
+{{- if and $stored (not $isApplied) -}}
+{{- $shared := list -}}
+{{- range $side, $ports := dict "stored" $stored.spec.ports "wanted" .ports -}}
+{{- $byNumber := dict -}}
+{{- range $ports -}}
+{{- $number := toString .port -}}
+{{- if hasKey $byNumber $number }}{{ $shared = append $shared $number }}{{ end -}}
+{{- $_ := set $byNumber $number (print (get $byNumber $number) .name ":" .targetPort " ") -}}
+{{- end -}}
+{{- $_ := set $ $side $byNumber -}}
+{{- end -}}
+{{- range $shared -}}
+{{- if ne (get $.stored .) (get $.wanted .) -}}
+{{- fail (print "a client-side patch cannot change port " . " of the Service " $.name ", which has both TCP and UDP: first run helm upgrade --server-side=true with the previous values (Helm 4), or use service.separateUdp from the start") -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+{{- end }}
