@@ -24,17 +24,17 @@ services:
   r1:
     <<: *node
     hostname: r1
-    ports: ["127.0.0.1:8081:8080", "127.0.0.1:8441:8443"]
+    ports: ["127.0.0.1:8081:8080", "127.0.0.1:8441:8443", "127.0.0.1:8441:8443/udp"]
     volumes: ["key:/etc/skein:ro", "r1:/var/lib/skein"]
   r2:
     <<: *node
     hostname: r2
-    ports: ["127.0.0.1:8082:8080", "127.0.0.1:8442:8443"]
+    ports: ["127.0.0.1:8082:8080", "127.0.0.1:8442:8443", "127.0.0.1:8442:8443/udp"]
     volumes: ["key:/etc/skein:ro", "r2:/var/lib/skein"]
   r3:
     <<: *node
     hostname: r3
-    ports: ["127.0.0.1:8083:8080", "127.0.0.1:8443:8443"]
+    ports: ["127.0.0.1:8083:8080", "127.0.0.1:8443:8443", "127.0.0.1:8443:8443/udp"]
     volumes: ["key:/etc/skein:ro", "r3:/var/lib/skein"]
 
 volumes:

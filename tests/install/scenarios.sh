@@ -87,6 +87,7 @@ data_survives() {
 }
 
 from_package() {
+    dpkg-query -W -f '${Depends}\n' skein | grep libngtcp2 | grep libnghttp3 # so it was built with HTTP/3
     try_dev_mode
     set_up_node
     upgrade_with dpkg -i /next.deb

@@ -6,8 +6,8 @@ import time
 
 import pytest
 
-from support import client
-from support.api import backend, documents, route, tcp_route
+from support import client, h3, quic, udp
+from support.api import backend, documents, route, tcp_route, udp_route
 from support.netns import private_network
 from support.origin import Origin
 from support.systemd import Systemd
@@ -139,6 +139,47 @@ def test_socket_unit_with_only_a_port(systemd, start):
     upgrade(systemd)
     assert client.get(80, "web.test").status == 200
     assert {name.lower(): value for name, value in web.requests[-1][2].items()}["x-forwarded-for"] == "127.0.0.1"
+
+
+@pytest.mark.parametrize("has_socket_unit", [False, True])
+def test_http3_and_udp_routes_survive_upgrades_and_restarts(systemd, start, has_socket_unit):
+    """The unit's restrictions must allow the UDP sockets, and the Unix socket between an old and a new process."""
+    quic.require()
+    systemd.configure(https=["0.0.0.0:443"])
+    if has_socket_unit:
+        (systemd.units / "skeind.socket").write_text("[Socket]\nListenDatagram=443\nListenDatagram=53\n")
+        systemd.systemctl("start", "skeind.socket")
+    start()
+    with contextlib.closing(udp.Server(b"dns ")) as server, udp.Client("127.0.0.2", 53) as flow:
+        systemd.api.apply(documents(
+            {"kind": "Settings", "metadata": {"name": "default"}, "spec": {"tls": {"http3": True}}},
+            route("secure", "localhost", "web", tls={"termination": "Edge"}),
+            udp.udp_backend("dns", server.address), udp_route("dns", 53, "dns")))
+        if has_socket_unit:  # a node takes the sockets of a socket unit only when it starts
+            systemd.systemctl("restart", "skeind")
+
+        def check(step):
+            assert quic.gtlsclient(("127.0.0.2", 443), "https://localhost/")[0] == [200], step
+            flow.ask_until(step, b"dns " + step)
+
+        check(b"start")
+        with h3.Peer(443, "localhost") as peer:
+            upload = peer.open("/", "POST", fields=[("content-length", "2")], end=False)
+            peer.ping()
+            upgrade(systemd)
+            peer.until(lambda: peer.goaway)
+            peer.write(upload, b"ok")
+            assert peer.answer(upload)[0] == 200
+        check(b"upgrade")
+        systemd.signal("KILL")
+        until(lambda: systemd.show("NRestarts") == "1" and systemd.api.is_ready(), "the node restarts", pause=0.1)
+        check(b"crash")
+        systemd.configure(workers=1, https=["0.0.0.0:443"])
+        systemd.systemctl("restart", "skeind")
+        for number in range(8):  # each is a new flow, so none may reach a socket of the removed worker
+            with udp.Client("127.0.0.2", 53) as other:
+                other.ask_until(b"%d" % number, b"dns %d" % number)
+        check(b"restart")
 
 
 def test_pid_1_refuses_an_upgrade(systemd):

@@ -57,10 +57,10 @@ class Systemd:
 
         until(booted, "systemd has booted", 20)
 
-    def configure(self, workers=2, http="0.0.0.0:80"):
+    def configure(self, workers=2, http="0.0.0.0:80", **listen):
         (self.folder / "etc/skein/skein.yaml").write_text(json.dumps({
             "node": {"name": "r1", "workers": workers},
-            "listen": {"http": [http]},
+            "listen": {"http": [http], **listen},
             "cluster": {"bind": "127.0.0.1:7946", "keyFile": "/etc/skein/cluster.key"},
             "admin": {"listen": f"127.0.0.1:{ADMIN_PORT}"},
             "log": {"access": "/var/log/skein/access.log", "format": "text"},
