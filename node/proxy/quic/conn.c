@@ -152,7 +152,8 @@ static int write_output(struct quic_conn *conn, UNUSED void *arg)
     bool has_expired = conn->expiry_ns <= now_ns;
     int rv = has_expired ? ngtcp2_conn_handle_expiry(conn->lib, now_ns) : 0;
     rv = rv != 0 ? rv : h3_open_windows(conn);
-    if (rv == 0 && (has_expired || conn->resume_ns <= now_ns)) {
+    if (rv == 0 && (has_expired || (conn->resume_ns <= now_ns &&
+                                    (conn->resume_ns != 0 || !quic_send_can_wait(conn))))) {
         rv = quic_send_packets(conn);
     }
     if (rv == 0 && UNLIKELY(conn->h3.has_resets)) { /* they follow what there is of a response */

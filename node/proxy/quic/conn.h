@@ -21,8 +21,9 @@
 #include "node/tls/tls_quic.h"
 
 enum {
-    QUIC_BATCH_DATAGRAMS = 45, /* in one send with GSO */
-    QUIC_KEYS_MAX = 20,        /* four for each level, and three for a key update */
+    QUIC_BATCH_BYTES = 45 * QUIC_DATAGRAM_MAX, /* in one send with GSO */
+    QUIC_JUMBO_MAX = 9000 - 48,                /* a datagram in a jumbo frame */
+    QUIC_KEYS_MAX = 20,                        /* four for each level, and three for a key update */
     QUIC_NS_PER_MS = 1000000,
 };
 
@@ -85,8 +86,9 @@ struct quic_conn {
     struct quic_error error;
     enum quic_state state;
     enum tls_quic_suite suite;
-    bool is_queued;   /* `task` */
-    bool keeps_alive; /* ngtcp2 sends PING frames */
+    bool is_queued;      /* `task` */
+    bool has_black_hole; /* large datagrams may no longer arrive */
+    bool keeps_alive;    /* ngtcp2 sends PING frames */
 };
 
 struct quic_worker {
@@ -111,7 +113,7 @@ struct quic_worker {
     struct pool stream_pool;
     struct quic_pages pages;
     struct h3_qpack qpack;
-    uint8_t out[QUIC_BATCH_DATAGRAMS * QUIC_DATAGRAM_MAX];
+    uint8_t out[QUIC_BATCH_BYTES + QUIC_JUMBO_MAX];
 };
 
 static inline struct quic_conn *quic_conn_of(const struct client_mux *mux)
@@ -196,7 +198,8 @@ ngtcp2_ssize quic_write_refusal(struct worker *worker, const ngtcp2_pkt_hd *init
 
 /* ---- conn_send.c ---- */
 
-/* Both run under quic_call. The first sends what congestion control and pacing allow. */
+/* These run under quic_call. quic_send_packets sends what congestion control and pacing allow. */
+bool quic_send_can_wait(struct quic_conn *conn);
 int quic_send_packets(struct quic_conn *conn);
 int quic_send_close(struct quic_conn *conn, void *unused);
 

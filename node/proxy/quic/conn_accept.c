@@ -132,6 +132,15 @@ static int create(struct quic_conn *conn, void *arg)
     settings.initial_ts = conn->opening->start_ns;
     settings.handshake_timeout = UINT64_MAX; /* http_timer has it */
     settings.max_tx_udp_payload_size = QUIC_DATAGRAM_MAX;
+#ifdef NGTCP2_SETTINGS_V2
+    /* Tunnels, Ethernet, PPPoE, the minimum of IPv6, and jumbo frames. Browsers allow no jumbo
+     * datagrams. */
+    static const uint16_t probes[] = {QUIC_RELAYED_DATAGRAM_MAX, QUIC_DATAGRAM_MAX, 1492 - 48,
+                                      1280 - 48, QUIC_JUMBO_MAX};
+    settings.max_tx_udp_payload_size = QUIC_JUMBO_MAX;
+    settings.pmtud_probes = probes;
+    settings.pmtud_probeslen = ARRAY_LEN(probes);
+#endif
     if (first->is_validated) {
         NGTCP2_TOKEN(&settings) = NGTCP2_TOKEN(&first->header);
         NGTCP2_TOKEN_LEN(&settings) = NGTCP2_TOKEN_LEN(&first->header);

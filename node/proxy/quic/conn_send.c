@@ -7,6 +7,8 @@
 #include "node/proxy/quic/conn.h"
 
 enum {
+    BATCH_DATAGRAMS_MAX = 45,
+    BLACK_HOLE_MS = 1000,
     PACING_GAIN = 2,       /* congestion windows per round trip */
     BURST_MS = 2,          /* timers fire up to a millisecond late */
     BURST_MIN = 32768,     /* bytes */
@@ -48,9 +50,8 @@ static void add_datagram(struct batch *batch, const ngtcp2_addr *remote, size_t 
         batch->segment = len;
     }
     batch->len += len;
-    bool is_full =
-        batch->start + batch->len > out + (QUIC_BATCH_DATAGRAMS - 1) * QUIC_DATAGRAM_MAX ||
-        batch->len >= QUIC_BATCH_DATAGRAMS * batch->segment;
+    bool is_full = batch->start + batch->len + batch->segment > out + QUIC_BATCH_BYTES ||
+                   batch->len >= BATCH_DATAGRAMS_MAX * batch->segment;
     if (len < batch->segment || is_probe || is_full) {
         send_batch(batch);
         batch->start = out;
@@ -59,7 +60,19 @@ static void add_datagram(struct batch *batch, const ngtcp2_addr *remote, size_t 
 
 static size_t datagram_max(const struct quic_conn *conn)
 {
-    return conn->path.via.sa.sa_family != AF_UNSPEC ? QUIC_RELAYED_DATAGRAM_MAX : QUIC_DATAGRAM_MAX;
+    return conn->has_black_hole                       ? NGTCP2_MAX_UDP_PAYLOAD_SIZE
+           : conn->path.via.sa.sa_family != AF_UNSPEC ? QUIC_RELAYED_DATAGRAM_MAX
+                                                      : QUIC_JUMBO_MAX;
+}
+
+/* ngtcp2 never lowers the MTU that it has found, although a route can change (RFC 8899 4.3). */
+static void detect_black_hole(struct quic_conn *conn)
+{
+    uint64_t silent_ms = worker_now(conn->mux.worker) - conn->mux.moved_ms;
+    if (conn->h3.unacknowledged != 0 && silent_ms >= BLACK_HOLE_MS &&
+        silent_ms >= 3 * ngtcp2_conn_get_pto(conn->lib) / NGTCP2_MILLISECONDS) {
+        conn->has_black_hole = true;
+    }
 }
 
 /* Returns the rate in bytes per nanosecond. */
@@ -102,6 +115,20 @@ static ngtcp2_ssize write_datagram(struct quic_conn *conn, ngtcp2_path *path, ui
     }
 }
 
+/* Each acknowledgement makes room for a few packets. Several together make a batch worth its system
+ * call, and while most of the window is in flight they are sure to come. */
+bool quic_send_can_wait(struct quic_conn *conn)
+{
+    if (conn->h3.ready == NULL || conn->h3.ready->unsent <= MUX_LOW_BYTES) {
+        return false;
+    }
+    ngtcp2_conn_info info;
+    ngtcp2_conn_get_conn_info(conn->lib, &info);
+    uint64_t room = info.cwnd - MIN(info.cwnd, info.bytes_in_flight);
+    return info.cwnd >= 2 * QUIC_BATCH_BYTES && room != 0 && room < conn->h3.ready->unsent &&
+           room < MIN(info.cwnd / 4, (uint64_t)QUIC_BATCH_BYTES);
+}
+
 int quic_send_packets(struct quic_conn *conn)
 {
     struct worker *worker = conn->mux.worker;
@@ -111,6 +138,7 @@ int quic_send_packets(struct quic_conn *conn)
     size_t path_max = ngtcp2_conn_get_path_max_tx_udp_payload_size(conn->lib);
     ngtcp2_path_storage path;
     ngtcp2_path_storage_zero(&path);
+    detect_black_hole(conn);
     ngtcp2_ssize len;
     do {
         len = write_datagram(conn, &path.path, batch.start + batch.len, now_ns);

@@ -105,6 +105,9 @@ void h3_taken(struct quic_conn *conn, const struct h3_offer *offer, size_t len)
         conn->h3.control_sent += (uint8_t)len;
         return;
     }
+    if (conn->h3.unacknowledged == 0) {
+        conn->mux.moved_ms = worker_now(conn->mux.worker);
+    }
     conn->h3.unacknowledged += len;
     conn->mux.worker->quic->unacknowledged += len;
     stream->unsent -= len;

@@ -32,7 +32,7 @@ bool quic_steer(struct worker *worker, const struct quic_datagram *in, const uin
 void quic_relay(struct worker *worker, const struct addr *owner, const struct quic_datagram *in);
 
 /* Sends datagrams of `segment` bytes each (the last may be shorter) to path->peer, from path->local
- * or through path->via. What cannot be sent now is dropped. `len` is at most 45 full datagrams. */
+ * or through path->via. What cannot be sent now is dropped. `len` is at most 65,340. */
 void quic_send(struct worker *worker, const struct datagram_path *path, const uint8_t *bytes,
                size_t len, size_t segment);
 
