@@ -2,7 +2,8 @@
 """Upgrades one node in place under HTTP/3 load, and reports failed requests, cut downloads and the longest pause.
 
 The clients (aioquic) honor GOAWAY: they open a new connection, and repeat only a request that the node has declared
-unprocessed. A download (gtlsclient) is in progress during each upgrade. The exit code is 1 if anything failed.
+unprocessed. A download (gtlsclient) is in progress during each upgrade. The exit code is 1 if anything failed,
+or if the clients could not keep the rate.
 """
 
 import argparse
@@ -20,7 +21,7 @@ sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 
 from origin import FILES, Origin, make_files  # noqa: E402
-from support import h2, h3, quic  # noqa: E402
+from support import h3, quic  # noqa: E402
 from support.api import apply, backend, route  # noqa: E402
 from support.cluster import Cluster  # noqa: E402
 from support.ports import free_port  # noqa: E402
@@ -29,6 +30,7 @@ from support.wait import until  # noqa: E402
 from upgrade import CLIENTS, Traffic  # noqa: E402
 
 HOST = "localhost"  # the only server name that older versions of gtlsclient send
+BATCH = 5  # concurrent requests of a client; one at a time, Python could not keep the rate
 DOWNLOAD = "10m"
 ORIGIN = f"location = /{DOWNLOAD} {{ limit_rate 2m; }}"
 
@@ -37,7 +39,7 @@ class Client:
     def __init__(self, port: int) -> None:
         self.port = port
         self.peer: Optional[h3.Peer] = None
-        self.connections = self.repeated = 0
+        self.connections = self.completed = self.repeated = 0
 
     def close(self) -> None:
         if self.peer is not None:
@@ -53,25 +55,27 @@ class Client:
             self.connections += 1
         return self.peer
 
-    def attempt(self) -> Optional[bool]:
-        """Returns None if the node has not processed the request (RFC 9114 5.2)."""
+    def attempt(self, count: int) -> int:
+        """Sends concurrent requests, and returns how many the node has not processed (RFC 9114 5.2)."""
         peer = self.usable_peer()
-        stream = peer.open("/1k")
-        peer.until(lambda: stream.over or (peer.goaway is not None and peer.goaway <= stream.number))
-        if not stream.over or stream.reset == h3.REQUEST_REJECTED:
+        streams = [peer.open("/1k") for _ in range(count)]
+        peer.until(lambda: all(one.over or (peer.goaway is not None and peer.goaway <= one.number) for one in streams))
+        self.completed += sum(one.ended and one.status == 200 and len(one.body) == FILES["1k"] for one in streams)
+        unprocessed = sum(not one.over or one.reset == h3.REQUEST_REJECTED for one in streams)
+        if unprocessed:
             self.close()
-            return None
-        return bool(stream.ended and stream.status == 200 and len(stream.body) == FILES["1k"])
+        return unprocessed
 
     def exchange(self) -> bool:
+        before = self.completed
         try:
-            result = self.attempt()
-            self.repeated += result is None
-            return bool(self.attempt() if result is None else result)
-        except (quic.Closed, h2.Reset, TimeoutError) as error:
-            print(f"a request failed: {error!r}", file=sys.stderr)
+            if unprocessed := self.attempt(BATCH):
+                self.repeated += unprocessed
+                self.attempt(unprocessed)
+        except (quic.Closed, TimeoutError) as error:
+            print(f"a connection failed: {error!r}", file=sys.stderr)
             self.close()
-            return False
+        return self.completed == before + BATCH
 
 
 class Download:
@@ -112,7 +116,7 @@ def measure(stack: contextlib.ExitStack, options: argparse.Namespace) -> bool:
     start, downloads = time.monotonic(), []
     with contextlib.closing(Traffic()) as traffic:
         for client in clients:
-            traffic.add("HTTP/3", client.exchange, CLIENTS / options.rate)
+            traffic.add("HTTP/3", client.exchange, CLIENTS * BATCH / options.rate)
         for _ in range(options.upgrades):
             downloads.append(Download(stack, folder, port))
             time.sleep(0.5)
@@ -120,13 +124,14 @@ def measure(stack: contextlib.ExitStack, options: argparse.Namespace) -> bool:
             assert downloads[-1].file.stat().st_size < FILES[DOWNLOAD], "the download ended before the upgrade"
             time.sleep(0.5)
     results, seconds = traffic.results["HTTP/3"], time.monotonic() - start
-    failed = sum(not good for good, _ in results)
+    sent = len(results) * BATCH
+    failed = sent - sum(client.completed for client in clients)
     cut = sum(not download.is_complete(Path(root, DOWNLOAD)) for download in downloads)
-    print(f"{options.upgrades} upgrades at {len(results) / seconds:.0f} requests/s\n"
-          f"{len(results)} requests on {sum(client.connections for client in clients)} connections: {failed} failed, "
+    print(f"{options.upgrades} upgrades at {sent / seconds:.0f} requests/s\n"
+          f"{sent} requests on {sum(client.connections for client in clients)} connections: {failed} failed, "
           f"{sum(client.repeated for client in clients)} repeated after GOAWAY, "
           f"longest {max(took for _, took in results) * 1000:.0f} ms\n{len(downloads)} downloads: {cut} cut")
-    return failed == 0 and cut == 0
+    return failed == 0 and cut == 0 and sent / seconds >= 0.95 * options.rate
 
 
 def main() -> int:
