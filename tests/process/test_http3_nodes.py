@@ -235,9 +235,11 @@ def test_a_non_owner_relays_and_the_owner_sees_the_client(trio):
 def test_gtlsclient_downloads_through_a_non_owner(trio, tmp_path):
     front = trio.nodes[1]
     before = count(front, "hop_datagrams", direction="in")
+    _, log = quic.gtlsclient(front.https_port, "https://localhost/")
+    assert "remote transport_parameters max_udp_payload_size=1353" in log
     quic.gtlsclient(front.https_port, "https://localhost/large", options=["-q", f"--download={tmp_path}"])
     assert (tmp_path / "large").read_bytes() == LARGE
-    assert count(front, "hop_datagrams", direction="in") > before + len(LARGE) / 1500
+    assert count(front, "hop_datagrams", direction="in") > before + len(LARGE) / 1353
 
 
 def test_the_owner_checks_client_certificates_and_addresses(trio):

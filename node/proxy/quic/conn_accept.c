@@ -107,6 +107,9 @@ static void set_parameters(struct quic_conn *conn, const struct first_packet *fi
     params->max_idle_timeout = MAX(idle_ms, (uint64_t)IDLE_MIN_MS) * NGTCP2_MILLISECONDS;
     params->active_connection_id_limit = 4;
     params->stateless_reset_token_present = 1;
+    /* Larger datagrams would be fragmented between nodes, or dropped between processes. */
+    params->max_udp_payload_size =
+        conn->path.via.sa.sa_family != AF_UNSPEC ? QUIC_RELAYED_DATAGRAM_MAX : QUIC_JUMBO_MAX;
     params->original_dcid = first->header.dcid;
 #if NGTCP2_IS_STABLE
     params->original_dcid_present = 1;
@@ -141,6 +144,8 @@ static int create(struct quic_conn *conn, void *arg)
     settings.pmtud_probes = probes;
     settings.pmtud_probeslen = ARRAY_LEN(probes);
 #endif
+    settings.max_tx_udp_payload_size =
+        MIN(params.max_udp_payload_size, (uint64_t)settings.max_tx_udp_payload_size);
     if (first->is_validated) {
         NGTCP2_TOKEN(&settings) = NGTCP2_TOKEN(&first->header);
         NGTCP2_TOKEN_LEN(&settings) = NGTCP2_TOKEN_LEN(&first->header);

@@ -16,7 +16,7 @@ enum {
     OUTGOING_MAX = PROXY_WORKERS_MAX,
     INCOMING_MAX = 2 * PROXY_WORKERS_MAX,
     UNAUTHENTICATED_MAX = 8, /* incoming links that have not sent a valid envelope yet */
-    MESSAGE_MAX = 4096,
+    MESSAGE_MAX = 9000 + ENVELOPE_OVERHEAD, /* holds a datagram of a jumbo frame */
     CALLS_PER_EVENT = 64,
     RECONNECT_MS = 1000,
 };

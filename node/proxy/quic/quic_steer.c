@@ -23,6 +23,8 @@ enum {
     RESETS_PER_PERIOD = 1000, /* of one worker */
 };
 
+_Static_assert(QUIC_RELAYED_DATAGRAM_MAX + ENVELOPE_OVERHEAD == QUIC_DATAGRAM_MAX, "one packet");
+
 /* A datagram whose connection ID was issued in this cluster. */
 struct steered {
     struct envelope envelope;

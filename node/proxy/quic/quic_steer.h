@@ -13,7 +13,7 @@ enum {
     QUIC_RESET_TOKEN_BYTES = 16,
     QUIC_RETRY_TOKEN_MAX = 96,
     QUIC_DATAGRAM_MAX = 1452,
-    QUIC_RELAYED_DATAGRAM_MAX = 1340, /* with the header between nodes it fits 1,500 bytes */
+    QUIC_RELAYED_DATAGRAM_MAX = 1353, /* in its envelope it is as large as QUIC_DATAGRAM_MAX */
 };
 
 /* Makes a connection ID that names this node, process and worker, and its stateless reset token. */
