@@ -6,6 +6,7 @@ import os
 import re
 import socket
 import threading
+import time
 from pathlib import Path
 
 import pytest
@@ -104,18 +105,18 @@ def test_retry_for_forged_clients_that_close_at_once(start, own):
     """Initial keys are public, so such a client can free its place after it has cost a signature."""
     driver, _ = start(tls="handshakes=8")
     assert own(h3.connect(driver)).link.retries == 0
-    datagrams = []
-    for _ in range(30):
+    began, signed = time.monotonic(), 0
+    for _ in range(40):
         forged = quic.connection.QuicConnection(configuration=quic.QuicConfiguration(alpn_protocols=["h3"]))
-        forged.connect(("127.0.0.1", driver.https_port), 0)
-        datagrams += forged.datagrams_to_send(0)
+        forged.connect(address := ("127.0.0.1", driver.https_port), 0)
+        sock = own(quic.udp_socket())
+        sock.settimeout(10 * SLOW)
+        sock.sendto(forged.datagrams_to_send(0)[0][0], address)
+        signed += not is_retry(sock.recv(2000))
         forged.close()
-        datagrams += forged.datagrams_to_send(0)
-    with quic.udp_socket() as sock:
-        for datagram, address in datagrams:
-            sock.sendto(datagram.ljust(1200, b"\0"), address)
-        assert own(h3.connect(driver)).ask()[0] == 200
-    assert driver.metrics()["skein_quic_retries_total"] >= 15
+        sock.sendto(forged.datagrams_to_send(0)[0][0].ljust(1200, b"\0"), address)
+    assert signed <= 3 + 25 * (time.monotonic() - began), "beyond its share, a worker signs 25 per second"
+    assert own(h3.connect(driver)).ask()[0] == 200
 
 
 def test_unfinished_handshakes_expire(start, own):
