@@ -231,6 +231,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: UDP or TCP does not work between this node and a live member.
+      - alert: SkeinRelayPortUnreachable
+        expr: skein_hop_unreachable_members > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: The node cannot relay UdpRoutes and HTTP/3 to a live member; `skeinctl cluster` names the UDP port.
       - alert: SkeinJoinAddressUnanswered
         expr: skein_join_addresses_unanswered > 0
         for: 10m

@@ -10,6 +10,9 @@
 #include "node/base/mem.h"
 #include "node/base/metrics_text.h"
 #include "node/control/failover/vips.h"
+#include "node/proxy/api/proxy_datagrams.h"
+
+#include <string.h>
 
 enum { NAMED_MAX = 4, SENTENCE_BYTES_MAX = 2048 };
 
@@ -103,6 +106,49 @@ static void add_size_warning(const struct gossip *core, json_t *warnings)
     }
 }
 
+static bool is_alive(const struct gossip *core, const char *name)
+{
+    for (size_t i = 1; i < gossip_member_count(core); i++) {
+        const struct gossip_member *member = gossip_member_at(core, i);
+        if (member->state == MEMBER_ALIVE && strcmp(member->name, name) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* As put_members, for the UDP port between nodes. `out` may be NULL. */
+static size_t put_unreachable(const struct node *node, struct buf *out)
+{
+    size_t count = 0;
+    size_t cursor = 0;
+    const char *name = NULL;
+    struct addr addr;
+    while (node->proxy != NULL && proxy_next_unreachable(node->proxy, &cursor, &name, &addr)) {
+        char text[ADDR_TEXT_MAX];
+        if (is_alive(gossip_net_core(node->net), name) && count++ < NAMED_MAX && out != NULL) {
+            (void)buf_printf(out, "%s%s (%s)", count > 1 ? ", " : "", name,
+                             addr_format(&addr, text));
+        }
+    }
+    if (count > NAMED_MAX && out != NULL) {
+        (void)buf_printf(out, " and %zu more", count - NAMED_MAX);
+    }
+    return count;
+}
+
+static void add_relay_warning(const struct node *node, json_t *warnings)
+{
+    struct buf text;
+    buf_init(&text, SENTENCE_BYTES_MAX);
+    (void)buf_puts(&text, "this node cannot relay UdpRoutes and HTTP/3 to ");
+    if (put_unreachable(node, &text) > 0) {
+        (void)buf_puts(&text, "; allow this UDP port between all nodes, in both directions");
+        (void)json_array_append_new(warnings, problem_string(text.data));
+    }
+    buf_deinit(&text);
+}
+
 json_t *cluster_warnings(const struct node *node)
 {
     const struct gossip *core = gossip_net_core(node->net);
@@ -119,6 +165,7 @@ json_t *cluster_warnings(const struct node *node)
         add_finding(core, FINDING_INBOUND, lost, warnings);
         add_finding(core, FINDING_OUTBOUND, lost, warnings);
     }
+    add_relay_warning(node, warnings);
     join_list_problems(node, false, warnings);
     add_finding(core, FINDING_BEHIND, 1, warnings);
     return warnings;
@@ -189,6 +236,9 @@ void cluster_warnings_metrics(const struct node *node, struct buf *out)
                count_members(core, FINDING_UNSYNCED, 1));
     text_gauge(out, "skein_sync_behind", "1 if this node is out of traffic because it cannot sync.",
                gossip_catchup_state(gossip_member_at(core, 0)) == CATCHUP_BEHIND);
+    text_gauge(out, "skein_hop_unreachable_members",
+               "Live members that do not answer on the UDP port for relayed datagrams.",
+               put_unreachable(node, NULL));
     text_family(out, lost, "gauge",
                 "Live members that this node cannot reach (outbound), or that cannot reach it "
                 "(inbound), over a gossip transport.");

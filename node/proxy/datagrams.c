@@ -84,6 +84,52 @@ static void open_hop_port(struct proxy *proxy)
                  "listen.clusterUdpPort",
                  "reason=\"%s\"", err.text);
     }
+    hub->is_port_failed = hub->group == NULL;
+}
+
+struct probe_mail {
+    struct worker_callback callback;
+    struct worker *worker;
+};
+
+static void on_probe_mail(struct worker_mail *message)
+{
+    struct probe_mail *mail = CONTAINER_OF(message, struct probe_mail, callback.mail);
+    if (!mail->worker->stopping) {
+        datagram_hop_probe(mail->worker);
+    }
+    mem_free(mail);
+}
+
+/* Pinging ahead finds a firewall before traffic needs the port, and lets the first datagram for a
+ * dead member get its stateless reset. */
+static void probe_members(struct proxy *proxy)
+{
+    if (!proxy->hub->is_probing || proxy->hub->nodes == NULL || !proxy->running) {
+        return;
+    }
+    struct probe_mail *mail = mem_new(sizeof(*mail));
+    *mail = (struct probe_mail){{{.kind = WORKER_MAIL_CALLBACK}, on_probe_mail}, proxy->workers[0]};
+    if (!worker_send_mt(mail->worker, &mail->callback.mail)) {
+        mem_free(mail);
+    }
+}
+
+/* A replaced process no longer reads the port, so it would get no pongs. */
+static void update_probing(struct proxy *proxy)
+{
+    struct datagram_hub *hub = proxy->hub;
+    bool is_needed = hub->group != NULL && !proxy->is_handed_over &&
+                     (serves_http3(proxy) || udp_has_ports(proxy));
+    if (is_needed == hub->is_probing) {
+        return;
+    }
+    struct datagram_nodes *nodes = hub->nodes;
+    for (size_t i = 0; is_needed && nodes != NULL && i < nodes->count; i++) {
+        datagram_node_forget(&nodes->items[i]);
+    }
+    hub->is_probing = is_needed;
+    probe_members(proxy);
 }
 
 /* The port between nodes stays closed until a feature needs it, because other software on the
@@ -105,6 +151,7 @@ static void update_ports(struct proxy *proxy, bool retry)
 void proxy_update_datagram_ports(struct proxy *proxy)
 {
     update_ports(proxy, false);
+    update_probing(proxy);
 }
 
 const char *proxy_hop_udp_problem(const struct proxy *proxy)
@@ -113,40 +160,6 @@ const char *proxy_hop_udp_problem(const struct proxy *proxy)
 }
 
 /* ---- members ---- */
-
-struct ping_mail {
-    struct worker_callback callback;
-    struct worker *worker;
-};
-
-static void on_ping_mail(struct worker_mail *message)
-{
-    struct ping_mail *mail = CONTAINER_OF(message, struct ping_mail, callback.mail);
-    if (!mail->worker->stopping) {
-        datagram_hop_ping_absent(mail->worker);
-    }
-    mem_free(mail);
-}
-
-/* Pinging ahead lets the first datagram for a dead member get its stateless reset. */
-static void ping_absent_members(struct proxy *proxy)
-{
-    struct datagram_nodes *nodes = proxy->hub->nodes;
-    bool is_needed = false;
-    for (size_t i = 0; nodes != NULL && i < nodes->count; i++) {
-        const struct datagram_node *node = &nodes->items[i];
-        is_needed |= !node->is_running && datagram_nodes_by_tag(nodes, node->tag) == node &&
-                     !datagram_node_is_gone(node, time_mono_ms());
-    }
-    if (!is_needed || !proxy->running || proxy->is_handed_over || proxy->hub->group == NULL) {
-        return;
-    }
-    struct ping_mail *mail = mem_new(sizeof(*mail));
-    *mail = (struct ping_mail){{{.kind = WORKER_MAIL_CALLBACK}, on_ping_mail}, proxy->workers[0]};
-    if (!worker_send_mt(mail->worker, &mail->callback.mail)) {
-        mem_free(mail);
-    }
-}
 
 static void release_nodes(struct qsbr_node *node)
 {
@@ -168,11 +181,28 @@ void proxy_set_members(struct proxy *proxy, const struct proxy_member *members, 
     for (size_t i = 0; i < count && hub->has_peers_since_ms == 0; i++) {
         hub->has_peers_since_ms = members[i].is_running ? time_mono_ms() : 0;
     }
-    ping_absent_members(proxy);
+    probe_members(proxy);
 }
 
 void proxy_datagrams_tick(struct proxy *proxy)
 {
     update_ports(proxy, true);
-    ping_absent_members(proxy);
+    update_probing(proxy);
+    probe_members(proxy);
+}
+
+bool proxy_next_unreachable(const struct proxy *proxy, size_t *cursor, const char **ret_name,
+                            struct addr *ret_addr)
+{
+    const struct datagram_nodes *nodes = proxy->hub->is_probing ? proxy->hub->nodes : NULL;
+    while (nodes != NULL && *cursor < nodes->count) {
+        const struct datagram_node *node = &nodes->items[(*cursor)++];
+        if (node->is_running && node->udp_addr.sa.sa_family != AF_UNSPEC &&
+            datagram_node_reach(node) == REACH_NONE) {
+            *ret_name = node->name;
+            *ret_addr = node->udp_addr;
+            return true;
+        }
+    }
+    return false;
 }

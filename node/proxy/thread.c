@@ -21,6 +21,7 @@
 #include "node/proxy/tcp/park.h"
 #include "node/proxy/tcp/peers.h"
 #include "node/proxy/tcp/tcp.h"
+#include "node/proxy/udp/datagram_hop.h"
 #include "node/proxy/udp/udp.h"
 #include "node/proxy/upstream/race.h"
 #include "node/proxy/upstream/upstream.h"
@@ -158,6 +159,7 @@ static void thread_stop(struct worker *worker)
     subrequests_stop(worker);
     tcp_close_all(worker);
     udp_stop(worker);
+    datagram_hop_stop(worker);
     greet_cut(worker, NULL);
     hello_cut(worker);
     park_cut(worker, NULL);

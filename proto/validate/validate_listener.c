@@ -44,6 +44,17 @@ static void check_address(struct faults *faults, char *const *items, size_t idx)
     }
 }
 
+static void check_unicast_address(struct faults *faults, char *const *items, size_t idx)
+{
+    struct addr addr;
+    if (parse_address(items[idx], &addr) && !addr_is_any(&addr) &&
+        addr_non_unicast(&addr) != NULL) {
+        fault_add(faults, "\"%.80s\" is %s", items[idx], addr_non_unicast(&addr));
+    } else {
+        check_address(faults, items, idx);
+    }
+}
+
 static void check_namespace(struct faults *faults, char *const *items, size_t idx)
 {
     if (strcmp(items[idx], "*") != 0) {
@@ -69,7 +80,8 @@ static void check_reference(struct faults *faults, char *const *items, size_t id
 
 void check_listen_addresses(struct faults *faults, char *const *addresses, size_t count)
 {
-    check_list(faults, "addresses", addresses, count, LISTENER_ADDRESSES_MAX, check_address);
+    check_list(faults, "addresses", addresses, count, LISTENER_ADDRESSES_MAX,
+               check_unicast_address);
 }
 
 void check_non_tls(struct faults *faults, const Skein__BackendReference *to)
@@ -102,7 +114,9 @@ void validate_listener(const ProtobufCMessage *message, struct faults *faults)
         fault_field(faults, "port", "is missing; a Listener needs a port, addresses or both");
     }
     check_u32(faults, "port", spec->has_port, spec->port, 1, UINT16_MAX);
-    check_listen_addresses(faults, spec->addresses, spec->n_addresses);
+    /* Release 0.2 stored Listeners with multicast addresses, so they stay valid. */
+    check_list(faults, "addresses", spec->addresses, spec->n_addresses, LISTENER_ADDRESSES_MAX,
+               check_address);
     check_cidrs(faults, "allowPeers", spec->allow_peers, spec->n_allow_peers);
     check_cidrs(faults, "denyPeers", spec->deny_peers, spec->n_deny_peers);
     check_non_tls(faults, spec->non_tls);

@@ -3,6 +3,7 @@
 import contextlib
 import os
 import random
+import re
 import shutil
 import signal
 import socket
@@ -16,10 +17,10 @@ from unittest import mock
 import pytest
 
 from net import lab, routed
-from support import h3, quic, releases, x509
+from support import gossip_filter, h3, quic, releases, x509
 from support.api import apply, backend, route
 from support.cluster import BIN, Cluster, run_skeind
-from support.netns import named_network
+from support.netns import named_network, private_network
 from support.origin import Nginx, Origin
 from support.ports import free_port
 from support.upgrade import Generations, start_installed
@@ -449,6 +450,26 @@ def test_clients_of_a_dead_owner_are_reset_and_reconnect(make_site):
     assert count(front, "quic_stateless_resets", reason="node") > 0
     assert all(is_served(front.https_port, "owned.test") for _ in range(8))
     assert heir.api.metric("skein_http3_connections_total") == 8
+
+
+@pytest.mark.long
+def test_a_blocked_port_between_nodes_resets_nothing_and_the_front_serves(tmp_path):
+    with private_network(), contextlib.closing(Nginx(tmp_path, "files", {"body": BODY})) as nginx, \
+            Site(tmp_path, nginx, 2) as site:
+        owner, front = site.start().nodes
+        peer = site.connect(owner, "owned.test")
+        relay_port, = re.findall(r"protocol=cluster-udp address=[\d.]+:(\d+)", owner.log())
+        gossip_filter.drop(f"udp dport {relay_port}")
+        until(lambda: front.api.metric("skein_hop_unreachable_members") == 1, "the front reports it", 30)
+        assert site.connect(front, "owned.test").ask()[0] == 200 and steered(front, "owner") == 0
+
+        before = count(front, "hop_datagrams_dropped", reason="unreachable")
+        peer.link.destination = ("127.0.0.1", front.https_port)
+        stream = peer.open("/")
+        until(lambda: count(front, "hop_datagrams_dropped", reason="unreachable") > before, "the datagram is dropped")
+        peer.link.destination = ("127.0.0.1", owner.https_port)
+        assert peer.answer(stream)[0] == 200
+        assert count(front, "quic_stateless_resets", reason="node") == 0
 
 
 @pytest.mark.long

@@ -211,9 +211,70 @@ def test_a_silent_endpoint_is_ejected_but_ignored_requests_eject_none(node, site
     assert busy.ask() == b"1"
 
     first.mute = True
-    site.client().send(b"lost")
+    site.client("127.8.0.2").send(b"lost")
     busy.ask_until(b"x", b"2x")
-    assert node.api.metrics()[f'skein_backend_ejections_total{{backend="default/{site.name}"}}'] == 1
+    until(lambda: node.api.metrics()[f'skein_backend_ejections_total{{backend="default/{site.name}"}}'] == 1,
+          "the endpoint is ejected")
+
+
+def silences(site):
+    return site.node.api.metrics()[f'skein_backend_response_errors_total{{backend="default/{site.name}"}}']
+
+
+def ignore(site, *sources):
+    """Sends a request that gets no response from each source, and waits until the node has noticed."""
+    goal = silences(site) + len(sources)
+    for source in sources:
+        site.client(source).send(b"mute")
+    until(lambda: silences(site) == goal, "the silence is noticed")
+
+
+def test_new_flows_avoid_a_silent_endpoint(node, site):
+    servers = {name: site.server(name) for name in (b"1", b"2")}
+    site.endpoints(*servers.values(), balance="Source")
+    site.route(responses=1, idleTimeout="1s")
+    kept = site.client("127.8.0.1")
+    silent = kept.ask()
+    other, = set(servers) - {silent}
+    neighbours = [source for source in (f"127.8.1.{i}" for i in range(1, 40)) if site.client(source).ask() == silent]
+    servers[silent].mute = True
+    ignore(site, "127.8.0.1")
+    assert {client.ask() for _ in range(24) for client in (kept, site.client("127.8.0.1"))} == {other}
+    ignore(site, neighbours[0])
+    assert {site.client(source).ask() for source in neighbours} == {other}
+    assert not any(name.startswith("skein_route_duration") and "udp " in name for name in node.api.metrics())
+
+
+def test_one_client_cannot_take_an_endpoint_from_others(node, site):
+    site.endpoints(site.server(b"1"), site.server(b"2"), balance="First", passiveCheck={"failures": 1})
+    site.route(responses=1, idleTimeout="1s")
+    ignore(site, *8 * ["127.8.0.1"])
+    assert site.client("127.8.0.1").ask() == b"2"
+    assert site.client("127.8.0.2").ask() == b"1"
+    assert site.client("127.8.0.1").ask() == b"1"
+    assert not node.api.metrics().get(f'skein_backend_ejections_total{{backend="default/{site.name}"}}')
+
+
+@pytest.mark.long
+def test_a_silent_endpoint_gets_trials_and_returns(site):
+    first, second = site.server(b"1"), site.server(b"2")
+    site.endpoints(first, second, balance="First")
+    site.route(responses=1, idleTimeout="1s")
+    first.mute = True
+    ignore(site, "127.8.0.1", "127.8.0.2")
+    client = site.client()
+
+    def is_tried():
+        client.send(b"x")
+        client.take(0.1)
+        return len(first.received) > 2
+
+    until(is_tried, "the first endpoint gets a trial", 30)
+    client.ask_until(b"y", b"2y")
+    assert len(first.received) == 3
+    first.mute = False
+    client.ask_until(b"z", b"1z")
+    assert site.client().ask() == b"1"
 
 
 def test_access_lists_apply_to_open_flows(site):

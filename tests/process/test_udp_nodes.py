@@ -2,18 +2,21 @@
 
 import contextlib
 import os
+import re
 import signal
 import socket
+import threading
 
 import pytest
 
-from support import releases
-from support.api import apply, udp_route
+from support import gossip_filter, releases
+from support.api import apply, documents, udp_route
+from support.netns import private_network
 from support.non_owner import start_sharded
 from support.ports import free_port
 from support.udp import DNS_ANSWER, DNS_NAME, Client, DnsLoad, Server, dig, dnsmasq, dropped, udp_backend
 from support.upgrade import Generations, install, start_installed
-from support.wait import until
+from support.wait import SLOW, until
 from test_manager import Manager
 from test_upgrade import STAGES, expect_failure, install_faulty
 
@@ -214,6 +217,81 @@ def test_upgrades_of_an_owner_and_a_non_owner_lose_no_query(make_cluster, stack)
         load.wait_for_more()
     assert load.lost == []
     assert forwarded(front, "sent") > 0 and front.api.metric("skein_udp_flows_total") == 0
+
+
+def test_a_blocked_port_between_nodes_is_reported_and_costs_no_query(make_cluster, stack):
+    stack.enter_context(private_network())
+    owner, front = start_sharded(make_cluster(2))
+    server = stack.enter_context(contextlib.closing(Server()))
+
+    def unreachable():
+        return [node.api.metric("skein_hop_unreachable_members") for node in (owner, front)]
+
+    port = add_route(front, "first", server.address)
+    assert serves_all_sockets(front, port) and forwarded(front, "on_demand") == 0
+    relay_port, = re.findall(r"protocol=cluster-udp address=[\d.]+:(\d+)", owner.log())
+    front.api.delete("udproutes", "first")
+
+    gossip_filter.drop(f"udp sport {relay_port}")  # only the way back
+    port = add_route(front, "second", server.address)
+    assert serves_all_sockets(front, port) and forwarded(front, "on_demand") > 0
+    until(lambda: unreachable() == [1, 1], "both nodes report it")
+    warning = f"cannot relay UdpRoutes and HTTP/3 to {owner.name} (127.0.0.1:{relay_port})"
+    assert warning in front.ctl("cluster").stdout
+    until(lambda: warning in front.log(), "the warning is logged")
+
+    gossip_filter.drop()
+    until(lambda: unreachable() == [0, 0], "the port works")
+    port, before = add_route(front, "third", server.address), front.api.metric("skein_udp_flows_total")
+    client = stack.enter_context(Client(front.tcp_host, port))
+    assert client.ask(b"x") == b"x" and front.api.metric("skein_udp_flows_total") == before
+
+    gossip_filter.drop(f"udp dport {relay_port}")
+    client.ask_until(b"y", b"y")
+    assert front.api.metric("skein_udp_flows_total") == before + 1
+    for name in ("second", "third"):
+        front.api.delete("udproutes", name)
+    until(lambda: unreachable() == [0, 0], "nothing needs the port")
+
+
+def test_nodes_share_a_rate_limit(make_cluster, stack, server):
+    first, second = cluster = make_cluster(2, workers=1).start()
+    port = add_route(first, "r", server.address, rateLimit={"requests": 3, "window": "1d", "scope": "Cluster"})
+    for node in (first, second, first):
+        before = node.api.metric("skein_rate_limit_reports_total")
+        assert stack.enter_context(Client(node.tcp_host, port)).ask(b"x") == b"x"
+        until(lambda: node.api.metric("skein_rate_limit_reports_total") > before, "the flow is reported")
+        node.api.call("GET", "/v1/traffic?limit=1&timeout=15s", expect=200)  # follows the report
+    for node in cluster:
+        stack.enter_context(Client(node.tcp_host, port)).send(b"over")
+        until(lambda: dropped(node, "limited") == 1, "the fourth flow is dropped")
+    assert b"over" not in dict(server.received)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("fault", ["closed", "silent"])
+def test_a_guard_rolls_back_a_broken_backend(make_cluster, stack, server, fault):
+    node = make_cluster(2, workers=1).start()[0]
+    port = add_route(node, "r", server.address, responses=1, idleTimeout="1s")
+    broken, over = stack.enter_context(contextlib.closing(Server())), threading.Event()
+    broken.mute = True
+    if fault == "closed":
+        broken.close()
+
+    def send():
+        while not over.wait(0.02):
+            with Client(node.tcp_host, port) as client:
+                client.send(b"x")
+
+    sender = threading.Thread(target=send)
+    sender.start()
+    stack.callback(sender.join)
+    stack.callback(over.set)
+    until(lambda: len(server.received) > 225, "the route has steady traffic", 60)
+    result = node.ctl("apply", "-f", "-", "--guard", "10m", timeout=30 * SLOW,
+                      stdin=documents(udp_backend("r", broken.address)))
+    assert result.returncode == 1 and "RolledBack: UdpRoute default/r: " in result.stderr, result.stderr
+    stack.enter_context(Client(node.tcp_host, port)).ask_until(b"y", b"y")
 
 
 @pytest.mark.long

@@ -245,7 +245,8 @@ def test_the_tools_show_a_udp_route(node, servers):
     assert "udproutes:" in output(node, "get", "all", "-n", "tools")
     assert servers[0] in output(node, "describe", "udproute", "shown", "-n", "tools")
     assert "UDPROUTE" in output(node, "describe", "backend", "shown", "-n", "tools")
-    assert "flows go to" in output(node, "explain", f"udp://:{port}")
+    explained = output(node, "explain", f"udp://:{port}")
+    assert "flows go to" in explained and "denyFrom reach no endpoint" in explained
     assert explain(node, f"udp://:{port}", client="10.0.0.1")["result"].startswith("the datagrams are dropped")
     assert "route" not in explain(node, f"tcp://:{port}")
     assert len(node.api.list("udproutes", "?backend=tools/shown")) == 1
@@ -256,6 +257,13 @@ def test_the_tools_show_a_udp_route(node, servers):
     assert "tools/shown" in node.api.call("DELETE", node.api.path("backends", "shown", "tools") + "?dryRun=true").text
     response = apply(node, udp_route("shown", port, "shown", namespace="tools", idleTimeout="1ms"), expect=422)
     assert "spec.idleTimeout" in response.text
+
+
+@pytest.mark.parametrize("address", ["224.0.0.251", "255.255.255.255", "ff02::fb", "::ffff:224.0.0.1"])
+def test_addresses_must_be_unicast(node, address):
+    for make in (udp_route, tcp_route):
+        response = apply(node, make("group", free_port(), "none", addresses=[address]), expect=422)
+        assert "spec.addresses[0]" in response.text and "cast address" in response.text
 
 
 def test_shards_place_a_udp_port(make_cluster, servers):

@@ -38,4 +38,9 @@ const char *proxy_quic_problem(const struct proxy *proxy, uint64_t table);
 /* The same for the UDP port between nodes. */
 const char *proxy_hop_udp_problem(const struct proxy *proxy);
 
+/* Iterates over the running members that do not answer on their UDP port, while this node needs
+ * that port. *cursor starts at 0. The name is valid until the members change. */
+bool proxy_next_unreachable(const struct proxy *proxy, size_t *cursor, const char **ret_name,
+                            struct addr *ret_addr);
+
 #endif

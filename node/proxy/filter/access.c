@@ -30,8 +30,8 @@ enum reason access_lists_check(const struct exchange *exchange, const struct pol
         return REASON_NONE;
     }
     if (exchange->trace != NULL && exchange->trace->peer == NULL) {
-        FILTER_STEP(exchange, "clients rejected by allowFrom and denyFrom get %s",
-                    exchange->trace->head != NULL ? "403" : "no connection");
+        FILTER_STEP(exchange, "clients rejected by allowFrom and denyFrom %s",
+                    exchange->trace->head != NULL ? "get 403" : "reach no endpoint");
         return REASON_NONE;
     }
     if (policy_allows(policy, client)) {

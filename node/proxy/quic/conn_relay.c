@@ -117,7 +117,7 @@ static const struct endpoint *pick_owner(struct worker *worker, const struct qui
     while (relay->owner_count < OWNERS_MAX && ask.tried_count < CANDIDATES_MAX) {
         bool is_full = false;
         struct endpoint *owner = balance_pick(set, &ask, &is_full);
-        if (owner == NULL || datagram_hop_reaches(worker, &owner->addr)) {
+        if (owner == NULL || datagram_hop_reach(worker, &owner->addr) != REACH_NONE) {
             return owner;
         }
         tried[ask.tried_count++] = owner;

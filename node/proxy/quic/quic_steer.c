@@ -167,7 +167,7 @@ static bool steer_to_node(struct worker *worker, const struct steered *steered)
         return true;
     case DATAGRAM_NODE_GONE:
         return send_reset(worker, steered, HUB_RESET_NODE);
-    case DATAGRAM_NODE_UNREACHABLE:
+    case DATAGRAM_NODE_UNREACHABLE: /* a reset would reveal the token of a live connection */
         break;
     }
     hub_count(worker, HUB_UNREACHABLE);

@@ -322,7 +322,7 @@ static void show(struct sheet *sheet, const struct kind_row *kind, const char *n
         sheet->items = mem_grow(sheet->items, sheet->size, sizeof(*sheet->items));
     }
     struct shown *item = &sheet->items[sheet->count++];
-    item->times = times;
+    item->times = times && strncmp(name, "udp ", strlen("udp ")) != 0; /* flows are not timed */
     item->sum = *sum;
     buf_init(&item->label, 8192);
     text_label(&item->label, kind->label, name);

@@ -7,7 +7,6 @@
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
 #include "node/proxy/udp/datagram_hub.h"
-#include "node/proxy/udp/datagram_nodes.h"
 #include "node/proxy/udp/envelope_mail.h"
 #include "node/proxy/worker/datagram_group.h"
 
@@ -16,6 +15,7 @@ enum {
     TRAIN_BYTES_MAX = ENVELOPE_BYTES_MAX,
     /* A node that has known its peers for this long has heard of every member. */
     MEMBERS_COMPLETE_MS = 30000,
+    PINGS_PER_ROUND = 64, /* so that the pongs of a large cluster fit into a socket's buffer */
 };
 
 /* Datagrams of one path and size, of which the last may be shorter. They leave in one GSO call. */
@@ -140,11 +140,6 @@ static const struct addr *udp_addr_of(struct worker *worker, const struct addr *
     return node != NULL && can_send_to(worker, &node->udp_addr) ? &node->udp_addr : NULL;
 }
 
-bool datagram_hop_reaches(struct worker *worker, const struct addr *owner)
-{
-    return udp_addr_of(worker, owner) != NULL;
-}
-
 bool datagram_hop_relay(struct worker *worker, const struct addr *owner,
                         const struct envelope *envelope)
 {
@@ -175,26 +170,67 @@ void *datagram_hop_deliver(struct worker *worker, datagram_handler handler,
     return group->ctx;
 }
 
-/* ---- members that are not running ---- */
+/* ---- reachability ---- */
 
-static void ping_if_due(struct worker *worker, struct datagram_node *node)
+static bool ping_if_due(struct worker *worker, struct datagram_node *node, bool is_in_use)
 {
-    if (datagram_node_begin_ping(node, worker_now(worker))) {
+    if (!datagram_node_begin_ping(node, worker_now(worker), is_in_use)) {
+        return false;
+    }
+    if (can_send_to(worker, &node->udp_addr)) {
         const struct envelope ping = {.kind = ENVELOPE_PING, .key = node->tag};
         datagram_hop_send(worker, &node->udp_addr, &ping);
     }
+    return true;
 }
 
-void datagram_hop_ping_absent(struct worker *worker)
+static void on_probe_timer(struct wheel_timer *timer)
 {
+    datagram_hop_probe(CONTAINER_OF(timer, struct datagram_hop, probe_timer)->worker);
+}
+
+void datagram_hop_probe(struct worker *worker)
+{
+    struct datagram_hop *hop = worker->datagram_hop;
     struct datagram_nodes *nodes = nodes_of(worker);
-    for (size_t i = 0; nodes != NULL && i < nodes->count; i++) {
-        struct datagram_node *node = &nodes->items[i];
+    if (nodes == NULL || !worker->proxy->hub->is_probing) {
+        return;
+    }
+    uint64_t now_ms = worker_now(worker);
+    size_t sent = 0;
+    bool is_in_doubt = false;
+    for (size_t i = 0; i < nodes->count && sent < PINGS_PER_ROUND; i++) {
+        struct datagram_node *node = &nodes->items[hop->probe_cursor++ % nodes->count];
         if (datagram_nodes_by_tag(nodes, node->tag) == node &&
-            !datagram_node_is_gone(node, worker_now(worker))) {
-            ping_if_due(worker, node);
+            !datagram_node_is_gone(node, now_ms)) {
+            sent += ping_if_due(worker, node, false);
+            is_in_doubt |= datagram_node_is_in_doubt(node, now_ms);
         }
     }
+    if (is_in_doubt || sent == PINGS_PER_ROUND) {
+        hop->probe_timer.entry.kind = WHEEL_CALLBACK;
+        hop->probe_timer.on_timeout = on_probe_timer;
+        worker_deadline(worker, &hop->probe_timer.entry, DATAGRAM_PING_RETRY_MS);
+    }
+}
+
+void datagram_hop_stop(struct worker *worker)
+{
+    wheel_clear(&worker->io.wheel, &worker->datagram_hop->probe_timer.entry);
+}
+
+enum datagram_reach datagram_hop_reach(struct worker *worker, const struct addr *owner)
+{
+    const struct datagram_hub *hub = worker->proxy->hub;
+    struct datagram_node *node = datagram_nodes_by_hop(nodes_of(worker), owner);
+    if (node == NULL || hub->is_port_failed ||
+        node->udp_addr.sa.sa_family != hub->listen.sa.sa_family) {
+        return REACH_NONE;
+    }
+    if (hub->is_probing) { /* otherwise the port is about to open */
+        (void)ping_if_due(worker, node, true);
+    }
+    return datagram_node_reach(node);
 }
 
 enum datagram_node_state datagram_hop_locate(struct worker *worker, uint32_t tag,
@@ -209,9 +245,12 @@ enum datagram_node_state datagram_hop_locate(struct worker *worker, uint32_t tag
     }
     /* A ping that is sent now has had no time to be answered, so it does not count yet. */
     bool is_gone = datagram_node_is_gone(node, worker_now(worker));
-    ping_if_due(worker, node);
+    (void)ping_if_due(worker, node, true);
     if (is_gone) {
         return DATAGRAM_NODE_GONE;
+    }
+    if (node->is_running && datagram_node_reach(node) == REACH_NONE) {
+        return DATAGRAM_NODE_UNREACHABLE;
     }
     *ret_addr = node->udp_addr;
     return can_send_to(worker, ret_addr) ? DATAGRAM_NODE_REACHABLE : DATAGRAM_NODE_UNREACHABLE;

@@ -11,6 +11,7 @@
 #ifndef SKEIN_NODE_PROXY_UDP_DATAGRAM_HOP_H
 #define SKEIN_NODE_PROXY_UDP_DATAGRAM_HOP_H
 
+#include "node/proxy/udp/datagram_nodes.h"
 #include "node/proxy/udp/envelope.h"
 
 struct worker;
@@ -18,8 +19,8 @@ struct worker;
 typedef void (*datagram_handler)(struct worker *worker, void *ctx, const struct datagram *datagram);
 
 /* Whether the member with this forwarding address (the address of a PROXY_PROTOCOL_HOP endpoint) is
- * running and accepts envelopes. Release 0.2 does not. */
-bool datagram_hop_reaches(struct worker *worker, const struct addr *owner);
+ * running and answers pings on its UDP port. Release 0.2 does not. The call marks it as in use. */
+enum datagram_reach datagram_hop_reach(struct worker *worker, const struct addr *owner);
 
 /*
  * Sends a client's datagram to the member with this forwarding address. All datagrams of one peer
@@ -52,7 +53,8 @@ enum datagram_node_state datagram_hop_locate(struct worker *worker, uint32_t tag
 /* The handler of the UDP port between nodes. */
 void datagram_hop_receive(struct worker *worker, void *ctx, const struct datagram *datagram);
 
-/* Pings the members that are neither running nor gone. */
-void datagram_hop_ping_absent(struct worker *worker);
+/* Sends the pings that are due, and repeats the unanswered ones until their result is clear. */
+void datagram_hop_probe(struct worker *worker);
+void datagram_hop_stop(struct worker *worker);
 
 #endif

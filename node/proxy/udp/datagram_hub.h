@@ -57,6 +57,8 @@ struct datagram_hub {
     _Atomic(struct hub_secrets *) secrets;
     _Atomic(struct datagram_nodes *) nodes; /* NULL: no member is known */
     _Atomic uint64_t has_peers_since_ms;    /* 0: no running member was ever known */
+    _Atomic bool is_port_failed;
+    _Atomic bool is_probing; /* the port is open, and HTTP/3 or a UdpRoute needs it */
 
     /* Only the control thread reads these. */
     struct datagram_group *group; /* NULL: not open */
@@ -69,6 +71,9 @@ struct datagram_hop {
     struct worker *worker;
     uint32_t generation; /* random and constant; distinguishes this worker from earlier ones */
     struct counter stats[HUB_STAT_COUNT];
+
+    struct wheel_timer probe_timer; /* only the first worker uses these two */
+    size_t probe_cursor;
 
     uint64_t keys_serial;
     struct datagram_keys *keys;  /* use datagram_hub_keys */

@@ -1,13 +1,20 @@
 /*
- * Builds and searches the table of members, and decides when a silent member is gone.
+ * Builds and searches the table of members, and decides when a silent member is unreachable or
+ * gone.
  */
 #include "node/proxy/udp/datagram_nodes.h"
 
 #include "node/base/hash.h"
 #include "node/base/mem.h"
 
+#include <stdio.h>
+
 enum {
-    PING_INTERVAL_MS = 200,
+    PING_IDLE_MS = 10000,
+    PING_IN_USE_MS = 500,
+    PING_UNREACHABLE_MS = 900, /* with every tick of the control thread */
+    /* Pings are counted, not timed, so a stall of this node makes no member unreachable. */
+    UNREACHABLE_AFTER_PINGS = 8,
     GONE_AFTER_PINGS = 3,
     GONE_AFTER_MS = 1000,
 };
@@ -38,6 +45,7 @@ struct datagram_nodes *datagram_nodes_new(const struct datagram_nodes *old,
     nodes->count = count;
     for (size_t i = 0; i < count; i++) {
         struct datagram_node *node = &nodes->items[i];
+        (void)snprintf(node->name, sizeof(node->name), "%s", members[i].name);
         node->tag = datagram_node_tag(members[i].name);
         node->is_running = members[i].is_running;
         node->hop_addr = members[i].hop_addr;
@@ -54,7 +62,9 @@ struct datagram_nodes *datagram_nodes_new(const struct datagram_nodes *old,
             bsearch(node, old->items, old->count, sizeof(*node), compare_nodes);
         if (same != NULL) {
             unchanged++;
+            node->has_answered = same->has_answered;
             node->unanswered = same->unanswered;
+            node->last_ping_ms = same->last_ping_ms;
             node->first_ping_ms = same->first_ping_ms;
         }
     }
@@ -81,11 +91,11 @@ struct datagram_node *datagram_nodes_by_tag(struct datagram_nodes *nodes, uint32
     return low < nodes->count && nodes->items[low].tag == tag ? &nodes->items[low] : NULL;
 }
 
-const struct datagram_node *datagram_nodes_by_hop(const struct datagram_nodes *nodes,
-                                                  const struct addr *hop_addr)
+struct datagram_node *datagram_nodes_by_hop(struct datagram_nodes *nodes,
+                                            const struct addr *hop_addr)
 {
     for (size_t i = 0; nodes != NULL && i < nodes->count; i++) {
-        const struct datagram_node *node = &nodes->items[i];
+        struct datagram_node *node = &nodes->items[i];
         if (node->is_running && node->udp_addr.sa.sa_family != AF_UNSPEC &&
             addr_compare(&node->hop_addr, hop_addr) == 0) {
             return node;
@@ -94,11 +104,23 @@ const struct datagram_node *datagram_nodes_by_hop(const struct datagram_nodes *n
     return NULL;
 }
 
-bool datagram_node_begin_ping(struct datagram_node *node, uint64_t now_ms)
+static uint64_t ping_interval_ms(const struct datagram_node *node, bool is_in_use)
+{
+    enum datagram_reach reach = node->is_running ? datagram_node_reach(node) : REACH_PENDING;
+    if (reach == REACH_NONE) {
+        return PING_UNREACHABLE_MS;
+    }
+    if (reach == REACH_PENDING || node->unanswered != 0) {
+        return DATAGRAM_PING_RETRY_MS;
+    }
+    return is_in_use ? PING_IN_USE_MS : PING_IDLE_MS;
+}
+
+bool datagram_node_begin_ping(struct datagram_node *node, uint64_t now_ms, bool is_in_use)
 {
     uint64_t last_ms = node->last_ping_ms;
-    if (node->is_running || node->udp_addr.sa.sa_family == AF_UNSPEC ||
-        now_ms < last_ms + PING_INTERVAL_MS ||
+    if (node->udp_addr.sa.sa_family == AF_UNSPEC ||
+        now_ms < last_ms + ping_interval_ms(node, is_in_use) ||
         !atomic_compare_exchange_strong(&node->last_ping_ms, &last_ms, now_ms)) {
         return false;
     }
@@ -110,7 +132,28 @@ bool datagram_node_begin_ping(struct datagram_node *node, uint64_t now_ms)
 
 void datagram_node_note_pong(struct datagram_node *node)
 {
+    node->has_answered = true;
     node->unanswered = 0;
+}
+
+void datagram_node_forget(struct datagram_node *node)
+{
+    node->has_answered = false;
+    node->unanswered = 0;
+}
+
+enum datagram_reach datagram_node_reach(const struct datagram_node *node)
+{
+    if (node->udp_addr.sa.sa_family == AF_UNSPEC || node->unanswered >= UNREACHABLE_AFTER_PINGS) {
+        return REACH_NONE;
+    }
+    return node->has_answered ? REACH_PROVEN : REACH_PENDING;
+}
+
+bool datagram_node_is_in_doubt(const struct datagram_node *node, uint64_t now_ms)
+{
+    return node->unanswered != 0 && (node->is_running ? datagram_node_reach(node) != REACH_NONE
+                                                      : !datagram_node_is_gone(node, now_ms));
 }
 
 bool datagram_node_is_gone(const struct datagram_node *node, uint64_t now_ms)

@@ -26,6 +26,9 @@ bool udp_is_drained(const struct proxy *proxy);
 void udp_stop(struct worker *worker);
 void udp_deinit(struct worker *worker);
 
+/* Whether any UdpRoute has a port. Thread: the control thread. */
+bool udp_has_ports(const struct proxy *proxy);
+
 /* Call this on the control thread after the workers have stopped. */
 void udp_ports_deinit(struct proxy *proxy);
 

@@ -31,7 +31,7 @@ struct udp_flow {
     bool is_established;
     bool is_retired;
     bool is_ended;
-    bool is_silent; /* the endpoint was found to answer neither this flow nor any other */
+    bool is_silent; /* the endpoint answers neither this flow nor any other, or it is on trial */
     bool is_on_demand;
 
     struct worker *worker;
@@ -79,7 +79,9 @@ struct udp_worker {
     uint32_t flows;
     uint32_t established;
     uint32_t flows_max;
-    struct udp_parked *parked; /* utlist: datagrams that wait for on-demand activation */
+    struct udp_parked *parked; /* utlist: datagrams that wait for activation or an owner */
+    struct wheel_timer parked_timer;
+    bool is_parked_timer_set;
     size_t parked_bytes;
     uint64_t drain_ms; /* when the drain began */
     struct wheel_timer drain_timer;
@@ -142,6 +144,21 @@ void udp_upstream_check(struct udp_flow *flow);
 
 /* Whether a datagram from this peer was sent by a flow of this process. */
 bool udp_is_own_source(const struct udp_node *node, const struct addr *peer);
+
+/* ---- udp_silence.c ---- */
+
+/* Records that the flow's endpoint has answered nobody since the flow began to wait. Returns true
+ * if it has also ignored another client address. */
+bool udp_silence_note(const struct udp_flow *flow);
+
+enum udp_silence {
+    UDP_SILENCE_NONE,
+    UDP_SILENCE_AVOID,
+    UDP_SILENCE_TRIAL, /* this flow should find out whether the endpoint is back */
+};
+
+/* What a new flow should do about an endpoint of its Backend. */
+enum udp_silence udp_silence_check(const struct udp_flow *flow, const struct endpoint *endpoint);
 
 /* ---- udp_receive.c ---- */
 

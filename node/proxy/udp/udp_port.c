@@ -47,6 +47,7 @@ struct udp_port {
 struct udp_ports {
     _Atomic(struct udp_port *) pages[(UINT16_MAX + 1) / PORTS_PER_PAGE];
     struct udp_node node;
+    size_t open_count; /* ports with a table; only the control thread uses it */
 };
 
 struct udp_review_mail {
@@ -309,6 +310,16 @@ static uint32_t ephemeral_ports(void)
                                                          : EPHEMERAL_PORTS;
 }
 
+static struct udp_ports *ports_of(const struct proxy *proxy)
+{
+    return proxy->udp_ports;
+}
+
+bool udp_has_ports(const struct proxy *proxy)
+{
+    return ports_of(proxy) != NULL && ports_of(proxy)->open_count != 0;
+}
+
 static struct udp_port *port_use(struct proxy *proxy, uint16_t number)
 {
     struct udp_ports *ports = proxy->udp_ports;
@@ -345,6 +356,7 @@ int proxy_udp_set(struct proxy *proxy, uint16_t port, const struct proxy_tcp *ro
     }
     rc = has_rule ? RC_OK : rc;
     if (rc == RC_OK) {
+        ports_of(proxy)->open_count += state->table == NULL;
         table_replace(proxy, port, table);
     } else {
         table_free(&table->retired);
@@ -358,6 +370,7 @@ void proxy_udp_remove(struct proxy *proxy, uint16_t port)
 {
     struct udp_port *state = port_find(proxy, port);
     if (state != NULL) {
+        ports_of(proxy)->open_count -= state->table != NULL;
         table_replace(proxy, port, NULL);
         sweep_sockets(state, false);
     }

@@ -50,12 +50,15 @@ struct udp_rule *udp_rule_at(const struct proxy *proxy, const struct addr *local
 /* The same for a datagram that another node relays. */
 struct udp_rule *udp_rule_by_key(const struct proxy *proxy, uint64_t key);
 
+enum { UDP_SILENCES = 8192 };
+
 /* What all workers share. It exists from the first proxy_udp_set on. */
 struct udp_node {
     uint32_t flows_max;      /* three quarters of the ephemeral ports */
     _Atomic size_t draining; /* workers with flows that delay the exit */
     /* By local port: a hash of the source address of the flow socket that has it, or 0. */
     _Atomic uint32_t sources[UINT16_MAX + 1];
+    _Atomic uint64_t silences[UDP_SILENCES]; /* udp_silence.c */
 };
 
 /* Returns NULL if the node has never had a UdpRoute. Any thread. */

@@ -1,6 +1,6 @@
 /*
  * Decides where a client's datagram goes: to its flow, to a new flow, to an owner of its route, or
- * into the queue for on-demand activation.
+ * into the queue, where it waits for on-demand activation or for the first pong of an owner.
  */
 #include "node/proxy/udp/udp.h"
 
@@ -16,18 +16,25 @@
 #include <utlist.h>
 
 enum { PARKED_BYTES_MAX = 512 << 10 }; /* of one worker; far fewer datagrams than WISHES_MAX */
+enum { OWNER_WAIT_MS = 3000 };         /* longer than the pings take to reach a result */
+
+enum dispatch_flag {
+    DISPATCH_ON_DEMAND = 1,
+    DISPATCH_NO_WAIT = 2, /* for the first pong of an owner */
+};
 
 struct udp_parked {
     struct wish wish;
     struct udp_parked *prev;
     struct udp_parked *next;
     struct udp_rule *rule; /* the one that forwards; a reference */
+    uint64_t until_ms;     /* how long it may wait for an owner; 0: it waits for the wish */
     struct datagram datagram;
     uint8_t bytes[];
 };
 
 static void dispatch(struct udp_worker *udp, struct udp_rule *rule, const struct datagram *datagram,
-                     bool is_on_demand);
+                     unsigned flags);
 
 static void count_forward(const struct udp_worker *udp, const struct udp_rule *rule,
                           enum forward_fate fate)
@@ -51,6 +58,7 @@ void udp_drop_parked(struct udp_worker *udp)
     while (udp->parked != NULL) {
         parked_free(udp, udp->parked);
     }
+    wheel_clear(&udp->worker->io.wheel, &udp->parked_timer.entry);
 }
 
 static void on_activated(struct wish *wish, bool served)
@@ -61,33 +69,44 @@ static void on_activated(struct wish *wish, bool served)
     struct udp_rule *rule = served ? udp_rule_by_key(worker->proxy, parked->rule->key) : NULL;
     if (rule != NULL && tcp_rule_of(rule->base)->forward == NULL) {
         count_forward(worker->udp, parked->rule, FORWARD_ON_DEMAND);
-        dispatch(worker->udp, rule, &parked->datagram, true);
+        dispatch(worker->udp, rule, &parked->datagram, DISPATCH_ON_DEMAND);
     } else {
         stat_add(&worker->stats, STAT_UDP_UNAVAILABLE, 1);
     }
     parked_free(worker->udp, parked);
 }
 
-static bool park_datagram(struct udp_worker *udp, struct udp_rule *rule,
-                          const struct datagram *datagram)
+/* Returns NULL if the queue is full. */
+static struct udp_parked *parked_new(struct udp_worker *udp, struct udp_rule *rule,
+                                     const struct datagram *datagram)
 {
     size_t size = sizeof(struct udp_parked) + datagram->len;
     if (udp->parked_bytes + size > PARKED_BYTES_MAX) {
-        return false;
+        return NULL;
     }
-    const struct proxy_wish what = {.port = tcp_port_of_key(rule->key), .is_udp = true};
     struct udp_parked *parked = mem_new(size);
-    parked->wish.on_answer = on_activated;
-    if (!wish_make(udp->worker, &parked->wish, &what)) {
-        mem_free(parked);
-        return false;
-    }
     refcnt_get(&rule->refs);
     parked->rule = rule;
     memcpy(parked->bytes, datagram->bytes, datagram->len);
     parked->datagram = (struct datagram){datagram->path, parked->bytes, datagram->len};
     DL_APPEND(udp->parked, parked);
     udp->parked_bytes += size;
+    return parked;
+}
+
+static bool await_activation(struct udp_worker *udp, struct udp_rule *rule,
+                             const struct datagram *datagram)
+{
+    const struct proxy_wish what = {.port = tcp_port_of_key(rule->key), .is_udp = true};
+    struct udp_parked *parked = parked_new(udp, rule, datagram);
+    if (parked == NULL) {
+        return false;
+    }
+    parked->wish.on_answer = on_activated;
+    if (!wish_make(udp->worker, &parked->wish, &what)) {
+        parked_free(udp, parked);
+        return false;
+    }
     return true;
 }
 
@@ -96,7 +115,7 @@ static bool park_datagram(struct udp_worker *udp, struct udp_rule *rule,
 /* Rendezvous hashing, with owners of this zone first. All nodes of a zone agree on a client's
  * owner, and an owner that leaves gives away only its own clients. */
 static const struct endpoint *choose_owner(struct worker *worker, const struct udp_rule *rule,
-                                           const struct addr *peer)
+                                           const struct addr *peer, bool *ret_is_pending)
 {
     const struct endpoint_set *set = backend_endpoints(tcp_rule_of(rule->base)->targets[0].backend);
     uint64_t hash = hash_mix64(affinity_client_key(peer) + addr_port(peer));
@@ -106,7 +125,10 @@ static const struct endpoint *choose_owner(struct worker *worker, const struct u
         const struct endpoint *owner = set->entries[i].endpoint;
         uint64_t score = (uint64_t)(owner->locality == LOCALITY_SAME_ZONE) << 63 |
                          hash_mix64(owner->identity ^ hash) >> 1;
-        if (score >= best_score && datagram_hop_reaches(worker, &owner->addr)) {
+        enum datagram_reach reach =
+            score >= best_score ? datagram_hop_reach(worker, &owner->addr) : REACH_NONE;
+        if (reach != REACH_NONE) {
+            *ret_is_pending = reach == REACH_PENDING;
             best = owner;
             best_score = score;
         }
@@ -114,9 +136,67 @@ static const struct endpoint *choose_owner(struct worker *worker, const struct u
     return best;
 }
 
+static void on_parked_timer(struct wheel_timer *timer);
+
+static void set_parked_timer(struct udp_worker *udp)
+{
+    if (!udp->is_parked_timer_set) {
+        udp->is_parked_timer_set = true;
+        udp->parked_timer.entry.kind = WHEEL_CALLBACK;
+        udp->parked_timer.on_timeout = on_parked_timer;
+        worker_deadline(udp->worker, &udp->parked_timer.entry, 1);
+    }
+}
+
+static void on_parked_timer(struct wheel_timer *timer)
+{
+    struct udp_worker *udp = CONTAINER_OF(timer, struct udp_worker, parked_timer);
+    struct worker *worker = udp->worker;
+    struct udp_parked *parked, *next;
+    udp->is_parked_timer_set = false;
+    worker_online(worker);
+    DL_FOREACH_SAFE (udp->parked, parked, next) {
+        if (parked->until_ms == 0) {
+            continue;
+        }
+        struct udp_rule *rule = udp_rule_by_key(worker->proxy, parked->rule->key);
+        bool is_pending = false;
+        if (rule != NULL && tcp_rule_of(rule->base)->forward != NULL &&
+            worker_now(worker) < parked->until_ms) {
+            (void)choose_owner(worker, rule, &parked->datagram.path.peer, &is_pending);
+        }
+        if (is_pending) {
+            set_parked_timer(udp);
+            continue;
+        }
+        if (rule != NULL) {
+            dispatch(udp, rule, &parked->datagram, DISPATCH_NO_WAIT);
+        } else {
+            stat_add(&worker->stats, STAT_UDP_UNAVAILABLE, 1);
+        }
+        parked_free(udp, parked);
+    }
+}
+
+/* Relaying at once would lose the datagram behind a firewall, and serving it here would activate
+ * routes after every start. Returns false if the queue is full. */
+static bool await_owner(struct udp_worker *udp, struct udp_rule *rule,
+                        const struct datagram *datagram)
+{
+    /* Half of the queue stays free for the activation that may follow. */
+    struct udp_parked *parked =
+        udp->parked_bytes < PARKED_BYTES_MAX / 2 ? parked_new(udp, rule, datagram) : NULL;
+    if (parked == NULL) {
+        return false;
+    }
+    parked->until_ms = worker_now(udp->worker) + OWNER_WAIT_MS;
+    set_parked_timer(udp);
+    return true;
+}
+
 /* Returns false if this node should serve the datagram itself. */
-static bool relay(struct udp_worker *udp, const struct udp_rule *rule,
-                  const struct datagram *datagram)
+static bool relay(struct udp_worker *udp, struct udp_rule *rule, const struct datagram *datagram,
+                  unsigned flags)
 {
     struct worker *worker = udp->worker;
     const struct rule *base = tcp_rule_of(rule->base);
@@ -128,8 +208,12 @@ static bool relay(struct udp_worker *udp, const struct udp_rule *rule,
         count_forward(udp, rule, FORWARD_REFUSED);
         return true;
     }
+    bool is_pending = false;
+    const struct endpoint *owner = choose_owner(worker, rule, &datagram->path.peer, &is_pending);
+    if (is_pending && (flags & DISPATCH_NO_WAIT) == 0 && await_owner(udp, rule, datagram)) {
+        return true;
+    }
     count_forward(udp, rule, FORWARD_SENT);
-    const struct endpoint *owner = choose_owner(worker, rule, &datagram->path.peer);
     const struct envelope envelope = {ENVELOPE_UDP, rule->key, *datagram};
     if (owner != NULL && datagram_hop_relay(worker, &owner->addr, &envelope)) {
         forwarding_count_zone(base->forward, worker->io.idx, owner, HOP_UDP);
@@ -186,7 +270,7 @@ static bool continue_flow(struct udp_flow *flow, const struct udp_rule *rule,
 }
 
 static void dispatch(struct udp_worker *udp, struct udp_rule *rule, const struct datagram *datagram,
-                     bool is_on_demand)
+                     unsigned flags)
 {
     struct stats *stats = &udp->worker->stats;
     if (UNLIKELY(is_loop(udp, rule, &datagram->path))) {
@@ -194,7 +278,7 @@ static void dispatch(struct udp_worker *udp, struct udp_rule *rule, const struct
         return;
     }
     if (tcp_rule_of(rule->base)->forward != NULL) {
-        if (!relay(udp, rule, datagram) && !park_datagram(udp, rule, datagram)) {
+        if (!relay(udp, rule, datagram, flags) && !await_activation(udp, rule, datagram)) {
             stat_add(stats, STAT_UDP_UNAVAILABLE, 1);
         }
         return;
@@ -202,7 +286,7 @@ static void dispatch(struct udp_worker *udp, struct udp_rule *rule, const struct
     struct udp_flow *flow = udp_table_find(udp, &datagram->path);
     struct endpoint *avoid = NULL;
     if (flow == NULL || !continue_flow(flow, rule, datagram, &avoid)) {
-        udp_flow_open(udp, rule, datagram, avoid, is_on_demand);
+        udp_flow_open(udp, rule, datagram, avoid, (flags & DISPATCH_ON_DEMAND) != 0);
         endpoint_unref(avoid);
     }
 }
@@ -213,7 +297,7 @@ static void receive_for(struct worker *worker, struct udp_rule *rule,
     if (rule == NULL || worker->stopping) {
         stat_add(&worker->stats, STAT_UDP_UNAVAILABLE, 1);
     } else {
-        dispatch(udp_worker_of(worker), rule, datagram, false);
+        dispatch(udp_worker_of(worker), rule, datagram, 0);
     }
 }
 

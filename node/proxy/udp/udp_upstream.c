@@ -17,6 +17,7 @@
 enum {
     HELD_BYTES_MAX = 4096,
     TRUSTED_MS = 10000, /* after a response, only a closed port ends the flow */
+    SILENT_SKIPS_MAX = 8,
 };
 
 static void on_events(struct poller_item *item, uint32_t events);
@@ -49,6 +50,41 @@ static struct place_ask ask_for(const struct udp_flow *flow)
                               .hash = is_hashed ? affinity_client_key(&flow->key.peer) : 0,
                               .tried = flow->attempt.tried,
                               .tried_count = flow->attempt.tried_count};
+}
+
+/* Exchanges the place at a silent endpoint for one at a better endpoint, if there is one. */
+static struct endpoint *avoid_silence(struct udp_flow *flow, struct endpoint *first)
+{
+    const struct proxy_udp *config = &flow->rule->config;
+    enum udp_silence silence = config->has_responses && config->responses != 0
+                                   ? udp_silence_check(flow, first)
+                                   : UDP_SILENCE_NONE;
+    flow->is_silent = silence == UDP_SILENCE_TRIAL;
+    if (LIKELY(silence != UDP_SILENCE_AVOID)) {
+        return first;
+    }
+    struct endpoint *tried[ATTEMPTS_MAX + SILENT_SKIPS_MAX];
+    struct place_ask ask = ask_for(flow);
+    for (size_t i = 0; i < ask.tried_count; i++) {
+        tried[i] = ask.tried[i];
+    }
+    ask.tried = tried;
+    struct endpoint *other = first;
+    for (size_t i = 0; i < SILENT_SKIPS_MAX; i++) {
+        tried[ask.tried_count++] = other;
+        if (place_take(flow->worker, &ask, &other) != PLACE_TAKEN) {
+            break;
+        }
+        bool has_failed = (endpoint_flags(other) & (ENDPOINT_SKIPPED | ENDPOINT_OUT)) != 0;
+        silence = has_failed ? UDP_SILENCE_AVOID : udp_silence_check(flow, other);
+        if (silence != UDP_SILENCE_AVOID) {
+            place_give_back(flow->worker, flow->backend, first);
+            flow->is_silent = silence == UDP_SILENCE_TRIAL;
+            return other;
+        }
+        place_give_back(flow->worker, flow->backend, other);
+    }
+    return first;
 }
 
 /* Returns 0 or an errno. */
@@ -87,7 +123,7 @@ void udp_upstream_close(struct udp_flow *flow)
     }
 }
 
-static enum attempt_action report(struct udp_flow *flow, enum lost lost, int error)
+static enum attempt_action report(struct udp_flow *flow, enum lost lost, int error, bool blameless)
 {
     const struct attempt_context context = {.stats = &flow->worker->stats,
                                             .worker_idx = flow->worker->io.idx,
@@ -95,7 +131,7 @@ static enum attempt_action report(struct udp_flow *flow, enum lost lost, int err
                                             .backend = flow->backend,
                                             .endpoint = flow->endpoint};
     const struct attempt_failure failure = {
-        .lost = lost, .error = error, .retryable = flow->can_retry};
+        .lost = lost, .error = error, .retryable = flow->can_retry, .blameless = blameless};
     return attempt_failed(&flow->attempt, &context, &failure);
 }
 
@@ -103,7 +139,7 @@ static enum attempt_action report(struct udp_flow *flow, enum lost lost, int err
 static bool leave_for_retry(struct udp_flow *flow, int error)
 {
     enum lost lost = attempt_classify(error);
-    if (report(flow, lost, error) != ATTEMPT_RETRY) {
+    if (report(flow, lost, error, false) != ATTEMPT_RETRY) {
         udp_flow_end(flow, lost == LOST_LOCAL ? EXCHANGE_END_RESOURCE : EXCHANGE_END_ENDPOINT,
                      flow->attempt.failure);
         return false;
@@ -160,6 +196,7 @@ bool udp_upstream_open(struct udp_flow *flow)
                          has_failed ? flow->attempt.failure : REASON_NO_ENDPOINT);
             return false;
         }
+        endpoint = avoid_silence(flow, endpoint);
         endpoint_ref(endpoint);
         flow->endpoint = endpoint;
         int error = dial(flow);
@@ -244,7 +281,8 @@ void udp_upstream_check(struct udp_flow *flow)
         backend_good_ms(flow->worker->proxy, flow->backend, &flow->endpoint->addr) <=
             flow->waiting_ms) {
         flow->is_silent = true;
-        (void)report(flow, LOST_TIMEOUT, 0); /* nothing is held that could be sent again */
+        /* Nothing is held that could be sent again. */
+        (void)report(flow, LOST_TIMEOUT, 0, !udp_silence_note(flow));
     }
 }
 

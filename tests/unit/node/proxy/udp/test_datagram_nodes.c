@@ -47,12 +47,11 @@ static void test_a_dead_member_is_gone_after_it_ignores_pings(UNUSED void **stat
                                      member("b", "192.0.2.2:7947", 7948, true)};
     struct datagram_nodes *nodes = datagram_nodes_new(NULL, members, 2);
     struct datagram_node *dead = named(nodes, "a");
-    assert_false(datagram_node_begin_ping(named(nodes, "b"), 1000));
-    assert_true(datagram_node_begin_ping(dead, 1000));
-    assert_false(datagram_node_begin_ping(dead, 1100));
-    assert_true(datagram_node_begin_ping(dead, 1200));
+    assert_true(datagram_node_begin_ping(dead, 1000, false));
+    assert_false(datagram_node_begin_ping(dead, 1100, false));
+    assert_true(datagram_node_begin_ping(dead, 1200, false));
     assert_false(datagram_node_is_gone(dead, 60000));
-    assert_true(datagram_node_begin_ping(dead, 1400));
+    assert_true(datagram_node_begin_ping(dead, 1400, false));
     assert_false(datagram_node_is_gone(dead, 1999));
     assert_true(datagram_node_is_gone(dead, 2000));
 
@@ -66,11 +65,41 @@ static void test_a_dead_member_is_gone_after_it_ignores_pings(UNUSED void **stat
     mem_free(nodes);
 }
 
+static void test_a_running_member_is_reachable_while_it_answers(UNUSED void **state)
+{
+    const struct proxy_member members[] = {member("a", "192.0.2.1:7947", 7948, true),
+                                           member("b", "192.0.2.2:7947", 0, true)};
+    struct datagram_nodes *old = datagram_nodes_new(NULL, members, 1);
+    assert_int_equal(datagram_node_reach(named(old, "a")), REACH_PENDING);
+    assert_true(datagram_node_begin_ping(named(old, "a"), 1000, false));
+    datagram_node_note_pong(named(old, "a"));
+
+    struct datagram_nodes *nodes = datagram_nodes_new(old, members, 2);
+    struct datagram_node *node = named(nodes, "a");
+    assert_int_equal(datagram_node_reach(named(nodes, "b")), REACH_NONE);
+    assert_false(datagram_node_begin_ping(node, 1400, true));
+    assert_false(datagram_node_begin_ping(node, 10000, false));
+    for (uint64_t now_ms = 10000; now_ms < 11600; now_ms += DATAGRAM_PING_RETRY_MS) {
+        assert_int_equal(datagram_node_reach(node), REACH_PROVEN);
+        assert_true(datagram_node_begin_ping(node, now_ms, true));
+    }
+    assert_int_equal(datagram_node_reach(node), REACH_NONE);
+    assert_false(datagram_node_is_in_doubt(node, 11600));
+    assert_false(datagram_node_is_gone(node, 60000));
+    assert_false(datagram_node_begin_ping(node, 11600, true));
+    assert_true(datagram_node_begin_ping(node, 12400, false));
+    datagram_node_note_pong(node);
+    assert_int_equal(datagram_node_reach(node), REACH_PROVEN);
+    mem_free(nodes);
+    mem_free(old);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_members_are_found_by_tag_and_address),
         cmocka_unit_test(test_a_dead_member_is_gone_after_it_ignores_pings),
+        cmocka_unit_test(test_a_running_member_is_reachable_while_it_answers),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
