@@ -16,6 +16,8 @@ enum {
     KEEP_ALIVE_MAX_MS = 15000, /* below the UDP timeout of most NATs */
 };
 
+static const struct client_conn_ops conn_ops;
+
 static struct quic_conn *of_client(const struct client_conn *client)
 {
     return CONTAINER_OF(unconst(client), struct quic_conn, client);
@@ -101,33 +103,47 @@ void quic_conn_close(struct quic_conn *conn, enum quic_error_kind kind, uint64_t
     quic_flush_soon(conn);
 }
 
-/* A few bytes behind a gap in each stream make ngtcp2 allocate much, so clients pay little for it.
- */
-static bool fits_memory(struct quic_conn *conn)
+static struct quic_conn *find_largest(struct quic_conn *largest)
 {
-    struct quic_worker *quic = conn->mux.worker->quic;
+    for (struct client_conn *at = largest->mux.worker->clients; at != NULL; at = at->next) {
+        if (at->ops == &conn_ops && of_client(at)->excess_bytes > largest->excess_bytes) {
+            largest = of_client(at);
+        }
+    }
+    return largest;
+}
+
+/* A few bytes behind a gap in each stream make ngtcp2 allocate much, so memory is cheap for a
+ * client. When the worker's budget is used up, the connection that has most of it is closed. */
+static void limit_memory(struct quic_conn *conn)
+{
+    struct worker *worker = conn->mux.worker;
     size_t bytes = conn->memory.bytes + conn->h3.section_bytes;
     size_t excess = bytes > ORDINARY_BYTES ? bytes - ORDINARY_BYTES : 0;
-    bool has_grown = excess > conn->excess_bytes;
-    quic->excess_bytes += excess - conn->excess_bytes;
+    worker->quic->excess_bytes += excess - conn->excess_bytes;
     conn->excess_bytes = excess;
-    return !has_grown ||
-           (bytes <= (conn->state == QUIC_OPEN ? OPEN_BYTES_MAX : OPENING_BYTES_MAX) &&
-            quic->excess_bytes <= EXCESS_BYTES_MAX);
+    bool is_too_large = bytes > (conn->state == QUIC_OPEN ? OPEN_BYTES_MAX : OPENING_BYTES_MAX);
+    if (UNLIKELY(is_too_large || worker->quic->excess_bytes > EXCESS_BYTES_MAX)) {
+        struct quic_conn *victim = is_too_large ? conn : find_largest(conn);
+        worker->quic->excess_bytes -= victim->excess_bytes;
+        victim->excess_bytes = 0;
+        stat_add(&worker->stats, STAT_H3_MEMORY, 1);
+        (void)quic_conn_fail(victim, QUIC_ERROR_HTTP3, H3_EXCESSIVE_LOAD);
+    }
 }
 
 bool quic_conn_check(struct quic_conn *conn, int rv)
 {
     struct stats *stats = &conn->mux.worker->stats;
+    if (rv == 0 && conn->error.kind == QUIC_ERROR_NONE) {
+        limit_memory(conn);
+    }
     if (conn->error.kind != QUIC_ERROR_NONE || rv == NGTCP2_ERR_DRAINING ||
         rv == NGTCP2_ERR_DROP_CONN || rv == NGTCP2_ERR_RETRY || rv == NGTCP2_ERR_IDLE_CLOSE) {
         quic_conn_close(conn, QUIC_ERROR_SILENT, 0);
     } else if (rv != 0) {
         stat_add(stats, STAT_H3_FAULT, 1);
         quic_conn_close(conn, QUIC_ERROR_TRANSPORT, ngtcp2_err_infer_quic_transport_error_code(rv));
-    } else if (UNLIKELY(!fits_memory(conn))) {
-        stat_add(stats, STAT_H3_MEMORY, 1);
-        quic_conn_close(conn, QUIC_ERROR_HTTP3, H3_EXCESSIVE_LOAD);
     }
     return conn->state != QUIC_CLOSED;
 }
@@ -447,18 +463,19 @@ static uint64_t conn_oldest_response_ms(const struct client_conn *client)
 void quic_drain_all(struct worker *worker)
 {
     for (struct client_conn *client = worker->clients; client != NULL; client = client->next) {
-        if (client->ops->drain == conn_drain) {
+        if (client->ops == &conn_ops) {
             conn_drain(client, true);
         }
     }
 }
 
+static const struct client_conn_ops conn_ops = {conn_drain, conn_abort, conn_list_holders,
+                                                conn_oldest_response_ms};
+
 struct quic_conn *quic_conn_new(struct worker *worker, const struct quic_datagram *in)
 {
-    static const struct client_conn_ops ops = {conn_drain, conn_abort, conn_list_holders,
-                                               conn_oldest_response_ms};
     struct quic_conn *conn = mem_new(sizeof(*conn));
-    conn->client.ops = &ops;
+    conn->client.ops = &conn_ops;
     conn->client.acceptor = in->acceptor;
     conn->path = in->datagram.path;
     set_client(conn, &conn->path.peer);

@@ -21,7 +21,8 @@ enum {
     HELD_OVERHEAD = 256,    /* so that the number of small datagrams is bounded too */
     RELAYS_MAX = 4096,      /* of a worker; the oldest makes room */
     RELAY_MS = 8000,
-    SILENCE_MS = 250, /* a client's first retransmission comes later than this */
+    SILENCE_MS = 250,     /* a client's first retransmission comes later than this */
+    LAST_OWNER_MS = 2500, /* covers a lost first flight, for which the owner is not to blame */
     OWNERS_MAX = 2,
     CANDIDATES_MAX = 16,
 };
@@ -125,7 +126,8 @@ static const struct endpoint *pick_owner(struct worker *worker, const struct qui
     return NULL;
 }
 
-/* Returns false if no owner is left, or the host is no longer another node's. */
+/* Moves on to another owner if there is one. Returns false if no owner is left, or the host is no
+ * longer another node's. */
 static bool try_next_owner(struct worker *worker, struct quic_relay *relay)
 {
     worker_online(worker);
@@ -141,6 +143,11 @@ static bool try_next_owner(struct worker *worker, struct quic_relay *relay)
         forwarding_count(rule->forward, worker->io.idx, FORWARD_SENT, HOP_TLS);
     }
     const struct endpoint *owner = pick_owner(worker, relay, rule->targets[0].backend);
+    if (owner == NULL && relay->owner_count != 0 &&
+        worker_now(worker) - relay->sent_ms < LAST_OWNER_MS &&
+        datagram_hop_reach(worker, &relay->owners[relay->owner_count - 1]) != REACH_NONE) {
+        return true;
+    }
     if (owner == NULL) {
         forwarding_count(rule->forward, worker->io.idx, FORWARD_FAILED, HOP_TLS);
         return false;
@@ -212,9 +219,9 @@ bool quic_relay_continue(struct worker *worker, const struct quic_datagram *in, 
         addr_compare(&in->datagram.path.peer, &relay->path.peer) != 0) {
         return true; /* it is dropped */
     }
-    if (worker_now(worker) - relay->sent_ms < SILENCE_MS) {
+    if (worker_now(worker) - relay->sent_ms < SILENCE_MS || try_next_owner(worker, relay)) {
         quic_relay(worker, &relay->owners[relay->owner_count - 1], in);
-    } else if (!try_next_owner(worker, relay)) {
+    } else {
         serve_here(worker, relay, in->acceptor);
         forget(quic, relay);
     }
