@@ -238,6 +238,24 @@ void quic_flush_soon(struct quic_conn *conn)
     }
 }
 
+/* It runs before the task that frees a closed connection. */
+static void on_early_task(struct task *task)
+{
+    struct quic_conn *conn = CONTAINER_OF(task, struct quic_conn, early_task);
+    conn->is_queued_early = false;
+    if (conn->state != QUIC_CLOSED) {
+        flush(conn);
+    }
+}
+
+void quic_flush_early(struct quic_conn *conn)
+{
+    if (!conn->is_queued_early) {
+        conn->is_queued_early = true;
+        worker_defer(conn->mux.worker, &conn->early_task, on_early_task);
+    }
+}
+
 void quic_conn_timeout(struct quic_conn *conn, uint64_t now_ns)
 {
     if (conn->expiry_ns <= now_ns || conn->resume_ns != 0 || conn->is_queued) {

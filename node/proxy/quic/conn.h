@@ -78,6 +78,7 @@ struct quic_conn {
     struct agenda_entry timer;       /* in nanoseconds */
     struct wheel_timer http_timer;
     struct task task;    /* flushes it, or frees it */
+    struct task early_task; /* flushes it at the end of the event */
     uint64_t expiry_ns;  /* of ngtcp2's next timer */
     uint64_t resume_ns;  /* pacing lets it send again; 0: it does not wait for that */
     uint64_t paced_ns;   /* `credit` was last refilled */
@@ -87,6 +88,7 @@ struct quic_conn {
     enum quic_state state;
     enum tls_quic_suite suite;
     bool is_queued;      /* `task` */
+    bool is_queued_early;
     bool has_black_hole; /* large datagrams may no longer arrive */
     bool keeps_alive;    /* ngtcp2 sends PING frames */
 };
@@ -135,7 +137,9 @@ bool quic_conn_check(struct quic_conn *conn, int rv);
 int quic_conn_fail(struct quic_conn *conn, enum quic_error_kind kind, uint64_t code);
 /* Closes it now; not from its own callbacks. The memory stays until the end of the turn. */
 void quic_conn_close(struct quic_conn *conn, enum quic_error_kind kind, uint64_t code);
+/* At the end of the turn, and at the end of the event. */
 void quic_flush_soon(struct quic_conn *conn);
+void quic_flush_early(struct quic_conn *conn);
 void quic_set_callbacks(ngtcp2_callbacks *callbacks);
 /* ngtcp2 sees one local address, so packets that come by another node are no migration. */
 ngtcp2_path quic_library_path(const struct addr *peer);

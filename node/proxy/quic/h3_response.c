@@ -236,6 +236,9 @@ static void send_data(struct client_stream *base, const char *bytes, size_t len)
     }
     put(stream, bytes, len);
     wrote(stream, base->ended);
+    if (stream->unsent > SOCK_FULL_BYTES) { /* while the bytes are in the cache, and before the next read */
+        quic_flush_early(conn_of(stream));
+    }
 }
 
 static void send_end(struct client_stream *base, struct http_fields trailers)
