@@ -77,17 +77,17 @@ struct quic_conn {
     struct datagram_path other_path; /* of the address that was used last besides it */
     struct agenda_entry timer;       /* in nanoseconds */
     struct wheel_timer http_timer;
-    struct task task;    /* flushes it, or frees it */
+    struct task task;       /* flushes it, or frees it */
     struct task early_task; /* flushes it at the end of the event */
-    uint64_t expiry_ns;  /* of ngtcp2's next timer */
-    uint64_t resume_ns;  /* pacing lets it send again; 0: it does not wait for that */
-    uint64_t paced_ns;   /* `credit` was last refilled */
-    int64_t credit;      /* bytes that pacing allows now */
-    size_t excess_bytes; /* of memory, beyond what every connection may have */
+    uint64_t expiry_ns;     /* of ngtcp2's next timer */
+    uint64_t resume_ns;     /* pacing lets it send again; 0: it does not wait for that */
+    uint64_t paced_ns;      /* `credit` was last refilled */
+    int64_t credit;         /* bytes that pacing allows now */
+    size_t excess_bytes;    /* of memory, beyond what every connection may have */
     struct quic_error error;
     enum quic_state state;
     enum tls_quic_suite suite;
-    bool is_queued;      /* `task` */
+    bool is_queued; /* `task` */
     bool is_queued_early;
     bool has_black_hole; /* large datagrams may no longer arrive */
     bool keeps_alive;    /* ngtcp2 sends PING frames */

@@ -136,10 +136,11 @@ static int create(struct quic_conn *conn, void *arg)
     settings.handshake_timeout = UINT64_MAX; /* http_timer has it */
     settings.max_tx_udp_payload_size = QUIC_DATAGRAM_MAX;
 #ifdef NGTCP2_SETTINGS_V2
-    /* Tunnels, Ethernet, PPPoE, the minimum of IPv6, and jumbo frames. Browsers allow no jumbo
-     * datagrams. */
-    static const uint16_t probes[] = {QUIC_RELAYED_DATAGRAM_MAX, QUIC_DATAGRAM_MAX, 1492 - 48,
-                                      1280 - 48, QUIC_JUMBO_MAX};
+    /* Tunnels, Ethernet with IPv4 and with IPv6, PPPoE, the minimum of IPv6, and jumbo frames,
+     * which browsers do not allow. A size is skipped if a smaller one failed or a larger one
+     * worked. */
+    static const uint16_t probes[] = {
+        QUIC_RELAYED_DATAGRAM_MAX, 1500 - 28, 1500 - 48, 1492 - 48, 1280 - 48, QUIC_JUMBO_MAX};
     settings.max_tx_udp_payload_size = QUIC_JUMBO_MAX;
     settings.pmtud_probes = probes;
     settings.pmtud_probeslen = ARRAY_LEN(probes);

@@ -11,7 +11,7 @@ enum {
     UNACKNOWLEDGED_MAX = 8 << 20, /* of a connection: 640 Mbit/s at a round trip of 100 ms */
     WORKER_UNACKNOWLEDGED_MAX = 256 << 20,
     UNACKNOWLEDGED_MIN = 64 << 10, /* of a connection, while its worker is at that limit */
-    TURN_BYTES = 16384,
+    TURN_BYTES = 32768,
     FIRST_CHUNK_MAX = 16000,
     BYTES_PER_UNIT = 1024, /* of the flood budget */
 };
@@ -86,7 +86,8 @@ void h3_offer(struct quic_conn *conn, struct h3_offer *offer)
     }
     size_t left = stream->unsent;
     size_t at = stream->cursor_at;
-    for (struct chunk *chunk = stream->cursor; left != 0 && offer->data_count < H3_OFFER_PIECES;
+    for (struct chunk *chunk = stream->cursor;
+         left != 0 && stream->unsent - left < QUIC_JUMBO_MAX && offer->data_count < H3_OFFER_PIECES;
          chunk = chunk->next, at = 0) {
         offer->data[offer->data_count++] =
             (ngtcp2_vec){(uint8_t *)chunk->bytes + at, chunk->end - at};
@@ -94,7 +95,9 @@ void h3_offer(struct quic_conn *conn, struct h3_offer *offer)
     }
     offer->stream = stream;
     offer->stream_id = stream->base.id;
-    offer->flags = (stream->ready_next != NULL ? NGTCP2_WRITE_STREAM_FLAG_MORE : 0) |
+    offer->flags = (stream->ready_next != NULL && stream->unsent < QUIC_JUMBO_MAX
+                        ? NGTCP2_WRITE_STREAM_FLAG_MORE
+                        : 0) |
                    (left == 0 && stream->has_fin ? NGTCP2_WRITE_STREAM_FLAG_FIN : 0);
 }
 
@@ -121,7 +124,9 @@ void h3_taken(struct quic_conn *conn, const struct h3_offer *offer, size_t len)
     if (stream->takes_turns && stream->turn_bytes >= TURN_BYTES) {
         unschedule(&conn->h3, stream);
     }
-    h3_schedule(stream);
+    if (stream->unsent == 0 || stream->ready_prev == NULL) {
+        h3_schedule(stream);
+    }
     h3_stream_changed(stream);
 }
 
@@ -236,7 +241,8 @@ static void send_data(struct client_stream *base, const char *bytes, size_t len)
     }
     put(stream, bytes, len);
     wrote(stream, base->ended);
-    if (stream->unsent > SOCK_FULL_BYTES) { /* while the bytes are in the cache, and before the next read */
+    if (stream->unsent >
+        SOCK_FULL_BYTES) { /* while the bytes are in the cache, and before the next read */
         quic_flush_early(conn_of(stream));
     }
 }
