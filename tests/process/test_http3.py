@@ -92,6 +92,16 @@ def test_authentication(site, dial):
     assert len(site.origin.requests) == 2
 
 
+def test_a_request_body_waits_for_forward_authentication(site, dial):
+    judge = site.own(Script())
+    site.apply(backend("judge", judge.address))
+    peer = dial(site.host(auth={"forward": {"backend": "judge"}}))
+    assert peer.ask(method="POST", body=bytes(200_000))[0] == 200
+    judge.answer = b"HTTP/1.1 403 Forbidden\r\nContent-Length: 0\r\n\r\n"
+    assert peer.ask(method="POST", body=bytes(200_000))[0] == 403
+    assert [request[2] for request in site.origin.requests] == [bytes(200_000)]
+
+
 def test_the_cache_is_shared_with_tcp(site, dial):
     body = bytes(range(256)) * 2000
     site.origin.answer = b"HTTP/1.1 200 OK\r\nCache-Control: max-age=600\r\nContent-Length: 512000\r\n\r\n" + body

@@ -4,6 +4,7 @@ import contextlib
 import ctypes
 import os
 import re
+import signal
 import socket
 import threading
 import time
@@ -99,6 +100,14 @@ def test_retry_under_load(start, own):
         assert own(quic.Connection(nat.port)).end() == quic.INVALID_TOKEN
     foreign = own(h3.connect(driver, token=os.urandom(40)))
     assert foreign.link.retries == 1 and foreign.ask()[0] == 200, "another server's token counts as none"
+
+
+def test_a_burst_of_handshakes_is_served_in_turn(start, own):
+    driver, _ = start()
+    os.kill(driver.process.pid, signal.SIGSTOP)
+    links = [own(quic.Connection(driver.https_port)) for _ in range(20)]
+    os.kill(driver.process.pid, signal.SIGCONT)
+    assert [link.established().retries for link in links] == [0] * 20
 
 
 def test_retry_for_forged_clients_that_close_at_once(start, own):
@@ -289,18 +298,38 @@ def test_an_endpoint_that_does_not_read_holds_back_only_its_stream(start, own):
 
 
 @pytest.mark.memory
+def send_after_gaps(peer, streams=60, step=650):
+    """Sixty streams stay within the window of the connection."""
+    window = peer.link.quic._remote_max_stream_data_bidi_remote
+    with contextlib.suppress(quic.Closed):
+        for number in range(0, 4 * streams, 4):
+            peer.link.send_frame(b"".join(b"\x0e" + h3.varint(number) + h3.varint(at) + b"\1x"
+                                          for at in range(1, window, step)))
+            peer.link.wait(lambda: not peer.link.quic.raw_frames)
+        peer.ping()
+
+
 def test_data_after_gaps_is_bounded(start, own):
     """Single bytes all over the windows of all streams make the library allocate a buffer for each."""
     driver, _ = start()
     peer, before = own(h3.connect(driver)), driver.memory_kib()
-    window = peer.link.quic._remote_max_stream_data_bidi_remote
-    with contextlib.suppress(quic.Closed):
-        for number in range(0, 400, 4):
-            peer.link.send_frame(b"".join(b"\x0e" + h3.varint(number) + h3.varint(at) + b"\1x"
-                                          for at in range(1, window, max(window // 100, 2))))
-            peer.link.wait(lambda: not peer.link.quic.raw_frames)
-        peer.ping()
-    assert growth_is_below(driver, before, 16 << 10) and own(h3.connect(driver)).ask()[0] == 200
+    send_after_gaps(peer)
+    assert not peer.link.closed and growth_is_below(driver, before, 16 << 10) and own(h3.connect(driver)).ask()[0] == 200
+
+
+@pytest.mark.long
+def test_a_worker_at_its_memory_budget_closes_the_largest_connections(start, own):
+    driver, _ = start(client_header_ms=600_000)
+    for _ in range(90):
+        send_after_gaps(own(h3.connect(driver)), step=8000)
+    closed = driver.metrics()['skein_http3_faults_total{reason="memory"}']
+    assert 0 < closed < 45
+    modest = own(h3.connect(driver))
+    for hog in range(3):
+        send_after_gaps(modest, 10 * (hog + 1), step=8000)
+        send_after_gaps(own(h3.connect(driver)), step=8000)
+    modest.ping()
+    assert driver.metrics()['skein_http3_faults_total{reason="memory"}'] >= closed + 3
 
 
 @pytest.mark.timing
@@ -345,6 +374,30 @@ def test_timeouts_of_streams_and_connections(start, own):
     assert peer.end() == h3.NO_ERROR and peer.goaway == 8
     assert silent.end() in (h3.NO_ERROR, quic.IDLE) and cut.end() and not head.body.startswith(b"ok")
     until(lambda: driver.connections() == 0, "the connections are gone")
+
+
+def test_a_reset_that_the_client_ignores_ends_the_connection_after_the_other_requests(start, own):
+    driver, origin = start(client_ms=int(250 * SLOW), server_ms=60000)
+    peer = own(h3.connect(driver))
+    slow, ignored = peer.open("/wait"), peer.open(method="POST", end=False)
+    with peer.link.acting() as state:
+        state._streams[ignored.number].sender.reset = lambda error_code: None
+    assert peer.answer(ignored)[0] == 408
+    peer.until(lambda: peer.goaway == 8)
+    origin.release.set()
+    assert peer.answer(slow)[0] == 200 and peer.end() == h3.NO_ERROR
+
+
+def test_a_download_continues_when_the_path_no_longer_carries_large_datagrams(start, own):
+    driver, _ = start()
+    with quic.Forwarder(driver.https_port, log=[]) as path:
+        peer = own(h3.Peer(path.port))
+        download = peer.open("/endless")
+        peer.until(lambda: sum(len(datagram) > 1300 for _, datagram in path.log) > 20)
+        path.drop = lambda datagram, _: len(datagram) > 1200
+        wanted = len(download.body) + (2 << 20)
+        peer.until(lambda: len(download.body) > wanted)
+        assert path.dropped
 
 
 def test_a_client_that_disappears(start):

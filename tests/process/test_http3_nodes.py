@@ -233,6 +233,20 @@ def test_a_non_owner_relays_and_the_owner_sees_the_client(trio):
     assert steered(front, "owner") >= 6
 
 
+def test_a_lost_first_flight_is_relayed_again(trio):
+    owner, front, _ = trio.nodes
+    before, sent = owner.api.metric("skein_http3_connections_total"), []
+
+    def drop_until_the_client_repeats(_, to_server):
+        sent.extend([time.monotonic()] * to_server)
+        return not to_server and sent[-1] - sent[0] < 0.5
+
+    with quic.Forwarder(front.https_port, drop=drop_until_the_client_repeats) as lossy:
+        with h3.Peer(lossy.port, "owned.test") as peer:
+            assert peer.ask("/upload")[0] == 200 and lossy.dropped
+    assert owner.api.metric("skein_http3_connections_total") == before + 1
+
+
 def test_gtlsclient_downloads_through_a_non_owner(trio, tmp_path):
     front = trio.nodes[1]
     before = count(front, "hop_datagrams", direction="in")
