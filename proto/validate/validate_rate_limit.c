@@ -217,9 +217,13 @@ void check_udp_rate_limit(struct faults *faults, const Skein__RateLimit *limit)
     if (limit->has_connections) {
         check_absent(faults, "rateLimit.connections", true,
                      "in a UdpRoute; use limits.flows or limits.flowsPerClient");
-    } else if (!limit->has_requests) {
-        fault_field(faults, "rateLimit.requests", "is missing; expected a number of new flows");
-    } else {
-        check_list(faults, &(struct limit_list){.single = limit, .in_port_route = "in a UdpRoute"});
+        return;
     }
+    if (!limit->has_requests) {
+        fault_field(faults, "rateLimit.requests", "is missing; expected a number of new flows");
+    }
+    Skein__RateLimit rest = *limit; /* its other errors are reported too */
+    rest.requests = limit->has_requests ? limit->requests : 1;
+    rest.has_requests = true;
+    check_list(faults, &(struct limit_list){.single = &rest, .in_port_route = "in a UdpRoute"});
 }

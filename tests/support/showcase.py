@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from support.api import backend, route, tcp_route
+from support.api import backend, route, tcp_route, udp_route
 from support.cluster import Cluster
 from support.netns import private_network
 from support.origin import Origin
@@ -38,7 +38,8 @@ def objects(folder: Path, address: str) -> list[Any]:
             backend("web", address, healthCheck={"type": "Tcp", "interval": "1s", "sharing": "Never"},
                     limits={"requestsPerEndpoint": 1000, "scope": "Cluster"}),
             route("shop", HOST, "web", tls={"termination": "Edge", "insecure": "Allow"}, cache={}),
-            tcp_route("db", 9000, "web")]
+            tcp_route("db", 9000, "web"),
+            backend("dns", address, protocol="Udp"), udp_route("dns", 9053, "dns")]
 
 
 @contextlib.contextmanager

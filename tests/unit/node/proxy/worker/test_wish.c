@@ -79,7 +79,7 @@ static void make(size_t idx, const char *host)
     struct proxy_wish what;
     memset(&what, 'x', sizeof(what)); /* what is behind the name does not count */
     (void)snprintf(what.host, sizeof(what.host), "%s", host);
-    what.port = 0;
+    what.port = what.is_udp = 0;
     assert_true(wish_make(world.worker, &world.wishers[idx].wish, &what));
 }
 
