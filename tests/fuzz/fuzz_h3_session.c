@@ -1,4 +1,4 @@
-/* unit: fuzz_node node_quic_abort */
+/* unit: fuzz_node node_quic_abort_object */
 /*
  * An established HTTP/3 connection with endpoints behind it. In the steps of the first three rows,
  * the first byte selects the stream; with its highest bit the client does not wait for the node.

@@ -1,4 +1,4 @@
-/* unit: fuzz_node node_quic_abort */
+/* unit: fuzz_node node_quic_abort_object */
 /*
  * Datagrams from a stranger who knows the ID of a connection, but not its keys. The connection must
  * survive them, and the stranger must not receive more than three times what they sent.

@@ -1,4 +1,4 @@
-/* unit: fuzz_node node_quic_abort */
+/* unit: fuzz_node node_quic_abort_object */
 /*
  * Initial packets that open a connection: the reassembly of the ClientHello, the choice of a host
  * and the first half of the handshake. The bytes before the first marker are the packets' token.
