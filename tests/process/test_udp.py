@@ -255,6 +255,87 @@ def test_one_client_cannot_take_an_endpoint_from_others(node, site):
     assert not node.api.metrics().get(f'skein_backend_ejections_total{{backend="default/{site.name}"}}')
 
 
+def probe(site, source="127.8.0.1"):
+    """The responses to one request on a new flow."""
+    with Client(site.node.tcp_host, site.port, source) as client:
+        client.send(b"")
+        return client.take(0.05)
+
+
+@pytest.mark.parametrize("spec", [{}, {"passiveCheck": {"failures": 1, "eject": "10m"}}], ids=["avoided", "ejected"])
+def test_traffic_finds_the_silent_endpoint_that_recovers(site, spec):
+    first, second = site.server(b"1"), site.server(b"2")
+    site.endpoints(first, second, balance="First", **spec)
+    site.route(responses=1, idleTimeout="500ms")
+    for _ in range(2):
+        ignore(site, "127.8.0.1", "127.8.0.2")
+    assert (len(first.received), len(second.received)) == (2, 2)
+    for _ in range(40):
+        site.client().send(b"mute")
+    until(lambda: silences(site) >= 42, "the silence is noticed")  # a trial is not counted
+    assert min(len(first.received), len(second.received)) > 5
+
+    second.mute = True
+    until(lambda: probe(site) == [b"1"], "the first endpoint is found")
+    before = len(first.received)
+    for _ in range(20):
+        site.client().send(b"")
+    until(lambda: len(first.received) >= before + 19, "all flows but a trial reach it")
+    up = f'skein_endpoint_up{{backend="default/{site.name}",endpoint="{first.address}"}}'
+    assert site.node.api.metrics()[up] == 1
+
+
+@pytest.mark.parametrize("fault", ["closed", "silent"])
+def test_other_backends_take_the_share_of_one_that_fails(node, site, fault):
+    broken, working, unweighted = site.server(b"broken"), site.server(b"working"), site.server(b"unweighted")
+    site.endpoints(broken)
+    site.route(responses=1, idleTimeout="500ms")
+    broken.mute, kept = True, site.client()
+    if fault == "closed":
+        broken.close()
+    else:
+        ignore(site, "127.8.0.1", "127.8.0.2")
+    manifest = udp_route(site.name, site.port, (site.name, 256), (f"{site.name}-0", 0), (f"{site.name}-1", 1),
+                         responses=1)
+    apply(node, udp_backend(f"{site.name}-0", unweighted.address), udp_backend(f"{site.name}-1", working.address),
+          manifest)
+    kept.ask_until(b"", b"working")
+    before = len(working.received)
+    for _ in range(20):
+        site.client().send(b"")
+    until(lambda: len(working.received) >= before + 19, "all flows but a trial reach the working Backend")
+
+    manifest["spec"]["to"][0]["keepShare"] = True
+    apply(node, manifest)
+    before, unavailable, lost = len(working.received), dropped(node, "unavailable"), len(broken.received)
+    for _ in range(20):
+        site.client().send(b"")
+    until(lambda: dropped(node, "unavailable") - unavailable + len(broken.received) - lost >= 15,
+          "the broken Backend keeps its share")
+    assert len(working.received) <= before + 5 and not unweighted.received
+
+
+def test_a_udp_route_has_its_own_series(node, site):
+    def series(label):
+        return {name.partition("{")[0]: value for name, value in node.api.metrics().items()
+                if f'route="{label}"' in name}
+
+    name = f"default/{site.name}"
+    site.serve(responses=1)
+    assert [site.client().ask(b"abc") for _ in range(3)] == 3 * [b"abc"]
+    until(lambda: series(f"udp {name}").get("skein_route_connections_total") == 3, "the flows are counted")
+    assert series(name) == {}
+    with socket.create_server(("127.0.0.1", free_port())) as listener:
+        apply(node, backend(f"{site.name}-tcp", "%s:%d" % listener.getsockname(), protocol="Tcp"),
+              tcp_route(site.name, site.port, f"{site.name}-tcp"))
+        socket.create_connection((node.tcp_host, site.port)).close()
+        listener.accept()[0].close()
+    until(lambda: series(name).get("skein_route_connections_total") == 1, "the connection is counted")
+    assert series(name)["skein_route_request_bytes_total"] == 0
+    assert series(f"udp {name}") == {"skein_route_connections_total": 3, "skein_route_request_bytes_total": 9,
+                                     "skein_route_response_bytes_total": 9, "skein_route_responses_total": 0}
+
+
 @pytest.mark.long
 def test_a_silent_endpoint_gets_trials_and_returns(site):
     first, second = site.server(b"1"), site.server(b"2")

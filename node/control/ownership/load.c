@@ -41,19 +41,20 @@ static void add(uint64_t counts[SHARDS_MAX], uint64_t mask, uint32_t count)
     }
 }
 
-/* Routes of different kinds may have the same name. One that is not active here was handed on,
- * which its owner counts. */
+/* A Route and a TcpRoute may have the same name, and that of a UdpRoute has a prefix. One that is
+ * not active here was handed on, which its owner counts. */
 static void count_route(void *ctx, const struct proxy_traffic *traffic)
 {
     struct counting *counting = ctx;
     const struct route *route = NULL;
     HASH_FIND_STR(counting->routing->routes, traffic->route, route);
     const struct tcp_route *tcp = NULL;
-    if (traffic->connections != 0) {
+    size_t prefix_len = strlen("udp ");
+    if (strncmp(traffic->route, "udp ", prefix_len) == 0) {
+        tcp = tcp_route_find(counting->routing, kind_by_name("UdpRoute"),
+                             traffic->route + prefix_len);
+    } else if (traffic->connections != 0) {
         tcp = tcp_route_find(counting->routing, kind_by_name("TcpRoute"), traffic->route);
-        tcp = tcp != NULL
-                  ? tcp
-                  : tcp_route_find(counting->routing, kind_by_name("UdpRoute"), traffic->route);
     }
     uint64_t mask = route != NULL ? route->mask : 0;
     add(counting->requests, mask, traffic->requests);

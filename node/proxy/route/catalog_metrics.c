@@ -54,11 +54,12 @@ static const struct times_row route_times[] = {
 };
 
 static const struct counter_row route_counters[] = {
-    {"skein_route_connections_total", "Finished connections of a TCP route",
+    {"skein_route_connections_total",
+     "Finished connections of a TCP route, or flows of a UDP route",
      offsetof(struct route_slot, connections), true},
     {"skein_route_connection_failures_total",
-     "Connections of a TCP route that no endpoint accepted", offsetof(struct route_slot, failures),
-     true},
+     "Connections of a TCP route that no endpoint accepted, or failed flows of a UDP route",
+     offsetof(struct route_slot, failures), true},
 };
 
 static const struct kind_row route_kind = {

@@ -81,6 +81,11 @@ uint64_t proxy_route_identity(const char *route, bool is_tcp_route)
     return is_tcp_route ? tcp_route_identity(identity) : identity;
 }
 
+const char *udp_route_name(const struct route *route)
+{
+    return route->name + strlen("udp ");
+}
+
 static bool keeps_share(const struct rule *rule, const struct backend *backend)
 {
     for (uint32_t i = 0; i < rule->target_count; i++) {
@@ -89,6 +94,16 @@ static bool keeps_share(const struct rule *rule, const struct backend *backend)
         }
     }
     return false;
+}
+
+static bool has_weight(const struct rule *rule, uint32_t i)
+{
+    return rule->targets[i].weight_end != (i == 0 ? 0 : rule->targets[i - 1].weight_end);
+}
+
+bool rule_may_take_over(const struct rule *rule, uint32_t i, const struct backend *from)
+{
+    return rule->targets[i].backend != from && has_weight(rule, i) && !keeps_share(rule, from);
 }
 
 struct backend *rule_draw_usable(const struct rule *rule, struct rng *rng)
@@ -101,8 +116,7 @@ struct backend *rule_draw_usable(const struct rule *rule, struct rng *rng)
         if (i == rule->target_count) {
             return backend; /* they are all alike */
         }
-        bool weighs = rule->targets[i].weight_end != (i == 0 ? 0 : rule->targets[i - 1].weight_end);
-        backend = weighs ? rule->targets[i].backend : backend;
+        backend = has_weight(rule, i) ? rule->targets[i].backend : backend;
     }
     return backend;
 }
@@ -141,7 +155,8 @@ int port_rule_new(struct catalog *catalog, const char *protocol, const struct pr
     rule->greeting = (uint8_t)tcp->greeting;
     rule->has_addresses = tcp->addr_count != 0;
     rule->catalog = catalog;
-    rule->route = catalog_route(catalog, tcp->route);
+    rule->route = catalog_route(
+        catalog, strcmp(protocol, "udp") == 0 ? tcp_rule_of(rule)->route->name : tcp->route);
     if (tcp->policy != NULL) {
         rule->log_off = tcp->policy->access_log_off;
         rule->retries_set = tcp->policy->retries.set;

@@ -53,6 +53,9 @@ MUST_CHECK static inline int tcp_rule_new(struct catalog *catalog, const struct 
  * another that has one. NULL: no target has a weight. A worker, online. */
 struct backend *rule_draw_usable(const struct rule *rule, struct rng *rng);
 
+/* Whether target `i` may serve the share of another target that has no working endpoint. */
+bool rule_may_take_over(const struct rule *rule, uint32_t i, const struct backend *from);
+
 /* Any thread. */
 void tcp_rule_ref(struct tcp_rule *rule);
 void tcp_rule_unref(struct tcp_rule *rule);
@@ -62,5 +65,8 @@ static inline uint64_t tcp_route_identity(uint64_t route_identity)
 {
     return ~route_identity;
 }
+
+/* A UdpRoute has its own struct route, named "udp namespace/name". Returns "namespace/name". */
+const char *udp_route_name(const struct route *route);
 
 #endif

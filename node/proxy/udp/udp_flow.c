@@ -47,7 +47,7 @@ static void log_end(const struct udp_flow *flow, enum exchange_end why, enum rea
         .is_udp = true,
         .client = &flow->key.peer,
         .listener = addr_format(&flow->key.local, listener),
-        .route = flow->rule->base->route->name,
+        .route = udp_route_name(flow->rule->base->route),
         .backend = flow->backend != NULL ? flow->backend->name : NULL,
         .endpoint = flow->endpoint != NULL ? flow->endpoint->text : NULL,
         .forwarded = flow->is_on_demand                    ? "on_demand"

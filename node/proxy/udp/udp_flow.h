@@ -32,6 +32,7 @@ struct udp_flow {
     bool is_retired;
     bool is_ended;
     bool is_silent; /* the endpoint answers neither this flow nor any other, or it is on trial */
+    bool tests_ejected; /* it chose an ejected endpoint, whose response ends the ejection */
     bool is_on_demand;
 
     struct worker *worker;
@@ -129,7 +130,8 @@ void udp_flows_review(struct worker *worker, uint16_t port);
 
 /* ---- udp_upstream.c ---- */
 
-/* Opens the socket to an endpoint of flow->backend. Returns false if it has ended the flow. */
+/* Opens the socket to an endpoint of flow->backend or, if none of them works, of another target.
+ * Returns false if it has ended the flow. */
 MUST_CHECK bool udp_upstream_open(struct udp_flow *flow);
 void udp_upstream_close(struct udp_flow *flow);
 
@@ -157,8 +159,9 @@ enum udp_silence {
     UDP_SILENCE_TRIAL, /* this flow should find out whether the endpoint is back */
 };
 
-/* What a new flow should do about an endpoint of its Backend. */
-enum udp_silence udp_silence_check(const struct udp_flow *flow, const struct endpoint *endpoint);
+/* What a new flow should do about an endpoint of a Backend. */
+enum udp_silence udp_silence_check(const struct udp_flow *flow, const struct backend *backend,
+                                   const struct endpoint *endpoint);
 
 /* ---- udp_receive.c ---- */
 

@@ -131,7 +131,7 @@ static struct udp_route *route_use(struct proxy *proxy, uint16_t number,
     }
     struct udp_route *route =
         mem_lines(sizeof(*route) + proxy->worker_count * sizeof(struct udp_share));
-    const char *name = rule->base->route->name;
+    const char *name = udp_route_name(rule->base->route);
     uint8_t tenant = (uint8_t)hash_sip64(0, 0, name, strcspn(name, "/"));
     refcnt_init(&route->refs);
     for (size_t i = 0; i < proxy->worker_count; i++) {
@@ -152,7 +152,8 @@ static int rule_new(struct proxy *proxy, uint16_t number, const struct proxy_tcp
     refcnt_init(&rule->refs);
     rule->base = base;
     rule->key = tcp_port_key(number, base);
-    rule->crash_subject = crash_subject(udp_route_identity(base->route->identity), CRASH_SERVING);
+    rule->crash_subject =
+        crash_subject(udp_route_identity(proxy_route_identity(from->route, false)), CRASH_SERVING);
     rule->route = route_use(proxy, number, rule);
     rule->config = from->udp;
     rule->config.idle_ms = from->udp.idle_ms != 0 ? from->udp.idle_ms : PROXY_UDP_IDLE_MS;

@@ -244,7 +244,7 @@ static bool is_loop(const struct udp_worker *udp, const struct udp_rule *rule,
         char text[ADDR_TEXT_MAX];
         log_warn("dropping datagrams: an endpoint is the port of a UdpRoute on this node",
                  "address=%s route=%s more=%u", addr_format(&path->local, text),
-                 rule->base->route->name, suppressed);
+                 udp_route_name(rule->base->route), suppressed);
     }
     return true;
 }

@@ -16,8 +16,8 @@
 
 enum {
     HELD_BYTES_MAX = 4096,
-    TRUSTED_MS = 10000, /* after a response, only a closed port ends the flow */
-    SILENT_SKIPS_MAX = 8,
+    TRUSTED_MS = 10000,  /* after a response, only a closed port ends the flow */
+    CANDIDATES_MAX = 16, /* endpoints of one Backend that a new flow considers */
 };
 
 static void on_events(struct poller_item *item, uint32_t events);
@@ -43,48 +43,96 @@ static void set_source_tag(const struct udp_flow *flow, uint32_t tag)
 
 /* ---- choosing and leaving an endpoint ---- */
 
-static struct place_ask ask_for(const struct udp_flow *flow)
+static struct place_ask ask_for(const struct udp_flow *flow, struct backend *backend)
 {
-    bool is_hashed = backend_endpoints(flow->backend)->policy.balance == BALANCE_HASH;
-    return (struct place_ask){.backend = flow->backend,
+    bool is_hashed = backend_endpoints(backend)->policy.balance == BALANCE_HASH;
+    return (struct place_ask){.backend = backend,
                               .hash = is_hashed ? affinity_client_key(&flow->key.peer) : 0,
                               .tried = flow->attempt.tried,
                               .tried_count = flow->attempt.tried_count};
 }
 
-/* Exchanges the place at a silent endpoint for one at a better endpoint, if there is one. */
-static struct endpoint *avoid_silence(struct udp_flow *flow, struct endpoint *first)
+struct choice {
+    struct backend *backend;
+    struct endpoint *endpoint;
+    uint32_t drawn_from; /* how many silent or ejected endpoints were candidates */
+    bool is_trial;
+};
+
+/* Returns true if it has chosen a working endpoint of the Backend. Otherwise the choice is a random
+ * one of the failing endpoints seen so far, because any of them may be the first to recover. */
+static bool choose_in(const struct udp_flow *flow, struct backend *backend, struct choice *choice)
 {
     const struct proxy_udp *config = &flow->rule->config;
-    enum udp_silence silence = config->has_responses && config->responses != 0
-                                   ? udp_silence_check(flow, first)
-                                   : UDP_SILENCE_NONE;
-    flow->is_silent = silence == UDP_SILENCE_TRIAL;
-    if (LIKELY(silence != UDP_SILENCE_AVOID)) {
-        return first;
-    }
-    struct endpoint *tried[ATTEMPTS_MAX + SILENT_SKIPS_MAX];
-    struct place_ask ask = ask_for(flow);
+    struct endpoint *tried[ATTEMPTS_MAX + CANDIDATES_MAX];
+    struct place_ask ask = ask_for(flow, backend);
     for (size_t i = 0; i < ask.tried_count; i++) {
         tried[i] = ask.tried[i];
     }
     ask.tried = tried;
-    struct endpoint *other = first;
-    for (size_t i = 0; i < SILENT_SKIPS_MAX; i++) {
-        tried[ask.tried_count++] = other;
-        if (place_take(flow->worker, &ask, &other) != PLACE_TAKEN) {
-            break;
+    uint32_t bars = ENDPOINT_SKIPPED | (backend_panics(backend) ? 0 : ENDPOINT_OUT);
+    struct endpoint *endpoint = NULL;
+    for (size_t i = 0;
+         i < CANDIDATES_MAX && place_take(flow->worker, &ask, &endpoint) == PLACE_TAKEN; i++) {
+        place_give_back(flow->worker, backend, endpoint);
+        tried[ask.tried_count++] = endpoint;
+        uint32_t flags = endpoint_flags(endpoint);
+        enum udp_silence silence = (flags & bars) != 0 ? UDP_SILENCE_AVOID : UDP_SILENCE_NONE;
+        if (silence == UDP_SILENCE_NONE && config->has_responses && config->responses != 0) {
+            silence = udp_silence_check(flow, backend, endpoint);
         }
-        bool has_failed = (endpoint_flags(other) & (ENDPOINT_SKIPPED | ENDPOINT_OUT)) != 0;
-        silence = has_failed ? UDP_SILENCE_AVOID : udp_silence_check(flow, other);
-        if (silence != UDP_SILENCE_AVOID) {
-            place_give_back(flow->worker, flow->backend, first);
-            flow->is_silent = silence == UDP_SILENCE_TRIAL;
-            return other;
+        if (LIKELY(silence != UDP_SILENCE_AVOID)) {
+            *choice = (struct choice){backend, endpoint, 0, silence == UDP_SILENCE_TRIAL};
+            return true;
         }
-        place_give_back(flow->worker, flow->backend, other);
+        if ((flags & ENDPOINT_SKIPPED) != 0
+                ? choice->endpoint == NULL
+                : rng_below(&flow->worker->io.rng, ++choice->drawn_from) == 0) {
+            choice->backend = backend;
+            choice->endpoint = endpoint;
+        }
     }
-    return first;
+    return false;
+}
+
+/* Sets the flow's endpoint, and its Backend if that has to change. False: there is no endpoint. */
+static bool take_endpoint(struct udp_flow *flow)
+{
+    const struct rule *rule = tcp_rule_of(flow->rule->base);
+    struct choice choice = {0};
+    bool is_working = choose_in(flow, flow->backend, &choice);
+    for (uint32_t i = 0; !is_working && i < rule->target_count; i++) {
+        is_working = rule_may_take_over(rule, i, flow->backend) &&
+                     choose_in(flow, rule->targets[i].backend, &choice);
+    }
+    if (choice.endpoint == NULL) {
+        return false;
+    }
+    if (choice.backend != flow->backend) {
+        retry_count_request(&backend_slot(choice.backend, flow->worker->io.idx)->budget,
+                            worker_now(flow->worker));
+    }
+    endpoint_begin(choice.endpoint); /* a UDP Backend has no limits */
+    endpoint_ref(choice.endpoint);
+    flow->backend = choice.backend;
+    flow->endpoint = choice.endpoint;
+    flow->is_silent = choice.is_trial;
+    flow->tests_ejected = (endpoint_flags(choice.endpoint) & ENDPOINT_EJECTED) != 0;
+    return true;
+}
+
+static bool has_other_endpoint(const struct udp_flow *flow)
+{
+    const struct rule *rule = tcp_rule_of(flow->rule->base);
+    struct place_ask ask = ask_for(flow, flow->backend);
+    ask.tried = &flow->endpoint;
+    ask.tried_count = 1;
+    bool is_there = place_is_there(flow->worker, &ask);
+    for (uint32_t i = 0; !is_there && i < rule->target_count; i++) {
+        ask.backend = rule->targets[i].backend;
+        is_there = rule_may_take_over(rule, i, flow->backend) && place_is_there(flow->worker, &ask);
+    }
+    return is_there;
 }
 
 /* Returns 0 or an errno. */
@@ -188,17 +236,12 @@ static int transmit_held(struct udp_flow *flow)
 bool udp_upstream_open(struct udp_flow *flow)
 {
     for (;;) {
-        const struct place_ask ask = ask_for(flow);
-        struct endpoint *endpoint = NULL;
-        if (place_take(flow->worker, &ask, &endpoint) != PLACE_TAKEN) {
+        if (!take_endpoint(flow)) {
             bool has_failed = flow->attempt.has_failed;
             udp_flow_end(flow, has_failed ? EXCHANGE_END_ENDPOINT : EXCHANGE_END_RESOURCE,
                          has_failed ? flow->attempt.failure : REASON_NO_ENDPOINT);
             return false;
         }
-        endpoint = avoid_silence(flow, endpoint);
-        endpoint_ref(endpoint);
-        flow->endpoint = endpoint;
         int error = dial(flow);
         error = error != 0 ? error : transmit_held(flow);
         if (error == 0 || !leave_for_retry(flow, error)) {
@@ -218,11 +261,9 @@ bool udp_upstream_is_unfit(struct udp_flow *flow)
     if ((flags & (ENDPOINT_REMOVED | ENDPOINT_DOWN)) != 0) {
         return true;
     }
-    struct place_ask ask = ask_for(flow);
-    ask.tried = &flow->endpoint;
-    ask.tried_count = 1;
-    return (flow->is_silent || ((flags & ENDPOINT_EJECTED) != 0 && flow->waiting_ms != 0)) &&
-           place_is_there(flow->worker, &ask);
+    bool waits_at_ejected =
+        (flags & ENDPOINT_EJECTED) != 0 && flow->waiting_ms != 0 && !flow->tests_ejected;
+    return (flow->is_silent || waits_at_ejected) && has_other_endpoint(flow);
 }
 
 /* ---- from the client ---- */
@@ -316,6 +357,11 @@ static void on_response(struct udp_flow *flow, const struct datagram *response)
         drop_held(flow);
         endpoint_connected(flow->endpoint);
         flow->first_ns = flow->start_ns != 0 ? uv_hrtime() : 0;
+    }
+    if (UNLIKELY(flow->tests_ejected)) {
+        flow->tests_ejected = false;
+        atomic_store_explicit(&flow->endpoint->ejected_until_ms, 0, memory_order_relaxed);
+        (void)backend_check_flags(flow->backend, flow->endpoint, now_ms); /* ends the ejection */
     }
     endpoint_note_good(flow->endpoint, flow->worker->io.idx, now_ms);
     flow->response_ms = now_ms;

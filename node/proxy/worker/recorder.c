@@ -4,6 +4,7 @@
 #include "node/proxy/worker/recorder.h"
 
 #include "node/base/hash.h"
+#include "node/proxy/route/tcp_rule.h"
 
 #include <sys/mman.h>
 
@@ -56,7 +57,10 @@ struct proxy_flow *recorder_flow(struct recorder_table *table, const struct flow
     }
     char address[ADDR_TEXT_MAX];
     char *key = table->keys + table->used.key_bytes;
-    char *end = put_part(key, source->route != NULL ? source->route->name : "", '\t');
+    const char *route = source->route == NULL ? ""
+                        : source->udp_route   ? udp_route_name(source->route)
+                                              : source->route->name;
+    char *end = put_part(key, route, '\t');
     end = put_part(end,
                    source->tcp_route   ? "TcpRoute"
                    : source->udp_route ? "UdpRoute"

@@ -141,6 +141,12 @@ static void loads_are_counted_by_shard(void **state)
     assert_int_equal(shown(world, "lead", "r1", "connectionsPerSecond"), 5);
     assert_int_equal(shown(world, "lead", "r2", "connectionsPerSecond"), -1); /* dead */
     assert_int_equal(shown(world, "lead", "r3", "connectionsPerSecond"), 0);
+    put(world, "kind: UdpRoute\nmetadata: {namespace: shop, name: web, labels: {tier: gold}}\n"
+               "spec: {port: 9000, to: [{backend: dns}]}");
+    settle(world);
+    pass(world, "udp shop/web", 0, 70);
+    assert_int_equal(shown(world, "gold", "r1", "connectionsPerSecond"), 7);
+    assert_int_equal(shown(world, "lead", "r1", "connectionsPerSecond"), 0);
     pass(world, "(forwarded)/gold", 9000, 0);
     assert_int_equal(shown(world, "gold", "r1", "requestsPerSecond"), 0);
 }
