@@ -12,7 +12,7 @@
 #include "node/proxy/quic/quic_cid.h"
 #include "node/proxy/udp/datagram_hop.h"
 #include "node/proxy/udp/datagram_hub.h"
-#include "tests/support/stepped_proxy.h"
+#include "tests/unit/node/proxy/quic/stepped_proxy.h"
 
 enum { CLEAR_BYTES = 14, HEADER_BYTES = ENVELOPE_OVERHEAD - CLEAR_BYTES - AEAD_TAG_BYTES };
 enum { CHOOSE_WORKER = 3, CHOOSE_OLD_PROCESS = 4, CHOOSE_OTHER_NODE = 8, CHOOSE_RAW_ID = 16 };

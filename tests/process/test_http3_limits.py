@@ -314,7 +314,8 @@ def test_data_after_gaps_is_bounded(start, own):
     driver, _ = start()
     peer, before = own(h3.connect(driver)), driver.memory_kib()
     send_after_gaps(peer)
-    assert not peer.link.closed and growth_is_below(driver, before, 16 << 10) and own(h3.connect(driver)).ask()[0] == 200
+    assert not peer.link.closed
+    assert growth_is_below(driver, before, 16 << 10) and own(h3.connect(driver)).ask()[0] == 200
 
 
 @pytest.mark.long

@@ -61,7 +61,12 @@ def is_hit(node, host, path):
 
 def fill(nodes, host, *paths):
     for node, path in itertools.product(nodes, paths):
-        until(lambda: is_hit(node, host, path), f"{node.name} has stored {path}")
+        def is_stored():
+            status = node.get(host, path).headers.get("cache-status", "")
+            assert "; hit" in status, status
+            return True
+
+        until(is_stored, f"{node.name} has stored {host}{path}")
 
 
 def hits(nodes, host, *paths):

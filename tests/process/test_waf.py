@@ -351,7 +351,8 @@ def test_retries_and_pipelined_requests_keep_their_bodies(nodes):
 
 
 def test_many_streams_buffer_on_one_http2_connection(nodes, proto):
-    apply(nodes, site("streams"))
+    apply(nodes, site("streams"),
+          {"kind": "Settings", "metadata": {"name": "default"}, "spec": {"tls": {"http3": True}}})
     body = os.urandom(200000).replace(b"evil", b"good")
     with contextlib.closing(proto.connect(nodes[0], "streams", timeout=TIMEOUT)) as peer:
         streams = [peer.open("/many", "POST", "streams", end=False) for _ in range(40)]

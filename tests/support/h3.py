@@ -290,7 +290,7 @@ class Peer:
 def connect(server, name="a.test", **options):
     """To a Node with an `https_port`, or to a Driver.
 
-    It retransmits its ClientHello late, because a non-owner takes that for the failure of the owner.
+    It retransmits its ClientHello late, so that a non-owner does not give up on a slow owner.
     """
     return Peer(server.https_port, name, **{"initial_rtt": 2 * SLOW, **options})
 

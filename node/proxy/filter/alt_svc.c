@@ -93,8 +93,9 @@ static bool advertise(struct filter *filter)
     static const char name[] = "Alt-Svc";
     const char *value = filter_state(filter, NULL);
     const struct host *host = filter->exchange->host;
-    if (value == NULL || host == NULL || host->tls == NULL || host->tls->http3_off ||
-        host->tls->passthrough != NULL) {
+    /* A gRPC client has no use for it, and would report it as metadata. */
+    if (value == NULL || filter->exchange->grpc || host == NULL || host->tls == NULL ||
+        host->tls->http3_off || host->tls->passthrough != NULL) {
         return false;
     }
     http_fields_remove(filter->added, name, strlen(name), false); /* an auth service's */

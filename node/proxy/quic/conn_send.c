@@ -125,7 +125,7 @@ bool quic_send_can_wait(struct quic_conn *conn)
     ngtcp2_conn_info info;
     ngtcp2_conn_get_conn_info(conn->lib, &info);
     uint64_t room = info.cwnd - MIN(info.cwnd, info.bytes_in_flight);
-    return info.cwnd >= 2 * QUIC_BATCH_BYTES && room != 0 && room < conn->h3.ready->unsent &&
+    return info.cwnd / 2 >= QUIC_BATCH_BYTES && room != 0 && room < conn->h3.ready->unsent &&
            room < MIN(info.cwnd / 4, (uint64_t)QUIC_BATCH_BYTES);
 }
 

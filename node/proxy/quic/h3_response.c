@@ -192,7 +192,8 @@ static void put_section(struct h3_stream *stream, const struct h2_fields *fields
     }
     size_t prefix_len = nghttp3_buf_len(&qpack->prefix);
     size_t lines_len = nghttp3_buf_len(&qpack->lines);
-    size_t expected = 4 * H3_VARINT_MAX + lines_len + (body_len <= FIRST_CHUNK_MAX ? body_len : 0);
+    size_t expected =
+        (size_t)4 * H3_VARINT_MAX + lines_len + (body_len <= FIRST_CHUNK_MAX ? body_len : 0);
     chunkq_begin(&worker->io.chunks, &stream->out, MIN(expected, (size_t)FIRST_CHUNK_MAX));
     put_frame_header(stream, H3_HEADERS, prefix_len + lines_len);
     put(stream, qpack->prefix.pos, prefix_len);

@@ -68,6 +68,8 @@ struct datagram_hub {
 
 /* One per worker. */
 struct datagram_hop {
+    _Alignas(CACHE_LINE) _Atomic size_t mail_bytes; /* that wait for this worker */
+    char shared_line[CACHE_LINE - sizeof(size_t)];  /* other workers write only that counter */
     struct worker *worker;
     uint32_t generation; /* random and constant; distinguishes this worker from earlier ones */
     struct counter stats[HUB_STAT_COUNT];
@@ -79,7 +81,6 @@ struct datagram_hop {
     struct datagram_keys *keys;  /* use datagram_hub_keys */
     struct hop_buffers *buffers; /* datagram_hop.c; allocated on first use, like the next */
     struct envelope_outbox *outbox;
-    _Alignas(CACHE_LINE) _Atomic size_t mail_bytes; /* that wait for this worker */
 };
 
 /* ---- on the control thread ---- */

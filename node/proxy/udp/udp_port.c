@@ -85,7 +85,7 @@ struct udp_rule *udp_rule_at(const struct proxy *proxy, const struct addr *local
     for (size_t i = 0; table != NULL && i < table->count; i++) {
         const struct udp_entry *entry = &table->entries[i];
         wildcard = entry->addrs == NULL ? entry->rule : wildcard;
-        for (size_t j = 0; j < entry->addr_count; j++) {
+        for (size_t j = 0; entry->addrs != NULL && j < entry->addr_count; j++) {
             if (addr_compare(&entry->addrs[j], local) == 0) {
                 return entry->rule;
             }

@@ -43,9 +43,9 @@ static char *put_part(char *at, const char *text, char separator)
 
 struct proxy_flow *recorder_flow(struct recorder_table *table, const struct flow_source *source)
 {
-    uint64_t id =
-        recorder_flow_id(source->route, source->backend,
-                         source->endpoint_identity + source->tcp_route + 2U * source->udp_route);
+    uint64_t id = recorder_flow_id(source->route, source->backend,
+                                   source->endpoint_identity + source->tcp_route +
+                                       (source->udp_route ? 2U : 0U));
     struct proxy_flow *flow = recorder_find(table, id);
     if (flow != NULL) {
         return flow;

@@ -11,8 +11,8 @@
 #include "node/proxy/udp/datagram_hub.h"
 #include "node/proxy/udp/envelope_mail.h"
 #include "node/proxy/worker/datagram_group.h"
-#include "tests/support/stepped_proxy.h"
 #include "tests/support/unit.h"
+#include "tests/unit/node/proxy/quic/stepped_proxy.h"
 
 #include <poll.h>
 #include <unistd.h>

@@ -2,8 +2,8 @@
  * A data plane with a hop and two workers that have no threads. The caller acts as each worker and
  * turns their loops.
  */
-#ifndef SKEIN_TESTS_SUPPORT_STEPPED_PROXY_H
-#define SKEIN_TESTS_SUPPORT_STEPPED_PROXY_H
+#ifndef SKEIN_TESTS_UNIT_NODE_PROXY_QUIC_STEPPED_PROXY_H
+#define SKEIN_TESTS_UNIT_NODE_PROXY_QUIC_STEPPED_PROXY_H
 
 #include "node/proxy/worker/proxy_int.h"
 
