@@ -62,7 +62,8 @@ def test_quic_frames(driver, name):
     data, code = QUIC_FRAMES[name]
     with h3.connect(driver) as peer:
         peer.ping()
-        peer.link.send_frame(data)
+        for _ in range(3 if name == "ack-of-unsent" else 1):  # ngtcp2 1.x reads only the first ACK of a packet
+            peer.link.send_frame(data)
         assert peer.end() in (code, LIBRARY_CODES.get(name))
 
 

@@ -149,7 +149,8 @@ class Peer:
 
     def reset(self, stream, code=CANCEL, sending=True, receiving=True):
         with self.link.acting() as state:
-            if sending and stream.number in state._streams:
+            known = state._streams.get(stream.number)
+            if sending and known and known.sender._reset_error_code is None:  # STOP_SENDING resets it too
                 state.reset_stream(stream.number, code)
             if receiving and stream.number in state._streams:
                 state.stop_stream(stream.number, code)
