@@ -7,8 +7,8 @@
  *   HANDSHAKE  the client's Finished                        OPEN
  *   any        an error, a timeout, the end of a shutdown   CLOSED
  *
- * Every call into ngtcp2 happens under quic_call. The exchange never causes one directly: it
- * changes a stream's state, and the flush at the end of the turn acts on that.
+ * Every call into ngtcp2 for a connection happens under quic_call. The exchange never causes one
+ * directly: it changes a stream's state, and the next flush acts on that.
  */
 #ifndef SKEIN_NODE_PROXY_QUIC_CONN_H
 #define SKEIN_NODE_PROXY_QUIC_CONN_H
@@ -128,7 +128,7 @@ static inline struct quic_conn *quic_conn_of(const struct client_mux *mux)
 /* Returns a connection in QUIC_HELLO without `lib`, which is counted and has its timeout. */
 struct quic_conn *quic_conn_new(struct worker *worker, const struct quic_datagram *in);
 void quic_conn_receive(struct quic_conn *conn, const struct datagram *datagram);
-/* The same without any effect on a connection in QUIC_HELLO. Returns 0 or an error of ngtcp2. */
+/* Only passes the datagram to ngtcp2. The result is for quic_conn_check. */
 int quic_conn_read(struct quic_conn *conn, const struct datagram *datagram);
 /* Acts on the result of quic_call. Returns false if the connection is closed. */
 bool quic_conn_check(struct quic_conn *conn, int rv);
