@@ -25,8 +25,10 @@ bool kind_has_claims(const struct kind *kind)
 
 size_t claims_host_count(const struct object *object)
 {
-    bool is_route = object->kind->descriptor == &skein__route__descriptor;
-    return 1 + (is_route ? ((const Skein__RouteSpec *)object->message->spec)->n_aliases : 0);
+    if (object->kind->descriptor != &skein__route__descriptor) {
+        return 1;
+    }
+    return 1 + ((const Skein__RouteSpec *)object->message->spec)->n_aliases;
 }
 
 static uint64_t key_of(const struct object *object, size_t host)

@@ -352,6 +352,28 @@ def rule_banned_calls(tree):
             for m in pattern.finditer(code)]
 
 
+def rule_guarded_operand(tree):
+    """GCC 14.2 compiles `flag ? y + x : y` and `1 + (flag ? x : 0)` as `flag * x + y`, and likewise with | and ^.
+    It then evaluates x even if the flag is false, so x must not read through a pointer, divide or call."""
+    term = r"(?:[^?:;,()]|\((?:[^()]|\([^()]*\))*\))+"
+    flag = r"(?:(?<=\()|(?<=[\w,:?] )|(?<=[^=!<>]= ))(?:[\w.]|->)+|\([^()]*& 1U?\)(?: != 0)?"
+    pattern = re.compile(rf"(?:{flag}) \? (?=({term}) : ({term})(\) [-+|^] [\dA-Z])?)")
+    bad = []
+    for path in sources(tree):
+        code = re.sub(r"\s+", " ", code_only(text(tree, path)))
+        for match in pattern.finditer(code):
+            chosen, other, constant_follows = match.groups()
+            if other == "0":
+                constant_precedes = re.search(r"\b[\dA-Z_]+ [+|^] \($", code[:match.start()][-60:])
+                operand = chosen if constant_precedes or constant_follows else ""
+            else:
+                added = re.fullmatch(rf"{re.escape(other)} [+|^] (.*)|(.*) [+|^] {re.escape(other)}", chosen)
+                operand = "".join(added.groups("")) if added else ""
+            if re.search(r"->|\[|\*\w| [/%] |\w\(", operand):
+                bad.append(f"{path}: `{match.group()}{chosen} : {other}` must be an if statement")
+    return bad
+
+
 def rule_socket_calls(tree):
     """In the data plane, only node/proxy/io calls socket functions or names epoll."""
     calls = (r"socket(pair)?|bind|listen|accept4?|connect|shutdown|splice|send(to|m?msg|file)?|recv(from|m?msg)?"

@@ -269,7 +269,7 @@ static json_t *inherited_annotations(struct source *ingress, json_t *defaults)
     {
         bool is_auth = strncmp(key, GLOBAL, strlen(GLOBAL)) == 0;
         const char *name =
-            kube_printf(ingress->kube, NGINX "%s", is_auth ? key + strlen(GLOBAL) : key);
+            kube_printf(ingress->kube, NGINX "%s", key + (is_auth ? strlen(GLOBAL) : 0));
         if (is_auth ? global_auth : *metadata_text(ingress->object, "annotations", name) == '\0') {
             (void)json_object_set(inherited, name, value);
         }

@@ -423,7 +423,8 @@ bool shards_look(const struct shards *shards, uint64_t mask, uint64_t key, uint6
             continue;
         }
         const Skein__ShardSpec *spec = shard_spec(shard->object);
-        uint64_t mode = spec->has_mode ? (uint64_t)spec->mode + 1 : 1;
+        uint64_t mode = spec->has_mode ? (uint64_t)spec->mode : 0;
+        mode++;
         uint64_t print;
         owns |= place_look(shard->place, key, member, &print);
         *ret_print += hash_mix64(shard->order * mode ^ print);
