@@ -15,15 +15,12 @@
 #include <unistd.h>
 
 enum {
-    EVENTS_PER_BATCH = 128, /* more come in the next one */
     OWNER_BYTES = 384, /* what a handler typically reads of the object that begins with its item */
     WATCHED = EPOLLIN | EPOLLRDHUP | EPOLLPRI,
     DENSE_NS = 35 * 1000,     /* between events, on average */
     REST_NS = 80 * 1000,      /* a longer rest saves more CPU, but clients pay for it */
     BATCH_IN_FLIGHT_MIN = 20, /* with fewer, a rest lowers the request rate */
     IN_FLIGHT_WINDOW_NS = 8 * 1000 * 1000,
-    SPIN_PER_WORK = 3,
-    SPIN_MAX_NS = 50 * 1000,
     BULK_REST_NS = 200 * 1000,
     BULK_BYTES = 32 * 1024, /* moved by one event */
     COUNT_NS = 1000 * 1000, /* over which time: a burst of one connection is not dense */
@@ -60,15 +57,16 @@ void poller_deinit(struct poller *poll)
  * dense it lets some come together, as network cards do with their interrupts; and for longer while
  * all that it does is to move bulk, which is cheaper in large pieces.
  *
- * With few requests in flight nothing can accumulate, and a sleep only delays them. The worker then
- * avoids the wake-up by polling briefly, in proportion to the time that the last batch took.
+ * With few requests in flight nothing can accumulate, and a sleep only delays them. A worker that
+ * works longer than it waits then polls for the next event, which costs little more than a wake-up.
  */
 void poller_rest(struct poller *poll)
 {
-    if (poll->spins) {
+    if (poll->times_batch) {
         uint64_t now_ns = time_mono_ns();
-        poll->spin_until_ns =
-            now_ns + MIN(SPIN_PER_WORK * (now_ns - poll->woken_ns), (uint64_t)SPIN_MAX_NS);
+        poll->times_batch = false;
+        poll->worked_ns += now_ns - poll->woken_ns;
+        poll->spin_until_ns = now_ns + DENSE_NS;
     }
     if (poll->rest_ns == 0) {
         return;
@@ -93,7 +91,9 @@ void poller_choose_pace(struct poller *poll, uint64_t period_ns)
     bool is_bulk = poll->bulk != 0 && poll->bulk * 8 >= poll->seen * 7;
     bool is_dense = poll->seen * DENSE_NS > period_ns;
     poll->rest_ns = is_bulk ? BULK_REST_NS : is_dense ? rest_for(peak) : 0;
-    poll->spins = is_dense && poll->rest_ns == 0;
+    poll->may_spin = is_dense && poll->rest_ns == 0;
+    poll->spins = poll->may_spin && poll->worked_ns > period_ns / 2;
+    poll->worked_ns = 0;
     poll->seen = 0;
     poll->bulk = 0;
 }
@@ -107,6 +107,7 @@ static void note_batch(struct poller *poll, unsigned count)
         poller_choose_pace(poll, poll->woken_ns - poll->counted_ns);
         poll->counted_ns = poll->woken_ns;
     }
+    poll->times_batch = poll->may_spin;
 }
 
 void poller_moved(struct poller *poll, size_t bytes)
@@ -116,10 +117,10 @@ void poller_moved(struct poller *poll, size_t bytes)
 
 bool poller_dispatch(struct poller *poll)
 {
-    struct epoll_event list[EVENTS_PER_BATCH];
-    int count = epoll_wait(poll->fd, list, EVENTS_PER_BATCH, 0);
+    struct epoll_event list[POLLER_BATCH_MAX];
+    int count = epoll_wait(poll->fd, list, POLLER_BATCH_MAX, 0);
     while (count == 0 && poll->spins && time_mono_ns() < poll->spin_until_ns) {
-        count = epoll_wait(poll->fd, list, EVENTS_PER_BATCH, 0);
+        count = epoll_wait(poll->fd, list, POLLER_BATCH_MAX, 0);
     }
     if (count <= 0) {
         return false;

@@ -30,6 +30,8 @@ enum {
     IO_ERROR = EPOLLERR,
 };
 
+enum { POLLER_BATCH_MAX = 128 }; /* more events come in the next batch */
+
 /* Embedded in what a socket belongs to. */
 struct poller_item {
     /* events: IO_* bits. May do everything but free the item's memory. */
@@ -47,7 +49,10 @@ struct poller {
     uint64_t bulk;          /* of these, those that moved much */
     uint64_t rest_ns;       /* at least so much from one batch to the next */
     uint64_t spin_until_ns; /* poller_dispatch retries an empty poll until then */
+    uint64_t worked_ns;     /* since counted_ns; measured only with may_spin */
     struct in_flight in_flight;
+    bool may_spin;    /* events are dense, and the worker does not rest */
+    bool times_batch; /* the last batch is not in worked_ns yet */
     bool spins;
 };
 
