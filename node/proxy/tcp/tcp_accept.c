@@ -148,6 +148,9 @@ void tcp_accept_through(struct worker *worker, const struct tcp_origin *origin,
 {
     struct tcp *tcp = begin(worker, origin, rule);
     tcp->through = true;
+    /* A relayed client waits for the server now. Whatever else it sent causes an event as soon as
+     * its socket is watched. */
+    tcp->client.readable = origin->accept != NULL;
     tcp_flow_keep(tcp, bytes, len);
     serve(tcp, origin->accept);
 }
