@@ -37,14 +37,14 @@ struct tls_engine {
     size_t in_len;
     size_t cipher_mark;     /* what cipher held before the present call */
     struct err_info *error; /* NULL: none */
+    char *ticket;           /* server: records that wait for the next output, or NULL */
+    size_t ticket_len;
     enum tls_role role;
     enum tls_state state;
     int peer_alert;
     enum tls_failure failure;
     bool end_sent;
-    bool owns_key;   /* in session.arg */
-    bool ticket_due; /* server: goes out with the first data */
-    bool tidy_due;   /* a ticket went out: see tidy */
+    bool owns_key; /* in session.arg */
 };
 
 /* ---- the BIO ---- */
@@ -70,11 +70,40 @@ static size_t room_in(const struct buf *buf)
     return buf->cap_bytes - buf->len;
 }
 
+/* Returns false if a part of the ticket has to wait for room. */
+static bool release_ticket(struct tls_engine *eng)
+{
+    size_t len = MIN(eng->ticket_len, room_in(eng->cipher));
+    if (len != 0 && buf_put(eng->cipher, eng->ticket, len) == RC_OK) {
+        eng->ticket_len -= len;
+        memmove(eng->ticket, eng->ticket + len, eng->ticket_len);
+    }
+    if (eng->ticket_len == 0) {
+        MEM_FREE(eng->ticket);
+    }
+    return eng->ticket == NULL;
+}
+
+/* A TLS 1.3 ticket would be a packet of its own, so it waits here. Asking OpenSSL for it later
+ * would set up the handshake's buffers a second time. */
+static bool writes_ticket(const struct tls_engine *eng)
+{
+    return eng->state == TLS_HANDSHAKE && SSL_version(eng->ssl) == TLS1_3_VERSION &&
+           SSL_get_state(eng->ssl) == TLS_ST_SW_SESSION_TICKET;
+}
+
 static int bio_write(BIO *bio, const char *bytes, size_t size, size_t *ret_len)
 {
     struct tls_engine *eng = BIO_get_data(bio);
     BIO_clear_retry_flags(bio);
-    size_t len = MIN(size, room_in(eng->cipher));
+    if (UNLIKELY(writes_ticket(eng))) {
+        eng->ticket = mem_grow(eng->ticket, eng->ticket_len + size, 1);
+        memcpy(eng->ticket + eng->ticket_len, bytes, size);
+        eng->ticket_len += size;
+        *ret_len = size;
+        return 1;
+    }
+    size_t len = eng->ticket == NULL || release_ticket(eng) ? MIN(size, room_in(eng->cipher)) : 0;
     if (len == 0 || buf_put(eng->cipher, bytes, len) != RC_OK) {
         BIO_set_retry_write(bio);
         return 0;
@@ -216,6 +245,7 @@ void tls_engine_free(struct tls_engine *eng)
     }
     mem_free(eng->session.psk);
     mem_free(eng->error);
+    mem_free(eng->ticket);
     mem_free(eng);
 }
 
@@ -309,7 +339,6 @@ static int handshake(struct tls_engine *eng)
         }
         tls_cert_unref(eng->session.cert);
         eng->session.cert = NULL;
-        eng->ticket_due = eng->session.tickets && SSL_version(eng->ssl) == TLS1_3_VERSION;
     }
     if (eng->role == TLS_CLIENT && eng->session.lib != NULL) {
         tls_lib_connected(eng->ssl);
@@ -365,27 +394,6 @@ static int read_plain(struct tls_engine *eng, struct buf *plain)
     }
 }
 
-/* The next write carries it in front. TLS 1.2 has sent its own in the handshake. */
-static void begin_ticket(struct tls_engine *eng)
-{
-    eng->ticket_due = false;
-    eng->tidy_due = true;
-    (void)SSL_new_session_ticket(eng->ssl); /* fails when none can be sent now */
-}
-
-/* Making a ticket takes a read buffer of 16 kB, which an idle connection would keep: a read that
- * finds nothing gives it back. SSL_free_buffers would, too, but not mind a record that has come in
- * part (CVE-2024-4741). */
-static void tidy(struct tls_engine *eng)
-{
-    char none;
-    size_t got = 0;
-    eng->tidy_due = false;
-    if (SSL_has_pending(eng->ssl) == 0) {
-        (void)SSL_peek_ex(eng->ssl, &none, sizeof(none), &got); /* there is no input */
-    }
-}
-
 int tls_engine_feed(struct tls_engine *eng, const uint8_t *in, size_t len, size_t *ret_used,
                     struct buf *plain)
 {
@@ -418,8 +426,8 @@ int tls_engine_write(struct tls_engine *eng, const void *plain, size_t len, size
         return RC_CLOSED;
     }
     enter(eng);
-    if (UNLIKELY(eng->ticket_due) && len != 0) {
-        begin_ticket(eng);
+    if (UNLIKELY(eng->ticket != NULL) && len != 0 && !release_ticket(eng)) {
+        return RC_FULL;
     }
     while (*ret_used < len) {
         /* A record that fits whole never has to be resumed. */
@@ -437,23 +445,14 @@ int tls_engine_write(struct tls_engine *eng, const void *plain, size_t len, size
         }
         *ret_used += done;
     }
-    if (UNLIKELY(eng->tidy_due)) {
-        tidy(eng);
-    }
     return RC_OK;
 }
 
 void tls_engine_ticket(struct tls_engine *eng)
 {
-    if (!eng->ticket_due || eng->state != TLS_OPEN || eng->end_sent) {
-        return;
+    if (eng->state == TLS_OPEN && !eng->end_sent) {
+        (void)release_ticket(eng); /* the next write takes the rest */
     }
-    enter(eng);
-    begin_ticket(eng);
-    if (SSL_do_handshake(eng->ssl) == 1) { /* else a full cipher keeps it for the next write */
-        tidy(eng);
-    }
-    tls_err_clear();
 }
 
 void tls_engine_end(struct tls_engine *eng)

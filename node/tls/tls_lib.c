@@ -175,6 +175,7 @@ int tls_lib_accept(struct tls_lib *lib, const struct tls_accept *accept, struct 
         SSL_set_options(ssl, SSL_OP_NO_TICKET);
     } else {
         (void)SSL_CTX_set_timeout(server->ctx, (long)ticket_ring_life_s(ring));
+        (void)SSL_set_num_tickets(ssl, 1); /* cannot fail */
         ASSERT(SSL_set_session_id_context(ssl, accept->domain, TLS_DIGEST_BYTES) == 1);
     }
     if (tls_engine_wrap(ssl, TLS_SERVER, lib->bio, cipher, ret_eng) != RC_OK) {

@@ -139,15 +139,37 @@ static void no_buffer_stays(bool with_data)
 {
     struct stage stage;
     begin(&stage);
-    size_t before = live;
+    assert_int_equal(stage.to_client.len, 0);
     if (with_data) {
         write_all(stage.server, "pong");
     } else {
         tls_engine_ticket(stage.server);
     }
     assert_true(stage.to_client.len > 100); /* it carries the ticket */
-    assert_true(live < before + 8192);
+    size_t with_server = live;
+    tls_engine_free(stage.server);
+    stage.server = NULL;
+    assert_true(with_server - live < 24000); /* the connection itself has 14 to 18 kB */
     end(&stage);
+}
+
+/* The ticket was encrypted first, so whatever follows is readable only behind it. */
+static void test_the_ticket_precedes_all_other_output(void **state)
+{
+    (void)state;
+    for (size_t room = 1; room < CAP; room *= 20) {
+        struct stage stage;
+        begin(&stage);
+        stage.to_client.cap_bytes = room;
+        tls_engine_ticket(stage.server); /* as much of it as fits */
+        stage.to_client.cap_bytes = CAP;
+        tls_engine_end(stage.server);
+        size_t used = 0;
+        assert_int_equal(tls_engine_feed(stage.client, (const uint8_t *)stage.to_client.data,
+                                         stage.to_client.len, &used, &stage.plain),
+                         RC_CLOSED);
+        end(&stage);
+    }
 }
 
 static void test_a_ticket_with_data_leaves_no_buffer(void **state)
@@ -190,6 +212,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_a_ticket_with_data_leaves_no_buffer),
         cmocka_unit_test(test_a_ticket_alone_leaves_no_buffer),
+        cmocka_unit_test(test_the_ticket_precedes_all_other_output),
         cmocka_unit_test(test_a_record_in_part_survives_the_ticket),
     };
     if (CRYPTO_set_mem_functions(count_malloc, count_realloc, count_free) != 1) {
