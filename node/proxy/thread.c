@@ -29,6 +29,7 @@
 #include "node/proxy/worker/hop_tls.h"
 #include "node/proxy/worker/proxy_int.h"
 #include "node/proxy/worker/wish.h"
+#include "node/tls/tls_memory.h"
 
 #include <pthread.h>
 #include <stdio.h>
@@ -90,14 +91,6 @@ static bool on_tick(struct worker *worker)
     return worker->accepting_paused;
 }
 
-static void start_handshakes(struct worker *worker)
-{
-    io_loop_catch_up(&worker->io); /* finished HTTP/2 frames must not wait for a signature */
-    uint64_t began_ns = uv_hrtime();
-    hello_read_fresh(worker);
-    handshake_pace_record(&worker->handshake_pace, began_ns, uv_hrtime());
-}
-
 /* Between events and the next poll: nothing found in the catalog is held any more. */
 static void on_turn_end(struct worker *worker)
 {
@@ -106,10 +99,10 @@ static void on_turn_end(struct worker *worker)
         handshake_thread_watch(&worker->io);
         acceptor_release_held(worker);
     }
-    if (UNLIKELY(worker->handshake_pace.accepted != 0)) {
-        start_handshakes(worker);
+    if (UNLIKELY(worker->hellos != NULL)) {
+        io_loop_catch_up(&worker->io); /* finished HTTP/2 frames must not wait for a signature */
+        hello_read_fresh(worker);
     }
-    hello_read_fresh(worker);
     io_loop_catch_up(&worker->io);
     conn_slots_trim(&worker->slots, worker->client_count);
     worker_note_empty(worker);
@@ -190,6 +183,7 @@ static void shrink_pools(struct worker *worker)
     pool_shrink(&worker->stream_pool, keep);
     pool_shrink(&worker->tcp_pool, keep);
     chunk_pool_shrink(&worker->io.chunks, keep);
+    tls_memory_trim();
 }
 
 static void on_mail(struct worker *worker, struct mail *mail)
@@ -362,7 +356,9 @@ static void thread_main(void *arg)
     char name[16];
     (void)snprintf(name, sizeof(name), "worker-%u", (unsigned)(uint16_t)worker->io.idx);
     (void)pthread_setname_np(pthread_self(), name); /* for top -H and profilers */
+    tls_memory_begin();
     io_loop_run(&worker->io);
+    tls_memory_end();
     qsbr_offline(worker->reader);
 }
 

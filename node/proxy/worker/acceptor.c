@@ -100,7 +100,6 @@ static bool accept_one(struct acceptor *acceptor)
         stat_add(&worker->stats, STAT_CLIENT_SHED, 1);
         (void)close(fd); /* nothing was written to it */
     } else if (!spread_offer(acceptor, fd, &peer)) {
-        worker->handshake_pace.accepted += acceptor->tls;
         worker->acceptor_ops->on_accept(acceptor, fd, &peer);
     }
     return true;
@@ -112,6 +111,13 @@ static void hold(struct acceptor *acceptor)
     acceptor->held = true;
     LL_PREPEND2(acceptor->worker->held, acceptor, next_held);
     poller_remove(&acceptor->worker->io.poller, acceptor->fd, &acceptor->item);
+}
+
+/* The worker's part of a handshake cannot be interrupted and costs as much as dozens of requests.
+ * A turn therefore begins one, and more only in proportion to the other events that it serves. */
+static uint32_t tls_budget(const struct poller *poller)
+{
+    return 1 + (uint32_t)((poller_batch_size(poller) - 1) * ACCEPTS_PER_EVENT / POLLER_BATCH_MAX);
 }
 
 static void on_events(struct poller_item *item, uint32_t events)
@@ -132,12 +138,7 @@ static void on_events(struct poller_item *item, uint32_t events)
         return;
     }
     if (acceptor->tls) {
-        uint64_t allowance = handshake_pace_allowance(&worker->handshake_pace, uv_hrtime(),
-                                                      poller_batch_size(&worker->io.poller) - 1);
-        if (allowance == 0) {
-            return; /* the listener is level-triggered */
-        }
-        acceptor->budget = (uint32_t)MIN(allowance, (uint64_t)acceptor->budget);
+        acceptor->budget = MIN(acceptor->budget, tls_budget(&worker->io.poller));
     }
     if (UNLIKELY(!acceptor_reserve(worker)) && !may_accept_when_full(worker)) {
         if (scarce_resource(worker) == OVERLOAD_CONNECTIONS) {

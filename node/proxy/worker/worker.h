@@ -27,7 +27,6 @@
 #include "node/proxy/route/filter_chain.h"
 #include "node/proxy/worker/acceptor.h"
 #include "node/proxy/worker/conn_limit.h"
-#include "node/proxy/worker/handshake_pace.h"
 #include "node/proxy/worker/overload.h"
 #include "node/proxy/worker/recorder.h"
 #include "node/proxy/worker/spread.h"
@@ -102,7 +101,6 @@ struct worker {
     uint64_t client_count;    /* of all kinds */
     _Atomic bool has_clients; /* see worker_note_empty */
     struct conn_slots slots;
-    struct handshake_pace handshake_pace;
     uint64_t idle_count;
     uint64_t extra_files;   /* for further HTTP/2 streams of a connection, and for raced connects */
     uint64_t tcp_listeners; /* and the UDP sockets that it reads */
