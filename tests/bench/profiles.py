@@ -1,4 +1,4 @@
-"""Router configurations for the gRPC cells and the production profile."""
+"""Router configurations for the default settings, the gRPC cells and the production profile."""
 
 import load
 from origin import tls_lines
@@ -26,6 +26,11 @@ def edit(router, name, replacements):
 def production_routes(plan):
     """Returns each host with the number of its backend."""
     return [(load.host(number), number % len(plan.hosts)) for number in range(ROUTES)]
+
+
+class DefaultSkein(Skein):
+    def settings(self, **spec):
+        return {**super().settings(), "spec": spec}
 
 
 class GrpcSkein(Skein):

@@ -31,6 +31,8 @@ def cell(out, name, rounds, goal, judged="cost", unit="request"):
                [[router, f"{rounds.median(router, 'cost') / 1000:.2f}",
                  *(f"{rounds.median(router, key):.0f}" for key in ("rate", "p50", "p99")),
                  rounds.total(router, "errors")] for router in rounds.names])
+    out.note("CPU over each: " + ", ".join(
+        f"{other} {figures.median(rounds.ratios_to(other, 'cost')):.2f}" for other in rounds.names if other != "skein"))
     if "baseline" in rounds.names:
         out.note("over the baseline: " + ", ".join(
             f"{label} {figures.spread(rounds.ratios_to('baseline', key))}" for key, label in FIGURES.items()))
@@ -51,7 +53,7 @@ def section(out, title, rows):
 
 
 def markdown(cells):
-    yield "| Cell | CPU | Rate | p50 | p99 | 95% interval | Floor | Skein: CPU (us); requests/s; p50, p99 (ms) |"
+    yield "| Cell | CPU | Rate | p50 | p99 | 95% interval (rounds) | Floor | Skein: us of CPU; rate; ms of p50, p99 |"
     yield "| --- " * 8 + "|"
     for name, result in cells.items():
         ratios = " | ".join(f"{figures.median(result['over_peer'][key]):.2f}" for key in FIGURES)
@@ -59,8 +61,8 @@ def markdown(cells):
         cost, rate, p50, p99 = (figures.median([run[key] for run in result["runs"]["skein"]]) for key in FIGURES)
         low, high = figures.interval(result["over_peer"][result["judged"]])
         yield (f"| {name}{' (noisy)' if result['noisy'] else ''} | {ratios} | "
-               f"{FIGURES[result['judged']]}: {low:.2f} to {high:.2f} | {floor} | "
-               f"{cost / 1000:.0f}; {round(rate, -2):,.0f}; {p50 / 1000:.2f}; {p99 / 1000:.2f} |")
+               f"{FIGURES[result['judged']]}: {low:.2f} to {high:.2f} ({len(result['runs']['skein'])}) | {floor} | "
+               f"{cost / 1000:.0f}; {float(f'{rate:.3g}'):,.0f}; {p50 / 1000:.2f}; {p99 / 1000:.2f} |")
 
 
 def chart(cells):

@@ -94,9 +94,3 @@ def run_rounds(routers, origin_pids, measure, wanted):
         attempts += 1
     rounds.finish(wanted)
     return rounds
-
-
-def verdict(ratio, goal):
-    if goal is None:
-        return ""
-    return "reached" if ratio <= goal else "NOT REACHED"

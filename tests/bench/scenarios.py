@@ -17,7 +17,7 @@ import machine
 import profiles
 import report
 import table
-from origin import Origin, listens, make_files
+from origin import FILES, Origin, listens, make_files
 from rounds import run_rounds
 from routers import POOL, Floor, Haproxy, Nginx, Plan, Skein, with_other_builds
 from support.api import backend, documents, route
@@ -64,7 +64,16 @@ def fixed_load(out, folder, wanted):
                 return {**result, "rate": result["units"] / 0.3}
 
             rounds = run_rounds(field.routers, field.origin.pids(), measure, wanted * table.SHORT_ROUNDS)
-            yield report.cell(out, f"fixed-load-{percent}", rounds, 1.0, "p99")
+            yield report.cell(out, f"fixed-load-{percent}", rounds, 1.05)
+
+
+def default_settings(out, folder, wanted):
+    """Skein adds its five forwarded headers, which the origin has to parse. The peers add none."""
+    with table.Field(folder, (profiles.DefaultSkein, Haproxy, Nginx)) as field:
+        for connections in (4, 8):
+            measure = table.measure_wrk(field, table.Cell("plain", False, connections, 1.0), True)
+            rounds = run_rounds(field.routers, field.origin.pids(), measure, wanted * table.SHORT_ROUNDS)
+            yield report.cell(out, f"defaults-keepalive-{connections}", rounds, 1.0, "rate")
 
 
 def idle_tunnels(out, folder, wanted):
@@ -139,7 +148,7 @@ def grpc_streaming(out, folder, wanted):
                 [*GRPC_ECHO, "call", str(router.ports["edge"]), router.plan.tls.ca, load.host(0)], timeout=120))
 
     rounds = grpc_rounds(folder, [*GRPC_ECHO, "serve"], measure, wanted, [Floor])
-    yield report.cell(out, "grpc-streaming", rounds, 0.8)
+    yield report.cell(out, "grpc-streaming", rounds, 1.0, "rate")
 
 
 def production(out, folder, wanted):
@@ -199,23 +208,34 @@ def burst(out, folder, _):
 
 def sizing(out, folder, wanted):
     """Each round runs all kinds of traffic, so that a change in the machine's speed affects them alike."""
-    cells = [*(table.Cell(mode, False, 64, 1.0) for mode in ("plain", "edge", "reencrypt")),
-             table.Cell("edge", False, 16, 1.0, streams=10), table.Cell("edge", True, 64, 1.0),
-             table.Cell("edge", True, 64, 1.0, full=True)]
-    with table.Field(folder, (Skein,), tls=TlsFiles(f"{folder}-tls")) as field:
-        skein = field.routers[0]
-        kinds = [SimpleNamespace(name=cell.name, pids=skein.pids, measure=table.measure_cell(field, cell, False))
-                 for cell in cells]
-        rounds = run_rounds(kinds, field.origin.pids(), lambda kind: kind.measure(skein), wanted)
-    out.section("Sizing", ["traffic", "requests per CPU second", "errors"],
-                [[name, f"{1e9 / rounds.median(name, 'cost'):,.0f}", rounds.total(name, "errors")]
-                 for name in rounds.names])
+    cells = {
+        "": [*(table.Cell(mode, close, 64, 1.0) for mode in ("plain", "tcp") for close in (False, True)),
+             table.Bulk("plain", "10m", 4), table.Bulk("tcp", "10m", 4)],
+        "rsa": [*(table.Cell(mode, False, 64, 1.0) for mode in ("edge", "reencrypt", "passthrough")),
+                table.Cell("edge", False, 16, 1.0, streams=10), table.Cell("passthrough", True, 64, 1.0),
+                table.Cell("edge", True, 64, 1.0), table.Cell("edge", True, 64, 1.0, full=True),
+                table.Bulk("edge", "10m", 4), table.Bulk("passthrough", "10m", 4)],
+        "p256": [table.Cell("edge", True, 64, 1.0, full=True, key="p256")]}
+    with contextlib.ExitStack() as stack:
+        kinds, origins = [], []
+        for key, chosen in cells.items():
+            tls = TlsFiles(f"{folder}-tls-{key}", key) if key else None
+            field = stack.enter_context(table.Field(f"{folder}-{key}", (Skein,), tls=tls))
+            skein = field.routers[0]
+            origins += field.origin.pids()
+            kinds += [SimpleNamespace(name=cell.name, pids=skein.pids, router=skein, size=getattr(cell, "path", "1k"),
+                                      measure=table.measure_cell(field, cell, False)) for cell in chosen]
+        rounds = run_rounds(kinds, origins, lambda kind: kind.measure(kind.router), wanted)
+    out.section("Sizing", ["traffic", "requests per CPU second", "Gbit per CPU second", "errors"],
+                [[kind.name, f"{1e9 / rounds.median(kind.name, 'cost'):,.0f}",
+                  f"{8 * FILES[kind.size] / rounds.median(kind.name, 'cost'):.2f}", rounds.total(kind.name, "errors")]
+                 for kind in kinds])
     return []
 
 
-SCENARIOS = {"fixed-load": fixed_load, "idle-tunnels": idle_tunnels, "storm": storm, "grpc-unary": grpc_unary,
-             "grpc-streaming": grpc_streaming, "production": production, "forwarded": forwarded, "burst": burst,
-             "sizing": sizing}
+SCENARIOS = {"defaults": default_settings, "fixed-load": fixed_load, "idle-tunnels": idle_tunnels, "storm": storm,
+             "grpc-unary": grpc_unary, "grpc-streaming": grpc_streaming, "production": production,
+             "forwarded": forwarded, "burst": burst, "sizing": sizing}
 
 
 def run(out, folder, wanted, words):

@@ -1,16 +1,15 @@
 """The table: kinds of routes, kept and closed connections, 64 and 1,000 of them, 1 kB pages; and the
-same with large objects, as CPU per GB."""
+same with large objects."""
 
 import os
 import time
 from dataclasses import dataclass
 
-import figures
 import load
 import machine
 import report
-from origin import Origin, make_files
-from rounds import run_rounds, verdict
+from origin import FILES, Origin, make_files
+from rounds import run_rounds
 from routers import (PASSTHROUGH_NAME, Baseline, Floor, H2o, Haproxy, HaproxySplice, Nginx, Plan, Skein,
                      with_other_builds)
 from tlsfiles import SUITE, TlsFiles
@@ -98,13 +97,23 @@ def base_of(mode):
 
 @dataclass(frozen=True)
 class Bulk:
-    """An object of this size over that kind of route; goal: the ratio of CPU per GB."""
+    """An object of this size over that kind of route; goal: the ratio of CPU per response."""
 
     mode: str
     path: str
     connections: int
     goal: float = 0.90
     suite: str = SUITE
+    judged: str = "cost"
+
+    @property
+    def is_short(self):
+        return self.path == "8k"
+
+    @property
+    def has_floor(self):
+        """The relay has no back-pressure, so a response must fit into the socket."""
+        return self.is_short
 
     @property
     def name(self):
@@ -219,6 +228,8 @@ def measure_wrk(field, cell, quick):
 
 
 def measure_cell(field, cell, quick):
+    if isinstance(cell, Bulk):
+        return measure_bulk(field, cell)
     if cell.full:
         return measure_full(cell, quick)
     return (measure_h2 if cell.streams else measure_wrk)(field, cell, quick)
@@ -260,52 +271,28 @@ def run_tls(out, folder, wanted, quick, cells):
     return rows
 
 
-def run_bulk_field(out, field, wanted, quick, cells, rows):
-    seconds = 1 if quick else 2
-    for cell in cells:
-        there, missing = field.serving(cell.mode)
-        if not comparable(there):
-            unavailable(out, cell, missing, rows)
-            continue
-        wrk = load.Wrk(field.folder, cell.path, False, 1)
+def measure_bulk(field, cell):
+    """A run ends in the middle of large responses, so they are counted by their bytes."""
+    wrk = load.Wrk(field.folder, cell.path, False, 1)
 
-        def measure(router, cell=cell, wrk=wrk):
-            answer = wrk.run(router.ports[cell.mode], cell.connections, seconds, base_of(cell.mode))
-            answer["units"] = answer["bytes"] / 1e9
-            answer["rate"] = answer["bytes"] * 1e6 / answer["us"] / 1e6
-            return answer
+    def measure(router):
+        answer = wrk.run(router.ports[cell.mode], cell.connections, SHORT_SECONDS if cell.is_short else 0.5,
+                         base_of(cell.mode))
+        units = answer["requests"] if cell.is_short else answer["bytes"] / FILES[cell.path]
+        return {**answer, "units": units, "rate": units * 1e6 / answer["us"]}
 
-        rounds = run_rounds(there, field.origin.pids(), measure, wanted)
-        ratios = rounds.ratios()
-        noisy = " (noisy)" if rounds.noisy else ""
-        costs = {name: f"{rounds.median(name, 'cost') / 1e6:.0f}" for name in rounds.names}
-        rates = {name: f"{rounds.median(name, 'rate'):.0f}" for name in rounds.names}
-        rows.append([cell.name, figures.spread(ratios), f"{cell.goal:.2f}",
-                     verdict(figures.median(ratios), cell.goal) + noisy,
-                     *(f"{costs.get(router.name, '-')} ({rates.get(router.name, '-')})"
-                       for router in field.routers[:4]),
-                     rounds.total("skein", "errors"), rounds.count(), len(rounds.rejected)])
-        out.data(cell.name, {"ratios": ratios, "goal": cell.goal, "noisy": rounds.noisy,
-                             "rejected": rounds.rejected, "runs": rounds.runs})
-        out.progress(rows[-1])
+    return measure
 
 
 def run_bulk(out, folder, wanted, quick, cells):
     rows = []
-    plain = [cell for cell in cells if cell.mode != "edge"]
-    if plain:
-        kinds = (Skein, Haproxy, HaproxySplice, Nginx)
-        with Field(folder, kinds, bulk=True, hosts=1) as field:
-            run_bulk_field(out, field, wanted, quick, plain, rows)
-    for suite in sorted({cell.suite for cell in cells if cell.mode == "edge"}):
-        tls = TlsFiles(f"{folder}-files-{suite}", suite=suite)
-        kinds = (Skein, Haproxy, HaproxySplice, Nginx)
+    for suite in sorted({cell.suite if cell.mode == "edge" else "" for cell in cells}):
+        chosen = [cell for cell in cells if suite == (cell.suite if cell.mode == "edge" else "")]
+        tls = TlsFiles(f"{folder}-files-{suite}", suite=suite) if suite else None
+        kinds = (Skein, Haproxy, Nginx, *(() if tls else (HaproxySplice, Floor)))
         with Field(f"{folder}-{suite}", kinds, bulk=True, hosts=1, tls=tls) as field:
-            chosen = [cell for cell in cells if cell.mode == "edge" and cell.suite == suite]
-            run_bulk_field(out, field, wanted, quick, chosen, rows)
-    out.section("Bulk: CPU ms per GB (MB/s); ratio to the best peer",
-                ["cell", "ratio [quartiles]", "goal", "verdict", "skein", "haproxy",
-                 "haproxy+splice", "nginx", "errors", "rounds", "rejected"], rows)
+            run_field(out, field, wanted, quick, chosen, rows)
+    report.section(out, "Bulk", rows)
     return rows
 
 
