@@ -5,10 +5,10 @@
 #define SKEIN_NODE_TLS_TLS_LIB_INT_H
 
 #include "node/base/hashtable.h"
+#include "node/tls/quic/tls_quic.h"
 #include "node/tls/tls_cert_int.h"
 #include "node/tls/tls_impl.h"
 #include "node/tls/tls_lib.h"
-#include "node/tls/tls_quic.h"
 
 #include <openssl/provider.h>
 #include <openssl/x509.h>

@@ -18,7 +18,7 @@
 #include "node/proxy/quic/h3.h"
 #include "node/proxy/quic/quic_steer.h"
 #include "node/proxy/worker/wish.h"
-#include "node/tls/tls_quic.h"
+#include "node/tls/quic/tls_quic.h"
 
 enum {
     QUIC_BATCH_BYTES = 45 * QUIC_DATAGRAM_MAX, /* in one send with GSO */

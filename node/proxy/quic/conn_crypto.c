@@ -1,5 +1,5 @@
 /*
- * Connects ngtcp2 to the TLS handshake and the packet protection of node/tls/tls_quic.h.
+ * Connects ngtcp2 to the TLS handshake and the packet protection of node/tls/quic/tls_quic.h.
  */
 #include "node/proxy/quic/conn.h"
 #include "node/tls/crypto.h"

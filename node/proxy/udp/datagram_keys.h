@@ -6,8 +6,8 @@
 #define SKEIN_NODE_PROXY_UDP_DATAGRAM_KEYS_H
 
 #include "node/proxy/base/hop_header.h"
-#include "node/tls/aes_block.h"
 #include "node/tls/crypto.h"
+#include "node/tls/quic/aes_block.h"
 
 enum { DATAGRAM_RETIRED_KEYS_MAX = 4 };
 

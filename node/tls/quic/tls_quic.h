@@ -6,8 +6,8 @@
  * in TLS records again. tls_quic.c has the handshake and tls_quic_keys.c the packet protection.
  * Thread: that of the tls_lib.
  */
-#ifndef SKEIN_NODE_TLS_TLS_QUIC_H
-#define SKEIN_NODE_TLS_TLS_QUIC_H
+#ifndef SKEIN_NODE_TLS_QUIC_TLS_QUIC_H
+#define SKEIN_NODE_TLS_QUIC_TLS_QUIC_H
 
 #include "node/tls/tls_lib.h"
 

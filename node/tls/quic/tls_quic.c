@@ -1,7 +1,7 @@
 /*
  * Moves handshake messages and secrets between OpenSSL and a QUIC connection.
  */
-#include "node/tls/tls_quic.h"
+#include "node/tls/quic/tls_quic.h"
 
 #include "node/base/byte_order.h"
 #include "node/base/mem.h"

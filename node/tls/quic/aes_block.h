@@ -2,8 +2,8 @@
  * AES-128 on single blocks: a keyed permutation of 16-byte values, such as QUIC connection IDs.
  * Thread: a struct aes_block belongs to one.
  */
-#ifndef SKEIN_NODE_TLS_AES_BLOCK_H
-#define SKEIN_NODE_TLS_AES_BLOCK_H
+#ifndef SKEIN_NODE_TLS_QUIC_AES_BLOCK_H
+#define SKEIN_NODE_TLS_QUIC_AES_BLOCK_H
 
 #include "node/base/defs.h"
 

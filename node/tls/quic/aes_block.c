@@ -1,7 +1,7 @@
 /*
  * Keeps a keyed OpenSSL context for each direction, so that a block needs no lookup.
  */
-#include "node/tls/aes_block.h"
+#include "node/tls/quic/aes_block.h"
 
 #include "node/base/check.h"
 #include "node/base/mem.h"
