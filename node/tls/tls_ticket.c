@@ -7,6 +7,7 @@
  */
 #include "node/base/check.h"
 #include "node/tls/crypto.h"
+#include "node/tls/tls_hello.h"
 #include "node/tls/tls_lib_int.h"
 
 #include <openssl/core_names.h>
@@ -91,6 +92,13 @@ static bool set_keys(struct tls_lib *lib, const struct ticket_key *key, const ui
            EVP_MAC_init(mac, keys->mac_key, sizeof(keys->mac_key), params) == 1;
 }
 
+/* A ticket contains the client's certificate, and comes back in a ClientHello of limited size. */
+static bool ticket_fits_hello(const SSL *ssl)
+{
+    const X509 *cert = SSL_get0_peer_certificate(ssl);
+    return cert == NULL || i2d_X509(cert, NULL) <= TLS_HELLO_BYTES_MAX / 4 * 3;
+}
+
 int tls_ticket_callback(SSL *ssl, unsigned char *name, unsigned char *iv, EVP_CIPHER_CTX *cipher,
                         EVP_MAC_CTX *mac, int sealing)
 {
@@ -102,7 +110,7 @@ int tls_ticket_callback(SSL *ssl, unsigned char *name, unsigned char *iv, EVP_CI
     }
     if (sealing != 0) {
         const struct ticket_key *key = ticket_ring_active(ring);
-        if (key == NULL) {
+        if (key == NULL || !ticket_fits_hello(ssl)) {
             return 0;
         }
         memcpy(name, key->name, TICKET_NAME_BYTES);
