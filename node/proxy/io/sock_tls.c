@@ -85,10 +85,13 @@ static void note_open(struct sock *sock)
     tls->opened = true;
     tls->crash_subject = 0;
     crash_attribute(0);
-    /* Nothing responds to the client's Finished, and a client that uses Nagle's algorithm holds its
-     * request until that is acknowledged. A delayed ACK would cost it 40 ms. */
-    if (!sock->connecting && sock->out.len == 0 && io_loop_of(sock->worker)->plain.len == 0) {
-        io_acknowledge(sock->fd);
+    /* A client that uses Nagle's algorithm holds its request until its Finished is acknowledged,
+     * and a delayed ACK would cost it 40 ms. That packet can carry the ticket, if there is one. */
+    if (!sock->connecting && io_loop_of(sock->worker)->plain.len == 0) {
+        sock_tls_ticket(sock);
+        if (sock->out.len == 0) {
+            io_acknowledge(sock->fd);
+        }
     }
     sock_mark_dirty(sock); /* what was staged meanwhile can go */
     sock->connecting = false;
