@@ -5,11 +5,14 @@ import hashlib
 import json
 import os
 import pathlib
+import select
 import socket
 import ssl
+import struct
 import subprocess
 
 import pytest
+from cryptography.hazmat.primitives.asymmetric import rsa
 
 from support.api import backend, documents, route, tcp_route
 from support.cluster import Cluster
@@ -17,6 +20,7 @@ from support.non_owner import start_sharded
 from support.pki import TlsScript
 from support.ports import free_port
 from support.proxy_driver import Script, Wire
+from support.threads import stopped
 from support.wait import SLOW, until
 from support.x509 import DAY, crl, issue
 
@@ -84,6 +88,12 @@ class Site:
         if alpn:
             context.set_alpn_protocols(alpn)
         return context
+
+    def client_hello(self):
+        outgoing = ssl.MemoryBIO()
+        with contextlib.suppress(ssl.SSLWantReadError):
+            self.context().wrap_bio(ssl.MemoryBIO(), outgoing).do_handshake()
+        return outgoing.read()
 
     def plain(self, node, address=None):
         sock = socket.create_connection(address or (node.tcp_host, self.port), 10 * SLOW)
@@ -252,6 +262,48 @@ def test_a_ticket_resumes_only_on_its_route_and_policy(site):
     site.port = free_port()
     site.apply(tcp_route("twin", site.port, "main", namespace=site.namespace, tls=TLS))
     assert not connect(session).session_reused
+
+
+@pytest.mark.parametrize("via", ["owner", "edge"])
+def test_a_burst_of_handshakes_does_not_hold_up_established_connections(site, via):
+    node, hello = getattr(site, via), site.client_hello()
+    site.settings(timeouts={"tlsInspect": "5m", "clientHeader": "5m"})
+    site.apply(certificate(site.namespace, issue("db.test", ROOT, key=rsa.generate_private_key(65537, 4096))))
+    site.route()
+    established = site.secure(site.owner)
+    established.until(b"\n")
+    socks = [site.plain(node).sock for _ in range(200)]
+    until(lambda: site.owner.api.metric("skein_worker_connections") > len(socks), "the owner has accepted them")
+    with stopped(site.owner.process):
+        for sock in socks:
+            sock.sendall(hello)
+        for sock in socks[::10]:  # some leave the queue before their turn
+            sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+            sock.close()
+        established.send("ping\n")
+    established.until(b"\n")
+    waiting = [sock for sock in socks if sock.fileno() >= 0]
+    poller = select.poll()
+    for sock in waiting:
+        poller.register(sock, select.POLLIN)
+    assert len(poller.poll(0)) < 100
+    assert all(sock.recv(1) == b"\x16" for sock in waiting)
+
+
+def test_a_route_is_deleted_while_handshakes_wait(site):
+    site.apply(certificate(site.namespace, issue("db.test", ROOT, key=rsa.generate_private_key(65537, 4096))))
+    site.route()
+    socks = [site.plain(site.owner).sock for _ in range(300)]
+    hello = site.client_hello()
+    for sock in socks:
+        sock.sendall(hello)
+    site.owner.api.delete("tcproutes", "db", site.namespace)
+    for sock in socks:
+        with contextlib.suppress(ConnectionError):
+            while sock.recv(65536):
+                pass
+    site.route()
+    assert site.greeting(site.owner) == b"main\n"
 
 
 def test_alpn(site):

@@ -325,7 +325,7 @@ static void on_client_events(struct poller_item *item, uint32_t events)
             acknowledge_handshake(tcp);
         }
     } else if (tcp->state == TCP_HANDSHAKE) {
-        tcp_handshake_run(tcp);
+        tcp_handshake_run(tcp, events);
     } else if (tcp->state != TCP_GONE && (events & IO_ERROR) != 0) {
         tcp_end(tcp, EXCHANGE_END_CLIENT); /* it will not be there when the endpoint is */
     }

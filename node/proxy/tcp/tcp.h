@@ -117,6 +117,8 @@ struct tcp {
     enum reason failure;   /* of the last try */
     enum exchange_end why; /* it ended */
     struct waiter waiter;
+    struct tcp *prev_hello; /* utlist: worker->tcp_hellos; NULL outside of it */
+    struct tcp *next_hello;
     uint64_t hash; /* BALANCE_HASH: of the client */
 
     char *server_name; /* owned; NULL: none, or nobody wants it */

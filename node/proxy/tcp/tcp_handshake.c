@@ -11,11 +11,43 @@
 #include "node/proxy/tcp/tcp_tls.h"
 #include "node/proxy/worker/proxy_int.h"
 
+#include <utlist.h>
+
 enum { ALERT_INTERNAL = 80, READS_PER_EVENT = 4 };
 
 static struct acceptor *acceptor_of(const struct tcp *tcp)
 {
     return unconst(tcp->acceptor);
+}
+
+/* ---- the queue of ClientHellos ---- */
+
+/* Nothing was sent to the client yet, so watching for room causes an event in the next turn. */
+static void wake_first_hello(struct worker *worker)
+{
+    struct tcp *first = worker->tcp_hellos;
+    if (first != NULL) {
+        first->client.waits_for_room = true;
+        poller_change(&worker->io.poller, first->client.fd, &first->client.item, true);
+    }
+}
+
+static void enqueue(struct tcp *tcp)
+{
+    DL_APPEND2(tcp->worker->tcp_hellos, tcp, prev_hello, next_hello);
+    if (tcp->worker->tcp_hellos == tcp) {
+        wake_first_hello(tcp->worker);
+    }
+}
+
+static void dequeue(struct tcp *tcp)
+{
+    bool was_first = tcp->worker->tcp_hellos == tcp;
+    DL_DELETE2(tcp->worker->tcp_hellos, tcp, prev_hello, next_hello);
+    tcp->prev_hello = NULL;
+    if (was_first) {
+        wake_first_hello(tcp->worker);
+    }
 }
 
 /* ---- failures ---- */
@@ -43,6 +75,9 @@ static void refuse(struct tcp *tcp, const struct hello_refusal *refusal)
 void tcp_handshake_abort(struct tcp *tcp)
 {
     struct client_tls *tls = tcp->client_tls;
+    if (tcp->prev_hello != NULL) {
+        dequeue(tcp);
+    }
     if (tls == NULL || !tls->counted) {
         return;
     }
@@ -119,7 +154,7 @@ static void start_engine(struct tcp *tcp, const struct tls_accept *accept)
                                      tcp->server_name != NULL ? tcp->server_name : "");
     wheel_clear(&worker->io.wheel, &tcp->timer);
     worker_deadline(worker, &tcp->timer, worker_defaults(worker)->timeouts.client_header_ms);
-    feed(tcp, tcp->up.held->bytes, tcp->up.held->end);
+    enqueue(tcp);
 }
 
 static void accept_hello(struct tcp *tcp, const struct tls_hello *hello)
@@ -174,16 +209,16 @@ static void end_early(struct tcp *tcp, bool timed_out)
     }
 }
 
-void tcp_handshake_run(struct tcp *tcp)
+static void exchange_bytes(struct tcp *tcp)
 {
     struct io_loop *io = &tcp->worker->io;
     struct tcp_side *client = &tcp->client;
-    worker_online(tcp->worker);
     tcp->down.full = false;
     if (tcp_flow_move(tcp, &tcp->down) != TCP_MOVED) { /* the rest of a large flight */
         tcp_end(tcp, EXCHANGE_END_CLIENT);
     }
-    for (int i = 0; tcp->state == TCP_HANDSHAKE && client->readable; i++) {
+    for (int i = 0; tcp->state == TCP_HANDSHAKE && client->readable && tcp->prev_hello == NULL;
+         i++) {
         size_t len = 0;
         if (i == READS_PER_EVENT) {
             poller_change(&io->poller, client->fd, &client->item, client->waits_for_room);
@@ -199,6 +234,31 @@ void tcp_handshake_run(struct tcp *tcp)
     }
 }
 
+static void answer_hellos(struct worker *worker)
+{
+    for (uint32_t left = acceptor_tls_budget(worker); left != 0 && worker->tcp_hellos != NULL;
+         left--) {
+        struct tcp *tcp = worker->tcp_hellos;
+        dequeue(tcp);
+        crash_attribute(tcp->crash_subject);
+        feed(tcp, tcp->up.held->bytes, tcp->up.held->end);
+        if (tcp->state == TCP_HANDSHAKE) {
+            exchange_bytes(tcp);
+        }
+    }
+}
+
+void tcp_handshake_run(struct tcp *tcp, uint32_t events)
+{
+    struct worker *worker = tcp->worker;
+    worker_online(worker);
+    if (tcp->prev_hello == NULL) {
+        exchange_bytes(tcp);
+    } else if (tcp == worker->tcp_hellos && (events & IO_WRITABLE) != 0) {
+        answer_hellos(worker);
+    }
+}
+
 void tcp_handshake_timeout(struct tcp *tcp)
 {
     if (tcp->client_tls == NULL && tcp->up.held == NULL && tcp->rule->tls->non_tls != NULL) {
@@ -208,8 +268,6 @@ void tcp_handshake_timeout(struct tcp *tcp)
     }
 }
 
-/* In a TcpRoute, the client's first event starts the work, so an accept never waits for a
- * signature. */
 void tcp_handshake_begin(struct tcp *tcp, const struct tls_accept *accept)
 {
     struct worker *worker = tcp->worker;

@@ -113,11 +113,10 @@ static void hold(struct acceptor *acceptor)
     poller_remove(&acceptor->worker->io.poller, acceptor->fd, &acceptor->item);
 }
 
-/* The worker's part of a handshake cannot be interrupted and costs as much as dozens of requests.
- * A turn therefore begins one, and more only in proportion to the other events that it serves. */
-static uint32_t tls_budget(const struct poller *poller)
+uint32_t acceptor_tls_budget(const struct worker *worker)
 {
-    return 1 + (uint32_t)((poller_batch_size(poller) - 1) * ACCEPTS_PER_EVENT / POLLER_BATCH_MAX);
+    size_t other_events = poller_batch_size(&worker->io.poller) - 1;
+    return 1 + (uint32_t)(other_events * ACCEPTS_PER_EVENT / POLLER_BATCH_MAX);
 }
 
 static void on_events(struct poller_item *item, uint32_t events)
@@ -137,8 +136,8 @@ static void on_events(struct poller_item *item, uint32_t events)
         hold(acceptor);
         return;
     }
-    if (acceptor->tls) {
-        acceptor->budget = MIN(acceptor->budget, tls_budget(&worker->io.poller));
+    if (acceptor->tls || worker->tcp_hellos != NULL) {
+        acceptor->budget = MIN(acceptor->budget, acceptor_tls_budget(worker));
     }
     if (UNLIKELY(!acceptor_reserve(worker)) && !may_accept_when_full(worker)) {
         if (scarce_resource(worker) == OVERLOAD_CONNECTIONS) {

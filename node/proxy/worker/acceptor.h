@@ -69,6 +69,10 @@ void acceptor_resume(struct acceptor *acceptor);
 bool acceptor_reserve(struct worker *worker);
 bool acceptor_make_room(struct worker *worker, const struct addr *peer);
 
+/* For event handlers: how many TLS handshakes a turn may begin. Each costs as much as dozens of
+ * requests, so the result is one, and more only in proportion to the other events of the batch. */
+uint32_t acceptor_tls_budget(const struct worker *worker);
+
 /* Call at the end of a turn while worker->held is not empty. */
 void acceptor_release_held(struct worker *worker);
 

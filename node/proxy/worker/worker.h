@@ -89,6 +89,7 @@ struct worker {
     struct client_conn *clients; /* utlist: all that are open */
     struct upstream *upstreams;  /* utlist: all that are open */
     struct tcp *tcps;            /* utlist: all that are open */
+    struct tcp *tcp_hellos;      /* utlist: whose ClientHello waits for its turn */
     struct greet *greets;        /* utlist: all that are open */
     struct hello *hellos;        /* utlist: all that are open */
     struct parked *parked;       /* utlist: that wait to be served here (park.h) */
