@@ -7,7 +7,7 @@
 
 #include <stdint.h>
 
-/* Call this before starting threads. */
+/* Call this before starting threads, and before the first use of OpenSSL. */
 void heap_setup(void);
 
 /* Releases the free pages of all threads if the monotonic time `*due_ms` has come, and sets the
