@@ -290,6 +290,17 @@ def test_a_burst_of_handshakes_does_not_hold_up_established_connections(site, vi
     assert all(sock.recv(1) == b"\x16" for sock in waiting)
 
 
+def test_no_handshake_is_computed_for_a_client_that_has_left(site):
+    site.route()
+    socks, hello = [site.plain(site.owner).sock for _ in range(20)], site.client_hello()
+    with stopped(site.owner.process):
+        for sock in socks:
+            sock.sendall(hello)
+            sock.shutdown(socket.SHUT_WR)
+    assert [sock.recv(1) for sock in socks] == [b""] * len(socks)
+    assert site.greeting(site.owner) == b"main\n"
+
+
 def test_a_route_is_deleted_while_handshakes_wait(site):
     site.apply(certificate(site.namespace, issue("db.test", ROOT, key=rsa.generate_private_key(65537, 4096))))
     site.route()

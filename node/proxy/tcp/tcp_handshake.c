@@ -241,6 +241,10 @@ static void answer_hellos(struct worker *worker)
         struct tcp *tcp = worker->tcp_hellos;
         dequeue(tcp);
         crash_attribute(tcp->crash_subject);
+        if (tcp->client.fin || tcp->client.failed) {
+            tcp_end(tcp, EXCHANGE_END_CLIENT); /* it cannot send Finished any more */
+            continue;
+        }
         feed(tcp, tcp->up.held->bytes, tcp->up.held->end);
         if (tcp->state == TCP_HANDSHAKE) {
             exchange_bytes(tcp);
