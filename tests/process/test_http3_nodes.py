@@ -10,6 +10,7 @@ import socket
 import subprocess
 import threading
 import time
+import uuid
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from unittest import mock
@@ -127,7 +128,7 @@ class Transfer:
     """A download and an upload on one connection, which both stop halfway until finish() is called."""
 
     def __init__(self, site, peer):
-        self.site, self.peer, self.path = site, peer, f"/upload/{id(self)}"
+        self.site, self.peer, self.path = site, peer, f"/upload/{uuid.uuid4()}"
         self.download = peer.open("/body")
         self.download.held = True
         self.upload = peer.open(self.path, "POST", fields=[("content-length", str(len(BODY)))], end=False)
