@@ -61,6 +61,7 @@ class Origin:
         self.lock = threading.Lock()
         self._server = _Server(("127.0.0.1", port or free_port()), _Handler)
         self._server.origin = self
+        self._server.socket.settimeout(1)  # close() waits for an accept() that found no connection
         self.port = self._server.server_address[1]
         self.address = f"127.0.0.1:{self.port}"
         self._thread = threading.Thread(
