@@ -39,8 +39,9 @@ class Cell:
 
     @property
     def has_floor(self):
-        """The relay cannot demultiplex HTTP/2. For a single stream, it gets HTTP/1.1 requests instead."""
-        return self.judged == "cost" and self.streams <= 1 and not self.full
+        """The relay cannot demultiplex HTTP/2. For a single stream, it gets HTTP/1.1 requests instead.
+        It can stall when 1,000 clients connect at once."""
+        return self.judged == "cost" and self.streams <= 1 and not self.full and self.connections < 1000
 
     @property
     def name(self):
