@@ -139,6 +139,16 @@ def explain(nodes, url, **question):
     return nodes[0].api.call("POST", "/v1/explain", {"url": url, **question}, expect=200).json()
 
 
+def test_a_cached_route_checks_misses_and_hits(nodes):
+    apply(nodes, site("cached.test", spec={"cache": {}}))
+    nodes.web.responses["/stored"] = (200, [("Cache-Control", "max-age=600")], "page")
+    for _ in ("miss", "hit"):
+        results = list(curl(nodes, "cached.test", path="/stored"))
+        assert {(status, body) for status, _, body in results} == {(200, "page")}
+    assert all("hit" in headers["cache-status"][0] for _, headers, _ in results)
+    assert statuses(nodes, "cached.test", "-HX-Note: evil", path="/stored") == {403}
+
+
 def test_the_core_rule_set_blocks_attacks_and_names_its_rules(nodes):
     apply(nodes, site("crs.test", backend="real"), site("detect.test", backend="real", mode="Detect"))
     assert statuses(nodes, "crs.test", path="/?id=1") == statuses(nodes, "crs.test", body=b"q=hello") == {200}

@@ -261,8 +261,24 @@ static void on_abandon(struct upstream_side *side)
     cache_send_stop(of_side(side));
 }
 
+static uint64_t nothing_sent(UNUSED const struct upstream_side *side)
+{
+    return 0;
+}
+
+static enum upstream_phase always_ready(UNUSED const struct upstream_side *side)
+{
+    return UPSTREAM_READY;
+}
+
 static const struct upstream_ops source_ops = {
-    .end = ignore_end, .hold = on_hold, .release = on_release, .abandon = on_abandon};
+    .end = ignore_end,
+    .hold = on_hold,
+    .sent = nothing_sent,
+    .phase = always_ready,
+    .release = on_release,
+    .abandon = on_abandon,
+};
 
 /* Returns the request if it sends a whole stored response. */
 static struct cache_request *sender_of(const struct exchange *exchange)

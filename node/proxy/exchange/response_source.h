@@ -17,8 +17,9 @@ enum cache_result {
     CACHE_RESULT_BYPASS,
 };
 
-/* It calls exchange_response_head, _data and _end from a task or mail, and stops at `hold`. Of its
- * operations it needs `end`, `hold`, `release` and `abandon`; the last two follow on_close. */
+/* It calls exchange_response_head, _data and _end from a task or mail, and stops at `hold`. It
+ * needs every operation except `request`, `data` and `finish`, because its request has no body and
+ * opens no tunnel. `release` and `abandon` follow on_close. */
 struct exchange_source {
     struct upstream_side side;
     const struct addr *origin; /* the endpoint that made the response; set before its head */
