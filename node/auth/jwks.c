@@ -57,17 +57,14 @@ static bool is_text(const struct json_node *value, const char *text)
     return json_node_equals(value, text, strlen(text));
 }
 
-/* Some providers pad their keys, so correct padding is accepted here, unlike in tokens. */
+/* Some providers pad their keys, so correct padding is accepted. */
 static bool read_number(struct jwk_reader *reader, const char *name, struct jwk_number *ret_number)
 {
     const struct json_node *value = member(reader, name);
     struct buf text;
     buf_init(&text, 2 * (size_t)NUMBER_BYTES_MAX);
     bool valid = json_node_is(value, '"') && json_node_put(value, &text) && text.len != 0;
-    size_t len = text.len;
-    while (valid && text.len % 4 == 0 && text.len - len < 2 && text.data[len - 1] == '=') {
-        len--;
-    }
+    size_t len = base64_unpadded_len(text.data, text.len);
     valid = valid && base64url_decode(text.data, len, ret_number->bytes, sizeof(ret_number->bytes),
                                       &ret_number->len);
     buf_deinit(&text);

@@ -45,9 +45,15 @@ static bool is_text(const struct json_node *value, const char *text)
 
 /* ---- form and signature ---- */
 
+/* RFC 7515 forbids padding, but AWS load balancers pad every part and sign the padded text. */
+static size_t part_len(const char *start, const char *end)
+{
+    return base64_unpadded_len(start, (size_t)(end - start));
+}
+
 static char *decode_part(const char *start, const char *end, size_t *ret_len)
 {
-    size_t len = (size_t)(end - start);
+    size_t len = part_len(start, end);
     char *text = mem_new(len + 1);
     if (len == 0 || !base64url_decode(start, len, (uint8_t *)text, len, ret_len)) {
         MEM_FREE(text);
@@ -68,7 +74,7 @@ static bool read_parts(const char *token, size_t len, struct jwt_parts *parts)
     parts->header_text = decode_part(token, first, &header_len);
     parts->payload = decode_part(first + 1, last, &parts->payload_len);
     if (parts->header_text == NULL || parts->payload == NULL ||
-        !base64url_decode(last + 1, len - parts->signed_len - 1, parts->signature,
+        !base64url_decode(last + 1, part_len(last + 1, token + len), parts->signature,
                           sizeof(parts->signature), &parts->signature_len)) {
         return false;
     }

@@ -19,7 +19,7 @@ static bool decode_base64(const char *text, size_t len, char *out, size_t room, 
         memchr(text, '_', len) != NULL) {
         return false;
     }
-    len -= text[len - 1] != '=' ? 0 : text[len - 2] != '=' ? 1 : 2;
+    len = base64_unpadded_len(text, len);
     for (size_t i = 0; i < len; i++) {
         digits[i] = (char)(text[i] == '+' ? '-' : text[i] == '/' ? '_' : text[i]);
     }

@@ -65,3 +65,11 @@ bool base64url_decode(const char *text, size_t len, uint8_t *out, size_t room, s
     *ret_len = used;
     return true;
 }
+
+size_t base64_unpadded_len(const char *text, size_t len)
+{
+    if (len == 0 || len % 4 != 0 || text[len - 1] != '=') {
+        return len;
+    }
+    return len - (text[len - 2] == '=' ? 2 : 1);
+}

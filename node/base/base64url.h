@@ -16,4 +16,8 @@ char *base64url_encode(const void *bytes, size_t len);
 MUST_CHECK bool base64url_decode(const char *text, size_t len, uint8_t *out, size_t room,
                                  size_t *ret_len);
 
+/* Returns the length without the padding of RFC 4648. Padding of the wrong length or in the wrong
+ * place is still counted, so that base64url_decode refuses it. */
+size_t base64_unpadded_len(const char *text, size_t len);
+
 #endif

@@ -72,7 +72,7 @@ def test_malformed_tokens_get_401(nodes):
     header, payload, signature = good.split(".")
     assert use(nodes, good).status == 200
     for text in (
-            "A=.e30.AAAA", "e30.A=.AAAA", f"{header}.{payload}.A=", "=.=.=", good + "=", good + ".", good + "AAAA",
+            "A=.e30.AAAA", "e30.A=.AAAA", f"{header}.{payload}.A=", "=.=.=", good + "==", good + ".", good + "AAAA",
             good[:-1] + chr(ord(good[-1]) + 1), f"{header}.{payload}.{signature[:40]}", f"{header}.{payload}",
             f"{header}.{payload}.{'A' * 4000}", sign(f"{header}.{payload}=="), sign(f"{header}."), sign(f".{payload}"),
             sign(f"{header}.{payload}.{payload}"), sign(f"{header}.{encode(b'[]')}"), token('"a":"%s"' % ("x" * 12300)),
@@ -85,6 +85,27 @@ def test_malformed_tokens_get_401(nodes):
                 '"exp":4000000001', '"\\u0065xp":4000000001', '"sub":"a","sub":"b"', '"nbf":"0"', '"nbf":-1e999',
                 '"a":"\udcff"', '"a":"\udced\udca0\udc80"', '"a":"\n"', '"a":"\\x"', '"a":[1,]', '"a":[}', '"a":1.',
                 '"a":{1:2}', '"a"', '"a":' + "[" * 5000))):
+        assert use(nodes, text).status == 401, text
+
+
+@pytest.mark.parametrize("user", ["a", "an", "ann"])
+def test_only_correct_padding_is_accepted(nodes, user):
+    """An AWS load balancer pads all three parts. The users give claims with each length of padding."""
+    apply(nodes, site("jwt", {"jwt": {"jwks": key_set(EC_JWK), "claimHeaders": [{"claim": "sub", "header": "X-U"}]}}))
+
+    def signed(*parts):
+        signature = jwt.algorithms.get_default_algorithms()["ES256"].sign(".".join(parts).encode(), EC)
+        return ".".join([*parts, base64.urlsafe_b64encode(signature).decode()])
+
+    header, payload = (base64.urlsafe_b64encode(json.dumps(part).encode()).decode()
+                       for part in ({"alg": "ES256"}, {"exp": 4000000000, "sub": user}))
+    good = signed(header, payload)
+    assert header.endswith("==") and good.endswith("==")
+    for text in (good, good[:-2], signed(header[:-2], payload)):
+        assert use(nodes, text).json()["x-u"] == jwt.decode(text, EC.public_key(), ["ES256"])["sub"] == user
+    for text in (good[:-1], good + "=", good + "====", good + "AAAA", good.replace("=", ""),
+                 signed(header[:-1], payload), signed("==" + header[:-2], payload), signed(header + "ICAg", payload),
+                 signed(header, payload + "="), signed(header, payload + "===="), signed(header, "====")):
         assert use(nodes, text).status == 401, text
 
 
