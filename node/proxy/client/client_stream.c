@@ -4,6 +4,7 @@
  */
 #include "node/proxy/client/client_stream.h"
 
+#include "node/http/grpc.h"
 #include "node/proxy/client/client_int.h"
 #include "node/proxy/exchange/filter.h"
 #include "node/proxy/worker/proxy_int.h"
@@ -117,7 +118,7 @@ void client_stream_close(struct client_stream *stream)
 /* RFC 9113 8.1 allows an immediate reset, but curl then drops the response and reports an error. */
 void client_stream_sent(struct client_stream *stream)
 {
-    if (stream->request_done || stream->tunnel) {
+    if (stream->request_done || stream->tunnel || stream->discarding) {
         return;
     }
     stream->discarding = true;
@@ -191,6 +192,7 @@ static enum reason admit(struct client_stream *stream, struct h2_block *block,
         stream_websocket_drop_client_key(ret_message);
     }
     stream->is_head = head->method_id == H1_HEAD;
+    stream->is_grpc = !stream->request_done && grpc_has_content_type(head, ret_message->bytes);
     return charge(stream) ? REASON_NONE : REASON_OVERLOAD;
 }
 

@@ -21,6 +21,7 @@ enum {
     MUX_CONNECTION_WINDOW = 1 << 22,          /* reopened on receipt, also for a paused stream */
     MUX_LOW_BYTES = SOCK_FULL_BYTES / 2,      /* of a response: the endpoint is resumed */
     MUX_GOAWAY_MS = 1000,                     /* between the two GOAWAY frames */
+    MUX_END_DELAY_MS = 1000,                  /* without request data, before a delayed end */
 };
 
 /*
@@ -86,6 +87,8 @@ struct client_stream {
     bool full : 1;       /* the exchange has been told to pause the response */
     bool charged : 1;    /* counts in the descriptor budget */
     bool discarding : 1; /* the response is sent; the rest of the request is dropped */
+    bool is_grpc : 1;    /* set only if the request has a body */
+    bool delays_end : 1; /* the end of the response waits for the end of the request */
 };
 
 /* None of these frees a stream or closes the connection. */
@@ -132,7 +135,8 @@ void client_stream_request(struct client_stream *stream, struct h2_block *block,
 void client_stream_data(struct client_stream *stream, const char *bytes, size_t len);
 /* The request is complete. `trailers` may be NULL. */
 void client_stream_end(struct client_stream *stream, struct h2_block *trailers);
-/* The end of the response has been sent. What remains of the request is discarded. */
+/* The response has been sent, except perhaps for a delayed end. What remains of the request is
+ * discarded. Idempotent. */
 void client_stream_sent(struct client_stream *stream);
 /* Cancels the exchange and resets the stream. */
 void client_stream_abort(struct client_stream *stream, enum stream_error error);
@@ -149,6 +153,9 @@ static inline void client_stream_touch(struct client_stream *stream)
 
 static inline uint64_t client_stream_due_ms(const struct client_stream *stream)
 {
+    if (UNLIKELY(stream->delays_end)) { /* always before the reset that stops the upload */
+        return stream->progress_ms + MIN(stream->client_ms / 2, (uint32_t)MUX_END_DELAY_MS);
+    }
     return stream->progress_ms + stream->client_ms;
 }
 

@@ -557,7 +557,10 @@ static void time_streams(struct client *client)
     uint64_t now_ms = now_of(client);
     bool asked = false, stuck = false;
     DL_FOREACH_SAFE (client->h2->mux.streams, stream, next) {
-        if (stream->progress_ms + stream->client_ms <= now_ms) {
+        bool is_due = client_stream_due_ms(stream) <= now_ms;
+        if (is_due && stream->delays_end) {
+            h2_stream_send_delayed_end(h2_stream_of(stream));
+        } else if (is_due) {
             stuck = asked ? stuck : is_stuck(client);
             asked = true;
             if (stuck && sock_waiting(&client->sock) != 0) {

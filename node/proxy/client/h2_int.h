@@ -67,6 +67,8 @@ extern const struct client_mux_ops h2_mux_ops;
 struct h2_stream *h2_stream_new(struct client *client, int32_t id);
 /* All of the request is there. has_trailers: they are in the connection's header block. */
 void h2_stream_end(struct h2_stream *stream, bool has_trailers);
+/* Ends a response that has `delays_end` set. */
+void h2_stream_send_delayed_end(struct h2_stream *stream);
 /* nghttp2 has closed it. */
 void h2_stream_closed(struct h2_stream *stream);
 /* Frees the streams that closed during h2_push. */

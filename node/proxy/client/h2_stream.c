@@ -96,6 +96,37 @@ static void mux_reset(struct client_stream *base, enum stream_error error)
     reset(h2_stream_of(base), codes[error]);
 }
 
+/* There is more of it, or its end. */
+static void wake(struct h2_stream *stream)
+{
+    if (stream->waits) {
+        stream->waits = false;
+        (void)nghttp2_session_resume_data(session_of(stream), id_of(stream)); /* it waits */
+    }
+    h2_flush_soon(stream->client);
+}
+
+/* ---- responses that are complete before their request ---- */
+
+/*
+ * curl 8.14 exits with 55 if its own END_STREAM closes the stream, and curl 7.88 drops the response
+ * after a reset. So END_STREAM waits until the request ends or client_stream_due_ms passes. gRPC
+ * and WebSocket clients wait for the server's end, and a forwarding node applies the delay itself.
+ */
+static bool must_delay_end(const struct client_stream *base)
+{
+    if (LIKELY(base->request_done) || base->discarding) {
+        return base->delays_end;
+    }
+    return !base->is_grpc && base->websocket == NULL && !base->mux->conn->acceptor->hop;
+}
+
+void h2_stream_send_delayed_end(struct h2_stream *stream)
+{
+    stream->base.delays_end = false;
+    wake(stream);
+}
+
 /* ---- requests ---- */
 
 static void open_window(struct client_stream *base, size_t len)
@@ -115,10 +146,12 @@ static void widen_window(struct client_stream *base)
 
 void h2_stream_end(struct h2_stream *stream, bool has_trailers)
 {
-    /* If its own END_STREAM closes the stream, curl 7.88 waits for more input before it completes a
-     * response without Content-Length. */
-    if (UNLIKELY(stream->base.discarding) && stream->base.declined &&
-        stream->base.side.exchange == NULL) {
+    if (UNLIKELY(stream->base.delays_end)) {
+        h2_stream_send_delayed_end(stream);
+    } else if (UNLIKELY(stream->base.discarding) && stream->base.declined &&
+               stream->base.side.exchange == NULL) {
+        /* If its own END_STREAM closes the stream, curl 7.88 waits for more input before it
+         * completes a response without Content-Length. */
         (void)nghttp2_submit_ping(session_of(stream), NGHTTP2_FLAG_NONE, NULL);
     }
     client_stream_end(&stream->base, has_trailers ? &stream->client->h2->head : NULL);
@@ -167,7 +200,12 @@ static ssize_t on_read(nghttp2_session *session, int32_t id, uint8_t *room, size
     (void)arg;
     size_t n = take_out(stream, room, MIN(len, (size_t)H2_FRAME_BYTES));
     h2->stirred = h2->stirred || (stream->base.full && stream->out.len <= MUX_LOW_BYTES);
-    if (stream->out.len + stream->lent_len == 0 && stream->base.ended) {
+    bool is_complete = stream->out.len + stream->lent_len == 0 && stream->base.ended;
+    if (is_complete && must_delay_end(&stream->base)) {
+        stream->base.delays_end = true;
+        client_stream_sent(&stream->base);
+    }
+    if (is_complete && !stream->base.delays_end) {
         stream->sealed = true;
         *flags |= NGHTTP2_DATA_FLAG_EOF;
         if (stream->trailers != NULL) {
@@ -178,19 +216,11 @@ static ssize_t on_read(nghttp2_session *session, int32_t id, uint8_t *room, size
         stream->waits = true;
         return NGHTTP2_ERR_DEFERRED;
     }
-    client_stream_touch(&stream->base);
-    h2->mux.moved_ms = stream->base.progress_ms;
-    return (ssize_t)n;
-}
-
-/* There is more of it, or its end. */
-static void wake(struct h2_stream *stream)
-{
-    if (stream->waits) {
-        stream->waits = false;
-        (void)nghttp2_session_resume_data(session_of(stream), id_of(stream)); /* it waits */
+    h2->mux.moved_ms = worker_now(worker_of(stream));
+    if (LIKELY(!stream->base.discarding)) { /* a delayed end does not extend the upload's limits */
+        stream->base.progress_ms = h2->mux.moved_ms;
     }
-    h2_flush_soon(stream->client);
+    return (ssize_t)n;
 }
 
 static void send_head(struct client_stream *base, const struct h2_fields *fields,
@@ -198,7 +228,7 @@ static void send_head(struct client_stream *base, const struct h2_fields *fields
 {
     struct h2_stream *stream = h2_stream_of(base);
     const nghttp2_data_provider body = {.source = {.ptr = stream}, .read_callback = on_read};
-    stream->sealed = kind == STREAM_HEAD_ONLY;
+    stream->sealed = kind == STREAM_HEAD_ONLY && !must_delay_end(base);
     if (stream->closed) {
         return;
     }
@@ -300,5 +330,9 @@ void h2_stream_late(struct h2_stream *stream, bool stuck)
         return;
     }
     stuck = stuck || nghttp2_session_get_stream_remote_window_size(session, id_of(stream)) <= 0;
+    if (stream->base.discarding && has_more && !stuck) {
+        client_stream_touch(&stream->base); /* a reset would overtake the delayed end */
+        return;
+    }
     client_stream_timeout(&stream->base, has_more && stuck);
 }
