@@ -1,5 +1,6 @@
 """Fixtures of the process tests. The support modules are imported as `support.<name>`."""
 
+import contextlib
 import os
 import sys
 
@@ -10,8 +11,10 @@ sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 
 from support import h2, h3  # noqa: E402
 from support.cluster import BIN, SKEIND, Cluster  # noqa: E402
+from support.h2_site import HttpSite  # noqa: E402
 from support.origin import Nginx, Origin  # noqa: E402
 from support.proxy_driver import OK, Driver, Script  # noqa: E402
+from support.site import Site  # noqa: E402
 from support.wait import until  # noqa: E402
 
 _alive = []  # clusters of the running test, for the report of its failure
@@ -117,6 +120,33 @@ def make_cluster(tmp_path):
             errors.append(str(error))
         _alive.remove(cluster)
     assert not errors, "\n".join(errors)
+
+
+def _site_factory(tmp_path_factory):
+    with contextlib.ExitStack() as stack:
+        def make(kind=Site, start=True, **options):
+            made = stack.enter_context(kind(tmp_path_factory.mktemp("site"), **options))
+            return made.start() if start else made
+
+        yield make
+
+
+@pytest.fixture
+def make_site(tmp_path_factory):
+    """make_site(kind=Site, start=True, **options): a site that ends with the test; see support/site.py."""
+    yield from _site_factory(tmp_path_factory)
+
+
+@pytest.fixture(scope="module")
+def module_site(tmp_path_factory):
+    """The same for a fixture that the tests of one file share."""
+    yield from _site_factory(tmp_path_factory)
+
+
+@pytest.fixture(scope="module")
+def site(module_site):
+    """An owner and a non-owner that the tests of one file share. A file may extend or replace this fixture."""
+    return module_site(HttpSite)
 
 
 @pytest.fixture

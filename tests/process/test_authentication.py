@@ -24,7 +24,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, rsa
 
 from support.api import apply, backend, documents, route
 from support.client import request
-from support.cluster import Cluster, make_key
+from support.cluster import make_key
 from support.non_owner import start_sharded
 from support.pki import Pki
 from support.ports import free_port
@@ -105,15 +105,12 @@ def service():
 
 
 @pytest.fixture(scope="module")
-def nodes(tmp_path_factory, service):
-    cluster = Cluster(tmp_path_factory.mktemp("auth"), 2, workers=1)
+def nodes(module_site, service):
+    cluster = module_site()
     with Server() as cluster.web:
-        try:
-            apply(start_sharded(cluster), backend("web", cluster.web.address), backend("service", service.address),
-                  backend("dead", f"127.0.0.1:{free_port()}"))
-            yield cluster
-        finally:
-            cluster.stop()
+        apply(cluster, backend("web", cluster.web.address), backend("service", service.address),
+              backend("dead", f"127.0.0.1:{free_port()}"))
+        yield cluster
 
 
 def digest(data):

@@ -12,8 +12,6 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 
 from support.api import apply, backend, documents, route
 from support.client import send_raw
-from support.cluster import Cluster
-from support.non_owner import start_sharded
 from support.x509 import issue
 from test_authentication import EDGE, PLAIN, SECRET, Server, bearer, curl, explain, forward, jwks, login, send, site
 from test_identity import captures, logged, settings, unique_path
@@ -24,14 +22,11 @@ KEYS = [{"name": "ci", "key": KEY}, {"name": "ops", "sha256": hashlib.sha256(OTH
 
 
 @pytest.fixture(name="nodes", scope="module")
-def fixture_nodes(tmp_path_factory):
-    cluster = Cluster(tmp_path_factory.mktemp("authorization"), 2, workers=1)
+def fixture_nodes(module_site):
+    cluster = module_site()
     with Server() as cluster.web:
-        try:
-            apply(start_sharded(cluster), backend("web", cluster.web.address), backend("service", cluster.web.address))
-            yield cluster
-        finally:
-            cluster.stop()
+        apply(cluster, backend("web", cluster.web.address), backend("service", cluster.web.address))
+        yield cluster
 
 
 def status(nodes, host, headers=None, path="/"):

@@ -12,19 +12,13 @@ import pytest
 from support import client, h2
 from support.api import backend, documents, route, tcp_route
 from support.checked import Checked
-from support.h2_site import Endpoint, data, headers, open_site
+from support.h2_site import Endpoint, data, headers
 from support.ports import free_port
 from support.wait import SLOW, until
 
 CHECK = {"type": "Http", "path": "/healthz", "interval": "100ms", "rise": 1, "fall": 1}
 STICKY = {"header": "X-Session"}
 FIRST = {"protocol": "Http1", "balance": "First"}
-
-
-@pytest.fixture(name="site", scope="module")
-def fixture_site(tmp_path_factory):
-    with open_site(tmp_path_factory.mktemp("backends")) as opened:
-        yield opened
 
 
 @pytest.fixture(name="own")

@@ -10,9 +10,7 @@ import pytest
 from support import h2
 from support.api import apply, backend, route, tcp_route
 from support.client import request
-from support.cluster import Cluster
 from support.echo import Echo, ok
-from support.non_owner import start_sharded
 from support.ports import free_port
 from support.proxy_driver import Script
 from support.wait import SLOW, until
@@ -22,15 +20,12 @@ RETRY = {"attempts": 3, "on": ["ConnectFailure", "Reset", "Status"], "statuses":
 
 
 @pytest.fixture(name="nodes", scope="module")
-def fixture_nodes(tmp_path_factory):
-    cluster = Cluster(tmp_path_factory.mktemp("backoff"), 2, workers=1)
+def fixture_nodes(module_site):
+    cluster = module_site()
     with reflecting() as cluster.web, contextlib.closing(Echo()) as cluster.flaky:
-        try:
-            apply(start_sharded(cluster), backend("web", cluster.web.address), backend("other", cluster.web.address),
-                  backend("flaky", cluster.flaky.address))
-            yield cluster
-        finally:
-            cluster.stop()
+        apply(cluster, backend("web", cluster.web.address), backend("other", cluster.web.address),
+              backend("flaky", cluster.flaky.address))
+        yield cluster
 
 
 def failing(origin, count):

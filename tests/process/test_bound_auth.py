@@ -11,8 +11,6 @@ import pytest
 
 from support import h2
 from support.api import backend, documents, route
-from support.cluster import Cluster
-from support.non_owner import start_sharded
 from support.pki import Pki, TlsScript, server_context
 from support.ports import free_port
 from support.proxy_driver import Driver, Script, Wire, dial, get
@@ -57,15 +55,11 @@ def behind_proxy_header(wire, number):
 
 
 @pytest.fixture(scope="module")
-def nodes(tmp_path_factory):
-    cluster = Cluster(tmp_path_factory.mktemp("bound"), 2, workers=1)
-    try:
-        yield start_sharded(cluster)
-    finally:
-        cluster.stop()
+def nodes(module_site):
+    return module_site()
 
 
-class Site:
+class BoundHost:
     """One test's host, as seen through one node."""
 
     def __init__(self, node, name, stack):
@@ -111,7 +105,7 @@ class Site:
 @pytest.fixture(params=[0, 1], ids=["owner", "non-owner"])
 def site(request, nodes):
     with contextlib.ExitStack() as stack:
-        yield Site(nodes[request.param], f"site{free_port()}", stack)
+        yield BoundHost(nodes[request.param], f"site{free_port()}", stack)
     assert nodes[1].api.metric("skein_forward_on_demand_total") == 0
 
 

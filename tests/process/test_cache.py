@@ -22,9 +22,8 @@ EXPIRED = ("Age: 100", 'ETag: "v1"')
 
 
 @pytest.fixture(scope="module")
-def site(tmp_path_factory):
-    with CacheSite(tmp_path_factory.mktemp("cache")) as started:
-        yield started
+def site(module_site):
+    return module_site(CacheSite)
 
 
 def chunked(body, *lines):

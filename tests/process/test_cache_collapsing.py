@@ -16,10 +16,9 @@ BODY = os.urandom(12_000_000)  # more than the sockets buffer
 
 
 @pytest.fixture(scope="module")
-def site(tmp_path_factory):
+def site(module_site):
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
-    with CacheSite(tmp_path_factory.mktemp("collapsing")) as started:
-        yield started
+    return module_site(CacheSite)
 
 
 def held(gate, reply):

@@ -17,9 +17,8 @@ MODIFIED = "Last-Modified: Mon, 01 Jan 2024 00:00:00 GMT"
 
 
 @pytest.fixture(scope="module")
-def site(tmp_path_factory):
-    with CacheSite(tmp_path_factory.mktemp("isolation")) as started:
-        yield started
+def site(module_site):
+    return module_site(CacheSite)
 
 
 def numbered(*lines):

@@ -83,18 +83,18 @@ def browse(site, host, seed, count):
 
 @pytest.mark.smoke
 @pytest.mark.parametrize("requests", [150, pytest.param(3000, marks=pytest.mark.long)])
-def test_every_client_gets_the_right_body_and_all_memory_returns(tmp_path, requests):
-    with CacheSite(tmp_path) as site:
-        site.api.apply({"kind": "Settings", "metadata": {"name": "default"},
-                        "spec": {"cache": {"sizeBytes": 1_500_000}, "compression": {}}})
-        host, done = site.serve(respond, cache={"objectBytes": 200_000}), threading.Event()
-        with ThreadPoolExecutor(12) as pool:
-            clients = [pool.submit(browse, site, host, seed, requests) for seed in range(12)]
-            clients[0].add_done_callback(lambda _: done.set())
-            while not done.wait(1):
-                site.change(host, cache={"objectBytes": random.randrange(200_000, 300_000)})
-            assert sum(client.result() for client in clients) > 12 * requests * 0.6
-        metrics = site.api.metrics()
-        assert metrics['skein_cache_requests_total{result="hit"}'] and metrics["skein_cache_evictions_total"]
-        site.api.delete("routes", host.name)
-        until(lambda: site.api.metric("skein_cache_bytes") == 0, "all memory is released")
+def test_every_client_gets_the_right_body_and_all_memory_returns(make_site, requests):
+    site = make_site(CacheSite)
+    site.api.apply({"kind": "Settings", "metadata": {"name": "default"},
+                    "spec": {"cache": {"sizeBytes": 1_500_000}, "compression": {}}})
+    host, done = site.serve(respond, cache={"objectBytes": 200_000}), threading.Event()
+    with ThreadPoolExecutor(12) as pool:
+        clients = [pool.submit(browse, site, host, seed, requests) for seed in range(12)]
+        clients[0].add_done_callback(lambda _: done.set())
+        while not done.wait(1):
+            site.change(host, cache={"objectBytes": random.randrange(200_000, 300_000)})
+        assert sum(client.result() for client in clients) > 12 * requests * 0.6
+    metrics = site.api.metrics()
+    assert metrics['skein_cache_requests_total{result="hit"}'] and metrics["skein_cache_evictions_total"]
+    site.api.delete("routes", host.name)
+    until(lambda: site.api.metric("skein_cache_bytes") == 0, "all memory is released")

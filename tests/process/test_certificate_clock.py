@@ -17,7 +17,7 @@ from support.api import backend, documents, route
 from support.cluster import skeinctl
 from support.ports import free_port
 from support.wait import until
-from support.x509 import DAY, PEM, Identity, Site, crl, edge as edge_route, issue
+from support.x509 import DAY, PEM, Identity, TlsSite, crl, edge as edge_route, issue
 from test_tls_material import stapled
 
 HOST = "a.example.test"
@@ -133,14 +133,9 @@ def test_admin_certificate_waits_until_it_is_valid(make_cluster: Any, tmp_path: 
 
 
 @pytest.mark.timing
-def test_staples_and_crls_expire_with_the_clock(make_cluster: Any, make_origin: Any, tmp_path: pathlib.Path) -> None:
+def test_staples_and_crls_expire_with_the_clock(make_site: Any, tmp_path: pathlib.Path) -> None:
     clock = Clock(tmp_path)
-
-    class SiteWithClock(Site):
-        def start(self) -> None:
-            self.node.start(extra=["--listen.https", f"127.0.0.1:{self.port}"], env=clock.env).wait_ready()
-
-    site = SiteWithClock(make_cluster(1)[0], make_origin("app"))
+    site = make_site(TlsSite, start=False).start(clock.env)
     site.apply(stapled(site, site.intermediate, expires=DAY))
     for days, text in ((0, "Cert Status: good"), (2, "no response sent"), (0, "Cert Status: good")):
         clock.move_to(time.time() + days * DAY)

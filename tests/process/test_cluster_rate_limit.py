@@ -7,8 +7,6 @@ import pytest
 
 from support import client
 from support.api import apply, backend, documents, route, tcp_route
-from support.cluster import Cluster
-from support.non_owner import start_sharded
 from support.ports import free_port
 from support.wait import until
 
@@ -16,15 +14,11 @@ DAILY = {"requests": 3, "window": "1d", "scope": "Cluster"}
 
 
 @pytest.fixture(scope="module")
-def nodes(tmp_path_factory):
+def nodes(module_site):
     """All nodes own the routes without the label `pinned`."""
-    cluster = Cluster(tmp_path_factory.mktemp("rates"), 3)
-    try:
-        start_sharded(cluster)
-        apply(cluster, shard("all", routeSelector="!pinned"))
-        yield cluster
-    finally:
-        cluster.stop()
+    cluster = module_site(size=3, workers=2)
+    apply(cluster, shard("all", routeSelector="!pinned"))
+    return cluster
 
 
 def shard(name, **spec):

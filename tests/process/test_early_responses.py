@@ -12,7 +12,7 @@ import urllib.request
 import pytest
 
 from support import h2, h3
-from support.h2_site import Endpoint, data, headers, open_site, reset
+from support.h2_site import Endpoint, HttpSite, data, headers, reset
 from support.ports import free_port
 from support.proxy_driver import Script, dial
 from support.wait import SLOW, until
@@ -36,8 +36,9 @@ class EarlyEndpoint(Endpoint):
 
 
 @pytest.fixture(scope="module")
-def site(tmp_path_factory):
-    with open_site(tmp_path_factory.mktemp("early")) as opened, contextlib.ExitStack() as stack:
+def site(module_site):
+    opened = module_site(HttpSite)
+    with contextlib.ExitStack() as stack:
         early, closing, early2 = (stack.enter_context(contextlib.closing(endpoint)).address for endpoint in (
             Script(reject_early), Script(lambda wire, _: wire.head()), EarlyEndpoint(lambda _: None)))
 
@@ -61,7 +62,7 @@ def site(tmp_path_factory):
         assert opened.owner.get(opened.hosts["rate"]).status == 422
         h3.enable(opened.owner)
         for size in (4, 40):
-            (opened.log.parent / str(size)).write_bytes(bytes(size * MIB))
+            (opened.folder / str(size)).write_bytes(bytes(size * MIB))
         yield opened
 
 
@@ -110,7 +111,7 @@ def test_curl(site, path, options):
     for case, body in [("auth", "40"), ("endpoint", "40"), *((case, "4") for case in CASES)]:
         host = site.hosts[case]
         done = subprocess.run(["curl", "-sSk", "--noproxy", "*", *options.split(), "-o", "/dev/null", "-w",
-                               "%{http_code}", "--data-binary", f"@{site.log.parent / body}", "--resolve",
+                               "%{http_code}", "--data-binary", f"@{site.folder / body}", "--resolve",
                                f"{host}:{port}:127.0.0.1", f"{scheme}://{host}:{port}/"],
                               capture_output=True, text=True, timeout=20 * SLOW)
         assert (case, done.stdout, done.stderr) == (case, str(CASES[case]), "")

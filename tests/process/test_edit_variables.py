@@ -8,7 +8,7 @@ import pytest
 from support import h2
 from support.api import apply, backend, route
 from support.echo import ok
-from support.h2_site import open_site
+from support.h2_site import HttpSite
 from support.ports import free_port
 from support.proxy_driver import Script, dial
 from support.real_proxies import HAPROXY
@@ -16,8 +16,9 @@ from test_rewrites import explain, nginx, over_http1, reflecting, refusal, respo
 
 
 @pytest.fixture(name="site", scope="module")
-def fixture_site(tmp_path_factory):
-    with reflecting() as web, open_site(tmp_path_factory.mktemp("variables")) as site:
+def fixture_site(module_site):
+    site = module_site(HttpSite)
+    with reflecting() as web:
         site.web = web
         site.apply(backend("web", web.address))
         yield site

@@ -5,7 +5,7 @@ import threading
 
 import pytest
 
-from support import h2, h2_site
+from support import h2
 from support.api import backend, documents, route
 from support.proxy_driver import dial
 from support.wait import until
@@ -16,12 +16,6 @@ from test_route_errors import every_way, name, refusing, response, results, serv
 BASIC = {"basic": {"users": "ann:{PLAIN}pw", "userHeader": "X-User", "keepAuthorization": True}}
 LOGIN = {"Authorization": "Basic YW5uOnB3"}
 KEY = "0123456789abcdef0123456789"
-
-
-@pytest.fixture(scope="module")
-def site(tmp_path_factory):
-    with h2_site.open_site(tmp_path_factory.mktemp("pages")) as opened:
-        yield opened
 
 
 @pytest.fixture

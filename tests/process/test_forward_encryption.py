@@ -14,9 +14,7 @@ import pytest
 import test_grpc
 from support import client
 from support.api import backend, route, tcp_route
-from support.cluster import Cluster
-from support.h2_site import Site
-from support.non_owner import start_sharded
+from support.h2_site import HttpSite
 from support.origin import Origin
 from support.ports import free_port
 from support.wait import SLOW, until
@@ -77,16 +75,14 @@ def encrypt(site, enabled):
 
 
 @pytest.fixture(scope="module")
-def relayed(tmp_path_factory):
-    cluster, port = Cluster(tmp_path_factory.mktemp("encrypted"), 2), free_port()
-    arguments = [*cluster[0].arguments(), "--listen.cluster", f"0.0.0.0:{port}"]
-    with contextlib.ExitStack() as stack:
-        stack.callback(cluster.stop)
-        with mock.patch.object(cluster[0], "arguments", return_value=arguments):
-            site = Site(start_sharded(cluster), None)
-        site.relay = stack.enter_context(Relay(port))
-        site.web = stack.enter_context(contextlib.closing(Origin(SECRET.decode())))
-        yield site
+def relayed(module_site):
+    site, port = module_site(HttpSite, start=False, workers=2), free_port()
+    arguments = [*site.owner.arguments(), "--listen.cluster", f"0.0.0.0:{port}"]
+    with mock.patch.object(site.owner, "arguments", return_value=arguments):
+        site.start()
+    site.relay = site.enter_context(Relay(port))
+    site.web = site.closing(Origin(SECRET.decode()))
+    return site
 
 
 @pytest.fixture

@@ -12,7 +12,7 @@ import pytest
 from grpc import StatusCode
 
 from support import h2, h3
-from support.h2_site import Endpoint, data, headers, open_site, reset
+from support.h2_site import Endpoint, HttpSite, data, headers, reset
 from support.ports import free_port
 from support.wait import SLOW, until
 
@@ -86,11 +86,11 @@ class Server:
 
 
 @pytest.fixture(scope="module")
-def site(tmp_path_factory):
-    with open_site(tmp_path_factory.mktemp("grpc")) as opened:
-        h3.enable(opened.owner)
-        yield opened
-        assert opened.front.api.metric("skein_forward_on_demand_total") == 0
+def site(module_site):
+    opened = module_site(HttpSite)
+    h3.enable(opened.owner)
+    yield opened
+    assert opened.front.api.metric("skein_forward_on_demand_total") == 0
 
 
 @pytest.fixture
@@ -305,8 +305,9 @@ def test_scaling_from_four_to_two_to_four_fails_no_call(site, own, path):
     assert [job.exception() for job in jobs] == [None] * 8
 
 
-def test_a_draining_node_serves_open_calls_and_then_stops_cleanly(tmp_path, own):
-    with open_site(tmp_path) as site, chat(own(open_channel(site, site.serve(own(Server()).address)))) as opened:
+def test_a_draining_node_serves_open_calls_and_then_stops_cleanly(make_site, own):
+    site = make_site(HttpSite)
+    with chat(own(open_channel(site, site.serve(own(Server()).address)))) as opened:
         call, outgoing = opened
         site.owner.terminate()
         until(lambda: not site.owner.api.is_ready(), "the node drains")

@@ -24,7 +24,7 @@ from support.non_owner import start_sharded
 from support.ports import free_port
 from support.threads import stopped
 from support.wait import SLOW, until
-from support.x509 import Site, edge, issue, ocsp_response
+from support.x509 import TlsSite, edge, issue, ocsp_response
 
 HOST = "a.example.test"
 HANDSHAKE = b"\x16"  # the type of a TLS record
@@ -34,8 +34,8 @@ pytestmark = [pytest.mark.smoke, pytest.mark.alone]  # other tests would starve 
 
 
 @pytest.fixture(name="site")
-def fixture_site(make_cluster, make_origin):
-    site = Site(make_cluster(1, workers=1)[0], make_origin("origin"))
+def fixture_site(make_site):
+    site = make_site(TlsSite, workers=1)
     site.leaf = issue(HOST, site.intermediate, key=rsa.generate_private_key(65537, 2048))
     site.apply(site.leaf.document(), settings())
     return site
@@ -163,8 +163,9 @@ def test_a_single_client_needs_no_thread(site):
 
 @own_mounts
 @pytest.mark.parametrize("cpus", [1, 2])
-def test_a_cpu_quota_must_have_room_for_the_thread(make_cluster, make_origin, tmp_path, cpus):
-    cgroups, node = tmp_path / "cgroups", make_cluster(1, workers=1)[0]
+def test_a_cpu_quota_must_have_room_for_the_thread(make_site, tmp_path, cpus):
+    site = make_site(TlsSite, start=False, workers=1)
+    cgroups, node = tmp_path / "cgroups", site.node
     (cgroups / "cpu").mkdir(parents=True)
     for name, text in (("cpu.max", f"{cpus}00000 100000"), ("cpu/cpu.cfs_quota_us", f"{cpus}00000"),
                        ("cpu/cpu.cfs_period_us", "100000")):
@@ -174,7 +175,7 @@ def test_a_cpu_quota_must_have_room_for_the_thread(make_cluster, make_origin, tm
         exec unshare -m sh -c 'mount --bind {cgroups} /sys/fs/cgroup && exec "$@"' - {node.program} "$@" """)
     wrapper.chmod(0o755)
     node.program = str(wrapper)
-    site = Site(node, make_origin("origin"))
+    site.start()
     context = context_for(site)
     with socket.create_connection(("127.0.0.1", node.http_port), 10 * SLOW) as sock:
         sock.sendall(b"GET")

@@ -6,7 +6,6 @@ import pytest
 
 from support.api import apply, backend, route, tcp_route
 from support.client import request, send_raw
-from support.cluster import Cluster
 from support.echo import ok
 from support.non_owner import start_sharded
 from support.ports import free_port
@@ -26,16 +25,13 @@ EDITS = {"response": [always("X-Route", TEXT), {"name": "X-Route-Only", "value":
 
 
 @pytest.fixture(name="nodes", scope="module")
-def fixture_nodes(tmp_path_factory):
-    cluster = Cluster(tmp_path_factory.mktemp("edits"), 2, workers=1)
+def fixture_nodes(module_site):
+    cluster = module_site()
     with reflecting() as cluster.web:
-        try:
-            apply(start_sharded(cluster), backend("web", cluster.web.address),
-                  backend("dead", f"127.0.0.1:{free_port()}"))
-            cluster[0].api.put("settings", "default", SETTINGS)
-            yield cluster
-        finally:
-            cluster.stop()
+        apply(cluster, backend("web", cluster.web.address),
+              backend("dead", f"127.0.0.1:{free_port()}"))
+        cluster[0].api.put("settings", "default", SETTINGS)
+        yield cluster
 
 
 CORS = {"allowOrigins": ["*"]}

@@ -8,7 +8,7 @@ from support.api import backend, route
 from support.cluster import Cluster
 from support.disk import Disk
 from support.wait import until
-from support.x509 import Site, issue
+from support.x509 import TlsSite, issue
 
 
 @pytest.fixture(name="node", scope="module")
@@ -54,9 +54,9 @@ def test_a_later_node_rolls_back_after_the_writer_is_gone(make_cluster, make_ori
         (3, "r2"), (2, "r1"), (1, "r1")]
 
 
-def test_a_private_key_returns_after_a_key_rotation_and_a_restart(make_cluster, make_origin):
-    node = make_cluster(1)[0]
-    site = Site(node, make_origin("origin"))
+def test_a_private_key_returns_after_a_key_rotation_and_a_restart(make_site):
+    site = make_site(TlsSite)
+    node = site.node
     other = issue("a.example.test", issue("untrusted"))
     site.apply(other.document())
     node.api.delete("certificates", "web")
@@ -64,7 +64,7 @@ def test_a_private_key_returns_after_a_key_rotation_and_a_restart(make_cluster, 
     ctl(node, "key", "rotate", "--keep", "0s")
     until(lambda: [key["id"] != old for key in node.api.list("keys")] == [True], "the old key is gone", 30)
     node.end()
-    site.start()
+    site.start_owner()
     shown = ctl(node, "history", "cert", "web", "-o", "json") + ctl(node, "rollback", "cert", "web", "--dry-run")
     assert "(hidden)" in shown and "PRIVATE" not in shown
     for path in pathlib.Path(node.data).glob("skein.db*"):

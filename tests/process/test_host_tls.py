@@ -15,7 +15,7 @@ from support.edge import Edge
 from support.pki import Pki, TlsScript, server_context
 from support.proxy_driver import OK, Script, Wire
 from support.wait import until
-from support.x509 import Site, edge, issue
+from support.x509 import TlsSite, edge, issue
 
 NAME = "origin.test"
 
@@ -65,7 +65,7 @@ def test_the_first_client_hello_has_an_x25519_key_share(tmp_path, pki):
     assert b"\x00\x1d\x00\x20" in hellos[0]  # the group and the length of its key
 
 
-def test_proxy_v2_distinguishes_a_resumed_client_certificate(make_cluster):
+def test_proxy_v2_distinguishes_a_resumed_client_certificate(make_site):
     flags = []
 
     def serve(wire, _):
@@ -75,7 +75,7 @@ def test_proxy_v2_distinguishes_a_resumed_client_certificate(make_cluster):
         wire.send(OK)
 
     with closing(Script(serve)) as origin:
-        site = Site(make_cluster(1)[0], origin)
+        site = make_site(TlsSite, origin=origin)
         site.apply(backend("b", origin.address, proxyProtocol="V2", proxyTlvs=["Tls"]),
                    edge(tickets=True, clientAuth={"policy": "Required", "ca": site.root.pem}))
         client = issue("client", site.root)

@@ -11,7 +11,7 @@ import pytest
 
 from support import h2
 from support.api import backend, documents
-from support.h2_site import Endpoint, data, goaway, headers, open_site, reset
+from support.h2_site import Endpoint, HttpSite, data, goaway, headers, reset
 from support.ports import free_port
 from support.proxy_driver import Script, dial, get
 from support.wait import SLOW, until
@@ -33,10 +33,10 @@ http {{
 
 
 @pytest.fixture(scope="module")
-def site(tmp_path_factory):
-    with open_site(tmp_path_factory.mktemp("h2")) as opened:
-        (opened.log.parent / "leaf.pem").write_text(opened.leaf.chain + opened.leaf.key_pem)
-        yield opened
+def site(module_site):
+    opened = module_site(HttpSite)
+    (opened.folder / "leaf.pem").write_text(opened.leaf.chain + opened.leaf.key_pem)
+    return opened
 
 
 @pytest.fixture
@@ -54,7 +54,7 @@ def peer(site, own):
 @pytest.fixture(scope="module")
 def nginx(site):
     """The plaintext and the TLS address."""
-    folder = site.log.parent
+    folder = site.folder
     ports = free_port(), free_port()
     plain, tls = (f"127.0.0.1:{port}" for port in ports)
     (folder / "nginx.conf").write_text(NGINX.format(plain=plain, tls=tls))
@@ -205,7 +205,7 @@ def test_a_connect_that_hangs_is_raced(site, own, peer):
 
 def test_endpoints_without_http2_are_named_in_the_log(site, own, peer):
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    context.load_cert_chain(site.log.parent / "leaf.pem")
+    context.load_cert_chain(site.folder / "leaf.pem")
 
     def without_alpn(wire, _):
         with context.wrap_socket(wire.sock, server_side=True) as sock:

@@ -18,7 +18,7 @@ from cryptography.x509 import DNSName
 
 from support import h3, quic, x509
 from support.api import apply, backend, route
-from support.h2_site import open_site
+from support.h2_site import HttpSite
 from support.ports import free_port
 from support.proxy_driver import OK, Script, Wire, get
 from support.wait import SLOW, until
@@ -31,9 +31,8 @@ SUITES = {"TLS_AES_128_GCM_SHA256": 0x1301, "TLS_AES_256_GCM_SHA384": 0x1302, "T
 
 
 @pytest.fixture(scope="module", name="nodes")
-def fixture_nodes(tmp_path_factory):
-    with open_site(tmp_path_factory.mktemp("http3")) as opened:
-        yield opened
+def fixture_nodes(module_site):
+    return module_site(HttpSite)
 
 
 @pytest.fixture(name="site")

@@ -15,8 +15,6 @@ from cryptography.x509 import DNSName
 from support import h3, quic, x509
 from support.api import apply, backend, route
 from support.browser import Browser
-from support.cluster import Cluster
-from support.non_owner import start_sharded
 from support.proxy_driver import Script
 from support.wait import SLOW, until
 
@@ -42,17 +40,14 @@ def digest(data):
 
 
 @pytest.fixture(scope="module", name="nodes")
-def fixture_nodes(tmp_path_factory):
-    cluster = Cluster(tmp_path_factory.mktemp("clients"), 2)
+def fixture_nodes(module_site):
+    cluster = module_site(workers=2)
     cluster.leaf, cluster.uploads = x509.issue("a.test", x509.issue("ca"), alt_names=[DNSName("localhost")]), []
     with contextlib.closing(Script(lambda wire, _: respond(wire, cluster.uploads))) as origin:
-        try:
-            apply(start_sharded(cluster), cluster.leaf.document(), backend("b", origin.address),
-                  route("a", "a.test", "b", tls=EDGE), route("local", "localhost", "b", tls=EDGE))
-            h3.enable(cluster[0])
-            yield cluster
-        finally:
-            cluster.stop()
+        apply(cluster, cluster.leaf.document(), backend("b", origin.address),
+              route("a", "a.test", "b", tls=EDGE), route("local", "localhost", "b", tls=EDGE))
+        h3.enable(cluster[0])
+        yield cluster
 
 
 @pytest.fixture(name="node", params=[0, 1], ids=["owner", "non-owner"])

@@ -20,10 +20,11 @@ import pytest
 from net import lab, routed
 from support import gossip_filter, h3, quic, releases, x509
 from support.api import apply, backend, route
-from support.cluster import BIN, Cluster, run_skeind
+from support.cluster import BIN, run_skeind
 from support.netns import named_network, private_network
 from support.origin import Nginx, Origin
 from support.ports import free_port
+from support.site import Site
 from support.upgrade import Generations, start_installed
 from support.wait import until
 
@@ -68,17 +69,14 @@ def is_free(port, host="127.0.0.1"):
     return True
 
 
-class Site(contextlib.ExitStack):
+class QuicSite(Site):
     """Nodes that all own a.test. Only the first owns owned.test and localhost, the server name of gtlsclient."""
 
     def __init__(self, folder, files, size, workers=2, host="127.0.0.1", extra=()):
-        super().__init__()
-        self.cluster, self.host, self.extra = Cluster(folder, size, workers=workers), host, extra
-        self.nodes, self.files, self.processes = self.cluster.nodes, files, {}
-        self.callback(self.cluster.stop)
-        self.uploads = self.enter_context(contextlib.closing(Origin("uploads")))
+        super().__init__(folder, size, workers)
+        self.host, self.extra, self.files, self.processes = host, extra, files, {}
+        self.uploads = self.closing(Origin("uploads"))
         for node in self.nodes:
-            node.https_port = free_port()
             node.key = shutil.copy(node.key, os.path.join(node.folder, "cluster.key"))
             self.set_workers(node, workers)
 
@@ -87,7 +85,7 @@ class Site(contextlib.ExitStack):
         Path(node.folder, "skein.yaml").write_text(f"node: {{workers: {workers}}}\n")
 
     def start_node(self, node, *program):
-        arguments = node.arguments([] if node is self.nodes[0] and node.process is None else self.cluster.others(node))
+        arguments = node.arguments([] if node is self.nodes[0] and node.process is None else self.others(node))
         at = arguments.index("--node.workers")
         arguments[at:at + 2] = ["--config", os.path.join(node.folder, "skein.yaml")]
         with mock.patch.object(node, "arguments", return_value=arguments):
@@ -172,17 +170,15 @@ def files(tmp_path_factory):
 
 
 @pytest.fixture(scope="module")
-def trio(tmp_path_factory, files):
+def trio(module_site, files):
     """Three nodes with wildcard listeners, which no test stops."""
-    with Site(tmp_path_factory.mktemp("trio"), files, 3, workers=3, host="0.0.0.0",
-              extra=("--listen.proxyProtocol.trusted", "127.9.9.9/32")) as site:
-        yield site.start()
+    return module_site(QuicSite, files=files, size=3, workers=3, host="0.0.0.0",
+                       extra=("--listen.proxyProtocol.trusted", "127.9.9.9/32"))
 
 
 @pytest.fixture
-def make_site(tmp_path, files):
-    with contextlib.ExitStack() as stack:
-        yield lambda size, **options: stack.enter_context(Site(tmp_path, files, size, **options))
+def make_site(make_site, files):
+    return lambda size, **options: make_site(QuicSite, start=False, files=files, size=size, **options)
 
 
 # ---- other workers and nodes ----
@@ -470,7 +466,7 @@ def test_clients_of_a_dead_owner_are_reset_and_reconnect(make_site):
 @pytest.mark.long
 def test_a_blocked_port_between_nodes_resets_nothing_and_the_front_serves(tmp_path):
     with private_network(), contextlib.closing(Nginx(tmp_path, "files", {"body": BODY})) as nginx, \
-            Site(tmp_path, nginx, 2) as site:
+            QuicSite(tmp_path, nginx, 2) as site:
         owner, front = site.start().nodes
         peer = site.connect(owner, "owned.test")
         relay_port, = re.findall(r"protocol=cluster-udp address=[\d.]+:(\d+)", owner.log())

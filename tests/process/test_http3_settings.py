@@ -8,8 +8,6 @@ import pytest
 
 from support import h3, quic, x509
 from support.api import apply, backend, route, tcp_route
-from support.cluster import Cluster
-from support.non_owner import start_sharded
 from support.ports import free_port
 from support.proxy_driver import Script
 from support.wait import SLOW, until
@@ -57,13 +55,10 @@ def origin():
 
 
 @pytest.fixture(scope="module")
-def sharded(tmp_path_factory, origin):
-    cluster = Cluster(tmp_path_factory.mktemp("http3"), 2)
-    try:
-        apply(start_sharded(cluster), backend("web", origin.address), edge("web", {"insecure": "Allow"}))
-        yield cluster
-    finally:
-        cluster.stop()
+def sharded(module_site, origin):
+    cluster = module_site(workers=2)
+    apply(cluster, backend("web", origin.address), edge("web", {"insecure": "Allow"}))
+    return cluster
 
 
 @pytest.fixture

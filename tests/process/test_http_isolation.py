@@ -8,7 +8,7 @@ from unittest import mock
 import pytest
 
 from support import h2
-from support.h2_site import Endpoint, data, headers, open_site
+from support.h2_site import Endpoint, data, headers
 from support.proxy_driver import dial
 from support.wait import until
 
@@ -48,12 +48,6 @@ class GoEndpoint(Endpoint):
                 for one in uploads)
 
         until(stalled, "the uploads stall", 30)
-
-
-@pytest.fixture(scope="module")
-def site(tmp_path_factory):
-    with open_site(tmp_path_factory.mktemp("isolation")) as opened:
-        yield opened
 
 
 @pytest.fixture

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 import pytest
 
 from support import h2, h3
-from support.h2_site import Endpoint, data, headers, open_site, reset
+from support.h2_site import Endpoint, HttpSite, data, headers, reset
 from support.proxy_driver import Script, dial
 
 FRAMING = {"content-length", "transfer-encoding", "connection", "date"}
@@ -148,10 +148,10 @@ class Link:
 
 
 @pytest.fixture(scope="module")
-def site(tmp_path_factory):
-    with open_site(tmp_path_factory.mktemp("versions")) as opened:
-        h3.enable(opened.owner)
-        yield opened
+def site(module_site):
+    opened = module_site(HttpSite)
+    h3.enable(opened.owner)
+    return opened
 
 
 @pytest.fixture(scope="module", ids="-".join,

@@ -11,7 +11,6 @@ from support import h2
 from support.api import apply, backend, route
 from support.browser import Browser
 from support.client import send_raw
-from support.non_owner import start_sharded
 from support.ports import free_port
 from support.wait import until
 from support.x509 import issue
@@ -27,8 +26,8 @@ METHODS = {
 
 
 @pytest.fixture(name="nodes")
-def fixture_nodes(make_cluster):
-    cluster = start_sharded(make_cluster(2, workers=1))
+def fixture_nodes(make_site):
+    cluster = make_site()
     with Server() as cluster.web:
         cluster.web.responses["/auth"] = (200, [("X-Access-Token", "t"), ("X-Email", "a@b"), ("X-User", "ann")], "")
         apply(cluster, backend("web", cluster.web.address), backend("service", cluster.web.address))

@@ -11,8 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from support.api import backend, documents, route, tcp_route
-from support.cluster import Cluster
-from support.non_owner import ForwardedDriver, start_sharded
+from support.non_owner import ForwardedDriver
 from support.ports import free_port
 from support.proxy_driver import OK, Script, Wire, dial, get, quiet_for
 from support.wait import until
@@ -31,7 +30,7 @@ def insecure_context():
 
 
 @pytest.fixture(scope="module")
-def site(tmp_path_factory):
+def site(module_site):
     received = []
 
     def stream(wire, _):
@@ -55,19 +54,16 @@ def site(tmp_path_factory):
                 quiet_for(0.6)
             wire.send(OK)
 
-    cluster = Cluster(tmp_path_factory.mktemp("idle"), 2)
+    cluster = module_site(workers=2)
     with contextlib.closing(Script(http)) as web, contextlib.closing(Script(stream)) as raw:
-        try:
-            port = free_port()
-            edge = {"termination": "Edge", "insecure": "Allow"}
-            start_sharded(cluster)[0].api.apply(documents(
-                backend("web", web.address), backend("raw", raw.address), tcp_route("tcp", port, "raw"),
-                route("through", "through.test", "raw", tls={"termination": "Passthrough"}),
-                route("default", "a.test", "web", tls=edge),
-                route("short", "a.test", "web", path="/short", tls=edge, timeouts=SHORT)))
-            yield types.SimpleNamespace(nodes=cluster.nodes, port=port, web=web, received=received)
-        finally:
-            cluster.stop()
+        port = free_port()
+        edge = {"termination": "Edge", "insecure": "Allow"}
+        cluster[0].api.apply(documents(
+            backend("web", web.address), backend("raw", raw.address), tcp_route("tcp", port, "raw"),
+            route("through", "through.test", "raw", tls={"termination": "Passthrough"}),
+            route("default", "a.test", "web", tls=edge),
+            route("short", "a.test", "web", path="/short", tls=edge, timeouts=SHORT)))
+        yield types.SimpleNamespace(nodes=cluster.nodes, port=port, web=web, received=received)
 
 
 def connect(site, node, kind, path="/"):

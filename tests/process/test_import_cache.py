@@ -5,7 +5,7 @@ import json
 
 import pytest
 
-from support.import_site import bound, running_site, translate
+from support.import_site import ImportSite, bound, translate
 from support.ports import free_port
 from support.proxy_driver import Script
 from support.real_proxies import HAPROXY, NGINX, wait_for
@@ -29,8 +29,9 @@ BOTH = "http-request cache-use z\n http-response cache-store z"
 
 
 @pytest.fixture(scope="module")
-def site(tmp_path_factory):
-    with running_site(tmp_path_factory.mktemp("cache")) as running, contextlib.closing(Script()) as origin:
+def site(module_site):
+    running = module_site(ImportSite)
+    with contextlib.closing(Script()) as origin:
         def answer(line):
             kind = line.split()[1].split("?")[0].split("/")[-1]
             status, *fields = RESPONSES[kind]

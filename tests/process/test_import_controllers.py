@@ -5,7 +5,7 @@ import json
 import pytest
 
 from test_import_kubernetes import (
-    GATEWAY, Site, http_route, http_rule, ingress, openshift, resource, run, service, specs)
+    GATEWAY, IngressSite, http_route, http_rule, ingress, openshift, resource, run, service, specs)
 
 ALB = "alb.ingress.kubernetes.io/"
 NGINX = "nginx.ingress.kubernetes.io/"
@@ -44,8 +44,8 @@ def behind(path="/", host="a.test", **configs):
     return [served("traefik", annotations, [(path, "Prefix", "a")], host), *objects]
 
 
-def test_paths_and_redirects_follow_the_controller(make_cluster, make_origin):
-    site = Site(make_cluster(1, workers=1)[0], make_origin("a"), make_origin("b"))
+def test_paths_and_redirects_follow_the_controller(make_site):
+    site = make_site(IngressSite, workers=1)
     tls = [{"hosts": ["other.test"]}]
     to_https = {"Type": "redirect", "RedirectConfig": {"Protocol": "HTTPS", "Port": "443", "StatusCode": "HTTP_301"}}
     gone = {"type": "fixed-response", "fixedResponseConfig": {"statusCode": "410", "messageBody": "gone"}}

@@ -14,7 +14,7 @@ import ssl
 import pytest
 
 from support.cluster import skeinctl
-from support.import_site import bound, running_site, translate
+from support.import_site import ImportSite, bound, translate
 from support.ports import free_port
 from support.wait import until
 from support.x509 import issue
@@ -63,9 +63,8 @@ def random_request(rng):
 
 
 @pytest.fixture(scope="module")
-def site(tmp_path_factory):
-    with running_site(tmp_path_factory.mktemp("haproxy")) as made:
-        yield made
+def site(module_site):
+    return module_site(ImportSite)
 
 
 def test_a_typical_site_behaves_as_with_haproxy(site):

@@ -8,7 +8,7 @@ import socket
 
 import pytest
 
-from support.import_site import bound, running_site, translate
+from support.import_site import ImportSite, bound, translate
 from support.pki import Pki, TlsScript, server_context
 from support.ports import free_port
 from support.proxy_driver import Script
@@ -28,9 +28,8 @@ defaults
 
 
 @pytest.fixture(scope="module")
-def site(tmp_path_factory):
-    with running_site(tmp_path_factory.mktemp("backends")) as made:
-        yield made
+def site(module_site):
+    return module_site(ImportSite)
 
 
 @pytest.fixture

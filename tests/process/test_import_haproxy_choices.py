@@ -4,15 +4,14 @@ import json
 
 import pytest
 
-from support.import_site import running_site, translate
+from support.import_site import ImportSite, translate
 from support.ports import free_port
 from test_import_haproxy_rules import BACKENDS, HEAD, check, request
 
 
 @pytest.fixture(scope="module", name="site")
-def site_fixture(tmp_path_factory):
-    with running_site(tmp_path_factory.mktemp("choices")) as site:
-        yield site
+def site_fixture(module_site):
+    return module_site(ImportSite)
 
 
 def test_use_server(site):

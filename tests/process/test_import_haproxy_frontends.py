@@ -10,7 +10,7 @@ import ssl
 import pytest
 
 from support.cluster import skeinctl
-from support.import_site import TLS, bound, running_site, translate
+from support.import_site import TLS, ImportSite, bound, translate
 from support.ports import free_port
 from support.real_proxies import HAPROXY
 from support.x509 import issue
@@ -24,15 +24,15 @@ BALANCER, STRANGER = "127.0.0.2", "127.0.0.3"
 
 
 @pytest.fixture(name="site", scope="module")
-def fixture_site(tmp_path_factory):
-    with running_site(tmp_path_factory.mktemp("frontends")) as site:
-        root = issue("root")
-        (site.folder / "ca.pem").write_text(root.pem)
-        (site.folder / "certs").mkdir()
-        for file, name in ("certs/1", "a.test"), ("certs/2", "b.test"), ("certs/3", "*.c.test"), ("client", "client"):
-            leaf = issue(name, root)
-            (site.folder / f"{file}.pem").write_text(leaf.chain + leaf.key_pem)
-        yield site
+def fixture_site(module_site):
+    site = module_site(ImportSite)
+    root = issue("root")
+    (site.folder / "ca.pem").write_text(root.pem)
+    (site.folder / "certs").mkdir()
+    for file, name in ("certs/1", "a.test"), ("certs/2", "b.test"), ("certs/3", "*.c.test"), ("client", "client"):
+        leaf = issue(name, root)
+        (site.folder / f"{file}.pem").write_text(leaf.chain + leaf.key_pem)
+    return site
 
 
 def header(client, port=80):

@@ -18,7 +18,7 @@ import ssl
 import pytest
 
 from support.haproxy_grammar import BACKEND_COUNT, ROLES, Configuration
-from support.import_site import running_site
+from support.import_site import ImportSite
 from support.ports import free_port
 from support.proxy_driver import Script
 from support.wait import Timeout, until
@@ -249,8 +249,9 @@ def haproxy_has_probed(stats_port):
 
 
 @pytest.fixture
-def comparison(tmp_path):
-    with running_site(tmp_path) as site, contextlib.closing(Comparison(site)) as made:
+def comparison(make_site):
+    site = make_site(ImportSite)
+    with contextlib.closing(Comparison(site)) as made:
         yield made
 
 

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from support.import_site import bound, running_site, translate
+from support.import_site import ImportSite, bound, translate
 from support.ports import free_port
 from support.real_proxies import wait_for
 from test_import_haproxy_rules import BACKENDS, HEAD, check, request
@@ -18,9 +18,8 @@ RESTRICT = "option http-restrict-req-hdr-names delete"
 
 
 @pytest.fixture(scope="module", name="site")
-def site_fixture(tmp_path_factory):
-    with running_site(tmp_path_factory.mktemp("order")) as site:
-        yield site
+def site_fixture(module_site):
+    return module_site(ImportSite)
 
 
 def test_rules_see_the_request_of_their_own_place(site):

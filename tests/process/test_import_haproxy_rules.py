@@ -7,7 +7,7 @@ import json
 
 import pytest
 
-from support.import_site import bound, running_site, translate
+from support.import_site import ImportSite, bound, translate
 from support.ports import free_port
 from support.real_proxies import wait_for
 
@@ -16,9 +16,8 @@ BACKENDS = "".join(f"backend {name}\n server s @{name}\n" for name in "abc")
 
 
 @pytest.fixture(scope="module", name="site")
-def site_fixture(tmp_path_factory):
-    with running_site(tmp_path_factory.mktemp("rules")) as site:
-        yield site
+def site_fixture(module_site):
+    return module_site(ImportSite)
 
 
 def request(text):

@@ -5,7 +5,7 @@ import random
 
 import pytest
 
-from support.import_site import bound, running_site, translate
+from support.import_site import ImportSite, bound, translate
 from support.ports import free_port
 from support.real_proxies import NGINX, wait_for
 from test_import_haproxy_rules import BACKENDS, HEAD, check, frontends, request
@@ -15,9 +15,8 @@ COOKIE_PARTS = ["k=1", "k=2", "k=1", "K=3", "k = 2", "k=", "k", "a=1", "ak=1", '
 
 
 @pytest.fixture(scope="module", name="site")
-def site_fixture(tmp_path_factory):
-    with running_site(tmp_path_factory.mktemp("samples")) as site:
-        yield site
+def site_fixture(module_site):
+    return module_site(ImportSite)
 
 
 def cookie_requests(count):

@@ -8,8 +8,6 @@ import pytest
 import yaml
 
 from support.api import apply, route
-from support.cluster import Cluster
-from support.non_owner import start_sharded
 from support.ports import free_port
 from support.wait import until
 from test_authentication import Server, curl, send
@@ -70,12 +68,8 @@ def fixture_web():
 
 
 @pytest.fixture(scope="module", name="nodes")
-def fixture_nodes(tmp_path_factory):
-    cluster = Cluster(tmp_path_factory.mktemp("nodes"), 2, workers=1)
-    try:
-        yield start_sharded(cluster)
-    finally:
-        cluster.stop()
+def fixture_nodes(module_site):
+    return module_site()
 
 
 @pytest.fixture(name="nginx")

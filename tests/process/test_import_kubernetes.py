@@ -13,6 +13,8 @@ from support.client import get, request
 from support.cluster import skeinctl
 from support.pki import Pki, TlsScript, server_context
 from support.ports import free_port
+from support.origin import Origin
+from support.site import Site
 from support.wait import until
 
 
@@ -60,13 +62,13 @@ def specs(result, kind):
     return [item["spec"] for item in yaml.safe_load_all(result.stdout) if item["kind"] == kind]
 
 
-class Site:
+class IngressSite(Site):
     """A node, and two origins behind the Services a and b."""
 
-    def __init__(self, node, a, b):
-        self.https = free_port()
-        self.node = node.start(extra=["--listen.https", f"127.0.0.1:{self.https}"]).wait_ready()
-        self.a, self.b = a, b
+    def __init__(self, folder, workers=2):
+        super().__init__(folder, 1, workers)
+        self.node, self.https = self.owner, self.owner.https_port
+        self.a, self.b = (self.closing(Origin(name)) for name in "ab")
 
     def load(self, *objects, code=0):
         result = run([*objects, *pods("a", self.a.port), *pods("b", self.b.port)], code)
@@ -94,8 +96,8 @@ class Site:
 
 
 @pytest.fixture
-def site(make_cluster, make_origin):
-    return Site(make_cluster(1)[0], make_origin("a"), make_origin("b"))
+def site(make_site):
+    return make_site(IngressSite)
 
 
 def test_openshift_routes(site):

@@ -8,7 +8,7 @@ from typing import Any
 
 from support.pki import TlsScript
 from support.x509 import issue
-from test_import_kubernetes import Site, ingress, pods, secret
+from test_import_kubernetes import IngressSite, ingress, pods, secret
 from test_tls_verification import FIRST, ROOT, SECOND, key_file, nginx, write
 
 
@@ -18,8 +18,8 @@ def status(port: int, host: str) -> str:
                           capture_output=True, text=True, check=False, timeout=60).stdout
 
 
-def test_mtls_annotations(make_cluster: Any, make_origin: Any, tmp_path: pathlib.Path) -> None:
-    site = Site(make_cluster(1)[0], make_origin("a"), make_origin("b"))
+def test_mtls_annotations(make_site: Any, tmp_path: pathlib.Path) -> None:
+    site = make_site(IngressSite)
     common = tmp_path / "common.pem"  # self-signed, with a common name only
     subprocess.run(["openssl", "req", "-x509", "-newkey", "ed25519", "-nodes", "-subj", "/CN=pod.test",
                     "-keyout", common.with_suffix(".key"), "-out", common], check=True, capture_output=True)

@@ -7,7 +7,7 @@ import ssl
 
 import pytest
 
-from support.import_site import TLS, bound, running_site, translate
+from support.import_site import TLS, ImportSite, bound, translate
 from support.pki import Pki
 from support.ports import free_port
 from support.real_proxies import NGINX, wait_for
@@ -17,11 +17,11 @@ ANN = {"Host": "a.test", "Authorization": "Basic " + base64.b64encode(b"ann:secr
 
 
 @pytest.fixture(scope="module")
-def site(tmp_path_factory):
-    with running_site(tmp_path_factory.mktemp("nginx"), NGINX) as running:
-        running.ignored_headers += ("connection",)
-        (running.folder / "users").write_text("ann:{PLAIN}secret\n")
-        yield running
+def site(module_site):
+    running = module_site(ImportSite, proxy=NGINX)
+    running.ignored_headers += ("connection",)
+    (running.folder / "users").write_text("ann:{PLAIN}secret\n")
+    return running
 
 
 def http(text):

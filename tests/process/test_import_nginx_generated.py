@@ -18,7 +18,7 @@ from urllib.parse import unquote
 import pytest
 
 from support.cluster import skeinctl
-from support.import_site import running_site
+from support.import_site import ImportSite
 from support.nginx_grammar import ENDPOINTS, FILES, Configuration
 from support.ports import free_port
 from support.proxy_driver import Script
@@ -213,8 +213,9 @@ def is_admitted(node, objects):
 
 
 @pytest.fixture
-def comparison(tmp_path):
-    with running_site(tmp_path, NGINX) as site, contextlib.closing(Comparison(site)) as made:
+def comparison(make_site):
+    site = make_site(ImportSite, proxy=NGINX)
+    with contextlib.closing(Comparison(site)) as made:
         yield made
 
 

@@ -17,6 +17,7 @@ from support.checked import Checked
 from support.cluster import SKEIND
 from support.ports import free_port
 from support.releases import SECOND, skeind_of
+from support.site import Site
 from support.wait import until
 
 CHECK = {"type": "Http", "path": "/healthz", "interval": "2s", "intervalDown": "500ms", "timeout": "20s",
@@ -31,15 +32,15 @@ def fail_slowly(*_):
     return True
 
 
-class Site:
+class HealthSite(Site):
     """Backends with one sick endpoint, and a client that keeps sending requests to all nodes."""
 
-    def __init__(self, cluster):
-        self.cluster = cluster
-        self.good, self.sick = Checked("good"), Checked("sick")
+    def __init__(self, folder, size):
+        super().__init__(folder, size)
+        self.good, self.sick = self.closing(Checked("good")), self.closing(Checked("sick"))
         self.sick.cut = fail_slowly
         self.port = free_port()
-        self.served = {node.name: 0 for node in cluster}
+        self.served = {node.name: 0 for node in self}
         self.done = threading.Event()
         self.client = threading.Thread(target=self.send, daemon=True)
 
@@ -52,7 +53,7 @@ class Site:
     def start(self, nodes, owners=None, check=None, flags=FLAGS):
         for node in nodes:
             node.start(join=[] if node is nodes[0] else [nodes[0].gossip_address], extra=flags)
-        self.cluster.wait_ready()
+        self.wait_ready()
         objects = [*self.backends(check), route("address", HOSTS[0], "address"), route("name", HOSTS[1], "name"),
                    tcp_route("tcp", self.port, "tcp")]
         if owners:
@@ -62,13 +63,15 @@ class Site:
         until(lambda: all(node.api.get("backends", name)["status"].get("ready") == 1
                           for node in nodes for name in ("address", "name", "tcp")), "the verdicts", 30)
         self.client.start()
+        self.callback(self.client.join)
+        self.callback(self.done.set)
 
     def wait_owners(self):
-        nodes = self.cluster.running()
+        nodes = self.running()
         until(lambda: all(node.api.metric("skein_owner_members") == len(nodes) for node in nodes), "owners", 30)
 
     def send(self):
-        for node in itertools.cycle(self.cluster):
+        for node in itertools.cycle(self):
             if self.done.wait(0.002):
                 return
             try:
@@ -81,42 +84,27 @@ class Site:
     def check(self, step):
         """Waits until every running node has served more requests. None may have gone to the sick endpoint."""
         before = dict(self.served)
-        until(lambda: all(self.served[node.name] >= before[node.name] + 4 for node in self.cluster.running()),
+        until(lambda: all(self.served[node.name] >= before[node.name] + 4 for node in self.running()),
               f"{step}: all nodes serve", 30)
         assert self.sick.count == 0, f"{step}: {self.sick.count} of {self.sick.count + self.good.count} requests"
 
     def restart_each(self, end):
-        for node in self.cluster.running():
+        for node in self.running():
             end(node)
-            self.cluster.restart(node, extra=FLAGS).wait_ready()
+            self.restart(node, extra=FLAGS).wait_ready()
             self.check(f"restart of {node.name}")
             self.wait_owners()
             self.check(f"{node.name} owns hosts again")
 
     def check_recovery(self):
         self.sick.cut = None
-        for node, host in itertools.product(self.cluster.running(), HOSTS):
+        for node, host in itertools.product(self.running(), HOSTS):
             until(lambda node=node, host=host: node.get(host).text == "sick", f"{node.name} uses it again", 20)
-
-    def close(self):
-        self.done.set()
-        if self.client.is_alive():
-            self.client.join()
-        self.good.close()
-        self.sick.close()
 
 
 @pytest.fixture(name="make_site")
-def fixture_make_site(make_cluster):
-    sites = []
-
-    def make(size):
-        sites.append(Site(make_cluster(size, workers=1)))
-        return sites[-1]
-
-    yield make
-    for site in sites:
-        site.close()
+def fixture_make_site(make_site):
+    return lambda size: make_site(HealthSite, start=False, size=size)
 
 
 @pytest.mark.parametrize("owners", [None, 1])
@@ -161,13 +149,13 @@ def eight(*values):
                                          eight(None), eight(1), eight(2)])
 def test_restarts_new_nodes_and_edits(make_site, show, size, owners):
     site = make_site(size + 1)
-    *nodes, newcomer = site.cluster
+    *nodes, newcomer = site
     site.start(nodes, owners)
     site.restart_each(lambda node: node.kill())
     if size == 8:
         site.restart_each(lambda node: node.stop())
 
-    site.cluster.restart(newcomer, extra=FLAGS).wait_ready()
+    site.restart(newcomer, extra=FLAGS).wait_ready()
     site.wait_owners()
     site.check("a new node")
     nodes[0].api.apply(documents(*site.backends(balance="Random")))
@@ -183,10 +171,10 @@ def test_restarts_new_nodes_and_edits(make_site, show, size, owners):
 @pytest.mark.long
 def test_on_demand_activation_inherits_from_a_dead_owner(make_site):
     site = make_site(8)
-    site.start(site.cluster.nodes, owners=1, flags=(*FLAGS, "--cluster.ownerLoss", "10m"))
-    owner, = site.cluster[0].api.get("routes", "address")["status"]["nodes"]
-    next(node for node in site.cluster if node.name == owner).kill()
-    for node in site.cluster.running():
+    site.start(site.nodes, owners=1, flags=(*FLAGS, "--cluster.ownerLoss", "10m"))
+    owner, = site[0].api.get("routes", "address")["status"]["nodes"]
+    next(node for node in site if node.name == owner).kill()
+    for node in site.running():
         until(lambda node=node: node.get(HOSTS[0]).status == 200, "the host is served on demand", 30)
     site.check("on demand")
     site.check_recovery()  # although the dead owner's verdict is still published
@@ -196,10 +184,10 @@ def test_on_demand_activation_inherits_from_a_dead_owner(make_site):
 @pytest.mark.parametrize("owners", [None, 8])
 def test_rolling_upgrade(make_site, owners):
     site = make_site(8)
-    for node in site.cluster:
+    for node in site:
         node.program = skeind_of(SECOND)
-    site.start(site.cluster.nodes, owners)
-    for node in site.cluster:
+    site.start(site.nodes, owners)
+    for node in site:
         node.program = SKEIND
     site.restart_each(lambda node: node.stop())
     site.check_recovery()
@@ -208,11 +196,11 @@ def test_rolling_upgrade(make_site, owners):
 @pytest.mark.long
 def test_a_sole_owner_of_the_previous_release_passes_its_verdicts_on(make_site):
     site = make_site(2)
-    old = site.cluster[0]
+    old = site[0]
     old.program = skeind_of(SECOND)
-    site.start(site.cluster.nodes, owners=1)
+    site.start(site.nodes, owners=1)
     old.api.put("nodes", old.name, {"drain": True})
-    until(lambda: site.cluster[1].api.metric("skein_health_targets") >= 6, "the new node owns everything")
+    until(lambda: site[1].api.metric("skein_health_targets") >= 6, "the new node owns everything")
     site.check("the new owner")
     site.check_recovery()
 
@@ -221,5 +209,5 @@ def test_a_sole_owner_of_the_previous_release_passes_its_verdicts_on(make_site):
 def test_a_node_with_nothing_to_inherit_probes_before_it_serves(make_site, size, sharing):
     site = make_site(size)
     site.sick.cut = lambda *_: time.sleep(0.3) or True
-    site.start(site.cluster.nodes, check={**CHECK, "sharing": sharing})
+    site.start(site.nodes, check={**CHECK, "sharing": sharing})
     site.restart_each(lambda node: node.kill())

@@ -12,7 +12,6 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed448, ed25519, rsa, u
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
 from support.api import apply, backend
-from support.non_owner import start_sharded
 from support.wait import until
 from support.x509 import issue
 from test_authentication import SECRET, Server, bearer, explain, jwks, send, site
@@ -24,8 +23,8 @@ ED25519, ED448 = ed25519.Ed25519PrivateKey.generate(), ed448.Ed448PrivateKey.gen
 
 
 @pytest.fixture(name="nodes")
-def fixture_nodes(make_cluster):
-    cluster = start_sharded(make_cluster(2, workers=1))
+def fixture_nodes(make_site):
+    cluster = make_site()
     with Server() as cluster.web:
         apply(cluster, backend("web", cluster.web.address))
         yield cluster

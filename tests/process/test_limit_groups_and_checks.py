@@ -7,8 +7,6 @@ import pytest
 
 from support.api import apply, backend, route, tcp_route
 from support.checked import Checked
-from support.cluster import Cluster
-from support.non_owner import start_sharded
 from support.pki import Pki, server_context
 from support.ports import free_port
 from support.wait import until
@@ -19,15 +17,11 @@ FAST = {"interval": "100ms", "rise": 1, "fall": 1, "sharing": "Always"}
 
 
 @pytest.fixture(scope="module")
-def nodes(tmp_path_factory):
+def nodes(module_site):
     """r1 owns the routes, except that both nodes own those with the label `everywhere`."""
-    cluster = Cluster(tmp_path_factory.mktemp("groups"), 2, workers=1)
-    try:
-        start_sharded(cluster)
-        apply(cluster, {"kind": "Shard", "metadata": {"name": "both"}, "spec": {"routeSelector": "everywhere"}})
-        yield cluster
-    finally:
-        cluster.stop()
+    cluster = module_site()
+    apply(cluster, {"kind": "Shard", "metadata": {"name": "both"}, "spec": {"routeSelector": "everywhere"}})
+    return cluster
 
 
 @pytest.fixture

@@ -27,12 +27,8 @@ def pki(tmp_path_factory):
 
 
 @pytest.fixture(scope="module")
-def nodes(tmp_path_factory):
-    cluster = Cluster(tmp_path_factory.mktemp("listeners"), 2)
-    try:
-        yield start_sharded(cluster)
-    finally:
-        cluster.stop()
+def nodes(module_site):
+    return module_site(workers=2)
 
 
 def listener(name, port=None, **spec):

@@ -26,7 +26,7 @@ CLOSING = b"HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 0\r\n\r\n"
 STARTED = b"HTTP/1.1 200 OK\r\nConnection: close\r\nTransfer-Encoding: chunked\r\n\r\n1\r\na\r\n"
 
 
-class Site:
+class ForwardingLab:
     """The origin withholds its responses to /hold/... if the request comes through n2."""
 
     def __init__(self, lab):
@@ -158,7 +158,7 @@ def stop_nodes(lab):
 
 
 @pytest.fixture
-def make_site(monkeypatch):
+def make_lab(monkeypatch):
     assert permitted() is None
     monkeypatch.setenv("SKEIN_LISTEN_HTTPS", "0.0.0.0:443")
     monkeypatch.setenv("SKEIN_CLUSTER_OWNER_JOIN", "300ms")
@@ -168,7 +168,7 @@ def make_site(monkeypatch):
             stack.enter_context(netns.named_network(f"{lab.prefix}-or"))
             lab.start_routers(addresses=False)
             stack.callback(stop_nodes, lab)
-            site = stack.enter_context(contextlib.closing(Site(lab)))
+            site = stack.enter_context(contextlib.closing(ForwardingLab(lab)))
             site.configure(settings)
             return site
 
@@ -176,8 +176,8 @@ def make_site(monkeypatch):
 
 
 @pytest.mark.parametrize("size, encrypted", [(3, False), pytest.param(8, True, marks=pytest.mark.long)])
-def test_owner_loses_power(make_site, show, size, encrypted):
-    site = make_site(size, encryptForwarding=encrypted)
+def test_owner_loses_power(make_lab, show, size, encrypted):
+    site = make_lab(size, encryptForwarding=encrypted)
     held = site.hold_all()
     pooled, connecting = site.dial(), site.dial()
     assert get(pooled, host="solo.test")[0] == 200
@@ -195,24 +195,24 @@ def test_owner_loses_power(make_site, show, size, encrypted):
 
 
 @pytest.mark.long
-def test_owner_freezes(make_site):
-    site = make_site()
+def test_owner_freezes(make_lab):
+    site = make_lab()
     held = site.hold_all()
     site.owner.signal(signal.SIGSTOP)
     site.check_abort(held)
 
 
 @pytest.mark.long
-def test_admin_request_stops_waiting_for_a_dead_member(make_site):
-    site = make_site()
+def test_admin_request_stops_waiting_for_a_dead_member(make_lab):
+    site = make_lab()
     site.owner.link(False)
     status, body = site.front.call("GET", "/v1/audit?allNodes=true&limit=1&timeout=20s", timeout=30 * SLOW)
     assert status == 200 and "not running" in str(body) and "timed out" not in str(body), body
 
 
 @pytest.mark.long
-def test_owner_that_only_gossip_has_lost_finishes_its_requests(make_site):
-    site = make_site()
+def test_owner_that_only_gossip_has_lost_finishes_its_requests(make_lab):
+    site = make_lab()
     first, second = site.hold_all(), site.hold_all()
     site.owner.filter(["meta l4proto udp drop", f"tcp dport {GOSSIP_PORT} drop", f"tcp sport {GOSSIP_PORT} drop"])
     until(lambda: site.member(site.owner)["state"] == "dead", "gossip declares it dead", 20)
@@ -225,8 +225,8 @@ def test_owner_that_only_gossip_has_lost_finishes_its_requests(make_site):
 
 
 @pytest.mark.long
-def test_owner_that_leaves_finishes_its_requests(make_site):
-    site = make_site()
+def test_owner_that_leaves_finishes_its_requests(make_lab):
+    site = make_lab()
     held = site.hold_all()
     site.owner.signal(signal.SIGTERM)
     until(lambda: site.member(site.owner)["state"] == "left", "it announces that it leaves")
@@ -234,8 +234,8 @@ def test_owner_that_leaves_finishes_its_requests(make_site):
     assert site.owner.reap() == 0
 
 
-def test_owner_releases_what_a_dead_node_forwarded(make_site):
-    site = make_site()
+def test_owner_releases_what_a_dead_node_forwarded(make_lab):
+    site = make_lab()
     site.hold_all()
     direct = site.dial("tcp", site.owner)
     direct.send("GET /hold/direct HTTP/1.1\r\nHost: a.test\r\n\r\n")

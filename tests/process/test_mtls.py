@@ -4,12 +4,12 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric import ec
 
 from support.api import route
-from support.x509 import DAY, Site, crl, edge, issue
+from support.x509 import DAY, TlsSite, crl, edge, issue
 
 
 @pytest.fixture(name="site")
-def fixture_site(make_cluster, make_origin):
-    return Site(make_cluster(1)[0], make_origin("origin"))
+def fixture_site(make_site):
+    return make_site(TlsSite)
 
 
 def mtls(ca, **auth):

@@ -9,8 +9,7 @@ import os
 
 import pytest
 
-from support.cluster import Cluster
-from support.non_owner import ForwardedDriver, start_sharded
+from support.non_owner import ForwardedDriver
 from support.proxy_driver import dial, get
 
 SUITES = ["test_proxy_http", "test_tls", "test_shape"]
@@ -33,18 +32,15 @@ def forwarded_drivers(request, monkeypatch):
 
 
 @pytest.fixture(scope="module")
-def node(tmp_path_factory):
+def node(module_site):
     """The owner's API with the non-owner's name and HTTP port."""
-    cluster = Cluster(tmp_path_factory.mktemp("non-owner"), 2)
-    try:
-        owner, front = start_sharded(cluster)
-        view = copy.copy(owner)
-        view.http_port = front.http_port
-        view.name = front.name
-        yield view
-        assert front.api.metric("skein_forward_on_demand_total") == 0
-    finally:
-        cluster.stop()
+    cluster = module_site(workers=2)
+    owner, front = cluster
+    view = copy.copy(owner)
+    view.http_port = front.http_port
+    view.name = front.name
+    yield view
+    assert front.api.metric("skein_forward_on_demand_total") == 0
 
 
 def test_an_early_response_survives_an_unread_body(world):

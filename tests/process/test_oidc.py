@@ -10,9 +10,7 @@ import pytest
 
 from support import h2
 from support.api import backend, route
-from support.cluster import Cluster
 from support.echo import Echo, ok
-from support.non_owner import start_sharded
 from support.oidc import MockProvider, Visitor, as_json, query_of
 from support.pki import Pki, server_context
 from support.wait import until
@@ -22,7 +20,7 @@ NUMBERS = itertools.count()
 EMAIL = [{"claim": "email", "header": "X-Email"}]
 
 
-class Site:
+class ProtectedHost:
     def __init__(self, nodes):
         self.api, self.port, self.nodes = nodes[0].api, nodes[1].http_port, nodes
         self.provider, self.app = MockProvider(), Echo()
@@ -50,16 +48,15 @@ class Site:
 
 
 @pytest.fixture(scope="module")
-def nodes(tmp_path_factory):
-    cluster = start_sharded(Cluster(tmp_path_factory.mktemp("oidc"), 2))
+def nodes(module_site):
+    cluster = module_site(workers=2)
     cluster[0].api.put("settings", "default", {"trustedProxies": ["127.0.0.0/8"], "accessLog": {"enabled": True}})
-    yield cluster
-    cluster.stop()
+    return cluster
 
 
 @pytest.fixture
 def site(nodes):
-    site = Site(nodes)
+    site = ProtectedHost(nodes)
     yield site
     site.provider.close()
     site.app.close()
@@ -214,7 +211,7 @@ def test_floods_and_a_slow_provider_stay_contained(site, nodes):
         assert 503 in list(rest)
     assert site.provider.count("/.well-known/openid-configuration") == 1
 
-    slow, other, release = Site(nodes), Site(nodes), threading.Event()
+    slow, other, release = ProtectedHost(nodes), ProtectedHost(nodes), threading.Event()
     slow.provider.answers["/token"] = lambda _: release.wait(60) and as_json({"error": "invalid_client"}, "401 No")
     waiting = threading.Thread(target=slow.serve().sign_in, args=(slow.provider,))
     ann = other.serve()
@@ -363,7 +360,7 @@ def test_refusals_explain_themselves(site):
 
 
 def test_an_old_cookie_survives_the_loss_of_the_node_that_refreshed(cluster):
-    site = Site(cluster)
+    site = ProtectedHost(cluster)
     site.provider.fields = {"expires_in": 1}
     site.serve()
     visitors = [site.visitor() for _ in range(12)]
@@ -393,7 +390,7 @@ def test_eight_nodes_refresh_once_while_one_is_frozen_one_dies_and_one_is_new(ma
     for node in cluster.nodes[:7]:
         node.start(join=[] if node is cluster[0] else [cluster[0].gossip_address]).wait_ready()
     cluster.wait_members()
-    site = Site(cluster)
+    site = ProtectedHost(cluster)
     site.provider.fields = {"expires_in": 1}
     site.serve()
     visitors = [site.visitor() for _ in range(25)]

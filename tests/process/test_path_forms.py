@@ -8,9 +8,7 @@ import pytest
 
 from support import h2
 from support.api import apply, backend, documents, route
-from support.cluster import Cluster
 from support.echo import Echo, ok
-from support.non_owner import start_sharded
 from support.ports import free_port
 from support.real_proxies import NGINX
 from support.wait import SLOW
@@ -29,15 +27,12 @@ class Reflect(dict):
 
 
 @pytest.fixture(name="nodes", scope="module")
-def fixture_nodes(tmp_path_factory):
-    cluster = Cluster(tmp_path_factory.mktemp("forms"), 2, workers=1)
+def fixture_nodes(module_site):
+    cluster = module_site()
     with contextlib.closing(Echo()) as cluster.web:
         cluster.web.answers = Reflect()
-        try:
-            apply(start_sharded(cluster), backend("web", cluster.web.address))
-            yield cluster
-        finally:
-            cluster.stop()
+        apply(cluster, backend("web", cluster.web.address))
+        yield cluster
 
 
 def proxy(name, path=None, **spec):

@@ -9,12 +9,12 @@ import pytest
 from support import stored_rows
 from support.api import backend, documents, route
 from support.wait import until
-from support.x509 import Site, edge, issue
+from support.x509 import TlsSite, edge, issue
 
 
 @pytest.fixture(name="site")
-def fixture_site(make_cluster, make_origin):
-    return Site(make_cluster(1)[0], make_origin("origin"))
+def fixture_site(make_site):
+    return make_site(TlsSite)
 
 
 def leaks(node, key):

@@ -278,9 +278,8 @@ def test_quota_follows_the_namespace_object(trio, origin):
 
 
 @pytest.fixture(scope="module")
-def sharded(tmp_path_factory):
-    with CacheSite(tmp_path_factory.mktemp("sharded")) as site:
-        yield site
+def sharded(module_site):
+    return module_site(CacheSite)
 
 
 def test_purge_on_a_non_owner_covers_a_fetch_in_flight(sharded):

@@ -14,8 +14,6 @@ import pytest
 from support import future, h2, releases
 from support.api import apply, backend, route, tcp_route
 from support.client import request
-from support.cluster import Cluster
-from support.non_owner import start_sharded
 from support.ports import free_port
 from support.wait import SLOW, until
 from test_authentication import SECRET, Server
@@ -26,17 +24,13 @@ OFFICE = {"X-Forwarded-For": "10.0.0.1"}
 
 
 @pytest.fixture(scope="module")
-def nodes(tmp_path_factory):
+def nodes(module_site):
     """r1 owns the routes, except that all nodes own those with the label `everywhere`."""
-    cluster = Cluster(tmp_path_factory.mktemp("limits"), 3, workers=1)
-    try:
-        start_sharded(cluster)
-        with Server() as cluster.web:
-            apply(cluster, future.cluster_wide("Shard", "everywhere", routeSelector="everywhere"),
-                  {"kind": "Settings", "spec": {"trustedProxies": ["127.0.0.1"]}}, backend("web", cluster.web.address))
-            yield cluster
-    finally:
-        cluster.stop()
+    cluster = module_site(size=3)
+    with Server() as cluster.web:
+        apply(cluster, future.cluster_wide("Shard", "everywhere", routeSelector="everywhere"),
+              {"kind": "Settings", "spec": {"trustedProxies": ["127.0.0.1"]}}, backend("web", cluster.web.address))
+        yield cluster
 
 
 def daily(requests, **fields):

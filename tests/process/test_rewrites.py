@@ -11,9 +11,7 @@ import pytest
 from support import h2
 from support.api import apply, backend, route
 from support.client import request
-from support.cluster import Cluster
 from support.echo import Echo, ok
-from support.non_owner import start_sharded
 from support.pki import Pki, TlsScript, server_context
 from support.ports import free_port
 from support.proxy_driver import dial
@@ -46,14 +44,11 @@ def reflecting():
 
 
 @pytest.fixture(name="nodes", scope="module")
-def fixture_nodes(tmp_path_factory):
-    cluster = Cluster(tmp_path_factory.mktemp("rewrites"), 2, workers=1)
+def fixture_nodes(module_site):
+    cluster = module_site()
     with reflecting() as cluster.web:
-        try:
-            apply(start_sharded(cluster), backend("web", cluster.web.address))
-            yield cluster
-        finally:
-            cluster.stop()
+        apply(cluster, backend("web", cluster.web.address))
+        yield cluster
 
 
 @contextlib.contextmanager

@@ -21,12 +21,6 @@ def response(status, body, *fields):
     return f"HTTP/1.1 {status} X\r\n{lines}Content-Length: {len(body)}\r\n\r\n{body}".encode()
 
 
-@pytest.fixture(scope="module")
-def site(tmp_path_factory):
-    with h2_site.open_site(tmp_path_factory.mktemp("errors")) as opened:
-        yield opened
-
-
 @pytest.fixture
 def name():
     return f"e{next(NUMBERS)}"

@@ -11,15 +11,15 @@ from support.api import documents, route
 from support.cluster import skeinctl
 from support.ports import free_port
 from support.wait import until
-from support.x509 import Site, edge, issue
+from support.x509 import TlsSite, edge, issue
 
 SAMPLES = {"DN": "s_dn", "CN": "s_dn(cn)", "Issuer": "i_dn", "Serial": "serial,hex", "SHA1": "sha1,hex",
            "Version": "version", "NotBefore": "notbefore", "NotAfter": "notafter", "DER": "der,base64"}
 
 
 @pytest.fixture(name="site")
-def fixture_site(make_cluster, make_origin):
-    return Site(make_cluster(1)[0], make_origin("origin"))
+def fixture_site(make_site):
+    return make_site(TlsSite)
 
 
 def settings(**spec):

@@ -12,9 +12,8 @@ import pytest
 
 from support import releases
 from support.api import apply, backend, route
-from support.cluster import Cluster, Node
+from support.cluster import Node
 from support.future import cluster_wide, https, start
-from support.non_owner import start_sharded
 from support.pki import TlsScript
 from support.ports import free_port
 from support.proxy_driver import Script, Wire
@@ -77,15 +76,12 @@ def status(node: Node, name: str) -> dict:
 
 
 @pytest.fixture(name="pair", scope="module")
-def fixture_pair(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Any]:
+def fixture_pair(module_site: Any) -> Iterator[Any]:
     """An owner and a non-owner, with the Backend `main`."""
-    cluster = Cluster(tmp_path_factory.mktemp("pair"), 2, workers=1)
+    cluster = module_site()
     with contextlib.closing(Script(greet)) as main:
-        try:
-            apply(start_sharded(cluster), LEAF.document(), backend("main", main.address))
-            yield cluster
-        finally:
-            cluster.stop()
+        apply(cluster, LEAF.document(), backend("main", main.address))
+        yield cluster
 
 
 def test_a_stream_shares_its_port_with_the_other_modes(pair: Any, tmp_path: pathlib.Path) -> None:

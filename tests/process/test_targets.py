@@ -9,8 +9,6 @@ import pytest
 
 from support.api import apply, backend, route, tcp_route
 from support.client import request, send_raw
-from support.cluster import Cluster
-from support.non_owner import start_sharded
 from support.ports import free_port
 from support.proxy_driver import Script
 from support.wait import until
@@ -34,12 +32,8 @@ class Server(Script):
 
 
 @pytest.fixture(scope="module")
-def nodes(tmp_path_factory):
-    cluster = Cluster(tmp_path_factory.mktemp("targets"), 2)
-    try:
-        yield start_sharded(cluster)
-    finally:
-        cluster.stop()
+def nodes(module_site):
+    return module_site(workers=2)
 
 
 @pytest.fixture

@@ -15,8 +15,6 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric import rsa
 
 from support.api import backend, documents, route, tcp_route
-from support.cluster import Cluster
-from support.non_owner import start_sharded
 from support.pki import TlsScript
 from support.ports import free_port
 from support.proxy_driver import Script, Wire
@@ -44,7 +42,7 @@ def certificate(namespace, identity=LEAF):
     return {**identity.document(), "metadata": {"namespace": namespace, "name": "db"}}
 
 
-class Site:
+class TlsPort:
     """One namespace with the Backends `main` and `other` and the Certificate `db`."""
 
     def __init__(self, cluster, namespace, folder, stack):
@@ -158,18 +156,14 @@ class MemoryClient:
 
 
 @pytest.fixture(name="pair", scope="module")
-def fixture_pair(tmp_path_factory):
-    cluster = Cluster(tmp_path_factory.mktemp("pair"), 2, workers=1)
-    try:
-        yield start_sharded(cluster)
-    finally:
-        cluster.stop()
+def fixture_pair(module_site):
+    return module_site()
 
 
 @pytest.fixture(name="site")
 def fixture_site(pair, unique, tmp_path):
     with contextlib.ExitStack() as stack:
-        yield Site(pair, unique, tmp_path, stack)
+        yield TlsPort(pair, unique, tmp_path, stack)
 
 
 def test_openssl_gets_the_greeting_without_sni(site):

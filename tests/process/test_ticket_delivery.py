@@ -8,14 +8,14 @@ from cryptography import x509
 
 from support.visit import VERSIONS, context_of, visit
 from support.wait import SLOW, until
-from support.x509 import Site, edge, issue
+from support.x509 import TlsSite, edge, issue
 
 HOST = "a.example.test"
 
 
 @pytest.fixture(name="site")
-def fixture_site(make_cluster, make_origin):
-    site = Site(make_cluster(1, workers=1)[0], make_origin("origin"))
+def fixture_site(make_site):
+    site = make_site(TlsSite, workers=1)
     site.node.https_port = site.port
     until(lambda: visit(site.node, context_of("1.3"), host=HOST)[1].has_ticket, "the node has a ticket key")
     return site

@@ -13,12 +13,12 @@ from support import stored_rows
 from support.api import backend, documents, route
 from support.pki import Leaf, TlsScript, server_context
 from support.wait import SLOW, until
-from support.x509 import DAY, Site, crl, edge, issue, ocsp_response
+from support.x509 import DAY, TlsSite, crl, edge, issue, ocsp_response
 
 
 @pytest.fixture(name="site")
-def fixture_site(make_cluster, make_origin):
-    return Site(make_cluster(1)[0], make_origin("origin"))
+def fixture_site(make_site):
+    return make_site(TlsSite)
 
 
 def settings(**tls):
@@ -101,7 +101,7 @@ def test_a_group_that_this_openssl_lacks(site, others):
     site.apply(settings(profile="Custom", minVersion="1.2", groups=["secp384r1", *others]))
     site.node.end()
     assert stored_rows.replace(site.node.data, "secp384r1", "FutureKEM") == 2  # with its history record
-    site.start()
+    site.start_owner()
     assert site.curl() == 200
     assert site.curl("--tlsv1.3", "--curves", "X25519") == (0 if others else 200)
     assert "OpenSSL lacks FutureKEM" in site.warnings("settings", "default")

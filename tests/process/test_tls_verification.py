@@ -15,7 +15,6 @@ from cryptography import x509
 from support import releases
 from support.api import apply, backend, documents, route
 from support.future import https, https_port, start
-from support.non_owner import start_sharded
 from support.pki import TlsScript
 from support.ports import free_port
 from support.wait import SLOW, until
@@ -114,8 +113,8 @@ def nginx(folder: pathlib.Path, hosts: dict) -> Iterator[int]:
 
 
 @pytest.fixture(name="nodes")
-def fixture_nodes(make_cluster: Any, make_origin: Any) -> Any:
-    cluster = start_sharded(make_cluster(2, workers=1))
+def fixture_nodes(make_site: Any, make_origin: Any) -> Any:
+    cluster = make_site()
     cluster.origin = make_origin("web")
     apply(cluster, backend("web", cluster.origin.address), SERVER.document())
     return cluster

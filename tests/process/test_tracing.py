@@ -31,14 +31,14 @@ def settings(url, tracing=None, **spec):
 
 
 @pytest.fixture(scope="module")
-def _site(tmp_path_factory):
-    with h2_site.open_site(tmp_path_factory.mktemp("tracing")) as site:
-        site.collector, site.echo = otlp.Collector(), Echo()
-        site.trace = site.collector.trace
-        site.configure = lambda tracing=None, **spec: site.apply(settings(site.collector.url, tracing, **spec))
-        site.web = lambda *addresses, **policy: site.serve(*addresses or [site.echo.address], policy=policy,
-                                                           protocol="Http1")
-        yield site
+def _site(module_site):
+    site = module_site(h2_site.HttpSite)
+    site.collector, site.echo = otlp.Collector(), Echo()
+    site.trace = site.collector.trace
+    site.configure = lambda tracing=None, **spec: site.apply(settings(site.collector.url, tracing, **spec))
+    site.web = lambda *addresses, **policy: site.serve(*addresses or [site.echo.address], policy=policy,
+                                                       protocol="Http1")
+    yield site
     site.echo.close()
     site.collector.close()
 

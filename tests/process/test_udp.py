@@ -30,7 +30,7 @@ def fixture_node(tmp_path_factory):
         cluster.stop()
 
 
-class Site:
+class UdpService:
     """One route with one Backend. It closes its servers and clients at the end of the test."""
 
     def __init__(self, stack, node, name, namespace="default"):
@@ -79,7 +79,7 @@ def fixture_stack():
 
 @pytest.fixture(name="site")
 def fixture_site(stack, node, unique):
-    return Site(stack, node, unique)
+    return UdpService(stack, node, unique)
 
 
 @pytest.mark.smoke
@@ -423,7 +423,7 @@ def test_a_flood_evicts_no_established_flow_and_locks_nobody_out(node, site):
 
 
 def test_busy_flows_cannot_keep_a_full_table(make_cluster, stack):
-    site = Site(stack, make_cluster(1, workers=1).start()[0], "small")
+    site = UdpService(stack, make_cluster(1, workers=1).start()[0], "small")
     site.serve(limits={"flows": 8})
     holders, newcomer = [site.client() for _ in range(8)], site.client()
     assert [holder.ask(b"x") for holder in 2 * holders] == 16 * [b"x"]
@@ -444,7 +444,7 @@ def test_a_flood_leaves_descriptors_for_http_and_other_tenants(make_cluster, mak
     node.program.chmod(0o755)
     node.start().wait_ready()
     apply(node, backend("web", make_origin("web").address), route("web", "web.test", "web"))
-    attacked, other = Site(stack, node, "a", "attacked"), Site(stack, node, "b", "other")
+    attacked, other = UdpService(stack, node, "a", "attacked"), UdpService(stack, node, "b", "other")
     attacked.serve()
     server = other.serve()
     established = establish(other, server, 3)
@@ -492,7 +492,7 @@ def fixture_wildcard(make_cluster, stack):
            "addr add 10.9.0.1/24 dev vb\naddr add 10.9.0.2/24 dev vb\nroute add local fd01::/64 dev lo\n")
         node = make_cluster(1)[0]
         node.tcp_host = "0.0.0.0,::"
-        yield Site(stack, node.start().wait_ready(), "wildcard")
+        yield UdpService(stack, node.start().wait_ready(), "wildcard")
         node.end()
 
 
@@ -515,7 +515,7 @@ def test_responses_come_from_the_address_that_the_client_used(wildcard):
     assert server.source_of(b"127.0.0.2") != server.source_of(b"127.0.0.3")
     assert b"broadcast" not in dict(server.received)
 
-    virtual = Site(site.stack, site.node, "virtual")
+    virtual = UdpService(site.stack, site.node, "virtual")
     virtual.port = site.port
     virtual.endpoints(virtual.server(b"virtual"))
     virtual.route(addresses=["10.9.0.77"])
@@ -524,7 +524,7 @@ def test_responses_come_from_the_address_that_the_client_used(wildcard):
 
 
 def test_a_loop_between_routes_ends_with_its_first_datagram(wildcard):
-    first, second = wildcard, Site(wildcard.stack, wildcard.node, "second")
+    first, second = wildcard, UdpService(wildcard.stack, wildcard.node, "second")
     for site, target in ((first, second), (second, first)):
         site.endpoints(f"[fd01::9]:{target.port}")
         site.route()

@@ -34,7 +34,7 @@ def endpoints(subnet, count):
     return [f"10.88.{subnet}.{host}:8000" for host in range(1, count + 1)]
 
 
-class Site:
+class EndpointLab:
     def __init__(self, size):
         self.lab = Lab(BIN, size)
         self.nodes = self.lab.nodes
@@ -141,13 +141,13 @@ class Site:
             self.lab.close()
 
 
-@pytest.fixture(name="make_site")
-def fixture_make_site(monkeypatch):
+@pytest.fixture(name="make_lab")
+def fixture_make_lab(monkeypatch):
     assert os.geteuid() == 0, "network namespaces need root"
     monkeypatch.setenv("SKEIN_CLUSTER_OWNER_JOIN", "300ms")
     with contextlib.ExitStack() as stack:
         def make(size, old=0):
-            site = stack.enter_context(contextlib.closing(Site(size)))
+            site = stack.enter_context(contextlib.closing(EndpointLab(size)))
             site.start(old)
             return site
 
@@ -161,8 +161,8 @@ def eight(*values):
 @pytest.mark.parametrize("size,fault,checked,sharded", [
     (3, "unreachable", True, True), eight("unreachable", True, False), eight("refused", True, True),
     eight("blackholed", True, True), eight("refused", False, True), eight("blackholed", False, False)])
-def test_a_node_drains_and_returns(make_site, show, size, fault, checked, sharded):
-    site = make_site(size)
+def test_a_node_drains_and_returns(make_lab, show, size, fault, checked, sharded):
+    site = make_lab(size)
     spec = {"healthCheck": CHECK} if checked else {}
     site.serve("shop", endpoints(1, 3), hosts=16 if sharded else 1, **spec)
     if sharded:
@@ -198,8 +198,8 @@ def test_a_node_drains_and_returns(make_site, show, size, fault, checked, sharde
 
 
 @pytest.mark.long
-def test_a_node_stays_drained_after_it_has_handed_over_its_names(make_site):
-    site = make_site(3)
+def test_a_node_stays_drained_after_it_has_handed_over_its_names(make_lab):
+    site = make_lab(3)
     site.serve("shop", ["web.test:8000"], hosts=32)
     site.shard("shop", site.nodes)
     until(lambda: set(site.balance()) == {200}, "all requests succeed", 30)
@@ -212,8 +212,8 @@ def test_a_node_stays_drained_after_it_has_handed_over_its_names(make_site):
 
 
 @pytest.mark.long
-def test_only_upgraded_nodes_drain_or_count_as_better_off(make_site):
-    site = make_site(8, old=6)
+def test_only_upgraded_nodes_drain_or_count_as_better_off(make_lab):
+    site = make_lab(8, old=6)
     site.serve("shop", endpoints(1, 3), healthCheck=CHECK)
     site.cut(site.nodes[0])
     site.wait_drained(site.nodes[0])
@@ -224,8 +224,8 @@ def test_only_upgraded_nodes_drain_or_count_as_better_off(make_site):
 
 
 @pytest.mark.long
-def test_a_node_without_traffic_or_probes_drains(make_site):
-    site = make_site(8)
+def test_a_node_without_traffic_or_probes_drains(make_lab):
+    site = make_lab(8)
     site.serve("shop", endpoints(1, 1), healthCheck=CHECK)
 
     def without_probes():
@@ -238,8 +238,8 @@ def test_a_node_without_traffic_or_probes_drains(make_site):
 
 
 @pytest.mark.long
-def test_no_node_drains_unless_another_is_better_off(make_site):
-    site = make_site(8)
+def test_no_node_drains_unless_another_is_better_off(make_lab):
+    site = make_lab(8)
     site.serve("shop", endpoints(1, 1) + endpoints(2, 3), healthCheck=CHECK)
     until(lambda: set(site.balance()) == {200}, "all requests succeed")
     for fault in FAULTS:  # the endpoints die
@@ -255,8 +255,8 @@ def test_no_node_drains_unless_another_is_better_off(make_site):
 
 
 @pytest.mark.long
-def test_drained_nodes_return_when_the_last_good_node_goes(make_site, show):
-    site = make_site(8)
+def test_drained_nodes_return_when_the_last_good_node_goes(make_lab, show):
+    site = make_lab(8)
     site.serve("shop", endpoints(1, 3), healthCheck=CHECK)
     good, *others = site.nodes
     for node in others:
@@ -293,8 +293,8 @@ def test_drained_nodes_return_when_the_last_good_node_goes(make_site, show):
 
 
 @pytest.mark.long
-def test_the_better_node_must_be_in_the_same_shard(make_site):
-    site = make_site(8)
+def test_the_better_node_must_be_in_the_same_shard(make_lab):
+    site = make_lab(8)
     site.serve("shop", endpoints(1, 1), hosts=32, healthCheck=CHECK)
     site.serve("bank", endpoints(2, 1), hosts=2, healthCheck=CHECK)
     site.shard("shop", site.nodes[:2])
@@ -309,8 +309,8 @@ def test_the_better_node_must_be_in_the_same_shard(make_site):
 
 @pytest.mark.long
 @pytest.mark.parametrize("sharded", [False, True])
-def test_a_tenant_cannot_drain_nodes(make_site, sharded):
-    site = make_site(8)
+def test_a_tenant_cannot_drain_nodes(make_lab, sharded):
+    site = make_lab(8)
     site.serve("shop", endpoints(1, 1))
     site.serve("tenant", endpoints(2, 200), hosts=64, healthCheck={**CHECK, "checkers": 8})
     if sharded:

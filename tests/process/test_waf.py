@@ -13,7 +13,6 @@ import socket
 import subprocess
 import threading
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
 
 import grpc
 import pytest
@@ -23,8 +22,7 @@ from test_authentication import EDGE, PLAIN, TIMEOUT, Handler, Server, curl, dig
 from support import h2, h3
 from support.api import apply, backend, route, tcp_route
 from support.client import send_raw
-from support.cluster import BIN, Cluster
-from support.non_owner import start_sharded
+from support.cluster import BIN
 from support.origin import Origin
 from support.ports import free_port
 from support.waf_program import SkeinWaf, field
@@ -77,22 +75,16 @@ class MockHandler(Handler):
 
 
 @pytest.fixture(scope="module", name="nodes")
-def fixture_nodes(tmp_path_factory):
-    folder = tmp_path_factory.mktemp("waf")
-    cluster = Cluster(folder, 2, workers=1)
-    cluster.access_log, arguments = Path(folder, "access.log"), cluster[0].arguments
-    cluster[0].arguments = lambda join=(): [*arguments(join)[:-1], str(cluster.access_log)]
-    with Server() as cluster.web, Server() as cluster.mock, SkeinWaf(folder) as cluster.real:
+def fixture_nodes(module_site):
+    cluster = module_site(access_log=True)
+    with Server() as cluster.web, Server() as cluster.mock, SkeinWaf(cluster.folder) as cluster.real:
         cluster.mock.RequestHandlerClass, cluster.mock.release = MockHandler, threading.Event()
-        try:
-            apply(start_sharded(cluster), backend("web", cluster.web.address, allowNamespaces=["*"]),
-                  backend("real", cluster.real.address),
-                  backend("mock", cluster.mock.address, allowNamespaces=["shop"]),
-                  backend("dead", f"127.0.0.1:{free_port()}"))
-            h3.enable(cluster[0])
-            yield cluster
-        finally:
-            cluster.stop()
+        apply(cluster, backend("web", cluster.web.address, allowNamespaces=["*"]),
+              backend("real", cluster.real.address),
+              backend("mock", cluster.mock.address, allowNamespaces=["shop"]),
+              backend("dead", f"127.0.0.1:{free_port()}"))
+        h3.enable(cluster[0])
+        yield cluster
 
 
 @pytest.fixture(autouse=True)

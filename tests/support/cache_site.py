@@ -1,15 +1,13 @@
 """An owner and a non-owner with cached routes, in front of one scripted endpoint."""
 
-import contextlib
 import itertools
 import socket
 import threading
 from types import SimpleNamespace
 
 from support.api import backend, route
-from support.cluster import Cluster
-from support.non_owner import start_sharded
 from support.proxy_driver import Script, Wire
+from support.site import Site
 from support.wait import SLOW, until
 
 FRESH = "Cache-Control: max-age=600"
@@ -74,17 +72,13 @@ def read(wire, method="GET"):
                            cache="; ".join(part for part in parts if not part.startswith("ttl=")))
 
 
-class CacheSite(contextlib.ExitStack):
+class CacheSite(Site):
     _numbers = itertools.count()
 
     def __init__(self, folder):
-        super().__init__()
+        super().__init__(folder, workers=3)
         self.hosts = {}
-        self.origin = Script(self._serve)
-        self.callback(self.origin.close)
-        self.nodes = Cluster(folder, 2, workers=3)
-        self.callback(self.nodes.stop)
-        self.api = start_sharded(self.nodes)[0].api
+        self.origin = self.closing(Script(self._serve))
 
     def _serve(self, wire, _):
         while True:

@@ -79,6 +79,7 @@ class Node:
 
     count = 0
     program = SKEIND
+    access_log = "off"
 
     def __init__(self, folder, name, key, workers=2):
         self.name = name
@@ -120,7 +121,7 @@ class Node:
             "--admin.listen", f"127.0.0.1:{self.admin_port}",
             "--log.level", os.environ.get("SKEIN_TEST_LOG", "info"),
             "--log.format", "text",
-            "--log.access", "off",
+            "--log.access", str(self.access_log),
         ]
 
     def start(self, join=(), extra=(), env=None):

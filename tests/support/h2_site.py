@@ -1,36 +1,31 @@
 """An owner and a non-owner in front of Http2 backends, and a scripted HTTP/2 endpoint."""
 
-import contextlib
 import itertools
 import json
 import struct
-from pathlib import Path
-from unittest import mock
 
 import hpack
 
 from support import h2, x509
-from support.api import backend, documents, route
-from support.cluster import Cluster
-from support.non_owner import start_sharded
+from support.api import backend, route
 from support.proxy_driver import Script
+from support.site import Site
 from support.wait import until
 
 
-class Site:
-    """Two nodes with one worker each. `leaf` is valid for *.h2.test, and both nodes and endpoints use it."""
+class HttpSite(Site):
+    """Gives each test its own hosts. `leaf` is valid for *.h2.test, and both nodes and endpoints use it."""
 
-    def __init__(self, cluster, log):
-        self.owner, self.front = cluster
-        self.log = log
+    def __init__(self, folder, **options):
+        super().__init__(folder, access_log=True, **options)
         self.ca = x509.issue("ca")
         self.leaf = x509.issue("*.h2.test", self.ca)
         self.tls = {"ca": self.ca.pem, "serverName": "endpoint.h2.test"}
         self._numbers = itertools.count()
-        self.apply(self.leaf.document())
 
-    def apply(self, *objects):
-        self.owner.api.apply(documents(*objects))
+    def start(self):
+        super().start().apply(self.leaf.document())
+        return self
 
     def set_backend(self, host, *addresses, **spec):
         self.apply(backend(host.split(".")[0], *addresses, **{"protocol": "Http2", "balance": "RoundRobin", **spec}))
@@ -54,23 +49,11 @@ class Site:
         """Waits for `count` records of the host in the owner's access log."""
 
         def find():
-            lines = self.log.read_bytes().split(b"\n")[:-1]
+            lines = self.access_log.read_bytes().split(b"\n")[:-1]
             records = [json.loads(line) for line in lines if f'"{host}"'.encode() in line]
             return len(records) >= count and records
 
         return until(find, f"{host} is logged")
-
-
-@contextlib.contextmanager
-def open_site(folder):
-    cluster = Cluster(folder, 2, workers=1)
-    log = Path(folder) / "access.log"
-    try:
-        with mock.patch.object(cluster[0], "arguments", return_value=[*cluster[0].arguments(), "--log.access", log]):
-            start_sharded(cluster)
-        yield Site(cluster, log)
-    finally:
-        cluster.stop()
 
 
 def reset(stream, code):

@@ -207,7 +207,7 @@ class Configuration:
         return {name: re.sub(r"@b(\d)", rf"b\1-http-{self.seed}", text) for name, text in FILES.items()}
 
     def requests(self):
-        """Pairs of the index of a bind and arguments for Site.send. address is None for any address of the node."""
+        """Pairs of the index of a bind and arguments for `send`. address is None for any address of the node."""
         return [(index, self._request(index, bind)) for index, bind in enumerate(self.binds)
                 for _ in range(5 if bind.tls else 10 if bind.mode == "tcp" else 20)]  # handshakes are slow
 

@@ -10,11 +10,12 @@ import http.client
 import pathlib
 import ssl
 
-from support.cluster import Cluster, skeinctl
+from support.cluster import skeinctl
 from support.origin import Origin
 from support.pki import Pki
 from support.ports import free_port
 from support.real_proxies import HAPROXY, wait_for
+from support.site import Site
 
 TLS = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
 TLS.check_hostname = False
@@ -31,16 +32,15 @@ def bound(text, ports, address="127.0.0.1"):
     return text
 
 
-class Site:
+class ImportSite(Site):
     """ports holds the node's main HTTP and HTTPS ports, which stand for 80 and 443."""
 
     def __init__(self, folder, proxy=HAPROXY):
-        self.folder = folder
+        super().__init__(folder, 1, workers=2)
         self.proxy = proxy
-        self.cluster = Cluster(folder, 1)
-        self.node = self.cluster[0]
-        self.ports = (self.node.http_port, free_port())
-        self.origins = {name: Origin(name) for name in "abc"}
+        self.node = self.owner
+        self.ports = (self.node.http_port, self.node.https_port)
+        self.origins = {name: self.closing(Origin(name)) for name in "abc"}
         self.ignored_headers = ("skein-hops", "x-ssl")  # prefixes of request headers that are not compared
         self.reply_headers = ("X-Reply", "Strict-Transport-Security")  # response headers that are compared
         leaf = Pki(folder).self_signed("a.test")
@@ -144,17 +144,3 @@ class Site:
         with self.real(bound(text, real), real), self.imported(bound(text, ours), options=options):
             wait_for(ours)
             yield outcome
-
-
-@contextlib.contextmanager
-def running_site(folder, proxy=HAPROXY, settings=()):
-    """For a module's fixture. settings are further flags of the node."""
-    site = Site(folder, proxy)
-    try:
-        site.node.start(extra=("--listen.https", f"127.0.0.1:{site.ports[1]}", *settings))
-        site.node.wait_ready()
-        yield site
-    finally:
-        site.cluster.stop()
-        for origin in site.origins.values():
-            origin.close()

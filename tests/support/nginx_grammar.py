@@ -202,7 +202,7 @@ class Configuration:
         self.text = self._without_unused("\n".join(lines) + "\n")
 
     def request(self):
-        """The index of a socket, and arguments for Site.send. address is None for any address of the node."""
+        """The index of a socket, and arguments for `send`. address is None for any address of the node."""
         choice = self.random.choice
         index = self.random.randrange(len(self.sockets))
         socket = self.sockets[index]

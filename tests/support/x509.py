@@ -12,7 +12,8 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509 import ocsp
 
 from support.api import backend, documents, route
-from support.ports import free_port
+from support.origin import Origin
+from support.site import Site
 
 DAY = 86400
 PEM = serialization.Encoding.PEM
@@ -78,19 +79,21 @@ def edge(**tls: Any) -> dict:
     return route("r", "a.example.test", "b", tls={"termination": "Edge", **tls})
 
 
-class Site:
+class TlsSite(Site):
     """A node that serves https://a.example.test with a certificate from root -> intermediate."""
 
-    def __init__(self, node: Any, origin: Any) -> None:
-        self.node, self.origin, self.port = node, origin, free_port()
+    def __init__(self, folder: pathlib.Path, workers: int = 2, origin: Any = None) -> None:
+        super().__init__(folder, 1, workers)
+        self.node, self.port = self.owner, self.owner.https_port
+        self.origin = origin or self.closing(Origin("origin"))
         self.root = issue("root")
         self.intermediate = issue("intermediate", self.root, ca=True)
         self.leaf = issue("a.example.test", self.intermediate)
-        self.start()
-        self.apply(backend("b", origin.address), self.leaf.document(), edge())
 
-    def start(self) -> None:
-        self.node.start(extra=["--listen.https", f"127.0.0.1:{self.port}"]).wait_ready()
+    def start(self, env: Optional[dict] = None) -> "TlsSite":
+        self.start_owner(env)
+        self.apply(backend("b", self.origin.address), self.leaf.document(), edge())
+        return self
 
     def apply(self, *objects: dict) -> str:
         """Returns the warnings of the response."""
