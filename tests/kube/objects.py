@@ -57,3 +57,10 @@ def classes():
     """The IngressClass and the GatewayClass named `skein`."""
     return [make("IngressClass", None, "skein", spec={"controller": "skein.dev/ingress"}),
             make("GatewayClass", None, "skein", spec={"controllerName": "skein.dev/gateway"})]
+
+
+def nginx(site, host, annotations, to="p0", path="/"):
+    item = ingress(site.ns, f"{host}-{to}", host, to, annotations={
+        f"nginx.ingress.kubernetes.io/{key}": value for key, value in annotations.items()})
+    item["spec"]["rules"][0]["http"]["paths"][0]["path"] = path
+    return item

@@ -7,7 +7,7 @@ import types
 import pytest
 
 from gateways import open_site
-from objects import endpoint_slice, ingress, make, service
+from objects import endpoint_slice, make, nginx, service
 from support.proxy_driver import Script
 from support.wait import until
 
@@ -48,13 +48,6 @@ def auth(site, pods):
             b"HTTP/1.1 401 No\r\nContent-Length: 0\r\n\r\n")
         site.apply(*service(site.ns, "auth", types.SimpleNamespace(ip=pods[0].ip, port=script.port)))
         yield script
-
-
-def nginx(site, host, annotations, to="p0", path="/"):
-    item = ingress(site.ns, f"{host}-{to}", host, to, annotations={
-        f"nginx.ingress.kubernetes.io/{key}": value for key, value in annotations.items()})
-    item["spec"]["rules"][0]["http"]["paths"][0]["path"] = path
-    return item
 
 
 def test_default_backends_serve_errors_and_services_without_endpoints(site, pods):

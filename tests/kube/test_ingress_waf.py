@@ -6,9 +6,8 @@ import types
 import pytest
 
 from gateways import open_site
-from objects import make, service
+from objects import make, nginx, service
 from support.proxy_driver import Script
-from test_ingress_auth_errors import nginx
 
 SPACE = "modsecurity"
 DENY = b"HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\n\x08\x02\x10\x96\x03"  # with status 406

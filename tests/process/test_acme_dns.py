@@ -11,12 +11,12 @@ import pytest
 
 from support import releases
 from support.acme_ca import Ca, window
+from support.acme_nodes import handshake, reaches, settings, site, start, validate_at
 from support.api import apply
 from support.cluster import Cluster
 from support.knot import ALGORITHMS, PRIMARY, SECONDARY, SECRET, Impostor, Knot, Webhook
 from support.netns import private_network
 from support.wait import until
-from test_acme import handshake, reaches, settings, site, start, validate_at
 
 pytestmark = pytest.mark.xdist_group("acme_dns")
 UNKNOWN_KEY = "the server does not know this keyName"  # BADKEY from Knot 3.2, NOTAUTH from Knot 3.4

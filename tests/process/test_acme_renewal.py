@@ -8,12 +8,13 @@ import time
 import pytest
 from cryptography import x509
 
-from support.api import apply
 from support.acme_ca import RENEWAL_INFO, Ca, problem, window
+from support.acme_nodes import certificate, handshake, reaches, seconds, settings, site, start, validate_at
+from support.api import apply
 from support.cluster import Cluster
 from support.wait import until
-from test_acme import fixture_ca, fixture_node, fixture_pebble  # noqa: F401
-from test_acme import certificate, handshake, reaches, seconds, settings, site, start, validate_at
+
+from support.acme_nodes import fixture_ca, fixture_node, fixture_pebble  # noqa: F401
 
 pytestmark = pytest.mark.xdist_group("acme-renewal")
 DAY = 86400

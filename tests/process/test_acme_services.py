@@ -13,11 +13,12 @@ from pathlib import Path
 
 import pytest
 
-from support.api import apply
 from support.acme_ca import EAB, edit, like_step_ca, problem, with_header
+from support.acme_nodes import handshake, reaches, seconds, settings, site
+from support.api import apply
 from support.wait import until
-from test_acme import fixture_ca, fixture_node, fixture_pebble  # noqa: F401
-from test_acme import handshake, reaches, seconds, settings, site
+
+from support.acme_nodes import fixture_ca, fixture_node, fixture_pebble  # noqa: F401
 
 pytestmark = pytest.mark.xdist_group("acme-services")
 NOT_FOUND = problem(404, "malformed", "not found")

@@ -11,11 +11,11 @@ from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, PublicFormat
 
 from support.api import apply, backend, documents, route
+from support.auth import EDGE, PLAIN, SECRET, Server, bearer, curl, explain, forward, jwks, login, send, site
 from support.client import send_raw
+from support.identity import captures, logged, settings, unique_path
+from support.tokens import EC, ED448, ED25519, RSA, token
 from support.x509 import issue
-from test_authentication import EDGE, PLAIN, SECRET, Server, bearer, curl, explain, forward, jwks, login, send, site
-from test_identity import captures, logged, settings, unique_path
-from test_jwt import EC, ED448, ED25519, RSA, token
 
 KEY, OTHER_KEY = "k+/=" + secrets.token_hex(16), secrets.token_hex(16)
 KEYS = [{"name": "ci", "key": KEY}, {"name": "ops", "sha256": hashlib.sha256(OTHER_KEY.encode()).hexdigest().upper()}]

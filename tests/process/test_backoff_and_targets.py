@@ -13,8 +13,8 @@ from support.client import request
 from support.echo import Echo, ok
 from support.ports import free_port
 from support.proxy_driver import Script
+from support.reflection import explain, reflecting, refusal, sending, value
 from support.wait import SLOW, until
-from test_rewrites import explain, reflecting, refusal, sending, value
 
 RETRY = {"attempts": 3, "on": ["ConnectFailure", "Reset", "Status"], "statuses": [503], "backoff": "1ms"}
 

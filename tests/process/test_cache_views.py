@@ -9,8 +9,8 @@ import signal
 from pathlib import Path
 
 import pytest
-from test_admin_security import Files, Secure
 
+from support.admin_tls import Files, Secure
 from support.api import apply, backend, route
 from support.cache_site import FRESH, response
 from support.client import Load

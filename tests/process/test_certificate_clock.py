@@ -17,8 +17,9 @@ from support.api import backend, documents, route
 from support.cluster import skeinctl
 from support.ports import free_port
 from support.wait import until
-from support.x509 import DAY, PEM, Identity, TlsSite, crl, edge as edge_route, issue
-from test_tls_material import stapled
+from support.x509 import DAY, PEM, Identity, TlsSite, crl
+from support.x509 import edge as edge_route
+from support.x509 import issue, stapled
 
 HOST = "a.example.test"
 

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 import yaml
-from test_admin_security import Files, Secure
 
+from support.admin_tls import Files, Secure
 from support.api import apply, backend, route, tcp_route, udp_route
 from support.browser import Browser
 from support.client import Load

@@ -11,11 +11,11 @@ import pytest
 from support import name_server as dns
 from support.api import backend, documents, route
 from support.cluster import skeinctl
+from support.dns_lab import CHECK, Lab
 from support.name_server import NameServer, Reply, error
 from support.netns import private_network
 from support.pki import Pki, TlsScript, server_context
 from support.wait import until
-from test_dns import CHECK, Lab
 
 SRV = "_http._tcp.web"
 RESOLV = "nameserver 127.0.0.53\noptions timeout:1 attempts:1\n"

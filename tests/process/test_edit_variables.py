@@ -8,25 +8,12 @@ import pytest
 from support import h2
 from support.api import apply, backend, route
 from support.echo import ok
-from support.h2_site import HttpSite
 from support.ports import free_port
 from support.proxy_driver import Script, dial
 from support.real_proxies import HAPROXY
-from test_rewrites import explain, nginx, over_http1, reflecting, refusal, responses, sending, value
+from support.reflection import explain, nginx, over_http1, refusal, responses, sending, value
 
-
-@pytest.fixture(name="site", scope="module")
-def fixture_site(module_site):
-    site = module_site(HttpSite)
-    with reflecting() as web:
-        site.web = web
-        site.apply(backend("web", web.address))
-        yield site
-
-
-@pytest.fixture(name="nodes")
-def fixture_nodes(site):
-    return [site.owner, site.front]
+from support.reflection import fixture_nodes, fixture_site  # noqa: F401
 
 
 def raw(port, host, lines="", target="/", body=""):

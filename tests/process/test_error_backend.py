@@ -7,11 +7,12 @@ import pytest
 
 from support import h2
 from support.api import backend, documents, route
+from support.failing_endpoints import every_way, refusing, response, results
 from support.proxy_driver import dial
 from support.wait import until
-from test_route_errors import every_way, name, refusing, response, results, serve  # noqa: F401
 
-# flake8: noqa: F811
+from support.failing_endpoints import fixture_name, fixture_serve  # noqa: F401
+
 
 BASIC = {"basic": {"users": "ann:{PLAIN}pw", "userHeader": "X-User", "keepAuthorization": True}}
 LOGIN = {"Authorization": "Basic YW5uOnB3"}

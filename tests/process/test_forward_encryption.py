@@ -11,8 +11,7 @@ from unittest import mock
 
 import pytest
 
-import test_grpc
-from support import client
+from support import client, grpc_peers
 from support.api import backend, route, tcp_route
 from support.h2_site import HttpSite
 from support.origin import Origin
@@ -152,10 +151,10 @@ def test_http_bulk_through_a_listener(site, make_nginx):
 
 
 def test_grpc_over_h2c(site):
-    with contextlib.closing(test_grpc.Server()) as server, \
-            test_grpc.open_channel(site, site.serve(server.address), "front") as channel:
+    with contextlib.closing(grpc_peers.Server()) as server, \
+            grpc_peers.open_channel(site, site.serve(server.address), "front") as channel:
         assert channel.unary_unary("/t/Echo")(SECRET, timeout=TIMEOUT) == SECRET
-        test_grpc.test_the_four_kinds_of_call((channel, server))
+        grpc_peers.check_all_kinds_of_call((channel, server))
 
 
 def test_websocket_tunnel_with_half_close(site):

@@ -10,8 +10,8 @@ from support.echo import ok
 from support.non_owner import start_sharded
 from support.ports import free_port
 from support.proxy_driver import Script
+from support.reflection import explain, over_http1, reflecting, refusal, responses, value
 from support.wait import until
-from test_rewrites import explain, over_http1, reflecting, refusal, responses, value
 
 
 def always(name, text):

@@ -2,19 +2,17 @@
 
 import contextlib
 import json
-import pathlib
-import uuid
 
 import pytest
 
 from support import h2
 from support.api import apply, backend, route
+from support.auth import EDGE, PLAIN, SECRET, Server, bearer, curl, forward, login, send, site
 from support.browser import Browser
 from support.client import send_raw
+from support.identity import captures, logged, settings, unique_path
 from support.ports import free_port
-from support.wait import until
 from support.x509 import issue
-from test_authentication import EDGE, PLAIN, SECRET, Server, bearer, curl, forward, login, send, site
 
 ORIGIN = "https://app.test"
 METHODS = {
@@ -32,27 +30,6 @@ def fixture_nodes(make_site):
         cluster.web.responses["/auth"] = (200, [("X-Access-Token", "t"), ("X-Email", "a@b"), ("X-User", "ann")], "")
         apply(cluster, backend("web", cluster.web.address), backend("service", cluster.web.address))
         yield cluster
-
-
-def settings(log_format="json", **spec):
-    return {"kind": "Settings", "metadata": {"name": "default"},
-            "spec": {"accessLog": {"enabled": True, "format": log_format}, **spec}}
-
-
-def captures(*names, **options):
-    return {"request": [{"name": name, **options} for name in names]}
-
-
-def logged(node, path):
-    def find():
-        lines = pathlib.Path(node.log_path).read_text(encoding="utf-8").split("\n")[:-1]
-        return [line for line in lines if path in line]
-
-    return until(find, f"{node.name} has logged {path}")[0]
-
-
-def unique_path():
-    return "/" + uuid.uuid4().hex
 
 
 @pytest.mark.parametrize("method", METHODS)

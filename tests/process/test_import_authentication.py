@@ -2,8 +2,8 @@
 
 import pytest
 
-from test_authentication import Server, htpasswd, login, send
-from test_import_kubernetes import ingress, pods, resource, run, specs
+from support.auth import Server, htpasswd, login, send
+from support.import_kube import ingress, pods, resource, run, specs
 
 
 def test_imported_routes_authenticate_and_mirror(make_cluster):

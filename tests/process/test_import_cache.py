@@ -5,15 +5,14 @@ import json
 
 import pytest
 
+from support.failing_endpoints import response
+from support.import_haproxy import HEAD, request
+from support.import_kube import config, ingress, pods, run, specs
+from support.import_nginx import http
 from support.import_site import ImportSite, bound, translate
 from support.ports import free_port
 from support.proxy_driver import Script
 from support.real_proxies import HAPROXY, NGINX, wait_for
-from test_import_configmap import config
-from test_import_haproxy_rules import HEAD, request
-from test_import_kubernetes import ingress, pods, run, specs
-from test_import_nginx import http
-from test_route_errors import response
 
 FRESH = "Cache-Control: max-age=600"
 # The last segment of a path selects the response.

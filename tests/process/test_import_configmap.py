@@ -2,12 +2,8 @@
 
 import pytest
 
-from test_authentication import Server, send
-from test_import_kubernetes import ingress, pods, resource, run, specs
-
-
-def config(data, name="ingress-nginx-controller"):
-    return {**resource("v1", "ConfigMap", name, None, namespace="ingress"), "data": data}
+from support.auth import Server, send
+from support.import_kube import config, ingress, pods, run, specs
 
 
 def test_global_access_rules_apply_unless_an_ingress_overrides_them(make_cluster):

@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from test_import_kubernetes import (
-    GATEWAY, IngressSite, http_route, http_rule, ingress, openshift, resource, run, service, specs)
+from support.import_kube import (GATEWAY, IngressSite, http_route, http_rule, ingress, openshift, resource, run,
+                                 service, specs)
 
 ALB = "alb.ingress.kubernetes.io/"
 NGINX = "nginx.ingress.kubernetes.io/"

@@ -4,9 +4,9 @@ import json
 
 import pytest
 
+from support.import_haproxy import BACKENDS, HEAD, check, request
 from support.import_site import ImportSite, translate
 from support.ports import free_port
-from test_import_haproxy_rules import BACKENDS, HEAD, check, request
 
 
 @pytest.fixture(scope="module", name="site")

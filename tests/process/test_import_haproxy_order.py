@@ -4,10 +4,10 @@ import json
 
 import pytest
 
+from support.import_haproxy import BACKENDS, HEAD, check, request
 from support.import_site import ImportSite, bound, translate
 from support.ports import free_port
 from support.real_proxies import wait_for
-from test_import_haproxy_rules import BACKENDS, HEAD, check, request
 
 USERS = "userlist u\n user u insecure-password p\n"
 AUTH = "http-request auth unless { http_auth(u) }"

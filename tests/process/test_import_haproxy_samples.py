@@ -5,10 +5,10 @@ import random
 
 import pytest
 
+from support.import_haproxy import BACKENDS, HEAD, check, frontends, request
 from support.import_site import ImportSite, bound, translate
 from support.ports import free_port
 from support.real_proxies import NGINX, wait_for
-from test_import_haproxy_rules import BACKENDS, HEAD, check, frontends, request
 
 SET_SRC = "http-request set-src hdr(x-forwarded-for)"
 COOKIE_PARTS = ["k=1", "k=2", "k=1", "K=3", "k = 2", "k=", "k", "a=1", "ak=1", 'a="', '"', "\\", 'k="1,2"', "k=1 x"]

@@ -8,11 +8,10 @@ import pytest
 import yaml
 
 from support.api import apply, route
+from support.auth import Server, curl, send
+from support.import_kube import config, ingress, openshift, pods, resource, run, service, specs
 from support.ports import free_port
 from support.wait import until
-from test_authentication import Server, curl, send
-from test_import_configmap import config
-from test_import_kubernetes import ingress, openshift, pods, resource, run, service, specs
 
 TEMPLATE = """
     proxy_http_version 1.1; proxy_set_header Connection ""; proxy_set_header Proxy "";

@@ -3,19 +3,17 @@
 import contextlib
 import http.client
 import itertools
-import pathlib
 
 import pytest
 
+from support.auth import login
 from support.cluster import Cluster
-from support.origin import Nginx
+from support.failing_endpoints import response
+from support.import_kube import ingress, pods, resource, run
+from support.import_nginx import USERS, ConfiguredNginx
 from support.ports import free_port
 from support.proxy_driver import Script
-from test_authentication import login
-from test_import_kubernetes import ingress, pods, resource, run
-from test_route_errors import response
 
-USERS = "ann:{PLAIN}pw"
 CODES = (401, 403, 404, 413, 502, 503)
 PAGE_HEADERS = {"X-Format": "$http_accept", "X-Namespace": "default", "X-Ingress-Name": "$host",
                 "X-Service-Name": "$service", "X-Service-Port": "80", "X-Request-ID": "$http_x_request_id",
@@ -28,19 +26,6 @@ AUTH_HEADERS = {"Host": "127.0.0.1", "X-Request-ID": "$http_x_request_id", "X-Or
                 "X-Team": "a-${http_x_team}-100%", "X-Map": "$request_method"}
 LISTS = {"allow": ("127.0.1.0/24", None), "both": ("127.0.1.0/24", "127.0.1.64/27"), "deny": (None, "127.0.1.64/27"),
          "covered": ("127.0.1.64/28", "127.0.1.0/24")}
-
-
-class ConfiguredNginx(Nginx):
-    def __init__(self, folder, servers):
-        self.servers = servers
-        super().__init__(folder, "nginx", {"users": USERS})
-
-    def start(self):
-        path = pathlib.Path(self.folder, "nginx.conf")
-        blocks = "".join(f"server {{ listen {self.address}; server_name {name}; {text} }}\n"
-                         for name, text in self.servers.items())
-        path.write_text(path.read_text().replace("    server {", blocks + "    server {"))
-        super().start()
 
 
 def set_headers(headers):

@@ -2,11 +2,10 @@
 
 import pytest
 import yaml
-from test_import_configmap import config
-from test_import_kubernetes import ingress, pods, specs
 
 from support.api import apply, backend
 from support.cluster import skeinctl
+from support.import_kube import config, ingress, pods, specs
 from support.waf_program import SkeinWaf
 
 ON = {"enable-modsecurity": "true", "enable-owasp-core-rules": "true"}

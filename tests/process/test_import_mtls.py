@@ -6,10 +6,10 @@ import ssl
 import subprocess
 from typing import Any
 
+from support.import_kube import IngressSite, ingress, pods, secret
 from support.pki import TlsScript
+from support.tls_peers import FIRST, ROOT, SECOND, key_file, nginx, write
 from support.x509 import issue
-from test_import_kubernetes import IngressSite, ingress, pods, secret
-from test_tls_verification import FIRST, ROOT, SECOND, key_file, nginx, write
 
 
 def status(port: int, host: str) -> str:

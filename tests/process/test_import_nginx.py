@@ -7,12 +7,12 @@ import ssl
 
 import pytest
 
+from support.import_nginx import TEMP, http
 from support.import_site import TLS, ImportSite, bound, translate
 from support.pki import Pki
 from support.ports import free_port
 from support.real_proxies import NGINX, wait_for
 
-TEMP = "".join(f"{name}_temp_path tmp; " for name in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi"))
 ANN = {"Host": "a.test", "Authorization": "Basic " + base64.b64encode(b"ann:secret").decode()}
 
 
@@ -22,10 +22,6 @@ def site(module_site):
     running.ignored_headers += ("connection",)
     (running.folder / "users").write_text("ann:{PLAIN}secret\n")
     return running
-
-
-def http(text):
-    return f"events {{}} http {{ access_log off; {TEMP} absolute_redirect off;\n{text}\n}}"
 
 
 def server(text, before=""):

@@ -6,9 +6,9 @@ import json
 
 import pytest
 
-from test_authentication import Server
-from test_import_kubernetes import ingress, pods, run, specs
-from test_import_like_nginx import ConfiguredNginx
+from support.auth import Server
+from support.import_kube import ingress, pods, run, specs
+from support.import_nginx import ConfiguredNginx
 
 LOCATION_SNIPPETS = {
     "slash": r"rewrite ^(/app)$ $1/ redirect; rewrite ^/app/old/(.*)$ https://new.test/$1? permanent;",

@@ -1,25 +1,22 @@
 """The form of tokens and keys, claims of any shape, and keys that must not be trusted."""
 
 import base64
-import hmac
 import json
 import os
 import textwrap
 
 import jwt
 import pytest
-from cryptography.hazmat.primitives.asymmetric import ec, ed448, ed25519, rsa, utils
+from cryptography.hazmat.primitives.asymmetric import ec, utils
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
 from support.api import apply, backend
+from support.auth import SECRET, Server, bearer, explain, jwks, send, site
+from support.tokens import EC, ED448, ED25519, RSA, encode, sign, token
 from support.wait import until
 from support.x509 import issue
-from test_authentication import SECRET, Server, bearer, explain, jwks, send, site
 
-RSA = rsa.generate_private_key(65537, 2048)
-EC = ec.generate_private_key(ec.SECP256R1())
 RSA_JWK, EC_JWK = json.loads(jwks(r=RSA, e=EC))["keys"][1:]
-ED25519, ED448 = ed25519.Ed25519PrivateKey.generate(), ed448.Ed448PrivateKey.generate()
 
 
 @pytest.fixture(name="nodes")
@@ -28,10 +25,6 @@ def fixture_nodes(make_site):
     with Server() as cluster.web:
         apply(cluster, backend("web", cluster.web.address))
         yield cluster
-
-
-def encode(data):
-    return base64.urlsafe_b64encode(data).decode().rstrip("=")
 
 
 def number(value):
@@ -45,16 +38,6 @@ def key_set(*keys):
 def okp(key):
     raw = key.public_key().public_bytes(Encoding.Raw, PublicFormat.Raw)
     return {"kty": "OKP", "crv": "Ed25519" if len(raw) == 32 else "Ed448", "x": encode(raw)}
-
-
-def sign(text):
-    return text + "." + encode(hmac.digest(SECRET.encode(), text.encode(), "sha256"))
-
-
-def token(claims="", header='{"alg":"HS256"}', expiry="4000000000"):
-    """Signs JSON text as it is, which no library does."""
-    payload = '{"exp":%s%s}' % (expiry, claims and "," + claims)
-    return sign(".".join(encode(part.encode(errors="surrogateescape")) for part in (header, payload)))
 
 
 def use(nodes, text):

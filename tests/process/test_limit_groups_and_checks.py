@@ -6,11 +6,11 @@ import socket
 import pytest
 
 from support.api import apply, backend, route, tcp_route
+from support.auth import Server
 from support.checked import Checked
 from support.pki import Pki, server_context
 from support.ports import free_port
 from support.wait import until
-from test_authentication import Server
 
 DAILY = {"requests": 2, "window": "1d"}
 FAST = {"interval": "100ms", "rise": 1, "fall": 1, "sharing": "Always"}

@@ -1,10 +1,9 @@
 """%{match.I.N} and %{request.query.NAME:nginx}, through the owner of a host and through another node."""
 
 from support.api import apply, route
-from test_edit_variables import fixture_nodes, fixture_site
-from test_rewrites import refusal, value
+from support.reflection import refusal, value
 
-__all__ = ["fixture_nodes", "fixture_site"]
+from support.reflection import fixture_nodes, fixture_site  # noqa: F401
 
 GROUPS = {"name": "%{query}", "type": "Regex", "value": r"(\w+)=(\w*).*"}
 MATCH = {"headers": [{"name": "Host", "type": "Present"}], "values": [{"name": "%{method}", "value": "GET"}, GROUPS]}

@@ -14,8 +14,8 @@ from support.api import backend
 from support.cluster import SKEIND, run_skeind
 from support.disk import Disk
 from support.upgrade import Generations, install, start_installed
+from support.upgrade_faults import STAGES, expect_failure, install_faulty, install_script
 from support.wait import until
-from test_upgrade import STAGES, expect_failure, install_faulty, install_script
 
 
 def query(node, script="", sql="PRAGMA user_version"):

@@ -5,9 +5,10 @@ from pathlib import Path
 import pytest
 
 from support.api import apply, route
+from support.auth import EDGE, PLAIN, curl, explain, forward, login, send
 from support.pki import Pki
-from test_authentication import EDGE, PLAIN, curl, explain, forward, login, send
-from test_authentication import nodes, service  # noqa: F401
+
+from support.auth import fixture_nodes, fixture_service  # noqa: F401
 
 
 @pytest.fixture(name="tier")

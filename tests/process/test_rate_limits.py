@@ -13,10 +13,10 @@ import pytest
 
 from support import future, h2, releases
 from support.api import apply, backend, route, tcp_route
+from support.auth import SECRET, Server
 from support.client import request
 from support.ports import free_port
 from support.wait import SLOW, until
-from test_authentication import SECRET, Server
 
 BASIC = {"basic": {"users": "ann:{PLAIN}pw\nbob:{PLAIN}pw"}}
 JWT = {"jwt": {"secret": SECRET}}

@@ -11,9 +11,9 @@ import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from test_admin_security import Files, Secure
 
 from support import client
+from support.admin_tls import Files, Secure
 from support.api import apply, backend, route, tcp_route
 from support.cluster import Cluster
 from support.origin import Origin

@@ -13,7 +13,7 @@ from support import stored_rows
 from support.api import backend, documents, route
 from support.pki import Leaf, TlsScript, server_context
 from support.wait import SLOW, until
-from support.x509 import DAY, TlsSite, crl, edge, issue, ocsp_response
+from support.x509 import DAY, TlsSite, crl, edge, issue, stapled
 
 
 @pytest.fixture(name="site")
@@ -23,11 +23,6 @@ def fixture_site(make_site):
 
 def settings(**tls):
     return {"kind": "Settings", "metadata": {"name": "default"}, "spec": {"tls": tls}}
-
-
-def stapled(site, signer, **response):
-    der = ocsp_response(site.leaf, site.intermediate, signer, **response)
-    return site.leaf.document(ocsp=base64.b64encode(der).decode())
 
 
 def test_reencrypt_without_a_host(site):

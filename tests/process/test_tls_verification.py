@@ -6,8 +6,7 @@ import pathlib
 import socket
 import ssl
 import subprocess
-import uuid
-from typing import Any, Iterator, Optional
+from typing import Any, Optional
 
 import pytest
 from cryptography import x509
@@ -16,14 +15,10 @@ from support import releases
 from support.api import apply, backend, documents, route
 from support.future import https, https_port, start
 from support.pki import TlsScript
-from support.ports import free_port
+from support.tls_peers import FIRST, FOREIGN, ROOT, SECOND, SERVER, VARIABLES, key_file, nginx
 from support.wait import SLOW, until
 from support.x509 import DAY, Identity, crl, issue
 
-ROOT, FOREIGN = issue("root"), issue("foreign")
-FIRST = issue("first", ROOT, ca=True)
-SECOND = issue("second", FIRST, ca=True)
-SERVER = issue("*.mtls.test", ROOT)
 REVOKED = issue("revoked", ROOT)
 CLIENTS = {
     "none": None,
@@ -34,8 +29,6 @@ CLIENTS = {
     "self-signed": issue("ann"),
     "expired": issue("ann", ROOT, expires=-DAY),
 }
-VARIABLES = {"verify": ("verify", "verify"), "subject": ("presented.subject", "s_dn"),
-             "issuer": ("presented.issuer", "i_dn"), "pem": ("presented.pem", "escaped_cert")}
 HEADERS = {"request": [{"name": f"c-{name}", "value": f"%{{cert.{ours}}}"} for name, (ours, _) in VARIABLES.items()]
            + [{"name": "verified", "value": "%{cert.subject}%{cert.issuer}%{cert.cn}%{cert.der}%{cert.serial}"}]}
 # The host's first label: clientAuth, and the same in nginx.
@@ -47,16 +40,6 @@ POLICIES = {
     "pattern": ({"policy": "Required", "subjectPattern": "^CN=(an|deep$)"},
                 'ssl_verify_client on; ssl_verify_depth 9; if ($ssl_client_s_dn !~ "^CN=(an|deep$)") { return 403; }'),
 }
-
-
-def write(folder: Any, text: str) -> str:
-    path = pathlib.Path(folder, uuid.uuid4().hex)
-    path.write_text(text, encoding="ascii")
-    return str(path)
-
-
-def key_file(folder: Any, identity: Identity) -> str:
-    return write(folder, (identity.chain or identity.pem) + identity.key_pem)
 
 
 def edge(name: str, auth: dict, **tls: Any) -> dict:
@@ -91,25 +74,6 @@ class Client:
         assert response.status in (200, 400, 403)
         return {key.lower(): value for key, value in self.origin.requests[-1][2].items()} \
             if response.status == 200 else None
-
-
-@contextlib.contextmanager
-def nginx(folder: pathlib.Path, hosts: dict) -> Iterator[int]:
-    """Serves HTTPS on the yielded port. hosts: the directives for each first label of a host."""
-    port, pair = free_port(), key_file(folder, SERVER)
-    headers = "".join(f"proxy_set_header c-{name} $ssl_client_{theirs};" for name, (_, theirs) in VARIABLES.items())
-    servers = "".join(f"server {{ listen 127.0.0.1:{port} ssl; server_name {name}.mtls.test; {directives} }}"
-                      for name, directives in hosts.items())
-    paths = "".join(f"{name}_temp_path tmp;" for name in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi"))
-    config = write(folder, f"daemon off; master_process off; pid pid; events {{}} http {{ access_log off; {paths}"
-                           f"ssl_certificate {pair}; ssl_certificate_key {pair};"
-                           f"ssl_client_certificate {write(folder, ROOT.pem)}; {headers} {servers} }}")
-    with subprocess.Popen(["/usr/sbin/nginx", "-p", folder, "-e", "error.log", "-c", config]) as process:
-        try:
-            until((folder / "pid").exists, "nginx listens")
-            yield port
-        finally:
-            process.kill()
 
 
 @pytest.fixture(name="nodes")

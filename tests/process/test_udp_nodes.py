@@ -14,11 +14,11 @@ from support.api import apply, documents, udp_route
 from support.netns import private_network
 from support.non_owner import start_sharded
 from support.ports import free_port
+from support.service_manager import Manager
 from support.udp import DNS_ANSWER, DNS_NAME, Client, DnsLoad, Server, dig, dnsmasq, dropped, udp_backend
 from support.upgrade import Generations, install, start_installed
+from support.upgrade_faults import STAGES, expect_failure, install_faulty
 from support.wait import SLOW, until
-from test_manager import Manager
-from test_upgrade import STAGES, expect_failure, install_faulty
 
 
 @pytest.fixture(name="stack")

@@ -17,10 +17,10 @@ from concurrent.futures import ThreadPoolExecutor
 import grpc
 import pytest
 import websockets
-from test_authentication import EDGE, PLAIN, TIMEOUT, Handler, Server, curl, digest, login, send
 
 from support import h2, h3
 from support.api import apply, backend, route, tcp_route
+from support.auth import EDGE, PLAIN, TIMEOUT, Handler, Server, curl, digest, login, send
 from support.client import send_raw
 from support.cluster import BIN
 from support.origin import Origin

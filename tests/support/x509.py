@@ -1,5 +1,6 @@
 """Certificates, CRLs and OCSP responses with exact times and subjects, and a node that serves them."""
 
+import base64
 import dataclasses
 import datetime
 import pathlib
@@ -73,6 +74,11 @@ def ocsp_response(leaf: Identity, issuer: Identity, signer: Identity, status: st
     if signer is not issuer:
         builder = builder.certificates([signer.cert])
     return builder.sign(signer.key, hashes.SHA256()).public_bytes(serialization.Encoding.DER)
+
+
+def stapled(site, signer, **response):
+    der = ocsp_response(site.leaf, site.intermediate, signer, **response)
+    return site.leaf.document(ocsp=base64.b64encode(der).decode())
 
 
 def edge(**tls: Any) -> dict:
