@@ -6,7 +6,7 @@ memory they cost, and what the first handshake of a cold one costs beside a warm
     tests/bench/many_certs.py 2000 --kind rsa
 
 It is run by hand: times are those of this machine. What must hold anywhere is counted in
-tests/process/test_certificates.py and in the unit tests. Needs python3-cryptography.
+tests/process/tls/test_certificates.py and in the unit tests. Needs python3-cryptography.
 """
 
 import argparse

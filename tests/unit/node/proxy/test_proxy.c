@@ -1,6 +1,6 @@
 /*
  * The whole data plane in this process, one worker, plain sockets on both sides. What goes wrong on
- * the wire is tested at length by tests/process/test_proxy_*.py; here is each path once.
+ * the wire is tested at length by tests/process/http/test_proxy_*.py; here is each path once.
  */
 #include "node/proxy/api/proxy.h"
 #include "tests/support/receive.h"

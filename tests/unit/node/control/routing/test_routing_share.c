@@ -1,7 +1,7 @@
 /*
  * routing_share: a few checkers placed by rendezvous look as often as they should, whatever the
  * number of nodes, and little moves when one joins. The rest is in
- * tests/process/test_shared_health.py.
+ * tests/process/backends/test_shared_health.py.
  */
 #include "tests/support/unit.h"
 

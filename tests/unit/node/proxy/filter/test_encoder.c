@@ -1,6 +1,6 @@
 /*
  * Negotiation of a coding, and the flushing and memory of encoders. Decoding is checked with curl
- * in tests/process/test_compression.py.
+ * in tests/process/filters/test_compression.py.
  */
 #include "tests/support/unit.h"
 

@@ -1,7 +1,7 @@
 /*
  * TLS listeners in this process, one worker; the test is client and endpoint at once. What goes
- * wrong on the wire is tested at length by tests/process/test_tls.py; here is each path once, and
- * what is counted and logged of it.
+ * wrong on the wire is tested at length by tests/process/tls/test_tls.py; here is each path once,
+ * and what is counted and logged of it.
  */
 #include "node/base/mem.h"
 #include "node/proxy/api/proxy.h"

@@ -1,6 +1,7 @@
 /*
  * Ports of TCP routes in this process, one worker; the test is client and endpoint at once. What
- * goes wrong on the wire is tested at length by tests/process/test_tcp.py; here is each path once.
+ * goes wrong on the wire is tested at length by tests/process/tcp/test_tcp.py; here is each path
+ * once.
  */
 #include "node/base/mem.h"
 #include "node/proxy/api/proxy.h"

@@ -9,7 +9,7 @@ import pytest
 
 from support.cluster import BIN
 
-TOP = Path(__file__).resolve().parents[2]
+TOP = Path(__file__).resolve().parents[3]
 
 
 def output(*command, **env):

@@ -6,14 +6,16 @@ Each suite becomes a class here. SKEIN_LONG=1 adds the slower suites.
 import copy
 import importlib
 import os
+import sys
+from pathlib import Path
 
 import pytest
 
 from support.non_owner import ForwardedDriver
 from support.proxy_driver import dial, get
 
-SUITES = ["test_proxy_http", "test_tls", "test_shape"]
-LONG_SUITES = ["test_http2", "test_proxy_faults", "test_reencrypt"]
+SUITES = ["http/test_proxy_http", "tls/test_tls", "filters/test_shape"]
+LONG_SUITES = ["http2/test_http2", "http/test_proxy_faults", "tls/test_reencrypt"]
 
 pytestmark = pytest.mark.timing
 
@@ -60,8 +62,10 @@ def test_header_limits_count_only_the_clients_fields(world):
     assert [get(dial(driver.port), fields=f"A: {'b' * size}\r\n")[0] for size in (32720, 32768)] == [200, 431]
 
 
-def _adopt(suite):
+def _adopt(path):
     """Copies the suite's tests and fixtures, except for `node`, into a class."""
+    folder, suite = path.split("/")
+    sys.path.append(str(Path(__file__).parents[1] / folder))
     members = {name: staticmethod(value) for name, value in vars(importlib.import_module(suite)).items()
                if getattr(value, "__module__", None) == suite and name not in EXCLUDED | {"node"}}
     title = suite.title().replace("_", "")

@@ -16,7 +16,7 @@ from support.netns import private_network
 from support.ports import free_port
 from support.wait import SLOW, until
 
-TOP = Path(__file__).resolve().parents[2]
+TOP = Path(__file__).resolve().parents[3]
 PACKAGE = TOP / "build/http-cache-tests/node_modules/http-cache-tests"
 PAGE = TOP / "docs/reference/cache-conformance.md"
 TOTALS = {"required": 157, "optimal": 86}

@@ -13,7 +13,7 @@ from support.cluster import skeinctl
 from support.ports import free_port
 from support.wait import until
 
-FIXTURES = Path(__file__).parents[1] / "fixtures" / "first_release"
+FIXTURES = Path(__file__).parents[2] / "fixtures" / "first_release"
 
 
 @pytest.fixture
