@@ -1,36 +1,14 @@
 """Fixtures of the Kubernetes tests. Run them in a pytest process of their own: it changes its network namespace."""
 
 import itertools
-import os
-import sys
 
 import pytest
 
-sys.dont_write_bytecode = True
-sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-
-import lab  # noqa: E402
-import objects  # noqa: E402
-from support.netns import private_network  # noqa: E402
+import lab
+import objects
+from support.netns import private_network
 
 _numbers = itertools.count(1)
-
-
-def pytest_configure(config):
-    config.addinivalue_line("markers", "timing: takes long; left out of sanitizer builds")
-    config.addinivalue_line("markers", "long: selected only with SKEIN_LONG")
-
-
-def pytest_collection_modifyitems(items):
-    items[:] = [item for item in items if os.environ.get("SKEIN_LONG") or not item.get_closest_marker("long")]
-
-
-@pytest.hookimpl(hookwrapper=True)
-def pytest_runtest_makereport(item):
-    report = (yield).get_result()
-    if report.failed and "kube" in item.funcargs:
-        for path in sorted(item.funcargs["kube"].folder.glob("controller-*.log"), key=os.path.getmtime)[-2:]:
-            report.sections.append((path.name, path.read_text(errors="replace")[-3000:]))
 
 
 @pytest.fixture(scope="session")

@@ -16,7 +16,7 @@ import ssl
 import subprocess
 import threading
 
-from support import client
+from support import client, process_logs
 from support.api import Api
 from support.cluster import BIN, Cluster
 from support.pki import Pki
@@ -50,9 +50,9 @@ def program(name):
     return shutil.which(name, path=os.environ.get("SKEIN_KUBE_BIN", "")) or shutil.which(name)
 
 
-def unavailable():
+def unavailable(programs=("etcd", "kube-apiserver", "helm")):
     """Why the lab cannot run on this machine, or None."""
-    missing = [name for name in ("etcd", "kube-apiserver") if not program(name)]
+    missing = [name for name in programs if not program(name)]
     if missing:
         return (f"{' and '.join(missing)} not found: run `micromamba create -p DIR -c conda-forge kubernetes-server "
                 "kubernetes-client kubernetes-helm etcd` and set SKEIN_KUBE_BIN=DIR/bin")
@@ -84,8 +84,9 @@ def crd(kind, version="v1"):
 def _spawn(log_path, *command, env=None):
     """Starts a process that ends with this one at the latest."""
     with open(log_path, "ab") as log:
-        return subprocess.Popen(["setpriv", "--pdeathsig", "KILL", *map(str, command)], stdin=subprocess.DEVNULL,
-                                stdout=log, stderr=log, env={**os.environ, **(env or {})})
+        process = subprocess.Popen(["setpriv", "--pdeathsig", "KILL", *map(str, command)], stdin=subprocess.DEVNULL,
+                                   stdout=log, stderr=log, env={**os.environ, **(env or {})})
+    return process_logs.watch(process, log_path)
 
 
 class Kube:

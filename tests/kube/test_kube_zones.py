@@ -74,7 +74,9 @@ def test_zones_wait_for_the_upgrade_of_the_nodes(kube, ns, pods, tmp_path):
     ("node.zoneLabel=", []),
 ])
 def test_the_chart_labels_nodes(value, labels, tmp_path):
-    text = subprocess.check_output([lab.program("helm") or "helm", "template", os.path.join(TOP, "deploy/helm/skein"),
+    if reason := lab.unavailable(["helm"]):
+        pytest.skip(reason)
+    text = subprocess.check_output([lab.program("helm"), "template", os.path.join(TOP, "deploy/helm/skein"),
                                     "--kube-version=1.35.0", f"--set=image.repository=localhost/skein,{value}"],
                                    env={"HOME": str(tmp_path)}, text=True)
     assert [line.partition("=")[2].rstrip('"') for line in text.splitlines() if "--node.labels" in line] == labels

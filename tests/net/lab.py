@@ -19,6 +19,8 @@ import subprocess
 import tempfile
 import time
 
+from support import process_logs
+
 TOP = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 VIP = "10.77.0.50"
 VIP6 = "fd77::50"
@@ -109,6 +111,7 @@ class Node:
                 "--admin.unix", self.socket,
                 "--log.format", "text", "--log.access", "off",
             ], stdout=log, stderr=log)
+        process_logs.watch(self.process, self.log_path)
 
     def alive(self):
         return self.process is not None and self.process.poll() is None

@@ -19,7 +19,7 @@ import subprocess
 import sys
 import time
 
-sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
+sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 # pylint: disable=wrong-import-position
 from lab import GOSSIP_PORT, HOST, TOP, VIP, VIP6, Lab, LabError, permitted  # noqa: E402
 from measure import Probe, spread  # noqa: E402

@@ -2,37 +2,16 @@
 
 import contextlib
 import os
-import sys
 
 import pytest
 
-sys.dont_write_bytecode = True
-sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-
-from support import h2, h3  # noqa: E402
-from support.cluster import BIN, SKEIND, Cluster  # noqa: E402
-from support.h2_site import HttpSite  # noqa: E402
-from support.origin import Nginx, Origin  # noqa: E402
-from support.proxy_driver import OK, Driver, Script  # noqa: E402
-from support.site import Site  # noqa: E402
-from support.wait import until  # noqa: E402
-
-_alive = []  # clusters of the running test, for the report of its failure
-
-
-def pytest_configure(config):
-    config.addinivalue_line("markers", "smoke: a short way through everything, for slow builds")
-    config.addinivalue_line("markers", "timing: measures time or takes long; left out of sanitizer builds")
-    config.addinivalue_line("markers", "memory: bounds resident memory, so it also runs on the release build")
-    config.addinivalue_line("markers", "alone: depends on how soon things happen; runs beside no other")
-    config.addinivalue_line("markers", "xdist_group: (pytest-xdist) tests of one group run one after the other")
-    config.addinivalue_line("markers", "long: takes minutes; selected only with SKEIN_LONG (tests/run.sh --long)")
-
-
-def pytest_collection_modifyitems(config, items):
-    if not os.environ.get("SKEIN_LONG"):
-        config.hook.pytest_deselected(items=[item for item in items if item.get_closest_marker("long")])
-        items[:] = [item for item in items if not item.get_closest_marker("long")]
+from support import h2, h3
+from support.cluster import BIN, SKEIND, Cluster
+from support.h2_site import HttpSite
+from support.origin import Nginx, Origin
+from support.proxy_driver import OK, Driver, Script
+from support.site import Site
+from support.wait import until
 
 
 def pytest_sessionstart(session):
@@ -42,15 +21,6 @@ def pytest_sessionstart(session):
 
 def pytest_report_header(config):
     return f"binaries: {BIN}"
-
-
-@pytest.hookimpl(hookwrapper=True)
-def pytest_runtest_makereport(item, call):
-    outcome = yield
-    report = outcome.get_result()
-    if report.failed:
-        for cluster in _alive:
-            report.sections.append(("node logs", cluster.logs()))
 
 
 @pytest.fixture(params=[h2, h3], ids=["h2", "h3"])
@@ -108,7 +78,6 @@ def make_cluster(tmp_path):
     def make(size=3, **kwargs):
         cluster = Cluster(tmp_path / f"c{len(made)}", size, **kwargs)
         made.append(cluster)
-        _alive.append(cluster)
         return cluster
 
     yield make
@@ -118,7 +87,6 @@ def make_cluster(tmp_path):
             cluster.stop()
         except AssertionError as error:
             errors.append(str(error))
-        _alive.remove(cluster)
     assert not errors, "\n".join(errors)
 
 
@@ -167,7 +135,6 @@ def _shared_cluster(tmp_path_factory):
 @pytest.fixture
 def shared(_shared_cluster):
     """Three nodes that many tests use: none stops them, each uses names of its own."""
-    _alive.append(_shared_cluster)
     for node in _shared_cluster:
         assert node.is_running(), f"{node.name} has ended\n{node.log_tail()}"
     # The test before may have kept a node so busy that it is suspected, and what it wrote last may be
@@ -175,7 +142,6 @@ def shared(_shared_cluster):
     _shared_cluster.wait_members()
     _shared_cluster.wait_in_step()
     yield _shared_cluster
-    _alive.remove(_shared_cluster)
     for node in _shared_cluster:
         assert node.is_running(), f"{node.name} has ended\n{node.log_tail()}"
 

@@ -12,7 +12,7 @@ import shutil
 import signal
 import subprocess
 
-from support import client
+from support import client, process_logs
 from support.api import Api
 from support.ports import WORKER, free_port
 from support.wait import SLOW, Hopeless, Timeout, until
@@ -133,6 +133,7 @@ class Node:
                 [self.program, *self.arguments(join), *extra],
                 stdout=log, stderr=log, stdin=subprocess.DEVNULL, env=environ,
             )
+        process_logs.watch(self.process, self.log_path)
         self.last_pid = self.api.pid = self.process.pid
         self.was_cut_short = False
         return self
@@ -325,6 +326,3 @@ class Cluster:
             if node.faults() and not node.expected_faults:
                 problems.append(node.faults())
         assert not problems, "\n".join(problems)
-
-    def logs(self, lines=40):
-        return "\n".join(node.log_tail(lines) for node in self.nodes)

@@ -27,6 +27,7 @@ import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 
+from support import process_logs
 from support.api import Api
 from support.cluster import BIN, TOP
 from support.netns import private_network
@@ -102,7 +103,7 @@ class Terminal:
             self._started.append(subprocess.Popen(
                 ["bash", "-eo", "pipefail", "-c", f"set -a; . {self._folder}/state\n{code}"], env=self._env,
                 stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True))
-        return self._started[-1]
+        return process_logs.watch(self._started[-1], self._logs[-1])
 
     def _check(self, step: Step) -> bool:
         keep = f'{{ export -p; echo "cd $PWD"; }} >{self._folder}/state'

@@ -19,10 +19,10 @@ _RELEASES = {FIRST: ("6ec7cc6", "SKEIN_FIRST_RELEASE_BIN"), SECOND: ("fe04cdf", 
              THIRD: ("0a7285dc", "SKEIN_THIRD_RELEASE_BIN")}
 
 
-def extract(version: str, folder: Path, *paths: str) -> None:
-    """Writes the files of that version into the folder: all of them, or those below the paths."""
+def extract(version: str, folder: Path) -> None:
+    """Writes the files of that version into the folder."""
     commit = _RELEASES[version][0]
-    archive = subprocess.run(["git", "-c", "safe.directory=*", "-C", TOP, "archive", commit, *paths],
+    archive = subprocess.run(["git", "-c", "safe.directory=*", "-C", TOP, "archive", commit],
                              stdout=subprocess.PIPE, check=False)
     if archive.returncode != 0:
         raise RuntimeError(f"Skein {version} is commit {commit}, which this clone lacks: run git fetch --unshallow")

@@ -14,7 +14,7 @@ IDLE_BYTES_MAX = 700  # per client connection that has been served and is kept
 IDLE_CONNECTIONS = 5000
 BUSY_CONNECTIONS = 500
 
-pytestmark = pytest.mark.timing
+pytestmark = [pytest.mark.timing, pytest.mark.optimized]
 
 
 @pytest.fixture

@@ -736,6 +736,7 @@ def test_nginx(world, pki, tmp_path, protocols):
 
 @pytest.mark.parametrize("client", ["plain", "tls"])
 @pytest.mark.timing
+@pytest.mark.optimized
 def test_kept_connections_cost_no_more_calls(pki, tmp_path, show, client):
     reason = gauge.why_not("strace")
     if reason:

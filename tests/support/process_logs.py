@@ -1,0 +1,33 @@
+"""The logs of the nodes and servers that the current test uses, for the report of its failure."""
+
+from pathlib import Path
+
+_TAIL_LINES = 40
+_processes = {}  # by the path of the log
+
+
+def watch(process, path):
+    _processes[Path(path)] = process
+    return process
+
+
+def forget_ended():
+    """A process that ended unnoticed stays, because its log explains the failures that follow."""
+    for path, process in list(_processes.items()):
+        if process.returncode is not None:
+            del _processes[path]
+
+
+def kill_all():
+    for process in list(_processes.values()):
+        process.kill()
+
+
+def tails():
+    """The end of each log, and the start of each sanitizer report beside it."""
+    lines = []
+    for path in filter(Path.exists, list(_processes)):
+        lines += [f"--- last lines of {path}:", *path.read_text(errors="replace").splitlines()[-_TAIL_LINES:]]
+        for report in path.parent.glob("san.*"):
+            lines += [f"--- {report}:", *report.read_text(errors="replace").splitlines()[:2 * _TAIL_LINES]]
+    return "\n".join(lines)
