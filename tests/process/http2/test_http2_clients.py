@@ -5,6 +5,7 @@ import queue
 import signal
 import subprocess
 import threading
+import time
 
 import pytest
 
@@ -159,6 +160,56 @@ def test_curl_finishes_an_upload_that_outlasts_a_200(edge):
             ["curl", "-sSk", "--http2", "--data-binary", "@-", "--resolve", f"a.test:{edge.https_port}:127.0.0.1",
              f"https://a.test:{edge.https_port}/early"], input=bytes(size), capture_output=True, timeout=15 * SLOW)
         assert (result.returncode, result.stdout) == (0, b"ok"), result
+
+
+EARLY = {
+    "length": "HTTP/1.1 401 No\r\nContent-Length: 2\r\n\r\nno",
+    "success": "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nno",
+    "empty": "HTTP/1.1 204 None\r\n\r\n",
+    "trailers": "HTTP/1.1 422 No\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nno\r\n0\r\nX-Why: early\r\n\r\n",
+}
+
+
+@pytest.mark.parametrize("case", EARLY)
+def test_end_stream_waits_until_the_upload_ends_or_pauses(edge, case):
+    edge.handlers["/early"] = lambda wire, _: (wire.send(EARLY[case]), wire.rest())
+    peer, body = edge.http2(), b"" if case == "empty" else b"no"
+    for ends_upload in (True, False):
+        began = time.monotonic()
+        stream = peer.open("/early", "POST", end=False)
+        peer.write(stream, b"x", end=False)
+        peer.until(lambda: stream.pairs and stream.body == body)
+        peer.write(stream, bytes(200_000), end=False)
+        peer.ping()
+        assert not stream.over or time.monotonic() - began > 0.9  # a stalled test is a paused upload
+        if ends_upload:
+            peer.write(stream, b"")
+            peer.ping()
+            peer.ping()
+            assert stream.ended
+        assert peer.answer(stream)[2] == body and stream.reset is None
+        assert bool(stream.trailers) == (case == "trailers")
+
+
+def test_a_grpc_call_ends_with_its_response(edge):
+    peer = edge.http2()
+    stream = peer.open("/t/Chat", "POST", "none.test", [("content-type", "application/grpc")], end=False)
+    peer.until(lambda: stream.pairs)
+    assert stream.ended and "grpc-status" in stream.fields
+
+
+def test_an_endless_upload_gets_end_stream_before_the_reset(edge):
+    edge.serve("small.test", limits={"bodyBytes": 1000}, timeouts={"client": "1s"})
+    peer = edge.http2()
+    stream = peer.open(method="POST", host="small.test", end=False)
+
+    def is_over():
+        peer.write(stream, bytes(2000), end=False)
+        peer.ping()
+        return stream.over
+
+    until(is_over, "the response ends although data keeps arriving")
+    assert peer.answer(stream)[0] == 413
 
 
 def test_discarding_a_request_body_has_a_deadline(edge):
