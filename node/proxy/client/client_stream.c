@@ -368,11 +368,11 @@ static void side_data(struct client_side *side, const char *bytes, size_t len)
     stream->mux->ops->send_data(stream, bytes, len);
 }
 
-static void end_exchange(struct client_stream *stream, bool is_success)
+static void end_exchange(struct client_stream *stream)
 {
     stream->ended = true;
     discharge(stream);
-    if (UNLIKELY(!stream->request_done) && is_success && stream->websocket == NULL &&
+    if (UNLIKELY(!stream->request_done) && !stream->declined && stream->websocket == NULL &&
         stream->mux->ops->on_early_success != NULL) {
         stream->mux->ops->on_early_success(stream);
     }
@@ -381,7 +381,7 @@ static void end_exchange(struct client_stream *stream, bool is_success)
 static void side_end(struct client_side *side, struct http_fields trailers)
 {
     struct client_stream *stream = of_side(side);
-    end_exchange(stream, !stream->declined);
+    end_exchange(stream);
     stream->mux->ops->send_end(stream, trailers);
 }
 
@@ -398,7 +398,8 @@ static void side_answer(struct client_side *side, const struct exchange_answer *
     http_fields_add_number(list, ":status", (uint64_t)local.status);
     status_render(&local, list, &body);
     h2_put_fields(&fields, http_fields_of(list));
-    end_exchange(stream, local.status < 300);
+    stream->declined = local.status >= 300;
+    end_exchange(stream);
     stream->left = body.len;
     send_head(stream, &fields, body.len == 0);
     if (body.len != 0) {

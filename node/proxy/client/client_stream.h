@@ -21,8 +21,11 @@ enum {
     MUX_CONNECTION_WINDOW = 1 << 22,          /* reopened on receipt, also for a paused stream */
     MUX_LOW_BYTES = SOCK_FULL_BYTES / 2,      /* of a response: the endpoint is resumed */
     MUX_GOAWAY_MS = 1000,                     /* between the two GOAWAY frames */
-    MUX_END_DELAY_MS = 1000,                  /* without request data, before a delayed end */
 };
+
+/* How long a delayed end of a response waits for more request data. After a status of 300 or above,
+ * curl and Go stop sending without ending the request, and wait for the end of the response. */
+enum { MUX_END_DELAY_MS = 2000, MUX_END_DELAY_DECLINED_MS = 100 };
 
 /*
  * Frames that cause work and carry nothing cost one unit of the flood budget, and streams that end
@@ -154,7 +157,8 @@ static inline void client_stream_touch(struct client_stream *stream)
 static inline uint64_t client_stream_due_ms(const struct client_stream *stream)
 {
     if (UNLIKELY(stream->delays_end)) { /* always before the reset that stops the upload */
-        return stream->progress_ms + MIN(stream->client_ms / 2, (uint32_t)MUX_END_DELAY_MS);
+        uint32_t delay_ms = stream->declined ? MUX_END_DELAY_DECLINED_MS : MUX_END_DELAY_MS;
+        return stream->progress_ms + MIN(stream->client_ms / 2, delay_ms);
     }
     return stream->progress_ms + stream->client_ms;
 }

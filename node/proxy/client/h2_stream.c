@@ -111,14 +111,14 @@ static void wake(struct h2_stream *stream)
 /*
  * curl 8.14 exits with 55 if its own END_STREAM closes the stream, and curl 7.88 drops the response
  * after a reset. So END_STREAM waits until the request ends or client_stream_due_ms passes. gRPC
- * and WebSocket clients wait for the server's end, and a forwarding node applies the delay itself.
+ * and WebSocket clients wait for the server's end before they end their side.
  */
 static bool must_delay_end(const struct client_stream *base)
 {
     if (LIKELY(base->request_done) || base->discarding) {
         return base->delays_end;
     }
-    return !base->is_grpc && base->websocket == NULL && !base->mux->conn->acceptor->hop;
+    return !base->is_grpc && base->websocket == NULL;
 }
 
 void h2_stream_send_delayed_end(struct h2_stream *stream)

@@ -181,7 +181,7 @@ def test_end_stream_waits_until_the_upload_ends_or_pauses(edge, case):
         peer.until(lambda: stream.pairs and stream.body == body)
         peer.write(stream, bytes(200_000), end=False)
         peer.ping()
-        assert not stream.over or time.monotonic() - began > 0.9  # a stalled test is a paused upload
+        assert not stream.over or time.monotonic() - began > (1.9 if stream.status < 300 else 0.09)  # the pause
         if ends_upload:
             peer.write(stream, b"")
             peer.ping()
