@@ -11,7 +11,7 @@ import socket
 
 WORKER = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw"))
 _PARTS = max(WORKER + 1, int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", "1")))
-# The gap holds the fixed ports of tests/fixtures/first_release and deploy/run.sh.
+# The gap holds the fixed ports of tests/fixtures and deploy/run.sh.
 _ALL = [*range(11000, 19700), *range(22000, 31900)]
 _SHARE = len(_ALL) // _PARTS
 _turns = itertools.count(os.getpid() * 61)

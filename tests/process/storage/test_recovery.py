@@ -20,7 +20,7 @@ from support.ports import free_port
 from support.upgrade import Generations, start_installed
 from support.wait import until
 
-FIRST_RELEASE = Path(__file__).parents[2] / "fixtures" / "first_release"
+FIRST_RELEASE = Path(__file__).parents[2] / "fixtures" / "0.1.0"
 
 
 def ok(result):

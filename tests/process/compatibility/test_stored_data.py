@@ -1,4 +1,4 @@
-"""A data folder, a backup and exports written by the first release open whole and serve."""
+"""A data folder, a backup and exports written by each release open whole and serve."""
 
 import json
 import shutil
@@ -9,22 +9,27 @@ from pathlib import Path
 
 import pytest
 
+from support import client, releases
+from support.auth import bearer, login
 from support.cluster import skeinctl
 from support.ports import free_port
 from support.wait import until
 
-FIXTURES = Path(__file__).parents[2] / "fixtures" / "first_release"
+FIXTURES = Path(__file__).parents[2] / "fixtures"
+KINDS = {releases.FIRST: 11, releases.SECOND: 12, releases.THIRD: 14}
 
 
-@pytest.fixture
-def old(tmp_path):
-    with tarfile.open(FIXTURES / "state.tar.xz") as archive:
+@pytest.fixture(params=KINDS)
+def old(request, tmp_path):
+    """A folder with the files of one release, which is named after its version."""
+    folder = shutil.copytree(FIXTURES / request.param, tmp_path / request.param)
+    with tarfile.open(folder / "state.tar.xz") as archive:
         for member in archive:
             if member.isfile():
-                path = tmp_path / "old" / member.name
+                path = folder / member.name
                 path.parent.mkdir(parents=True, exist_ok=True)
                 path.write_bytes(archive.extractfile(member).read())
-    return tmp_path / "old"
+    return folder
 
 
 def curl(*words):
@@ -40,7 +45,7 @@ def assert_objects(node, old, fields=(), without=()):
 
     expected = json.loads((old / "objects.json").read_text())["items"]
     kinds = dict.fromkeys(item["kind"] for item in expected)
-    assert len(kinds) == 11
+    assert len(kinds) == KINDS[old.name]
     found = json.loads(node.ctl("get", ",".join(kinds), "-A", "-o", "json").stdout)["items"]
     assert content(found) == content(expected)
 
@@ -52,6 +57,23 @@ def assert_serves(node, origin):
     assert node.get("deleted.test").status == 404
     assert node.api.get("routes", "late", "tenant")["status"]["claimedBy"] == "shop/plain"
     until(lambda: curl(f"http://{node.tcp_host}:19731/") == "web\n", "the TcpRoute is served")
+
+
+def assert_protects(node, version, has_secrets):
+    """An export has no secrets, so its protected routes stay closed."""
+    if version == releases.FIRST:
+        return
+    credentials = {"basic": login("ann", "pw"), "jwt": bearer("a secret that only this fixture has", "HS256")}
+    assert [node.get(f"{name}.test").status for name in ("denied", "internal", "post")] == [403, 404, 404]
+    until(lambda: client.request(19732, "GET", "/", headers={"Host": "internal.test"}, host=node.tcp_host).status
+          == 200, "the Listener serves")
+    if version != releases.SECOND:
+        credentials["key"] = {"X-API-Key": "a-key-that-only-this-fixture-has"}
+        assert node.get("waf.test").status == 503 and node.get("sso.test").status in (401, 503)
+        until(lambda: "hit" in curl("-i", "-HHost: alias.test", f"127.0.0.1:{node.http_port}"), "the alias is cached")
+    for name, headers in credentials.items():
+        assert node.get(f"{name}.test").status == 401
+        assert node.get(f"{name}.test", headers=headers).status == (200 if has_secrets else 401)
 
 
 @pytest.mark.parametrize("source", ["folder", "backup"])
@@ -66,6 +88,7 @@ def test_database(make_cluster, make_origin, old, source):
     node.start(extra=["--listen.https", f"127.0.0.1:{port}"]).wait_ready()
     assert_objects(node, old, fields=["created"])
     assert_serves(node, make_origin("web"))
+    assert_protects(node, old.name, has_secrets=True)
 
     shown = curl("-w", "%{certs}", "--resolve", f"secure.test:{port}:127.0.0.1", f"https://secure.test:{port}/")
     chain = node.api.get("certificates", "secure", "shop")["spec"]["chain"]
@@ -73,15 +96,19 @@ def test_database(make_cluster, make_origin, old, source):
     viewer = {"Authorization": "Bearer " + (old / "token").read_text().strip()}
     node.api.call("GET", "/v1/routes", headers=viewer, expect=200)
     node.api.call("DELETE", "/v1/namespaces/shop/routes/plain", headers=viewer, expect=403)
-    assert node.ctl("diff", "-f", str(FIXTURES / "export.yaml")).stdout.count(" configured") == 1, "the new endpoint"
+    assert node.ctl("diff", "-f", str(old / "export.yaml")).stdout.count(" configured") == 1, "the new endpoint"
+    if old.name != releases.FIRST:  # which had no history
+        node.ctl("rollback", "route", "-n", "shop", "deleted").check_returncode()
+        until(lambda: node.get("deleted.test").status == 200, "the history restores the deleted route")
 
 
 @pytest.mark.parametrize("form, options", [("yaml", []), ("json", []), ("yaml", ["--in-parts"])])
 def test_export(make_cluster, make_origin, old, form, options):
     node = make_cluster(1)[0].start(extra=["--listen.https", f"127.0.0.1:{free_port()}"]).wait_ready()
-    result = node.ctl("apply", "-f", str(FIXTURES / f"export.{form}"), *options)
+    result = node.ctl("apply", "-f", str(old / f"export.{form}"), *options)
     assert result.returncode == 0, result.stderr
     assert "Certificate shop/secure skipped" in result.stdout
     assert "warning: Certificate shop/secure: an export has no private keys" in result.stderr
     assert_objects(node, old, without=["Certificate", "Token"])
     assert_serves(node, make_origin("web"))
+    assert_protects(node, old.name, has_secrets=False)
