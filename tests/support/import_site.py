@@ -77,7 +77,7 @@ class ImportSite(Site):
 
     def real(self, text, ports):
         """Runs the real proxy with the text. It is ready when it listens on the ports."""
-        return self.proxy.running(self.write(text, self.proxy.file_name), ports)
+        return self.proxy.running(self.write(self.proxy.respell(text), self.proxy.file_name), ports)
 
     def send(self, port, secure=False, method="GET", path="/", headers=None, source="127.0.0.1", tls=TLS,
              address="127.0.0.1", preamble=b"", server_name=None, body=b""):

@@ -1,10 +1,13 @@
 """Starts the real HAProxy or nginx with a configuration file, to compare an import with it."""
 
 import contextlib
+import functools
 import os
+import re
 import shutil
 import socket
 import subprocess
+from pathlib import Path
 
 from support.wait import until
 
@@ -29,6 +32,16 @@ class RealProxy:
     def command(self, path, check_only):
         raise NotImplementedError
 
+    @functools.cache
+    def version(self):
+        """The major and minor number of the installed program."""
+        text = subprocess.check_output([self.command(Path(), True)[0], "-v"], stderr=subprocess.STDOUT, text=True)
+        return tuple(map(int, re.search(r"(\d+)\.(\d+)", text).groups()))
+
+    def respell(self, text):
+        """Replaces what only older versions accept by its equivalent for the installed one."""
+        return text
+
     def check(self, path):
         """Runs the program's own check of the file. The result has returncode and stderr."""
         return subprocess.run(self.command(path, True), cwd=path.parent, capture_output=True, text=True, check=False)
@@ -51,6 +64,16 @@ class Haproxy(RealProxy):
 
     def command(self, path, check_only):
         return [shutil.which("haproxy") or "/usr/sbin/haproxy", "-c" if check_only else "-db", "-n", "50", "-f", path]
+
+    def respell(self, text):
+        def send_headers(match):
+            fields = (field.replace(":\\ ", " ", 1) for field in match[2].split(r"\r\n"))
+            return f"{match[1]}\n http-check send hdr {' hdr '.join(fields)}"
+
+        if self.version() < (3, 0):
+            return text
+        text = re.sub(r"(?m)^( *server \S+ @\w+)/\w+", r"\1", text)  # older versions ignore a path
+        return re.sub(r"(?m)^( *option httpchk \S+ \S+ HTTP/1\.1)\\r\\n(.*)", send_headers, text)
 
 
 class Nginx(RealProxy):

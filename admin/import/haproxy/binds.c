@@ -281,16 +281,17 @@ static void override(struct config *config, struct section *section, const char 
 
 static void read_frontend(struct frontends *all, struct section *frontend)
 {
-    /* HAProxy ignores these settings of a frontend in mode tcp. */
-    static const char *const ignored[] = {"option forwardfor", "monitor-uri", "unique-id-header",
-                                          "compression algo"};
     struct config *config = all->config;
     if (!hap_is_http(frontend) && is_http_in_effect(config, frontend)) {
         NOTE(config, frontend->head, "all its backends are in mode http, so it gets HTTP routes");
         override(config, frontend, "mode", "mode", "http");
-        for (size_t i = 0; i < ARRAY_LEN(ignored); i++) {
-            override(config, frontend, ignored[i], "no", ignored[i]);
+        const struct line *forwardfor = hap_setting(frontend, "option forwardfor");
+        if (forwardfor != NULL) {
+            NOTE(config, forwardfor,
+                 "option forwardfor is ignored for a frontend in mode tcp, as in HAProxy 2.6; "
+                 "HAProxy 3.0 applies it, so set it in the backends if they trust the header");
         }
+        override(config, frontend, "option forwardfor", "no", "option forwardfor");
     }
     hap_compile(config, frontend);
     /* A misspelled line may be an access rule. */

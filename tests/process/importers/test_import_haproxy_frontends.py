@@ -143,13 +143,28 @@ def test_sni_frontends_forward_other_clients_and_merge_loops(site):
         assert outcome(1, **named("other.test", server_name="")) == "c"
 
 
+def test_http_settings_of_a_tcp_frontend_with_http_backends(site):
+    text = f"""{TCP} monitor-uri /up\n unique-id-format id-%ci\n unique-id-header X-Id\n compression algo gzip
+    backend web\n mode http\n server s @a
+    frontend upgraded\n bind @0\n default_backend web\n"""
+    with site.both(text, 1) as outcome:
+        assert [outcome(0), outcome(0, path="/up")] == ["a", 200]
+    text += " option forwardfor\n"
+    result = site.run_import(bound(text, [81]))
+    assert "Gzip" in result.stdout and "HAProxy 3.0 applies it" in result.stderr
+    if site.proxy.version() >= (3, 0):  # follow the note
+        text = text.replace(" mode http\n", " mode http\n option forwardfor\n")
+    with site.both(text, 1) as outcome:
+        assert outcome(0) == "a"
+
+
 def test_tcp_frontends_terminate_tls(site):
     text = f"""{TCP}listen one\n bind @0 ssl crt site.pem ssl-min-ver TLSv1.3\n server s @a
     listen mutual\n bind @1 ssl crt site.pem verify required ca-file ca.pem\n server s @b
     frontend by_name\n bind @2 ssl crt certs
         use_backend b if {{ ssl_fc_sni b.test }}
         default_backend c
-    frontend upgraded\n bind @3 ssl crt site.pem\n description HTTP\n option forwardfor
+    frontend upgraded\n bind @3 ssl crt site.pem\n description HTTP
         tcp-request inspect-delay 20s\n tcp-request content accept if HTTP
         use_backend other if {{ hdr(host) b.test }}\n default_backend web
     backend other\n mode http\n server s @b

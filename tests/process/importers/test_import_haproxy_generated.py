@@ -173,7 +173,7 @@ class Comparison:
         assert result.returncode in (0, 1), result.stderr
         text = (f"global\n stats socket ipv4@127.0.0.1:{stats_port}\n max-spread-checks 1ms\n"
                 + self.fill(config.text(installed_version=True), real.ports))
-        check = site.proxy.check(site.write(text, "haproxy.cfg"))
+        check = site.proxy.check(site.write(site.proxy.respell(text), "haproxy.cfg"))
         if check.returncode != 0:
             assert result.returncode == 1, f"exit 0 for a file that HAProxy refuses:\n{check.stderr}"
             return "invalid"

@@ -334,6 +334,9 @@ def test_conditions_and_limits_read_the_line_that_nginx_reads(site):
                ("X-E", "2"), ("Content-Type", "a"), ("Content-Type", "b"), ("Cookie", "a=1"), ("Cookie", "b=2"),
                ("Upgrade", "h2c"), ("TE", "gzip"), ("Connection", "Upgrade, User-Agent, Cookie, X_E, X-K"),
                ("X-K", "1"), ("X-K", "2")]
+    if site.proxy.version() >= (1, 23):  # it joins repeated lines, a difference that docs/migration/nginx.md lists
+        second = {("User_Agent", "x"), ("User-Agent", "x"), ("X-E", "2"), ("Content-Type", "b"), ("X-K", "2")}
+        hostile = [line for line in hostile if line not in second]
     with site.both(text, 1) as outcome:
         for name in conditions:
             assert [outcome(0, path=f"/{name}", headers=headers) for headers in (hostile, None)] == [403, 204]
