@@ -486,6 +486,10 @@ def rule_scripts(tree):
             and not re.search(rb"^set -e?u(o| -o) pipefail", tree[path], re.M)]
 
 
+NO_FORMATTER = ("the format check needs clang-format 14, because other versions format differently: "
+                "use Debian 12, or put conda-forge's clang-format=14 in PATH")
+
+
 def formatter():
     """clang-format of the pinned version, or None."""
     for name in ("clang-format-14", "clang-format"):

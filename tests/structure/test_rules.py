@@ -200,7 +200,7 @@ def test_code_only_keeps_lines():
 
 def test_formatter_complains(tmp_path):
     if rules.formatter() is None:
-        pytest.skip("no clang-format 14 here")
+        pytest.skip(rules.NO_FORMATTER)
     (tmp_path / ".clang-format").write_text("BasedOnStyle: LLVM\n")
     (tmp_path / "bad.c").write_text("int   x ;\n")
     (tmp_path / "good.c").write_text("int x;\n")

@@ -21,7 +21,7 @@ def test_rule(rule):
 
 def test_format():
     if rules.formatter() is None:
-        pytest.skip("no clang-format 14 here, and other versions format differently")
+        pytest.skip(rules.NO_FORMATTER)
     bad = rules.rule_format(ROOT, rules.c_files(TREE))
     assert not bad, "\n".join(bad)
 

@@ -13,7 +13,7 @@ from typing import Any, Callable, Optional
 from support.ports import free_port
 from support.wait import until
 
-INSTALL = "micromamba create -y -p build/otlp -c conda-forge --no-deps opentelemetry-proto=1.45.1"
+INSTALL = "the tracing tests need the OTLP schema: run tests/run.sh with micromamba, which fetches opentelemetry-proto"
 Reply = tuple[int, dict[str, str], bytes]
 
 

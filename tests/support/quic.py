@@ -20,7 +20,7 @@ from cryptography.hazmat.primitives.asymmetric import types
 from support.ports import free_port
 from support.wait import SLOW
 
-INSTALL = "install python3-aioquic, or on Debian 12 run tests/run.sh with micromamba in PATH"
+INSTALL = "the HTTP/3 tests need aioquic: install python3-aioquic, or on Debian 12 run tests/run.sh with micromamba"
 sys.path += [str(path.parent) for path in (Path(__file__).resolve().parents[2] / "build/aioquic").glob("**/pylsqpack")]
 for _name in ("CertificateIssuerPublicKeyTypes", "PrivateKeyTypes"):  # type aliases that Debian 12 lacks
     vars(types).setdefault(_name, object)

@@ -49,6 +49,15 @@ def issue(name: str, issuer: Optional[Identity] = None, *, ca: bool = False, key
                                       x509.random_serial_number(), _from_now(-9 * DAY), _from_now(expires))
     builder = builder.add_extension(x509.BasicConstraints(ca or issuer is None, None), True)
     builder = builder.add_extension(x509.SubjectAlternativeName([x509.DNSName(name), *alt_names]), False)
+    # Python 3.13 verifies strictly by default, which requires the next three extensions.
+    builder = builder.add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), False)
+    if issuer:
+        builder = builder.add_extension(
+            x509.AuthorityKeyIdentifier.from_issuer_public_key(issuer.key.public_key()), False)
+    if ca or issuer is None:
+        builder = builder.add_extension(x509.KeyUsage(
+            digital_signature=True, key_cert_sign=True, crl_sign=True, content_commitment=False, key_encipherment=False,
+            data_encipherment=False, key_agreement=False, encipher_only=False, decipher_only=False), True)
     if responder:
         builder = builder.add_extension(x509.ExtendedKeyUsage([x509.OID_OCSP_SIGNING]), False)
     cert = builder.sign(issuer.key if issuer else key, hashes.SHA256())

@@ -7,7 +7,7 @@ import textwrap
 
 import jwt
 import pytest
-from cryptography.hazmat.primitives.asymmetric import ec, utils
+from cryptography.hazmat.primitives.asymmetric import ec, ed25519, utils
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
 from support.api import apply, backend
@@ -137,7 +137,8 @@ def test_every_algorithm_of_pyjwt(nodes):
                       utils.encode_dss_signature(*(int.from_bytes(part, "big") for part in (raw[:half], raw[half:])))):
             assert use(nodes, f"{signed}.{encode(other)}").status == 401, algorithm
     apply(nodes, site("jwt", {"jwt": {"jwks": key_set(okp(ED25519))}}))
-    assert [use(nodes, bearer(key, "EdDSA")).status for key in (ED25519, ED25519.generate())] == [200, 401]
+    other = ed25519.Ed25519PrivateKey.generate()
+    assert [use(nodes, bearer(key, "EdDSA")).status for key in (ED25519, other)] == [200, 401]
 
 
 ORDER_8 = 0x05fc536d880238b13933c6d305acdfd5f098eff289f4c345b027b2c28f95e826

@@ -15,7 +15,7 @@ from support.oidc import MockProvider, query_of
 from support.waf_program import SkeinWaf
 from support.wait import until
 
-pytestmark = [pytest.mark.skipif(otlp.schema() is None, reason=f"needs the OTLP schema: {otlp.INSTALL}"),
+pytestmark = [pytest.mark.skipif(otlp.schema() is None, reason=otlp.INSTALL),
               pytest.mark.xdist_group("protected-route")]
 
 HOST, ORIGIN, ATTACK = "shop.test", "https://front.test", "id=1%27%20OR%20%271%27=%271"

@@ -83,7 +83,6 @@ def post_with_urllib(site, path, host, body):
         connection.connect()
         if path.endswith("-tls"):
             context = ssl.create_default_context(cadata=site.ca.pem)
-            context.verify_flags &= ~ssl.VERIFY_X509_STRICT
             connection.sock = context.wrap_socket(connection.sock, server_hostname=host)
         return connection
 

@@ -17,7 +17,7 @@ from support.non_owner import start_sharded
 from support.ports import free_port
 from support.wait import until
 
-pytestmark = [pytest.mark.skipif(otlp.schema() is None, reason=f"needs the OTLP schema: {otlp.INSTALL}"),
+pytestmark = [pytest.mark.skipif(otlp.schema() is None, reason=otlp.INSTALL),
               pytest.mark.xdist_group("tracing")]
 
 PARENT = "00f067aa0ba902b7"

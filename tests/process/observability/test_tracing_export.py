@@ -14,7 +14,7 @@ from support.cluster import Cluster
 from support.ports import free_port
 from support.wait import until
 
-pytestmark = [pytest.mark.skipif(otlp.schema() is None, reason=f"needs the OTLP schema: {otlp.INSTALL}"),
+pytestmark = [pytest.mark.skipif(otlp.schema() is None, reason=otlp.INSTALL),
               pytest.mark.xdist_group("tracing_export")]
 
 SECRET = "s3cr3t-t0ken"
@@ -177,7 +177,9 @@ def test_a_stalled_collector_costs_only_counted_spans(node, collector):
     stalled.reply = lambda: release.wait(120) and (503, {}, b"")
     configure(node, stalled.url)
     path = "/?" + "sig=1&" * 340  # redaction doubles it
-    until(lambda: any(send(node, 100, path) for _ in range(5)) or node.counted().get("full"), "the buffers fill", 60)
+    # On a busy machine, the worker's buffer can overflow before the batches are full.
+    until(lambda: any(send(node, 100, path) for _ in range(5)) or 0 < node.counted().get("full", 0) < node.sent - 1500,
+          "the buffers fill", 60)
     until(lambda: warnings(node), "the status reports it")
     configure(node, collector.url)
     until(lambda: sum(node.counted().values()) == node.sent, "the new collector gets the waiting spans")

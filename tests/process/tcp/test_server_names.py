@@ -44,7 +44,6 @@ def pem(folder: pathlib.Path, identity: Identity) -> str:
 
 def context(identity: Optional[str] = None, alpn: Sequence[str] = ()) -> ssl.SSLContext:
     result = ssl.create_default_context(cadata=ROOT.pem)
-    result.verify_flags &= ~ssl.VERIFY_X509_STRICT
     if identity is not None:
         result.load_cert_chain(identity)
     if alpn:

@@ -80,7 +80,6 @@ class TlsPort:
     def context(self, identity=None, alpn=()):
         context = ssl.create_default_context(cadata=ROOT.pem)
         context.check_hostname = False
-        context.verify_flags &= ~ssl.VERIFY_X509_STRICT
         if identity is not None:
             context.load_cert_chain(self.pem(identity))
         if alpn:

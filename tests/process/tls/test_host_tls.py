@@ -80,7 +80,6 @@ def test_proxy_v2_distinguishes_a_resumed_client_certificate(make_site):
                    edge(tickets=True, clientAuth={"policy": "Required", "ca": site.root.pem}))
         client = issue("client", site.root)
         context = ssl.create_default_context(cadata=site.root.pem)
-        context.verify_flags &= ~ssl.VERIFY_X509_STRICT
         context.maximum_version = ssl.TLSVersion.TLSv1_2  # its ticket arrives within the handshake
         context.load_cert_chain(site.file("client.pem", client.chain + client.key_pem))
 

@@ -149,7 +149,9 @@ static void no_buffer_stays(bool with_data)
     size_t with_server = live;
     tls_engine_free(stage.server);
     stage.server = NULL;
-    assert_true(with_server - live < 24000); /* the connection itself has 14 to 18 kB */
+    /* The connection itself has 14 to 22 kB. OpenSSL 3.5 also keeps the client's ML-KEM key. */
+    size_t key_bytes = OPENSSL_VERSION_PREREQ(3, 5) ? 6200 : 0;
+    assert_true(with_server - live < 24000 + key_bytes);
     end(&stage);
 }
 
