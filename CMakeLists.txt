@@ -80,10 +80,14 @@ if(CMAKE_BUILD_TYPE STREQUAL "Release")
 endif()
 
 # Optimised as one program where that pays: a fifth of the instructions on the request path are calls
-# between files. The objects also hold ordinary code, so that unit tests link as quickly as ever.
+# between files. With SKEIN_TESTS the objects also hold ordinary code, so that unit tests link quickly.
 set(SKEIN_HOT_UNITS "")
 if(CMAKE_BUILD_TYPE STREQUAL "Release" AND CMAKE_C_COMPILER_ID STREQUAL "GNU")
   set(SKEIN_HOT_UNITS node_base node_http node_net node_proxy)
+  if(CMAKE_C_COMPILER_AR AND CMAKE_C_COMPILER_RANLIB) # these can index objects without ordinary code
+    set(CMAKE_AR ${CMAKE_C_COMPILER_AR})
+    set(CMAKE_RANLIB ${CMAKE_C_COMPILER_RANLIB})
+  endif()
   # "rep stos", what gcc clears structures with, is slower than the library for their sizes.
   check_c_compiler_flag(-mmemset-strategy=libcall:-1:noalign SKEIN_HAS_MEMSET_STRATEGY)
 endif()
@@ -110,7 +114,7 @@ function(skein_unit name)
   add_library(${name} STATIC ${sources})
   target_link_libraries(${name} PUBLIC skein_flags ${unit_LINK})
   if(name IN_LIST SKEIN_HOT_UNITS)
-    target_compile_options(${name} PRIVATE -flto=auto -ffat-lto-objects -O3
+    target_compile_options(${name} PRIVATE -flto=auto $<$<BOOL:${SKEIN_TESTS}>:-ffat-lto-objects> -O3
       -fomit-frame-pointer -fno-plt
       $<$<BOOL:${SKEIN_HAS_MEMSET_STRATEGY}>:-mmemset-strategy=libcall:-1:noalign>)
   endif()

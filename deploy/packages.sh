@@ -7,10 +7,10 @@ packages_build=(gcc libc6-dev cmake ninja-build pkg-config protobuf-c-compiler l
     libuv1-dev libssl-dev libnghttp2-dev libsqlite3-dev libjansson-dev libyaml-dev libcurl4-openssl-dev uthash-dev
     libsystemd-dev libc-ares-dev libmnl-dev libnftnl-dev zlib1g-dev libbrotli-dev libzstd-dev libpcre2-dev
     libaprutil1-dev libjs-chart.js)
-packages_build+=(g++ libjemalloc-dev libmodsecurity-dev modsecurity-crs) # only for skein-waf
 packages_build+=(libngtcp2-dev libnghttp3-dev) # only for HTTP/3
+packages_demo=("${packages_build[@]}" nginx curl procps)
+packages_build+=(g++ libjemalloc-dev libmodsecurity-dev modsecurity-crs) # only for skein-waf
 packages_deb=(dpkg-dev)
-packages_demo=(nginx curl)
 packages_test=(libcmocka-dev python3-pytest python3-pytest-xdist python3 git curl nginx procps valgrind strace
     iproute2 nftables nghttp2-client python3-hpack openssl chromium clang-format python3-yaml python3-cryptography
     haproxy libnginx-mod-stream libfaketime dnsmasq-base python3-grpcio python3-websockets systemd)
@@ -24,6 +24,7 @@ packages_test+=(ngtcp2-client python3-certifi python3-openssl python3-service-id
 packages_gate=(clang clang-tidy shellcheck flake8 mypy eslint node-typescript)
 packages_long=(libclang-rt-dev testssl.sh debootstrap libcap2-bin) # tests/kubelet unpacks containerd and buildah itself
 packages_long+=(postgresql bird2)
+packages_long+=(libcjose-dev) # to build 0.2
 packages_long+=(gcc-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user)
 packages_bench=(haproxy wrk apache2-utils nghttp2-client nginx libnginx-mod-stream python3 python3-cryptography
     nghttp2-server python3-grpcio varnish) # the benchmark also needs h2o
@@ -100,6 +101,18 @@ packages_need() {
     fi
     echo "Installing packages failed: $missing" >&2
     return 1
+}
+
+# Reads Ninja's output, and prints a line for each tenth of the build.
+build_progress() {
+    local line tenths shown=0 start=$SECONDS
+    while read -r line; do
+        [[ $line =~ ^\[([0-9]+)/([0-9]{2,})\] ]] || continue
+        tenths=$((10 * BASH_REMATCH[1] / BASH_REMATCH[2]))
+        [ $tenths -gt $shown ] || continue
+        shown=$tenths
+        printf '  %3d%% built after %d s\n' $((10 * tenths)) $((SECONDS - start))
+    done
 }
 
 # Whether this runs under sudo in a clone that belongs to the calling user.

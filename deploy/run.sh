@@ -137,7 +137,7 @@ admin:
 log: {level: info, format: text, access: "$run_folder/$name/access.log"}
 SETTINGS
     done
-    (umask 077 && build/release/skeinctl keygen >"$run_folder/cluster.key") ||
+    (umask 077 && build/quick/skeinctl keygen >"$run_folder/cluster.key") ||
         die "skeinctl keygen failed"
 
     local user=
@@ -189,7 +189,7 @@ start_backend() {
 }
 
 start_node() {
-    build/release/skeind --config "$run_folder/$1/skein.yaml" >>"$run_folder/$1/log" 2>&1 &
+    build/quick/skeind --config "$run_folder/$1/skein.yaml" >>"$run_folder/$1/log" 2>&1 &
     pids[$1]=$!
 }
 
@@ -276,7 +276,7 @@ send_requests() {
 }
 
 say_what_to_try() {
-    local ctl="build/release/skeinctl"
+    local ctl="build/quick/skeinctl"
     say "The cluster is up. Logs and data: $run_folder/r1, r2, r3. In another terminal, in $top:"
     say ""
     say "  xdg-open $(admin_url r1)/                # the dashboard, in a browser; any node will do"
@@ -289,7 +289,7 @@ say_what_to_try() {
     say "  $ctl delete route -n shop shop-api       # ask curl again: gone on every node"
     say "  $ctl apply -f deploy/examples/routes.yaml"
     say "  kill -9 ${pids[r2]}                             # node r2; r1 and r3 go on"
-    say "  build/release/skeind --config $run_folder/r2/skein.yaml     # r2 again: it catches up"
+    say "  build/quick/skeind --config $run_folder/r2/skein.yaml     # r2 again: it catches up"
     say "  kill ${pids[web-1]}                                # a backend: requests go to the others"
     say ""
     say "Ctrl-C stops everything."
@@ -308,7 +308,7 @@ stay_up() {
                 say "$name (process ${pids[$name]}) ended with status $?. To start it again:"
                 unset "pids[$name]"
                 case $name in
-                r?) say "  build/release/skeind --config $run_folder/$name/skein.yaml" ;;
+                r?) say "  build/quick/skeind --config $run_folder/$name/skein.yaml" ;;
                 *) say "  nginx -p $run_folder/$name -e error.log -c nginx.conf" ;;
                 esac
             fi
@@ -321,18 +321,18 @@ stay_up() {
 mkdir -p build
 [ -w build ] || die "cannot write to build/; run: sudo chown -R $(id -un): build"
 export PACKAGES_LOG=$top/build/packages.log
-packages_need "${packages_build[@]}" "${packages_demo[@]}" || exit 1
+packages_need "${packages_demo[@]}" || exit 1
 continue_as_sudo_user deploy/run.sh "$@"
 
 run_folder=$top/build/run
 # A unix socket's path must stay below 108 bytes.
 [ ${#run_folder} -le 80 ] || run_folder=$(mktemp -d /tmp/skein.XXXXXX)
 
-say "Building build/release (log: build/release.log) ..."
-{ cmake --preset release && cmake --build --preset release --target skeind skeinctl skein-waf; } \
-    >build/release.log 2>&1 || {
-    tail -30 build/release.log >&2
-    die "the build failed; the whole log is build/release.log"
+say "Building build/quick, which is not optimized: use deploy/package.sh for production or benchmarks."
+{ cmake --preset quick && cmake --build --preset quick --target skeind skeinctl; } 2>&1 |
+    tee build/quick.log | build_progress || {
+    tail -30 build/quick.log >&2
+    die "the build failed; the whole log is build/quick.log"
 }
 
 check_ports
@@ -357,7 +357,7 @@ done
 SKEIN_SERVER=$(admin_url r1)
 export SKEIN_SERVER
 for file in routes tls; do
-    build/release/skeinctl apply -f deploy/examples/$file.yaml || die "skeinctl apply failed"
+    build/quick/skeinctl apply -f deploy/examples/$file.yaml || die "skeinctl apply failed"
 done
 for name in "${nodes[@]}"; do
     wait_until 10 "$name" "does not serve TLS" served_over_tls "$name"
@@ -365,7 +365,7 @@ for name in "${nodes[@]}"; do
         wait_until 10 "$name" "does not serve $check" served_by_any "$name" "$check"
     done
 done
-build/release/skeinctl cluster || die "skeinctl cluster failed"
+build/quick/skeinctl cluster || die "skeinctl cluster failed"
 
 send_requests
 result=$?

@@ -26,7 +26,7 @@ endif()
 # skein_link_cold(<executable>): from the ordinary code of its units. The linker would else take them for
 # a program to optimise as one, which takes seconds for each of many tests.
 function(skein_link_cold name)
-  if(SKEIN_HOT_UNITS)
+  if(SKEIN_HOT_UNITS AND SKEIN_TESTS)
     target_link_options(${name} PRIVATE -fno-lto -Wl,--strip-debug)
   endif()
 endfunction()
@@ -47,7 +47,7 @@ foreach(file ${unit_tests})
   target_link_libraries(${name} PRIVATE ${unit} skein_llhttp PkgConfig::cmocka)
   skein_link_cold(${name})
   target_compile_options(${name} PRIVATE -Wno-missing-prototypes -Wno-cast-qual
-    $<$<CONFIG:Release>:-Og -g0> $<$<CONFIG:Debug>:-O0>) # a test compiles longer than it runs
+    $<$<CONFIG:Release>:-Og -g0> $<$<CONFIG:Debug,Quick>:-O0>) # a test compiles longer than it runs
   add_test(NAME ${name} COMMAND ${name})
   set_tests_properties(${name} PROPERTIES TIMEOUT 300) # for what hangs; a busy machine is slow
   # These have no threads. The four single programs are simulations that are slow under TSan.

@@ -8,15 +8,12 @@ import subprocess
 import pytest
 
 from support.client import get
-from support.cluster import BIN, TOP
+from support.cluster import TOP
 from support.wait import until
 
 pytestmark = [
     pytest.mark.timing,
     pytest.mark.xdist_group("deploy"),  # one after the other: the ports are always the same
-    pytest.mark.skipif(
-        BIN != os.path.join(TOP, "build/release"), reason="deploy/run.sh runs the release build"
-    ),
 ]
 
 
@@ -64,21 +61,21 @@ def test_up_kill_restart_and_end(tmp_path, ending):
         server = re.search(r"export SKEIN_SERVER=\S+", text).group(0)
         curl = re.search(r"curl -H .*", text).group(0)
         assert run(curl).stdout == "api-1\n"
-        for line in re.findall(r"build/release/skeinctl [^#\n]*", text):
+        for line in re.findall(r"build/quick/skeinctl [^#\n]*", text):
             result = run(f"{server}; {line}")
             assert result.returncode == 0, f"{line}: {result.stderr}"
         kill = re.search(r"kill -9 \d+", text).group(0)
         assert run(kill).returncode == 0
         until(lambda: "r2 (process" in log.read_text(), "the end of r2 is told", 10)
         assert run(curl).stdout == "api-1\n"
-        restart = re.search(r"build/release/skeind --config \S+/r2/skein.yaml", text).group(0)
+        restart = re.search(r"build/quick/skeind --config \S+/r2/skein.yaml", text).group(0)
         by_hand = subprocess.Popen(
             restart.replace(TOP + "/", "").split(), cwd=TOP, stdin=subprocess.DEVNULL,
             stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL,
         )
         # The other nodes may still list the killed process as alive.
         until(lambda: get(21082, "shop.example.com", "/api").status == 200, "r2 serves again", 20)
-        until(lambda: re.search(r"r2\s.*alive", run(f"{server}; build/release/skeinctl cluster").stdout),
+        until(lambda: re.search(r"r2\s.*alive", run(f"{server}; build/quick/skeinctl cluster").stdout),
               "r2 is back", 20)
     finally:
         if ending == signal.SIGINT:
@@ -93,6 +90,26 @@ def test_up_kill_restart_and_end(tmp_path, ending):
     assert "run.sh: line" not in log.read_text(), "the shell speaks for itself"
     assert code == (130 if ending == signal.SIGINT else 143)
     assert not _of_this_run(), "processes are left behind"
+
+
+def test_the_tour_of_the_readme(tmp_path):
+    with open(os.path.join(TOP, "README.md"), encoding="utf-8") as file:
+        tour = re.search(r"## Try a cluster.*?```sh\n(.*?)```", file.read(), re.S)[1]
+    # A reader takes longer between two commands than a change takes to spread, or a killed node to end.
+    helpers = ('curl() { command curl -sf --retry 20 --retry-all-errors --retry-delay 1 "$@"; }\n'
+               'pgrep() { command pgrep -P "$DEMO" "$@"; }\n'
+               'kill() { builtin kill "$@"; tail -s 0.05 --pid "$2" -f /dev/null; }\n')
+    log = tmp_path / "out"
+    with open(log, "wb") as out, subprocess.Popen([os.path.join(TOP, "deploy/run.sh")], stdout=out) as demo:
+        try:
+            until(lambda: "Ctrl-C" in log.read_text(), "the cluster is up", 120)
+            subprocess.run(["bash", "-ec", helpers + tour], cwd=TOP, stdout=out, check=True,
+                           env={**os.environ, "DEMO": str(demo.pid)})
+            assert re.search(r"^web-\d$", log.read_text(), re.M)
+            until(lambda: get(21082, "shop.example.com").status == 200 and get(21082, "blog.example.com").status == 404,
+                  "r2 has caught up", 20)
+        finally:
+            demo.terminate()
 
 
 def test_taken_port_is_named(tmp_path):

@@ -65,7 +65,7 @@ def test_missing_packages_are_installed_through_sudo_into_a_redirected_log(clone
 def test_demo_runs_without_root(clone):
     for program in (SKEIND, SKEINCTL):
         shutil.copy(program, clone / "stubs")
-    stub(clone, "cmake", "mkdir -p build/release && ln -sf $PWD/stubs/skein* build/release")
+    stub(clone, "cmake", "mkdir -p build/quick && ln -sf $PWD/stubs/skein* build/quick")
     with private_network():
         for sudo in (True, False):
             result = shell(clone, "deploy/run.sh --once", sudo)
