@@ -67,7 +67,8 @@ class Systemd:
         }))
 
     def run(self, *command):
-        result = subprocess.run(["nsenter", "--all", "--target", self._init[0], *command],
+        # Without --root, tests that run in a chroot would get the machine's files, and with them its systemd.
+        result = subprocess.run(["nsenter", "--all", "--root", "--wd", "--target", self._init[0], *command],
                                 capture_output=True, text=True, timeout=20 * SLOW, check=False)
         assert result.returncode == 0, f"{command}: {result.stdout}{result.stderr}"
         return result.stdout.strip()
