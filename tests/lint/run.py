@@ -3,6 +3,7 @@
 
 C goes through clang-tidy (source also with -Wconversion), Python through flake8 and mypy, shell through
 shellcheck, and JavaScript through eslint and tsc --checkJs. A missing tool is a failure.
+A C file that passed is checked again only when one of its inputs changes; see cache.py.
 """
 
 import argparse
@@ -12,6 +13,9 @@ import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+
+sys.dont_write_bytecode = True
+from cache import PassedChecks  # noqa: E402
 
 HERE = Path(__file__).resolve().parent
 TOP = HERE.parent.parent
@@ -72,7 +76,7 @@ def findings(command, files):
         return [f"{command[0]} is not installed"]
     reported = list(DIAGNOSTIC.finditer(run.stdout))
     if (command[0] == "clang-tidy" and run.returncode == 0) or (command[0] == "tsc" and reported):
-        wanted = {(TOP / path).resolve() for path in files}
+        wanted = {(TOP / path).resolve() for path in files} if reported else set()
         return [match[0] for match in reported if (TOP / match[1]).resolve() in wanted]
     return [run.stdout or f"{command[0]} exited with {run.returncode}"] if run.returncode else []
 
@@ -83,8 +87,17 @@ def main():
     parser.add_argument("files", nargs="*", help="check these instead of all new files")
     args = parser.parse_args()
     files = args.files or new_files()
+    passed = PassedChecks(TOP, TOP / args.build, files)
+
+    def check(command):
+        stamp = passed.stamp(command) if command[0] == "clang-tidy" else None
+        lines = [] if stamp and stamp.exists() else findings(command, files)
+        if stamp and not lines:
+            stamp.touch()
+        return lines
+
     with ThreadPoolExecutor(os.cpu_count()) as pool:
-        results = pool.map(lambda command: findings(command, files), commands(files, args.build))
+        results = pool.map(check, commands(files, args.build))
         found = sorted({line for lines in results for line in lines})
     print(*found, f"lint: {len(files)} files, {len(found)} findings", sep="\n")
     return 1 if found else 0

@@ -31,3 +31,14 @@ def test_linter(tmp_path, name, clean, faulty, finding):
     assert result.returncode == 0, result
     result = lint(faulty)
     assert result.returncode == 1 and finding in result.stdout, result
+
+
+def test_a_file_that_passed_is_checked_again_when_a_nested_include_changes(tmp_path):
+    (tmp_path / "compile_commands.json").write_text(
+        json.dumps([{"directory": str(tmp_path), "file": "a.c", "command": f"cc -c {tmp_path}/a.c"}]))
+    (tmp_path / "a.c").write_text('#include "b.h"\nnumber f(long n) { return n; }\n')
+    (tmp_path / "b.h").write_text('#include "c.h"\n')
+    for kind, code in (("long", 0), ("short", 1), ("short", 1), ("long", 0)):
+        (tmp_path / "c.h").write_text(f"typedef {kind} number;\n")
+        assert subprocess.run([RUN, "--build", tmp_path, tmp_path / "a.c"]).returncode == code
+        assert len(list((tmp_path / "lint-passed").iterdir())) == 1
