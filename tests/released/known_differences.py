@@ -1,0 +1,21 @@
+"""A pytest plugin that expects the tests of differences.txt to fail. An entry whose test passes fails the run."""
+
+from pathlib import Path
+
+import pytest
+
+
+def read_differences():
+    lines = Path(__file__).with_name("differences.txt").read_text().splitlines()
+    entries = "\n".join(line for line in lines if not line.startswith("#")).strip().split("\n\n")
+    reasons = {name: " ".join(reason.split()) for name, _, reason in (entry.partition("\n") for entry in entries)}
+    return {name: reason for name, reason in reasons.items() if name}
+
+
+@pytest.hookimpl(tryfirst=True)  # before any test is deselected
+def pytest_collection_modifyitems(items):
+    tests = {item.nodeid.removeprefix("tests/process/").partition("@")[0]: item for item in items}
+    for name, reason in read_differences().items():
+        if name not in tests or not reason:
+            raise pytest.UsageError(f"differences.txt: {name} is no test of the release, or has no reason")
+        tests[name].add_marker(pytest.mark.xfail(reason=reason, strict=True, raises=AssertionError))

@@ -1,0 +1,51 @@
+#!/usr/bin/python3
+"""Runs the process tests of the latest release, unchanged, against the binaries in SKEIN_BIN.
+
+The tests get the manual and the support code of their own release. Only those that differences.txt lists may fail.
+With SKEIN_LONG=1, their long tests run too. Arguments go to pytest.
+"""
+
+import os
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+HERE = Path(__file__).resolve().parent
+sys.path.insert(0, str(HERE.parent))
+
+from support import releases  # noqa: E402
+from support.cluster import BIN, TOP  # noqa: E402
+
+# What tests/run.sh installs, and the builds of earlier releases.
+SHARED = ("aioquic", "http-cache-tests", "oidc-provider", "otlp", "releases")
+NO_TEST_SELECTED = 5
+
+
+def check_out():
+    tree = Path(TOP, "build/released")
+    shutil.rmtree(tree, ignore_errors=True)
+    (tree / "build").mkdir(parents=True)
+    releases.extract(releases.LATEST, tree)
+    for name in SHARED:
+        (tree / "build" / name).symlink_to(tree.parent / name)
+    if os.environ.get("SKEIN_LONG"):  # the copy has no history to build them from
+        for version in (releases.FIRST, releases.SECOND):
+            for program in ("skeind", "skeinctl"):
+                releases.program_of(version, program)
+    return tree
+
+
+def main():
+    tree = check_out()
+    # test_deploy.py builds the sources beside it, so it would not run the current binaries.
+    pytest = [sys.executable, "-m", "pytest", "-q", "-rfEsx", "-p", "known_differences", "tests/process",
+              "--ignore=tests/process/test_deploy.py", *sys.argv[1:]]
+    env = {"SKEIN_TEST_SLOW": "3", **os.environ, "SKEIN_BIN": BIN, "PYTHONPATH": str(HERE)}
+    codes = {subprocess.run([*pytest, *selection], cwd=tree, env=env, check=False).returncode for selection in (
+        ["-m", "not alone", "-n", str(len(os.sched_getaffinity(0)) + 3), "--dist", "loadgroup"], ["-m", "alone"])}
+    return 0 if codes - {NO_TEST_SELECTED} == {0} else 1
+
+
+if __name__ == "__main__":
+    sys.exit(main())
