@@ -1,13 +1,15 @@
 #!/usr/bin/env bash
 #
-# Every test, by one command: installs what the tests need (as root), builds, and runs them section
-# by section. The first section that fails ends the run; a summary with times closes it either way.
+# Installs what the tests need, makes one quick build, and runs the structure, unit and process tests.
+# It needs root, and uses sudo to become root. The first section that fails ends the run; a summary
+# with times closes it either way.
 #
-#   --quick     gcc release build only: unit tests, structure, processes, deploy
-#   --long      also fuzzes each target for SKEIN_FUZZ_SECONDS (default 60), runs testssl.sh,
-#               runs tests under TSan, corpora under valgrind and all simulations under ASan,
-#               installs on bare Debian systems, runs the image and the chart under a kubelet,
-#               builds with clang and for arm64, simulates more seeds and measures line coverage
+#   --quick     the same as no option
+#   --ci        adds sanitizers, lint, the release build and its gates, Kubernetes, failover and an
+#               upgrade from the latest release
+#   --long      adds to --ci: slow tests, the latest release's own tests, fuzzing of each target for
+#               SKEIN_FUZZ_SECONDS (default 60), testssl.sh, valgrind, the simulator's mutants and
+#               more seeds, bare Debian systems, a kubelet, clang, arm64 and line coverage
 #   --no-skips  a section in which a test was skipped fails the run
 set -u -o pipefail
 cd "$(dirname "$0")/.." || exit 1
@@ -15,33 +17,57 @@ top=$PWD
 # shellcheck source=deploy/packages.sh
 . deploy/packages.sh
 
-mode=full
+mode=quick
 no_skips=
 for arg in "$@"; do
     case $arg in
     --quick) mode=quick ;;
+    --ci) mode=ci ;;
     --long) mode=long ;;
     --no-skips) no_skips=1 ;;
     -h | --help)
-        sed -n '3,11s/^# \{0,1\}//p' "$0"
+        sed -n '3,/^set/s/^# \{0,1\}//p' tests/run.sh
         exit 0
         ;;
     *)
-        echo "usage: tests/run.sh [--quick|--long] [--no-skips]" >&2
+        echo "usage: tests/run.sh [--quick|--ci|--long] [--no-skips]" >&2
         exit 64
         ;;
     esac
 done
 
+if [ "$(id -u)" != 0 ]; then
+    echo "tests/run.sh: the tests create namespaces, so they need root" >&2
+    command -v sudo >/dev/null || exit 1
+    exec sudo "$top/tests/run.sh" "$@"
+fi
+PATH=$PATH:/usr/sbin:/sbin # su without a login keeps the user's PATH
+
+export PYTHONPYCACHEPREFIX=$top/build/pycache
+unset PYTHONDONTWRITEBYTECODE
 [ $mode != long ] || export SKEIN_LONG=1 # more seeds of the chaos tests
 python=/usr/bin/python3
 logs=build/test-logs
 mkdir -p $logs
+: >$logs/skipped.log
 skipped=0
 background=
 jobs=$(nproc)
 summary=()
 started=$SECONDS
+
+# Names the tests that did not run, and how to run them. pytest writes "SKIPPED [COUNT] PLACE: REASON".
+report_omissions() {
+    sed -E 's/^SKIPPED \[([0-9]+)\] [^ ]+: /\1 /; s/^SKIPPED:? */1 /' $logs/skipped.log |
+        awk '{ n = $1; $1 = ""; count[$0] += n } END { for (why in count) print "Skipped " count[why] ":" why }'
+    [ $mode != quick ] || cat <<END
+Not run: sanitizers, lint, the release gates, Kubernetes, failover and the upgrade from the latest release.
+  tests/run.sh --ci adds them. Its Kubernetes tests need kube-apiserver, etcd, kubectl and helm, which it
+  installs with micromamba, or takes from the folder in SKEIN_KUBE_BIN.
+END
+    command -v micromamba >/dev/null ||
+        echo "To get micromamba, see https://mamba.readthedocs.io/ and put it into /usr/local/bin."
+}
 
 finish() {
     local result=$?
@@ -51,6 +77,7 @@ finish() {
     echo
     echo "---- summary ($mode) ----"
     [ ${#summary[@]} = 0 ] || printf '%s\n' "${summary[@]}"
+    report_omissions
     if [ $result = 0 ] && [ $skipped != 0 ]; then
         echo "tests/run.sh: nothing failed in $((SECONDS - started)) s, but $skipped sections skipped tests"
     elif [ $result = 0 ]; then
@@ -73,8 +100,8 @@ section() {
     "$@" | tee $logs/section.log || status=$?
     if [ $status != 0 ]; then
         outcome="FAILED ($status)"
-    elif grep -aq '^SKIPPED' $logs/section.log; then
-        outcome=$(grep -am1 '^SKIPPED' $logs/section.log)
+    elif grep -a '^SKIPPED' $logs/section.log >>$logs/skipped.log; then
+        outcome='SKIPPED some tests'
         skipped=$((skipped + 1))
         [ -z "$no_skips" ] || status=1
     fi
@@ -82,18 +109,26 @@ section() {
     [ $status = 0 ] || exit 1
 }
 
-pytest() { PYTHONDONTWRITEBYTECODE=1 $python -m pytest -q -rfEs -p no:cacheprovider "$@"; }
+# Each test has its own timeout (conftest.py). This one also covers pytest's start and exit.
+pytest() {
+    local limit=1h
+    [ $mode != long ] || limit=8h
+    timeout --foreground -k 30 $limit $python -m pytest -q -rfEs "$@"
+}
 
-# build PRESET [TARGET...]: quiet unless it fails. Warnings are errors.
+# build PRESET [TARGET...]: prints only its progress, unless it fails. Warnings are errors.
 build() {
     local log=$logs/build-$1.log preset=$1 faster=()
     shift
-    # Line tables are enough for a sanitizer's report.
-    [ "$preset" = release ] || faster=(-DCMAKE_C_FLAGS_DEBUG=-g1)
-    if { cmake --preset "$preset" -DSKEIN_TESTS=ON -DSKEIN_WERROR=ON "${faster[@]}" &&
-        cmake --build --preset "$preset" -j "$jobs" ${1:+--target "$@"}; } >"$log" 2>&1; then
-        tail -1 "$log"
-    else
+    # Line tables are enough for a sanitizer's report. -Og saves more time in the tests than it costs.
+    case $preset in
+    quick) faster=('-DCMAKE_C_FLAGS_QUICK=-Og -g1') ;;
+    release) ;;
+    *) faster=(-DCMAKE_C_FLAGS_DEBUG=-g1) ;;
+    esac
+    if ! { cmake --preset "$preset" -DSKEIN_TESTS=ON -DSKEIN_WERROR=ON "${faster[@]}" \
+        -DCMAKE_C_COMPILER_LAUNCHER="$(command -v ccache)" &&
+        cmake --build --preset "$preset" -j "$jobs" ${1:+--target "$@"}; } 2>&1 | tee "$log" | build_progress; then
         grep -E -A12 'error:|FAILED|Error' "$log" | head -80
         echo "the whole log: $log"
         return 1
@@ -104,7 +139,7 @@ build() {
 unit() {
     local preset=$1
     shift
-    ctest --preset "$preset" -j "$jobs" --no-tests=error "$@" || return
+    ctest --preset "$preset" -j $((jobs + 1)) --no-tests=error "$@" || return
     sed -n 's/^\[ *SKIPPED *\]/SKIPPED/p' "build/$preset/Testing/Temporary/LastTest.log"
 }
 
@@ -113,7 +148,8 @@ processes() {
     SKEIN_BIN=$top/build/$1 SKEIN_TEST_SLOW=$2 pytest --durations=10 tests/process -m "$3" "${@:4}"
 }
 # Most tests wait more than they work, so more run at a time than there are processors.
-parallel=(-n $((jobs + 2)) --dist loadgroup)
+# The tests of one file go to one process, so that they share its nodes.
+parallel=(-n $((jobs + 4)) --dist loadfile)
 
 # start_background COMMAND...: runs at the lowest priority, in the time that the tests spend waiting.
 start_background() {
@@ -134,6 +170,16 @@ finish_background() {
     section "$1" background_result $result
 }
 background_result() { cat $logs/background.log && return "$1"; }
+
+asan_and_latest_release() { build asan && PYTHONPATH=tests $python -m support.releases | tail -20; }
+
+build_tsan() {
+    local targets=(skeind skeinctl proxy_driver disk_faults)
+    [ $mode != long ] || targets+=(threaded_tests)
+    build tsan "${targets[@]}"
+}
+
+tsan_and_static_checks() { build_tsan && static_checks; }
 
 static_checks() { build clang proto && lint; } # clang-tidy needs the generated headers
 
@@ -232,14 +278,6 @@ packages() {
     PACKAGES_LOG=$logs/packages.log packages_need "${names[@]}"
 }
 
-# The default run executes most process tests once, under ASan. The release build gets those that ASan
-# cannot run or measure, and the smoke tests. --quick and --long run all of them on the release build.
-release_processes='not alone' release_kubernetes='' release_only='^sim_(mutant|larger)'
-if [ $mode = full ]; then
-    release_processes='not alone and (timing or smoke or memory)' release_kubernetes=timing
-    release_only='^sim_(mutant|larger|hostile|forgetful|of_|walled|ready)'
-fi
-
 section packages packages
 section "OpenID provider" npm_package oidc-provider 8.8.1 # version 9 needs a newer Node.js than Debian 12 has
 section "HTTP cache tests" npm_package http-cache-tests 0.4.5
@@ -250,29 +288,45 @@ if [ $mode = long ]; then
     PATH=$PATH:$top/build/recipes/bin
 fi
 section structure pytest tests/structure tests/cov
-section "build release" build release
-[ $mode = quick ] || start_background build asan
-section "unit tests" unit release
-section processes processes release 2 "$release_processes" "${parallel[@]}"
-if [ $mode != quick ]; then
-    section kubernetes kubernetes release 3 "$release_kubernetes"
-    finish_background "build asan+ubsan"
-    start_background static_checks
-    section "unit tests, asan+ubsan" unit asan -E "$release_only"
-    section "proxycheck, asan+ubsan" proxycheck asan
-    section "processes, asan+ubsan" processes asan 4 'not alone and not timing' "${parallel[@]}"
-    section "kubernetes, asan+ubsan" kubernetes asan 4 'not timing'
-    section "simulator, 40 seeds" simulate 1 40 --nodes 20 --loss 0.2
-    finish_background lint
-    section "one at a time, asan+ubsan" processes asan 4 'alone and not timing'
+if [ $mode = quick ]; then
+    section build build quick
+    section "unit tests" unit quick -E '^sim_mutant'
+    section processes processes quick 3 'not alone and not optimized and not old_release' "${parallel[@]}"
+    section "processes, one at a time" processes quick 3 'alone and not optimized'
+    section "deploy/run.sh --once" scripts
+    exit
 fi
+
+# --ci executes most process tests once, under ASan. The release build gets those that ASan cannot run
+# or measure, and the smoke tests. --long runs all of them on both builds.
+release_processes='not alone and not old_release' release_kubernetes='' release_only='^sim_(mutant|larger)'
+if [ $mode = ci ]; then
+    release_processes+=' and (timing or smoke or memory)' release_kubernetes=timing
+    release_only='^sim_(mutant|larger|hostile|forgetful|of_|walled|ready)'
+fi
+
+section "deploy/run.sh --once" scripts
+section "build release" build release
+start_background asan_and_latest_release
+section "unit tests" unit release
+section processes processes release 3 "$release_processes" "${parallel[@]}"
+section kubernetes kubernetes release 3 "$release_kubernetes"
+finish_background "build asan, latest release"
+start_background tsan_and_static_checks
+section "upgrade from latest release" processes release 3 old_release
+section "unit tests, asan+ubsan" unit asan -E "$release_only"
+section "proxycheck, asan+ubsan" proxycheck asan
+section "processes, asan+ubsan" processes asan 4 'not alone and not timing' "${parallel[@]}"
+section "kubernetes, asan+ubsan" kubernetes asan 4 'not timing'
+section "simulator, 40 seeds" simulate 1 40 --nodes 20 --loss 0.2
+finish_background "build tsan, lint"
+section "processes, tsan" processes tsan 6 'smoke and not alone and not timing' "${parallel[@]}"
+section "one at a time, tsan" processes tsan 6 'smoke and alone and not timing'
+section "one at a time, asan+ubsan" processes asan 4 'alone and not timing'
 section "processes, one at a time" processes release 2 alone
 section "virtual addresses" net release
-section "deploy/run.sh --once" scripts
 if [ $mode = long ]; then
-    section "build tsan" build tsan skeind skeinctl proxy_driver disk_faults threaded_tests
-    section "processes, tsan" processes tsan 6 'smoke and not alone and not timing' "${parallel[@]}"
-    section "one at a time, tsan" processes tsan 6 'smoke and alone and not timing'
+    section "tests of the latest release" env -u SKEIN_LONG SKEIN_BIN=build/release tests/released/run.py
     section "unit tests, tsan" unit tsan -L threaded
     section proxycheck proxycheck release
     section "proxycheck, non-owner" proxycheck release --non-owner

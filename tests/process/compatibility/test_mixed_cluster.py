@@ -15,7 +15,7 @@ from support.ports import free_port
 from support.upgrade import Generations, install, start_installed
 from support.wait import until
 
-pytestmark = [pytest.mark.long, pytest.mark.timing]
+pytestmark = pytest.mark.timing
 HOSTS = [f"h{i}.test" for i in range(12)]
 
 
@@ -53,9 +53,12 @@ def check_cluster(cluster, port, step):
           "the versions agree on the owners")
 
 
-@pytest.mark.parametrize("version, size", [(releases.FIRST, 3), (releases.SECOND, 8)])
+@pytest.mark.parametrize("version, size", [
+    pytest.param(releases.LATEST, 3, marks=pytest.mark.old_release),
+    *(pytest.param(*case, marks=pytest.mark.long)
+      for case in ((releases.FIRST, 3), (releases.SECOND, 8), (releases.THIRD, 8)))])
 def test_rolling_upgrade(tmp_path, show, version, size):
-    """Every other node of 0.2 upgrades in place. The rest restart."""
+    """Every other node upgrades in place, which 0.1 cannot do. The rest restart."""
     released, sent = releases.skeind_of(version), 0
     cluster, port = Cluster(tmp_path, size, workers=1), free_port()
     with contextlib.ExitStack() as stack:
@@ -70,11 +73,12 @@ def test_rolling_upgrade(tmp_path, show, version, size):
             *(route(host.split(".")[0], host, "web", tls={"termination": "Edge", "insecure": "Allow"})
               for host in HOSTS)))
         check_cluster(cluster, port, "released")
+        assert {member["version"] for member in cluster[0].api.cluster()["members"]} == {version}
         for number, node in enumerate(cluster):
             others = [other.http_port for other in cluster if other is not node]
             with contextlib.ExitStack() as running:
                 loads = [running.enter_context(client.Load(others, host, clients=2, pause=0.05)) for host in HOSTS]
-                if version == releases.SECOND and number % 2:
+                if version != releases.FIRST and number % 2:
                     install(node)
                 else:
                     node.stop()
@@ -90,6 +94,7 @@ def test_rolling_upgrade(tmp_path, show, version, size):
         show(f"{size} nodes from {version}: none of {sent} requests was lost")
 
 
+@pytest.mark.long
 def test_in_place_downgrade_fails_safely(tmp_path, released):
     cluster = Cluster(tmp_path, 1)
     try:
@@ -115,6 +120,7 @@ def fixture_mixed(tmp_path, released):
         cluster.stop()
 
 
+@pytest.mark.long
 def test_new_features_wait_for_the_last_upgrade(mixed):
     new, old = mixed
     features = {
@@ -144,6 +150,7 @@ def test_new_features_wait_for_the_last_upgrade(mixed):
     new.api.apply(documents(*features.values()), "?dryRun=true")
 
 
+@pytest.mark.long
 def test_the_first_release_serves_objects_with_new_metadata(mixed, make_origin):
     new, old = mixed
     token = new.ctl("token", "create", "--role", "editor", "-n", "shop", "tenant").stdout.strip()
@@ -160,6 +167,7 @@ def test_the_first_release_serves_objects_with_new_metadata(mixed, make_origin):
     assert new.api.get("backends", "web", "shop")["metadata"]["writtenBy"] == "Tenant"
 
 
+@pytest.mark.long
 def test_a_released_node_that_returns_keeps_restricted_routes_closed(mixed, released, make_origin):
     new, old = mixed
     restricted = {"basic": {"auth": {"basic": {"users": "ann:{PLAIN}pw"}}},
@@ -184,6 +192,7 @@ def test_a_released_node_that_returns_keeps_restricted_routes_closed(mixed, rele
     assert old.api.get("routes", "forward")["spec"]["denyFrom"] == ["192.0.2.0/24"]
 
 
+@pytest.mark.long
 def test_tier_queries_name_a_released_node(mixed):
     new, old = mixed
     nodes = new.api.call("GET", "/v1/traffic", expect=200).json()["nodes"]
