@@ -37,7 +37,8 @@ static const struct feature {
     const char *pattern;   /* fnmatch pattern for a string or an enum name; NULL: any value */
     const char *ignorable; /* fnmatch pattern for the values that older nodes may ignore */
     size_t after; /* if the path ends at a list: the number of elements that older nodes accept */
-    const char *with; /* the path of a boolean that must be true as well, or NULL */
+    const char
+        *with; /* the path of a message or a true boolean that must be set as well, or NULL */
 } features[] = {
     {"0.2.0", "Backend", "allowNamespaces", NULL},
     {"0.2.0", "Backend", "endpoints.backup", NULL},
@@ -312,7 +313,8 @@ static const struct feature {
     {"0.3.0", "Route", "tls.http3", NULL, IGNORABLE},
     {"0.3.0", "Settings", "tls.http3", NULL, IGNORABLE},
     {"0.3.0", "Backend", "protocol", "Udp"},
-    {"0.3.0", "UdpRoute", "", NULL, IGNORABLE}, /* older nodes never read its rows */
+    {"0.3.0", "UdpRoute", "", NULL, IGNORABLE},       /* older nodes never read its rows */
+    {"0.4.0", "Route", "cache", NULL, .with = "waf"}, /* the combination crashes 0.3 */
 };
 
 bool version_is_older(const char *version, const char *other)
@@ -355,7 +357,8 @@ static json_t *spec_to_json(const ProtobufCMessage *message)
 
 static const json_t *if_applicable(const json_t *spec, const struct feature *feature)
 {
-    return feature->with == NULL || json_is_true(value_at(spec, feature->with)) ? spec : NULL;
+    const json_t *other = feature->with != NULL ? value_at(spec, feature->with) : json_true();
+    return json_is_true(other) || json_is_object(other) ? spec : NULL;
 }
 
 static void report(const struct feature *feature, const json_t *use,
@@ -366,6 +369,8 @@ static void report(const struct feature *feature, const json_t *use,
         (void)snprintf(value, sizeof(value), "\"%.80s\" ", json_string_value(use));
     } else if (feature->after != 0) {
         (void)snprintf(value, sizeof(value), "a list of more than %zu elements ", feature->after);
+    } else if (feature->with != NULL) {
+        (void)snprintf(value, sizeof(value), "together with %s ", feature->with);
     }
     fault_field(faults, feature->path[0] != '\0' ? feature->path : NULL,
                 "%srequires Skein %s, but member %s runs %s; upgrade that member first", value,
@@ -466,7 +471,7 @@ static void require_uses(const struct feature *feature, const ProtobufCMessage *
     }
 }
 
-static bool is_true_at(const ProtobufCMessage *message, const char *path)
+static bool is_set_at(const ProtobufCMessage *message, const char *path)
 {
     size_t len = strcspn(path, ".");
     const ProtobufCFieldDescriptor *field = json_find_field(message->descriptor, path, len);
@@ -475,8 +480,10 @@ static bool is_true_at(const ProtobufCMessage *message, const char *path)
     if (count == 0) {
         return false;
     }
-    return path[len] == '\0' ? *(const protobuf_c_boolean *)values != 0
-                             : is_true_at(*(ProtobufCMessage *const *)values, path + len + 1);
+    if (path[len] == '\0') {
+        return field->type == PROTOBUF_C_TYPE_MESSAGE || *(const protobuf_c_boolean *)values != 0;
+    }
+    return is_set_at(*(ProtobufCMessage *const *)values, path + len + 1);
 }
 
 struct requirement object_requirement(const struct kind *kind, const ProtobufCMessage *message)
@@ -486,7 +493,7 @@ struct requirement object_requirement(const struct kind *kind, const ProtobufCMe
     for (size_t i = 0; spec != NULL && i < ARRAY_LEN(features); i++) {
         const struct feature *feature = &features[i];
         if (strcmp(feature->kind, kind->name) == 0 && version_is_older(BASELINE, feature->since) &&
-            (feature->with == NULL || is_true_at(spec, feature->with))) {
+            (feature->with == NULL || is_set_at(spec, feature->with))) {
             require_uses(feature, spec, feature->path, &need);
         }
     }

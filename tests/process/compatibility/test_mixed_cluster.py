@@ -94,6 +94,24 @@ def test_rolling_upgrade(tmp_path, show, version, size):
         show(f"{size} nodes from {version}: none of {sent} requests was lost")
 
 
+@pytest.mark.old_release
+def test_a_route_with_waf_and_cache_does_not_reach_the_release_that_it_crashes(make_cluster, make_origin):
+    new, old = cluster = make_cluster(2)
+    old.program = releases.skeind_of(releases.THIRD)
+    cluster.start()
+    waf = {"backend": "absent", "failOpen": True}
+    both = route("a", "a.test", "web", waf=waf, cache={})
+    for one in ({"waf": waf}, {"cache": {}}):
+        new.api.apply([backend("web", make_origin("web").address), route("a", "a.test", "web", **one)])
+        assert old.get("a.test").status == 200
+        assert "together with waf requires Skein 0.4.0" in new.api.apply(both, expect=422).text
+    old.stop()
+    until(lambda: new.api.call("POST", "/v1/apply", documents(both)).status == 200, "the old node has left")
+    cluster.restart(old).wait_ready()
+    cluster.wait_in_step()
+    assert [node.get("a.test").status for node in cluster] == [200, 503]
+
+
 @pytest.mark.long
 def test_in_place_downgrade_fails_safely(tmp_path, released):
     cluster = Cluster(tmp_path, 1)
