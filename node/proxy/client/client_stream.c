@@ -11,7 +11,7 @@
 
 #include <utlist.h>
 
-enum { TRAILERS_MAX = 64 };
+enum { TRAILERS_MAX = 64, SHORT_DELAY_IDLE_MS = 100, SHORT_DELAY_TOTAL_MS = 1000 };
 
 static const struct client_ops side_ops;
 
@@ -123,11 +123,27 @@ void client_stream_sent(struct client_stream *stream)
     }
     stream->discarding = true;
     client_stream_touch(stream);
+    stream->discard_since_ms = stream->progress_ms;
     stream->discard_until_ms =
         stream->progress_ms + MIN(stream->client_ms, (uint32_t)CLIENT_DISCARD_TOTAL_MS);
     stream->client_ms = MIN(stream->client_ms, (uint32_t)CLIENT_DISCARD_IDLE_MS);
     client_stream_arm(stream);
     pay_owed(stream);
+}
+
+/*
+ * An accepted upload gets almost all the time until its reset. The delay is short where the client
+ * may be waiting for the end: in a duplex stream, and after a status of 300 or above, on which curl
+ * and Go stop sending without ending the request.
+ */
+uint64_t client_stream_delayed_end_ms(const struct client_stream *stream)
+{
+    uint64_t due_ms = stream->progress_ms + stream->client_ms * 9 / 10;
+    if (stream->declined || stream->is_duplex) {
+        due_ms = MIN(due_ms, stream->progress_ms + SHORT_DELAY_IDLE_MS);
+        due_ms = MIN(due_ms, stream->discard_since_ms + SHORT_DELAY_TOTAL_MS);
+    }
+    return due_ms;
 }
 
 void client_stream_abort(struct client_stream *stream, enum stream_error error)
@@ -354,6 +370,7 @@ static void side_head(struct client_side *side, const struct http_message *respo
     bool ends_at_length = head->framing == H1_BODY_LENGTH && response->version != HTTP_2;
     stream->left = ends_at_length ? head->content_length : UINT64_MAX;
     stream->declined = head->status >= 300;
+    stream->is_duplex = stream->announced == UINT64_MAX && !bare && head->framing != H1_BODY_LENGTH;
     send_head(stream, &fields, bare);
     if (UNLIKELY(head->upgrade)) {
         stream_websocket_open(stream);

@@ -23,10 +23,6 @@ enum {
     MUX_GOAWAY_MS = 1000,                     /* between the two GOAWAY frames */
 };
 
-/* How long a delayed end of a response waits for more request data. After a status of 300 or above,
- * curl and Go stop sending without ending the request, and wait for the end of the response. */
-enum { MUX_END_DELAY_MS = 2000, MUX_END_DELAY_DECLINED_MS = 100 };
-
 /*
  * Frames that cause work and carry nothing cost one unit of the flood budget, and streams that end
  * without a response cost much more. Responses and time refill it. When it is empty the connection
@@ -71,6 +67,7 @@ struct client_stream {
     int64_t id;
     uint64_t progress_ms;
     uint64_t start_ns; /* its first byte */
+    uint64_t discard_since_ms;
     uint64_t discard_until_ms;
     uint64_t taken;     /* bytes of the request body so far */
     uint64_t announced; /* the request's Content-Length; UINT64_MAX: none */
@@ -91,6 +88,7 @@ struct client_stream {
     bool charged : 1;    /* counts in the descriptor budget */
     bool discarding : 1; /* the response is sent; the rest of the request is dropped */
     bool is_grpc : 1;    /* set only if the request has a body */
+    bool is_duplex : 1;  /* neither the request body nor the response body has a length */
     bool delays_end : 1; /* the end of the response waits for the end of the request */
 };
 
@@ -141,6 +139,8 @@ void client_stream_end(struct client_stream *stream, struct h2_block *trailers);
 /* The response has been sent, except perhaps for a delayed end. What remains of the request is
  * discarded. Idempotent. */
 void client_stream_sent(struct client_stream *stream);
+/* When the end of a stream with `delays_end` is due, unless more of the request arrives. */
+uint64_t client_stream_delayed_end_ms(const struct client_stream *stream);
 /* Cancels the exchange and resets the stream. */
 void client_stream_abort(struct client_stream *stream, enum stream_error error);
 /* Pauses or resumes the exchange according to the response bytes that wait to be sent. */
@@ -156,9 +156,8 @@ static inline void client_stream_touch(struct client_stream *stream)
 
 static inline uint64_t client_stream_due_ms(const struct client_stream *stream)
 {
-    if (UNLIKELY(stream->delays_end)) { /* always before the reset that stops the upload */
-        uint32_t delay_ms = stream->declined ? MUX_END_DELAY_DECLINED_MS : MUX_END_DELAY_MS;
-        return stream->progress_ms + MIN(stream->client_ms / 2, delay_ms);
+    if (UNLIKELY(stream->delays_end)) {
+        return client_stream_delayed_end_ms(stream);
     }
     return stream->progress_ms + stream->client_ms;
 }

@@ -181,7 +181,7 @@ def test_end_stream_waits_until_the_upload_ends_or_pauses(edge, case):
         peer.until(lambda: stream.pairs and stream.body == body)
         peer.write(stream, bytes(200_000), end=False)
         peer.ping()
-        assert not stream.over or time.monotonic() - began > (1.9 if stream.status < 300 else 0.09)  # the pause
+        assert not stream.over or time.monotonic() - began > (4 if stream.status < 300 else 0.09)  # the pause
         if ends_upload:
             peer.write(stream, b"")
             peer.ping()
@@ -198,18 +198,22 @@ def test_a_grpc_call_ends_with_its_response(edge):
     assert stream.ended and "grpc-status" in stream.fields
 
 
-def test_an_endless_upload_gets_end_stream_before_the_reset(edge):
-    edge.serve("small.test", limits={"bodyBytes": 1000}, timeouts={"client": "1s"})
+@pytest.mark.parametrize("response, timeout", [
+    (EARLY["success"], "1s"), (EARLY["length"], "1m"), (EARLY["trailers"].replace("422", "200"), "1m"),
+], ids=["before-the-reset", "error", "duplex"])
+def test_an_endless_upload_gets_end_stream(edge, response, timeout):
+    edge.handlers["/early"] = lambda wire, _: (wire.send(response), wire.rest())
+    edge.serve("endless.test", timeouts={"client": timeout})
     peer = edge.http2()
-    stream = peer.open(method="POST", host="small.test", end=False)
+    stream = peer.open("/early", "POST", "endless.test", end=False)
 
     def is_over():
         peer.write(stream, bytes(2000), end=False)
         peer.ping()
         return stream.over
 
-    until(is_over, "the response ends although data keeps arriving")
-    assert peer.answer(stream)[0] == 413
+    until(is_over, "the response ends although data keeps arriving", 5)
+    assert peer.answer(stream)[2] == b"no"
 
 
 def test_discarding_a_request_body_has_a_deadline(edge):
