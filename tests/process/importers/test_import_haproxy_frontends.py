@@ -143,12 +143,15 @@ def test_sni_frontends_forward_other_clients_and_merge_loops(site):
         assert outcome(1, **named("other.test", server_name="")) == "c"
 
 
-def test_http_settings_of_a_tcp_frontend_with_http_backends(site):
-    text = f"""{TCP} monitor-uri /up\n unique-id-format id-%ci\n unique-id-header X-Id\n compression algo gzip
+def test_http_settings_of_a_tcp_frontend_with_http_backends(site, monkeypatch):
+    monkeypatch.setattr(site, "ignored_headers", (*site.ignored_headers, "x-id"))  # its value is random
+    text = f"""{TCP} monitor-uri /up\n unique-id-format %[uuid()]\n unique-id-header X-Id
+        compression algo gzip
     backend web\n mode http\n server s @a
     frontend upgraded\n bind @0\n default_backend web\n"""
     with site.both(text, 1) as outcome:
         assert [outcome(0), outcome(0, path="/up")] == ["a", 200]
+        assert all("x-id" in map(str.lower, request[2]) for request in list(site.origins["a"].requests)[-2:])
     text += " option forwardfor\n"
     result = site.run_import(bound(text, [81]))
     assert "Gzip" in result.stdout and "HAProxy 3.0 applies it" in result.stderr

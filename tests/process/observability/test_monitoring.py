@@ -27,7 +27,7 @@ TARGETS = [target for panel in PANELS for target in panel["targets"]]
 SCRAPE_LABELS = {"instance", "job"}
 INTRODUCTION = """# Metrics reference
 
-<!-- Generated from the help texts: SKEIN_UPDATE_DOCS=1 python3 -m pytest tests/process/observability/test_monitoring.py -->
+<!-- Generated from the help texts: SKEIN_UPDATE_DOCS=1 python3 -m pytest tests/process/observability -->
 
 `GET /metrics` returns these metrics. Some appear only while their feature is in use.
 [Observability](../guides/observability.md) explains scraping, label values, series limits and alerts.
