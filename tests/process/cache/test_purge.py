@@ -206,9 +206,13 @@ def test_tokens_purge_only_their_namespace(trio, origin):
     assert "needs the role editor" in node.ctl("purge", "--all", env={"SKEIN_TOKEN": tokens["viewer"]}).stderr
     assert hits(trio, theirs, path) == hits(trio, mine, path) == [path]
 
-    records = [item for item in node.api.call("GET", "/v1/audit?limit=50").json()["items"]
-               if item["path"].startswith("/v1/purge")]
-    assert {("editor", 200), ("editor", 403), ("viewer", 403)} <= {(item["user"], item["status"]) for item in records}
+    def audited():
+        found = [item for item in node.api.call("GET", "/v1/audit?limit=50").json()["items"]
+                 if item["path"].startswith("/v1/purge")]
+        assert {("editor", 200), ("editor", 403), ("viewer", 403)} <= {(item["user"], item["status"]) for item in found}
+        return found
+
+    records = until(audited, "the audit trail has the purges")
     assert [{"action": "purged", "kind": "URL", "id": f"mine/{theirs}/a"}] in [item.get("changes") for item in records]
     ctl(node, f"{theirs}{path}")
     assert hits(trio, theirs, path) == []

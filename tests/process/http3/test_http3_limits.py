@@ -105,8 +105,10 @@ def test_retry_under_load(start, own):
 def test_a_burst_of_handshakes_is_served_in_turn(start, own):
     driver, _ = start()
     os.kill(driver.process.pid, signal.SIGSTOP)
-    links = [own(quic.Connection(driver.https_port)) for _ in range(20)]
-    os.kill(driver.process.pid, signal.SIGCONT)
+    try:
+        links = [own(quic.Connection(driver.https_port)) for _ in range(20)]
+    finally:
+        os.kill(driver.process.pid, signal.SIGCONT)
     assert [link.established().retries for link in links] == [0] * 20
 
 
