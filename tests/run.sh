@@ -42,6 +42,7 @@ if [ "$(id -u)" != 0 ]; then
     exec sudo "$top/tests/run.sh" "$@"
 fi
 PATH=$PATH:/usr/sbin:/sbin # su without a login keeps the user's PATH
+ulimit -Sn 20000 2>/dev/null || ulimit -Sn hard # a login or sudo allows only 1,024 open files
 
 export PYTHONPYCACHEPREFIX=$top/build/pycache
 unset PYTHONDONTWRITEBYTECODE
@@ -229,6 +230,11 @@ npm_package() {
         npm install --prefix "build/$1" --no-audit --no-fund --ignore-scripts --save-exact "$1@$2"
 }
 
+other_programs() {
+    # Version 9 of the provider needs a newer Node.js than Debian 12 has.
+    npm_package oidc-provider 8.8.1 && npm_package http-cache-tests 0.4.5 && otlp_schema && http3_client
+}
+
 kubelet() { kubernetes_programs && tests/kubelet/run.py; }
 
 # proxycheck PRESET [OPTION...]: the black-box suite, against the node of that build.
@@ -279,10 +285,7 @@ packages() {
 }
 
 section packages packages
-section "OpenID provider" npm_package oidc-provider 8.8.1 # version 9 needs a newer Node.js than Debian 12 has
-section "HTTP cache tests" npm_package http-cache-tests 0.4.5
-section "OTLP schema" otlp_schema
-section "HTTP/3 client" http3_client
+section "other programs" other_programs
 if [ $mode = long ]; then
     section "programs for recipes" recipe_programs
     PATH=$PATH:$top/build/recipes/bin
@@ -291,7 +294,8 @@ section structure pytest tests/structure tests/cov
 if [ $mode = quick ]; then
     section build build quick
     section "unit tests" unit quick -E '^sim_mutant'
-    section processes processes quick 3 'not alone and not optimized and not old_release' "${parallel[@]}"
+    section processes processes quick 3 'not alone and not optimized and not old_release' \
+        "${parallel[@]}" -n $((jobs + 6)) # without sanitizers, they wait even more
     section "processes, one at a time" processes quick 3 'alone and not optimized'
     section "deploy/run.sh --once" scripts
     exit

@@ -53,6 +53,10 @@ void sandbox_enter(void)
         _exit(EXIT_SKIPPED);
     }
     struct __user_cap_header_struct header = {.version = _LINUX_CAPABILITY_VERSION_3};
-    struct __user_cap_data_struct none[_LINUX_CAPABILITY_U32S_3] = {0};
-    ASSERT(syscall(SYS_capset, &header, none) == 0);
+    struct __user_cap_data_struct held[_LINUX_CAPABILITY_U32S_3] = {0};
+    struct __user_cap_data_struct kept[_LINUX_CAPABILITY_U32S_3] = {0};
+    ASSERT(syscall(SYS_capget, &header, held) == 0);
+    /* Under sudo, the corpus may be in another user's private home folder. */
+    kept[0].effective = kept[0].permitted = held[0].permitted & (1U << CAP_DAC_READ_SEARCH);
+    ASSERT(syscall(SYS_capset, &header, kept) == 0);
 }

@@ -7,8 +7,9 @@
 
 /*
  * Moves the process into a network namespace that has only loopback, mounts an empty /run, which
- * also hides the sockets of local resolvers, and drops all capabilities. Call it before the first
- * thread starts. If the system refuses, the process reports that it is skipped and exits with 77.
+ * also hides the sockets of local resolvers, and drops all capabilities except reading files. Call
+ * it before the first thread starts. If the system refuses, the process reports that it is skipped
+ * and exits with 77.
  */
 void sandbox_enter(void);
 

@@ -17,6 +17,12 @@ pytestmark = [
 ]
 
 
+@pytest.fixture(autouse=True)
+def one_user(monkeypatch):
+    """Under sudo, the script would continue as the calling user, who cannot stop a node that the test starts."""
+    monkeypatch.delenv("SUDO_UID", raising=False)
+
+
 def _of_this_run():
     """Processes that use files of build/run."""
     found = []
@@ -102,7 +108,8 @@ def test_the_tour_of_the_readme(tmp_path):
     log = tmp_path / "out"
     with open(log, "wb") as out, subprocess.Popen([os.path.join(TOP, "deploy/run.sh")], stdout=out) as demo:
         try:
-            until(lambda: "Ctrl-C" in log.read_text(), "the cluster is up", 120)
+            until(lambda: "Ctrl-C" in log.read_text() or demo.poll() is not None, "the cluster is up", 120)
+            assert demo.poll() is None, log.read_text()
             subprocess.run(["bash", "-ec", helpers + tour], cwd=TOP, stdout=out, check=True,
                            env={**os.environ, "DEMO": str(demo.pid)})
             assert re.search(r"^web-\d$", log.read_text(), re.M)
