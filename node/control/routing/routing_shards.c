@@ -146,6 +146,18 @@ static void enqueue(struct routing_shards *sharding, struct host *host, enum pla
 
 /* ---- one host ---- */
 
+/* In mode Refuse, only owners serve. */
+static bool allows_demand(const struct routing_shards *sharding, uint64_t mask, bool owned)
+{
+    return owned || shards_forwarding(&sharding->shards, mask) != 0;
+}
+
+static void end_demand(struct routing_shards *sharding, uint64_t *demand_ms)
+{
+    *demand_ms = 0;
+    sharding->expired_total++;
+}
+
 static void set_active(struct routing *routing, struct host *host, bool active)
 {
     struct routing_shards *sharding = &routing->sharding;
@@ -213,6 +225,9 @@ static bool settle_place(struct routing *routing, struct host *host, bool known)
     place->mask = mask;
     place->print = print;
     place->owned = owns || sharding->shards.count == 0 || routing->live != NULL;
+    if (place->demand_ms != 0 && !allows_demand(sharding, mask, place->owned)) {
+        end_demand(sharding, &place->demand_ms);
+    }
     return changed;
 }
 
@@ -297,6 +312,9 @@ static void decide_port(struct routing *routing, struct tcp_claims *claims)
     place->owned =
         sharding->shards.count == 0 ||
         shards_own(&sharding->shards, place->mask, port_place_key(claims->key), sharding->self);
+    if (place->demand_ms != 0 && !allows_demand(sharding, place->mask, place->owned)) {
+        end_demand(sharding, &place->demand_ms);
+    }
     DL_FOREACH (claims->routes, route) {
         tcp_route_activate(routing, route,
                            (place->owned || place->demand_ms != 0) &&
@@ -606,8 +624,7 @@ static void expire_demands(struct routing *routing, uint64_t now_ms)
     HASH_ITER (hh, routing->hosts, host, next) {
         struct host_place *place = host->place;
         if (place != NULL && place->demand_ms != 0 && now_ms >= place->demand_ms) {
-            place->demand_ms = 0;
-            sharding->expired_total++;
+            end_demand(sharding, &place->demand_ms);
             mark_host(routing, host);
         }
     }
@@ -615,8 +632,7 @@ static void expire_demands(struct routing *routing, uint64_t now_ms)
     HASH_ITER (hh, routing->tcp.claims, claims, next_claims) {
         struct port_place *place = claims->place;
         if (place != NULL && place->demand_ms != 0 && now_ms >= place->demand_ms) {
-            place->demand_ms = 0;
-            sharding->expired_total++;
+            end_demand(sharding, &place->demand_ms);
             tcp_claims_mark(routing, claims);
         }
     }
@@ -722,6 +738,9 @@ static int demand_host(struct routing *routing, struct host *host)
     if (place == NULL) {
         return host->served && !host->marked ? RC_OK : RC_AGAIN;
     }
+    if (!allows_demand(sharding, place->mask, place->owned)) {
+        return RC_NOT_FOUND;
+    }
     bool was_active = place->active && !host->marked;
     sharding->demanded_total += place->demand_ms == 0;
     place->demand_ms = time_mono_ms() + SHARD_DEMAND_MS;
@@ -756,7 +775,8 @@ int routing_demand_tcp(struct routing *routing, uint32_t port_key)
     if (place == NULL || (place->set == NULL && claims->open && !claims->marked)) {
         return RC_OK;
     }
-    if (!route_is_selected(routing, place->mask)) {
+    if (!route_is_selected(routing, place->mask) ||
+        !allows_demand(sharding, place->mask, place->owned)) {
         return RC_NOT_FOUND;
     }
     sharding->demanded_total += place->demand_ms == 0;

@@ -149,13 +149,12 @@ enum reason exchange_prepare_forward(struct exchange *exchange,
 {
     struct worker *worker = exchange->worker;
     const struct rule *rule = exchange->rule;
-    bool here = request->arrival != ARRIVED_DIRECTLY;
     exchange->crash_subject = 0;
     crash_attribute(0);
     if (exchange->retold) {
         return REASON_NO_ENDPOINT; /* it was to be served here, and is not */
     }
-    if (rule->forward_refuse && !here) {
+    if (rule->forward_refuse) {
         forwarding_count(rule->forward, worker->io.idx, FORWARD_REFUSED, HOP_HTTP);
         return REASON_WRONG_NODE;
     }

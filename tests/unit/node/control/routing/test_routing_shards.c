@@ -198,6 +198,10 @@ static void demands_are_served(void **state)
     set_members(world, 3, 4); /* a change elsewhere leaves it */
     settle(world);
     assert_int_equal(rules_of("a.test"), 1);
+    put(world, "kind: Shard\nmetadata: {name: s}\nspec: {nodeSelector: zone=b, mode: Refuse}");
+    settle(world);
+    assert_int_equal(rules_of("a.test"), 0);
+    assert_int_equal(routing_demand_host(world->routing, "a.test"), RC_NOT_FOUND);
 }
 
 static void nobody_owns(void **state)
@@ -275,6 +279,10 @@ static void ports_follow(void **state)
     assert_true(fake_port(9000)->open);
     assert_null(set_of("tcp:9000"));
     assert_int_equal(routing_demand_tcp(world->routing, 9000), RC_OK);
+    put(world, "kind: Shard\nmetadata: {name: s}\nspec: {nodeSelector: zone=b, mode: Refuse}");
+    settle(world);
+    assert_false(fake.ports[0].open);
+    assert_int_equal(routing_demand_tcp(world->routing, 9000), RC_NOT_FOUND);
     put(world, "kind: Shard\nmetadata: {name: s}\nspec: {nodeSelector: zone=a}");
     settle(world);
     assert_int_equal(endpoints_of("shop/b"), 1);

@@ -1,0 +1,71 @@
+"""A Shard in mode Refuse closes its routes on every non-owner, including one that serves them on demand."""
+
+import http.client
+import socket
+import ssl
+
+import pytest
+
+from support.api import backend, route, tcp_route
+from support.future import cluster_wide
+from support.ports import free_port
+from support.wait import SLOW, until
+
+
+def shard(owner, mode):
+    return cluster_wide("Shard", "all", nodeSelector=f"name={owner}", mode=mode)
+
+
+def connect(site, node):
+    conn = site.closing(http.client.HTTPConnection("a.test"))
+    conn.auto_open = False
+    plain = socket.create_connection(("127.0.0.1", node.https_port), 10 * SLOW)
+    conn.sock = ssl._create_unverified_context().wrap_socket(plain, server_hostname="a.test")
+    return conn
+
+
+def get(conn):
+    conn.request("GET", "/")
+    response = conn.getresponse()
+    response.read()
+    return response.status
+
+
+def is_closed(node, port):
+    with socket.socket() as sock:
+        return sock.connect_ex((node.tcp_host, port)) != 0
+
+
+@pytest.fixture(name="site")
+def fixture_site(make_site, make_origin):
+    site = make_site()
+    site.apply(backend("web", make_origin("web").address),
+               route("web", "a.test", "web", tls={"termination": "Edge", "insecure": "Allow"}))
+    return site
+
+
+def test_refuse_ends_service_on_demand(site):
+    node, port = site.front, free_port()
+    site.apply(shard("absent", "Forward"), tcp_route("raw", port, "web"))
+
+    def serves_both():
+        tcp = site.closing(http.client.HTTPConnection(node.tcp_host, port, timeout=10 * SLOW))
+        return get(tcp) == node.get("a.test").status == 200 and node.api.metric("skein_owner_demands_total") == 2
+
+    until(serves_both, "the host and the port are served on demand")
+    site.apply(shard(site.owner.name, "Refuse"))
+    until(lambda: node.get("a.test").status == 421, "the host is refused")
+    until(lambda: is_closed(node, port), "the port closes")
+    until(lambda: site.owner.get("a.test").status == 200, "the owner serves")
+
+
+@pytest.mark.parametrize("entry", ["owner", "front"])
+def test_an_old_connection_keeps_no_former_owner_open(site, entry):
+    old = connect(site, getattr(site, entry))
+    assert get(old) == 200
+    site.apply(shard(site.front.name, "Refuse"))
+    until(lambda: get(old) == 421, "the old connection is refused")
+    assert site.owner.get("a.test").status == 421
+    with pytest.raises(ssl.SSLError):
+        connect(site, site.owner)
+    assert get(connect(site, site.front)) == 200
