@@ -97,6 +97,8 @@ class Node:
         self.tcp_host = f"127.{WORKER}.{1 + Node.count // 250}.{1 + Node.count % 250}"
         self.gossip_port = free_port()
         self.admin_port = free_port()
+        # With 0, the node uses an ephemeral port, which the UDP flows of another test may hold when it is needed.
+        self.relay_udp_port = self.admin_port
         self.api = Api(self.admin_port)
         self.url = f"http://127.0.0.1:{self.admin_port}"
         self.gossip_address = f"127.0.0.1:{self.gossip_port}"
@@ -124,9 +126,14 @@ class Node:
             "--log.access", str(self.access_log),
         ]
 
+    def environment(self):
+        """The relay port is set by a variable because releases before 0.3 reject the flag."""
+        return {**os.environ, **_sanitizer_options(os.path.join(self.folder, "san")),
+                "SKEIN_LISTEN_CLUSTER_UDP_PORT": str(self.relay_udp_port)}
+
     def start(self, join=(), extra=(), env=None):
         assert not self.is_running(), f"{self.name} runs already"
-        environ = {**os.environ, **_sanitizer_options(os.path.join(self.folder, "san"))}
+        environ = self.environment()
         environ.update(env or {})
         with open(self.log_path, "ab") as log:
             self.process = subprocess.Popen(

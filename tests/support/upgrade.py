@@ -9,7 +9,7 @@ import socketserver
 import subprocess
 import threading
 
-from support.cluster import SKEIND, _sanitizer_options
+from support.cluster import SKEIND
 from support.wait import SLOW, until
 
 UPGRADE = b"Connection: Upgrade\r\nUpgrade: websocket\r\n\r\n"
@@ -73,7 +73,7 @@ def install(node, program=SKEIND):
 
 def start_installed(node, program=SKEIND, join=(), extra=()):
     """As Node.start, through a path that install() can change. Waits until the node is ready."""
-    env = {**os.environ, **_sanitizer_options(os.path.join(node.folder, "san"))}
+    env = node.environment()
     with open(node.log_path, "ab") as log:
         node.process = subprocess.Popen([install(node, program), *node.arguments(join), *extra],
                                         stdout=log, stderr=log, stdin=subprocess.DEVNULL, env=env)

@@ -342,6 +342,7 @@ def test_busy_ports_are_retried_and_turning_off_lets_requests_finish(make_site):
     with quic.udp_socket(port=hop + 1) as hop_blocker:  # the heartbeats have the hop's own number
         site = make_site(1, extra=("--listen.cluster", f"127.0.0.1:{hop}", "--cluster.beatBind", f"127.0.0.1:{hop}"))
         node = site.nodes[0]
+        node.relay_udp_port = 0
         with quic.udp_socket(port=node.https_port):
             site.start()
             assert "a listener does not serve HTTP/3" in node.log()

@@ -203,8 +203,13 @@ def test_a_non_owner_relays_and_survives_its_owners(make_cluster, stack, server)
     assert b"denied" not in dict(server.received)
 
 
-def test_upgrades_of_an_owner_and_a_non_owner_lose_no_query(make_cluster, stack):
-    owner, front = cluster = start_sharded(make_cluster(2))
+@pytest.mark.parametrize("relay_port", ["fixed", "automatic"])
+def test_upgrades_of_an_owner_and_a_non_owner_lose_no_query(make_cluster, stack, relay_port):
+    owner, front = cluster = make_cluster(2)
+    if relay_port == "automatic":
+        stack.enter_context(private_network())
+        owner.relay_udp_port = front.relay_udp_port = 0
+    start_sharded(cluster)
     port = add_route(front, "dns", stack.enter_context(dnsmasq()), responses=1)
     until(lambda: dig(front.tcp_host, port, DNS_NAME) == DNS_ANSWER and owner.api.metric("skein_udp_flows_total"),
           "the owner serves")
