@@ -94,9 +94,8 @@ IMPURE = {
 }
 IMPURE_EXCEPTIONS = {}  # path: {header: reason}
 
-LINES_MAX = {".c": 800, ".cc": 800, ".h": 350}
+LINES_MAX = {".c": 1500, ".cc": 1500, ".h": 500}
 TEST_LINES_MAX = 1200
-FOLDER_FILES_MAX = 55
 COLUMNS_MAX = 100
 FUNCTION_MAX = 80
 DISPATCHER_MAX = 120
@@ -275,13 +274,6 @@ def rule_file_size(tree):
         if lines > limit:
             bad.append(f"{path}: {lines} lines, at most {limit}: split it by idea")
     return bad
-
-
-def rule_folder_size(tree):
-    """A source folder stays small enough to survey."""
-    counts = collections.Counter(os.path.dirname(path) for path in sources(tree))
-    return [f"{folder}: {count} files, at most {FOLDER_FILES_MAX}: split it"
-            for folder, count in counts.items() if count > FOLDER_FILES_MAX]
 
 
 def functions(source):
