@@ -7,6 +7,7 @@
  */
 #include "store/internal.h"
 
+#include "node/base/byte_order.h"
 #include "node/base/check.h"
 #include "node/base/pem.h"
 
@@ -28,7 +29,7 @@ int store_begin(struct store *store, struct err_info *err)
     ASSERT(!store_is_open_transaction(store));
     unwritable_finish_migration(store);
     store->pending = store->identity;
-    return store->refusal == RC_OK ? sql_run(store, STMT_BEGIN, err)
+    return store->refusal == RC_OK ? checksum_begin(store, err)
                                    : err_set(err, store->refusal, "%s", store->why.text);
 }
 
@@ -43,7 +44,7 @@ void store_rollback(struct store *store)
 int store_commit(struct store *store, struct err_info *err)
 {
     ASSERT(store_is_open_transaction(store));
-    int rc = sql_run(store, STMT_COMMIT, err);
+    int rc = checksum_commit(store, err);
     if (rc != RC_OK) {
         store_rollback(store);
         return rc;
@@ -137,6 +138,20 @@ static int put_floor(struct store *store, uint64_t floor, struct err_info *err)
     return sql_run(store, STMT_PUT_FLOOR, err);
 }
 
+static int put_page(struct store *store, const struct gossip_page *page, struct err_info *err)
+{
+    uint8_t bytes[8 * GOSSIP_PAGE_WORDS_MAX];
+    ASSERT(page->count != 0 && page->count <= GOSSIP_PAGE_WORDS_MAX);
+    for (size_t i = 0; i < page->count; i++) {
+        put_be64(bytes + 8 * i, page->words[i]);
+    }
+    sqlite3_stmt *stmt = store->stmts[STMT_PUT_PAGE];
+    bind_u64(stmt, 1, page->words[0]);
+    bind_bytes(stmt, 2, bytes, 8 * page->count);
+    bind_u64(stmt, 3, page_sum(bytes, 8 * page->count));
+    return sql_run(store, STMT_PUT_PAGE, err);
+}
+
 static int put_frontier(struct store *store, const struct dot *dot, struct err_info *err)
 {
     if (dot->seq == 0) { /* less of a frontier claims less: that is always right */
@@ -219,6 +234,12 @@ static int apply_parts(struct store *store, const struct gossip_batch *batch, st
             store->progress(store->progress_arg);
         }
     }
+    for (size_t i = 0; rc == RC_OK && i < batch->page_count; i++) {
+        rc = put_page(store, &batch->pages[i], err);
+    }
+    if (rc == RC_OK && batch->is_verified) {
+        rc = sql_run(store, STMT_SET_VERIFIED, err);
+    }
     if (rc == RC_OK && batch->floor != 0) {
         rc = put_floor(store, batch->floor, err);
     }
@@ -243,6 +264,7 @@ int store_apply(struct store *store, const struct gossip_batch *batch, struct er
         return rc;
     }
     struct store_identity before = store->pending;
+    uint64_t change = *store->change;
     rc = sql_run(store, STMT_SAVE, err);
     if (rc == RC_OK) {
         rc = apply_parts(store, batch, err);
@@ -256,6 +278,7 @@ int store_apply(struct store *store, const struct gossip_batch *batch, struct er
     if (rc == RC_INVALID && store_is_open_transaction(store) &&
         sql_run(store, STMT_UNDO, NULL) == RC_OK && sql_run(store, STMT_RELEASE, NULL) == RC_OK) {
         store->pending = before;
+        *store->change = change;
         return rc;
     }
     store_rollback(store);

@@ -40,6 +40,11 @@ uint64_t frontier_sum(const struct dot *dot)
     return sum_of(all, sizeof(all));
 }
 
+uint64_t page_sum(const uint8_t *bytes, size_t len)
+{
+    return sum_of(bytes, len);
+}
+
 uint64_t floor_sum(uint64_t floor)
 {
     uint8_t all[8];

@@ -41,14 +41,22 @@ enum store_stmt {
     STMT_ALL_FRONTIER,
     STMT_ALL_FLOOR,
     STMT_ALL_MEMBERS,
+    STMT_PUT_PAGE,
+    STMT_ALL_PAGES,
+    STMT_ADD_CHECKSUM,
+    STMT_SET_VERIFIED,
+    STMT_STATE,
     STMT_COUNT,
 };
 
 struct store {
     char *dir;
     int lock_fd;
-    bool copied;   /* the folder, from where another node may still use it */
-    bool isolated; /* see store_is_isolated */
+    bool copied;        /* the folder, from where another node may still use it */
+    bool isolated;      /* see store_is_isolated */
+    bool is_shared;     /* see store_open_shared */
+    bool is_incomplete; /* it failed its checksum when it was opened */
+    uint64_t *change;   /* of the checksum in this transaction; the connection owns it */
     sqlite3 *db;
     sqlite3_stmt *stmts[STMT_COUNT];
     struct store_identity identity; /* as committed */
@@ -210,6 +218,7 @@ MUST_CHECK int identity_load(sqlite3 *db, struct store_identity *ret_identity,
 uint64_t entry_sum(const struct row *row, const uint8_t stamp[ROW_STAMP_LEN], const uint8_t *vector,
                    size_t vector_len);
 uint64_t frontier_sum(const struct dot *dot);
+uint64_t page_sum(const uint8_t *bytes, size_t len);
 uint64_t floor_sum(uint64_t floor);
 uint64_t member_sum(const struct gossip_member *member);
 uint64_t identity_sum(const struct store_identity *identity);
@@ -236,6 +245,16 @@ void held_committed(struct store *store);
 
 /* What `from` remembers holds for `to`, another connection to the same content. */
 void held_move(struct store *from, struct store *to);
+
+/* ---- checksum.c ---- */
+
+/* Creates the tables that 0.4 added and the triggers. Call it before sql_prepare_all. */
+MUST_CHECK int checksum_attach(struct store *store, struct err_info *err);
+/* Compares the stored checksum with the rows, and acts on a difference. */
+MUST_CHECK int checksum_verify(struct store *store, struct err_info *err);
+/* Every transaction begins and commits through these. */
+MUST_CHECK int checksum_begin(struct store *store, struct err_info *err);
+MUST_CHECK int checksum_commit(struct store *store, struct err_info *err);
 
 /* ---- load.c ---- */
 

@@ -89,6 +89,32 @@ static int visit_floor(sqlite3_stmt *stmt, const struct store_visitor *visitor, 
     return visitor->floor != NULL ? visitor->floor(ctx, floor, err) : RC_OK;
 }
 
+static int visit_page(sqlite3_stmt *stmt, const struct store_visitor *visitor, void *ctx,
+                      struct err_info *err)
+{
+    uint64_t words[GOSSIP_PAGE_WORDS_MAX];
+    struct column column = column_bytes(stmt, 0);
+    if (column.len == 0 || column.len > sizeof(words) || column.len % 8 != 0 ||
+        page_sum(column.bytes, column.len) != column_u64(stmt, 1)) {
+        return damaged(err, "a page of deletion records");
+    }
+    struct gossip_page page = {words, column.len / 8};
+    for (size_t i = 0; i < page.count; i++) {
+        words[i] = get_be64(column.bytes + 8 * i);
+    }
+    return visitor->page != NULL ? visitor->page(ctx, &page, err) : RC_OK;
+}
+
+static int visit_state(sqlite3_stmt *stmt, const struct store_visitor *visitor, void *ctx,
+                       struct err_info *err)
+{
+    (void)err;
+    if (visitor->state != NULL) {
+        visitor->state(ctx, column_u64(stmt, 0) != 0, column_u64(stmt, 1) != 0);
+    }
+    return RC_OK;
+}
+
 static bool copy_text(struct column column, char *out, size_t size)
 {
     if (column.len >= size) {
@@ -155,6 +181,12 @@ static int visit_everything(struct store *store, const struct store_visitor *vis
     }
     if (rc == RC_OK) {
         rc = visit_all(store, STMT_ALL_FLOOR, visit_floor, visitor, ctx, err);
+    }
+    if (rc == RC_OK) {
+        rc = visit_all(store, STMT_ALL_PAGES, visit_page, visitor, ctx, err);
+    }
+    if (rc == RC_OK) {
+        rc = visit_all(store, STMT_STATE, visit_state, visitor, ctx, err);
     }
     return rc;
 }

@@ -156,6 +156,9 @@ int database_check(struct store *store, struct store_identity *ret_stored, bool 
         rc = held_create_table(store->db, err);
     }
     if (rc == RC_OK) {
+        rc = checksum_attach(store, err);
+    }
+    if (rc == RC_OK) {
         rc = sql_prepare_all(store, err);
     }
     if (rc == RC_OK) {
@@ -163,6 +166,9 @@ int database_check(struct store *store, struct store_identity *ret_stored, bool 
     }
     if (rc == RC_OK) {
         rc = store_verify(store, err);
+    }
+    if (rc == RC_OK) {
+        rc = checksum_verify(store, err);
     }
     if (rc == RC_OK) {
         rc = apply_test_limit(store->db, err);
@@ -226,7 +232,7 @@ int identity_write(struct store *store, struct err_info *err)
 {
     int rc = marker_write(store->dir, &store->identity, err);
     if (rc == RC_OK) {
-        rc = sql_run(store, STMT_BEGIN, err);
+        rc = checksum_begin(store, err);
     }
     if (rc != RC_OK) {
         return rc;
@@ -238,7 +244,7 @@ int identity_write(struct store *store, struct err_info *err)
     (void)sqlite3_bind_int64(stmt, 4, (int64_t)identity_sum(&store->identity));
     rc = sql_run(store, STMT_PUT_IDENTITY, err);
     if (rc == RC_OK) {
-        rc = sql_run(store, STMT_COMMIT, err);
+        rc = checksum_commit(store, err);
     }
     if (rc != RC_OK && store_is_open_transaction(store)) {
         sql_attempt(store, STMT_ROLLBACK);
@@ -361,6 +367,7 @@ int store_open(const char *dir, struct store **ret_store, struct store_opened *r
         store_close(store);
         return rc;
     }
+    ret_opened->incomplete = store->is_incomplete;
     *ret_store = store;
     return RC_OK;
 }
@@ -384,6 +391,7 @@ int store_open_shared(const char *dir, int lock_fd, struct store **ret_store,
     struct store *store = mem_new(sizeof(*store));
     bool fresh = false;
     store->lock_fd = lock_fd;
+    store->is_shared = true;
     store->dir = mem_strdup(dir);
     store->isolated = store_is_isolated(dir);
     int rc = check_same_lock(store, err);

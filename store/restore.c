@@ -198,6 +198,7 @@ static int prepare(const char *work, const char *file, struct store_identity *re
         rc = err_set(err, RC_IO, "%.300s could not be merged into the database", log);
     }
     restored->entries = (uint64_t)entries;
+    restored->incomplete = copy.is_incomplete;
     return rc;
 }
 

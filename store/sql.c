@@ -55,6 +55,15 @@ static const char *const statements[STMT_COUNT] = {
     [STMT_ALL_ENTRIES] =
         "SELECT kind, id, stamp, seq, created, flags, value, vector, sum FROM entry",
     [STMT_ALL_FRONTIER] = "SELECT node, generation, seq, sum FROM frontier",
+    [STMT_PUT_PAGE] =
+        "INSERT INTO deletion (page, words, sum) VALUES (?1, ?2, ?3)"
+        " ON CONFLICT (page) DO UPDATE SET words = excluded.words, sum = excluded.sum",
+    [STMT_ALL_PAGES] = "SELECT words, sum FROM deletion",
+    [STMT_ADD_CHECKSUM] = "UPDATE checksum SET content = (content | ?1) & ~(content & ?1),"
+                          " frontier = (SELECT total(seq) FROM frontier),"
+                          " incarnation_limit = (SELECT incarnation_limit FROM meta)",
+    [STMT_SET_VERIFIED] = "UPDATE checksum SET verified = 1, incomplete = 0",
+    [STMT_STATE] = "SELECT NOT verified, incomplete FROM checksum",
     [STMT_ALL_FLOOR] = "SELECT hlc, sum FROM floor",
     [STMT_ALL_MEMBERS] =
         "SELECT id, generation, incarnation, state, addr, name, version, sum FROM member",

@@ -36,6 +36,7 @@ struct store_opened {
     struct store_identity identity;
     bool created;     /* the database is new and empty */
     bool set_aside;   /* a damaged database was moved away */
+    bool incomplete;  /* rows were missing or outdated: the others stay, without a frontier */
     bool memory_lost; /* this node existed before and its database is gone, older or not its own:
                          the generation is a new one */
     char note[512];   /* one line for the log that tells what happened; "" at an ordinary start */
@@ -96,6 +97,8 @@ struct store_visitor {
     int (*frontier)(void *ctx, const struct dot *dot, struct err_info *err);
     int (*member)(void *ctx, const struct gossip_member *member, struct err_info *err);
     int (*floor)(void *ctx, uint64_t floor, struct err_info *err); /* once, or not at all */
+    int (*page)(void *ctx, const struct gossip_page *page, struct err_info *err);
+    void (*state)(void *ctx, bool is_unverified, bool is_incomplete); /* see gossip_load_state */
 };
 
 /* Visit all members, the frontier, all rows and the floor. RC_CORRUPT: an entry does not decode.
@@ -166,8 +169,9 @@ bool store_is_isolated(const char *dir);
 
 struct store_restored {
     uint64_t entries;
-    char kept[128]; /* the new name of the database that was there; "": there was none */
-    bool isolated;  /* as requested, or because the folder already was */
+    bool incomplete; /* as in struct store_opened */
+    char kept[128];  /* the new name of the database that was there; "": there was none */
+    bool isolated;   /* as requested, or because the folder already was */
     struct gossip_member *members; /* those in the copy, except for this node; mem_free */
     size_t member_count;
 };

@@ -123,6 +123,15 @@ static void carve_batch(struct carver *carver, const struct gossip_batch *from,
 {
     *to = *from;
     carve_rows(carver, from, to);
+    struct gossip_page *pages = carve(carver, from->pages, from->page_count, sizeof(*pages));
+    for (size_t i = 0; i < from->page_count; i++) {
+        const uint64_t *words =
+            carve(carver, from->pages[i].words, from->pages[i].count, sizeof(*words));
+        if (pages != NULL) {
+            pages[i].words = words;
+        }
+    }
+    to->pages = pages;
     to->frontier = carve(carver, from->frontier, from->frontier_count, sizeof(*from->frontier));
     to->members = carve(carver, from->members, from->member_count, sizeof(*from->members));
     to->forgotten = carve(carver, from->forgotten, from->forgotten_count, sizeof(*from->forgotten));

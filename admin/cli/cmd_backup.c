@@ -169,6 +169,11 @@ int cmd_restore(struct cli *cli)
     if (restored.kept[0] != '\0') {
         fprintf(cli->out, "The previous database is kept as %s.\n", restored.kept);
     }
+    if (restored.incomplete) {
+        fputs("warning: the backup has missing or outdated rows; the node will wait for a peer to "
+              "repair it, or for skeinctl quarantine agree\n",
+              cli->err);
+    }
     print_next_step(cli, &restored);
     mem_free(restored.members);
     return CLI_OK;

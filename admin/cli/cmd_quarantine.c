@@ -22,7 +22,17 @@ static int show(struct cli *cli, json_t *answer, int code)
         if ((size_t)count > json_array_size(json_object_get(answer, "items"))) {
             fprintf(cli->out, "%lld in total\n", (long long)count);
         }
-        if (waiting != 0) {
+        json_t *unexplained = json_object_get(answer, "unexplained");
+        if (json_array_size(unexplained) != 0) {
+            fputs("A peer lacks these objects and has no record of their deletion. This node still "
+                  "serves them.\n",
+                  cli->out);
+            cli_print_list(cli, unexplained, titles, paths, ARRAY_LEN(titles));
+            fprintf(cli->out,
+                    "To keep them on all nodes, run: skeinctl quarantine accept KIND/NAME...\n"
+                    "To confirm all %lld pending deletions, run: skeinctl quarantine agree\n",
+                    (long long)waiting);
+        } else if (waiting != 0) {
             fprintf(cli->out,
                     "%lld objects on this node were deleted elsewhere long ago; to confirm their "
                     "deletion, run: skeinctl quarantine agree\n",

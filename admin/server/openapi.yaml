@@ -616,6 +616,10 @@ schemas:
       items: {type: array, items: {$ref: "#/components/schemas/QuarantinedObject"}}
       count: {type: integer}
       waiting: {type: integer}
+      unexplained:
+        description: Waiting objects that a peer lacks without a record of their deletion. This node still serves them.
+        type: array
+        items: {$ref: "#/components/schemas/QuarantinedObject"}
       revision: {type: integer}
       unconfirmed: {type: string}
   QuarantinedObject:

@@ -3,21 +3,25 @@
  *
  * A deletion is a row and wins over what it deleted, wherever that comes from. After tombstone_ms,
  * or when there are too many, it is forgotten: the row goes, and the floor, the highest hlc that
- * was forgotten, remembers that something did. Then a key without a row has two meanings, and a row
- * that comes for it at or below the floor is judged by the frontier:
+ * was forgotten, remembers that something did. It also leaves a deletion record (evidence.h). A row
+ * that arrives for a key without a later version is then handled as follows:
  *
- *   a deletion                      there is nothing to delete: ignored
- *   its write is covered            it was here and is deleted: ignored
- *   not covered, in force           to the quarantine: kept, shown, and not in force
+ *   its write is covered, and the records
+ *     show its deletion             ignored
+ *     rule out its deletion         this table has lost it: restored
+ *     do not reach back to it       ignored here, and kept by the nodes that have it
+ *   not covered, at or below the floor
+ *     a deletion                    there is nothing to delete: only recorded
+ *     in force                      to the quarantine: kept, shown, and not in force
  *
  * A key is judged like one without a row, too, if its row is in quarantine or a deletion that is as
  * old: later ones may have been forgotten. But a deletion settles what is in quarantine.
  *
  * A node that was away for so long still holds what all others have forgotten. It gets their
  * frontier by an ordinary session, and its rows then differ under equal frontiers: in the audit
- * that follows it offers them, hears that they are gone (or held back), and lets go of them too.
- * That is the one way in which rows vanish on a peer's word, so a session that would take more than
- * a few is stopped until a person has agreed.
+ * that follows it offers them, hears that they are gone (or held back), and removes those that have
+ * a record. If they are more than a few, an operator must agree first. Rows without a record stay
+ * (damage.h).
  *
  * Deletions are not forgotten earlier, although nobody may need them: a backup that is put back
  * does, and a row that is deleted by a row asks no person. A frontier that comes from a peer rests
@@ -70,21 +74,68 @@ static bool is_quarantined(const struct kv_entry *entry)
     return (entry->row->flags & ROW_QUARANTINED) != 0;
 }
 
+enum evidence_verdict absence_verdict(const struct gossip *core, const struct row *row)
+{
+    return MUTANT(MUTANT_ABSENCE_DELETES) && collect_covers_kind(core, row->kind)
+               ? EVIDENCE_DELETED
+               : evidence_check(&core->kv.evidence, kv_group(&core->kv, row), row);
+}
+
+void absence_unrecorded(struct gossip *core, uint64_t floor, bool churn, bool objects)
+{
+    uint64_t now = MAX(core->kv.newest_hlc, core->now.wall_ms << 16);
+    floor = MIN(floor, now);
+    evidence_raise_horizon(&core->kv.evidence, EVIDENCE_CHURN, churn ? now : floor);
+    evidence_raise_horizon(&core->kv.evidence, EVIDENCE_OBJECTS, objects ? now : floor);
+}
+
+void absence_quarantine(struct gossip *core, struct kv_entry *entry)
+{
+    struct row old = *entry->row;
+    inventory_note_change(core, &old, &old);
+    kv_quarantine(&core->kv, entry);
+    if (old.kind != COLLECT_MARKER_KIND) {
+        core->ops->applied(core->ctx, entry->row, &old);
+    }
+}
+
+/* The frontier covers the row, but the table has nothing or an older version for its key. */
+static bool is_ignored(struct gossip *core, const struct row *row, struct kv_entry *entry)
+{
+    enum evidence_verdict verdict = absence_verdict(core, row);
+    if (verdict != EVIDENCE_DELETED) {
+        return verdict == EVIDENCE_UNKNOWN;
+    }
+    if (entry != NULL && row_is_live(entry->row)) { /* the deletion is later than both */
+        if (core->ops->concurrent != NULL && !kv_has_seen(row, &entry->row->dot)) {
+            core->ops->concurrent(core->ctx, entry->row, row);
+        }
+        collect_remove(core, entry);
+    } else if (entry != NULL && is_quarantined(entry)) {
+        kv_collect(&core->kv, entry);
+    }
+    kv_note_collected(&core->kv, row);
+    return true;
+}
+
 enum absence absence_judge(struct gossip *core, const struct row *row)
 {
     bool stale = (row->flags & ROW_QUARANTINED) != 0;
+    bool deleted = (row->flags & ROW_TOMBSTONE) != 0;
+    bool covered = !deleted && row->dot.seq <= kv_frontier(&core->kv, row->dot.origin);
     uint64_t floor = absence_floor(core);
-    if (!stale && row->hlc > floor) {
+    if (!stale && !covered && row->hlc > floor) {
         return ABSENCE_NONE; /* nearly all */
     }
     struct kv_entry *entry = kv_find(&core->kv, row->kind, row->id, row->id_len);
+    if (covered && (entry == NULL || row_compare(row, entry->row) > 0) &&
+        is_ignored(core, row, entry)) {
+        return ABSENCE_FORGOTTEN;
+    }
     bool known = entry != NULL && (row_is_live(entry->row) || entry->row->hlc > floor);
-    if (!known && row->hlc <= floor) {
-        bool deleted = (row->flags & ROW_TOMBSTONE) != 0;
-        if (deleted ? entry == NULL : kv_covers(&core->kv, row)) {
-            if (entry != NULL && row_compare(row, entry->row) > 0) {
-                kv_remove(&core->kv, entry); /* what came later was deleted, too */
-            }
+    if (!known && !covered && row->hlc <= floor) {
+        if (deleted && entry == NULL) {
+            kv_note_collected(&core->kv, row);
             return ABSENCE_FORGOTTEN;
         }
         stale = !deleted;
@@ -92,7 +143,9 @@ enum absence absence_judge(struct gossip *core, const struct row *row)
     if (!stale) {
         return ABSENCE_NONE;
     }
-    bool room = core->kv.quarantined < QUARANTINE_MAX || (entry != NULL && is_quarantined(entry));
+    /* An inventory can fill a peer's quarantine beyond the limit, and a new node must copy that. */
+    bool room = core->kv.quarantined < QUARANTINE_MAX || (entry != NULL && is_quarantined(entry)) ||
+                (row->flags & ROW_QUARANTINED) != 0;
     return room ? ABSENCE_STALE : ABSENCE_FULL;
 }
 
@@ -149,14 +202,15 @@ void absence_tick(struct gossip *core)
             core->guard_rows = 0; /* an audit would have found them again by now */
         }
         uint64_t gap = MIN(core->settings.tombstone_ms / 8 + PURGE_SOON_MS, (uint64_t)PURGE_GAP_MS);
-        if (!is_clock_sure(core)) {
+        /* A floor would quarantine the old rows that an incomplete table is waiting for. */
+        if (!is_clock_sure(core) || gossip_is_incomplete(core)) {
             gap = UNSURE_GAP_MS;
         } else if (!purge(core)) {
             gap = PURGE_SOON_MS;
         }
         core->purge_next_ms = now + gap;
-        tell_quarantine(core);
     }
+    tell_quarantine(core);
     core_wake(core, core->purge_next_ms);
 }
 
@@ -209,10 +263,6 @@ void absence_heard(struct gossip *core, struct stream *stream, const struct goss
             stream->absent_count == stream->entry_count) {
             continue; /* the last: more than we asked about */
         }
-        if (!quarantined && row->kind == core->kv.churn_kind) {
-            collect_remove(core, entry);
-            continue;
-        }
         if (stream->absent_count == stream->absent_size) {
             stream->absent_size = MAX(2 * stream->absent_size, (size_t)64);
             stream->absent = mem_grow(stream->absent, stream->absent_size, sizeof(struct absent));
@@ -226,28 +276,50 @@ void absence_heard(struct gossip *core, struct stream *stream, const struct goss
     }
 }
 
+bool absence_is_current(const struct absent *absent)
+{
+    return row_is_live(absent->entry->row) && is_version(absent->entry->row, &absent->dot);
+}
+
 static void let_go(struct gossip *core, const struct absent *absent)
 {
-    struct kv_entry *entry = absent->entry;
-    if (!row_is_live(entry->row) || !is_version(entry->row, &absent->dot)) {
-        return; /* written meanwhile */
+    if (!absence_is_current(absent)) {
+        return; /* the peer named it twice */
     }
-    if (!absent->quarantined && collect_covers_kind(core, entry->row->kind)) {
-        collect_remove(core, entry);
-        return;
-    }
-    struct row old = *entry->row;
     if (!absent->quarantined) {
-        kv_remove(&core->kv, entry);
-        core_count(core, COUNT_rows_let_go);
+        collect_remove(core, absent->entry);
     } else if (core->kv.quarantined < QUARANTINE_MAX) {
-        kv_quarantine(&core->kv, entry);
-    } else {
-        return;
+        absence_quarantine(core, absent->entry);
     }
-    if (old.kind != COLLECT_MARKER_KIND) {
-        core->ops->applied(core->ctx, entry->row, &old);
+}
+
+/* Removes the rows that need no guard and holds the unexplained ones. Moves the others to the front
+ * of the list, and returns their number. */
+static size_t sort_absent(struct gossip *core, struct stream *stream)
+{
+    struct absent *unexplained = mem_array(stream->absent_count, sizeof(*unexplained));
+    size_t unexplained_count = 0;
+    size_t count = 0;
+    for (size_t i = 0; i < stream->absent_count; i++) {
+        struct absent absent = stream->absent[i];
+        const struct row *row = absent.entry->row;
+        if (!absence_is_current(&absent)) {
+            continue; /* written meanwhile */
+        }
+        enum evidence_verdict verdict = absence_verdict(core, row);
+        bool is_deleted = verdict == EVIDENCE_DELETED;
+        if (is_deleted && collect_covers_kind(core, row->kind)) {
+            collect_remove(core, absent.entry);
+        } else if (is_deleted || (absent.quarantined && verdict == EVIDENCE_NOT_DELETED)) {
+            stream->absent[i] = stream->absent[count];
+            stream->absent[count++] = absent;
+        } else {
+            unexplained[unexplained_count++] = absent;
+        }
     }
+    damage_audited(core, member_find(core, stream->peer), unexplained, unexplained_count);
+    mem_free(unexplained);
+    return count;
 }
 
 bool absence_is_guarded(const struct gossip *core)
@@ -261,7 +333,7 @@ void absence_settle(struct gossip *core, struct stream *stream)
     if (stream->use != STREAM_AUDIT) {
         return;
     }
-    size_t count = stream->absent_count;
+    size_t count = sort_absent(core, stream);
     size_t limit = MAX((size_t)core->settings.guard_rows, (size_t)(core->kv.live_rows / 100));
     bool allowed = count <= core->guard_allowed && core->now.mono_ms < core->guard_until_ms;
     core->guard_allowed = 0;
@@ -284,18 +356,21 @@ void absence_settle(struct gossip *core, struct stream *stream)
 
 size_t gossip_guarded(const struct gossip *core)
 {
-    return core->guard_allowed == 0 ? core->guard_rows : 0;
+    return (core->guard_allowed == 0 ? core->guard_rows : 0) + damage_held(core);
 }
 
 int gossip_let_go(struct gossip *core, struct gossip_now now)
 {
     core->now = now;
-    if (gossip_guarded(core) == 0) {
+    if (gossip_guarded(core) == 0 && !gossip_is_incomplete(core)) {
         return RC_NOT_FOUND;
     }
-    /* A few more may have become old meanwhile. */
-    core->guard_allowed = core->guard_rows + core->guard_rows / 10 + core->settings.guard_rows;
-    core->guard_until_ms = now.mono_ms + GUARD_MS;
+    if (core->guard_rows != 0) {
+        /* A few more may have become old meanwhile. */
+        core->guard_allowed = core->guard_rows + core->guard_rows / 10 + core->settings.guard_rows;
+        core->guard_until_ms = now.mono_ms + GUARD_MS;
+    }
+    damage_confirm(core);
     core_finish(core);
     return RC_OK;
 }

@@ -71,9 +71,6 @@ bool apply_to_table(struct gossip *core, const struct row *row, bool persist, bo
 bool apply_row(struct gossip *core, const struct row *row, bool persist, bool *ret_changed)
 {
     check_own(core, row);
-    if (core->started && collect_drops(core, row)) {
-        return true;
-    }
     struct row held_back;
     enum absence absence = core->started ? absence_judge(core, row) : ABSENCE_NONE;
     if (absence == ABSENCE_FORGOTTEN) {

@@ -134,26 +134,7 @@ void collect_remove(struct gossip *core, struct kv_entry *entry)
     inventory_note_change(core, &old, &old);
     kv_collect(&core->kv, entry);
     core_count(core, COUNT_rows_let_go);
-    core->ops->applied(core->ctx, entry->row, &old);
-}
-
-bool collect_drops(struct gossip *core, const struct row *row)
-{
-    struct kv *kv = &core->kv;
-    if (!collect_covers_kind(core, row->kind) || !row_is_live(row) ||
-        row->dot.seq > kv_frontier(kv, row->dot.origin) || MUTANT(MUTANT_COLLECTED_RETURNS)) {
-        return false;
+    if (old.kind != COLLECT_MARKER_KIND) {
+        core->ops->applied(core->ctx, entry->row, &old);
     }
-    struct kv_entry *entry = kv_find(kv, row->kind, row->id, row->id_len);
-    if (entry != NULL && row_compare(row, entry->row) <= 0) {
-        return false;
-    }
-    if (entry != NULL && row_is_live(entry->row)) {
-        if (core->ops->concurrent != NULL && !kv_has_seen(row, &entry->row->dot)) {
-            core->ops->concurrent(core->ctx, entry->row, row);
-        }
-        collect_remove(core, entry);
-    }
-    kv_note_collected(kv, row);
-    return true;
 }

@@ -130,6 +130,7 @@ void gossip_free(struct gossip *core)
     }
     stream_deinit(core);
     commit_deinit(core);
+    damage_deinit(core);
     write_deinit(core);
     rumour_deinit(core);
     order_deinit(core);
@@ -174,6 +175,14 @@ int gossip_load_floor(struct gossip *core, uint64_t floor, struct err_info *err)
     ASSERT(!core->started);
     core->kv.floor = MAX(core->kv.floor, floor);
     return RC_OK;
+}
+
+int gossip_load_page(struct gossip *core, const struct gossip_page *page, struct err_info *err)
+{
+    ASSERT(!core->started);
+    return evidence_merge(&core->kv.evidence, page, false)
+               ? RC_OK
+               : err_set(err, RC_INVALID, "a page of deletion records is damaged");
 }
 
 int gossip_load_member(struct gossip *core, const struct gossip_member *member,
@@ -239,6 +248,7 @@ void gossip_start(struct gossip *core, const struct addr *join, size_t join_coun
     core->sync_next_ms = now.mono_ms + rng_below(&core->rng, core->settings.sync_interval_ms);
     rumour_belief(core, core->self);
     generation_start(core);
+    damage_start(core);
     probe_start(core);
     gossip_tick(core, now);
 }
@@ -309,6 +319,7 @@ void gossip_tick(struct gossip *core, struct gossip_now now)
     if (!gossip_is_applying(core)) {
         absence_tick(core);
         collect_tick(core);
+        damage_tick(core);
         retire_tick(core);
     }
     persist_tick(core);
@@ -328,12 +339,16 @@ void core_summary(struct gossip *core, struct member *member, const struct gossi
         member->synced_wall_ms = core->now.wall_ms;
         core->kv.revision = MAX(core->kv.revision, summary->revision); /* forgotten nodes count */
     }
+    damage_on_summary(core, member, summary);
     if (summary->acked_generation != 0) {
         /* A summary on a stream can arrive after a newer one in a datagram. */
         uint64_t stored_seq = summary->acked_seq - MIN(summary->unstored, summary->acked_seq);
         bool is_outdated = is_same_process && summary->acked_seq <= member->pub.acked_seq &&
                            stored_seq <= member->pub.stored_seq;
-        if (summary->acked_generation == core->self->pub.generation && !is_outdated) {
+        /* After this machine was reverted, the member may know other writes by these numbers. */
+        bool may_be_forked = summary->acked_seq > core->last_seq || damage_is_suspected(member);
+        if (summary->acked_generation == core->self->pub.generation && !is_outdated &&
+            !may_be_forked) {
             member->pub.acked_seq = summary->acked_seq;
             member->pub.stored_seq = stored_seq;
         }
@@ -397,6 +412,7 @@ static void on_part(struct gossip *core, struct member *from, const struct addr 
     case PART_AUDIT:
     case PART_BUCKETS:
     case PART_KEYS:
+    case PART_EVIDENCE:
     case PART_GONE:
     case PART_KIND_COUNT:
         break; /* not in datagrams */

@@ -271,6 +271,15 @@ enum absence {
 };
 
 enum absence absence_judge(struct gossip *core, const struct row *row);
+/* What the deletion records say of a version that a table lacks. */
+enum evidence_verdict absence_verdict(const struct gossip *core, const struct row *row);
+/* An older version discarded tombstones without records: those up to the floor, and of the named
+ * groups any up to now. */
+void absence_unrecorded(struct gossip *core, uint64_t floor, bool churn, bool objects);
+/* Takes a live row out of force, keeps it, and tells the application. */
+void absence_quarantine(struct gossip *core, struct kv_entry *entry);
+/* The version that the peer spoke of is still in force here. */
+bool absence_is_current(const struct absent *absent);
 /* Forget deletions that are old enough. */
 void absence_tick(struct gossip *core);
 /* What peers may be told, and held to. */

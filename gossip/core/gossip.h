@@ -31,6 +31,7 @@ enum {
     FACT_VALUE_MAX = 512,            /* bytes of its value */
     FACTS_MAX = 65536,               /* facts of one member */
     FACT_BYTES_MAX = 4 << 20,        /* keys and values of one member's facts */
+    GOSSIP_PAGE_WORDS_MAX = 502,     /* 250 deletion records, which fit one page of the store */
 };
 
 struct gossip;
@@ -68,11 +69,21 @@ struct gossip_member {
     uint32_t syncs;          /* full exchanges with it since our start */
 };
 
+/* Deletion records (evidence.h): the page's number, its horizon, then a hash and a time for each.
+ */
+struct gossip_page {
+    const uint64_t *words;
+    size_t count;
+};
+
 /* What must reach the disk in one transaction, or a part of that. */
 struct gossip_batch {
     const struct row *const *rows; /* insert, or replace unless the stamp is smaller (an equal one
                                     * may bring a longer vector); with ROW_GONE: remove likewise */
     size_t row_count;
+    const struct gossip_page *pages; /* insert or replace by number */
+    size_t page_count;
+    bool is_verified;           /* ends the states of gossip_load_state */
     uint64_t floor;             /* only grows; 0: unchanged */
     const struct dot *frontier; /* origin and its new exact seq; 0: its entry goes */
     size_t frontier_count;
@@ -87,13 +98,14 @@ struct gossip_batch {
 };
 
 enum gossip_event {
-    GOSSIP_EVENT_MEMBER = 1, /* a member's state changed */
-    GOSSIP_EVENT_IN_STEP,    /* first full exchange with a peer since the start is done */
-    GOSSIP_EVENT_NAME_TAKEN, /* an answering member with another identity has our name */
-    GOSSIP_EVENT_GENERATION, /* we lost our memory: a new generation was begun */
-    GOSSIP_EVENT_CLOCK,      /* a member's clock went out of, or back into, the limit */
-    GOSSIP_EVENT_GUARD,      /* too many rows would go at once: see gossip_let_go */
-    GOSSIP_EVENT_WARNING,    /* anything else that an operator should read */
+    GOSSIP_EVENT_MEMBER = 1,  /* a member's state changed */
+    GOSSIP_EVENT_IN_STEP,     /* first full exchange with a peer since the start is done */
+    GOSSIP_EVENT_NAME_TAKEN,  /* an answering member with another identity has our name */
+    GOSSIP_EVENT_GENERATION,  /* we lost our memory: a new generation was begun */
+    GOSSIP_EVENT_CLOCK,       /* a member's clock went out of, or back into, the limit */
+    GOSSIP_EVENT_GUARD,       /* too many rows would go at once: see gossip_let_go */
+    GOSSIP_EVENT_WARNING,     /* anything else that an operator should read */
+    GOSSIP_EVENT_UNEXPLAINED, /* see gossip_each_unexplained */
 };
 
 struct gossip_ops {
@@ -168,6 +180,10 @@ MUST_CHECK int gossip_load_frontier(struct gossip *core, const struct dot *dot,
 MUST_CHECK int gossip_load_floor(struct gossip *core, uint64_t floor, struct err_info *err);
 MUST_CHECK int gossip_load_member(struct gossip *core, const struct gossip_member *member,
                                   struct err_info *err);
+MUST_CHECK int gossip_load_page(struct gossip *core, const struct gossip_page *page,
+                                struct err_info *err);
+/* Whether an older version wrote the table, and whether it has failed its checksum (damage.h). */
+void gossip_load_state(struct gossip *core, bool is_unverified, bool is_incomplete);
 
 /* Begin. `join` are addresses to ask, again and again until one answers; known members are tried
  * too. */
@@ -269,7 +285,16 @@ int gossip_check_writes(const struct gossip *core, struct err_info *err);
  */
 size_t gossip_quarantined(const struct gossip *core);
 
-/* Rows that are deleted according to a peer, and stay because they are too many; 0: none. */
+/* The table has failed its checksum. A sync with a sound peer ends that, and so does gossip_let_go.
+ */
+bool gossip_is_incomplete(const struct gossip *core);
+
+/* Rows in force that a peer neither has nor takes, although it has no evidence of their deletion.
+ * Any write of such a key settles it. The rows are valid as with gossip_find. */
+void gossip_each_unexplained(const struct gossip *core,
+                             bool (*visit)(void *arg, const struct row *row), void *arg);
+
+/* Rows that are deleted according to a peer, and stay because they are unexplained or too many. */
 size_t gossip_guarded(const struct gossip *core);
 /* An operator agrees that they go: within seconds. RC_NOT_FOUND: there are none. */
 MUST_CHECK int gossip_let_go(struct gossip *core, struct gossip_now now);

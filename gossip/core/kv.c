@@ -21,6 +21,7 @@ enum { KEY_MAX = 2 + ROW_ID_MAX };
 void kv_init(struct kv *kv, uint64_t seed)
 {
     *kv = (struct kv){.rows.seed = seed};
+    evidence_init(&kv->evidence);
 }
 
 void kv_deinit(struct kv *kv)
@@ -42,6 +43,7 @@ void kv_deinit(struct kv *kv)
         HASH_DEL(kv->nodes, node);
         mem_free(node);
     }
+    evidence_deinit(&kv->evidence);
     seqmap_deinit(&kv->graves);
     seqmap_deinit(&kv->churn_graves);
     seqmap_deinit(&kv->object_graves);
@@ -440,9 +442,7 @@ void kv_remove(struct kv *kv, struct kv_entry *entry)
 {
     unlink_entry(kv, entry);
     kv_raise_floor(kv, entry->row->hlc);
-    if (entry->row->kind == kv->churn_kind) {
-        kv_note_collected(kv, entry->row);
-    }
+    kv_note_collected(kv, entry->row);
 }
 
 void kv_raise_collected(struct kv *kv, struct origin origin, uint64_t seq)
@@ -455,6 +455,9 @@ void kv_raise_collected(struct kv *kv, struct origin origin, uint64_t seq)
 
 void kv_note_collected(struct kv *kv, const struct row *row)
 {
+    if (!MUTANT(MUTANT_NO_TOMBSTONE) && !MUTANT(MUTANT_COLLECTED_RETURNS)) {
+        evidence_add(&kv->evidence, kv_group(kv, row), row);
+    }
     for (uint32_t i = 0; i < row->vector_len; i++) {
         kv_raise_collected(kv, row->vector[i].origin, row->vector[i].seq);
     }

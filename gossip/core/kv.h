@@ -23,6 +23,7 @@
 #ifndef SKEIN_GOSSIP_CORE_KV_H
 #define SKEIN_GOSSIP_CORE_KV_H
 
+#include "gossip/core/evidence.h"
 #include "gossip/core/message.h"
 #include "gossip/core/row_table.h"
 #include "gossip/core/seqmap.h"
@@ -78,6 +79,7 @@ struct kv {
     struct seqmap churn_graves; /* the graves of that kind */
     uint64_t object_kinds;      /* a bit for each kind; see collect.h */
     struct seqmap object_graves;
+    struct evidence evidence;
     size_t quarantined;
     uint64_t live_rows;
     uint64_t revision;      /* sum over nodes: the highest frontier of any generation; also of
@@ -148,16 +150,23 @@ bool kv_covers(const struct kv *kv, const struct row *row);
 
 /*
  * The key holds nothing any more. The floor rises to the row, which stays on the list of what waits
- * to be persisted, with ROW_GONE, and is valid for as long as it is there.
+ * to be persisted, with ROW_GONE, and is valid for as long as it is there. It leaves a deletion
+ * record, and its writes count as collected.
  */
 void kv_remove(struct kv *kv, struct kv_entry *entry);
-/* Like kv_remove, but the floor stays and the row's writes count as collected. */
+/* Like kv_remove, but the floor stays. */
 void kv_collect(struct kv *kv, struct kv_entry *entry);
+/* The row was deleted, and does not enter the table. */
 void kv_note_collected(struct kv *kv, const struct row *row);
 void kv_raise_collected(struct kv *kv, struct origin origin, uint64_t seq);
 /* Hold a live row back; persisted, too. */
 void kv_quarantine(struct kv *kv, struct kv_entry *entry);
 void kv_raise_floor(struct kv *kv, uint64_t hlc);
+
+static inline enum evidence_group kv_group(const struct kv *kv, const struct row *row)
+{
+    return row->kind == kv->churn_kind ? EVIDENCE_CHURN : EVIDENCE_OBJECTS;
+}
 
 static inline bool kv_is_object_kind(const struct kv *kv, uint16_t kind)
 {

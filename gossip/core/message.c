@@ -87,7 +87,7 @@ static size_t frontier_size(const struct gossip_part *part)
 
 static size_t open_size(const struct gossip_part *part)
 {
-    size_t size = varint(part->credit) + BOOL + frontier_size(part);
+    size_t size = varint(part->credit) + 2 * (size_t)BOOL + frontier_size(part);
     for (size_t i = 0; i < part->reached_count; i++) {
         size += nested(dot_size(&part->reached[i].dot) + varint(part->reached[i].known));
     }
@@ -148,6 +148,7 @@ static size_t content_size(const struct gossip_part *part)
     case PART_AUDIT:
     case PART_BUCKETS:
     case PART_KEYS:
+    case PART_EVIDENCE:
         return nested(nested(part->hash_count * 8) + nested(part->bucket_count * 5));
     case PART_FACTS:
         return nested(facts_size(part));

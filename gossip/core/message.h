@@ -120,6 +120,8 @@ enum gossip_part_kind {
     PART_KEYS,      /* hashes: one chunk of the keys in an inventory */
     PART_INVENTORY, /* follows all KEYS. frontier: the sender's; reached: marks, each with the
                        origin's highest collected write in `known` */
+    PART_EVIDENCE,  /* streams, if the peer's open has_evidence. hashes: the words of pages of
+                       deletion records; buckets: the length of each page */
     PART_KIND_COUNT,
 };
 
@@ -138,6 +140,7 @@ struct gossip_part {
     uint32_t generation;
     uint32_t credit;
     bool audit;
+    bool has_evidence; /* SYNC_OPEN, since 0.4: the sender keeps deletion records */
     struct addr addr;
     struct origin origin;
     uint64_t first_seq;

@@ -30,6 +30,7 @@ enum mutant {
     MUTANT_SYNC_ONE_PASS,     /* a session walks each origin once, while the table changes */
     MUTANT_PARTIAL_BATCH,     /* a batch takes only some of the rows that wait for the disk */
     MUTANT_WRITE_FIRST,       /* a local write is stored before the remote ones that it has seen */
+    MUTANT_ABSENCE_DELETES,   /* a covered row that a table lacks counts as deleted */
     MUTANT_COUNT,
 };
 

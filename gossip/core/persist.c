@@ -124,6 +124,10 @@ static void take_rest(struct gossip *core, struct gossip_batch *batch)
 {
     take_frontier(core, batch);
     take_floor(core, batch);
+    batch->pages = evidence_take_dirty(&core->kv.evidence, &batch->page_count);
+    batch->is_verified = core->damage.verified_dirty;
+    core->damage.verified_storing = batch->is_verified;
+    core->damage.verified_dirty = false;
     take_members(core, batch);
     batch->forgotten = core->forgets_dirty;
     batch->forgotten_count = core->forgets_dirty_count;
@@ -139,7 +143,8 @@ void persist_flush(struct gossip *core)
 {
     struct transaction *transaction = &core->transaction;
     bool work = is_table_dirty(core) || core->kv.floor_dirty || core->dirty_members != NULL ||
-                core->limit_dirty || core->forgets_dirty_count != 0 || transaction->is_open;
+                core->limit_dirty || core->forgets_dirty_count != 0 || transaction->is_open ||
+                core->kv.evidence.dirty || core->damage.verified_dirty;
     if (!work || core->batch_token != 0 || !core->started ||
         (gossip_is_applying(core) && core->kv.dirty_count < persist_part_rows(core))) {
         return;
@@ -169,6 +174,7 @@ void persist_flush(struct gossip *core)
     core->batch_token = ++core->last_token;
     core->ops->persist(core->ctx, &batch, core->batch_token);
     mem_free(unconst(batch.rows));
+    mem_free(unconst(batch.pages));
     mem_free(unconst(batch.frontier));
     mem_free(unconst(batch.members));
 }
@@ -245,6 +251,7 @@ static void take_back(struct gossip *core)
     }
     core->limit_dirty = core->limit_dirty || core->batch_limit;
     core->kv.floor_dirty = core->kv.floor_dirty || core->batch_floor;
+    core->damage.verified_dirty = core->damage.verified_dirty || core->damage.verified_storing;
 }
 
 /* Who waits for its writes to be safe with others hears of it. */
@@ -275,6 +282,7 @@ bool persist_done(struct gossip *core, uint64_t token, int rc)
         return false;
     }
     core->batch_token = 0;
+    evidence_stored(&core->kv.evidence, rc == RC_OK);
     if (rc == RC_OK && core->transaction.is_open) {
         note_part(core);
         release_entries(core);
@@ -329,6 +337,7 @@ void gossip_disk_lost(struct gossip *core, struct gossip_now now)
         member_mark_dirty(core, core->members[i]);
     }
     core->kv.floor_dirty = core->kv.floor != 0;
+    evidence_mark_all_dirty(&core->kv.evidence);
     core->limit_dirty = true;
     core->batch_wait_ms = 0;
     core->batch_retry_ms = MIN(core->batch_retry_ms, now.mono_ms + RETRY_FIRST_MS);

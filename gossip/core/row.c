@@ -13,9 +13,6 @@
 static const uint64_t value_key0 = 0x736b65696e20726fU;
 static const uint64_t value_key1 = 0x772076616c756531U;
 
-/* Above every honest clock (the year 10,800), below what could overflow when counted on. */
-#define HLC_MAX 0xffff000000000000U
-
 /* A deletion and an empty value must differ, so the flag takes part through the key. */
 static uint64_t value_hash(const struct row *row)
 {

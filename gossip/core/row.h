@@ -21,6 +21,9 @@ enum {
     CHANGE_SET_BYTES_MAX = 16 << 20, /* bytes of all values written together */
 };
 
+/* Above every honest clock (the year 10,800), below what could overflow when counted on. */
+#define HLC_MAX 0xffff000000000000U
+
 /* Who writes: a node's persisted random id, and how often it lost its memory. */
 struct origin {
     uint64_t node;

@@ -62,6 +62,10 @@ struct stream {
     size_t range_count;
     struct inventory_out inventory_out;
     struct inventory_in inventory_in;
+    bool has_evidence;         /* the peer keeps deletion records */
+    bool has_discarded_writes; /* its frontier covers all that this node has collected */
+    bool *wanted_pages;        /* owned, by the position in a group; NULL: all */
+    size_t next_page;
 
     uint32_t *entries; /* audit: owned array of the numbers of the entries to send */
     size_t entry_count;
@@ -116,10 +120,21 @@ bool chunk_add(const struct gossip *core, struct chunk *chunk, const struct row 
 void chunk_send(struct gossip *core, struct stream *stream, struct chunk *chunk,
                 struct origin origin, uint64_t known);
 
+/* ---- pages.c ---- */
+
+/* Limits pages_send to the deletion records of these audit buckets. */
+void pages_select(const struct gossip *core, struct stream *stream, const uint32_t *buckets,
+                  size_t count);
+/* Returns false while it waits for credit. */
+bool pages_send(struct gossip *core, struct stream *stream);
+/* False: the part is malformed. */
+bool pages_receive(struct gossip *core, struct stream *stream, const struct gossip_part *part);
+
 /* ---- audit.c ---- */
 
 /* May end the stream. */
 void audit_on_rows(struct gossip *core, struct stream *stream, const struct gossip_part *part);
+void audit_on_open(struct gossip *core, struct stream *stream, const struct gossip_part *open);
 void audit_ask(struct gossip *core, struct stream *stream);
 void audit_on_hashes(struct gossip *core, struct stream *stream, const struct gossip_part *part);
 void audit_on_buckets(struct gossip *core, struct stream *stream, const struct gossip_part *part);

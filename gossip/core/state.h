@@ -8,6 +8,7 @@
 #include "gossip/core/catchup_int.h"
 #include "gossip/core/collect.h"
 #include "gossip/core/counters.h"
+#include "gossip/core/damage.h"
 #include "gossip/core/fact.h"
 #include "gossip/core/gossip.h"
 #include "gossip/core/kv.h"
@@ -119,6 +120,7 @@ struct member {
     const struct fact_mark *mark; /* scratch of one turn */
 
     struct catchup_member catchup;
+    struct damage_member damage;
     struct transport_check transports;
     bool clock_flagged;
     bool name_flagged;
@@ -298,6 +300,7 @@ struct gossip {
     size_t guard_allowed; /* an operator agreed to so many; 0: no */
     uint64_t guard_until_ms;
     struct collect collect;
+    struct damage damage;
 
     /* former generations: retire.c */
     uint64_t retire_next_ms;

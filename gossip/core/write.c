@@ -201,6 +201,9 @@ static struct row *stage_row(struct gossip *core, const struct gossip_change *ch
         row.hlc = held->hlc + 1;
         row.created_hlc = MIN(row.created_hlc, row.hlc);
     }
+    /* A deletion record must not apply to a write that follows it, whatever the clock says. */
+    row.hlc =
+        MAX(row.hlc, evidence_deleted_at(&core->kv.evidence, kv_group(&core->kv, &row), &row) + 1);
     struct dot vector[ROW_VECTOR_MAX];
     size_t vector_len = kv_vector(held, &row.dot, vector);
     return row_copy(&row, vector, vector_len);

@@ -279,6 +279,7 @@ static Skein__Gossip__SyncOpen *put_sync_open(struct codec_scratch *scratch,
     }
     SET(credit, part->credit);
     SET_NONZERO(audit, part->audit);
+    SET_NONZERO(evidence, part->has_evidence);
     return message;
 }
 
@@ -339,6 +340,7 @@ static Skein__Gossip__Part *put_part(struct codec_scratch *scratch, const struct
     case PART_AUDIT:
     case PART_BUCKETS:
     case PART_KEYS:
+    case PART_EVIDENCE:
         message->audit = put_audit(scratch, part);
         break;
     case PART_FACTS:
@@ -570,6 +572,7 @@ static int get_sync_open(struct codec_scratch *scratch, const Skein__Gossip__Syn
     part->reached_count = wire->n_reached;
     part->credit = wire->credit;
     part->audit = wire->audit != 0;
+    part->has_evidence = wire->evidence != 0;
     return get_frontier(scratch, wire->frontier, wire->n_frontier, part);
 }
 
@@ -638,6 +641,7 @@ static int get_part(struct codec_scratch *scratch, const Skein__Gossip__Part *wi
     case PART_AUDIT:
     case PART_BUCKETS:
     case PART_KEYS:
+    case PART_EVIDENCE:
         return get_audit(wire->audit, part);
     case PART_FACTS:
         return codec_get_facts(scratch, wire->facts, part);

@@ -211,6 +211,10 @@ static void on_event(void *ctx, enum gossip_event event, const struct gossip_mem
         log_error("deletions await confirmation by an operator",
                   "why=\"%s\" command=\"skeinctl quarantine agree\"", text);
         break;
+    case GOSSIP_EVENT_UNEXPLAINED:
+        log_error("an unexplained removal is held", "why=\"%s\" command=\"skeinctl quarantine\"",
+                  text);
+        break;
     case GOSSIP_EVENT_WARNING:
         log_warn("gossip", "%s", text);
         break;
@@ -386,6 +390,19 @@ static int load_floor(void *ctx, uint64_t floor, struct err_info *err)
     return gossip_load_floor(gossip_net_core(node->net), floor, err);
 }
 
+static int load_page(void *ctx, const struct gossip_page *page, struct err_info *err)
+{
+    struct node *node = ctx;
+    return gossip_load_page(gossip_net_core(node->net), page, err);
+}
+
+static void load_state(void *ctx, bool is_unverified, bool is_incomplete)
+{
+    struct node *node = ctx;
+    node->has_forgotten = node->has_forgotten && !is_incomplete; /* it has rows left */
+    gossip_load_state(gossip_net_core(node->net), is_unverified, is_incomplete);
+}
+
 static int load_member(void *ctx, const struct gossip_member *member, struct err_info *err)
 {
     struct node *node = ctx;
@@ -397,6 +414,10 @@ static void tell_opened(const struct node *node, const struct store_opened *open
     if (*opened->note != '\0') {
         log_warn("data folder", "folder=%s note=\"%s\"", node->settings->data_dir, opened->note);
     }
+    if (opened->incomplete) {
+        log_error("the database has missing or outdated rows", "folder=%s effect=\"%s\"",
+                  node->settings->data_dir, "this node serves once a peer has repaired it");
+    }
     log_info("store opened", "folder=%s id=%016llx generation=%u%s", node->settings->data_dir,
              (unsigned long long)opened->identity.node, opened->identity.generation,
              opened->created ? " (new)" : "");
@@ -405,7 +426,8 @@ static void tell_opened(const struct node *node, const struct store_opened *open
 static void fill_self(struct node *node, const struct store_opened *opened,
                       struct gossip_self *ret_self)
 {
-    node->has_forgotten = opened->created && (opened->memory_lost || opened->set_aside);
+    node->has_forgotten =
+        opened->incomplete || (opened->created && (opened->memory_lost || opened->set_aside));
     *ret_self = (struct gossip_self){
         .id = opened->identity.node,
         .generation = opened->identity.generation,
@@ -449,7 +471,8 @@ int replica_reopen_empty(struct node *node, const char *reason, struct gossip_se
 
 int replica_load(struct node *node, struct err_info *err)
 {
-    static const struct store_visitor visitor = {load_row, load_frontier, load_member, load_floor};
+    static const struct store_visitor visitor = {load_row,   load_frontier, load_member,
+                                                 load_floor, load_page,     load_state};
     return store_load(node->store, &visitor, node, err);
 }
 

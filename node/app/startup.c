@@ -109,7 +109,7 @@ void startup_load(struct node *node)
         gossip_catchup_begin(core, CATCHUP_CURRENT);
         return;
     }
-    node->startup.is_new = is_marked || gossip_revision(core) == 0;
+    node->startup.is_new = is_marked || gossip_revision(core) == 0 || gossip_is_incomplete(core);
     node->has_forgotten = node->has_forgotten && !is_forced(node);
     gossip_catchup_begin(core, node->startup.is_new ? CATCHUP_NEW : CATCHUP_STORED);
 }
@@ -221,6 +221,11 @@ static void explain_wait(const struct node *node, const struct catchup_result *r
     const struct gossip_member *member = result->member;
     const struct gossip_member *self = gossip_member_at(gossip_net_core(node->net), 0);
     const char *missing = readiness_missing_config(node);
+    if (gossip_is_incomplete(gossip_net_core(node->net))) {
+        missing =
+            "the database has missing or outdated rows, and no peer has repaired it; start a peer "
+            "or restore a backup, or check the configuration and run skeinctl quarantine agree";
+    }
     bool is_empty = gossip_catchup_state(self) < CATCHUP_STORED;
     size_t count = json_array_size(problems);
     (void)buf_puts(out, missing != NULL ? missing : "joining: not yet in sync with a peer");

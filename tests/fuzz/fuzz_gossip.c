@@ -286,7 +286,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
         .name = "self",
         .addr = {.in4 = {.sin_family = AF_INET, .sin_port = htons(7946)}},
     };
-    struct gossip_settings settings = {.fact_graves = 2};
+    struct gossip_settings settings = {.fact_graves = 2, .churn_kind = 2, .churn_tombstones = 1};
     world->core = gossip_new(&self, &settings, &ops, world, 1);
     gossip_start(world->core, NULL, 0, world->now);
 

@@ -38,12 +38,14 @@ static struct store *store_in_memory(void)
         ASSERT(sqlite3_open(":memory:", &store.db) == SQLITE_OK);
         ASSERT(migrate(store.db, store_migrations, store_migration_count, &err) == RC_OK);
         ASSERT(held_create_table(store.db, &err) == RC_OK);
+        ASSERT(checksum_attach(&store, &err) == RC_OK);
         ASSERT(sql_prepare_all(&store, &err) == RC_OK);
     }
-    ASSERT(sql_exec(store.db,
-                    "DELETE FROM entry; DELETE FROM frontier; DELETE FROM member;"
-                    "DELETE FROM floor; DELETE FROM meta; DELETE FROM temp.missing",
-                    &err) == RC_OK);
+    ASSERT(sql_exec(
+               store.db,
+               "DELETE FROM entry; DELETE FROM frontier; DELETE FROM member; DELETE FROM deletion;"
+               "DELETE FROM floor; DELETE FROM meta; DELETE FROM temp.missing",
+               &err) == RC_OK);
     store.identity = store.pending = (struct store_identity){.node = SELF, .generation = 1};
     store.frontier_held = store.held_for_good = false;
     return &store;
@@ -131,6 +133,16 @@ static void put_floor(struct store *store, struct input *in, uint64_t spoil)
     put(store, STMT_PUT_FLOOR);
 }
 
+static void put_page(struct store *store, struct input *in, uint64_t spoil)
+{
+    sqlite3_stmt *stmt = store->stmts[STMT_PUT_PAGE];
+    (void)sqlite3_bind_int64(stmt, 1, (int64_t)take(in, 2));
+    struct input words = take_bytes(in, take(in, 2));
+    bind_piece(stmt, 2, words);
+    (void)sqlite3_bind_int64(stmt, 3, (int64_t)(page_sum(words.data, words.len) ^ spoil));
+    put(store, STMT_PUT_PAGE);
+}
+
 static void put_member(struct store *store, struct input *in, uint64_t spoil)
 {
     sqlite3_stmt *stmt = store->stmts[STMT_PUT_MEMBER];
@@ -175,6 +187,11 @@ static int on_member(void *ctx, const struct gossip_member *member, struct err_i
 {
     struct world *world = ctx;
     return gossip_load_member(world->core, member, err);
+}
+
+static int on_page(void *ctx, const struct gossip_page *page, struct err_info *err)
+{
+    return gossip_load_page(((struct world *)ctx)->core, page, err);
 }
 
 static int on_floor(void *ctx, uint64_t floor, struct err_info *err)
@@ -277,9 +294,10 @@ static void run(struct world *world)
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-    static void (*const tables[])(struct store *, struct input *,
-                                  uint64_t) = {put_entry, put_frontier, put_floor, put_member};
-    static const struct store_visitor visitor = {on_row, on_frontier, on_member, on_floor};
+    static void (*const tables[])(struct store *, struct input *, uint64_t) = {
+        put_entry, put_frontier, put_floor, put_member, put_page};
+    static const struct store_visitor visitor = {on_row,   on_frontier, on_member,
+                                                 on_floor, on_page,     NULL};
     struct input in = {data, size};
     struct world world = {.store = store_in_memory()};
     struct gossip_self self = {.id = SELF, .generation = 1, .incarnation = 5, .name = "self"};

@@ -4,11 +4,25 @@
  * The opener sends the sums of all buckets, the acceptor names those that differ, and both send
  * what they hold in them; the merge rule does the rest. No frontier moves. That is the rule where
  * one side was away for so long that the other has forgotten its deletions: it answers that such
- * rows are gone (absence.c). Any other repaired row is a sign of a bug or of a node that reused its
- * numbers, and is reported. Source: clustering notes 2.4, rule 5.
+ * rows are gone (absence.c). Any other repaired row is a sign of damage or of a node that reused
+ * its numbers (damage.h), and is reported. Source: clustering notes 2.4, rule 5.
  */
 #include "gossip/core/core.h"
 #include "node/base/mem.h"
+
+void audit_on_open(struct gossip *core, struct stream *stream, const struct gossip_part *open)
+{
+    size_t uncovered = 0;
+    for (const struct kv_origin *at = core->kv.origins; at != NULL; at = at->hh.next) {
+        uncovered += MIN(at->collected, at->frontier) != 0 ? 1 : 0;
+    }
+    for (size_t i = 0; i < open->frontier_count; i++) {
+        const struct kv_origin *origin = kv_find_origin(&core->kv, open->frontier[i].origin);
+        uint64_t needed = origin != NULL ? MIN(origin->collected, origin->frontier) : 0;
+        uncovered -= needed != 0 && open->frontier[i].seq >= needed ? 1 : 0;
+    }
+    stream->has_discarded_writes = uncovered == 0;
+}
 
 void audit_ask(struct gossip *core, struct stream *stream)
 {
@@ -27,6 +41,7 @@ static void plan(struct gossip *core, struct stream *stream, const uint32_t *buc
         wanted[buckets[i] % MSG_BUCKETS] = true;
     }
     stream->entries = row_table_numbers(&core->kv.rows, wanted, &stream->entry_count);
+    pages_select(core, stream, buckets, count);
     stream->planned = true;
     sync_pump(core, stream);
 }
@@ -70,24 +85,34 @@ static bool is_repair(const struct gossip *core, const struct row *row)
            (entry != NULL && row_compare(row, entry->row) <= 0);
 }
 
+/* False: the table is full. */
+static bool merge_row(struct gossip *core, const struct stream *stream, const struct row *row)
+{
+    bool changed = false;
+    if (row_is_live(row) && damage_trusts(core, stream) &&
+        absence_verdict(core, row) == EVIDENCE_UNKNOWN) {
+        return apply_to_table(core, row, true, &changed);
+    }
+    return apply_row(core, row, true, &changed);
+}
+
 void audit_on_rows(struct gossip *core, struct stream *stream, const struct gossip_part *part)
 {
     const struct row **rows = mem_array(part->row_count, sizeof(*rows));
     struct gossip_part repairs = {.rows = rows};
     for (size_t i = 0; i < part->row_count; i++) {
         const struct row *row = part->rows[i];
-        bool changed = false;
+        uint64_t root = core->kv.audit_root;
         if (!is_repair(core, row)) {
             continue;
         }
-        if (!apply_row(core, row, true, &changed)) {
+        if (!merge_row(core, stream, row)) {
             mem_free(rows);
             stream_end(core, stream, true); /* the table is full */
             return;
         }
         rows[repairs.row_count++] = row;
-        if (changed && row->hlc > core->kv.floor && !collect_covers_kind(core, row->kind) &&
-            kv_frontier(&core->kv, row->dot.origin) >= row->dot.seq) {
+        if (core->kv.audit_root != root) {
             stream->repairs++;
             core_count(core, COUNT_audit_repairs);
         }
@@ -117,5 +142,5 @@ bool audit_pump(struct gossip *core, struct stream *stream)
             chunk_send(core, stream, &chunk, core_origin(core), 0);
         }
     }
-    return true;
+    return pages_send(core, stream);
 }

@@ -145,6 +145,9 @@ bool commit_begin(struct gossip *core, struct stream *stream, uint64_t floor)
         .keepalive_ms = core->now.mono_ms + KEEPALIVE_MS,
         .may_slice = commit->may_slice,
     };
+    if (!stream->has_evidence) {
+        absence_unrecorded(core, floor, false, false);
+    }
     *stage = (struct stage){.epoch = stage->epoch};
     stream->inventory_in = (struct inventory_in){0};
     bool applied = has_room(core, &commit->stage) &&

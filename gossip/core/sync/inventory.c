@@ -72,7 +72,7 @@ bool inventory_takes_mark(struct gossip *core, struct stream *stream,
 {
     struct inventory_out *inventory = &stream->inventory_out;
     const struct member *peer = member_find(core, stream->peer);
-    if (core->kv.churn_kind == 0 ||
+    if ((core->kv.churn_kind == 0 && !stream->has_evidence) ||
         range->peer_seq >= MIN(range->origin->collected, range->origin->frontier) || peer == NULL ||
         member_minor_is_below(peer, 2)) {
         return false;
@@ -118,8 +118,7 @@ void inventory_note_change(struct gossip *core, const struct row *row, const str
             continue;
         }
         uint64_t hash = key_hash(core, row);
-        if (set_add(core, &inventory->changed, hash) && old != NULL &&
-            (old->flags & ROW_TOMBSTONE) == 0) {
+        if (set_add(core, &inventory->changed, hash) && old != NULL && row_is_live(old)) {
             add_pending(inventory, hash);
         }
     }
@@ -148,7 +147,7 @@ static size_t fill_chunk(struct gossip *core, struct stream *stream, uint64_t *h
             continue;
         }
         const struct row *row = row_table_at(&core->kv.rows, node->tie)->row;
-        if (has_kind(core, inventory->has_objects, row) && (row->flags & ROW_TOMBSTONE) == 0 &&
+        if (has_kind(core, inventory->has_objects, row) && row_is_live(row) &&
             origin_compare(row->dot.origin, origin->origin) == 0) {
             hashes[count] = key_hash(core, row);
             count += set_has(core, &inventory->changed, hashes[count]) ? 0 : 1;
@@ -165,6 +164,10 @@ bool inventory_send(struct gossip *core, struct stream *stream)
     }
     if (inventory->frontier == NULL) {
         begin_walk(&core->kv, inventory);
+        inventory->range = core->kv.churn_kind != 0 ? 0 : stream->range_count; /* only records */
+    }
+    if (!pages_send(core, stream)) {
+        return false;
     }
     while (inventory->range != stream->range_count || inventory->pending_count != 0) {
         if (stream->credit == 0) {
@@ -210,6 +213,7 @@ bool inventory_receive(struct gossip *core, struct stream *stream, const struct 
     }
     inventory->frontier_count = part->frontier_count;
     inventory->frontier = mem_dup(part->frontier, part->frontier_count * sizeof(*part->frontier));
+    inventory->has_evidence = stream->has_evidence;
     inventory->marks = mem_array(part->reached_count + 1, sizeof(*part->reached));
     for (size_t i = 0; i < part->reached_count; i++) {
         const struct msg_reached *mark = &part->reached[i];
@@ -224,8 +228,40 @@ bool inventory_receive(struct gossip *core, struct stream *stream, const struct 
     return true;
 }
 
+/* Runs after the session's rows and before its marks. */
+static void begin_checks(struct gossip *core, struct inventory_in *inventory)
+{
+    const uint64_t kept = core->settings.churn_tombstones;
+    uint64_t missed = 0;
+    for (size_t i = 0; i < inventory->frontier_count; i++) {
+        const struct dot *dot = &inventory->frontier[i];
+        missed += MIN(dot->seq - MIN(dot->seq, kv_frontier(&core->kv, dot->origin)), kept + 1);
+    }
+    inventory->is_far_ahead = missed > kept;
+    inventory->has_begun = true;
+    if (!inventory->has_evidence) {
+        absence_unrecorded(core, 0, true, set_has(core, &inventory->keys, has_objects_hash));
+    }
+}
+
+/* A row that stays in force is left to the next audit, which restores it on the peer or holds it.
+ */
+static void settle_unlisted(struct gossip *core, const struct inventory_in *inventory,
+                            struct kv_entry *entry)
+{
+    enum evidence_verdict verdict = absence_verdict(core, entry->row);
+    if (verdict == EVIDENCE_DELETED) {
+        collect_remove(core, entry);
+    } else if (verdict == EVIDENCE_UNKNOWN && inventory->is_far_ahead) {
+        absence_quarantine(core, entry);
+    }
+}
+
 bool inventory_check_next(struct gossip *core, struct inventory_in *inventory)
 {
+    if (inventory->marks != NULL && !inventory->has_begun) {
+        begin_checks(core, inventory);
+    }
     if (inventory->checked == inventory->frontier_count) {
         for (size_t i = 0; i < inventory->mark_count; i++) {
             kv_raise_collected(&core->kv, inventory->marks[i].dot.origin,
@@ -249,7 +285,7 @@ bool inventory_check_next(struct gossip *core, struct inventory_in *inventory)
         origin_compare(row->dot.origin, covered->origin) == 0 &&
         has_kind(core, set_has(core, &inventory->keys, has_objects_hash), row) &&
         !set_has(core, &inventory->keys, key_hash(core, row))) {
-        collect_remove(core, entry);
+        settle_unlisted(core, inventory, entry);
     }
     return true;
 }

@@ -43,6 +43,9 @@ struct inventory_in {
     size_t frontier_count;
     struct msg_reached *marks; /* NULL until the INVENTORY part arrives */
     size_t mark_count;
+    bool has_evidence; /* the peer's deletion records came with it */
+    bool has_begun;
+    bool is_far_ahead; /* the peer has more new writes than it keeps tombstones */
     size_t checked; /* entries of the frontier; seq and tie are the last row checked of the next */
     uint64_t seq;
     uint64_t tie;
@@ -61,7 +64,7 @@ void inventory_note_change(struct gossip *core, const struct row *row, const str
 /* Adds the inventory's marks to the stage. False: the session must end. */
 bool inventory_receive(struct gossip *core, struct stream *stream, const struct gossip_part *part);
 
-/* Checks one row, and removes it if it is covered and unlisted. False: all have been checked. */
+/* Checks one row, and settles it if it is covered and unlisted. False: all have been checked. */
 bool inventory_check_next(struct gossip *core, struct inventory_in *inventory);
 
 void inventory_out_deinit(struct inventory_out *inventory);

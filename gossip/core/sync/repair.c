@@ -55,7 +55,7 @@ static bool members_differ(const struct gossip *core, const struct member *membe
 static bool is_in_doubt(const struct gossip *core, const struct member *member)
 {
     return member->pull || member->differ_since_ms != 0 || member->audit_since_ms != 0 ||
-           members_differ(core, member);
+           member->damage.diverged_ms != 0 || members_differ(core, member);
 }
 
 uint64_t sync_difference(const struct gossip *core, const struct member *member)
@@ -140,7 +140,8 @@ static enum stream_use wanted_use(const struct gossip *core, const struct member
     if (!member_is_up(member) || member->sync_stream != 0 || now < member->sync_after_ms) {
         return STREAM_UNKNOWN;
     }
-    if (core->in_step && member->audit_since_ms != 0 && now >= member->audit_since_ms + AUDIT_MS) {
+    bool is_stuck = member->audit_since_ms != 0 && now >= member->audit_since_ms + AUDIT_MS;
+    if (core->in_step && (is_stuck || damage_needs_audit(core, member))) {
         return STREAM_AUDIT;
     }
     bool wanted = !core->in_step || member->pull || is_behind(core, member) ||
@@ -190,6 +191,7 @@ void sync_tick(struct gossip *core)
         core->busy_ms = now;
         if (use == STREAM_AUDIT) {
             chosen->audit_since_ms = now; /* not again before it had time to help */
+            chosen->damage.diverged_ms = chosen->damage.diverged_ms != 0 ? now : 0;
         }
     }
 }

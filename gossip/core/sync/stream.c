@@ -53,6 +53,7 @@ static void stream_free(struct gossip *core, struct stream *stream)
     MEM_FREE(stream->ranges);
     MEM_FREE(stream->entries);
     MEM_FREE(stream->absent);
+    MEM_FREE(stream->wanted_pages);
     inventory_out_deinit(&stream->inventory_out);
     inventory_in_deinit(&stream->inventory_in);
     mem_free(stream);
@@ -194,6 +195,7 @@ static void on_part(struct gossip *core, struct stream *stream, struct member *f
     case PART_AUDIT:
     case PART_BUCKETS:
     case PART_KEYS:
+    case PART_EVIDENCE:
     case PART_GONE:
         sync_part(core, stream, part);
         break;

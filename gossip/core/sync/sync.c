@@ -56,6 +56,7 @@ static void send_open(struct gossip *core, struct stream *stream)
         .reached_count = stage->reached_count,
         .credit = SYNC_CREDIT,
         .audit = stream->use == STREAM_AUDIT,
+        .has_evidence = true,
     };
     stream_parts(core, stream, &open, 1);
     mem_free(frontier);
@@ -155,6 +156,7 @@ static void on_open(struct gossip *core, struct stream *stream, const struct gos
         return;
     }
     stream->opened = true;
+    stream->has_evidence = open->has_evidence;
     stream->credit = MIN(open->credit, (uint32_t)64);
     struct origin own = core_origin(core);
     for (size_t i = 0; i < open->frontier_count; i++) {
@@ -167,6 +169,8 @@ static void on_open(struct gossip *core, struct stream *stream, const struct gos
         catchup_sync_opened(from);
         sync_plan(core, stream, open);
         sync_pump(core, stream);
+    } else {
+        audit_on_open(core, stream, open);
     }
 }
 
@@ -302,6 +306,10 @@ void sync_part(struct gossip *core, struct stream *stream, const struct gossip_p
         absence_heard(core, stream, part);
     } else if (part->kind == PART_KEYS || part->kind == PART_INVENTORY) {
         if (!inventory_receive(core, stream, part)) {
+            stream_end(core, stream, true);
+        }
+    } else if (part->kind == PART_EVIDENCE) {
+        if (!pages_receive(core, stream, part)) {
             stream_end(core, stream, true);
         }
     } else if (part->kind == PART_END) {

@@ -17,10 +17,15 @@
 enum { SHOWN_MAX = 1000, NAME_BYTES_MAX = 32 + ROW_ID_MAX };
 
 /* Quarantined rows of the history, guards and purges are deleted, and lists are rewritten. */
-static bool needs_decision(const struct row *row)
+static bool is_shown(const struct row *row)
 {
-    return (row->flags & ROW_QUARANTINED) != 0 && row->kind != HISTORY_ROW_KIND &&
-           row->kind != LIST_ROW_KIND && row->kind != GUARD_ROW_KIND && row->kind != PURGE_ROW_KIND;
+    return row->kind != HISTORY_ROW_KIND && row->kind != LIST_ROW_KIND &&
+           row->kind != GUARD_ROW_KIND && row->kind != PURGE_ROW_KIND;
+}
+
+static bool is_quarantined(const struct row *row)
+{
+    return (row->flags & ROW_QUARANTINED) != 0;
 }
 
 /* ---- showing ---- */
@@ -55,7 +60,7 @@ struct listing {
 static bool list_row(void *arg, const struct row *row)
 {
     struct listing *listing = arg;
-    if (!needs_decision(row) || ++listing->count > SHOWN_MAX) {
+    if (!is_shown(row) || ++listing->count > SHOWN_MAX) {
         return true;
     }
     char name[NAME_BYTES_MAX];
@@ -71,16 +76,27 @@ static bool list_row(void *arg, const struct row *row)
     return true;
 }
 
+static bool list_quarantined(void *arg, const struct row *row)
+{
+    return !is_quarantined(row) || list_row(arg, row);
+}
+
 json_t *quarantine_list(const struct gossip *core)
 {
     struct listing listing = {.core = core, .items = json_array()};
     if (gossip_quarantined(core) != 0) {
-        gossip_each_resident_row(core, list_row, &listing);
+        gossip_each_resident_row(core, list_quarantined, &listing);
     }
+    struct listing unexplained = {.core = core, .items = json_array()};
+    gossip_each_unexplained(core, list_row, &unexplained);
     json_t *json = json_object();
     (void)json_object_set_new(json, "items", listing.items);
     (void)json_object_set_new(json, "count", json_integer((json_int_t)listing.count));
     (void)json_object_set_new(json, "waiting", json_integer((json_int_t)gossip_guarded(core)));
+    if (unexplained.count != 0) {
+        (void)json_object_set(json, "unexplained", unexplained.items);
+    }
+    json_decref(unexplained.items);
     return json;
 }
 
@@ -97,7 +113,7 @@ struct decision {
 static bool decide(void *arg, const struct row *row)
 {
     struct decision *decision = arg;
-    if (!needs_decision(row)) {
+    if (!is_shown(row)) {
         return true;
     }
     size_t bytes = decision->accept ? row->value_len : 0;
@@ -117,6 +133,24 @@ static bool decide(void *arg, const struct row *row)
     return true;
 }
 
+static bool decide_quarantined(void *arg, const struct row *row)
+{
+    return !is_quarantined(row) || decide(arg, row);
+}
+
+static bool clear_if_same(void *arg, const struct row *row)
+{
+    const struct row **wanted = arg;
+    *wanted = *wanted == row ? NULL : *wanted;
+    return *wanted != NULL;
+}
+
+static bool is_unexplained(const struct gossip *core, const struct row *row)
+{
+    gossip_each_unexplained(core, clear_if_same, (void *)&row);
+    return row == NULL;
+}
+
 static const struct row *find_row(const struct gossip *core, const char *name)
 {
     char word[32];
@@ -130,7 +164,7 @@ static const struct row *find_row(const struct gossip *core, const char *name)
     const struct kind *kind = kind_by_name(word);
     const struct row *row =
         kind != NULL ? gossip_find(core, kind->number, slash + 1, strlen(slash + 1)) : NULL;
-    return row != NULL && (row->flags & ROW_QUARANTINED) != 0 ? row : NULL;
+    return row != NULL && (is_quarantined(row) || is_unexplained(core, row)) ? row : NULL;
 }
 
 static int decide_named(const struct gossip *core, const json_t *names, struct decision *decision,
@@ -165,7 +199,10 @@ int quarantine_settle(struct gossip *core, bool accept, const json_t *names, uin
     if (names != NULL) {
         rc = decide_named(core, names, &decision, err);
     } else {
-        gossip_each_resident_row(core, decide, &decision);
+        gossip_each_resident_row(core, decide_quarantined, &decision);
+        if (accept) { /* these are in force, so only their names delete them */
+            gossip_each_unexplained(core, decide, &decision);
+        }
         rc = decision.count != 0 ? RC_OK : err_set(err, RC_NOT_FOUND, "nothing is in quarantine");
     }
     if (rc == RC_OK) {

@@ -217,7 +217,8 @@ UNUSED static int held_floor(void *ctx, uint64_t floor, struct err_info *err)
 
 UNUSED static struct held *held_load(struct store *store)
 {
-    static const struct store_visitor visitor = {held_row, held_frontier, held_member, held_floor};
+    static const struct store_visitor visitor = {held_row,   held_frontier, held_member,
+                                                 held_floor, NULL,          NULL};
     struct held *held = mem_new(sizeof(*held));
     struct err_info err = {0};
     int rc = store_load(store, &visitor, held, &err);

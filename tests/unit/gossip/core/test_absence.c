@@ -42,6 +42,19 @@ static void take(struct rig *rig, const char *id, uint64_t seq, uint64_t hlc_ms,
         apply_row(rig->core, rig_row(&memory, id, WRITER, seq, hlc_ms, deleted), true, &changed));
 }
 
+/* Deletion records, as a peer sends them, for the first `count` rows or for `id`. */
+static void record(struct rig *rig, const char *id, unsigned count)
+{
+    for (unsigned i = 1; i <= count; i++) {
+        char numbered[16];
+        struct rig_row memory;
+        (void)snprintf(numbered, sizeof(numbered), "live-%u", i);
+        evidence_add(&rig->core->kv.evidence, EVIDENCE_OBJECTS,
+                     rig_row(&memory, id != NULL ? id : numbered, WRITER, 200,
+                             start_ms - 91 * DAY_MS, true));
+    }
+}
+
 static void old_deletions_are_forgotten_and_the_floor_remembers(void **state)
 {
     (void)state;
@@ -98,6 +111,7 @@ static void what_comes_for_an_absent_key_is_judged(void **state)
 {
     (void)state;
     struct rig *rig = with_floor(start_ms - 90 * DAY_MS, 0);
+    record(rig, "deleted", 1);
     take(rig, "deleted", 7, start_ms - 95 * DAY_MS, false);
     assert_null(rig_find(rig, "deleted"));
     take(rig, "new", 201, start_ms - 80 * DAY_MS, false);
@@ -167,6 +181,7 @@ static void a_few_rows_go_on_a_peers_word(void **state)
 {
     (void)state;
     struct rig *rig = with_floor(0, 150);
+    record(rig, NULL, 100);
     audit(rig, 100, ROW_TOMBSTONE);
     assert_int_equal(rig->core->kv.live_rows, 50);
     assert_null(rig_find(rig, "live-1"));
@@ -187,6 +202,7 @@ static void many_rows_ask_an_operator(void **state)
     (void)state;
     struct rig *rig = with_floor(0, 150);
     assert_int_equal(gossip_let_go(rig->core, rig->now), RC_NOT_FOUND);
+    record(rig, NULL, 101);
     audit(rig, 101, ROW_TOMBSTONE);
     assert_int_equal(rig->core->kv.live_rows, 150);
     assert_int_equal(gossip_guarded(rig->core), 101);
@@ -207,6 +223,7 @@ static void many_rows_ask_an_operator(void **state)
 
     /* What nobody finds any more does not wait for ever. */
     rig = with_floor(0, 150);
+    record(rig, NULL, 101);
     audit(rig, 101, ROW_TOMBSTONE);
     rig_pass(rig, 780000);
     assert_int_equal(gossip_guarded(rig->core), 0);
@@ -218,6 +235,7 @@ static void rows_that_are_forgotten_here_are_answered(void **state)
 {
     (void)state;
     struct rig *rig = with_floor(start_ms - 90 * DAY_MS, 0);
+    record(rig, "old", 1);
     rig_hello(rig, PEER);
     struct gossip_belief belief = rig_belief(PEER, 1, MEMBER_ALIVE);
     struct rig_row memory;
@@ -235,6 +253,49 @@ static void rows_that_are_forgotten_here_are_answered(void **state)
     rig_free(rig);
 }
 
+static void a_lost_row_is_restored_even_below_the_floor(void **state)
+{
+    (void)state;
+    struct rig *rig = with_floor(start_ms - 90 * DAY_MS, 0);
+    take(rig, "lost", 7, start_ms - 95 * DAY_MS, false);
+    assert_true(row_is_live(rig_find(rig, "lost")));
+    absence_unrecorded(rig->core, rig->core->kv.floor, false, false);
+    take(rig, "unknown", 8, start_ms - 95 * DAY_MS, false);
+    assert_null(rig_find(rig, "unknown"));
+    rig_free(rig);
+}
+
+static void a_removal_without_a_record_waits_for_an_operator(void **state)
+{
+    (void)state;
+    struct rig *rig = with_floor(0, 10);
+    record(rig, NULL, 1);
+    audit(rig, 3, ROW_TOMBSTONE);
+    audit(rig, 3, ROW_TOMBSTONE);
+    assert_int_equal(rig->core->kv.live_rows, 9);
+    assert_int_equal(gossip_guarded(rig->core), 2);
+    assert_int_equal(rig->events[GOSSIP_EVENT_UNEXPLAINED], 1);
+    take(rig, "live-2", 201, start_ms, false); /* a write settles one */
+    assert_int_equal(gossip_guarded(rig->core), 1);
+    assert_int_equal(gossip_let_go(rig->core, rig->now), RC_OK);
+    rig_pass(rig, 10);
+    assert_non_null(rig_find(rig, "live-2"));
+    take(rig, "live-3", 3, start_ms - 200 * DAY_MS, false);
+    assert_null(rig_find(rig, "live-3"));
+    rig_free(rig);
+}
+
+static void the_doubt_of_one_peer_does_not_spread(void **state)
+{
+    (void)state;
+    struct rig *rig = with_floor(start_ms - 90 * DAY_MS, 10);
+    absence_unrecorded(rig->core, 0, true, true);
+    audit(rig, 2, ROW_QUARANTINED);
+    assert_int_equal(rig->core->kv.live_rows, 10);
+    assert_int_equal(gossip_guarded(rig->core), 2);
+    rig_free(rig);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -245,6 +306,9 @@ int main(void)
         cmocka_unit_test(a_few_rows_go_on_a_peers_word),
         cmocka_unit_test(many_rows_ask_an_operator),
         cmocka_unit_test(rows_that_are_forgotten_here_are_answered),
+        cmocka_unit_test(a_lost_row_is_restored_even_below_the_floor),
+        cmocka_unit_test(a_removal_without_a_record_waits_for_an_operator),
+        cmocka_unit_test(the_doubt_of_one_peer_does_not_spread),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -147,8 +147,18 @@ static void the_origin_is_told_when_the_disk_has_it(void **state)
     summary.acked_seq = 9;
     summary.unstored = 4;
     summary.acked_generation = gossip_origin(rig->core).generation;
+    rig->core->last_seq = 12;
     core_summary(rig->core, member, &summary);
     assert_int_equal(member->pub.acked_seq, 9);
+    assert_int_equal(member->pub.stored_seq, 5);
+
+    summary.acked_seq = 12; /* the same numbers for other rows confirm nothing */
+    summary.audit_root++;
+    core_summary(rig->core, member, &summary);
+    assert_int_equal(member->pub.stored_seq, 5);
+    summary.acked_seq = 13; /* nor does a number that this node has not used */
+    summary.audit_root--;
+    core_summary(rig->core, member, &summary);
     assert_int_equal(member->pub.stored_seq, 5);
     rig_free(rig);
 }

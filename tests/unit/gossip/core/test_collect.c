@@ -153,7 +153,7 @@ static void an_inventory_spares_writes_that_its_sender_has_not_seen(void **state
                                       .reached_count = 1});
     assert_non_null(rig_find(rig, "pod-1"));
     receive(rig, (struct gossip_part){.kind = PART_END});
-    assert_null(rig_find(rig, "pod-1"));
+    assert_int_equal(rig_find(rig, "pod-1")->flags, ROW_QUARANTINED); /* the peer sent no record */
     assert_int_equal(rig->core->kv.live_rows, 2);
     assert_int_equal(gossip_frontier_of(rig->core, mark.dot.origin), 20);
     open_sync(rig, 19, 4); /* this node lacks the tombstones too */
