@@ -307,7 +307,7 @@ fi
 release_processes='not alone and not old_release' release_kubernetes='' release_only='^sim_(mutant|larger)'
 if [ $mode = ci ]; then
     release_processes+=' and (timing or smoke or memory)' release_kubernetes=timing
-    release_only='^sim_(mutant|larger|hostile|forgetful|of_|walled|ready)'
+    release_only='^sim_(mutant|larger|hostile|forgetful|damage|of_|walled|ready)'
 fi
 
 section "deploy/run.sh --once" scripts
@@ -345,6 +345,7 @@ if [ $mode = long ]; then
     section "simulator, 200 seeds" simulate 1 200 --nodes 20 --loss 0.2
     section "simulator, many seeds" simulate 1001 2000 --nodes 20 --loss 0.2 --faults 0.6
     section "simulator, 100 nodes" simulate 5001 20 --nodes 100 --loss 0.2
+    section "simulator, damaged nodes" build/release/skein_sim damage 2000
     section "simulator, rate limits on 200 nodes" build/release/skein_sim_tier 200 1
     section "build cov" build cov
     section "line coverage" coverage

@@ -27,6 +27,11 @@ add_test(NAME sim_walled COMMAND skein_sim --seeds 20 --nodes 5 --loss 0.1 --fau
 add_test(NAME sim_mixed COMMAND skein_sim --seeds 5 --nodes 5 --old 2 --faults 0.6)
 add_test(NAME sim_ready COMMAND skein_sim ready 7)
 set_tests_properties(sim_ready PROPERTIES TIMEOUT 600)
+add_test(NAME sim_damage COMMAND skein_sim damage 60)
+foreach(injury lost memory)
+  add_test(NAME sim_mutant_24_${injury} COMMAND skein_sim_mutants damage 20 1 ${injury} 24)
+  set_tests_properties(sim_mutant_24_${injury} PROPERTIES PASS_REGULAR_EXPRESSION "no node had deleted")
+endforeach()
 # Counts in virtual time: the same on every machine, in seconds.
 add_test(NAME sim_crash COMMAND skein_sim figures crash --nodes 10 --samples 100)
 add_test(NAME sim_crash_fast COMMAND skein_sim figures crash --nodes 10 --samples 100 --profile fast)

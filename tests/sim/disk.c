@@ -15,6 +15,46 @@ void disk_init(struct disk *disk, uint64_t id)
     *disk = (struct disk){.id = id, .generation = 1};
 }
 
+static void put_pages(struct gossip_page to[DISK_PAGES], const struct gossip_page *from,
+                      size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (from[i].count != 0) {
+            ASSERT(from[i].words[0] < DISK_PAGES);
+            struct gossip_page *page = &to[from[i].words[0]];
+            mem_free(unconst(page->words));
+            page->words = mem_dup(from[i].words, from[i].count * sizeof(uint64_t));
+            page->count = from[i].count;
+        }
+    }
+}
+
+static void free_pages(struct gossip_page pages[DISK_PAGES])
+{
+    for (size_t i = 0; i < DISK_PAGES; i++) {
+        mem_free(unconst(pages[i].words));
+        pages[i] = (struct gossip_page){0};
+    }
+}
+
+void disk_downgrade(struct disk *disk)
+{
+    free_pages(disk->pages);
+    disk->is_unverified = true;
+}
+
+void disk_drop_frontier(struct disk *disk)
+{
+    struct disk_frontier *front = NULL;
+    struct disk_frontier *next_front = NULL;
+    HASH_ITER (hh, disk->frontier, front, next_front) {
+        HASH_DEL(disk->frontier, front);
+        mem_free(front);
+    }
+    disk->floor = 0;
+    disk->is_incomplete = true;
+}
+
 void disk_deinit(struct disk *disk)
 {
     struct disk_row *row = NULL;
@@ -24,12 +64,8 @@ void disk_deinit(struct disk *disk)
         mem_free(row->row);
         mem_free(row);
     }
-    struct disk_frontier *front = NULL;
-    struct disk_frontier *next_front = NULL;
-    HASH_ITER (hh, disk->frontier, front, next_front) {
-        HASH_DEL(disk->frontier, front);
-        mem_free(front);
-    }
+    disk_drop_frontier(disk);
+    free_pages(disk->pages);
     struct disk_member *member = NULL;
     struct disk_member *next_member = NULL;
     HASH_ITER (hh, disk->members, member, next_member) {
@@ -92,6 +128,17 @@ static void put_row(struct disk *disk, const struct row *row)
     held->row = row_copy(row, NULL, 0);
 }
 
+void disk_edit(struct disk *disk, const struct row *row, bool put)
+{
+    struct row removal = *row;
+    removal.flags = ROW_GONE;
+    removal.hlc = UINT64_MAX;
+    put_row(disk, &removal);
+    if (put) {
+        put_row(disk, row);
+    }
+}
+
 static void put_frontier(struct disk *disk, const struct dot *dot)
 {
     struct disk_frontier *front = NULL;
@@ -139,6 +186,9 @@ void disk_copy(const struct disk *from, struct disk *ret_to)
     ret_to->generation = from->generation;
     ret_to->incarnation = from->incarnation;
     ret_to->floor = from->floor;
+    ret_to->is_incomplete = from->is_incomplete;
+    ret_to->is_unverified = from->is_unverified;
+    put_pages(ret_to->pages, from->pages, DISK_PAGES);
     for (const struct disk_row *row = from->rows; row != NULL; row = row->hh.next) {
         put_row(ret_to, row->row);
     }
@@ -165,6 +215,8 @@ struct disk_batch *disk_batch_new(const struct gossip_batch *batch)
     copy->forgotten = mem_dup(batch->forgotten, batch->forgotten_count * sizeof(uint64_t));
     copy->forgotten_count = batch->forgotten_count;
     copy->floor = batch->floor;
+    copy->is_verified = batch->is_verified;
+    put_pages(copy->pages, batch->pages, batch->page_count);
     copy->incarnation_limit = batch->incarnation_limit;
     copy->generation = batch->generation;
     return copy;
@@ -175,6 +227,7 @@ void disk_batch_free(struct disk_batch *batch)
     for (size_t i = 0; i < batch->row_count; i++) {
         mem_free(batch->rows[i]);
     }
+    free_pages(batch->pages);
     mem_free(batch->rows);
     mem_free(batch->frontier);
     mem_free(batch->members);
@@ -205,6 +258,9 @@ int disk_commit(struct disk *disk, const struct disk_batch *batch)
     for (size_t i = 0; i < batch->member_count; i++) {
         put_member(disk, &batch->members[i]);
     }
+    put_pages(disk->pages, batch->pages, DISK_PAGES);
+    disk->is_incomplete = disk->is_incomplete && !batch->is_verified;
+    disk->is_unverified = disk->is_unverified && !batch->is_verified;
     disk->floor = MAX(disk->floor, batch->floor);
     disk->incarnation = MAX(disk->incarnation, batch->incarnation_limit);
     disk->generation = MAX(disk->generation, batch->generation);
@@ -227,5 +283,9 @@ void disk_load(const struct disk *disk, struct gossip *core)
     if (rc == RC_OK) {
         rc = gossip_load_floor(core, disk->floor, &err);
     }
+    for (size_t i = 0; i < DISK_PAGES && rc == RC_OK; i++) {
+        rc = disk->pages[i].count != 0 ? gossip_load_page(core, &disk->pages[i], &err) : RC_OK;
+    }
+    gossip_load_state(core, disk->is_unverified, disk->is_incomplete);
     ASSERT(rc == RC_OK);
 }

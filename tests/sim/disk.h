@@ -9,6 +9,8 @@
 #include "gossip/core/gossip.h"
 #include "node/base/hashtable.h"
 
+enum { DISK_PAGES = 4 /* of deletion records */ };
+
 struct disk_row {
     UT_hash_handle hh;
     struct row *row; /* owned */
@@ -31,6 +33,9 @@ struct disk {
     uint64_t incarnation;
     uint64_t floor;
     bool full;
+    bool is_unverified;
+    bool is_incomplete;
+    struct gossip_page pages[DISK_PAGES]; /* the words are owned */
     struct disk_row *rows;
     struct disk_frontier *frontier;
     struct disk_member *members;
@@ -46,6 +51,8 @@ struct disk_batch {
     size_t member_count;
     uint64_t *forgotten;
     size_t forgotten_count;
+    struct gossip_page pages[DISK_PAGES];
+    bool is_verified;
     uint64_t floor;
     uint64_t incarnation_limit;
     uint32_t generation;
@@ -63,6 +70,12 @@ MUST_CHECK int disk_commit(struct disk *disk, const struct disk_batch *batch);
 
 const struct row *disk_find(const struct disk *disk, uint16_t kind, const char *id, size_t id_len);
 uint64_t disk_frontier(const struct disk *disk, struct origin origin);
+/* Removes the row's key behind the node's back, and with `put` stores this version instead. */
+void disk_edit(struct disk *disk, const struct row *row, bool put);
+/* What the store does when its checksum fails. */
+void disk_drop_frontier(struct disk *disk);
+/* Leaves what a version before 0.4 would have stored. */
+void disk_downgrade(struct disk *disk);
 /* Everything into a core that was not started yet. */
 void disk_load(const struct disk *disk, struct gossip *core);
 

@@ -260,7 +260,12 @@ static void make_change(struct world *world, struct client_change *memory,
 
 void fault_client(struct world *world)
 {
-    struct node *node = random_node(world);
+    fault_write(random_node(world));
+}
+
+void fault_write(struct node *node)
+{
+    struct world *world = node->world;
     if (node->core == NULL || node->leaving || world->now < node->paused_until) {
         return;
     }

@@ -2,6 +2,7 @@
  * skein_sim: run seeds, print one line per failing one that replays it, and a summary.
  */
 #include "gossip/core/mutant.h"
+#include "tests/sim/damage.h"
 #include "tests/sim/ready.h"
 #include "tests/sim/world.h"
 
@@ -24,6 +25,7 @@ static const char usage[] =
     "                 [--churn N [--rollbacks N]]\n"
     "       skein_sim figures ...\n"
     "       skein_sim ready [SEEDS [FIRST]]\n"
+    "       skein_sim damage [SEEDS [FIRST [INJURY [MUTANT]]]]\n"
     "  --churn   collect the tombstones of one row kind, except for the newest N\n"
     "  --old     so many nodes run the version before facts\n"
     "  --walled  a firewall refuses all streams to so many nodes\n"
@@ -222,6 +224,9 @@ int main(int argc, char **argv)
 {
     if (argc > 1 && strcmp(argv[1], "ready") == 0) {
         return ready_main(argc - 1, argv + 1);
+    }
+    if (argc > 1 && strcmp(argv[1], "damage") == 0) {
+        return damage_main(argc - 1, argv + 1);
     }
     if (argc > 1 && strcmp(argv[1], "figures") == 0) {
         return figures_main(argc - 1, argv + 1);

@@ -4,6 +4,7 @@
 #include "gossip/core/core.h"
 #include "node/base/check.h"
 #include "node/base/mem.h"
+#include "tests/sim/damage.h"
 #include "tests/sim/ready.h"
 #include "tests/sim/world.h"
 
@@ -31,7 +32,8 @@ struct gossip_now node_now(const struct node *node)
 {
     uint64_t now = node->world->now;
     return (struct gossip_now){
-        .mono_ms = now + 1000 + 10 * node->slot, /* clocks that start anywhere */
+        .mono_ms =
+            now + 1000 + 10 * node->slot - node->mono_behind_ms, /* clocks that start anywhere */
         .wall_ms = (uint64_t)((int64_t)(wall_start_ms + now) + node_clock_ms(node)),
     };
 }
@@ -46,8 +48,11 @@ void node_wrote(struct node *node)
     const struct write *write = node->core->writes->prev;
     for (size_t i = 0; i < write->row_count; i++) {
         const struct row *row = write->rows[i];
-        oracle_written(&node->world->oracle, row,
-                       gossip_find(node->core, row->kind, row->id, row->id_len));
+        const struct row *held = gossip_find(node->core, row->kind, row->id, row->id_len);
+        oracle_written(&node->world->oracle, row, held);
+        if (node->world->history != NULL) {
+            history_accepted(node->world->history, row, held);
+        }
     }
     served_accepted(node, (const struct row *const *)write->rows, write->row_count);
 }
@@ -134,6 +139,9 @@ static void on_applied(void *ctx, const struct row *row, const struct row *old)
         print_row(node, row);
     }
     served_applied(node, row);
+    if (node->world->history != NULL && (row->flags & ROW_GONE) != 0) {
+        history_removed(node, row);
+    }
     if (old != NULL && (row->flags & (ROW_GONE | ROW_QUARANTINED)) != 0 &&
         row->dot.seq == old->dot.seq) {
         if (!oracle_is_collected(&node->world->oracle, row->kind)) {
@@ -200,6 +208,7 @@ static void on_schedule(void *ctx, uint64_t deadline_ms)
     if (deadline_ms == UINT64_MAX) {
         return;
     }
+    deadline_ms += node->mono_behind_ms;
     node->tick_at = MAX(deadline_ms - MIN(offset, deadline_ms), node->world->now);
     struct event *event = world_push(node->world, node->tick_at, EVENT_TICK);
     event->node = node->slot;
@@ -264,6 +273,9 @@ static int commit(struct node *node, const struct disk_op *op)
     ASSERT(rc == RC_OK || rc == RC_NO_SPACE);
     for (size_t i = 0; i < op->batch->row_count; i++) {
         const struct row *row = op->batch->rows[i];
+        if (node->world->history != NULL && rc == RC_OK) {
+            history_stored(node, row);
+        }
         struct oracle_write *write = oracle_find(&node->world->oracle, &row->dot);
         if (row->dot.origin.node != node->disk.id || (row->flags & ROW_GONE) != 0) {
             if (write != NULL && rc == RC_OK) {
@@ -339,6 +351,10 @@ void node_start(struct node *node)
     struct memory *former = memory_for(&node->memory);
     node->memory.most = node->memory.bytes;
     node->core = gossip_new(&self, &settings, &ops, node, rng_next(&world->rng));
+    node->core->kv.evidence.group_pages = DISK_PAGES / EVIDENCE_GROUPS;
+    if (world->options.page_records != 0) {
+        node->core->kv.evidence.page_records = world->options.page_records;
+    }
     node->core->chunk_rows = world->chunk_rows;
     if (world->chunk_rows != MSG_CHUNK_ROWS) {
         node->core->slice_rows = 1 + world->options.seed / 2 % 3;
@@ -356,7 +372,11 @@ void node_start(struct node *node)
     if (world->ready != NULL) {
         ready_start(node);
     } else {
-        gossip_start(node->core, join, ARRAY_LEN(join), node_now(node));
+        if (world->history != NULL) {
+            gossip_catchup_begin(node->core,
+                                 node->disk.is_incomplete ? CATCHUP_NEW : CATCHUP_CURRENT);
+        }
+        gossip_start(node->core, join, node->is_first ? 0 : ARRAY_LEN(join), node_now(node));
         gossip_set_ready(node->core, true, node_now(node));
     }
     (void)memory_for(former);

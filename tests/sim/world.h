@@ -44,9 +44,10 @@ struct sim_options {
     uint64_t settle_ms;             /* how long the cluster may take to agree afterwards */
     struct gossip_settings timings; /* zeros: lan */
     bool calm;                      /* nothing happens but what the caller does (figures.c) */
-    size_t starved; /* slot + 1 of a node that is let run now and then only; 0: none */
-    bool plain;     /* only writes that fit a datagram */
-    size_t walled;  /* streams to so many nodes are refused, by a firewall */
+    size_t starved;        /* slot + 1 of a node that is let run now and then only; 0: none */
+    bool plain;            /* only writes that fit a datagram */
+    size_t walled;         /* streams to so many nodes are refused, by a firewall */
+    uint32_t page_records; /* deletion records per page; 0: as shipped */
     bool verbose;
 };
 
@@ -177,9 +178,11 @@ struct node {
     struct gossip *core;  /* NULL: down */
     struct memory memory; /* of the core, and of what it said and wrote until it arrives */
     uint32_t epoch;
-    bool gone;          /* for good */
-    bool refuses;       /* its machine, streams: no node runs there, or a firewall is wrong */
-    bool drops_streams; /* a firewall drops its TCP packets in both directions */
+    bool gone;               /* for good */
+    bool refuses;            /* its machine, streams: no node runs there, or a firewall is wrong */
+    bool drops_streams;      /* a firewall drops its TCP packets in both directions */
+    bool is_first;           /* it has no join addresses */
+    uint64_t mono_behind_ms; /* its memory was reverted by so much */
     bool leaving;
     uint64_t paused_until;
     uint64_t tick_at;
@@ -231,8 +234,9 @@ struct world {
     struct node *returned; /* with an old disk, after all had agreed ... */
     size_t returns;        /* ... for the so many-th time */
     struct shelf shelf;
-    struct ready_run *ready; /* ready.c; NULL: nodes serve from their start */
-    uint64_t last_id;        /* identities given */
+    struct ready_run *ready;       /* ready.c; NULL: nodes serve from their start */
+    struct write_history *history; /* damage.c; NULL in other scenarios */
+    uint64_t last_id;              /* identities given */
 };
 
 struct gossip_now node_now(const struct node *node);
@@ -311,5 +315,6 @@ void fault_go_on(struct world *world);
  * NULL: there is none. */
 struct node *fault_return(struct world *world);
 void fault_client(struct world *world);
+void fault_write(struct node *node);
 
 #endif
