@@ -103,8 +103,9 @@ static bool is_spent(const struct gossip *core, const struct kv_origin *origin)
             top = (struct dot){at->origin, at->frontier};
         }
     }
-    bool spent = !(core->collect.has_marker && origin->writes.count != 0) && top.seq != 0 &&
-                 top.origin.generation > origin->origin.generation;
+    const struct kv_origin *own = kv_find_origin(&core->kv, origin->origin);
+    bool spent = !(core->collect.has_marker && own != NULL && own->writes.count != 0) &&
+                 top.seq != 0 && top.origin.generation > origin->origin.generation;
     size_t count = 0;
     uint32_t *numbers = row_table_numbers(&core->kv.rows, NULL, &count);
     for (size_t i = 0; spent && i < count; i++) {

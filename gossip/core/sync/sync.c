@@ -17,7 +17,7 @@
 #include "gossip/core/core.h"
 #include "node/base/mem.h"
 
-enum { BELIEFS_PER_MSG = 128 };
+enum { BELIEFS_PER_MSG = 128, SENDING_IDLE_MS = 1000 };
 
 /* ---- opening ---- */
 
@@ -196,6 +196,20 @@ static void on_mark(struct gossip *core, struct stream *stream, const struct gos
     }
 }
 
+/* A sliced commit ends all other sessions. If it could end one that has only its own half left to
+ * send, the sessions of a starting node could keep ending each other. */
+static bool would_cut_a_sender(const struct gossip *core, const struct stream *stream)
+{
+    for (const struct stream *at = core->streams; core->commit.may_slice && at != NULL;
+         at = at->hh.next) {
+        bool is_moving = at->deadline_ms + SENDING_IDLE_MS > core->now.mono_ms + STREAM_WAIT_MS;
+        if (at != stream && at->committed && !at->end_sent && is_moving) {
+            return true;
+        }
+    }
+    return false;
+}
+
 void sync_commit(struct gossip *core, struct stream *stream, uint64_t floor)
 {
     if (stream->use != STREAM_SYNC || !stream->opened || stream->committed) {
@@ -203,7 +217,7 @@ void sync_commit(struct gossip *core, struct stream *stream, uint64_t floor)
     }
     stream->committed = true;
     if (!is_current(core, stream) || !stage_close(core, stream) ||
-        !commit_begin(core, stream, floor)) {
+        would_cut_a_sender(core, stream) || !commit_begin(core, stream, floor)) {
         stream_end(core, stream, true);
     }
 }

@@ -271,7 +271,6 @@ static void a_removal_without_a_record_waits_for_an_operator(void **state)
     struct rig *rig = with_floor(0, 10);
     record(rig, NULL, 1);
     audit(rig, 3, ROW_TOMBSTONE);
-    audit(rig, 3, ROW_TOMBSTONE);
     assert_int_equal(rig->core->kv.live_rows, 9);
     assert_int_equal(gossip_guarded(rig->core), 2);
     assert_int_equal(rig->events[GOSSIP_EVENT_UNEXPLAINED], 1);
