@@ -179,13 +179,18 @@ static int collect_member(void *ctx, const struct gossip_member *member, struct 
 }
 
 /* Leaves a checked database without a WAL in the folder `work`. */
-static int prepare(const char *work, const char *file, struct store_identity *ret_stored,
-                   struct store_restored *restored, struct err_info *err)
+static int prepare(const char *work, const char *file, const struct store_restore_check *check,
+                   struct store_identity *ret_stored, struct store_restored *restored,
+                   struct err_info *err)
 {
     static const struct store_visitor visitor = {.member = collect_member};
     struct store copy = {.dir = unconst(work), .lock_fd = -1};
     int64_t entries = 0;
     int rc = open_copy(&copy, file, ret_stored, err);
+    if (rc == RC_OK && check != NULL) {
+        rc = store_load(&copy, &check->visitor, check->ctx, err);
+        rc = rc != RC_OK ? rc : check->decide(check->ctx, err);
+    }
     rc = rc != RC_OK ? rc : sql_int(copy.db, "SELECT count(*) FROM entry", &entries, err);
     rc = rc != RC_OK ? rc : store_load(&copy, &visitor, restored, err);
     if (rc == RC_OK && restored->isolated) {
@@ -275,7 +280,8 @@ static int give_away(const char *dir, struct err_info *err)
 }
 
 int store_restore(const char *dir, const char *file, bool isolate,
-                  struct store_restored *ret_restored, struct err_info *err)
+                  const struct store_restore_check *check, struct store_restored *ret_restored,
+                  struct err_info *err)
 {
     char work[STORE_PATH_MAX];
     int lock_fd = -1;
@@ -292,7 +298,7 @@ int store_restore(const char *dir, const char *file, bool isolate,
     }
     drop_work(work);
     restored.isolated = isolate || store_is_isolated(dir);
-    rc = mkdir(work, 0700) == 0 ? prepare(work, file, &stored, &restored, err)
+    rc = mkdir(work, 0700) == 0 ? prepare(work, file, check, &stored, &restored, err)
                                 : fail(err, "create", work);
     /* First, so that an interruption never leaves the copy in a folder that is not isolated. */
     rc = rc == RC_OK && restored.isolated ? mark_isolated(dir, err) : rc;

@@ -176,6 +176,13 @@ struct store_restored {
     size_t member_count;
 };
 
+/* Lets the caller of store_restore refuse a copy before it replaces anything. */
+struct store_restore_check {
+    struct store_visitor visitor;
+    int (*decide)(void *ctx, struct err_info *err); /* after the visit; an error ends the restore */
+    void *ctx;
+};
+
 /*
  * Make the file, a copy of any node's database, the database of this folder, which is created if it
  * is missing. All checks of store_open come first; only a file that passes them replaces anything.
@@ -183,7 +190,7 @@ struct store_restored {
  * so it may be an old copy, and one copy may go to several nodes.
  *
  * With `isolate`, and in a folder that is isolated already, the node gets a new identity, the
- * members are dropped, and the folder is marked as isolated.
+ * members are dropped, and the folder is marked as isolated. `check` may be NULL.
  *
  * RC_BUSY         a node uses the folder
  * RC_CORRUPT      the file is damaged, or no copy of a node's database
@@ -191,6 +198,7 @@ struct store_restored {
  * RC_NOT_FOUND, RC_IO, RC_NO_SPACE  err names the file
  */
 MUST_CHECK int store_restore(const char *dir, const char *file, bool isolate,
+                             const struct store_restore_check *check,
                              struct store_restored *ret_restored, struct err_info *err);
 
 /*

@@ -164,10 +164,11 @@ const struct command commands[] = {
     {"backup", "FILE", "Save a node's database to a local file.", 0, 1, 1, cmd_backup,
      "`-` writes to standard output, unless that is a terminal."},
     {"restore", "FILE", "Restore a backup into the data folder of a stopped node.",
-     OPTION_DATA_DIR | OPTION_ISOLATED, 1, 1, cmd_restore,
+     OPTION_DATA_DIR | OPTION_ISOLATED | OPTION_KEY_FILE | OPTION_FORCE, 1, 1, cmd_restore,
      "`-` reads standard input. Without `--isolated`, the node joins the members that the backup "
      "lists, and its changes "
-     "reach them."},
+     "reach them. It refuses a cluster key that does not decrypt the backup: that of `--key-file`, "
+     "or else that in the settings of the folder's node."},
     {"top", "[SERVER...]", "Show live traffic, node load and the busiest routes.",
      OPTION_OUTPUT | OPTION_EVERY, 0, TOP_SERVERS_MAX, cmd_top,
      "Covers all nodes. With SERVER arguments, reads the metrics of those servers instead."},

@@ -3,6 +3,7 @@
  */
 #include "admin/cli/cli.h"
 
+#include "admin/cli/restore_key.h"
 #include "node/base/atomic_file.h"
 #include "node/base/mem.h"
 #include "store/store.h"
@@ -155,11 +156,22 @@ int cmd_restore(struct cli *cli)
         return cli_fail(cli, CLI_USAGE,
                         "standard input is a terminal; pipe the backup in, or give a file name");
     }
+    if (from_input && cli->args.key_file != NULL && strcmp(cli->args.key_file, "-") == 0) {
+        return cli_fail(cli, CLI_USAGE, "the backup and the key cannot both be standard input");
+    }
     const char *file = from_input ? "/dev/stdin" : cli->args.words[1];
     const char *dir = cli->args.data_dir != NULL ? cli->args.data_dir : DATA_DIR;
     struct store_restored restored;
     struct err_info err = {0};
-    int rc = store_restore(dir, file, (cli->args.given & OPTION_ISOLATED) != 0, &restored, &err);
+    struct store_restore_check check;
+    int code = restore_key_begin(cli, dir, &check);
+    if (code != CLI_OK) {
+        restore_key_end(&check);
+        return code;
+    }
+    int rc =
+        store_restore(dir, file, (cli->args.given & OPTION_ISOLATED) != 0, &check, &restored, &err);
+    restore_key_end(&check);
     if (rc != RC_OK) {
         return cli_fail(cli, CLI_REFUSED, "%s%s; nothing was replaced", err.text,
                         rc == RC_BUSY ? ": stop that node first" : "");

@@ -4,6 +4,7 @@
  */
 #include "admin/cli/export_backup.h"
 
+#include "admin/cli/backup_keys.h"
 #include "admin/server/export.h"
 #include "node/base/log.h"
 #include "node/base/mem.h"
@@ -54,14 +55,7 @@ static int make_seal(struct backup_export *job)
     if (job->key_path == NULL) {
         key_generate(ring.keys[0]);
     } else {
-        struct buf text;
-        code = cli_read_file(job->cli, job->key_path, KEY_FILE_BYTES_MAX, &text);
-        if (code == CLI_OK &&
-            key_file_parse(job->key_path, text.data, text.len, &ring, &err) != RC_OK) {
-            code = cli_fail(job->cli, CLI_USAGE, "--key-file: %s", err.text);
-        }
-        text.wipes = true;
-        buf_deinit(&text);
+        code = backup_keys_read(job->cli, job->key_path, &ring);
     }
     if (code == CLI_OK && row_seal_new(&ring, &job->seal, &err) != RC_OK) {
         code = cli_fail(job->cli, CLI_REFUSED, "%s", err.text);
@@ -119,36 +113,6 @@ static const struct row *find_row(void *ctx, uint16_t kind, const char *id)
     return found != NULL ? *found : NULL;
 }
 
-/* Each rotation leaves a row in which the new key seals the previous one. */
-static void learn_earlier_keys(struct backup_export *job)
-{
-    for (bool learned = true; learned;) {
-        learned = false;
-        for (size_t i = 0; i < job->row_count; i++) {
-            struct key_row key;
-            uint8_t secret[AEAD_KEY_BYTES];
-            if (job->rows[i]->kind == KEYS_ROW_KIND && row_is_live(job->rows[i]) &&
-                key_row_open(job->seal, job->rows[i], &key, NULL) == RC_OK) {
-                key_row_secret(job->seal, &key, secret);
-                learned = row_seal_add(job->seal, secret) || learned;
-                crypto_wipe(secret, sizeof(secret));
-                crypto_wipe(&key, sizeof(key));
-            }
-        }
-    }
-}
-
-static bool can_unseal(const struct backup_export *job, const struct row *row)
-{
-    const struct seal_row owner = {.kind = row->kind, .id = row->id, .id_len = row->id_len};
-    const struct sealed_parts parts = row_seal_split(row->value, row->value_len);
-    uint8_t *plain = mem_new(parts.sealed_len + 1);
-    int rc = row_seal_open(job->seal, &owner, parts.sealed, parts.sealed_len, plain, NULL);
-    crypto_wipe(plain, parts.sealed_len);
-    mem_free(plain);
-    return rc == RC_OK;
-}
-
 /* A Route or Settings has a public copy without its secrets, which needs no key. */
 static void add_object(void *ctx, const struct row *row)
 {
@@ -157,7 +121,7 @@ static void add_object(void *ctx, const struct row *row)
     objects_apply(job->objects, row, &change);
     objects_change_done(&change);
     if (change.now == NULL && row_is_live(row) && kind_by_number(row->kind) != NULL) {
-        bool is_sealed = (row->flags & ROW_SECRET) != 0 && !can_unseal(job, row);
+        bool is_sealed = (row->flags & ROW_SECRET) != 0 && !backup_keys_can_unseal(job->seal, row);
         report_unreadable(job, row,
                           is_sealed ? "it is sealed with a key that was not given"
                                     : "this version of skeinctl cannot decode it");
@@ -171,7 +135,7 @@ static void add_objects(struct backup_export *job)
         return;
     }
     qsort(job->rows, job->row_count, sizeof(struct row *), compare_rows);
-    learn_earlier_keys(job);
+    backup_keys_learn(job->seal, job->rows, job->row_count);
     const struct list_source source = {.objects = job->objects, .find = find_row, .ctx = job};
     struct endpoint_lists *lists = endpoint_lists_new(&source);
     for (size_t i = 0; i < job->row_count; i++) {

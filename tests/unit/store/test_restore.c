@@ -26,9 +26,9 @@ static void test_same_node(void **state)
     struct store *store = open_store(*state);
     struct store_identity before = store_identity(store);
     write_sample(store, "a", before.node, 7, 7, "new");
-    assert_int_equal(store_restore(*state, backup, false, &restored, &err), RC_BUSY);
+    assert_int_equal(store_restore(*state, backup, false, NULL, &restored, &err), RC_BUSY);
     store_close(store);
-    assert_int_equal(store_restore(*state, backup, false, &restored, &err), RC_OK);
+    assert_int_equal(store_restore(*state, backup, false, NULL, &restored, &err), RC_OK);
     assert_int_equal(restored.entries, 2);
     snprintf(path, sizeof(path), "%s/restore", (char *)*state);
     assert_int_equal(access(path, F_OK), -1);
@@ -59,7 +59,7 @@ static void test_new_nodes(void **state)
         struct store_restored restored;
         assert_int_equal(folder_setup((void **)&folder), 0);
         assert_int_equal(rmdir(folder), 0); /* it is made */
-        assert_int_equal(store_restore(folder, backup, false, &restored, &err), RC_OK);
+        assert_int_equal(store_restore(folder, backup, false, NULL, &restored, &err), RC_OK);
         assert_string_equal(restored.kept, "");
         store = open_store(folder);
         ids[i] = store_identity(store).node;
@@ -87,23 +87,23 @@ static void test_refusals(void **state)
     store_close(store);
 
     snprintf(file, sizeof(file), "%s/other", (char *)*state);
-    assert_int_equal(store_restore(*state, file, false, &restored, &err), RC_NOT_FOUND);
+    assert_int_equal(store_restore(*state, file, false, NULL, &restored, &err), RC_NOT_FOUND);
     write_file(*state, "other", "", 0);
-    assert_int_equal(store_restore(*state, file, false, &restored, &err), RC_CORRUPT);
+    assert_int_equal(store_restore(*state, file, false, NULL, &restored, &err), RC_CORRUPT);
     assert_non_null(strstr(err.text, "is empty"));
     write_file(*state, "other", "kind: Route\n", 12);
-    assert_int_equal(store_restore(*state, file, false, &restored, &err), RC_CORRUPT);
+    assert_int_equal(store_restore(*state, file, false, NULL, &restored, &err), RC_CORRUPT);
     assert_non_null(strstr(err.text, "not a valid copy"));
     remove_file(*state, "other");
     assert_int_equal(sqlite3_open(file, &db), SQLITE_OK);
     assert_int_equal(sql_exec(db, "CREATE TABLE t (x)", &err), RC_OK);
     sqlite3_close(db);
-    assert_int_equal(store_restore(*state, file, false, &restored, &err), RC_CORRUPT);
+    assert_int_equal(store_restore(*state, file, false, NULL, &restored, &err), RC_CORRUPT);
     assert_non_null(strstr(err.text, "another program"));
     assert_int_equal(sqlite3_open(backup, &db), SQLITE_OK);
     assert_int_equal(sql_exec(db, "PRAGMA user_version = 9999", &err), RC_OK);
     sqlite3_close(db);
-    assert_int_equal(store_restore(*state, backup, false, &restored, &err), RC_UNSUPPORTED);
+    assert_int_equal(store_restore(*state, backup, false, NULL, &restored, &err), RC_UNSUPPORTED);
     assert_non_null(strstr(err.text, "newer version"));
 
     store = open_noting(*state, &opened);
