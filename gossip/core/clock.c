@@ -5,6 +5,8 @@
  * say. A hlc far ahead of our wall is stored as it is but does not pull ours along: one node with a
  * wrong clock must not push all others into the future. Source: clustering notes 2.3.
  */
+#include "gossip/core/clock.h"
+
 #include "gossip/core/core.h"
 
 #include <stdlib.h>
@@ -12,6 +14,11 @@
 
 enum {
     SAMPLE_LIFE_MS = 10000, /* a better round trip wins only for so long */
+    SAMPLE_RTT_MAX_MS = 2000,
+    STEP_MIN_MS = 2000,    /* a larger change of an offset is a step, not an error of measurement */
+    STEP_SETTLE_MS = 2000, /* for new samples after this node's clock has stepped */
+    RESAMPLE_GAP_MS = 1000,
+    VOTERS_MIN = 9, /* up to this number, a member without a sample counts as agreeing */
     WARN_GAP_MS = 60000,
     COMPARE_AT_ONCE = 16, /* members; in a larger cluster clocks are compared ... */
     COMPARE_GAP_MS = 10,  /* ... so often, times members: it costs the same in one of any size */
@@ -28,12 +35,8 @@ static int compare_offsets(const void *a, const void *b)
     return (x > y) - (x < y);
 }
 
-/* The median of what peers' clocks are ahead of ours. With an even number the middle two enclose a
- * range of equally good answers: the one nearest to zero, so that of three nodes only the wrong one
- * finds itself wrong. */
-static int64_t median_offset(const struct gossip *core, size_t *ret_peers)
+static size_t collect_offsets(const struct gossip *core, int64_t offsets[GOSSIP_MEMBERS_MAX])
 {
-    int64_t offsets[GOSSIP_MEMBERS_MAX];
     size_t count = 0;
     for (size_t i = 1; i < core->member_count; i++) {
         const struct member *member = core->members[i];
@@ -41,6 +44,16 @@ static int64_t median_offset(const struct gossip *core, size_t *ret_peers)
             offsets[count++] = member->pub.clock_offset_ms;
         }
     }
+    return count;
+}
+
+/* The median of what peers' clocks are ahead of ours. With an even number the middle two enclose a
+ * range of equally good answers: the one nearest to zero, so that of three nodes only the wrong one
+ * finds itself wrong. */
+static int64_t median_offset(const struct gossip *core, size_t *ret_peers)
+{
+    int64_t offsets[GOSSIP_MEMBERS_MAX];
+    size_t count = collect_offsets(core, offsets);
     *ret_peers = count;
     if (count == 0) {
         return 0;
@@ -62,19 +75,115 @@ int64_t gossip_clock_offset_ms(const struct gossip *core)
     return clock_offset_ms(core, &peers);
 }
 
-static void flag_clock(struct gossip *core, struct member *member, int64_t off_ms,
-                       const char *whose)
+/* ---- wrong clocks ---- */
+
+/* The two middle offsets of all live nodes, this one included. They are equal for an odd number. */
+struct clock_middle {
+    int64_t low;
+    int64_t high;
+};
+
+static struct clock_middle find_middle(const struct gossip *core)
 {
-    bool out = llabs(off_ms) > core->settings.clock_limit_ms;
+    int64_t offsets[GOSSIP_MEMBERS_MAX] = {0};
+    size_t count = MAX(collect_offsets(core, offsets) + 1, MIN(core->up_count, (size_t)VOTERS_MIN));
+    qsort(offsets, count, sizeof(offsets[0]), compare_offsets);
+    return (struct clock_middle){offsets[(count - 1) / 2], offsets[count / 2]};
+}
+
+static int64_t error_ms(const struct member *member, struct clock_middle middle)
+{
+    int64_t offset_ms = member->pub.clock_offset_ms;
+    return offset_ms - MAX(middle.low, MIN(offset_ms, middle.high));
+}
+
+/* A wrong clock must come a tenth below the limit, so that a node at the limit does not flap. */
+static bool is_wrong(const struct gossip *core, const struct member *member,
+                     struct clock_middle middle)
+{
+    int64_t limit_ms = core->settings.clock_limit_ms;
+    return llabs(error_ms(member, middle)) > limit_ms - (member->clock_flagged ? limit_ms / 10 : 0);
+}
+
+bool gossip_clock_is_wrong(const struct gossip *core)
+{
+    return is_wrong(core, core->self, find_middle(core));
+}
+
+bool gossip_clock_is_unfit(const struct gossip *core)
+{
+    struct clock_middle middle = find_middle(core);
+    bool is_settling = core->self->pub.ready && core->now.mono_ms < core->clock_settled_ms;
+    if (is_settling || !is_wrong(core, core->self, middle)) {
+        return false;
+    }
+    for (size_t i = 1; i < core->member_count; i++) {
+        const struct member *member = core->members[i];
+        if (member->pub.state == MEMBER_ALIVE && member->pub.ready &&
+            !is_wrong(core, member, middle)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool gossip_clock_is_disputed(const struct gossip *core)
+{
+    return core->clock_disputed && core->up_count > 1;
+}
+
+bool gossip_clock_differs(const struct gossip *core, const struct gossip_member *member)
+{
+    return member->state <= MEMBER_SUSPECT &&
+           llabs(member->clock_offset_ms) > core->settings.clock_limit_ms;
+}
+
+int64_t gossip_clock_base_ms(const struct gossip *core)
+{
+    return core->wall_minus_mono;
+}
+
+static void flag_clock(struct gossip *core, struct member *member, struct clock_middle middle)
+{
+    int64_t off_ms = error_ms(member, middle);
+    bool out = is_wrong(core, member, middle);
     if (out == member->clock_flagged) {
         return;
     }
     member->clock_flagged = out;
-    core_event(core, GOSSIP_EVENT_CLOCK, member,
-               out ? "the clock of %s is %.1f s %s the median of %s; the limit is %.1f s"
-                   : "the clock of %s is %.1f s %s the median of %s: within the limit of %.1f s",
-               member->pub.name, core_seconds(off_ms), off_ms < 0 ? "behind" : "ahead of", whose,
-               core_seconds(core->settings.clock_limit_ms));
+    core_event(
+        core, GOSSIP_EVENT_CLOCK, member,
+        out ? "the clock of %s is %.1f s %s the median of the nodes; the limit is %.1f s"
+            : "the clock of %s is %.1f s %s the median of the nodes: within the limit of %.1f s",
+        member->pub.name, core_seconds(off_ms), off_ms < 0 ? "behind" : "ahead of",
+        core_seconds(core->settings.clock_limit_ms));
+}
+
+static void compare_clocks(struct gossip *core)
+{
+    struct clock_middle middle = find_middle(core);
+    for (size_t i = 1; i < core->member_count; i++) {
+        struct member *other = core->members[i];
+        if (member_is_up(other) && other->offset_at_ms != 0) {
+            flag_clock(core, other, middle);
+        }
+    }
+    flag_clock(core, core->self, middle);
+    core->clock_disputed = llabs(gossip_clock_offset_ms(core)) > core->settings.clock_limit_ms;
+}
+
+/* ---- samples ---- */
+
+void clock_on_summary(struct gossip *core, struct member *member, uint64_t peer_wall_ms)
+{
+    /* A summary may have been delayed, so only a round trip can change the offset. */
+    uint64_t expected_ms = core->now.wall_ms + (uint64_t)member->pub.clock_offset_ms;
+    uint64_t apart_ms = MAX(expected_ms, peer_wall_ms) - MIN(expected_ms, peer_wall_ms);
+    if (apart_ms > core->settings.clock_limit_ms && member_is_up(member) &&
+        core->now.mono_ms >= member->resample_ms) {
+        member->resample_ms = core->now.mono_ms + RESAMPLE_GAP_MS;
+        probe_send(core, member, rng_next(&core->rng));
+    }
 }
 
 void clock_sample(struct gossip *core, struct member *member, uint64_t peer_wall_ms,
@@ -86,14 +195,16 @@ void clock_sample(struct gossip *core, struct member *member, uint64_t peer_wall
     uint64_t before_us = member->pub.rtt_us;
     uint64_t smooth_us = before_us == 0 ? rtt_us : (7 * before_us + rtt_us) / 8;
     member->pub.rtt_us = (uint32_t)MIN(MAX(smooth_us, 1U), UINT32_MAX); /* 0 is unknown */
-    if (rtt_ms > core->settings.clock_limit_ms) {
+    if (rtt_ms > SAMPLE_RTT_MAX_MS || peer_wall_ms > hlc_wall_ms(UINT64_MAX)) {
         return; /* says less than what it is to decide */
     }
-    if (member->offset_at_ms != 0 && rtt_ms > member->offset_rtt_ms &&
+    int64_t offset_ms = (int64_t)(peer_wall_ms + rtt_ms / 2 - core->now.wall_ms);
+    bool has_stepped = llabs(offset_ms - member->pub.clock_offset_ms) > STEP_MIN_MS;
+    if (!has_stepped && member->offset_at_ms != 0 && rtt_ms > member->offset_rtt_ms &&
         core->now.mono_ms < member->offset_at_ms + SAMPLE_LIFE_MS) {
         return;
     }
-    member->pub.clock_offset_ms = (int64_t)(peer_wall_ms + rtt_ms / 2) - (int64_t)core->now.wall_ms;
+    member->pub.clock_offset_ms = offset_ms;
     member->offset_rtt_ms = rtt_ms;
     member->offset_at_ms = MAX(core->now.mono_ms, (uint64_t)1);
 
@@ -103,15 +214,7 @@ void clock_sample(struct gossip *core, struct member *member, uint64_t peer_wall
         return;
     }
     core->median_ms = MAX(core->now.mono_ms, (uint64_t)1);
-    size_t peers = 0;
-    int64_t median = median_offset(core, &peers);
-    for (size_t i = 1; i < core->member_count; i++) {
-        struct member *other = core->members[i];
-        if (member_is_up(other) && other->offset_at_ms != 0) {
-            flag_clock(core, other, other->pub.clock_offset_ms - median, "the peers");
-        }
-    }
-    flag_clock(core, core->self, -median, "its peers");
+    compare_clocks(core);
 }
 
 /* When a step ahead is undone, the hlc returns too. Otherwise one write in between would date all
@@ -127,6 +230,18 @@ static void follow_step(struct gossip *core, int64_t step)
     }
 }
 
+/* The other clocks may have stepped too, or this machine may have been suspended. */
+static void resample_all(struct gossip *core)
+{
+    core->clock_settled_ms = core->now.mono_ms + STEP_SETTLE_MS;
+    for (size_t i = 1; i < core->member_count; i++) {
+        if (member_is_up(core->members[i])) {
+            probe_send(core, core->members[i], rng_next(&core->rng));
+        }
+    }
+    compare_clocks(core);
+}
+
 void clock_event(struct gossip *core)
 {
     /* A step of our own wall clock moves every offset at once; no need to wait for samples. */
@@ -136,6 +251,9 @@ void clock_event(struct gossip *core)
         follow_step(core, step);
         for (size_t i = 1; i < core->member_count; i++) {
             core->members[i]->pub.clock_offset_ms -= step;
+        }
+        if (llabs(step) > STEP_MIN_MS) {
+            resample_all(core);
         }
     }
     if (core->wall_minus_mono == 0 || llabs(step) > 50) {

@@ -88,7 +88,7 @@ struct gossip *gossip_new(const struct gossip_self *self, const struct gossip_se
     set_default(&set->suspicion_mult, lan.suspicion_mult);
     set_default(&set->suspicion_max_mult, lan.suspicion_max_mult);
     set_default(&set->fanout, lan.fanout);
-    set_default(&set->clock_limit_ms, 500);
+    set_default(&set->clock_limit_ms, HLC_AHEAD_MAX_MS);
     set_default(&set->fact_graves, FACT_GRAVES_MAX);
     set_default(&set->guard_rows, 100);
     set_default(&set->churn_tombstones, 4096);
@@ -355,6 +355,7 @@ void core_summary(struct gossip *core, struct member *member, const struct gossi
         generation_told(core, member, summary->acked_generation, summary->acked_seq,
                         summary->known_seq);
     }
+    clock_on_summary(core, member, summary->wall_ms);
     member_check_name(core, member);
     catchup_on_summary(core, member, summary);
     sync_consider(core, member, summary);

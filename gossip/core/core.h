@@ -187,6 +187,7 @@ void join_on_grant(struct gossip *core, struct member *from, const struct addr *
 int64_t clock_offset_ms(const struct gossip *core, size_t *ret_peers);
 void clock_sample(struct gossip *core, struct member *member, uint64_t peer_wall_ms,
                   const struct gossip_now *sent);
+void clock_on_summary(struct gossip *core, struct member *member, uint64_t peer_wall_ms);
 /* At the start of every event. */
 void clock_event(struct gossip *core);
 uint64_t hlc_next(struct gossip *core, const struct row *over);

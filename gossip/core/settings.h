@@ -15,7 +15,7 @@ struct gossip_settings {
     uint32_t suspicion_mult;     /* [4] */
     uint32_t suspicion_max_mult; /* [6] */
     uint32_t fanout;             /* [3] */
-    uint32_t clock_limit_ms;     /* [500] own offset from the median of peers before writes stop */
+    uint32_t clock_limit_ms;     /* [10000] a clock further from the majority is wrong; clock.h */
     uint64_t tombstone_ms;       /* [90 days] deletions are remembered for so long */
     uint32_t guard_rows;         /* [100] more, and more than 1 %, need an operator to vanish */
     uint32_t fact_graves;        /* [1024] removed facts remembered per member; see fact.h */

@@ -126,6 +126,7 @@ struct member {
     bool name_flagged;
     uint64_t offset_rtt_ms; /* round trip of the sample that clock_offset_ms came from */
     uint64_t offset_at_ms;  /* 0: none yet */
+    uint64_t resample_ms;   /* no extra probe for its clock before */
 };
 
 struct member_slot {
@@ -270,9 +271,11 @@ struct gossip {
     struct kv kv;
     uint64_t hlc;
     uint64_t warned_hlc_ms;
-    uint64_t median_ms;       /* peers' clocks were last compared */
-    uint64_t hlc_before_jump; /* before the wall clock stepped ahead; 0: it did not */
-    int64_t wall_minus_mono;  /* of the last event; a jump is a step of our own clock */
+    uint64_t median_ms;        /* peers' clocks were last compared */
+    uint64_t hlc_before_jump;  /* before the wall clock stepped ahead; 0: it did not */
+    int64_t wall_minus_mono;   /* of the last event; a jump is a step of our own clock */
+    uint64_t clock_settled_ms; /* after such a step, the offsets are unreliable until then */
+    bool clock_disputed;
     bool in_step;
     uint64_t sync_next_ms;
     uint64_t sync_last_ms;

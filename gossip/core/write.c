@@ -9,6 +9,7 @@
  * A write waits until the remote writes that were in force before it are on the disk. Otherwise the
  * node could restart with the write and without what its author had seen.
  */
+#include "gossip/core/clock.h"
 #include "gossip/core/core.h"
 #include "node/base/byte_order.h"
 #include "node/base/check.h"
@@ -103,10 +104,9 @@ static int check_size(const struct gossip_change *changes, size_t count, size_t 
 
 int gossip_check_writes(const struct gossip *core, struct err_info *err)
 {
-    size_t peers = 0;
-    int64_t off_ms = clock_offset_ms(core, &peers);
-    if (off_ms > (int64_t)core->settings.clock_limit_ms ||
-        off_ms < -(int64_t)core->settings.clock_limit_ms) {
+    if (gossip_clock_is_wrong(core)) {
+        size_t peers = 0;
+        int64_t off_ms = clock_offset_ms(core, &peers);
         return err_set(err, RC_CLOCK,
                        "this node's clock is %.1f s %s the median of %zu peer%s; writes are "
                        "refused above %.1f s",

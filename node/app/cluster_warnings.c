@@ -4,6 +4,7 @@
 #include "node/app/cluster_warnings.h"
 
 #include "admin/server/problem.h"
+#include "gossip/core/clock.h"
 #include "gossip/core/transport.h"
 #include "node/app/node.h"
 #include "node/base/log.h"
@@ -20,6 +21,7 @@ enum member_finding {
     FINDING_UNSYNCED,
     FINDING_INBOUND,
     FINDING_OUTBOUND,
+    FINDING_CLOCK,
     FINDING_BEHIND,
 };
 
@@ -34,6 +36,8 @@ static unsigned finding_of(const struct gossip *core, const struct gossip_member
         return gossip_transport_loss(core, member).inbound;
     case FINDING_OUTBOUND:
         return gossip_transport_loss(core, member).outbound;
+    case FINDING_CLOCK:
+        return gossip_clock_differs(core, member);
     case FINDING_BEHIND:
         break;
     }
@@ -67,6 +71,7 @@ static void add_finding(const struct gossip *core, enum member_finding finding, 
         [FINDING_UNSYNCED] = "this node cannot sync: it lacks writes of ",
         [FINDING_INBOUND] = "",
         [FINDING_OUTBOUND] = "this node cannot reach ",
+        [FINDING_CLOCK] = "this node's clock is more than 10 s from that of ",
         [FINDING_BEHIND] = "",
     };
     char own[ADDR_TEXT_MAX];
@@ -167,6 +172,7 @@ json_t *cluster_warnings(const struct node *node)
     }
     add_relay_warning(node, warnings);
     join_list_problems(node, false, warnings);
+    add_finding(core, FINDING_CLOCK, 1, warnings);
     add_finding(core, FINDING_BEHIND, 1, warnings);
     return warnings;
 }

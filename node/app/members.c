@@ -18,7 +18,7 @@
 #include <string.h>
 
 enum {
-    CLOCK_FLAG_MS = 500, /* as the core's limit for writes */
+    CLOCK_FLAG_MS = 500, /* an early sign, far below the core's limit */
     SERIES_MAX = 100,    /* members with metrics of their own */
 };
 

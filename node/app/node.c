@@ -11,6 +11,7 @@
  */
 #include "node/app/node.h"
 
+#include "gossip/core/clock.h"
 #include "node/app/cluster_warnings.h"
 #include "node/app/guard_ops.h"
 #include "node/app/heap.h"
@@ -31,6 +32,7 @@
 #include "node/control/failover/drain.h"
 #include "node/control/keys/default_cert.h"
 #include "node/control/lease/lease_sync.h"
+#include "node/control/ownership/member_clocks.h"
 #include "node/control/routing/routing_egress.h"
 #include "node/control/routing/routing_share.h"
 #include "node/control/status/status.h"
@@ -189,6 +191,7 @@ static int open_data_plane(struct node *node, struct err_info *err)
     lease_sync_attach(node->leases, node->proxy);
     struct addr data_addr;
     proxy_hop_addr(node->proxy, &data_addr);
+    member_clocks_publish(gossip_net_core(node->net), node->facts, node->proxy);
     ownership_attach(node->ownership, node->proxy, &data_addr);
     routing_attach(node->routing, node->proxy);
     tickets_attach(node->tickets, node->proxy);
@@ -316,6 +319,7 @@ static void on_before_poll(uv_prepare_t *handle)
         drain_turn(&node->drain, node->readiness.problem);
         conflicts_turn(node->conflicts);
     }
+    member_clocks_publish(core, node->facts, node->proxy);
     ownership_turn(node->ownership);
     egress_turn(node->routing, gossip_net_core(node->net), facts_version(node->facts),
                 gossip_net_now());
@@ -325,7 +329,8 @@ static void on_before_poll(uv_prepare_t *handle)
     if (!upgrade_shares_folder(node)) {
         keyring_turn(node->keyring, serving);
     }
-    tickets_turn(node->tickets, may_write);
+    /* Nodes that disagree on the time would replace each other's keys without end. */
+    tickets_turn(node->tickets, may_write && !gossip_clock_is_disputed(core));
     vips_turn(node->vips, serving);
     if (node->admin != NULL && (node->members_touched || node->members_seen == NULL)) {
         members_turn(node);
@@ -382,7 +387,9 @@ static void on_second(uv_timer_t *timer)
         oidc_tick(node->oidc);
     }
     if (node->phase == NODE_SERVING) {
-        history_tick(node->history);
+        if (!gossip_clock_is_disputed(gossip_net_core(node->net))) {
+            history_tick(node->history);
+        }
         (void)gossip_mark_collection(gossip_net_core(node->net), gossip_net_now());
         join_list_record(node);
         upgrade_accept(node);

@@ -3,6 +3,7 @@
  */
 #include "node/app/readiness.h"
 
+#include "gossip/core/clock.h"
 #include "node/app/cluster_warnings.h"
 #include "node/app/node.h"
 #include "node/base/atomic_file.h"
@@ -96,6 +97,10 @@ static const char *find_problem(const struct node *node)
     if (are_certificates_unreadable(node)) {
         return "wrong cluster key: it decrypts none of the stored certificates; restore "
                "cluster.keyFile and send SIGHUP, or apply the certificates again";
+    }
+    if (gossip_clock_is_unfit(gossip_net_core(node->net))) {
+        return "wrong clock: this node's clock is more than 10 s from that of most nodes; "
+               "synchronize it, for example with NTP";
     }
     return is_behind(node) ? behind_problem : readiness_missing_config(node);
 }

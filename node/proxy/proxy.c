@@ -257,6 +257,7 @@ static void hop_make(struct proxy *proxy, const struct proxy_hop *config)
 
 static void hop_drop(struct proxy *proxy)
 {
+    mem_free(proxy->hop_clocks);
     struct hop_ring *ring = atomic_load_explicit(&proxy->hop_keys, memory_order_relaxed);
     if (ring != NULL) {
         hop_ring_free(ring);

@@ -28,7 +28,7 @@ enum {
     HOP_KEY_BYTES = 32,
     HOP_KEYS_MAX = 8,
     HOP_HEADER_MAX = 16 + 36 + 3 + 52,
-    HOP_WINDOW_MS = 30000, /* how far the time may be off; clocks of nodes are 500 ms apart */
+    HOP_WINDOW_MS = 30000, /* how far the time may be from the recipient's; proxy_clocks.h */
 };
 
 /* What follows the header. */

@@ -9,6 +9,7 @@
 #include "node/proxy/udp/datagram_hub.h"
 #include "node/proxy/udp/envelope_mail.h"
 #include "node/proxy/worker/datagram_group.h"
+#include "node/proxy/worker/hop_clocks.h"
 
 enum {
     TRAIN_SEGMENTS_MAX = 64, /* the kernel's limit for one GSO call */
@@ -127,7 +128,8 @@ void datagram_hop_send(struct worker *worker, const struct addr *to,
     struct envelope from_here = *envelope;
     from_here.datagram.path.via = hub->advertise;
     const struct datagram_path path = {.peer = *to, .local = hub->listen};
-    const struct envelope_context context = {datagram_hub_keys(worker), to, time_wall_ms()};
+    const struct envelope_context context = {datagram_hub_keys(worker), to,
+                                             hop_clock_of(worker, to)};
     uint8_t *out =
         extend_train(buffers, &buffers->to_node, &path, envelope->datagram.len + ENVELOPE_OVERHEAD);
     envelope_seal(&context, &context.keys->items[0], &from_here, out);
@@ -285,11 +287,15 @@ static size_t worker_of_peer(const struct proxy *proxy, const struct addr *peer)
 void datagram_hop_receive(struct worker *worker, UNUSED void *ctx, const struct datagram *datagram)
 {
     const struct datagram_hub *hub = worker->proxy->hub;
-    const struct envelope_context context = {datagram_hub_keys(worker), &hub->advertise,
-                                             time_wall_ms()};
+    struct envelope_context context = {datagram_hub_keys(worker), &hub->advertise, time_wall_ms()};
     struct envelope envelope;
     int rc = envelope_open(&context, datagram->bytes, datagram->len, buffers_of(worker)->opened,
                            &envelope);
+    if (rc == RC_TIMEOUT) {
+        context.wall_ms = hop_clock_before_step(worker);
+        rc = envelope_open(&context, datagram->bytes, datagram->len, buffers_of(worker)->opened,
+                           &envelope);
+    }
     if (rc != RC_OK) {
         hub_count_refusal(worker, rc);
         return;

@@ -74,6 +74,7 @@ struct proxy {
     _Atomic(struct hop_ring *) hop_keys; /* NULL: there is no hop */
     struct addr hop_addr;                /* what other nodes connect to */
     struct wish_box *wishes;             /* with hop_keys */
+    _Atomic(struct hop_clocks *) hop_clocks;
     _Atomic(struct challenges *) challenges;
     _Atomic(struct quic_tables *) quic_tables;
     struct proxy_oidc *oidc; /* NULL: nothing talks to OpenID providers */

@@ -205,7 +205,7 @@ static void a_wrong_clock_is_refused_with_its_size(void **state)
     assert_int_equal(gossip_clock_offset_ms(rig->core), 3600000);
     assert_int_equal(rig_write(rig, "a", "one", &err), RC_CLOCK);
     assert_string_equal(err.text, "this node's clock is 3600.0 s ahead of the median of 2 peers; "
-                                  "writes are refused above 0.5 s");
+                                  "writes are refused above 10.0 s");
     assert_int_equal(rig->events[GOSSIP_EVENT_CLOCK], 1);
     rig->now.wall_ms -= 3600000; /* set right: known at once */
     assert_int_equal(rig_write(rig, "a", "one", &err), RC_OK);
