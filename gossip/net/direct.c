@@ -29,6 +29,7 @@ void direct_send(struct gossip_net *net, enum direct_topic topic, const struct a
     uint8_t plain[HEADER_BYTES + DIRECT_BODY_MAX] = {0, (uint8_t)topic};
     memcpy(plain + HEADER_BYTES, body, len);
     traffic_count(&net->traffic, to_id, TRAFFIC_OUT, HEADER_BYTES + len);
+    seal_set_time(net->seal, time_wall_ms());
     seal_set_generation(net->seal, gossip_origin(net->core).generation);
     seal_send(net->seal, to, to_id, plain, HEADER_BYTES + len, time_mono_ms());
 }

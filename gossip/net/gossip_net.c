@@ -57,6 +57,7 @@ static void op_send(void *ctx, const struct addr *to, uint64_t to_id, const stru
         return;
     }
     traffic_count(&net->traffic, to_id, TRAFFIC_OUT, net->packet.len);
+    seal_set_time(net->seal, time_wall_ms());
     seal_set_generation(net->seal, gossip_origin(net->core).generation);
     seal_send(net->seal, to, to_id, (const uint8_t *)net->packet.data, net->packet.len,
               time_mono_ms());
@@ -100,6 +101,7 @@ static void on_datagram(void *owner, const struct addr *from, uint8_t *bytes, si
     }
     struct gossip_now now = gossip_net_now();
     struct seal_opened opened;
+    seal_set_time(net->seal, now.wall_ms);
     enum seal_result result = seal_open(net->seal, from, bytes, len, now.mono_ms, &opened);
     if (result != SEAL_OK) {
         net->counters.dropped[result]++;
@@ -161,6 +163,7 @@ static void on_timer(uv_timer_t *timer)
     }
     /* What comes next is told by op_schedule, if at all other than this. */
     net->deadline_ms = UINT64_MAX;
+    seal_set_time(net->seal, now.wall_ms);
     gossip_tick(net->core, now);
 }
 

@@ -17,7 +17,10 @@ enum {
 
     CHALLENGE_BYTES = 16, /* nonce, generation, salt */
     CHALLENGE_GAP_MS = 20,
-    ECHO_RANGE = 4096, /* a notice repeats one of so many last counters */
+    REPORT_GAP_MS = 250,
+    REPORT_GENERATION = 0, /* marks a challenge as a counter report; older versions ignore it */
+    TIME_GAP_MS = 5000,    /* a running node has events much more often */
+    ECHO_RANGE = 4096,     /* a notice repeats one of so many last counters */
 
     RECENT_MAX = 32,    /* datagrams kept to be sent again */
     RECENT_MS = 1000,   /* for so long */
@@ -118,16 +121,39 @@ static struct aead *packet_aead(const struct seal *seal, const struct cluster_ke
     return aead;
 }
 
+static void draw_salt(struct seal *seal)
+{
+    rng_secret(&seal->salt, sizeof(seal->salt));
+    /* 2^20 a millisecond: a clock that goes forward never lets two starts meet. */
+    seal->counter = MAX(seal->counter, (seal->config.wall_ms << 20) + 1);
+}
+
+/* Peers will challenge the new salt, and must not get datagrams again that they have accepted. */
+static void renew_salt(struct seal *seal)
+{
+    draw_salt(seal);
+    for (size_t i = 0; i < RECENT_MAX; i++) {
+        seal->recent[i].used = false;
+    }
+}
+
 struct seal *seal_new(const struct seal_config *config)
 {
     ASSERT(config->self_id != 0 && config->senders_max > 0);
     struct seal *seal = mem_new(sizeof(*seal));
     seal->config = *config;
     seal->senders.count_max = config->senders_max;
-    rng_secret(&seal->salt, sizeof(seal->salt));
-    /* 2^20 a millisecond: a clock that goes forward never lets two starts meet. */
-    seal->counter = (config->wall_ms << 20) + 1;
+    draw_salt(seal);
     return seal;
+}
+
+void seal_set_time(struct seal *seal, uint64_t wall_ms)
+{
+    uint64_t before_ms = seal->config.wall_ms;
+    seal->config.wall_ms = wall_ms;
+    if (MAX(wall_ms, before_ms) - MIN(wall_ms, before_ms) > TIME_GAP_MS) {
+        renew_salt(seal);
+    }
 }
 
 void seal_keys_changed(struct seal *seal)
@@ -278,6 +304,12 @@ static void answer_challenge(struct seal *seal, const struct addr *from, uint64_
                              const uint8_t plain[CHALLENGE_BYTES], uint64_t now_ms)
 {
     uint64_t nonce = get_be64(plain);
+    if (get_be32(plain + 8) == REPORT_GENERATION && get_be32(plain + 12) == seal->salt &&
+        nonce >= seal->counter) {
+        seal->counter = nonce + 1;
+        renew_salt(seal); /* the peer has seen a counter that this process has yet to use */
+        return;
+    }
     if (get_be32(plain + 8) != seal->config.generation || get_be32(plain + 12) != seal->salt ||
         !bucket_take(&seal->answers, ANSWERS_PER_S, now_ms)) {
         return; /* for an earlier start of ours, or too many */
@@ -313,6 +345,18 @@ static void challenge(struct seal *seal, struct sender *sender, const struct hea
     put_be32(plain + 12, header->salt);
     emit_sealed(seal, KIND_CHALLENGE, from, sender->id, plain, sizeof(plain));
     seal->counters.challenges++;
+}
+
+/* Lets a sender find out whether its counter has gone back. */
+static void report_counter(struct seal *seal, struct sender *sender, const struct addr *from,
+                           uint64_t now_ms)
+{
+    uint8_t plain[CHALLENGE_BYTES];
+    put_be64(plain, sender->replay.highest);
+    put_be32(plain + 8, REPORT_GENERATION);
+    put_be32(plain + 12, sender->salt);
+    sender->reported_ms = now_ms;
+    emit_sealed(seal, KIND_CHALLENGE, from, sender->id, plain, sizeof(plain));
 }
 
 /* Always shorter than what it answers. */
@@ -353,6 +397,12 @@ static bool is_cached(const struct sender *sender, const struct header *header)
 {
     return sender != NULL && sender->aead != NULL && sender->aead_key == header->key_id &&
            sender->aead_generation == header->generation;
+}
+
+static bool may_authenticate(struct seal *seal, const struct sender *sender,
+                             const struct header *header, uint64_t now_ms)
+{
+    return is_cached(sender, header) || bucket_take(&seal->strangers, STRANGERS_PER_S, now_ms);
 }
 
 /* Decrypt in place. The sender's entry, made now if its seal is good for the first time; NULL: it
@@ -430,9 +480,14 @@ static enum seal_result open_sealed(struct seal *seal, const struct addr *from, 
     if (sender != NULL && header.kind != KIND_CHALLENGE &&
         sender_is_current(sender, header.generation, header.salt) &&
         !replay_is_new(&sender->replay, header.counter)) {
+        if (now_ms >= MAX(sender->heard_ms, sender->reported_ms) + REPORT_GAP_MS &&
+            may_authenticate(seal, sender, &header, now_ms) &&
+            authenticate(seal, &header, bytes, len, now_ms) != NULL) {
+            report_counter(seal, sender, from, now_ms);
+        }
         return SEAL_REPLAY; /* whether or not it is: it would not count */
     }
-    if (!is_cached(sender, &header) && !bucket_take(&seal->strangers, STRANGERS_PER_S, now_ms)) {
+    if (!may_authenticate(seal, sender, &header, now_ms)) {
         return SEAL_CROWDED;
     }
     sender = authenticate(seal, &header, bytes, len, now_ms);

@@ -22,6 +22,9 @@
  * A keeps what it sent during the last second for that. A challenge needs no window of its own: an
  * old one that is repeated only makes A prove an old nonce again. The nonce is consumed once.
  *
+ * A machine that is reverted with its memory repeats counters. It draws a new salt when its wall
+ * clock jumps, or when a peer that gets only replays from it reports a counter from its future.
+ *
  * A datagram under a key that we do not have is answered by a short clear notice, so that both logs
  * say why; it repeats salt and counter, proves nothing and changes nothing.
  *
@@ -93,6 +96,9 @@ void seal_free(struct seal *seal); /* NULL is accepted */
 
 /* A new generation of ourselves; no-op when unchanged. */
 void seal_set_generation(struct seal *seal, uint32_t generation);
+
+/* Call before sending or opening, and about once a second. A jump draws a new salt. */
+void seal_set_time(struct seal *seal, uint64_t wall_ms);
 
 /* config.keys holds others from now on, or in another order. */
 void seal_keys_changed(struct seal *seal);

@@ -31,6 +31,8 @@ struct sender {
     /* What a new start must answer; 0: nothing was asked. */
     uint64_t challenge;
     uint64_t challenged_ms;
+
+    uint64_t reported_ms; /* when it was last sent its highest counter */
 };
 
 struct sender_table {

@@ -7,6 +7,7 @@
 #include "node/base/check.h"
 #include "node/base/mem.h"
 #include "node/base/rng.h"
+#include "node/base/timesrc.h"
 
 #include <string.h>
 
@@ -63,7 +64,7 @@ struct datagram_keys *datagram_keys_new(const struct datagram_secrets *secrets)
     struct err_info err = {0};
     int rc = crypto_new(&keys->crypto, &err);
     ASSERT(rc == RC_OK); /* the keys of the hop were derived with the same algorithms */
-    rng_secret(keys->nonce, sizeof(keys->nonce));
+    keys->nonce_second = UINT64_MAX;
     keys->current_count = secrets->current_count;
     keys->count = secrets->count;
     for (size_t i = 0; i < secrets->count; i++) {
@@ -98,6 +99,11 @@ void datagram_keys_free(struct datagram_keys *keys)
 
 void datagram_keys_next_nonce(struct datagram_keys *keys, uint8_t ret_nonce[AEAD_NONCE_BYTES])
 {
+    uint64_t second = time_wall_ms() / 1000;
+    if (keys->nonce_second != second) {
+        keys->nonce_second = second;
+        rng_secret(keys->nonce, sizeof(keys->nonce));
+    }
     uint8_t *counter = keys->nonce + AEAD_NONCE_BYTES - sizeof(uint64_t);
     put_be64(counter, get_be64(counter) + 1);
     memcpy(ret_nonce, keys->nonce, AEAD_NONCE_BYTES);

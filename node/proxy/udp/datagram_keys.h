@@ -40,6 +40,7 @@ struct datagram_key {
 struct datagram_keys {
     struct crypto *crypto;
     uint8_t nonce[AEAD_NONCE_BYTES];
+    uint64_t nonce_second;
     size_t current_count;
     size_t count;
     struct datagram_key items[];
@@ -49,7 +50,8 @@ struct datagram_keys *datagram_keys_new(const struct datagram_secrets *secrets);
 void datagram_keys_free(struct datagram_keys *keys); /* accepts NULL */
 
 /* Nonces count up from a random 96-bit start, so that they are unique across workers, nodes and
- * restarts without any coordination. */
+ * restarts without any coordination. Each second has a new start, because a machine that is
+ * reverted with its memory would otherwise repeat all later nonces. */
 void datagram_keys_next_nonce(struct datagram_keys *keys, uint8_t ret_nonce[AEAD_NONCE_BYTES]);
 
 #endif

@@ -3,8 +3,13 @@
  * every byte, truncation at every length, repetition, other keys, reflection.
  */
 #include "gossip/net/seal.h"
+#include "node/base/byte_order.h"
 #include "node/base/rng.h"
 #include "tests/support/unit.h"
+
+#include <sys/mman.h>
+#include <sys/wait.h>
+#include <unistd.h>
 
 enum { FLIGHT_MAX = 128 };
 
@@ -292,6 +297,64 @@ static void restored_backup_and_clock_set_back(void **state)
     world_close(&world);
 }
 
+static uint32_t next_salt(struct world *world)
+{
+    say(world, &world->a, &world->b, 2, "salt");
+    uint32_t salt = get_be32(world->a.out[0].bytes + 26);
+    settle(world);
+    return salt;
+}
+
+/* A child process is the future that the revert discards. */
+static void reverted_memory(void **state)
+{
+    (void)state;
+    struct world world;
+    world_open(&world);
+    acquaint(&world);
+    uint32_t salt = next_salt(&world);
+    struct packet *last =
+        mmap(NULL, sizeof(*last), PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+    pid_t child = fork();
+    if (child == 0) {
+        for (int i = 0; i < 2000; i++) {
+            world.a.out_count = 0;
+            say(&world, &world.a, &world.b, 2, "future");
+        }
+        *last = world.a.out[0];
+        _exit(0);
+    }
+    assert_int_equal(waitpid(child, NULL, 0), child);
+    assert_int_equal(receive(&world, &world.b, &world.a, last), SEAL_OK);
+    world.now_ms += 500;
+    assert_int_equal(next_salt(&world), salt);
+    expect_last(&world.b, "future", 1);
+    assert_int_not_equal(next_salt(&world), salt);
+    expect_last(&world.b, "salt", 1);
+    assert_int_equal(munmap(last, sizeof(*last)), 0);
+    world_close(&world);
+}
+
+static void a_clock_jump_renews_the_salt_and_a_duplicate_does_not(void **state)
+{
+    (void)state;
+    struct world world;
+    world_open(&world);
+    acquaint(&world);
+    uint32_t salt = next_salt(&world);
+    world.now_ms += 500;
+    assert_int_equal(receive(&world, &world.b, &world.a, &world.a.out[0]), SEAL_REPLAY);
+    assert_int_equal(world.b.out_count, 1);
+    settle(&world);
+    seal_set_time(world.a.seal, 1700000001000U);
+    assert_int_equal(next_salt(&world), salt);
+    unsigned delivered = world.b.delivered;
+    seal_set_time(world.a.seal, 1700000060000U);
+    assert_int_not_equal(next_salt(&world), salt);
+    assert_int_equal(world.b.delivered, delivered + 1);
+    world_close(&world);
+}
+
 static void tampered(void **state)
 {
     (void)state;
@@ -516,6 +579,8 @@ int main(void)
         cmocka_unit_test(replayed),
         cmocka_unit_test(replayed_starts),
         cmocka_unit_test(restored_backup_and_clock_set_back),
+        cmocka_unit_test(reverted_memory),
+        cmocka_unit_test(a_clock_jump_renews_the_salt_and_a_duplicate_does_not),
         cmocka_unit_test(tampered),
         cmocka_unit_test(flood_of_strangers),
         cmocka_unit_test(noise),
