@@ -60,13 +60,15 @@ static struct lock_text lock_read(int fd)
 
 /* Always as long, so that a disk without room takes it; one that takes nothing must not prevent a
  * start. */
-static void lock_write(int fd, uintmax_t inode)
+static bool lock_write(int fd, uintmax_t inode)
 {
     char text[LOCK_TEXT_MAX];
     int len = snprintf(text, sizeof(text), "%-10ld inode %-20ju\n", (long)getpid(), inode);
     if (pwrite(fd, text, (size_t)len, 0) != len) {
         errno = 0;
+        return false;
     }
+    return true;
 }
 
 static uintmax_t inode_of(int fd)
@@ -84,9 +86,14 @@ void folder_settle(const char *dir)
         fd = open(path, O_WRONLY | O_CLOEXEC | O_NOFOLLOW); /* the lock's may be for reading only */
     }
     if (fd >= 0) {
-        lock_write(fd, inode_of(fd));
+        (void)lock_write(fd, inode_of(fd));
         (void)close(fd); /* as it was written, or not */
     }
+}
+
+bool store_mark_copied(const struct store *store)
+{
+    return lock_write(store->lock_fd, UINTMAX_MAX) && fsync(store->lock_fd) == 0;
 }
 
 int folder_lock(const char *dir, int *ret_fd, bool *ret_copied, struct err_info *err)
@@ -118,7 +125,7 @@ int folder_lock(const char *dir, int *ret_fd, bool *ret_copied, struct err_info 
         return rc;
     }
     uintmax_t inode = lock_read(fd).inode;
-    lock_write(fd, inode);
+    (void)lock_write(fd, inode);
     *ret_copied = inode != 0 && inode != inode_of(fd);
     *ret_fd = fd;
     return RC_OK;

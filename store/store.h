@@ -162,6 +162,10 @@ const uint8_t *store_copy_bytes(const struct store_copy *copy, size_t *ret_len);
 void store_copy_evict(const struct store_copy *copy);
 void store_copy_free(struct store_copy *copy); /* NULL is accepted */
 
+/* Makes the next store_open treat the folder as a copy. False: the disk refuses. May be called
+ * while the store thread runs. */
+bool store_mark_copied(const struct store *store);
+
 /* Whether the folder was restored in isolation. Such a store never loads members. */
 bool store_is_isolated(const char *dir);
 

@@ -24,7 +24,8 @@
  * A disk that was cloned gives two living nodes one identity. Each finds that peers know more of it
  * than it does and begins a later generation, which challenges the other one. A memory that comes
  * back late challenges once or twice; who is challenged a third time within a minute stops writing,
- * until it is started again, and says why. So the newer one wins.
+ * until it is started again, and says why. That is the last resort: the driver normally finds the
+ * clone first (gossip/net/clones.h).
  *
  * The new generation is persisted before it is used; what was lost comes back from the peers as
  * writes of the old one. Source: clustering notes 2.5.
@@ -131,6 +132,28 @@ void generation_lost(struct gossip *core, uint32_t generation, const char *why)
     core->gate = GATE_BUMPING;
     core->wanted_generation = known + 1 + (uint32_t)rng_below(&core->rng, GENERATION_STEP_MAX);
     persist_generation(core);
+}
+
+const struct gossip_member *gossip_identity_holder(const struct gossip *core, uint64_t id)
+{
+    const struct member *member = member_find(core, id);
+    return member != NULL && member_is_up(member) ? &member->pub : NULL;
+}
+
+void gossip_yield_identity(struct gossip *core)
+{
+    core->has_yielded = true;
+}
+
+void gossip_keep_identity(struct gossip *core, struct gossip_now now)
+{
+    gossip_poll_members(core, now); /* a peer with another belief responds with that belief */
+    gossip_expect_challenge(core);
+    if (core->gate == GATE_TWIN) {
+        core->gate = GATE_OPEN;
+        generation_lost(core, core->self->pub.generation, "a clone has used this node's identity");
+    }
+    core_finish(core);
 }
 
 bool generation_persisted(struct gossip *core, uint64_t token, int rc)

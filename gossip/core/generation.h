@@ -10,4 +10,13 @@
  */
 void gossip_expect_challenge(struct gossip *core);
 
+/* The member with this id if it is alive or suspected, or NULL. */
+const struct gossip_member *gossip_identity_holder(const struct gossip *core, uint64_t id);
+
+/* Another running node keeps this identity. This one accepts no more writes. */
+void gossip_yield_identity(struct gossip *core);
+
+/* A clone has yielded. This node may write, and corrects what peers have heard from the clone. */
+void gossip_keep_identity(struct gossip *core, struct gossip_now now);
+
 #endif

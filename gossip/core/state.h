@@ -325,6 +325,7 @@ struct gossip {
     uint32_t claims;        /* likewise later incarnations */
     uint64_t challenged_ms; /* the first of these */
     bool fresh;             /* the first start: nothing came from disk */
+    bool has_yielded;       /* its identity, to another running node */
     uint32_t wanted_generation;
     uint64_t bump_token; /* 0: not at the disk */
     uint64_t bump_retry_ms;

@@ -113,6 +113,11 @@ int gossip_check_writes(const struct gossip *core, struct err_info *err)
                        core_seconds(off_ms), off_ms < 0 ? "behind" : "ahead of", peers,
                        peers == 1 ? "" : "s", core_seconds(core->settings.clock_limit_ms));
     }
+    if (core->has_yielded) {
+        return err_set(err, RC_AGAIN,
+                       "this node is a clone of another one; it accepts writes after it has "
+                       "restarted with its own identity");
+    }
     if (core->gate == GATE_TWIN) {
         return err_set(err, RC_AGAIN,
                        "another node uses this node's identity: one of the two data folders is a "

@@ -34,12 +34,21 @@ void direct_send(struct gossip_net *net, enum direct_topic topic, const struct a
     seal_send(net->seal, to, to_id, plain, HEADER_BYTES + len, time_mono_ms());
 }
 
-bool direct_on_datagram(struct gossip_net *net, const struct seal_opened *opened)
+bool direct_on_datagram(struct gossip_net *net, const struct addr *from,
+                        const struct seal_opened *opened)
 {
     if (opened->len < HEADER_BYTES || opened->plain[0] != 0) {
         return false;
     }
     uint8_t topic = opened->plain[1];
+    if (topic == DIRECT_CLONES) {
+        clones_receive(&net->clones, from, opened->from_id, opened->plain + HEADER_BYTES,
+                       opened->len - HEADER_BYTES, gossip_net_now());
+        return true;
+    }
+    if (opened->from_id == net->config.self.id) {
+        return false; /* it may be a replay */
+    }
     traffic_count(&net->traffic, opened->from_id, TRAFFIC_IN, opened->len);
     if (topic < DIRECT_TOPIC_COUNT && net->direct[topic].handler != NULL) {
         net->direct[topic].handler(net->direct[topic].ctx, opened->from_id,

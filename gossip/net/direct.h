@@ -15,7 +15,7 @@
 enum { DIRECT_BODY_MAX = GOSSIP_DATAGRAM_MAX - GOSSIP_SEAL_MAX - 2 };
 
 /* These numbers are sent. A node ignores those that it does not know. */
-enum direct_topic { DIRECT_LEASES = 0, DIRECT_TOPIC_COUNT };
+enum direct_topic { DIRECT_LEASES = 0, DIRECT_CLONES = 1, DIRECT_TOPIC_COUNT };
 
 /* The body is borrowed for the call. */
 typedef void (*direct_handler)(void *ctx, uint64_t from, const uint8_t *body, size_t len);

@@ -63,6 +63,12 @@ static void op_send(void *ctx, const struct addr *to, uint64_t to_id, const stru
               time_mono_ms());
 }
 
+static void send_clone_message(void *net, const struct addr *to, uint64_t to_id,
+                               const uint8_t *body, size_t len)
+{
+    direct_send(net, DIRECT_CLONES, to, to_id, body, len);
+}
+
 /* Both sides of two clusters that meet say why they do not understand each other. */
 static void log_dropped(struct gossip_net *net, enum seal_result result, const struct addr *from,
                         const struct seal_opened *opened)
@@ -103,12 +109,15 @@ static void on_datagram(void *owner, const struct addr *from, uint8_t *bytes, si
     struct seal_opened opened;
     seal_set_time(net->seal, now.wall_ms);
     enum seal_result result = seal_open(net->seal, from, bytes, len, now.mono_ms, &opened);
+    if ((result == SEAL_OK || result == SEAL_SELF) && direct_on_datagram(net, from, &opened)) {
+        return;
+    }
+    if (result == SEAL_SELF) {
+        clones_check(&net->clones, from, now);
+    }
     if (result != SEAL_OK) {
         net->counters.dropped[result]++;
         log_dropped(net, result, from, &opened);
-        return;
-    }
-    if (direct_on_datagram(net, &opened)) {
         return;
     }
     struct gossip_msg msg;
@@ -117,7 +126,9 @@ static void on_datagram(void *owner, const struct addr *from, uint8_t *bytes, si
         return;
     }
     traffic_count(&net->traffic, opened.from_id, TRAFFIC_IN, opened.len);
-    gossip_datagram(net->core, from, opened.from_id, &msg, now);
+    if (clones_admit(&net->clones, from, &msg, now)) {
+        gossip_datagram(net->core, from, opened.from_id, &msg, now);
+    }
 }
 
 void gossip_net_intercept(struct gossip_net *net,
@@ -278,6 +289,11 @@ static void set_up_parts(struct gossip_net *net)
     buf_init(&net->frame, FRAME_MAX_BYTES);
     net->ops = driver_ops;
     net->core = gossip_new(self, &net->config.settings, &net->ops, net, net->config.seed);
+    net->clones = (struct clones){.core = net->core,
+                                  .send = send_clone_message,
+                                  .ctx = net,
+                                  .instance = rng_secret_u64(),
+                                  .started_ms = time_mono_ms()};
 }
 
 int gossip_net_new(uv_loop_t *loop, const struct gossip_net_config *config,
@@ -417,6 +433,9 @@ void gossip_net_stop(struct gossip_net *net, void (*closed)(void *arg), void *ar
 
 void gossip_net_pause(struct gossip_net *net)
 {
+    if (net->state == NET_PAUSED) {
+        return;
+    }
     ASSERT(net->state == NET_RUNNING);
     net->state = NET_PAUSED;
     (void)uv_timer_stop(&net->timer); /* always 0 */
@@ -431,7 +450,7 @@ void gossip_net_pause(struct gossip_net *net)
 
 int gossip_net_resume(struct gossip_net *net, struct err_info *err)
 {
-    if (net->state != NET_PAUSED) {
+    if (net->state != NET_PAUSED || net->clones.has_yielded) {
         return RC_OK;
     }
     int rc = open_sockets(net, err);
@@ -478,4 +497,9 @@ void gossip_net_set_keys(struct gossip_net *net, const struct key_ring *keys)
 bool gossip_net_key_rejected(const struct gossip_net *net)
 {
     return net->key_rejected;
+}
+
+const struct clones *gossip_net_clones(const struct gossip_net *net)
+{
+    return &net->clones;
 }

@@ -91,4 +91,7 @@ void gossip_net_traffic(const struct gossip_net *net, uint64_t peer, uint64_t *r
 /* Prometheus text of the core's and the driver's counters, appended. */
 void gossip_net_metrics(const struct gossip_net *net, struct buf *out);
 
+/* See clones.h. Once this node has yielded, the caller pauses the network, which never resumes. */
+const struct clones *gossip_net_clones(const struct gossip_net *net);
+
 #endif

@@ -198,6 +198,9 @@ static int on_msg(void *owner, struct channel *channel, const uint8_t *bytes, si
         return RC_PEER;
     }
     traffic_count(&net->traffic, channel_peer_id(channel), TRAFFIC_IN, len + FRAME_HEAD_BYTES);
+    if (!clones_admit(&net->clones, NULL, &msg, gossip_net_now())) {
+        return RC_PEER;
+    }
     if (!link->known) {
         announce(net, link);
     }

@@ -5,6 +5,7 @@
 #define SKEIN_GOSSIP_NET_NET_IMPL_H
 
 #include "gossip/net/channel.h"
+#include "gossip/net/clones.h"
 #include "gossip/net/cluster_key.h"
 #include "gossip/net/codec.h"
 #include "gossip/net/direct.h"
@@ -111,6 +112,7 @@ struct gossip_net {
     struct net_counters counters;
     struct traffic *traffic;
     struct rpc_state rpc;
+    struct clones clones;
 
     bool key_rejected;
 
@@ -150,7 +152,8 @@ void rpc_deinit(struct gossip_net *net);
 /* ---- direct.c ---- */
 
 /* False: the datagram is for the gossip core. */
-bool direct_on_datagram(struct gossip_net *net, const struct seal_opened *opened);
+bool direct_on_datagram(struct gossip_net *net, const struct addr *from,
+                        const struct seal_opened *opened);
 
 /* ---- gossip_net.c ---- */
 

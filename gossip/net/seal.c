@@ -473,9 +473,6 @@ static enum seal_result open_sealed(struct seal *seal, const struct addr *from, 
     if (header.receiver != seal->config.self_id && header.receiver != 0) {
         return SEAL_MISADDRESSED;
     }
-    if (header.sender == seal->config.self_id) {
-        return SEAL_SELF;
-    }
     struct sender *sender = sender_find(&seal->senders, header.sender);
     if (sender != NULL && header.kind != KIND_CHALLENGE &&
         sender_is_current(sender, header.generation, header.salt) &&
@@ -496,6 +493,11 @@ static enum seal_result open_sealed(struct seal *seal, const struct addr *from, 
     }
     const uint8_t *plain = bytes + SEAL_HEADER_BYTES;
     size_t plain_len = len - SEAL_HEADER_BYTES - AEAD_TAG_BYTES;
+    if (header.sender == seal->config.self_id) {
+        ret->plain = plain;
+        ret->len = header.kind == KIND_DATA ? plain_len : 0;
+        return SEAL_SELF;
+    }
     if (header.kind == KIND_CHALLENGE) {
         if (plain_len != CHALLENGE_BYTES || header.receiver == 0) {
             return SEAL_MALFORMED;

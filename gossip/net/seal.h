@@ -64,7 +64,7 @@ enum seal_result {
     SEAL_VERSION,      /* a version that we do not speak */
     SEAL_UNKNOWN_KEY,  /* ret->key_id is not one of ours; a notice was sent */
     SEAL_MISADDRESSED, /* for another node, which had our address */
-    SEAL_SELF,         /* from our own identity: a reflection, or a copy of our data folder */
+    SEAL_SELF,         /* from our own identity, and decrypted: a reflection, replay or clone */
     SEAL_BROKEN,       /* not sealed with the key that it names */
     SEAL_REPLAY,       /* seen before, or too old to tell */
     SEAL_CROWDED,      /* too many of unknown senders in this second: not looked at */

@@ -280,6 +280,26 @@ static void unload(struct node *node)
     gossip_unload_rows(gossip_net_core(node->net));
 }
 
+static void on_drain(uv_timer_t *timer);
+
+static void begin_draining(struct node *node)
+{
+    node->phase = NODE_DRAINING;
+    notify_say(&node->notify, "STOPPING=1\nSTATUS=draining");
+    node->drain_started_ms = time_mono_ms();
+    drain_begin(&node->drain);
+    (void)uv_timer_start(&node->drain_tick, on_drain, 0, DRAIN_TICK_MS);
+}
+
+static void stop_clone(struct node *node)
+{
+    if (node->phase == NODE_SERVING) {
+        begin_draining(node);
+    } else {
+        node_stop(node, NODE_EXIT_OK);
+    }
+}
+
 static void on_before_poll(uv_prepare_t *handle)
 {
     struct node *node = handle->data;
@@ -294,6 +314,9 @@ static void on_before_poll(uv_prepare_t *handle)
         return;
     }
     struct gossip *core = gossip_net_core(node->net);
+    if (cloned_turn(node)) {
+        stop_clone(node);
+    }
     if (gossip_is_applying(core)) {
         routing_flush_early(
             node->routing); /* spreads the work; there is no data plane to publish to */
@@ -304,10 +327,10 @@ static void on_before_poll(uv_prepare_t *handle)
     }
     update_admin_cert(node, false); /* startup_decide waits for it */
     const char *why = node->serve_reason;
-    if (why == NULL && node->phase == NODE_JOINING) {
+    if (why == NULL && node->phase == NODE_JOINING && node->cloned.problem == NULL) {
         why = startup_decide(node);
     }
-    if (why != NULL && node->phase == NODE_JOINING) {
+    if (why != NULL && node->phase == NODE_JOINING && node->cloned.problem == NULL) {
         serve(node, why);
     }
     gossip_allow_slices(core, node->proxy == NULL);
@@ -430,8 +453,8 @@ static bool keeps_accepting(const struct node *node, uint64_t waited_ms)
         has_substitute = has_substitute || (member->ready && member->state == MEMBER_ALIVE);
     }
     uint64_t end_ms = (uint64_t)node->settings->drain_delay_ms + node->settings->drain_timeout_ms;
-    return node->sockets.stored && (node->notify.enabled || !has_substitute) &&
-           waited_ms + LAST_REQUESTS_MS < end_ms &&
+    return node->sockets.stored && node->cloned.problem == NULL &&
+           (node->notify.enabled || !has_substitute) && waited_ms + LAST_REQUESTS_MS < end_ms &&
            proxy_has_stream_since(node->proxy, node->drain_started_ms);
 }
 
@@ -490,6 +513,7 @@ static void on_signal(uv_signal_t *handle, int number)
         }
         return;
     }
+    node->cloned.restarts = false;
     upgrade_on_stop(node);
     if (node->upgrade.stage == UPGRADE_RETIRED) {
         return;
@@ -505,11 +529,7 @@ static void on_signal(uv_signal_t *handle, int number)
     }
     if (node->phase == NODE_SERVING) {
         log_info("draining", "signal=%s", name);
-        node->phase = NODE_DRAINING;
-        notify_say(&node->notify, "STOPPING=1\nSTATUS=draining");
-        node->drain_started_ms = time_mono_ms();
-        drain_begin(&node->drain);
-        (void)uv_timer_start(&node->drain_tick, on_drain, 0, DRAIN_TICK_MS);
+        begin_draining(node);
     }
 }
 
@@ -686,6 +706,7 @@ static int start_all(struct node *node, struct err_info *err)
         return rc;
     }
     uint32_t wait_ms = startup_begin(node);
+    cloned_rejoin(node);
     (void)uv_prepare_start(&node->before_poll, on_before_poll); /* cannot fail */
     /* The first tick also wakes the loop for a join deadline of less than a second. */
     uv_update_time(&node->loop);
@@ -778,9 +799,16 @@ int node_run(const struct settings *settings, const struct settings_resolved *re
     begin_stop(&node);
     loop_run(&node.loop);
     cleanup(&node);
+    bool is_supervised = node.notify.enabled;
     notify_close(&node.notify);
     inherited_free(node.inherited);
     crash_stack_end(signal_stack);
+    if (node.cloned.restarts) {
+        node.exit_code = NODE_EXIT_BUSY; /* systemd restarts the node, with its stored sockets */
+        if (!is_supervised) {
+            cloned_restart(&node);
+        }
+    }
     log_info("stopped", "exit=%d", node.exit_code);
     return node.exit_code;
 }

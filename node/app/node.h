@@ -15,6 +15,7 @@
 #include "admin/server/admin.h"
 #include "gossip/net/gossip_net.h"
 #include "node/app/admin_tls.h"
+#include "node/app/cloned.h"
 #include "node/app/join_list.h"
 #include "node/app/readiness.h"
 #include "node/app/sockets.h"
@@ -158,6 +159,7 @@ struct node {
     const char *serve_reason; /* set once only health verdicts delay serving */
     struct drain drain;
     struct readiness readiness;
+    struct cloned cloned;
     struct startup startup;
     struct join_list join_list;
     json_t *warnings;      /* cluster_warnings.c */

@@ -91,6 +91,9 @@ static bool is_behind(const struct node *node)
 
 static const char *find_problem(const struct node *node)
 {
+    if (node->cloned.problem != NULL) {
+        return node->cloned.problem;
+    }
     if (node->readiness.missed_pings >= MISSED_PINGS_MAX) {
         return "a worker thread is not responding";
     }
@@ -155,7 +158,8 @@ bool node_is_ready(const struct node *node, char *reason, size_t size)
 {
     struct store_health disk;
     struct err_info err;
-    const char *problem = node->phase == NODE_JOINING ? NULL : node->readiness.problem;
+    const char *problem =
+        node->phase == NODE_JOINING ? node->cloned.problem : node->readiness.problem;
     if (problem != NULL) {
         (void)snprintf(reason, size, "%s", problem);
         if (problem == behind_problem) {

@@ -8,6 +8,7 @@
  */
 #include "node/app/write_track.h"
 
+#include "gossip/net/clones.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
 #include "node/control/cluster/node_names.h"
@@ -126,6 +127,13 @@ static struct confirmed count_confirmed(const struct node *node, const struct no
             result.have++;
         } else if (with_names) {
             node_names_add(&result.missing, member->name);
+        }
+    }
+    bool needs_all = write->ack == ADMIN_ACK_ALL || write->ack == ADMIN_ACK_RUNNING;
+    if (needs_all && clones_are_suspected(gossip_net_clones(node->net), time_mono_ms())) {
+        result.wanted = MAX(result.wanted, result.have + 1);
+        if (with_names) {
+            node_names_add(&result.missing, "a possible clone");
         }
     }
     return result;
