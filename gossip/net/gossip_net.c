@@ -377,6 +377,8 @@ int gossip_net_start(struct gossip_net *net, struct err_info *err)
     ASSERT(uv_timer_init(net->loop, &net->rpc.timer) == 0);
     net->timer.data = net->rpc.timer.data = net;
     net->open_parts += 2;
+    /* A clone whose settings were not changed advertises the address of its original. */
+    clones_check(&net->clones, &net->config.self.addr, gossip_net_now());
     gossip_start(net->core, net->config.join, net->config.join_count, gossip_net_now());
     arm(net);
     return RC_OK;

@@ -199,7 +199,12 @@ static int on_msg(void *owner, struct channel *channel, const uint8_t *bytes, si
     }
     traffic_count(&net->traffic, channel_peer_id(channel), TRAFFIC_IN, len + FRAME_HEAD_BYTES);
     if (!clones_admit(&net->clones, NULL, &msg, gossip_net_now())) {
-        return RC_PEER;
+        bool was_known = link->known;
+        link_op_close(net, link->no);
+        if (was_known) {
+            gossip_stream_closed(net->core, link->no, gossip_net_now());
+        }
+        return RC_OK;
     }
     if (!link->known) {
         announce(net, link);

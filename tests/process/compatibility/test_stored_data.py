@@ -83,7 +83,9 @@ def test_database(make_cluster, make_origin, old, source):
     if source == "folder":
         shutil.copytree(old / "data", node.data)
     else:
-        skeinctl("restore", str(old / "backup.db"), "--data-dir", node.data).check_returncode()
+        restore = ("restore", str(old / "backup.db"), "--data-dir", node.data, "--key-file")
+        assert "wrong cluster key" in skeinctl(*restore, "-", stdin=skeinctl("keygen").stdout).stderr
+        skeinctl(*restore, node.key).check_returncode()
     port = free_port()
     node.start(extra=["--listen.https", f"127.0.0.1:{port}"]).wait_ready()
     assert_objects(node, old, fields=["created"])
