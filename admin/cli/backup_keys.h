@@ -5,8 +5,9 @@
 #define SKEIN_ADMIN_CLI_BACKUP_KEYS_H
 
 #include "admin/cli/cli.h"
-#include "gossip/core/row.h"
 #include "node/control/cluster/row_seal.h"
+
+struct row;
 
 /* Reads a key file, or standard input for "-". Returns an exit code. */
 int backup_keys_read(struct cli *cli, const char *path, struct key_ring *ret_ring);

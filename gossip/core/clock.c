@@ -162,14 +162,17 @@ static void flag_clock(struct gossip *core, struct member *member, struct clock_
 static void compare_clocks(struct gossip *core)
 {
     struct clock_middle middle = find_middle(core);
-    for (size_t i = 1; i < core->member_count; i++) {
+    size_t peers = 0;
+    core->clock_disputed = llabs(median_offset(core, &peers)) > core->settings.clock_limit_ms;
+    /* Missing samples favor this node, which must not blame a peer because of them. */
+    bool is_complete = peers + 1 >= MIN(core->up_count, (size_t)VOTERS_MIN);
+    for (size_t i = 1; is_complete && i < core->member_count; i++) {
         struct member *other = core->members[i];
         if (member_is_up(other) && other->offset_at_ms != 0) {
             flag_clock(core, other, middle);
         }
     }
     flag_clock(core, core->self, middle);
-    core->clock_disputed = llabs(gossip_clock_offset_ms(core)) > core->settings.clock_limit_ms;
 }
 
 /* ---- samples ---- */

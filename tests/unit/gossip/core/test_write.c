@@ -199,12 +199,12 @@ static void a_wrong_clock_is_refused_with_its_size(void **state)
     (void)state;
     struct rig *rig = with_peers();
     struct err_info err;
-    for (uint64_t id = 1; id <= 2; id++) {
+    for (uint64_t id = 1; id < gossip_member_count(rig->core); id++) {
         clock_sample(rig->core, member_find(rig->core, id), rig->now.wall_ms - 3600000, &rig->now);
     }
     assert_int_equal(gossip_clock_offset_ms(rig->core), 3600000);
     assert_int_equal(rig_write(rig, "a", "one", &err), RC_CLOCK);
-    assert_string_equal(err.text, "this node's clock is 3600.0 s ahead of the median of 2 peers; "
+    assert_string_equal(err.text, "this node's clock is 3600.0 s ahead of the median of 3 peers; "
                                   "writes are refused above 10.0 s");
     assert_int_equal(rig->events[GOSSIP_EVENT_CLOCK], 1);
     rig->now.wall_ms -= 3600000; /* set right: known at once */
