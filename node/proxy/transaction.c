@@ -3,6 +3,7 @@
  */
 #include "node/proxy/api/proxy_transaction.h"
 
+#include "node/base/mem.h"
 #include "node/proxy/route/backend.h"
 #include "node/proxy/worker/proxy_int.h"
 
@@ -35,4 +36,28 @@ void proxy_commit(struct proxy *proxy)
 void proxy_commit_independent(struct proxy *proxy)
 {
     commit(proxy, false);
+}
+
+static void revoke_name(struct catalog *catalog, const char *name)
+{
+    struct route *route = NULL;
+    HASH_FIND_STR(catalog->routes, name, route);
+    if (route != NULL) {
+        atomic_store(&route->revoked_in, catalog_next_generation(catalog));
+    }
+}
+
+void proxy_revoke_route(struct proxy *proxy, const char *route, bool is_udp)
+{
+    char *name = mem_printf("%s %s", is_udp ? "udp" : "tcp", route); /* as in port_rule_new */
+    revoke_name(&proxy->catalog, name);
+    mem_free(name);
+    if (!is_udp) {
+        revoke_name(&proxy->catalog, route);
+    }
+}
+
+void proxy_end_generation(struct proxy *proxy)
+{
+    (void)atomic_fetch_add(&proxy->catalog.qsbr.generation, 1);
 }

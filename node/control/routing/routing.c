@@ -377,6 +377,7 @@ static void route_add(struct routing *routing, const struct object *object)
 void routing_change(struct routing *routing, const struct object *now, const struct object *before)
 {
     const struct kind *kind = now != NULL ? now->kind : before->kind;
+    struct route_reach had = revoke_prepare(routing, before);
     routing->objects_changed = true;
     routing->blockers_changed |=
         unsupported_change(&routing->unsupported, now, before, routing->live == NULL);
@@ -413,6 +414,7 @@ void routing_change(struct routing *routing, const struct object *now, const str
         routing->settings = now;
         routing->settings_marked = true;
     }
+    revoke_change(routing, now, before, &had);
 }
 
 void routing_unsupported_metrics(const struct routing *routing, struct buf *out)
@@ -442,6 +444,7 @@ void routing_free(struct routing *routing)
     egress_free(routing);
     drains_clear(routing);
     grants_clear(routing);
+    revoke_clear(routing);
     tls_policy_unref(routing->tls_policy);
     prober_free(routing->prober);
     resolver_free(routing->resolver);

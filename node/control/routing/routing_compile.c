@@ -474,7 +474,8 @@ static bool host_waits(const struct routing *routing, struct host *host)
 {
     bool resolving = false;
     const struct route *route;
-    bool compiles = host->served && routing->resolver != NULL && !host_is_elsewhere(host);
+    bool compiles =
+        host->served && !host->is_urgent && routing->resolver != NULL && !host_is_elsewhere(host);
     for (route = compiles ? host->routes : NULL; route != NULL; route = route->next) {
         for (size_t i = 0; i < route->pool_count; i++) {
             resolving = resolving || pool_is_resolving(route->pools[i]);
@@ -518,6 +519,7 @@ static void flush_hosts(struct routing *routing)
             host_unforward(routing, host);
         }
         host->served = routing->proxy != NULL;
+        host->is_urgent = false;
         if (host->route_count == 0) {
             host_free(routing, host);
         }
@@ -669,6 +671,7 @@ static void flush(struct routing *routing)
     if (wildcards_flush(routing)) {
         routing_shards_flush(routing); /* for the hosts that were just marked */
     }
+    revoke_flush(routing);
     /* What gains comes before the hosts that will use it, what loses after the hosts that used it,
      * so that a change of both at once leaves no moment without endpoints. */
     flush_pools(routing, true);
@@ -691,6 +694,9 @@ static void flush(struct routing *routing)
         routing_release_finished_pools(routing);
         flush_pools(routing, true);
         flush_pools(routing, false);
+    }
+    if (routing->proxy != NULL) {
+        proxy_end_generation(routing->proxy);
     }
     routing_shards_flushed(routing);
 }

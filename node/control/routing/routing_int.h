@@ -44,11 +44,12 @@ struct route {
     bool is_packed : 1;
     bool admitted : 1;
     bool refused : 1; /* this version cannot carry out the route or an object that it depends on */
-    bool is_foreign : 1; /* the host belongs to another namespace, and the log says so */
-    bool active : 1;     /* its pools count it as compiled here; while there are Shards */
-    bool tls_lost : 1;   /* its policy is not the host's */
-    uint8_t extent;      /* enum match_extent; EXTENT_EXACT unless it is refused */
-    uint8_t excluded;    /* BUILTIN_HTTP or BUILTIN_HTTPS if it is not served there */
+    bool is_foreign : 1;         /* the host belongs to another namespace, and the log says so */
+    bool active : 1;             /* its pools count it as compiled here; while there are Shards */
+    bool tls_lost : 1;           /* its policy is not the host's */
+    bool is_new_restriction : 1; /* it has set has_new_restriction of its host */
+    uint8_t extent;              /* enum match_extent; EXTENT_EXACT unless it is refused */
+    uint8_t excluded;            /* BUILTIN_HTTP or BUILTIN_HTTPS if it is not served there */
     uint8_t target_count;
     uint16_t pool_count;
     struct pool *pools[]; /* target_count of spec.to, then those of route_services */
@@ -81,8 +82,10 @@ struct host {
     UT_hash_handle hh;         /* by name */
     uint32_t route_count;
     bool marked;
-    bool served;   /* the data plane has rules of it */
-    bool is_split; /* it is in PROXY_TABLE_HTTP and PROXY_TABLE_HTTPS */
+    bool served;                  /* the data plane has rules of it */
+    bool is_split;                /* it is in PROXY_TABLE_HTTP and PROXY_TABLE_HTTPS */
+    bool has_new_restriction : 1; /* a restricting route may take the requests of other routes */
+    bool is_urgent : 1; /* a restriction has changed, so the host does not wait for names */
     char name[];
 };
 
@@ -115,6 +118,7 @@ struct routing {
     const struct object *settings;
     struct unsupported unsupported;
     struct changed_grant *changed_grants; /* routing_grants.c */
+    struct dropped_pool *dropped_pools;   /* routing_revoke.c */
     bool blockers_changed;    /* an unsupported object may have opened or closed any route */
     bool objects_changed;     /* since the last flush */
     bool is_deferring;        /* in routing_flush_early */
@@ -183,6 +187,24 @@ const struct route_extra *route_extra(const struct route *route);
 struct route_extra *route_extend(struct route *route);
 /* Why the route is not served; the text is the route's from now on. */
 void route_refuse(struct route *route, char *refusal);
+
+/* ---- routing_revoke.c: changes that may refuse requests in progress ---- */
+
+/* Where a route is served, and which pools it uses. Valid until the next flush. */
+struct route_reach {
+    struct host **hosts;
+    size_t host_count;
+    struct pool **pools;
+    size_t pool_count;
+};
+
+/* Call these before and after a change of the index. The second frees the result of the first. */
+struct route_reach revoke_prepare(const struct routing *routing, const struct object *before);
+void revoke_change(struct routing *routing, const struct object *now, const struct object *before,
+                   struct route_reach *had);
+/* Call this before the marked hosts and ports are compiled. */
+void revoke_flush(struct routing *routing);
+void revoke_clear(struct routing *routing);
 
 /* ---- routing_wildcards.c: exact hosts that a wildcard reserves ---- */
 

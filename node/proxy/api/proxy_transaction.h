@@ -9,6 +9,8 @@
 #ifndef SKEIN_NODE_PROXY_API_PROXY_TRANSACTION_H
 #define SKEIN_NODE_PROXY_API_PROXY_TRANSACTION_H
 
+#include <stdbool.h>
+
 struct proxy;
 
 void proxy_begin(struct proxy *proxy);
@@ -17,5 +19,16 @@ void proxy_begin(struct proxy *proxy);
 void proxy_commit(struct proxy *proxy);
 /* For changes that need not appear together. It copies nothing if they only replace hosts. */
 void proxy_commit_independent(struct proxy *proxy);
+
+/*
+ * A request keeps its rule but uses the current endpoints. A generation numbers the changes that
+ * belong together, including those of ports, which follow the commit. A request gets no endpoint if
+ * its route was revoked and its backend gained an endpoint, both after the generation of its match.
+ *
+ * Revoke a route before the commit if the next generation may refuse requests that it has admitted.
+ * A Route and a TcpRoute with the same "namespace/name" are revoked together.
+ */
+void proxy_revoke_route(struct proxy *proxy, const char *route, bool is_udp);
+void proxy_end_generation(struct proxy *proxy);
 
 #endif

@@ -29,10 +29,12 @@ struct qsbr_node {
 struct qsbr_reader {
     _Alignas(CACHE_LINE) _Atomic uint64_t epoch; /* 0: offline */
     bool online;                                 /* the worker's own copy */
+    uint64_t generation;                         /* that of the qsbr when the reader came online */
 };
 
 struct qsbr {
-    _Atomic uint64_t epoch; /* starts at 1, grows with each deferral */
+    _Atomic uint64_t epoch;      /* starts at 1, grows with each deferral */
+    _Atomic uint64_t generation; /* the last configuration that is completely published */
     struct qsbr_reader *readers;
     size_t reader_count;
     struct qsbr_node *head; /* deferred, oldest first */
@@ -54,6 +56,7 @@ static inline void qsbr_online(struct qsbr *qsbr, struct qsbr_reader *reader)
         return;
     }
     reader->online = true;
+    reader->generation = atomic_load_explicit(&qsbr->generation, memory_order_seq_cst);
     uint64_t now = atomic_load_explicit(&qsbr->epoch, memory_order_seq_cst);
     (void)atomic_exchange_explicit(&reader->epoch, now, memory_order_seq_cst);
 }

@@ -176,7 +176,10 @@ static bool look_up(struct cache_request *request, struct cache_query *query)
 {
     bool varies = false;
     set_entry(request, find(request, query, &varies));
-    bool is_usable = request->entry == NULL || cache_send_hold(request);
+    const struct exchange *exchange = request->exchange;
+    bool is_usable = request->entry == NULL ||
+                     (!place_is_barred(exchange->backend, exchange->rule, exchange->generation) &&
+                      cache_send_hold(request));
     const struct cache_entry *entry = request->entry;
     enum cache_outcome outcome = request->waiter.outcome;
     enum cache_use use =

@@ -121,6 +121,7 @@ struct exchange {
 
     struct host *host;         /* a reference; keeps rule, route and backend */
     const struct rule *rule;   /* of host */
+    uint64_t generation;       /* in which rule was matched; see struct place_ask */
     uint64_t crash_subject;    /* of rule; 0 while there is none, or another node serves it */
     struct backend *backend;   /* of rule */
     struct endpoint *endpoint; /* its in-flight count; kept by the upstream connection */

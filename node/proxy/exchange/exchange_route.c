@@ -161,6 +161,7 @@ static enum reason find_rule(struct exchange *exchange, const struct exchange_re
     }
     exchange->host = host;
     exchange->rule = rule;
+    exchange->generation = worker->reader->generation;
     exchange->crash_subject = crash_subject(rule->route->identity, CRASH_SERVING);
     crash_attribute(exchange->crash_subject);
     if (crash_is_blocked(exchange->crash_subject) && rule->forward == NULL) {

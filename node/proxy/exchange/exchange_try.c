@@ -204,6 +204,8 @@ static struct place_ask ask_of(const struct exchange *exchange)
         .tried = exchange->attempt.tried,
         .tried_count = exchange->attempt.tried_count,
         .queue_ms = exchange->timeouts.queue_ms,
+        .rule = exchange->rule,
+        .generation = exchange->generation,
     };
 }
 

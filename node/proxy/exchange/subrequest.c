@@ -184,6 +184,7 @@ static struct subrequest *make(const struct exchange *parent, struct backend *ba
     subrequest->worker = worker;
     subrequest->host = parent->host;
     subrequest->rule.route = parent->rule->route;
+    subrequest->rule.generation = parent->rule->generation;
     host_ref(parent->host);
     buf_init(&subrequest->fields, WORKER_LINES_MAX);
     DL_APPEND(worker->subrequests, subrequest);
@@ -191,6 +192,7 @@ static struct subrequest *make(const struct exchange *parent, struct backend *ba
         .worker = worker,
         .client = &subrequest->side,
         .rule = &subrequest->rule,
+        .generation = UINT64_MAX, /* a revocation must not make a check fail open */
         .crash_subject = parent->crash_subject,
         .backend = backend,
         .is_subrequest = true,
@@ -238,6 +240,7 @@ struct subrequest *subrequest_new_like(const struct exchange *parent,
     if (subrequest != NULL) {
         struct exchange *exchange = subrequest->side.exchange;
         exchange->rule = parent->rule;
+        exchange->generation = parent->generation;
         exchange->hash = parent->hash;
         exchange->timeouts = parent->timeouts;
         exchange_set_retries(exchange, parent->rule->retries, worker_defaults(parent->worker));

@@ -94,6 +94,7 @@ static void add_copy(const struct filter *filter, struct mirror *mirror, struct 
         copy_free(worker, copy, STAT_MIRROR_DROPPED);
         return;
     }
+    copy->subrequest->side.exchange->generation = filter->exchange->generation;
     copy->subrequest->on_done = on_done;
     copy->subrequest->owner = copy;
     state->copies[state->count++] = copy;

@@ -46,6 +46,7 @@ struct endpoint_set {
     struct endpoint_set *backups;
 
     /* Requests read the fields from here on, so they are adjacent. */
+    uint64_t extended_in;        /* the last generation that added or enabled an endpoint */
     struct proxy_backend policy; /* hash_name is the set's own, tls a reference */
     uint32_t count;              /* all that are configured */
     uint32_t usable_count;       /* those in front: with a weight and not draining */

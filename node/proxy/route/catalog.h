@@ -38,6 +38,7 @@ struct route {
     _Atomic unsigned share; /* enum series_share; decided by whoever has the first request */
     uint32_t taken_connections;
     uint64_t identity;                    /* a hash of the name */
+    _Atomic uint64_t revoked_in;          /* the generation of the last proxy_revoke_route */
     _Atomic(struct route_slot *) slots[]; /* NULL: that worker has seen no request for it */
 };
 
@@ -109,6 +110,12 @@ void catalog_init(struct catalog *catalog, size_t slot_count);
 
 /* No worker is left. Backends that were not unreferenced go as well. */
 void catalog_deinit(struct catalog *catalog);
+
+/* The generation that the control thread is preparing; see api/proxy_transaction.h. */
+static inline uint64_t catalog_next_generation(const struct catalog *catalog)
+{
+    return atomic_load_explicit(&catalog->qsbr.generation, memory_order_relaxed) + 1;
+}
 
 /* Find or make; one use more. Control thread. */
 struct route *catalog_route(struct catalog *catalog, const char *name);

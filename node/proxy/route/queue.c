@@ -406,10 +406,38 @@ static enum place seek_first(const struct look *look, const struct place_ask *as
     return take_as_waiter(look, waiter, ret_endpoint); /* one may have become free meanwhile */
 }
 
+static __attribute__((cold, noinline)) bool is_revoked(const struct rule *rule, uint64_t generation,
+                                                       uint64_t extended_in)
+{
+    if (rule == NULL || rule->forward != NULL) {
+        return false; /* the owner admits a forwarded request */
+    }
+    /* A rule can be matched before its generation is complete. */
+    uint64_t admitted_in = MAX(generation, rule->generation);
+    return extended_in > admitted_in && atomic_load(&rule->route->revoked_in) > admitted_in;
+}
+
+/* Whether the set may have endpoints that the request was never allowed to reach. */
+static inline bool is_barred(const struct place_ask *ask, const struct endpoint_set *set)
+{
+    return UNLIKELY(set->extended_in > ask->generation) &&
+           is_revoked(ask->rule, ask->generation, set->extended_in);
+}
+
+bool place_is_barred(const struct backend *backend, const struct rule *rule, uint64_t generation)
+{
+    const struct place_ask ask = {.rule = rule, .generation = generation};
+    return backend != NULL && is_barred(&ask, backend_endpoints(backend));
+}
+
 enum place place_seek(struct worker *worker, const struct place_ask *ask, struct waiter *waiter,
                       struct endpoint **ret_endpoint)
 {
     const struct look look = look_at(worker, ask);
+    if (is_barred(ask, look.set)) {
+        place_cancel(waiter);
+        return PLACE_NONE;
+    }
     return UNLIKELY(waiter->rank != 0) ? seek_again(&look, waiter, ret_endpoint)
                                        : seek_first(&look, ask, worker, waiter, ret_endpoint);
 }
@@ -418,6 +446,9 @@ enum place place_take(struct worker *worker, const struct place_ask *ask,
                       struct endpoint **ret_endpoint)
 {
     const struct look look = look_at(worker, ask);
+    if (is_barred(ask, look.set)) {
+        return PLACE_NONE;
+    }
     if (look.set->policy.connections_per_endpoint_max != 0 && must_queue(&look, ask->backend)) {
         return PLACE_FULL;
     }
@@ -427,6 +458,9 @@ enum place place_take(struct worker *worker, const struct place_ask *ask,
 bool place_is_there(struct worker *worker, const struct place_ask *ask)
 {
     const struct look look = look_at(worker, ask);
+    if (is_barred(ask, look.set)) {
+        return false;
+    }
     bool full = false;
     return look.wanted != NULL
                ? !endpoint_is_full(look.wanted, look.set->policy.connections_per_endpoint_max)

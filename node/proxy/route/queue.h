@@ -21,6 +21,7 @@
 #include "node/proxy/io/wheel.h"
 #include "node/proxy/route/backend.h"
 
+struct rule;
 struct worker;
 struct worker_mail;
 
@@ -39,7 +40,9 @@ struct place_ask {
     struct endpoint *wanted; /* this one, when it can serve at all; NULL: any */
     struct endpoint *const *tried;
     size_t tried_count;
-    uint32_t queue_ms; /* how long it may wait; the backend's own limit goes first */
+    uint32_t queue_ms;       /* how long it may wait; the backend's own limit goes first */
+    const struct rule *rule; /* that admitted the request; NULL: it cannot be revoked */
+    uint64_t generation;     /* of the worker when the rule was matched */
 };
 
 struct waiter {
@@ -75,6 +78,9 @@ enum place place_take(struct worker *worker, const struct place_ask *ask,
 
 /* Would place_take find one? Nothing is taken. */
 bool place_is_there(struct worker *worker, const struct place_ask *ask);
+
+/* Whether a revocation keeps the request from its backend; see proxy_revoke_route. Online. */
+bool place_is_barred(const struct backend *backend, const struct rule *rule, uint64_t generation);
 
 /* It goes away. Idempotent. */
 void place_cancel(struct waiter *waiter);

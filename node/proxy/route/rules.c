@@ -276,6 +276,7 @@ static void rule_init(struct rule *rule, struct catalog *catalog, const struct p
 {
     size_t path_len = strlen(from->path);
     rule->route = catalog_route(catalog, from->route);
+    rule->generation = catalog_next_generation(catalog);
     rule->path = memcpy(room->paths, from->path, path_len);
     rule->path_len = (uint16_t)path_len;
     room->paths += path_len + 1;

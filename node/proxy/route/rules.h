@@ -55,6 +55,7 @@ struct rule {
     struct proxy_retries *retries; /* NULL: the default's */
     struct proxy_forward *forward; /* a reference: other nodes own the host; termination is
                                       PASSTHROUGH then, whose look-up is not the ordinary way */
+    uint64_t generation;           /* in which it was compiled */
     uint16_t path_len;
     uint16_t redirect_status; /* with PROXY_INSECURE_REDIRECT */
     uint16_t redirect_port;   /* 0: that of listen.https */

@@ -98,6 +98,7 @@ struct tcp {
 
     const struct acceptor *acceptor; /* it came by */
     struct tcp_rule *rule;           /* a reference; keeps route and backend */
+    uint64_t generation;             /* in which rule was matched; see struct place_ask */
     uint64_t crash_subject;          /* of the rule */
     struct backend *backend;         /* of the rule */
     struct endpoint *endpoint;       /* a reference, while there is one */

@@ -64,6 +64,7 @@ static struct tcp *begin(struct worker *worker, const struct tcp_origin *origin,
 {
     struct tcp *tcp = tcp_new(worker, origin->acceptor, origin->fd);
     tcp->rule = rule;
+    tcp->generation = worker->reader->generation;
     tcp_rule_ref(tcp->rule);
     tcp->peer = *origin->peer;
     if (origin->local != NULL) {

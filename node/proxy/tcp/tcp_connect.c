@@ -185,6 +185,8 @@ static bool find_place(struct tcp *tcp)
         .tried = tcp->attempt.tried,
         .tried_count = tcp->attempt.tried_count,
         .queue_ms = tcp->timeouts.queue_ms,
+        .rule = tcp_rule_of(tcp->rule),
+        .generation = tcp->generation,
     };
     struct endpoint *endpoint = NULL;
     switch (place_seek(tcp->worker, &ask, &tcp->waiter, &endpoint)) {

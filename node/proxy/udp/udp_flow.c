@@ -177,6 +177,7 @@ static struct udp_flow *flow_new(struct worker *worker, struct udp_rule *rule,
     refcnt_get(&rule->refs);
     flow->worker = worker;
     flow->rule = rule;
+    flow->generation = worker->reader->generation;
     flow->fd = -1;
     flow->via = path->via;
     flow->opened_ms = flow->active_ms = flow->request_ms = worker_now(worker);

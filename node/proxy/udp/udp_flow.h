@@ -37,6 +37,7 @@ struct udp_flow {
 
     struct worker *worker;
     struct udp_rule *rule;
+    uint64_t generation;     /* in which rule was matched; see struct place_ask */
     struct backend *backend; /* a target of the rule */
     struct endpoint *endpoint;
     struct limiter_place *client_slot;

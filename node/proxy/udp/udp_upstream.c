@@ -49,7 +49,9 @@ static struct place_ask ask_for(const struct udp_flow *flow, struct backend *bac
     return (struct place_ask){.backend = backend,
                               .hash = is_hashed ? affinity_client_key(&flow->key.peer) : 0,
                               .tried = flow->attempt.tried,
-                              .tried_count = flow->attempt.tried_count};
+                              .tried_count = flow->attempt.tried_count,
+                              .rule = tcp_rule_of(flow->rule->base),
+                              .generation = flow->generation};
 }
 
 struct choice {

@@ -139,6 +139,8 @@ static struct endpoint *find_rival(struct exchange *exchange)
         .hash = exchange->hash,
         .tried = tried,
         .tried_count = exchange->attempt.tried_count + 1,
+        .rule = exchange->rule,
+        .generation = exchange->generation,
     };
     struct endpoint *endpoint = NULL;
     if (place_take(exchange->worker, &ask, &endpoint) != PLACE_TAKEN) {

@@ -357,6 +357,14 @@ void proxy_commit_independent(struct proxy *proxy UNUSED)
 {
 }
 
+void proxy_revoke_route(struct proxy *proxy UNUSED, const char *route UNUSED, bool is_udp UNUSED)
+{
+}
+
+void proxy_end_generation(struct proxy *proxy UNUSED)
+{
+}
+
 uint64_t backend_in_flight(const struct backend *backend UNUSED)
 {
     return 0;

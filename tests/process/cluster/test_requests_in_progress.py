@@ -1,0 +1,174 @@
+"""A waiting request reaches the endpoints that an apply adds, unless that apply may refuse the request."""
+
+import itertools
+import socket
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from support import client
+from support.api import backend, route, tcp_route
+from support.origin import Origin
+from support.ports import free_port
+from support.site import Site
+from support.wait import until
+
+CLOSED = {"allowFrom": ["10.0.0.0/8"]}
+ONE_SLOT = {"limits": {"connectionsPerEndpoint": 1, "queue": 8, "queueTimeout": "60s"}}
+NUMBERS = itertools.count()
+
+
+class App:
+    """A Backend whose endpoint holds its requests, and the endpoint that will replace it."""
+
+    def __init__(self, site, threads):
+        self.site, self.threads = site, threads
+        self.name = f"app{next(NUMBERS)}"
+        self.host = f"www.{self.name}.test"
+        self.old, self.new = site.closing(Origin("old", delay=60)), site.closing(Origin("new"))
+
+    def route(self, suffix="", host=None, to=None, **spec):
+        return route(self.name + suffix, host or self.host, to or self.name, **spec)
+
+    def get(self, port=None):
+        if port:
+            return self.threads.submit(client.request, port, "GET", "/", host=self.site.owner.tcp_host)
+        return self.threads.submit(self.site.owner.get, self.host, "/admin")
+
+    def hold(self, port=None):
+        request = self.get(port)
+        until(lambda: self.old.count == 1, "the old endpoint holds a request")
+        return request
+
+    def wait_queued(self):
+        key = f'skein_backend_queue_length{{backend="default/{self.name}"}}'
+        until(lambda: self.site.api.metrics().get(key), key)
+
+    def queue(self, *objects):
+        self.site.apply(backend(self.name, self.old.address, **ONE_SLOT), *objects)
+        self.hold()
+        request = self.get()
+        self.wait_queued()
+        return request
+
+    def replace(self, *objects):
+        self.site.apply(backend(self.name, self.new.address), *objects)
+
+
+@pytest.fixture(name="site", scope="module")
+def _site(module_site):
+    return module_site(Site, size=1)
+
+
+@pytest.fixture(name="app")
+def _app(site):
+    with ThreadPoolExecutor() as threads:
+        app = App(site, threads)
+        yield app
+        app.old.released.set()
+
+
+CHANGES = {
+    "allow list": (503, lambda app: [app.route(**CLOSED)]),
+    "narrower path": (503, lambda app: [app.route(path="/public")]),
+    "other host": (503, lambda app: [app.route(host=f"other.{app.host}")]),
+    "only TLS": (503, lambda app: [app.route(tls={"termination": "Edge"})]),
+    "protected sibling": (503, lambda app: [app.route("-admin", path="/admin", **CLOSED)]),
+    "Backend left to a protected route": (503, lambda app: [app.route(to="other"),
+                                                            app.route("-b", f"b.{app.host}", **CLOSED)]),
+    "only endpoints": (200, lambda app: []),
+    "harmless fields": (200, lambda app: [app.route(path="/", timeouts={"server": "50s"}, aliases=[f"b.{app.host}"],
+                                                    tls={"termination": "Edge", "insecure": "Allow"})]),
+    "other Backend": (200, lambda app: [app.route(to="other")]),
+    "open sibling": (200, lambda app: [app.route("-admin", path="/admin")]),
+    "protected route of another host": (200, lambda app: [app.route("-b", f"b.{app.host}", **CLOSED)]),
+}
+
+
+@pytest.mark.parametrize("change", CHANGES)
+def test_a_queued_request(app, change):
+    status, objects = CHANGES[change]
+    request = app.queue(app.route())
+    app.replace(*objects(app))
+    assert (request.result().status, app.new.count) == (status, int(status == 200))
+
+
+def test_a_harmless_edit_of_a_protected_route(app):
+    request = app.queue(app.route(allowFrom=["127.0.0.0/8"]))
+    app.replace(app.route(allowFrom=["127.0.0.0/8"], aliases=[f"b.{app.host}"], accessLog=False))
+    assert (request.result().status, app.new.count) == (200, 1)
+
+
+def test_a_request_keeps_the_endpoints_that_it_could_reach(app):
+    request = app.queue(app.route())
+    app.site.apply(app.route(**CLOSED))
+    app.old.released.set()
+    assert request.result().status == 200
+
+
+def test_a_route_that_an_earlier_write_deleted(app):
+    request = app.queue(app.route())
+    app.site.api.delete("routes", app.name)
+    app.replace()
+    assert (request.result().status, app.new.count) == (503, 0)
+
+
+@pytest.mark.parametrize("stars", ["*", "**"])
+def test_a_protected_host_below_a_wildcard(app, stars):
+    request = app.queue(app.route(host=f"{stars}.{app.name}.test"))
+    app.replace(app.route("-exact", **CLOSED))
+    assert (request.result().status, app.new.count) == (503, 0)
+    assert app.site.owner.get(f"other.{app.name}.test").status == 200
+
+
+def test_a_retry(app):
+    retries = {"attempts": 2, "backoff": "1s"}
+    app.site.apply(backend(app.name, f"127.0.0.1:{free_port()}"), app.route(retries=retries))
+    before = app.site.api.metric("skein_retries_total")
+    request = app.get()
+    until(lambda: app.site.api.metric("skein_retries_total") > before, "the first attempt has failed")
+    app.replace(app.route(retries=retries, **CLOSED))
+    assert (request.result().status, app.new.count) == (502, 0)
+
+
+@pytest.mark.parametrize("use", ["target", "fallback", "mirror"])
+def test_a_request_that_waits_for_its_auth_service(app, use):
+    spec = {"target": {}, "fallback": {"to": "missing", "fallback": {"backend": app.name}},
+            "mirror": {"to": "auth", "mirrors": [{"backend": app.name}]}}[use]
+    spec["auth"] = {"forward": {"backend": "auth"}}
+    app.site.apply(backend("auth", app.old.address), backend(app.name, f"127.0.0.1:{free_port()}"), app.route(**spec))
+    request = app.hold()
+    app.replace(app.route(**spec, **CLOSED))
+    app.old.released.set()
+    assert request.result().status == (200 if use == "mirror" else 503)
+    if use == "mirror":
+        until(lambda: app.site.api.metric("skein_mirror_requests_total"), "the copy has ended")
+    assert app.new.count == 0
+
+
+def test_a_request_that_waits_for_the_cache(app):
+    cache = {"defaultTtl": "60s", "lockTimeout": "30s"}
+    app.site.apply(backend(app.name, app.old.address), app.route(cache=cache))
+    app.hold()
+    with socket.create_connection(("127.0.0.1", app.site.owner.http_port), 30) as waiting:
+        waiting.sendall(f"GET /admin HTTP/1.1\r\nHost: {app.host}\r\n\r\n".encode())
+        assert app.site.owner.get("unknown.test").status == 404  # the only worker has read the request above
+        app.replace(app.route(cache=cache, **CLOSED))
+        app.old.released.set()
+        assert waiting.recv(12) == b"HTTP/1.1 503"
+
+
+@pytest.mark.parametrize("edit, response", [(CLOSED, b""), ({"accessLog": False}, b"HTTP/1.1 200")])
+def test_a_queued_tcp_connection(app, edit, response):
+    port = free_port()
+    app.site.apply(backend(app.name, app.old.address, **ONE_SLOT), tcp_route(app.name, port, app.name))
+    app.hold(port)
+    with socket.create_connection((app.site.owner.tcp_host, port), 30) as waiting:
+        app.wait_queued()
+        app.replace(tcp_route(app.name, port, app.name, **edit))
+        try:
+            waiting.sendall(b"GET / HTTP/1.1\r\n\r\n")
+            received = waiting.recv(12)
+        except ConnectionError:
+            received = b""
+    assert received == response
