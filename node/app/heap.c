@@ -5,7 +5,6 @@
 
 #include "node/base/file_read.h"
 #include "node/base/timesrc.h"
-#include "node/tls/tls_memory.h"
 
 #include <malloc.h>
 #include <stdio.h>
@@ -35,9 +34,6 @@ void heap_setup(void)
      * keeps up to 64 MiB at its end, where malloc_trim does not release it. */
     (void)mallopt(M_MMAP_THRESHOLD, THRESHOLD_BYTES);
     (void)mallopt(M_TRIM_THRESHOLD, THRESHOLD_BYTES);
-#ifndef __SANITIZE_ADDRESS__    /* the cache would hide a use after free from it */
-    (void)tls_memory_install(); /* without it, handshakes are only slower */
-#endif
     /* Where huge pages are the default, the kernel would fill the released gaps again. */
     if (!huge_pages_are_opt_in()) {
         (void)prctl(PR_SET_THP_DISABLE, 1UL, 0UL, 0UL, 0UL);

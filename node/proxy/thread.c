@@ -30,7 +30,6 @@
 #include "node/proxy/worker/hop_tls.h"
 #include "node/proxy/worker/proxy_int.h"
 #include "node/proxy/worker/wish.h"
-#include "node/tls/tls_memory.h"
 
 #include <pthread.h>
 #include <stdio.h>
@@ -184,7 +183,6 @@ static void shrink_pools(struct worker *worker)
     pool_shrink(&worker->stream_pool, keep);
     pool_shrink(&worker->tcp_pool, keep);
     chunk_pool_shrink(&worker->io.chunks, keep);
-    tls_memory_trim();
 }
 
 static void on_mail(struct worker *worker, struct mail *mail)
@@ -359,9 +357,7 @@ static void thread_main(void *arg)
     char name[16];
     (void)snprintf(name, sizeof(name), "worker-%u", (unsigned)(uint16_t)worker->io.idx);
     (void)pthread_setname_np(pthread_self(), name); /* for top -H and profilers */
-    tls_memory_begin();
     io_loop_run(&worker->io);
-    tls_memory_end();
     qsbr_offline(worker->reader);
 }
 
