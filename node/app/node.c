@@ -423,12 +423,6 @@ static void on_second(uv_timer_t *timer)
     heap_trim_if_due(&node->heap_trim_due_ms);
 }
 
-/* Only makes the loop turn: the work is done in on_before_poll. */
-static void on_confirm(uv_timer_t *timer)
-{
-    (void)timer;
-}
-
 static bool drained(const struct node *node, uint64_t waited_ms)
 {
     uint64_t refusing_ms = waited_ms - MIN(waited_ms, (uint64_t)node->settings->drain_delay_ms);
@@ -677,7 +671,6 @@ static void init_handles(struct node *node)
         node->signals[i].data = node;
         (void)uv_signal_start(&node->signals[i], on_signal, numbers[i]); /* valid numbers */
     }
-    node->confirm.timer_cb = on_confirm;
 }
 
 static int start_all(struct node *node, struct err_info *err)

@@ -24,6 +24,12 @@ enum {
     WRITABLE_WAIT_MS = 6000, /* the core asks its peers for up to 3 s after a start */
 };
 
+/* Only makes the loop turn: the work is done in on_before_poll. */
+static void on_confirm(uv_timer_t *timer)
+{
+    (void)timer;
+}
+
 bool write_track_must_wait(struct node *node)
 {
     if (gossip_writable(gossip_net_core(node->net))) {
@@ -57,7 +63,7 @@ void write_track_settled(void *ctx, void (*callback)(void *arg), void *arg)
     LL_APPEND(node->settled, settled);
     if (node->writing == NULL) {
         /* Nothing will end: let the loop turn once without sleeping. */
-        (void)uv_timer_start(&node->confirm, node->confirm.timer_cb, 0, CONFIRM_TICK_MS);
+        (void)uv_timer_start(&node->confirm, on_confirm, 0, CONFIRM_TICK_MS);
     }
 }
 
@@ -220,8 +226,7 @@ void node_deliver(struct node *node)
     if (node->confirming == NULL && (node->settled == NULL || node->writing != NULL)) {
         (void)uv_timer_stop(&node->confirm);
     } else if (!uv_is_active((const uv_handle_t *)&node->confirm)) {
-        (void)uv_timer_start(&node->confirm, node->confirm.timer_cb, CONFIRM_TICK_MS,
-                             CONFIRM_TICK_MS);
+        (void)uv_timer_start(&node->confirm, on_confirm, CONFIRM_TICK_MS, CONFIRM_TICK_MS);
     }
 }
 
