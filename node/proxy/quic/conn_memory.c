@@ -11,6 +11,16 @@
 #include <unistd.h>
 #include <utlist.h>
 
+/* AddressSanitizer checks only the heap, so under it the large blocks are ordinary allocations. */
+#if defined(__SANITIZE_ADDRESS__)
+#include <sanitizer/asan_interface.h>
+enum { USES_PAGES = 0 };
+#else
+#define ASAN_POISON_MEMORY_REGION(start, size)   ((void)0)
+#define ASAN_UNPOISON_MEMORY_REGION(start, size) ((void)0)
+enum { USES_PAGES = 1 };
+#endif
+
 enum {
     LARGE_MIN = 2048,
     REGION_PAGES = 1024,
@@ -82,13 +92,18 @@ static void *pages_take(struct quic_pages *pages, size_t count)
 /* Afterwards the block reads as zero. */
 static void release(const struct large_block *block)
 {
-    if (madvise(block->words, pages_for(block->size) * page_bytes(), MADV_DONTNEED) != 0) {
+    if (!USES_PAGES ||
+        madvise(block->words, pages_for(block->size) * page_bytes(), MADV_DONTNEED) != 0) {
         memset(block->words, 0, block->size); /* locked memory stays */
     }
 }
 
 static void pages_put(struct quic_pages *pages, const struct large_block *block, bool is_released)
 {
+    if (!USES_PAGES) {
+        mem_free(block->words);
+        return;
+    }
     size_t count = pages_for(block->size);
     if (!is_released && pages->resident_pages + count <= RESIDENT_PAGES_MAX) {
         memset(block->words, 0, block->size);
@@ -119,7 +134,7 @@ void quic_pages_deinit(struct quic_pages *pages)
 static void *allocate_large(struct quic_memory *memory, size_t size)
 {
     size = (size + sizeof(uint64_t) - 1) / sizeof(uint64_t) * sizeof(uint64_t);
-    void *words = pages_take(memory->pages, pages_for(size));
+    void *words = USES_PAGES ? pages_take(memory->pages, pages_for(size)) : try_mem(size);
     if (words != NULL) {
         memory->large = mem_grow(memory->large, memory->large_count + 1, sizeof(*memory->large));
         memory->large[memory->large_count++] = (struct large_block){words, size};
@@ -156,7 +171,8 @@ static void *on_calloc(size_t count, size_t size, void *arg)
 
 static struct large_block *find_large(const struct quic_memory *memory, const void *ptr)
 {
-    for (size_t i = (uintptr_t)ptr % LARGE_MIN == 0 ? memory->large_count : 0; i-- > 0;) {
+    bool may_be_large = !USES_PAGES || (uintptr_t)ptr % LARGE_MIN == 0;
+    for (size_t i = may_be_large ? memory->large_count : 0; i-- > 0;) {
         if (memory->large[i].words == ptr) {
             return &memory->large[i];
         }
@@ -242,6 +258,7 @@ void quic_memory_pack(struct quic_memory *memory)
     for (size_t i = 0; i < memory->large_count; i++) {
         end = pack_block(&memory->large[i], end);
         release(&memory->large[i]);
+        ASAN_POISON_MEMORY_REGION(memory->large[i].words, memory->large[i].size);
     }
     *end++ = 0;
     memory->packed = mem_dup(words, (size_t)(end - words) * sizeof(uint64_t));
@@ -252,6 +269,7 @@ void quic_memory_unpack(struct quic_memory *memory)
 {
     const uint64_t *in = memory->packed;
     for (size_t i = 0; i < memory->large_count; i++) {
+        ASAN_UNPOISON_MEMORY_REGION(memory->large[i].words, memory->large[i].size);
         for (uint64_t run = *in++; run != 0; run = *in++) {
             size_t count = (uint32_t)run;
             memcpy(memory->large[i].words + (run >> RUN_SHIFT), in, count * sizeof(uint64_t));
