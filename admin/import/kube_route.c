@@ -8,10 +8,11 @@
 #include "node/base/mem.h"
 #include "proto/validate.h"
 
-static const char *claim_key(struct kube *kube, const json_t *spec)
+static const char *claim_key(struct kube *kube, const json_t *host, const json_t *spec)
 {
     const char *type = text_or(text_at(spec, "pathType"), "Prefix");
     const char *path = text_or(text_at(spec, "path"), "/");
+    path = text_or(text_of(json_object_get(value_at(host, "pathNames"), path)), path);
     struct err_info err = {0};
     char canonical[PATH_MAX_BYTES + 1];
     if (path_canonical(path, !text_is(type, "Prefix"), canonical, &err) == RC_OK) {
@@ -29,7 +30,7 @@ static const json_t *tables_of(struct kube *kube, const json_t *spec)
 /* The source that has the same path and conditions on one of the listeners of spec, or NULL. */
 static const char *find_claim(struct kube *kube, const json_t *host, const json_t *spec)
 {
-    const char *key = claim_key(kube, spec);
+    const char *key = claim_key(kube, host, spec);
     const json_t *tables = tables_of(kube, spec);
     const json_t *table;
     KUBE_EACH(table, tables)
@@ -60,7 +61,7 @@ static bool emit(struct source *source, const json_t *at, json_t *host, json_t *
 {
     struct kube *kube = source->kube;
     const char *namespace_ = kube_home(source, host);
-    const char *key = claim_key(kube, spec);
+    const char *key = claim_key(kube, host, spec);
     char buffer[IMPORT_NAME_SIZE];
     const char *name = source->name; /* without a host, a Shard derives one from the name */
     if (!kube->live) {

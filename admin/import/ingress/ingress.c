@@ -284,6 +284,21 @@ static bool has_reserved_character(const char *text)
     return *text != '\0';
 }
 
+/* Routes are named after the plain form of the expression, so that upgrades do not rename them. An
+ * invalid expression keeps that form, for which validation reports the error. */
+static const char *path_pattern(struct kube *kube, json_t *host, const char *text)
+{
+    const char *plain = kube_printf(kube, "(?i)(?:%s).*", text);
+    const char *whole = nginx_search_pattern(kube, kube_printf(kube, "^%s", text), true, true);
+    if (whole == NULL) {
+        return plain;
+    }
+    /* The group keeps it distinct from the same expression in a server-snippet. */
+    whole = kube_printf(kube, "(?:%s)", whole);
+    (void)json_object_set_new(kube_child(host, "pathNames"), whole, json_string(plain));
+    return whole;
+}
+
 static void add_path(struct source *source, json_t *host, const json_t *path, json_t *spec)
 {
     const char *text = path_text(path);
@@ -298,7 +313,7 @@ static void add_path(struct source *source, json_t *host, const json_t *path, js
     if (ingress_is_solver(source, path)) {
         type = text_is(type, "Exact") ? type : "Prefix";
     } else if (value_at(kube_tenant(source, host), "regex") != NULL && !is_root) {
-        text = kube_printf(source->kube, "(?i)(?:%s).*", text);
+        text = path_pattern(source->kube, host, text);
         type = "Regex";
     } else if (keyword_matches(type, "ImplementationSpecific")) {
         type = is_root ? "Prefix" : "StringPrefix";

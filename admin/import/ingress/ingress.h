@@ -111,6 +111,8 @@ enum { INGRESS_PATH_RULES_MAX = 8, INGRESS_HOST_RULES_MAX = 64 };
  */
 bool nginx_read_rule(struct source *source, const struct nginx_directive *line, bool in_location);
 void nginx_apply_rule(const struct source *source, const json_t *rule, json_t *spec);
+/* As nginx_whole_pattern. */
+const char *nginx_search_pattern(struct kube *kube, const char *text, bool ignore_case, bool lines);
 
 /* ---- ingress_rewrite.c ---- */
 

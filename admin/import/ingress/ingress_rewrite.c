@@ -179,8 +179,7 @@ static void add_replacement(struct source *source, const json_t *at, const char 
     bool is_domain = text_is(field, "cookieDomain");
     const char *match = NULL;
     if (*from == '~') {
-        match = kube_printf(kube, ".*?(?%s:%s).*", from[1] == '*' ? "i" : "",
-                            from + 1 + (from[1] == '*'));
+        match = nginx_search_pattern(kube, from + 1 + (from[1] == '*'), from[1] == '*', false);
         to = nginx_expand(source, NULL, to, NGINX_GROUPS);
     } else if ((from = nginx_expand(source, NULL, from, 0)) != NULL &&
                (to = nginx_expand(source, NULL, to, 0)) != NULL) {
@@ -189,8 +188,8 @@ static void add_replacement(struct source *source, const json_t *at, const char 
         to = is_domain ? to : kube_printf(kube, "%s$1", to);
     }
     if (match == NULL || to == NULL) {
-        kube_report(source, KUBE_ERROR, at, "the rule \"%s\" is left out because of its variables",
-                    text_of(at));
+        kube_report(source, KUBE_ERROR, at, "the rule \"%s\" is left out because of its %s",
+                    text_of(at), from != NULL && to != NULL ? "expression" : "variables");
         return;
     }
     kube_append(source->policy, kube_printf(kube, "route.rewrite.%s", field),

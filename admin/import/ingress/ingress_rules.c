@@ -8,15 +8,14 @@
  */
 #include "admin/import/ingress/ingress.h"
 
-#include "node/base/regex.h"
-
-/* Returns an expression for a whole value that contains a match, or NULL if pattern is invalid. */
-static const char *search_pattern(struct kube *kube, const char *pattern, bool ignores_case)
+const char *nginx_search_pattern(struct kube *kube, const char *text, bool ignore_case, bool lines)
 {
-    struct regex *regex = regex_new(pattern, false, NULL);
-    bool valid = regex != NULL;
-    regex_free(regex);
-    return valid ? kube_printf(kube, ".*?(?%s:%s).*", ignores_case ? "i" : "", pattern) : NULL;
+    struct draft draft;
+    draft_init(&draft, 0);
+    const char *whole = nginx_whole_pattern(&draft, text, ignore_case, lines);
+    whole = whole != NULL ? kube_printf(kube, "%s", whole) : NULL;
+    draft_release(&draft);
+    return whole;
 }
 
 static bool add_path_condition(const char *pattern, json_t *rule)
@@ -62,7 +61,8 @@ static bool read_rewrite(struct source *source, const struct nginx_directive *li
     bool permanent = text_is(flag, "permanent");
     if (line->words.count < 3 || line->words.count > 4 || line->has_block ||
         draft_index(text_or(flag, "last"), "last break redirect permanent") < 0 ||
-        !add_path_condition(search_pattern(source->kube, nginx_word(line, 1), false), rule)) {
+        !add_path_condition(nginx_search_pattern(source->kube, nginx_word(line, 1), false, true),
+                            rule)) {
         return false;
     }
     bool redirects = permanent || text_is(flag, "redirect") || nginx_is_absolute(url);
@@ -108,8 +108,9 @@ static bool read_condition(struct source *source, const json_t *words, json_t *r
         (!is_regex && strpbrk(value, "$\\") != NULL)) {
         return false;
     }
-    const char *pattern = is_regex ? search_pattern(kube, value, strchr(operator_, '*') != NULL)
-                                   : kube_printf(kube, "\\Q%s\\E", value);
+    const char *pattern =
+        is_regex ? nginx_search_pattern(kube, value, strchr(operator_, '*') != NULL, true)
+                 : kube_printf(kube, "\\Q%s\\E", value);
     bool inverts = *operator_ == '!';
     if (pattern != NULL && text_is(variable, "$uri")) {
         return add_path_condition(inverts ? kube_printf(kube, "(?!%s$).*", pattern) : pattern,
@@ -197,7 +198,7 @@ static bool read_location(struct source *source, const struct nginx_directive *l
     const char *path = nginx_word(line, count - 1);
     bool is_regex = text_is(modifier, "~") || text_is(modifier, "~*");
     if (is_regex) {
-        path = search_pattern(source->kube, path, modifier[1] == '*');
+        path = nginx_search_pattern(source->kube, path, modifier[1] == '*', true);
     } else if (*path != '/' || text_is(path, "/") ||
                (count == 3 && draft_index(modifier, "= ^~") < 0)) {
         return false;

@@ -150,7 +150,7 @@ bool nginx_has_settings(const json_t *map)
     return has_key(map, false);
 }
 
-/* Returns the list's entry as an expression for the whole value. The syntax is that of `map`. */
+/* Returns an entry in the syntax of `map` as an expression for the whole value, or NULL. */
 static const char *refusal_pattern(struct kube *kube, const char *entry)
 {
     entry += strspn(entry, " \t\r\n");
@@ -166,8 +166,9 @@ static const char *refusal_pattern(struct kube *kube, const char *entry)
         return len == 0 ? "" : kube_printf(kube, "(?i:\\Q%.*s\\E)", (int)len, entry);
     }
     size_t skip = entry[1] == '*' ? 2 : 1;
-    return kube_printf(kube, ".*?(?%s:%.*s).*", skip == 2 ? "i" : "", (int)(len - skip),
-                       entry + skip);
+    const char *whole = nginx_search_pattern(
+        kube, kube_printf(kube, "%.*s", (int)(len - skip), entry + skip), skip == 2, false);
+    return whole != NULL ? kube_printf(kube, "(?:%s)", whole) : NULL;
 }
 
 static void add_refusal(struct source *map, const char *key, const char *header,
@@ -194,6 +195,11 @@ static void read_refusals(struct source *map, const char *key, const char *heade
     KUBE_EACH(entry, entries)
     {
         const char *pattern = refusal_pattern(kube, text_of(entry));
+        if (pattern == NULL) {
+            kube_report(map, KUBE_BLOCK, json_object_get(value_at(map->object, "data"), key),
+                        "%s: %s", key, "an entry is not a regular expression");
+            return;
+        }
         if (*joined != '\0' && strlen(joined) + strlen(pattern) >= REGEX_BYTES_MAX) {
             add_refusal(map, key, header, joined, settings);
             joined = "";

@@ -17,7 +17,8 @@ struct shape {
     bool anchored;
     bool ends;
     bool has_dot;
-    bool has_alternatives; /* outside of all groups */
+    bool keeps_anchors; /* ^ and $ may not apply to the whole, as with alternatives outside of
+                           groups */
 };
 
 /* Returns the length of the escape, character class or single character at `text`. */
@@ -51,26 +52,38 @@ static void read_group(struct config *config, struct pattern *pattern, const cha
     }
 }
 
-static struct shape read_shape(struct config *config, struct pattern *pattern, const char *text,
-                               bool lines)
+/* Whether a comment starts here, or options that change the meaning of ^, $ or #. */
+static bool changes_syntax(const char *text)
+{
+    const char *options = after(text, "(?");
+    const char *other = options != NULL ? options + strspn(options, "^insJU") : "";
+    return *other == 'm' || *other == 'x' || *other == '#';
+}
+
+static struct shape read_shape(struct draft *draft, const char *text, bool lines)
 {
     struct shape shape = {0};
+    const char *dollar = "\\Z";
     int depth = 0;
     for (const char *at = text; *at != '\0'; at += atom_length(at)) {
         depth += (*at == '(') - (*at == ')');
-        shape.has_alternatives |= *at == '|' && depth == 0;
+        shape.keeps_anchors |= *at == '|' && depth == 0;
         shape.has_dot |= *at == '.';
-        if (*at == '(') {
-            read_group(config, pattern, at);
+        if (changes_syntax(at)) {
+            shape.keeps_anchors = true;
+            dollar = "(?:$|\\Z)";
         }
     }
-    shape.anchored = *text == '^' && !shape.has_alternatives;
-    char *out = shape.body = draft_new(&config->draft, (2 * strlen(text)) + 1);
+    shape.anchored = *text == '^' && !shape.keeps_anchors;
+    char *out = shape.body = draft_new(draft, (strlen(dollar) * strlen(text)) + sizeof("\\E"));
     for (const char *at = text + shape.anchored; *at != '\0'; at += atom_length(at)) {
-        if (same(at, "$") && !shape.has_alternatives) {
+        if (same(at, "$") && !shape.keeps_anchors) {
             shape.ends = true;
         } else {
-            out = *at == '$' && lines ? stpcpy(out, "\\Z") : mempcpy(out, at, atom_length(at));
+            out = *at == '$' && lines ? stpcpy(out, dollar) : mempcpy(out, at, atom_length(at));
+        }
+        if (after(at, "\\Q") != NULL && strstr(at, "\\E") == NULL) {
+            out = stpcpy(out, "\\E");
         }
     }
     return shape;
@@ -96,24 +109,38 @@ static void find_prefix(struct config *config, struct pattern *pattern, const st
     pattern->only_prefix = (shape->anchored || len == 0) && !shape->ends && among(at, " .* (.*)");
 }
 
-static bool convert(struct config *config, struct pattern *pattern, const char *text,
-                    bool ignore_case, bool lines)
+const char *nginx_whole_pattern(struct draft *draft, const char *text, bool ignore_case, bool lines)
 {
     struct regex *original = regex_new(text, false, NULL);
     regex_free(original);
     if (original == NULL || strstr(text, "(*") != NULL) {
+        return NULL;
+    }
+    struct shape shape = read_shape(draft, text, lines);
+    bool single_line = lines && shape.has_dot;
+    bool grouped = shape.keeps_anchors || single_line;
+    const char *end = !shape.ends ? ".*" : lines ? "\\n?" : "";
+    return draft_printf(draft, "%s%s%s%s%s%s", ignore_case ? "(?i)" : "",
+                        shape.anchored ? "" : ".*?",
+                        single_line ? "(?-s:"
+                        : grouped   ? "(?:"
+                                    : "",
+                        shape.body, grouped ? ")" : "", end);
+}
+
+static bool convert(struct config *config, struct pattern *pattern, const char *text,
+                    bool ignore_case, bool lines)
+{
+    pattern->whole = nginx_whole_pattern(&config->draft, text, ignore_case, lines);
+    if (pattern->whole == NULL) {
         return false;
     }
-    struct shape shape = read_shape(config, pattern, text, lines);
-    bool single_line = lines && shape.has_dot;
-    bool grouped = shape.has_alternatives || single_line;
-    const char *end = !shape.ends ? ".*" : lines ? "\\n?" : "";
-    pattern->whole =
-        TEXT(config, "%s%s%s%s%s%s", ignore_case ? "(?i)" : "", shape.anchored ? "" : ".*?",
-             single_line ? "(?-s:"
-             : grouped   ? "(?:"
-                         : "",
-             shape.body, grouped ? ")" : "", end);
+    for (const char *at = text; *at != '\0'; at += atom_length(at)) {
+        if (*at == '(') {
+            read_group(config, pattern, at);
+        }
+    }
+    struct shape shape = read_shape(&config->draft, text, lines);
     find_prefix(config, pattern, &shape, ignore_case);
     pattern->regex = regex_new(pattern->whole, false, NULL);
     return pattern->regex != NULL;

@@ -60,4 +60,10 @@ struct nginx_directive *nginx_load(struct import *import, struct draft *draft,
 const char *nginx_read_file(struct import *import, struct draft *draft,
                             const struct nginx_directive *directive, const char *path);
 
+/* pattern.c: returns an expression that matches the whole subjects in which nginx finds `text`,
+ * with the same groups, or NULL if `text` is invalid. `lines`: a subject can contain a line feed.
+ */
+const char *nginx_whole_pattern(struct draft *draft, const char *text, bool ignore_case,
+                                bool lines);
+
 #endif

@@ -2,6 +2,7 @@
 
 import contextlib
 import http.client
+import itertools
 import json
 
 import pytest
@@ -85,6 +86,40 @@ def test_snippets_and_rewrites_equal_those_of_nginx(make_cluster, tmp_path):
             results = [(case, outcome(nginx.port, *case), outcome(node.http_port, *case)) for case in cases]
     assert [result for result in results if result[1] != result[2]] == []
     assert {result[1][0] for result in results} >= {200, 204, 301, 302, 403, 404, 405, 410}
+
+
+EXPRESSIONS = ("^/metrics$", r"\.php$", "^/a/.*$", "^/a/.+/b", "^/metrics$|^/a$", "^/a(/|$)", "^/a|/b", "^/[^/]+$",
+               "(?i)^/Metrics$", "(?m)^/metrics$", "(?s)^/a/.*b$", "(?x) ^/metrics $", r"^/\Qa.php", "^/a[$.]php")
+SUBJECTS = ("/metrics", "/metrics%0A", "/METRICS%0a", "/metrics%0A%0A", "/metrics%0D", "/metrics%0Ax", "/x%0A/metrics",
+            "/a", "/a%0A", "/a/x/b", "/a/%0A/b", "/a/x%0A", "/x/b", "/a.php", "/a.php%0A", "/%0Aa.php", "/a.php/x")
+USES = (("server", 'location ~ "%s" { deny all; }'), ("server", 'location ~* "%s" { deny all; }'),
+        ("server", 'if ($uri !~* "%s") { return 403; }'), ("configuration", 'if ($uri ~ "%s") { return 403; }'),
+        ("configuration", 'rewrite "%s" https://new.test/ redirect;'))
+
+
+def test_expressions_match_what_they_match_in_nginx(make_cluster, tmp_path):
+    with Server() as web:
+        proxy = f"proxy_pass http://{web.address};"
+        objects, servers = pods("a", web.server_port), {}
+        for expression, (place, template) in itertools.product(EXPRESSIONS, USES):
+            host, text = f"h{len(servers)}", template % expression
+            objects.append(ingress(host, host, annotations={f"{place}-snippet": text}))
+            outer, inner = (text, "") if place == "server" else ("", text)
+            servers[host] = f"{outer} location / {{ {inner} {proxy} }}"
+        for path in (expression[1:] for expression in EXPRESSIONS if expression.startswith("^")):
+            host = f"h{len(servers)}"
+            objects += [ingress(host, host), ingress(f"{host}-closed", host, path, annotations={
+                "use-regex": "true", "whitelist-source-range": "10.0.0.0/8"})]
+            servers[host] = f'location ~* "^{path}" {{ deny all; }} location / {{ {proxy} }}'
+        node = make_cluster(1, workers=1).start()[0]
+        node.api.apply(run(objects).stdout)
+        with contextlib.closing(ConfiguredNginx(tmp_path, servers)) as nginx:
+            results = {(servers[host], path): [outcome(port, host, ("GET", path, {}))[0]
+                                               for port in (nginx.port, node.http_port)]
+                       for host, path in itertools.product(servers, SUBJECTS)}
+    assert {case: statuses for case, statuses in results.items() if statuses[0] != statuses[1]} == {}
+    assert results[servers["h0"], "/metrics%0A"] == [403, 403]
+    assert {statuses[0] for statuses in results.values()} == {200, 302, 403}
 
 
 @pytest.mark.parametrize("name, text, message", [
