@@ -35,6 +35,9 @@ endfunction()
 # the unit node_base. One file is one program with a time limit of its own.
 file(GLOB_RECURSE unit_tests CONFIGURE_DEPENDS RELATIVE ${CMAKE_CURRENT_SOURCE_DIR}/unit
   ${CMAKE_CURRENT_SOURCE_DIR}/unit/test_*.c)
+if(NOT SKEIN_HAS_HTTP3)
+  list(FILTER unit_tests EXCLUDE REGEX "/quic/test_conn_")
+endif()
 add_custom_target(threaded_tests)
 foreach(file ${unit_tests})
   get_filename_component(folder ${file} DIRECTORY)
