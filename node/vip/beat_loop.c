@@ -173,6 +173,9 @@ static void on_datagram(struct beat_thread *thread, const uint8_t *bytes, size_t
         thread->refused++;
         return;
     }
+    /* Every node follows the highest counter. A machine that was reverted with its memory thereby
+     * passes the counters that the sender has seen from it. */
+    thread->counter = MAX(thread->counter, MIN(head.counter, UINT64_MAX / 2));
     route->echoed = route->echoed || msg.type == CLAIM_ECHO;
     thread->heard_ms = thread->now_ms;
     claim_message(thread->core, head.sender, &msg, thread->now_ms);
