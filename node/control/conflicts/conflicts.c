@@ -3,6 +3,7 @@
  */
 #include "node/control/conflicts/conflicts.h"
 
+#include "gossip/core/clock.h"
 #include "gossip/net/gossip_net.h"
 #include "node/base/log.h"
 #include "node/base/mem.h"
@@ -409,7 +410,8 @@ void conflicts_turn(struct conflicts *conflicts)
     record(conflicts, rank);
     uint64_t wall_ms = time_wall_ms();
     wall_ms -= clock_jump_ms(&conflicts->clock, wall_ms, now_ms);
-    if (rank == 0 && now_ms >= conflicts->swept_ms + SWEEP_MS) {
+    if (rank == 0 && now_ms >= conflicts->swept_ms + SWEEP_MS &&
+        !gossip_clock_is_disputed(conflicts->gossip)) {
         conflicts->swept_ms = now_ms;
         sweep(conflicts, wall_ms);
     }
