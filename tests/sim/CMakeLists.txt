@@ -62,7 +62,7 @@ set_tests_properties(sim_mutant_15 PROPERTIES ENVIRONMENT "LSAN_OPTIONS=detect_l
 # The search stops at the first one, so --first-seed only saves time.
 list(APPEND sim_mutants sim_mutant_16)
 add_test(NAME sim_mutant_16 COMMAND skein_sim_mutants --mutant 16 --expect-failure
-  --first-seed 2670 --seeds 4000 --nodes 4 --faults 0.3 --keys 3 --tombstones 5000)
+  --first-seed 4140 --seeds 4000 --nodes 4 --faults 0.3 --keys 3 --tombstones 5000)
 list(APPEND sim_mutants sim_mutant_11)
 add_test(NAME sim_mutant_11 COMMAND skein_sim_mutants --mutant 11 --expect-failure
   --first-seed 360 --seeds 1500 --nodes 4 --loss 0.1 --faults 2)

@@ -169,11 +169,46 @@ static void strangers(void **state)
     beat_keys_free(keys);
 }
 
+/* The test is the peer, and returns each message as its own. */
+static void the_counter_passes_that_of_a_peer(void **state)
+{
+    (void)state;
+    enum { AHEAD = 1000000 };
+    struct key_ring ring = {.count = 1, .keys = {{1, 2, 3}}};
+    struct side side;
+    struct side peer;
+    struct beat_head head = {0};
+    assert_int_equal(beat_keys_new(&ring, &keys, NULL), RC_OK);
+    open_side(&side, 1);
+    open_side(&peer, 2);
+    start_side(&side);
+    beat_thread_world_mt(side.thread, world_of(&side, &peer));
+    for (uint64_t turn = 0; turn < 100 && head.counter <= AHEAD; turn++) {
+        uint8_t in[BEAT_DATAGRAM_MAX];
+        uint8_t out[BEAT_DATAGRAM_MAX];
+        const uint8_t *body = NULL;
+        size_t len = 0;
+        assert_int_equal(poll(&(struct pollfd){.fd = peer.fd, .events = POLLIN}, 1, 30000), 1);
+        ssize_t got = recv(peer.fd, in, sizeof(in), 0);
+        assert_int_equal(beat_seal_open(keys, in, (size_t)got, &head, &body, &len), RC_OK);
+        const struct beat_head own = {head.type, peer.id, peer.id + 100, AHEAD + turn, side.id};
+        len = beat_seal_close(keys, &own, body, len, out);
+        assert_true(sendto(peer.fd, out, len, 0, &side.addr.sa, addr_len(&side.addr)) > 0);
+    }
+    assert_true(head.counter > AHEAD);
+    beat_thread_stop(side.thread);
+    (void)close(side.wake_fd);
+    (void)close(peer.wake_fd);
+    (void)close(peer.fd);
+    beat_keys_free(keys);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(two_witnesses),
         cmocka_unit_test(strangers),
+        cmocka_unit_test(the_counter_passes_that_of_a_peer),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
