@@ -10,6 +10,8 @@
 #include "node/base/paths.h"
 #include "node/control/config/settings.h"
 #include "node/control/keys/keyring_home.h"
+#include "node/control/keys/keyring_rows.h"
+#include "node/control/keys/tickets_row.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -99,7 +101,10 @@ static int load_key(struct restore_key *key)
 static int collect_sealed(void *ctx, const struct row *row, UNUSED struct err_info *err)
 {
     struct sealed_rows *rows = ctx;
-    if (row_is_live(row) && (row->flags & ROW_SECRET) != 0) {
+    /* Other kinds, such as history records, wrap their sealed parts in formats of their own. */
+    bool is_known = kind_by_number(row->kind) != NULL || row->kind == TICKETS_ROW_KIND ||
+                    row->kind == KEYS_ROW_KIND;
+    if (is_known && row_is_live(row) && (row->flags & ROW_SECRET) != 0) {
         if ((rows->count & (rows->count - 1)) == 0) { /* 0, or a power of two */
             rows->items = mem_grow(rows->items, 2 * rows->count + 1, sizeof(struct row *));
         }

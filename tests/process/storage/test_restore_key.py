@@ -6,6 +6,7 @@ import subprocess
 
 import pytest
 
+from support.api import documents, route
 from support.cluster import SKEINCTL, Cluster, make_key, skeinctl
 from support.wait import until
 
@@ -83,3 +84,10 @@ def test_standard_input(files, tmp_path):
                                input=(files / "after.db").read_bytes(), capture_output=True, check=False)
         assert piped.returncode == code
     assert restore("-", tmp_path, "--key-file", "-", stdin="")[0] == 2
+
+
+def test_the_right_key_is_accepted_when_the_history_has_secrets(make_cluster, tmp_path):
+    node = make_cluster(1).start()[0]
+    node.api.apply(documents(route("api", "api.test", "web", auth={"jwt": {"secret": "0123456789abcdef" * 3}})))
+    node.ctl("backup", tmp_path / "backup.db").check_returncode()
+    assert restore(tmp_path / "backup.db", tmp_path / "data", "--key-file", node.key) == (0, "")
