@@ -81,6 +81,16 @@ static int backup_to_output(struct cli *cli)
     return fetch(cli, &sink);
 }
 
+static void warn_if_incomplete(void *ctx, UNUSED bool is_unverified, bool is_incomplete)
+{
+    const struct cli *cli = ctx;
+    if (is_incomplete) {
+        fputs("warning: the node's database has missing or outdated rows; back up another node, "
+              "and restart this one so that its peers repair it\n",
+              cli->err);
+    }
+}
+
 /* Half a backup never has the name of a whole one. */
 int cmd_backup(struct cli *cli)
 {
@@ -109,6 +119,10 @@ int cmd_backup(struct cli *cli)
     }
     if (atomic_file_commit(&sink.file, &sink.err) != RC_OK) {
         return cli_fail(cli, CLI_REFUSED, "%s", sink.err.text);
+    }
+    static const struct store_visitor visitor = {.state = warn_if_incomplete};
+    if (store_read_backup(path, &visitor, cli, &sink.err) != RC_OK) {
+        fprintf(cli->err, "warning: the backup could not be verified: %s\n", sink.err.text);
     }
     fprintf(cli->out,
             "Wrote the backup %s (%llu bytes). Keep the cluster's key file too, in a separate "

@@ -14,10 +14,22 @@ static int show(struct cli *cli, json_t *answer, int code)
     if (answer != NULL && cli_is_text(cli)) {
         json_int_t count = json_integer_value(json_object_get(answer, "count"));
         json_int_t waiting = json_integer_value(json_object_get(answer, "waiting"));
-        if (count == 0) {
-            fputs("nothing is in quarantine\n", cli->err);
-        } else {
+        bool is_incomplete = json_is_true(json_object_get(answer, "incomplete"));
+        if (is_incomplete) {
+            fputs("This node's database has missing or outdated rows. Start all peers, so that "
+                  "they repair it.\n"
+                  "Otherwise correct what skeinctl export shows, and run: skeinctl quarantine "
+                  "agree\n",
+                  cli->out);
+        }
+        if (count == 0 && waiting == 0 && !is_incomplete) {
+            fprintf(cli->err, "%snothing is in quarantine\n",
+                    cli->args.word_count > 1 ? "done; " : "");
+        } else if (count != 0) {
             cli_print_list(cli, json_object_get(answer, "items"), titles, paths, ARRAY_LEN(titles));
+            fputs("These objects may have been deleted, and are not served. To decide, run: "
+                  "skeinctl quarantine accept|drop all|KIND/NAME...\n",
+                  cli->err);
         }
         if ((size_t)count > json_array_size(json_object_get(answer, "items"))) {
             fprintf(cli->out, "%lld in total\n", (long long)count);
@@ -30,7 +42,7 @@ static int show(struct cli *cli, json_t *answer, int code)
             cli_print_list(cli, unexplained, titles, paths, ARRAY_LEN(titles));
             fprintf(cli->out,
                     "To keep them on all nodes, run: skeinctl quarantine accept KIND/NAME...\n"
-                    "To confirm all %lld pending deletions, run: skeinctl quarantine agree\n",
+                    "To delete all %lld waiting rows instead, run: skeinctl quarantine agree\n",
                     (long long)waiting);
         } else if (waiting != 0) {
             fprintf(cli->out,

@@ -129,6 +129,16 @@ static void add_object(void *ctx, const struct row *row)
 }
 
 /* A backup may have concurrent lists of endpoints that no node has resolved yet. */
+static void warn_if_incomplete(void *ctx, UNUSED bool is_unverified, bool is_incomplete)
+{
+    const struct backup_export *job = ctx;
+    if (is_incomplete) {
+        fputs("warning: the backup has missing or outdated rows, so the export may lack objects or "
+              "have deleted ones\n",
+              job->cli->err);
+    }
+}
+
 static void add_objects(struct backup_export *job)
 {
     if (job->row_count == 0) {
@@ -146,7 +156,7 @@ static void add_objects(struct backup_export *job)
 
 static int load(struct backup_export *job)
 {
-    static const struct store_visitor visitor = {.row = load_row};
+    static const struct store_visitor visitor = {.row = load_row, .state = warn_if_incomplete};
     struct err_info err = {0};
     objects_use_seal(job->objects, job->seal);
     if (store_read_backup(job->cli->args.backup, &visitor, job, &err) != RC_OK) {

@@ -616,6 +616,7 @@ schemas:
       items: {type: array, items: {$ref: "#/components/schemas/QuarantinedObject"}}
       count: {type: integer}
       waiting: {type: integer}
+      incomplete: {type: boolean, description: "The database has missing or outdated rows, and no peer has repaired it."}
       unexplained:
         description: Waiting objects that a peer lacks without a record of their deletion. This node still serves them.
         type: array

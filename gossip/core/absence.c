@@ -187,8 +187,7 @@ static void tell_quarantine(struct gossip *core)
 {
     if (core->kv.quarantined > core->quarantine_told) {
         core_event(core, GOSSIP_EVENT_WARNING, NULL,
-                   "%zu rows are in quarantine: they came from a node that was offline for a long "
-                   "time and may have been deleted since",
+                   "%zu rows are in quarantine: they may have been deleted, but no record shows it",
                    core->kv.quarantined);
     }
     core->quarantine_told = core->kv.quarantined;
@@ -232,6 +231,12 @@ void absence_answer(struct gossip *core, struct stream *stream, const struct gos
         bool held_back =
             entry != NULL && is_quarantined(entry) && is_version(entry->row, &row->dot);
         bool gone = entry == NULL || row_compare(row, entry->row) > 0; /* or it would be here */
+        bool is_unknown =
+            row_is_live(row) && gone && absence_verdict(core, row) == EVIDENCE_UNKNOWN;
+        stream->ignored += is_unknown ? 1 : 0;
+        if (is_unknown && stream->trust == TRUST_UNDECIDED) {
+            continue; /* an older version would delete the row */
+        }
         if (row_is_live(row) && (gone || held_back)) {
             rows[count] = *row;
             rows[count].flags = held_back ? ROW_QUARANTINED : ROW_TOMBSTONE;
@@ -317,7 +322,7 @@ static size_t sort_absent(struct gossip *core, struct stream *stream)
             unexplained[unexplained_count++] = absent;
         }
     }
-    damage_audited(core, member_find(core, stream->peer), unexplained, unexplained_count);
+    damage_audited(core, stream, unexplained, unexplained_count);
     mem_free(unexplained);
     return count;
 }

@@ -183,7 +183,6 @@ struct member_survey {
     const struct member *source; /* has a configuration and is not covered */
     const struct member *silent; /* has not answered */
     bool is_syncing;             /* with a member that is ahead */
-    bool has_diverged;           /* an audit with a member is due */
     bool all_covered;
     bool all_bootstrap; /* and they know the members and writes that this node knows */
 };
@@ -218,7 +217,6 @@ static struct member_survey survey_members(const struct gossip *core)
         if (peer->state == CATCHUP_UNKNOWN || !member_is_up(member)) {
             survey.silent = member;
         }
-        survey.has_diverged = survey.has_diverged || damage_is_suspected(member);
         bool agrees = member->pub.frontier_hash == core->kv.frontier_hash &&
                       member->members_differ_since_ms == 0;
         survey.all_covered =
@@ -269,7 +267,7 @@ static struct catchup_result decide_stored(const struct gossip *core,
     if (survey->ahead != NULL && (!has_source || !terms->timed_out || survey->is_syncing)) {
         return keep_waiting(survey);
     }
-    if (core->damage.is_unverified && survey->has_diverged && !terms->timed_out) {
+    if (gossip_awaits_comparison(core) && !terms->timed_out) {
         return keep_waiting(survey);
     }
     if ((has_source || (survey->all_covered && terms->join_answered)) &&
@@ -303,10 +301,10 @@ struct catchup_result gossip_catchup_decide(struct gossip *core, const struct ca
     core->now = now;
     update_lags(core);
     struct member_survey survey = survey_members(core);
-    if (gossip_is_incomplete(core) && survey.covered < CATCHUP_STORED) {
+    if (gossip_is_incomplete(core) &&
+        (survey.covered < CATCHUP_STORED || !damage_try_repair(core))) {
         return keep_waiting(&survey);
     }
-    damage_repaired(core);
     if (survey.covered >= CATCHUP_STORED || terms->is_supplied) {
         set_state(core, CATCHUP_STORED);
     }

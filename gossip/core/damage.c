@@ -19,29 +19,81 @@ bool gossip_is_incomplete(const struct gossip *core)
     return core->damage.is_incomplete;
 }
 
-void damage_repaired(struct gossip *core)
+/* The rows that only this node has become part of its frontier again. */
+static void accept_table(struct gossip *core)
 {
-    if (core->damage.is_incomplete) {
-        core->damage.is_incomplete = false;
-        core->damage.is_unverified = false;
-        core->damage.verified_dirty = true;
-        core_wake(core, core->now.mono_ms);
+    for (struct kv_origin *at = core->kv.origins; at != NULL; at = at->hh.next) {
+        if (kv_is_ahead(at, at->frontier)) {
+            (void)kv_advance(&core->kv, at->origin, seqmap_max(&at->writes), true);
+            kv_raise_collected(&core->kv, at->origin, at->frontier);
+        }
     }
+    core->damage.is_incomplete = false;
+    core->damage.is_unverified = false;
+    core->damage.verified_dirty = true;
+    core_wake(core, core->now.mono_ms);
+}
+
+/* Whether a number is missing among the writes that no peer has covered. */
+static bool has_gap(const struct kv *kv, const struct kv_origin *origin)
+{
+    uint64_t last = origin->frontier != 0 ? origin->frontier : kv_highest(kv, origin->origin);
+    const struct seqmap_node *node = seqmap_above(&origin->writes, origin->frontier, UINT64_MAX);
+    while (node != NULL && node->seq <= last + 1) {
+        last = node->seq;
+        node = seqmap_above(&origin->writes, last, UINT64_MAX);
+    }
+    return node != NULL && origin->versions != 0;
+}
+
+bool damage_try_repair(struct gossip *core)
+{
+    bool has_gaps = false;
+    for (const struct kv_origin *at = core->kv.origins; at != NULL; at = at->hh.next) {
+        has_gaps = has_gaps || has_gap(&core->kv, at);
+    }
+    for (size_t i = 1; i < core->member_count && has_gaps; i++) { /* unless a sound peer has them */
+        const struct member *member = core->members[i];
+        has_gaps =
+            member->catchup.state < CATCHUP_STORED || !gossip_has_same_rows(core, &member->pub);
+    }
+    if (has_gaps || gossip_is_applying(core)) {
+        return false;
+    }
+    accept_table(core);
+    return true;
+}
+
+/* An incomplete table may have a change-set only in part, which no serving node may get. */
+bool damage_may_send(const struct gossip *core, const struct member *member)
+{
+    return !core->damage.is_incomplete || member->damage.is_incomplete;
+}
+
+static void remove_recorded_rows(struct gossip *core)
+{
+    size_t count = 0;
+    uint32_t *numbers = row_table_numbers(&core->kv.rows, NULL, &count);
+    for (size_t i = 0; i < count; i++) {
+        struct row *row = row_table_copy(&core->kv.rows, numbers[i]);
+        if (row_is_live(row) && !kv_covers(&core->kv, row) &&
+            absence_verdict(core, row) == EVIDENCE_DELETED) {
+            collect_remove(core, row_table_at(&core->kv.rows, numbers[i]));
+        }
+        mem_free(row);
+    }
+    mem_free(numbers);
 }
 
 void damage_confirm(struct gossip *core)
 {
     core->damage.is_confirmed = core->damage.held_count != 0;
     core_wake(core, core->now.mono_ms);
-    if (!core->damage.is_incomplete || gossip_is_applying(core)) {
-        return;
+    if (core->damage.is_incomplete && !gossip_is_applying(core)) {
+        remove_recorded_rows(core);
+        accept_table(core);
+        gossip_catchup_begin(core, CATCHUP_STORED);
     }
-    for (struct kv_origin *at = core->kv.origins; at != NULL; at = at->hh.next) {
-        (void)kv_advance(&core->kv, at->origin, seqmap_max(&at->writes), true);
-        kv_raise_collected(&core->kv, at->origin, at->frontier);
-    }
-    damage_repaired(core);
-    gossip_catchup_begin(core, CATCHUP_STORED);
 }
 
 void damage_start(struct gossip *core)
@@ -54,24 +106,61 @@ void damage_start(struct gossip *core)
     }
 }
 
+/* A new member proves nothing, because it may have copied this node. */
+static bool is_former_peer(const struct member *member)
+{
+    return member->loaded || member->loaded_down;
+}
+
 static bool has_matched_all(const struct gossip *core)
 {
-    bool any = core->member_count == 1 && core->join_count == 0;
+    bool has_peers = false;
+    bool any = false;
     for (size_t i = 1; i < core->member_count; i++) {
         const struct member *member = core->members[i];
         if (member_is_up(member) && !member->damage.has_matched) {
             return false;
         }
-        any = any || member->damage.has_matched;
+        has_peers = has_peers || is_former_peer(member);
+        any = any || (is_former_peer(member) && member->damage.has_matched);
     }
-    return any;
+    return any || !has_peers;
 }
 
-/* A member that was down already when this node stopped may have missed deletions of any age. */
-bool damage_trusts(const struct gossip *core, const struct stream *stream)
+enum audit_trust damage_trust(const struct gossip *core, const struct member *member,
+                              bool is_current)
 {
-    return core->damage.is_unverified && stream->has_discarded_writes &&
-           member_find(core, stream->peer)->loaded;
+    if (!core->damage.is_unverified) {
+        return TRUST_NONE;
+    }
+    bool is_decided = is_current;
+    for (size_t i = 1; i < core->member_count; i++) {
+        const struct member *other = core->members[i];
+        if (is_former_peer(other) && other->damage.has_matched) {
+            return TRUST_NONE; /* the member is the one that differs */
+        }
+        is_decided =
+            is_decided && (other == member || !is_former_peer(other) || !member_is_up(other) ||
+                           other->damage.diverged_ms != 0 || other->damage.is_audited);
+    }
+    if (!is_decided) {
+        return TRUST_UNDECIDED;
+    }
+    /* A member that was down already when this node stopped may have missed expired deletions. */
+    return member->loaded ? TRUST_ALL : TRUST_ABOVE_FLOOR;
+}
+
+bool gossip_awaits_comparison(const struct gossip *core)
+{
+    bool has_peer = false;
+    for (size_t i = 1; i < core->member_count && core->damage.is_unverified; i++) {
+        const struct member *member = core->members[i];
+        if (member->damage.has_matched || member->damage.is_audited) {
+            return false;
+        }
+        has_peer = has_peer || member_is_up(member);
+    }
+    return has_peer;
 }
 
 /* ---- comparing ---- */
@@ -90,6 +179,8 @@ static void release_held(struct damage *damage)
 void damage_on_summary(struct gossip *core, struct member *member,
                        const struct gossip_summary *summary)
 {
+    member->damage.is_incomplete =
+        summary->revision == 0 && summary->row_count != 0 && !summary->ready;
     if (summary->frontier_hash != core->kv.frontier_hash || gossip_is_applying(core)) {
         return;
     }
@@ -143,12 +234,21 @@ size_t damage_held(const struct gossip *core)
     return count;
 }
 
-void damage_audited(struct gossip *core, struct member *member, const struct absent *rows,
+void damage_audited(struct gossip *core, const struct stream *stream, const struct absent *rows,
                     size_t count)
 {
     struct damage *damage = &core->damage;
-    member->damage.diverged_ms = 0;
-    member->damage.is_audited = true;
+    struct member *member = member_find(core, stream->peer);
+    if (stream->ignored == 0 || stream->trust != TRUST_UNDECIDED) {
+        if (stream->ignored != 0 && !member->damage.is_audited) {
+            core_event(core, GOSSIP_EVENT_WARNING, member,
+                       "%s has %zu rows that this node lacks and that may have been deleted; see "
+                       "the quarantine of that node",
+                       member->pub.name, stream->ignored);
+        }
+        member->damage.diverged_ms = 0;
+        member->damage.is_audited = true;
+    }
     if (damage->is_confirmed || (count == 0 && damage->held_peer != member->pub.id)) {
         return;
     }

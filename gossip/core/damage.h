@@ -6,10 +6,10 @@
  * - A row that a peer lacks, without evidence of its deletion, stays in force until the peer takes
  *   it or an operator decides.
  * - A table that an older version stored has neither a checksum nor deletion records. It is
- *   unverified until it has matched every live member, and until then it takes the rows that they
- *   have and it lacks.
+ *   unverified until it has matched every live member, and while it matches none of its former
+ *   peers, it takes the rows that they have and it lacks.
  * - A table that has failed its checksum is incomplete, and has no frontier. Its node counts as new
- *   until it has synchronized with a node that has a configuration, or an operator accepts the
+ *   until sound peers have filled every gap in its writes, or an operator accepts the
  * loss.
  *
  * Private to gossip/core.
@@ -22,6 +22,7 @@
 struct damage_member {
     uint64_t diverged_ms; /* since when its rows are known to differ; 0: they are not */
     bool is_audited;      /* an audit with it has completed since its rows last matched */
+    bool is_incomplete;   /* its last summary showed rows without a frontier */
     bool has_matched;     /* since this node started */
 };
 
@@ -46,15 +47,18 @@ void damage_on_summary(struct gossip *core, struct member *member,
 bool damage_is_suspected(const struct member *member);
 bool damage_needs_audit(const struct gossip *core, const struct member *member);
 
-/* Whether this node takes rows from the audit although it cannot tell if they were deleted. */
-bool damage_trusts(const struct gossip *core, const struct stream *stream);
+/* is_current: the member's frontier covers all writes that this node has collected. */
+enum audit_trust damage_trust(const struct gossip *core, const struct member *member,
+                              bool is_current);
 
-/* An audit has completed, and the member lacks these rows without an explanation. */
-void damage_audited(struct gossip *core, struct member *member, const struct absent *rows,
+/* An audit has completed, and the peer lacks these rows without an explanation. */
+void damage_audited(struct gossip *core, const struct stream *stream, const struct absent *rows,
                     size_t count);
 
-/* This node has caught up with a sound peer. */
-void damage_repaired(struct gossip *core);
+/* This node has caught up with a sound peer. False: its table is still incomplete. */
+bool damage_try_repair(struct gossip *core);
+/* Whether the member may get this node's rows in a sync. */
+bool damage_may_send(const struct gossip *core, const struct member *member);
 /* An operator agrees that the unexplained rows, and those that this table has lost, are deleted. */
 void damage_confirm(struct gossip *core);
 

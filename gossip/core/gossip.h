@@ -289,6 +289,9 @@ size_t gossip_quarantined(const struct gossip *core);
  */
 bool gossip_is_incomplete(const struct gossip *core);
 
+/* An older version stored the table, and it has yet to be compared with that of a live member. */
+bool gossip_awaits_comparison(const struct gossip *core);
+
 /* Rows in force that a peer neither has nor takes, although it has no evidence of their deletion.
  * Any write of such a key settles it. The rows are valid as with gossip_find. */
 void gossip_each_unexplained(const struct gossip *core,

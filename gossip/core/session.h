@@ -35,6 +35,14 @@ enum stream_use {
     STREAM_FACTS,
 };
 
+/* Whether an audit takes rows from the peer although they may have been deleted (damage.h). */
+enum audit_trust {
+    TRUST_NONE = 0,
+    TRUST_UNDECIDED, /* a later audit may */
+    TRUST_ABOVE_FLOOR,
+    TRUST_ALL,
+};
+
 struct stream {
     UT_hash_handle hh;
     uint64_t no;
@@ -62,9 +70,10 @@ struct stream {
     size_t range_count;
     struct inventory_out inventory_out;
     struct inventory_in inventory_in;
-    bool has_evidence;         /* the peer keeps deletion records */
-    bool has_discarded_writes; /* its frontier covers all that this node has collected */
-    bool *wanted_pages;        /* owned, by the position in a group; NULL: all */
+    bool has_evidence; /* the peer keeps deletion records */
+    enum audit_trust trust;
+    size_t ignored;     /* rows of the peer that may have been deleted */
+    bool *wanted_pages; /* owned, by the position in a group; NULL: all */
     size_t next_page;
 
     uint32_t *entries; /* audit: owned array of the numbers of the entries to send */

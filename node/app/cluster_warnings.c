@@ -71,7 +71,7 @@ static void add_finding(const struct gossip *core, enum member_finding finding, 
         [FINDING_UNSYNCED] = "this node cannot sync: it lacks writes of ",
         [FINDING_INBOUND] = "",
         [FINDING_OUTBOUND] = "this node cannot reach ",
-        [FINDING_CLOCK] = "this node's clock is more than 10 s from that of ",
+        [FINDING_CLOCK] = "the clocks differ by more than 10 s between this node and ",
         [FINDING_BEHIND] = "",
     };
     char own[ADDR_TEXT_MAX];

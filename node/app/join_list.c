@@ -132,7 +132,7 @@ void join_list_start(struct node *node, bool is_new)
     }
     read_peers(node);
     if (list->former_count > 0) {
-        log_warn("this node had peers and has lost its data; it joins them again", "peers=%zu",
+        log_warn("this node had peers and has lost data; it joins them again", "peers=%zu",
                  list->former_count);
         on_peers_moved(node, list->former, list->former_count);
     }

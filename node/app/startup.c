@@ -222,9 +222,8 @@ static void explain_wait(const struct node *node, const struct catchup_result *r
     const struct gossip_member *self = gossip_member_at(gossip_net_core(node->net), 0);
     const char *missing = readiness_missing_config(node);
     if (gossip_is_incomplete(gossip_net_core(node->net))) {
-        missing =
-            "the database has missing or outdated rows, and no peer has repaired it; start a peer "
-            "or restore a backup, or check the configuration and run skeinctl quarantine agree";
+        missing = "the database has missing or outdated rows, and no running peer can repair it; "
+                  "start all peers or restore a backup, or see skeinctl quarantine";
     }
     bool is_empty = gossip_catchup_state(self) < CATCHUP_STORED;
     size_t count = json_array_size(problems);
@@ -299,7 +298,9 @@ static enum catchup_verdict ask_in_takeover(struct node *node)
     if (!has_peers(node)) {
         return CATCHUP_DONE_BOOTSTRAPPED;
     }
-    if (gossip_in_step(gossip_net_core(node->net))) {
+    if (gossip_awaits_comparison(gossip_net_core(node->net))) {
+        gossip_poll_members(gossip_net_core(node->net), gossip_net_now());
+    } else if (gossip_in_step(gossip_net_core(node->net))) {
         return CATCHUP_DONE_SYNCED;
     }
     return time_mono_ms() >= node->startup.deadline_ms ? CATCHUP_DONE_TIMED_OUT : CATCHUP_WAIT_PEER;

@@ -11,7 +11,14 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { ROUNDS = 3, STEP_MS = 500, AGREED_STEPS = 4, SETTLE_MS = 900000, KEYS_MAX = 90 };
+enum {
+    ROUNDS = 3,
+    STEP_MS = 500,
+    AGREED_STEPS = 4,
+    SETTLE_MS = 900000,
+    OPERATOR_WAIT_MS = 90000,
+    KEYS_MAX = 90
+};
 
 enum injury { LOST_ROWS, STALE_ROWS, DAMAGED_ROW, REVERTED_DISK, REVERTED_MEMORY, CLONE, INJURIES };
 
@@ -23,6 +30,7 @@ struct damage_totals {
     uint64_t discarded;
     uint64_t repaired;
     uint64_t overflowed; /* seeds in which a page of deletion records was full */
+    uint64_t confirmed;  /* incomplete tables that the operator had to accept */
     uint64_t rescued;    /* held or quarantined rows that the operator had to accept */
 };
 
@@ -30,6 +38,7 @@ struct damage_run {
     struct world *world;
     struct write_history history;
     struct damage_totals *totals;
+    uint64_t healed_at;
     bool may_ask; /* evidence may be missing, so the operator may have to rescue a row */
 };
 
@@ -232,6 +241,11 @@ static bool operate(struct damage_run *run, struct node *node)
     if (gossip_catchup_decide(node->core, &(struct catchup_terms){.timed_out = true},
                               node_now(node))
             .verdict < CATCHUP_DONE_SYNCED) {
+        /* Writes that only this node has show a gap, and no peer has filled it. */
+        if (node->world->now > run->healed_at + OPERATOR_WAIT_MS &&
+            gossip_let_go(node->core, node_now(node)) == RC_OK) {
+            run->totals->confirmed++;
+        }
         return false;
     }
     struct decision decision = {.run = run};
@@ -323,6 +337,7 @@ static void run_round(struct damage_run *run, enum injury only)
             renew_identity(images[i].clone);
         }
     }
+    run->healed_at = world->now;
     settle(run);
 }
 
@@ -400,7 +415,9 @@ int damage_main(int argc, char **argv)
         (void)printf(" %s %" PRIu64, injury_names[i], totals.injuries[i]);
     }
     (void)printf("\n  %" PRIu64 " tombstones discarded, %" PRIu64 " rows repaired, %" PRIu64
-                 " seeds with full deletion records, %" PRIu64 " rows accepted by the operator\n",
-                 totals.discarded, totals.repaired, totals.overflowed, totals.rescued);
+                 " seeds with full deletion records, %" PRIu64 " rows and %" PRIu64
+                 " incomplete tables accepted by the operator\n",
+                 totals.discarded, totals.repaired, totals.overflowed, totals.rescued,
+                 totals.confirmed);
     return failed == 0 ? 0 : 1;
 }

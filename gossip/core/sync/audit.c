@@ -21,7 +21,7 @@ void audit_on_open(struct gossip *core, struct stream *stream, const struct goss
         uint64_t needed = origin != NULL ? MIN(origin->collected, origin->frontier) : 0;
         uncovered -= needed != 0 && open->frontier[i].seq >= needed ? 1 : 0;
     }
-    stream->has_discarded_writes = uncovered == 0;
+    stream->trust = damage_trust(core, member_find(core, stream->peer), uncovered == 0);
 }
 
 void audit_ask(struct gossip *core, struct stream *stream)
@@ -89,8 +89,9 @@ static bool is_repair(const struct gossip *core, const struct row *row)
 static bool merge_row(struct gossip *core, const struct stream *stream, const struct row *row)
 {
     bool changed = false;
-    if (row_is_live(row) && damage_trusts(core, stream) &&
-        absence_verdict(core, row) == EVIDENCE_UNKNOWN) {
+    bool is_trusted = stream->trust == TRUST_ALL ||
+                      (stream->trust == TRUST_ABOVE_FLOOR && row->hlc > core->kv.floor);
+    if (row_is_live(row) && is_trusted && absence_verdict(core, row) == EVIDENCE_UNKNOWN) {
         return apply_to_table(core, row, true, &changed);
     }
     return apply_row(core, row, true, &changed);

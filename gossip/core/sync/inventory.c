@@ -259,7 +259,10 @@ static void settle_unlisted(struct gossip *core, const struct inventory_in *inve
 
 bool inventory_check_next(struct gossip *core, struct inventory_in *inventory)
 {
-    if (inventory->marks != NULL && !inventory->has_begun) {
+    if (inventory->marks == NULL) {
+        return false;
+    }
+    if (!inventory->has_begun) {
         begin_checks(core, inventory);
     }
     if (inventory->checked == inventory->frontier_count) {

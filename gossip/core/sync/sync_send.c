@@ -105,6 +105,7 @@ void sync_plan(struct gossip *core, struct stream *stream, const struct gossip_p
         range->first_seq = range->seq;
         range->first_frontier = range->origin->frontier;
     }
+    stream->marked = !damage_may_send(core, member_find(core, stream->peer)); /* only the END */
     stream->planned = true;
 }
 
@@ -116,12 +117,9 @@ static uint64_t mark_of(const struct gossip *core, const struct sync_range *rang
     return counts ? origin->frontier : 0;
 }
 
-/* An incomplete table may have a change-set only in part, so it sends nothing until it is repaired.
- */
 static bool has_news(const struct gossip *core, const struct sync_range *range)
 {
-    return !core->damage.is_incomplete &&
-           (mark_of(core, range) != 0 || kv_is_ahead(range->origin, range->peer_seq));
+    return mark_of(core, range) != 0 || kv_is_ahead(range->origin, range->peer_seq);
 }
 
 /* Above the frontier, writes can appear behind the cursor. They do so when the frontier moves. */

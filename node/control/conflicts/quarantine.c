@@ -97,6 +97,9 @@ json_t *quarantine_list(const struct gossip *core)
         (void)json_object_set(json, "unexplained", unexplained.items);
     }
     json_decref(unexplained.items);
+    if (gossip_is_incomplete(core)) {
+        (void)json_object_set_new(json, "incomplete", json_true());
+    }
     return json;
 }
 

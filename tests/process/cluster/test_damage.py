@@ -42,7 +42,9 @@ def test_a_lone_node_with_a_lost_row_waits_for_its_operator(make_cluster, make_o
     set_up(node, origin)
     node.api.apply(routes("kept"))
     edit(node, LOSE_ADMIN)
-    backup = back_up(node, tmp_path / "backup.db")
+    backup = os.fspath(tmp_path / "backup.db")
+    for result in (node.ctl("backup", backup), skeinctl("export", "--backup", backup, "--key-file", node.key)):
+        assert result.returncode == 0 and "missing or outdated rows" in result.stderr
     with never_open([node], lambda: [(HOST, "/admin")], 0.01):
         for restores in (False, False, True):
             node.kill()
@@ -94,3 +96,38 @@ def test_writes_on_both_sides_of_a_reverted_snapshot_survive(network, make_clust
     reverted.api.apply(routes(*local), ack=None)
     gossip_filter.drop()
     assert_sound([reverted, *peers], confirmed | local)
+
+
+def test_a_peer_that_never_had_the_lost_row_repairs_nothing(make_cluster, make_origin):
+    cluster = make_cluster(3, workers=1).start()
+    damaged, sound, stale = cluster
+    damaged.api.apply(routes("early"))
+    stale.end()
+    until(lambda: set_up(damaged, make_origin("web")) is None, "two nodes have the routes", 60)
+    sound.kill()
+    damaged.kill()
+    edit(damaged, LOSE_ADMIN)
+    with never_open(cluster, lambda: [(HOST, "/admin")], 0.01):
+        cluster.restart(stale, extra=["--node.joinWait", "100ms"]).wait_ready()
+        cluster.restart(damaged, extra=["--node.joinWait", "100ms"])
+        until(lambda: damaged.api.metric("skein_gossip_syncs_completed_total") >= 2, "it has synchronized")
+        damaged.api.call("GET", "/readyz", expect=503)
+        assert stale.get(HOST).status == 404
+        cluster.restart(sound)
+        cluster.wait_ready(60).wait_in_step()
+        assert_sound(cluster, {"early"})
+
+
+def test_damaged_nodes_pool_their_rows(make_cluster, make_origin):
+    cluster = make_cluster(2, workers=1).start()
+    set_up(cluster[0], make_origin("web"))
+    for node, script in zip(cluster, (LOSE_ADMIN, LOSE_ADMIN.replace("protected", "open"))):
+        node.kill()
+        edit(node, script)
+    with never_open(cluster, lambda: [(HOST, "/admin")], 0.01):
+        for node in cluster:
+            cluster.restart(node)
+        until(lambda: len(cluster[0].api.list("routes")) == 2, "the node has both routes")
+        assert "missing or outdated rows" in cluster[0].ctl("quarantine").stdout
+        assert cluster[0].ctl("quarantine", "agree").returncode == 0
+        assert_sound(cluster.wait_ready(60), set())

@@ -71,3 +71,15 @@ def test_upgraded_nodes_hold_what_an_old_node_has_lost(old):
         assert node.ctl("quarantine", "accept", name).returncode == 0
         until(lambda: damaged.get(HOST, "/admin").status == 403, "the old node has the route again")
         assert_sound(cluster, set())
+
+
+def test_a_stale_row_in_an_old_folder_does_not_spread(old):
+    cluster, current, backup = old
+    damaged, *others = cluster
+    with never_open(others, lambda: [("deleted.test", "/")], 0.01):
+        switch(cluster, damaged, current, f"ATTACH '{backup}' AS old; REPLACE INTO entry SELECT * FROM old.entry")
+        for node in others:
+            switch(cluster, node, current)
+            until(lambda: "that this node lacks" in node.log(), f"{node.name} ignores the row", 30)
+        assert damaged.ctl("quarantine", "agree").returncode == 0
+        assert_sound(cluster, set())
