@@ -47,7 +47,7 @@ def test_two_nodes_write_and_forward_whatever_their_clocks(make_cluster, make_or
         front.api.apply(documents(udp.udp_backend("echo", server.address), udp_route("echo", port, "echo")))
         client.ask_until(b"ping", b"ping")
     for node in cluster:
-        assert "clock is more than 10 s" in node.api.call("GET", "/readyz", expect=200).text
+        assert "clocks differ by more than 10 s" in node.api.call("GET", "/readyz", expect=200).text
         assert total(node, "skein_hop_faults_total") == 0
         assert node.api.metric('skein_hop_datagrams_dropped_total{reason="expired"}') == 0
 
