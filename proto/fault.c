@@ -5,8 +5,8 @@
 
 #include "node/base/check.h"
 #include "node/base/mem.h"
-#include "proto/suggest/range.h"
-#include "proto/utf8.h"
+#include "proto/codec/range.h"
+#include "proto/codec/utf8.h"
 
 #include <ctype.h>
 #include <inttypes.h>

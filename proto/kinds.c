@@ -8,13 +8,13 @@
  * purges, 48 the shared admin certificate). A number is never given to another meaning, also when
  * its kind is gone.
  */
-#include "proto/acme/acme.h"
-#include "proto/checks.h"
-#include "proto/json.h"
+#include "proto/codec/json.h"
 #include "proto/object.h"
-#include "proto/route_auth.h"
-#include "proto/tracing.h"
+#include "proto/validate/acme.h"
+#include "proto/validate/checks.h"
 #include "proto/validate/port_route.h"
+#include "proto/validate/route_auth.h"
+#include "proto/validate/tracing.h"
 #include "proto/validate/validate_backend.h"
 
 #include <stddef.h>

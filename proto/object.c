@@ -10,10 +10,10 @@
 #include "node/base/check.h"
 #include "node/base/mem.h"
 #include "node/base/pem.h"
-#include "proto/lockout/endpoint_drain.h"
-#include "proto/lockout/lockout.h"
-#include "proto/private_keys.h"
-#include "proto/utf8.h"
+#include "proto/codec/utf8.h"
+#include "proto/compat/endpoint_drain.h"
+#include "proto/compat/lockout.h"
+#include "proto/validate/private_keys.h"
 
 #include <inttypes.h>
 #include <stdio.h>

@@ -42,7 +42,7 @@ add_custom_target(threaded_tests)
 foreach(file ${unit_tests})
   get_filename_component(folder ${file} DIRECTORY)
   get_filename_component(stem ${file} NAME_WE)
-  string(REGEX MATCH "^[^/]+(/[^/]+)?" folder ${folder}) # subfolders belong to their unit
+  string(REGEX MATCH "^(proto|[^/]+(/[^/]+)?)" folder ${folder}) # subfolders belong to their unit
   string(REPLACE "/" "_" unit ${folder})
   set(name ${unit}_${stem})
   add_executable(${name} unit/${file})

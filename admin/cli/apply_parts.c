@@ -11,7 +11,7 @@
 #include "admin/import/route_order.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
-#include "proto/json_path.h"
+#include "proto/codec/json_path.h"
 #include "proto/validate/port_route.h"
 
 #include <inttypes.h>

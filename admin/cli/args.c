@@ -5,8 +5,8 @@
 
 #include "admin/cli/hints/kubectl.h"
 #include "node/base/reference.h"
-#include "proto/scalar.h"
-#include "proto/suggest/near.h"
+#include "proto/codec/near.h"
+#include "proto/codec/scalar.h"
 
 #include <stdio.h>
 #include <string.h>

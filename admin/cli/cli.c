@@ -8,10 +8,10 @@
 #include "admin/cli/table.h"
 #include "admin/cli/terminal.h"
 #include "node/base/mem.h"
-#include "proto/json.h"
-#include "proto/lockout/endpoint_drain.h"
-#include "proto/manifest.h"
-#include "proto/suggest/near.h"
+#include "proto/codec/json.h"
+#include "proto/codec/manifest.h"
+#include "proto/codec/near.h"
+#include "proto/compat/endpoint_drain.h"
 
 #include <stdarg.h>
 #include <stdlib.h>

@@ -4,10 +4,10 @@
 #include "admin/cli/cli.h"
 
 #include "node/base/mem.h"
-#include "proto/export_header.h"
-#include "proto/json.h"
-#include "proto/json_path.h"
-#include "proto/manifest.h"
+#include "proto/codec/export_header.h"
+#include "proto/codec/json.h"
+#include "proto/codec/json_path.h"
+#include "proto/codec/manifest.h"
 
 #include <string.h>
 

@@ -10,7 +10,7 @@
 #include "node/base/atomic_file.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
-#include "proto/json_path.h"
+#include "proto/codec/json_path.h"
 
 #include <errno.h>
 #include <inttypes.h>

@@ -8,9 +8,9 @@
 #include "node/auth/password.h"
 #include "node/base/mem.h"
 #include "node/tls/crypto.h"
-#include "proto/acme/acme.h"
-#include "proto/json_path.h"
-#include "proto/validate.h"
+#include "proto/codec/json_path.h"
+#include "proto/validate/acme.h"
+#include "proto/validate/validate.h"
 
 #include <ctype.h>
 #include <string.h>

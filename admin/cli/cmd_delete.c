@@ -3,8 +3,8 @@
  */
 #include "admin/cli/cli.h"
 
-#include "proto/json_path.h"
-#include "proto/lockout/endpoint_drain.h"
+#include "proto/codec/json_path.h"
+#include "proto/compat/endpoint_drain.h"
 
 #include <string.h>
 

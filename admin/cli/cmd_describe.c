@@ -10,8 +10,8 @@
 #include "admin/cli/table.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
-#include "proto/json_path.h"
-#include "proto/manifest.h"
+#include "proto/codec/json_path.h"
+#include "proto/codec/manifest.h"
 #include "proto/validate/port_route.h"
 
 #include <string.h>

@@ -4,7 +4,7 @@
 #include "admin/cli/cli.h"
 
 #include "node/base/mem.h"
-#include "proto/json.h"
+#include "proto/codec/json.h"
 
 #include <string.h>
 

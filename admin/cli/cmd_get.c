@@ -6,7 +6,7 @@
 #include "admin/cli/table.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
-#include "proto/json_path.h"
+#include "proto/codec/json_path.h"
 #include "proto/validate/port_route.h"
 
 #include <ctype.h>

@@ -5,7 +5,7 @@
 #include "admin/cli/cli.h"
 
 #include "node/base/timesrc.h"
-#include "proto/json_path.h"
+#include "proto/codec/json_path.h"
 
 #include <string.h>
 #include <unistd.h>

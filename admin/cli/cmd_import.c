@@ -11,7 +11,7 @@
 #include "admin/import/shorthand.h"
 #include "node/base/mem.h"
 #include "node/base/user_text.h"
-#include "proto/validate.h"
+#include "proto/validate/validate.h"
 
 #include <ctype.h>
 #include <dirent.h>

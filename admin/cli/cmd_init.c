@@ -9,8 +9,8 @@
 #include "node/base/mem.h"
 #include "node/base/paths.h"
 #include "node/tls/key_file.h"
-#include "proto/manifest.h"
-#include "proto/validate.h"
+#include "proto/codec/manifest.h"
+#include "proto/validate/validate.h"
 
 #include <errno.h>
 #include <grp.h>

@@ -6,7 +6,7 @@
 #include "admin/cli/terminal.h"
 #include "node/base/mem.h"
 #include "node/tls/key_file.h"
-#include "proto/json_path.h"
+#include "proto/codec/json_path.h"
 
 #include <string.h>
 

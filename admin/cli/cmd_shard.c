@@ -5,7 +5,7 @@
 #include "admin/cli/table.h"
 
 #include "node/base/mem.h"
-#include "proto/json_path.h"
+#include "proto/codec/json_path.h"
 
 #include <stdlib.h>
 #include <string.h>

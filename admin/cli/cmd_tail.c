@@ -3,7 +3,7 @@
  */
 #include "admin/cli/cli.h"
 #include "admin/cli/terminal.h"
-#include "proto/json_path.h"
+#include "proto/codec/json_path.h"
 
 #include <stdlib.h>
 #include <string.h>

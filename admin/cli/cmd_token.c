@@ -6,9 +6,9 @@
 #include "admin/cli/table.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
-#include "proto/json.h"
-#include "proto/json_path.h"
-#include "proto/scalar.h"
+#include "proto/codec/json.h"
+#include "proto/codec/json_path.h"
+#include "proto/codec/scalar.h"
 
 #include <string.h>
 #include <strings.h>

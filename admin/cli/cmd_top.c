@@ -10,7 +10,7 @@
 
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
-#include "proto/scalar.h"
+#include "proto/codec/scalar.h"
 
 #include <stdlib.h>
 #include <string.h>

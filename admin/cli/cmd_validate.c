@@ -8,7 +8,7 @@
 #include "admin/server/schema/object_schema.h"
 #include "node/control/compile/cert_checks.h"
 #include "node/control/compile/check_tls.h"
-#include "proto/json_path.h"
+#include "proto/codec/json_path.h"
 
 #include <string.h>
 

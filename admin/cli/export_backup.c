@@ -12,9 +12,9 @@
 #include "node/control/cluster/objects.h"
 #include "node/control/conflicts/endpoint_lists.h"
 #include "node/control/keys/keyring_rows.h"
-#include "proto/export_header.h"
-#include "proto/json.h"
-#include "proto/manifest.h"
+#include "proto/codec/export_header.h"
+#include "proto/codec/json.h"
+#include "proto/codec/manifest.h"
 #include "store/store.h"
 
 #include <stdlib.h>

@@ -4,10 +4,10 @@
 #include "admin/cli/expose.h"
 
 #include "node/base/timesrc.h"
-#include "proto/acme/acme.h"
-#include "proto/acme/acme_dns.h"
-#include "proto/json_path.h"
-#include "proto/scalar.h"
+#include "proto/codec/json_path.h"
+#include "proto/codec/scalar.h"
+#include "proto/validate/acme.h"
+#include "proto/validate/acme_dns.h"
 
 #include <string.h>
 #include <time.h>

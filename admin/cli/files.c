@@ -10,10 +10,10 @@
 #include "node/base/atomic_file.h"
 #include "node/base/file_read.h"
 #include "node/base/mem.h"
-#include "proto/export_header.h"
-#include "proto/json_path.h"
-#include "proto/manifest.h"
-#include "proto/scalar.h"
+#include "proto/codec/export_header.h"
+#include "proto/codec/json_path.h"
+#include "proto/codec/manifest.h"
+#include "proto/codec/scalar.h"
 
 #include <dirent.h>
 #include <errno.h>

@@ -5,8 +5,8 @@
 
 #include "admin/server/problem_lines.h"
 #include "node/base/mem.h"
-#include "proto/json_path.h"
-#include "proto/yaml/manifest_lines.h"
+#include "proto/codec/json_path.h"
+#include "proto/codec/manifest_lines.h"
 
 struct cli_source {
     char *name;

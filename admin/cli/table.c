@@ -5,7 +5,7 @@
 
 #include "node/base/check.h"
 #include "node/base/mem.h"
-#include "proto/utf8.h"
+#include "proto/codec/utf8.h"
 
 #include <inttypes.h>
 #include <stdio.h>

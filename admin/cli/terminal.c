@@ -5,7 +5,7 @@
 
 #include "node/base/buf.h"
 #include "node/base/mem.h"
-#include "proto/utf8.h"
+#include "proto/codec/utf8.h"
 
 #include <poll.h>
 #include <string.h>

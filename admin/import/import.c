@@ -5,10 +5,10 @@
 
 #include "node/base/mem.h"
 #include "node/base/user_text.h"
+#include "proto/codec/json.h"
+#include "proto/codec/utf8.h"
+#include "proto/compat/offered.h"
 #include "proto/fault.h"
-#include "proto/json.h"
-#include "proto/offered.h"
-#include "proto/utf8.h"
 
 #include <ctype.h>
 #include <stdarg.h>

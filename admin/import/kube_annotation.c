@@ -3,7 +3,7 @@
  */
 #include "admin/import/kube_internal.h"
 
-#include "proto/checks.h"
+#include "proto/validate/checks.h"
 
 #include <ctype.h>
 

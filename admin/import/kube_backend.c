@@ -5,7 +5,7 @@
 
 #include "admin/import/kube_zone.h"
 #include "node/base/addr.h"
-#include "proto/validate.h"
+#include "proto/validate/validate.h"
 
 enum pod_state { POD_NOT_READY, POD_TERMINATING, POD_READY };
 

@@ -5,8 +5,8 @@
 
 #include "node/base/mem.h"
 #include "node/tls/tls_cert.h"
-#include "proto/certificate_roles.h"
-#include "proto/json.h"
+#include "proto/codec/json.h"
+#include "proto/validate/certificate_roles.h"
 
 #define DEFAULT_KEY "certificate " CERTIFICATE_CUSTOM_DEFAULT
 

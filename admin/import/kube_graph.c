@@ -5,7 +5,7 @@
 #include "admin/import/kube_graph.h"
 
 #include "node/base/hashtable.h"
-#include "proto/json.h"
+#include "proto/codec/json.h"
 
 #include <utlist.h>
 

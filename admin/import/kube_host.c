@@ -5,7 +5,7 @@
 #include "admin/import/ingress/ingress.h"
 #include "admin/import/kube_ownership.h"
 #include "node/base/mem.h"
-#include "proto/validate.h"
+#include "proto/validate/validate.h"
 
 enum { ROUNDS_MAX = 8 }; /* translations of one host, each without some more namespaces */
 

@@ -9,8 +9,8 @@
 
 #include "admin/import/kube_graph.h"
 #include "admin/import/kubernetes.h"
-#include "proto/json_path.h"
-#include "proto/scalar.h"
+#include "proto/codec/json_path.h"
+#include "proto/codec/scalar.h"
 
 #include <string.h>
 

@@ -6,7 +6,7 @@
 #include "admin/import/kube_ownership.h"
 
 #include "node/base/mem.h"
-#include "proto/validate.h"
+#include "proto/validate/validate.h"
 
 static const char *claim_key(struct kube *kube, const json_t *host, const json_t *spec)
 {

@@ -5,9 +5,9 @@
 
 #include "node/base/hash.h"
 #include "node/base/mem.h"
-#include "proto/json.h"
-#include "proto/manifest.h"
-#include "proto/utf8.h"
+#include "proto/codec/json.h"
+#include "proto/codec/manifest.h"
+#include "proto/codec/utf8.h"
 
 #include <ctype.h>
 #include <inttypes.h>

@@ -5,7 +5,7 @@
 #include "admin/import/kube_zone.h"
 
 #include "admin/import/kube_internal.h"
-#include "proto/features.h"
+#include "proto/compat/features.h"
 #include "proto/validate/zone.h"
 
 static const char NO_ZONES[] = "nodes without zones";

@@ -5,10 +5,10 @@
 
 #include "node/base/mem.h"
 #include "node/base/user_text.h"
+#include "proto/codec/manifest.h"
+#include "proto/codec/yaml_read.h"
 #include "proto/fault.h"
-#include "proto/manifest.h"
-#include "proto/validate.h"
-#include "proto/yaml/yaml_read.h"
+#include "proto/validate/validate.h"
 
 static const struct known_kind {
     const char *kind, *version_prefix;

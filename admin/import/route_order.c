@@ -4,7 +4,7 @@
 #include "admin/import/route_order.h"
 
 #include "node/base/hash.h"
-#include "proto/validate.h"
+#include "proto/validate/validate.h"
 
 #include <string.h>
 

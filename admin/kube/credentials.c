@@ -5,8 +5,8 @@
 
 #include "node/base/addr.h"
 #include "node/base/mem.h"
-#include "proto/manifest.h"
-#include "proto/scalar.h"
+#include "proto/codec/manifest.h"
+#include "proto/codec/scalar.h"
 
 #include <errno.h>
 #include <stdlib.h>

@@ -7,7 +7,7 @@
 #include "node/base/mem.h"
 #include "node/base/rng.h"
 #include "node/base/timesrc.h"
-#include "proto/json.h"
+#include "proto/codec/json.h"
 
 #include <inttypes.h>
 #include <unistd.h>

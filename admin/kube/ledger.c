@@ -5,9 +5,9 @@
 
 #include "admin/import/kube_retained.h"
 #include "node/base/log.h"
+#include "proto/codec/json.h"
+#include "proto/compat/features.h"
 #include "proto/fault.h"
-#include "proto/features.h"
-#include "proto/json.h"
 #include "proto/validate/port_route.h"
 
 #include <inttypes.h>

@@ -7,9 +7,9 @@
 #include "node/base/log.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
-#include "proto/json.h"
-#include "proto/manifest.h"
-#include "proto/scalar.h"
+#include "proto/codec/json.h"
+#include "proto/codec/manifest.h"
+#include "proto/codec/scalar.h"
 
 #include <errno.h>
 #include <fcntl.h>

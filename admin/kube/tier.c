@@ -6,7 +6,7 @@
 
 #include "node/base/log.h"
 #include "node/base/mem.h"
-#include "proto/features.h"
+#include "proto/compat/features.h"
 
 enum {
     REQUEST_MS = 10000,

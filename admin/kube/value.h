@@ -4,7 +4,7 @@
 #ifndef SKEIN_ADMIN_KUBE_VALUE_H
 #define SKEIN_ADMIN_KUBE_VALUE_H
 
-#include "proto/json_path.h"
+#include "proto/codec/json_path.h"
 
 #include <string.h>
 

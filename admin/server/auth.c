@@ -6,8 +6,8 @@
 #include "node/base/mem.h"
 #include "node/base/rng.h"
 #include "node/tls/crypto.h"
-#include "proto/scalar.h"
-#include "proto/unknown.h"
+#include "proto/codec/scalar.h"
+#include "proto/compat/unknown.h"
 
 #include <stdio.h>
 #include <string.h>

@@ -13,7 +13,7 @@
 #include "admin/server/access.h"
 #include "admin/server/show.h"
 #include "node/tls/tls_pin.h"
-#include "proto/validate.h"
+#include "proto/validate/validate.h"
 
 /* With the shared admin certificate, a token is "SECRET.PIN". Only clients use the pin. */
 enum { AUTH_SECRET_LEN = 6 + 43, AUTH_TOKEN_LEN = AUTH_SECRET_LEN + 1 + TLS_PIN_LEN };

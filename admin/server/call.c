@@ -9,8 +9,8 @@
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
 #include "node/http/h1_write.h"
-#include "proto/json.h"
-#include "proto/manifest.h"
+#include "proto/codec/json.h"
+#include "proto/codec/manifest.h"
 
 #include <stdio.h>
 #include <string.h>

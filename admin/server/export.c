@@ -5,9 +5,9 @@
 
 #include "admin/server/plan.h"
 #include "node/tls/tls_cert.h"
-#include "proto/acme/acme.h"
 #include "proto/claims.h"
-#include "proto/unknown.h"
+#include "proto/compat/unknown.h"
+#include "proto/validate/acme.h"
 
 #include <stdio.h>
 #include <string.h>

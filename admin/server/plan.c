@@ -8,12 +8,12 @@
 #include "admin/server/provenance.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
-#include "proto/diff.h"
+#include "proto/codec/diff.h"
+#include "proto/codec/json.h"
+#include "proto/compat/unknown.h"
 #include "proto/fault.h"
-#include "proto/json.h"
-#include "proto/route_auth.h"
-#include "proto/unknown.h"
 #include "proto/validate/port_route.h"
+#include "proto/validate/route_auth.h"
 
 #include <stdio.h>
 #include <string.h>

@@ -4,7 +4,7 @@
 #include "admin/server/plan.h"
 
 #include "node/base/mem.h"
-#include "proto/unknown.h"
+#include "proto/compat/unknown.h"
 
 static bool stop_at_first(void *found, const struct object *object)
 {

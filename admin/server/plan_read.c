@@ -6,11 +6,11 @@
 #include "admin/server/api_keys.h"
 #include "admin/server/endpoint_order.h"
 #include "node/base/mem.h"
-#include "proto/json.h"
-#include "proto/json_path.h"
-#include "proto/offered.h"
-#include "proto/unknown.h"
-#include "proto/validate.h"
+#include "proto/codec/json.h"
+#include "proto/codec/json_path.h"
+#include "proto/compat/offered.h"
+#include "proto/compat/unknown.h"
+#include "proto/validate/validate.h"
 
 #include <stdio.h>
 #include <string.h>

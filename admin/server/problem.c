@@ -6,8 +6,8 @@
 #include "admin/server/problem_lines.h"
 #include "node/base/mem.h"
 #include "node/http/status.h"
-#include "proto/json_path.h"
-#include "proto/yaml/manifest_lines.h"
+#include "proto/codec/json_path.h"
+#include "proto/codec/manifest_lines.h"
 
 #include <stdarg.h>
 #include <stdio.h>

@@ -4,7 +4,7 @@
 #include "admin/server/query.h"
 
 #include "node/base/mem.h"
-#include "proto/scalar.h"
+#include "proto/codec/scalar.h"
 
 #include <inttypes.h>
 #include <string.h>

@@ -5,7 +5,7 @@
 
 #include "admin/server/query.h"
 #include "node/base/mem.h"
-#include "proto/validate.h"
+#include "proto/validate/validate.h"
 
 #include <stdio.h>
 #include <string.h>

@@ -6,7 +6,7 @@
 #include "admin/server/endpoint_order.h"
 #include "node/base/hash.h"
 #include "node/base/timesrc.h"
-#include "proto/json.h"
+#include "proto/codec/json.h"
 
 #include <inttypes.h>
 #include <stdio.h>

@@ -9,8 +9,8 @@
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
 #include "node/tls/crypto.h"
-#include "proto/export_header.h"
-#include "proto/validate.h"
+#include "proto/codec/export_header.h"
+#include "proto/validate/validate.h"
 
 #include <inttypes.h>
 #include <stdio.h>

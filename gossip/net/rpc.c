@@ -11,7 +11,7 @@
 #include "gossip/net/net_impl.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
-#include "proto/features.h"
+#include "proto/compat/features.h"
 
 #include <stdio.h>
 #include <stdlib.h>

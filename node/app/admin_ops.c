@@ -29,7 +29,7 @@
 #include "node/control/status/status_inputs.h"
 #include "node/control/traffic/reports.h"
 #include "node/proxy/api/proxy_tracing.h"
-#include "proto/lockout/endpoint_drain.h"
+#include "proto/compat/endpoint_drain.h"
 
 #include <stdio.h>
 #include <stdlib.h>

@@ -41,7 +41,7 @@
 #include "node/proxy/api/proxy_cache.h"
 #include "node/proxy/api/proxy_datagrams.h"
 #include "node/tls/crypto.h"
-#include "proto/json.h"
+#include "proto/codec/json.h"
 
 #include <signal.h>
 #include <stdio.h>

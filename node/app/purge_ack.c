@@ -10,7 +10,7 @@
 #include "node/control/cluster/node_names.h"
 #include "node/control/cluster/rpc_json.h"
 #include "node/control/status/status.h"
-#include "proto/features.h"
+#include "proto/compat/features.h"
 
 #include <stdio.h>
 #include <stdlib.h>

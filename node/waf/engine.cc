@@ -23,7 +23,7 @@ extern "C" {
 #include "node/waf/engine.h"
 #include "node/waf/multipart.h"
 #include "node/waf/truncated.h"
-#include "proto/waf_exclusion.h"
+#include "proto/validate/waf_exclusion.h"
 }
 
 using modsecurity::RuleMessage;

@@ -5,8 +5,8 @@
 #define SKEIN_NODE_WAF_REQUEST_H
 
 #include "node/base/errors.h"
+#include "proto/validate/waf_exclusion.h"
 #include "proto/waf.pb-c.h"
-#include "proto/waf_exclusion.h"
 
 enum { WAF_REQUEST_BYTES_MAX = WAF_BODY_BYTES_MAX + (1 << 20), WAF_TENANT_MAX = 63 };
 

@@ -4,7 +4,7 @@
 #include "proto/validate/match_groups.h"
 
 #include "node/base/regex.h"
-#include "proto/json.h"
+#include "proto/codec/json.h"
 
 #include <string.h>
 

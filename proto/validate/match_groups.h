@@ -4,7 +4,7 @@
 #ifndef SKEIN_PROTO_VALIDATE_MATCH_GROUPS_H
 #define SKEIN_PROTO_VALIDATE_MATCH_GROUPS_H
 
-#include "proto/checks.h"
+#include "proto/validate/checks.h"
 
 /* Visits every text of the message. match is NULL if the object has none. */
 void check_match_groups(struct faults *faults, const ProtobufCMessage *message,

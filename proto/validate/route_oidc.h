@@ -4,7 +4,7 @@
 #ifndef SKEIN_PROTO_VALIDATE_ROUTE_OIDC_H
 #define SKEIN_PROTO_VALIDATE_ROUTE_OIDC_H
 
-#include "proto/route_auth.h"
+#include "proto/validate/route_auth.h"
 
 #define OIDC_CALLBACK_SUFFIX "/oauth2/callback"
 #define OIDC_LOGOUT_SUFFIX   "/oauth2/logout"

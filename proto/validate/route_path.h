@@ -4,7 +4,7 @@
 #ifndef SKEIN_PROTO_VALIDATE_ROUTE_PATH_H
 #define SKEIN_PROTO_VALIDATE_ROUTE_PATH_H
 
-#include "proto/validate.h"
+#include "proto/validate/validate.h"
 
 /* The stored form of spec->path, which is set and is not a Regex. out has PATH_MAX_BYTES + 1 bytes.
  * err may be NULL. */

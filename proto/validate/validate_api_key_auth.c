@@ -1,7 +1,7 @@
 /*
  * Validates auth.apiKey of a Route. No message quotes a key or a hash.
  */
-#include "proto/route_auth.h"
+#include "proto/validate/route_auth.h"
 #include "proto/validate/validate_auth.h"
 
 #include <ctype.h>

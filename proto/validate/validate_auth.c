@@ -5,7 +5,7 @@
 
 #include "node/base/htpasswd.h"
 #include "node/base/mem.h"
-#include "proto/route_auth.h"
+#include "proto/validate/route_auth.h"
 
 #include <ctype.h>
 #include <stdlib.h>

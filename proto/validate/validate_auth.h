@@ -4,7 +4,7 @@
 #ifndef SKEIN_PROTO_VALIDATE_VALIDATE_AUTH_H
 #define SKEIN_PROTO_VALIDATE_VALIDATE_AUTH_H
 
-#include "proto/checks.h"
+#include "proto/validate/checks.h"
 
 enum { AUTH_ITEMS_MAX = 32, AUTH_TEXT_MAX = 2048 };
 

@@ -4,7 +4,7 @@
 #ifndef SKEIN_PROTO_VALIDATE_VALIDATE_BACKEND_H
 #define SKEIN_PROTO_VALIDATE_VALIDATE_BACKEND_H
 
-#include "proto/checks.h"
+#include "proto/validate/checks.h"
 
 /* `backend` is NULL for a separate Endpoint object, whose Backend is not known. checks_http.c */
 void check_endpoint_health(struct faults *faults, const Skein__EndpointCheck *own,

@@ -2,10 +2,10 @@
  * Validates the fields of the response cache, and warns of limits that defeat a route's cache.
  */
 #include "node/base/mem.h"
-#include "proto/checks.h"
-#include "proto/route_tls.h"
-#include "proto/suggest/range.h"
+#include "proto/codec/range.h"
+#include "proto/validate/checks.h"
 #include "proto/validate/route_cache.h"
+#include "proto/validate/route_tls.h"
 
 #include <inttypes.h>
 #include <string.h>

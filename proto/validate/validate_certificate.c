@@ -6,7 +6,7 @@
  * stored one is taken while the chain stays; else that there is none is told where the pair is
  * read.
  */
-#include "proto/checks.h"
+#include "proto/validate/checks.h"
 
 #include "node/base/mem.h"
 #include "node/base/pem.h"

@@ -4,8 +4,8 @@
 #ifndef SKEIN_PROTO_VALIDATE_VALIDATE_ENDPOINT_POLICY_H
 #define SKEIN_PROTO_VALIDATE_VALIDATE_ENDPOINT_POLICY_H
 
-#include "proto/checks.h"
 #include "proto/fault.h"
+#include "proto/validate/checks.h"
 
 static inline void check_endpoint_policy(struct faults *faults, const Skein__EndpointPolicy *policy)
 {

@@ -1,7 +1,7 @@
 /*
  * Validates the hosts of a Route.
  */
-#include "proto/checks.h"
+#include "proto/validate/checks.h"
 
 #include <stdio.h>
 #include <string.h>

@@ -3,7 +3,7 @@
  */
 #include "node/base/pem.h"
 #include "node/base/user_text.h"
-#include "proto/route_auth.h"
+#include "proto/validate/route_auth.h"
 #include "proto/validate/validate_auth.h"
 
 #include <jansson.h>

@@ -2,8 +2,8 @@
  * Validates Listener objects and the references to them in Routes.
  */
 #include "proto/validate/validate_listener.h"
-#include "proto/checks.h"
-#include "proto/listener.h"
+#include "proto/validate/checks.h"
+#include "proto/validate/listener.h"
 
 /* Checks items[idx]. The earlier items are there to find duplicates. */
 typedef void (*item_check)(struct faults *faults, char *const *items, size_t idx);

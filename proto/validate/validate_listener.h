@@ -4,7 +4,7 @@
 #ifndef SKEIN_PROTO_VALIDATE_VALIDATE_LISTENER_H
 #define SKEIN_PROTO_VALIDATE_VALIDATE_LISTENER_H
 
-#include "proto/checks.h"
+#include "proto/validate/checks.h"
 
 /* The fields `addresses` and `nonTls`. */
 void check_listen_addresses(struct faults *faults, char *const *addresses, size_t count);

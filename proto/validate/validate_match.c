@@ -1,7 +1,7 @@
 /*
  * Validates the request conditions of a Route.
  */
-#include "proto/checks.h"
+#include "proto/validate/checks.h"
 
 #include "node/base/regex.h"
 

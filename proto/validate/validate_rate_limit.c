@@ -2,11 +2,11 @@
  * Validates the rate limits of a Route, a TcpRoute or a UdpRoute.
  */
 #include "node/base/mem.h"
-#include "proto/checks.h"
-#include "proto/rate_limit.h"
-#include "proto/route_auth.h"
-#include "proto/route_tls.h"
+#include "proto/validate/checks.h"
 #include "proto/validate/port_route.h"
+#include "proto/validate/rate_limit.h"
+#include "proto/validate/route_auth.h"
+#include "proto/validate/route_tls.h"
 
 #include <stdio.h>
 #include <string.h>

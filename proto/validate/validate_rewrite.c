@@ -1,7 +1,7 @@
 /*
  * Validates the rewrite and the redirect of a Route.
  */
-#include "proto/checks.h"
+#include "proto/validate/checks.h"
 
 #include "node/base/mem.h"
 #include "node/base/regex.h"

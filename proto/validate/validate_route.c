@@ -4,14 +4,14 @@
  * A field that could have no effect beside the others is a fault rather than ignored: whoever wrote
  * it expects something of it.
  */
-#include "proto/checks.h"
+#include "proto/validate/checks.h"
 #include "proto/validate/route_path.h"
 
-#include "proto/acme/acme.h"
-#include "proto/route_auth.h"
-#include "proto/route_tls.h"
+#include "proto/validate/acme.h"
 #include "proto/validate/match_groups.h"
+#include "proto/validate/route_auth.h"
 #include "proto/validate/route_cache.h"
+#include "proto/validate/route_tls.h"
 #include "proto/validate/route_waf.h"
 #include "proto/validate/validate_auth.h"
 

@@ -4,7 +4,7 @@
  * Whether its selectors find anything is not for here: routes and nodes come and go, and the status
  * tells.
  */
-#include "proto/checks.h"
+#include "proto/validate/checks.h"
 
 #include "proto/selector.h"
 

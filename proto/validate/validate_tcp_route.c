@@ -4,7 +4,7 @@
  * It shares messages with Route; fields of them that mean nothing where bytes are not looked at are
  * faults rather than ignored.
  */
-#include "proto/checks.h"
+#include "proto/validate/checks.h"
 #include "proto/validate/port_route.h"
 #include "proto/validate/validate_listener.h"
 

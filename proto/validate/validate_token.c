@@ -4,7 +4,7 @@
  * The hash is the server's to set, so it is not looked for here: an object without one opens
  * nothing.
  */
-#include "proto/checks.h"
+#include "proto/validate/checks.h"
 
 #include <string.h>
 

@@ -1,7 +1,7 @@
 /*
  * Validates UdpRoutes and the Backends that they use.
  */
-#include "proto/checks.h"
+#include "proto/validate/checks.h"
 #include "proto/validate/port_route.h"
 #include "proto/validate/validate_listener.h"
 

@@ -4,9 +4,9 @@
  * Whether the address fits a link is for the nodes to say (status): they differ in their links.
  */
 #include "node/base/cidr.h"
-#include "proto/checks.h"
 #include "proto/fault.h"
 #include "proto/selector.h"
+#include "proto/validate/checks.h"
 
 #include <arpa/inet.h>
 #include <stdio.h>

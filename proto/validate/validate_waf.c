@@ -2,9 +2,9 @@
  * Validates the `waf` of a Route, and warns of settings that defeat it.
  */
 #include "node/base/mem.h"
-#include "proto/checks.h"
+#include "proto/validate/checks.h"
 #include "proto/validate/route_waf.h"
-#include "proto/waf_exclusion.h"
+#include "proto/validate/waf_exclusion.h"
 
 #include <string.h>
 #include <strings.h>

@@ -7,7 +7,7 @@
  */
 #include "node/base/mem.h"
 #include "node/control/acme/dns_wire.h"
-#include "proto/acme/acme_dns.h"
+#include "proto/validate/acme_dns.h"
 
 #include <string.h>
 

@@ -6,7 +6,7 @@
 #include "tests/fuzz/support/target.h"
 
 #include "node/base/mem.h"
-#include "proto/manifest.h"
+#include "proto/codec/manifest.h"
 #include "proto/object.h"
 #include "tests/fuzz/support/traffic.h"
 

@@ -5,13 +5,13 @@
  */
 #include "node/base/check.h"
 #include "node/base/mem.h"
-#include "proto/diff.h"
+#include "proto/codec/diff.h"
+#include "proto/codec/json.h"
+#include "proto/codec/manifest.h"
+#include "proto/codec/merge.h"
+#include "proto/compat/offered.h"
 #include "proto/fault.h"
-#include "proto/json.h"
-#include "proto/manifest.h"
-#include "proto/merge.h"
-#include "proto/offered.h"
-#include "proto/validate.h"
+#include "proto/validate/validate.h"
 
 #include <string.h>
 

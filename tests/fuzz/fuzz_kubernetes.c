@@ -10,7 +10,7 @@
 #include "node/base/check.h"
 #include "node/base/log.h"
 #include "node/base/mem.h"
-#include "proto/manifest.h"
+#include "proto/codec/manifest.h"
 
 #include <string.h>
 

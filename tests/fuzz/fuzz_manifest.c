@@ -5,11 +5,11 @@
  */
 #include "node/base/check.h"
 #include "node/base/mem.h"
+#include "proto/codec/json.h"
+#include "proto/codec/manifest.h"
+#include "proto/codec/manifest_lines.h"
 #include "proto/fault.h"
-#include "proto/json.h"
-#include "proto/manifest.h"
 #include "proto/selector.h"
-#include "proto/yaml/manifest_lines.h"
 
 #include <string.h>
 

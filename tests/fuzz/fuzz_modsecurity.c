@@ -7,8 +7,8 @@
 #include "admin/import/ingress/modsecurity.h"
 #include "node/base/check.h"
 #include "node/base/mem.h"
-#include "proto/json_path.h"
-#include "proto/waf_exclusion.h"
+#include "proto/codec/json_path.h"
+#include "proto/validate/waf_exclusion.h"
 
 static void check_list(const json_t *list, enum waf_exclusion_part part)
 {

@@ -5,11 +5,11 @@
  */
 #include "node/base/check.h"
 #include "node/base/mem.h"
+#include "proto/codec/json.h"
+#include "proto/compat/lockout.h"
+#include "proto/compat/unknown.h"
 #include "proto/fault.h"
-#include "proto/json.h"
-#include "proto/lockout/lockout.h"
-#include "proto/unknown.h"
-#include "proto/validate.h"
+#include "proto/validate/validate.h"
 
 #include <string.h>
 

@@ -8,7 +8,7 @@
 #include "node/control/routing/routing_int.h"
 #include "node/control/routing/routing_rules.h"
 #include "node/control/status/status.h"
-#include "proto/unknown.h"
+#include "proto/compat/unknown.h"
 
 enum { OBJECTS_MAX = 8, KIND_COUNT = 12 };
 

@@ -7,8 +7,8 @@
 
 #include "node/base/mem.h"
 #include "node/proxy/log/span_encode.h"
+#include "proto/codec/utf8.h"
 #include "proto/otlp.pb-c.h"
-#include "proto/utf8.h"
 
 #include <string.h>
 

@@ -27,7 +27,9 @@ ANALYZER_BUDGET = [] if os.environ.get("SKEIN_LONG") else ["-Xclang", "-analyzer
 def exempt_key(path):
     """The unit and name of a file, as exempt.txt lists them. node/control was part of node/app."""
     *folders, name = path.replace("node/control/", "node/app/").split("/")
-    return "/".join(folders[:4 if path.startswith("tests/unit/") else 2]), name
+    start = 2 if path.startswith("tests/unit/") else 0
+    depth = 1 if folders[start:start + 1] == ["proto"] else 2
+    return "/".join(folders[:start + depth]), name
 
 
 def new_files():

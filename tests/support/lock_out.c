@@ -5,7 +5,7 @@
  * feature of VERSION. The last argument is the extent of the match that the feature changes.
  */
 #include "node/base/mem.h"
-#include "proto/lockout/lockout.h"
+#include "proto/compat/lockout.h"
 
 #include <stdio.h>
 #include <string.h>

@@ -4,7 +4,7 @@
 #include "admin/cli/cli.h"
 #include "admin/cli/context/context.h"
 #include "node/base/mem.h"
-#include "proto/json.h"
+#include "proto/codec/json.h"
 
 enum { PATH_BYTES_MAX = 4096 };
 

@@ -5,8 +5,8 @@
 
 #include "admin/server/show.h"
 #include "node/base/mem.h"
-#include "proto/json.h"
-#include "proto/json_path.h"
+#include "proto/codec/json.h"
+#include "proto/codec/json_path.h"
 
 #include <string.h>
 

@@ -11,8 +11,8 @@
 #include "admin/server/show.h"
 #include "node/base/mem.h"
 #include "node/base/user_text.h"
-#include "proto/json_path.h"
-#include "proto/manifest.h"
+#include "proto/codec/json_path.h"
+#include "proto/codec/manifest.h"
 
 #include <string.h>
 

@@ -7,10 +7,10 @@
 #include "admin/server/problem.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
-#include "proto/json.h"
-#include "proto/json_path.h"
-#include "proto/scalar.h"
-#include "proto/validate.h"
+#include "proto/codec/json.h"
+#include "proto/codec/json_path.h"
+#include "proto/codec/scalar.h"
+#include "proto/validate/validate.h"
 
 #include <string.h>
 #include <time.h>

@@ -4,10 +4,10 @@
 #include "admin/cli/change/change.h"
 
 #include "node/base/mem.h"
-#include "proto/json.h"
-#include "proto/json_path.h"
-#include "proto/manifest.h"
-#include "proto/merge.h"
+#include "proto/codec/json.h"
+#include "proto/codec/json_path.h"
+#include "proto/codec/manifest.h"
+#include "proto/codec/merge.h"
 
 #include <string.h>
 

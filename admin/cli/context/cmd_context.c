@@ -4,8 +4,8 @@
 #include "admin/cli/context/context.h"
 
 #include "node/base/mem.h"
-#include "proto/json_path.h"
-#include "proto/validate.h"
+#include "proto/codec/json_path.h"
+#include "proto/validate/validate.h"
 
 #include <errno.h>
 #include <fcntl.h>

@@ -6,11 +6,11 @@
 #include "node/base/atomic_file.h"
 #include "node/base/file_read.h"
 #include "node/base/mem.h"
+#include "proto/codec/json_path.h"
+#include "proto/codec/manifest.h"
+#include "proto/codec/near.h"
+#include "proto/codec/scalar.h"
 #include "proto/fault.h"
-#include "proto/json_path.h"
-#include "proto/manifest.h"
-#include "proto/scalar.h"
-#include "proto/suggest/near.h"
 
 #include <errno.h>
 #include <stdlib.h>

@@ -3,7 +3,7 @@
  */
 #include "admin/import/haproxy/frontend.h"
 #include "admin/import/haproxy/keywords.h"
-#include "proto/listener.h"
+#include "proto/validate/listener.h"
 
 #include <ctype.h>
 

@@ -5,7 +5,7 @@
 
 #include "admin/import/haproxy/keywords.h"
 #include "node/base/cidr.h"
-#include "proto/listener.h"
+#include "proto/validate/listener.h"
 
 static bool has_address(const struct bind *bind, const char *address)
 {

@@ -5,7 +5,7 @@
 
 #include "admin/import/haproxy/conditionals.h"
 #include "node/base/mem.h"
-#include "proto/utf8.h"
+#include "proto/codec/utf8.h"
 
 #include <ctype.h>
 #include <stdarg.h>

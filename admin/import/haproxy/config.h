@@ -8,7 +8,7 @@
 
 #include "admin/import/haproxy/haproxy.h"
 #include "admin/import/shorthand.h"
-#include "proto/json_path.h"
+#include "proto/codec/json_path.h"
 
 #include <string.h>
 

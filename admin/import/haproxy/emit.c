@@ -4,7 +4,7 @@
 #include "admin/import/haproxy/frontend.h"
 
 #include "admin/import/haproxy/rules.h"
-#include "proto/listener.h"
+#include "proto/validate/listener.h"
 
 enum { NAMED_HOSTS_MAX = 24 };
 

@@ -3,8 +3,8 @@
  */
 #include "admin/import/ingress/ingress.h"
 
-#include "proto/json.h"
-#include "proto/manifest.h"
+#include "proto/codec/json.h"
+#include "proto/codec/manifest.h"
 
 #include <stdlib.h>
 

@@ -4,7 +4,7 @@
 #include "admin/import/ingress/ingress.h"
 
 #include "node/base/buf.h"
-#include "proto/checks.h"
+#include "proto/validate/checks.h"
 
 #include <stdio.h>
 #include <strings.h>

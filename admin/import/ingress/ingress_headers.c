@@ -4,7 +4,7 @@
  */
 #include "admin/import/ingress/ingress.h"
 
-#include "proto/checks.h"
+#include "proto/validate/checks.h"
 
 #include <ctype.h>
 

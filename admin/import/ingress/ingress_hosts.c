@@ -7,7 +7,7 @@
  */
 #include "admin/import/ingress/ingress.h"
 
-#include "proto/validate.h"
+#include "proto/validate/validate.h"
 
 enum { ALIASES_PER_HOST_MAX = 100 };
 

@@ -9,7 +9,7 @@
 #include "admin/import/ingress/ingress.h"
 
 #include "node/base/regex.h"
-#include "proto/checks.h"
+#include "proto/validate/checks.h"
 
 #include <fnmatch.h>
 

@@ -4,7 +4,7 @@
  */
 #include "admin/import/ingress/ingress.h"
 
-#include "proto/validate.h"
+#include "proto/validate/validate.h"
 
 #define MIDDLEWARES "traefik.ingress.kubernetes.io/router.middlewares"
 

@@ -4,7 +4,7 @@
 #include "admin/import/ingress/ingress.h"
 #include "admin/import/ingress/modsecurity.h"
 #include "proto/validate/route_waf.h"
-#include "proto/waf_exclusion.h"
+#include "proto/validate/waf_exclusion.h"
 
 #include <strings.h>
 

@@ -5,7 +5,7 @@
 
 #include "admin/import/kube_internal.h"
 #include "node/base/mem.h"
-#include "proto/waf_exclusion.h"
+#include "proto/validate/waf_exclusion.h"
 
 #include <strings.h>
 

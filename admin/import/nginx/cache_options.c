@@ -4,7 +4,7 @@
 #include "admin/import/nginx/cache_options.h"
 
 #include "admin/import/nginx/config.h"
-#include "proto/checks.h"
+#include "proto/validate/checks.h"
 
 #include <strings.h>
 

@@ -9,7 +9,7 @@
 #include "admin/import/nginx/syntax.h"
 #include "admin/import/shorthand.h"
 #include "node/base/cidr.h"
-#include "proto/json_path.h"
+#include "proto/codec/json_path.h"
 
 enum context {
     IN_HTTP = 1,

@@ -3,7 +3,7 @@
  */
 #include "admin/import/nginx/walk.h"
 
-#include "proto/listener.h"
+#include "proto/validate/listener.h"
 
 enum { ALIASES_MAX = 32 };
 

@@ -4,7 +4,7 @@
 #include "admin/import/nginx/syntax.h"
 
 #include "admin/import/shorthand.h"
-#include "proto/utf8.h"
+#include "proto/codec/utf8.h"
 
 struct parser {
     struct draft *draft;

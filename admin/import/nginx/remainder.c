@@ -3,7 +3,7 @@
  */
 #include "admin/import/nginx/walk.h"
 
-#include "proto/validate.h"
+#include "proto/validate/validate.h"
 
 const struct nginx_directive *ngx_find_files(const struct scope *scope)
 {

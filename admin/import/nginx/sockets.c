@@ -3,8 +3,8 @@
  */
 #include "admin/import/nginx/config.h"
 
-#include "proto/listener.h"
-#include "proto/validate.h"
+#include "proto/validate/listener.h"
+#include "proto/validate/validate.h"
 
 enum { ORDER_OF_REGEX = 1000 };
 

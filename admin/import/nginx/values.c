@@ -3,7 +3,7 @@
  */
 #include "admin/import/nginx/walk.h"
 
-#include "proto/utf8.h"
+#include "proto/codec/utf8.h"
 
 #include <strings.h>
 

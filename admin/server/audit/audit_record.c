@@ -13,7 +13,7 @@
 #include "admin/server/auth.h"
 #include "admin/server/server.h"
 #include "node/base/timesrc.h"
-#include "proto/json.h"
+#include "proto/codec/json.h"
 
 #include <string.h>
 

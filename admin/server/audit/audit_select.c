@@ -8,7 +8,7 @@
 
 #include "node/base/buf.h"
 #include "node/base/mem.h"
-#include "proto/json_path.h"
+#include "proto/codec/json_path.h"
 
 #include <jansson.h>
 #include <stdio.h>

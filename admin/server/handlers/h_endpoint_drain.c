@@ -6,8 +6,8 @@
 #include "admin/server/write.h"
 
 #include "node/base/mem.h"
-#include "proto/manifest.h"
-#include "proto/validate.h"
+#include "proto/codec/manifest.h"
+#include "proto/validate/validate.h"
 
 #include <string.h>
 

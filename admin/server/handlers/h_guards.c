@@ -5,8 +5,8 @@
 #include "admin/server/server.h"
 #include "admin/server/write.h"
 #include "node/base/mem.h"
-#include "proto/json_path.h"
-#include "proto/scalar.h"
+#include "proto/codec/json_path.h"
+#include "proto/codec/scalar.h"
 
 enum { GUARD_MIN_MS = 5000, GUARD_MAX_MS = 24 * 3600 * 1000 };
 

@@ -5,9 +5,9 @@
 #include "admin/server/endpoint_order.h"
 #include "admin/server/server.h"
 #include "admin/server/write.h"
-#include "proto/diff.h"
-#include "proto/json.h"
-#include "proto/json_path.h"
+#include "proto/codec/diff.h"
+#include "proto/codec/json.h"
+#include "proto/codec/json_path.h"
 
 #include <inttypes.h>
 #include <stdio.h>

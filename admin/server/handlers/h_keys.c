@@ -3,7 +3,7 @@
  */
 #include "admin/server/server.h"
 
-#include "proto/scalar.h"
+#include "proto/codec/scalar.h"
 
 static const uint64_t keep_default_ms = 24 * 3600 * UINT64_C(1000);
 static const uint64_t keep_max_ms = 90 * 24 * 3600 * UINT64_C(1000);

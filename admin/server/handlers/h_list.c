@@ -15,9 +15,9 @@
 
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
-#include "proto/export_header.h"
-#include "proto/json.h"
-#include "proto/manifest.h"
+#include "proto/codec/export_header.h"
+#include "proto/codec/json.h"
+#include "proto/codec/manifest.h"
 
 #include <inttypes.h>
 #include <stdio.h>

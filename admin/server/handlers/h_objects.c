@@ -6,9 +6,9 @@
 #include "admin/server/server.h"
 #include "admin/server/write.h"
 #include "node/base/mem.h"
-#include "proto/export_header.h"
-#include "proto/manifest.h"
-#include "proto/merge.h"
+#include "proto/codec/export_header.h"
+#include "proto/codec/manifest.h"
+#include "proto/codec/merge.h"
 
 #include <stdio.h>
 #include <string.h>

@@ -10,8 +10,8 @@
 #include "node/base/check.h"
 #include "node/base/mem.h"
 #include "proto/api.pb-c.h"
-#include "proto/json.h"
-#include "proto/manifest.h"
+#include "proto/codec/json.h"
+#include "proto/codec/manifest.h"
 
 #include <ctype.h>
 #include <stdio.h>

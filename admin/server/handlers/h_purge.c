@@ -4,8 +4,8 @@
 #include "admin/server/handlers/purge_request.h"
 #include "admin/server/write.h"
 #include "node/base/mem.h"
-#include "proto/manifest.h"
-#include "proto/validate.h"
+#include "proto/codec/manifest.h"
+#include "proto/validate/validate.h"
 
 #include <stdio.h>
 #include <string.h>

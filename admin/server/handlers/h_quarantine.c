@@ -4,7 +4,7 @@
  */
 #include "admin/server/server.h"
 
-#include "proto/manifest.h"
+#include "proto/codec/manifest.h"
 
 void handle_quarantine(struct call *call)
 {

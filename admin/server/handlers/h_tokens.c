@@ -9,9 +9,9 @@
 #include "admin/server/write.h"
 #include "node/base/mem.h"
 #include "node/tls/crypto.h"
-#include "proto/json.h"
-#include "proto/json_path.h"
-#include "proto/manifest.h"
+#include "proto/codec/json.h"
+#include "proto/codec/json_path.h"
+#include "proto/codec/manifest.h"
 
 #include <stdio.h>
 #include <string.h>

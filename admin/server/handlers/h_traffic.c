@@ -5,7 +5,7 @@
 #include "admin/server/server.h"
 #include "node/base/rng.h"
 #include "node/http/uri.h"
-#include "proto/scalar.h"
+#include "proto/codec/scalar.h"
 
 #include <inttypes.h>
 #include <string.h>

@@ -3,7 +3,7 @@
  */
 #include "admin/server/server.h"
 
-#include "proto/manifest.h"
+#include "proto/codec/manifest.h"
 
 #include <stdio.h>
 #include <string.h>

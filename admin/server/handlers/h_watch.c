@@ -16,7 +16,7 @@
 #include "admin/server/server.h"
 
 #include "node/base/mem.h"
-#include "proto/json.h"
+#include "proto/codec/json.h"
 
 #include <stdio.h>
 #include <string.h>

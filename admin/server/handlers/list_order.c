@@ -6,7 +6,7 @@
 
 #include "admin/server/problem.h"
 #include "node/base/mem.h"
-#include "proto/json.h"
+#include "proto/codec/json.h"
 
 #include <inttypes.h>
 #include <stdio.h>

@@ -4,9 +4,9 @@
 #include "admin/server/schema/object_schema.h"
 
 #include "admin/server/show.h"
+#include "proto/codec/json.h"
+#include "proto/compat/unknown.h"
 #include "proto/fault.h"
-#include "proto/json.h"
-#include "proto/unknown.h"
 
 #include <ctype.h>
 #include <string.h>

@@ -6,8 +6,8 @@
 
 #include "node/control/acme/records.h"
 #include "node/control/acme/wildcard.h"
-#include "proto/acme/acme.h"
-#include "proto/acme/acme_dns.h"
+#include "proto/validate/acme.h"
+#include "proto/validate/acme_dns.h"
 
 enum {
     ACME_ORDERS_MAX = 4,

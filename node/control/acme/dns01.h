@@ -8,7 +8,7 @@
 #define SKEIN_NODE_CONTROL_ACME_DNS01_H
 
 #include "node/control/acme/session.h"
-#include "proto/acme/acme_dns.h"
+#include "proto/validate/acme_dns.h"
 
 #define DNS01_FAIL(session, format, ...)                                                           \
     session_fail(session, ACME_UNVALIDATED, "dns-01 failed: " format, __VA_ARGS__)

@@ -8,7 +8,7 @@
 #include "node/control/acme/dns01.h"
 #include "node/control/acme/dns_transport.h"
 #include "node/net/fetch.h"
-#include "proto/scalar.h"
+#include "proto/codec/scalar.h"
 
 enum {
     UPDATE_TIMEOUT_MS = 20000,

@@ -6,7 +6,7 @@
 #include "node/base/byte_order.h"
 #include "node/base/rng.h"
 #include "node/base/timesrc.h"
-#include "proto/acme/acme_dns.h"
+#include "proto/validate/acme_dns.h"
 
 #include <errno.h>
 #include <netdb.h>

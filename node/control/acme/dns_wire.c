@@ -5,7 +5,7 @@
 
 #include "node/base/byte_order.h"
 #include "node/tls/crypto.h"
-#include "proto/acme/acme_dns.h"
+#include "proto/validate/acme_dns.h"
 
 #include <arpa/inet.h>
 #include <ctype.h>

@@ -7,8 +7,8 @@
 #include "node/control/compile/compile.h"
 #include "node/control/routing/routing_hosts.h"
 #include "node/control/routing/routing_tls.h"
-#include "proto/acme/acme.h"
 #include "proto/claims.h"
+#include "proto/validate/acme.h"
 
 #include <string.h>
 

@@ -4,7 +4,7 @@
 #ifndef SKEIN_NODE_CONTROL_ACME_FIELDS_H
 #define SKEIN_NODE_CONTROL_ACME_FIELDS_H
 
-#include "proto/json_path.h"
+#include "proto/codec/json_path.h"
 
 #include <string.h>
 

@@ -9,8 +9,8 @@
 #include "node/control/cluster/facts.h"
 #include "node/control/status/status.h"
 #include "node/tls/crypto.h"
-#include "proto/unknown.h"
-#include "proto/validate.h"
+#include "proto/compat/unknown.h"
+#include "proto/validate/validate.h"
 
 enum { ORDER_COST = 1000, DEFAULT_ORDERS = 30, DEFAULT_WINDOW_MS = 3 * 3600 * 1000 };
 enum { EXPIRED_ATTEMPTS = 3 /* later attempts for an expired certificate use the quota */ };

@@ -10,7 +10,7 @@
 #include "node/control/acme/jose.h"
 #include "node/tls/crypto.h"
 #include "node/tls/tls_cert.h"
-#include "proto/scalar.h"
+#include "proto/codec/scalar.h"
 
 enum {
     TOKEN_MAX = 256,

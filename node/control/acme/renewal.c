@@ -7,7 +7,7 @@
 #include "node/base/timesrc.h"
 #include "node/control/acme/chain.h"
 #include "node/tls/crypto.h"
-#include "proto/scalar.h"
+#include "proto/codec/scalar.h"
 
 enum { CHECK_MIN_MS = 60 * 1000, CHECK_MAX_MS = 24 * 3600 * 1000 };
 

@@ -7,7 +7,7 @@
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
 #include "node/control/acme/jose.h"
-#include "proto/acme/acme_dns.h"
+#include "proto/validate/acme_dns.h"
 
 #include <stdarg.h>
 

@@ -10,7 +10,7 @@
 #include "node/base/buf.h"
 #include "node/control/acme/fields.h"
 #include "node/net/fetch.h"
-#include "proto/acme/acme.h"
+#include "proto/validate/acme.h"
 
 #include <stdatomic.h>
 #include <stdio.h>

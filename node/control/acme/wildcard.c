@@ -8,7 +8,7 @@
 #include "node/control/acme/eligibility.h"
 #include "node/control/compile/admission.h"
 #include "node/control/routing/routing_tls.h"
-#include "proto/acme/acme_dns.h"
+#include "proto/validate/acme_dns.h"
 
 struct wildcard_index {
     const struct routing *routing;

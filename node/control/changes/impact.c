@@ -18,11 +18,11 @@
 #include "node/control/routing/routing_grants.h"
 #include "node/control/routing/routing_hosts.h"
 #include "node/control/status/status.h"
-#include "proto/acme/acme.h"
-#include "proto/acme/acme_dns.h"
 #include "proto/claims.h"
-#include "proto/route_auth.h"
-#include "proto/unknown.h"
+#include "proto/compat/unknown.h"
+#include "proto/validate/acme.h"
+#include "proto/validate/acme_dns.h"
+#include "proto/validate/route_auth.h"
 #include "proto/validate/route_waf.h"
 
 #include <stdio.h>

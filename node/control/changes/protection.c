@@ -6,8 +6,8 @@
 #include "node/base/cidr.h"
 #include "node/base/mem.h"
 #include "node/control/compile/compile_tls.h"
-#include "proto/json.h"
-#include "proto/route_tls.h"
+#include "proto/codec/json.h"
+#include "proto/validate/route_tls.h"
 #include "proto/validate/route_waf.h"
 
 #include <arpa/inet.h>

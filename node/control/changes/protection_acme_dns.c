@@ -3,7 +3,7 @@
  * namespace may use for a name, at every domain and namespace that either version lists.
  */
 #include "node/control/changes/protection_rules.h"
-#include "proto/acme/acme_dns.h"
+#include "proto/validate/acme_dns.h"
 
 /* Neither version can list these, so they stand for all unlisted names. */
 static const char other_domain[] = "-";

@@ -4,11 +4,11 @@
 #include "node/control/changes/protection_rules.h"
 
 #include "node/control/compile/compile_tls.h"
-#include "proto/acme/acme.h"
-#include "proto/route_auth.h"
-#include "proto/route_tls.h"
-#include "proto/validate.h"
+#include "proto/validate/acme.h"
 #include "proto/validate/port_route.h"
+#include "proto/validate/route_auth.h"
+#include "proto/validate/route_tls.h"
+#include "proto/validate/validate.h"
 
 #include <string.h>
 #include <strings.h>

@@ -3,9 +3,9 @@
  */
 #include "node/control/changes/protection_rules.h"
 
-#include "proto/validate.h"
 #include "proto/validate/route_waf.h"
-#include "proto/waf_exclusion.h"
+#include "proto/validate/validate.h"
+#include "proto/validate/waf_exclusion.h"
 
 #include <string.h>
 

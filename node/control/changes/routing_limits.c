@@ -9,8 +9,8 @@
 #include "node/control/routing/routing_hosts.h"
 #include "node/control/routing/routing_int.h"
 #include "node/vip/claim.h"
-#include "proto/features.h"
-#include "proto/validate.h"
+#include "proto/compat/features.h"
+#include "proto/validate/validate.h"
 
 #include <stdio.h>
 #include <string.h>

@@ -5,7 +5,7 @@
 
 #include "node/base/mem.h"
 #include "node/control/cluster/row_seal.h"
-#include "proto/json.h"
+#include "proto/codec/json.h"
 
 #include <stdio.h>
 #include <string.h>

@@ -11,8 +11,8 @@
 #include "node/control/compile/admission.h"
 #include "node/control/routing/pool_routes.h"
 #include "node/control/routing/routing_hosts.h"
-#include "proto/json.h"
-#include "proto/validate.h"
+#include "proto/codec/json.h"
+#include "proto/validate/validate.h"
 
 #include <stdio.h>
 #include <string.h>

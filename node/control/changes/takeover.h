@@ -5,7 +5,7 @@
 #define SKEIN_NODE_CONTROL_CHANGES_TAKEOVER_H
 
 #include "node/control/changes/exposure.h"
-#include "proto/validate.h"
+#include "proto/validate/validate.h"
 
 enum { WIDER_HOST_SIZE = NAME_LONG_MAX_BYTES + 4 };
 

@@ -8,7 +8,7 @@
 #include "proto/facts.pb-c.h"
 #include "proto/fault.h"
 #include "proto/object.h"
-#include "proto/validate.h"
+#include "proto/validate/validate.h"
 
 #include <string.h>
 

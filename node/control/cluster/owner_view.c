@@ -5,7 +5,7 @@
 
 #include "node/base/hash.h"
 #include "node/base/mem.h"
-#include "proto/features.h"
+#include "proto/compat/features.h"
 #include "proto/selector.h"
 
 #include <stdlib.h>

@@ -6,7 +6,7 @@
 #include "gossip/net/rpc.h"
 #include "node/base/hash.h"
 #include "node/base/mem.h"
-#include "proto/features.h"
+#include "proto/compat/features.h"
 
 #include <stdlib.h>
 

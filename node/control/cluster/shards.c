@@ -12,7 +12,7 @@
 #include "proto/claims.h"
 #include "proto/fault.h"
 #include "proto/selector.h"
-#include "proto/validate.h"
+#include "proto/validate/validate.h"
 
 #include <stdio.h>
 #include <stdlib.h>

@@ -4,7 +4,7 @@
 #include "node/control/compile/admission.h"
 
 #include "node/control/compile/compile_match.h"
-#include "proto/listener.h"
+#include "proto/validate/listener.h"
 
 #include <stdlib.h>
 #include <string.h>

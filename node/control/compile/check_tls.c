@@ -10,8 +10,8 @@
 #include "node/control/compile/compile.h"
 #include "node/control/compile/compile_tls.h"
 #include "proto/fault.h"
-#include "proto/route_auth.h"
-#include "proto/validate.h"
+#include "proto/validate/route_auth.h"
+#include "proto/validate/validate.h"
 
 #include <string.h>
 

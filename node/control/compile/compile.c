@@ -4,7 +4,7 @@
  */
 #include "node/control/compile/compile.h"
 
-#include "proto/validate.h"
+#include "proto/validate/validate.h"
 
 #include <string.h>
 

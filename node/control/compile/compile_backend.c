@@ -3,7 +3,7 @@
  */
 #include "node/control/compile/compile.h"
 
-#include "proto/validate.h"
+#include "proto/validate/validate.h"
 
 enum {
     PASSIVE_FAILURES = 5,

@@ -7,7 +7,7 @@
  */
 #include "node/control/compile/compile.h"
 
-#include "proto/validate.h"
+#include "proto/validate/validate.h"
 
 #include <stdlib.h>
 #include <string.h>

@@ -5,7 +5,7 @@
 #define SKEIN_NODE_CONTROL_COMPILE_COMPILE_MATCH_H
 
 #include "node/control/compile/compile_route.h"
-#include "proto/features.h"
+#include "proto/compat/features.h"
 
 enum path_type compile_path_type(const Skein__RouteSpec *spec);
 

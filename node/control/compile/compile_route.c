@@ -5,7 +5,7 @@
 
 #include "node/base/mem.h"
 #include "node/control/compile/compile.h"
-#include "proto/validate.h"
+#include "proto/validate/validate.h"
 
 #include <string.h>
 

@@ -6,8 +6,8 @@
 #include "node/base/mem.h"
 #include "node/control/compile/compile.h"
 #include "node/tls/tls_trial.h"
-#include "proto/route_tls.h"
-#include "proto/validate.h"
+#include "proto/validate/route_tls.h"
+#include "proto/validate/validate.h"
 
 #include <string.h>
 

@@ -5,7 +5,7 @@
 #ifndef SKEIN_NODE_CONTROL_COMPILE_HOST_POLICY_H
 #define SKEIN_NODE_CONTROL_COMPILE_HOST_POLICY_H
 
-#include "proto/validate.h"
+#include "proto/validate/validate.h"
 
 struct host_denial {
     Skein__RouteStatus__Reason reason;

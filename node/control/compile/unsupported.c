@@ -6,11 +6,11 @@
 #include "node/base/hashtable.h"
 #include "node/base/mem.h"
 #include "node/base/metrics_text.h"
+#include "proto/compat/offered.h"
+#include "proto/compat/unknown.h"
 #include "proto/fault.h"
-#include "proto/listener.h"
-#include "proto/offered.h"
-#include "proto/unknown.h"
-#include "proto/validate.h"
+#include "proto/validate/listener.h"
+#include "proto/validate/validate.h"
 
 #include <stdio.h>
 #include <string.h>

@@ -5,7 +5,7 @@
 
 #include "node/base/log.h"
 #include "node/base/mem.h"
-#include "proto/validate.h"
+#include "proto/validate/validate.h"
 
 #include <arpa/inet.h>
 #include <ifaddrs.h>

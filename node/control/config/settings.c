@@ -13,8 +13,8 @@
 #include "node/control/config/settings_file.h"
 #include "node/control/config/settings_table.h"
 #include "node/net/log_socket.h"
-#include "proto/scalar.h"
-#include "proto/suggest/near.h"
+#include "proto/codec/near.h"
+#include "proto/codec/scalar.h"
 
 #include <ctype.h>
 #include <stdio.h>

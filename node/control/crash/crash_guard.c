@@ -21,7 +21,7 @@
 #include "node/proxy/api/proxy_http3.h"
 #include "node/proxy/api/proxy_udp.h"
 #include "node/tls/crypto.h"
-#include "proto/features.h"
+#include "proto/compat/features.h"
 #include "proto/validate/port_route.h"
 
 #include <stdio.h>

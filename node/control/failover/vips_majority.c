@@ -7,7 +7,7 @@
 #include "node/base/mem.h"
 #include "node/control/failover/vips_int.h"
 #include "node/control/status/status.h"
-#include "proto/validate.h"
+#include "proto/validate/validate.h"
 
 #include <ctype.h>
 #include <string.h>

@@ -8,7 +8,7 @@
 #include "node/control/failover/vips_int.h"
 #include "node/vip/machine.h"
 #include "proto/facts.pb-c.h"
-#include "proto/validate.h"
+#include "proto/validate/validate.h"
 
 #include <stdio.h>
 #include <string.h>

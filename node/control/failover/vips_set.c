@@ -7,7 +7,7 @@
 #include "node/base/mem.h"
 #include "proto/claims.h"
 #include "proto/selector.h"
-#include "proto/validate.h"
+#include "proto/validate/validate.h"
 
 #include <stdarg.h>
 #include <stdio.h>

@@ -5,7 +5,7 @@
 #include "node/control/guard/guard_counts.h"
 
 #include "node/base/mem.h"
-#include "proto/json_path.h"
+#include "proto/codec/json_path.h"
 
 enum { ROW_EXPECTED, ROW_WAITING, ROW_CAUSE, ROW_WINDOWS };
 

@@ -7,8 +7,8 @@
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
 #include "node/control/cluster/row_seal.h"
-#include "proto/json.h"
-#include "proto/json_path.h"
+#include "proto/codec/json.h"
+#include "proto/codec/json_path.h"
 
 #include <stdio.h>
 #include <stdlib.h>

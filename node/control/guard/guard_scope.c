@@ -10,8 +10,8 @@
 #include "node/control/routing/pool_routes.h"
 #include "node/control/routing/routing_int.h"
 #include "node/control/traffic/series.h"
-#include "proto/json.h"
-#include "proto/json_path.h"
+#include "proto/codec/json.h"
+#include "proto/codec/json_path.h"
 
 #include <stdio.h>
 

@@ -11,8 +11,8 @@
 #include "node/control/cluster/row_seal.h"
 #include "node/control/guard/guard_scope.h"
 #include "node/control/traffic/series.h"
-#include "proto/json.h"
-#include "proto/json_path.h"
+#include "proto/codec/json.h"
+#include "proto/codec/json_path.h"
 
 #include <inttypes.h>
 #include <stdio.h>

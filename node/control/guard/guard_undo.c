@@ -14,7 +14,7 @@
 #include "node/control/routing/pool_routes.h"
 #include "node/control/routing/routing_int.h"
 #include "proto/claims.h"
-#include "proto/unknown.h"
+#include "proto/compat/unknown.h"
 
 #include <stdio.h>
 

@@ -14,7 +14,7 @@
 #include "node/control/cluster/rpc_json.h"
 #include "node/control/guard/guard_scope.h"
 #include "node/control/routing/routing.h"
-#include "proto/json_path.h"
+#include "proto/codec/json_path.h"
 
 #include <stdio.h>
 

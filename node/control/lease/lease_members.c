@@ -7,7 +7,7 @@
 #include "node/base/byte_order.h"
 #include "node/base/hash.h"
 #include "node/base/mem.h"
-#include "proto/features.h"
+#include "proto/compat/features.h"
 
 #include <string.h>
 

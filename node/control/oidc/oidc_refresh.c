@@ -14,7 +14,7 @@
 #include "node/base/rng.h"
 #include "node/base/timesrc.h"
 #include "node/control/oidc/oidc_int.h"
-#include "proto/features.h"
+#include "proto/compat/features.h"
 
 #include <string.h>
 #include <utlist.h>

@@ -7,8 +7,8 @@
 #include "node/control/oidc/provider_int.h"
 #include "node/http/query_edit.h"
 #include "node/net/url_origin.h"
-#include "proto/validate.h"
 #include "proto/validate/route_oidc.h"
+#include "proto/validate/validate.h"
 
 #include <openssl/evp.h>
 #include <string.h>

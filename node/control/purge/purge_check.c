@@ -6,7 +6,7 @@
 
 #include "node/control/cluster/objects.h"
 #include "node/control/routing/routing_int.h"
-#include "proto/listener.h"
+#include "proto/validate/listener.h"
 
 #include <stdio.h>
 #include <string.h>

@@ -7,7 +7,7 @@
 #include "node/base/metrics_text.h"
 #include "node/base/timesrc.h"
 #include "node/control/routing/routing_int.h"
-#include "proto/acme/acme.h"
+#include "proto/validate/acme.h"
 
 #include <inttypes.h>
 #include <stdio.h>

@@ -7,7 +7,7 @@
 #include "node/control/routing/routing_claims.h"
 #include "node/control/routing/routing_hosts.h"
 #include "node/control/routing/routing_int.h"
-#include "proto/validate.h"
+#include "proto/validate/validate.h"
 
 #include <stdio.h>
 #include <string.h>

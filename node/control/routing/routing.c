@@ -16,9 +16,9 @@
 #include "node/control/routing/routing_hosts.h"
 #include "node/control/routing/routing_probe_tls.h"
 #include "node/net/resolver.h"
-#include "proto/route_auth.h"
-#include "proto/unknown.h"
-#include "proto/validate.h"
+#include "proto/compat/unknown.h"
+#include "proto/validate/route_auth.h"
+#include "proto/validate/validate.h"
 
 #include <stdio.h>
 #include <string.h>

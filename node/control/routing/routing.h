@@ -12,7 +12,7 @@
 #include "node/net/resolver.h"
 #include "node/proxy/api/proxy.h"
 #include "proto/object.h"
-#include "proto/route_auth.h"
+#include "proto/validate/route_auth.h"
 
 struct key_ring;
 struct route;

@@ -9,9 +9,9 @@
 #include "node/control/compile/compile_tls.h"
 #include "node/control/routing/cert_expiry.h"
 #include "node/control/routing/routing_int.h"
-#include "proto/certificate_roles.h"
-#include "proto/route_tls.h"
-#include "proto/unknown.h"
+#include "proto/compat/unknown.h"
+#include "proto/validate/certificate_roles.h"
+#include "proto/validate/route_tls.h"
 
 #include <inttypes.h>
 #include <stdio.h>

@@ -10,7 +10,7 @@
 #include "node/control/routing/claim_write.h"
 #include "node/control/routing/routing_hosts.h"
 #include "node/control/routing/routing_int.h"
-#include "proto/validate.h"
+#include "proto/validate/validate.h"
 
 #include <string.h>
 

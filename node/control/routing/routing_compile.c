@@ -19,7 +19,7 @@
 #include "node/control/routing/routing_tls.h"
 #include "node/proxy/api/proxy_datagrams.h"
 #include "node/proxy/api/proxy_transaction.h"
-#include "proto/unknown.h"
+#include "proto/compat/unknown.h"
 
 #include <stdio.h>
 #include <string.h>

@@ -14,7 +14,7 @@
 #include "node/control/routing/routing_int.h"
 #include "node/control/routing/routing_probe_tls.h"
 #include "node/net/resolver.h"
-#include "proto/unknown.h"
+#include "proto/compat/unknown.h"
 
 #include <stdio.h>
 #include <string.h>

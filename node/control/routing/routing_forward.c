@@ -8,7 +8,7 @@
 
 #include "node/base/hash.h"
 #include "node/base/mem.h"
-#include "proto/route_auth.h"
+#include "proto/validate/route_auth.h"
 
 #include <strings.h>
 

@@ -6,7 +6,7 @@
 #include "node/base/hash.h"
 #include "node/base/mem.h"
 #include "node/control/routing/routing_int.h"
-#include "proto/validate.h"
+#include "proto/validate/validate.h"
 
 enum { HOST_KEY_MAX = NAME_LONG_MAX_BYTES + 3 + sizeof(uint64_t) };
 

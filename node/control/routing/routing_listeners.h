@@ -11,8 +11,8 @@
 #include "node/base/hashtable.h"
 #include "node/proxy/api/proxy_listener.h"
 #include "node/proxy/api/proxy_tls.h"
-#include "proto/listener.h"
 #include "proto/object.h"
+#include "proto/validate/listener.h"
 
 struct cert;
 struct host;

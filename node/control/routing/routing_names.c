@@ -15,7 +15,7 @@
 #include "node/control/routing/routing_srv.h"
 #include "node/net/resolver.h"
 #include "node/place/place.h"
-#include "proto/validate.h"
+#include "proto/validate/validate.h"
 
 #include <stdio.h>
 #include <stdlib.h>

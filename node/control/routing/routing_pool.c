@@ -9,8 +9,8 @@
 #include "node/control/cluster/objects.h"
 #include "node/control/routing/routing_egress.h"
 #include "node/control/routing/routing_int.h"
-#include "proto/unknown.h"
-#include "proto/validate.h"
+#include "proto/compat/unknown.h"
+#include "proto/validate/validate.h"
 
 #include <stdio.h>
 #include <string.h>

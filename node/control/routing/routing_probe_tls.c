@@ -5,7 +5,7 @@
 
 #include "node/base/mem.h"
 #include "node/control/compile/compile.h"
-#include "proto/route_tls.h"
+#include "proto/validate/route_tls.h"
 
 #include <string.h>
 

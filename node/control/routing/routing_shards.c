@@ -17,7 +17,7 @@
 #include "node/control/cluster/objects.h"
 #include "node/control/routing/routing_int.h"
 #include "node/proxy/api/proxy_flows.h"
-#include "proto/validate.h"
+#include "proto/validate/validate.h"
 
 #include <stdio.h>
 #include <string.h>

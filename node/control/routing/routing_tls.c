@@ -8,8 +8,8 @@
 #include "node/control/compile/compile.h"
 #include "node/control/compile/compile_tls.h"
 #include "node/proxy/api/proxy_http3.h"
-#include "proto/acme/acme.h"
-#include "proto/route_tls.h"
+#include "proto/validate/acme.h"
+#include "proto/validate/route_tls.h"
 
 #include <stdio.h>
 #include <string.h>

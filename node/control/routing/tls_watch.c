@@ -11,7 +11,7 @@
 #include "node/control/cluster/objects.h"
 #include "node/control/routing/routing_int.h"
 #include "node/tls/crypto.h"
-#include "proto/private_keys.h"
+#include "proto/validate/private_keys.h"
 
 #include <string.h>
 

@@ -7,8 +7,8 @@
 #include "node/base/cidr.h"
 #include "node/control/routing/routing_int.h"
 #include "proto/api.pb-c.h"
+#include "proto/codec/json.h"
 #include "proto/fault.h"
-#include "proto/json.h"
 
 #include <stdlib.h>
 #include <string.h>

@@ -6,7 +6,7 @@
 #include "node/control/routing/routing_grants.h"
 #include "node/control/routing/routing_int.h"
 #include "node/control/status/explain_int.h"
-#include "proto/scalar.h"
+#include "proto/codec/scalar.h"
 
 const struct tcp_route *explain_find_tcp_route(struct explanation *explanation,
                                                const struct question *question)

@@ -9,8 +9,8 @@
 #include "node/control/ownership/routing_place.h"
 #include "node/control/routing/routing_int.h"
 #include "node/control/status/status.h"
+#include "proto/codec/json.h"
 #include "proto/fault.h"
-#include "proto/json.h"
 
 #include <stdlib.h>
 #include <string.h>

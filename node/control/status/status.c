@@ -20,11 +20,11 @@
 #include "node/control/status/status_oidc.h"
 #include "node/control/status/status_place.h"
 #include "node/control/status/status_problems.h"
-#include "proto/path_warning.h"
-#include "proto/tracing.h"
-#include "proto/unknown.h"
+#include "proto/compat/unknown.h"
+#include "proto/validate/path_warning.h"
 #include "proto/validate/route_cache.h"
 #include "proto/validate/route_waf.h"
+#include "proto/validate/tracing.h"
 
 #include <stdio.h>
 #include <string.h>

@@ -11,8 +11,8 @@
 #include "node/control/status/status.h"
 #include "node/control/status/status_listener.h"
 #include "node/control/status/status_place.h"
-#include "proto/features.h"
-#include "proto/validate.h"
+#include "proto/compat/features.h"
+#include "proto/validate/validate.h"
 
 #include <string.h>
 

@@ -9,7 +9,7 @@
 #include "node/control/cluster/change_marks.h"
 #include "node/control/routing/routing_int.h"
 #include "node/control/routing/routing_probe_tls.h"
-#include "proto/acme/acme.h"
+#include "proto/validate/acme.h"
 #include "proto/validate/route_oidc.h"
 
 #include <stdio.h>

@@ -5,7 +5,7 @@
 #define SKEIN_NODE_PROXY_AUTH_AUTH_CREDENTIAL_H
 
 #include "node/proxy/exchange/filter.h"
-#include "proto/route_auth.h"
+#include "proto/validate/route_auth.h"
 
 struct auth_credential {
     const char *at; /* in the request's head or in worker->value */

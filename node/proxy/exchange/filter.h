@@ -7,7 +7,7 @@
 
 #include "node/proxy/exchange/exchange.h"
 #include "node/proxy/route/policy.h"
-#include "proto/validate.h"
+#include "proto/validate/validate.h"
 
 /* The argument of a hook; valid for that call. */
 struct filter {

@@ -7,7 +7,7 @@
 #include "node/proxy/api/proxy_explain.h"
 #include "node/proxy/exchange/subrequest.h"
 #include "node/proxy/filter/filter_table.h"
-#include "proto/route_auth.h"
+#include "proto/validate/route_auth.h"
 
 #include <strings.h>
 

@@ -6,7 +6,7 @@
 #include "node/proxy/exchange/request_buffer.h"
 #include "node/proxy/exchange/subrequest.h"
 #include "node/proxy/filter/filter_table.h"
-#include "proto/route_auth.h"
+#include "proto/validate/route_auth.h"
 
 enum {
     BODY_BYTES_MAX = 1 << 20,

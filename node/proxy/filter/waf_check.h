@@ -7,7 +7,7 @@
 
 #include "node/proxy/exchange/filter.h"
 #include "node/proxy/exchange/subrequest.h"
-#include "proto/waf_exclusion.h"
+#include "proto/validate/waf_exclusion.h"
 
 enum { WAF_VERDICT_BYTES_MAX = 4096, WAF_VERDICT_RULES_MAX = 32 };
 

@@ -7,8 +7,8 @@
 #include "node/http/grpc.h"
 #include "node/http/uri.h"
 #include "node/proxy/base/stats.h"
+#include "proto/codec/utf8.h"
 #include "proto/otlp.pb-c.h"
-#include "proto/utf8.h"
 
 #include <ctype.h>
 #include <stdio.h>

@@ -6,7 +6,7 @@
 #define SKEIN_NODE_PROXY_LOG_SPAN_ENCODE_H
 
 #include "node/proxy/log/span_record.h"
-#include "proto/tracing.h"
+#include "proto/validate/tracing.h"
 
 /* Holds any span: its texts, some of them twice, a query that redaction grew, and the keys. */
 enum { SPAN_ENCODED_MAX = 4 * SPAN_TEXTS_BYTES_MAX + 2048 };

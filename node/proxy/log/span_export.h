@@ -9,7 +9,7 @@
 #define SKEIN_NODE_PROXY_LOG_SPAN_EXPORT_H
 
 #include "node/proxy/log/span_record.h"
-#include "proto/tracing.h"
+#include "proto/validate/tracing.h"
 
 struct span_exporter;
 

@@ -8,7 +8,7 @@
 #include "node/net/fetch.h"
 #include "node/proxy/base/shared.h"
 #include "node/proxy/log/span_record.h"
-#include "proto/tracing.h"
+#include "proto/validate/tracing.h"
 
 enum { SPAN_BATCHES_MAX = 16 };
 

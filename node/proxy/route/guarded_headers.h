@@ -6,7 +6,7 @@
 #define SKEIN_NODE_PROXY_ROUTE_GUARDED_HEADERS_H
 
 #include "node/proxy/api/proxy_policy.h"
-#include "proto/route_auth.h"
+#include "proto/validate/route_auth.h"
 
 #include <stdatomic.h>
 

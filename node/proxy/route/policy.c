@@ -12,7 +12,7 @@
 #include "node/proxy/route/catalog.h"
 #include "node/proxy/route/rate_limits.h"
 #include "node/tls/crypto.h"
-#include "proto/route_auth.h"
+#include "proto/validate/route_auth.h"
 #include "proto/validate/route_oidc.h"
 #include "proto/validate/route_waf.h"
 

@@ -11,7 +11,7 @@
 #include "node/proxy/api/proxy_policy.h"
 #include "node/proxy/base/limiter.h"
 #include "node/proxy/base/stats.h"
-#include "proto/rate_limit.h"
+#include "proto/validate/rate_limit.h"
 
 struct catalog;
 

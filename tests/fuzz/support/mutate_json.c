@@ -4,7 +4,7 @@
 #include "tests/fuzz/support/mutate.h"
 
 #include "node/base/mem.h"
-#include "proto/manifest.h"
+#include "proto/codec/manifest.h"
 
 #include <string.h>
 

@@ -7,10 +7,10 @@
 #include "tests/support/unit.h"
 
 #include "node/base/mem.h"
+#include "proto/codec/json.h"
+#include "proto/codec/manifest.h"
 #include "proto/fault.h"
-#include "proto/json.h"
-#include "proto/manifest.h"
-#include "proto/validate.h"
+#include "proto/validate/validate.h"
 
 /* Appends one line per fault, "path: text", and "and N more" if there were too many. */
 static inline void faults_format(const struct faults *faults, struct buf *out)

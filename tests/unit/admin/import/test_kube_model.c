@@ -4,7 +4,7 @@
 #include "admin/import/kube_internal.h"
 
 #include "node/base/hash.h"
-#include "proto/manifest.h"
+#include "proto/codec/manifest.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

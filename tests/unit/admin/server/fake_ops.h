@@ -10,9 +10,9 @@
 #include "admin/server/admin.h"
 #include "node/base/check.h"
 #include "node/base/mem.h"
+#include "proto/codec/json.h"
 #include "proto/fault.h"
-#include "proto/json.h"
-#include "proto/validate.h"
+#include "proto/validate/validate.h"
 
 #include <stdio.h>
 #include <stdlib.h>

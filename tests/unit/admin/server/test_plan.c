@@ -4,8 +4,8 @@
 #include "tests/support/unit.h"
 
 #include "admin/server/plan.h"
+#include "proto/codec/manifest.h"
 #include "proto/fault.h"
-#include "proto/manifest.h"
 #include "tests/unit/admin/server/fake_ops.h"
 
 static struct fake fake;

@@ -3,7 +3,7 @@
 
 #include "node/base/mem.h"
 #include "node/control/status/status.h"
-#include "proto/json.h"
+#include "proto/codec/json.h"
 
 static void test_every_kind_takes_warnings(void **state)
 {

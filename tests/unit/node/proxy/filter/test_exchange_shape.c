@@ -7,7 +7,7 @@
 
 #include "node/proxy/exchange/filter.h"
 #include "node/proxy/filter/filter_table.h"
-#include "proto/route_auth.h"
+#include "proto/validate/route_auth.h"
 
 static struct catalog catalog;
 static struct worker *worker;

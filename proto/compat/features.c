@@ -1,0 +1,510 @@
+/*
+ * The table of features; see the header. test_features.c fails if a kind, field or enum value has
+ * no row. It cannot detect new syntax in an existing string field, which also needs a row.
+ */
+#include "proto/compat/features.h"
+
+#include "proto/codec/json.h"
+#include "proto/codec/json_path.h"
+#include "proto/codec/scalar.h"
+#include "proto/fault.h"
+
+#include <fnmatch.h>
+#include <stdio.h>
+#include <string.h>
+
+/* Names that 0.1 rejects: 64 bytes for a Backend, and 64 bytes between dots for other kinds. */
+#define TIMES_8(text) text text text text text text text text
+#define LONG_NAME     TIMES_8(TIMES_8("?")) "*"
+#define LONG_LABEL    "*" TIMES_8(TIMES_8("[!./]")) "*"
+
+#define COOKIE "[Cc][Oo][Oo][Kk][Ii][Ee]"
+
+/* The last version that cannot read a stamp. lockout.c has a fixed rule for the rows up to it. */
+#define BASELINE "0.2.0"
+
+/*
+ * By default, an older node refuses an object that uses a feature. A row may end with IGNORABLE if
+ * a node that ignores the feature grants no access that an upgraded node would deny.
+ */
+#define IGNORABLE "*"
+#pragma GCC diagnostic ignored "-Wmissing-field-initializers"
+
+static const struct feature {
+    const char *since;
+    const char *kind;
+    const char *path;      /* JSON names below spec, without list indexes; "": the whole kind */
+    const char *pattern;   /* fnmatch pattern for a string or an enum name; NULL: any value */
+    const char *ignorable; /* fnmatch pattern for the values that older nodes may ignore */
+    size_t after; /* if the path ends at a list: the number of elements that older nodes accept */
+    const char
+        *with; /* the path of a message or a true boolean that must be set as well, or NULL */
+} features[] = {
+    {"0.2.0", "Backend", "allowNamespaces", NULL},
+    {"0.2.0", "Backend", "endpoints.backup", NULL},
+    {"0.2.0", "Backend", "healthCheck.host", "*_*"},
+    {"0.2.0", "Backend", "healthCheck.service", NULL},
+    {"0.2.0", "Backend", "healthCheck.type", "Grpc"},
+    {"0.2.0", "Backend", "limits.requestsPerEndpoint", NULL},
+    {"0.2.0", "Backend", "orderedBackups", NULL},
+    {"0.2.0", "Backend", "protocol", "Http2"},
+    {"0.2.0", "Backend", "tls.clientCertificate", LONG_LABEL},
+    {"0.2.0", "Backend", "tls.serverName", "*_*"},
+    {"0.2.0", "Endpoint", "address", "*_*"}, /* includes SRV names */
+    {"0.2.0", "Endpoint", "backend", LONG_NAME},
+    {"0.2.0", "Endpoint", "backup", NULL},
+    {"0.2.0", "Listener", "", NULL},
+    {"0.2.0", "Namespace", "endpointPolicy", NULL},
+    {"0.2.0", "Route", "auth", NULL},
+    {"0.2.0", "Route", "compression", NULL},
+    {"0.2.0", "Route", "cors.allowOrigins", "*_*"},
+    {"0.2.0", "Route", "cors.allowOrigins", "*://[*].*:*"}, /* a wildcard with a port */
+    {"0.2.0", "Route", "headers.request.value", "*%{cert.*"},
+    {"0.2.0", "Route", "headers.response.value", "*%{cert.*"},
+    {"0.2.0", "Route", "host", "*_*"},
+    {"0.2.0", "Route", "host", "[*]"},
+    {"0.2.0", "Route", "host", "[*][*].*"},
+    {"0.2.0", "Route", "listeners", NULL},
+    {"0.2.0", "Route", "match", NULL},
+    {"0.2.0", "Route", "mirrors", NULL},
+    {"0.2.0", "Route", "pathType", "Regex"},
+    {"0.2.0", "Route", "pathType", "StringPrefix"},
+    {"0.2.0", "Route", "priority", NULL},
+    {"0.2.0", "Route", "rateLimit.scope", "Cluster"},
+    {"0.2.0", "Route", "redirect.host", "*_*"},
+    {"0.2.0", "Route", "respond", NULL},
+    {"0.2.0", "Route", "rewrite.cookiePath", NULL},
+    {"0.2.0", "Route", "rewrite.host", "*_*"},
+    {"0.2.0", "Route", "rewrite.location", NULL},
+    {"0.2.0", "Route", "rewrite.responses", NULL},
+    {"0.2.0", "Route", "tls.acme", NULL},
+    {"0.2.0", "Route", "tls.certificate", LONG_LABEL},
+    {"0.2.0", "Route", "shareHost", NULL},
+    {"0.2.0", "Route", "tls.http2", NULL},
+    {"0.2.0", "Route", "tls.serverName", "*_*"},
+    {"0.2.0", "Route", "to.backend", LONG_NAME},
+    {"0.2.0", "Route", "to.namespace", NULL},
+    {"0.2.0", "Route", "to.respond", NULL},
+    {"0.2.0", "Settings", "acme", NULL},
+    {"0.2.0", "Settings", "admission.allowedDomains", NULL},
+    {"0.2.0", "Settings", "admission.deniedDomains", NULL},
+    {"0.2.0", "Settings", "admission.wildcards", NULL},
+    {"0.2.0", "Settings", "admission.wildcardOwnsSubdomains", NULL},
+    {"0.2.0", "Settings", "compression", NULL},
+    {"0.2.0", "Settings", "encryptForwarding", NULL},
+    {"0.2.0", "Settings", "endpointPolicy", NULL},
+    {"0.2.0", "Settings", "headerNameCase", NULL},
+    {"0.2.0", "Settings", "headers.request.value", "*%{cert.*"},
+    {"0.2.0", "Settings", "headers.response.value", "*%{cert.*"},
+    {"0.2.0", "Settings", "healthCheck.host", "*_*"},
+    {"0.2.0", "Settings", "healthCheck.service", NULL},
+    {"0.2.0", "Settings", "healthCheck.type", "Grpc"},
+    {"0.2.0", "Settings", "limits.http2Streams", NULL},
+    {"0.2.0", "Settings", "tls.defaultCertificate", LONG_LABEL},
+    {"0.2.0", "Settings", "requiredHsts", NULL},
+    {"0.2.0", "Shard", "domain", "*_*"},
+    {"0.2.0", "TcpRoute", "rateLimit.scope", "Cluster"},
+    {"0.2.0", "TcpRoute", "to.backend", LONG_NAME},
+    {"0.2.0", "TcpRoute", "to.namespace", NULL},
+    {"0.2.0", "TcpRoute", "to.respond", NULL},
+    {"0.2.0", "VirtualAddress", "shard", LONG_LABEL},
+    {"0.3.0", "Backend", "balance", "First"},
+    {"0.3.0", "Backend", "endpointOrder", NULL},
+    {"0.3.0", "Backend", "endpoints.healthCheck", NULL},
+    {"0.3.0", "Backend", "healthCheck.bodyPattern", NULL},
+    {"0.3.0", "Backend", "healthCheck.host", "*:*"},
+    {"0.3.0", "Backend", "healthCheck.closeOnDown", NULL, IGNORABLE},
+    {"0.3.0", "Backend", "healthCheck.startDown", NULL},
+    {"0.3.0", "Backend", "healthCheck.steps", NULL},
+    {"0.3.0", "Endpoint", "healthCheck", NULL},
+    {"0.3.0", "EndpointDrain", "", NULL, IGNORABLE}, /* endpoint_drain.h */
+    {"0.3.0", "Listener", "nonTls", NULL, IGNORABLE},
+    {"0.3.0", "Route", "aliases", NULL},
+    {"0.3.0", "Route", "auth.apiKey", NULL},
+    {"0.3.0", "Route", "auth.forward.host", "[[]*"},
+    {"0.3.0", "Route", "auth.forward.method", NULL},
+    {"0.3.0", "Route", "auth.forward.requestHeaders", NULL},
+    {"0.3.0", "Route", "auth.forward.signIn", "*%{*"},
+    {"0.3.0", "Route", "auth.forward.signInFor", NULL, IGNORABLE},
+    {"0.3.0", "Route", "auth.forward.userFrom", NULL},
+    {"0.3.0", "Route", "auth.jwt.header", NULL},
+    {"0.3.0", "Route", "auth.jwt.issuers", NULL},
+    {"0.3.0", "Route", "auth.jwt.jwksFrom.host", "[[]*"},
+    {"0.3.0", "Route", "auth.jwt.publicKeys", NULL},
+    {"0.3.0", "Route", "auth.jwt.query", NULL},
+    {"0.3.0", "Route", "auth.jwt.require", NULL},
+    {"0.3.0", "Route", "fallback", NULL, IGNORABLE},
+    {"0.3.0", "Route", "headers.request.always", NULL},
+    {"0.3.0", "Route", "headers.request.value", "*%{auth.*"},
+    {"0.3.0", "Route", "headers.response.value", "*%{auth.*"},
+    {"0.3.0", "Route", "headers.request.value", "*%{request.query.*"},
+    {"0.3.0", "Route", "headers.response.value", "*%{request.query.*"},
+    {"0.3.0", "Route", "headers.request.value", "*%{request.target}*"},
+    {"0.3.0", "Route", "headers.response.value", "*%{request.target}*"},
+    {"0.3.0", "Route", "headers.response.always", NULL, IGNORABLE},
+    {"0.3.0", "Route", "interceptErrors", NULL},
+    {"0.3.0", "Route", "match.clients", NULL},
+    {"0.3.0", "Route", "rateLimit.claim", NULL},
+    {"0.3.0", "Route", "rateLimit.exempt", NULL},
+    {"0.3.0", "Route", "rateLimit.key", "Claim"},
+    {"0.3.0", "Route", "rateLimit.key", "User"},
+    {"0.3.0", "Route", "rateLimit.responseHeaders", NULL, IGNORABLE},
+    {"0.3.0", "Route", "rateLimits", NULL},
+    {"0.3.0", "Route", "redirect.query", NULL},
+    {"0.3.0", "Route", "rewrite.cookieDomain", NULL},
+    {"0.3.0", "Route", "rewrite.host", "*:*"},
+    {"0.3.0", "Route", "rewrite.mergeSlashes", NULL},
+    {"0.3.0", "Route", "rewrite.query", NULL},
+    {"0.3.0", "Route", "sticky.header", NULL},
+    {"0.3.0", "Route", "to.headers", NULL},
+    {"0.3.0", "Settings", "balance", "First"},
+    {"0.3.0", "Settings", "headers.request.always", NULL},
+    {"0.3.0", "Settings", "headers.request.value", "*%{request.query.*"},
+    {"0.3.0", "Settings", "headers.response.value", "*%{request.query.*"},
+    {"0.3.0", "Settings", "headers.request.value", "*%{request.target}*"},
+    {"0.3.0", "Settings", "headers.response.value", "*%{request.target}*"},
+    {"0.3.0", "Settings", "headers.response.always", NULL, IGNORABLE},
+    {"0.3.0", "Settings", "healthCheck.bodyPattern", NULL},
+    {"0.3.0", "Settings", "healthCheck.host", "*:*"},
+    {"0.3.0", "Settings", "healthCheck.closeOnDown", NULL, IGNORABLE},
+    {"0.3.0", "Settings", "healthCheck.startDown", NULL},
+    {"0.3.0", "Settings", "healthCheck.steps", NULL},
+    {"0.3.0", "Settings", "mergeSlashes", NULL},
+    {"0.3.0", "Settings", "tls.nonTls", NULL, IGNORABLE},
+    {"0.3.0", "TcpRoute", "addresses", NULL},
+    {"0.3.0", "TcpRoute", "nonTls", NULL},
+    {"0.3.0", "TcpRoute", "rateLimit.claim", NULL},
+    {"0.3.0", "TcpRoute", "rateLimit.exempt", NULL},
+    {"0.3.0", "TcpRoute", "rateLimit.key", "Claim"},
+    {"0.3.0", "TcpRoute", "rateLimit.key", "User"},
+    {"0.3.0", "TcpRoute", "rateLimit.responseHeaders", NULL},
+    {"0.3.0", "TcpRoute", "rateLimits", NULL},
+    {"0.3.0", "TcpRoute", "tls", NULL},
+    {"0.3.0", "TcpRoute", "to.headers", NULL},
+    /* A name with a final dot. Version 0.2 sends such an Endpoint no traffic. */
+    {"0.3.0", "Endpoint", "address", "*.:*", IGNORABLE},
+    {"0.3.0", "Endpoint", "address", "*.", IGNORABLE},
+    /* EdDSA. Version 0.2 accepts a set that also has an RSA or EC key, and uses only those. */
+    {"0.3.0", "Route", "auth.jwt.jwks", "*\"OKP\"*", "*\"[ny]\"*"},
+    {"0.3.0", "Route", "cors.allowOrigins", "*.:*"},
+    {"0.3.0", "Route", "tls.alpn", NULL},
+    {"0.3.0", "Settings", "blockCrashingRoutes", NULL, IGNORABLE},
+    {"0.3.0", "Settings", "forgetDeadMembersAfter", NULL, IGNORABLE},
+    {"0.3.0", "Backend", "denyLocalAddresses", NULL},
+    {"0.3.0", "Backend", "endpoints.zone", NULL, IGNORABLE},
+    {"0.3.0", "Backend", "preferZone", NULL, IGNORABLE},
+    {"0.3.0", "Endpoint", "zone", NULL, IGNORABLE},
+    {"0.3.0", "Backend", "limits.scope", NULL, "Node"},
+    {"0.3.0", "VirtualAddress", "detectionTime", NULL, IGNORABLE},
+    {"0.3.0", "VirtualAddress", "mode", NULL, "Failover"},
+    {"0.3.0", "Backend", "tls.ciphers", NULL},
+    {"0.3.0", "Backend", "tls.subjectAltNames", NULL},
+    {"0.3.0", "Backend", "tls.verifyDepth", NULL},
+    {"0.3.0", "Listener", "strictSni", NULL, IGNORABLE},
+    {"0.3.0", "Route", "auth.exempt", NULL},
+    {"0.3.0", "Route", "errorBackend", NULL},
+    {"0.3.0", "Route", "headers.request.action", "SetIfAbsent"},
+    {"0.3.0", "Route", "headers.request.omitEmpty", NULL},
+    {"0.3.0", "Route", "headers.response.action", "SetIfAbsent"},
+    {"0.3.0", "Route", "headers.response.omitEmpty", NULL},
+    {"0.3.0", "Route", "headers.request.value", "*%{cert.verify}*"},
+    {"0.3.0", "Route", "headers.request.value", "*%{cert.presented.*"},
+    {"0.3.0", "Route", "headers.response.value", "*%{cert.verify}*"},
+    {"0.3.0", "Route", "headers.response.value", "*%{cert.presented.*"},
+    {"0.3.0", "Settings", "headers.request.value", "*%{cert.verify}*"},
+    {"0.3.0", "Settings", "headers.request.value", "*%{cert.presented.*"},
+    {"0.3.0", "Settings", "headers.response.value", "*%{cert.verify}*"},
+    {"0.3.0", "Settings", "headers.response.value", "*%{cert.presented.*"},
+    {"0.3.0", "Route", "tls.clientAuth.policy", "Unverified"},
+    {"0.3.0", "Route", "tls.clientAuth.subjectPattern", NULL},
+    {"0.3.0", "Route", "tls.clientAuth.verifyDepth", NULL},
+    {"0.3.0", "Route", "tls.connectionGroup", NULL, IGNORABLE},
+    {"0.3.0", "Route", "to.keepShare", NULL, IGNORABLE},
+    {"0.3.0", "TcpRoute", "to.keepShare", NULL, IGNORABLE},
+    {"0.3.0", "Route", "tls.redirectPort", NULL, IGNORABLE},
+    {"0.3.0", "Route", "tls.termination", "Stream"},
+    {"0.3.0", "Settings", "headers.request.action", "SetIfAbsent"},
+    {"0.3.0", "Settings", "headers.request.omitEmpty", NULL},
+    {"0.3.0", "Settings", "headers.response.action", "SetIfAbsent"},
+    {"0.3.0", "Settings", "headers.response.omitEmpty", NULL},
+    {"0.3.0", "Settings", "tls.clientAuth.policy", "Unverified"},
+    {"0.3.0", "Settings", "tls.clientAuth.subjectPattern", NULL},
+    {"0.3.0", "Settings", "tls.clientAuth.verifyDepth", NULL},
+    {"0.3.0", "Route", "retries.backoff", NULL, IGNORABLE},
+    {"0.3.0", "Settings", "retries.backoff", NULL, IGNORABLE},
+    {"0.3.0", "TcpRoute", "retries.backoff", NULL, IGNORABLE},
+    {"0.3.0", "Route", "to.rewrite", NULL},
+    {"0.3.0", "TcpRoute", "to.rewrite", NULL},
+    {"0.3.0", "Route", "cors.allowOrigins", "*[*][*]*"},
+    {"0.3.0", "Route", "cors.exposeHeaders", "[*][*]", IGNORABLE},
+    {"0.3.0", "Route", "cors.maxAge", "1d?*"}, /* these three: more than one day */
+    {"0.3.0", "Route", "cors.maxAge", "[2-9]d*"},
+    {"0.3.0", "Route", "cors.maxAge", "??*d*"},
+    {"0.3.0", "Route", "pathForm", NULL},
+    {"0.3.0", "Route", "dropUnusualHeaders", NULL},
+    {"0.3.0", "Route", "upgrades", NULL},
+    {"0.3.0", "Route", "clientAddress", NULL},
+    {"0.3.0", "Route", "match.paths", NULL},
+    {"0.3.0", "Route", "match.values", NULL},
+    {"0.3.0", "Route", "respond.close", NULL},
+    {"0.3.0", "Route", "to.respond.close", NULL},
+    {"0.3.0", "Route", "redirect.url", NULL},
+    {"0.3.0", "Route", "redirect.keepQuery", NULL},
+    {"0.3.0", "Route", "headers.request", NULL, .after = 20},
+    {"0.3.0", "Route", "headers.request.name", COOKIE},
+    {"0.3.0", "Route", "headers.request.value", "*%{request.cookie.*"},
+    {"0.3.0", "Route", "headers.request.value", "*%{request.lastValue.*"},
+    {"0.3.0", "Route", "headers.request.value", "*%{request.header.*:[lnw]*}*"},
+    {"0.3.0", "Route", "headers.request.value", "*%{tls.serverName}*"},
+    {"0.3.0", "Route", "headers.request.value", "*%{forwardedFor}*"},
+    {"0.3.0", "Route", "headers.response", NULL, .after = 20},
+    {"0.3.0", "Route", "headers.response.name", "[Ss][Ee][Tt]-" COOKIE},
+    {"0.3.0", "Route", "headers.response.value", "*%{request.cookie.*"},
+    {"0.3.0", "Route", "headers.response.value", "*%{request.lastValue.*"},
+    {"0.3.0", "Route", "headers.response.value", "*%{request.header.*:[lnw]*}*"},
+    {"0.3.0", "Route", "headers.response.value", "*%{tls.serverName}*"},
+    {"0.3.0", "Route", "headers.response.value", "*%{forwardedFor}*"},
+    {"0.3.0", "Settings", "headers.request", NULL, .after = 20},
+    {"0.3.0", "Settings", "headers.request.name", COOKIE},
+    {"0.3.0", "Settings", "headers.request.value", "*%{request.cookie.*"},
+    {"0.3.0", "Settings", "headers.request.value", "*%{request.lastValue.*"},
+    {"0.3.0", "Settings", "headers.request.value", "*%{request.header.*:[lnw]*}*"},
+    {"0.3.0", "Settings", "headers.request.value", "*%{tls.serverName}*"},
+    {"0.3.0", "Settings", "headers.request.value", "*%{forwardedFor}*"},
+    {"0.3.0", "Settings", "headers.response", NULL, .after = 20},
+    {"0.3.0", "Settings", "headers.response.name", "[Ss][Ee][Tt]-" COOKIE},
+    {"0.3.0", "Settings", "headers.response.value", "*%{request.cookie.*"},
+    {"0.3.0", "Settings", "headers.response.value", "*%{request.lastValue.*"},
+    {"0.3.0", "Settings", "headers.response.value", "*%{request.header.*:[lnw]*}*"},
+    {"0.3.0", "Settings", "headers.response.value", "*%{tls.serverName}*"},
+    {"0.3.0", "Settings", "headers.response.value", "*%{forwardedFor}*"},
+    {"0.3.0", "Route", "rewrite.host", "*%{*"},
+    {"0.3.0", "Route", "rewrite.location.replace", "*%{*"},
+    {"0.3.0", "Route", "headers.request.statuses", NULL},
+    {"0.3.0", "Route", "headers.response.statuses", NULL},
+    {"0.3.0", "Route", "rateLimit.status", NULL},
+    {"0.3.0", "Route", "rateLimit.group", NULL},
+    {"0.3.0", "Route", "rateLimit.header", "*:nginx"},
+    {"0.3.0", "TcpRoute", "proxyProtocol", NULL},
+    {"0.3.0", "TcpRoute", "allowPeers", NULL},
+    {"0.3.0", "TcpRoute", "denyPeers", NULL},
+    {"0.3.0", "TcpRoute", "rateLimit.status", NULL},
+    {"0.3.0", "TcpRoute", "rateLimit.group", NULL},
+    {"0.3.0", "TcpRoute", "to.respond.close", NULL},
+    {"0.3.0", "Listener", "allowPeers", NULL},
+    {"0.3.0", "Listener", "denyPeers", NULL},
+    {"0.3.0", "Settings", "headers.request.statuses", NULL},
+    {"0.3.0", "Settings", "headers.response.statuses", NULL},
+    {"0.3.0", "Route", "auth.oidc", NULL},
+    {"0.3.0", "Route", "waf", NULL},
+    {"0.3.0", "Backend", "wafOnly", NULL},
+    {"0.3.0", "Route", "tracing", NULL, IGNORABLE},
+    {"0.3.0", "Settings", "tracing", NULL, IGNORABLE},
+    {"0.3.0", "Route", "cache", NULL, IGNORABLE},
+    {"0.3.0", "Settings", "cache", NULL, IGNORABLE},
+    {"0.3.0", "Namespace", "cacheBytes", NULL, IGNORABLE},
+    {"0.3.0", "Route", "headers.request.value", "*%{trace.id}*"},
+    {"0.3.0", "Route", "headers.response.value", "*%{trace.id}*"},
+    {"0.3.0", "Settings", "headers.request.value", "*%{trace.id}*"},
+    {"0.3.0", "Settings", "headers.response.value", "*%{trace.id}*"},
+    {"0.3.0", "Route", "host", "[*].*", .with = "tls.acme"},
+    {"0.3.0", "Settings", "acme.challenge", "Dns01", IGNORABLE},
+    {"0.3.0", "Settings", "acme.dns", NULL, IGNORABLE},
+    {"0.3.0", "Route", "tls.http3", NULL, IGNORABLE},
+    {"0.3.0", "Settings", "tls.http3", NULL, IGNORABLE},
+    {"0.3.0", "Backend", "protocol", "Udp"},
+    {"0.3.0", "UdpRoute", "", NULL, IGNORABLE},       /* older nodes never read its rows */
+    {"0.4.0", "Route", "cache", NULL, .with = "waf"}, /* the combination crashes 0.3 */
+    {"0.4.0", "Route", "cache.purgeFrom", NULL},
+    {"0.4.0", "Route", "cache.tagHeader", NULL},
+    {"0.4.0", "Route", "auth.oidc.discoveryUrl", NULL},
+    {"0.4.0", "Route", "auth.oidc.logoutUrl", NULL},
+    {"0.4.0", "Route", "auth.oidc.emailDomains", NULL},
+    {"0.4.0", "Route", "auth.oidc.refreshWithScope", NULL},
+    {"0.4.0", "Route", "waf.allowMethods", NULL},
+    {"0.4.0", "Route", "waf.allowContentTypes", NULL},
+    {"0.4.0", "Route", "waf.exclusions.variables", "*:*[!][a-zA-Z0-9_.-]*"},
+};
+
+bool version_is_older(const char *version, const char *other)
+{
+    return strverscmp(version, other) < 0;
+}
+
+/* Returns the first value at `path` that matches the pattern and differs from the stored one. */
+static const json_t *find_new_use(const json_t *value, const json_t *stored, const char *path,
+                                  const struct feature *feature)
+{
+    if (value == NULL || json_equal(value, stored)) {
+        return NULL;
+    }
+    if (json_is_array(value)) {
+        const json_t *use = NULL;
+        for (size_t i = path[0] == '\0' ? feature->after : 0;
+             i < json_array_size(value) && use == NULL; i++) {
+            use = find_new_use(json_array_get(value, i), json_array_get(stored, i), path, feature);
+        }
+        return use;
+    }
+    if (path[0] == '\0') {
+        const char *text = json_string_value(value);
+        const char *pattern = feature->pattern;
+        return pattern == NULL || (text != NULL && fnmatch(pattern, text, 0) == 0) ? value : NULL;
+    }
+    char name[JSON_NAME_MAX];
+    size_t len = strcspn(path, ".");
+    (void)snprintf(name, sizeof(name), "%.*s", (int)len, path);
+    return find_new_use(json_object_get(value, name), json_object_get(stored, name),
+                        path + len + (path[len] == '.'), feature);
+}
+
+static json_t *spec_to_json(const ProtobufCMessage *message)
+{
+    const struct object_message *object = (const void *)message;
+    return object != NULL && object->spec != NULL ? message_to_json(object->spec) : NULL;
+}
+
+static const json_t *if_applicable(const json_t *spec, const struct feature *feature)
+{
+    const json_t *other = feature->with != NULL ? value_at(spec, feature->with) : json_true();
+    return json_is_true(other) || json_is_object(other) ? spec : NULL;
+}
+
+static void report(const struct feature *feature, const json_t *use,
+                   const struct member_version *member, struct faults *faults)
+{
+    char value[96] = "";
+    if (feature->pattern != NULL) {
+        (void)snprintf(value, sizeof(value), "\"%.80s\" ", json_string_value(use));
+    } else if (feature->after != 0) {
+        (void)snprintf(value, sizeof(value), "a list of more than %zu elements ", feature->after);
+    } else if (feature->with != NULL) {
+        (void)snprintf(value, sizeof(value), "together with %s ", feature->with);
+    }
+    fault_field(faults, feature->path[0] != '\0' ? feature->path : NULL,
+                "%srequires Skein %s, but member %s runs %s; upgrade that member first", value,
+                feature->since, member->name, member->version);
+}
+
+static void check_new_name(const struct kind *kind, const ProtobufCMessage *message,
+                           const struct member_version *member, struct faults *faults)
+{
+    const struct object_message *object = (const void *)message;
+    const char *pattern = kind->descriptor == &skein__backend__descriptor ? LONG_NAME : LONG_LABEL;
+    if (object != NULL && object->metadata != NULL &&
+        kind->descriptor != &skein__endpoint__descriptor &&
+        version_is_older(member->version, "0.2.0") &&
+        fnmatch(pattern, object->metadata->name, 0) == 0) {
+        fault_add(faults,
+                  "a metadata.name of this length requires Skein 0.2.0, but member %s runs %s; "
+                  "upgrade that member first",
+                  member->name, member->version);
+    }
+}
+
+void object_check_features(const struct kind *kind, const ProtobufCMessage *message,
+                           const ProtobufCMessage *stored, const struct member_version *member,
+                           struct faults *faults)
+{
+    json_t *spec = NULL;
+    json_t *stored_spec = NULL;
+    if (stored == NULL) {
+        check_new_name(kind, message, member, faults);
+    }
+    for (size_t i = 0; i < ARRAY_LEN(features); i++) {
+        const struct feature *feature = &features[i];
+        if (strcmp(feature->kind, kind->name) != 0 ||
+            !version_is_older(member->version, feature->since)) {
+            continue;
+        }
+        spec = spec != NULL ? spec : spec_to_json(message);
+        stored_spec = stored_spec != NULL ? stored_spec : spec_to_json(stored);
+        const json_t *use =
+            find_new_use(if_applicable(spec, feature), if_applicable(stored_spec, feature),
+                         feature->path, feature);
+        if (use != NULL) {
+            report(feature, use, member, faults);
+        }
+    }
+    json_decref(spec);
+    json_decref(stored_spec);
+}
+
+/* ---- the requirement of a stored object ---- */
+
+static void require(const struct feature *feature, const char *text, struct requirement *need)
+{
+    if (feature->pattern != NULL && fnmatch(feature->pattern, text, 0) != 0) {
+        return;
+    }
+    need->version = need->version != NULL ? need->version : BASELINE;
+    if (feature->ignorable != NULL && fnmatch(feature->ignorable, text, 0) == 0) {
+        return;
+    }
+    need->locks_out = true;
+    if (version_is_older(need->version, feature->since)) {
+        need->version = feature->since;
+    }
+    if (strncmp(feature->path, "path", strlen("path")) == 0) {
+        need->extent = EXTENT_HOST;
+    } else if (strncmp(feature->path, "match", strlen("match")) == 0) {
+        need->extent = MAX(need->extent, EXTENT_PATH);
+    }
+}
+
+/* Follows `path` in the message itself, because building JSON for each write would be slow. */
+static void require_uses(const struct feature *feature, const ProtobufCMessage *message,
+                         const char *path, struct requirement *need)
+{
+    size_t len = strcspn(path, ".");
+    const ProtobufCFieldDescriptor *field = json_find_field(message->descriptor, path, len);
+    size_t count = 0;
+    const void *values = field != NULL ? message_field_values(message, field, &count) : NULL;
+    for (size_t i = path[len] == '\0' ? feature->after : 0; i < count; i++) {
+        const char *text = "";
+        char duration[DURATION_TEXT_MAX];
+        if (field->type == PROTOBUF_C_TYPE_STRING) {
+            text = ((const char *const *)values)[i];
+        } else if (field->descriptor == &skein__duration__descriptor) {
+            text = duration_format(((const Skein__Duration *const *)values)[i]->ms, duration);
+        } else if (field->type == PROTOBUF_C_TYPE_ENUM) {
+            const ProtobufCEnumValue *value =
+                protobuf_c_enum_descriptor_get_value(field->descriptor, ((const int *)values)[i]);
+            text = value != NULL ? value->name : "";
+        }
+        if (path[len] == '\0') {
+            require(feature, text, need);
+        } else if (field->type == PROTOBUF_C_TYPE_MESSAGE) {
+            require_uses(feature, ((ProtobufCMessage *const *)values)[i], path + len + 1, need);
+        }
+    }
+}
+
+static bool is_set_at(const ProtobufCMessage *message, const char *path)
+{
+    size_t len = strcspn(path, ".");
+    const ProtobufCFieldDescriptor *field = json_find_field(message->descriptor, path, len);
+    size_t count = 0;
+    const void *values = field != NULL ? message_field_values(message, field, &count) : NULL;
+    if (count == 0) {
+        return false;
+    }
+    if (path[len] == '\0') {
+        return field->type == PROTOBUF_C_TYPE_MESSAGE || *(const protobuf_c_boolean *)values != 0;
+    }
+    return is_set_at(*(ProtobufCMessage *const *)values, path + len + 1);
+}
+
+struct requirement object_requirement(const struct kind *kind, const ProtobufCMessage *message)
+{
+    const ProtobufCMessage *spec = ((const struct object_message *)(const void *)message)->spec;
+    struct requirement need = {0};
+    for (size_t i = 0; spec != NULL && i < ARRAY_LEN(features); i++) {
+        const struct feature *feature = &features[i];
+        if (strcmp(feature->kind, kind->name) == 0 && version_is_older(BASELINE, feature->since) &&
+            (feature->with == NULL || is_set_at(spec, feature->with))) {
+            require_uses(feature, spec, feature->path, &need);
+        }
+    }
+    return need;
+}

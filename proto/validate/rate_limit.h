@@ -1,0 +1,27 @@
+/*
+ * The defaults of a RateLimit and the size of `rateLimits`, for validation and the data plane.
+ */
+#ifndef SKEIN_PROTO_VALIDATE_RATE_LIMIT_H
+#define SKEIN_PROTO_VALIDATE_RATE_LIMIT_H
+
+#include "node/base/defs.h"
+#include "proto/objects.pb-c.h"
+
+enum { RATE_LIMIT_LIST_MAX = 8 };
+
+static inline uint32_t rate_limit_window_ms(const Skein__RateLimit *limit)
+{
+    return limit->window != NULL ? (uint32_t)limit->window->ms : 1000;
+}
+
+static inline uint16_t rate_limit_status(const Skein__RateLimit *limit)
+{
+    return limit->has_status ? (uint16_t)limit->status : 429;
+}
+
+static inline bool rate_limit_is_cluster_wide(const Skein__RateLimit *limit)
+{
+    return limit->has_scope && limit->scope == SKEIN__RATE_LIMIT__SCOPE__Cluster;
+}
+
+#endif
