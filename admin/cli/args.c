@@ -3,7 +3,7 @@
  */
 #include "admin/cli/args.h"
 
-#include "admin/cli/hints/kubectl.h"
+#include "admin/cli/kubectl.h"
 #include "node/base/reference.h"
 #include "proto/codec/near.h"
 #include "proto/codec/scalar.h"

@@ -3,8 +3,8 @@
  */
 #include "admin/cli/cli.h"
 
-#include "admin/cli/context/context.h"
-#include "admin/cli/hints/kubectl.h"
+#include "admin/cli/context.h"
+#include "admin/cli/kubectl.h"
 #include "admin/cli/table.h"
 #include "admin/cli/terminal.h"
 #include "node/base/mem.h"

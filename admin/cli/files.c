@@ -6,7 +6,7 @@
  */
 #include "admin/cli/cli.h"
 
-#include "admin/cli/context/context.h"
+#include "admin/cli/context.h"
 #include "node/base/atomic_file.h"
 #include "node/base/file_read.h"
 #include "node/base/mem.h"

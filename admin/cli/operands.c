@@ -4,7 +4,7 @@
  */
 #include "admin/cli/cli.h"
 
-#include "admin/cli/context/context.h"
+#include "admin/cli/context.h"
 #include "node/base/mem.h"
 
 #include <stdlib.h>

@@ -4,7 +4,7 @@
  */
 #include "admin/kube/controller.h"
 
-#include "admin/import/kube_zone.h"
+#include "admin/import/kube/kube_zone.h"
 #include "admin/kube/http3_setting.h"
 #include "admin/kube/lease.h"
 #include "admin/kube/reports.h"

@@ -3,7 +3,7 @@
  */
 #include "admin/kube/holds.h"
 
-#include "admin/import/kube_retained.h"
+#include "admin/import/kube/kube_retained.h"
 #include "admin/kube/ledger.h"
 
 #include <inttypes.h>

@@ -8,7 +8,7 @@
 #ifndef SKEIN_ADMIN_KUBE_HOLDS_H
 #define SKEIN_ADMIN_KUBE_HOLDS_H
 
-#include "admin/import/kube_model.h"
+#include "admin/import/kube/kube_model.h"
 
 struct entry;
 struct ledger;

@@ -4,7 +4,7 @@
 #ifndef SKEIN_ADMIN_KUBE_OPTIONS_H
 #define SKEIN_ADMIN_KUBE_OPTIONS_H
 
-#include "admin/import/kube_model.h"
+#include "admin/import/kube/kube_model.h"
 #include "node/base/errors.h"
 
 enum { OPTION_REPEATS_MAX = 64 };

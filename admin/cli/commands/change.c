@@ -1,0 +1,105 @@
+/*
+ * Reads and writes objects for edit, patch and endpoint.
+ */
+#include "admin/cli/commands/change.h"
+
+#include "admin/server/show.h"
+#include "node/base/mem.h"
+#include "proto/codec/json.h"
+#include "proto/codec/json_path.h"
+
+#include <string.h>
+
+static bool is_settings(const struct kind *kind)
+{
+    return kind->descriptor == &skein__settings__descriptor;
+}
+
+const struct kind *change_kind(struct cli *cli)
+{
+    struct args *args = &cli->args;
+    const struct kind *kind = cli_kind(cli, args->words[1]);
+    if (kind != NULL && kind_is_token(kind)) {
+        (void)cli_fail(cli, CLI_USAGE, "a Token cannot be changed; create another, and revoke it");
+        return NULL;
+    }
+    if (kind != NULL && args->word_count == 2 && !is_settings(kind)) {
+        (void)cli_fail_usage(cli);
+        return NULL;
+    }
+    if (args->word_count == 2) {
+        args->words[args->word_count++] = "default";
+    }
+    return kind;
+}
+
+/* Settings, members and namespaces exist before anyone writes an object for them. */
+static int check_implicit(struct cli *cli, const struct kind *kind, const char *name)
+{
+    bool is_node = kind->descriptor == &skein__node__descriptor;
+    bool found = !is_node && strcmp(name, "default") == 0;
+    json_t *response = NULL;
+    int code = found || is_settings(kind)
+                   ? CLI_OK
+                   : cli_get(cli, is_node ? "/v1/cluster" : "/v1/totals", &response);
+    const json_t *list = json_object_get(response, is_node ? "members" : "namespaces");
+    for (size_t i = 0; i < json_array_size(list); i++) {
+        const json_t *item = json_array_get(list, i);
+        found |= strcmp(is_node ? text_at(item, "name") : text_of(item), name) == 0;
+    }
+    json_decref(response);
+    return code != CLI_OK || found
+               ? code
+               : cli_fail(cli, CLI_REFUSED, "there is no %s \"%s\"", kind->name, name);
+}
+
+int change_fetch(struct cli *cli, const struct kind *kind, const char *name, json_t **ret_object)
+{
+    struct buf path;
+    buf_init(&path, CHANGE_PATH_BYTES_MAX);
+    cli_object_path(cli, kind, cli_namespace(cli), name, &path);
+    const struct request request = {.method = "GET", .path = path.data};
+    bool is_missing = false;
+    bool may_be_implicit = is_settings(kind) || kind->descriptor == &skein__node__descriptor ||
+                           kind->descriptor == &skein__namespace__descriptor;
+    enum output_form form = cli->args.output;
+    cli->args.output = OUTPUT_JSON; /* for text output, line breaks in values would be escaped */
+    int code = cli_call(cli, &request, ret_object, may_be_implicit ? &is_missing : NULL);
+    cli->args.output = form;
+    code = is_missing ? check_implicit(cli, kind, name) : code;
+    if (is_missing && code == CLI_OK) {
+        *ret_object =
+            json_pack("{s:s, s:{s:s}, s:{}}", "kind", kind->name, "metadata", "name", name, "spec");
+    }
+    buf_deinit(&path);
+    return code;
+}
+
+int change_write(struct cli *cli, const json_t *documents, enum change_mode mode)
+{
+    static const char *const paths[] = {
+        [CHANGE_UPDATE] = "/v1/apply?checkVersions=true",
+        [CHANGE_CREATE] = "/v1/apply?ifLabels=absent,!absent", /* no stored object matches it */
+        [CHANGE_DELETE] = "/v1/apply?delete=true",
+    };
+    struct buf path;
+    buf_init(&path, CHANGE_PATH_BYTES_MAX);
+    (void)buf_puts(&path, paths[mode]);
+    cli_put_write_query(cli, &path);
+    char *body = json_text(documents, 0);
+    const struct request request = client_post_json(path.data, body);
+    bool dry_run = (cli->args.given & OPTION_DRY_RUN) != 0;
+    json_t *response = NULL;
+    json_decref(cli->problem);
+    cli->problem = NULL;
+    int code = cli_write(cli, &request, dry_run, &response);
+    if (response != NULL) {
+        (void)cli_print_items(cli, response, dry_run, false);
+        cli->has_written = !dry_run;
+        code = cli_check_wait(cli, response);
+    }
+    json_decref(response);
+    mem_free(body);
+    buf_deinit(&path);
+    return code;
+}

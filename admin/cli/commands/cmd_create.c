@@ -1,0 +1,476 @@
+/*
+ * expose and create: common objects without a manifest. The node validates them as it does for
+ * apply. An existing object is read first and keeps the fields that the command does not state. A
+ * dry run precedes the write, so that these shortcuts do not silently change such an object.
+ */
+#include "admin/cli/commands/expose.h"
+
+#include "node/auth/password.h"
+#include "node/base/mem.h"
+#include "node/tls/crypto.h"
+#include "proto/codec/json_path.h"
+#include "proto/validate/acme.h"
+#include "proto/validate/validate.h"
+
+#include <ctype.h>
+#include <string.h>
+#include <unistd.h>
+
+enum {
+    BACKEND_NAME_MAX = 63,
+    NAME_STEM_MAX = 54,
+    PEM_FILE_BYTES_MAX = 1 << 20,
+    URL_BYTES_MAX = 16 * 1024,
+};
+
+#define OPTIONS_AUTH (OPTION_BASIC_AUTH | OPTION_HTPASSWD)
+
+static bool has_option(const struct cli *cli, option_set options)
+{
+    return (cli->args.given & options) != 0;
+}
+
+/* As cli_call for GET, but leaves the line breaks in texts, which are written back. */
+static int get_verbatim(struct cli *cli, const char *path, json_t **ret_json)
+{
+    const struct request request = {.method = "GET", .path = path};
+    enum output_form output = cli->args.output;
+    bool is_missing = false;
+    cli->args.output = OUTPUT_JSON;
+    int code = cli_call(cli, &request, ret_json, &is_missing);
+    cli->args.output = output;
+    return code;
+}
+
+int create_fetch(struct cli *cli, const char *kind, const char *name, json_t **ret_document)
+{
+    *ret_document = NULL;
+    if (!name_is_dns(cli_namespace(cli), strlen(cli_namespace(cli))) || strchr(name, '/') != NULL ||
+        !isalnum((unsigned char)name[0])) {
+        return CLI_OK; /* the write reports it */
+    }
+    struct buf path;
+    buf_init(&path, URL_BYTES_MAX);
+    cli_object_path(cli, kind_by_name(kind), cli_namespace(cli), name, &path);
+    int code = get_verbatim(cli, path.data, ret_document);
+    buf_deinit(&path);
+    if (*ret_document != NULL && json_object_get(*ret_document, "spec") == NULL) {
+        (void)json_object_set_new(*ret_document, "spec", json_object());
+    }
+    return code;
+}
+
+/* Appends the stored object to `documents`, or else a new one. *ret_spec is its spec. */
+static int add_document(struct cli *cli, json_t *documents, const char *kind, const char *name,
+                        json_t **ret_spec)
+{
+    json_t *document = NULL;
+    int code = create_fetch(cli, kind, name, &document);
+    if (code == CLI_OK && document == NULL) {
+        document = json_pack("{s:s, s:{s:s, s:s}, s:{}}", "kind", kind, "metadata", "namespace",
+                             cli_namespace(cli), "name", name, "spec");
+    }
+    if (code == CLI_OK && json_array_append_new(documents, document) != 0) {
+        code = cli_fail(cli, CLI_USAGE, "an argument is not valid UTF-8");
+    }
+    *ret_spec = json_object_get(document, "spec");
+    return code;
+}
+
+static int refuse_changes(struct cli *cli, const json_t *response)
+{
+    int code = CLI_OK;
+    size_t i;
+    json_t *item;
+    json_array_foreach(json_object_get(response, "items"), i, item)
+    {
+        if (text_at_is(item, "action", "configured") && !text_at_is(item, "kind", "Settings")) {
+            code = cli_fail(cli, CLI_REFUSED,
+                            "%s %s/%s already exists and differs; --dry-run shows the difference, "
+                            "and --force updates the object",
+                            text_at(item, "kind"), cli_namespace(cli), text_at(item, "name"));
+        }
+    }
+    return code;
+}
+
+static int write_documents(struct cli *cli, const json_t *documents, bool may_change)
+{
+    bool dry_run = has_option(cli, OPTION_DRY_RUN);
+    json_t *response = NULL;
+    int code = CLI_OK;
+    for (size_t i = 0; i < json_array_size(documents); i++) {
+        (void)json_object_del(json_array_get(documents, i), "status");
+    }
+    cli->args.given |= OPTION_CHECK_VERSIONS; /* a concurrent edit must not be overwritten */
+    if (!dry_run && (!may_change || has_option(cli, OPTIONS_ACME))) {
+        code = cli_send_documents(cli, documents, true, &response);
+        code = code != CLI_OK || may_change ? code : refuse_changes(cli, response);
+        code = code != CLI_OK || !has_option(cli, OPTIONS_ACME) ? code
+                                                                : expose_acme_check(cli, response);
+        json_decref(response);
+        response = NULL;
+    }
+    code = code != CLI_OK ? code : cli_send_documents(cli, documents, dry_run, &response);
+    if (code == CLI_OK) {
+        (void)cli_print_items(cli, response, dry_run, false);
+        code = cli_check_wait(cli, response);
+    }
+    json_decref(response);
+    return code;
+}
+
+/* ---- expose ---- */
+
+struct site {
+    char host[NAME_LONG_MAX_BYTES + 1];
+    char path[PATH_MAX_BYTES + 1];
+    json_t *endpoints;
+    char *name;
+};
+
+/* Returns the host if that is a valid name. Otherwise a digest keeps similar hosts and paths apart.
+ */
+static char *default_name(const char *host, const char *path)
+{
+    char *full = mem_printf("%s%s", strcmp(host, "*") != 0 ? host : "any-host",
+                            strcmp(path, "/") != 0 ? path : "");
+    size_t len = strlen(full);
+    if (len <= BACKEND_NAME_MAX && name_is_dns(full, len)) {
+        return full;
+    }
+    uint8_t digest[SHA256_BYTES];
+    crypto_sha256(full, len, digest);
+    for (char *c = full; *c != '\0'; c++) {
+        *c = (char)(isalnum((unsigned char)*c) ? tolower((unsigned char)*c) : '-');
+    }
+    char *name = mem_printf("%.*s-%02x%02x%02x%02x", NAME_STEM_MAX, full + strspn(full, "-"),
+                            digest[0], digest[1], digest[2], digest[3]);
+    mem_free(full);
+    return name;
+}
+
+static int read_site(struct cli *cli, struct site *site)
+{
+    const struct args *args = &cli->args;
+    struct err_info err = {0};
+    if (route_host_canonical(args->words[1], site->host, &err) != RC_OK) {
+        return cli_fail(cli, CLI_USAGE, "HOST: %s", err.text);
+    }
+    if (path_canonical(args->path != NULL ? args->path : "/", false, site->path, &err) != RC_OK) {
+        return cli_fail(cli, CLI_USAGE, "--path: %s", err.text);
+    }
+    for (size_t i = 2; i < args->word_count; i++) {
+        char address[ENDPOINT_ADDRESS_MAX];
+        if (endpoint_address_canonical(args->words[i], address, &err) != RC_OK) {
+            return cli_fail(cli, CLI_USAGE, "ADDRESS: %s", err.text);
+        }
+        (void)json_array_append_new(site->endpoints, json_pack("{s:s}", "address", address));
+    }
+    if (args->word_count == 2 && !has_option(cli, OPTION_TLS | OPTIONS_ACME | OPTIONS_AUTH)) {
+        return cli_fail_usage(cli);
+    }
+    if (args->basic_auth != NULL && args->htpasswd != NULL) {
+        return cli_fail(cli, CLI_USAGE, "give either --basic-auth or --htpasswd");
+    }
+    return args->timeout == NULL || has_option(cli, OPTIONS_ACME)
+               ? CLI_OK
+               : cli_fail(cli, CLI_USAGE, "--timeout needs --acme");
+}
+
+/* Names the only Route of the host and path, whatever created it. */
+static int find_route(struct cli *cli, struct site *site)
+{
+    struct buf url;
+    json_t *list = NULL;
+    size_t count = 0;
+    buf_init(&url, URL_BYTES_MAX);
+    (void)buf_puts(&url, "/v1/routes?limit=1000");
+    cli_put_parameter(&url, "namespace", cli_namespace(cli));
+    cli_put_parameter(&url, "search", site->host);
+    int code = cli_get(cli, url.data, &list);
+    size_t i;
+    json_t *route;
+    json_array_foreach(json_object_get(list, "items"), i, route)
+    {
+        const char *name = text_at(route, "metadata.name");
+        bool has_path = strcmp(text_at_or(route, "spec.path", "/"), site->path) == 0;
+        if (text_at_is(route, "spec.host", site->host) &&
+            (cli->args.name != NULL ? strcmp(name, cli->args.name) == 0 : has_path) &&
+            count++ == 0) {
+            site->name = mem_strdup(name);
+        }
+    }
+    json_decref(list);
+    buf_deinit(&url);
+    if (code != CLI_OK || count == 1) {
+        return code;
+    }
+    return count == 0
+               ? cli_fail(cli, CLI_REFUSED,
+                          "namespace %s has no such Route for %s%s; add an ADDRESS to create "
+                          "one, or choose another with --path or -n",
+                          cli_namespace(cli), site->host, site->path)
+               : cli_fail(cli, CLI_REFUSED, "%zu Routes serve %s%s; choose one with --name", count,
+                          site->host, site->path);
+}
+
+/* An endpoint that stays keeps its weight and state. */
+static void set_endpoints(json_t *backend, json_t *endpoints)
+{
+    const json_t *stored = json_object_get(backend, "endpoints");
+    for (size_t i = 0; i < json_array_size(endpoints); i++) {
+        for (size_t j = 0; j < json_array_size(stored); j++) {
+            if (text_at_is(json_array_get(stored, j), "address",
+                           text_at(json_array_get(endpoints, i), "address"))) {
+                (void)json_array_set(endpoints, i, json_array_get(stored, j));
+            }
+        }
+    }
+    (void)json_object_set(backend, "endpoints", endpoints);
+}
+
+/* Whether the Route has nothing but what `expose HOST ADDRESS --tls` writes. */
+static bool is_bare(const json_t *route)
+{
+    static const char *const fields[] = {"host", "path", "to", "tls"};
+    const json_t *tls = json_object_get(route, "tls");
+    size_t count = 0;
+    for (size_t i = 0; i < ARRAY_LEN(fields); i++) {
+        count += json_object_get(route, fields[i]) != NULL;
+    }
+    return count == json_object_size(route) && json_array_size(json_object_get(route, "to")) == 1 &&
+           (tls == NULL || (json_object_size(tls) == 2 && text_at_is(tls, "termination", "Edge") &&
+                            text_at_is(tls, "insecure", "Redirect")));
+}
+
+static void set_target(struct cli *cli, const struct site *site, json_t *route)
+{
+    /* Scripts state such a Route completely, and turn TLS off by leaving out --tls. */
+    if (is_bare(route) && !has_option(cli, OPTIONS_AUTH)) {
+        if (json_object_get(route, "tls") != NULL && !has_option(cli, OPTION_TLS | OPTIONS_ACME)) {
+            (void)fputs("note: the route has TLS; repeat --tls to keep it\n", cli->err);
+        }
+        (void)json_object_clear(route);
+    }
+    (void)json_object_set_new(route, "host", json_string(site->host));
+    if (json_object_size(route) == 1 || cli->args.path != NULL) {
+        if (strcmp(text_at_or(route, "path", "/"), site->path) != 0) {
+            (void)json_object_del(route, "pathType"); /* --path is a prefix */
+        }
+        (void)json_object_set_new(route, "path", json_string(site->path));
+    }
+    const json_t *targets = json_object_get(route, "to");
+    for (size_t i = 0; i < json_array_size(targets); i++) {
+        const json_t *target = json_array_get(targets, i);
+        if (text_at_is(target, "backend", site->name) &&
+            strcmp(text_at_or(target, "namespace", cli_namespace(cli)), cli_namespace(cli)) == 0) {
+            return;
+        }
+    }
+    (void)json_object_set_new(route, "to", json_pack("[{s:s}]", "backend", site->name));
+    (void)json_object_del(route, "redirect");
+    (void)json_object_del(route, "respond");
+}
+
+static void set_tls(const struct cli *cli, json_t *route)
+{
+    if (!text_at_is(route, "tls.termination", "Edge") &&
+        !text_at_is(route, "tls.termination", "Reencrypt")) {
+        json_t *kept = value_at(route, "tls.clientAuth");
+        (void)json_object_set_new(route, "tls",
+                                  json_pack("{s:s, s:s, s:O*}", "termination", "Edge", "insecure",
+                                            "Redirect", "clientAuth", kept));
+    }
+    json_t *tls = json_object_get(route, "tls");
+    if (has_option(cli, OPTION_TLS)) {
+        (void)json_object_set_new(tls, "insecure", json_string("Redirect"));
+    }
+    if (has_option(cli, OPTIONS_ACME)) {
+        (void)json_object_set_new(tls, "acme", json_true());
+        (void)json_object_del(tls, "certificate");
+    }
+}
+
+static int ask_password(struct cli *cli, struct buf *ret_text)
+{
+    buf_init(ret_text, HTPASSWD_BYTES_MAX);
+    for (int round = 0; round < 2; round++) {
+        char *typed = getpass(round == 0 ? "Password: " : "Repeat the password: ");
+        bool differs = typed == NULL || (round == 1 && strcmp(typed, ret_text->data) != 0);
+        if (typed != NULL) {
+            (void)buf_printf(ret_text, "%s", round == 0 ? typed : "");
+            mem_wipe(typed, strlen(typed));
+        }
+        if (differs) {
+            return cli_fail(cli, CLI_USAGE, "the passwords differ");
+        }
+        if (ret_text->len == 0) {
+            break;
+        }
+    }
+    return CLI_OK;
+}
+
+/* Returns the htpasswd line of --basic-auth (mem_free), or NULL after printing an error. */
+static char *hash_user(struct cli *cli, const struct buf *input)
+{
+    const char *password = input->len > 0 ? input->data : "";
+    password += strncmp(password, "\xef\xbb\xbf", 3) == 0 ? 3 : 0;
+    size_t len = strcspn(password, "\r\n");
+    const char *end = password + len + strspn(password + len, "\r\n");
+    char hash[PASSWORD_HASH_SIZE];
+    if (len == 0 || len > PASSWORD_BCRYPT_MAX || end != input->data + input->len) {
+        (void)cli_fail(cli, CLI_USAGE,
+                       "--basic-auth: the password must be one line of 1 to %d bytes",
+                       PASSWORD_BCRYPT_MAX);
+        return NULL;
+    }
+    input->data[password + len - input->data] = '\0';
+    if (!password_hash(password, hash)) {
+        (void)cli_fail(cli, CLI_REFUSED, "--basic-auth: the password could not be hashed");
+        return NULL;
+    }
+    return mem_printf("%s:%s\n", cli->args.basic_auth, hash);
+}
+
+static int read_users(struct cli *cli, json_t **ret_users)
+{
+    const char *user = cli->args.basic_auth;
+    if (user != NULL && (user[0] == '\0' || user[0] == '#' || strpbrk(user, ":\r\n") != NULL)) {
+        return cli_fail(cli, CLI_USAGE,
+                        "--basic-auth takes only a user name, because other users can read command "
+                        "lines; type the password when asked, or pipe it in");
+    }
+    struct buf input;
+    int code = user != NULL && isatty(STDIN_FILENO) == 1
+                   ? ask_password(cli, &input)
+                   : cli_read_file(cli, user != NULL ? "-" : cli->args.htpasswd, HTPASSWD_BYTES_MAX,
+                                   &input);
+    char *line = code == CLI_OK && user != NULL ? hash_user(cli, &input) : NULL;
+    if (code == CLI_OK && user != NULL && line == NULL) {
+        code = CLI_USAGE;
+    } else if (code == CLI_OK && input.len == 0) {
+        code = cli_fail(cli, CLI_USAGE, "--htpasswd: the file is empty");
+    } else if (code == CLI_OK) {
+        *ret_users = line != NULL ? json_string(line) : json_stringn(input.data, input.len);
+        code = *ret_users != NULL ? code : cli_fail(cli, CLI_USAGE, "a user name is not UTF-8");
+    }
+    mem_free(line);
+    input.wipes = true;
+    buf_deinit(&input);
+    return code;
+}
+
+static int set_auth(struct cli *cli, const struct site *site, json_t *route)
+{
+    const json_t *stored = json_object_get(route, "auth");
+    if (stored != NULL && json_array_size(site->endpoints) == 0 &&
+        !has_option(cli, OPTION_FORCE | OPTION_DRY_RUN)) {
+        return cli_fail(cli, CLI_REFUSED,
+                        "Route %s/%s already has authentication; --force replaces it and all its "
+                        "users",
+                        cli_namespace(cli), site->name);
+    }
+    json_t *users = NULL;
+    int code = read_users(cli, &users);
+    if (code == CLI_OK) {
+        json_t *basic = json_incref(json_object_get(stored, "basic"));
+        basic = basic != NULL ? basic : json_object();
+        (void)json_object_set_new(basic, "users", users);
+        (void)json_object_set_new(
+            route, "auth",
+            json_pack("{s:o, s:O*}", "basic", basic, "exempt", json_object_get(stored, "exempt")));
+    }
+    return code;
+}
+
+static int describe_site(struct cli *cli, struct site *site, json_t *documents)
+{
+    json_t *spec = NULL;
+    bool has_address = json_array_size(site->endpoints) > 0;
+    if (has_address) {
+        site->name = cli->args.name != NULL ? mem_strdup(cli->args.name)
+                                            : default_name(site->host, site->path);
+    }
+    int code = has_address ? add_document(cli, documents, "Backend", site->name, &spec)
+                           : find_route(cli, site);
+    if (code == CLI_OK && has_address) {
+        set_endpoints(spec, site->endpoints);
+    }
+    code = code != CLI_OK ? code : add_document(cli, documents, "Route", site->name, &spec);
+    if (code == CLI_OK && has_address) {
+        set_target(cli, site, spec);
+    }
+    if (code == CLI_OK && has_option(cli, OPTION_TLS | OPTIONS_ACME)) {
+        set_tls(cli, spec);
+    }
+    if (code == CLI_OK && has_option(cli, OPTIONS_ACME)) {
+        code = expose_acme_prepare(cli, site->host, documents);
+    }
+    return code == CLI_OK && has_option(cli, OPTIONS_AUTH) ? set_auth(cli, site, spec) : code;
+}
+
+int cmd_expose(struct cli *cli)
+{
+    struct site site = {.endpoints = json_array()};
+    json_t *documents = json_array();
+    int code = read_site(cli, &site);
+    code = code != CLI_OK ? code : describe_site(cli, &site, documents);
+    if (code == CLI_OK) {
+        code = write_documents(cli, documents,
+                               has_option(cli, OPTION_FORCE) || cli->args.word_count == 2);
+    }
+    if (code == CLI_OK && has_option(cli, OPTIONS_ACME) && !has_option(cli, OPTION_DRY_RUN)) {
+        code = expose_acme_wait(cli, site.host, site.name);
+    }
+    json_decref(documents);
+    json_decref(site.endpoints);
+    mem_free(site.name);
+    return code;
+}
+
+/* ---- create ---- */
+
+static int add_pem(struct cli *cli, json_t *spec, const char *field, const char *path)
+{
+    struct buf text;
+    int code = cli_read_file(cli, path, PEM_FILE_BYTES_MAX, &text);
+    if (code == CLI_OK && (strstr(text.data, "-----BEGIN ") == NULL ||
+                           json_object_set_new(spec, field, json_string(text.data)) != 0)) {
+        code = cli_fail(cli, CLI_USAGE,
+                        "%s is not a PEM file; convert DER or PKCS #12 with openssl first", path);
+    }
+    text.wipes = true;
+    buf_deinit(&text);
+    return code;
+}
+
+int cmd_create(struct cli *cli)
+{
+    struct args *args = &cli->args;
+    if (args->cert == NULL || args->key == NULL) {
+        return cli_fail_usage(cli);
+    }
+    json_t *pair = json_object();
+    json_t *documents = json_array();
+    json_t *spec = NULL;
+    int code = add_pem(cli, pair, "chain", args->cert);
+    code = code != CLI_OK ? code : add_pem(cli, pair, "key", args->key);
+    /* In every other command, --cert and --key are the credentials of the connection. */
+    args->cert = args->client_cert;
+    args->key = args->client_key;
+    code =
+        code != CLI_OK ? code : add_document(cli, documents, "Certificate", args->words[2], &spec);
+    if (code == CLI_OK) {
+        /* The OCSP response, the other pairs and the mark of ACME belong to the old certificate. */
+        (void)json_object_clear(spec);
+        (void)json_object_update(spec, pair);
+        (void)json_object_del(value_at(json_array_get(documents, 0), "metadata.annotations"),
+                              ACME_ANNOTATION);
+        code = write_documents(cli, documents, has_option(cli, OPTION_FORCE));
+    }
+    json_decref(documents);
+    json_decref(pair);
+    return code;
+}

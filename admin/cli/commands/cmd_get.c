@@ -1,0 +1,498 @@
+/*
+ * get: objects as a table, JSON or YAML.
+ */
+#include "admin/cli/commands/cmd_get.h"
+
+#include "admin/cli/table.h"
+#include "node/base/mem.h"
+#include "node/base/timesrc.h"
+#include "proto/codec/json_path.h"
+#include "proto/validate/port_route.h"
+
+#include <ctype.h>
+#include <string.h>
+
+enum { PATH_BYTES_MAX = 16 * 1024, CELL_BYTES_MAX = 4096 };
+
+/* Nodes and namespaces exist without a stored object. A node before 0.3 cannot list those. */
+static int ask_for_implicit(struct cli *cli, const struct kind *kind, struct buf *path)
+{
+    if (kind->descriptor != &skein__node__descriptor &&
+        kind->descriptor != &skein__namespace__descriptor) {
+        return CLI_OK;
+    }
+    json_t *index;
+    int code = cli_get(cli, "/v1", &index);
+    if (strverscmp(text_at(index, "version"), "0.3") >= 0) {
+        cli_put_parameter(path, "implicit", "true");
+    } else if (code == CLI_OK) {
+        fprintf(cli->err,
+                "skeinctl: warning: this node has version %s and shows only the %s that have a "
+                "stored object\n",
+                text_at(index, "version"), kind->plural);
+    }
+    json_decref(index);
+    return code;
+}
+
+int cli_get_named(struct cli *cli, const struct kind *kind, const char *name, json_t **ret_object)
+{
+    struct buf path;
+    json_t *list = NULL;
+    *ret_object = NULL;
+    buf_init(&path, PATH_BYTES_MAX);
+    (void)buf_printf(&path, "/v1/%s", kind->plural);
+    int code = ask_for_implicit(cli, kind, &path);
+    if (strchr(path.data, '?') != NULL) {
+        cli_put_parameter(&path, "search", name);
+        code = cli_get(cli, path.data, &list);
+    }
+    size_t i;
+    json_t *item;
+    json_array_foreach(json_object_get(list, "items"), i, item)
+    {
+        if (*ret_object == NULL && text_at_is(item, "metadata.name", name)) {
+            *ret_object = json_incref(item);
+        }
+    }
+    json_decref(list);
+    if (code == CLI_OK && *ret_object == NULL) {
+        buf_reset(&path);
+        cli_object_path(cli, kind, cli_namespace(cli), name, &path);
+        code = cli_get(cli, path.data, ret_object);
+    }
+    buf_deinit(&path);
+    return code;
+}
+
+static bool wants_troubled(const struct cli *cli)
+{
+    return (cli->args.given & OPTION_TROUBLED) != 0;
+}
+
+/* Append the objects of one kind to items: those named, or all that are asked for. */
+static bool lists_all(const struct cli *cli)
+{
+    return cli->args.word_count < 2 || strcmp(cli->args.words[1], "all") == 0;
+}
+
+static int fetch_list(struct cli *cli, const struct kind *kind, json_t *items)
+{
+    struct buf path;
+    buf_init(&path, PATH_BYTES_MAX);
+    (void)buf_puts(&path, "/v1/");
+    if (kind->namespaced && (cli->args.given & OPTION_ALL_NAMESPACES) == 0) {
+        (void)buf_puts(&path, "namespaces/");
+        client_escape(cli_namespace(cli), &path);
+        (void)buf_putc(&path, '/');
+    }
+    (void)buf_puts(&path, kind->plural);
+    cli_put_parameter(&path, "selector", cli->args.selector);
+    cli_put_parameter(&path, "troubled", wants_troubled(cli) ? "true" : NULL);
+    json_t *list = NULL;
+    /* Scripts save several kinds as one document and apply it again. */
+    bool is_dump = (cli->args.output == OUTPUT_JSON || cli->args.output == OUTPUT_YAML) &&
+                   cli->args.word_count > 1 && strchr(cli->args.words[1], ',') != NULL;
+    int code = is_dump ? CLI_OK : ask_for_implicit(cli, kind, &path);
+    /* A node of version 0.2 has no UdpRoutes, which must not make `get all` fail. */
+    bool is_missing = false;
+    bool is_optional = kind_is_udp_route(kind) && lists_all(cli);
+    const struct request request = {.method = "GET", .path = path.data};
+    code = code == CLI_OK ? cli_call(cli, &request, &list, is_optional ? &is_missing : NULL) : code;
+    code = is_missing ? CLI_OK : code;
+    if (code == CLI_OK) {
+        (void)json_array_extend(items, json_object_get(list, "items"));
+    }
+    json_decref(list);
+    buf_deinit(&path);
+    return code;
+}
+
+static int fetch_named(struct cli *cli, const struct kind *kind, json_t *items)
+{
+    int worst = CLI_OK;
+    for (size_t i = 2; i < cli->args.word_count; i++) {
+        json_t *object;
+        int code = cli_get_named(cli, kind, cli->args.words[i], &object);
+        if (object != NULL) {
+            (void)json_array_append_new(items, object);
+        }
+        worst = MAX(worst, code);
+        if (code == CLI_NO_CONNECTION || code == CLI_USAGE) {
+            break; /* the others would say the same */
+        }
+    }
+    return worst;
+}
+
+/* ---- tables ---- */
+
+/* The next "TITLE=path" of a kind's columns; false at their end. */
+static bool next_column(const char **at, char title[64], char path[128])
+{
+    *at += strspn(*at, " ");
+    size_t len = strcspn(*at, " ");
+    const char *equals = memchr(*at, '=', len);
+    if (equals == NULL) {
+        return false;
+    }
+    (void)snprintf(title, 64, "%.*s", (int)(equals - *at), *at);
+    (void)snprintf(path, 128, "%.*s", (int)(*at + len - equals - 1), equals + 1);
+    *at += len;
+    return true;
+}
+
+static const char *wide_columns(const struct kind *kind, bool wide)
+{
+    if (wide && kind->descriptor == &skein__virtual_address__descriptor) {
+        return "MODE=spec.mode";
+    }
+    if (wide && kind_is_udp_route(kind)) {
+        return "ADDRESSES=spec.addresses";
+    }
+    return wide && kind->descriptor == &skein__tcp_route__descriptor
+               ? "ADDRESSES=spec.addresses TLS-CERTIFICATE=spec.tls.certificate"
+               : "";
+}
+
+static size_t count_columns(const char *at, bool with_namespace)
+{
+    char title[64], path[128];
+    size_t count = with_namespace ? 3 : 2; /* name and age */
+    while (next_column(&at, title, path)) {
+        count++;
+    }
+    return MIN(count, (size_t)TABLE_COLUMNS_MAX);
+}
+
+static void add_cell(struct table *table, const json_t *object, const char *path)
+{
+    struct buf cell;
+    buf_init(&cell, CELL_BYTES_MAX);
+    /* An anycast address has holders instead of an owner. */
+    bool has_holders =
+        strcmp(path, "status.owner") == 0 && value_at(object, "status.holders") != NULL;
+    cell_from_path(object, has_holders ? "status.holders" : path, &cell);
+    table_add(table, cell.data);
+    buf_deinit(&cell);
+}
+
+/* The host of a Route and its aliases, of which only `-o wide` lists more than a few. */
+static void add_hosts(struct table *table, const json_t *route, bool wide)
+{
+    enum { ALIASES_SHOWN = 2, HOSTS_BYTES_MAX = 32 * 1024 };
+    const json_t *aliases = json_object_get(json_object_get(route, "spec"), "aliases");
+    size_t count = json_array_size(aliases);
+    size_t shown = wide ? count : MIN(count, (size_t)ALIASES_SHOWN);
+    struct buf cell;
+    buf_init(&cell, HOSTS_BYTES_MAX);
+    cell_from_path(route, "spec.host", &cell);
+    for (size_t i = 0; i < shown; i++) {
+        const char *alias = json_string_value(json_array_get(aliases, i));
+        (void)buf_printf(&cell, "%s%s", cell.len > 0 ? "," : "", alias != NULL ? alias : "?");
+    }
+    if (shown < count) {
+        (void)buf_printf(&cell, ",+%zu", count - shown);
+    }
+    table_add(table, cell.data);
+    buf_deinit(&cell);
+}
+
+/* ---- protection and problems ---- */
+
+static void add_word(struct buf *cell, const char *word)
+{
+    (void)buf_printf(cell, "%s%s", cell->len > 0 ? "," : "", word);
+}
+
+static bool is_set(const json_t *spec, const char *path)
+{
+    const json_t *value = value_at(spec, path);
+    return json_is_object(value) || json_array_size(value) > 0;
+}
+
+static void add_protection(struct table *table, const json_t *route)
+{
+    static const struct {
+        const char *word;
+        const char *path;
+        const char *other_path;
+    } rows[] = {
+        {"basic", "auth.basic", ""},
+        {"forward", "auth.forward", ""},
+        {"jwt", "auth.jwt", ""},
+        {"apiKey", "auth.apiKey", ""},
+        {"oidc", "auth.oidc", ""},
+        {"exempt", "auth.exempt", ""},
+        {"allow", "allowFrom", "allowPeers"},
+        {"deny", "denyFrom", "denyPeers"},
+        {"rateLimit", "rateLimit", "rateLimits"},
+    };
+    const json_t *spec = json_object_get(route, "spec");
+    struct buf cell;
+    buf_init(&cell, CELL_BYTES_MAX);
+    const char *policy = text_at_or(spec, "tls.clientAuth.policy", "Off");
+    if (strcmp(policy, "Off") != 0) {
+        add_word(&cell, strcmp(policy, "Required") == 0 ? "mTLS" : "optionalMTLS");
+    }
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
+        if (is_set(spec, rows[i].path) || is_set(spec, rows[i].other_path)) {
+            add_word(&cell, rows[i].word);
+        }
+    }
+    if (is_set(spec, "waf")) {
+        add_word(&cell,
+                 strcmp(text_at_or(spec, "waf.mode", ""), "Detect") == 0 ? "wafDetect" : "waf");
+    }
+    table_add(table, cell.data);
+    buf_deinit(&cell);
+}
+
+/* Returns a new array of texts, with the causes ahead of their effects. */
+static json_t *list_problems(const json_t *status)
+{
+    json_t *texts = json_array();
+    if (json_is_false(value_at(status, "admitted"))) {
+        const char *text = text_at_or(status, "message", text_at(status, "reason"));
+        (void)json_array_append_new(texts, json_string(text));
+    }
+    size_t i;
+    json_t *name;
+    json_array_foreach(value_at(status, "missingBackends"), i, name)
+    {
+        (void)json_array_append_new(texts, json_sprintf("Backend %s is missing", text_of(name)));
+    }
+    (void)json_array_extend(texts, value_at(status, "problems")); /* NULL adds nothing */
+    json_int_t endpoints = integer_at(status, "endpoints");
+    json_int_t down = integer_at(status, "down");
+    if (down > 0 && down < endpoints) {
+        (void)json_array_append_new(
+            texts, json_sprintf("%d of %d endpoints are down", (int)down, (int)endpoints));
+    } else if (down == 0 && json_is_integer(value_at(status, "ready")) &&
+               integer_at(status, "ready") == 0 && integer_at(status, "routes") > 0) {
+        (void)json_array_append_new(
+            texts, json_string(endpoints == 0 ? "no endpoints" : "no usable endpoint"));
+    }
+    (void)json_array_extend(texts, value_at(status, "warnings"));
+    return texts;
+}
+
+/* Only `-o wide` shows more than the start of the first problem. */
+static void add_problems(struct table *table, const json_t *object, bool wide)
+{
+    enum { SHORT_BYTES_MAX = 100 };
+    json_t *texts = list_problems(json_object_get(object, "status"));
+    size_t count = json_array_size(texts);
+    struct buf cell;
+    buf_init(&cell, CELL_BYTES_MAX);
+    for (size_t i = 0; i < (wide ? count : MIN(count, (size_t)1)); i++) {
+        const char *text = text_of(json_array_get(texts, i));
+        size_t len = wide ? strlen(text) : strnlen(text, SHORT_BYTES_MAX);
+        while (((unsigned char)text[len] & 0xc0) == 0x80) {
+            len--; /* to the start of a character */
+        }
+        (void)buf_printf(&cell, "%s%.*s%s", i > 0 ? "; " : "", (int)len, text,
+                         text[len] != '\0' ? "..." : "");
+    }
+    if (!wide && count > 1) {
+        (void)buf_printf(&cell, " (+%zu more)", count - 1);
+    }
+    table_add(table, cell.data);
+    buf_deinit(&cell);
+    json_decref(texts);
+}
+
+/* ---- rows ---- */
+
+static void add_row(struct table *table, const char *at, const json_t *object, bool with_namespace,
+                    bool wide)
+{
+    char title[64], path[128];
+    if (with_namespace) {
+        add_cell(table, object, "metadata.namespace");
+    }
+    add_cell(table, object, "metadata.name");
+    while (next_column(&at, title, path)) {
+        if (strcmp(path, "spec.host") == 0) {
+            add_hosts(table, object, wide);
+        } else {
+            add_cell(table, object, path);
+        }
+    }
+    struct buf age;
+    buf_init(&age, CELL_BYTES_MAX);
+    const json_t *metadata = json_object_get(object, "metadata");
+    cell_age(json_string_value(json_object_get(metadata, "created")), time_wall_ms(), &age);
+    table_add(table, age.data);
+    buf_deinit(&age);
+}
+
+static void print_table(struct cli *cli, const struct kind *kind, const json_t *items)
+{
+    bool with_namespace = kind->namespaced && (cli->args.given & OPTION_ALL_NAMESPACES) != 0;
+    char columns[512];
+    (void)snprintf(columns, sizeof(columns), "%s %s", kind->columns,
+                   wide_columns(kind, cli->args.wide));
+    const char *at = columns;
+    char title[64], path[128];
+    struct table table;
+    /* These columns follow AGE, so that the others keep their positions. */
+    bool with_protection =
+        kind->descriptor == &skein__route__descriptor || kind_is_port_route(kind);
+    bool with_problems =
+        with_protection || kind->descriptor == &skein__backend__descriptor || wants_troubled(cli);
+    table_init(&table, count_columns(columns, with_namespace) + with_protection + with_problems);
+    if (with_namespace) {
+        table_add(&table, "NAMESPACE");
+    }
+    table_add(&table, "NAME");
+    while (next_column(&at, title, path)) {
+        table_add(&table, title);
+    }
+    table_add(&table, "AGE");
+    if (with_protection) {
+        table_add(&table, "PROTECTION");
+    }
+    if (with_problems) {
+        table_add(&table, "PROBLEMS");
+    }
+    size_t i;
+    json_t *object;
+    json_array_foreach(items, i, object)
+    {
+        add_row(&table, columns, object, with_namespace, cli->args.wide);
+        if (with_protection) {
+            add_protection(&table, object);
+        }
+        if (with_problems) {
+            add_problems(&table, object, cli->args.wide);
+        }
+    }
+    cli_print_table(cli, &table);
+}
+
+/* Prints "route/web", or "route/shop/web" in a list of all namespaces. */
+static void print_names(struct cli *cli, const struct kind *kind, const json_t *items)
+{
+    bool with_namespace = kind->namespaced && (cli->args.given & OPTION_ALL_NAMESPACES) != 0;
+    size_t i;
+    json_t *object;
+    json_array_foreach(items, i, object)
+    {
+        for (const char *at = kind->name; *at != '\0'; at++) {
+            fputc(tolower((unsigned char)*at), cli->out);
+        }
+        if (with_namespace) {
+            fprintf(cli->out, "/%s", text_at(object, "metadata.namespace"));
+        }
+        fprintf(cli->out, "/%s\n", text_at(object, "metadata.name"));
+    }
+}
+
+static void print_empty(struct cli *cli, const struct kind *kind)
+{
+    const char *which = wants_troubled(cli) ? "troubled " : "";
+    if (kind->namespaced && (cli->args.given & OPTION_ALL_NAMESPACES) == 0) {
+        fprintf(cli->err, "no %s%s in namespace %s (-A lists all namespaces)\n", which,
+                kind->plural, cli_namespace(cli));
+    } else {
+        fprintf(cli->err, "no %s%s\n", which, kind->plural);
+    }
+}
+
+static void print_naming_hint(struct cli *cli, const struct kind *kind)
+{
+    if (kind->descriptor == &skein__endpoint__descriptor) {
+        fputs(
+            "  an Endpoint's name is BACKEND/ADDRESS; skeinctl describe backend NAME lists them\n",
+            cli->err);
+    } else if (kind->descriptor == &skein__route__descriptor) {
+        fputs(
+            "  skeinctl get routes -A lists the names; skeinctl explain URL finds a host's route\n",
+            cli->err);
+    }
+}
+
+/* ---- the command ---- */
+
+static int get_kind(struct cli *cli, const struct kind *kind, bool more, json_t *all)
+{
+    json_t *items = json_array();
+    int code =
+        cli->args.word_count > 2 ? fetch_named(cli, kind, items) : fetch_list(cli, kind, items);
+    if (cli->args.output == OUTPUT_NAME) {
+        print_names(cli, kind, items);
+    } else if (!cli_is_text(cli)) {
+        (void)json_array_extend(all, items);
+    } else if (json_array_size(items) > 0) {
+        if (lists_all(cli)) {
+            fprintf(cli->out, "%s:\n", kind->plural);
+        }
+        print_table(cli, kind, items);
+        fputs(more ? "\n" : "", cli->out);
+    } else if (code == CLI_OK) {
+        print_empty(cli, kind);
+    } else if (cli->args.word_count > 2 &&
+               json_integer_value(json_object_get(cli->problem, "status")) == 404) {
+        print_naming_hint(cli, kind);
+    }
+    json_decref(items);
+    return code;
+}
+
+static int get_kinds(struct cli *cli, char *list, json_t *all)
+{
+    int worst = CLI_OK;
+    char *rest = list;
+    for (char *word = strsep(&rest, ","); word != NULL; word = strsep(&rest, ",")) {
+        const struct kind *kind = cli_kind(cli, word);
+        if (kind == NULL) {
+            return CLI_USAGE;
+        }
+        int code = get_kind(cli, kind, rest != NULL, all);
+        worst = MAX(worst, code);
+        if (code == CLI_NO_CONNECTION || code == CLI_USAGE) {
+            break;
+        }
+    }
+    return worst;
+}
+
+int cmd_get(struct cli *cli)
+{
+    const struct args *args = &cli->args;
+    bool named = args->word_count > 2;
+    if (args->word_count < 2 && !wants_troubled(cli)) {
+        return cli_fail_usage(cli);
+    }
+    if (named && (args->given & (OPTION_ALL_NAMESPACES | OPTION_SELECTOR | OPTION_TROUBLED)) != 0) {
+        return cli_fail(
+            cli, CLI_USAGE,
+            "names cannot be combined with --all-namespaces or --selector, or with --troubled");
+    }
+    if (args->namespace_ != NULL && (args->given & OPTION_ALL_NAMESPACES) != 0) {
+        return cli_fail(cli, CLI_USAGE, "--namespace and --all-namespaces cannot be combined");
+    }
+    json_t *all = json_array();
+    char *list =
+        mem_strdup(lists_all(cli) ? "routes,tcproutes,udproutes,backends" : args->words[1]);
+    bool several = strchr(list, ',') != NULL;
+    if (named && several) {
+        mem_free(list);
+        json_decref(all);
+        return cli_fail(cli, CLI_USAGE, "names can be used with only one kind");
+    }
+    int code = get_kinds(cli, list, all);
+    bool as_table = cli_is_text(cli) || args->output == OUTPUT_NAME;
+    if (!as_table && args->word_count == 3 && json_array_size(all) == 1) {
+        cli_print(cli, json_array_get(all, 0), args->output);
+    } else if (!as_table && (code == CLI_OK || json_array_size(all) > 0)) {
+        json_t *document = json_object();
+        (void)json_object_set(document, "items", all);
+        cli_print(cli, document, args->output);
+        json_decref(document);
+    }
+    mem_free(list);
+    json_decref(all);
+    return code;
+}

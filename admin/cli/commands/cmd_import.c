@@ -1,0 +1,299 @@
+/*
+ * skeinctl import: reads files, passes them to admin/import, and prints objects and notes.
+ */
+#include "admin/cli/cli.h"
+
+#include "admin/cli/commands/import_files.h"
+#include "admin/import/haproxy/haproxy.h"
+#include "admin/import/import.h"
+#include "admin/import/kube/kubernetes.h"
+#include "admin/import/nginx/nginx.h"
+#include "admin/import/shorthand.h"
+#include "node/base/mem.h"
+#include "node/base/user_text.h"
+#include "proto/validate/validate.h"
+
+#include <ctype.h>
+#include <dirent.h>
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+
+struct import_run {
+    struct cli *cli;
+    struct import import;
+    struct kube *kube;
+    struct import_access access;
+    struct nginx_source *nginx; /* translated together, after the last file */
+    size_t nginx_count;
+    struct haproxy_source *haproxy; /* the same */
+    size_t haproxy_count;
+    size_t bytes;
+    bool unreadable; /* nothing is printed then: the unread part may hold an access rule */
+};
+
+static void add_haproxy(struct import_run *run, const char *file, const char *text, size_t len,
+                        struct import_inputs inputs)
+{
+    if ((run->haproxy_count & (run->haproxy_count - 1)) == 0) {
+        run->haproxy = mem_grow(run->haproxy, run->haproxy_count * 2 + 1, sizeof(*run->haproxy));
+    }
+    char *copy = memcpy(mem_new(len + 1), text, len);
+    run->haproxy[run->haproxy_count++] =
+        (struct haproxy_source){mem_strdup(file), copy, len, inputs};
+}
+
+static void translate_haproxy(struct import_run *run)
+{
+    import_haproxy(&run->import, run->haproxy, run->haproxy_count);
+    /* The folder of the last file is searched last. */
+    const struct haproxy_source *last = &run->haproxy[run->haproxy_count - 1];
+    if (import_files_missing(last->inputs) != NULL) {
+        import_note(&run->import, IMPORT_NOTE, (struct import_place){last->file, 0},
+                    "%s was not found; copy it to the configuration's folder, or allow its folder "
+                    "with --allow-dir",
+                    import_files_missing(last->inputs));
+    }
+}
+
+static void add_nginx(struct import_run *run, const char *file, const char *text, size_t len,
+                      struct import_inputs inputs)
+{
+    if ((run->nginx_count & (run->nginx_count - 1)) == 0) {
+        run->nginx = mem_grow(run->nginx, run->nginx_count * 2 + 1, sizeof(*run->nginx));
+    }
+    char *copy = memcpy(mem_new(len + 1), text, len);
+    run->nginx[run->nginx_count++] = (struct nginx_source){mem_strdup(file), copy, len, inputs};
+}
+
+/* may_skip: the file was found in a folder, and other programs use its extension too. */
+static void translate(struct import_run *run, const char *path, const char *text, size_t len,
+                      bool may_skip)
+{
+    path = same(path, "-") ? NULL : path;
+    const char *file = path != NULL ? path : "standard input";
+    struct import_place place = {file, 0};
+    struct err_info err = {0};
+    bool is_utf8 = user_text_begin(&text, &len, &err) == RC_OK;
+    enum import_format format = is_utf8 ? import_detect(text, len) : IMPORT_UNKNOWN;
+    if (format == IMPORT_KUBERNETES) {
+        run->unreadable |= !kube_read(run->kube, file, text, len);
+    } else if (format == IMPORT_HAPROXY) {
+        add_haproxy(run, file, text, len, import_files_open(&run->access, path, format));
+    } else if (format == IMPORT_NGINX) {
+        add_nginx(run, file, text, len, import_files_open(&run->access, path, format));
+    } else if (format == IMPORT_UNKNOWN && is_utf8 && may_skip) {
+        import_note(&run->import, IMPORT_NOTE, place, "skipped: not a known format");
+    } else if (format == IMPORT_UNKNOWN) {
+        import_note(&run->import, IMPORT_ERROR, place, "%s",
+                    is_utf8 ? "expected Kubernetes objects, or an HAProxy or nginx configuration"
+                            : err.text);
+        run->unreadable = true;
+    }
+}
+
+static int read_file(struct import_run *run, const char *path, bool may_skip)
+{
+    struct buf text;
+    int code = cli_read_file(run->cli, path, IMPORT_BYTES_MAX, &text);
+    run->bytes += text.len;
+    if (code == CLI_OK && run->bytes > IMPORT_BYTES_MAX) {
+        code = cli_fail(run->cli, CLI_REFUSED, "%s: the files together are larger than %d bytes",
+                        path, IMPORT_BYTES_MAX);
+    }
+    if (code == CLI_OK) {
+        translate(run, path, text.data, text.len, may_skip);
+    }
+    buf_deinit(&text);
+    return code;
+}
+
+static bool is_folder(const char *path)
+{
+    struct stat info;
+    return stat(path, &info) == 0 && S_ISDIR(info.st_mode);
+}
+
+static bool has_extension(const char *name, const char *extensions)
+{
+    const char *dot = strrchr(name, '.');
+    char lower[16] = "";
+    for (size_t i = 0; dot != NULL && dot[i] != '\0' && i + 1 < sizeof(lower); i++) {
+        lower[i] = (char)tolower((unsigned char)dot[i]);
+    }
+    return among(lower, extensions);
+}
+
+static int is_visible(const struct dirent *entry)
+{
+    return entry->d_name[0] != '.';
+}
+
+static int read_folder(struct import_run *run, const char *path)
+{
+    struct dirent **entries = NULL;
+    int count = scandir(path, &entries, is_visible, alphasort);
+    int code = count < 0 ? cli_fail(run->cli, CLI_USAGE, "%s: %s", path, strerror(errno)) : CLI_OK;
+    char *real = realpath(path, NULL);
+    bool reads_all = real != NULL && same(basename(real), "sites-enabled");
+    free(real);
+    bool has_nginx_conf = false;
+    for (int i = 0; i < count; i++) {
+        has_nginx_conf |= same(entries[i]->d_name, "nginx.conf");
+    }
+    for (int i = 0; i < count; i++) {
+        const char *name = entries[i]->d_name;
+        char *file = mem_printf("%s/%s", path, name);
+        bool is_known = reads_all || has_extension(name, ".yaml .yml .json .cfg");
+        if (is_folder(file) || !(is_known || has_extension(name, ".conf .template"))) {
+            import_note(&run->import, IMPORT_NOTE, (struct import_place){file, 0},
+                        "skipped%s: not a .yaml, .yml, .json, .cfg, .conf or .template file; name "
+                        "it with -f",
+                        has_nginx_conf ? " unless nginx.conf includes it" : "");
+        } else if (code == CLI_OK) {
+            code = read_file(run, file, !is_known);
+        }
+        mem_free(file);
+        free(entries[i]);
+    }
+    free(entries);
+    return code;
+}
+
+static int print_result(struct cli *cli, const struct import *import)
+{
+    size_t count = json_array_size(import->objects);
+    for (size_t i = 0; i < count && cli->args.output != OUTPUT_JSON; i++) {
+        fputs(i > 0 ? "---\n" : "", cli->out);
+        cli_print(cli, json_array_get(import->objects, i), OUTPUT_YAML);
+    }
+    if (cli->args.output == OUTPUT_JSON) {
+        cli_print(cli, import->objects, OUTPUT_JSON);
+    }
+    for (void *note = json_object_iter(import->notes); note != NULL;
+         note = json_object_iter_next(import->notes, note)) {
+        fprintf(cli->err, "%s\n", json_object_iter_key(note));
+    }
+    if (import->errors > 0) {
+        return cli_fail(cli, CLI_REFUSED, "the import is incomplete; see the errors above");
+    }
+    return count > 0 ? CLI_OK : cli_fail(cli, CLI_REFUSED, "the input has no routes");
+}
+
+/* `host` receives the text to which the result points. */
+static bool parse_files_from(const char *text, char host[ENDPOINT_ADDRESS_MAX],
+                             struct nginx_remainder *ret_remainder)
+{
+    const char *secure = after(text, "https://");
+    const char *plain = after(text, "http://");
+    const char *start = secure != NULL ? secure : plain != NULL ? plain : text;
+    size_t len = strlen(start);
+    len -= start != text && len > 0 && start[len - 1] == '/';
+    if (len >= ENDPOINT_ADDRESS_MAX) {
+        return false;
+    }
+    for (size_t i = 0; i < len; i++) {
+        host[i] = (char)tolower((unsigned char)start[i]);
+    }
+    host[len] = '\0';
+    char *colon = strchr(host + (*host == '[' ? strcspn(host, "]") : 0), ':');
+    long port = secure != NULL ? 443 : plain != NULL ? 80 : 0;
+    if (colon != NULL) {
+        *colon = '\0';
+        port = draft_number(colon + 1);
+    }
+    *ret_remainder = (struct nginx_remainder){host, (uint16_t)port, secure != NULL};
+    char *address = mem_printf("%s:80", host);
+    char canonical[ENDPOINT_ADDRESS_MAX];
+    bool valid = endpoint_address_canonical(address, canonical, NULL) == RC_OK;
+    mem_free(address);
+    return valid && (colon == NULL || (port > 0 && port <= UINT16_MAX));
+}
+
+static int allow_folders(struct import_run *run)
+{
+    const struct args *args = &run->cli->args;
+    for (size_t i = 0; i < args->allowed_dir_count; i++) {
+        const char *path = args->allowed_dirs[i];
+        char *real = is_folder(path) ? realpath(path, NULL) : NULL;
+        if (real == NULL) {
+            return cli_fail(run->cli, CLI_USAGE, "--allow-dir: \"%s\" is not a folder", path);
+        }
+        run->access.allowed[run->access.allowed_count++] = real;
+    }
+    return CLI_OK;
+}
+
+static void release(struct import_run *run)
+{
+    for (size_t i = 0; i < run->haproxy_count; i++) {
+        import_files_close(run->haproxy[i].inputs);
+        mem_free(unconst(run->haproxy[i].file));
+        mem_free(unconst(run->haproxy[i].text));
+    }
+    mem_free(run->haproxy);
+    for (size_t i = 0; i < run->nginx_count; i++) {
+        mem_free(unconst(run->nginx[i].file));
+        mem_free(unconst(run->nginx[i].text));
+        import_files_close(run->nginx[i].inputs);
+    }
+    mem_free(run->nginx);
+    for (size_t i = 0; i < run->access.allowed_count; i++) {
+        free(run->access.allowed[i]);
+    }
+    import_deinit(&run->import);
+}
+
+int cmd_import(struct cli *cli)
+{
+    const char *domain = cli->args.domain;
+    if (cli->args.file_count == 0) {
+        return cli_fail_usage(cli);
+    }
+    char canonical[NAME_LONG_MAX_BYTES + 1];
+    if (domain != NULL && (host_canonical(domain, canonical, NULL) != RC_OK ||
+                           !name_is_dns(domain, strlen(canonical)))) {
+        return cli_fail(cli, CLI_USAGE, "--domain: \"%s\" is not a lowercase DNS name", domain);
+    }
+    char host[ENDPOINT_ADDRESS_MAX];
+    struct nginx_remainder remainder = {0};
+    if (cli->args.files_from != NULL && !parse_files_from(cli->args.files_from, host, &remainder)) {
+        return cli_fail(cli, CLI_USAGE,
+                        "--files-from: \"%s\" is not HOST, HOST:PORT, http://HOST:PORT or "
+                        "https://HOST:PORT",
+                        cli->args.files_from);
+    }
+    const char *waf = cli->args.waf_backend;
+    const char *slash = waf != NULL ? strchr(waf, '/') : NULL;
+    if (waf != NULL && (slash == NULL || !name_is_label(waf, (size_t)(slash - waf)) ||
+                        !name_is_dns(slash + 1, strlen(slash + 1)))) {
+        return cli_fail(cli, CLI_USAGE, "--waf-backend: \"%s\" is not NAMESPACE/NAME", waf);
+    }
+    struct import_run run = {.cli = cli, .access.bytes_left = IMPORT_BYTES_MAX};
+    import_init(&run.import, domain != NULL ? canonical : NULL, cli_namespace(cli));
+    run.import.waf_backend = waf;
+    run.kube = kube_new(&run.import);
+    int code = allow_folders(&run);
+    for (size_t i = 0; i < cli->args.file_count && code == CLI_OK; i++) {
+        const char *path = cli->args.files[i];
+        code = is_folder(path) ? read_folder(&run, path) : read_file(&run, path, false);
+    }
+    if (run.unreadable) {
+        (void)json_array_clear(run.import.objects);
+    } else if (code == CLI_OK) {
+        kube_translate(run.kube);
+        if (run.haproxy_count > 0) {
+            translate_haproxy(&run);
+        }
+        if (run.nginx_count > 0) {
+            import_nginx(&run.import, run.nginx, run.nginx_count, remainder);
+        }
+    }
+    kube_free(run.kube);
+    if (code == CLI_OK) {
+        code = print_result(cli, &run.import);
+    }
+    release(&run);
+    return code;
+}

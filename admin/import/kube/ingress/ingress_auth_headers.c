@@ -1,0 +1,249 @@
+/*
+ * The headers that ingress-nginx sends to an auth service, and the snippets that use its response.
+ */
+#include "admin/import/kube/ingress/ingress.h"
+
+#include "node/base/buf.h"
+#include "proto/validate/checks.h"
+
+#include <stdio.h>
+#include <strings.h>
+
+/* Returns a template, or NULL. `own` maps further variables to headers of the service's response.
+ */
+static const char *expand(const struct source *source, const char *text, const json_t *own)
+{
+    struct kube *kube = source->kube;
+    struct buf out;
+    buf_init(&out, HEADER_VALUE_MAX);
+    const char *part = "";
+    while (part != NULL && *text != '\0' && !out.full) {
+        const char *start = text;
+        const char *name = *text == '$' ? nginx_read_variable(kube, &text) : "";
+        const char *header = nginx_header_of(kube, text_of(json_object_get(own, name)));
+        text += text == start ? 1 + strcspn(text + 1, "$") : 0;
+        part = header != NULL ? kube_printf(kube, "%%{auth.header.%s}", header)
+                              : nginx_expand(source, NULL,
+                                             kube_printf(kube, "%.*s", (int)(text - start), start),
+                                             NGINX_REQUEST_VARIABLES);
+        (void)buf_puts(&out, text_or(part, ""));
+    }
+    const char *result =
+        part != NULL && !out.full ? kube_printf(kube, "%s", out.len != 0 ? out.data : "") : NULL;
+    buf_deinit(&out);
+    return result;
+}
+
+/* ---- the subrequest ---- */
+
+/* The node sends these itself, with the host and path that it has routed the request by. */
+static bool is_built_in(const char *name, const char *value)
+{
+    static const char *const headers[][2] = {
+        {"Connection", ""},
+        {"Content-Length", ""},
+        {"X-Forwarded-For", "%{client.address}"},
+        {"X-Forwarded-Host", "%{host}"},
+        {"X-Forwarded-Host", "%{request.header.host}"},
+        {"X-Forwarded-Method", "%{method}"},
+        {"X-Forwarded-Proto", "%{scheme}"},
+        {"X-Forwarded-Uri", "%{request.target}"},
+        {"X-Original-Method", "%{method}"},
+        {"X-Original-URL", "%{scheme}://%{host}%{request.target}"},
+        {"X-Original-URL", "%{scheme}://%{request.header.host}%{request.target}"},
+        {"X-Real-IP", "%{client.address}"},
+    };
+    for (size_t i = 0; i < ARRAY_LEN(headers); i++) {
+        if (strcasecmp(name, headers[i][0]) == 0 && text_is(value, headers[i][1])) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool set_host(json_t *forward, const char *value)
+{
+    if (text_is(value, "%{host}") || text_is(value, "%{request.header.host}")) {
+        (void)json_object_del(forward, "host");
+        return true;
+    }
+    kube_set_text(forward, "host", value);
+    return *value != '\0' && strchr(value, '%') == NULL;
+}
+
+/* Does what proxy_set_header does. Returns false if the value cannot be translated. */
+static bool set_header(struct source *source, json_t *forward, const char *name, const char *text)
+{
+    if ((strcasecmp(name, "X-Forwarded-For") == 0 && text_is(text, "$proxy_add_x_forwarded_for")) ||
+        (strcasecmp(name, "X-Request-ID") == 0 && text_is(text, "$req_id"))) {
+        return true;
+    }
+    const char *value = expand(source, text, NULL);
+    if (value == NULL || is_built_in(name, value)) {
+        return value != NULL;
+    }
+    if (strcasecmp(name, "Host") == 0) {
+        return set_host(forward, value);
+    }
+    json_t *edits = value_at(forward, "requestHeaders");
+    for (size_t i = json_array_size(edits); i-- > 0;) {
+        if (strcasecmp(text_at(json_array_get(edits, i), "name"), name) == 0) {
+            (void)json_array_remove(edits, i);
+        }
+    }
+    kube_append(forward, "requestHeaders",
+                json_pack("{ss* ss ss*}", "action", *value == '\0' ? "Delete" : NULL, "name", name,
+                          "value", text_or(value, NULL)));
+    return true;
+}
+
+static void add_config_map(struct source *source, json_t *forward)
+{
+    const json_t *at = ingress_subrequest_annotation(source, NGINX "auth-proxy-set-headers");
+    json_t *data =
+        at != NULL ? nginx_header_map(source, "auth-proxy-set-headers", at, KUBE_BLOCK) : NULL;
+    const char *name;
+    json_t *value;
+    json_object_foreach(data, name, value)
+    {
+        if (!set_header(source, forward, name, text_of(value))) {
+            kube_report(source, KUBE_BLOCK, at,
+                        "auth-proxy-set-headers: the value of %s cannot be translated", name);
+        }
+    }
+}
+
+static void add_snippet(struct source *source, json_t *forward)
+{
+    const json_t *snippet = ingress_subrequest_annotation(source, NGINX "auth-snippet");
+    if (snippet == NULL) {
+        return;
+    }
+    struct draft draft;
+    draft_init(&draft, 0);
+    const struct nginx_directive *all =
+        nginx_parse_annotation(source, &draft, "auth-snippet", snippet);
+    for (size_t i = 0; all != NULL && i < all->children.count && !source->blocked; i++) {
+        const struct nginx_directive *line = all->children.items[i];
+        if (line->words.count != 3 || line->has_block ||
+            !text_is(nginx_word(line, 0), "proxy_set_header") ||
+            !set_header(source, forward, nginx_word(line, 1), nginx_word(line, 2))) {
+            kube_report(source, KUBE_BLOCK, snippet, "auth-snippet: \"%s %s\" cannot be translated",
+                        nginx_word(line, 0), nginx_word(line, 1));
+        }
+    }
+    draft_release(&draft);
+}
+
+void ingress_add_auth_headers(struct source *source, json_t *forward)
+{
+    static const char *const headers[][2] = {{"X-Sent-From", "nginx-ingress-controller"},
+                                             {"X-Original-URI", "$request_uri"},
+                                             {"X-Scheme", "$scheme"}};
+    kube_append(forward, "requestHeaders",
+                json_pack("{ss ss ss}", "action", "SetIfAbsent", "name", "X-Request-ID", "value",
+                          "%{request.id}"));
+    for (size_t i = 0; i < ARRAY_LEN(headers); i++) {
+        (void)set_header(source, forward, headers[i][0], headers[i][1]);
+    }
+    const json_t *redirect = ingress_subrequest_annotation(source, NGINX "auth-request-redirect");
+    if (!set_header(source, forward, "X-Auth-Request-Redirect",
+                    text_or(text_of(redirect), "$request_uri"))) {
+        kube_report(source, KUBE_BLOCK, redirect,
+                    "auth-request-redirect: its variables cannot be translated");
+    }
+    add_config_map(source, forward);
+    add_snippet(source, forward);
+}
+
+/* ---- the response ---- */
+
+#define LUA_NAME "%*[a-zA-Z0-9_]"
+
+/* Skips the Lua block with which oauth2-proxy's manual relays the second part of a large cookie.
+ * The node relays every cookie of the service. */
+static const char *skip_cookie_block(const char *text)
+{
+    char start[1024]; /* sscanf measures its whole input */
+    int len = 0;
+    (void)snprintf(start, sizeof(start), "%.*s", (int)sizeof(start) - 1, text);
+    (void)sscanf(start,
+                 " access_by_lua_block { if ngx.var." LUA_NAME " ~= \"\" then "
+                 "ngx.header[\"Set-Cookie\"] = \"%*[-a-zA-Z0-9_.]=\" .. ngx.var." LUA_NAME
+                 " .. ngx.var.auth_cookie:match(\"(; .*)\") end }%n",
+                 &len);
+    return text + len;
+}
+
+/* Records in `headers` which response header a variable holds, as http_NAME; "" for a cookie. */
+static bool take_variable(const struct nginx_directive *line, json_t *headers)
+{
+    static const char header[] = "$upstream_http_";
+    static const char cookie[] = "$upstream_cookie_";
+    const char *value = nginx_word(line, 2);
+    bool is_header = strncmp(value, header, strlen(header)) == 0;
+    if (line->words.count != 3 || !text_is(nginx_word(line, 0), "auth_request_set") ||
+        nginx_word(line, 1)[0] != '$' ||
+        (!is_header && strncmp(value, cookie, strlen(cookie)) != 0)) {
+        return false;
+    }
+    (void)json_object_set_new(headers, nginx_word(line, 1) + 1,
+                              json_string(is_header ? value + strlen("$upstream_") : ""));
+    return true;
+}
+
+static bool take_header(struct source *source, const struct nginx_directive *line,
+                        const json_t *headers, json_t *route)
+{
+    bool to_client = text_is(nginx_word(line, 0), "add_header");
+    if (line->words.count != 3 ||
+        (!to_client && !text_is(nginx_word(line, 0), "proxy_set_header"))) {
+        return false;
+    }
+    const char *value = text_or(expand(source, nginx_word(line, 2), headers), "");
+    if (to_client && strcasecmp(nginx_word(line, 1), "Set-Cookie") == 0 &&
+        text_is(value, "%{auth.header.set-cookie}")) {
+        return true;
+    }
+    if (strstr(value, "%{auth.") == NULL) {
+        return false;
+    }
+    kube_append(route, to_client ? "headers.response" : "headers.request",
+                json_pack("{ss ss ss}", "action", to_client ? "Add" : "Set", "name",
+                          nginx_word(line, 1), "value", value));
+    return true;
+}
+
+/* auth-url must stay unread here: it denies the Ingress if it is not translated later. */
+static bool has_auth_url(const struct source *source)
+{
+    return json_object_get(value_at(source->object, "metadata.annotations"), NGINX "auth-url") !=
+               NULL ||
+           json_object_get(source->inherited, NGINX "auth-url") != NULL;
+}
+
+const char *ingress_without_cookie_block(struct source *source, const char *snippet)
+{
+    const char *block = has_auth_url(source) ? strstr(snippet, "access_by_lua_block") : NULL;
+    const char *before = block;
+    while (before != NULL && before > snippet && strchr(" \t", before[-1]) != NULL) {
+        before--;
+    }
+    if (block == NULL || (before > snippet && strchr(";\n", before[-1]) == NULL)) {
+        return snippet;
+    }
+    return kube_printf(source->kube, "%.*s%s", (int)(block - snippet), snippet,
+                       skip_cookie_block(block));
+}
+
+bool ingress_take_auth_directive(struct source *source, const struct nginx_directive *line,
+                                 json_t *policy)
+{
+    if (!has_auth_url(source) || line->has_block) {
+        return false;
+    }
+    json_t *headers = kube_child(policy, "authVariables");
+    kube_set_text(headers, "auth_cookie", "http_set_cookie");
+    return take_variable(line, headers) ||
+           take_header(source, line, headers, kube_child(policy, "route"));
+}

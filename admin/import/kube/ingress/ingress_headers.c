@@ -1,0 +1,296 @@
+/*
+ * The headers that ingress-nginx sets: those of its template, and those that ConfigMaps and
+ * snippets add. The latter wait in "edits" until the Service of a path is known.
+ */
+#include "admin/import/kube/ingress/ingress.h"
+
+#include "proto/validate/checks.h"
+
+#include <ctype.h>
+
+/* The node writes X-Forwarded-Host and -Port itself, and removes Proxy. */
+static const struct {
+    const char *action, *name, *value;
+} template_headers[] = {
+    {NULL, "X-Real-IP", "%{client.address}"},
+    {"SetIfAbsent", "X-Request-ID", "%{request.id}"},
+    {NULL, "X-Forwarded-For", "%{client.address}"},
+    {NULL, "X-Forwarded-Proto", "%{scheme}"},
+    {NULL, "X-Forwarded-Scheme", "%{scheme}"},
+    {NULL, "X-Scheme", "%{scheme}"},
+    {NULL, "X-Original-Forwarded-For", "%{request.header.x-forwarded-for}"},
+    {NULL, "X-Original-Forwarded-Host", "%{request.header.x-forwarded-host}"},
+    {"Delete", "Forwarded", NULL},
+};
+
+void nginx_add_template_headers(const struct source *source, json_t *route)
+{
+    bool trusts = nginx_setting_is_on(source, "use-forwarded-headers", false);
+    bool appends = trusts && nginx_setting_is_on(source, "compute-full-forwarded-for", false);
+    bool generates = nginx_setting_is_on(source, "generate-request-id", true);
+    kube_set_text(route, "forwarded", trusts ? "Append" : "Replace");
+    for (size_t i = 0; i < ARRAY_LEN(template_headers); i++) {
+        const char *name = template_headers[i].name;
+        if (!(appends && text_is(name, "X-Forwarded-For")) &&
+            (generates || !text_is(name, "X-Request-ID"))) {
+            kube_append(route, "headers.request",
+                        json_pack("{ss* ss ss*}", "action", template_headers[i].action, "name",
+                                  name, "value", template_headers[i].value));
+        }
+    }
+    if (nginx_setting_is_on(source, "proxy-add-original-uri-header", false)) {
+        kube_append(route, "headers.request",
+                    json_pack("{ss ss}", "name", "X-Original-URI", "value", "%{request.target}"));
+    }
+}
+
+json_t *nginx_hsts(const char *seconds, bool subdomains, bool preload)
+{
+    const uint64_t largest = 3650ULL * 86400;
+    uint64_t count = 0;
+    char text[DURATION_TEXT_MAX];
+    if (!u64_parse(seconds, strspn(seconds, "0123456789"), &count)) {
+        return NULL;
+    }
+    return json_pack("{ss sb so*}", "maxAge", duration_format(MIN(count, largest) * 1000, text),
+                     "includeSubdomains", subdomains, "preload", preload ? json_true() : NULL);
+}
+
+static bool add_hsts(json_t *policy, const char *value)
+{
+    const char *age = strcasestr(value, "max-age=");
+    json_t *hsts = nginx_hsts(age != NULL ? age + strlen("max-age=") : "",
+                              strcasestr(value, "includeSubDomains") != NULL,
+                              strcasestr(value, "preload") != NULL);
+    kube_set(policy, "route.hsts", hsts);
+    return hsts != NULL;
+}
+
+/* Whether a request header with this value repeats what the route does anyway. */
+static bool is_default_header(const char *name, const char *value)
+{
+    static const char *const headers[][2] = {
+        {"Upgrade", "$http_upgrade"},
+        {"Connection", "upgrade"},
+        {"Connection", "$connection_upgrade"},
+        {"Connection", "$http_connection"},
+        {"Connection", "keep-alive"},
+        {"Connection", ""},
+        {"Host", "$host"},
+        {"Host", "$http_host"},
+        {"Proxy", ""},
+        {"X-Request-ID", "$req_id"},
+        {"X-Forwarded-For", "$proxy_add_x_forwarded_for"},
+    };
+    for (size_t i = 0; i < ARRAY_LEN(headers); i++) {
+        if (strcasecmp(name, headers[i][0]) == 0 && strcasecmp(value, headers[i][1]) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool is_editable(const char *name)
+{
+    struct faults faults;
+    faults_init(&faults);
+    check_header_name(&faults, "name", name);
+    bool editable = !faults_any(&faults);
+    faults_deinit(&faults);
+    return editable;
+}
+
+bool nginx_add_edit(const struct source *source, json_t *policy, struct nginx_edit edit)
+{
+    if (edit.in_request && is_default_header(edit.name, edit.value)) {
+        return true;
+    }
+    if (!edit.in_request && strcasecmp(edit.name, "Strict-Transport-Security") == 0) {
+        return add_hsts(policy, edit.value);
+    }
+    if (!is_editable(edit.name) ||
+        (!edit.is_literal && !text_is(edit.value, "$req_id") &&
+         nginx_expand(source, NULL, edit.value, NGINX_REQUEST_VARIABLES) == NULL)) {
+        return false;
+    }
+    kube_append(policy, "edits",
+                json_pack("{ss ss ss sb sb sb}", "list", edit.in_request ? "request" : "response",
+                          "name", edit.name, "value", edit.value, "adds", edit.adds, "always",
+                          edit.always, "literal", edit.is_literal));
+    return true;
+}
+
+static void remove_edits(json_t *list, const char *name)
+{
+    for (size_t i = json_array_size(list); i-- > 0;) {
+        if (strcasecmp(text_at(json_array_get(list, i), "name"), name) == 0) {
+            (void)json_array_remove(list, i);
+        }
+    }
+}
+
+static void put_edit(json_t *spec, const json_t *edit, const char *action, const char *value)
+{
+    /* Without always, add_header applies to these statuses, also in a redirect of nginx's own. */
+    bool is_limited =
+        json_is_true(value_at(edit, "adds")) && !json_is_true(value_at(edit, "always"));
+    bool always = is_limited || json_is_true(value_at(edit, "always"));
+    kube_append(kube_child(spec, "headers"), text_at(edit, "list"),
+                json_pack("{ss ss ss* so* so*}", "action", action, "name", text_at(edit, "name"),
+                          "value", value, "always", always ? json_true() : NULL, "statuses",
+                          is_limited ? kube_split("200-201 204 206 301-304 307-308", " ") : NULL));
+}
+
+static void apply_edit(const struct source *source, const json_t *backend, const json_t *edit,
+                       json_t *spec)
+{
+    const char *list = text_at(edit, "list");
+    const char *value = text_at(edit, "value");
+    bool adds = json_is_true(value_at(edit, "adds"));
+    if (!adds) {
+        remove_edits(value_at(value_at(spec, "headers"), list), text_at(edit, "name"));
+    }
+    if (*value == '\0') {
+        if (!adds) {
+            put_edit(spec, edit, "Delete", NULL);
+        }
+    } else if (json_is_true(value_at(edit, "literal"))) {
+        kube_add_header(spec, list, "Set", text_at(edit, "name"), value);
+    } else if (text_is(value, "$req_id")) {
+        put_edit(spec, edit, "Set", "%{request.header.x-request-id}");
+        put_edit(spec, edit, "SetIfAbsent", "%{request.id}");
+    } else {
+        put_edit(spec, edit, adds ? "Add" : "Set",
+                 nginx_expand(source, backend, value, NGINX_REQUEST_VARIABLES));
+    }
+}
+
+/* A block with an add_header of its own inherits none. */
+static bool has_addition(const json_t *block)
+{
+    const json_t *edit;
+    KUBE_EACH(edit, value_at(block, "edits"))
+    {
+        if (json_is_true(value_at(edit, "adds"))) {
+            return true;
+        }
+    }
+    return false;
+}
+
+void nginx_apply_edits(const struct source *source, const json_t *backend, const json_t *server,
+                       json_t *spec)
+{
+    const json_t *edit;
+    KUBE_EACH(edit, value_at(source->settings, "edits"))
+    {
+        apply_edit(source, backend, edit, spec);
+    }
+    bool adds = has_addition(source->policy);
+    KUBE_EACH(edit, value_at(server, "edits"))
+    {
+        if (!adds || !json_is_true(value_at(edit, "adds"))) {
+            apply_edit(source, backend, edit, spec);
+        }
+    }
+    KUBE_EACH(edit, value_at(source->policy, "edits"))
+    {
+        apply_edit(source, backend, edit, spec);
+    }
+}
+
+void nginx_apply_rule_edits(const struct source *source, const json_t *rule, json_t *spec)
+{
+    bool adds = has_addition(rule);
+    const json_t *edit;
+    json_t *inherited = value_at(spec, "headers.response");
+    for (size_t i = json_array_size(inherited); adds && i-- > 0;) {
+        if (text_is(text_at(json_array_get(inherited, i), "action"), "Add")) {
+            (void)json_array_remove(inherited, i);
+        }
+    }
+    KUBE_EACH(edit, value_at(rule, "edits"))
+    {
+        apply_edit(source, NULL, edit, spec);
+    }
+    kube_set(spec, "hsts", json_incref(value_at(rule, "route.hsts")));
+}
+
+/* ---- ConfigMaps of headers ---- */
+
+static const char *without_end_space(struct kube *kube, const char *text)
+{
+    size_t len = strlen(text);
+    while (len > 0 && isspace((unsigned char)text[len - 1])) {
+        len--;
+    }
+    return kube_printf(kube, "%.*s", (int)len, text);
+}
+
+bool nginx_is_header_map(const json_t *map)
+{
+    json_t *data = value_at(map, "data");
+    size_t bytes = 0;
+    const char *name;
+    json_t *value;
+    json_object_foreach(data, name, value)
+    {
+        const char *text = text_of(value);
+        const char *line_end = text + strcspn(text, "\n");
+        if (strpbrk(name, "._") != NULL || line_end[strspn(line_end, "\n")] != '\0') {
+            return false;
+        }
+        bytes += strlen(name) + strlen(text);
+    }
+    return json_object_size(data) <= HEADER_ACTIONS_MAX && bytes <= HEADER_VALUE_MAX;
+}
+
+json_t *nginx_header_map(struct source *source, const char *key, const json_t *value,
+                         enum kube_outcome outcome)
+{
+    struct kube *kube = source->kube;
+    const char *own = kube_printf(kube, "%s/", source->namespace_);
+    const char *name = text_of(value);
+    name = strchr(name, '/') != NULL ? name : kube_printf(kube, "%s%s", own, name);
+    if (kube->live && text_is(source->kind, "Ingress") && strncmp(name, own, strlen(own)) != 0) {
+        kube_report(source, outcome, value, "%s must be in the namespace of the Ingress", key);
+        return NULL;
+    }
+    const json_t *map = kube_object(kube, kube_printf(kube, "ConfigMap/%s", name));
+    if (value_at(map, "metadata") == NULL || !nginx_is_header_map(map)) {
+        kube_report(source, outcome, value,
+                    "%s: ConfigMap %s is missing, or is not a list of up to %d headers and 16 KiB "
+                    "without . or _ in their names",
+                    key, name, HEADER_ACTIONS_MAX);
+        return NULL;
+    }
+    json_t *headers = kube_keep(kube, json_object());
+    json_t *data = value_at(map, "data");
+    for (void *at = json_object_iter(data); at != NULL; at = json_object_iter_next(data, at)) {
+        const char *text = without_end_space(kube, text_of(json_object_iter_value(at)));
+        (void)json_object_set_new(headers, json_object_iter_key(at), json_string(text));
+    }
+    return headers;
+}
+
+void nginx_add_custom_headers(struct source *source)
+{
+    const json_t *at = kube_annotation(source, NGINX "custom-headers");
+    json_t *headers =
+        at != NULL ? nginx_header_map(source, "custom-headers", at, KUBE_BLOCK) : NULL;
+    const char *allowed = nginx_setting(source, "global-allowed-response-headers");
+    const json_t *names = kube_keep(source->kube, kube_split(allowed, ", \t\r\n"));
+    const char *name;
+    json_t *value;
+    json_object_foreach(headers, name, value)
+    {
+        struct nginx_edit edit = {.name = name, .value = text_of(value), .always = true};
+        edit.is_literal = strchr(edit.value, '$') != NULL;
+        if (*allowed != '\0' && !kube_contains(names, name)) {
+            kube_report(source, KUBE_BLOCK, at,
+                        "custom-headers: %s is not in global-allowed-response-headers", name);
+        } else if (!nginx_add_edit(source, source->policy, edit)) {
+            kube_report(source, KUBE_ERROR, at, "custom-headers: %s cannot be changed", name);
+        }
+    }
+}

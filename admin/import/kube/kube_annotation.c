@@ -1,0 +1,222 @@
+/*
+ * Converts annotation values, and reports the annotations that no translator read.
+ */
+#include "admin/import/kube/kube_internal.h"
+
+#include "proto/validate/checks.h"
+
+#include <ctype.h>
+
+json_t *kube_annotation(struct source *source, const char *name)
+{
+    if (kube_is_foreign(source) && strncmp(name, NGINX, strlen(NGINX)) == 0) {
+        return NULL;
+    }
+    json_t *value = json_object_get(source->inherited, name);
+    if (value == NULL) {
+        value = json_object_get(value_at(source->object, "metadata.annotations"), name);
+    }
+    (void)json_object_del(source->unread, name);
+    if (value != NULL && !json_is_string(value)) {
+        kube_report(source, KUBE_BLOCK, value, "%s must be a string", name);
+    }
+    return *text_of(value) != '\0' ? value : NULL;
+}
+
+static void report_invalid(struct source *source, const char *name, const json_t *value)
+{
+    kube_report(source, KUBE_NOTE, value, "%s is ignored: \"%s\" is not a valid value", name,
+                text_of(value));
+}
+
+bool kube_flag(struct source *source, const char *name, bool fallback)
+{
+    const json_t *value = kube_annotation(source, name);
+    bool flag = fallback;
+    if (value != NULL && !bool_parse(text_of(value), &flag)) {
+        report_invalid(source, name, value);
+        return fallback;
+    }
+    return flag;
+}
+
+/* Reads the digits at the start. A number that does not fit is the largest one. */
+static const char *read_number(const char *text, uint64_t *ret_number)
+{
+    size_t len = strspn(text, "0123456789");
+    if (!u64_parse(text, len, ret_number)) {
+        *ret_number = UINT64_MAX;
+    }
+    return len > 0 ? text + len : NULL;
+}
+
+static uint64_t saturated_product(uint64_t left, uint64_t right)
+{
+    return left > UINT64_MAX / right ? UINT64_MAX : left * right;
+}
+
+/* Returns milliseconds, or 0 if the text is invalid. The OpenShift router allows only one unit. */
+static uint64_t parse_duration(const char *text, enum annotation_type type)
+{
+    static const struct {
+        const char *name;
+        uint64_t ms;
+    } units[] = {{"ms", 1}, {"s", 1000}, {"m", 60000}, {"h", 3600000}, {"d", 86400000}};
+    uint64_t count = 0;
+    const char *unit = read_number(text, &count);
+    if (unit == NULL) {
+        return 0;
+    }
+    if (text_is(unit, "us")) {
+        return count / 1000 + (count % 1000 != 0);
+    }
+    for (size_t i = 0; i < ARRAY_LEN(units); i++) {
+        if (text_is(text_or(unit, type == AS_SECONDS ? "s" : "ms"), units[i].name)) {
+            return saturated_product(count, units[i].ms);
+        }
+    }
+    struct err_info err = {0};
+    return type == AS_SECONDS && duration_parse(text, &count, &err) == RC_OK ? count : 0;
+}
+
+static json_t *to_duration(struct source *source, const struct annotation_rule *rule,
+                           const json_t *value)
+{
+    static const struct {
+        const char *path;
+        uint64_t min_ms, max_ms;
+    } ranges[] = {{"sticky.maxAge", 1000, 400ULL * 86400000},
+                  {"healthCheck.interval", 100, 86400000},
+                  {NULL, 1, TIMEOUT_MS_MAX}};
+    size_t i = 0;
+    while (ranges[i].path != NULL && !text_is(ranges[i].path, rule->path)) {
+        i++;
+    }
+    uint64_t ms = parse_duration(text_of(value), rule->type);
+    if (ms == 0) {
+        return NULL;
+    }
+    uint64_t clipped = MIN(ms, ranges[i].max_ms);
+    clipped = MAX(clipped, ranges[i].min_ms);
+    char out[DURATION_TEXT_MAX];
+    (void)duration_format(clipped, out);
+    if (clipped != ms) {
+        kube_report(source, KUBE_NOTE, value, "%s is clipped to %s", rule->name, out);
+    }
+    return json_string(out);
+}
+
+/* A count, or a size. In nginx, k, m and g are powers of 1024. */
+static json_t *to_number(struct source *source, const struct annotation_rule *rule,
+                         const json_t *value)
+{
+    static const char units[] = "bkmg";
+    bool is_size = rule->type == AS_SIZE;
+    uint64_t count = 0;
+    const char *rest = read_number(text_of(value), &count);
+    const char *unit = is_size && rest != NULL && strlen(rest) == 1
+                           ? strchr(units, tolower((unsigned char)*rest))
+                           : NULL;
+    if (rest == NULL || (*rest != '\0' && unit == NULL) || (count == 0 && !is_size)) {
+        return NULL;
+    }
+    count = saturated_product(count, 1ULL << (unit != NULL ? 10 * (unit - units) : 0));
+    uint64_t largest = is_size ? INT64_MAX : KUBE_LIMIT_MAX;
+    if (count > largest) {
+        kube_report(source, KUBE_NOTE, value, "%s is clipped to %llu", rule->name,
+                    (unsigned long long)largest);
+    }
+    return json_integer((json_int_t)MIN(count, largest));
+}
+
+/* NULL if the text is invalid. Addresses are checked with the route, which then fails closed. */
+static json_t *convert(struct source *source, const struct annotation_rule *rule,
+                       const json_t *value)
+{
+    const char *text = text_of(value);
+    switch (rule->type) {
+    case AS_LIST:
+    case AS_ADDRESSES:
+        return rule->type == AS_LIST || strpbrk(text, ".:") != NULL ? kube_split(text, ", \t\r\n")
+                                                                    : json_pack("[s]", text);
+    case AS_LIMIT:
+    case AS_SIZE:
+        return to_number(source, rule, value);
+    case AS_SECONDS:
+    case AS_MILLISECONDS:
+        return to_duration(source, rule, value);
+    case AS_TEXT:
+        break;
+    }
+    return json_string(text);
+}
+
+void kube_map_annotations(struct source *source, const struct annotation_rule *rules, json_t *out)
+{
+    for (; rules->name != NULL; rules++) {
+        const json_t *value = kube_annotation(source, rules->name);
+        if (value == NULL || (rules->type == AS_LIMIT && text_is(text_of(value), "0"))) {
+            continue;
+        }
+        json_t *converted = convert(source, rules, value);
+        if (converted == NULL) {
+            report_invalid(source, rules->name, value);
+        }
+        kube_set(out, rules->path, converted);
+    }
+}
+
+/* The controller denies an object only if an annotation looks like an access rule. */
+static void report_live(struct source *source, const char *name, const json_t *value)
+{
+    if (kube_is_access_annotation(name, text_of(value))) {
+        kube_report(source, KUBE_BLOCK, value, "%s cannot be translated", name);
+    } else if (kube_is_listed(NGINX "default-backend " NGINX "mirror-target nginx.org/rewrites",
+                              name, "")) {
+        kube_report(source, KUBE_ERROR, value, "%s cannot be translated", name);
+    } else if (strstr(name, "ingress.") != NULL || strstr(name, "router.") != NULL) {
+        kube_report(source, KUBE_NOTE, value, "%s is ignored", name);
+    }
+}
+
+void kube_report_unread(struct source *source)
+{
+    (void)kube_annotation(source, "kubectl.kubernetes.io/last-applied-configuration");
+    (void)kube_annotation(source, "openshift.io/host.generated");
+    const char *name;
+    json_t *value;
+    json_object_foreach(source->unread, name, value)
+    {
+        if (source->kube->live) {
+            report_live(source, name, value);
+            continue;
+        }
+        const char *reason = kube_why_harmless(source, name, text_of(value));
+        if (reason != NULL) {
+            kube_report(source, KUBE_NOTE, value, "%s is ignored%s", name, reason);
+        } else {
+            kube_report(source, KUBE_BLOCK, value, "%s cannot be translated%s", name,
+                        source->is_controller_known || !text_is(source->kind, "Ingress")
+                            ? ""
+                            : "; if the controller does not read it, name the class");
+        }
+    }
+}
+
+void kube_check_service(struct source *source, const json_t *service)
+{
+    json_t *annotations = source->kube->live ? NULL : value_at(service, "metadata.annotations");
+    const char *name;
+    json_t *value;
+    json_object_foreach(annotations, name, value)
+    {
+        /* These two controllers read no annotation of a Service. */
+        bool is_unread = (source->controller == CONTROLLER_NGINX && source->is_controller_known) ||
+                         source->controller == CONTROLLER_OPENSHIFT ||
+                         strncmp(name, NGINX, strlen(NGINX)) == 0;
+        if (!is_unread && kube_why_harmless(source, name, text_of(value)) == NULL) {
+            kube_report(source, KUBE_BLOCK, NULL, "%s of Service %s cannot be translated", name,
+                        text_at(service, "metadata.name"));
+        }
+    }
+}

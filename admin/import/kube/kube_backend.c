@@ -1,0 +1,340 @@
+/*
+ * Backends from Services and EndpointSlices.
+ */
+#include "admin/import/kube/kube_internal.h"
+
+#include "admin/import/kube/kube_zone.h"
+#include "node/base/addr.h"
+#include "proto/validate/validate.h"
+
+enum pod_state { POD_NOT_READY, POD_TERMINATING, POD_READY };
+
+static bool is_number(const char *text)
+{
+    uint64_t number = 0;
+    return count_parse(text, &number);
+}
+
+static const char *pod_port(const json_t *port)
+{
+    return text_or(text_at(port, "targetPort"), text_at(port, "port"));
+}
+
+const char *kube_port_protocol(const struct service_ref *ref)
+{
+    return ref->is_udp ? "UDP" : "TCP";
+}
+
+/* Searches the ports of a Service or an EndpointSlice. */
+static const json_t *find_port(const json_t *ports, const char *protocol, const char *wanted,
+                               bool is_pod_port)
+{
+    const json_t *port;
+    KUBE_EACH(port, ports)
+    {
+        if (text_is(text_or(text_at(port, "protocol"), "TCP"), protocol) &&
+            (*wanted == '\0' || text_is(wanted, text_at(port, "name")) ||
+             text_is(wanted, is_pod_port ? pod_port(port) : text_at(port, "port")))) {
+            return port;
+        }
+    }
+    return NULL;
+}
+
+const json_t *kube_service_port(struct kube *kube, const struct service_ref *ref)
+{
+    const json_t *service = kube_find(kube, "Service", ref->namespace_, ref->name);
+    return find_port(value_at(service, "spec.ports"), kube_port_protocol(ref), ref->port,
+                     ref->is_pod_port);
+}
+
+static bool has_condition(const json_t *endpoint, const char *name, bool fallback)
+{
+    bool value = fallback;
+    return bool_parse(text_at(value_at(endpoint, "conditions"), name), &value) ? value : fallback;
+}
+
+static enum pod_state pod_state(const json_t *endpoint)
+{
+    bool terminating = has_condition(endpoint, "terminating", false);
+    if (has_condition(endpoint, "ready", !terminating)) {
+        return POD_READY;
+    }
+    return terminating && has_condition(endpoint, "serving", true) ? POD_TERMINATING
+                                                                   : POD_NOT_READY;
+}
+
+/* pods maps each address to [state, zone]. The best state wins if an address is in two slices. */
+static void add_pod(struct kube *kube, json_t *pods, const char *host, const char *port,
+                    enum pod_state state, const char *zone)
+{
+    const char *address =
+        kube_printf(kube, strchr(host, ':') != NULL ? "[%s]:%s" : "%s:%s", host, port);
+    struct err_info err = {0};
+    char canonical[ENDPOINT_ADDRESS_MAX];
+    if (endpoint_address_canonical(address, canonical, &err) == RC_OK) {
+        address = canonical;
+    } else if (kube->live) {
+        return; /* it must not hold up the other pods */
+    }
+    const json_t *known = json_object_get(pods, address);
+    if (known == NULL || state > json_integer_value(json_array_get(known, 0))) {
+        (void)json_object_set_new(pods, address, json_pack("[is]", (int)state, zone));
+    }
+}
+
+static void add_slices(struct kube *kube, const struct service_ref *ref, const char *wanted,
+                       json_t *pods)
+{
+    json_t *slices =
+        graph_facts(kube->graph, kube_printf(kube, "slices %s/%s", ref->namespace_, ref->name));
+    for (void *at = json_object_iter(slices); at != NULL; at = json_object_iter_next(slices, at)) {
+        const json_t *slice = kube_object(kube, json_object_iter_key(at));
+        const json_t *port =
+            find_port(value_at(slice, "ports"), kube_port_protocol(ref), wanted, false);
+        if (port == NULL ||
+            (*ref->port != '\0' && *wanted == '\0' && *text_at(port, "name") != '\0')) {
+            continue;
+        }
+        const json_t *endpoint;
+        KUBE_EACH(endpoint, value_at(slice, "endpoints"))
+        {
+            add_pod(kube, pods, text_of(json_array_get(value_at(endpoint, "addresses"), 0)),
+                    text_at(port, "port"), pod_state(endpoint), kube_endpoint_zone(kube, endpoint));
+        }
+    }
+}
+
+/* As with kube-proxy, terminating pods get new requests only while no pod is ready. */
+static void add_endpoints(const struct kube *kube, json_t *pods, json_t *spec)
+{
+    json_int_t active = POD_TERMINATING;
+    const char *address;
+    json_t *value;
+    json_object_foreach(pods, address, value)
+    {
+        active = MAX(active, json_integer_value(json_array_get(value, 0)));
+    }
+    json_object_foreach(pods, address, value)
+    {
+        json_int_t state = json_integer_value(json_array_get(value, 0));
+        const char *zone = text_of(json_array_get(value, 1));
+        const char *inactive = state == POD_TERMINATING ? "Drain" : "Disabled";
+        if (state != POD_NOT_READY || !kube->live) {
+            kube_append(spec, "endpoints",
+                        json_pack("{ss ss* ss*}", "address", address, "state",
+                                  state == active ? NULL : inactive, "zone",
+                                  *zone != '\0' ? zone : NULL));
+        }
+    }
+}
+
+/* Returns why the controller sends no traffic to an ExternalName Service, or NULL. */
+static const char *external_name_error(const struct kube *kube, const json_t *service)
+{
+    const char *name = text_at(service, "spec.externalName");
+    if (!kube->live || *name == '\0') {
+        return NULL;
+    }
+    if (kube->options.no_external_names) {
+        return "skein-kube runs with --no-external-names";
+    }
+    struct addr addr;
+    bool is_local = addr_parse_ip(name, strlen(name), &addr) == RC_OK
+                        ? addr_is_loopback(&addr) || addr_is_any(&addr)
+                        : text_is(name, "localhost") || text_is(name, "localhost.");
+    return is_local ? "its externalName is a node's own loopback address" : NULL;
+}
+
+static void resolve(struct kube *kube, const struct service_ref *ref, const char *external_port,
+                    json_t *spec)
+{
+    const json_t *service = kube_find(kube, "Service", ref->namespace_, ref->name);
+    const json_t *port = kube_service_port(kube, ref);
+    const char *protocol = text_at(port, "appProtocol");
+    if (ref->app_protocol && (strstr(protocol, "h2c") != NULL || text_is(protocol, "grpc"))) {
+        kube_set_text(spec, "protocol", "Http2");
+    }
+    json_t *pods = kube_keep(kube, json_object());
+    const char *external = text_at(service, "spec.externalName");
+    if (*external != '\0') {
+        if (external_name_error(kube, service) == NULL) {
+            add_pod(kube, pods, external,
+                    text_or(external_port, text_or(text_at(port, "port"), ref->port)), POD_READY,
+                    "");
+        }
+    } else if (port != NULL && ref->cluster_ip &&
+               !text_is(text_at(service, "spec.clusterIP"), "None")) {
+        if (value_at(service, "spec.clusterIP") != NULL) {
+            add_pod(kube, pods, text_at(service, "spec.clusterIP"), text_at(port, "port"),
+                    POD_READY, "");
+        }
+    } else if (port != NULL) {
+        add_slices(kube, ref, text_at(port, "name"), pods);
+    } else if ((service != NULL || !kube->live) && (ref->is_pod_port || !is_number(ref->port))) {
+        add_slices(kube, ref, ref->port, pods);
+    }
+    add_endpoints(kube, pods, spec);
+    kube_prefer_zone(kube, service, spec);
+}
+
+static void add_cluster_name(struct source *source, const struct service_ref *ref, json_t *spec)
+{
+    struct kube *kube = source->kube;
+    const json_t *service = kube_find(kube, "Service", ref->namespace_, ref->name);
+    const json_t *port = kube_service_port(kube, ref);
+    bool headless = text_is(text_at(service, "spec.clusterIP"), "None");
+    const char *number = text_or(headless ? pod_port(port) : text_at(port, "port"), ref->port);
+    if (!is_number(number)) {
+        kube_report(source, KUBE_NOTE, ref->at,
+                    "the Backend of Service %s has no endpoints, because the input lacks its port "
+                    "number; add the Service or its EndpointSlices",
+                    ref->name);
+        return;
+    }
+    const char *address =
+        kube_printf(kube, "%s.%s.svc.cluster.local:%s", ref->name, ref->namespace_, number);
+    kube_report(source, KUBE_NOTE, ref->at, "the input has no endpoints of Service %s; using %s%s",
+                ref->name, address, port == NULL ? " (check that the Service has this port)" : "");
+    kube_append(spec, "endpoints", json_pack("{ss}", "address", address));
+}
+
+static const char *import_backend(struct source *source, const char *namespace_,
+                                  const struct service_ref *service, const json_t *request)
+{
+    struct kube *kube = source->kube;
+    const char *key = kube_printf(kube, "Backend %s %s", namespace_, kube_dump(kube, request));
+    if (json_object_get(kube->emitted, key) == NULL) {
+        json_t *spec = value_at(request, "options");
+        resolve(kube, service, text_at(request, "externalPort"), spec);
+        if (value_at(spec, "endpoints") == NULL) {
+            add_cluster_name(source, service, spec);
+        }
+        /* With the port in the name, separate imports do not redirect each other's routes. */
+        char name[IMPORT_NAME_SIZE];
+        import_name(kube->import, "Backend", namespace_,
+                    kube_printf(kube, "%s-%s%s", service->name, service->port,
+                                service->is_udp ? "-udp" : ""),
+                    name);
+        bool valid =
+            kube_emit(source, NULL, kube_document(kube, "Backend", namespace_, name, spec));
+        (void)json_object_set_new(kube->emitted, key, json_string(valid ? name : ""));
+    }
+    return text_of(json_object_get(kube->emitted, key));
+}
+
+/* Leaves the endpoints to kube_backend_task, so that a change of pods recomputes no route. */
+static const char *request_backend(struct source *source, const char *namespace_,
+                                   const struct service_ref *service, json_t *request)
+{
+    struct kube *kube = source->kube;
+    const char *name = kube_stable_name(kube, service->name, kube_dump(kube, request));
+    if (!kube_validate(source, kube_document(kube, "Backend", service->namespace_, name,
+                                             value_at(request, "options")))) {
+        source->blocked = true;
+        return "";
+    }
+    const json_t *object = kube_find(kube, "Service", service->namespace_, service->name);
+    if (object == NULL) {
+        kube_report_as(source, "BackendNotFound", KUBE_NOTE, NULL, "Service %s does not exist",
+                       service->name);
+    } else if (external_name_error(kube, object) != NULL) {
+        kube_report_as(source, "BackendNotFound", KUBE_ERROR, NULL,
+                       "Service %s gets no traffic: %s", service->name,
+                       external_name_error(kube, object));
+    } else if (kube_service_port(kube, service) == NULL &&
+               value_at(object, "spec.externalName") == NULL &&
+               !(service->is_pod_port && is_number(service->port))) {
+        kube_report_as(source, "BackendNotFound", KUBE_NOTE, NULL, "Service %s has no %s port %s",
+                       service->name, kube_port_protocol(service), service->port);
+    }
+    const char *key = kube_printf(kube, "backend %s/%s", service->namespace_, name);
+    json_t *fact = graph_publish(kube->graph, key);
+    (void)json_object_update(fact, request);
+    (void)kube_child(kube_child(fact, "sources"), source->id);
+    if (!text_is(namespace_, service->namespace_)) {
+        (void)kube_child(graph_publish(kube->graph, kube_printf(kube, "guests %s", key)),
+                         namespace_);
+    }
+    return name;
+}
+
+const char *kube_backend(struct source *source, const char *namespace_,
+                         const struct service_ref *service, json_t *options)
+{
+    if (*service->name == '\0') {
+        kube_report(source, KUBE_BLOCK, service->at, "the backend does not name a Service");
+    }
+    if (!source->kube->live) {
+        kube_check_service(source,
+                           kube_find(source->kube, "Service", service->namespace_, service->name));
+    }
+    if (source->blocked) {
+        return "";
+    }
+    json_t *request =
+        kube_keep(source->kube, json_pack("{s[sssbb] so}", "service", service->namespace_,
+                                          service->name, service->port, service->is_pod_port,
+                                          service->app_protocol, "options", json_copy(options)));
+    kube_set(request, "clusterIp", service->cluster_ip ? json_true() : NULL);
+    /* ingress-nginx connects to the targetPort of an ExternalName Service. */
+    const json_t *object = kube_find(source->kube, "Service", service->namespace_, service->name);
+    if (text_is(source->kind, "Ingress") && value_at(object, "spec.externalName") != NULL) {
+        const json_t *port = kube_service_port(source->kube, service);
+        if (is_number(pod_port(port)) && !text_is(pod_port(port), text_at(port, "port"))) {
+            kube_set_text(request, "externalPort", pod_port(port));
+        }
+    }
+    return source->kube->live ? request_backend(source, namespace_, service, request)
+                              : import_backend(source, namespace_, service, request);
+}
+
+static void add_endpoint_policies(struct kube *kube, const struct service_ref *service,
+                                  json_t *spec)
+{
+    bool is_external = value_at(kube_find(kube, "Service", service->namespace_, service->name),
+                                "spec.externalName") != NULL;
+    size_t active = 0;
+    const json_t *endpoint;
+    KUBE_EACH(endpoint, value_at(spec, "endpoints"))
+    {
+        struct addr addr;
+        struct err_info err = {0};
+        active += value_at(endpoint, "state") == NULL;
+        /* Kubernetes refuses local addresses in an EndpointSlice, but a name can lead anywhere. */
+        if (addr_parse(text_at(endpoint, "address"), &addr, &err) != RC_OK || is_external) {
+            kube_set(spec, "denyLocalAddresses", json_true());
+        }
+    }
+    /* The OpenShift router probes the pods of a Route as soon as there is a choice. */
+    if (service->is_pod_port && !service->is_udp && active > 1 &&
+        value_at(spec, "healthCheck") == NULL) {
+        kube_set_text(spec, "healthCheck.type", "Tcp");
+    }
+}
+
+void kube_backend_task(struct kube *kube, const char *key)
+{
+    const json_t *request = graph_any_fact(kube->graph, key);
+    const json_t *fields = value_at(request, "service");
+    struct service_ref service = {.namespace_ = text_of(json_array_get(fields, 0)),
+                                  .name = text_of(json_array_get(fields, 1)),
+                                  .port = text_of(json_array_get(fields, 2)),
+                                  .is_pod_port = json_is_true(json_array_get(fields, 3)),
+                                  .app_protocol = json_is_true(json_array_get(fields, 4)),
+                                  .cluster_ip = value_at(request, "clusterIp") != NULL,
+                                  .is_udp = text_at_is(request, "options.protocol", "Udp")};
+    json_t *spec = value_at(request, "options");
+    kube_set(spec, "endpoints", json_array());
+    resolve(kube, &service, text_at(request, "externalPort"), spec);
+    add_endpoint_policies(kube, &service, spec);
+    json_t *guests = kube_merged_facts(kube, kube_printf(kube, "guests %s", key));
+    for (void *at = json_object_iter(guests); at != NULL; at = json_object_iter_next(guests, at)) {
+        kube_append(spec, "allowNamespaces", json_string(json_object_iter_key(at)));
+    }
+    json_t *document =
+        kube_document(kube, "Backend", service.namespace_, strchr(key, '/') + 1, spec);
+    /* Tenants choose these addresses, so the nodes must keep them away from their own ports. */
+    kube_set_text(document, "metadata.writtenBy", "Tenant");
+    (void)json_array_append(kube->documents, document);
+}

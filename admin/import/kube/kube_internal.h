@@ -1,0 +1,278 @@
+/*
+ * What the parts of the Kubernetes translator share.
+ *
+ * In source objects every scalar is a string, and null members are removed. Returned strings and
+ * values live until the running task ends. A path is a series of keys with dots between them.
+ */
+#ifndef SKEIN_ADMIN_IMPORT_KUBE_KUBE_INTERNAL_H
+#define SKEIN_ADMIN_IMPORT_KUBE_KUBE_INTERNAL_H
+
+#include "admin/import/kube/kube_graph.h"
+#include "admin/import/kube/kubernetes.h"
+#include "proto/codec/json_path.h"
+#include "proto/codec/scalar.h"
+
+#include <string.h>
+
+/* The controller that served an imported object. The live controller leaves it unknown. */
+enum kube_controller {
+    CONTROLLER_UNKNOWN,
+    CONTROLLER_NGINX,
+    CONTROLLER_OPENSHIFT,
+    CONTROLLER_NGINX_INC, /* this and the following ones are foreign */
+    CONTROLLER_ALB,
+    CONTROLLER_GCE,
+    CONTROLLER_AZURE,
+    CONTROLLER_ISTIO,
+    CONTROLLER_TRAEFIK, /* this and the following ones also read ingress.kubernetes.io */
+    CONTROLLER_KONG,
+    CONTROLLER_CONTOUR,
+    CONTROLLER_HAPROXY,
+    CONTROLLER_COUNT,
+};
+
+/* A source object that describes routes. */
+struct source {
+    struct kube *kube;
+    const char *file, *id, *kind, *namespace_, *name;
+    json_t *object;
+    json_t *fact;          /* what it published to the host that is being translated */
+    const json_t *binding; /* of the Gateway listener whose rules are being translated */
+    json_t *unread;        /* annotations that no translator has asked for */
+    json_t *policy;        /* what the survey found; each translator has its own form */
+    json_t *settings;      /* of an Ingress: those of the ConfigMap of ingress-nginx, or NULL */
+    json_t *inherited;     /* the annotations that those settings give it */
+    size_t order;          /* position in the input */
+    enum kube_controller controller;
+    bool is_controller_known; /* from its kind or class, and not just from its annotations */
+    bool blocked;             /* its routes deny all clients */
+    bool quiet;               /* another task reports its problems */
+};
+
+struct kube {
+    struct graph *graph;
+    struct kube_options options;
+    bool live;              /* the controller, which sees the whole cluster, instead of an import */
+    json_t *shapes;         /* kind -> parsed argument of kube_check_shape */
+    struct source *sources; /* of the host that is being translated, oldest first */
+    size_t source_count;
+
+    /* Only for the controller. */
+    const struct kube_sink *sink;
+    json_t *documents;  /* that the running task has emitted */
+    uint32_t updates;   /* completed so far */
+    json_t *incumbents; /* the results of had_host in the running update */
+
+    /* Only for an import. */
+    struct import *import;
+    json_t *inputs;  /* owns everything that was read */
+    json_t *lines;   /* address of a source value -> its line */
+    json_t *objects; /* id -> {"object", "file", "order"} */
+    json_t *emitted; /* identity of a Backend or Certificate -> its name */
+    json_t *targets; /* "Kind/name" -> the kind of an untranslated policy that targets it */
+    const char *ingress_class;
+};
+
+/* A port of a Service, by name or number; "" is its first port. */
+struct service_ref {
+    const json_t *at; /* for notes */
+    const char *namespace_, *name, *port;
+    bool is_pod_port;  /* a number is the pod's port instead of the Service's */
+    bool app_protocol; /* the port's appProtocol can select HTTP/2 */
+    bool cluster_ip;   /* the Service's own address takes the place of its pods */
+    bool is_udp;       /* the port's protocol is UDP instead of TCP */
+};
+
+#define KUBE_EACH(item, array)                                                                     \
+    for (size_t item##_at = 0; ((item) = json_array_get(array, item##_at)) != NULL; item##_at++)
+
+static inline bool text_is(const char *left, const char *right)
+{
+    return strcmp(left, right) == 0;
+}
+
+static inline const char *text_or(const char *text, const char *fallback)
+{
+    return text != NULL && *text != '\0' ? text : fallback;
+}
+
+/* ---- kube_value.c ---- */
+
+json_t *kube_keep(struct kube *kube, json_t *value);
+const char *kube_printf(struct kube *kube, const char *fmt, ...) PRINTF_LIKE(2, 3);
+json_t *kube_child(json_t *object, const char *key); /* an object, created if absent */
+/* These two take the reference to value, and create the objects along the path. */
+void kube_set(json_t *object, const char *path, json_t *value);
+void kube_append(json_t *object, const char *path, json_t *value);
+void kube_set_text(json_t *object, const char *path, const char *text); /* "" sets nothing */
+json_t *kube_split(const char *text, const char *separators);           /* a new reference */
+bool kube_contains(const json_t *array, const char *text);
+uint64_t kube_hash(const json_t *value);
+/* A valid object name that depends only on the arguments. */
+const char *kube_stable_name(struct kube *kube, const char *stem, const char *identity);
+const char *kube_dump(struct kube *kube, const json_t *value); /* JSON text; "" for NULL */
+json_t *kube_object(struct kube *kube, const char *id);
+json_t *kube_find(struct kube *kube, const char *kind, const char *namespace_, const char *name);
+
+void kube_set_line(struct kube *kube, const json_t *value, size_t line);
+struct import_place kube_place(const struct source *source, const json_t *at);
+
+enum kube_outcome {
+    KUBE_NOTE,
+    KUBE_ERROR,
+    KUBE_BLOCK, /* an error that also sets source->blocked */
+    /* The controller reports these two as notes and keeps serving. */
+    KUBE_CHANGED, /* in an import, KUBE_ERROR */
+    KUBE_UNKNOWN, /* in an import, KUBE_BLOCK */
+};
+/* Adds a note to the import, or a problem to the source's status. reason may be NULL. */
+void kube_report_as(struct source *source, const char *reason, enum kube_outcome outcome,
+                    const json_t *at, const char *fmt, ...) PRINTF_LIKE(5, 6);
+#define kube_report(source, ...) kube_report_as(source, NULL, __VA_ARGS__)
+
+/* Compares spec with a YAML example: reports unknown fields and wrong types. ANY fits all. */
+void kube_check_shape(struct source *source, const char *shape);
+
+/* ---- kubernetes.c ---- */
+
+json_t *kube_normalise(json_t *value); /* a new copy in the form of source objects */
+
+/* ---- kube_source.c ---- */
+
+struct source kube_source(struct kube *kube, const char *id);
+/* The objects that published to a node, oldest first. The caller frees the array. */
+struct source *kube_sources(struct kube *kube, const char *key, size_t *ret_count);
+json_t *kube_merged_facts(struct kube *kube, const char *key);
+json_t *kube_status_fact(const struct source *source);
+json_t *kube_namespace_labels(const struct source *source);
+/* The domain, or "", of the Shards that select the source. NULL if Shards exist and none does. */
+const char *kube_shard_domain(const struct source *source);
+/* Both validate a document and report its faults. kube_emit also outputs it. */
+bool kube_validate(struct source *source, json_t *document);
+bool kube_emit(struct source *source, const json_t *at, json_t *document);
+json_t *kube_document(struct kube *kube, const char *kind, const char *namespace_, const char *name,
+                      json_t *spec); /* spec is borrowed */
+
+/* ---- kube_status.c ---- */
+
+/* Records in a fact that a condition does not have its good value. The first reason stays. */
+void kube_fault(json_t *fact, const char *type, const char *reason, const char *message);
+void kube_status_task(struct kube *kube, const char *key);
+void kube_refusal_task(struct kube *kube, const char *key);
+
+/* ---- kube_annotation.c ---- */
+
+enum { KUBE_LIMIT_MAX = 1000000000 };
+
+enum annotation_type {
+    AS_TEXT,
+    AS_LIST,
+    AS_ADDRESSES,
+    AS_LIMIT, /* a count; 0 means no limit */
+    AS_SECONDS,
+    AS_MILLISECONDS,
+    AS_SIZE,
+};
+
+struct annotation_rule {
+    const char *name; /* NULL ends a table */
+    enum annotation_type type;
+    const char *path;
+};
+
+/* These three mark the annotations as read. */
+json_t *kube_annotation(struct source *source, const char *name);
+bool kube_flag(struct source *source, const char *name, bool fallback);
+void kube_map_annotations(struct source *source, const struct annotation_rule *rules, json_t *out);
+void kube_report_unread(struct source *source);
+/* In an import, blocks the source if an annotation of a Service that it uses may have an effect. */
+void kube_check_service(struct source *source, const json_t *service);
+
+/* ---- kube_controllers.c ---- */
+
+/* list has shell patterns between spaces. NAME=VALUE also tests the value. Case is ignored. */
+bool kube_is_listed(const char *list, const char *name, const char *value);
+void kube_find_controller(struct source *source, const char *class_name);
+const char *kube_controller_name(const struct source *source);
+bool kube_is_access_annotation(const char *name, const char *value);
+/* NULL if an annotation that is not translated may have an effect. Otherwise the end of a note. */
+const char *kube_why_harmless(const struct source *source, const char *name, const char *value);
+
+static inline bool kube_is_foreign(const struct source *source)
+{
+    return source->controller >= CONTROLLER_NGINX_INC;
+}
+
+/* ---- kube_backend.c ---- */
+
+/*
+ * Returns the name of a Backend for routes of the namespace. options is its spec without endpoints.
+ * An import puts the Backend in that namespace, and the controller in that of the Service.
+ */
+const char *kube_backend(struct source *source, const char *namespace_,
+                         const struct service_ref *service, json_t *options);
+const char *kube_port_protocol(const struct service_ref *ref); /* "TCP" or "UDP" */
+const json_t *kube_service_port(struct kube *kube, const struct service_ref *ref);
+void kube_backend_task(struct kube *kube, const char *key);
+
+/* ---- kube_certificate.c ---- */
+
+void kube_certificate_task(struct kube *kube, const char *key);
+bool kube_is_key_pair(struct kube *kube, const json_t *secret);
+bool kube_is_certificate(const char *pem);
+/* Both return the name of the Certificate, or "". holder is the id of a Secret or a Route. */
+const char *kube_certificate(struct source *source, const char *namespace_, const char *holder);
+const char *kube_secret_certificate(struct source *source, const char *namespace_,
+                                    const char *secret_namespace, const char *name);
+const char *kube_secret_value(struct kube *kube, const json_t *secret, const char *key);
+
+/* ---- kube_host.c ---- */
+
+/* The key of a host's node. table names a Listener; "http" and "https" give the same key. */
+const char *kube_host_key(struct kube *kube, const char *table, const char *name);
+bool kube_is_node_table(const char *table);
+json_t *kube_join_host(struct source *source, const char *table, const char *name); /* its fact */
+/* Translators share a record of the host, with its "name" and its oldest source's "namespace". */
+void kube_host_task(struct kube *kube, const char *key);
+void kube_domain_task(struct kube *kube, const char *key);
+const char *kube_home(const struct source *source, const json_t *host); /* of its Routes */
+/* The record for what a source imposes on others. The controller has one for each namespace. */
+json_t *kube_tenant(const struct source *source, json_t *host);
+
+/* ---- kube_route.c ---- */
+
+enum { KUBE_PRIORITY_MAX = 1000000 };
+
+bool kube_is_claimed(struct kube *kube, const json_t *host, const json_t *spec);
+/* Emits a Route, or one that denies its requests if the source is blocked or spec is invalid. */
+void kube_emit_route(struct source *source, const json_t *at, json_t *host, json_t *spec);
+/* direction is "request" or "response". The value is literal text, or NULL for Delete. */
+void kube_add_header(json_t *spec, const char *direction, const char *action, const char *name,
+                     const char *value);
+/* Scales a weight from 0..largest to the range of Skein. A positive weight stays positive. */
+json_int_t kube_scale_weight(struct source *source, uint64_t weight, uint64_t largest);
+
+/* ---- translators ---- */
+
+#define NGINX "nginx.ingress.kubernetes.io/"
+
+void openshift_task(struct kube *kube, const char *id);
+void openshift_translate(struct source *source, json_t *host);
+void ingress_class_task(struct kube *kube, const char *id);
+void ingress_middleware_task(struct kube *kube, const char *id);
+void ingress_task(struct kube *kube, const char *id);
+void ingress_survey(struct source *source, json_t *host); /* records what affects other Ingresses */
+void ingress_translate(struct source *source, json_t *host);
+void ingress_finish(struct source *source, json_t *host); /* default backends, after all paths */
+/* Fills source->policy, with "route" and "backend" as specs, from the annotations and defaults. */
+void nginx_read_policy(struct source *source);
+/* The entries of a Secret that look like password hashes, as those of an auth-map do. */
+json_t *ingress_password_hashes(struct kube *kube, const json_t *secret);
+void nginx_auth_and_mirror(struct source *source, const json_t *host); /* adds to source->policy */
+#define NGINX_CONFIG_KEY "nginx config"
+bool nginx_needs_config_map(struct kube *kube, const json_t *map); /* with all of its data */
+void nginx_config_map_task(struct kube *kube, const char *id);
+void nginx_config_task(struct kube *kube, const char *key);
+struct service_ref ingress_service(const struct source *source, const json_t *backend);
+
+#endif

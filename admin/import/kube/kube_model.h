@@ -1,0 +1,128 @@
+/*
+ * The live translation of a cluster's Kubernetes objects, for the controller.
+ *
+ * The model keeps a compact copy of every object and records what each result was computed from,
+ * so a change costs only the results that depend on it. Equal objects give equal results, in
+ * whatever order they arrive. Pure. Thread: the owner's.
+ *
+ * Kinds: Route, Ingress, IngressClass, GatewayClass, Gateway, ListenerSet, HTTPRoute, GRPCRoute,
+ * TLSRoute, TCPRoute, UDPRoute, ReferenceGrant, BackendTLSPolicy, Service, EndpointSlice, Secret,
+ * ConfigMap, Namespace. Skein's own Shards are put in the same way, for their selectors and
+ * domains. The id of an object is "Kind/namespace/name", with an empty namespace for cluster-wide
+ * kinds.
+ */
+#ifndef SKEIN_ADMIN_IMPORT_KUBE_KUBE_MODEL_H
+#define SKEIN_ADMIN_IMPORT_KUBE_KUBE_MODEL_H
+
+#include "node/base/defs.h"
+
+#include <jansson.h>
+
+/* Marks a Route that only keeps requests from wildcards. It does not count for had_host. */
+#define KUBE_NO_CLAIM_ANNOTATION "skein.dev/no-claim"
+
+/* On Listeners, TcpRoutes and UdpRoutes: the addresses and ports that Gateways hold, as JSON. */
+#define KUBE_HOLDINGS_ANNOTATION "skein.dev/holdings"
+/* Marks a Route on a host that another namespace owns. */
+#define KUBE_GUEST_ANNOTATION "skein.dev/guest"
+
+/* The standing of a namespace on a host. */
+enum kube_tenure { KUBE_NEWCOMER, KUBE_GUEST, KUBE_OWNER };
+
+struct kube;
+
+/* The strings are borrowed until kube_free. Each may be NULL. */
+struct kube_options {
+    const char *router_name;      /* in the status of Routes; default "default" */
+    const char *domain;           /* for Routes without a host */
+    const char *service_ca;       /* PEM; trusted by reencrypt Routes that name no CA */
+    const char *address_pool;     /* IP addresses with commas between them, one for each Gateway */
+    const char *static_addresses; /* addresses or CIDRs with commas, for Gateways that name them */
+    const char *config_map;       /* NAMESPACE/NAME of the ConfigMap of ingress-nginx */
+    const char *default_secret;   /* NAMESPACE/NAME of the default certificate of Ingresses */
+    const char *default_service;  /* NAMESPACE/NAME of the Service for custom-http-errors */
+    const char *waf_service;      /* NAMESPACE/NAME[:PORT] of the Service of skein-waf */
+    const char *waf_backend;      /* NAMESPACE/NAME of its Backend, if there is no Service */
+    const char *const *classes;   /* further IngressClasses to serve, whatever their controller */
+    size_t class_count;           /* of classes */
+    bool no_external_names;       /* ExternalName Services have no endpoints */
+    bool nginx_class;             /* also serve Ingresses of the class nginx */
+    bool shared_hosts;            /* Routes of several namespaces may share a host */
+    bool exclusive_ingress_hosts; /* Ingresses of several namespaces may not */
+};
+
+/* Arguments are borrowed for the call. A callback must not call the model. */
+struct kube_sink {
+    void *arg;
+    /*
+     * The new, complete content of a group: an array of validated manifest documents, empty if the
+     * group is gone. A group is the Routes of one host, one Backend with its spec.endpoints, one
+     * Certificate, one Namespace, one Listener, one TcpRoute or one UdpRoute. No object ever
+     * changes its group. Groups come in no particular order.
+     */
+    void (*group)(void *arg, const char *key, json_t *documents);
+    /* kube_model_status may have something to write for this object. */
+    void (*status)(void *arg, const char *id);
+    /* A new problem, for a Warning Event. involved has apiVersion, kind, namespace, name, uid. */
+    void (*event)(void *arg, json_t *involved, const char *reason, const char *message);
+    /* Optional: which Routes an earlier translation gave the namespace in this host's group. */
+    enum kube_tenure (*had_host)(void *arg, const char *key, const char *namespace_);
+    /* Optional: a problem has ended. The arguments are those of event. */
+    void (*resolved)(void *arg, json_t *involved, const char *reason, const char *message);
+    /* Optional: which ConfigMap of ingress-nginx is used, each time that this changes. */
+    void (*log)(void *arg, bool is_warning, const char *message);
+    /* Optional: called after each step of an update, which can take seconds in a large cluster. */
+    void (*progress)(void *arg);
+};
+
+struct kube *kube_model_new(const struct kube_options *options);
+void kube_free(struct kube *kube);
+
+/* Adds or replaces an object as the API server sent it. The object is borrowed. */
+void kube_model_put(struct kube *kube, const char *kind, json_t *object);
+void kube_model_delete(struct kube *kube, const char *kind, const json_t *object);
+
+/* list_end deletes the objects of the kind that were not put since the last list_begin. */
+void kube_model_list_begin(struct kube *kube, const char *kind);
+void kube_model_list_end(struct kube *kube, const char *kind);
+
+/* The nodes' public IP addresses or host names for status: a borrowed, sorted array of strings. */
+void kube_model_set_addresses(struct kube *kube, json_t *addresses);
+
+/* The cluster addresses of all nodes, alive or not. No Gateway can hold one. */
+void kube_model_set_node_addresses(struct kube *kube, json_t *addresses);
+
+/* Whether the options offer an IP address to Gateways. */
+bool kube_offers_address(const struct kube_options *options, const char *address);
+
+/*
+ * The union of the stored KUBE_HOLDINGS_ANNOTATIONs, borrowed. A replica that does not write
+ * follows it. With NULL, the model continues from its own last result.
+ */
+void kube_model_set_holdings(struct kube *kube, const json_t *holdings);
+
+/* The claims of objects that cannot be read, borrowed: {"host /NAME": {namespace: kind}}. */
+void kube_model_set_held_hosts(struct kube *kube, const json_t *hosts);
+
+/*
+ * Records that Skein refused or did not admit a document of a group, for the status and Events of
+ * its source. reason is in CamelCase; NULL withdraws the record. The record also ends when the
+ * content of the group changes. Only kind and metadata of the document are read.
+ */
+void kube_model_reject(struct kube *kube, const char *group, const json_t *document,
+                       const char *reason, const char *message);
+
+/* Recomputes what the calls above affect, and reports the differences. */
+void kube_model_update(struct kube *kube, const struct kube_sink *sink);
+
+/*
+ * After kube_model_update: NULL if the status of the object is right or the object is gone.
+ * Otherwise a new body for a merge patch of /status, {"metadata": {"resourceVersion"}, "status"},
+ * that keeps the entries of other controllers. now is in RFC 3339. After a 409, wait for the watch.
+ */
+json_t *kube_model_status(struct kube *kube, const char *id, const char *now);
+
+/* After kube_model_update: how many objects are invalid, refused or have lost a claim. */
+size_t kube_model_rejected(struct kube *kube);
+
+#endif

@@ -1,0 +1,271 @@
+/*
+ * Emits Routes: settles competing paths, and denies the requests of a route that is not kept.
+ */
+#include "admin/import/kube/gateway/gateway.h"
+#include "admin/import/kube/ingress/ingress.h"
+#include "admin/import/kube/kube_ownership.h"
+
+#include "node/base/mem.h"
+#include "proto/validate/validate.h"
+
+static const char *claim_key(struct kube *kube, const json_t *host, const json_t *spec)
+{
+    const char *type = text_or(text_at(spec, "pathType"), "Prefix");
+    const char *path = text_or(text_at(spec, "path"), "/");
+    path = text_or(text_of(json_object_get(value_at(host, "pathNames"), path)), path);
+    struct err_info err = {0};
+    char canonical[PATH_MAX_BYTES + 1];
+    if (path_canonical(path, !text_is(type, "Prefix"), canonical, &err) == RC_OK) {
+        path = canonical;
+    }
+    return kube_printf(kube, "%s %s %s", type, path, kube_dump(kube, value_at(spec, "match")));
+}
+
+static const json_t *tables_of(struct kube *kube, const json_t *spec)
+{
+    const json_t *tables = value_at(spec, "listeners");
+    return tables != NULL ? tables : kube_keep(kube, json_pack("[ss]", "http", "https"));
+}
+
+/* The source that has the same path and conditions on one of the listeners of spec, or NULL. */
+static const char *find_claim(struct kube *kube, const json_t *host, const json_t *spec)
+{
+    const char *key = claim_key(kube, host, spec);
+    const json_t *tables = tables_of(kube, spec);
+    const json_t *table;
+    KUBE_EACH(table, tables)
+    {
+        const json_t *claim =
+            json_object_get(value_at(value_at(host, "claims"), text_of(table)), key);
+        if (claim != NULL) {
+            return text_of(claim);
+        }
+    }
+    return NULL;
+}
+
+bool kube_is_claimed(struct kube *kube, const json_t *host, const json_t *spec)
+{
+    return find_claim(kube, host, spec) != NULL;
+}
+
+/* Such a Route takes all TLS connections of its host. */
+static bool is_relayed(const json_t *spec)
+{
+    const char *termination = text_at(spec, "tls.termination");
+    return keyword_matches(termination, "Passthrough") || text_is(termination, "Stream");
+}
+
+static bool emit(struct source *source, const json_t *at, json_t *host, json_t *spec,
+                 json_t *labels)
+{
+    struct kube *kube = source->kube;
+    const char *namespace_ = kube_home(source, host);
+    const char *key = claim_key(kube, host, spec);
+    char buffer[IMPORT_NAME_SIZE];
+    const char *name = source->name; /* without a host, a Shard derives one from the name */
+    if (!kube->live) {
+        name = import_name(kube->import, "Route", namespace_, name, buffer);
+    } else if (value_at(spec, "host") != NULL) {
+        name = kube_stable_name(kube, name,
+                                kube_printf(kube, "%s %s %s %s", source->id, text_at(host, "key"),
+                                            kube_dump(kube, value_at(spec, "listeners")), key));
+        kube_set(spec, "shareHost", json_true());
+    }
+    json_t *route =
+        kube_document(kube, "Route", namespace_, name, kube_keep(kube, json_deep_copy(spec)));
+    kube_set(route, "metadata.labels", json_incref(labels));
+    ingress_apply_class(source, value_at(route, "spec"));
+    if (!kube_emit(source, at, route)) {
+        return false;
+    }
+    if (kube->live && !text_is(namespace_, text_or(text_at(host, "namespace"), namespace_))) {
+        (void)json_object_set_new(value_at(route, "metadata.annotations"), KUBE_GUEST_ANNOTATION,
+                                  json_string("true"));
+    }
+    if (text_is(source->kind, "Ingress")) {
+        (void)json_object_set_new(kube_child(kube_status_fact(source), "routes"),
+                                  kube_printf(kube, "Route/%s/%s", namespace_, name), json_true());
+    }
+    /* A mistake in an edit must not give the host to another namespace. */
+    if (text_is(namespace_, text_at(host, "namespace")) &&
+        kube_is_incumbent(kube, text_at(host, "key"), namespace_)) {
+        kube_set(kube_tenant(source, host), "stays", json_true());
+    }
+    kube_set(kube_tenant(source, host), "hasRoute", json_true());
+    const json_t *tables = tables_of(kube, spec);
+    const json_t *table;
+    KUBE_EACH(table, tables)
+    {
+        (void)json_object_set_new(
+            kube_child(kube_child(host, "claims"), text_of(table)), key,
+            json_sprintf("%s %s/%s", source->kind, source->namespace_, source->name));
+    }
+    if (value_at(spec, "tls") != NULL) {
+        kube_set(host, is_relayed(spec) ? "passesTls" : "endsTls", json_true());
+    }
+    return true;
+}
+
+static json_t *denial(const struct source *source, const json_t *host, const json_t *spec)
+{
+    bool live = source->kube->live;
+    bool is_gateway_route = value_at(source->fact, "tables") != NULL;
+    if (is_gateway_route && is_relayed(spec)) {
+        return gateway_closed_spec(source->kube, text_at(spec, "host"),
+                                   value_at(spec, "listeners"));
+    }
+    json_t *deny = kube_keep(source->kube, json_object());
+    kube_set_text(deny, "host", text_at(spec, "host"));
+    kube_set(deny, "listeners", json_incref(value_at(spec, "listeners")));
+    kube_set(deny, "respond",
+             json_pack("{si ss*}", "status", live && is_gateway_route ? 500 : 403, "body",
+                       live ? NULL : "not imported\n"));
+    if (is_gateway_route) {
+        kube_set(deny, "tls", json_incref(value_at(spec, "tls")));
+    } else if (value_at(host, "passesTls") == NULL &&
+               (value_at(spec, "listeners") == NULL || value_at(spec, "tls") != NULL)) {
+        kube_set(deny, "tls", json_pack("{ss ss}", "termination", "Edge", "insecure", "Allow"));
+        kube_set_text(deny, "tls.certificate", text_at(spec, "tls.certificate"));
+        kube_set(deny, "tls.clientAuth", json_incref(value_at(host, "clientAuth")));
+    }
+    return deny;
+}
+
+/* A namespace needs one stored Route to keep its claim on a host, even if no path is valid. */
+static void emit_placeholder(const struct source *source, json_t *host, const json_t *spec)
+{
+    struct source quiet = *source;
+    quiet.quiet = true;
+    json_t *deny = denial(source, host, spec);
+    kube_set_text(deny, "path", kube_printf(source->kube, "/.skein/claim/%s", source->namespace_));
+    kube_set_text(deny, "pathType", "Exact");
+    if (value_at(spec, "tls") == NULL || is_relayed(spec)) {
+        (void)json_object_del(deny, "tls");
+    }
+    (void)emit(&quiet, NULL, host, deny, value_at(source->object, "metadata.labels"));
+}
+
+/* Without a route in its place, the requests would reach a shorter path or a wider host. */
+static void emit_denial(struct source *source, const json_t *at, json_t *host, const json_t *spec)
+{
+    static const char *const selectors[] = {"path", "pathType", "pathForm", "match", "priority"};
+    json_t *labels = value_at(source->object, "metadata.labels");
+    json_t *deny = denial(source, host, spec);
+    for (size_t i = 0; i < ARRAY_LEN(selectors); i++) {
+        kube_set(deny, selectors[i], json_incref(value_at(spec, selectors[i])));
+    }
+    const char *name = text_or(text_at(spec, "host"), "its host");
+    bool emitted = emit(source, at, host, deny, labels);
+    if (source->kube->live) {
+        if (value_at(kube_tenant(source, host), "hasRoute") == NULL &&
+            value_at(source->fact, "tables") == NULL) {
+            emit_placeholder(source, host, spec);
+        }
+        return; /* an invalid path matches nothing, and the rest of the host keeps working */
+    }
+    if (emitted && is_relayed(deny)) {
+        kube_report(source, KUBE_ERROR, at, "connections for %s are closed", name);
+        return;
+    }
+    if (emitted) {
+        kube_report(source, KUBE_ERROR, at, "requests for %s, path %s, are denied with 403", name,
+                    text_or(text_at(spec, "path"), "/"));
+        return;
+    }
+    deny = denial(source, host, spec);
+    kube_set(deny, "priority", json_integer(KUBE_PRIORITY_MAX));
+    if (emit(source, at, host, deny, labels) || emit(source, at, host, deny, NULL)) {
+        kube_report(source, KUBE_ERROR, at, "all requests for %s are denied with 403", name);
+    }
+}
+
+/* cert-manager gives its solvers an allow list of all addresses. */
+static bool allows_everyone(const json_t *networks)
+{
+    bool ipv4 = false, ipv6 = false;
+    const json_t *network;
+    KUBE_EACH(network, networks)
+    {
+        ipv4 |= text_is(text_of(network), "0.0.0.0/0");
+        ipv6 |= text_is(text_of(network), "::/0");
+    }
+    return networks == NULL || (ipv4 && ipv6);
+}
+
+static bool restricts_access(const json_t *spec)
+{
+    return !allows_everyone(value_at(spec, "allowFrom")) || value_at(spec, "denyFrom") != NULL ||
+           value_at(spec, "auth") != NULL || text_is(text_at(spec, "waf.mode"), "Block");
+}
+
+void kube_emit_route(struct source *source, const json_t *at, json_t *host, json_t *spec)
+{
+    if (json_object_get(value_at(host, "refused"), source->id) != NULL) {
+        return;
+    }
+    const char *winner = find_claim(source->kube, host, spec);
+    if (winner != NULL) {
+        kube_report_as(
+            source, "HostAlreadyClaimed", restricts_access(spec) ? KUBE_ERROR : KUBE_NOTE, at,
+            "path %s is left out, because the older %s has the same host and path (host %s)",
+            text_or(text_at(spec, "path"), "/"), winner, text_at(host, "name"));
+        kube_set(kube_status_fact(source), "shadowed", json_true());
+        return;
+    }
+    if (value_at(spec, "tls") != NULL &&
+        value_at(host, is_relayed(spec) ? "endsTls" : "passesTls") != NULL) {
+        kube_report_as(source, "HostAlreadyClaimed", KUBE_ERROR, at,
+                       "one host cannot have both HTTPS and relayed TLS connections");
+        return;
+    }
+    if (!text_is(kube_home(source, host), source->namespace_)) {
+        kube_report(source, KUBE_NOTE, at, "moved to namespace %s, which owns the host",
+                    text_at(host, "namespace"));
+    }
+    json_t *tenant = kube_tenant(source, host);
+    /* The certificate that a solver obtains may be what the other Ingress lacks. */
+    bool is_host_blocked =
+        value_at(tenant, "blocked") != NULL &&
+        !(text_is(text_at(spec, "pathType"), "Exact") && ingress_is_challenge(spec));
+    if (is_host_blocked && !source->blocked) {
+        kube_report_as(
+            source, "Invalid", KUBE_ERROR, at,
+            "Ingress %s has an access rule for the whole host %s that cannot be translated",
+            text_at(tenant, "blocked"), text_at(host, "name"));
+    }
+    bool denied = source->blocked || is_host_blocked ||
+                  !emit(source, at, host, spec, value_at(source->object, "metadata.labels"));
+    if (!denied) {
+        kube_set(kube_status_fact(source), "served", json_true());
+        kube_set(tenant, "stays", value_at(spec, "respond") == NULL ? json_true() : NULL);
+    } else {
+        kube_set(tenant, "hasDenial", json_true());
+        emit_denial(source, at, host, spec);
+    }
+}
+
+void kube_add_header(json_t *spec, const char *direction, const char *action, const char *name,
+                     const char *value)
+{
+    char *escaped = value != NULL ? mem_array(strlen(value) + 1, 2) : NULL;
+    for (size_t len = 0; value != NULL && *value != '\0'; value++) {
+        escaped[len++] = *value;
+        if (*value == '%') {
+            escaped[len++] = '%';
+        }
+    }
+    kube_append(kube_child(spec, "headers"), direction,
+                json_pack("{ss ss ss*}", "action", action, "name", name, "value", escaped));
+    mem_free(escaped);
+}
+
+json_int_t kube_scale_weight(struct source *source, uint64_t weight, uint64_t largest)
+{
+    if (largest <= WEIGHT_MAX || weight == 0) {
+        return (json_int_t)weight;
+    }
+    kube_report(source, KUBE_NOTE, NULL, "weights are rounded to the range 0 to %d", WEIGHT_MAX);
+    json_int_t scaled = (json_int_t)((weight * WEIGHT_MAX + largest / 2) / largest);
+    return MAX(scaled, 1);
+}

@@ -1,0 +1,182 @@
+/*
+ * Source objects: their age, the Shards that select them, and the documents that they emit.
+ */
+#include "admin/import/kube/kube_internal.h"
+
+#include "node/base/mem.h"
+#include "proto/selector.h"
+
+#include <stdlib.h>
+
+struct source kube_source(struct kube *kube, const char *id)
+{
+    const char *first = strchr(id, '/');
+    const char *second = strchr(first + 1, '/');
+    const json_t *origin = json_object_get(kube->objects, id);
+    struct source source = {.kube = kube,
+                            .id = id,
+                            .kind = kube_printf(kube, "%.*s", (int)(first - id), id),
+                            .namespace_ =
+                                kube_printf(kube, "%.*s", (int)(second - first - 1), first + 1),
+                            .name = second + 1,
+                            .object = kube_object(kube, id),
+                            .file = text_at(origin, "file"),
+                            .order = (size_t)json_integer_value(value_at(origin, "order"))};
+    json_t *annotations = value_at(source.object, "metadata.annotations");
+    if (annotations != NULL && !json_is_object(annotations)) {
+        kube_report(&source, KUBE_BLOCK, annotations, "annotations must be a mapping");
+    }
+    source.unread = kube_keep(kube, json_copy(annotations));
+    return source;
+}
+
+/* Timestamps sort as text. An object that has none counts as the newest. */
+static const char *created(const struct source *source)
+{
+    return text_or(text_at(source->object, "metadata.creationTimestamp"), "~");
+}
+
+/* OpenShift breaks ties by UID, and the Gateway API by "namespace/name". */
+static const char *tie_breaker(const struct source *source)
+{
+    return text_is(source->kind, "Route") ? text_at(source->object, "metadata.uid")
+                                          : strchr(source->id, '/');
+}
+
+static int compare_age(const void *left, const void *right)
+{
+    const struct source *a = left;
+    const struct source *b = right;
+    int order = strcmp(created(a), created(b));
+    order = order != 0 ? order : (a->order > b->order) - (a->order < b->order);
+    order = order != 0 ? order : strcmp(tie_breaker(a), tie_breaker(b));
+    return order != 0 ? order : strcmp(a->id, b->id);
+}
+
+struct source *kube_sources(struct kube *kube, const char *key, size_t *ret_count)
+{
+    json_t *facts = graph_facts(kube->graph, key);
+    struct source *sources = mem_array(json_object_size(facts) + 1, sizeof(*sources));
+    size_t count = 0;
+    const char *id;
+    json_t *fact;
+    json_object_foreach(facts, id, fact)
+    {
+        if (strchr(id, '/') != NULL) {
+            sources[count] = kube_source(kube, id);
+            sources[count].fact = fact;
+            sources[count++].blocked |= value_at(fact, "blocked") != NULL;
+        }
+    }
+    qsort(sources, count, sizeof(*sources), compare_age);
+    *ret_count = count;
+    return sources;
+}
+
+json_t *kube_merged_facts(struct kube *kube, const char *key)
+{
+    json_t *merged = kube_keep(kube, json_object());
+    json_t *facts = graph_facts(kube->graph, key);
+    for (void *at = json_object_iter(facts); at != NULL; at = json_object_iter_next(facts, at)) {
+        (void)json_object_update_recursive(merged, json_object_iter_value(at));
+    }
+    return merged;
+}
+
+json_t *kube_status_fact(const struct source *source)
+{
+    struct kube *kube = source->kube;
+    return kube->live && !source->quiet
+               ? graph_publish(kube->graph, kube_printf(kube, "status %s", source->id))
+               : kube_keep(kube, json_object());
+}
+
+json_t *kube_namespace_labels(const struct source *source)
+{
+    json_t *labels = json_pack("{ss}", "kubernetes.io/metadata.name", source->namespace_);
+    (void)json_object_update(
+        labels,
+        value_at(kube_find(source->kube, "Namespace", "", source->namespace_), "metadata.labels"));
+    return kube_keep(source->kube, labels);
+}
+
+static bool selects(const char *text, json_t *labels)
+{
+    struct err_info err = {0};
+    struct selector *selector = NULL;
+    if (selector_parse(text, &selector, &err) != RC_OK) {
+        return false;
+    }
+    Skein__Pair **pairs = mem_array(json_object_size(labels) + 1, sizeof(Skein__Pair *));
+    size_t count = 0;
+    const char *key;
+    json_t *value;
+    json_object_foreach(labels, key, value)
+    {
+        pairs[count] = mem_new(sizeof(Skein__Pair));
+        pairs[count]->key = mem_strdup(key);
+        pairs[count++]->value = mem_strdup(text_of(value));
+    }
+    bool matches = selector_matches(selector, pairs, count);
+    for (size_t i = 0; i < count; i++) {
+        mem_free(pairs[i]->key);
+        mem_free(pairs[i]->value);
+        mem_free(pairs[i]);
+    }
+    mem_free(pairs);
+    selector_free(selector);
+    return matches;
+}
+
+const char *kube_shard_domain(const struct source *source)
+{
+    size_t count = 0;
+    struct source *shards = kube_sources(source->kube, "shards", &count);
+    const char *domain = count == 0 ? "" : NULL;
+    for (size_t i = 0; i < count; i++) {
+        const json_t *spec = value_at(shards[i].object, "spec");
+        if (selects(text_at(spec, "routeSelector"), value_at(source->object, "metadata.labels")) &&
+            selects(text_at(spec, "namespaceSelector"), kube_namespace_labels(source))) {
+            domain = text_or(domain, text_at(spec, "domain"));
+        }
+    }
+    mem_free(shards);
+    return domain;
+}
+
+json_t *kube_document(struct kube *kube, const char *kind, const char *namespace_, const char *name,
+                      json_t *spec)
+{
+    return kube_keep(kube, import_object(kind, namespace_, name, json_incref(spec)));
+}
+
+bool kube_validate(struct source *source, json_t *document)
+{
+    struct import trial;
+    import_init(&trial, NULL, NULL);
+    bool valid = import_emit(&trial, (struct import_place){"", 0}, json_incref(document));
+    for (void *at = json_object_iter(trial.notes); at != NULL;
+         at = json_object_iter_next(trial.notes, at)) {
+        kube_report_as(source, "Invalid", KUBE_ERROR, NULL, "Skein %s",
+                       json_object_iter_key(at) + strlen(": error: "));
+    }
+    import_deinit(&trial);
+    return valid;
+}
+
+bool kube_emit(struct source *source, const json_t *at, json_t *document)
+{
+    struct kube *kube = source->kube;
+    if (!kube->live) {
+        return import_emit(kube->import, kube_place(source, at), json_incref(document));
+    }
+    kube_set(document, "metadata.annotations", json_pack("{ss}", "skein.dev/source", source->id));
+    if (!kube_validate(source, document)) {
+        return false;
+    }
+    if (*source->namespace_ != '\0') {
+        (void)graph_publish(kube->graph, kube_printf(kube, "namespace %s", source->namespace_));
+    }
+    (void)json_array_append(kube->documents, document);
+    return true;
+}

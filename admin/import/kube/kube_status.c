@@ -1,0 +1,403 @@
+/*
+ * The status and Events of source objects, from the facts that tasks publish to "status ID":
+ *
+ *   problems   message -> reason, for Events     served    one of its Routes was emitted
+ *   faults     condition -> {reason, message}    shadowed  an older route has one of its matches
+ *   parents    the Gateways that it concerns     refusal   {reason, message} from Skein itself
+ *   wonOn, lostOn  the parents on which it has, or has lost, a host
+ *   routes     ids of an Ingress's Routes        lost      ids of Routes that lost a claim in Skein
+ *   addresses  an Ingress's own addresses        lostListeners  name -> why it lost its hostname
+ */
+#include "admin/import/kube/kube_status.h"
+
+#include "admin/import/kube/kube_retained.h"
+
+#include <stdlib.h>
+
+enum { EVENTS_MAX = 16, ANCESTORS_MAX = 16, PARENTS_MAX = 32 };
+
+void kube_fault(json_t *fact, const char *type, const char *reason, const char *message)
+{
+    json_t *faults = kube_child(fact, "faults");
+    if (value_at(faults, type) == NULL) {
+        kube_set(faults, type, json_pack("{ss ss}", "reason", reason, "message", message));
+    }
+}
+
+void kube_copy_fault(json_t *fact, const char *type, const char *reason, const json_t *fault)
+{
+    if (fault != NULL) {
+        kube_fault(fact, type, text_or(reason, text_at(fault, "reason")),
+                   text_at(fault, "message"));
+    }
+}
+
+const json_t *kube_find_entry(const json_t *list, const char *field, const char *value)
+{
+    const json_t *entry;
+    KUBE_EACH(entry, list)
+    {
+        if (text_is(text_at(entry, field), value)) {
+            return entry;
+        }
+    }
+    return NULL;
+}
+
+/* The first message with a reason, or NULL. */
+static const char *find_problem(const struct report *report, const char *reason)
+{
+    const char *message;
+    json_t *value;
+    json_object_foreach(value_at(report->facts, "problems"), message, value)
+    {
+        if (text_is(text_of(value), reason)) {
+            return message;
+        }
+    }
+    return NULL;
+}
+
+/* NULL for a condition that appears only with its fault. */
+static json_t *condition(const struct report *report, const char *type, const json_t *fault,
+                         const json_t *old)
+{
+    bool negative = text_is(type, "Conflicted") || text_is(type, "PartiallyInvalid") ||
+                    text_is(type, "InsecureFrontendValidationMode");
+    if (negative && fault == NULL) {
+        return NULL;
+    }
+    const char *status =
+        fault == NULL || negative || value_at(fault, "tolerated") != NULL ? "True" : "False";
+    const char *since =
+        text_is(text_at(old, "status"), status) ? text_at(old, "lastTransitionTime") : "";
+    json_t *result = json_pack("{ss ss ss}", "type", type, "status", status, "lastTransitionTime",
+                               text_or(since, report->now));
+    if (!text_is(report->source.kind, "Route")) {
+        kube_set(
+            result, "observedGeneration",
+            json_integer(strtoll(text_at(report->source.object, "metadata.generation"), NULL, 10)));
+    } else if (fault == NULL) {
+        return result;
+    }
+    kube_set_text(result, "reason", text_or(text_at(fault, "reason"), type));
+    kube_set(result, "message", json_string(text_at(fault, "message")));
+    return result;
+}
+
+void kube_set_conditions(const struct report *report, json_t *entry, const json_t *old,
+                         const json_t *fact, const char *types)
+{
+    struct kube *kube = report->source.kube;
+    json_t *by_type = kube_keep(kube, json_object());
+    json_t *item;
+    KUBE_EACH(item, value_at(old, "conditions"))
+    {
+        (void)json_object_set(by_type, text_at(item, "type"), item);
+    }
+    const json_t *ours = kube_keep(kube, kube_split(types, " "));
+    const char *type;
+    KUBE_EACH(item, ours)
+    {
+        type = text_of(item);
+        json_t *next = condition(report, type, value_at(value_at(fact, "faults"), type),
+                                 value_at(by_type, type));
+        (void)(next != NULL ? json_object_set_new(by_type, type, next)
+                            : json_object_del(by_type, type));
+    }
+    json_object_foreach(by_type, type, item)
+    {
+        kube_append(entry, "conditions", json_incref(item));
+    }
+}
+
+/* Replaces our entries of a list that controllers share, without moving those of the others. */
+static json_t *merge_entries(const json_t *old, const char *field, const char *us, json_t *ours,
+                             size_t limit)
+{
+    json_t *merged = json_array();
+    size_t used = 0;
+    json_t *entry;
+    KUBE_EACH(entry, old)
+    {
+        (void)json_array_append(
+            merged, text_is(text_at(entry, field), us) ? json_array_get(ours, used++) : entry);
+    }
+    while (used < json_array_size(ours) && json_array_size(merged) < limit) {
+        (void)json_array_append(merged, json_array_get(ours, used++));
+    }
+    json_decref(ours);
+    return merged;
+}
+
+static void openshift_status(const struct report *report, json_t *status)
+{
+    struct kube *kube = report->source.kube;
+    const char *router = kube->options.router_name;
+    const json_t *old = value_at(report->old, "ingress");
+    if (value_at(report->facts, "host") == NULL) {
+        kube_set(status, "ingress", merge_entries(old, "routerName", router, NULL, 0));
+        return;
+    }
+    const char *claimed = find_problem(report, "HostAlreadyClaimed");
+    if (claimed != NULL) {
+        kube_fault(report->facts, "Admitted", "HostAlreadyClaimed", claimed);
+    } else if (value_at(report->facts, "served") == NULL) {
+        kube_fault(report->facts, "Admitted", "ExtendedValidationFailed",
+                   text_or(find_problem(report, "Invalid"), "the Route is invalid"));
+    }
+    kube_copy_fault(report->facts, "Admitted", NULL, value_at(report->facts, "refusal"));
+    json_t *entry =
+        json_pack("{ss ss}", "routerName", router, "wildcardPolicy",
+                  text_or(text_at(report->source.object, "spec.wildcardPolicy"), "None"));
+    kube_set_text(entry, "host", text_at(report->facts, "host"));
+    const char *address = text_of(json_array_get(graph_value(kube->graph, "addresses"), 0));
+    kube_set_text(entry, "routerCanonicalHostname", gateway_is_ip(address) ? "" : address);
+    kube_set_conditions(report, entry, kube_find_entry(old, "routerName", router), report->facts,
+                        "Admitted");
+    kube_set(status, "ingress",
+             merge_entries(old, "routerName", router, json_pack("[o]", entry), SIZE_MAX));
+}
+
+static bool has_lost_all_routes(const struct report *report)
+{
+    json_t *routes = value_at(report->facts, "routes");
+    for (void *at = json_object_iter(routes); at != NULL; at = json_object_iter_next(routes, at)) {
+        if (json_object_get(value_at(report->facts, "lost"), json_object_iter_key(at)) == NULL) {
+            return false;
+        }
+    }
+    return routes != NULL;
+}
+
+/* The addresses carry no owner, so they are removed only if this process has served the Ingress. */
+static void ingress_status(const struct report *report, json_t *status)
+{
+    struct kube *kube = report->source.kube;
+    struct graph_memo *memo = graph_memo(kube->graph, report->source.id);
+    const json_t *addresses = value_at(report->facts, "addresses");
+    addresses = addresses != NULL ? addresses : graph_value(kube->graph, "addresses");
+    json_t *entries = kube_keep(kube, json_array());
+    const json_t *address;
+    KUBE_EACH(address, addresses)
+    {
+        (void)json_array_append_new(
+            entries, json_pack("{ss}", gateway_is_ip(text_of(address)) ? "ip" : "hostname",
+                               text_of(address)));
+    }
+    const json_t *old = value_at(report->old, "loadBalancer.ingress");
+    bool ours = value_at(report->facts, "ours") != NULL;
+    if (ours && json_array_size(entries) > 0) {
+        memo->addresses = kube_hash(entries);
+    }
+    bool equal = json_array_size(old) > 0 && kube_hash(old) == memo->addresses;
+    bool rejected = value_at(report->facts, "served") == NULL &&
+                    (find_problem(report, "HostAlreadyClaimed") != NULL ||
+                     find_problem(report, "NotServed") != NULL);
+    bool shown = ours && !rejected && !has_lost_all_routes(report);
+    /* The watch may deliver our own write late, so only the removal of the addresses ends this. */
+    memo->served = ours || (memo->served && (equal || !memo->had_addresses));
+    memo->had_addresses = equal;
+    if (shown && json_array_size(entries) > 0) {
+        kube_set(status, "loadBalancer.ingress", json_incref(entries));
+    } else if (json_array_size(old) > 0 && (shown ? addresses != NULL : memo->served && equal)) {
+        kube_set(status, "loadBalancer.ingress", json_array());
+    }
+}
+
+static void add_route_faults(const struct report *report, json_t *parent)
+{
+    const char *invalid = find_problem(report, "Invalid");
+    const char *claimed = find_problem(report, "HostAlreadyClaimed");
+    bool served = value_at(report->facts, "served") != NULL;
+    kube_copy_fault(parent, "ResolvedRefs", NULL, value_at(report->facts, "faults.ResolvedRefs"));
+    kube_copy_fault(parent, "Accepted", NULL, value_at(report->facts, "faults.Accepted"));
+    const json_t *refusal = value_at(report->facts, "refusal");
+    kube_copy_fault(parent, "Accepted", NULL, gateway_concerns_port(refusal) ? NULL : refusal);
+    const char *id =
+        kube_printf(report->source.kube, "%s/%s/%s", text_at(parent, "ref.kind"),
+                    text_or(text_at(parent, "ref.namespace"), report->source.namespace_),
+                    text_at(parent, "ref.name"));
+    const json_t *lost = json_object_get(value_at(report->facts, "lostOn"), id);
+    if (lost != NULL && json_object_get(value_at(report->facts, "wonOn"), id) == NULL) {
+        kube_fault(parent, "Accepted", "HostAlreadyClaimed", text_of(lost));
+    }
+    if (invalid != NULL && !served) {
+        kube_fault(parent, "Accepted", "UnsupportedValue", invalid);
+    } else if (invalid != NULL && value_at(parent, "faults.Accepted") == NULL) {
+        kube_fault(parent, "PartiallyInvalid", "UnsupportedValue",
+                   kube_printf(report->source.kube, "Dropped Rule: %s", invalid));
+    } else if (claimed != NULL && !served && value_at(report->facts, "shadowed") == NULL) {
+        kube_fault(parent, "Accepted", "HostAlreadyClaimed", claimed);
+    }
+}
+
+static void parents_status(const struct report *report, json_t *status, const char *list,
+                           const char *field, size_t limit)
+{
+    const json_t *old = value_at(report->old, list);
+    json_t *ours = json_array();
+    json_t *parents = value_at(report->facts, "parents");
+    for (void *at = json_object_iter(parents); at != NULL;
+         at = json_object_iter_next(parents, at)) {
+        json_t *parent = json_object_iter_value(at);
+        const json_t *previous;
+        KUBE_EACH(previous, old)
+        {
+            if (text_is(text_at(previous, "controllerName"), GATEWAY_CONTROLLER) &&
+                json_equal(value_at(previous, field), value_at(parent, "ref"))) {
+                break;
+            }
+        }
+        json_t *entry = json_pack("{sO ss}", field, value_at(parent, "ref"), "controllerName",
+                                  GATEWAY_CONTROLLER);
+        add_route_faults(report, parent);
+        kube_set_conditions(report, entry, previous, parent,
+                            "Accepted ResolvedRefs PartiallyInvalid");
+        (void)json_array_append_new(ours, entry);
+    }
+    kube_set(status, list, merge_entries(old, "controllerName", GATEWAY_CONTROLLER, ours, limit));
+}
+
+/* The members of the status that must change, or NULL. */
+static json_t *status_patch(const struct report *report)
+{
+    const char *kind = report->source.kind;
+    json_t *status = kube_keep(report->source.kube, json_object());
+    if (text_is(kind, "Route")) {
+        openshift_status(report, status);
+    } else if (text_is(kind, "Ingress")) {
+        ingress_status(report, status);
+    } else if (text_is(kind, "Gateway")) {
+        gateway_status(report, status);
+    } else if (text_is(kind, "ListenerSet")) {
+        gateway_set_status(report, status);
+    } else if (text_is(kind, "BackendTLSPolicy")) {
+        gateway_policy_conflicts(&report->source, report->facts);
+        parents_status(report, status, "ancestors", "ancestorRef", ANCESTORS_MAX);
+    } else if (!text_is(kind, "GatewayClass")) {
+        parents_status(report, status, "parents", "parentRef", PARENTS_MAX);
+    } else if (value_at(report->facts, "ours") != NULL) {
+        gateway_class_status(report, status);
+    }
+    const char *key;
+    json_t *value;
+    json_object_foreach(status, key, value)
+    {
+        const json_t *old = value_at(report->old, key);
+        bool both_empty =
+            json_is_array(value) && json_array_size(value) + json_array_size(old) == 0;
+        if (!both_empty && !json_equal(value, old)) {
+            return status;
+        }
+    }
+    return NULL;
+}
+
+static struct report new_report(struct kube *kube, const char *key, const char *now)
+{
+    return (struct report){kube_source(kube, strchr(key, ' ') + 1), kube_merged_facts(kube, key),
+                           value_at(graph_value(kube->graph, key), "status"), now};
+}
+
+json_t *kube_model_status(struct kube *kube, const char *id, const char *now)
+{
+    const char *key = kube_printf(kube, "status %s", id);
+    struct report report = new_report(kube, key, now);
+    json_t *status = report.source.object != NULL ? status_patch(&report) : NULL;
+    json_t *body = status == NULL ? NULL
+                                  : json_pack("{s{ss} sO}", "metadata", "resourceVersion",
+                                              text_at(graph_value(kube->graph, key), "version"),
+                                              "status", status);
+    graph_release(kube->graph);
+    return body;
+}
+
+static void send_events(const struct source *source, json_t *problems)
+{
+    const struct kube_sink *sink = source->kube->sink;
+    json_t *involved =
+        json_pack("{ss ss ss ss ss}", "apiVersion",
+                  text_or(text_at(source->object, "apiVersion"), "networking.k8s.io/v1"), "kind",
+                  source->kind, "namespace", source->namespace_, "name", source->name, "uid",
+                  text_at(source->object, "metadata.uid"));
+    size_t count = 0;
+    const char *message;
+    json_t *reason;
+    json_object_foreach(problems, message, reason)
+    {
+        if (count++ < EVENTS_MAX) {
+            sink->event(sink->arg, involved, text_of(reason), message);
+        }
+    }
+    const char *key = kube_printf(source->kube, "problems %s", source->id);
+    json_t *previous = graph_value(source->kube->graph, key);
+    json_object_foreach(previous, message, reason)
+    {
+        if (sink->resolved != NULL && json_object_get(problems, message) == NULL) {
+            sink->resolved(sink->arg, involved, text_of(reason), message);
+        }
+    }
+    graph_put(source->kube->graph, key, problems);
+    json_decref(involved);
+}
+
+void kube_status_task(struct kube *kube, const char *key)
+{
+    struct report report = new_report(kube, key, "");
+    if (report.source.object == NULL) {
+        return;
+    }
+    json_t *problems = value_at(report.facts, "problems");
+    uint64_t hash = problems != NULL ? kube_hash(problems) : 0;
+    struct graph_memo *memo = graph_memo(kube->graph, key);
+    if (hash != memo->problems) {
+        memo->problems = hash;
+        send_events(&report.source, problems);
+    }
+    if (find_problem(&report, "Invalid") != NULL ||
+        find_problem(&report, "HostAlreadyClaimed") != NULL ||
+        value_at(report.facts, "refusal") != NULL) {
+        (void)graph_publish(kube->graph, "rejected");
+    }
+    if (status_patch(&report) != NULL) {
+        kube->sink->status(kube->sink->arg, report.source.id);
+    }
+}
+
+size_t kube_model_rejected(struct kube *kube)
+{
+    return graph_count(kube->graph, "rejected");
+}
+
+static void refuse(struct kube *kube, const char *id, const char *refused_id, json_t *record)
+{
+    struct source source = {.kube = kube, .id = id};
+    if (!text_at_is(record, "reason", KUBE_UPGRADE_PENDING)) {
+        kube_set(kube_status_fact(&source), "refusal", json_incref(record));
+    }
+    if (text_is(text_at(record, "reason"), "HostAlreadyClaimed")) {
+        (void)json_object_set_new(kube_child(kube_status_fact(&source), "lost"), refused_id,
+                                  json_true());
+    }
+    kube_report_as(&source, text_at(record, "reason"), KUBE_ERROR, NULL, "%s",
+                   text_at(record, "message"));
+}
+
+/* A Route names its source. A Backend or Certificate concerns all sources that requested it. */
+void kube_refusal_task(struct kube *kube, const char *key)
+{
+    json_t *records = graph_value(kube->graph, key);
+    json_t *users = value_at(kube_merged_facts(kube, strchr(key, ' ') + 1), "sources");
+    for (void *at = json_object_iter(records); at != NULL;
+         at = json_object_iter_next(records, at)) {
+        json_t *record = json_object_iter_value(at);
+        if (kube_object(kube, text_at(record, "source")) != NULL) {
+            refuse(kube, text_at(record, "source"), json_object_iter_key(at), record);
+        }
+        for (void *user = json_object_iter(users); user != NULL;
+             user = json_object_iter_next(users, user)) {
+            refuse(kube, json_object_iter_key(user), json_object_iter_key(at), record);
+        }
+    }
+}
