@@ -6,8 +6,8 @@
 #include "node/base/log.h"
 #include "node/base/mem.h"
 #include "node/base/pem.h"
-#include "node/control/changes/history.h"
 #include "node/control/conflicts/conflicts_row.h"
+#include "node/control/history/history.h"
 
 enum { BATCH_ROWS = 256 };
 

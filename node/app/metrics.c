@@ -8,7 +8,7 @@
 #include "node/base/log_output.h"
 #include "node/base/metrics_text.h"
 #include "node/control/compile/cert_checks.h"
-#include "node/control/lease/lease_sync.h"
+#include "node/control/limits/lease_sync.h"
 #include "node/control/status/status.h"
 
 #include <dirent.h>

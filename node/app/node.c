@@ -31,7 +31,7 @@
 #include "node/control/crash/crash_handler.h"
 #include "node/control/failover/drain.h"
 #include "node/control/keys/default_cert.h"
-#include "node/control/lease/lease_sync.h"
+#include "node/control/limits/lease_sync.h"
 #include "node/control/ownership/member_clocks.h"
 #include "node/control/routing/routing_egress.h"
 #include "node/control/routing/routing_share.h"

@@ -7,7 +7,7 @@
 #include "node/base/log_output.h"
 #include "node/base/timesrc.h"
 #include "node/control/failover/vips_handoff.h"
-#include "node/control/lease/lease_sync.h"
+#include "node/control/limits/lease_sync.h"
 #include "node/net/handoff_socket.h"
 
 #include <signal.h>

@@ -9,7 +9,7 @@
 #include "node/base/log.h"
 #include "node/base/timesrc.h"
 #include "node/control/failover/vips_handoff.h"
-#include "node/control/lease/lease_sync.h"
+#include "node/control/limits/lease_sync.h"
 #include "node/net/handoff_socket.h"
 
 #include <fcntl.h>

@@ -8,8 +8,8 @@
  */
 #include "node/base/check.h"
 #include "node/base/mem.h"
+#include "node/net/dns/resolver_dns.h"
 #include "node/net/loop.h"
-#include "node/net/resolver_dns.h"
 
 #include <signal.h>
 #include <string.h>

@@ -11,8 +11,8 @@
  */
 #include "tests/fuzz/support/target.h"
 
-#include "node/control/changes/snapshot.h"
 #include "node/control/cluster/row_seal.h"
+#include "node/control/history/snapshot.h"
 #include "node/control/traffic/merge.h"
 #include "node/control/traffic/meter.h"
 #include "node/control/traffic/tails.h"

@@ -9,7 +9,7 @@
 #define SKEIN_NODE_CONTROL_CONFIG_PEERS_H
 
 #include "node/control/config/settings.h"
-#include "node/net/resolver.h"
+#include "node/net/dns/resolver.h"
 
 enum {
     PEERS_ADDRS_MAX = 64,

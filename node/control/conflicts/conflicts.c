@@ -9,11 +9,11 @@
 #include "node/base/mem.h"
 #include "node/base/metrics_text.h"
 #include "node/base/timesrc.h"
-#include "node/control/changes/snapshot.h"
 #include "node/control/cluster/change_marks.h"
 #include "node/control/cluster/clock_jump.h"
 #include "node/control/cluster/row_seal.h"
 #include "node/control/conflicts/conflicts_core.h"
+#include "node/control/history/snapshot.h"
 #include "node/control/keys/default_cert.h"
 #include "node/control/status/status.h"
 

@@ -7,8 +7,8 @@
 #include "node/base/log.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
-#include "node/control/changes/history.h"
 #include "node/control/conflicts/list_row.h"
+#include "node/control/history/history.h"
 #include "node/control/purge/purge_row.h"
 
 #include <stdio.h>

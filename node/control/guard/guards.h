@@ -7,8 +7,8 @@
 
 #include "admin/server/change.h"
 #include "gossip/net/gossip_net.h"
-#include "node/control/changes/history.h"
 #include "node/control/conflicts/endpoint_lists.h"
+#include "node/control/history/history.h"
 
 struct guards;
 struct meter;

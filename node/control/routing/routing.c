@@ -15,7 +15,7 @@
 #include "node/control/routing/routing_grants.h"
 #include "node/control/routing/routing_hosts.h"
 #include "node/control/routing/routing_probe_tls.h"
-#include "node/net/resolver.h"
+#include "node/net/dns/resolver.h"
 #include "proto/compat/unknown.h"
 #include "proto/validate/route_auth.h"
 #include "proto/validate/validate.h"

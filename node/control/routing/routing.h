@@ -9,7 +9,7 @@
 #ifndef SKEIN_NODE_CONTROL_ROUTING_ROUTING_H
 #define SKEIN_NODE_CONTROL_ROUTING_ROUTING_H
 
-#include "node/net/resolver.h"
+#include "node/net/dns/resolver.h"
 #include "node/proxy/api/proxy.h"
 #include "proto/object.h"
 #include "proto/validate/route_auth.h"

@@ -13,7 +13,7 @@
 #include "node/control/routing/routing_check_specs.h"
 #include "node/control/routing/routing_int.h"
 #include "node/control/routing/routing_probe_tls.h"
-#include "node/net/resolver.h"
+#include "node/net/dns/resolver.h"
 #include "proto/compat/unknown.h"
 
 #include <stdio.h>

@@ -13,7 +13,7 @@
 #include "node/control/compile/compile.h"
 #include "node/control/routing/routing_egress.h"
 #include "node/control/routing/routing_srv.h"
-#include "node/net/resolver.h"
+#include "node/net/dns/resolver.h"
 #include "node/place/place.h"
 #include "proto/validate/validate.h"
 

@@ -3,7 +3,7 @@
  */
 #include "node/control/routing/routing_srv.h"
 
-#include "node/net/resolver.h"
+#include "node/net/dns/resolver.h"
 
 const struct resolver_target *srv_target(const struct endpoint_node *node, const struct addr *addr)
 {

@@ -8,7 +8,7 @@
 #include "node/control/routing/routing_grants.h"
 #include "node/control/routing/routing_hosts.h"
 #include "node/control/routing/routing_srv.h"
-#include "node/net/resolver.h"
+#include "node/net/dns/resolver.h"
 
 #include <inttypes.h>
 #include <stdio.h>

@@ -1,6 +1,6 @@
 # The code for calls and shared rate limits is compiled again, against the model of seams.h.
-set(tier_sources gossip/net/links.c gossip/net/rpc.c node/control/cluster/rate_peers.c
-  node/control/cluster/rate_sync.c)
+set(tier_sources gossip/net/links.c gossip/net/rpc.c node/control/limits/rate_peers.c
+  node/control/limits/rate_sync.c)
 list(TRANSFORM tier_sources PREPEND ${CMAKE_SOURCE_DIR}/)
 set_source_files_properties(${tier_sources} PROPERTIES
   COMPILE_OPTIONS "-include;${CMAKE_CURRENT_SOURCE_DIR}/seams.h")

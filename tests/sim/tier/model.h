@@ -11,7 +11,7 @@
 #include "tests/sim/tier/seams.h"
 
 #include "gossip/net/net_impl.h"
-#include "node/control/cluster/rate_sync.h"
+#include "node/control/limits/rate_sync.h"
 #include "node/proxy/base/cluster_rates.h"
 #include "tests/support/chance.h"
 

@@ -4,7 +4,7 @@
  */
 #include "tests/unit/node/control/routing/shard_world.h"
 
-#include "node/control/status/explain.h"
+#include "node/control/explain/explain.h"
 #include "node/control/status/placement.h"
 #include "node/control/status/status.h"
 

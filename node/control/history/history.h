@@ -1,0 +1,41 @@
+/*
+ * The history of objects. Each change is a replicated row that is written atomically with the
+ * change itself, so it reaches every node and every backup. See docs/guides/changes.md.
+ *
+ * A row's id is a slot of the writing node. Concurrent writers therefore never overwrite each
+ * other's records, and reusing slots bounds the tombstones. Thread: the control thread.
+ */
+#ifndef SKEIN_NODE_CONTROL_HISTORY_HISTORY_H
+#define SKEIN_NODE_CONTROL_HISTORY_HISTORY_H
+
+#include "admin/server/admin.h"
+#include "gossip/core/gossip.h"
+#include "node/control/cluster/objects.h"
+
+enum { HISTORY_ROW_KIND = 35, GUARD_ROW_KIND = 37 };
+
+struct history;
+
+/* The arguments are borrowed. */
+struct history *history_new(struct gossip *core, struct objects *objects, struct row_seal *seal);
+void history_free(struct history *history);
+
+/* A row of HISTORY_ROW_KIND has changed. */
+void history_apply(struct history *history, const struct row *row);
+
+/* Call about once a second while the node serves. Deletes the records beyond the retention. */
+void history_tick(struct history *history);
+
+/* As gossip_write of `rows`, together with the history records of `changes`. */
+MUST_CHECK int history_write(struct history *history, const struct admin_change *changes,
+                             size_t count, const struct gossip_change *rows, size_t row_count,
+                             uint64_t *ret_token, struct err_info *err);
+
+/* Deletes the records of an object. Returns RC_NOT_FOUND if it has none, else as gossip_write. */
+MUST_CHECK int history_clear(struct history *history, const struct kind *kind, const char *id,
+                             uint64_t *ret_token, struct err_info *err);
+
+/* See admin_ops.history. */
+json_t *history_list(const struct history *history, const struct admin_history_query *query);
+
+#endif

@@ -1,0 +1,798 @@
+/*
+ * Compares routes in two previews, before and after a write. The live index cannot stand in for the
+ * first, because a node decides TLS only for the hosts that it owns.
+ */
+#include "node/control/impact/impact.h"
+
+#include "admin/server/problem.h"
+#include "admin/server/show.h"
+#include "node/base/mem.h"
+#include "node/base/timesrc.h"
+#include "node/control/compile/admission.h"
+#include "node/control/compile/compile.h"
+#include "node/control/impact/impact_holders.h"
+#include "node/control/impact/losses.h"
+#include "node/control/impact/protection.h"
+#include "node/control/impact/suspects.h"
+#include "node/control/ownership/ownership.h"
+#include "node/control/routing/routing_grants.h"
+#include "node/control/routing/routing_hosts.h"
+#include "node/control/status/status.h"
+#include "proto/claims.h"
+#include "proto/compat/unknown.h"
+#include "proto/validate/acme.h"
+#include "proto/validate/acme_dns.h"
+#include "proto/validate/route_auth.h"
+#include "proto/validate/route_waf.h"
+
+#include <stdio.h>
+#include <string.h>
+
+enum { COUNTED_MAX = 2000, CAUSES_MAX = 20, EXAMPLES_MAX = 3, TEXT_SIZE = 2048 };
+
+/* How well a route serves. */
+struct verdict {
+    const char *outage;              /* why it serves nothing, or NULL */
+    const struct route_table *table; /* the Listener that the outage is about, or NULL */
+    const struct pool *dead;         /* the last Backend that cannot take its requests */
+    size_t dead_count;
+    size_t alive_count;
+    bool has_tls;
+    bool is_udp;
+    bool serves_plain; /* it passes on or redirects plain HTTP requests */
+    bool denies_plain;
+    bool bad_certificate;
+    bool lacks_ca; /* it asks for ACME, which is not set up */
+};
+
+/* What the slices of one prediction have found so far. */
+struct impact_progress {
+    struct suspect_sweep sweep;
+    json_t *causes;    /* as in struct assessment */
+    json_t *losses;    /* loss_list.causes */
+    bool is_truncated; /* so many routes are affected that the search has stopped */
+    bool has_timed_out;
+};
+
+struct assessment {
+    struct impact_progress *progress;
+    struct preview before;
+    struct preview after;
+    const char *namespace_;
+    json_t *causes; /* the text of a cause, to route names, to what may be shown of each or null */
+    struct loss_list losses;
+    struct exposure_list exposures;
+};
+
+/* ---- one route ---- */
+
+static void judge_backend(struct verdict *verdict, const struct pool *pool)
+{
+    if (pool_is_usable(pool)) {
+        verdict->alive_count++;
+    } else {
+        verdict->dead = pool;
+        verdict->dead_count++;
+    }
+}
+
+static struct verdict judge_targets(struct pool *const *pools, Skein__Target *const *to,
+                                    size_t count)
+{
+    struct verdict verdict = {0};
+    for (size_t i = 0; i < count; i++) {
+        if (compile_weight(to[i]->has_weight, to[i]->weight) == 0) {
+            continue;
+        }
+        if (to[i]->respond != NULL) {
+            verdict.alive_count++;
+        } else {
+            judge_backend(&verdict, pools[i]);
+        }
+    }
+    if (count > 0 && verdict.alive_count + verdict.dead_count == 0) {
+        verdict.outage = "all targets would have weight 0";
+    }
+    return verdict;
+}
+
+/* `verdict` is that of the route's targets. */
+static void judge_fallback(struct verdict *verdict, const struct route *route,
+                           const struct pool *fallback)
+{
+    const struct routing *live = fallback->routing->live;
+    if (pool_has_endpoint(fallback, live)) {
+        *verdict = (struct verdict){.alive_count = 1};
+        return;
+    }
+    const Skein__RouteSpec *spec = route_spec(route_object(route));
+    bool is_needed = !pool_is_usable(fallback);
+    for (size_t i = 0; is_needed && i < route->target_count; i++) {
+        is_needed = spec->to[i]->respond == NULL && !pool_has_endpoint(route->pools[i], live);
+    }
+    if (is_needed && verdict->dead == NULL) { /* the targets are down */
+        *verdict = (struct verdict){.dead = fallback, .dead_count = 1};
+    }
+}
+
+static void judge_shards(struct verdict *verdict, const struct routing *routing, uint64_t mask)
+{
+    if (!route_is_selected(routing, mask)) {
+        verdict->outage = "no Shard would select the route";
+    } else if (!shards_have_server(&routing->sharding.shards, mask)) {
+        verdict->outage = "the route's Shard would have no nodes";
+    }
+}
+
+static bool fits(const struct cert *cert, const char *host)
+{
+    bool is_catch_all = host[0] == '*' && host[1] != '.';
+    return cert != NULL && cert->tls != NULL &&
+           cert_is_valid(cert, (int64_t)(time_wall_ms() / 1000)) &&
+           (is_catch_all ? strcmp(cert->id, CERT_STANDARD) != 0 : tls_cert_covers(cert->tls, host));
+}
+
+static bool has_certificate(const struct routing *routing, const struct host *host)
+{
+    if (host->tls->shown_count > 0 && host->tls->shown[0].cert->tls != NULL) {
+        return fits(host->tls->shown[0].cert, host->name);
+    }
+    for (size_t i = 0; host->table != NULL && i < host->table->cert_count; i++) {
+        if (fits(host->table->certs[i], host->name)) {
+            return true;
+        }
+    }
+    return fits(routing->certs.standard, host->name);
+}
+
+static bool has_tls(const Skein__RouteTls *tls)
+{
+    return tls != NULL && tls->termination != SKEIN__ROUTE_TLS__TERMINATION__None;
+}
+
+static const char *listener_outage(const struct route *route)
+{
+    const struct route_table *table = route->host->table;
+    const Skein__RouteTls *tls = route_spec(route_object(route))->tls;
+    if (table_spec(table) == NULL) {
+        return "would not exist";
+    }
+    if (route_protocols(route) == 0) {
+        return "would not allow the route's namespace";
+    }
+    if (table->claimed_by != NULL) {
+        return "would lose its port to an older claim";
+    }
+    bool denies_plain = has_tls(tls) && tls->insecure == SKEIN__ROUTE_TLS__INSECURE__Deny;
+    return (table_is_https(table) ? !has_tls(tls) : denies_plain)
+               ? "would use a protocol that the route does not accept"
+               : NULL;
+}
+
+static bool lacks_credentials(const Skein__RouteSpec *spec)
+{
+    char *warning = spec->auth != NULL ? route_auth_warning(spec) : NULL;
+    bool lacks = warning != NULL && strstr(warning, "every request gets 401") != NULL;
+    mem_free(warning);
+    return lacks;
+}
+
+static struct verdict judge_route(const struct routing *routing, const struct route *route)
+{
+    const Skein__RouteSpec *spec = route_spec(route_object(route));
+    const struct host *host = route->host;
+    if (host->table != NULL && listener_outage(route) != NULL) {
+        return (struct verdict){.outage = listener_outage(route), .table = host->table};
+    }
+    struct verdict verdict = judge_targets(route->pools, spec->to, route->target_count);
+    struct route_services services;
+    route_services(spec, &services);
+    for (size_t i = spec->n_mirrors; spec->fallback != NULL && i < services.count; i++) {
+        if (services.targets[i]->backend == spec->fallback->backend) {
+            judge_fallback(&verdict, route, route->pools[route->target_count + i]);
+        }
+    }
+    for (size_t i = spec->n_mirrors; i < services.count; i++) {
+        const char *name = services.targets[i]->backend;
+        bool is_optional_waf = spec->waf != NULL && name == spec->waf->backend &&
+                               (!waf_blocks(spec->waf) || spec->waf->fail_open);
+        if (!is_optional_waf && (spec->fallback == NULL || name != spec->fallback->backend) &&
+            (spec->error_backend == NULL || name != spec->error_backend->backend)) {
+            judge_backend(
+                &verdict,
+                route->pools[route->target_count + i]); /* for authentication or the WAF */
+        }
+    }
+    if (host_policy_denial(settings_spec_of(routing), host->name) != NULL) {
+        verdict.outage = "Settings.admission would deny the host";
+    } else if (!route->admitted) {
+        verdict.outage = "an older route would have the host or path";
+    } else if (route->refused) {
+        verdict.outage = "the route would be invalid";
+    } else if (route->tls_lost) {
+        verdict.outage = "an older route would decide the TLS policy of the host";
+    } else if (lacks_credentials(spec)) {
+        verdict.outage = "spec.auth would have no user or key, so every request would get 401";
+    }
+    judge_shards(&verdict, routing, route->mask);
+    const Skein__SettingsSpec *settings = settings_spec_of(routing);
+    verdict.lacks_ca = acme_is_requested(spec) && (settings == NULL || settings->acme == NULL);
+    verdict.has_tls = has_tls(spec->tls);
+    if ((route_protocols(route) & BUILTIN_HTTP) != 0) {
+        verdict.denies_plain =
+            verdict.has_tls && spec->tls->insecure == SKEIN__ROUTE_TLS__INSECURE__Deny;
+        verdict.serves_plain = !verdict.denies_plain;
+    }
+    verdict.bad_certificate =
+        spec->tls != NULL && host->tls != NULL && !has_certificate(routing, host);
+    return verdict;
+}
+
+static struct verdict judge_tcp_route(const struct routing *routing, const struct tcp_route *route)
+{
+    const Skein__TcpRouteSpec *spec = tcp_spec(route->object);
+    struct verdict verdict = judge_targets(route->pools, spec->to, route->target_count);
+    verdict.is_udp = route->claims->is_udp;
+    if (tcp_route_non_tls(route) != NULL) {
+        judge_backend(&verdict, tcp_route_non_tls(route));
+    }
+    if (tcp_route_certificate_error(route) != NULL) {
+        verdict.outage = "the route would have no valid Certificate";
+    }
+    if (!route->admitted) {
+        bool by_listener = route->claimed_by != NULL && strchr(route->claimed_by, '/') == NULL;
+        verdict.outage = route->claims->is_udp && by_listener
+                             ? "HTTP/3 would have the port"
+                             : "an older claim would have the port";
+    } else if (route->claims->is_udp && port_own_use(routing, route->claims) != NULL) {
+        verdict.outage = "the node would use the port itself, for HTTP/3 or between nodes";
+    }
+    judge_shards(&verdict, routing, route->mask);
+    return verdict;
+}
+
+/* ---- before and after ---- */
+
+/* Returns why the route fares worse (mem_free), or NULL. */
+static char *regression(struct verdict before, struct verdict after)
+{
+    if (before.outage != NULL || (before.dead_count > 0 && before.alive_count == 0)) {
+        return NULL;
+    }
+    if (after.outage != NULL) {
+        return after.table != NULL ? mem_printf("Listener %s %s", after.table->name, after.outage)
+                                   : mem_strdup(after.outage);
+    }
+    if (after.dead != NULL && (after.dead_count > before.dead_count || after.alive_count == 0)) {
+        const char *id = pool_backend_id(after.dead);
+        const char *why = "have no usable endpoint";
+        const struct pool *real = NULL;
+        HASH_FIND_STR(after.dead->routing->pools, id, real);
+        if (id != after.dead->name && real != NULL && real->exists &&
+            real->is_udp != before.is_udp) {
+            why = "have a protocol that the route cannot use, or not allow its namespace";
+        } else if (id != after.dead->name) {
+            why = "not exist or not allow the route's namespace";
+        } else if (!pool_serves(after.dead)) {
+            why = !after.dead->exists ? "not exist" : "have unusable TLS settings";
+        } else if (pool_has_endpoint(after.dead, NULL)) {
+            why = "have only endpoints that are down";
+        }
+        return mem_printf("Backend %s would %s", id, why);
+    }
+    if (before.has_tls && !after.has_tls) {
+        return mem_strdup("the route would no longer accept HTTPS");
+    }
+    if (after.bad_certificate && !before.bad_certificate) {
+        return mem_strdup("no valid Certificate would cover the host");
+    }
+    if (before.serves_plain && after.denies_plain) {
+        return mem_strdup("plain HTTP would get 404; set tls.insecure to Redirect or Allow");
+    }
+    return after.lacks_ca && !before.lacks_ca && !before.bad_certificate
+               ? mem_strdup("without Settings.acme, the certificate would expire")
+               : NULL;
+}
+
+/* `alias` is NULL unless the text is about one. */
+static void note(struct assessment *assessment, const struct object *route, const char *alias,
+                 char *text)
+{
+    if (text == NULL) {
+        return;
+    }
+    bool visible = assessment->namespace_ == NULL ||
+                   admission_same_namespace(route->id, assessment->namespace_);
+    /* The cause may name a Backend or a Listener that the user cannot read. */
+    const char *cause = visible ? text : "the change reaches beyond this namespace";
+    if (json_object_get(assessment->causes, cause) == NULL &&
+        json_object_size(assessment->causes) >= CAUSES_MAX) {
+        cause = "other causes";
+    }
+    if (json_object_get(assessment->causes, cause) == NULL) {
+        (void)json_object_set_new_nocheck(assessment->causes, cause, json_object());
+    }
+    char *name = mem_printf("%s %s", route->kind->name, route->id);
+    json_t *routes = json_object_get(assessment->causes, cause);
+    if (json_object_get(routes, name) == NULL) {
+        json_t *label = !visible        ? json_null()
+                        : alias != NULL ? json_sprintf("%s at its alias %s", name, alias)
+                                        : json_string(name);
+        (void)json_object_set_new_nocheck(routes, name, label);
+    }
+    mem_free(name);
+    mem_free(text);
+}
+
+static uint64_t table_id(const struct route *route)
+{
+    return route->host->table != NULL ? route->host->table->id : 0;
+}
+
+static struct verdict judge_successor(const struct routing *after, const struct route *old,
+                                      const struct object *object)
+{
+    const struct route *route = route_entry(after, object->id, old->host->name);
+    route = route != NULL ? route : route_entry(after, object->id, NULL);
+    if (route == NULL) {
+        return (struct verdict){.outage = "no Shard would give the route a host"};
+    }
+    for (const struct route *at = route; at != NULL; at = route_next_table(at)) {
+        route = table_id(at) == table_id(old) ? at : route;
+    }
+    const struct route_table *table = route->host->table;
+    struct verdict verdict = judge_route(after, route);
+    if (verdict.outage != NULL) {
+        return verdict;
+    }
+    if (route_spec(object)->host == NULL && strcmp(route->host->name, old->host->name) != 0) {
+        verdict.outage = "the generated host would change";
+    } else if (table != NULL && old->host->table != NULL && table->id == table_id(old) &&
+               table->port != old->host->table->port) {
+        verdict = (struct verdict){.outage = "would close its current port", .table = table};
+    }
+    return verdict;
+}
+
+/* Whether a route has the host of `old`, or a wildcard other than "*" is there for it. */
+static bool host_is_served(const struct routing *after, const struct route *old)
+{
+    const struct route_table *table = old->host->table;
+    const struct route_table *next = table != NULL ? table_find(after, table->name) : NULL;
+    const struct route_table *live = table != NULL ? table_find(after->live, table->name) : NULL;
+    char name[WIDER_HOST_SIZE];
+    (void)snprintf(name, sizeof(name), "%s", old->host->name);
+    bool is_served = host_find(after, next, name) != NULL;
+    while (!is_served && host_widen(name) && strcmp(name, "*") != 0) {
+        is_served =
+            host_find(after, next, name) != NULL || host_find(after->live, live, name) != NULL;
+    }
+    return is_served;
+}
+
+static void compare_routes(struct assessment *assessment)
+{
+    preview_settle(&assessment->after);
+    if (!preview_add_routes(&assessment->before, &assessment->after)) {
+        return;
+    }
+    preview_settle(&assessment->before);
+    const struct routing *before = assessment->before.routing;
+    const struct routing *after = assessment->after.routing;
+    for (const struct route *old = before->routes; old != NULL; old = old->hh.next) {
+        const struct object *object =
+            preview_find(&assessment->after, route_object(old)->kind, old->id);
+        bool is_alias = route_extra(old)->host_number != 0;
+        const char *name = old->host->name;
+        /* Removing one alias is as deliberate as deleting a route; see assess_heirs. A missing
+         * list may be an oversight. */
+        if (object != NULL && (!is_alias || route_entry(after, object->id, name) != NULL)) {
+            note(assessment, object, is_alias ? name : NULL,
+                 regression(judge_route(before, old), judge_successor(after, old, object)));
+        } else if (object != NULL && route_spec(object)->n_aliases == 0 &&
+                   !host_is_served(after, old)) {
+            const struct verdict dropped = {.outage = "spec.aliases would be removed"};
+            note(assessment, object, name, regression(judge_route(before, old), dropped));
+        }
+    }
+    for (const struct tcp_route *old = before->tcp.routes; old != NULL; old = old->hh.next) {
+        const struct tcp_route *route = tcp_route_find(after, old->object->kind, old->object->id);
+        if (route != NULL) {
+            note(assessment, route->object, NULL,
+                 regression(judge_tcp_route(before, old), judge_tcp_route(after, route)));
+        }
+    }
+}
+
+/* ---- requests that move to another route ---- */
+
+static bool is_troubled(void *context, const struct route *route)
+{
+    const struct assessment *assessment = context;
+    struct verdict verdict = judge_route(assessment->after.routing, route);
+    return verdict.outage != NULL || verdict.dead != NULL || verdict.bad_certificate ||
+           verdict.lacks_ca;
+}
+
+static void on_takeover(void *context, const struct takeover *takeover)
+{
+    struct assessment *assessment = context;
+    const struct route *from = takeover->from;
+    const struct route *to = takeover->to;
+    losses_from_takeover(&assessment->losses, &assessment->after, takeover);
+    if (from == NULL || takeover->is_exposure ||
+        !route_serves_content(route_spec(route_object(from))) ||
+        !losses_can_show(&assessment->losses, route_object(from))) {
+        return;
+    }
+    struct verdict before = judge_route(assessment->before.routing, from);
+    if (to == NULL) {
+        /* The host "*" is there for the requests that nothing else takes. */
+        if (takeover->is_new_host && takeover->from_stays && strcmp(from->host->name, "*") != 0) {
+            const struct verdict after = {
+                .outage = "a narrower host would take requests for which it has no route"};
+            note(assessment, route_object(from), NULL, regression(before, after));
+        }
+    } else if (losses_can_show(&assessment->losses, route_object(to)) &&
+               change_set_find(&assessment->after.changes, route_object(to)->kind, to->id) !=
+                   NULL) {
+        note(assessment, route_object(to), NULL,
+             regression(before, judge_route(assessment->after.routing, to)));
+    }
+}
+
+/* Returns false if the search ran out of time. */
+static bool assess_takeovers(struct assessment *assessment)
+{
+    struct preview *before = &assessment->before;
+    struct preview *after = &assessment->after;
+    suspects_add_deletions(before, after);
+    if (before->items == NULL && after->routing->routes == NULL) {
+        return true;
+    }
+    preview_settle(after);
+    preview_settle(before);
+    losses_from_ports(&assessment->losses, before, after);
+    return takeovers_find(&(struct takeover_search){before, after, is_troubled, on_takeover,
+                                                    assessment, assessment->exposures});
+}
+
+static json_t *describe(const char *cause, json_t *routes, bool is_complete)
+{
+    size_t count = json_object_size(routes);
+    size_t shown = 0;
+    struct buf text;
+    buf_init(&text, TEXT_SIZE);
+    (void)buf_printf(&text, "traffic stops for %s%zu route%s: %s", is_complete ? "" : "at least ",
+                     count, count == 1 ? "" : "s", cause);
+    for (void *at = json_object_iter(routes); at != NULL && shown < EXAMPLES_MAX;
+         at = json_object_iter_next(routes, at)) {
+        const char *label = json_string_value(json_object_iter_value(at));
+        if (label != NULL) {
+            (void)buf_printf(&text, "%s%s", shown++ == 0 ? " (" : ", ", label);
+        }
+    }
+    if (shown > 0) {
+        (void)buf_puts(&text, shown < count ? ", ...)" : ")");
+    }
+    json_t *line = problem_string(text.data);
+    buf_deinit(&text);
+    return line;
+}
+
+/* Drops what earlier slices found about Routes that have changed since. */
+static void forget_routes(json_t *causes, const json_t *ids)
+{
+    for (void *at = json_object_iter(causes), *next = NULL; at != NULL; at = next) {
+        next = json_object_iter_next(causes, at);
+        for (size_t i = 0; i < json_array_size(ids); i++) {
+            char *name = mem_printf("Route %s", json_string_value(json_array_get(ids, i)));
+            (void)json_object_del(json_object_iter_value(at), name);
+            mem_free(name);
+        }
+        if (json_object_size(json_object_iter_value(at)) == 0) {
+            (void)json_object_del(causes, json_object_iter_key(at));
+        }
+    }
+}
+
+static void assess_slice(struct assessment *assessment, const json_t *changed_routes)
+{
+    struct impact_progress *progress = assessment->progress;
+    preview_settle(&assessment->after);
+    suspects_add_routes(&assessment->after, &progress->sweep, changed_routes);
+    compare_routes(assessment);
+    progress->has_timed_out |= !assess_takeovers(assessment);
+    size_t affected = 0;
+    for (void *at = json_object_iter(assessment->causes); at != NULL;
+         at = json_object_iter_next(assessment->causes, at)) {
+        affected += json_object_size(json_object_iter_value(at));
+    }
+    if (!progress->sweep.is_complete && affected >= COUNTED_MAX) {
+        progress->sweep.is_complete = progress->is_truncated = true;
+    }
+}
+
+static void describe_routes(const struct assessment *assessment, json_t *warnings)
+{
+    bool is_complete = !assessment->progress->is_truncated;
+    if (assessment->progress->has_timed_out) {
+        (void)json_array_append_new(
+            warnings, json_string("the write moves too many paths to check them all for lost "
+                                  "protection or traffic; smaller writes are checked completely"));
+    }
+    for (void *at = json_object_iter(assessment->causes); at != NULL;
+         at = json_object_iter_next(assessment->causes, at)) {
+        (void)json_array_append_new(
+            warnings, describe(json_object_iter_key(at), json_object_iter_value(at), is_complete));
+    }
+}
+
+/* A waiting route of another namespace that gets the host of `old`, or NULL. */
+static const struct route *find_heir(const struct routing *after, const struct route *old)
+{
+    for (const struct route *at = old->host->routes; at != NULL; at = at->next) {
+        const struct route *next = at->admitted || admission_same_namespace(at->id, old->id)
+                                       ? NULL
+                                       : route_entry(after, at->id, old->host->name);
+        for (; next != NULL; next = route_next_table(next)) {
+            if (next->admitted && table_id(next) == table_id(old)) {
+                return at;
+            }
+        }
+    }
+    return NULL;
+}
+
+/* Edits that give up a host. A deletion names its heir in its own result. */
+static void assess_heirs(const struct preview *after, json_t *warnings)
+{
+    json_t *seen = json_object();
+    size_t count = 0;
+    for (size_t i = 0; i < after->changes.count; i++) {
+        const struct admin_change *change = &after->changes.items[i];
+        const struct route *old = NULL;
+        if (change->kind->descriptor == &skein__route__descriptor && change->message != NULL) {
+            HASH_FIND_STR(after->live->routes, change->id, old);
+        }
+        for (; old != NULL && count < CAUSES_MAX; old = route_extra(old)->sibling) {
+            const struct host *host = old->host;
+            if (!old->admitted || route_entry(after->routing, change->id, host->name) != NULL ||
+                json_object_getn(seen, host->name, host->hh.keylen) != NULL) {
+                continue;
+            }
+            (void)json_object_setn_new_nocheck(seen, host->name, host->hh.keylen, json_true());
+            const struct route *heir = find_heir(after->routing, old);
+            if (heir != NULL) {
+                count++;
+                (void)json_array_append_new(
+                    warnings, json_sprintf("the host %s of Route %s passes to the namespace of its "
+                                           "oldest remaining route: %s",
+                                           host->name, change->id, heir->id));
+            }
+        }
+    }
+    json_decref(seen);
+}
+
+static Skein__VirtualAddressSpec__Mode address_mode(const struct object *object)
+{
+    const Skein__VirtualAddressSpec *spec = (const void *)object->message->spec;
+    return spec != NULL ? spec->mode : SKEIN__VIRTUAL_ADDRESS_SPEC__MODE__Failover;
+}
+
+static void assess_addresses(struct preview *after, json_t *warnings)
+{
+    for (size_t i = 0; i < after->changes.count; i++) {
+        const struct admin_change *change = &after->changes.items[i];
+        if (change->kind->descriptor != &skein__virtual_address__descriptor) {
+            continue;
+        }
+        const struct object *old = objects_find(after->objects, change->kind, change->id);
+        const struct object *next = preview_find(after, change->kind, change->id);
+        if (old != NULL && (next == NULL || claims_key(old) != claims_key(next))) {
+            (void)json_array_append_new(
+                warnings, json_sprintf("traffic stops for the current address of VirtualAddress %s",
+                                       change->id));
+        } else if (old != NULL && address_mode(old) != address_mode(next)) {
+            (void)json_array_append_new(
+                warnings, json_sprintf("traffic stops for VirtualAddress %s unless the network is "
+                                       "prepared for its new mode",
+                                       change->id));
+        }
+    }
+}
+
+static bool has_node_in_service(struct objects *objects, const struct change_set *changes,
+                                const struct owner_view *view, bool counts_returning)
+{
+    const struct change_set none = {0};
+    for (size_t i = 0; i < view->count; i++) {
+        const struct owner_member *member = &view->members[i];
+        bool returns =
+            counts_returning && !member->is_dead && impact_is_drained(objects, &none, member);
+        if ((member->usable || returns) && !impact_is_drained(objects, changes, member)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void assess_drains(const struct preview *after, const struct owner_view *view,
+                          json_t *warnings)
+{
+    if (view != NULL && has_node_in_service(after->objects, &(struct change_set){0}, view, false) &&
+        !has_node_in_service(after->objects, &after->changes, view, true)) {
+        (void)json_array_append_new(
+            warnings, json_string("traffic stops: the last node in service would be drained"));
+    }
+}
+
+static void assess_lost_fields(const struct preview *after, json_t *warnings)
+{
+    size_t count = 0;
+    for (size_t i = 0; i < after->changes.count; i++) {
+        const struct admin_change *change = &after->changes.items[i];
+        const struct object *old = objects_find(after->objects, change->kind, change->id);
+        char *text = old != NULL && change->message != NULL
+                         ? object_loss_warning(old, change->message)
+                         : NULL;
+        if (text != NULL && count++ < CAUSES_MAX) {
+            (void)json_array_append_new(warnings, problem_string(text));
+        }
+        mem_free(text);
+    }
+    if (count > CAUSES_MAX) {
+        (void)json_array_append_new(
+            warnings, json_sprintf("further objects that lose settings of a newer version: %zu",
+                                   count - CAUSES_MAX));
+    }
+}
+
+/* ---- entry point ---- */
+
+static bool listens_for_https(const struct routing *live)
+{
+    for (size_t i = 0; i < live->tcp.own_count; i++) {
+        if (strcmp(live->tcp.own[i].setting, "listen.https") == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* A preview places no orders, but it knows what would keep them from succeeding. */
+static void predict_acme(const struct preview *after, const struct object *object)
+{
+    if (object->kind->descriptor != &skein__route__descriptor ||
+        !acme_is_requested(route_spec(object))) {
+        return;
+    }
+    const Skein__SettingsSpec *settings = settings_spec_of(after->routing);
+    if (settings == NULL || settings->acme == NULL) {
+        status_warn(object, mem_strdup(ACME_NO_CA_TEXT));
+    }
+    static const Skein__Acme unset = SKEIN__ACME__INIT;
+    const Skein__Acme *acme = settings != NULL && settings->acme != NULL ? settings->acme : &unset;
+    const char *host = route_spec(object)->host, *denial = NULL;
+    if (host != NULL && acme_dns_is_required(acme, host) &&
+        acme_dns_select(acme, object->message->metadata->namespace_, host, &denial) == NULL) {
+        status_warn(object, mem_strdup(denial));
+    }
+    if (route_spec(object)->n_listeners == 0 && !listens_for_https(after->live)) {
+        status_warn(object, mem_strdup(ACME_NO_HTTPS_TEXT));
+    }
+}
+
+static void predict_statuses(struct preview *after, const struct gossip *core,
+                             const struct admin_prediction *request)
+{
+    for (size_t i = 0; i < request->subject_count; i++) {
+        (void)preview_add(after, request->subjects[i].kind, request->subjects[i].id);
+    }
+    preview_settle(after);
+    for (size_t i = 0; i < request->subject_count; i++) {
+        struct admin_subject *subject = &request->subjects[i];
+        const struct object *object = preview_find(after, subject->kind, subject->id);
+        if (object != NULL) {
+            status_fill(after->routing, core, object);
+            tls_watch_change(after->routing, object, NULL);
+            tls_watch_status(after->routing, object, status_warn);
+            predict_acme(after, object);
+            subject->warnings = show_concerns(object);
+            message_free(object->message->status);
+            object->message->status = NULL;
+        }
+    }
+}
+
+static const struct object *find_node(void *preview, const char *name)
+{
+    return preview_add(preview, kind_by_name("Node"), name);
+}
+
+/* Each slice previews the write anew, so nothing points to objects between slices. */
+static json_t *predict_slice(const struct impact_parts *parts,
+                             const struct admin_prediction *request,
+                             struct impact_progress *progress)
+{
+    const struct preview base = {.live = parts->routing,
+                                 .objects = parts->objects,
+                                 .owners = ownership_view(parts->ownership)};
+    struct assessment assessment = {.progress = progress,
+                                    .before = base,
+                                    .after = base,
+                                    .namespace_ = request->namespace_,
+                                    .causes = progress->causes,
+                                    .losses = {request->namespace_, progress->losses}};
+    struct preview *after = &assessment.after;
+    after->changes = change_set_sort(request->changes, request->count);
+    after->claims = claim_write_make(parts->routing, request->changes, request->count);
+    struct owner_view *owners = NULL;
+    for (size_t i = 0; owners == NULL && i < request->count; i++) {
+        if (request->changes[i].kind->descriptor == &skein__node__descriptor) {
+            after->owners = owners = ownership_preview(parts->ownership, find_node, after);
+        }
+    }
+    json_t *warnings = json_array();
+    assess_lost_fields(after, warnings);
+    losses_from_edits(&assessment.losses, after);
+    bool has_suspects = suspects_add_changes(after);
+    assessment.exposures = exposures_find(&assessment.before, after);
+    if (owners != NULL) {
+        assess_drains(after, ownership_view(parts->ownership), warnings);
+    }
+    if (has_suspects || assessment.exposures.count > 0) {
+        assess_slice(&assessment, request->changed_routes);
+        describe_routes(&assessment, warnings);
+        assess_heirs(after, warnings);
+        assess_addresses(after, warnings);
+    } else {
+        progress->sweep.is_complete = true;
+    }
+    impact_assess_holders(&assessment.before, after, warnings);
+    losses_describe(&assessment.losses, warnings);
+    if (!progress->sweep.is_complete) {
+        json_decref(warnings);
+        warnings = NULL;
+    } else if (request->subject_count > 0) {
+        predict_statuses(after, parts->core, request);
+    }
+    preview_deinit(&assessment.before);
+    preview_deinit(after);
+    owner_view_free(owners);
+    claim_write_deinit(&after->claims);
+    mem_free(after->changes.items);
+    mem_free(assessment.exposures.items);
+    return warnings;
+}
+
+static void progress_free(void *state)
+{
+    struct impact_progress *progress = state;
+    json_decref(progress->causes);
+    json_decref(progress->losses);
+    mem_free(progress);
+}
+
+json_t *impact_predict(const struct impact_parts *parts, const struct admin_prediction *request)
+{
+    struct impact_progress *progress = request->slices != NULL ? request->slices->state : NULL;
+    bool is_first = progress == NULL;
+    if (is_first) {
+        progress = mem_new(sizeof(*progress));
+        progress->causes = json_object();
+        progress->losses = json_object();
+    }
+    forget_routes(progress->causes, request->changed_routes);
+    json_t *warnings = predict_slice(parts, request, progress);
+    while (warnings == NULL && request->slices == NULL) {
+        warnings = predict_slice(parts, request, progress);
+    }
+    if (is_first && warnings != NULL) {
+        progress_free(progress);
+    } else {
+        *request->slices = (struct admin_slices){progress, progress_free};
+    }
+    return warnings;
+}

@@ -1,0 +1,326 @@
+/*
+ * The items are a work list in insertion order: indexing one appends those that it depends on.
+ */
+#include "node/control/impact/preview.h"
+
+#include "node/base/mem.h"
+#include "node/control/routing/routing_claims.h"
+#include "node/control/routing/routing_egress.h"
+#include "node/control/routing/routing_grants.h"
+#include "node/control/routing/routing_tls.h"
+#include "proto/validate/certificate_roles.h"
+#include "proto/validate/validate.h"
+
+#include <stdio.h>
+#include <string.h>
+
+struct preview_item {
+    const void *source; /* the stored object or the change */
+    struct object object;
+    struct object_message message; /* borrows metadata and spec, and owns the status */
+    ProtobufCMessage *stamped;
+    bool is_indexed;
+    UT_hash_handle hh;
+};
+
+bool endpoint_is_usable(const struct endpoint_node *node)
+{
+    struct proxy_endpoint offer;
+    return node_offers(node, &offer) && offer.weight > 0 && !offer.draining &&
+           (node->host != NULL || egress_allows(node, &node->addr));
+}
+
+const struct object *preview_find(const struct preview *preview, const struct kind *kind,
+                                  const char *id)
+{
+    const void *source = change_set_find(&preview->changes, kind, id);
+    source = source != NULL ? source : objects_find(preview->objects, kind, id);
+    const struct preview_item *item = NULL;
+    HASH_FIND_PTR(preview->items, &source, item);
+    return item != NULL ? &item->object : NULL;
+}
+
+const struct object *preview_add(struct preview *preview, const struct kind *kind, const char *id)
+{
+    const struct admin_change *change = change_set_find(&preview->changes, kind, id);
+    const struct object *stored = objects_find(preview->objects, kind, id);
+    if (change != NULL ? change->message == NULL : stored == NULL) {
+        return NULL;
+    }
+    const void *source = change != NULL ? (const void *)change : stored;
+    struct preview_item *item = NULL;
+    HASH_FIND_PTR(preview->items, &source, item);
+    if (item != NULL) {
+        return &item->object;
+    }
+    item = mem_new(sizeof(*item));
+    item->source = source;
+    if (change != NULL) {
+        uint64_t hlc = (UINT64_MAX >> 1) + change->position; /* later than any stored write */
+        item->stamped = routing_stamp_claims(preview->live, &preview->claims, stored, change);
+        item->object = (struct object){
+            .kind = kind,
+            .id = change->id,
+            .message = unconst(item->stamped != NULL ? item->stamped : change->message),
+            .created_hlc = stored != NULL ? stored->created_hlc : hlc,
+            .modified_hlc = hlc,
+        };
+    } else {
+        item->object = *stored;
+    }
+    item->message = *item->object.message;
+    item->message.status = NULL;
+    item->object.message = &item->message;
+    HASH_ADD_PTR(preview->items, source, item);
+    return &item->object;
+}
+
+bool preview_add_routes(struct preview *preview, const struct preview *from)
+{
+    bool any = false;
+    for (const struct preview_item *item = from->items; item != NULL; item = item->hh.next) {
+        const struct kind *kind = item->object.kind;
+        if (kind->descriptor == &skein__route__descriptor || kind_is_port_route(kind)) {
+            any |= preview_add(preview, kind, item->object.id) != NULL;
+        }
+    }
+    return any;
+}
+
+static void add(struct preview *preview, const char *kind, const char *id)
+{
+    (void)preview_add(preview, kind_by_name(kind), id);
+}
+
+static bool add_object(void *preview, const struct object *object)
+{
+    (void)preview_add(preview, object->kind, object->id);
+    return true;
+}
+
+static void add_host(struct preview *preview, const struct route_table *table, const char *name)
+{
+    const struct route_table *live = table != NULL ? table_find(preview->live, table->name) : NULL;
+    const struct host *host =
+        table == NULL || live != NULL ? host_find(preview->live, live, name) : NULL;
+    for (const struct route *at = host != NULL ? host->routes : NULL; at != NULL; at = at->next) {
+        (void)add_object(preview, route_object(at));
+    }
+}
+
+static void add_port(struct preview *preview, uint32_t port)
+{
+    for (uint32_t key = port; key < 2 * PORT_UDP; key += PORT_UDP) {
+        const struct tcp_claims *claims = tcp_claims_find(preview->live, key);
+        for (const struct tcp_route *at = claims != NULL ? claims->routes : NULL; at != NULL;
+             at = at->next) {
+            (void)add_object(preview, at->object);
+        }
+    }
+}
+
+static void add_port_rivals(struct preview *preview, uint32_t port)
+{
+    add_port(preview, port);
+    for (const struct route_table *at = preview->live->tables.by_name; at != NULL;
+         at = at->hh.next) {
+        if (port == 0 || at->port == port) {
+            add(preview, "Listener", at->name);
+        }
+    }
+}
+
+static void add_certificates(struct preview *preview, const char *namespace_, const char *name)
+{
+    const struct cert_bucket *bucket = certs_bucket(preview->live, namespace_, name);
+    for (const struct cert_name *at = bucket != NULL ? bucket->names : NULL; at != NULL;
+         at = at->next) {
+        add(preview, "Certificate", at->cert->id);
+    }
+}
+
+static void add_backends(struct preview *preview, struct pool *const *pools, size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        add(preview, "Backend", pool_backend_id(pools[i]));
+    }
+}
+
+static void follow_route(struct preview *preview, const struct object *object)
+{
+    const struct route *route = NULL;
+    HASH_FIND_STR(preview->routing->routes, object->id, route);
+    for (; route != NULL; route = route_extra(route)->sibling) {
+        const struct host *host = route->host;
+        char wildcard[NAME_LONG_MAX_BYTES + 2];
+        (void)snprintf(wildcard, sizeof(wildcard), "*%s", host->name + strcspn(host->name, "."));
+        if (host->routes == route) {
+            add_host(preview, host->table, host->name);
+            if (preview->routing->wildcards_own) {
+                add_host(preview, host->table, wildcard);
+            }
+        }
+        if (host->table != NULL) {
+            add(preview, "Listener", host->table->name);
+        }
+        if (route_extra(route)->cert != NULL) {
+            add(preview, "Certificate", route_extra(route)->cert->id);
+        }
+        if (route_spec(object)->tls != NULL &&
+            (route_extra(route)->cert == NULL || route_spec(object)->n_aliases != 0)) {
+            add_certificates(preview, object->message->metadata->namespace_, host->name);
+            add_certificates(preview, object->message->metadata->namespace_, wildcard);
+        }
+        add_backends(preview, route->pools, route->pool_count);
+    }
+}
+
+static void follow_backend(struct preview *preview, const struct object *object)
+{
+    const Skein__BackendSpec *spec = (const void *)object->message->spec;
+    if (spec->tls != NULL && spec->tls->client_certificate != NULL) {
+        char *id = mem_printf("%s/%s", object->message->metadata->namespace_,
+                              spec->tls->client_certificate);
+        add(preview, "Certificate", id);
+        mem_free(id);
+    }
+    const struct pool *pool = NULL;
+    HASH_FIND_STR(preview->live->pools, object->id, pool);
+    for (const struct endpoint_node *at = pool != NULL ? pool_endpoints(pool) : NULL; at != NULL;
+         at = at->next) {
+        (void)add_object(preview, endpoint_object(at));
+    }
+    struct change_set endpoints = change_set_endpoints(&preview->changes, object->id);
+    for (size_t i = 0; i < endpoints.count; i++) {
+        (void)preview_add(preview, endpoints.items[i].kind, endpoints.items[i].id);
+    }
+}
+
+static void follow(struct preview *preview, const struct object *object)
+{
+    const ProtobufCMessageDescriptor *type = object->kind->descriptor;
+    if (type == &skein__route__descriptor) {
+        follow_route(preview, object);
+    } else if (type == &skein__backend__descriptor) {
+        follow_backend(preview, object);
+    } else if (type == &skein__endpoint__descriptor) {
+        const struct endpoint_node *node = endpoint_find(preview->routing, object->id);
+        if (node != NULL) {
+            add(preview, "Backend", node->pool->name);
+            add(preview, "EndpointDrain", object->id);
+            add_port(preview, node->host != NULL ? node->port : addr_port(&node->addr)); /* loops */
+        }
+    } else if (type == &skein__endpoint_drain__descriptor) {
+        add(preview, "Endpoint", object->id);
+    } else if (kind_is_port_route(object->kind)) {
+        const struct tcp_route *route = tcp_route_find(preview->routing, object->kind, object->id);
+        if (route != NULL) {
+            add_port_rivals(preview, route->claims->port);
+            if (route->tls != NULL) {
+                add(preview, "Certificate", route->tls->cert->id);
+            }
+            add_backends(preview, route->pools, route->pool_count);
+        }
+    } else if (type == &skein__listener__descriptor) {
+        const struct route_table *table = table_find(preview->routing, object->id);
+        for (size_t i = 0; i < table->cert_count; i++) {
+            add(preview, "Certificate", table->certs[i]->id);
+        }
+        add_port_rivals(preview, ((const Skein__ListenerSpec *)object->message->spec)->port);
+    }
+}
+
+/* These decide the host of a route, so they are indexed before any route is. */
+static bool is_context(const struct kind *kind)
+{
+    return kind->descriptor == &skein__settings__descriptor ||
+           kind->descriptor == &skein__shard__descriptor ||
+           kind->descriptor == &skein__namespace__descriptor;
+}
+
+static void index_once(struct preview *preview, const struct object *object)
+{
+    struct preview_item *item = CONTAINER_OF(unconst(object), struct preview_item, object);
+    if (!item->is_indexed) {
+        item->is_indexed = true;
+        routing_change(preview->routing, object, NULL);
+    }
+}
+
+static void begin(struct preview *preview)
+{
+    const struct routing *live = preview->live;
+    struct routing *routing = preview->routing = routing_new();
+    routing->live = live;
+    routing->tcp.own_count = live->tcp.own_count;
+    memcpy(routing->tcp.own, live->tcp.own, sizeof(live->tcp.own));
+    routing->certs.trials = live->certs.trials;
+    routing_set_owners(routing, preview->owners);
+    objects_each(preview->objects, kind_by_name("Settings"), NULL, add_object, preview);
+    objects_each(preview->objects, kind_by_name("Shard"), NULL, add_object, preview);
+    for (struct preview_item *item = preview->items; item != NULL; item = item->hh.next) {
+        if (is_context(item->object.kind)) {
+            index_once(preview, &item->object);
+        }
+    }
+    const struct object *custom =
+        preview_add(preview, kind_by_name("Certificate"), CERTIFICATE_CUSTOM_DEFAULT);
+    if (custom != NULL) {
+        index_once(preview, custom);
+    }
+    const Skein__SettingsSpec *settings = settings_spec_of(routing);
+    certs_set_standard(routing, settings != NULL && settings->tls != NULL
+                                    ? settings->tls->default_certificate
+                                    : NULL);
+    const struct object *standard =
+        preview_add(preview, kind_by_name("Certificate"), routing->certs.standard->id);
+    if (standard != NULL) {
+        index_once(preview, standard);
+    }
+    if (settings == settings_spec_of(live) && live->tls_policy != NULL) {
+        tls_policy_ref(live->tls_policy);
+        routing->tls_policy = live->tls_policy;
+    } else {
+        routing_tls_flush(routing);
+    }
+    routing_flush(routing);
+}
+
+void preview_settle(struct preview *preview)
+{
+    const struct kind *namespaces = kind_by_name("Namespace");
+    log_mute(true);
+    if (preview->routing == NULL) {
+        begin(preview);
+    }
+    struct preview_item *item =
+        preview->settled != NULL ? preview->settled->hh.next : preview->items;
+    for (; item != NULL; item = item->hh.next) {
+        const struct object *namespace_ =
+            item->object.kind->namespaced
+                ? preview_add(preview, namespaces, item->message.metadata->namespace_)
+                : NULL;
+        if (namespace_ != NULL) {
+            index_once(preview, namespace_);
+        }
+        index_once(preview, &item->object);
+        follow(preview, &item->object);
+        preview->settled = item;
+    }
+    routing_flush(preview->routing);
+    log_mute(false);
+}
+
+void preview_deinit(struct preview *preview)
+{
+    routing_free(preview->routing);
+    struct preview_item *item = preview->items;
+    HASH_CLEAR(hh, preview->items);
+    while (item != NULL) {
+        struct preview_item *next = item->hh.next;
+        message_free(item->message.status);
+        message_free(item->stamped);
+        mem_free(item);
+        item = next;
+    }
+}

@@ -1,0 +1,405 @@
+/*
+ * Walks two specs along the rows of protection_table.c, and has the rules that fit many fields.
+ */
+#include "node/control/impact/protection_rules.h"
+
+#include "node/base/cidr.h"
+#include "node/base/mem.h"
+#include "node/control/compile/compile_tls.h"
+#include "proto/codec/json.h"
+#include "proto/validate/route_tls.h"
+#include "proto/validate/route_waf.h"
+
+#include <arpa/inet.h>
+#include <stdio.h>
+#include <string.h>
+
+/* ---- lists and networks ---- */
+
+bool text_list_has(struct text_list list, const char *text)
+{
+    for (size_t i = 0; i < list.count; i++) {
+        if (strcmp(list.items[i], text) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool lists_are_equal(struct text_list a, struct text_list b)
+{
+    bool are_equal = a.count == b.count;
+    for (size_t i = 0; are_equal && i < a.count; i++) {
+        are_equal = strcmp(a.items[i], b.items[i]) == 0;
+    }
+    return are_equal;
+}
+
+bool text_list_is_within(struct text_list part, struct text_list whole)
+{
+    for (size_t i = 0; i < part.count; i++) {
+        bool is_in_place = i < whole.count && strcmp(part.items[i], whole.items[i]) == 0;
+        if (!is_in_place && !text_list_has(whole, part.items[i])) {
+            return false;
+        }
+    }
+    return true;
+}
+
+enum { FILTER_LISTS = 3 };
+
+/* `sets` has the lists of a network_filter in their order, with NULL for an empty one. */
+static bool passes(struct cidr_set *const *sets, const struct addr *addr)
+{
+    return (sets[0] == NULL || cidr_set_has(sets[0], addr)) &&
+           (sets[1] == NULL || cidr_set_has(sets[1], addr)) && !cidr_set_has(sets[2], addr);
+}
+
+struct addr network_address(const struct cidr *network)
+{
+    char text[INET6_ADDRSTRLEN] = "";
+    struct addr addr = {0};
+    (void)inet_ntop(network->len == 4 ? AF_INET : AF_INET6, network->addr, text, sizeof(text));
+    return addr_parse_ip(text, strlen(text), &addr) == RC_OK ? addr : (struct addr){0};
+}
+
+void network_advance(struct cidr *network)
+{
+    for (int bit = network->bits - 1; bit >= 0; bit--) { /* adds 1 to the prefix */
+        uint8_t mask = (uint8_t)(0x80 >> bit % 8);
+        network->addr[bit / 8] ^= mask;
+        if ((network->addr[bit / 8] & mask) != 0) {
+            break;
+        }
+    }
+}
+
+/* Tests the first address of a network, and the first one after it. */
+static bool widens_at_edges(struct cidr_set *const *sets, const char *network)
+{
+    struct cidr cidr;
+    if (cidr_parse(network, &cidr, NULL) != RC_OK) {
+        return false;
+    }
+    for (int edge = 0; edge < 2; edge++) {
+        struct addr addr = network_address(&cidr);
+        if (passes(sets + FILTER_LISTS, &addr) && !passes(sets, &addr)) {
+            return true;
+        }
+        network_advance(&cidr);
+    }
+    return false;
+}
+
+bool network_filter_widens(struct network_filter before, struct network_filter after)
+{
+    const struct text_list lists[] = {before.allow, before.also, before.deny,
+                                      after.allow,  after.also,  after.deny};
+    if (lists_are_equal(before.allow, after.allow) && lists_are_equal(before.also, after.also) &&
+        lists_are_equal(before.deny, after.deny)) {
+        return false;
+    }
+    struct cidr_set *sets[ARRAY_LEN(lists)] = {0};
+    for (size_t i = 0; i < ARRAY_LEN(lists); i++) {
+        if (lists[i].count > 0 && cidr_set_new((const char *const *)lists[i].items, lists[i].count,
+                                               &sets[i], NULL) != RC_OK) {
+            sets[i] = NULL; /* validation prevents it */
+        }
+    }
+    /* The outcome can only change at the edge of a network. */
+    bool widens = widens_at_edges(sets, "0.0.0.0/0") || widens_at_edges(sets, "::/0");
+    for (size_t i = 0; i < ARRAY_LEN(lists); i++) {
+        for (size_t j = 0; !widens && j < lists[i].count; j++) {
+            widens = widens_at_edges(sets, lists[i].items[j]);
+        }
+    }
+    for (size_t i = 0; i < ARRAY_LEN(lists); i++) {
+        cidr_set_free(sets[i]);
+    }
+    return widens;
+}
+
+bool networks_grow(struct text_list before, struct text_list after)
+{
+    return network_filter_widens((struct network_filter){.deny = after},
+                                 (struct network_filter){.deny = before});
+}
+
+/* ---- the walk ---- */
+
+static struct field_values values_of(const ProtobufCMessage *message, const char *name)
+{
+    struct field_values values = {.message = message};
+    values.items = message_field_values(
+        message, protobuf_c_message_descriptor_get_field_by_name(message->descriptor, name),
+        &values.count);
+    return values;
+}
+
+const void *field_pointer(const struct field_values *values)
+{
+    return values->count > 0 ? *(const void *const *)values->items : NULL;
+}
+
+static void report(const struct field_change *change, const char *field, const char *words)
+{
+    char name[JSON_NAME_MAX];
+    const ProtobufCFieldDescriptor *descriptor =
+        protobuf_c_message_descriptor_get_field_by_name(change->row->type, field);
+    char *text = mem_printf("%s.%s %s", change->path, json_field_name(descriptor, name), words);
+    change->query->report(change->query->context, change->row->loss, text);
+    mem_free(text);
+}
+
+static void compare_messages(const struct protection_query *query, const char *path,
+                             const ProtobufCMessage *before, const ProtobufCMessage *after)
+{
+    if (before == after) {
+        return;
+    }
+    const ProtobufCMessageDescriptor *type = (before != NULL ? before : after)->descriptor;
+    ProtobufCMessage *defaults = NULL;
+    if (before == NULL || after == NULL) {
+        defaults = mem_new(type->sizeof_message);
+        protobuf_c_message_init(type, defaults);
+    }
+    for (size_t i = 0; i < protection_row_count; i++) {
+        const struct protection_row *row = &protection_rows[i];
+        if (row->type != type || row->rule == NULL ||
+            (query->access_only && row->loss != LOSS_ACCESS)) {
+            continue;
+        }
+        const struct field_change change = {
+            .query = query,
+            .row = row,
+            .field = protobuf_c_message_descriptor_get_field_by_name(type, row->fields),
+            .path = path,
+            .before = values_of(before != NULL ? before : defaults, row->fields),
+            .after = values_of(after != NULL ? after : defaults, row->fields),
+        };
+        const char *words = row->rule(&change);
+        if (words != NULL) {
+            report(&change, row->fields, words);
+        }
+    }
+    mem_free(defaults);
+}
+
+void protection_descend(const struct field_change *change, const void *before, const void *after)
+{
+    char name[JSON_NAME_MAX];
+    char path[FIELD_PATH_SIZE];
+    if (before != after) {
+        (void)snprintf(path, sizeof(path), "%s.%s", change->path,
+                       json_field_name(change->field, name));
+        compare_messages(change->query, path, before, after);
+    }
+}
+
+/* A shallow copy of a route's spec with the values that it inherits. */
+struct effective_route {
+    Skein__RouteSpec spec;
+    Skein__RouteLimits limits;
+};
+
+static const ProtobufCMessage *inherit(const ProtobufCMessage *message,
+                                       const Skein__SettingsSpec *settings,
+                                       struct effective_route *out)
+{
+    if (message == NULL || settings == NULL ||
+        message->descriptor != &skein__route_spec__descriptor) {
+        return message;
+    }
+    Skein__RouteSpec *spec = &out->spec;
+    *spec = *(const Skein__RouteSpec *)message;
+    spec->hsts = spec->hsts != NULL ? spec->hsts : settings->hsts;
+    if (!spec->has_forwarded) {
+        spec->has_forwarded = settings->has_forwarded;
+        spec->forwarded = settings->forwarded;
+    }
+    out->limits =
+        spec->limits != NULL ? *spec->limits : (Skein__RouteLimits)SKEIN__ROUTE_LIMITS__INIT;
+    spec->limits = &out->limits;
+    if (!out->limits.has_body_bytes && settings->limits != NULL) {
+        out->limits.has_body_bytes = settings->limits->has_body_bytes;
+        out->limits.body_bytes = settings->limits->body_bytes;
+    }
+    return &spec->base;
+}
+
+void protection_compare(const struct protection_query *query, const ProtobufCMessage *before,
+                        const ProtobufCMessage *after)
+{
+    struct effective_route storage[2];
+    const Skein__RouteSpec *next = (const void *)after;
+    if (after != NULL && after->descriptor == &skein__route_spec__descriptor &&
+        (route_denies_all(next) || (query->access_only && !route_serves_content(next)))) {
+        return;
+    }
+    compare_messages(query, "spec", inherit(before, query->settings, &storage[0]),
+                     inherit(after, query->settings, &storage[1]));
+}
+
+bool route_denies_all(const Skein__RouteSpec *spec)
+{
+    const Skein__FixedResponse *respond = spec->respond;
+    return respond != NULL && (respond->close || respond->status / 100 == 4);
+}
+
+bool route_serves_content(const Skein__RouteSpec *spec)
+{
+    return spec->redirect == NULL &&
+           (spec->respond == NULL || (!spec->respond->close && spec->respond->status < 400));
+}
+
+bool route_restricts_access(const Skein__RouteSpec *spec, const Skein__SettingsSpec *settings)
+{
+    return spec->auth != NULL || spec->n_allow_from + spec->n_deny_from > 0 ||
+           waf_blocks(spec->waf) || route_denies_all(spec) ||
+           (route_tls_terminates(spec->tls) &&
+            compile_client_auth(spec->tls, settings != NULL ? settings->tls : NULL) != NULL);
+}
+
+/* ---- rules ---- */
+
+const char *rule_nested(const struct field_change *change)
+{
+    protection_descend(change, field_pointer(&change->before), field_pointer(&change->after));
+    return NULL;
+}
+
+const char *rule_if_both(const struct field_change *change)
+{
+    return change->before.count > 0 && change->after.count > 0 ? rule_nested(change) : NULL;
+}
+
+const char *rule_kept(const struct field_change *change)
+{
+    if (change->after.count < change->before.count) {
+        return change->after.count == 0 ? REMOVED_TEXT : "would lose an entry";
+    }
+    bool is_message = change->field->type == PROTOBUF_C_TYPE_MESSAGE;
+    return change->before.count > 0 && is_message ? rule_nested(change) : NULL;
+}
+
+static bool is_on(const struct field_change *change, const struct field_values *values)
+{
+    return values->count > 0 ? *(const protobuf_c_boolean *)values->items != 0
+                             : change->row->number != 0;
+}
+
+const char *rule_stays_on(const struct field_change *change)
+{
+    return is_on(change, &change->before) && !is_on(change, &change->after) ? "would be turned off"
+                                                                            : NULL;
+}
+
+const char *rule_stays_off(const struct field_change *change)
+{
+    return !is_on(change, &change->before) && is_on(change, &change->after) ? "would be turned on"
+                                                                            : NULL;
+}
+
+const char *rule_unchanged(const struct field_change *change)
+{
+    const char *words = rule_stays_on(change);
+    return words != NULL ? words : rule_stays_off(change);
+}
+
+/* Counts the spaces before the value's name. A value of a newer version is the strictest. */
+static size_t rank_of(const struct field_change *change, const struct field_values *values)
+{
+    const ProtobufCEnumValue *value = protobuf_c_enum_descriptor_get_value(
+        change->field->descriptor, values->count > 0 ? *(const int *)values->items : 0);
+    size_t rank = 0;
+    for (const char *at = change->row->text; value != NULL && *at != '\0';) {
+        size_t len = strcspn(at, " =");
+        if (strlen(value->name) == len && strncmp(at, value->name, len) == 0) {
+            return rank;
+        }
+        rank += at[len] == ' ';
+        at += len + (at[len] != '\0');
+    }
+    return 0;
+}
+
+const char *rule_ranked(const struct field_change *change)
+{
+    return rank_of(change, &change->after) > rank_of(change, &change->before) ? WEAKER_TEXT : NULL;
+}
+
+static uint64_t limit_of(const struct field_change *change, const struct field_values *values)
+{
+    if (values->count == 0) {
+        return change->row->number;
+    }
+    if (change->field->type == PROTOBUF_C_TYPE_MESSAGE) {
+        return ((const Skein__Duration *)field_pointer(values))->ms;
+    }
+    return change->field->type == PROTOBUF_C_TYPE_UINT64 ? *(const uint64_t *)values->items
+                                                         : *(const uint32_t *)values->items;
+}
+
+const char *rule_limit(const struct field_change *change)
+{
+    uint64_t before = limit_of(change, &change->before);
+    uint64_t after = limit_of(change, &change->after);
+    if (before == 0 || (after != 0 && after / LIMIT_FACTOR < before)) {
+        return NULL;
+    }
+    return after == 0 || change->after.count == 0 ? REMOVED_TEXT : "would grow tenfold or more";
+}
+
+static struct text_list list_of(struct field_values values)
+{
+    return (struct text_list){values.items, values.count};
+}
+
+const char *rule_allow_list(const struct field_change *change)
+{
+    if (change->before.count == 0 || text_list_has(list_of(change->before), "*")) {
+        return NULL;
+    }
+    if (change->after.count == 0) {
+        return REMOVED_TEXT;
+    }
+    return text_list_is_within(list_of(change->after), list_of(change->before))
+               ? NULL
+               : "would accept more";
+}
+
+static struct network_filter filter_of(const struct field_change *change,
+                                       const struct field_values *values)
+{
+    return (struct network_filter){.allow = list_of(*values),
+                                   .deny = list_of(values_of(values->message, change->row->text))};
+}
+
+const char *rule_allow_nets(const struct field_change *change)
+{
+    struct network_filter before = filter_of(change, &change->before);
+    struct network_filter after = filter_of(change, &change->after);
+    if (change->row->type == &skein__route_spec__descriptor) {
+        const Skein__RequestMatch *match = ((const Skein__RouteSpec *)change->after.message)->match;
+        if (match != NULL) { /* other clients do not reach the route */
+            after.also = (struct text_list){match->clients, match->n_clients};
+        }
+    }
+    if (!network_filter_widens(before, after)) {
+        return NULL;
+    }
+    before.deny = (struct text_list){0};
+    if (network_filter_widens(before, after)) {
+        return after.allow.count == 0 ? REMOVED_TEXT : "would allow more addresses";
+    }
+    report(change, change->row->text,
+           after.deny.count == 0 ? REMOVED_TEXT : "would no longer cover some addresses");
+    return NULL;
+}
+
+const char *rule_exempt_nets(const struct field_change *change)
+{
+    return networks_grow(list_of(change->before), list_of(change->after))
+               ? "would cover more addresses"
+               : NULL;
+}

@@ -1,0 +1,39 @@
+/*
+ * Compares two specs field by field, and reports the protection or traffic that the second one
+ * loses. protection_table.c has the decision for each field of the schema. Thread: pure.
+ */
+#ifndef SKEIN_NODE_CONTROL_IMPACT_PROTECTION_H
+#define SKEIN_NODE_CONTROL_IMPACT_PROTECTION_H
+
+#include "proto/object.h"
+
+enum loss_class {
+    LOSS_ACCESS,     /* clients that were refused get through */
+    LOSS_PROTECTION, /* any other protection */
+    LOSS_TRAFFIC,    /* clients that were served are not */
+};
+
+struct protection_query {
+    const Skein__SettingsSpec *settings; /* that routes inherit from; may be NULL */
+    bool access_only;                    /* the specs are of two routes that swap requests */
+    bool backends_use_tls;               /* all targets of the second route do */
+    bool trades_addresses; /* the write passes addresses between the TcpRoutes of a port */
+    /* `text` names a field, as in "spec.auth would be removed". It quotes no value. */
+    void (*report)(void *context, enum loss_class loss, const char *text);
+    void *context;
+};
+
+/* Both specs have the same type. Either may be NULL, which stands for the defaults. */
+void protection_compare(const struct protection_query *query, const ProtobufCMessage *before,
+                        const ProtobufCMessage *after);
+
+/* Whether the route refuses all its requests with a fixed 4xx response, or closes them. */
+bool route_denies_all(const Skein__RouteSpec *spec);
+
+/* Whether the route lets any request through to a Backend or to a successful fixed response. */
+bool route_serves_content(const Skein__RouteSpec *spec);
+
+/* Whether the route refuses any client. settings may be NULL. */
+bool route_restricts_access(const Skein__RouteSpec *spec, const Skein__SettingsSpec *settings);
+
+#endif

@@ -1,0 +1,665 @@
+/*
+ * The rules of protection_table.c that depend on the meaning of a particular field.
+ */
+#include "node/control/impact/protection_rules.h"
+
+#include "node/control/compile/compile_tls.h"
+#include "proto/validate/acme.h"
+#include "proto/validate/port_route.h"
+#include "proto/validate/route_auth.h"
+#include "proto/validate/route_tls.h"
+#include "proto/validate/validate.h"
+
+#include <string.h>
+#include <strings.h>
+
+#define LIST(message, field) ((struct text_list){(message)->field, (message)->n_##field})
+
+static struct text_list list_before(const struct field_change *change)
+{
+    return (struct text_list){change->before.items, change->before.count};
+}
+
+static struct text_list list_after(const struct field_change *change)
+{
+    return (struct text_list){change->after.items, change->after.count};
+}
+
+static bool same_text(const char *a, const char *b)
+{
+    return a == b || (a != NULL && b != NULL && strcmp(a, b) == 0);
+}
+
+/* Whether an allow list, of which none means all, accepts more afterwards. */
+static bool accepts_more(struct text_list before, struct text_list after)
+{
+    return before.count > 0 && (after.count == 0 || !text_list_is_within(after, before));
+}
+
+static const Skein__SettingsTls *tls_settings(const struct field_change *change)
+{
+    return change->query->settings != NULL ? change->query->settings->tls : NULL;
+}
+
+/* ---- headers ---- */
+
+/* Whether an edit deletes or overwrites the header. */
+static bool replaces_header(Skein__HeaderAction *const *edits, size_t count, const char *name)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (strcasecmp(edits[i]->name, name) == 0 &&
+            (edits[i]->action == SKEIN__HEADER_ACTION__ACTION__Set ||
+             edits[i]->action == SKEIN__HEADER_ACTION__ACTION__Delete)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* The edits of Settings, which may take over those of a route. */
+static const Skein__HeaderActions *shared_edits(const struct field_change *change)
+{
+    static const Skein__HeaderActions none = SKEIN__HEADER_ACTIONS__INIT;
+    const Skein__SettingsSpec *settings = change->query->settings;
+    return settings != NULL && settings->headers != NULL ? settings->headers : &none;
+}
+
+const char *rule_request_edits(const struct field_change *change)
+{
+    Skein__HeaderAction *const *edits = change->before.items;
+    const Skein__HeaderActions *shared = shared_edits(change);
+    for (size_t i = 0; i < change->before.count; i++) {
+        if (edits[i]->action == SKEIN__HEADER_ACTION__ACTION__Delete &&
+            !replaces_header(change->after.items, change->after.count, edits[i]->name) &&
+            !replaces_header(shared->request, shared->n_request, edits[i]->name)) {
+            return "would no longer delete a header that clients send";
+        }
+    }
+    return NULL;
+}
+
+static bool sends_header(Skein__HeaderAction *const *edits, size_t count, const char *name)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (strcasecmp(edits[i]->name, name) == 0 &&
+            edits[i]->action != SKEIN__HEADER_ACTION__ACTION__Delete) {
+            return true;
+        }
+    }
+    return false;
+}
+
+const char *rule_response_edits(const struct field_change *change)
+{
+    static const char *const names[] = {
+        "Content-Security-Policy",
+        "Cross-Origin-Embedder-Policy",
+        "Cross-Origin-Opener-Policy",
+        "Cross-Origin-Resource-Policy",
+        "Permissions-Policy",
+        "Referrer-Policy",
+        "Strict-Transport-Security",
+        "X-Content-Type-Options",
+        "X-Frame-Options",
+    };
+    const Skein__HeaderActions *shared = shared_edits(change);
+    for (size_t i = 0; i < ARRAY_LEN(names); i++) {
+        if (sends_header(change->before.items, change->before.count, names[i]) &&
+            !sends_header(change->after.items, change->after.count, names[i]) &&
+            !sends_header(shared->response, shared->n_response, names[i])) {
+            return "would no longer set a security header";
+        }
+    }
+    return NULL;
+}
+
+/* ---- authentication ---- */
+
+static bool guards_header(const Skein__RouteSpec *spec, const char *name)
+{
+    for (size_t i = 0; route_identity_header(spec->auth, i) != NULL; i++) {
+        if (strcasecmp(route_identity_header(spec->auth, i), name) == 0) {
+            return true;
+        }
+    }
+    return spec->headers != NULL &&
+           replaces_header(spec->headers->request, spec->headers->n_request, name);
+}
+
+const char *rule_auth(const struct field_change *change)
+{
+    const Skein__RouteAuth *before = field_pointer(&change->before);
+    const char *words = rule_kept(change);
+    if (words != NULL || change->query->access_only) {
+        return words;
+    }
+    for (size_t i = 0; route_identity_header(before, i) != NULL; i++) {
+        if (!guards_header(change->after.message, route_identity_header(before, i))) {
+            return "would drop an identity header, which clients could then forge";
+        }
+    }
+    return NULL;
+}
+
+/* Services such as oauth2-proxy take the required groups from the query. */
+const char *rule_auth_query(const struct field_change *change)
+{
+    const char *before = field_pointer(&change->before);
+    const char *after = field_pointer(&change->after);
+    bool had_query = before != NULL && strchr(before, '?') != NULL;
+    return had_query && (after == NULL || strchr(after, '?') == NULL) ? "would lose its query"
+                                                                      : NULL;
+}
+
+struct accepted_issuer {
+    const char *name; /* NULL: any */
+    struct text_list audiences;
+};
+
+static struct accepted_issuer issuer_at(const Skein__JwtAuth *jwt, size_t index)
+{
+    if (jwt->n_issuers == 0) {
+        return (struct accepted_issuer){jwt->issuer, LIST(jwt, audiences)};
+    }
+    const Skein__JwtIssuer *issuer = jwt->issuers[index];
+    return (struct accepted_issuer){
+        issuer->issuer, issuer->n_audiences > 0 ? LIST(issuer, audiences) : LIST(jwt, audiences)};
+}
+
+/* The row's `number` is 1 for the audiences, and 0 for the issuers themselves. */
+const char *rule_issuers(const struct field_change *change)
+{
+    const Skein__JwtAuth *before = change->before.message;
+    const Skein__JwtAuth *after = change->after.message;
+    for (size_t i = 0; i < MAX(after->n_issuers, (size_t)1); i++) {
+        struct accepted_issuer next = issuer_at(after, i);
+        bool is_known = false;
+        for (size_t j = 0; j < MAX(before->n_issuers, (size_t)1); j++) {
+            struct accepted_issuer old = issuer_at(before, j);
+            if (old.name != NULL && !same_text(old.name, next.name)) {
+                continue;
+            }
+            is_known = true;
+            if (change->row->number == 1 && accepts_more(old.audiences, next.audiences)) {
+                return next.audiences.count == 0 ? REMOVED_TEXT : "would accept more";
+            }
+        }
+        if (change->row->number == 0 && !is_known) {
+            return next.name == NULL ? REMOVED_TEXT : "would accept another issuer";
+        }
+    }
+    return NULL;
+}
+
+const char *rule_oidc_issuer(const struct field_change *change)
+{
+    return same_text(field_pointer(&change->before), field_pointer(&change->after))
+               ? NULL
+               : "would accept another issuer";
+}
+
+const char *rule_required_claims(const struct field_change *change)
+{
+    Skein__ClaimRequirement *const *before = change->before.items;
+    Skein__ClaimRequirement *const *after = change->after.items;
+    for (size_t i = 0; i < change->before.count; i++) {
+        bool holds = false;
+        for (size_t j = 0; !holds && j < change->after.count; j++) {
+            holds = same_text(before[i]->claim, after[j]->claim) &&
+                    text_list_is_within(LIST(after[j], values), LIST(before[i], values));
+        }
+        if (!holds) {
+            return change->after.count == 0 ? REMOVED_TEXT : WEAKER_TEXT;
+        }
+    }
+    return NULL;
+}
+
+const char *rule_denial(const struct field_change *change)
+{
+    return route_denies_all(change->before.message) && route_serves_content(change->after.message)
+               ? "would no longer refuse the requests"
+               : NULL;
+}
+
+/* ---- TLS ---- */
+
+/* Compares two PEM blocks from their BEGIN lines to their END lines, without white space. */
+static bool same_block(const char *a, const char *b)
+{
+    for (;; a++, b++) {
+        a += strspn(a, " \t\r\n");
+        b += strspn(b, " \t\r\n");
+        if (*a != *b || *a == '\0' || strncmp(a, "-----END", strlen("-----END")) == 0) {
+            return *a == *b;
+        }
+    }
+}
+
+const char *rule_ca_bundle(const struct field_change *change)
+{
+    static const char begin[] = "-----BEGIN";
+    const char *before = field_pointer(&change->before);
+    const char *after = field_pointer(&change->after);
+    if (before == NULL || after == NULL || strcmp(before, after) == 0) {
+        return before != NULL && after == NULL ? REMOVED_TEXT : NULL;
+    }
+    for (const char *at = strstr(after, begin); at != NULL; at = strstr(at + 1, begin)) {
+        const char *known = strstr(before, begin);
+        while (known != NULL && !same_block(known, at)) {
+            known = strstr(known + 1, begin);
+        }
+        if (known == NULL) {
+            return "would trust another CA";
+        }
+    }
+    return NULL;
+}
+
+static bool verifies_clients(const Skein__ClientAuth *auth)
+{
+    return auth != NULL && auth->policy != SKEIN__CLIENT_AUTH__POLICY__Off;
+}
+
+const char *rule_client_auth(const struct field_change *change)
+{
+    const Skein__ClientAuth *before = field_pointer(&change->before);
+    if (!verifies_clients(before) ||
+        (change->query->access_only && before->policy != SKEIN__CLIENT_AUTH__POLICY__Required)) {
+        return NULL;
+    }
+    if (!verifies_clients(field_pointer(&change->after))) {
+        return change->after.count == 0 ? REMOVED_TEXT : "would be turned off";
+    }
+    return rule_nested(change);
+}
+
+/* A shallow copy with the values that the route inherits from Settings. */
+static Skein__RouteTls effective_tls(const Skein__RouteTls *tls, const Skein__SettingsTls *settings)
+{
+    Skein__RouteTls copy = *tls;
+    if (settings == NULL || !route_tls_terminates(tls)) {
+        return copy;
+    }
+    copy.client_auth = unconst(compile_client_auth(tls, settings));
+    if (!tls->has_profile) {
+        copy.profile = settings->profile;
+        copy.min_version = settings->min_version;
+        copy.ciphers = settings->ciphers;
+        copy.n_ciphers = settings->n_ciphers;
+        copy.ciphersuites = settings->ciphersuites;
+        copy.n_ciphersuites = settings->n_ciphersuites;
+        copy.groups = settings->groups;
+        copy.n_groups = settings->n_groups;
+    }
+    return copy;
+}
+
+const char *rule_route_tls(const struct field_change *change)
+{
+    const Skein__RouteTls *before = field_pointer(&change->before);
+    const Skein__RouteTls *after = field_pointer(&change->after);
+    if (before == NULL || before->termination == SKEIN__ROUTE_TLS__TERMINATION__None) {
+        return NULL;
+    }
+    Skein__RouteTls old = effective_tls(before, tls_settings(change));
+    Skein__RouteTls next = old;
+    if (after != NULL && after->termination != SKEIN__ROUTE_TLS__TERMINATION__None) {
+        next = effective_tls(after, tls_settings(change));
+    } else if (change->row->type == &skein__tcp_route_spec__descriptor) {
+        return REMOVED_TEXT;
+    } else {
+        next.client_auth = NULL; /* impact.c reports that HTTPS stops */
+    }
+    if (next.termination != SKEIN__ROUTE_TLS__TERMINATION__Reencrypt) {
+        next.destination_ca = old.destination_ca; /* rule_termination reports it */
+    } else if (old.termination != SKEIN__ROUTE_TLS__TERMINATION__Reencrypt) {
+        next.has_verify = false; /* any encryption is more than before */
+    }
+    protection_descend(change, &old, &next);
+    return NULL;
+}
+
+static bool encrypts_to_endpoints(const Skein__RouteTls *tls)
+{
+    return tls->termination == SKEIN__ROUTE_TLS__TERMINATION__Reencrypt ||
+           tls->termination == SKEIN__ROUTE_TLS__TERMINATION__Passthrough;
+}
+
+const char *rule_termination(const struct field_change *change)
+{
+    return encrypts_to_endpoints(change->before.message) &&
+                   !encrypts_to_endpoints(change->after.message) && !change->query->backends_use_tls
+               ? "would send plaintext to the endpoints"
+               : NULL;
+}
+
+const char *rule_backend_tls(const struct field_change *change)
+{
+    const Skein__BackendTls *before = field_pointer(&change->before);
+    return before != NULL && (!before->has_enabled || before->enabled) ? rule_kept(change) : NULL;
+}
+
+struct profile_terms {
+    Skein__TlsProfile profile;
+    const char *min_version;
+    struct text_list ciphers;
+    struct text_list ciphersuites;
+    struct text_list groups;
+};
+
+#define TERMS(tls)                                                                                 \
+    ((struct profile_terms){(tls)->profile, (tls)->min_version, LIST(tls, ciphers),                \
+                            LIST(tls, ciphersuites), LIST(tls, groups)})
+
+static struct profile_terms terms_of(const ProtobufCMessage *message)
+{
+    struct profile_terms terms = message->descriptor == &skein__route_tls__descriptor
+                                     ? TERMS((const Skein__RouteTls *)message)
+                                     : TERMS((const Skein__SettingsTls *)message);
+    if (terms.min_version == NULL) {
+        terms.min_version = terms.profile == SKEIN__TLS_PROFILE__Modern ? "1.3"
+                            : terms.profile == SKEIN__TLS_PROFILE__Old  ? "1.0"
+                                                                        : "1.2";
+    }
+    return terms;
+}
+
+const char *rule_tls_profile(const struct field_change *change)
+{
+    struct profile_terms before = terms_of(change->before.message);
+    struct profile_terms after = terms_of(change->after.message);
+    int order = strcmp(after.min_version, before.min_version);
+    if (order != 0) {
+        return order < 0 ? "would accept older TLS versions" : NULL;
+    }
+    return accepts_more(before.ciphers, after.ciphers) ||
+                   accepts_more(before.ciphersuites, after.ciphersuites) ||
+                   accepts_more(before.groups, after.groups)
+               ? "would accept more ciphers or groups"
+               : NULL;
+}
+
+const char *rule_strict_sni(const struct field_change *change)
+{
+    const Skein__ListenerSpec *before = change->before.message;
+    const Skein__ListenerSpec *after = change->after.message;
+    bool by_default = tls_settings(change) != NULL && tls_settings(change)->strict_sni;
+    return (before->has_strict_sni ? before->strict_sni : by_default) &&
+                   !(after->has_strict_sni ? after->strict_sni : by_default)
+               ? "would be turned off"
+               : NULL;
+}
+
+const char *rule_acme_renewal(const struct field_change *change)
+{
+    const Skein__RouteTls *after = change->after.message;
+    return rule_stays_on(change) != NULL && after->certificate == NULL
+               ? "would be turned off, so the certificate would expire"
+               : NULL;
+}
+
+static bool is_staging(const char *directory)
+{
+    const struct acme_ca *ca = directory != NULL ? acme_ca_find(directory) : NULL;
+    return ca != NULL && ca->is_staging;
+}
+
+const char *rule_acme_directory(const struct field_change *change)
+{
+    const char *before = field_pointer(&change->before);
+    return before != NULL && !is_staging(before) && is_staging(field_pointer(&change->after))
+               ? "would replace every certificate by one that clients do not trust"
+               : NULL;
+}
+
+const char *rule_hsts_age(const struct field_change *change)
+{
+    return duration_ms(field_pointer(&change->after), 0) <
+                   duration_ms(field_pointer(&change->before), 0)
+               ? "would be shorter"
+               : NULL;
+}
+
+/* ---- domains and origins ---- */
+
+/* "a.test" covers itself and its subdomains, and "*.a.test" only the subdomains. */
+static bool domains_cover(struct text_list domains, const char *name)
+{
+    for (size_t i = 0; i < domains.count; i++) {
+        const char *domain = domains.items[i];
+        const char *suffix = domain[0] == '*' ? domain + 2 : domain;
+        size_t extra = strlen(name) > strlen(suffix) ? strlen(name) - strlen(suffix) : 0;
+        if (strcasecmp(domain, name) == 0 ||
+            (extra > 0 && name[extra - 1] == '.' && strcasecmp(name + extra, suffix) == 0)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool domains_are_within(struct text_list part, struct text_list whole)
+{
+    for (size_t i = 0; i < part.count; i++) {
+        if (!domains_cover(whole, part.items[i])) {
+            return false;
+        }
+    }
+    return true;
+}
+
+const char *rule_allowed_domains(const struct field_change *change)
+{
+    if (change->before.count == 0 || change->after.count == 0) {
+        return change->before.count > 0 ? REMOVED_TEXT : NULL;
+    }
+    return domains_are_within(list_after(change), list_before(change)) ? NULL : "would accept more";
+}
+
+const char *rule_denied_domains(const struct field_change *change)
+{
+    if (domains_are_within(list_before(change), list_after(change))) {
+        return NULL;
+    }
+    return change->after.count == 0 ? REMOVED_TEXT : "would no longer cover some domains";
+}
+
+static bool requires_as_much(const Skein__RequiredHsts *rule, const Skein__RequiredHsts *old)
+{
+    return duration_ms(rule->min_max_age, 0) >= duration_ms(old->min_max_age, 0) &&
+           (rule->include_subdomains || !old->include_subdomains) &&
+           (rule->preload || !old->preload);
+}
+
+static const Skein__RequiredHsts *find_hsts_rule(const struct field_values *values,
+                                                 const char *domain)
+{
+    Skein__RequiredHsts *const *rules = values->items;
+    for (size_t i = 0; i < values->count; i++) {
+        if (domains_cover(LIST(rules[i], domains), domain)) {
+            return rules[i];
+        }
+    }
+    return NULL;
+}
+
+const char *rule_required_hsts(const struct field_change *change)
+{
+    Skein__RequiredHsts *const *rules = change->before.items;
+    for (size_t i = 0; i < change->before.count; i++) {
+        for (size_t j = 0; j < rules[i]->n_domains; j++) {
+            const Skein__RequiredHsts *old = find_hsts_rule(&change->before, rules[i]->domains[j]);
+            const Skein__RequiredHsts *next = find_hsts_rule(&change->after, rules[i]->domains[j]);
+            if (next == NULL || !requires_as_much(next, old)) {
+                return change->after.count == 0 ? REMOVED_TEXT : WEAKER_TEXT;
+            }
+        }
+    }
+    return NULL;
+}
+
+/* `pattern` has at most one run of stars. */
+static bool origin_covers(const char *pattern, const char *origin)
+{
+    size_t head = strcspn(pattern, "*");
+    const char *tail = pattern + head + strspn(pattern + head, "*");
+    size_t len = strlen(origin);
+    if (pattern[head] == '\0') {
+        return strcasecmp(pattern, origin) == 0;
+    }
+    bool is_deeper = strstr(origin, "**") != NULL && head > 0 && pattern[head + 1] != '*';
+    return !is_deeper && len >= head + strlen(tail) && strncasecmp(pattern, origin, head) == 0 &&
+           strcasecmp(origin + len - strlen(tail), tail) == 0;
+}
+
+const char *rule_cors_origins(const struct field_change *change)
+{
+    struct text_list before = list_before(change);
+    struct text_list after = list_after(change);
+    for (size_t i = 0; i < after.count; i++) {
+        bool is_covered = false;
+        for (size_t j = 0; !is_covered && j < before.count; j++) {
+            is_covered = strcmp(before.items[j], after.items[i]) == 0 ||
+                         origin_covers(before.items[j], after.items[i]);
+        }
+        if (!is_covered) {
+            return "would accept more";
+        }
+    }
+    return NULL;
+}
+
+/* ---- rate limits ---- */
+
+struct rate_limit_list {
+    const Skein__RateLimit *first; /* may be NULL */
+    Skein__RateLimit *const *more;
+    size_t count; /* of both */
+};
+
+#define RATE_LIMITS(spec)                                                                          \
+    ((struct rate_limit_list){(spec)->rate_limit, (spec)->rate_limits,                             \
+                              (spec)->n_rate_limits + ((spec)->rate_limit != NULL)})
+
+static struct rate_limit_list rate_limits_of(const ProtobufCMessage *message)
+{
+    if (message->descriptor == &skein__route_spec__descriptor) {
+        return RATE_LIMITS((const Skein__RouteSpec *)message);
+    }
+    const Skein__TcpRouteSpec *spec = PORT_SPEC(message);
+    return RATE_LIMITS(spec);
+}
+
+static const Skein__RateLimit *rate_limit_at(struct rate_limit_list list, size_t index)
+{
+    return list.first != NULL && index == list.count - 1 ? list.first : list.more[index];
+}
+
+static double request_rate(const Skein__RateLimit *limit)
+{
+    return (double)limit->requests / (double)MAX(duration_ms(limit->window, 1000), UINT64_C(1));
+}
+
+static bool limits_requests(const Skein__RateLimit *limit, const Skein__RateLimit *old)
+{
+    bool loses_scope = old->has_scope && old->scope == SKEIN__RATE_LIMIT__SCOPE__Cluster &&
+                       !(limit->has_scope && limit->scope == old->scope);
+    return limit->requests > 0 && !loses_scope &&
+           request_rate(limit) < request_rate(old) * (LIMIT_FACTOR - 1e-6) &&
+           limit->burst / LIMIT_FACTOR < MAX(old->burst, old->requests);
+}
+
+/* Limits may move between rateLimit and rateLimits. */
+const char *rule_rate_limits(const struct field_change *change)
+{
+    struct rate_limit_list after = rate_limits_of(change->after.message);
+    bool has_fewer = after.count < rate_limits_of(change->before.message).count;
+    for (size_t i = 0; i < change->before.count; i++) {
+        const Skein__RateLimit *old = ((Skein__RateLimit *const *)change->before.items)[i];
+        bool has_requests = old->requests == 0;
+        bool has_connections = old->connections == 0;
+        for (size_t j = 0; j < after.count; j++) {
+            const Skein__RateLimit *limit = rate_limit_at(after, j);
+            if ((has_fewer && limit->key != old->key) ||
+                networks_grow(LIST(old, exempt), LIST(limit, exempt))) {
+                continue;
+            }
+            has_requests |= limits_requests(limit, old);
+            has_connections |=
+                limit->connections > 0 && limit->connections / LIMIT_FACTOR < old->connections;
+        }
+        if (!has_requests || !has_connections) {
+            return change->after.count == 0 ? REMOVED_TEXT : WEAKER_TEXT;
+        }
+    }
+    return NULL;
+}
+
+/* ---- who can connect, and who is believed ---- */
+
+const char *rule_trusted_proxies(const struct field_change *change)
+{
+    struct text_list after = list_after(change);
+    if (change->before.count == 0) { /* the first list is the purpose of its write */
+        bool is_everyone = text_list_has(after, "0.0.0.0/0") || text_list_has(after, "::/0");
+        return is_everyone ? "would cover every address" : NULL;
+    }
+    return after.count == 0 ? REMOVED_TEXT : rule_exempt_nets(change);
+}
+
+const char *rule_listen_addresses(const struct field_change *change)
+{
+    struct text_list before = list_before(change);
+    struct text_list after = list_after(change);
+    if (before.count == 0 || text_list_has(before, "0.0.0.0") || text_list_has(before, "::")) {
+        return NULL;
+    }
+    if (after.count == 0) {
+        return change->row->loss == LOSS_TRAFFIC ? NULL : REMOVED_TEXT;
+    }
+    if (change->query->trades_addresses) {
+        return NULL;
+    }
+    if (change->row->loss == LOSS_TRAFFIC) {
+        return text_list_is_within(before, after) ? NULL : "would lose an address";
+    }
+    return text_list_is_within(after, before) ? NULL : "would gain an address";
+}
+
+static bool uses_node_listeners(struct text_list names)
+{
+    return names.count == 0 || text_list_has(names, "http") || text_list_has(names, "https");
+}
+
+const char *rule_listeners(const struct field_change *change)
+{
+    return !uses_node_listeners(list_before(change)) && uses_node_listeners(list_after(change))
+               ? "would put the route on the nodes' own HTTP or HTTPS port"
+               : NULL;
+}
+
+const char *rule_email_domains(const struct field_change *change)
+{
+    if (change->before.count == 0 || change->after.count == 0) {
+        return change->before.count != 0 ? REMOVED_TEXT : NULL;
+    }
+    return text_list_is_within(list_after(change), list_before(change)) ? NULL : WEAKER_TEXT;
+}
+
+/* Naming a namespace is the purpose of its write, like adding a user. */
+const char *rule_grants(const struct field_change *change)
+{
+    return text_list_has(list_after(change), "*") && !text_list_has(list_before(change), "*")
+               ? "would allow every namespace"
+               : NULL;
+}
+
+const char *rule_token_namespace(const struct field_change *change)
+{
+    const char *before = field_pointer(&change->before);
+    const char *after = field_pointer(&change->after);
+    if (before == NULL || same_text(before, after)) {
+        return NULL;
+    }
+    return after == NULL ? REMOVED_TEXT : "would be another namespace";
+}

@@ -1,0 +1,658 @@
+/*
+ * A needless suspect only costs time, because impact.c decides. A missed one loses a warning.
+ */
+#include "node/control/impact/suspects.h"
+
+#include "admin/server/show.h"
+#include "node/base/mem.h"
+#include "node/base/timesrc.h"
+#include "node/control/compile/admission.h"
+#include "node/control/impact/protection.h"
+#include "node/control/impact/takeover.h"
+#include "node/control/routing/pool_routes.h"
+#include "node/control/routing/routing_hosts.h"
+#include "proto/codec/json.h"
+#include "proto/validate/validate.h"
+
+#include <stdio.h>
+#include <string.h>
+
+/* A slice of a large write is longer, because each slice previews the whole write. */
+enum { SLICE_ROUTES = 1000, SLICE_SUSPECTS = 128, SLICE_GROWTH = 4 };
+
+/* What a write takes away. The sets are JSON objects. */
+struct losses {
+    struct preview *after;
+    json_t *backends;
+    json_t *listeners;
+    json_t *names;      /* that a certificate no longer covers */
+    json_t *policies;   /* the namespaces whose endpoint policy changes; "" stands for Settings */
+    json_t *selections; /* the namespaces whose labels change; "" stands for Shards and Nodes */
+    bool selection;     /* that set is not empty */
+    bool admission;
+    bool tls; /* Settings.tls or Settings.acme */
+};
+
+static const struct pool *find_pool(const struct routing *routing, const char *id)
+{
+    const struct pool *pool = NULL;
+    HASH_FIND_STR(routing->pools, id, pool);
+    return pool;
+}
+
+static bool is_down(const struct routing *live, const struct endpoint_node *node)
+{
+    struct routing_endpoint_view view;
+    return live != NULL && routing_endpoint_view(live, node->id, &view) &&
+           view.health.health == PROXY_HEALTH_DOWN;
+}
+
+bool pool_has_endpoint(const struct pool *pool, const struct routing *live)
+{
+    const struct endpoint_node *node =
+        pool != NULL && pool_serves(pool) ? pool_endpoints(pool) : NULL;
+    while (node != NULL && (!endpoint_is_usable(node) || is_down(live, node))) {
+        node = node->next;
+    }
+    return node != NULL;
+}
+
+bool pool_is_usable(const struct pool *pool)
+{
+    if (!pool_has_endpoint(pool, NULL)) {
+        return false;
+    }
+    const struct routing *live = pool->routing->live;
+    return live == NULL || pool_has_endpoint(pool, live) ||
+           !pool_has_endpoint(find_pool(live, pool->name), live);
+}
+
+bool shards_have_server(const struct shards *shards, uint64_t mask)
+{
+    bool has = shards->count == 0 || shards_forwarding(shards, mask) != 0;
+    for (size_t i = 0; !has && i < shards->count; i++) {
+        has = (mask >> i & 1) != 0 && shards->list[i]->node_count > 0;
+    }
+    return has;
+}
+
+static const struct cert *find_cert(const struct routing *routing, const char *id)
+{
+    const struct cert *cert = NULL;
+    HASH_FIND_STR(routing->certs.by_id, id, cert);
+    return cert != NULL && cert->tls != NULL ? cert : NULL;
+}
+
+static bool differ(const void *a, const void *b)
+{
+    if (a == b || a == NULL || b == NULL) {
+        return a != b;
+    }
+    json_t *left = message_to_json(a);
+    json_t *right = message_to_json(b);
+    bool same = json_equal(left, right) != 0;
+    json_decref(left);
+    json_decref(right);
+    return !same;
+}
+
+/* ---- the changed objects ---- */
+
+static bool may_lose_all_endpoints(const struct preview *after, const char *backend)
+{
+    const struct pool *pool = find_pool(after->live, backend);
+    if (pool == NULL || pool->route_count == 0) {
+        return false;
+    }
+    for (const struct endpoint_node *node = pool_endpoints(pool); node != NULL; node = node->next) {
+        if (change_set_find(&after->changes, endpoint_object(node)->kind, node->id) == NULL &&
+            endpoint_is_usable(node) && !is_down(after->live, node)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* A new route has the youngest claim, unless it states an age, takes over a host or is the first to
+ * name a certificate. */
+static bool is_harmless_route(const struct preview *after, const struct admin_change *change)
+{
+    const Skein__Route *route = (const void *)change->message;
+    if (route == NULL || objects_find(after->objects, change->kind, change->id) != NULL) {
+        return false;
+    }
+    const Skein__RouteSpec *spec = route->spec;
+    const struct object next = {
+        .kind = change->kind, .id = change->id, .message = unconst(change->message)};
+    for (size_t number = 0; number <= spec->n_aliases; number++) {
+        if (claim_write_donor(&after->claims, after->live, &next, number) != NULL) {
+            return false;
+        }
+    }
+    bool competes =
+        route->metadata->claims != NULL || (spec->tls != NULL && spec->tls->certificate != NULL);
+    return !competes || (spec->host != NULL && spec->n_listeners == 0 && spec->n_aliases == 0 &&
+                         host_find(after->live, NULL, spec->host) == NULL);
+}
+
+/* What a new route can do to the requests of others, in rising order. */
+enum rivalry { TAKES_NOTHING, TAKES_SAFELY, MAY_HURT };
+
+/* Whether the route has only targets of its own namespace, which work and stay as they are. */
+static bool has_sound_targets(const struct preview *after, const Skein__Route *route)
+{
+    bool is_sound = route->spec->auth == NULL;
+    for (size_t i = 0; is_sound && i < route->spec->n_to; i++) {
+        const Skein__Target *target = route->spec->to[i];
+        char *id = mem_printf("%s/%s", route->metadata->namespace_,
+                              target->backend != NULL ? target->backend : "");
+        is_sound = target->namespace_ == NULL && (!target->has_weight || target->weight > 0) &&
+                   pool_has_endpoint(find_pool(after->live, id), after->live) &&
+                   change_set_find(&after->changes, kind_by_name("Backend"), id) == NULL &&
+                   change_set_endpoints(&after->changes, id).count == 0;
+        mem_free(id);
+    }
+    return is_sound;
+}
+
+/* `host` is one of the route's, or with `is_wider` a wildcard that has had its requests. */
+static bool may_hurt_host(const struct preview *after, const Skein__Route *route,
+                          const struct host *host, bool is_wider)
+{
+    const Skein__RouteSpec *spec = route->spec;
+    if (is_wider && strcmp(host->name, "*") != 0) {
+        return true;
+    }
+    bool meets = false;
+    for (const struct route *at = host->routes; at != NULL; at = at->next) {
+        const Skein__RouteSpec *old = route_spec(route_object(at));
+        if (!paths_may_meet(spec, old)) {
+            continue;
+        }
+        if (route_restricts_access(old, settings_spec_of(after->live)) ||
+            (old->tls != NULL &&
+             (is_wider || spec->tls == NULL || spec->tls->termination != old->tls->termination))) {
+            return true;
+        }
+        meets |= route_serves_content(old);
+    }
+    return meets && !has_sound_targets(after, route);
+}
+
+/* `scans` counts the new routes that were compared with each host. */
+static enum rivalry rivalry_in_table(const struct preview *after, const Skein__Route *route,
+                                     const struct route_table *table, const char *own,
+                                     json_t *scans)
+{
+    enum { SCANS_MAX = 64 }; /* beyond that, one preview is cheaper */
+    enum rivalry rivalry = own[0] == '*' ? TAKES_SAFELY : TAKES_NOTHING;
+    char name[WIDER_HOST_SIZE];
+    (void)snprintf(name, sizeof(name), "%s", own);
+    do {
+        const struct host *host = host_find(after->live, table, name);
+        if (host == NULL) {
+            continue;
+        }
+        json_int_t count = json_integer_value(json_object_get(scans, name)) + 1;
+        (void)json_object_set_new_nocheck(scans, name, json_integer(count));
+        bool is_wider = strcmp(name, own) != 0;
+        if ((count > SCANS_MAX && host->route_count > SCANS_MAX) ||
+            may_hurt_host(after, route, host, is_wider)) {
+            return MAY_HURT;
+        }
+        rivalry = TAKES_SAFELY;
+        for (const struct route *at = host->routes; at != NULL; at = at->next) {
+            if (at->admitted && route_protocols(at) == BUILTIN_BOTH) {
+                return rivalry; /* wider hosts get nothing */
+            }
+        }
+    } while (host_widen(name));
+    return rivalry;
+}
+
+static enum rivalry rivalry_of(const struct preview *after, const struct admin_change *change,
+                               json_t *scans)
+{
+    const Skein__Route *route = (const void *)change->message;
+    const struct object next = {
+        .kind = change->kind, .id = change->id, .message = unconst(change->message)};
+    const char *tables[ROUTE_LISTENERS_MAX];
+    size_t table_count = route_table_names(route->spec, tables);
+    enum rivalry worst = TAKES_NOTHING;
+    for (size_t number = 0; number <= route->spec->n_aliases; number++) {
+        char name[WIDER_HOST_SIZE];
+        bool has_name = routing_host_of(after->live, &next, number, name);
+        for (size_t i = 0; has_name && i < table_count; i++) {
+            const struct route_table *table =
+                tables[i] != NULL ? table_find(after->live, tables[i]) : NULL;
+            enum rivalry rivalry = tables[i] == NULL || table != NULL
+                                       ? rivalry_in_table(after, route, table, name, scans)
+                                       : TAKES_NOTHING;
+            worst = MAX(worst, rivalry);
+        }
+    }
+    return worst;
+}
+
+/* Adds the new routes that take requests, if one of them may hurt or `is_needed`. A preview without
+ * the safe ones would give their requests to other routes. */
+static bool add_new_rivals(struct preview *after, bool is_needed)
+{
+    const struct admin_change **rivals = mem_array(after->changes.count + 1, sizeof(void *));
+    json_t *scans = json_object();
+    size_t count = 0;
+    for (size_t i = 0; i < after->changes.count; i++) {
+        const struct admin_change *change = &after->changes.items[i];
+        if (change->kind->descriptor == &skein__route__descriptor && change->message != NULL &&
+            objects_find(after->objects, change->kind, change->id) == NULL) {
+            enum rivalry rivalry = rivalry_of(after, change, scans);
+            rivals[count] = change;
+            count += rivalry != TAKES_NOTHING;
+            is_needed |= rivalry == MAY_HURT;
+        }
+    }
+    for (size_t i = 0; is_needed && i < count; i++) {
+        (void)preview_add(after, rivals[i]->kind, rivals[i]->id);
+    }
+    json_decref(scans);
+    mem_free(rivals);
+    return is_needed;
+}
+
+void suspects_add_deletions(struct preview *before, struct preview *after)
+{
+    for (size_t i = 0; i < after->changes.count; i++) {
+        const struct admin_change *change = &after->changes.items[i];
+        const struct object *old = objects_find(after->objects, change->kind, change->id);
+        const struct tcp_route *tcp = NULL;
+        if (old != NULL && kind_is_port_route(change->kind)) {
+            tcp = tcp_route_find(after->live, change->kind, change->id);
+        }
+        for (const struct tcp_route *at = tcp != NULL ? tcp->claims->routes : NULL; at != NULL;
+             at = at->next) {
+            (void)preview_add(before, at->object->kind, at->object->id);
+            (void)preview_add(after, at->object->kind, at->object->id);
+        }
+        if (old != NULL && change->message == NULL &&
+            change->kind->descriptor == &skein__route__descriptor &&
+            route_restricts_access(route_spec(old), settings_spec_of(after->live))) {
+            (void)preview_add(before, change->kind, change->id);
+        }
+    }
+}
+
+/* The routes that stay on a host may depend on the claim or certificate of one that leaves. */
+static void add_neighbours(struct preview *after, const char *id, json_t *seen)
+{
+    const struct route *route = NULL;
+    HASH_FIND_STR(after->live->routes, id, route);
+    for (; route != NULL; route = route_extra(route)->sibling) {
+        const struct host *host = route->host;
+        if (host->route_count == 1 || json_object_getn(seen, host->name, host->hh.keylen) != NULL) {
+            continue;
+        }
+        (void)json_object_setn_new_nocheck(seen, host->name, host->hh.keylen, json_true());
+        for (const struct route *other = host->routes; other != NULL; other = other->next) {
+            (void)preview_add(after, route_object(other)->kind, other->id);
+        }
+    }
+}
+
+static const Skein__EndpointPolicy *policy_of(const struct object_message *message)
+{
+    if (message != NULL && message->base.descriptor == &skein__settings__descriptor) {
+        return ((const Skein__SettingsSpec *)message->spec)->endpoint_policy;
+    }
+    if (message != NULL && message->base.descriptor == &skein__namespace__descriptor) {
+        return ((const Skein__NamespaceSpec *)message->spec)->endpoint_policy;
+    }
+    return NULL;
+}
+
+/* Adds the Backends and TcpRoutes that depend on a Certificate. */
+static void add_dependent_backends(struct preview *after, const struct admin_change *change)
+{
+    const struct kind *backends = kind_by_name("Backend");
+    const ProtobufCMessageDescriptor *type = change->kind->descriptor;
+    const struct cert *cert =
+        type == &skein__certificate__descriptor ? find_cert(after->live, change->id) : NULL;
+    for (const struct pool *at = cert != NULL ? cert->pools : NULL; at != NULL;
+         at = at->extra->own_next) {
+        (void)preview_add(after, backends, at->name);
+    }
+    for (const struct tcp_route *at = cert != NULL ? cert->tcp_routes : NULL; at != NULL;
+         at = at->tls->cert_next) {
+        (void)preview_add(after, at->object->kind, at->object->id);
+    }
+}
+
+bool suspects_add_changes(struct preview *after)
+{
+    json_t *hosts = json_object();
+    char previous[OBJECT_ID_MAX + 1] = "";
+    bool any = false;
+    for (size_t i = 0; i < after->changes.count; i++) {
+        const struct admin_change *change = &after->changes.items[i];
+        const struct object *stored = objects_find(after->objects, change->kind, change->id);
+        const ProtobufCMessageDescriptor *type = change->kind->descriptor;
+        char id[OBJECT_ID_MAX + 1];
+        if (type == &skein__endpoint__descriptor) {
+            if (strcmp(endpoint_backend_id(change->id, id), previous) != 0 &&
+                may_lose_all_endpoints(after, id)) {
+                any |= preview_add(after, kind_by_name("Backend"), id) != NULL;
+            }
+            memcpy(previous, id, strlen(id) + 1);
+        } else if (type == &skein__route__descriptor) {
+            if (!is_harmless_route(after, change)) {
+                add_neighbours(after, change->id, hosts);
+                (void)preview_add(after, change->kind, change->id);
+                any = true;
+            }
+        } else if (stored != NULL || type != &skein__backend__descriptor) {
+            add_dependent_backends(after, change);
+            (void)preview_add(after, change->kind, change->id);
+            any |= stored != NULL || type != &skein__certificate__descriptor;
+        }
+    }
+    json_decref(hosts);
+    return add_new_rivals(after, any);
+}
+
+/* ---- what is lost ---- */
+
+static void insert(json_t *set, const char *key)
+{
+    (void)json_object_set_new_nocheck(set, key, json_true());
+}
+
+static bool loses_entries(char *const *before, size_t before_count, char *const *after,
+                          size_t count)
+{
+    size_t kept = 0;
+    for (size_t i = 0; i < count && kept < before_count; i++) {
+        kept += strcmp(before[kept], after[i]) == 0;
+    }
+    return kept < before_count;
+}
+
+static void compare_backend(struct losses *losses, const char *id)
+{
+    const struct pool *before = find_pool(losses->after->live, id);
+    const struct pool *after = find_pool(losses->after->routing, id);
+    if (before == NULL || before->route_count == 0 || !pool_is_usable(before)) {
+        return;
+    }
+    const Skein__BackendSpec *old = pool_spec(before);
+    const Skein__BackendSpec *spec = pool_is_usable(after) ? pool_spec(after) : NULL;
+    if (spec == NULL || (spec->waf_only && !old->waf_only) || after->is_udp != before->is_udp ||
+        loses_entries(old->allow_namespaces, old->n_allow_namespaces, spec->allow_namespaces,
+                      spec->n_allow_namespaces)) {
+        insert(losses->backends, id);
+    }
+}
+
+static void compare_certificate(struct losses *losses, const char *id)
+{
+    const struct cert *before = find_cert(losses->after->live, id);
+    const struct cert *after = find_cert(losses->after->routing, id);
+    bool is_valid = after != NULL && cert_is_valid(after, (int64_t)(time_wall_ms() / 1000));
+    for (size_t i = 0; before != NULL && i < tls_cert_info(before->tls)->name_count; i++) {
+        const char *name = tls_cert_info(before->tls)->names[i];
+        if (!is_valid || !tls_cert_covers(after->tls, name)) {
+            insert(losses->names, name);
+        }
+    }
+}
+
+/* For a write that leaves the Shards as they are. */
+static bool servers_change(const struct preview *after)
+{
+    const struct shards *before = &after->live->sharding.shards;
+    for (size_t i = 0; i < before->count; i++) {
+        if (shards_have_server(before, UINT64_C(1) << i) !=
+            shards_have_server(&after->routing->sharding.shards, UINT64_C(1) << i)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void compare_policy(struct losses *losses, const struct admin_change *change,
+                           const char *namespace_)
+{
+    const struct object *stored = objects_find(losses->after->objects, change->kind, change->id);
+    if (differ(policy_of(stored != NULL ? stored->message : NULL),
+               policy_of((const void *)change->message))) {
+        insert(losses->policies, namespace_);
+    }
+}
+
+static void find_losses(struct losses *losses)
+{
+    static const Skein__SettingsSpec defaults = SKEIN__SETTINGS_SPEC__INIT;
+    struct preview *after = losses->after;
+    for (const struct pool *pool = after->routing->pools; pool != NULL; pool = pool->hh.next) {
+        compare_backend(losses, pool->name);
+    }
+    for (size_t i = 0; i < after->changes.count; i++) {
+        const struct admin_change *change = &after->changes.items[i];
+        const ProtobufCMessageDescriptor *type = change->kind->descriptor;
+        if (type == &skein__backend__descriptor && change->message == NULL) {
+            compare_backend(losses, change->id);
+        } else if (type == &skein__certificate__descriptor) {
+            compare_certificate(losses, change->id);
+        } else if (type == &skein__listener__descriptor) {
+            insert(losses->listeners, change->id);
+        } else if (type == &skein__settings__descriptor) {
+            compare_policy(losses, change, "");
+        } else if (type == &skein__namespace__descriptor) {
+            compare_policy(losses, change, change->id);
+            if (after->live->sharding.shards.count > 0) {
+                insert(losses->selections, change->id);
+            }
+        } else if (type == &skein__shard__descriptor ||
+                   (type == &skein__node__descriptor && servers_change(after))) {
+            insert(losses->selections, "");
+        }
+    }
+    losses->selection = json_object_size(losses->selections) > 0;
+    const Skein__SettingsSpec *old = settings_spec_of(after->live);
+    const Skein__SettingsSpec *spec = settings_spec_of(after->routing);
+    old = old != NULL ? old : &defaults;
+    spec = spec != NULL ? spec : &defaults;
+    losses->admission = differ(old->admission, spec->admission);
+    losses->tls = differ(old->tls, spec->tls) || (old->acme != NULL && spec->acme == NULL);
+}
+
+/* ---- who depends on it ---- */
+
+static bool uses_lost_backend(const struct losses *losses, struct pool *const *pools, size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        const char *name = pools[i]->name;
+        if (json_object_get(losses->backends, name) != NULL ||
+            json_object_get(losses->policies, "") != NULL ||
+            json_object_getn(losses->policies, name, strcspn(name, "/")) != NULL) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* A route that becomes selected counts too, because its older claim can displace another route. */
+static bool selection_changes(const struct losses *losses, const struct object *route,
+                              uint64_t mask)
+{
+    const struct shards *shards = &losses->after->routing->sharding.shards;
+    return losses->selection && shards_have_server(shards, shards_select(shards, route)) !=
+                                    shards_have_server(&losses->after->live->sharding.shards, mask);
+}
+
+static bool is_suspect(const struct losses *losses, const struct route *route)
+{
+    const struct routing *after = losses->after->routing;
+    const struct routing *live = losses->after->live;
+    const struct host *host = route->host;
+    const Skein__RouteSpec *spec = route_spec(route_object(route));
+    char name[NAME_LONG_MAX_BYTES + 2] = "";
+    if (uses_lost_backend(losses, route->pools, route->pool_count) ||
+        selection_changes(losses, route_object(route), route->mask) ||
+        (host->table != NULL && json_object_get(losses->listeners, host->table->name) != NULL) ||
+        (losses->selection && spec->host == NULL && route_extra(route)->host_number == 0 &&
+         (!routing_host_of(after, route_object(route), 0, name) ||
+          strcmp(name, host->name) != 0))) {
+        return true;
+    }
+    const char *domain = host->name + strcspn(host->name, ".");
+    name[0] = '*';
+    memcpy(name + 1, domain, strlen(domain) + 1);
+    if (spec->tls != NULL && (losses->tls || json_object_get(losses->names, host->name) != NULL ||
+                              json_object_get(losses->names, name) != NULL ||
+                              (host->name[0] == '*' && json_object_size(losses->names) > 0))) {
+        return true;
+    }
+    return losses->admission &&
+           (host_policy_denial(settings_spec_of(after), host->name) != NULL ||
+            !admission_same_namespace(route->id, host->routes->id) ||
+            (after->wildcards_own && host_find(live, host->table, name) != NULL));
+}
+
+/* The preview needs the labels of a route's Namespace to select the route. */
+static void add_namespace(const struct losses *losses, const struct object *route)
+{
+    if (losses->selection) {
+        (void)preview_add(losses->after, kind_by_name("Namespace"),
+                          route->message->metadata->namespace_);
+    }
+}
+
+static void add_tcp_suspects(const struct losses *losses)
+{
+    const struct tcp_route *routes = losses->after->live->tcp.routes;
+    for (const struct tcp_route *at = routes; at != NULL; at = at->hh.next) {
+        add_namespace(losses, at->object);
+    }
+    preview_settle(losses->after);
+    bool gains_http3 = losses->after->routing->tcp.has_http3 && !losses->after->live->tcp.has_http3;
+    for (const struct tcp_route *at = routes; at != NULL; at = at->hh.next) {
+        if (uses_lost_backend(losses, at->pools, at->pool_count) ||
+            (gains_http3 && at->claims->is_udp) ||
+            selection_changes(losses, at->object, at->mask)) {
+            (void)preview_add(losses->after, at->object->kind, at->object->id);
+        }
+    }
+}
+
+static bool add_route(void *after, const struct route *route)
+{
+    (void)preview_add(after, route_object(route)->kind, route->id);
+    return true;
+}
+
+static bool add_if_suspect(const struct losses *losses, const struct object *object)
+{
+    const struct route *route = NULL;
+    HASH_FIND_STR(losses->after->live->routes, object->id, route);
+    while (route != NULL && !is_suspect(losses, route)) {
+        route = route_extra(route)->sibling;
+    }
+    return route != NULL && add_route(losses->after, route);
+}
+
+/* Returns false, and adds nothing, if the lost Backends have more than `limit` routes. */
+static bool add_routes_of_backends(const struct losses *losses, size_t limit)
+{
+    const struct routing *live = losses->after->live;
+    json_t *ids = losses->backends;
+    size_t count = 0;
+    for (void *at = json_object_iter(ids); at != NULL; at = json_object_iter_next(ids, at)) {
+        count += find_pool(live, json_object_iter_key(at))->route_count;
+    }
+    for (void *at = json_object_iter(ids); at != NULL && count <= limit;
+         at = json_object_iter_next(ids, at)) {
+        pool_routes_each(find_pool(live, json_object_iter_key(at)), add_route, losses->after);
+    }
+    return count <= limit;
+}
+
+/* The Routes that one slice examines, and the first one of the next slice. */
+struct route_batch {
+    const struct losses *losses;
+    char prefix[OBJECT_ID_MAX + 2];
+    const struct object **routes;
+    size_t count;
+    size_t size;
+};
+
+static bool add_to_batch(void *arg, const struct object *route)
+{
+    struct route_batch *batch = arg;
+    if (strncmp(route->id, batch->prefix, strlen(batch->prefix)) != 0) {
+        return false;
+    }
+    add_namespace(batch->losses, route);
+    batch->routes[batch->count++] = route;
+    return batch->count < batch->size;
+}
+
+/* `namespace_` is "" unless the losses concern only that one. */
+static void sweep_slice(const struct losses *losses, const char *namespace_,
+                        struct suspect_sweep *sweep)
+{
+    struct preview *after = losses->after;
+    size_t growth = SLICE_GROWTH * after->changes.count;
+    struct route_batch batch = {.losses = losses, .size = SLICE_ROUTES + growth + 1};
+    if (namespace_[0] != '\0') {
+        (void)snprintf(batch.prefix, sizeof(batch.prefix), "%s/", namespace_);
+    }
+    batch.routes = mem_array(batch.size, sizeof(void *));
+    objects_each(after->objects, kind_by_name("Route"),
+                 sweep->from[0] != '\0' ? sweep->from : batch.prefix, add_to_batch, &batch);
+    preview_settle(after);
+    size_t done = 0;
+    for (size_t found = 0;
+         done < MIN(batch.count, batch.size - 1) && found < SLICE_SUSPECTS + growth; done++) {
+        found += add_if_suspect(losses, batch.routes[done]);
+    }
+    sweep->is_complete = done == batch.count;
+    if (!sweep->is_complete) {
+        (void)snprintf(sweep->from, sizeof(sweep->from), "%s", batch.routes[done]->id);
+    }
+    mem_free((void *)batch.routes);
+}
+
+void suspects_add_routes(struct preview *after, struct suspect_sweep *sweep, const json_t *changed)
+{
+    struct losses losses = {.after = after,
+                            .backends = json_object(),
+                            .listeners = json_object(),
+                            .names = json_object(),
+                            .policies = json_object(),
+                            .selections = json_object()};
+    find_losses(&losses);
+    bool is_wide = losses.admission || losses.tls || json_object_size(losses.names) > 0 ||
+                   json_object_size(losses.listeners) > 0 || json_object_size(losses.policies) > 0;
+    if ((is_wide || losses.selection || json_object_size(losses.backends) > 0) &&
+        (sweep->from[0] == '\0' || sweep->is_complete)) {
+        add_tcp_suspects(&losses);
+    }
+    is_wide = is_wide || !add_routes_of_backends(&losses, SLICE_SUSPECTS +
+                                                              SLICE_GROWTH * after->changes.count);
+    if (!is_wide && !losses.selection) {
+        sweep->is_complete = true;
+    } else if (!sweep->is_complete) {
+        bool is_local = !is_wide && json_object_size(losses.selections) == 1;
+        sweep_slice(&losses,
+                    is_local ? json_object_iter_key(json_object_iter(losses.selections)) : "",
+                    sweep);
+    }
+    for (size_t i = 0; i < json_array_size(changed); i++) {
+        (void)preview_add(after, kind_by_name("Route"),
+                          json_string_value(json_array_get(changed, i)));
+    }
+    json_decref(losses.backends);
+    json_decref(losses.listeners);
+    json_decref(losses.names);
+    json_decref(losses.policies);
+    json_decref(losses.selections);
+}

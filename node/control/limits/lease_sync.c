@@ -1,0 +1,487 @@
+/*
+ * Drives the lease protocol from the control thread's loop.
+ */
+#include "node/control/limits/lease_sync.h"
+
+#include "gossip/net/direct.h"
+#include "gossip/net/rpc.h"
+#include "node/base/hashtable.h"
+#include "node/base/log.h"
+#include "node/base/metrics_text.h"
+#include "node/base/rng.h"
+#include "node/base/timesrc.h"
+#include "node/control/limits/lease_handoff.h"
+#include "node/control/limits/lease_members.h"
+#include "node/proxy/api/proxy_slots.h"
+
+#include <utlist.h>
+
+enum { MEMBERS_MS = 20, FETCH_MS = 400, FETCH_TIMEOUT_MS = 1000, TABLES_MS = 10 };
+
+_Static_assert((int)LEASE_MESSAGE_MAX <= (int)DIRECT_BODY_MAX, "a message is one datagram");
+
+static const char members_method[] = "lease-members";
+
+/* What this process knows of one key. */
+struct node_slots {
+    UT_hash_handle hh;
+    uint64_t key;
+    uint32_t allowed; /* for all processes of the node */
+    struct proxy_slots own;
+};
+
+struct lease_sync {
+    struct gossip_net *net; /* NULL once stopped */
+    struct proxy *proxy;    /* NULL until attached */
+    uint64_t self;
+    struct lease_core *core; /* NULL after a hand-over */
+    struct node_slots *keys;
+    struct lease_members members;
+    uint64_t members_ms;
+    size_t known_members; /* how many members gossip had then */
+    uint64_t fetch_ms;
+    size_t fetch_turn;
+    bool has_fetched;
+    struct handoff_table *older; /* of the processes that this one has replaced */
+    struct handoff_table *table; /* of this process, after a hand-over; may be NULL */
+    bool is_retired;
+    uint64_t tables_ms;
+    uint64_t now_ms;
+    bool has_warned;
+    uv_timer_t timer;
+    uv_async_t async;
+};
+
+static void on_timer(uv_timer_t *timer);
+
+static struct node_slots *find_slots(const struct lease_sync *sync, uint64_t key)
+{
+    struct node_slots *slots = NULL;
+    HASH_FIND(hh, sync->keys, &key, sizeof(key), slots);
+    return slots;
+}
+
+static uint32_t allow_own(const struct lease_sync *sync, uint64_t key, uint32_t slots)
+{
+    return sync->proxy != NULL ? proxy_slots_allow(sync->proxy, key, slots) : 0;
+}
+
+static uint32_t minus(uint32_t value, uint32_t less)
+{
+    return value - MIN(value, less);
+}
+
+/* ---- the newest process ---- */
+
+/* Divides the node's slots among its processes, the older ones first. */
+static struct lease_demand distribute(struct lease_sync *sync, struct node_slots *slots)
+{
+    uint32_t held = 0;
+    uint32_t lacking = 0;
+    for (const struct handoff_table *table = sync->older; table != NULL; table = table->next) {
+        const struct handoff_slots *older = handoff_table_find(table, slots->key);
+        uint32_t its = older != NULL ? older->held : 0;
+        held += its;
+        lacking += older != NULL ? minus(older->wanted, its) : 0;
+    }
+    uint32_t cap = minus(slots->allowed, held + lacking);
+    uint32_t used = allow_own(sync, slots->key, cap);
+    struct lease_demand demand = {
+        .limit = slots->own.limit,
+        .used = used + held,
+        .wanted = slots->own.wanted + held + lacking,
+        .peak = slots->own.peak + held,
+        .pinned = slots->own.pinned + held,
+    };
+    uint32_t spare = minus(slots->allowed, held + MAX(cap, used));
+    uint32_t lent = 0;
+    for (const struct handoff_table *table = sync->older; table != NULL && lent < spare;
+         table = table->next) {
+        struct handoff_slots *older = handoff_table_find(table, slots->key);
+        if (older != NULL) {
+            uint32_t missing = minus(older->wanted, older->held);
+            missing = MIN(missing, spare - lent);
+            older->held += missing;
+            lent += missing;
+        }
+    }
+    demand.used += lent;
+    return demand;
+}
+
+static uint32_t op_allow(void *ctx, uint64_t key, uint32_t allowed)
+{
+    struct node_slots *slots = find_slots(ctx, key);
+    if (slots == NULL) {
+        return 0;
+    }
+    slots->allowed = allowed;
+    return distribute(ctx, slots).used;
+}
+
+static void op_send(void *ctx, uint64_t to, const uint8_t *bytes, size_t len)
+{
+    const struct lease_sync *sync = ctx;
+    const struct addr *addr = lease_members_addr(&sync->members, to);
+    if (addr != NULL) {
+        direct_send(sync->net, DIRECT_LEASES, addr, to, bytes, len);
+    }
+}
+
+static const struct lease_ops ops = {.send = op_send, .allow = op_allow};
+
+/* ---- a process that has handed over ---- */
+
+static void follow_table(void *ctx, uint64_t key)
+{
+    const struct lease_sync *sync = ctx;
+    const struct node_slots *slots = find_slots(sync, key);
+    struct handoff_slots *shared =
+        sync->table != NULL ? handoff_table_find(sync->table, key) : NULL;
+    if (shared == NULL) {
+        return;
+    }
+    uint32_t wanted = slots != NULL ? slots->own.wanted : 0;
+    uint32_t held = shared->held;
+    uint32_t cap = sync->is_retired ? MIN(held, wanted) : held;
+    uint32_t used = allow_own(sync, key, cap);
+    shared->wanted = wanted;
+    shared->held -= minus(held, MAX(cap, used));
+}
+
+/* ---- demand ---- */
+
+static struct node_slots *find_or_add_slots(struct lease_sync *sync, uint64_t key)
+{
+    struct node_slots *slots = find_slots(sync, key);
+    if (slots == NULL) {
+        slots = mem_new(sizeof(*slots));
+        slots->key = key;
+        HASH_ADD(hh, sync->keys, key, sizeof(slots->key), slots);
+    }
+    return slots;
+}
+
+static void update_key(void *ctx, uint64_t key)
+{
+    struct lease_sync *sync = ctx;
+    if (sync->core == NULL) {
+        follow_table(sync, key);
+        return;
+    }
+    struct node_slots *slots = find_or_add_slots(sync, key);
+    const struct lease_demand demand = distribute(sync, slots);
+    lease_set_demand(sync->core, key, &demand, sync->now_ms);
+    if (demand.limit == 0 && demand.used == 0) {
+        HASH_DEL(sync->keys, slots);
+        mem_free(slots);
+    }
+}
+
+static void on_sample(void *ctx, uint64_t key, const struct proxy_slots *own)
+{
+    find_or_add_slots(ctx, key)->own = *own;
+    update_key(ctx, key);
+}
+
+static void scan_tables(struct lease_sync *sync)
+{
+    if (sync->now_ms - sync->tables_ms < TABLES_MS) {
+        return;
+    }
+    sync->tables_ms = sync->now_ms;
+    if (sync->table != NULL) {
+        (void)handoff_table_scan(sync->table, follow_table, sync);
+    }
+    struct handoff_table *table, *next;
+    LL_FOREACH_SAFE (sync->core != NULL ? sync->older : NULL, table, next) {
+        if (!handoff_table_scan(table, update_key, sync)) {
+            LL_DELETE(sync->older, table);
+            handoff_table_free(table);
+        }
+    }
+}
+
+/* ---- members ---- */
+
+static void on_members_request(void *ctx, struct rpc_reply reply, const void *body UNUSED,
+                               size_t len UNUSED)
+{
+    (void)ctx;
+    const struct gossip *core = gossip_net_core(reply.net);
+    if (gossip_member_at(core, 0)->state == MEMBER_LEFT) {
+        rpc_fail(reply, "it is leaving too");
+        return;
+    }
+    struct lease_members list = {0};
+    struct buf out;
+    buf_init(&out, RPC_BODY_MAX);
+    lease_members_read(&list, core);
+    lease_members_encode(&list, &out);
+    rpc_respond(reply, out.data, out.len);
+    buf_deinit(&out);
+    lease_members_clear(&list);
+}
+
+static void on_members_response(void *arg, const struct rpc_result *results, size_t count UNUSED)
+{
+    struct lease_sync *sync = arg;
+    if (results[0].rc == RC_OK &&
+        lease_members_decode(&sync->members, sync->self, (const uint8_t *)results[0].body,
+                             results[0].len)) {
+        sync->has_fetched = true;
+    } else {
+        sync->fetch_turn++;
+    }
+}
+
+static void fetch_members(struct lease_sync *sync)
+{
+    const struct lease_members *list = &sync->members;
+    for (size_t tries = 0; tries < list->count; tries++, sync->fetch_turn++) {
+        const struct lease_member *member = &list->members[sync->fetch_turn % list->count];
+        if (!member->leaving) {
+            const struct rpc_request request = {.member = member->id,
+                                                .method = members_method,
+                                                .body = "",
+                                                .timeout_ms = FETCH_TIMEOUT_MS};
+            struct err_info err = {0};
+            sync->fetch_turn += rpc_call(sync->net, &request, on_members_response, sync, &err) != 0;
+            return;
+        }
+    }
+}
+
+/* A new member counts at once: a node that has just joined must not grant as if it were alone. */
+static void refresh_members(struct lease_sync *sync)
+{
+    const struct gossip *core = gossip_net_core(sync->net);
+    if (sync->members_ms != 0 && sync->now_ms - sync->members_ms < MEMBERS_MS &&
+        sync->known_members == gossip_member_count(core)) {
+        return;
+    }
+    sync->members_ms = sync->now_ms;
+    sync->known_members = gossip_member_count(core);
+    if (!sync->has_fetched) {
+        lease_members_read(&sync->members, core);
+    }
+    lease_set_members(sync->core, sync->members.members, sync->members.count, sync->now_ms);
+    if (gossip_member_at(core, 0)->state == MEMBER_LEFT && sync->keys != NULL &&
+        sync->now_ms - sync->fetch_ms >= FETCH_MS) {
+        sync->fetch_ms = sync->now_ms;
+        fetch_members(sync);
+    }
+}
+
+/* ---- the loop ---- */
+
+static void warn_if_unreachable(struct lease_sync *sync)
+{
+    size_t count = lease_get_stats(sync->core).unreachable;
+    if (count != 0 && !sync->has_warned) {
+        log_warn("members do not answer lease requests; endpoints may exceed their cluster-wide "
+                 "limits",
+                 "members=%zu", count);
+    }
+    sync->has_warned = count != 0;
+}
+
+static void run(struct lease_sync *sync)
+{
+    sync->now_ms = time_mono_ms();
+    if (sync->core != NULL) {
+        refresh_members(sync); /* first, because it notices that this process was paused */
+    }
+    scan_tables(sync);
+    uint64_t due_ms = UINT64_MAX;
+    if (sync->proxy != NULL) {
+        due_ms = proxy_slots_poll(sync->proxy, sync->now_ms, sync->now_ms + LEASE_PAUSE_MS,
+                                  on_sample, sync);
+    }
+    if (sync->core != NULL) {
+        uint64_t core_due_ms = lease_run(sync->core, sync->now_ms);
+        due_ms = MIN(due_ms, core_due_ms);
+        warn_if_unreachable(sync);
+    }
+    if (sync->older != NULL || sync->core == NULL) {
+        due_ms = MIN(due_ms, sync->now_ms + TABLES_MS);
+    }
+    (void)uv_timer_start(&sync->timer, on_timer, MAX(due_ms, sync->now_ms + 1) - sync->now_ms, 0);
+}
+
+static void on_timer(uv_timer_t *timer)
+{
+    run(timer->data);
+}
+
+static void on_async(uv_async_t *async)
+{
+    run(async->data);
+}
+
+static void ring(void *arg)
+{
+    struct lease_sync *sync = arg;
+    (void)uv_async_send(&sync->async); /* the handle stays open as long as the workers run */
+}
+
+static void on_datagram(void *ctx, uint64_t from, const uint8_t *body, size_t len)
+{
+    struct lease_sync *sync = ctx;
+    if (sync->core != NULL) {
+        sync->now_ms = time_mono_ms();
+        refresh_members(sync);
+        scan_tables(sync);
+        lease_receive(sync->core, from, body, len, sync->now_ms);
+        ring(sync);
+    }
+}
+
+static void start_core(struct lease_sync *sync)
+{
+    sync->core = lease_new(sync->self, &ops, sync, rng_secret_u64());
+    sync->members_ms = 0;
+}
+
+struct lease_sync *lease_sync_start(uv_loop_t *loop, struct gossip_net *net)
+{
+    struct lease_sync *sync = mem_new(sizeof(*sync));
+    sync->net = net;
+    sync->self = gossip_member_at(gossip_net_core(net), 0)->id;
+    sync->fetch_turn = (size_t)(sync->self % GOSSIP_MEMBERS_MAX);
+    start_core(sync);
+    (void)uv_timer_init(loop, &sync->timer); /* neither call can fail */
+    (void)uv_async_init(loop, &sync->async, on_async);
+    sync->timer.data = sync->async.data = sync;
+    ring(sync);
+    direct_register(net, DIRECT_LEASES, on_datagram, sync);
+    rpc_register(net, members_method, on_members_request, sync);
+    return sync;
+}
+
+void lease_sync_attach(struct lease_sync *sync, struct proxy *proxy)
+{
+    sync->proxy = proxy;
+    proxy_slots_watch(proxy, ring, sync);
+    ring(sync);
+}
+
+void lease_sync_stop(struct lease_sync *sync)
+{
+    if (sync != NULL) {
+        direct_register(sync->net, DIRECT_LEASES, NULL, NULL);
+        sync->proxy = NULL;
+        uv_close((uv_handle_t *)&sync->timer, NULL);
+        uv_close((uv_handle_t *)&sync->async, NULL);
+    }
+}
+
+void lease_sync_free(struct lease_sync *sync)
+{
+    if (sync == NULL) {
+        return;
+    }
+    lease_free(sync->core);
+    lease_members_clear(&sync->members);
+    handoff_table_free(sync->table);
+    struct handoff_table *table, *next_table;
+    LL_FOREACH_SAFE (sync->older, table, next_table) {
+        handoff_table_free(table);
+    }
+    struct node_slots *slots = sync->keys;
+    HASH_CLEAR(hh, sync->keys);
+    while (slots != NULL) {
+        struct node_slots *next = slots->hh.next;
+        mem_free(slots);
+        slots = next;
+    }
+    mem_free(sync);
+}
+
+void lease_sync_metrics(const struct lease_sync *sync, struct buf *out)
+{
+    struct lease_stats stats = {0};
+    if (sync->core != NULL) {
+        stats = lease_get_stats(sync->core);
+    }
+    text_gauge(out, "skein_leases", "Endpoints for which this node leases slots.", stats.keys);
+    text_gauge(out, "skein_leases_coordinated", "Endpoints whose slots this node distributes.",
+               stats.coordinated);
+    text_gauge(out, "skein_lease_members_awaited",
+               "Members that have yet to report their leases to this node.", stats.awaited);
+    text_gauge(out, "skein_lease_coordinators_unreachable",
+               "Members that have not answered this node's lease requests for 10 s.",
+               stats.unreachable);
+    text_counter(out, "skein_lease_messages_total", "Datagrams sent for leases.", stats.messages);
+    text_counter(out, "skein_lease_messages_malformed_total",
+                 "Datagrams for leases that could not be read.", stats.malformed);
+    if (sync->proxy != NULL) {
+        proxy_slots_metrics(sync->proxy, out);
+    }
+}
+
+/* ---- upgrades ---- */
+
+void lease_sync_hand_over(struct lease_sync *sync, struct handoff *channel)
+{
+    struct handoff_slots *entries = mem_array(HASH_COUNT(sync->keys) + 1, sizeof(*entries));
+    size_t count = 0;
+    for (const struct node_slots *slots = sync->keys; slots != NULL; slots = slots->hh.next) {
+        uint32_t cap = slots->allowed;
+        for (const struct handoff_table *table = sync->older; table != NULL; table = table->next) {
+            const struct handoff_slots *older = handoff_table_find(table, slots->key);
+            cap = minus(cap, older != NULL ? older->held : 0);
+        }
+        uint32_t used = allow_own(sync, slots->key, cap);
+        entries[count].key = slots->key;
+        entries[count++].held = MAX(cap, used);
+    }
+    lease_free(sync->core);
+    sync->core = NULL;
+    sync->table = count != 0 ? handoff_table_create(entries, count) : NULL;
+    mem_free(entries);
+    if (sync->table != NULL) {
+        handoff_send_value(channel, HANDOFF_LEASES, 0, sync->table->fd);
+    } else if (count != 0) {
+        channel->broken = true; /* the upgrade fails, because it would exceed the limits */
+    }
+    for (const struct handoff_table *table = sync->older; table != NULL; table = table->next) {
+        handoff_send_value(channel, HANDOFF_LEASES, 0, table->fd);
+    }
+    ring(sync);
+}
+
+void lease_sync_retire(struct lease_sync *sync)
+{
+    sync->is_retired = true;
+    for (size_t i = 0; sync->table != NULL && i < sync->table->count; i++) {
+        follow_table(sync, sync->table->slots[i].key);
+    }
+}
+
+void lease_sync_resume(struct lease_sync *sync)
+{
+    if (sync->core != NULL) {
+        return;
+    }
+    handoff_table_free(sync->table);
+    sync->table = NULL;
+    start_core(sync);
+    sync->now_ms = time_mono_ms();
+    refresh_members(sync);
+    struct node_slots *slots, *next;
+    HASH_ITER (hh, sync->keys, slots, next) {
+        slots->allowed = 0;
+        update_key(sync, slots->key);
+    }
+    ring(sync);
+}
+
+void lease_sync_take_over(struct lease_sync *sync, struct handoff_message *message)
+{
+    struct handoff_table *table = handoff_table_open(handoff_take_fd(message));
+    if (table != NULL) {
+        LL_APPEND(sync->older, table);
+        ring(sync);
+    }
+}
