@@ -8,8 +8,8 @@
 #define SKEIN_GOSSIP_NET_SEAL_SENDER_H
 
 #include "gossip/net/cluster_key.h"
-#include "gossip/net/replay.h"
 #include "node/base/hashtable.h"
+#include "node/base/replay.h"
 
 struct sender {
     uint64_t id; /* key of the table */

@@ -1,7 +1,7 @@
 /*
  * The replay window against a plain list of what was seen.
  */
-#include "gossip/net/replay.h"
+#include "node/base/replay.h"
 #include "node/base/rng.h"
 #include "tests/support/unit.h"
 

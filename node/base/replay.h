@@ -2,8 +2,8 @@
  * Which counters of one sender were seen: the highest, and a window of 1024 below it.
  * Pure. Source: RFC 6479 in spirit.
  */
-#ifndef SKEIN_GOSSIP_NET_REPLAY_H
-#define SKEIN_GOSSIP_NET_REPLAY_H
+#ifndef SKEIN_NODE_BASE_REPLAY_H
+#define SKEIN_NODE_BASE_REPLAY_H
 
 #include "node/base/defs.h"
 

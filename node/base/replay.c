@@ -1,7 +1,7 @@
 /*
  * A ring of bits; see replay.h.
  */
-#include "gossip/net/replay.h"
+#include "node/base/replay.h"
 
 #include <string.h>
 
