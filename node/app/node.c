@@ -155,8 +155,8 @@ static int open_data_plane(struct node *node, struct err_info *err)
     const struct proxy_hop hop = {
         .listen = hop_listen_addr(node),
         .advertise = node->resolved->hop_advertise,
-        .keys = node->hop_keys[0],
-        .key_count = node->hop_key_count,
+        .keys = node->hop_keys.keys[0],
+        .key_count = node->hop_keys.count,
         .wished = forward_wished_mt,
         .ctx = ownership_forward(node->ownership),
     };
@@ -747,7 +747,7 @@ static void cleanup(struct node *node)
     node->seal = NULL;
     keyring_free(node->keyring);
     node->keyring = NULL;
-    crypto_wipe(node->hop_keys, sizeof(node->hop_keys));
+    key_ring_wipe(&node->hop_keys);
 }
 
 int node_run(const struct settings *settings, const struct settings_resolved *resolved)

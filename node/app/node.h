@@ -132,8 +132,7 @@ struct node {
     struct conflicts *conflicts; /* with net */
     struct vips *vips;           /* virtual addresses; with net, NULL before */
     struct proxy *proxy;         /* NULL until SERVING */
-    uint8_t hop_keys[PROXY_HOP_KEYS_MAX][PROXY_HOP_KEY_BYTES]; /* for connections between nodes */
-    size_t hop_key_count;
+    struct key_ring hop_keys;    /* for connections between nodes */
     struct tier *tier;
     struct guards *guards;
     struct purges *purges;       /* with net */

@@ -114,27 +114,26 @@ static int start_ownership(struct node *node, struct err_info *err)
 }
 
 /* For forwarded traffic and crash reports. */
-static int use_peer_keys(struct node *node, const struct key_ring *ring, struct err_info *err)
+static void use_peer_keys(struct node *node, const struct key_ring *ring)
 {
+    _Static_assert(sizeof(ring->keys) == (size_t)PROXY_HOP_KEYS_MAX * PROXY_HOP_KEY_BYTES,
+                   "a ring");
     struct key_ring keys;
     isolation_peer_keys(node->settings, ring, &keys);
-    int rc = forward_keys(&keys, node->hop_keys, &node->hop_key_count, err);
-    rc = rc != RC_OK ? rc : crash_guard_use_keys(node->crashes, &keys, err);
+    key_ring_derive(KEY_FOR_HOP, &keys, &node->hop_keys);
+    crash_guard_use_keys(node->crashes, &keys);
     key_ring_wipe(&keys);
-    return rc;
 }
 
 static void on_keys_changed(void *ctx, const struct key_ring *ring)
 {
     struct node *node = ctx;
-    struct err_info err = {0};
     gossip_net_set_keys(node->net, ring);
-    int rc = routing_use_keys(node->routing, ring, &err);
-    rc = rc != RC_OK ? rc : vips_use_keys(node->vips, ring, &err);
-    rc = rc != RC_OK ? rc : use_peer_keys(node, ring, &err);
-    ASSERT(rc == RC_OK); /* the same worked at the start */
+    routing_use_keys(node->routing, ring);
+    vips_use_keys(node->vips, ring);
+    use_peer_keys(node, ring);
     if (node->proxy != NULL) {
-        proxy_set_hop_keys(node->proxy, node->hop_keys[0], node->hop_key_count);
+        proxy_set_hop_keys(node->proxy, node->hop_keys.keys[0], node->hop_keys.count);
         oidc_update_keys(node->oidc);
     }
 }
@@ -176,7 +175,7 @@ static void on_vip_moved(void *ctx, const char *name)
     }
 }
 
-static int start_vips(struct node *node, const struct key_ring *keys, struct err_info *err)
+static void start_vips(struct node *node, const struct key_ring *keys)
 {
     const struct vips_parts parts = {
         .moved = on_vip_moved,
@@ -187,18 +186,17 @@ static int start_vips(struct node *node, const struct key_ring *keys, struct err
         .settings = node->settings,
         .resolved = node->resolved,
     };
-    int rc = vips_new(&parts, keys, &node->vips, err);
+    node->vips = vips_new(&parts, keys);
     node->fact_handlers[FACT_VIP] =
         (struct node_fact_handler){.heard = vips_heard, .arg = node->vips};
-    return rc;
 }
 
-static int start_crash_guard(struct node *node, const struct key_ring *keys, struct err_info *err)
+static void start_crash_guard(struct node *node, const struct key_ring *keys)
 {
     node->crashes = crash_guard_new(node->net, node->objects, node->settings->data_dir);
     node->fact_handlers[FACT_CRASHES] =
         (struct node_fact_handler){.heard = crash_guard_heard, .arg = node->crashes};
-    return use_peer_keys(node, keys, err);
+    use_peer_keys(node, keys);
 }
 
 int wiring_start(struct node *node, struct err_info *err)
@@ -219,9 +217,11 @@ int wiring_start(struct node *node, struct err_info *err)
     } else {
         node->seal = NULL;
     }
-    rc = rc != RC_OK ? rc : routing_use_keys(node->routing, &keys, err);
-    rc = rc != RC_OK ? rc : start_vips(node, &keys, err);
-    rc = rc != RC_OK ? rc : start_crash_guard(node, &keys, err);
+    if (rc == RC_OK) {
+        routing_use_keys(node->routing, &keys);
+        start_vips(node, &keys);
+        start_crash_guard(node, &keys);
+    }
     key_ring_wipe(&keys);
     if (rc != RC_OK) {
         return rc;

@@ -7,14 +7,12 @@
 #include "node/base/check.h"
 #include "node/base/mem.h"
 #include "node/tls/crypto.h"
+#include "node/tls/key_derive.h"
 #include "node/vip/claim_wire.h"
 
 #include <string.h>
 
-enum { VERSION = 1, WINDOW_BITS = 64 };
-
-static const char label_key[] = "skein vip beat key";
-static const char label_id[] = "skein vip beat id";
+enum { VERSION = 1, REORDER_MAX = 63 };
 
 struct beat_key {
     uint32_t id; /* names the key in heads; not secret */
@@ -26,25 +24,17 @@ struct beat_keys {
     struct beat_key keys[KEY_FILE_KEYS_MAX];
 };
 
-int beat_keys_new(const struct key_ring *ring, struct beat_keys **ret_keys, struct err_info *err)
+struct beat_keys *beat_keys_new(const struct key_ring *ring)
 {
-    struct crypto *crypto;
-    int rc = crypto_new(&crypto, err);
-    if (rc != RC_OK) {
-        return rc;
-    }
     struct beat_keys *keys = mem_new(sizeof(*keys));
     keys->count = MIN(ring->count, (size_t)KEY_FILE_KEYS_MAX);
     for (size_t i = 0; i < keys->count; i++) {
         uint8_t id[4];
-        crypto_hkdf(crypto, ring->keys[i], KEY_BYTES, label_key, sizeof(label_key),
-                    keys->keys[i].secret, sizeof(keys->keys[i].secret));
-        crypto_hkdf(crypto, ring->keys[i], KEY_BYTES, label_id, sizeof(label_id), id, sizeof(id));
-        keys->keys[i].id = (uint32_t)get_be(id, sizeof(id));
+        key_derive(KEY_FOR_HEARTBEATS, ring->keys[i], keys->keys[i].secret, SHA256_BYTES);
+        key_derive(KEY_FOR_HEARTBEAT_KEY_ID, ring->keys[i], id, sizeof(id));
+        keys->keys[i].id = get_be32(id);
     }
-    crypto_free(crypto);
-    *ret_keys = keys;
-    return RC_OK;
+    return keys;
 }
 
 struct beat_keys *beat_keys_copy(const struct beat_keys *keys)
@@ -128,20 +118,8 @@ bool beat_window_accept(struct beat_window *window, uint64_t start, uint64_t cou
         return false;
     }
     if (window->start != start) {
-        *window = (struct beat_window){.start = start, .highest = counter, .seen = 1};
-        return true;
+        *window = (struct beat_window){.start = start};
     }
-    if (counter > window->highest) {
-        uint64_t step = counter - window->highest;
-        window->seen = step < WINDOW_BITS ? window->seen << step : 0;
-        window->seen |= 1;
-        window->highest = counter;
-        return true;
-    }
-    uint64_t below = window->highest - counter;
-    if (below >= WINDOW_BITS || (window->seen & (UINT64_C(1) << below)) != 0) {
-        return false;
-    }
-    window->seen |= UINT64_C(1) << below;
-    return true;
+    bool is_stale = window->seen.highest - MIN(counter, window->seen.highest) > REORDER_MAX;
+    return !is_stale && replay_accept(&window->seen, counter);
 }

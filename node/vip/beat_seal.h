@@ -13,6 +13,7 @@
 
 #include "node/base/defs.h"
 #include "node/base/errors.h"
+#include "node/base/replay.h"
 #include "node/tls/key_file.h"
 
 enum {
@@ -24,9 +25,8 @@ enum {
 
 struct beat_keys;
 
-/* The keys are copied, derived. RC_UNSUPPORTED: OpenSSL lacks something. */
-MUST_CHECK int beat_keys_new(const struct key_ring *ring, struct beat_keys **ret_keys,
-                             struct err_info *err);
+/* The keys are copied, derived. */
+struct beat_keys *beat_keys_new(const struct key_ring *ring);
 struct beat_keys *beat_keys_copy(const struct beat_keys *keys);
 void beat_keys_free(struct beat_keys *keys); /* wipes; NULL is accepted */
 
@@ -53,8 +53,7 @@ MUST_CHECK int beat_seal_open(const struct beat_keys *keys, const uint8_t *bytes
 /* Counters of one start that were seen: the highest, and 64 below it. */
 struct beat_window {
     uint64_t start;
-    uint64_t highest;
-    uint64_t seen; /* bit i: highest - i */
+    struct replay seen;
 };
 
 /* True, once for each counter of this start. Another start than before begins anew: the caller

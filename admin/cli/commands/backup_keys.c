@@ -29,7 +29,7 @@ void backup_keys_learn(struct row_seal *seal, struct row *const *rows, size_t ro
             uint8_t secret[AEAD_KEY_BYTES];
             if (rows[i]->kind == KEYS_ROW_KIND && row_is_live(rows[i]) &&
                 key_row_open(seal, rows[i], &key, NULL) == RC_OK) {
-                key_row_secret(seal, &key, secret);
+                key_row_secret(&key, secret);
                 learned = row_seal_add(seal, secret) || learned;
                 crypto_wipe(secret, sizeof(secret));
                 crypto_wipe(&key, sizeof(key));

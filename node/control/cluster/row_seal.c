@@ -41,13 +41,6 @@ int row_seal_new(const struct key_ring *keys, struct row_seal **ret_seal, struct
     return RC_OK;
 }
 
-void row_seal_derive(const struct row_seal *seal, const uint8_t key[KEY_BYTES],
-                     uint8_t ret_secret[AEAD_KEY_BYTES])
-{
-    static const char label[] = "skein secret rows";
-    crypto_hkdf(seal->crypto, key, KEY_BYTES, label, sizeof(label) - 1, ret_secret, AEAD_KEY_BYTES);
-}
-
 void row_seal_id(const uint8_t secret[AEAD_KEY_BYTES], uint8_t ret_id[SEAL_ID_BYTES])
 {
     uint8_t digest[SHA256_BYTES];
@@ -84,7 +77,7 @@ void row_seal_use(struct row_seal *seal, const struct key_ring *keys)
     for (size_t i = keys->count; i-- > 0;) {
         uint8_t secret[AEAD_KEY_BYTES];
         uint8_t id[SEAL_ID_BYTES];
-        row_seal_derive(seal, keys->keys[i], secret);
+        key_derive(KEY_FOR_ROWS, keys->keys[i], secret, AEAD_KEY_BYTES);
         row_seal_id(secret, id);
         (void)row_seal_add(seal, secret); /* known ones stay */
         seal->first = MIN(place_of(seal, id), seal->count - 1);

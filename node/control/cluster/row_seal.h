@@ -13,7 +13,7 @@
 #define SKEIN_NODE_CONTROL_CLUSTER_ROW_SEAL_H
 
 #include "node/tls/crypto.h"
-#include "node/tls/key_file.h"
+#include "node/tls/key_derive.h"
 
 enum {
     SEAL_ID_BYTES = 4,
@@ -38,10 +38,6 @@ void row_seal_free(struct row_seal *seal); /* NULL is accepted */
 
 /* Seal with what is derived from the first of these from now on. What opened before still opens. */
 void row_seal_use(struct row_seal *seal, const struct key_ring *keys);
-
-/* What rows are sealed with under a key of the cluster. It says nothing of that key. */
-void row_seal_derive(const struct row_seal *seal, const uint8_t key[KEY_BYTES],
-                     uint8_t ret_secret[AEAD_KEY_BYTES]);
 
 /* Open with this too. False: it is known already, or there are SEAL_KEYS_MAX. */
 bool row_seal_add(struct row_seal *seal, const uint8_t secret[AEAD_KEY_BYTES]);

@@ -3,6 +3,7 @@
  */
 #include "node/control/compile/token.h"
 
+#include "node/base/check.h"
 #include "node/base/hash.h"
 
 #include <stdio.h>
@@ -10,26 +11,16 @@
 
 enum { INPUT_MAX = 1024 };
 
-int token_keys_init(struct token_keys *keys, const struct key_ring *ring, struct err_info *err)
+void token_keys_init(struct token_keys *keys, const struct key_ring *ring)
 {
-    static const char label[] = "skein sticky cookie";
-    *keys = (struct token_keys){0};
-    int rc = crypto_new(&keys->crypto, err);
-    if (rc != RC_OK) {
-        keys->crypto = NULL;
-        return rc;
-    }
-    keys->count = MIN(ring->count, ARRAY_LEN(keys->keys));
-    for (size_t i = 0; i < keys->count; i++) {
-        crypto_hkdf(keys->crypto, ring->keys[i], KEY_BYTES, label, sizeof(label) - 1, keys->keys[i],
-                    KEY_BYTES);
-    }
-    return RC_OK;
+    int rc = crypto_new(&keys->crypto, NULL);
+    ASSERT(rc == RC_OK); /* tls_host_check has passed */
+    key_ring_derive(KEY_FOR_STICKY_COOKIES, ring, &keys->ring);
 }
 
 void token_keys_deinit(struct token_keys *keys)
 {
-    crypto_wipe(keys->keys, sizeof(keys->keys));
+    key_ring_wipe(&keys->ring);
     crypto_free(keys->crypto);
     *keys = (struct token_keys){0};
 }
@@ -37,7 +28,7 @@ void token_keys_deinit(struct token_keys *keys)
 /* The id cannot hold a NUL, so no two pairs have the same input. */
 void token_make(const struct token_keys *keys, const char *backend, struct proxy_endpoint *endpoint)
 {
-    if (keys->count == 0) {
+    if (keys->ring.count == 0) {
         return;
     }
     char input[INPUT_MAX];
@@ -46,8 +37,8 @@ void token_make(const struct token_keys *keys, const char *backend, struct proxy
         snprintf(input, sizeof(input), "%s%c%s", backend, '\0', addr_format(&endpoint->addr, addr));
     size_t used = MIN((size_t)len, sizeof(input) - 1);
     uint8_t *const tokens[] = {endpoint->token, endpoint->old_token};
-    for (size_t i = 0; i < keys->count; i++) {
-        crypto_hkdf(keys->crypto, keys->keys[i], KEY_BYTES, input, used, tokens[i],
+    for (size_t i = 0; i < MIN(keys->ring.count, ARRAY_LEN(tokens)); i++) {
+        crypto_hkdf(keys->crypto, keys->ring.keys[i], KEY_BYTES, input, used, tokens[i],
                     PROXY_TOKEN_BYTES);
     }
 }

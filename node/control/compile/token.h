@@ -11,18 +11,15 @@
 
 #include "node/proxy/api/proxy.h"
 #include "node/tls/crypto.h"
-#include "node/tls/key_file.h"
+#include "node/tls/key_derive.h"
 
 /* All zero makes no tokens. Secret: end it with token_keys_deinit. */
 struct token_keys {
     struct crypto *crypto;
-    size_t count; /* of keys: the one in use, and the one before if there is any */
-    uint8_t keys[2][KEY_BYTES];
+    struct key_ring ring;
 };
 
-/* RC_UNSUPPORTED: nothing is held. */
-MUST_CHECK int token_keys_init(struct token_keys *keys, const struct key_ring *ring,
-                               struct err_info *err);
+void token_keys_init(struct token_keys *keys, const struct key_ring *ring);
 void token_keys_deinit(struct token_keys *keys);
 
 /* endpoint->token and old_token; backend is "namespace/name". */

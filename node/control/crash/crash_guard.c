@@ -21,6 +21,7 @@
 #include "node/proxy/api/proxy_http3.h"
 #include "node/proxy/api/proxy_udp.h"
 #include "node/tls/crypto.h"
+#include "node/tls/key_derive.h"
 #include "proto/compat/features.h"
 #include "proto/validate/port_route.h"
 
@@ -481,22 +482,16 @@ void crash_guard_metrics(const struct crash_guard *guard, struct buf *out)
 
 /* ---- life cycle ---- */
 
-int crash_guard_use_keys(struct crash_guard *guard, const struct key_ring *ring,
-                         struct err_info *err)
+void crash_guard_use_keys(struct crash_guard *guard, const struct key_ring *ring)
 {
-    static const char label[] = "skein crash report 1";
-    struct crypto *crypto = NULL;
-    int rc = crypto_new(&crypto, err);
-    for (size_t i = 0; rc == RC_OK && i < ring->count; i++) {
-        uint8_t key[sizeof(struct crash_key)];
-        crypto_hkdf(crypto, ring->keys[i], KEY_BYTES, label, strlen(label), key, sizeof(key));
-        guard->keys[i] = (struct crash_key){{get_be64(key), get_be64(key + 8)}};
-        guard->key_count = i + 1;
-        crypto_wipe(key, sizeof(key));
+    struct key_ring keys;
+    key_ring_derive(KEY_FOR_CRASH_REPORTS, ring, &keys);
+    for (size_t i = 0; i < keys.count; i++) {
+        guard->keys[i] = (struct crash_key){{get_be64(keys.keys[i]), get_be64(keys.keys[i] + 8)}};
     }
-    crypto_free(crypto);
+    guard->key_count = keys.count;
     guard->context_stale = true;
-    return rc;
+    key_ring_wipe(&keys);
 }
 
 bool crash_guard_is_restart(const struct crash_guard *guard)

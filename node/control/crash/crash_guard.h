@@ -20,8 +20,7 @@ void crash_guard_free(struct crash_guard *guard); /* NULL is accepted */
 /* Reads and logs this node's crash files. Call once all routes are loaded, also the sealed ones. */
 void crash_guard_load(struct crash_guard *guard);
 
-MUST_CHECK int crash_guard_use_keys(struct crash_guard *guard, const struct key_ring *ring,
-                                    struct err_info *err);
+void crash_guard_use_keys(struct crash_guard *guard, const struct key_ring *ring);
 
 /* Whether the previous process crashed a moment ago while it served. Its database is then as
  * current as that of a running node. */

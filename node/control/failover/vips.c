@@ -57,17 +57,11 @@ void vips_heard(void *arg, uint64_t member, uint16_t topic, const void *key, siz
     vips_touch(arg);
 }
 
-int vips_new(const struct vips_parts *parts, const struct key_ring *keys, struct vips **ret_vips,
-             struct err_info *err)
+struct vips *vips_new(const struct vips_parts *parts, const struct key_ring *keys)
 {
-    struct beat_keys *beat_keys;
-    int rc = beat_keys_new(keys, &beat_keys, err);
-    if (rc != RC_OK) {
-        return rc;
-    }
     struct vips *vips = mem_new(sizeof(*vips));
     vips->parts = *parts;
-    vips->keys = beat_keys;
+    vips->keys = beat_keys_new(keys);
     vips->fd = -1;
     vips->self = gossip_member_at(parts->core, 0)->id;
     vips->objects_changed = true;
@@ -76,23 +70,16 @@ int vips_new(const struct vips_parts *parts, const struct key_ring *keys, struct
     vips->wake_open = true;
     uv_unref((uv_handle_t *)&vips->wake);
     (void)uv_timer_init(parts->loop, &vips->timer); /* cannot fail */
-    *ret_vips = vips;
-    return RC_OK;
+    return vips;
 }
 
-int vips_use_keys(struct vips *vips, const struct key_ring *keys, struct err_info *err)
+void vips_use_keys(struct vips *vips, const struct key_ring *keys)
 {
-    struct beat_keys *beat_keys;
-    int rc = beat_keys_new(keys, &beat_keys, err);
-    if (rc != RC_OK) {
-        return rc;
-    }
     beat_keys_free(vips->keys);
-    vips->keys = beat_keys;
+    vips->keys = beat_keys_new(keys);
     if (vips->thread != NULL) {
-        beat_thread_keys_mt(vips->thread, beat_keys);
+        beat_thread_keys_mt(vips->thread, vips->keys);
     }
-    return RC_OK;
 }
 
 static void on_wake_closed(uv_handle_t *handle)

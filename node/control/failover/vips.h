@@ -29,12 +29,9 @@ struct vips_parts {
     void *ctx;
 };
 
-/* The keys are used for the call. RC_UNSUPPORTED: OpenSSL lacks something. */
-MUST_CHECK int vips_new(const struct vips_parts *parts, const struct key_ring *keys,
-                        struct vips **ret_vips, struct err_info *err);
-
-/* Other keys from now on; used for the call. RC_UNSUPPORTED. */
-MUST_CHECK int vips_use_keys(struct vips *vips, const struct key_ring *keys, struct err_info *err);
+/* The keys are used for the call. */
+struct vips *vips_new(const struct vips_parts *parts, const struct key_ring *keys);
+void vips_use_keys(struct vips *vips, const struct key_ring *keys);
 
 /* Let go of every address, tell the others, end thread and guard; blocks for moments. `closed` is
  * called when nothing of it is left on the loop. NULL closes at once. */

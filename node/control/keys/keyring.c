@@ -54,7 +54,7 @@ static bool open_rows(struct keyring *keyring, struct gathered *gathered)
             }
             gathered->rows[i] = NULL;
             keyring->row_count++;
-            key_row_secret(seal, key, secret);
+            key_row_secret(key, secret);
             more = true;
             learnt = row_seal_add(seal, secret) || learnt;
             crypto_wipe(secret, sizeof(secret));
@@ -173,7 +173,7 @@ bool keyring_all_have(const struct keyring *keyring, uint32_t id, bool sealing)
 void keyring_leave(const struct keyring *keyring, size_t idx, struct key_row *ret_row)
 {
     *ret_row = (struct key_row){.id = keyring->ids[idx], .state = KEY_KEPT};
-    row_seal_derive(keyring->parts.seal, keyring->ring.keys[idx], ret_row->secret);
+    key_derive(KEY_FOR_ROWS, keyring->ring.keys[idx], ret_row->secret, AEAD_KEY_BYTES);
     row_seal_id(ret_row->secret, ret_row->opens);
 }
 

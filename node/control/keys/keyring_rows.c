@@ -45,11 +45,10 @@ static int parse_id(const struct row *row, uint32_t *ret_id)
     return strcmp(text, again) == 0 ? RC_OK : RC_INVALID;
 }
 
-void key_row_secret(const struct row_seal *seal, const struct key_row *row,
-                    uint8_t ret_secret[AEAD_KEY_BYTES])
+void key_row_secret(const struct key_row *row, uint8_t ret_secret[AEAD_KEY_BYTES])
 {
     if (row->state == KEY_NEW) {
-        row_seal_derive(seal, row->secret, ret_secret);
+        key_derive(KEY_FOR_ROWS, row->secret, ret_secret, AEAD_KEY_BYTES);
     } else {
         memcpy(ret_secret, row->secret, AEAD_KEY_BYTES);
     }
@@ -77,7 +76,7 @@ int key_row_open(struct row_seal *seal, const struct row *row, struct key_row *r
     key.keep_s = get_be32(form + 2);
     memcpy(key.secret, form + 6, KEY_BYTES);
     memcpy(key.sealed_by, row->value + 1, SEAL_ID_BYTES);
-    key_row_secret(seal, &key, secret);
+    key_row_secret(&key, secret);
     row_seal_id(secret, key.opens);
     *ret_row = key;
     crypto_wipe(&key, sizeof(key));

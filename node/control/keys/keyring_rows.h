@@ -57,8 +57,7 @@ MUST_CHECK int key_row_open(struct row_seal *seal, const struct row *row, struct
                             struct err_info *err);
 
 /* What rows are sealed with under the key of this row. */
-void key_row_secret(const struct row_seal *seal, const struct key_row *row,
-                    uint8_t ret_secret[AEAD_KEY_BYTES]);
+void key_row_secret(const struct key_row *row, uint8_t ret_secret[AEAD_KEY_BYTES]);
 
 /* NULL: there is none. */
 const struct key_row *key_row_find(const struct key_row *rows, size_t count, uint32_t id);

@@ -42,7 +42,7 @@ void keyring_session_keys(const struct keyring *keyring, struct oidc_keys *ret_k
     uint64_t oldest_ms = time_wall_ms() - (OIDC_LIFETIME_MAX_S * UINT64_C(1000));
     memset(ret_keys, 0, sizeof(*ret_keys));
     for (size_t i = 0; i < keyring->ring.count; i++) {
-        row_seal_derive(keyring->parts.seal, keyring->ring.keys[i], secret);
+        key_derive(KEY_FOR_ROWS, keyring->ring.keys[i], secret, AEAD_KEY_BYTES);
         add_key(ret_keys, secret, UINT64_MAX);
     }
     for (size_t i = 0; i < keyring->row_count; i++) {
@@ -50,7 +50,7 @@ void keyring_session_keys(const struct keyring *keyring, struct oidc_keys *ret_k
         uint64_t until_ms =
             row->state == KEY_NEW ? UINT64_MAX : hlc_wall_ms(row->hlc) + CLOCK_SLACK_MS;
         if (until_ms > oldest_ms) {
-            key_row_secret(keyring->parts.seal, row, secret);
+            key_row_secret(row, secret);
             add_key(ret_keys, secret, until_ms);
         }
     }

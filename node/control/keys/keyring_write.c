@@ -64,7 +64,7 @@ static void put_lacking(struct keyring *keyring, struct batch *batch)
     const struct key_row *lacking = key_row_lacking(all, count, first.opens);
     if (lacking != NULL) {
         struct key_row row = *lacking;
-        key_row_secret(keyring->parts.seal, lacking, row.secret);
+        key_row_secret(lacking, row.secret);
         row.state = lacking->state == KEY_GONE ? KEY_GONE : KEY_KEPT;
         batch_put(keyring, batch, &row);
         crypto_wipe(&row, sizeof(row));
@@ -117,7 +117,7 @@ static void put_removal(struct keyring *keyring, struct batch *batch)
         struct key_row row = keyring->rows[i];
         bool is_left = row.state == KEY_NEW || (row.state == KEY_KEPT && is_accepted(core, row.id));
         if (row.id != newest->id && is_left) {
-            key_row_secret(keyring->parts.seal, &keyring->rows[i], row.secret);
+            key_row_secret(&keyring->rows[i], row.secret);
             row.state = KEY_GONE;
             batch_put(keyring, batch, &row);
         }

@@ -7,7 +7,6 @@
 #include "node/base/log.h"
 #include "node/base/mem.h"
 #include "node/base/metrics_text.h"
-#include "node/tls/crypto.h"
 #include "node/tls/key_file.h"
 
 #include <stdlib.h>
@@ -298,25 +297,6 @@ int forward_tcp(struct forward *forward, struct forward_set *set, uint32_t port_
 }
 
 /* ---- keys ---- */
-
-int forward_keys(const struct key_ring *ring, uint8_t ret_keys[][PROXY_HOP_KEY_BYTES],
-                 size_t *ret_count, struct err_info *err)
-{
-    static const char label[] = "skein hop 1";
-    struct crypto *crypto = NULL;
-    int rc = crypto_new(&crypto, err);
-    if (rc != RC_OK) {
-        return rc;
-    }
-    size_t count = MIN(ring->count, (size_t)PROXY_HOP_KEYS_MAX);
-    for (size_t i = 0; i < count; i++) {
-        crypto_hkdf(crypto, ring->keys[i], KEY_BYTES, label, sizeof(label) - 1, ret_keys[i],
-                    PROXY_HOP_KEY_BYTES);
-    }
-    crypto_free(crypto);
-    *ret_count = count;
-    return RC_OK;
-}
 
 /* ---- wishes ---- */
 

@@ -88,10 +88,6 @@ MUST_CHECK int forward_tcp(struct forward *forward, struct forward_set *set, uin
 /* What ops answered RC_AGAIN for has been handed over, or will not be: look again. */
 void forward_activated(struct forward *forward);
 
-/* The cluster's keys, for connections between nodes. RC_UNSUPPORTED. */
-MUST_CHECK int forward_keys(const struct key_ring *ring, uint8_t ret_keys[][PROXY_HOP_KEY_BYTES],
-                            size_t *ret_count, struct err_info *err);
-
 /* For proxy_hop.wished, with the forward as its ctx. Any thread. */
 void forward_wished_mt(void *forward);
 

@@ -64,15 +64,10 @@ void mark_pool(struct routing *routing, struct pool *pool)
 
 /* ---- pools ---- */
 
-int routing_use_keys(struct routing *routing, const struct key_ring *ring, struct err_info *err)
+void routing_use_keys(struct routing *routing, const struct key_ring *ring)
 {
-    struct token_keys tokens;
-    int rc = token_keys_init(&tokens, ring, err);
-    if (rc != RC_OK) {
-        return rc;
-    }
     token_keys_deinit(&routing->tokens);
-    routing->tokens = tokens;
+    token_keys_init(&routing->tokens, ring);
     for (struct node_extra *at = routing->node_extras; at != NULL; at = at->hh.next) {
         at->has_tokens = false;
     }
@@ -80,7 +75,6 @@ int routing_use_keys(struct routing *routing, const struct key_ring *ring, struc
     HASH_ITER (hh, routing->pools, pool, next) {
         mark_pool(routing, pool);
     }
-    return RC_OK;
 }
 
 void pools_use(struct routing *routing, const struct object *object, Skein__Target *const *to,

@@ -59,9 +59,8 @@ void routing_share_stop(struct routing *routing);
 void routing_share_turn(struct routing *routing);
 
 /* Make tokens for sticky cookies with the cluster's keys from now on; without this call there are
- * no sticky cookies. Those of the first two keys are understood. RC_UNSUPPORTED. */
-MUST_CHECK int routing_use_keys(struct routing *routing, const struct key_ring *ring,
-                                struct err_info *err);
+ * no sticky cookies. Those of the first two keys are understood. */
+void routing_use_keys(struct routing *routing, const struct key_ring *ring);
 
 /* Is there an endpoint whose name was not looked up to an end yet? O(backends). */
 bool routing_is_resolving(const struct routing *routing);

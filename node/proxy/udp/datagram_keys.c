@@ -8,6 +8,7 @@
 #include "node/base/mem.h"
 #include "node/base/rng.h"
 #include "node/base/timesrc.h"
+#include "node/tls/key_derive.h"
 
 #include <string.h>
 
@@ -37,20 +38,19 @@ void datagram_secrets_init(struct datagram_secrets *secrets,
 }
 
 static struct aead *derive_aead(const struct crypto *crypto, const uint8_t *secret,
-                                const char *label)
+                                enum key_purpose purpose)
 {
     uint8_t key[AEAD_KEY_BYTES];
-    crypto_hkdf(crypto, secret, HOP_KEY_BYTES, label, strlen(label), key, sizeof(key));
+    key_derive(purpose, secret, key, sizeof(key));
     struct aead *aead = aead_new(crypto, key);
     crypto_wipe(key, sizeof(key));
     return aead;
 }
 
-static struct aes_block *derive_block(const struct crypto *crypto, const uint8_t *secret,
-                                      const char *label)
+static struct aes_block *derive_block(const uint8_t *secret, enum key_purpose purpose)
 {
     uint8_t key[AES_BLOCK_KEY_BYTES];
-    crypto_hkdf(crypto, secret, HOP_KEY_BYTES, label, strlen(label), key, sizeof(key));
+    key_derive(purpose, secret, key, sizeof(key));
     struct aes_block *cipher = aes_block_new(key);
     crypto_wipe(key, sizeof(key));
     return cipher;
@@ -58,7 +58,6 @@ static struct aes_block *derive_block(const struct crypto *crypto, const uint8_t
 
 struct datagram_keys *datagram_keys_new(const struct datagram_secrets *secrets)
 {
-    static const char hint_label[] = "skein datagram key hint 1";
     struct datagram_keys *keys =
         mem_new(sizeof(*keys) + secrets->count * sizeof(struct datagram_key));
     struct err_info err = {0};
@@ -70,13 +69,12 @@ struct datagram_keys *datagram_keys_new(const struct datagram_secrets *secrets)
     for (size_t i = 0; i < secrets->count; i++) {
         const uint8_t *secret = secrets->keys[i];
         struct datagram_key *key = &keys->items[i];
-        crypto_hkdf(keys->crypto, secret, HOP_KEY_BYTES, hint_label, sizeof(hint_label) - 1,
-                    &key->hint, 1);
-        key->between_nodes = derive_aead(keys->crypto, secret, "skein node envelope 1");
-        key->between_processes = derive_aead(keys->crypto, secret, "skein process envelope 1");
-        key->retry_tokens = derive_aead(keys->crypto, secret, "skein quic retry token 1");
-        key->connection_ids = derive_block(keys->crypto, secret, "skein quic connection id 1");
-        key->reset_tokens = derive_block(keys->crypto, secret, "skein quic reset token 1");
+        key_derive(KEY_FOR_DATAGRAM_HINT, secret, &key->hint, 1);
+        key->between_nodes = derive_aead(keys->crypto, secret, KEY_FOR_NODE_ENVELOPES);
+        key->between_processes = derive_aead(keys->crypto, secret, KEY_FOR_PROCESS_ENVELOPES);
+        key->retry_tokens = derive_aead(keys->crypto, secret, KEY_FOR_QUIC_RETRY_TOKENS);
+        key->connection_ids = derive_block(secret, KEY_FOR_QUIC_CONNECTION_IDS);
+        key->reset_tokens = derive_block(secret, KEY_FOR_QUIC_RESET_TOKENS);
     }
     return keys;
 }

@@ -16,7 +16,7 @@ static struct beat_keys *keys_of(uint8_t first, uint8_t second)
 {
     struct key_ring ring = ring_of(first, second);
     struct beat_keys *keys;
-    assert_int_equal(beat_keys_new(&ring, &keys, NULL), RC_OK);
+    keys = beat_keys_new(&ring);
     return keys;
 }
 

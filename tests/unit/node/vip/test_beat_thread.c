@@ -108,7 +108,7 @@ static void two_witnesses(void **state)
     (void)state;
     struct key_ring ring = {.count = 1, .keys = {{1, 2, 3}}};
     struct side sides[2];
-    assert_int_equal(beat_keys_new(&ring, &keys, NULL), RC_OK);
+    keys = beat_keys_new(&ring);
     open_side(&sides[0], 1);
     open_side(&sides[1], 2);
     start_side(&sides[0]);
@@ -153,7 +153,7 @@ static void strangers(void **state)
     struct key_ring ring = {.count = 1, .keys = {{1, 2, 3}}};
     struct side side;
     uint8_t bytes[2000] = {'S', 'V', 1};
-    assert_int_equal(beat_keys_new(&ring, &keys, NULL), RC_OK);
+    keys = beat_keys_new(&ring);
     open_side(&side, 1);
     start_side(&side);
     beat_report_free(report_with(&side, any));
@@ -178,7 +178,7 @@ static void the_counter_passes_that_of_a_peer(void **state)
     struct side side;
     struct side peer;
     struct beat_head head = {0};
-    assert_int_equal(beat_keys_new(&ring, &keys, NULL), RC_OK);
+    keys = beat_keys_new(&ring);
     open_side(&side, 1);
     open_side(&peer, 2);
     start_side(&side);

@@ -20,12 +20,11 @@ static void test_tokens(void **state)
     (void)state;
     static const uint8_t none[PROXY_TOKEN_BYTES];
     struct key_ring ring = {.count = 1};
-    struct err_info err;
     memset(ring.keys[0], 1, KEY_BYTES);
     memset(ring.keys[1], 2, KEY_BYTES);
     struct token_keys keys, same, changed, none_keys = {0};
-    assert_int_equal(token_keys_init(&keys, &ring, &err), RC_OK);
-    assert_int_equal(token_keys_init(&same, &ring, &err), RC_OK);
+    token_keys_init(&keys, &ring);
+    token_keys_init(&same, &ring);
     const struct proxy_endpoint one = made(&keys, "n/b", "10.0.0.1:80");
     assert_memory_equal(one.token, made(&same, "n/b", "10.0.0.1:80").token, sizeof(none));
     assert_memory_not_equal(one.token, made(&keys, "n/b", "10.0.0.1:81").token, sizeof(none));
@@ -37,7 +36,7 @@ static void test_tokens(void **state)
     memcpy(ring.keys[1], ring.keys[0], KEY_BYTES);
     memset(ring.keys[0], 2, KEY_BYTES);
     ring.count = 2;
-    assert_int_equal(token_keys_init(&changed, &ring, &err), RC_OK);
+    token_keys_init(&changed, &ring);
     const struct proxy_endpoint now = made(&changed, "n/b", "10.0.0.1:80");
     assert_memory_not_equal(now.token, one.token, sizeof(none));
     assert_memory_equal(now.old_token, one.token, sizeof(none));

@@ -47,7 +47,7 @@ static void form(void **state)
     const struct seal_row of = {8, "a", 1};
     row_seal_close(later, &of, (const uint8_t *)"x", 1, sealed);
     assert_int_equal(row_seal_open(old, &of, sealed, sizeof(sealed), plain, &err), RC_AUTH);
-    key_row_secret(old, &read, secret);
+    key_row_secret(&read, secret);
     assert_true(row_seal_add(old, secret));
     assert_false(row_seal_add(old, secret));
     assert_int_equal(row_seal_open(old, &of, sealed, sizeof(sealed), plain, &err), RC_OK);

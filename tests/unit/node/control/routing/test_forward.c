@@ -216,21 +216,6 @@ static void test_wishes_are_paced(void **state)
     assert_int_equal(world.forward->wishes_left, WISHES_PER_STEP);
 }
 
-static void test_keys(void **state)
-{
-    (void)state;
-    struct key_ring ring = {.count = 2};
-    uint8_t keys[PROXY_HOP_KEYS_MAX][PROXY_HOP_KEY_BYTES];
-    size_t count = 0;
-    struct err_info err;
-    key_generate(ring.keys[0]);
-    key_generate(ring.keys[1]);
-    assert_int_equal(forward_keys(&ring, keys, &count, &err), RC_OK);
-    assert_int_equal(count, 2);
-    assert_memory_not_equal(keys[0], keys[1], PROXY_HOP_KEY_BYTES);
-    assert_memory_not_equal(keys[0], ring.keys[0], PROXY_HOP_KEY_BYTES);
-}
-
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -240,7 +225,6 @@ int main(void)
         cmocka_unit_test_setup_teardown(test_hosts_and_ports, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_activation, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_wishes_are_paced, set_up, tear_down),
-        cmocka_unit_test(test_keys),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
