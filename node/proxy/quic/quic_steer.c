@@ -102,7 +102,8 @@ void quic_send(struct worker *worker, const struct datagram_path *path, const ui
 
 void quic_relay(struct worker *worker, const struct addr *owner, const struct quic_datagram *in)
 {
-    const struct envelope envelope = {ENVELOPE_QUIC_OPEN, in->table, in->datagram};
+    const struct envelope envelope = {
+        .kind = ENVELOPE_QUIC_OPEN, .key = in->table, .datagram = in->datagram};
     if (datagram_hop_relay(worker, owner, &envelope)) {
         hub_count(worker, HUB_TO_OWNER);
     }
@@ -217,7 +218,9 @@ static bool steer_elsewhere(struct worker *worker, const struct steered *steered
 bool quic_steer(struct worker *worker, const struct quic_datagram *in, const uint8_t *cid,
                 size_t cid_len)
 {
-    struct steered steered = {.envelope = {ENVELOPE_QUIC, in->table, in->datagram}, .cid = cid};
+    struct steered steered = {
+        .envelope = {.kind = ENVELOPE_QUIC, .key = in->table, .datagram = in->datagram},
+        .cid = cid};
     steered.key = quic_cid_decode(datagram_hub_keys(worker), cid, cid_len, &steered.issuer);
     if (steered.key == NULL) {
         return false;

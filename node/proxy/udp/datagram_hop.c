@@ -300,6 +300,10 @@ void datagram_hop_receive(struct worker *worker, UNUSED void *ctx, const struct 
         hub_count_refusal(worker, rc);
         return;
     }
+    if (!envelope_accept_once_mt(hub->replays, datagram->bytes, &envelope, context.wall_ms)) {
+        hub_count(worker, HUB_REPLAYED);
+        return;
+    }
     hub_count(worker, HUB_RECEIVED);
     bool is_for_owner = envelope.kind == ENVELOPE_QUIC_OPEN || envelope.kind == ENVELOPE_UDP;
     size_t idx =

@@ -45,6 +45,7 @@ void datagram_hub_init(struct proxy *proxy, envelope_handler on_envelope)
     struct datagram_hub *hub = mem_new(sizeof(*hub));
     hub->tag = datagram_node_tag(proxy->node_name);
     hub->on_envelope = on_envelope;
+    hub->replays = envelope_replays_new();
     rng_secret(hub->hash_key, sizeof(hub->hash_key));
     proxy->hub = hub;
     datagram_hub_update_keys(proxy);
@@ -74,6 +75,7 @@ void datagram_hub_deinit(struct proxy *proxy)
     struct hub_secrets *secrets = proxy->hub->secrets;
     hub_secrets_free(&secrets->retired);
     mem_free(proxy->hub->nodes);
+    mem_free(proxy->hub->replays);
     mem_free(proxy->hub->problem);
     MEM_FREE(proxy->hub);
 }

@@ -18,6 +18,7 @@
       "Datagrams dropped on their way between nodes, processes or workers")                        \
     X(HUB_UNAUTHENTICATED, "skein_hop_datagrams_dropped_total", "reason=\"unauthenticated\"", "")  \
     X(HUB_EXPIRED, "skein_hop_datagrams_dropped_total", "reason=\"expired\"", "")                  \
+    X(HUB_REPLAYED, "skein_hop_datagrams_dropped_total", "reason=\"replayed\"", "")                \
     X(HUB_TOO_BIG, "skein_hop_datagrams_dropped_total", "reason=\"too_big\"", "")                  \
     X(HUB_UNREACHABLE, "skein_hop_datagrams_dropped_total", "reason=\"unreachable\"", "")          \
     X(HUB_MISDIRECTED, "skein_hop_datagrams_dropped_total", "reason=\"misdirected\"", "")          \
@@ -52,6 +53,7 @@ struct datagram_hub {
     uint32_t tag; /* of this node */
     uint64_t hash_key[2];
     envelope_handler on_envelope;
+    struct envelope_replays *replays;
     struct addr listen;    /* the UDP port between nodes; unset: there is none */
     struct addr advertise; /* what other nodes send to */
     _Atomic(struct hub_secrets *) secrets;

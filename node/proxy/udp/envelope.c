@@ -4,8 +4,11 @@
 #include "node/proxy/udp/envelope.h"
 
 #include "node/base/byte_order.h"
+#include "node/base/mem.h"
+#include "node/base/replay.h"
 #include "node/proxy/udp/datagram_keys.h"
 
+#include <pthread.h>
 #include <string.h>
 
 enum {
@@ -101,6 +104,11 @@ static bool has_valid_path(const struct envelope_context *context, const struct 
             path->peer.sa.sa_family == path->local.sa.sa_family);
 }
 
+static bool is_in_window(uint64_t sent_ms, uint64_t wall_ms)
+{
+    return MAX(sent_ms, wall_ms) - MIN(sent_ms, wall_ms) <= HOP_WINDOW_MS;
+}
+
 int envelope_open(const struct envelope_context *context, const uint8_t *bytes, size_t len,
                   uint8_t *scratch, struct envelope *ret_envelope)
 {
@@ -111,7 +119,7 @@ int envelope_open(const struct envelope_context *context, const uint8_t *bytes, 
         return RC_AUTH;
     }
     uint64_t sent_ms = get_be(scratch + AT_TIME, TIME_BYTES);
-    if (MAX(sent_ms, context->wall_ms) - MIN(sent_ms, context->wall_ms) > HOP_WINDOW_MS) {
+    if (!is_in_window(sent_ms, context->wall_ms)) {
         return RC_TIMEOUT;
     }
     if (scratch[0] < ENVELOPE_PING || scratch[0] > ENVELOPE_UDP_RESPONSE) {
@@ -125,6 +133,78 @@ int envelope_open(const struct envelope_context *context, const uint8_t *bytes, 
                               .via = read_addr(scratch + AT_VIA)},
                      .bytes = scratch + AT_PAYLOAD,
                      .len = len - ENVELOPE_OVERHEAD},
+        .sent_ms = sent_ms,
     };
     return has_valid_path(context, ret_envelope) ? RC_OK : RC_INVALID;
+}
+
+/* ---- replays ---- */
+
+enum { SERIES_SETS = 512, SERIES_PER_SET = 8 };
+
+/* The nonces that one worker counted up from one random start. */
+struct nonce_series {
+    uint64_t id;        /* the first 8 bytes of the nonces; the other 4 are the counter */
+    uint64_t latest_ms; /* of its envelopes */
+    uint64_t floor_ms;  /* that of the set when the series was added */
+    struct replay seen;
+};
+
+struct series_set {
+    uint64_t floor_ms; /* envelopes up to this time may belong to an evicted series */
+    struct nonce_series series[SERIES_PER_SET];
+};
+
+struct envelope_replays {
+    pthread_mutex_t locks[SERIES_SETS]; /* apart from the sets, so that unused sets need no RAM */
+    struct series_set sets[SERIES_SETS];
+};
+
+struct envelope_replays *envelope_replays_new(void)
+{
+    struct envelope_replays *replays = mem_new(sizeof(*replays));
+    for (size_t i = 0; i < SERIES_SETS; i++) {
+        (void)pthread_mutex_init(&replays->locks[i], NULL);
+    }
+    return replays;
+}
+
+/* A time outside the window counts as 0, so a step of the clock leaves no floor in the future. */
+static uint64_t unexpired(uint64_t time_ms, uint64_t wall_ms)
+{
+    return is_in_window(time_ms, wall_ms) ? time_ms : 0;
+}
+
+static struct nonce_series *find_or_add_series(struct series_set *set, uint64_t id,
+                                               uint64_t wall_ms)
+{
+    struct nonce_series *oldest = set->series;
+    for (struct nonce_series *at = set->series; at < set->series + SERIES_PER_SET; at++) {
+        if (at->id == id) {
+            return at;
+        }
+        if (unexpired(at->latest_ms, wall_ms) < unexpired(oldest->latest_ms, wall_ms)) {
+            oldest = at;
+        }
+    }
+    set->floor_ms = MAX(unexpired(set->floor_ms, wall_ms), unexpired(oldest->latest_ms, wall_ms));
+    *oldest = (struct nonce_series){.id = id, .floor_ms = set->floor_ms};
+    return oldest;
+}
+
+bool envelope_accept_once_mt(struct envelope_replays *replays, const uint8_t *bytes,
+                             const struct envelope *envelope, uint64_t wall_ms)
+{
+    uint64_t id = get_be64(bytes + AT_NONCE);
+    size_t index = id % SERIES_SETS;
+    (void)pthread_mutex_lock(&replays->locks[index]);
+    struct nonce_series *series = find_or_add_series(&replays->sets[index], id, wall_ms);
+    series->floor_ms = unexpired(series->floor_ms, wall_ms);
+    bool is_new = envelope->sent_ms > series->floor_ms &&
+                  replay_accept(&series->seen, get_be32(bytes + AT_NONCE + sizeof(id)));
+    if (is_new) {
+        series->latest_ms = MAX(unexpired(series->latest_ms, wall_ms), envelope->sent_ms);
+    }
+    (void)pthread_mutex_unlock(&replays->locks[index]);
+    return is_new;
 }

@@ -6,7 +6,7 @@
  *   tag 16
  *
  * Numbers are big-endian, and addresses are those of hop_header.h. The cipher is AES-256-GCM. It
- * also authenticates the clear bytes and the recipient's address. Pure; time is passed in.
+ * also authenticates the clear bytes and the recipient's address. Time is passed in.
  */
 #ifndef SKEIN_NODE_PROXY_UDP_ENVELOPE_H
 #define SKEIN_NODE_PROXY_UDP_ENVELOPE_H
@@ -37,6 +37,7 @@ struct envelope {
     enum envelope_kind kind;
     uint64_t key;
     struct datagram datagram; /* as received from another node, path.via is that node */
+    uint64_t sent_ms;         /* set by envelope_open */
 };
 
 /* What an envelope is bound to. */
@@ -58,5 +59,13 @@ void envelope_seal(const struct envelope_context *context, struct datagram_key *
  */
 MUST_CHECK int envelope_open(const struct envelope_context *context, const uint8_t *bytes,
                              size_t len, uint8_t *scratch, struct envelope *ret_envelope);
+
+/* The envelopes that a node has accepted, in a fixed amount of memory. All workers share it,
+ * because the source port of a replay selects the worker. Release it with mem_free. */
+struct envelope_replays *envelope_replays_new(void);
+
+/* Returns true at most once for the bytes of an envelope that was opened at `wall_ms`. */
+bool envelope_accept_once_mt(struct envelope_replays *replays, const uint8_t *bytes,
+                             const struct envelope *envelope, uint64_t wall_ms);
 
 #endif

@@ -214,7 +214,8 @@ static bool relay(struct udp_worker *udp, struct udp_rule *rule, const struct da
         return true;
     }
     count_forward(udp, rule, FORWARD_SENT);
-    const struct envelope envelope = {ENVELOPE_UDP, rule->key, *datagram};
+    const struct envelope envelope = {
+        .kind = ENVELOPE_UDP, .key = rule->key, .datagram = *datagram};
     if (owner != NULL && datagram_hop_relay(worker, &owner->addr, &envelope)) {
         forwarding_count_zone(base->forward, worker->io.idx, owner, HOP_UDP);
     } else {

@@ -340,7 +340,8 @@ static void send_to_client(struct udp_flow *flow, const struct datagram *from)
     if (flow->via.sa.sa_family == AF_UNSPEC) {
         is_sent = datagram_send(worker, &response.path, response.bytes, response.len, 0);
     } else if (response.len <= ENVELOPE_PAYLOAD_MAX) {
-        const struct envelope envelope = {ENVELOPE_UDP_RESPONSE, flow->rule->key, response};
+        const struct envelope envelope = {
+            .kind = ENVELOPE_UDP_RESPONSE, .key = flow->rule->key, .datagram = response};
         datagram_hop_send(worker, &flow->via, &envelope);
         is_sent = true;
     }

@@ -1,6 +1,7 @@
 /*
  * Envelopes, and the rotation of their keys.
  */
+#include "node/base/mem.h"
 #include "node/proxy/udp/datagram_keys.h"
 #include "node/proxy/udp/envelope.h"
 #include "tests/support/unit.h"
@@ -155,6 +156,51 @@ static void test_senders_with_one_key_use_different_nonces(UNUSED void **state)
     datagram_keys_free(second);
 }
 
+static bool accept_at(struct envelope_replays *replays, const uint8_t *sealed, uint64_t sent_ms,
+                      uint64_t wall_ms)
+{
+    return envelope_accept_once_mt(replays, sealed, &(struct envelope){.sent_ms = sent_ms},
+                                   wall_ms);
+}
+
+static void test_reordered_envelopes_are_accepted_once(UNUSED void **state)
+{
+    static uint8_t sealed[1000][SEALED_BYTES];
+    struct datagram_keys *keys = keys_of(NULL, 0, 1);
+    struct envelope_replays *replays = envelope_replays_new();
+    const struct envelope sent = sample();
+    for (size_t i = 0; i < ARRAY_LEN(sealed); i++) {
+        seal(keys, NULL, &sent, sealed[i]);
+    }
+    for (size_t i = 0; i < 2 * ARRAY_LEN(sealed); i++) {
+        assert_int_equal(accept_at(replays, sealed[i * 333 % ARRAY_LEN(sealed)], NOW_MS, NOW_MS),
+                         i < ARRAY_LEN(sealed));
+    }
+    mem_free(replays);
+    datagram_keys_free(keys);
+}
+
+/* 2,000 workers start a series each second for 20 s, which is ten times what the table holds. */
+static void test_a_full_table_accepts_new_envelopes_and_no_replay(UNUSED void **state)
+{
+    static uint8_t sealed[40000][SEALED_BYTES];
+    struct datagram_keys *keys = keys_of(NULL, 0, 1);
+    struct envelope_replays *replays = envelope_replays_new();
+    const struct envelope sent = sample();
+    for (uint64_t start_ms = NOW_MS; start_ms >= NOW_MS - 3600000; start_ms -= 3600000) {
+        for (size_t i = 0; i < ARRAY_LEN(sealed); i++) { /* the second time after a clock step */
+            keys->nonce_second = 0;
+            seal(keys, NULL, &sent, sealed[i]);
+            assert_true(accept_at(replays, sealed[i], start_ms + i / 2, start_ms + i / 2));
+        }
+        for (size_t i = 0; i < ARRAY_LEN(sealed); i++) {
+            assert_false(accept_at(replays, sealed[i], start_ms + i / 2, start_ms + 25000));
+        }
+    }
+    mem_free(replays);
+    datagram_keys_free(keys);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -163,6 +209,8 @@ int main(void)
         cmocka_unit_test(test_a_removed_key_opens_no_envelope),
         cmocka_unit_test(test_only_the_latest_removed_keys_are_kept),
         cmocka_unit_test(test_senders_with_one_key_use_different_nonces),
+        cmocka_unit_test(test_reordered_envelopes_are_accepted_once),
+        cmocka_unit_test(test_a_full_table_accepts_new_envelopes_and_no_replay),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
