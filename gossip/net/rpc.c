@@ -9,9 +9,9 @@
 
 #include "gossip/net/frame.h"
 #include "gossip/net/net_impl.h"
+#include "node/base/capability.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
-#include "proto/compat/features.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -414,7 +414,7 @@ static void add_member(struct gossip_net *net, struct rpc_pending *call,
     }
     if (member->state > MEMBER_SUSPECT) {
         set_error(call, result, RC_CLOSED, "not running");
-    } else if (member->version[0] == '\0' || version_is_older(member->version, "0.2.0")) {
+    } else if (!version_supports(member->version, CAPABILITY_RPC)) {
         char text[GOSSIP_VERSION_MAX + 64];
         (void)snprintf(text, sizeof(text), "version %s does not support this request",
                        member->version);

@@ -5,6 +5,7 @@
 
 #include "admin/server/oldest_member.h"
 #include "node/app/write_track.h"
+#include "node/base/capability.h"
 #include "node/proxy/api/proxy_flows.h"
 
 static int commit_rollback(void *node, const struct admin_change *changes, size_t count,
@@ -46,7 +47,7 @@ int guard_ops_commit(void *ctx, const struct admin_change *changes, size_t count
     struct node *node = ctx;
     struct member_version oldest;
     if (oldest_member(&node_admin_ops, node, &oldest) &&
-        version_is_older(oldest.version, "0.3.0")) {
+        !version_supports(oldest.version, CAPABILITY_GUARDS)) {
         return err_set(err, RC_INVALID,
                        "guard: node %s runs version %s, which cannot report its traffic to a "
                        "guard; upgrade it first",

@@ -5,12 +5,12 @@
 #include "node/app/purge_ack.h"
 
 #include "node/app/write_track.h"
+#include "node/base/capability.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
-#include "node/control/cluster/node_names.h"
+#include "node/control/cluster/membership.h"
 #include "node/control/cluster/rpc_json.h"
 #include "node/control/status/status.h"
-#include "proto/compat/features.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -19,7 +19,6 @@
 enum { WAIT_MS = 10000, ASK_TIMEOUT_MS = 2000, ASK_GAP_MAX_MS = 200 };
 
 static const char method[] = "purged";
-static const char first_version_with_cache[] = "0.3.0";
 
 /* One request to members, which may outlive its batch. */
 struct purge_question {
@@ -106,8 +105,7 @@ static bool has_finished(const struct purge_ack *batch, const struct gossip_memb
             return true;
         }
     }
-    return member->version[0] != '\0' &&
-           version_is_older(member->version, first_version_with_cache);
+    return version_lacks(member->version, CAPABILITY_CACHE);
 }
 
 struct purge_tally {

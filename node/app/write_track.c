@@ -11,7 +11,7 @@
 #include "gossip/net/clones.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
-#include "node/control/cluster/node_names.h"
+#include "node/control/cluster/membership.h"
 #include "node/control/compile/cert_checks.h"
 #include "node/control/status/status.h"
 

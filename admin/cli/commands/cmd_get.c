@@ -4,6 +4,7 @@
 #include "admin/cli/commands/cmd_get.h"
 
 #include "admin/cli/table.h"
+#include "node/base/capability.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
 #include "proto/codec/json_path.h"
@@ -23,7 +24,7 @@ static int ask_for_implicit(struct cli *cli, const struct kind *kind, struct buf
     }
     json_t *index;
     int code = cli_get(cli, "/v1", &index);
-    if (strverscmp(text_at(index, "version"), "0.3") >= 0) {
+    if (version_supports(text_at(index, "version"), CAPABILITY_IMPLICIT_OBJECTS)) {
         cli_put_parameter(path, "implicit", "true");
     } else if (code == CLI_OK) {
         fprintf(cli->err,

@@ -1,6 +1,7 @@
 /*
  * Which node orders, what is due, and when. Every node computes this from replicated state.
  */
+#include "node/base/capability.h"
 #include "node/base/timesrc.h"
 #include "node/control/acme/acme_int.h"
 #include "node/control/acme/eligibility.h"
@@ -193,7 +194,7 @@ static bool can_lead(const struct gossip *core, const struct gossip_member *memb
 {
     const void *value;
     size_t len;
-    return status_is_running(member) && strverscmp(member->version, "0.2.0") >= 0 &&
+    return status_is_running(member) && version_supports(member->version, CAPABILITY_ACME) &&
            !gossip_fact_find(core, member->id, FACT_ACME_ABSTAINS, "", 0, &value, &len);
 }
 
@@ -235,7 +236,7 @@ uint64_t acme_handovers_to_self(const struct acme *acme)
     uint64_t handovers = field_number(acme_account(acme), "handovers");
     for (size_t i = 0; i < count; i++) {
         const struct gossip_member *member = candidates[(handovers + i) % count];
-        if (strverscmp(member->version, "0.3.0") >= 0) {
+        if (version_supports(member->version, CAPABILITY_ACME_DNS)) {
             return i > 0 && member->is_self ? handovers + i : 0;
         }
     }

@@ -3,9 +3,9 @@
  */
 #include "node/control/cluster/owner_view.h"
 
+#include "node/base/capability.h"
 #include "node/base/hash.h"
 #include "node/base/mem.h"
-#include "proto/compat/features.h"
 #include "proto/selector.h"
 
 #include <stdlib.h>
@@ -99,7 +99,7 @@ static void take_member(struct owner_member *member, const struct owner_candidat
 static bool blocks_spreading(const struct owner_candidate *from, const struct owner_member *member)
 {
     return (member->counts || member->is_running) && from->version != NULL &&
-           from->version[0] != '\0' && version_is_older(from->version, "0.3.0");
+           version_lacks(from->version, CAPABILITY_ZONES);
 }
 
 /* ---- the view ---- */

@@ -11,6 +11,7 @@
 #include "node/base/timesrc.h"
 #include "node/control/cluster/change_marks.h"
 #include "node/control/cluster/clock_jump.h"
+#include "node/control/cluster/membership.h"
 #include "node/control/cluster/row_seal.h"
 #include "node/control/conflicts/conflicts_core.h"
 #include "node/control/history/snapshot.h"
@@ -385,17 +386,6 @@ static void sweep(struct conflicts *conflicts, uint64_t wall_ms)
     }
 }
 
-/* Live members with a smaller id. */
-static size_t rank_of_self(const struct gossip *core)
-{
-    size_t rank = 0;
-    for (size_t i = 1; i < gossip_member_count(core); i++) {
-        const struct gossip_member *member = gossip_member_at(core, i);
-        rank += member->state == MEMBER_ALIVE && member->id < gossip_origin(core).node ? 1 : 0;
-    }
-    return rank;
-}
-
 void conflicts_turn(struct conflicts *conflicts)
 {
     uint64_t now_ms = time_mono_ms();
@@ -405,7 +395,7 @@ void conflicts_turn(struct conflicts *conflicts)
         return;
     }
     conflicts->turned_ms = now_ms;
-    size_t rank = rank_of_self(core);
+    size_t rank = member_rank_of_self(core);
     repair_lists(conflicts, rank);
     record(conflicts, rank);
     uint64_t wall_ms = time_wall_ms();

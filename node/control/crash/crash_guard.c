@@ -7,6 +7,7 @@
 #include "node/control/crash/crash_guard.h"
 
 #include "node/base/byte_order.h"
+#include "node/base/capability.h"
 #include "node/base/log.h"
 #include "node/base/mem.h"
 #include "node/base/metrics_text.h"
@@ -22,7 +23,6 @@
 #include "node/proxy/api/proxy_udp.h"
 #include "node/tls/crypto.h"
 #include "node/tls/key_derive.h"
-#include "proto/compat/features.h"
 #include "proto/validate/port_route.h"
 
 #include <stdio.h>
@@ -342,7 +342,8 @@ static void update_context(const struct crash_guard *guard)
     context->peer_count = 0;
     for (size_t i = 0; i < MIN(gossip_member_count(guard->core), ARRAY_LEN(context->peers)); i++) {
         const struct gossip_member *member = gossip_member_at(guard->core, i);
-        if (member->state != MEMBER_LEFT && !version_is_older(member->version, "0.3.0")) {
+        if (member->state != MEMBER_LEFT &&
+            version_supports(member->version, CAPABILITY_CRASH_REPORTS)) {
             context->peers[context->peer_count++] = member->addr;
         }
     }

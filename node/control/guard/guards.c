@@ -10,7 +10,7 @@
 #include "node/base/log.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
-#include "node/control/cluster/node_names.h"
+#include "node/control/cluster/membership.h"
 #include "node/control/cluster/rpc_json.h"
 #include "node/control/guard/guard_scope.h"
 #include "node/control/routing/routing.h"
@@ -359,16 +359,6 @@ static void start_poll(struct guards *guards, json_t *ids)
     }
 }
 
-static uint64_t rank_of_self(const struct gossip *core)
-{
-    uint64_t rank = 0;
-    for (size_t i = 1; i < gossip_member_count(core); i++) {
-        const struct gossip_member *member = gossip_member_at(core, i);
-        rank += member->state == MEMBER_ALIVE && member->id < gossip_origin(core).node;
-    }
-    return MIN(rank, (uint64_t)TAKEOVER_RANKS);
-}
-
 void guards_tick(struct guards *guards, uint64_t unrouted, bool may_decide)
 {
     const struct meter *meter = guards->parts.meter;
@@ -377,7 +367,7 @@ void guards_tick(struct guards *guards, uint64_t unrouted, bool may_decide)
     if (guards->table == NULL) {
         return;
     }
-    uint64_t rank = rank_of_self(guards->core);
+    uint64_t rank = MIN(member_rank_of_self(guards->core), (size_t)TAKEOVER_RANKS);
     json_t *ids = json_array();
     for (struct guard *guard = guards->table; guard != NULL; guard = guard->hh.next) {
         if (!guard->is_running) {

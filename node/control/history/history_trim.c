@@ -6,6 +6,7 @@
 #include "gossip/net/gossip_net.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
+#include "node/control/cluster/membership.h"
 #include "node/control/purge/purge_row.h"
 
 #include <stdlib.h>
@@ -112,12 +113,11 @@ static bool is_sweeper(const struct gossip *core)
 {
     for (size_t i = 1; i < gossip_member_count(core); i++) {
         const struct gossip_member *member = gossip_member_at(core, i);
-        if (member->state == MEMBER_ALIVE &&
-            (member->id < gossip_origin(core).node || member->revision > gossip_revision(core))) {
+        if (member->state == MEMBER_ALIVE && member->revision > gossip_revision(core)) {
             return false;
         }
     }
-    return true;
+    return member_rank_of_self(core) == 0;
 }
 
 void history_tick(struct history *history)

@@ -6,6 +6,7 @@
 #include "node/base/log.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
+#include "node/control/cluster/membership.h"
 #include "node/control/keys/keyring_int.h"
 
 #include <inttypes.h>
@@ -126,18 +127,6 @@ static void put_removal(struct keyring *keyring, struct batch *batch)
     batch_drop(batch, newest->id);
 }
 
-/* How many living members should write before us. */
-static uint64_t rank_of(const struct gossip *core)
-{
-    uint64_t self = gossip_member_at(core, 0)->id;
-    uint64_t rank = 0;
-    for (size_t i = 1; i < gossip_member_count(core); i++) {
-        const struct gossip_member *member = gossip_member_at(core, i);
-        rank += member->state == MEMBER_ALIVE && member->id < self;
-    }
-    return MIN(rank, (uint64_t)RANKS_MAX);
-}
-
 static int batch_write(struct keyring *keyring, const struct batch *batch, uint64_t *ret_write,
                        struct err_info *err)
 {
@@ -162,7 +151,7 @@ void keyring_write(struct keyring *keyring, uint64_t now_ms)
         return;
     }
     if (keyring->due_ms == 0) {
-        keyring->due_ms = now_ms + rank_of(core) * STEP_IN_MS;
+        keyring->due_ms = now_ms + MIN(member_rank_of_self(core), (size_t)RANKS_MAX) * STEP_IN_MS;
     }
     if (now_ms < keyring->due_ms || !gossip_writable(core)) {
         return;

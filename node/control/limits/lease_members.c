@@ -5,9 +5,9 @@
 #include "node/control/limits/lease_members.h"
 
 #include "node/base/byte_order.h"
+#include "node/base/capability.h"
 #include "node/base/hash.h"
 #include "node/base/mem.h"
-#include "proto/compat/features.h"
 
 #include <string.h>
 
@@ -31,8 +31,8 @@ void lease_members_read(struct lease_members *list, const struct gossip *core)
     reserve(list, gossip_member_count(core));
     for (size_t i = 0; i < gossip_member_count(core); i++) {
         const struct gossip_member *member = gossip_member_at(core, i);
-        if (member->is_self || (member->state != MEMBER_DEAD && member->version[0] != '\0' &&
-                                !version_is_older(member->version, "0.3.0"))) {
+        if (member->is_self || (member->state != MEMBER_DEAD &&
+                                version_supports(member->version, CAPABILITY_LEASES))) {
             const struct lease_member entry = {
                 .id = member->id,
                 .incarnation = hash_mix64(member->generation) + member->incarnation,

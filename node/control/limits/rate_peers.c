@@ -4,9 +4,9 @@
 #include "node/control/limits/rate_peers.h"
 
 #include "gossip/net/rpc.h"
+#include "node/base/capability.h"
 #include "node/base/hash.h"
 #include "node/base/mem.h"
-#include "proto/compat/features.h"
 
 #include <stdlib.h>
 
@@ -160,8 +160,8 @@ static void read_members(struct rate_peers *peers, const struct rate_peers *old,
         }
         peer->is_alive = member->state == MEMBER_ALIVE;
         peer->is_ready = member->ready;
-        peer->is_current = peer->is_current || (member->version[0] != '\0' &&
-                                                !version_is_older(member->version, "0.3.0"));
+        peer->is_current =
+            peer->is_current || (version_supports(member->version, CAPABILITY_RATE_RELAYS));
     }
     peers->group_bits = group_bits_for(peers->count + 1);
 }

@@ -8,13 +8,13 @@
  * just started asks it before refreshing.
  */
 #include "node/base/byte_order.h"
+#include "node/base/capability.h"
 #include "node/base/hash.h"
 #include "node/base/hashtable.h"
 #include "node/base/mem.h"
 #include "node/base/rng.h"
 #include "node/base/timesrc.h"
 #include "node/control/oidc/oidc_int.h"
-#include "proto/compat/features.h"
 
 #include <string.h>
 #include <utlist.h>
@@ -177,9 +177,8 @@ static const struct gossip_member *best_member(const struct oidc_refreshes *refr
     const struct gossip_member *best = NULL;
     for (size_t i = 0; i < gossip_member_count(core); i++) {
         const struct gossip_member *member = gossip_member_at(core, i);
-        bool is_capable = member->is_self ? may_be_self
-                                          : member->version[0] != '\0' &&
-                                                !version_is_older(member->version, "0.3.0");
+        bool is_capable =
+            member->is_self ? may_be_self : version_supports(member->version, CAPABILITY_OIDC);
         if (is_capable && member->state <= MEMBER_SUSPECT && rank_of(hash, member) < below &&
             (best == NULL || rank_of(hash, member) > rank_of(hash, best))) {
             best = member;

@@ -4,7 +4,7 @@
 #include "tests/support/unit.h"
 
 #include "gossip/core/gossip.h"
-#include "node/control/cluster/node_names.h"
+#include "node/control/cluster/membership.h"
 
 #include <string.h>
 

@@ -1,0 +1,31 @@
+/*
+ * What a node can take part in, by its version. The fields of objects have their first version in
+ * proto/objects.proto. Pure.
+ */
+#ifndef SKEIN_NODE_BASE_CAPABILITY_H
+#define SKEIN_NODE_BASE_CAPABILITY_H
+
+#include <stdbool.h>
+
+enum capability {
+    CAPABILITY_RPC,
+    CAPABILITY_ACME,
+    CAPABILITY_LARGE_SETS,
+    CAPABILITY_ACME_DNS,
+    CAPABILITY_ALIASES,
+    CAPABILITY_CACHE,
+    CAPABILITY_CRASH_REPORTS,
+    CAPABILITY_GUARDS,
+    CAPABILITY_IMPLICIT_OBJECTS,
+    CAPABILITY_LEASES,
+    CAPABILITY_OIDC,
+    CAPABILITY_RATE_RELAYS,
+    CAPABILITY_UNADMITTED_FILTER,
+    CAPABILITY_ZONES,
+};
+
+/* The version of a member is empty until gossip reports it. Both functions then return false. */
+bool version_supports(const char *version, enum capability capability);
+bool version_lacks(const char *version, enum capability capability);
+
+#endif
