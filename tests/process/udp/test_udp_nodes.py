@@ -224,6 +224,28 @@ def test_upgrades_of_an_owner_and_a_non_owner_lose_no_query(make_cluster, stack,
     assert forwarded(front, "sent") > 0 and front.api.metric("skein_udp_flows_total") == 0
 
 
+def test_a_replayed_envelope_does_not_reach_the_endpoint(make_cluster, stack):
+    stack.enter_context(private_network())
+    owner, front = start_sharded(make_cluster(2))
+    server = stack.enter_context(contextlib.closing(Server()))
+    port = add_route(front, "echo", server.address)
+    assert serves_all_sockets(front, port) and forwarded(front, "on_demand") == 0
+    relay_port = int(re.search(r"protocol=cluster-udp address=[\d.]+:(\d+)", owner.log())[1])
+    capture = stack.enter_context(socket.socket(socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_UDP))
+    capture.settimeout(10 * SLOW)
+    order = b"pay" * 100
+    client = stack.enter_context(Client(front.tcp_host, port))
+    assert client.ask(order) == order
+    envelope = next(packet[28:] for packet in iter(lambda: capture.recv(2000), b"")
+                    if int.from_bytes(packet[22:24], "big") == relay_port and len(packet) > len(order))
+    for _ in range(20):  # the source port selects the worker
+        with Client("127.0.0.1", relay_port) as stranger:
+            stranger.send(envelope)
+    until(lambda: owner.api.metrics()['skein_hop_datagrams_dropped_total{reason="replayed"}'] == 20, "all are dropped")
+    assert client.ask(b"next") == b"next"
+    assert [data for data, _ in server.received].count(order) == 1
+
+
 def test_a_blocked_port_between_nodes_is_reported_and_costs_no_query(make_cluster, stack):
     stack.enter_context(private_network())
     owner, front = start_sharded(make_cluster(2))
