@@ -3,10 +3,8 @@
  * CLI's names, the numbers on disk and on the wire.
  *
  * Numbers of kinds to come, so that nobody takes them: 15 to 31 are
- * kept for further kinds; 32 to 255 for replicated rows that are not objects (32 ticket keys, 33
- * keys of the cluster, 34 conflicts, 35 history, 36 endpoint lists, 37 guards, 40 ACME, 41 cache
- * purges, 48 the shared admin certificate). A number is never given to another meaning, also when
- * its kind is gone.
+ * kept for further kinds; 32 to 255 for replicated rows that are not objects (row_kinds.h). A
+ * number is never given to another meaning, also when its kind is gone.
  */
 #include "proto/codec/json.h"
 #include "proto/object.h"

@@ -18,7 +18,7 @@
 
 static char *original_path(const struct node *node)
 {
-    return mem_printf("%s/clone-of", node->settings->data_dir);
+    return mem_printf("%s/clone-of", node->control.settings->data_dir);
 }
 
 static void record_original(const struct node *node, const char *addr)
@@ -34,11 +34,11 @@ static void record_original(const struct node *node, const char *addr)
 void cloned_rejoin(struct node *node)
 {
     struct join_list *list = &node->join_list;
-    struct gossip *core = gossip_net_core(node->net);
+    struct gossip *core = node->control.core;
     char text[ADDR_TEXT_MAX] = "";
     char *path = original_path(node);
-    if (gossip_member_count(core) > 1 || node->settings->cluster_join.count > 0 ||
-        node->settings->isolated) {
+    if (gossip_member_count(core) > 1 || node->control.settings->cluster_join.count > 0 ||
+        node->control.settings->isolated) {
         (void)unlink(path); /* usually absent */
     } else if (list->former_count == 0 && file_read_start(path, 0, text, sizeof(text) - 1) > 0 &&
                addr_parse(text, &list->former[0], NULL) == RC_OK) {
@@ -55,11 +55,11 @@ static const char *prepare_restart(const struct node *node, const struct clone_o
         return "clone: another running node has this node's identity; make the data folder "
                "writable and restart this node";
     }
-    if (addr_compare(&original->addr, &node->resolved->cluster_advertise) == 0) {
+    if (addr_compare(&original->addr, &node->control.resolved->cluster_advertise) == 0) {
         return "clone: another running node has this node's identity and address; give this node "
                "its own cluster.advertise and node.name, and restart it";
     }
-    if (strcmp(original->name, node->settings->node_name) == 0) {
+    if (strcmp(original->name, node->control.settings->node_name) == 0) {
         return "clone: another running node has this node's identity and name; give this node its "
                "own node.name and restart it";
     }
@@ -68,12 +68,12 @@ static const char *prepare_restart(const struct node *node, const struct clone_o
 
 bool cloned_turn(struct node *node)
 {
-    const struct clones *clones = gossip_net_clones(node->net);
+    const struct clones *clones = gossip_net_clones(node->control.net);
     if (!clones->has_yielded || node->cloned.problem != NULL) {
         return false;
     }
     char addr[ADDR_TEXT_MAX];
-    gossip_net_pause(node->net);
+    gossip_net_pause(node->control.net);
     log_warn("this node is a clone; its next start keeps the data and takes a new identity",
              "original=%s", addr_format(&clones->original.addr, addr));
     if (takeover_is_active(node)) {
@@ -84,19 +84,20 @@ bool cloned_turn(struct node *node)
     upgrade_cancel(node);
     record_original(node, addr);
     const char *obstacle = prepare_restart(node, &clones->original);
-    node->cloned.restarts = obstacle == NULL && node->phase != NODE_DRAINING;
+    node->cloned.restarts = obstacle == NULL && node->control.phase != NODE_DRAINING;
     node->cloned.problem = obstacle != NULL ? obstacle
                                             : "clone: another running node has this node's "
                                               "identity; this node restarts with a new one";
     readiness_update(node);
     /* Without gossip, only a stop releases virtual addresses. */
-    return node->phase != NODE_DRAINING && (obstacle == NULL || vips_held(node->vips) > 0);
+    return node->control.phase != NODE_DRAINING &&
+           (obstacle == NULL || vips_held(node->control.vips) > 0);
 }
 
 void cloned_restart(const struct node *node)
 {
     const char *path = (const char *)getauxval(AT_EXECFN); /* NOLINT(performance-no-int-to-ptr) */
     log_output_flush();
-    (void)execv(path, node->settings->argv);
+    (void)execv(path, node->control.settings->argv);
     log_error("cannot restart", "program=%s reason=\"%s\"", path, strerror(errno));
 }

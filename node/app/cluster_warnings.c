@@ -129,9 +129,10 @@ static size_t put_unreachable(const struct node *node, struct buf *out)
     size_t cursor = 0;
     const char *name = NULL;
     struct addr addr;
-    while (node->proxy != NULL && proxy_next_unreachable(node->proxy, &cursor, &name, &addr)) {
+    while (node->control.proxy != NULL &&
+           proxy_next_unreachable(node->control.proxy, &cursor, &name, &addr)) {
         char text[ADDR_TEXT_MAX];
-        if (is_alive(gossip_net_core(node->net), name) && count++ < NAMED_MAX && out != NULL) {
+        if (is_alive(node->control.core, name) && count++ < NAMED_MAX && out != NULL) {
             (void)buf_printf(out, "%s%s (%s)", count > 1 ? ", " : "", name,
                              addr_format(&addr, text));
         }
@@ -156,9 +157,9 @@ static void add_relay_warning(const struct node *node, json_t *warnings)
 
 json_t *cluster_warnings(const struct node *node)
 {
-    const struct gossip *core = gossip_net_core(node->net);
+    const struct gossip *core = node->control.core;
     json_t *warnings = json_array();
-    if (node->settings->isolated) {
+    if (node->control.settings->isolated) {
         (void)json_array_append_new(
             warnings,
             json_string(
@@ -181,10 +182,11 @@ json_t *cluster_warnings_op(void *ctx, bool refresh)
 {
     struct node *node = ctx;
     if (refresh) {
-        gossip_poll_members(gossip_net_core(node->net), gossip_net_now());
+        gossip_poll_members(node->control.core, gossip_net_now());
     }
     json_t *warnings = cluster_warnings(node);
-    char *majority = vips_majority_warning(node->vips); /* has its own log line and metric */
+    char *majority =
+        vips_majority_warning(node->control.vips); /* has its own log line and metric */
     if (majority != NULL) {
         (void)json_array_append_new(warnings, problem_string(majority));
         mem_free(majority);
@@ -230,7 +232,7 @@ static uint64_t count_members(const struct gossip *core, enum member_finding fin
 void cluster_warnings_metrics(const struct node *node, struct buf *out)
 {
     static const char lost[] = "skein_gossip_transport_lost_members";
-    const struct gossip *core = gossip_net_core(node->net);
+    const struct gossip *core = node->control.core;
     json_t *silent = json_array();
     join_list_problems(node, false, silent);
     text_gauge(out, "skein_join_addresses_unanswered",

@@ -30,13 +30,13 @@ enum { PEERS_FILE_BYTES_MAX = GOSSIP_NAME_MAX + SETTINGS_LIST_MAX * ADDR_TEXT_MA
 
 static bool uses_peers_file(const struct node *node)
 {
-    return node->settings->cluster_join.count == 0 && !node->settings->dev &&
-           !node->settings->isolated;
+    return node->control.settings->cluster_join.count == 0 && !node->control.settings->dev &&
+           !node->control.settings->isolated;
 }
 
 static char *peers_path(const struct node *node)
 {
-    return mem_printf("%s" PATHS_PEERS_SUFFIX, node->settings->cluster_key_file);
+    return mem_printf("%s" PATHS_PEERS_SUFFIX, node->control.settings->cluster_key_file);
 }
 
 void join_list_parse_peers(struct join_list *list, const char *node_name, char *text)
@@ -64,7 +64,7 @@ static void read_peers(struct node *node)
     /* A file without peers proves nothing if an earlier run could not have written them. */
     node->join_list.must_listen =
         (!is_missing && !is_read) || access(is_missing ? dirname(path) : path, W_OK) != 0;
-    join_list_parse_peers(&node->join_list, node->settings->node_name, text);
+    join_list_parse_peers(&node->join_list, node->control.settings->node_name, text);
     mem_free(path);
 }
 
@@ -90,14 +90,14 @@ static void write_peers(const struct node *node, const struct buf *text)
 
 void join_list_record(struct node *node)
 {
-    const struct gossip *core = gossip_net_core(node->net);
+    const struct gossip *core = node->control.core;
     size_t count = gossip_member_count(core);
     if (!uses_peers_file(node) || (count == 1 && node->join_list.recorded_hash == 0)) {
         return;
     }
     struct buf text;
     buf_init(&text, PEERS_FILE_BYTES_MAX);
-    (void)buf_printf(&text, "%s\n", node->settings->node_name);
+    (void)buf_printf(&text, "%s\n", node->control.settings->node_name);
     size_t listed = 0;
     for (size_t i = 1; i < count && listed < SETTINGS_LIST_MAX; i++) {
         const struct gossip_member *member = gossip_member_at(core, i);
@@ -118,14 +118,14 @@ void join_list_record(struct node *node)
 static void on_peers_moved(void *arg, const struct addr *addrs, size_t count)
 {
     struct node *node = arg;
-    gossip_set_join(gossip_net_core(node->net), addrs, count, gossip_net_now());
+    gossip_set_join(node->control.core, addrs, count, gossip_net_now());
 }
 
 void join_list_start(struct node *node, bool is_new)
 {
     struct join_list *list = &node->join_list;
-    node->peers = peers_new(&node->loop, &node->settings->cluster_join, &resolver_system, NULL,
-                            on_peers_moved, node);
+    node->peers = peers_new(&node->control.loop, &node->control.settings->cluster_join,
+                            &resolver_system, NULL, on_peers_moved, node);
     list->has_names = node->peers != NULL;
     if (!is_new || !uses_peers_file(node)) {
         return;
@@ -162,8 +162,8 @@ static bool is_local_ip(const struct addr *addr)
 /* One list for all nodes contains each node's own address, in any of its forms. */
 static bool is_own(const struct node *node, const struct addr *addr)
 {
-    const struct addr *bound = &node->resolved->cluster_bind;
-    return addr_compare(addr, &node->resolved->cluster_advertise) == 0 ||
+    const struct addr *bound = &node->control.resolved->cluster_bind;
+    return addr_compare(addr, &node->control.resolved->cluster_advertise) == 0 ||
            addr_compare(addr, bound) == 0 ||
            (addr_is_any(bound) && addr_port(addr) == addr_port(bound) && is_local_ip(addr));
 }
@@ -184,7 +184,7 @@ static void add_problem(const struct join_scan *scan, char *text)
 static void scan_address(const struct join_scan *scan, const char *what, const char *name,
                          const struct addr *addr)
 {
-    const struct gossip_member *member = gossip_join_member(gossip_net_core(scan->node->net), addr);
+    const struct gossip_member *member = gossip_join_member(scan->node->control.core, addr);
     if ((member != NULL && (member->state <= MEMBER_SUSPECT || !scan->with_members)) ||
         is_own(scan->node, addr) || addr_non_unicast(addr) != NULL) { /* preflight warns */
         return;
@@ -199,7 +199,7 @@ static void scan_address(const struct join_scan *scan, const char *what, const c
 static void scan_name(const struct join_scan *scan, const char *name, uint16_t port,
                       const struct resolver_view *view)
 {
-    sa_family_t family = scan->node->resolved->cluster_advertise.sa.sa_family;
+    sa_family_t family = scan->node->control.resolved->cluster_advertise.sa.sa_family;
     bool has_family = false;
     for (size_t i = 0; i < view->count; i++) {
         has_family = has_family || view->addrs[i].sa.sa_family == family;
@@ -222,9 +222,9 @@ static void scan_name(const struct join_scan *scan, const char *name, uint16_t p
 void join_list_problems(const struct node *node, bool with_members, json_t *problems)
 {
     const struct join_scan scan = {node, with_members, problems};
-    const struct text_list *texts = &node->settings->cluster_join;
-    for (size_t i = 0; i < node->resolved->cluster_join_count; i++) {
-        scan_address(&scan, "join address", NULL, &node->resolved->cluster_join[i]);
+    const struct text_list *texts = &node->control.settings->cluster_join;
+    for (size_t i = 0; i < node->control.resolved->cluster_join_count; i++) {
+        scan_address(&scan, "join address", NULL, &node->control.resolved->cluster_join[i]);
     }
     for (size_t i = 0; i < texts->count && node->peers != NULL; i++) {
         struct resolver_view view;

@@ -3,12 +3,12 @@
  */
 #include "node/app/dev.h"
 #include "node/app/heap.h"
-#include "node/app/isolation.h"
 #include "node/app/node.h"
 #include "node/app/preflight.h"
 #include "node/base/log.h"
 #include "node/base/log_output.h"
 #include "node/base/mem.h"
+#include "node/control/config/isolation.h"
 #include "node/control/config/settings.h"
 #include "node/vip/command.h"
 #include "node/vip/guard.h"

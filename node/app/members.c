@@ -72,7 +72,7 @@ static void fill_condition(const struct gossip *core, uint64_t id, struct admin_
 static void fill_member(const struct node *node, const struct gossip_member *from, uint64_t highest,
                         struct admin_member *ret_member)
 {
-    const struct gossip *core = gossip_net_core(node->net);
+    const struct gossip *core = node->control.core;
     *ret_member = (struct admin_member){
         .state = status_member_state(from->state),
         .is_self = from->is_self,
@@ -86,7 +86,9 @@ static void fill_member(const struct node *node, const struct gossip_member *fro
         .local_health = -1,
     };
     const struct owner_member *owner =
-        node->ownership != NULL ? owner_view_find(ownership_view(node->ownership), from->id) : NULL;
+        node->control.ownership != NULL
+            ? owner_view_find(ownership_view(node->control.ownership), from->id)
+            : NULL;
     if (owner != NULL && owner->zone != NULL) {
         (void)snprintf(ret_member->zone, sizeof(ret_member->zone), "%s", owner->zone);
     }
@@ -94,7 +96,7 @@ static void fill_member(const struct node *node, const struct gossip_member *fro
     (void)snprintf(ret_member->name, sizeof(ret_member->name), "%s", from->name);
     (void)snprintf(ret_member->version, sizeof(ret_member->version), "%s", from->version);
     addr_format(&from->addr, ret_member->address);
-    gossip_net_traffic(node->net, from->id, &ret_member->bytes_in, &ret_member->bytes_out);
+    gossip_net_traffic(node->control.net, from->id, &ret_member->bytes_in, &ret_member->bytes_out);
     fill_condition(core, from->id, ret_member);
     if (from->is_self) {
         fill_self(core, ret_member);
@@ -106,7 +108,7 @@ static void fill_member(const struct node *node, const struct gossip_member *fro
 
 size_t members_list(const struct node *node, struct admin_member *ret_members, size_t cap)
 {
-    const struct gossip *core = gossip_net_core(node->net);
+    const struct gossip *core = node->control.core;
     uint64_t highest = revision_max(core);
     size_t count = gossip_member_count(core);
     for (size_t i = 0; i < MIN(count, cap); i++) {
@@ -143,13 +145,14 @@ static uint64_t hash_states(const struct admin_member *member)
 
 static void tell(struct node *node, const struct member_seen *seen, bool forgotten)
 {
-    admin_notify_member(node->admin, seen->id, seen->name, forgotten, ++node->change_count);
+    admin_notify_member(node->control.admin, seen->id, seen->name, forgotten,
+                        ++node->control.change_count);
 }
 
 /* Both lists begin with this node; the others are in order of their ids. */
 void members_turn(struct node *node)
 {
-    const struct gossip *core = gossip_net_core(node->net);
+    const struct gossip *core = node->control.core;
     size_t count = gossip_member_count(core);
     struct member_seen *before = node->members_seen;
     struct member_seen *seen = mem_array(count, sizeof(*seen));

@@ -3,12 +3,9 @@
  */
 #include "node/app/members.h"
 #include "node/app/node.h"
-#include "node/app/purge_ops.h"
 #include "node/base/file_read.h"
 #include "node/base/log_output.h"
 #include "node/base/metrics_text.h"
-#include "node/control/compile/cert_checks.h"
-#include "node/control/limits/lease_sync.h"
 #include "node/control/status/status.h"
 
 #include <dirent.h>
@@ -23,25 +20,25 @@ static void metrics_objects(const struct node *node, struct buf *out)
     text_family(out, "skein_objects", "gauge", "Objects by kind.");
     for (const struct kind *kind = kinds; kind->name != NULL; kind++) {
         text_sample(out, "skein_objects", TEXT_LABELS("kind", kind->name),
-                    objects_count(node->objects, kind));
+                    objects_count(node->control.objects, kind));
     }
     text_counter(out, "skein_objects_damaged_total", "Replicated objects that could not be read.",
-                 objects_damaged(node->objects));
+                 objects_damaged(node->control.objects));
     text_counter(out, "skein_objects_unknown_kind_total",
                  "Replicated rows of a kind that this version does not know.",
-                 objects_unknown_kinds(node->objects));
+                 objects_unknown_kinds(node->control.objects));
 }
 
 static void metrics_store(const struct node *node, struct buf *out)
 {
-    if (node->writer == NULL) {
+    if (node->control.writer == NULL) {
         return;
     }
     struct store_stats stats;
     struct store_health disk;
-    store_writer_stats(node->writer, &stats);
+    store_writer_stats(node->control.writer, &stats);
     text_gauge(out, "skein_store_writable", "1 if the disk is writable.",
-               replica_is_writable(node, &disk));
+               control_disk_is_writable(&node->control, &disk));
     text_counter(out, "skein_store_commits_total", "Durable transactions.", stats.commits);
     text_counter(out, "skein_store_batches_total", "Batches handled, failed ones included.",
                  stats.jobs);
@@ -61,7 +58,7 @@ static void metrics_store(const struct node *node, struct buf *out)
 static void metrics_cluster(const struct node *node, struct buf *out)
 {
     enum { STATES = MEMBER_LEFT + 1 };
-    const struct gossip *core = gossip_net_core(node->net);
+    const struct gossip *core = node->control.core;
     uint64_t counts[STATES] = {0};
     for (size_t i = 0; i < gossip_member_count(core); i++) {
         size_t state = gossip_member_at(core, i)->state;
@@ -156,7 +153,6 @@ void node_metrics(struct node *node, struct buf *out)
     text_counter(out, "skein_upgrade_failures_total",
                  "In-place upgrades that failed and left this process serving.",
                  node->upgrade.failures);
-    crash_guard_metrics(node->crashes, out);
     metrics_process(out);
     turns_format(
         &node->turns, "skein_control_turn_seconds",
@@ -166,29 +162,20 @@ void node_metrics(struct node *node, struct buf *out)
     metrics_store(node, out);
     metrics_cluster(node, out);
     members_metrics(node, out);
-    gossip_net_metrics(node->net, out);
-    rate_sync_metrics(&node->rate_sync, out);
-    lease_sync_metrics(node->leases, out);
-    tickets_metrics(node->tickets, out);
-    oidc_metrics(node->oidc, out);
-    conflicts_metrics(node->conflicts, out);
-    purges_metrics(node->purges, out);
-    vips_metrics(node->vips, out);
-    if (node->routing != NULL) {
-        routing_metrics(node->routing, out);
-        routing_unsupported_metrics(node->routing, out);
+    gossip_net_metrics(node->control.net, out);
+    if (node->control.routing != NULL) {
+        routing_metrics(node->control.routing, out);
+        routing_unsupported_metrics(node->control.routing, out);
         text_gauge(out, "skein_endpoints_unreachable",
                    "1 while this node is drained because it cannot reach endpoints that peers can.",
                    node->drain.is_cut_off);
-        ownership_metrics(node->ownership, out);
-        routing_certs_metrics(node->routing, out);
-        acme_metrics(node->acme, out);
-        cert_checks_metrics(node->checks, out);
+        MODULES_CALL(&node->control, metrics, self, out);
+        routing_certs_metrics(node->control.routing, out);
     }
-    if (node->proxy != NULL) {
-        proxy_metrics(node->proxy, out);
+    if (node->control.proxy != NULL) {
+        proxy_metrics(node->control.proxy, out);
     }
-    if (node->admin != NULL) {
-        admin_metrics(node->admin, out);
+    if (node->control.admin != NULL) {
+        admin_metrics(node->control.admin, out);
     }
 }

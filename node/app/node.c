@@ -11,28 +11,22 @@
  */
 #include "node/app/node.h"
 
-#include "gossip/core/clock.h"
 #include "node/app/cluster_warnings.h"
-#include "node/app/guard_ops.h"
 #include "node/app/heap.h"
 #include "node/app/key_purge.h"
 #include "node/app/members.h"
 #include "node/app/preflight.h"
-#include "node/app/purge_ops.h"
 #include "node/app/reload.h"
 #include "node/base/check.h"
 #include "node/base/log.h"
 #include "node/base/log_output.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
-#include "node/control/compile/cert_checks.h"
 #include "node/control/compile/compile.h"
 #include "node/control/config/peers.h"
 #include "node/control/crash/crash_handler.h"
 #include "node/control/failover/drain.h"
-#include "node/control/keys/default_cert.h"
-#include "node/control/limits/lease_sync.h"
-#include "node/control/ownership/member_clocks.h"
+#include "node/control/purge/purge_ops.h"
 #include "node/control/routing/routing_egress.h"
 #include "node/control/routing/routing_share.h"
 #include "node/control/status/status.h"
@@ -61,90 +55,96 @@ enum {
 /* For who wants one of them for a TcpRoute, or leads one back here. */
 static void own_ports(struct node *node)
 {
-    for (size_t i = 0; i < node->settings->listen_tcp.count; i++) {
-        egress_listen(node->routing, LISTEN_TCP_ROUTES, &node->resolved->tcp[i]);
+    for (size_t i = 0; i < node->control.settings->listen_tcp.count; i++) {
+        egress_listen(node->control.routing, LISTEN_TCP_ROUTES, &node->control.resolved->tcp[i]);
     }
-    size_t plain = node->settings->listen_http.count;
-    for (size_t i = 0; i < plain + node->settings->listen_https.count; i++) {
+    size_t plain = node->control.settings->listen_http.count;
+    for (size_t i = 0; i < plain + node->control.settings->listen_https.count; i++) {
         struct addr addr;
-        proxy_listen_addr(node->proxy, i, &addr);
-        routing_tcp_own_port(node->routing, addr_port(&addr),
+        proxy_listen_addr(node->control.proxy, i, &addr);
+        routing_tcp_own_port(node->control.routing, addr_port(&addr),
                              i < plain ? "listen.http" : "listen.https");
-        egress_listen(node->routing, i < plain ? LISTEN_HTTP : LISTEN_HTTPS, &addr);
+        egress_listen(node->control.routing, i < plain ? LISTEN_HTTP : LISTEN_HTTPS, &addr);
     }
-    routing_tcp_own_port(node->routing, addr_port(&node->resolved->cluster_bind), "cluster.bind");
+    routing_tcp_own_port(node->control.routing, addr_port(&node->control.resolved->cluster_bind),
+                         "cluster.bind");
     struct addr hop;
-    proxy_hop_addr(node->proxy, &hop);
-    routing_tcp_own_port(node->routing, addr_port(&hop), "listen.cluster");
-    struct addr hop_udp = node->resolved->hop;
-    uint16_t udp_port = node->resolved->hop_udp_port;
+    proxy_hop_addr(node->control.proxy, &hop);
+    routing_tcp_own_port(node->control.routing, addr_port(&hop), "listen.cluster");
+    struct addr hop_udp = node->control.resolved->hop;
+    uint16_t udp_port = node->control.resolved->hop_udp_port;
     addr_set_port(&hop_udp, udp_port != 0 ? udp_port : addr_port(&hop));
-    egress_own_udp(node->routing, &node->resolved->cluster_bind, "cluster.bind");
-    egress_own_udp(node->routing, &node->resolved->cluster_beat, "cluster.beatBind");
-    egress_own_udp(node->routing, &hop_udp, "listen.clusterUdpPort");
-    if (node->resolved->admin_listen.sa.sa_family != AF_UNSPEC) {
-        routing_tcp_own_port(node->routing, addr_port(&node->resolved->admin_listen),
-                             "admin.listen");
+    egress_own_udp(node->control.routing, &node->control.resolved->cluster_bind, "cluster.bind");
+    egress_own_udp(node->control.routing, &node->control.resolved->cluster_beat,
+                   "cluster.beatBind");
+    egress_own_udp(node->control.routing, &hop_udp, "listen.clusterUdpPort");
+    if (node->control.resolved->admin_listen.sa.sa_family != AF_UNSPEC) {
+        routing_tcp_own_port(node->control.routing,
+                             addr_port(&node->control.resolved->admin_listen), "admin.listen");
     }
-    struct addr bound = node->resolved->hop;
+    struct addr bound = node->control.resolved->hop;
     addr_set_port(&bound, addr_port(&hop));
-    egress_listen(node->routing, LISTEN_CLUSTER, &bound);
-    egress_listen(node->routing, LISTEN_CLUSTER, &node->resolved->cluster_bind);
-    admin_listen_addr(node->admin, &bound);
-    egress_listen(node->routing, LISTEN_ADMIN, &bound);
-    admin_monitoring_addr(node->admin, &bound);
+    egress_listen(node->control.routing, LISTEN_CLUSTER, &bound);
+    egress_listen(node->control.routing, LISTEN_CLUSTER, &node->control.resolved->cluster_bind);
+    admin_listen_addr(node->control.admin, &bound);
+    egress_listen(node->control.routing, LISTEN_ADMIN, &bound);
+    admin_monitoring_addr(node->control.admin, &bound);
     if (bound.sa.sa_family != AF_UNSPEC) {
-        routing_tcp_own_port(node->routing, addr_port(&bound), "monitoring.listen");
-        egress_listen(node->routing, LISTEN_ADMIN, &bound); /* its metrics cover all namespaces */
+        routing_tcp_own_port(node->control.routing, addr_port(&bound), "monitoring.listen");
+        egress_listen(node->control.routing, LISTEN_ADMIN,
+                      &bound); /* its metrics cover all namespaces */
     }
-    egress_turn(node->routing, gossip_net_core(node->net), facts_version(node->facts),
+    egress_turn(node->control.routing, node->control.core, facts_version(node->control.facts),
                 gossip_net_now());
 }
 
 /* Peers keep using the port that the system chose for the previous process. */
 static struct addr hop_listen_addr(const struct node *node)
 {
-    struct addr previous = node->resolved->hop;
+    struct addr previous = node->control.resolved->hop;
     addr_set_port(&previous, node->takeover.hop_port);
-    bool keep = addr_port(&node->resolved->hop) == 0 && inherited_has(node->inherited, &previous);
-    return keep ? previous : node->resolved->hop;
+    bool keep =
+        addr_port(&node->control.resolved->hop) == 0 && inherited_has(node->inherited, &previous);
+    return keep ? previous : node->control.resolved->hop;
 }
 
 static int start_admin(struct node *node, struct err_info *err)
 {
-    const struct addr *listen = &node->resolved->admin_listen;
-    const struct addr *monitoring = &node->resolved->monitoring_listen;
+    const struct addr *listen = &node->control.resolved->admin_listen;
+    const struct addr *monitoring = &node->control.resolved->monitoring_listen;
     struct admin_tls tls = {0};
-    (void)admin_cert_refresh(&node->admin_cert);
-    int rc = node->resolved->admin_tls ? admin_tls_load(node->settings, &node->admin_tls, &tls, err)
-                                       : RC_OK;
+    (void)admin_cert_refresh(node->control.admin_cert);
+    int rc = node->control.resolved->admin_tls
+                 ? admin_tls_load(node->control.settings, &node->admin_tls, &tls, err)
+                 : RC_OK;
     if (rc != RC_OK) {
         node->exit_code = NODE_EXIT_KEY;
         return rc;
     }
-    char *audit = mem_printf("%s/audit.log", node->settings->data_dir);
+    char *audit = mem_printf("%s/audit.log", node->control.settings->data_dir);
     struct admin_config config = {
-        .unix_path = node->settings->admin_unix,
+        .unix_path = node->control.settings->admin_unix,
         .listen = listen->sa.sa_family != AF_UNSPEC ? listen : NULL,
         .monitoring = monitoring->sa.sa_family != AF_UNSPEC ? monitoring : NULL,
-        .tls = node->resolved->admin_tls ? &tls : NULL,
+        .tls = node->control.resolved->admin_tls ? &tls : NULL,
         .audit_path = audit,
         .inherited = node->inherited,
     };
-    rc = admin_start(&node->loop, &config, &node_admin_ops, node, &node->admin, err);
+    rc =
+        admin_start(&node->control.loop, &config, &node_admin_ops, node, &node->control.admin, err);
     admin_tls_deinit(&tls);
     mem_free(audit);
     if (rc != RC_OK) {
-        node->admin = NULL;
+        node->control.admin = NULL;
         return rc;
     }
     char text[ADDR_TEXT_MAX];
     struct addr bound;
-    admin_listen_addr(node->admin, &bound);
-    log_info("admin API", "unix=%s address=%s tls=%s", node->settings->admin_unix,
-             addr_format(&bound, text), node->resolved->admin_tls ? "yes" : "no");
+    admin_listen_addr(node->control.admin, &bound);
+    log_info("admin API", "unix=%s address=%s tls=%s", node->control.settings->admin_unix,
+             addr_format(&bound, text), node->control.resolved->admin_tls ? "yes" : "no");
     if (config.monitoring != NULL) {
-        admin_monitoring_addr(node->admin, &bound);
+        admin_monitoring_addr(node->control.admin, &bound);
         log_info("monitoring port", "address=%s", addr_format(&bound, text));
     }
     return RC_OK;
@@ -154,53 +154,45 @@ static int open_data_plane(struct node *node, struct err_info *err)
 {
     const struct proxy_hop hop = {
         .listen = hop_listen_addr(node),
-        .advertise = node->resolved->hop_advertise,
+        .advertise = node->control.resolved->hop_advertise,
         .keys = node->hop_keys.keys[0],
         .key_count = node->hop_keys.count,
         .wished = forward_wished_mt,
-        .ctx = ownership_forward(node->ownership),
+        .ctx = ownership_forward(node->control.ownership),
     };
     struct proxy_config config = {
-        .http = node->resolved->http,
-        .http_count = node->settings->listen_http.count,
-        .https = node->resolved->https,
-        .https_count = node->settings->listen_https.count,
-        .tls_key_log = *node->settings->tls_key_log != '\0' ? node->settings->tls_key_log : NULL,
-        .tcp = node->resolved->tcp,
-        .tcp_count = node->settings->listen_tcp.count,
+        .http = node->control.resolved->http,
+        .http_count = node->control.settings->listen_http.count,
+        .https = node->control.resolved->https,
+        .https_count = node->control.settings->listen_https.count,
+        .tls_key_log = *node->control.settings->tls_key_log != '\0'
+                           ? node->control.settings->tls_key_log
+                           : NULL,
+        .tcp = node->control.resolved->tcp,
+        .tcp_count = node->control.settings->listen_tcp.count,
         .hop = &hop,
         .inherited = node->inherited,
         .keeper = sockets_keeper(node),
-        .proxy_trusted = {.items = (const char *const *)node->settings->proxy_trusted.items,
-                          .count = node->settings->proxy_trusted.count},
-        .workers = node->settings->workers,
-        .connections_max = node->settings->connections_max,
-        .node_name = node->settings->node_name,
-        .access_log = node->settings->log_access,
-        .access_combined = node->resolved->access_combined,
+        .proxy_trusted = {.items = (const char *const *)node->control.settings->proxy_trusted.items,
+                          .count = node->control.settings->proxy_trusted.count},
+        .workers = node->control.settings->workers,
+        .connections_max = node->control.settings->connections_max,
+        .node_name = node->control.settings->node_name,
+        .access_log = node->control.settings->log_access,
+        .access_combined = node->control.resolved->access_combined,
         .defaults = compile_defaults(NULL),
     };
-    int rc = proxy_start(&config, &node->proxy, err);
+    int rc = proxy_start(&config, &node->control.proxy, err);
     if (rc != RC_OK) {
-        node->proxy = NULL;
+        node->control.proxy = NULL;
         return rc;
     }
-    proxy_set_hop_udp_port(node->proxy, node->resolved->hop_udp_port);
+    proxy_set_hop_udp_port(node->control.proxy, node->control.resolved->hop_udp_port);
     own_ports(node);
-    rate_sync_start(&node->rate_sync, &node->loop, node->net, node->proxy);
-    lease_sync_attach(node->leases, node->proxy);
-    struct addr data_addr;
-    proxy_hop_addr(node->proxy, &data_addr);
-    member_clocks_publish(gossip_net_core(node->net), node->facts, node->proxy);
-    ownership_attach(node->ownership, node->proxy, &data_addr);
-    routing_attach(node->routing, node->proxy);
-    tickets_attach(node->tickets, node->proxy);
-    oidc_attach(node->oidc, node->proxy);
-    purges_attach(node);
-    node->drain.proxy = node->proxy;
-    routing_flush(node->routing); /* opens the ports of TcpRoutes */
+    MODULES_CALL(&node->control, attach, self, &node->control);
+    routing_flush(node->control.routing); /* opens the ports of TcpRoutes */
     takeover_report_readiness(node);
-    crash_guard_turn(node->crashes, true); /* the first request may be fatal */
+    crash_guard_turn(node->control.crash_guard, true); /* the first request may be fatal */
     return takeover_step(node, HANDOFF_SYNCED, err);
 }
 
@@ -209,14 +201,14 @@ static void serve(struct node *node, const char *why)
 {
     struct err_info err = {0};
     int rc = takeover_is_active(node) ? start_admin(node, &err) : RC_OK;
-    rc = rc != RC_OK || node->proxy != NULL ? rc : open_data_plane(node, &err);
-    if (rc == RC_OK && !takeover_is_active(node) && share_awaits_verdicts(node->routing)) {
+    rc = rc != RC_OK || node->control.proxy != NULL ? rc : open_data_plane(node, &err);
+    if (rc == RC_OK && !takeover_is_active(node) && share_awaits_verdicts(node->control.routing)) {
         node->serve_reason = why;
         (void)snprintf(node->startup.reason, sizeof(node->startup.reason),
                        "joining: waiting for the health of the endpoints");
         return;
     }
-    rc = rc != RC_OK ? rc : proxy_serve(node->proxy, &err);
+    rc = rc != RC_OK ? rc : proxy_serve(node->control.proxy, &err);
     if (rc != RC_OK) {
         takeover_report_failure(node, err.text);
         log_error("cannot serve", "reason=\"%s\"", err.text);
@@ -224,67 +216,62 @@ static void serve(struct node *node, const char *why)
         return;
     }
     takeover_commit(node);
-    node->phase = NODE_SERVING;
+    node->control.is_successor = false;
+    node->control.phase = NODE_SERVING;
     readiness_update(node);
     drain_turn(&node->drain, node->readiness.problem);
-    gossip_set_ready(gossip_net_core(node->net), !node->drain.drained, gossip_net_now());
-    size_t plain = node->settings->listen_http.count;
+    gossip_set_ready(node->control.core, !node->drain.drained, gossip_net_now());
+    size_t plain = node->control.settings->listen_http.count;
     uint16_t first_port = 0;
-    for (size_t i = 0; i < plain + node->settings->listen_https.count; i++) {
+    for (size_t i = 0; i < plain + node->control.settings->listen_https.count; i++) {
         struct addr addr;
         char text[ADDR_TEXT_MAX];
-        proxy_listen_addr(node->proxy, i, &addr);
+        proxy_listen_addr(node->control.proxy, i, &addr);
         first_port = i == 0 ? addr_port(&addr) : first_port;
         log_info("listening", "protocol=%s address=%s", i < plain ? "http" : "https",
                  addr_format(&addr, text));
     }
-    vips_attach(node->vips, first_port);
-    vips_turn(node->vips, true); /* after an upgrade, heartbeats must not wait for the manager */
+    vips_attach(node->control.vips, first_port);
+    vips_turn(node->control.vips,
+              true); /* after an upgrade, heartbeats must not wait for the manager */
     sockets_store(node);
     notify_say(&node->notify,
                node->drain.drained ? "READY=1\nSTATUS=drained" : "READY=1\nSTATUS=serving");
-    if (*node->settings->tls_key_log != '\0') {
+    if (*node->control.settings->tls_key_log != '\0') {
         log_warn("tls.keyLog: secrets of TLS sessions are written to a file", "file=%s",
-                 node->settings->tls_key_log);
+                 node->control.settings->tls_key_log);
     }
     log_info("ready", "why=\"%s\" revision=%llu", why,
-             (unsigned long long)gossip_revision(gossip_net_core(node->net)));
+             (unsigned long long)gossip_revision(node->control.core));
 }
 
 /* ---- loop callbacks ---- */
 
-static bool may_create_certificate(const struct node *node)
-{
-    bool has_tls =
-        node->settings->listen_https.count > 0 || routing_has_https_listener(node->routing);
-    return has_tls && gossip_writable(gossip_net_core(node->net));
-}
-
 static void update_admin_cert(struct node *node, bool may_write)
 {
-    if (!node->resolved->admin_tls_shared) {
+    if (!node->control.resolved->admin_tls_shared) {
         return;
     }
-    if (admin_cert_refresh(&node->admin_cert) && node->admin != NULL) {
-        admin_tls_reload(node->settings, &node->admin_tls, node->admin);
+    if (admin_cert_refresh(node->control.admin_cert) && node->control.admin != NULL) {
+        admin_tls_reload(node->control.settings, &node->admin_tls, node->control.admin);
     }
     if (may_write) {
-        admin_cert_ensure(&node->admin_cert);
+        admin_cert_ensure(node->control.admin_cert);
     }
 }
 
 /* Frees what was decoded in this turn of the loop. */
 static void unload(struct node *node)
 {
-    routing_release(node->routing, (struct routing_mark){0});
-    gossip_unload_rows(gossip_net_core(node->net));
+    routing_release(node->control.routing, (struct routing_mark){0});
+    gossip_unload_rows(node->control.core);
 }
 
 static void on_drain(uv_timer_t *timer);
 
 static void begin_draining(struct node *node)
 {
-    node->phase = NODE_DRAINING;
+    node->control.phase = NODE_DRAINING;
     notify_say(&node->notify, "STOPPING=1\nSTATUS=draining");
     node->drain_started_ms = time_mono_ms();
     drain_begin(&node->drain);
@@ -293,7 +280,7 @@ static void begin_draining(struct node *node)
 
 static void stop_clone(struct node *node)
 {
-    if (node->phase == NODE_SERVING) {
+    if (node->control.phase == NODE_SERVING) {
         begin_draining(node);
     } else {
         node_stop(node, NODE_EXIT_OK);
@@ -303,71 +290,55 @@ static void stop_clone(struct node *node)
 static void on_before_poll(uv_prepare_t *handle)
 {
     struct node *node = handle->data;
-    if (node->phase == NODE_STOPPING) {
+    if (node->control.phase == NODE_STOPPING) {
         return;
     }
-    crash_guard_turn(node->crashes, node->phase == NODE_SERVING);
+    crash_guard_turn(node->control.crash_guard, node->control.phase == NODE_SERVING);
     if (node->upgrade.stage == UPGRADE_RETIRED) {
-        routing_flush(node->routing);
-        routing_share_turn(node->routing);
+        routing_flush(node->control.routing);
+        routing_share_turn(node->control.routing);
         unload(node);
         return;
     }
-    struct gossip *core = gossip_net_core(node->net);
+    struct gossip *core = node->control.core;
     if (cloned_turn(node)) {
         stop_clone(node);
     }
     if (gossip_is_applying(core)) {
         routing_flush_early(
-            node->routing); /* spreads the work; there is no data plane to publish to */
-        objects_drop_statuses(node->objects);
+            node->control.routing); /* spreads the work; there is no data plane to publish to */
+        objects_drop_statuses(node->control.objects);
         unload(node);
-        turns_end(&node->turns, &node->loop);
+        turns_end(&node->turns, &node->control.loop);
         return;
     }
     update_admin_cert(node, false); /* startup_decide waits for it */
     const char *why = node->serve_reason;
-    if (why == NULL && node->phase == NODE_JOINING && node->cloned.problem == NULL) {
+    if (why == NULL && node->control.phase == NODE_JOINING && node->cloned.problem == NULL) {
         why = startup_decide(node);
     }
-    if (why != NULL && node->phase == NODE_JOINING && node->cloned.problem == NULL) {
+    if (why != NULL && node->control.phase == NODE_JOINING && node->cloned.problem == NULL) {
         serve(node, why);
     }
-    gossip_allow_slices(core, node->proxy == NULL);
+    gossip_allow_slices(core, node->control.proxy == NULL);
     startup_turn(node);
-    bool serving = node->phase == NODE_SERVING;
+    bool serving = node->control.phase == NODE_SERVING;
     bool may_write = (serving && node->readiness.problem == NULL) || node->startup.may_write;
     if (serving) {
         readiness_turn(node);
         drain_turn(&node->drain, node->readiness.problem);
-        conflicts_turn(node->conflicts);
     }
-    member_clocks_publish(core, node->facts, node->proxy);
-    ownership_turn(node->ownership);
-    egress_turn(node->routing, gossip_net_core(node->net), facts_version(node->facts),
-                gossip_net_now());
-    routing_flush_early(node->routing);
-    ownership_turned(node->ownership);
-    routing_share_turn(node->routing);
-    if (!upgrade_shares_folder(node)) {
-        keyring_turn(node->keyring, serving);
-    }
-    /* Nodes that disagree on the time would replace each other's keys without end. */
-    tickets_turn(node->tickets, may_write && !gossip_clock_is_disputed(core));
-    vips_turn(node->vips, serving);
-    if (node->admin != NULL && (node->members_touched || node->members_seen == NULL)) {
+    node->control.may_generate = may_write;
+    node->control.is_ready = serving && node->readiness.problem == NULL;
+    node->control.shares_folder = upgrade_shares_folder(node);
+    update_admin_cert(node, may_write);
+    MODULES_CALL(&node->control, turn, self, &node->control);
+    if (node->control.admin != NULL && (node->members_touched || node->members_seen == NULL)) {
         members_turn(node);
     }
-    if (may_write && may_create_certificate(node)) {
-        default_cert_turn(&node->default_cert, node->objects);
-    }
-    update_admin_cert(node, may_write);
-    acme_turn(node->acme, node->proxy);
-    node_deliver(node);
-    purges_turn(node);
-    objects_drop_statuses(node->objects);
+    objects_drop_statuses(node->control.objects);
     unload(node);
-    turns_end(&node->turns, &node->loop);
+    turns_end(&node->turns, &node->control.loop);
 }
 
 static void report_log_drops(struct node *node)
@@ -384,53 +355,49 @@ static void on_second(uv_timer_t *timer)
     struct node *node = timer->data;
     report_log_drops(node);
     takeover_tick(node);
-    if (node->admin != NULL && node->resolved->admin_tls &&
-        admin_tls_is_due(node->settings, &node->admin_tls)) {
-        admin_tls_reload(node->settings, &node->admin_tls, node->admin);
+    if (node->control.admin != NULL && node->control.resolved->admin_tls &&
+        admin_tls_is_due(node->control.settings, &node->admin_tls)) {
+        admin_tls_reload(node->control.settings, &node->admin_tls, node->control.admin);
     }
-    if (node->ownership != NULL && node->phase != NODE_STOPPING &&
-        node->upgrade.stage != UPGRADE_RETIRED) {
+    bool is_retired =
+        node->control.phase == NODE_STOPPING || node->upgrade.stage == UPGRADE_RETIRED;
+    if (!is_retired) {
         struct store_health disk;
-        (void)replica_is_writable(node, &disk);
-        condition_say(gossip_net_core(node->net), &disk, gossip_net_now());
+        (void)control_disk_is_writable(&node->control, &disk);
+        condition_say(node->control.core, &disk, gossip_net_now());
         readiness_tick(node);
         startup_tick(node);
         cluster_warnings_tick(node);
-        ownership_tick(node->ownership);
-        tier_tick(node->tier);
-        guard_ops_tick(node);
         node->members_touched = true; /* readiness, clocks and disks change without an event */
     }
-    if (node->proxy != NULL) {
-        proxy_reclaim(node->proxy);
-        proxy_cache_maintain(node->proxy);
-        proxy_datagrams_tick(node->proxy);
-        routing_tcp_tick(node->routing);
-        routing_certs_tick(node->routing);
-        oidc_tick(node->oidc);
+    modules_tick(&node->control, is_retired);
+    if (node->control.proxy != NULL) {
+        proxy_reclaim(node->control.proxy);
+        proxy_cache_maintain(node->control.proxy);
+        proxy_datagrams_tick(node->control.proxy);
+        routing_tcp_tick(node->control.routing);
+        routing_certs_tick(node->control.routing);
     }
-    if (node->phase == NODE_SERVING) {
-        if (!gossip_clock_is_disputed(gossip_net_core(node->net))) {
-            history_tick(node->history);
-        }
-        (void)gossip_mark_collection(gossip_net_core(node->net), gossip_net_now());
+    if (node->control.phase == NODE_SERVING) {
+        (void)gossip_mark_collection(node->control.core, gossip_net_now());
         join_list_record(node);
         upgrade_accept(node);
     }
-    if (node->key_purge_due && node->phase == NODE_SERVING) {
-        node->key_purge_due = key_purge_run(gossip_net_core(node->net), gossip_net_now());
+    if (node->key_purge_due && node->control.phase == NODE_SERVING) {
+        node->key_purge_due = key_purge_run(node->control.core, gossip_net_now());
     }
     heap_trim_if_due(&node->heap_trim_due_ms);
 }
 
 static bool drained(const struct node *node, uint64_t waited_ms)
 {
-    uint64_t refusing_ms = waited_ms - MIN(waited_ms, (uint64_t)node->settings->drain_delay_ms);
+    uint64_t refusing_ms =
+        waited_ms - MIN(waited_ms, (uint64_t)node->control.settings->drain_delay_ms);
     if (refusing_ms < LEAVE_LINGER_MS) {
         return false;
     }
-    return node->proxy == NULL || proxy_is_drained(node->proxy) ||
-           refusing_ms >= node->settings->drain_timeout_ms;
+    return node->control.proxy == NULL || proxy_is_drained(node->control.proxy) ||
+           refusing_ms >= node->control.settings->drain_timeout_ms;
 }
 
 /*
@@ -440,16 +407,17 @@ static bool drained(const struct node *node, uint64_t waited_ms)
  */
 static bool keeps_accepting(const struct node *node, uint64_t waited_ms)
 {
-    const struct gossip *core = gossip_net_core(node->net);
+    const struct gossip *core = node->control.core;
     bool has_substitute = false;
     for (size_t i = 1; i < gossip_member_count(core); i++) {
         const struct gossip_member *member = gossip_member_at(core, i);
         has_substitute = has_substitute || (member->ready && member->state == MEMBER_ALIVE);
     }
-    uint64_t end_ms = (uint64_t)node->settings->drain_delay_ms + node->settings->drain_timeout_ms;
+    uint64_t end_ms =
+        (uint64_t)node->control.settings->drain_delay_ms + node->control.settings->drain_timeout_ms;
     return node->sockets.stored && node->cloned.problem == NULL &&
            (node->notify.enabled || !has_substitute) && waited_ms + LAST_REQUESTS_MS < end_ms &&
-           proxy_has_stream_since(node->proxy, node->drain_started_ms);
+           proxy_has_stream_since(node->control.proxy, node->drain_started_ms);
 }
 
 /* Peers hear at drainDelay that we leave; clients are let in until the silent ones are, too. */
@@ -458,34 +426,35 @@ static void on_drain(uv_timer_t *timer)
     struct node *node = timer->data;
     uint64_t waited_ms = time_mono_ms() - node->drain_started_ms;
     drain_hand_over(&node->drain);
-    bool handing =
-        !vips_are_released(node->vips) && time_mono_ms() < node->drain.hand_over_ms + HAND_OVER_MS;
-    uint64_t end_ms = (uint64_t)node->settings->drain_delay_ms + node->settings->drain_timeout_ms;
+    bool handing = !vips_are_released(node->control.vips) &&
+                   time_mono_ms() < node->drain.hand_over_ms + HAND_OVER_MS;
+    uint64_t end_ms =
+        (uint64_t)node->control.settings->drain_delay_ms + node->control.settings->drain_timeout_ms;
     handing = handing || (node->drain_close_ms == 0 && waited_ms + LAST_REQUESTS_MS < end_ms &&
-                          vips_awaits_commands(node->vips));
+                          vips_awaits_commands(node->control.vips));
     if (node->drain_refusing && drained(node, waited_ms)) {
-        uint64_t left = node->proxy != NULL ? proxy_connections(node->proxy) : 0;
+        uint64_t left = node->control.proxy != NULL ? proxy_connections(node->control.proxy) : 0;
         log_info("drained", "connections_cut=%llu", (unsigned long long)left);
         node_stop(node, NODE_EXIT_OK);
         return;
     }
-    if (handing || waited_ms < node->settings->drain_delay_ms) {
+    if (handing || waited_ms < node->control.settings->drain_delay_ms) {
         upgrade_accept(node); /* the replacement of a deleted pod starts meanwhile */
         return;
     }
     upgrade_cancel(node);
-    purges_retire(node);
-    gossip_leave(gossip_net_core(node->net), gossip_net_now());
+    purges_retire(node->control.purges);
+    gossip_leave(node->control.core, gossip_net_now());
     if (waited_ms >= PROXY_SILENT_MS && node->drain_close_ms == 0 &&
-        !vips_awaits_routers(node->vips) && !keeps_accepting(node, waited_ms)) {
+        !vips_awaits_routers(node->control.vips) && !keeps_accepting(node, waited_ms)) {
         sockets_refuse_new(node);
         node->drain_close_ms = time_mono_ms() + TCP_HANDSHAKE_MS;
     }
     if (node->drain_close_ms != 0 && time_mono_ms() >= node->drain_close_ms &&
         !node->drain_refusing) {
         node->drain_refusing = true;
-        if (node->proxy != NULL) {
-            proxy_drain(node->proxy);
+        if (node->control.proxy != NULL) {
+            proxy_drain(node->control.proxy);
         }
     }
 }
@@ -498,11 +467,11 @@ static void on_signal(uv_signal_t *handle, int number)
         return;
     }
     if (number == SIGHUP) {
-        if (node->admin != NULL && node->resolved->admin_tls) {
-            admin_tls_reload(node->settings, &node->admin_tls, node->admin);
+        if (node->control.admin != NULL && node->control.resolved->admin_tls) {
+            admin_tls_reload(node->control.settings, &node->admin_tls, node->control.admin);
         }
-        if (node->phase != NODE_STOPPING && node->upgrade.stage != UPGRADE_RETIRED) {
-            keyring_reload(node->keyring);
+        if (node->control.phase != NODE_STOPPING && node->upgrade.stage != UPGRADE_RETIRED) {
+            keyring_reload(node->control.keyring);
             reload_report_settings(node);
         }
         return;
@@ -516,12 +485,12 @@ static void on_signal(uv_signal_t *handle, int number)
         sockets_unstore(node); /* the unit's signal for a stop that no start follows */
     }
     const char *name = number == SIGTERM ? "SIGTERM" : "SIGINT";
-    if (node->phase == NODE_DRAINING || node->phase == NODE_JOINING) {
+    if (node->control.phase == NODE_DRAINING || node->control.phase == NODE_JOINING) {
         log_info("stopping at once", "signal=%s", name);
         node_stop(node, NODE_EXIT_OK);
         return;
     }
-    if (node->phase == NODE_SERVING) {
+    if (node->control.phase == NODE_SERVING) {
         log_info("draining", "signal=%s", name);
         begin_draining(node);
     }
@@ -540,11 +509,11 @@ static void on_mailbox_closed(void *owner)
 static void close_handles(struct node *node)
 {
     uv_handle_t *handles[] = {
-        (uv_handle_t *)&node->before_poll,  (uv_handle_t *)&node->second,
-        (uv_handle_t *)&node->confirm,      (uv_handle_t *)&node->drain_tick,
-        (uv_handle_t *)&node->signals[0],   (uv_handle_t *)&node->signals[1],
-        (uv_handle_t *)&node->signals[2],   (uv_handle_t *)&node->signals[3],
-        (uv_handle_t *)&node->upgrade.tick, (uv_handle_t *)&node->purge_tick,
+        (uv_handle_t *)&node->before_poll,    (uv_handle_t *)&node->second,
+        (uv_handle_t *)&node->control.wakeup, (uv_handle_t *)&node->drain_tick,
+        (uv_handle_t *)&node->signals[0],     (uv_handle_t *)&node->signals[1],
+        (uv_handle_t *)&node->signals[2],     (uv_handle_t *)&node->signals[3],
+        (uv_handle_t *)&node->upgrade.tick,
     };
     for (size_t i = 0; i < ARRAY_LEN(handles); i++) {
         uv_close(handles[i], NULL); /* embedded in node, which outlives the loop */
@@ -566,10 +535,10 @@ static void on_part_stopped(void *arg)
 
 void node_stop(struct node *node, int exit_code)
 {
-    if (node->phase == NODE_STOPPING) {
+    if (node->control.phase == NODE_STOPPING) {
         return;
     }
-    node->phase = NODE_STOPPING;
+    node->control.phase = NODE_STOPPING;
     notify_say(&node->notify, "STOPPING=1\nSTATUS=stopping");
     node->exit_code = exit_code;
 }
@@ -584,38 +553,26 @@ static void begin_stop(struct node *node)
         (void)uv_timer_stop(timers[i]); /* cannot fail */
     }
     node->handles_open = 1;
-    if (node->admin != NULL) { /* first: it asks the others */
+    if (node->control.admin != NULL) { /* first: it asks the others */
         node->handles_open++;
-        admin_stop(node->admin, on_part_stopped, node);
-        node->admin = NULL;
+        admin_stop(node->control.admin, on_part_stopped, node);
+        node->control.admin = NULL;
     }
-    node_writes_abort(node);
-    purges_abort(node);
-    acme_stop(node->acme);
-    node->acme = NULL;
-    oidc_stop(node->oidc);
-    keyring_stop(node->keyring);
-    cert_checks_stop(node->checks);
+    replica_copy_abort(node);
+    write_track_abort(&node->control);
+    modules_stop(&node->control);
     peers_free(node->peers);
     node->peers = NULL;
-    reachability_stop(node->drain.reachability);
-    ownership_stop(node->ownership);
-    if (node->votes != NULL) {
-        routing_share_stop(node->routing);
-    }
-    guards_stop(node->guards);
-    routing_free(node->routing);
-    node->routing = NULL;
-    ownership_stop_forward(node->ownership);
-    proxy_free(node->proxy);
-    rate_sync_stop(&node->rate_sync);
-    lease_sync_stop(node->leases);
-    node->proxy = NULL;
-    node->handles_open++;
-    vips_stop(node->vips, on_part_stopped, node);
+    routing_share_stop(node->control.routing);
+    routing_free(node->control.routing);
+    node->control.routing = NULL;
+    ownership_stop_forward(node->control.ownership);
+    proxy_free(node->control.proxy);
+    node->control.proxy = NULL;
+    MODULES_CALL(&node->control, detach, self);
     if (node->net_started) {
         node->handles_open++;
-        gossip_net_stop(node->net, on_part_stopped, node);
+        gossip_net_stop(node->control.net, on_part_stopped, node);
     }
     on_part_stopped(node);
 }
@@ -654,19 +611,19 @@ static int exit_code_of(int rc)
 
 static void init_handles(struct node *node)
 {
-    loop_init(&node->loop);
-    turns_init(&node->turns, &node->loop);
-    uv_timer_t *timers[] = {&node->second, &node->confirm, &node->drain_tick, &node->upgrade.tick,
-                            &node->purge_tick};
+    loop_init(&node->control.loop);
+    turns_init(&node->turns, &node->control.loop);
+    uv_timer_t *timers[] = {&node->second, &node->control.wakeup, &node->drain_tick,
+                            &node->upgrade.tick};
     for (size_t i = 0; i < ARRAY_LEN(timers); i++) {
-        (void)uv_timer_init(&node->loop, timers[i]); /* cannot fail */
+        (void)uv_timer_init(&node->control.loop, timers[i]); /* cannot fail */
         timers[i]->data = node;
     }
-    (void)uv_prepare_init(&node->loop, &node->before_poll); /* cannot fail */
+    (void)uv_prepare_init(&node->control.loop, &node->before_poll); /* cannot fail */
     node->before_poll.data = node;
     static const int numbers[] = {SIGTERM, SIGINT, SIGHUP, SIGUSR2};
     for (size_t i = 0; i < ARRAY_LEN(node->signals); i++) {
-        int status = uv_signal_init(&node->loop, &node->signals[i]);
+        int status = uv_signal_init(&node->control.loop, &node->signals[i]);
         ASSERT(status == 0);
         node->signals[i].data = node;
         (void)uv_signal_start(&node->signals[i], on_signal, numbers[i]); /* valid numbers */
@@ -679,8 +636,10 @@ static int start_all(struct node *node, struct err_info *err)
     if (rc != RC_OK) {
         return rc;
     }
+    node->control.is_successor = takeover_is_active(node);
     sockets_drop_stale(node);
-    node->exit_code = preflight_run(node->settings, node->resolved, node->inherited, err);
+    node->exit_code =
+        preflight_run(node->control.settings, node->control.resolved, node->inherited, err);
     rc = node->exit_code != NODE_EXIT_OK ? RC_INVALID : takeover_step(node, HANDOFF_CHECKED, err);
     rc = rc != RC_OK ? rc : wiring_start(node, err);
     rc = rc != RC_OK || takeover_is_active(node) ? rc : upgrade_listen(node, err);
@@ -690,9 +649,8 @@ static int start_all(struct node *node, struct err_info *err)
     readiness_load(node);
     startup_load(node);
     replica_start(node);
-    node->leases = lease_sync_start(&node->loop, node->net);
     rc = takeover_step(node, HANDOFF_LOADED, err);
-    rc = rc != RC_OK ? rc : gossip_net_start(node->net, err);
+    rc = rc != RC_OK ? rc : gossip_net_start(node->control.net, err);
     node->net_started = rc == RC_OK;
     rc = rc != RC_OK || takeover_is_active(node) ? rc : start_admin(node, err);
     if (rc != RC_OK) {
@@ -702,7 +660,7 @@ static int start_all(struct node *node, struct err_info *err)
     cloned_rejoin(node);
     (void)uv_prepare_start(&node->before_poll, on_before_poll); /* cannot fail */
     /* The first tick also wakes the loop for a join deadline of less than a second. */
-    uv_update_time(&node->loop);
+    uv_update_time(&node->control.loop);
     (void)uv_timer_start(&node->second, on_second, MIN(wait_ms + 2, (uint32_t)SECOND_MS),
                          SECOND_MS);
     return RC_OK;
@@ -710,55 +668,30 @@ static int start_all(struct node *node, struct err_info *err)
 
 static void cleanup(struct node *node)
 {
-    loop_close_clean(&node->loop);
-    ownership_free(node->ownership);
-    node->ownership = NULL;
-    cert_checks_free(node->checks);
-    node->checks = NULL;
-    votes_free(node->votes);
-    node->votes = NULL;
-    gossip_net_free(node->net);
-    node->net = NULL;
-    lease_sync_free(node->leases);
-    guards_free(node->guards);
-    purges_free(node->purges);
-    oidc_free(node->oidc);
-    tier_free(node->tier);
-    crash_guard_free(node->crashes);
-    admin_cert_deinit(&node->admin_cert);
-    tickets_free(node->tickets);
-    node->tickets = NULL;
-    conflicts_free(node->conflicts);
-    node->conflicts = NULL;
-    history_free(node->history);
-    node->history = NULL;
+    loop_close_clean(&node->control.loop);
+    gossip_net_free(node->control.net);
+    MODULES_CALL(&node->control, free, self);
     MEM_FREE(node->members_seen);
     json_decref(node->warnings);
     MEM_FREE(node->sockets.items);
-    vips_free(node->vips);
-    node->vips = NULL;
-    objects_free(node->objects);
+    objects_free(node->control.objects);
     census_clear(&node->census);
     shared_pools_clear(&node->shared_pools);
-    node->objects = NULL;
-    facts_free(node->facts);
-    node->facts = NULL;
-    row_seal_free(node->seal);
-    node->seal = NULL;
-    keyring_free(node->keyring);
-    node->keyring = NULL;
+    facts_free(node->control.facts);
+    row_seal_free(node->control.seal);
     key_ring_wipe(&node->hop_keys);
 }
 
 int node_run(const struct settings *settings, const struct settings_resolved *resolved)
 {
     struct node node = {
-        .settings = settings,
-        .resolved = resolved,
-        .objects = objects_new(),
-        .routing = routing_new(),
-        .facts = facts_new(),
-        .change_count = time_wall_ms(),
+        .control = {.settings = settings,
+                    .ops = &node_admin_ops,
+                    .resolved = resolved,
+                    .objects = objects_new(),
+                    .routing = routing_new(),
+                    .facts = facts_new(),
+                    .change_count = time_wall_ms()},
         .upgrade = {.socket_fd = -1},
         .takeover = {.channel = handoff_from_parent(), .lock_fd = -1},
     };
@@ -770,10 +703,7 @@ int node_run(const struct settings *settings, const struct settings_resolved *re
     }
     notify_say(&node.notify, "STATUS=starting");
     node.inherited = inherited_read();
-    node.fact_handlers[FACT_NODE] = node.fact_handlers[FACT_PLACE] =
-        (struct node_fact_handler){.heard = facts_heard, .arg = node.facts};
-    node.checks = cert_checks_new(&node.loop);
-    routing_observe(node.routing, &node.loop, &resolver_system, NULL);
+    routing_observe(node.control.routing, &node.control.loop, &resolver_system, NULL);
     json_wipe_freed();
     (void)signal(SIGPIPE, SIG_IGN); /* a write to a closed peer is an error code, not an end */
     log_info("starting", "version=%s folder=%s", SKEIN_VERSION, settings->data_dir);
@@ -784,13 +714,13 @@ int node_run(const struct settings *settings, const struct settings_resolved *re
         log_error("cannot start", "reason=\"%s\"", err.text);
         node_stop(&node, node.exit_code != NODE_EXIT_OK ? node.exit_code : exit_code_of(rc));
     }
-    while (node.phase != NODE_STOPPING) {
-        (void)uv_run(&node.loop,
+    while (node.control.phase != NODE_STOPPING) {
+        (void)uv_run(&node.control.loop,
                      UV_RUN_ONCE); /* the return value tells of handles, not of errors */
     }
     takeover_exit_if_external(&node, node.exit_code);
     begin_stop(&node);
-    loop_run(&node.loop);
+    loop_run(&node.control.loop);
     cleanup(&node);
     bool is_supervised = node.notify.enabled;
     notify_close(&node.notify);

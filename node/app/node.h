@@ -20,13 +20,10 @@
 #include "node/app/readiness.h"
 #include "node/app/sockets.h"
 #include "node/app/startup.h"
-#include "node/app/tier.h"
 #include "node/app/upgrade.h"
-#include "node/control/acme/acme.h"
 #include "node/control/cluster/condition.h"
 #include "node/control/cluster/objects.h"
 #include "node/control/cluster/row_seal.h"
-#include "node/control/cluster/votes.h"
 #include "node/control/config/settings.h"
 #include "node/control/conflicts/conflicts.h"
 #include "node/control/crash/crash_guard.h"
@@ -38,10 +35,12 @@
 #include "node/control/keys/keyring.h"
 #include "node/control/keys/tickets.h"
 #include "node/control/limits/rate_sync.h"
-#include "node/control/oidc/oidc.h"
+#include "node/control/module/module.h"
 #include "node/control/ownership/ownership.h"
 #include "node/control/routing/routing.h"
 #include "node/control/status/census.h"
+#include "node/control/traffic/tier.h"
+#include "node/control/writes/writes.h"
 #include "node/net/inherited.h"
 #include "node/net/mailbox.h"
 #include "node/net/turns.h"
@@ -62,50 +61,11 @@ enum node_exit {
     NODE_EXIT_KEY = 78,        /* the key file or the settings file cannot be used */
 };
 
-enum node_phase {
-    NODE_JOINING = 0,
-    NODE_SERVING,
-    NODE_DRAINING, /* not ready; after the delay refuses connections; waits for what is in flight */
-    NODE_STOPPING, /* handles are being closed */
-};
-
-/* A commit of the admin API on its way. */
-struct node_write {
-    uint64_t token; /* gossip_write's */
-    enum admin_ack ack;
-    admin_done done;
-    void *arg;
-    int rc;
-    uint64_t seq;
-    uint32_t generation;  /* of this node then: numbers go on over generations */
-    uint64_t deadline_ms; /* confirming; before: when a disk that does not answer is given up */
-    struct node_write *prev, *next; /* in exactly one of the three lists of struct node */
-};
-
-struct node_settled {
-    void (*callback)(void *arg);
-    void *arg;
-    struct node_settled *next;
-};
-
-enum { NODE_FACT_TOPICS = 16 };
-
-/* A fact changed (ops.fact of gossip/core/gossip.h). From within the core: read it only. */
-struct node_fact_handler {
-    void (*heard)(void *arg, uint64_t member, uint16_t topic, const void *key, size_t key_len,
-                  const void *value, size_t value_len);
-    void *arg;
-};
-
 struct node {
-    const struct settings *settings;
-    const struct settings_resolved *resolved;
-    enum node_phase phase;
+    struct control control; /* first, so that a pointer to it is also the context of callbacks */
     int exit_code;
-    uv_loop_t loop;
 
     struct store *store;
-    struct store_writer *writer;
     struct mailbox persisted; /* struct persisted_mail from the store thread */
     bool mailbox_open;
     admin_copied copied; /* of the backup that is being made; NULL: none */
@@ -113,33 +73,11 @@ struct node {
     bool store_restarting; /* its database was damaged: an empty one is on its way */
     bool has_forgotten;    /* it ran before, and its database is gone with all whom it knew */
 
-    struct gossip_net *net;
     bool net_started;
-    struct node_fact_handler fact_handlers[NODE_FACT_TOPICS]; /* by topic, set before net starts */
-    struct row_seal *seal;                                    /* of secret rows; outlives objects */
-    struct objects *objects;
     struct census *census;
     struct shared_pool *shared_pools; /* status_inputs.h */
-    struct routing *routing;
-    struct facts *facts;         /* what members say of themselves */
-    struct votes *votes;         /* health checks; with net */
-    struct ownership *ownership; /* with net */
-    struct cert_checks *checks;
-    struct peers *peers;         /* names in cluster.join; NULL: none */
-    struct keyring *keyring;     /* keys of the cluster */
-    struct tickets *tickets;     /* with net */
-    struct history *history;     /* with net */
-    struct conflicts *conflicts; /* with net */
-    struct vips *vips;           /* virtual addresses; with net, NULL before */
-    struct proxy *proxy;         /* NULL until SERVING */
-    struct key_ring hop_keys;    /* for connections between nodes */
-    struct tier *tier;
-    struct guards *guards;
-    struct purges *purges;       /* with net */
-    struct crash_guard *crashes; /* with net */
-    struct rate_sync rate_sync;
-    struct lease_sync *leases;
-    struct admin *admin;
+    struct peers *peers;              /* names in cluster.join; NULL: none */
+    struct key_ring hop_keys;         /* for connections between nodes */
     struct member_seen *members_seen; /* members.c */
     size_t members_seen_count;
     uint64_t heap_trim_due_ms;
@@ -151,31 +89,18 @@ struct node {
     struct open_sockets sockets;
     struct upgrade upgrade;
     struct takeover takeover;
-    struct default_cert default_cert;
-    struct admin_cert admin_cert;
-    struct acme *acme;
-    struct oidc *oidc;
     const char *serve_reason; /* set once only health verdicts delay serving */
     struct drain drain;
     struct readiness readiness;
     struct cloned cloned;
     struct startup startup;
     struct join_list join_list;
-    json_t *warnings;      /* cluster_warnings.c */
-    uint64_t change_count; /* counts applied changes; starts at a value no earlier run had */
-
-    struct node_write *writing;    /* not durable yet */
-    struct node_write *confirming; /* durable here; waiting for other nodes */
-    struct node_write *finished;   /* done is due */
-    struct node_settled *settled;
-    uint64_t unwritable_since_ms; /* the core does not take writes; 0: it does */
+    json_t *warnings; /* cluster_warnings.c */
 
     struct turns turns;       /* how long each held the loop */
     uv_prepare_t before_poll; /* flushes routing and answers finished writes once per loop turn */
     uv_timer_t second;        /* reclaims, watches the join deadline */
-    uv_timer_t confirm;       /* runs while `confirming` has elements */
     uv_timer_t drain_tick;    /* steps of a stop */
-    uv_timer_t purge_tick;    /* runs while purges wait */
     uv_signal_t signals[4];
     unsigned handles_open;
     uint64_t log_drops_reported;
@@ -214,8 +139,6 @@ void replica_start(struct node *node);
 int replica_copy(struct node *node, admin_copied done, void *arg);
 void replica_copy_abort(struct node *node);
 void replica_stop(struct node *node); /* joins the store thread and closes the store */
-/* False: the disk takes no writes, and disk says why. */
-bool replica_is_writable(const struct node *node, struct store_health *ret_disk);
 /* The quarantine, settle and let_go operations of struct admin_ops; ctx is the node. */
 json_t *replica_quarantine_list(void *ctx);
 MUST_CHECK int replica_quarantine_settle(void *ctx, bool accept, const json_t *names,
@@ -225,16 +148,6 @@ MUST_CHECK int replica_quarantine_let_go(void *ctx, struct err_info *err);
 /* ---- admin_ops.c ---- */
 
 extern const struct admin_ops node_admin_ops;
-
-/* A write that gossip_write took: done is called when it ended. */
-void node_write_track(struct node *node, uint64_t token, enum admin_ack ack, admin_done done,
-                      void *arg);
-/* A write ended (from within the core): move it on. */
-void node_write_ended(struct node *node, uint64_t token, int rc, uint64_t seq);
-/* Answer what is finished and call who waits for a settled table. Not from within the core. */
-void node_deliver(struct node *node);
-/* Stop answering: all that wait are told RC_CLOSED. */
-void node_writes_abort(struct node *node);
 
 /* ---- readiness.c ---- */
 

@@ -3,10 +3,10 @@
  */
 #include "node/app/peer_check.h"
 
-#include "node/app/write_track.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
 #include "node/control/cluster/rpc_json.h"
+#include "node/control/writes/writes.h"
 
 enum { CHECK_MS = 1000, FIRST_PAUSE_MS = 5, ROUND_MIN_MS = 100 };
 
@@ -31,9 +31,9 @@ static void serve_frontier(void *ctx, struct rpc_reply reply, const void *body, 
     (void)body;
     (void)len;
     const struct node *node = ctx;
-    const struct gossip *core = gossip_net_core(node->net);
+    const struct gossip *core = node->control.core;
     struct store_health disk;
-    if (!replica_is_writable(node, &disk)) {
+    if (!control_disk_is_writable(&node->control, &disk)) {
         rpc_fail(reply, disk.text); /* its frontier may be in memory only */
         return;
     }
@@ -44,7 +44,7 @@ static void serve_frontier(void *ctx, struct rpc_reply reply, const void *body, 
 
 void peer_check_serve(struct node *node)
 {
-    rpc_register(node->net, method, serve_frontier, node);
+    rpc_register(node->control.net, method, serve_frontier, node);
 }
 
 static void on_closed(uv_handle_t *timer)
@@ -74,7 +74,7 @@ struct peer_tally {
 static void count_member(struct peer_check *check, const struct rpc_result *result,
                          struct peer_tally *tally)
 {
-    const struct gossip *core = gossip_net_core(check->node->net);
+    const struct gossip *core = check->node->control.core;
     json_t *response = rpc_json_response(result);
     uint64_t hash = rpc_json_number(response, "hash");
     bool is_equal = was_equal(check, result->member);
@@ -100,13 +100,13 @@ static void on_responses(void *arg, const struct rpc_result *results, size_t cou
 {
     struct peer_check *check = arg;
     struct peer_tally tally = {0};
-    if (check->node->phase != NODE_STOPPING) {
+    if (check->node->control.phase != NODE_STOPPING) {
         for (size_t i = 0; i < count; i++) {
             if (results[i].state != MEMBER_LEFT) {
                 count_member(check, &results[i], &tally);
             }
         }
-        size_t required = write_track_required(check->node, check->ack);
+        size_t required = write_track_required(&check->node->control, check->ack);
         check->result.is_equal = tally.different + tally.unknown == 0 && tally.equal >= required;
         check->result.is_up_to_date |= tally.not_ahead >= required;
     }
@@ -131,9 +131,9 @@ static void begin_round(uv_timer_t *timer)
     };
     struct err_info err = {0};
     int rc = RC_CLOSED;
-    if (check->node->phase != NODE_STOPPING) {
-        check->sent_hash = gossip_frontier_hash(gossip_net_core(check->node->net));
-        rc = rpc_call(check->node->net, &request, on_responses, check, &err);
+    if (check->node->control.phase != NODE_STOPPING) {
+        check->sent_hash = gossip_frontier_hash(check->node->control.core);
+        rc = rpc_call(check->node->control.net, &request, on_responses, check, &err);
     }
     if (rc != RC_OK) {
         uv_close((uv_handle_t *)timer, on_closed);
@@ -149,7 +149,7 @@ void peer_check_start(void *ctx, enum admin_ack ack, admin_compared done, void *
     check->arg = arg;
     check->deadline_ms = time_mono_ms() + CHECK_MS;
     check->pause_ms = FIRST_PAUSE_MS;
-    (void)uv_timer_init(&check->node->loop, &check->timer);
+    (void)uv_timer_init(&check->node->control.loop, &check->timer);
     check->timer.data = check;
     begin_round(&check->timer);
 }

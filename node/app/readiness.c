@@ -21,8 +21,8 @@ enum { MISSED_PINGS_MAX = 3 };
 /* Only a start removes the marker, because only then is the data known to be on the disk. */
 void readiness_load(struct node *node)
 {
-    char *marker = mem_printf("%s/database-lost", node->settings->data_dir);
-    if (gossip_revision(gossip_net_core(node->net)) > 0) {
+    char *marker = mem_printf("%s/database-lost", node->control.settings->data_dir);
+    if (gossip_revision(node->control.core) > 0) {
         (void)unlink(marker); /* usually absent */
     } else if (node->has_forgotten) {
         struct err_info err = {0};
@@ -38,12 +38,12 @@ void readiness_load(struct node *node)
 
 static size_t count_of(const struct node *node, const char *kind)
 {
-    return objects_count(node->objects, kind_by_name(kind));
+    return objects_count(node->control.objects, kind_by_name(kind));
 }
 
 static bool is_key_rejected(const struct node *node)
 {
-    return gossip_net_key_rejected(node->net) && !gossip_in_step(gossip_net_core(node->net));
+    return gossip_net_key_rejected(node->control.net) && !gossip_in_step(node->control.core);
 }
 
 const char *readiness_missing_config(const struct node *node)
@@ -54,7 +54,7 @@ const char *readiness_missing_config(const struct node *node)
         return "wrong cluster key: a peer rejects this node's key, and this node has no routes; "
                "copy cluster.keyFile from a member and send SIGHUP";
     }
-    if (node->has_forgotten && gossip_revision(gossip_net_core(node->net)) == 0) {
+    if (node->has_forgotten && gossip_revision(node->control.core) == 0) {
         return "the database was lost or damaged, and no peer has supplied the configuration; "
                "start a peer, restore a backup, or apply the configuration again";
     }
@@ -72,10 +72,11 @@ static bool find_certificate(void *arg, const struct row *row)
 /* A node that is in sync with a peer has the right key, whatever old rows it cannot read. */
 static bool are_certificates_unreadable(const struct node *node)
 {
-    const struct gossip *core = gossip_net_core(node->net);
+    const struct gossip *core = node->control.core;
     bool found = false;
-    if (objects_damaged(node->objects) > 0 && node->settings->listen_https.count > 0 &&
-        !gossip_in_step(core) && count_of(node, "Certificate") == 0) {
+    if (objects_damaged(node->control.objects) > 0 &&
+        node->control.settings->listen_https.count > 0 && !gossip_in_step(core) &&
+        count_of(node, "Certificate") == 0) {
         gossip_each_resident_row(core, find_certificate, &found);
     }
     return found;
@@ -86,7 +87,7 @@ static const char behind_problem[] =
 
 static bool is_behind(const struct node *node)
 {
-    return gossip_catchup_state(gossip_member_at(gossip_net_core(node->net), 0)) == CATCHUP_BEHIND;
+    return gossip_catchup_state(gossip_member_at(node->control.core, 0)) == CATCHUP_BEHIND;
 }
 
 static const char *find_problem(const struct node *node)
@@ -101,7 +102,7 @@ static const char *find_problem(const struct node *node)
         return "wrong cluster key: it decrypts none of the stored certificates; restore "
                "cluster.keyFile and send SIGHUP, or apply the certificates again";
     }
-    if (gossip_clock_is_unfit(gossip_net_core(node->net))) {
+    if (gossip_clock_is_unfit(node->control.core)) {
         return "wrong clock: this node's clock is more than 10 s from that of most nodes; "
                "synchronize it, for example with NTP";
     }
@@ -127,7 +128,7 @@ void readiness_turn(struct node *node)
 
 void readiness_tick(struct node *node)
 {
-    if (node->phase == NODE_JOINING || proxy_is_alive(node->proxy)) {
+    if (node->control.phase == NODE_JOINING || proxy_is_alive(node->control.proxy)) {
         node->readiness.missed_pings = 0;
         notify_is_well(&node->notify, time_mono_ms());
     } else {
@@ -138,7 +139,7 @@ void readiness_tick(struct node *node)
 
 static const struct gossip_member *namesake(const struct node *node)
 {
-    const struct gossip *core = gossip_net_core(node->net);
+    const struct gossip *core = node->control.core;
     return status_namesake(core, gossip_member_at(core, 0));
 }
 
@@ -159,7 +160,7 @@ bool node_is_ready(const struct node *node, char *reason, size_t size)
     struct store_health disk;
     struct err_info err;
     const char *problem =
-        node->phase == NODE_JOINING ? node->cloned.problem : node->readiness.problem;
+        node->control.phase == NODE_JOINING ? node->cloned.problem : node->readiness.problem;
     if (problem != NULL) {
         (void)snprintf(reason, size, "%s", problem);
         if (problem == behind_problem) {
@@ -167,7 +168,7 @@ bool node_is_ready(const struct node *node, char *reason, size_t size)
         }
         return false;
     }
-    switch (node->phase) {
+    switch (node->control.phase) {
     case NODE_SERVING:
         if (node->drain.drained) {
             (void)snprintf(reason, size, "drained: %s", node->drain.reason);
@@ -175,9 +176,9 @@ bool node_is_ready(const struct node *node, char *reason, size_t size)
         }
         /* Traffic does not need the disk, and one that all nodes share must not end it. */
         reason[0] = '\0';
-        if (!replica_is_writable(node, &disk)) {
+        if (!control_disk_is_writable(&node->control, &disk)) {
             (void)snprintf(reason, size, "its disk is not writable: %s", disk.text);
-        } else if (gossip_check_writes(gossip_net_core(node->net), &err) != RC_OK) {
+        } else if (gossip_check_writes(node->control.core, &err) != RC_OK) {
             (void)snprintf(reason, size, "it is read-only: %s", err.text);
         } else if (is_key_rejected(node)) {
             (void)snprintf(reason, size,
@@ -185,7 +186,8 @@ bool node_is_ready(const struct node *node, char *reason, size_t size)
         } else if (namesake(node) != NULL) {
             char at[ADDR_TEXT_MAX];
             (void)snprintf(reason, size, "the node at %s is named %s, too: rename one of them",
-                           addr_format(&namesake(node)->addr, at), node->settings->node_name);
+                           addr_format(&namesake(node)->addr, at),
+                           node->control.settings->node_name);
         }
         append_warning(node, reason, size);
         return true;

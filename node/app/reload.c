@@ -3,10 +3,10 @@
  */
 #include "node/app/reload.h"
 
-#include "node/app/isolation.h"
 #include "node/app/node.h"
 #include "node/base/atomic_file.h"
 #include "node/base/mem.h"
+#include "node/control/config/isolation.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -22,7 +22,7 @@ static int resolve_edited(const struct node *node, const struct settings *edited
     char advertised[ADDR_TEXT_MAX];
     struct settings copy = *edited;
     if (*copy.cluster_advertise == '\0') {
-        (void)addr_format(&node->resolved->cluster_advertise, advertised);
+        (void)addr_format(&node->control.resolved->cluster_advertise, advertised);
         copy.cluster_advertise = advertised;
     }
     return settings_resolve(&copy, ret_resolved, err);
@@ -39,7 +39,7 @@ static bool any_overlaps(const struct node *node, const struct addr *addrs, size
 
 static bool has_any(const struct node *node, const char *kind)
 {
-    return objects_count(node->objects, kind_by_name(kind)) > 0;
+    return objects_count(node->control.objects, kind_by_name(kind)) > 0;
 }
 
 /* Whether an in-place upgrade might not apply the settings. */
@@ -47,14 +47,15 @@ static bool needs_restart(const struct node *node, const struct settings *edited
                           const struct settings_resolved *resolved)
 {
     bool moves_heartbeats =
-        addr_compare(&resolved->cluster_beat, &node->resolved->cluster_beat) != 0;
+        addr_compare(&resolved->cluster_beat, &node->control.resolved->cluster_beat) != 0;
     bool moves_tcp = false;
     for (size_t i = 0; i < SETTINGS_LIST_MAX; i++) {
-        moves_tcp = moves_tcp || addr_compare(&resolved->tcp[i], &node->resolved->tcp[i]) != 0;
+        moves_tcp =
+            moves_tcp || addr_compare(&resolved->tcp[i], &node->control.resolved->tcp[i]) != 0;
     }
-    return getpid() == 1 || node->phase != NODE_SERVING ||
-           strcmp(edited->data_dir, node->settings->data_dir) != 0 ||
-           strcmp(edited->cluster_key_file, node->settings->cluster_key_file) != 0 ||
+    return getpid() == 1 || node->control.phase != NODE_SERVING ||
+           strcmp(edited->data_dir, node->control.settings->data_dir) != 0 ||
+           strcmp(edited->cluster_key_file, node->control.settings->cluster_key_file) != 0 ||
            (moves_heartbeats && has_any(node, "VirtualAddress")) ||
            (moves_tcp && (has_any(node, "TcpRoute") || has_any(node, "UdpRoute"))) ||
            any_overlaps(node, resolved->http, edited->listen_http.count) ||
@@ -79,7 +80,8 @@ static char *compare_settings(const struct node *node)
     struct settings edited = {0};
     struct settings_resolved resolved;
     struct err_info err = {0};
-    int rc = settings_load(node->settings->argc, node->settings->argv, &edited, &err);
+    int rc =
+        settings_load(node->control.settings->argc, node->control.settings->argv, &edited, &err);
     if (rc == RC_OK) {
         isolation_apply(&edited);
         rc = resolve_edited(node, &edited, &resolved, &err);
@@ -91,14 +93,14 @@ static char *compare_settings(const struct node *node)
         log_error("the settings file is invalid; correct it before the next start", "reason=\"%s\"",
                   err.text);
         report = mem_printf("the settings file is invalid: %s", err.text);
-    } else if (settings_diff(node->settings, &edited, &names)) {
+    } else if (settings_diff(node->control.settings, &edited, &names)) {
         char *remedy = format_remedy(node, needs_restart(node, &edited, &resolved));
         log_warn("a reload does not apply changed settings", "settings=\"%s\" next=\"%s\"",
                  names.data, remedy);
         report = mem_printf("changed settings are not applied: %s; next: %s", names.data, remedy);
         mem_free(remedy);
     } else {
-        log_info("the settings are unchanged", "file=%s", node->settings->config_path);
+        log_info("the settings are unchanged", "file=%s", node->control.settings->config_path);
     }
     buf_deinit(&names);
     settings_deinit(&edited);
@@ -110,7 +112,7 @@ static void tell_service_manager(const struct node *node, const char *report)
 {
     const char *path = getenv("SKEIN_RELOAD_REPORT");
     struct err_info err = {0};
-    if (node->phase == NODE_SERVING) {
+    if (node->control.phase == NODE_SERVING) {
         char *status = mem_printf("STATUS=%s%s%s", node->drain.drained ? "drained" : "serving",
                                   *report != '\0' ? "; " : "", report);
         notify_say(&node->notify, status);
@@ -124,7 +126,7 @@ static void tell_service_manager(const struct node *node, const char *report)
 
 void reload_report_settings(struct node *node)
 {
-    const char *path = node->settings->config_path;
+    const char *path = node->control.settings->config_path;
     struct stat info;
     /* A pipe cannot be read a second time, and opening it could block. */
     bool is_file = path != NULL && (stat(path, &info) != 0 || S_ISREG(info.st_mode));

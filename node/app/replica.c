@@ -6,20 +6,14 @@
  * core in order. What the core applies is unpacked at once and marked for the data plane.
  */
 #include "gossip/core/catchup.h"
-#include "node/app/guard_ops.h"
 #include "node/app/key_purge.h"
 #include "node/app/node.h"
-#include "node/app/purge_ops.h"
 #include "node/base/check.h"
 #include "node/base/log.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
-#include "node/control/conflicts/conflicts_row.h"
 #include "node/control/conflicts/quarantine.h"
 #include "node/control/keys/default_cert.h"
-#include "node/control/keys/keyring_rows.h"
-#include "node/control/keys/tickets_row.h"
-#include "node/control/purge/purge_row.h"
 #include "node/control/status/status.h"
 
 #include <stdio.h>
@@ -41,35 +35,25 @@ struct persisted_mail {
 static void on_persist(void *ctx, const struct gossip_batch *batch, uint64_t token)
 {
     struct node *node = ctx;
-    if (node->writer != NULL) { /* after an upgrade the store belongs to the new process */
-        store_writer_submit(node->writer, batch, token);
+    if (node->control.writer != NULL) { /* after an upgrade the store belongs to the new process */
+        store_writer_submit(node->control.writer, batch, token);
     }
-}
-
-static void on_written(void *ctx, uint64_t write, int rc, uint64_t seq)
-{
-    node_write_ended(ctx, write, rc, seq);
 }
 
 static void serve_object(void *ctx, const struct row *row)
 {
     struct node *node = ctx;
     struct objects_change change;
-    default_cert_applied(&node->default_cert, row);
-    objects_apply(node->objects, row, &change);
+    default_cert_applied(node->control.default_cert, row);
+    objects_apply(node->control.objects, row, &change);
     if (change.now != NULL || change.before != NULL) {
-        routing_change(node->routing, change.now, change.before);
+        routing_change(node->control.routing, change.now, change.before);
         census_change(&node->census, change.now, change.before);
-        acme_object_changed(node->acme, &change);
-        tier_object_changed(node->tier, &change);
-        oidc_object_changed(node->oidc, &change);
-        purges_object_changed(node, &change);
-        crash_guard_object_changed(node->crashes, change.now != NULL ? change.now : change.before);
-        vips_object_changed(node->vips, (change.now != NULL ? change.now : change.before)->kind);
-        node->change_count++;
-        if (node->admin != NULL) {
-            admin_notify(node->admin, change.now != NULL ? change.now : change.before,
-                         change.now == NULL, node->change_count);
+        MODULES_CALL(&node->control, object_changed, self, &change);
+        node->control.change_count++;
+        if (node->control.admin != NULL) {
+            admin_notify(node->control.admin, change.now != NULL ? change.now : change.before,
+                         change.now == NULL, node->control.change_count);
         }
     }
     objects_change_done(&change);
@@ -79,51 +63,21 @@ static void on_applied(void *ctx, const struct row *row, const struct row *old)
 {
     struct node *node = ctx;
     node->key_purge_due |= key_purge_is_needed(row);
-    if (row->kind == PURGE_ROW_KIND) {
-        purges_row_applied(node->purges, row, old);
-        return;
-    }
-    if (row->kind == HISTORY_ROW_KIND) {
-        history_apply(node->history, row);
-        return;
-    }
-    if (row->kind == GUARD_ROW_KIND) {
-        guards_apply(node->guards, row);
-        return;
-    }
-    if (row->kind == KEYS_ROW_KIND) {
-        keyring_applied(node->keyring);
-        return;
-    }
-    if ((row->flags & ROW_SECRET) != 0 && !keyring_is_loaded(node->keyring)) {
+    if ((row->flags & ROW_SECRET) != 0 && row_kind_has(row->kind, ROWS_NEED_KEYS) &&
+        !keyring_is_loaded(node->control.keyring)) {
         return; /* replica_reread follows */
     }
-    if (row->kind == ADMIN_CERT_ROW_KIND) {
-        node->admin_cert.is_stale = true;
-        return;
+    if (row_kind_of(row->kind).module != MODULE_NONE) {
+        modules_row_changed(&node->control, row, old);
+    } else {
+        endpoint_lists_apply(conflicts_lists(node->control.conflicts), row, serve_object, node);
     }
-    if (row->kind == ACME_ROW_KIND) {
-        acme_row_changed(node->acme, row);
-        return;
-    }
-    if (row->kind == TICKETS_ROW_KIND) {
-        tickets_apply(node->tickets, row);
-        return;
-    }
-    if (row->kind == CONFLICTS_ROW_KIND) {
-        conflicts_apply(node->conflicts, row);
-        return;
-    }
-    endpoint_lists_apply(conflicts_lists(node->conflicts), row, serve_object, node);
 }
 
 static void on_concurrent(void *ctx, const struct row *lost, const struct row *won)
 {
     struct node *node = ctx;
-    conflicts_heard(node->conflicts, lost, won);
-    if (lost->kind == PURGE_ROW_KIND) {
-        purges_row_lost(node->purges, lost);
-    }
+    MODULES_CALL(&node->control, row_lost, self, lost, won);
 }
 
 /* Also when it is there in an older version: then it is not in the table. */
@@ -133,7 +87,7 @@ static bool is_read(const struct node *node, const struct row *row)
     const struct kind *kind = kind_by_number(row->kind);
     memcpy(id, row->id, row->id_len);
     id[row->id_len] = '\0';
-    return kind != NULL && objects_find(node->objects, kind, id) != NULL;
+    return kind != NULL && objects_find(node->control.objects, kind, id) != NULL;
 }
 
 static bool reread(void *ctx, const struct row *row)
@@ -148,18 +102,15 @@ static bool reread(void *ctx, const struct row *row)
 void replica_reread(void *ctx)
 {
     struct node *node = ctx;
-    gossip_each_resident_row(gossip_net_core(node->net), reread, node);
+    gossip_each_resident_row(node->control.core, reread, node);
 }
 
 static void on_fact(void *ctx, uint64_t member, uint16_t topic, const void *key, size_t key_len,
                     const void *value, size_t value_len)
 {
     struct node *node = ctx;
-    const struct node_fact_handler *handler =
-        &node->fact_handlers[topic < NODE_FACT_TOPICS ? topic : 0];
-    if (handler->heard != NULL) {
-        handler->heard(handler->arg, member, topic, key, key_len, value, value_len);
-    }
+    facts_heard(node->control.facts, member, topic, key, key_len, value, value_len);
+    modules_fact_changed(&node->control, member, topic, key, key_len, value, value_len);
 }
 
 static void on_event(void *ctx, enum gossip_event event, const struct gossip_member *member,
@@ -167,8 +118,7 @@ static void on_event(void *ctx, enum gossip_event event, const struct gossip_mem
 {
     struct node *node = ctx;
     char address[ADDR_TEXT_MAX] = "-";
-    vips_touch(node->vips);
-    crash_guard_members_changed(node->crashes);
+    MODULES_CALL(&node->control, members_changed, self);
     node->members_touched = true;
     if (member != NULL) {
         addr_format(&member->addr, address);
@@ -179,9 +129,6 @@ static void on_event(void *ctx, enum gossip_event event, const struct gossip_mem
             log_info("member changed", "member=%s id=%016llx address=%s state=%s %s", member->name,
                      (unsigned long long)member->id, address, status_member_state(member->state),
                      text);
-        }
-        if (node->ownership != NULL) {
-            ownership_touch(node->ownership);
         }
         break;
     case GOSSIP_EVENT_IN_STEP:
@@ -195,9 +142,9 @@ static void on_event(void *ctx, enum gossip_event event, const struct gossip_mem
     case GOSSIP_EVENT_NAME_TAKEN:
         log_error("the name of this node is taken",
                   "name=%s by=%016llx at=%s %s hint=\"change --node.name, or stop the other node\"",
-                  node->settings->node_name, member != NULL ? (unsigned long long)member->id : 0ULL,
-                  address, text);
-        if (node->phase == NODE_JOINING) {
+                  node->control.settings->node_name,
+                  member != NULL ? (unsigned long long)member->id : 0ULL, address, text);
+        if (node->control.phase == NODE_JOINING) {
             node_stop(node, NODE_EXIT_NAME_TAKEN);
         }
         break;
@@ -223,7 +170,7 @@ static void on_event(void *ctx, enum gossip_event event, const struct gossip_mem
 
 const struct gossip_ops node_gossip_ops = {
     .persist = on_persist,
-    .written = on_written,
+    .written = write_track_ended,
     .applied = on_applied,
     .concurrent = on_concurrent,
     .fact = on_fact,
@@ -258,7 +205,7 @@ static void on_copied_mt(void *ctx, struct store_copy *copy, int rc, const char 
 
 int replica_copy(struct node *node, admin_copied done, void *arg)
 {
-    int rc = node->copied == NULL ? store_writer_copy(node->writer, on_copied_mt) : RC_BUSY;
+    int rc = node->copied == NULL ? store_writer_copy(node->control.writer, on_copied_mt) : RC_BUSY;
     if (rc == RC_OK) {
         node->copied = done;
         node->copied_arg = arg;
@@ -302,8 +249,8 @@ void replica_copy_abort(struct node *node)
 static void begin_anew(struct node *node)
 {
     node->store_restarting = true;
-    store_writer_restart(node->writer, RESTART_TOKEN);
-    gossip_disk_lost(gossip_net_core(node->net), gossip_net_now());
+    store_writer_restart(node->control.writer, RESTART_TOKEN);
+    gossip_disk_lost(node->control.core, gossip_net_now());
 }
 
 static void on_persisted(void *owner, struct mail *mail)
@@ -323,11 +270,11 @@ static void on_persisted(void *owner, struct mail *mail)
     }
     if (answer->token == RESTART_TOKEN) {
         node->store_restarting = false; /* if it failed, the next batch says so */
-    } else if (node->phase != NODE_STOPPING && node->writer != NULL) {
+    } else if (node->control.phase != NODE_STOPPING && node->control.writer != NULL) {
         /* This call can acknowledge a write that arrived in the same turn of the loop, and its
          * author then expects this node to serve it. */
-        routing_flush_early(node->routing);
-        gossip_persisted(gossip_net_core(node->net), answer->token, answer->rc, gossip_net_now());
+        routing_flush_early(node->control.routing);
+        gossip_persisted(node->control.core, answer->token, answer->rc, gossip_net_now());
         if (answer->rc == RC_CORRUPT && !node->store_restarting) {
             begin_anew(node);
         }
@@ -335,21 +282,12 @@ static void on_persisted(void *owner, struct mail *mail)
     mem_free(answer);
 }
 
-bool replica_is_writable(const struct node *node, struct store_health *ret_disk)
-{
-    *ret_disk = (struct store_health){0};
-    if (node->writer != NULL) {
-        store_writer_health(node->writer, ret_disk);
-    }
-    return ret_disk->rc == RC_OK;
-}
-
 /* ---- quarantine ---- */
 
 json_t *replica_quarantine_list(void *ctx)
 {
     struct node *node = ctx;
-    return quarantine_list(gossip_net_core(node->net));
+    return quarantine_list(node->control.core);
 }
 
 int replica_quarantine_settle(void *ctx, bool accept, const json_t *names, admin_done done,
@@ -357,9 +295,9 @@ int replica_quarantine_settle(void *ctx, bool accept, const json_t *names, admin
 {
     struct node *node = ctx;
     uint64_t token = 0;
-    int rc = quarantine_settle(gossip_net_core(node->net), accept, names, &token, err);
+    int rc = quarantine_settle(node->control.core, accept, names, &token, err);
     if (rc == RC_OK) {
-        node_write_track(node, token, ADMIN_ACK_1, done, arg);
+        write_track(&node->control, token, ADMIN_ACK_1, done, arg);
     }
     return rc;
 }
@@ -367,7 +305,7 @@ int replica_quarantine_settle(void *ctx, bool accept, const json_t *names, admin
 int replica_quarantine_let_go(void *ctx, struct err_info *err)
 {
     struct node *node = ctx;
-    return quarantine_let_go(gossip_net_core(node->net), err);
+    return quarantine_let_go(node->control.core, err);
 }
 
 /* ---- loading ---- */
@@ -375,52 +313,53 @@ int replica_quarantine_let_go(void *ctx, struct err_info *err)
 static int load_row(void *ctx, const struct row *row, struct err_info *err)
 {
     struct node *node = ctx;
-    return gossip_load_row(gossip_net_core(node->net), row, err);
+    return gossip_load_row(node->control.core, row, err);
 }
 
 static int load_frontier(void *ctx, const struct dot *dot, struct err_info *err)
 {
     struct node *node = ctx;
-    return gossip_load_frontier(gossip_net_core(node->net), dot, err);
+    return gossip_load_frontier(node->control.core, dot, err);
 }
 
 static int load_floor(void *ctx, uint64_t floor, struct err_info *err)
 {
     struct node *node = ctx;
-    return gossip_load_floor(gossip_net_core(node->net), floor, err);
+    return gossip_load_floor(node->control.core, floor, err);
 }
 
 static int load_page(void *ctx, const struct gossip_page *page, struct err_info *err)
 {
     struct node *node = ctx;
-    return gossip_load_page(gossip_net_core(node->net), page, err);
+    return gossip_load_page(node->control.core, page, err);
 }
 
 static void load_state(void *ctx, bool is_unverified, bool is_incomplete)
 {
     struct node *node = ctx;
     node->has_forgotten = node->has_forgotten && !is_incomplete; /* it has rows left */
-    gossip_load_state(gossip_net_core(node->net), is_unverified, is_incomplete);
+    gossip_load_state(node->control.core, is_unverified, is_incomplete);
 }
 
 static int load_member(void *ctx, const struct gossip_member *member, struct err_info *err)
 {
     struct node *node = ctx;
-    return gossip_load_member(gossip_net_core(node->net), member, err);
+    return gossip_load_member(node->control.core, member, err);
 }
 
 static void tell_opened(const struct node *node, const struct store_opened *opened)
 {
     if (*opened->note != '\0') {
-        log_warn("data folder", "folder=%s note=\"%s\"", node->settings->data_dir, opened->note);
+        log_warn("data folder", "folder=%s note=\"%s\"", node->control.settings->data_dir,
+                 opened->note);
     }
     if (opened->incomplete) {
         log_error("the database has missing or outdated rows", "folder=%s effect=\"%s\"",
-                  node->settings->data_dir, "this node serves once a peer has repaired it");
+                  node->control.settings->data_dir, "this node serves once a peer has repaired it");
     }
-    log_info("store opened", "folder=%s id=%016llx generation=%u%s", node->settings->data_dir,
-             (unsigned long long)opened->identity.node, opened->identity.generation,
-             opened->created ? " (new)" : "");
+    log_info("store opened", "folder=%s id=%016llx generation=%u%s",
+             node->control.settings->data_dir, (unsigned long long)opened->identity.node,
+             opened->identity.generation, opened->created ? " (new)" : "");
 }
 
 static void fill_self(struct node *node, const struct store_opened *opened,
@@ -432,16 +371,16 @@ static void fill_self(struct node *node, const struct store_opened *opened,
         .id = opened->identity.node,
         .generation = opened->identity.generation,
         .incarnation = opened->identity.incarnation_limit,
-        .addr = node->resolved->cluster_advertise,
+        .addr = node->control.resolved->cluster_advertise,
     };
-    (void)snprintf(ret_self->name, sizeof(ret_self->name), "%s", node->settings->node_name);
+    (void)snprintf(ret_self->name, sizeof(ret_self->name), "%s", node->control.settings->node_name);
     (void)snprintf(ret_self->version, sizeof(ret_self->version), "%s", SKEIN_VERSION);
 }
 
 int replica_open(struct node *node, struct gossip_self *ret_self, struct err_info *err)
 {
     struct store_opened opened;
-    const char *dir = node->settings->data_dir;
+    const char *dir = node->control.settings->data_dir;
     int rc = takeover_is_active(node)
                  ? store_open_shared(dir, node->takeover.lock_fd, &node->store, &opened, err)
                  : store_open(dir, &node->store, &opened, err);
@@ -478,18 +417,18 @@ int replica_load(struct node *node, struct err_info *err)
 
 void replica_start(struct node *node)
 {
-    mailbox_open(&node->persisted, &node->loop, SIZE_MAX, on_persisted, node);
+    mailbox_open(&node->persisted, &node->control.loop, SIZE_MAX, on_persisted, node);
     node->mailbox_open = true;
     bool paused = takeover_defers_writes(node);
-    node->writer = store_writer_start(node->store, 0, on_persisted_mt, node);
-    (void)store_writer_pause(node->writer, paused);
+    node->control.writer = store_writer_start(node->store, 0, on_persisted_mt, node);
+    (void)store_writer_pause(node->control.writer, paused);
 }
 
 void replica_stop(struct node *node)
 {
-    if (node->writer != NULL) {
-        store_writer_stop(node->writer);
-        node->writer = NULL;
+    if (node->control.writer != NULL) {
+        store_writer_stop(node->control.writer);
+        node->control.writer = NULL;
     }
     store_close(node->store);
     node->store = NULL;

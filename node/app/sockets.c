@@ -61,13 +61,13 @@ struct proxy_keeper sockets_keeper(struct node *node)
 /* True if the settings name this address, or a TcpRoute or UdpRoute could use it. */
 static bool fits_settings(const struct node *node, const struct addr *addr)
 {
-    const struct settings_resolved *resolved = node->resolved;
+    const struct settings_resolved *resolved = node->control.resolved;
     const struct {
         const struct addr *addrs;
         size_t count;
     } lists[] = {
-        {resolved->http, node->settings->listen_http.count},
-        {resolved->https, node->settings->listen_https.count},
+        {resolved->http, node->control.settings->listen_http.count},
+        {resolved->https, node->control.settings->listen_https.count},
         {&resolved->hop, 1},
     };
     uint16_t port = addr_port(addr);
@@ -82,7 +82,7 @@ static bool fits_settings(const struct node *node, const struct addr *addr)
             reserved = reserved || port == addr_port(&lists[list].addrs[i]);
         }
     }
-    for (size_t i = 0; !reserved && i < node->settings->listen_tcp.count; i++) {
+    for (size_t i = 0; !reserved && i < node->control.settings->listen_tcp.count; i++) {
         struct addr tcp = resolved->tcp[i];
         addr_set_port(&tcp, port);
         if (addr_compare(&tcp, addr) == 0) {
@@ -97,8 +97,8 @@ static bool keep_if_current(void *arg, const struct inherited_socket *item)
     struct node *node = arg;
     char name[STORED_NAME_MAX];
     bool of_socket_unit = strcmp(item->name, stored_name(&item->addr, item->type, name)) != 0;
-    struct addr hop_udp = node->resolved->hop;
-    addr_set_port(&hop_udp, node->resolved->hop_udp_port);
+    struct addr hop_udp = node->control.resolved->hop;
+    addr_set_port(&hop_udp, node->control.resolved->hop_udp_port);
     bool is_hop_udp = item->type == SOCK_DGRAM && addr_compare(&item->addr, &hop_udp) == 0;
     if (of_socket_unit || is_hop_udp || fits_settings(node, &item->addr)) {
         return true;

@@ -34,12 +34,12 @@ enum {
 
 static char *marker_path(const struct node *node)
 {
-    return mem_printf("%s/catching-up", node->settings->data_dir);
+    return mem_printf("%s/catching-up", node->control.settings->data_dir);
 }
 
 static void marker_text(const struct node *node, char out[MARKER_BYTES_MAX])
 {
-    struct origin own = gossip_origin(gossip_net_core(node->net));
+    struct origin own = gossip_origin(node->control.core);
     (void)snprintf(out, MARKER_BYTES_MAX, "%016" PRIx64 " %" PRIu32 "\n", own.node, own.generation);
 }
 
@@ -58,7 +58,7 @@ static bool read_marker(struct node *node)
 
 static void write_marker(struct node *node)
 {
-    uint32_t generation = gossip_origin(gossip_net_core(node->net)).generation;
+    uint32_t generation = gossip_origin(node->control.core).generation;
     if (!node->startup.is_new || node->startup.marked == generation) {
         return;
     }
@@ -76,7 +76,7 @@ static void write_marker(struct node *node)
 
 void startup_turn(struct node *node)
 {
-    if (node->startup.has_marker && gossip_catchup_is_durable(gossip_net_core(node->net))) {
+    if (node->startup.has_marker && gossip_catchup_is_durable(node->control.core)) {
         char *path = marker_path(node);
         (void)unlink(path); /* if it stays, the next start waits for a peer */
         mem_free(path);
@@ -91,19 +91,19 @@ static uint32_t join_wait_ms(const struct node *node)
     if (takeover_is_active(node)) {
         return node->takeover.join_wait_ms;
     }
-    return crash_guard_is_restart(node->crashes)
-               ? MIN(node->settings->join_wait_ms, (uint32_t)RESTART_WAIT_MS)
-               : node->settings->join_wait_ms;
+    return crash_guard_is_restart(node->control.crash_guard)
+               ? MIN(node->control.settings->join_wait_ms, (uint32_t)RESTART_WAIT_MS)
+               : node->control.settings->join_wait_ms;
 }
 
 static bool is_forced(const struct node *node)
 {
-    return strcmp(node->settings->cluster_force_bootstrap, "true") == 0;
+    return strcmp(node->control.settings->cluster_force_bootstrap, "true") == 0;
 }
 
 void startup_load(struct node *node)
 {
-    struct gossip *core = gossip_net_core(node->net);
+    struct gossip *core = node->control.core;
     bool is_marked = read_marker(node);
     if (takeover_is_active(node)) { /* the process that it replaces is serving */
         gossip_catchup_begin(core, CATCHUP_CURRENT);
@@ -129,15 +129,15 @@ uint32_t startup_begin(struct node *node)
 
 static bool has_peers(const struct node *node)
 {
-    return node->settings->cluster_join.count > 0 ||
-           gossip_member_count(gossip_net_core(node->net)) > 1;
+    return node->control.settings->cluster_join.count > 0 ||
+           gossip_member_count(node->control.core) > 1;
 }
 
 /* Endpoints that are names get a moment to find their addresses, so that the first requests do. */
 static bool waits_for_names(struct node *node)
 {
-    routing_flush_early(node->routing); /* begins the look-ups */
-    if (!routing_is_resolving(node->routing)) {
+    routing_flush_early(node->control.routing); /* begins the look-ups */
+    if (!routing_is_resolving(node->control.routing)) {
         return false;
     }
     if (node->startup.names_ms == 0) {
@@ -153,11 +153,12 @@ static bool waits_for_names(struct node *node)
  */
 static bool waits_for_keys(struct node *node)
 {
-    bool lacks_admin_cert = node->resolved->admin_tls_shared && !takeover_is_active(node) &&
-                            node->admin_cert.generation == 0;
-    bool lacks_tls_keys = node->settings->listen_https.count > 0 &&
-                          (!tickets_can_seal(node->tickets) ||
-                           default_cert_is_wanted(&node->default_cert, node->objects));
+    bool lacks_admin_cert = node->control.resolved->admin_tls_shared && !takeover_is_active(node) &&
+                            node->control.admin_cert->generation == 0;
+    bool lacks_tls_keys =
+        node->control.settings->listen_https.count > 0 &&
+        (!tickets_can_seal(node->control.tickets) ||
+         default_cert_is_wanted(node->control.default_cert, node->control.objects));
     if (!lacks_admin_cert && !lacks_tls_keys) {
         return false;
     }
@@ -172,17 +173,16 @@ static bool waits_for_keys(struct node *node)
 /* The request that crashed this node may be waiting again, and peers may have blocked its route. */
 static bool waits_for_crash_history(const struct node *node)
 {
-    return has_peers(node) && crash_guard_is_restart(node->crashes) &&
-           time_mono_ms() < node->startup.deadline_ms &&
-           !gossip_has_peer_facts(gossip_net_core(node->net));
+    return has_peers(node) && crash_guard_is_restart(node->control.crash_guard) &&
+           time_mono_ms() < node->startup.deadline_ms && !gossip_has_peer_facts(node->control.core);
 }
 
 /* ---- the wait for the cluster ---- */
 
 static bool may_bootstrap(const struct node *node)
 {
-    const char *name = node->settings->cluster_bootstrap_node;
-    return *name == '\0' || strcmp(name, node->settings->node_name) == 0;
+    const char *name = node->control.settings->cluster_bootstrap_node;
+    return *name == '\0' || strcmp(name, node->control.settings->node_name) == 0;
 }
 
 /*
@@ -192,8 +192,8 @@ static bool may_bootstrap(const struct node *node)
  */
 static bool must_listen(const struct node *node)
 {
-    const struct gossip *core = gossip_net_core(node->net);
-    bool has_bootstrap_node = *node->settings->cluster_bootstrap_node != '\0';
+    const struct gossip *core = node->control.core;
+    bool has_bootstrap_node = *node->control.settings->cluster_bootstrap_node != '\0';
     return gossip_catchup_state(gossip_member_at(core, 0)) < CATCHUP_STORED &&
            (node->join_list.must_listen ||
             (node->join_list.has_names &&
@@ -219,9 +219,9 @@ static void explain_wait(const struct node *node, const struct catchup_result *r
 {
     char addr[ADDR_TEXT_MAX];
     const struct gossip_member *member = result->member;
-    const struct gossip_member *self = gossip_member_at(gossip_net_core(node->net), 0);
+    const struct gossip_member *self = gossip_member_at(node->control.core, 0);
     const char *missing = readiness_missing_config(node);
-    if (gossip_is_incomplete(gossip_net_core(node->net))) {
+    if (gossip_is_incomplete(node->control.core)) {
         missing = "the database has missing or outdated rows, and no running peer can repair it; "
                   "start all peers or restore a backup, or see skeinctl quarantine";
     }
@@ -240,14 +240,14 @@ static void explain_wait(const struct node *node, const struct catchup_result *r
         (void)buf_printf(out, "; the member %s (%s) does not answer", member->name,
                          addr_format(&member->addr, addr));
     } else if (count == 0) {
-        explain_first_sync(gossip_net_core(node->net), out);
+        explain_first_sync(node->control.core, out);
     }
     if (missing != NULL || !is_empty) {
         return;
     }
     if (!may_bootstrap(node)) {
         (void)buf_printf(out, "; only %s may start a new cluster",
-                         node->settings->cluster_bootstrap_node);
+                         node->control.settings->cluster_bootstrap_node);
     } else if (time_mono_ms() >= node->startup.deadline_ms) {
         (void)buf_puts(out,
                        "; start a node that has the configuration, or restore a backup; only for a "
@@ -259,7 +259,7 @@ static void explain_wait(const struct node *node, const struct catchup_result *r
 
 static enum catchup_verdict ask_core(struct node *node)
 {
-    struct gossip *core = gossip_net_core(node->net);
+    struct gossip *core = node->control.core;
     json_t *problems = json_array();
     join_list_problems(node, true, problems);
     struct catchup_terms terms = {
@@ -298,9 +298,9 @@ static enum catchup_verdict ask_in_takeover(struct node *node)
     if (!has_peers(node)) {
         return CATCHUP_DONE_BOOTSTRAPPED;
     }
-    if (gossip_awaits_comparison(gossip_net_core(node->net))) {
-        gossip_poll_members(gossip_net_core(node->net), gossip_net_now());
-    } else if (gossip_in_step(gossip_net_core(node->net))) {
+    if (gossip_awaits_comparison(node->control.core)) {
+        gossip_poll_members(node->control.core, gossip_net_now());
+    } else if (gossip_in_step(node->control.core)) {
         return CATCHUP_DONE_SYNCED;
     }
     return time_mono_ms() >= node->startup.deadline_ms ? CATCHUP_DONE_TIMED_OUT : CATCHUP_WAIT_PEER;
@@ -308,14 +308,15 @@ static enum catchup_verdict ask_in_takeover(struct node *node)
 
 const char *startup_decide(struct node *node)
 {
-    const struct gossip *core = gossip_net_core(node->net);
+    const struct gossip *core = node->control.core;
     enum catchup_verdict verdict =
         takeover_is_active(node) ? ask_in_takeover(node) : ask_core(node);
     if (status_namesake(core, gossip_member_at(core, 0)) != NULL) {
         takeover_abort(node, "node.name: another member has this name; choose another name");
         return NULL; /* the name is free or taken once the member is declared dead or answers */
     }
-    keyring_refresh(node->keyring); /* earlier keys open what was sealed before a rotation */
+    keyring_refresh(
+        node->control.keyring); /* earlier keys open what was sealed before a rotation */
     if (verdict < CATCHUP_DONE_SYNCED || waits_for_crash_history(node) || waits_for_keys(node) ||
         waits_for_names(node)) {
         return NULL;
@@ -339,7 +340,8 @@ void startup_tick(struct node *node)
 {
     struct startup *startup = &node->startup;
     uint64_t hash = hash_sip64(0, 0, startup->reason, strlen(startup->reason));
-    if (node->phase == NODE_JOINING && startup->reason[0] != '\0' && hash != startup->logged_hash) {
+    if (node->control.phase == NODE_JOINING && startup->reason[0] != '\0' &&
+        hash != startup->logged_hash) {
         startup->logged_hash = hash;
         log_warn("waiting for the cluster", "reason=\"%s\"", startup->reason);
     }

@@ -59,16 +59,17 @@ bool takeover_defers_writes(struct node *node)
         return takeover_is_active(node);
     }
     log_info("the database has an older format and is migrated when this node starts to serve",
-             "folder=%s", node->settings->data_dir);
-    node->takeover.migrate_ms = time_mono_ms() + node->settings->join_wait_ms + MIGRATION_GRACE_MS;
+             "folder=%s", node->control.settings->data_dir);
+    node->takeover.migrate_ms =
+        time_mono_ms() + node->control.settings->join_wait_ms + MIGRATION_GRACE_MS;
     return true;
 }
 
 void takeover_tick(struct node *node)
 {
-    if (node->phase == NODE_JOINING && node->takeover.migrate_ms != 0 &&
+    if (node->control.phase == NODE_JOINING && node->takeover.migrate_ms != 0 &&
         time_mono_ms() >= node->takeover.migrate_ms) {
-        (void)store_writer_pause(node->writer, false);
+        (void)store_writer_pause(node->control.writer, false);
     }
 }
 
@@ -77,9 +78,9 @@ static void take_role(struct node *node, const struct handoff_message *message)
     struct addr hop = {0};
     bool has_hop = addr_parse(message->address, &hop, NULL) == RC_OK;
     node->takeover.hop_port = addr_port(&hop);
-    gossip_set_ready(gossip_net_core(node->net), message->values[0] != 0, gossip_net_now());
+    gossip_set_ready(node->control.core, message->values[0] != 0, gossip_net_now());
     if (has_hop && message->values[1] != 0) {
-        ownership_resume(node->ownership, &hop);
+        ownership_resume(node->control.ownership, &hop);
     }
     node->takeover.join_wait_ms = message->values[2] != 0 ? JOIN_WAIT_MS : 0;
 }
@@ -97,13 +98,13 @@ static int apply(struct node *node, struct handoff_message *message, struct err_
     } else if (message->type == HANDOFF_MEMBER) {
         take_role(node, message);
     } else if (message->type == HANDOFF_UNHEALTHY) {
-        health_handoff_receive(node->routing, message);
+        health_handoff_receive(node->control.routing, message);
     } else if (message->type == HANDOFF_RATES) {
-        rate_sync_take_over(&node->rate_sync, message);
+        rate_sync_take_over(node->control.rate_sync, message);
     } else if (message->type == HANDOFF_LEASES) {
-        lease_sync_take_over(node->leases, message);
-    } else if (node->vips != NULL) {
-        return vips_receive(node->vips, message, err);
+        lease_sync_take_over(node->control.lease_sync, message);
+    } else if (node->control.vips != NULL) {
+        return vips_receive(node->control.vips, message, err);
     }
     return RC_OK;
 }
@@ -131,7 +132,7 @@ void takeover_commit(struct node *node)
 {
     struct err_info err = {0};
     if (!takeover_is_active(node)) {
-        (void)store_writer_pause(node->writer, false);
+        (void)store_writer_pause(node->control.writer, false);
         return;
     }
     /* A parent that gives up kills this process first, so an error means that it has died. */
@@ -143,7 +144,7 @@ void takeover_commit(struct node *node)
         log_warn("taking over without confirmation", "reason=\"%s\"", err.text);
     }
     handoff_close(&node->takeover.channel);
-    (void)store_writer_pause(node->writer, false);
+    (void)store_writer_pause(node->control.writer, false);
     store_record_pid(node->store);
     notify_open(&node->notify);
     if (upgrade_listen(node, &err) != RC_OK) {
@@ -165,7 +166,7 @@ int takeover_begin(struct node *node, struct err_info *err)
     if (!takeover_is_active(node)) {
         return RC_OK;
     }
-    const struct settings *settings = node->settings;
+    const struct settings *settings = node->control.settings;
     struct stat info = {0};
     (void)stat(settings->data_dir, &info); /* a missing folder matches no other */
     struct handoff_message folder = {.type = HANDOFF_FOLDER, .values = {info.st_dev, info.st_ino}};

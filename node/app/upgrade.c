@@ -5,11 +5,11 @@
 
 #include "node/app/health_handoff.h"
 #include "node/app/node.h"
-#include "node/app/purge_ops.h"
 #include "node/base/log.h"
 #include "node/base/timesrc.h"
 #include "node/control/failover/vips_handoff.h"
 #include "node/control/limits/lease_sync.h"
+#include "node/control/purge/purge_ops.h"
 #include "node/net/handoff_socket.h"
 
 #include <fcntl.h>
@@ -100,7 +100,8 @@ static void fail_after_exit(struct node *node)
 static int resume_admin(struct node *node, struct err_info *err)
 {
     node->upgrade.paused_ms = 0;
-    return admin_resume(node->admin, node->inherited, node->settings->admin_unix, err);
+    return admin_resume(node->control.admin, node->inherited, node->control.settings->admin_unix,
+                        err);
 }
 
 static void resume(struct node *node)
@@ -109,9 +110,9 @@ static void resume(struct node *node)
     struct upgrade *upgrade = &node->upgrade;
     struct err_info err = {0};
     uint32_t suppressed = 0;
-    (void)store_writer_pause(node->writer, false);
-    lease_sync_resume(node->leases);
-    int rc = gossip_net_resume(node->net, &err);
+    (void)store_writer_pause(node->control.writer, false);
+    lease_sync_resume(node->control.lease_sync);
+    int rc = gossip_net_resume(node->control.net, &err);
     if (resume_admin(node, &err) != RC_OK || rc != RC_OK) {
         if (log_limit_pass(&limit, 1, &suppressed)) {
             log_warn("cannot listen again yet; retrying", "reason=\"%s\"", err.text);
@@ -132,7 +133,7 @@ static void start_successor(struct node *node)
     struct err_info err = {0};
     if (getpid() == 1) {
         fail(node, "the exit of PID 1 would end the container; replace the container instead");
-    } else if (vips_is_relaying(node->vips)) {
+    } else if (vips_is_relaying(node->control.vips)) {
         return;
     } else if (handoff_spawn(&upgrade->channel, &upgrade->launcher, &err) != RC_OK) {
         fail(node, err.text);
@@ -147,12 +148,12 @@ static void share_store(struct node *node)
     struct upgrade *upgrade = &node->upgrade;
     struct store_health disk;
     struct store_stats stats;
-    store_writer_stats(node->writer, &stats);
-    bool idle = admin_is_idle(node->admin) && stats.queue_jobs == 0;
-    if (!replica_is_writable(node, &disk)) {
+    store_writer_stats(node->control.writer, &stats);
+    bool idle = admin_is_idle(node->control.admin) && stats.queue_jobs == 0;
+    if (!control_disk_is_writable(&node->control, &disk)) {
         fail(node, "the data folder is not writable, so it may lack recent changes");
     } else if (time_mono_ms() - upgrade->stage_ms >= (idle ? ADMIN_GRACE_MS : ADMIN_WAIT_MS) &&
-               store_writer_pause(node->writer, true)) {
+               store_writer_pause(node->control.writer, true)) {
         handoff_send_value(&upgrade->channel, HANDOFF_LOCK, 0, store_lock_fd(node->store));
         handoff_send_value(&upgrade->channel, HANDOFF_END, 0, -1);
         enter(upgrade, UPGRADE_LOADING);
@@ -162,8 +163,8 @@ static void share_store(struct node *node)
 static void share_network(struct node *node)
 {
     struct handoff *channel = &node->upgrade.channel;
-    const struct gossip *core = gossip_net_core(node->net);
-    const struct owner_view *view = ownership_view(node->ownership);
+    const struct gossip *core = node->control.core;
+    const struct owner_view *view = ownership_view(node->control.ownership);
     const struct owner_member *self = owner_view_find(view, view->self);
     bool has_peers = false;
     for (size_t i = 1; i < gossip_member_count(core); i++) {
@@ -172,13 +173,13 @@ static void share_network(struct node *node)
     struct handoff_message member = {.type = HANDOFF_MEMBER,
                                      .values = {!node->drain.drained, self->counts, has_peers}};
     (void)addr_format(&self->data_addr, member.address);
-    gossip_net_pause(node->net);
+    gossip_net_pause(node->control.net);
     sockets_send(node, channel);
-    lease_sync_hand_over(node->leases, channel);
+    lease_sync_hand_over(node->control.lease_sync, channel);
     if (channel->is_external) {
         handoff_send_value(channel, HANDOFF_SOCKET, 0, node->upgrade.socket_fd);
     }
-    vips_send_socket(node->vips, channel);
+    vips_send_socket(node->control.vips, channel);
     handoff_send(channel, &member, -1);
     handoff_send_value(channel, HANDOFF_END, 0, -1);
     enter(&node->upgrade, UPGRADE_JOINING);
@@ -187,21 +188,23 @@ static void share_network(struct node *node)
 /* The time by which a stop that began at since_ms must have finished. */
 static uint64_t stop_deadline(const struct node *node, uint64_t since_ms)
 {
-    return since_ms + node->settings->drain_delay_ms + node->settings->drain_timeout_ms;
+    return since_ms + node->control.settings->drain_delay_ms +
+           node->control.settings->drain_timeout_ms;
 }
 
 static uint64_t retirement_deadline(const struct node *node)
 {
     if (!node->upgrade.channel.is_external) {
-        return time_mono_ms() + node->settings->upgrade_timeout_ms;
+        return time_mono_ms() + node->control.settings->upgrade_timeout_ms;
     }
-    return node->phase == NODE_DRAINING ? stop_deadline(node, node->drain_started_ms) : UINT64_MAX;
+    return node->control.phase == NODE_DRAINING ? stop_deadline(node, node->drain_started_ms)
+                                                : UINT64_MAX;
 }
 
 static void commit(struct node *node)
 {
     struct upgrade *upgrade = &node->upgrade;
-    proxy_hand_over(node->proxy);
+    proxy_hand_over(node->control.proxy);
     if (!upgrade->channel.is_external) {
         sockets_unstore_datagram(node);
         char line[32];
@@ -215,21 +218,22 @@ static void commit(struct node *node)
     }
     upgrade->deadline_ms = retirement_deadline(node);
     (void)uv_timer_stop(&node->drain_tick); /* cannot fail */
-    node->phase = NODE_DRAINING;
-    proxy_drain(node->proxy);
-    purges_retire(node);
-    lease_sync_retire(node->leases);
-    admin_stop(node->admin, NULL, NULL);
-    node->admin = NULL;
-    node_writes_abort(node);
-    purges_abort(node);
+    node->control.phase = NODE_DRAINING;
+    proxy_drain(node->control.proxy);
+    purges_retire(node->control.purges);
+    lease_sync_retire(node->control.lease_sync);
+    admin_stop(node->control.admin, NULL, NULL);
+    node->control.admin = NULL;
+    replica_copy_abort(node);
+    write_track_abort(&node->control);
+    purges_abort(node->control.purges);
     inherited_filter(node->inherited, keep_none, NULL);
     replica_stop(node);
-    vips_send_claims(node->vips, &upgrade->channel, upgrade->passes_anycast);
+    vips_send_claims(node->control.vips, &upgrade->channel, upgrade->passes_anycast);
     handoff_send_value(&upgrade->channel, HANDOFF_END, 0, -1);
     handoff_close(&upgrade->channel);
     log_info("upgraded; finishing open connections", "pid=%d new_pid=%d connections=%llu", getpid(),
-             upgrade->successor, (unsigned long long)proxy_connections(node->proxy));
+             upgrade->successor, (unsigned long long)proxy_connections(node->control.proxy));
     upgrade->paused_ms = 0;
     uv_timer_set_repeat(&upgrade->tick, RETIRED_TICK_MS);
     enter(upgrade, UPGRADE_RETIRED);
@@ -238,9 +242,9 @@ static void commit(struct node *node)
 static void exit_when_finished(struct node *node)
 {
     bool finished = node->upgrade.deadline_ms == UINT64_MAX
-                        ? handoff_socket_is_abandoned(node->settings->upgrade_socket)
-                        : proxy_is_drained(node->proxy);
-    uint64_t left = proxy_connections(node->proxy);
+                        ? handoff_socket_is_abandoned(node->control.settings->upgrade_socket)
+                        : proxy_is_drained(node->control.proxy);
+    uint64_t left = proxy_connections(node->control.proxy);
     if (finished || time_mono_ms() >= node->upgrade.deadline_ms) {
         log_info("old process finished", "pid=%d connections_cut=%llu", getpid(),
                  (unsigned long long)left);
@@ -265,14 +269,14 @@ static void on_message(struct node *node, const struct handoff_message *message)
     } else if (message->type == HANDOFF_FAILED) {
         fail(node, message->text);
     } else if (message->type == HANDOFF_CHECKED && upgrade->stage == UPGRADE_STARTING) {
-        admin_pause(node->admin, node->inherited);
+        admin_pause(node->control.admin, node->inherited);
         upgrade->paused_ms = time_mono_ms();
         enter(upgrade, UPGRADE_PAUSING);
     } else if (message->type == HANDOFF_LOADED && upgrade->stage == UPGRADE_LOADING) {
         share_network(node);
     } else if (message->type == HANDOFF_SYNCED && upgrade->stage == UPGRADE_JOINING) {
-        health_handoff_send(node->routing, &upgrade->channel);
-        rate_sync_hand_over(&node->rate_sync, &upgrade->channel);
+        health_handoff_send(node->control.routing, &upgrade->channel);
+        rate_sync_hand_over(node->control.rate_sync, &upgrade->channel);
         handoff_send_value(&upgrade->channel, HANDOFF_END, 0, -1);
     } else if (message->type == HANDOFF_SERVING && upgrade->stage == UPGRADE_JOINING) {
         commit(node);
@@ -299,7 +303,7 @@ static void on_tick(uv_timer_t *timer)
 {
     struct node *node = timer->data;
     struct upgrade *upgrade = &node->upgrade;
-    if (node->phase == NODE_STOPPING) {
+    if (node->control.phase == NODE_STOPPING) {
         return;
     }
     if (upgrade->launcher != 0 &&
@@ -323,14 +327,14 @@ static void on_tick(uv_timer_t *timer)
 void upgrade_begin(struct node *node)
 {
     struct upgrade *upgrade = &node->upgrade;
-    if (node->phase != NODE_SERVING || upgrade->stage != UPGRADE_NONE) {
+    if (node->control.phase != NODE_SERVING || upgrade->stage != UPGRADE_NONE) {
         log_warn("SIGUSR2 ignored", "pid=%d reason=\"%s\"", getpid(),
-                 node->phase == NODE_SERVING
+                 node->control.phase == NODE_SERVING
                      ? "an upgrade is in progress"
                      : "this process is starting, stopping or already replaced");
         return;
     }
-    log_info(vips_is_relaying(node->vips)
+    log_info(vips_is_relaying(node->control.vips)
                  ? "upgrading within 2 minutes, when a virtual address has finished moving"
                  : "upgrading",
              "pid=%d", getpid());
@@ -341,7 +345,7 @@ void upgrade_begin(struct node *node)
 
 int upgrade_listen(struct node *node, struct err_info *err)
 {
-    const char *path = node->settings->upgrade_socket;
+    const char *path = node->control.settings->upgrade_socket;
     if (node->upgrade.socket_fd >= 0) { /* the time tells a startup probe that this is the node */
         return utimensat(AT_FDCWD, path, NULL, 0) == 0
                    ? RC_OK
@@ -353,11 +357,12 @@ int upgrade_listen(struct node *node, struct err_info *err)
 void upgrade_accept(struct node *node)
 {
     struct upgrade *upgrade = &node->upgrade;
-    if (upgrade->socket_fd < 0 || upgrade->stage != UPGRADE_NONE || vips_is_relaying(node->vips) ||
+    if (upgrade->socket_fd < 0 || upgrade->stage != UPGRADE_NONE ||
+        vips_is_relaying(node->control.vips) ||
         !handoff_socket_accept(upgrade->socket_fd, &upgrade->channel)) {
         return;
     }
-    log_info("upgrading", "pid=%d socket=%s", getpid(), node->settings->upgrade_socket);
+    log_info("upgrading", "pid=%d socket=%s", getpid(), node->control.settings->upgrade_socket);
     upgrade->deadline_ms = time_mono_ms() + START_TIMEOUT_MS;
     enter(upgrade, UPGRADE_STARTING);
     (void)uv_timer_start(&upgrade->tick, on_tick, 0, TICK_MS); /* cannot fail */
@@ -378,7 +383,7 @@ void upgrade_on_stop(struct node *node)
         uint64_t end_ms =
             upgrade->channel.is_external ? stop_deadline(node, now) : now + STOP_GRACE_MS;
         upgrade->deadline_ms = MIN(upgrade->deadline_ms, end_ms);
-    } else if (!upgrade->channel.is_external || node->phase == NODE_DRAINING) {
+    } else if (!upgrade->channel.is_external || node->control.phase == NODE_DRAINING) {
         upgrade_cancel(node);
     }
 }

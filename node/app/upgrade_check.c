@@ -11,17 +11,17 @@ static int check_folder(const struct node *node, const struct handoff_message *m
                         struct err_info *err)
 {
     struct stat info;
-    if (stat(node->settings->data_dir, &info) == 0 && info.st_dev == message->values[0] &&
+    if (stat(node->control.settings->data_dir, &info) == 0 && info.st_dev == message->values[0] &&
         info.st_ino == message->values[1]) {
         return RC_OK;
     }
     return err_set(err, RC_CONFLICT, "node.dataDir: a change from %.150s to %.150s needs a restart",
-                   node->settings->data_dir, message->text);
+                   node->control.settings->data_dir, message->text);
 }
 
 static int check_name(const struct node *node, const char *name, struct err_info *err)
 {
-    const struct gossip *core = gossip_net_core(node->net);
+    const struct gossip *core = node->control.core;
     for (size_t i = 1; i < gossip_member_count(core); i++) {
         const struct gossip_member *member = gossip_member_at(core, i);
         char text[ADDR_TEXT_MAX];
@@ -44,7 +44,7 @@ static bool has_first_key(const char *ids, const char *other_ids)
 static int check_keys(const struct node *node, const char *theirs, struct err_info *err)
 {
     char ours[KEYRING_IDS_TEXT_MAX];
-    keyring_format_ids(node->keyring, ours);
+    keyring_format_ids(node->control.keyring, ours);
     if (has_first_key(ours, theirs) && has_first_key(theirs, ours)) {
         return RC_OK;
     }
@@ -58,9 +58,9 @@ static int check_keys(const struct node *node, const char *theirs, struct err_in
 static bool find_listener(const struct node *node, const struct addr *wanted, struct addr *ret_own)
 {
     struct addr admin[2] = {0};
-    if (node->admin != NULL) {
-        admin_listen_addr(node->admin, &admin[0]);
-        admin_monitoring_addr(node->admin, &admin[1]);
+    if (node->control.admin != NULL) {
+        admin_listen_addr(node->control.admin, &admin[0]);
+        admin_monitoring_addr(node->control.admin, &admin[1]);
     }
     bool found = false;
     size_t count = node->sockets.count;
@@ -92,7 +92,7 @@ static int check_address(const struct node *node, const struct handoff_message *
     struct addr wanted;
     struct addr own;
     int rc = addr_parse(message->address, &wanted, err);
-    if (rc != RC_OK || addr_port(&wanted) == addr_port(&node->resolved->cluster_bind)) {
+    if (rc != RC_OK || addr_port(&wanted) == addr_port(&node->control.resolved->cluster_bind)) {
         return rc;
     }
     bool is_own = find_listener(node, &wanted, &own);

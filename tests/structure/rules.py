@@ -34,8 +34,9 @@ LEVEL = {
 LAYERS = {
     "node/proxy": ("api", "base", "io", "route", "worker", "log", "exchange", "cache", "filter", "auth",
                    "upstream", "client", "tcp", "udp", "quic"),
-    "node/control": ("cluster", "config", "compile", "routing", "ownership", "status", "explain", "purge", "failover",
-                     "keys", "impact", "history", "conflicts", "traffic", "guard", "crash", "acme", "limits", "oidc"),
+    "node/control": ("module", "cluster", "config", "compile", "routing", "ownership", "status", "explain", "failover",
+                     "keys", "impact", "history", "conflicts", "writes", "purge", "traffic", "guard", "crash", "acme",
+                     "limits", "oidc"),
 }
 
 # What a unit may include besides its own files. Nobody may include what is not below it (LEVEL).

@@ -8,6 +8,9 @@
 #include "node/control/acme/protocol.h"
 #include "node/control/cluster/change_marks.h"
 #include "node/control/cluster/facts.h"
+#include "node/control/config/settings.h"
+#include "node/control/module/module.h"
+#include "store/writer.h"
 
 enum { JOB_TICK_MS = 10, SCAN_INTERVAL_MS = 100 };
 
@@ -45,10 +48,11 @@ static void set_config(struct acme *acme, const struct object *settings)
     (void)snprintf(acme->account_id, ACME_ID_SIZE, "account/%s", digest);
 }
 
-void acme_object_changed(struct acme *acme, const struct objects_change *change)
+static void acme_object_changed(void *self, const struct objects_change *change)
 {
+    struct acme *acme = self;
     const struct object *object = change->now != NULL ? change->now : change->before;
-    if (acme == NULL || object == NULL) {
+    if (object == NULL) {
         return;
     }
     wildcard_index_change(acme->wildcards, change);
@@ -63,12 +67,11 @@ void acme_object_changed(struct acme *acme, const struct objects_change *change)
     }
 }
 
-void acme_row_changed(struct acme *acme, const struct row *row)
+static void acme_row_changed(void *self, const struct row *row, const struct row *old UNUSED)
 {
-    if (acme != NULL) {
-        records_apply(&acme->records, row);
-        change_mark(CHANGE_ACME);
-    }
+    struct acme *acme = self;
+    records_apply(&acme->records, row);
+    change_mark(CHANGE_ACME);
 }
 
 /* ---- scheduling ---- */
@@ -213,9 +216,11 @@ static size_t scan_routes(struct acme *acme)
 
 static void elect(struct acme *acme)
 {
-    struct gossip *core = acme->parts.core;
+    struct gossip *core = acme->control->core;
     struct err_info err = {0};
-    bool abstains = !acme->parts.can_write(acme->parts.ctx) || !gossip_writable(core) ||
+    struct store_health disk;
+    bool abstains = !acme->control->is_ready || acme->control->settings->isolated ||
+                    !control_disk_is_writable(acme->control, &disk) || !gossip_writable(core) ||
                     gossip_check_writes(core, &err) != RC_OK;
     if (abstains != acme->abstains &&
         gossip_fact_set(core, FACT_ACME_ABSTAINS, "", 0, "1", abstains ? 1 : 0, gossip_net_now()) ==
@@ -229,13 +234,11 @@ static void elect(struct acme *acme)
     }
 }
 
-void acme_turn(struct acme *acme, struct proxy *proxy)
+static void acme_turn(void *self, struct control *control)
 {
-    if (acme == NULL) {
-        return;
-    }
-    if (acme->records.proxy != proxy) {
-        acme->records.proxy = proxy;
+    struct acme *acme = self;
+    if (acme->records.proxy != control->proxy) {
+        acme->records.proxy = control->proxy;
         records_publish(&acme->records);
     }
     wildcard_index_turn(acme->wildcards);
@@ -267,19 +270,20 @@ static bool add_loaded(void *acme, const struct object *object)
     return true;
 }
 
-struct acme *acme_new(const struct acme_parts *parts)
+static int acme_new(struct control *control, struct err_info *err UNUSED)
 {
     struct acme *acme = mem_new(sizeof(*acme));
-    acme->parts = *parts;
+    acme->control = control;
     acme->records = (struct acme_records){
-        .parts = &acme->parts, .by_id = json_object(), .challenged = json_object()};
+        .control = control, .by_id = json_object(), .challenged = json_object()};
     acme->routes = json_object();
     acme->wildcards = wildcard_index_new(&acme->records);
-    (void)uv_timer_init(parts->loop, &acme->timer);
+    (void)uv_timer_init(&control->loop, &acme->timer);
     acme->timer.data = acme;
-    objects_each(parts->objects, kind_by_name("Settings"), NULL, add_loaded, acme);
-    objects_scan(parts->objects, kind_by_name("Route"), NULL, add_loaded, acme);
-    return acme;
+    objects_each(control->objects, kind_by_name("Settings"), NULL, add_loaded, acme);
+    objects_scan(control->objects, kind_by_name("Route"), NULL, add_loaded, acme);
+    control->acme = acme;
+    return RC_OK;
 }
 
 static void on_closed(uv_handle_t *timer)
@@ -287,11 +291,9 @@ static void on_closed(uv_handle_t *timer)
     mem_free(timer->data);
 }
 
-void acme_stop(struct acme *acme)
+static void acme_stop(void *self)
 {
-    if (acme == NULL) {
-        return;
-    }
+    struct acme *acme = self;
     for (size_t i = 0; i < ACME_JOBS_MAX; i++) {
         acme_job_free(acme->jobs[i]);
     }
@@ -300,5 +302,17 @@ void acme_stop(struct acme *acme)
     json_decref(acme->dns_writers);
     json_decref(acme->records.by_id);
     json_decref(acme->records.challenged);
+    acme->control->acme = NULL;
     uv_close((uv_handle_t *)&acme->timer, on_closed);
 }
+
+MODULE(acme) = {
+    .start = acme_new,
+    .object_changed = acme_object_changed,
+    .row_changed = acme_row_changed,
+    .turn = acme_turn,
+    .status = acme_status,
+    .explain = acme_explain,
+    .metrics = acme_metrics,
+    .stop = acme_stop,
+};

@@ -6,6 +6,7 @@
 
 #include "node/control/acme/records.h"
 #include "node/control/acme/wildcard.h"
+#include "node/control/module/module.h"
 #include "proto/validate/acme.h"
 #include "proto/validate/acme_dns.h"
 
@@ -34,7 +35,7 @@ struct acme_job;
 struct acme_session;
 
 struct acme {
-    struct acme_parts parts;
+    struct control *control;
     struct acme_records records;
     const Skein__Acme *config; /* borrowed from Settings; NULL if unset */
     char config_digest[ACME_DIGEST_SIZE];
@@ -168,5 +169,10 @@ const char *acme_next_txt_to_remove(const struct acme *acme);
 
 /* Makes this node the leader if acme_handovers_to_self says so. */
 void acme_take_over(struct acme *acme);
+
+/* Hooks of the module. */
+void acme_status(const void *self, const struct object *object);
+void acme_explain(const void *self, json_t *explanation);
+void acme_metrics(const void *self, struct buf *out);
 
 #endif

@@ -22,21 +22,21 @@ static void on_written(void *arg, int rc, uint64_t revision, const char *text)
 /* Returns true once the Certificate is gone. One that is still in use stays. */
 static bool delete_certificate(struct acme *acme, const json_t *record)
 {
-    const struct acme_parts *parts = &acme->parts;
+    struct control *control = acme->control;
     char id[ACME_ID_SIZE];
     acme_certificate_id(text_at(record, "namespace"), text_at(record, "host"), id);
     const struct admin_change change = {
         .kind = kind_by_name("Certificate"), .id = id, .is_generated = true};
-    const struct object *object = objects_find(parts->objects, change.kind, id);
+    const struct object *object = objects_find(control->objects, change.kind, id);
     if (acme_issuer(object) == NULL) {
         return true;
     }
     struct err_info err = {0};
     const char *host = text_at(record, "host");
-    if (!acme_certificate_is_used(parts->routing, object, host) &&
+    if (!acme_certificate_is_used(control->routing, object, host) &&
         (host[0] != '*' ||
          !wildcard_is_used(acme->wildcards, text_at(record, "namespace"), host)) &&
-        parts->ops->commit(parts->ctx, &change, 1, ADMIN_ACK_1, on_written, acme, &err) == RC_OK) {
+        control->ops->commit(control, &change, 1, ADMIN_ACK_1, on_written, acme, &err) == RC_OK) {
         log_info("deleting an unused ACME certificate", "certificate=%s", id);
         acme->cleanup_writes++;
     }

@@ -370,7 +370,7 @@ static void save_certificate(struct acme_job *job)
         job_fail_order(job);
         return;
     }
-    const struct acme_parts *parts = &job->acme->parts;
+    struct control *control = job->acme->control;
     char id[ACME_ID_SIZE], annotation_key[] = ACME_ANNOTATION;
     acme_certificate_id(job->namespace_, text_at(job->record, "host"), id);
     Skein__Pair annotation = SKEIN__PAIR__INIT, *annotations = &annotation;
@@ -392,7 +392,7 @@ static void save_certificate(struct acme_job *job)
                                         .message = &certificate.base,
                                         .is_generated = true};
     struct err_info err = {0};
-    int rc = parts->ops->commit(parts->ctx, &change, 1, ADMIN_ACK_ALL, on_written, job, &err);
+    int rc = control->ops->commit(control, &change, 1, ADMIN_ACK_ALL, on_written, job, &err);
     if (rc == RC_OK || rc == RC_BUSY) {
         await_write(job, rc, finish_order);
     } else {

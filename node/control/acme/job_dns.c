@@ -48,7 +48,7 @@ static void filter_addresses(const struct acme_job *job, const json_t *server)
         struct addr address;
         const char *denial =
             addr_parse(text_of(json_array_get(addresses, i)), &address, NULL) == RC_OK
-                ? egress_tenant_denial(job->acme->parts.routing, job->namespace_, &address)
+                ? egress_tenant_denial(job->acme->control->routing, job->namespace_, &address)
                 : "it is not valid";
         if (denial == NULL) {
             continue;

@@ -49,7 +49,7 @@ const json_t *acme_account(const struct acme *acme)
 static void inspect_certificate(const struct acme *acme, struct acme_target *target)
 {
     const struct object *object =
-        objects_find(acme->parts.objects, kind_by_name("Certificate"), target->certificate_id);
+        objects_find(acme->control->objects, kind_by_name("Certificate"), target->certificate_id);
     if (object == NULL) {
         return;
     }
@@ -65,7 +65,7 @@ static void inspect_certificate(const struct acme *acme, struct acme_target *tar
         return;
     }
     struct routing_cert_view view;
-    if (!routing_cert_view(acme->parts.routing, object->id, &view) || view.info == NULL ||
+    if (!routing_cert_view(acme->control->routing, object->id, &view) || view.info == NULL ||
         view.info->not_before < 0 || view.info->not_after <= view.info->not_before) {
         return;
     }
@@ -96,7 +96,8 @@ static bool is_renewal(const struct acme_target *target, uint64_t now_ms)
 
 const Skein__RouteSpec *acme_route_spec(const struct acme *acme, const char *route_id)
 {
-    const struct object *route = objects_find(acme->parts.objects, kind_by_name("Route"), route_id);
+    const struct object *route =
+        objects_find(acme->control->objects, kind_by_name("Route"), route_id);
     return (const Skein__RouteSpec *)route->message->spec;
 }
 
@@ -113,7 +114,7 @@ static void select_provider(const struct acme *acme, struct acme_target *target)
     const Skein__AcmeDns *provider =
         acme_dns_select(config, target->namespace_, target->host, &denial);
     if (provider != NULL &&
-        !acme_holds_claim(acme->parts.routing, target->route_id, target->host)) {
+        !acme_holds_claim(acme->control->routing, target->route_id, target->host)) {
         denial = "another namespace has the oldest claim on this host, and only it may use DNS-01";
     } else if (provider != NULL && target->host[0] == '*') {
         denial = wildcard_denial(acme->wildcards, config, target->namespace_, target->host);
@@ -170,7 +171,7 @@ void acme_target_of(const struct acme *acme, const char *route_id, const char *h
         target->denial = ACME_NO_CA_TEXT;
         return;
     }
-    target->denial = acme_route_denial(acme->parts.routing, route_id, host, &target->host);
+    target->denial = acme_route_denial(acme->control->routing, route_id, host, &target->host);
     if (target->denial != NULL) {
         return;
     }
@@ -222,7 +223,7 @@ static size_t list_candidates(const struct gossip *core,
 const struct gossip_member *acme_leader(const struct acme *acme)
 {
     const struct gossip_member *candidates[GOSSIP_MEMBERS_MAX];
-    size_t count = list_candidates(acme->parts.core, candidates);
+    size_t count = list_candidates(acme->control->core, candidates);
     return count > 0 ? candidates[field_number(acme_account(acme), "handovers") % count] : NULL;
 }
 
@@ -232,7 +233,7 @@ uint64_t acme_handovers_to_self(const struct acme *acme)
         return 0;
     }
     const struct gossip_member *candidates[GOSSIP_MEMBERS_MAX];
-    size_t count = list_candidates(acme->parts.core, candidates);
+    size_t count = list_candidates(acme->control->core, candidates);
     uint64_t handovers = field_number(acme_account(acme), "handovers");
     for (size_t i = 0; i < count; i++) {
         const struct gossip_member *member = candidates[(handovers + i) % count];

@@ -6,6 +6,7 @@
 #include "gossip/net/gossip_net.h"
 #include "node/base/mem.h"
 #include "node/control/cluster/row_seal.h"
+#include "node/control/writes/writes.h"
 #include "node/proxy/api/proxy_challenges.h"
 
 void records_publish(const struct acme_records *records)
@@ -51,7 +52,7 @@ static json_t *unseal(struct row_seal *seal, const struct row *row)
 
 void records_apply(struct acme_records *records, const struct row *row)
 {
-    json_t *record = row_is_live(row) ? unseal(records->parts->seal, row) : NULL;
+    json_t *record = row_is_live(row) ? unseal(records->control->seal, row) : NULL;
     bool had_challenge = json_object_deln(records->challenged, row->id, row->id_len) == 0;
     bool has_challenge = field_exists(record, "challenge");
     if (json_is_object(record)) {
@@ -91,20 +92,20 @@ static struct gossip_change seal_record(struct row_seal *seal, const char *id, c
 
 int records_write(const struct acme_records *records, json_t *changes, admin_done done, void *arg)
 {
-    const struct acme_parts *parts = records->parts;
+    struct control *control = records->control;
     struct gossip_change *rows = mem_array(json_object_size(changes), sizeof(*rows));
     size_t count = 0;
     const char *id;
     json_t *record;
     json_object_foreach(changes, id, record)
     {
-        rows[count++] = seal_record(parts->seal, id, record);
+        rows[count++] = seal_record(control->seal, id, record);
     }
     struct err_info err = {0};
     uint64_t token = 0;
-    int rc = gossip_write(parts->core, rows, count, gossip_net_now(), &token, &err);
+    int rc = gossip_write(control->core, rows, count, gossip_net_now(), &token, &err);
     if (rc == RC_OK) {
-        parts->track_write(parts->ctx, token, done, arg);
+        write_track(control, token, ADMIN_ACK_RUNNING, done, arg);
     }
     for (size_t i = 0; i < count; i++) {
         mem_free(unconst(rows[i].value));

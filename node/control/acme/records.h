@@ -35,7 +35,7 @@
 #define ACME_TXT_PREFIX "txt/"
 
 struct acme_records {
-    const struct acme_parts *parts;
+    struct control *control;
     json_t *by_id;
     json_t *challenged;  /* the subset of by_id that has a challenge */
     struct proxy *proxy; /* NULL until the node serves */

@@ -177,11 +177,9 @@ static void report_settings(const struct acme *acme, const struct object *settin
     report_providers(acme, settings);
 }
 
-void acme_status(const struct acme *acme, const struct object *object)
+void acme_status(const void *self, const struct object *object)
 {
-    if (acme == NULL) {
-        return;
-    }
+    const struct acme *acme = self;
     if (object->kind->descriptor == &skein__route__descriptor &&
         field_exists(acme->routes, object->id)) {
         report_route(acme, object);
@@ -190,11 +188,11 @@ void acme_status(const struct acme *acme, const struct object *object)
     }
 }
 
-void acme_explain(const struct acme *acme, json_t *explanation)
+void acme_explain(const void *self, json_t *explanation)
 {
+    const struct acme *acme = self;
     const char *route_id = text_at(explanation, "route");
-    if (acme == NULL || !text_at_is(explanation, "scheme", "https") ||
-        !field_exists(acme->routes, route_id)) {
+    if (!text_at_is(explanation, "scheme", "https") || !field_exists(acme->routes, route_id)) {
         return;
     }
     Skein__RouteAcmeStatus *status =
@@ -259,8 +257,9 @@ static void challenge_metrics(const struct acme *acme, struct buf *out)
                summarize_txt(acme).count);
 }
 
-void acme_metrics(const struct acme *acme, struct buf *out)
+void acme_metrics(const void *self, struct buf *out)
 {
+    const struct acme *acme = self;
     static const char *const states[] = {
         [SKEIN__ROUTE_ACME_STATUS__STATE__Pending] = "pending",
         [SKEIN__ROUTE_ACME_STATUS__STATE__Issued] = "issued",

@@ -22,7 +22,7 @@ struct wildcard_index {
 struct wildcard_index *wildcard_index_new(const struct acme_records *records)
 {
     struct wildcard_index *index = mem_new(sizeof(*index));
-    index->routing = records->parts->routing;
+    index->routing = records->control->routing;
     index->records = records;
     return index;
 }

@@ -11,8 +11,7 @@
 
 enum { NODE_NAMES_TEXT_MAX = 160 };
 
-/* Starts zeroed. */
-/* A list of limited length, such as "r1, r2 and 98 more". */
+/* A list of limited length, such as "r1, r2 and 98 more". It starts zeroed. */
 struct node_names {
     char text[NODE_NAMES_TEXT_MAX];
     size_t count;

@@ -15,6 +15,7 @@
 #include "node/base/mem.h"
 #include "node/base/metrics_text.h"
 #include "node/control/compile/compile_tls.h"
+#include "node/control/module/module.h"
 #include "node/tls/crypto.h"
 #include "node/tls/tls_err.h"
 
@@ -256,3 +257,31 @@ void cert_checks_metrics(const struct cert_checks *checks, struct buf *out)
     text_sample(out, "skein_certificate_checks_total", TEXT_LABELS("where", "pool"),
                 checks->pooled);
 }
+
+static int cert_checks_on_start(struct control *control, struct err_info *err UNUSED)
+{
+    control->cert_checks = cert_checks_new(&control->loop);
+    return RC_OK;
+}
+
+static void cert_checks_on_metrics(const void *self, struct buf *out)
+{
+    cert_checks_metrics(self, out);
+}
+
+static void cert_checks_on_stop(void *self)
+{
+    cert_checks_stop(self);
+}
+
+static void cert_checks_on_free(void *self)
+{
+    cert_checks_free(self);
+}
+
+MODULE(cert_checks) = {
+    .start = cert_checks_on_start,
+    .metrics = cert_checks_on_metrics,
+    .stop = cert_checks_on_stop,
+    .free = cert_checks_on_free,
+};

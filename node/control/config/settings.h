@@ -84,7 +84,8 @@ struct settings {
     bool show_version; /* --version */
     bool show_help;    /* --help, --reference */
     bool dev;          /* --dev */
-    bool isolated;     /* the data folder was restored with --isolated; see node/app/isolation.h */
+    bool isolated;     /* the data folder was restored with --isolated; see
+                          node/control/config/isolation.h */
     enum reference_format help_format;
     int argc; /* the arguments of settings_load, borrowed */
     char **argv;

@@ -16,6 +16,7 @@
 #include "node/control/conflicts/conflicts_core.h"
 #include "node/control/history/snapshot.h"
 #include "node/control/keys/default_cert.h"
+#include "node/control/module/module.h"
 #include "node/control/status/status.h"
 
 #include <inttypes.h>
@@ -58,26 +59,25 @@ static bool has_write(void *gossip, const struct dot *dot)
     return frontier == 0 || frontier >= dot->seq;
 }
 
-struct conflicts *conflicts_new(struct gossip *gossip, struct objects *objects,
-                                struct row_seal *seal)
+static int conflicts_new(struct control *control, struct err_info *err UNUSED)
 {
     struct conflicts *conflicts = mem_new(sizeof(*conflicts));
-    conflicts->lists =
-        endpoint_lists_new(&(struct list_source){objects, find_row, has_write, gossip});
-    conflicts->gossip = gossip;
-    conflicts->seal = seal;
+    conflicts->lists = endpoint_lists_new(
+        &(struct list_source){control->objects, find_row, has_write, control->core});
+    conflicts->gossip = control->core;
+    conflicts->seal = control->seal;
     conflicts->swept_ms = time_mono_ms() + CLOCK_JUMP_TRUST_MS; /* a clock may start wrong */
-    conflicts->core = conflicts_core_new(gossip_origin(gossip).node);
-    return conflicts;
+    conflicts->core = conflicts_core_new(gossip_origin(control->core).node);
+    control->conflicts = conflicts;
+    return RC_OK;
 }
 
-void conflicts_free(struct conflicts *conflicts)
+static void conflicts_free(void *self)
 {
-    if (conflicts != NULL) {
-        conflicts_core_free(conflicts->core);
-        endpoint_lists_free(conflicts->lists);
-        mem_free(conflicts);
-    }
+    struct conflicts *conflicts = self;
+    conflicts_core_free(conflicts->core);
+    endpoint_lists_free(conflicts->lists);
+    mem_free(conflicts);
 }
 
 struct endpoint_lists *conflicts_lists(const struct conflicts *conflicts)
@@ -209,8 +209,9 @@ static bool is_needless(void *conflicts, const struct conflict_waiting *waiting)
     return is_between_lists(conflicts, waiting->lost, &waiting->won.dot);
 }
 
-void conflicts_heard(struct conflicts *conflicts, const struct row *lost, const struct row *won)
+static void conflicts_heard(void *self, const struct row *lost, const struct row *won)
 {
+    struct conflicts *conflicts = self;
     if (lost->kind == LIST_ROW_KIND) {
         note_lost_list(conflicts, lost, won);
         return;
@@ -253,8 +254,9 @@ static void count_eviction(struct conflicts *conflicts, const char *id, const st
     }
 }
 
-void conflicts_apply(struct conflicts *conflicts, const struct row *row)
+static void conflicts_apply(void *self, const struct row *row, const struct row *old UNUSED)
 {
+    struct conflicts *conflicts = self;
     if (!row_is_live(row)) {
         conflicts_core_remove(conflicts->core, row->id, row->id_len);
         return;
@@ -386,8 +388,12 @@ static void sweep(struct conflicts *conflicts, uint64_t wall_ms)
     }
 }
 
-void conflicts_turn(struct conflicts *conflicts)
+static void conflicts_turn(void *self, struct control *control)
 {
+    struct conflicts *conflicts = self;
+    if (control->phase != NODE_SERVING) {
+        return;
+    }
     uint64_t now_ms = time_mono_ms();
     const struct gossip *core = conflicts->gossip;
     endpoint_lists_poll(conflicts->lists);
@@ -506,8 +512,9 @@ int conflicts_lost(const struct conflicts *conflicts, const char *id, struct adm
     return rc;
 }
 
-void conflicts_status(const struct conflicts *conflicts, const struct object *object)
+static void conflicts_status(const void *self, const struct object *object)
 {
+    const struct conflicts *conflicts = self;
     const struct conflict_entry *entry = conflicts_core_won_by(
         conflicts->core, object->kind, object->id, object->modified_hlc, time_wall_ms());
     if (entry == NULL && object->kind->descriptor == &skein__backend__descriptor &&
@@ -525,8 +532,9 @@ void conflicts_status(const struct conflicts *conflicts, const struct object *ob
     }
 }
 
-void conflicts_metrics(const struct conflicts *conflicts, struct buf *out)
+static void conflicts_metrics(const void *self, struct buf *out)
 {
+    const struct conflicts *conflicts = self;
     size_t counts[UINT8_MAX + 1] = {0};
     size_t count;
     const struct conflict_entry **list = conflicts_core_list(conflicts->core, &count);
@@ -547,3 +555,14 @@ void conflicts_metrics(const struct conflicts *conflicts, struct buf *out)
     text_counter(out, "skein_conflicts_damaged_total", "Recorded conflicts that could not be read.",
                  conflicts->damaged);
 }
+
+MODULE(conflicts) = {
+    .start = conflicts_new,
+    .stage = MODULE_BEFORE_LOAD,
+    .row_changed = conflicts_apply,
+    .row_lost = conflicts_heard,
+    .turn = conflicts_turn,
+    .status = conflicts_status,
+    .metrics = conflicts_metrics,
+    .free = conflicts_free,
+};

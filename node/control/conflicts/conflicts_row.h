@@ -6,12 +6,12 @@
 #define SKEIN_NODE_CONTROL_CONFLICTS_CONFLICTS_ROW_H
 
 #include "gossip/core/row.h"
+#include "node/control/module/row_kinds.h"
 #include "proto/object.h"
 #include "proto/rows.pb-c.h"
 
 enum {
-    CONFLICTS_ROW_KIND = 34, /* proto/kinds.c */
-    CONFLICT_ID_LEN = 16,    /* hex digits of the row's id */
+    CONFLICT_ID_LEN = 16, /* hex digits of the row's id */
 };
 
 struct conflict_version {

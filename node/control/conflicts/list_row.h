@@ -6,10 +6,10 @@
 #define SKEIN_NODE_CONTROL_CONFLICTS_LIST_ROW_H
 
 #include "node/control/conflicts/conflicts_row.h"
+#include "node/control/module/row_kinds.h"
 #include "proto/rows.pb-c.h"
 
 enum {
-    LIST_ROW_KIND = 36,                        /* proto/kinds.c */
     LIST_ROW_VALUE_MAX = ROW_VALUE_MAX - 4096, /* leaves room for the rest of a conflict record */
 };
 

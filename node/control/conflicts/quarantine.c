@@ -7,20 +7,17 @@
 #include "node/base/log.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
-#include "node/control/conflicts/list_row.h"
-#include "node/control/history/history.h"
-#include "node/control/purge/purge_row.h"
+#include "node/control/module/row_kinds.h"
+#include "proto/object.h"
 
 #include <stdio.h>
 #include <string.h>
 
 enum { SHOWN_MAX = 1000, NAME_BYTES_MAX = 32 + ROW_ID_MAX };
 
-/* Quarantined rows of the history, guards and purges are deleted, and lists are rewritten. */
 static bool is_shown(const struct row *row)
 {
-    return row->kind != HISTORY_ROW_KIND && row->kind != LIST_ROW_KIND &&
-           row->kind != GUARD_ROW_KIND && row->kind != PURGE_ROW_KIND;
+    return !row_kind_has(row->kind, ROWS_QUARANTINE_DELETES | ROWS_QUARANTINE_BY_MODULE);
 }
 
 static bool is_quarantined(const struct row *row)

@@ -15,8 +15,10 @@
 #include "node/control/cluster/change_marks.h"
 #include "node/control/cluster/facts.h"
 #include "node/control/cluster/rpc_json.h"
+#include "node/control/config/settings.h"
 #include "node/control/crash/crash_files.h"
 #include "node/control/crash/crash_handler.h"
+#include "node/control/module/module.h"
 #include "node/control/status/status.h"
 #include "node/proxy/api/proxy.h"
 #include "node/proxy/api/proxy_http3.h"
@@ -173,8 +175,8 @@ static bool on_datagram(void *ctx, const uint8_t *bytes, size_t len)
     return true;
 }
 
-void crash_guard_heard(void *guard, uint64_t member, uint16_t topic, const void *key,
-                       size_t key_len, const void *value, size_t value_len)
+static void crash_guard_heard(void *guard, uint64_t member, uint16_t topic, const void *key,
+                              size_t key_len, const void *value, size_t value_len)
 {
     (void)member;
     (void)topic;
@@ -376,10 +378,12 @@ void crash_guard_turn(struct crash_guard *guard, bool serving)
     }
 }
 
-void crash_guard_object_changed(struct crash_guard *guard, const struct object *object)
+static void crash_guard_object_changed(void *self, const struct objects_change *change)
 {
+    struct crash_guard *guard = self;
+    const struct object *object = change->now != NULL ? change->now : change->before;
     struct crash latest;
-    if (guard != NULL && guard->history.count != 0) {
+    if (guard->history.count != 0) {
         guard->blocks_stale |=
             is_route(object->kind)
                 ? crash_history_latest(&guard->history, subject_of(object), &latest, 1) != 0
@@ -387,11 +391,10 @@ void crash_guard_object_changed(struct crash_guard *guard, const struct object *
     }
 }
 
-void crash_guard_members_changed(struct crash_guard *guard)
+static void crash_guard_members_changed(void *self)
 {
-    if (guard != NULL) {
-        guard->context_stale = true;
-    }
+    struct crash_guard *guard = self;
+    guard->context_stale = true;
 }
 
 /* ---- status, explain and metrics ---- */
@@ -422,8 +425,9 @@ static void add_block(const struct block *block, char ***problems, size_t *count
     (*ret_until)->wall_ms = block->until_ms;
 }
 
-void crash_guard_status(const struct crash_guard *guard, const struct object *object)
+static void crash_guard_status(const void *self, const struct object *object)
 {
+    const struct crash_guard *guard = self;
     const struct block *block = find_block(guard->blocks, object->kind, object->id);
     if (block != NULL && is_http3(object->kind)) {
         char until[TIME_TEXT_MAX];
@@ -448,8 +452,9 @@ void crash_guard_status(const struct crash_guard *guard, const struct object *ob
     }
 }
 
-void crash_guard_explain(const struct crash_guard *guard, json_t *explanation)
+static void crash_guard_explain(const void *self, json_t *explanation)
 {
+    const struct crash_guard *guard = self;
     const struct kind *kind =
         kind_by_name(route_kind_of_scheme(rpc_json_text(explanation, "scheme")));
     const struct block *block =
@@ -469,8 +474,9 @@ void crash_guard_explain(const struct crash_guard *guard, json_t *explanation)
     mem_free(text);
 }
 
-void crash_guard_metrics(const struct crash_guard *guard, struct buf *out)
+static void crash_guard_metrics(const void *self, struct buf *out)
 {
+    const struct crash_guard *guard = self;
     bool http3 =
         guard->blocks->count > 0 && is_http3(guard->blocks->items[0].kind); /* it is first */
     text_gauge(out, "skein_last_crash_timestamp_seconds",
@@ -500,31 +506,38 @@ bool crash_guard_is_restart(const struct crash_guard *guard)
     return guard->is_restart;
 }
 
-struct crash_guard *crash_guard_new(struct gossip_net *net, struct objects *objects,
-                                    const char *data_dir)
+static int crash_guard_new(struct control *control, struct err_info *err UNUSED)
 {
     struct crash_guard *guard = mem_new(sizeof(*guard));
-    guard->core = gossip_net_core(net);
-    guard->objects = objects;
+    guard->core = control->core;
+    guard->objects = control->objects;
     guard->blocks = mem_new(sizeof(*guard->blocks));
-    guard->data_dir = data_dir;
-    gossip_net_intercept(net, on_datagram, guard);
-    return guard;
-}
-
-void crash_guard_load(struct crash_guard *guard)
-{
+    guard->data_dir = control->settings->data_dir;
+    gossip_net_intercept(control->net, on_datagram, guard);
     crash_history_load(guard->data_dir, &guard->history, time_wall_ms());
     guard->blocks_stale = true;
     crash_files_load(guard->data_dir,
                      &(const struct crash_visitor){on_file, describe_subject, guard});
+    control->crash_guard = guard;
+    return RC_OK;
 }
 
-void crash_guard_free(struct crash_guard *guard)
+static void crash_guard_free(void *self)
 {
-    if (guard != NULL) {
-        crypto_wipe(guard->keys, sizeof(guard->keys));
-        mem_free(guard->blocks);
-        mem_free(guard);
-    }
+    struct crash_guard *guard = self;
+    crypto_wipe(guard->keys, sizeof(guard->keys));
+    mem_free(guard->blocks);
+    mem_free(guard);
 }
+
+MODULE(crash_guard) = {
+    .start = crash_guard_new,
+    .object_changed = crash_guard_object_changed,
+    .fact_changed = crash_guard_heard,
+    .fact_topic = FACT_CRASHES,
+    .members_changed = crash_guard_members_changed,
+    .status = crash_guard_status,
+    .explain = crash_guard_explain,
+    .metrics = crash_guard_metrics,
+    .free = crash_guard_free,
+};

@@ -24,7 +24,8 @@ enum { WIND_DOWN_MS = 500 };
 
 static bool is_said(const struct drain *drain, const char *object_name)
 {
-    const struct object *object = objects_find(drain->objects, kind_by_name("Node"), object_name);
+    const struct object *object =
+        objects_find(drain->control->objects, kind_by_name("Node"), object_name);
     const Skein__NodeSpec *spec =
         object != NULL ? ((const Skein__Node *)(const void *)object->message)->spec : NULL;
     return spec != NULL && spec->drain;
@@ -38,58 +39,61 @@ bool drain_is_wanted(const struct drain *drain, const struct gossip_member *memb
 
 void drain_begin(struct drain *drain)
 {
-    ownership_drain(drain->ownership);
-    gossip_set_ready(drain->core, false, gossip_net_now());
-    if (drain->proxy != NULL) {
-        proxy_wind_down(drain->proxy, true);
+    ownership_drain(drain->control->ownership);
+    gossip_set_ready(drain->control->core, false, gossip_net_now());
+    if (drain->control->proxy != NULL) {
+        proxy_wind_down(drain->control->proxy, true);
     }
-    vips_withdraw(drain->vips, time_mono_ms() + WIND_DOWN_MS, false);
-    uint64_t wait_ms = MAX((uint64_t)WIND_DOWN_MS, (uint64_t)drain->settings->drain_delay_ms);
-    drain->hand_over_ms = time_mono_ms() + (vips_held(drain->vips) > 0 ? wait_ms : 0);
+    vips_withdraw(drain->control->vips, time_mono_ms() + WIND_DOWN_MS, false);
+    uint64_t wait_ms =
+        MAX((uint64_t)WIND_DOWN_MS, (uint64_t)drain->control->settings->drain_delay_ms);
+    drain->hand_over_ms = time_mono_ms() + (vips_held(drain->control->vips) > 0 ? wait_ms : 0);
     drain_hand_over(drain);
 }
 
 void drain_hand_over(struct drain *drain)
 {
     if (time_mono_ms() >= drain->hand_over_ms) {
-        vips_drain(drain->vips);
+        vips_drain(drain->control->vips);
     }
 }
 
 static void come_back(struct drain *drain)
 {
-    proxy_wind_down(drain->proxy, false);
-    ownership_undrain(drain->ownership);
-    vips_undrain(drain->vips);
-    gossip_set_ready(drain->core, true, gossip_net_now());
+    proxy_wind_down(drain->control->proxy, false);
+    ownership_undrain(drain->control->ownership);
+    vips_undrain(drain->control->vips);
+    gossip_set_ready(drain->control->core, true, gossip_net_now());
 }
 
 void drain_turn(struct drain *drain, const char *problem)
 {
-    const struct gossip_member *self = gossip_member_at(drain->core, 0);
+    const struct gossip_member *self = gossip_member_at(drain->control->core, 0);
     if (drain->drained) {
         drain_hand_over(drain);
         /* A problem that all nodes share must not take an anycast address off the network. */
-        vips_withdraw(drain->vips, time_mono_ms(), !drain_is_wanted(drain, self));
+        vips_withdraw(drain->control->vips, time_mono_ms(), !drain_is_wanted(drain, self));
     }
-    const char *cut_off = reachability_turn(drain->reachability, drain->proxy);
+    const char *cut_off = reachability_turn(drain->control->reachability, drain->control->proxy);
     drain->is_cut_off = cut_off != NULL;
     drain->reason = problem != NULL                ? problem
                     : drain_is_wanted(drain, self) ? "spec.drain of its Node object"
                                                    : cut_off;
     if (drain->is_cut_off && drain->drained) {
-        routing_shards_keep(drain->routing, false); /* remaining clients go to the new owners */
+        routing_shards_keep(drain->control->routing,
+                            false); /* remaining clients go to the new owners */
     }
     if ((drain->reason != NULL) == drain->drained) {
         return;
     }
     drain->drained = !drain->drained;
     if (drain->drained) {
-        log_info("drained", "node=%s reason=\"%s\"", drain->settings->node_name, drain->reason);
+        log_info("drained", "node=%s reason=\"%s\"", drain->control->settings->node_name,
+                 drain->reason);
         notify_say(drain->notify, "STATUS=drained");
         drain_begin(drain);
     } else {
-        log_info("back in traffic", "node=%s", drain->settings->node_name);
+        log_info("back in traffic", "node=%s", drain->control->settings->node_name);
         notify_say(drain->notify, "STATUS=serving");
         come_back(drain);
     }
@@ -100,7 +104,7 @@ void drain_turn(struct drain *drain, const char *problem)
 /* Its own word is here before the view follows it. */
 static bool is_ready(const struct drain *drain, uint64_t id)
 {
-    const struct gossip *core = drain->core;
+    const struct gossip *core = drain->control->core;
     for (size_t i = 0; i < gossip_member_count(core); i++) {
         const struct gossip_member *member = gossip_member_at(core, i);
         if (member->id == id) {
@@ -114,7 +118,7 @@ static bool is_ready(const struct drain *drain, uint64_t id)
 static bool has_another(const struct drain *drain, const struct owner_member *except,
                         const struct shard *shard)
 {
-    const struct owner_view *view = ownership_view(drain->ownership);
+    const struct owner_view *view = ownership_view(drain->control->ownership);
     for (size_t i = 0; i < view->count; i++) {
         const struct owner_member *member = &view->members[i];
         if (member != except && member->counts && is_ready(drain, member->id) &&
@@ -139,14 +143,15 @@ static int check_others(const struct drain *drain, const struct owner_member *me
             "%s is the last node in service; start or undrain another node first, or use --force",
             member->name);
     }
-    const char *address = vips_held_only_by(drain->vips, member->id, stays_in_service, drain);
+    const char *address =
+        vips_held_only_by(drain->control->vips, member->id, stays_in_service, drain);
     if (address != NULL) {
         return err_set(err, RC_CONFLICT,
                        "%s is the last holder of VirtualAddress %.200s: its traffic would stop; "
                        "let another node hold it first, or use --force",
                        member->name, address);
     }
-    const struct shards *shards = routing_shards(drain->routing);
+    const struct shards *shards = routing_shards(drain->control->routing);
     for (size_t i = 0; i < shards->count; i++) {
         const struct shard *shard = shards->list[i];
         if (shard_selects_member(shard, member) && !has_another(drain, member, shard)) {
@@ -162,7 +167,7 @@ static int check_others(const struct drain *drain, const struct owner_member *me
 int drain_check(const struct drain *drain, const char *text, bool wanted,
                 char ret_object[ADMIN_NAME_MAX], struct err_info *err)
 {
-    const struct gossip *core = drain->core;
+    const struct gossip *core = drain->control->core;
     /* What was said of a name is taken back by it, however many have it. */
     const struct gossip_member *member =
         !wanted && is_said(drain, text) ? status_find_member(core, text) : NULL;
@@ -171,7 +176,7 @@ int drain_check(const struct drain *drain, const char *text, bool wanted,
         return rc;
     }
     const struct owner_member *owner =
-        owner_view_find(ownership_view(drain->ownership), member->id);
+        owner_view_find(ownership_view(drain->control->ownership), member->id);
     if (owner == NULL) {
         return err_set(err, RC_NOT_FOUND, "no member of the cluster is called \"%.64s\"", text);
     }

@@ -19,15 +19,8 @@
 
 /* The owner sets the pointers, which are borrowed, and zeroes the rest. */
 struct drain {
-    const struct settings *settings;
+    const struct control *control;
     const struct notify *notify;
-    struct gossip *core;
-    struct objects *objects;
-    struct routing *routing;
-    struct ownership *ownership;
-    struct vips *vips;
-    struct reachability *reachability;
-    struct proxy *proxy; /* NULL until the node serves */
 
     uint64_t hand_over_ms; /* when virtual addresses go to other nodes */
     const char *reason;    /* why it is drained, as of the last drain_turn; NULL: it is not */

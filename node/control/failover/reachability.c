@@ -13,6 +13,7 @@
 #include "node/base/timesrc.h"
 #include "node/control/cluster/rpc_json.h"
 #include "node/control/failover/endpoint_sample.h"
+#include "node/control/module/module.h"
 #include "node/health/prober.h"
 
 #include <stdio.h>
@@ -353,8 +354,7 @@ const char *reachability_turn(struct reachability *self, const struct proxy *pro
 
 /* ---- life ---- */
 
-struct reachability *reachability_new(uv_loop_t *loop, struct gossip_net *net,
-                                      struct routing *routing, const struct ownership *ownership)
+static int reachability_new(struct control *control, struct err_info *err UNUSED)
 {
     static const struct prober_ops ops = {.on_vote = on_vote};
     static const struct check_config connect = {
@@ -367,16 +367,17 @@ struct reachability *reachability_new(uv_loop_t *loop, struct gossip_net *net,
     };
     struct reachability *self = mem_new(sizeof(*self));
     self->refs = 1;
-    self->net = net;
-    self->routing = routing;
-    self->ownership = ownership;
-    self->prober = prober_new(loop, &ops);
+    self->net = control->net;
+    self->routing = control->routing;
+    self->ownership = control->ownership;
+    self->prober = prober_new(&control->loop, &ops);
     int rc = check_spec_new(&connect, &self->connect);
     ASSERT(rc == RC_OK);
-    (void)uv_timer_init(loop, &self->timer); /* cannot fail */
+    (void)uv_timer_init(&control->loop, &self->timer); /* cannot fail */
     self->timer.data = self;
-    rpc_register(net, METHOD, on_request, self);
-    return self;
+    rpc_register(control->net, METHOD, on_request, self);
+    control->reachability = self;
+    return RC_OK;
 }
 
 static void on_closed(uv_handle_t *timer)
@@ -384,15 +385,18 @@ static void on_closed(uv_handle_t *timer)
     unref(timer->data);
 }
 
-void reachability_stop(struct reachability *self)
+static void reachability_stop(void *self)
 {
-    if (self == NULL) {
-        return;
+    struct reachability *reachability = self;
+    while (reachability->targets != NULL) {
+        drop_target(reachability, reachability->targets);
     }
-    while (self->targets != NULL) {
-        drop_target(self, self->targets);
-    }
-    prober_free(self->prober);
-    check_spec_unref(self->connect);
-    uv_close((uv_handle_t *)&self->timer, on_closed);
+    prober_free(reachability->prober);
+    check_spec_unref(reachability->connect);
+    uv_close((uv_handle_t *)&reachability->timer, on_closed);
 }
+
+MODULE(reachability) = {
+    .start = reachability_new,
+    .stop = reachability_stop,
+};

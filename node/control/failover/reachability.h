@@ -17,13 +17,6 @@
 
 struct reachability;
 
-/* Registers the handler for peers' requests. All arguments are borrowed until reachability_stop. */
-struct reachability *reachability_new(uv_loop_t *loop, struct gossip_net *net,
-                                      struct routing *routing, const struct ownership *ownership);
-
-/* Call it in the same turn as gossip_net_stop. The memory goes later. NULL is accepted. */
-void reachability_stop(struct reachability *self);
-
 /* Each turn of the loop while the node serves. Returns why it has to drain, or NULL. The text is
  * valid until the next call. */
 const char *reachability_turn(struct reachability *self, const struct proxy *proxy);

@@ -13,6 +13,7 @@
 #include "node/base/timesrc.h"
 #include "node/control/cluster/facts.h"
 #include "node/control/failover/vips_int.h"
+#include "node/control/module/module.h"
 #include "node/control/status/status.h"
 #include "proto/selector.h"
 
@@ -45,8 +46,14 @@ static void wake_mt(void *ctx)
     (void)uv_async_send(&vips->wake); /* cannot fail while the handle is open */
 }
 
-void vips_heard(void *arg, uint64_t member, uint16_t topic, const void *key, size_t key_len,
-                const void *value, size_t value_len)
+static void vips_touch(void *self)
+{
+    struct vips *vips = self;
+    vips->world_changed = true;
+}
+
+static void vips_heard(void *arg, uint64_t member, uint16_t topic, const void *key, size_t key_len,
+                       const void *value, size_t value_len)
 {
     (void)member; /* all are read anew with the next world */
     (void)topic;
@@ -57,57 +64,41 @@ void vips_heard(void *arg, uint64_t member, uint16_t topic, const void *key, siz
     vips_touch(arg);
 }
 
-struct vips *vips_new(const struct vips_parts *parts, const struct key_ring *keys)
+static int vips_new(struct control *control, struct err_info *err UNUSED)
 {
     struct vips *vips = mem_new(sizeof(*vips));
-    vips->parts = *parts;
-    vips->keys = beat_keys_new(keys);
+    vips->control = control;
     vips->fd = -1;
-    vips->self = gossip_member_at(parts->core, 0)->id;
+    vips->self = gossip_member_at(control->core, 0)->id;
     vips->objects_changed = true;
-    (void)uv_async_init(parts->loop, &vips->wake, on_wake); /* fails without descriptors only */
+    (void)uv_async_init(&control->loop, &vips->wake, on_wake); /* fails without descriptors only */
     vips->wake.data = vips;
-    vips->wake_open = true;
     uv_unref((uv_handle_t *)&vips->wake);
-    (void)uv_timer_init(parts->loop, &vips->timer); /* cannot fail */
-    return vips;
+    (void)uv_timer_init(&control->loop, &vips->timer); /* cannot fail */
+    control->vips = vips;
+    return RC_OK;
 }
 
-void vips_use_keys(struct vips *vips, const struct key_ring *keys)
+static void vips_use_keys(void *self, const struct key_ring *ring)
 {
+    struct vips *vips = self;
     beat_keys_free(vips->keys);
-    vips->keys = beat_keys_new(keys);
+    vips->keys = beat_keys_new(ring);
     if (vips->thread != NULL) {
         beat_thread_keys_mt(vips->thread, vips->keys);
-    }
-}
-
-static void on_wake_closed(uv_handle_t *handle)
-{
-    struct vips *vips = handle->data;
-    vips->wake_open = false;
-    if (vips->closed != NULL) {
-        vips->closed(vips->closed_arg);
     }
 }
 
 static void end_move(struct vips *vips, struct vips_move *move, int rc, const char *text)
 {
     DL_DELETE(vips->moves, move);
-    move->done(move->arg, rc, gossip_revision(vips->parts.core), text);
+    move->done(move->arg, rc, gossip_revision(vips->control->core), text);
     mem_free(move);
 }
 
-void vips_stop(struct vips *vips, void (*closed)(void *arg), void *arg)
+static void vips_stop(void *self)
 {
-    if (vips == NULL) {
-        if (closed != NULL) {
-            closed(arg);
-        }
-        return;
-    }
-    vips->closed = closed;
-    vips->closed_arg = arg;
+    struct vips *vips = self;
     if (vips->thread != NULL) {
         beat_thread_stop(vips->thread);
         vips->thread = NULL;
@@ -118,15 +109,13 @@ void vips_stop(struct vips *vips, void (*closed)(void *arg), void *arg)
         end_move(vips, vips->moves, RC_CLOSED, "this node is stopping");
     }
     vips_commands_stop(vips);
-    uv_close((uv_handle_t *)&vips->timer, NULL); /* closes in the same turn as the next */
-    uv_close((uv_handle_t *)&vips->wake, on_wake_closed);
+    uv_close((uv_handle_t *)&vips->timer, NULL);
+    uv_close((uv_handle_t *)&vips->wake, NULL);
 }
 
-void vips_free(struct vips *vips)
+static void vips_free(void *self)
 {
-    if (vips == NULL) {
-        return;
-    }
+    struct vips *vips = self;
     mem_free(vips->legacy);
     vips_set_deinit(&vips->set);
     vips_memory_deinit(&vips->memory);
@@ -142,7 +131,7 @@ void vips_free(struct vips *vips)
 static int open_socket(struct vips *vips, int *ret_fd, char ret_text[ADDR_TEXT_MAX],
                        struct err_info *err)
 {
-    const struct settings_resolved *resolved = vips->parts.resolved;
+    const struct settings_resolved *resolved = vips->control->resolved;
     struct addr bound;
     int rc = beat_socket_open(&resolved->cluster_beat, ret_fd, &bound, err);
     if (rc == RC_OK) {
@@ -155,7 +144,7 @@ static int open_socket(struct vips *vips, int *ret_fd, char ret_text[ADDR_TEXT_M
 
 void vips_attach(struct vips *vips, uint16_t port)
 {
-    vips->attached = !vips->parts.settings->isolated;
+    vips->attached = !vips->control->settings->isolated;
     vips->port = port;
 }
 
@@ -228,8 +217,8 @@ static int find_default_link(const struct addr *address, char ret_name[17], int 
 static Skein__Pair **own_labels(struct vips *vips, Skein__Pair **settings, size_t settings_count,
                                 size_t *ret_count)
 {
-    const struct object *object =
-        objects_find(vips->parts.objects, kind_by_name("Node"), vips->parts.settings->node_name);
+    const struct object *object = objects_find(vips->control->objects, kind_by_name("Node"),
+                                               vips->control->settings->node_name);
     const Skein__NodeSpec *spec =
         object != NULL ? (const Skein__NodeSpec *)(const void *)object->message->spec : NULL;
     size_t over = spec != NULL ? spec->n_labels : 0;
@@ -254,7 +243,7 @@ static void build_set(struct vips *vips)
     size_t count = 0;
     struct vips_set before = vips->set;
     vips->set_ms = time_mono_ms();
-    if (labels_parse(vips->parts.settings->node_labels, &settings, &settings_count, NULL) !=
+    if (labels_parse(vips->control->settings->node_labels, &settings, &settings_count, NULL) !=
         RC_OK) {
         settings_count = 0; /* refused at start; none, then */
     }
@@ -262,22 +251,22 @@ static void build_set(struct vips *vips)
     const struct vips_self self = {
         .labels = labels,
         .label_count = count,
-        .cannot = vips->parts.settings->isolated ? "this node is isolated"
-                  : vips->cannot[0] != '\0'      ? vips->cannot
-                  : !vips->can_known             ? "this node has not begun to serve yet"
-                                                 : NULL,
+        .cannot = vips->control->settings->isolated ? "this node is isolated"
+                  : vips->cannot[0] != '\0'         ? vips->cannot
+                  : !vips->can_known                ? "this node has not begun to serve yet"
+                                                    : NULL,
         .link_find = find_link,
         .default_link_find = find_default_link,
         .now_ms = vips->set_ms,
     };
     struct vips_set now;
-    vips_set_build(&now, vips->parts.objects, &self, &before);
+    vips_set_build(&now, vips->control->objects, &self, &before);
     vips->set = now;
     vips_exclude_reserved(vips);
     vips_unpublish(vips);
     vips_commands_follow(vips);
     /* In an upgrade, the heartbeat socket has arrived. An isolated node may share its machine. */
-    if (!vips->attached && vips->fd < 0 && !vips->parts.settings->isolated) {
+    if (!vips->attached && vips->fd < 0 && !vips->control->settings->isolated) {
         vips_remove_stale(vips);
     }
     mem_free(labels);
@@ -287,18 +276,13 @@ static void build_set(struct vips *vips)
     vips->facts_changed = vips->world_changed = true;
 }
 
-void vips_object_changed(struct vips *vips, const struct kind *kind)
+static void vips_object_changed(void *self, const struct objects_change *change)
 {
+    struct vips *vips = self;
+    const struct object *object = change->now != NULL ? change->now : change->before;
     static const char *const names[] = {"VirtualAddress", "Shard", "Node"};
-    for (size_t i = 0; vips != NULL && i < ARRAY_LEN(names); i++) {
-        vips->objects_changed = vips->objects_changed || strcmp(kind->name, names[i]) == 0;
-    }
-}
-
-void vips_touch(struct vips *vips)
-{
-    if (vips != NULL) {
-        vips->world_changed = true;
+    for (size_t i = 0; i < ARRAY_LEN(names); i++) {
+        vips->objects_changed = vips->objects_changed || strcmp(object->kind->name, names[i]) == 0;
     }
 }
 
@@ -327,7 +311,7 @@ static void post_world(struct vips *vips, bool serving, uint64_t now_ms)
     vips->world_ms = now_ms;
     vips->world_changed = false;
     struct beat_world *world =
-        vips_world_new(vips->parts.core, &vips->set, ready, &vips->memory, now_ms);
+        vips_world_new(vips->control->core, &vips->set, ready, &vips->memory, now_ms);
     vips_add_anycast(vips, world, now_ms);
     beat_thread_world_mt(vips->thread, world);
     vips->world_cost_ms = time_mono_ms() - now_ms;
@@ -376,7 +360,7 @@ void vips_turn(struct vips *vips, bool serving)
     }
     uint64_t now_ms = time_mono_ms();
     if (vips->thread == NULL && vips->set.count == 0 && vips->fd < 0 &&
-        objects_count(vips->parts.objects, kind_by_name("VirtualAddress")) == 0) {
+        objects_count(vips->control->objects, kind_by_name("VirtualAddress")) == 0) {
         vips->objects_changed = false; /* it was another kind */
         return;
     }
@@ -473,7 +457,7 @@ int vips_move(struct vips *vips, const char *name, const char *to, admin_done do
                        "take it out of traffic",
                        name);
     }
-    int rc = status_pick_member(vips->parts.core, to, &member, err);
+    int rc = status_pick_member(vips->control->core, to, &member, err);
     if (rc != RC_OK) {
         return rc;
     }
@@ -492,3 +476,21 @@ int vips_move(struct vips *vips, const char *name, const char *to, admin_done do
     log_info("virtual address move requested", "name=%s to=%s", name, member->name);
     return RC_OK;
 }
+
+static void vips_on_turn(void *self, struct control *control)
+{
+    vips_turn(self, control->phase == NODE_SERVING);
+}
+
+MODULE(vips) = {
+    .start = vips_new,
+    .use_keys = vips_use_keys,
+    .object_changed = vips_object_changed,
+    .fact_changed = vips_heard,
+    .fact_topic = FACT_VIP,
+    .members_changed = vips_touch,
+    .turn = vips_on_turn,
+    .metrics = vips_metrics,
+    .detach = vips_stop,
+    .free = vips_free,
+};

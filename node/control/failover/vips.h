@@ -12,37 +12,12 @@
 #include "admin/server/admin.h"
 #include "node/base/buf.h"
 #include "node/control/config/settings.h"
+#include "node/control/module/control.h"
 #include "node/tls/key_file.h"
 #include "proto/object.h"
 
 struct gossip_member;
 struct vips;
-
-/* All borrowed. */
-struct vips_parts {
-    uv_loop_t *loop;
-    struct gossip *core;
-    struct objects *objects;
-    const struct settings *settings;
-    const struct settings_resolved *resolved;
-    void (*moved)(void *ctx, const char *name); /* its owner or its holders changed */
-    void *ctx;
-};
-
-/* The keys are used for the call. */
-struct vips *vips_new(const struct vips_parts *parts, const struct key_ring *keys);
-void vips_use_keys(struct vips *vips, const struct key_ring *keys);
-
-/* Let go of every address, tell the others, end thread and guard; blocks for moments. `closed` is
- * called when nothing of it is left on the loop. NULL closes at once. */
-void vips_stop(struct vips *vips, void (*closed)(void *arg), void *arg);
-void vips_free(struct vips *vips); /* after closed; NULL is accepted */
-
-/* From the core's ops: an object of a kind, a fact of FACT_VIP, a member changed. Cheap. */
-void vips_object_changed(struct vips *vips, const struct kind *kind);
-void vips_touch(struct vips *vips);
-void vips_heard(void *arg, uint64_t member, uint16_t topic, const void *key, size_t key_len,
-                const void *value, size_t value_len);
 
 /* The data plane serves HTTP on this port (0: on none). No address is held before this call. */
 void vips_attach(struct vips *vips, uint16_t port);
@@ -97,6 +72,5 @@ char *vips_majority_warning(const struct vips *vips);
 
 /* Replaces the status of a VirtualAddress object. */
 void vips_status(struct vips *vips, const struct object *object);
-void vips_metrics(const struct vips *vips, struct buf *out);
 
 #endif

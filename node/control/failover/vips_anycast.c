@@ -31,7 +31,7 @@ bool vips_is_bridging(const struct vips *vips, const struct vip_entry *entry, ui
 {
     return !entry->anycast && vips->withdraw_ms == 0 && now_ms < entry->state.bridge_until_ms &&
            (entry->view.owner == 0 ||
-            (vips->parts.settings->vip_command.count > 0 && vips_owner_is_gaining(vips, entry)));
+            (vips->control->settings->vip_command.count > 0 && vips_owner_is_gaining(vips, entry)));
 }
 
 static bool should_hold(const struct vips *vips, const struct vip_entry *entry, uint64_t now_ms)

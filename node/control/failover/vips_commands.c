@@ -127,7 +127,7 @@ static void retry_after_partition(struct vips *vips)
 void vips_commands_follow(struct vips *vips)
 {
     struct vips_job *job, *next;
-    if (vips->parts.settings->vip_command.count == 0 || vips->thread == NULL) {
+    if (vips->control->settings->vip_command.count == 0 || vips->thread == NULL) {
         return;
     }
     retry_after_partition(vips);
@@ -166,7 +166,7 @@ static bool may_repeat_gain(const struct vips *vips, const struct vips_job *job,
 
 static void start_attempt(struct vips *vips, struct vips_job *job)
 {
-    const struct settings *settings = vips->parts.settings;
+    const struct settings *settings = vips->control->settings;
     const struct vip_entry *entry = vips_set_find(&vips->set, job->gained.key);
     const struct vip_command_call call = {
         .words = settings->vip_command.items,

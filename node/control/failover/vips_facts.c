@@ -26,7 +26,7 @@ static void set_fact(struct vips *vips, const void *key, size_t key_len, const v
     static struct log_limit limit;
     uint32_t left_out = 0;
     int rc =
-        gossip_fact_set(vips->parts.core, FACT_VIP, key, key_len, value, len, gossip_net_now());
+        gossip_fact_set(vips->control->core, FACT_VIP, key, key_len, value, len, gossip_net_now());
     if (rc != RC_OK && log_limit_pass(&limit, 1, &left_out)) {
         log_error("cannot publish this node's virtual address state", "reason=\"%s\" left_out=%u",
                   rc_text(rc), left_out);
@@ -114,7 +114,7 @@ void vips_unpublish(struct vips *vips)
 {
     uint8_t key[VIPS_FACT_KEY_BYTES];
     struct stale stale = {.vips = vips};
-    gossip_each_fact(vips->parts.core, FACT_VIP, visit_own, &stale);
+    gossip_each_fact(vips->control->core, FACT_VIP, visit_own, &stale);
     for (size_t i = 0; i < stale.count; i++) {
         vips_fact_key(stale.keys[i], key);
         set_fact(vips, key, sizeof(key), NULL, 0);
@@ -129,7 +129,8 @@ bool vips_told_read(const struct vips *vips, uint64_t key, uint64_t member,
     const void *value;
     size_t len;
     vips_fact_key(key, bytes);
-    if (!gossip_fact_find(vips->parts.core, member, FACT_VIP, bytes, sizeof(bytes), &value, &len)) {
+    if (!gossip_fact_find(vips->control->core, member, FACT_VIP, bytes, sizeof(bytes), &value,
+                          &len)) {
         return false;
     }
     Skein__Facts__VipFact *fact = skein__facts__vip_fact__unpack(NULL, len, value);
@@ -161,7 +162,7 @@ bool vips_told_read(const struct vips *vips, uint64_t key, uint64_t member,
 
 const char *vips_member_name(const struct vips *vips, uint64_t id, char out[VIPS_NAME_MAX])
 {
-    const struct gossip *core = vips->parts.core;
+    const struct gossip *core = vips->control->core;
     (void)snprintf(out, VIPS_NAME_MAX, "%016" PRIx64, id);
     for (size_t i = 0; i < gossip_member_count(core) && id != 0; i++) {
         const struct gossip_member *member = gossip_member_at(core, i);

@@ -70,7 +70,7 @@ void vips_send_claims(struct vips *vips, struct handoff *channel, bool with_anyc
 
 static int receive_socket(struct vips *vips, struct handoff_message *message, struct err_info *err)
 {
-    struct addr wanted = vips->parts.resolved->cluster_beat;
+    struct addr wanted = vips->control->resolved->cluster_beat;
     struct addr bound = {0};
     socklen_t len = sizeof(bound);
     if (getsockname(message->fd, &bound.sa, &len) == 0 && addr_port(&wanted) == 0) {

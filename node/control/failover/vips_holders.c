@@ -6,7 +6,7 @@
 /* Returns a number that differs for each owner and term, or for each set of holders; 0: none. */
 static uint64_t survey(const struct vips *vips, struct vip_entry *entry)
 {
-    const struct gossip *core = vips->parts.core;
+    const struct gossip *core = vips->control->core;
     uint64_t holders = entry->view.holds ? claim_score(entry->view.term, vips->self) : 0;
     uint64_t term = entry->view.term;
     entry->state.has_other_holder = false;
@@ -35,8 +35,8 @@ static uint64_t survey(const struct vips *vips, struct vip_entry *entry)
 /* In a move, this node learns of the new claim before the new owner's fact arrives. */
 static bool awaits_owner_fact(const struct vips *vips, const struct vip_entry *entry)
 {
-    for (size_t i = 0; !entry->anycast && i < gossip_member_count(vips->parts.core); i++) {
-        const struct gossip_member *member = gossip_member_at(vips->parts.core, i);
+    for (size_t i = 0; !entry->anycast && i < gossip_member_count(vips->control->core); i++) {
+        const struct gossip_member *member = gossip_member_at(vips->control->core, i);
         struct vips_told told;
         if (member->id == entry->view.owner && !member->is_self) {
             return member->state == MEMBER_ALIVE &&
@@ -56,7 +56,9 @@ void vips_follow_holders(struct vips *vips)
         vips->facts_changed = vips->facts_changed || was_last != vips_is_last_holder(vips, entry);
         if (holders != entry->state.holders && (holders != 0 || !awaits_owner_fact(vips, entry))) {
             entry->state.holders = holders;
-            vips->parts.moved(vips->parts.ctx, entry->id);
+            if (vips->control->admin != NULL) {
+                admin_notify_move(vips->control->admin, entry->id, ++vips->control->change_count);
+            }
         }
     }
 }
@@ -79,8 +81,8 @@ const char *vips_held_only_by(const struct vips *vips, uint64_t member,
         bool is_holder = false;
         bool has_other = false;
         for (size_t k = 0;
-             entry->anycast && !has_other && k < gossip_member_count(vips->parts.core); k++) {
-            const struct gossip_member *one = gossip_member_at(vips->parts.core, k);
+             entry->anycast && !has_other && k < gossip_member_count(vips->control->core); k++) {
+            const struct gossip_member *one = gossip_member_at(vips->control->core, k);
             if (holds(vips, entry, one)) {
                 is_holder = is_holder || one->id == member;
                 has_other = one->id != member && stays(arg, one);

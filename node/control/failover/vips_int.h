@@ -9,6 +9,7 @@
 #include "node/control/failover/vips.h"
 #include "node/control/failover/vips_set.h"
 #include "node/control/failover/vips_world.h"
+#include "node/control/module/module.h"
 #include "node/vip/beat_thread.h"
 
 #include <uv.h>
@@ -25,14 +26,11 @@ struct vips_move {
 };
 
 struct vips {
-    struct vips_parts parts;
+    struct control *control;
     bool attached;
     uint64_t self;
     struct beat_keys *keys;
     uv_async_t wake; /* a report is there */
-    bool wake_open;
-    void (*closed)(void *arg);
-    void *closed_arg;
 
     struct beat_thread *thread;  /* NULL: no object yet, or it could not be started */
     uint64_t start;              /* drawn with the thread */
@@ -168,5 +166,8 @@ void vips_watch_majority(struct vips *vips, bool serving);
 /* What is wrong with an address here and what to do; "" nothing. Returns out. */
 const char *vips_problem_text(const struct vips *vips, const struct vip_entry *entry,
                               char out[VIPS_PROBLEM_MAX]);
+
+/* Hooks of the module. */
+void vips_metrics(const void *self, struct buf *out);
 
 #endif

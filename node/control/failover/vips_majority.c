@@ -17,8 +17,8 @@ enum { CHECK_MS = 500, NAMES_MAX = 16, WARNING_BYTES_MAX = 4096 };
 struct vips_census vips_census(const struct vips *vips)
 {
     struct vips_census census = {0};
-    for (size_t i = 0; i < gossip_member_count(vips->parts.core); i++) {
-        enum member_state state = gossip_member_at(vips->parts.core, i)->state;
+    for (size_t i = 0; i < gossip_member_count(vips->control->core); i++) {
+        enum member_state state = gossip_member_at(vips->control->core, i)->state;
         census.members += state != MEMBER_LEFT;
         census.up += state <= MEMBER_SUSPECT;
     }
@@ -74,7 +74,7 @@ char *vips_risk_text(const struct vips *vips, struct vips_census census)
         (void)buf_puts(&text, "add a node, or set spec.quorum: None");
     } else {
         (void)buf_puts(&text, "restart the dead members, or run 'skeinctl forget");
-        put_dead_members(vips->parts.core, &text);
+        put_dead_members(vips->control->core, &text);
         (void)buf_puts(&text, "' if they are gone for good");
     }
     return buf_take(&text, NULL);
@@ -129,8 +129,8 @@ void vips_watch_majority(struct vips *vips, bool serving)
     vips->majority_due_ms = now.mono_ms + CHECK_MS;
     uint64_t after_ms = 0;
     if (serving) {
-        objects_each(vips->parts.objects, kind_by_name("Settings"), NULL, read_delay, &after_ms);
+        objects_each(vips->control->objects, kind_by_name("Settings"), NULL, read_delay, &after_ms);
         log_risk(vips);
     }
-    gossip_forget_dead(vips->parts.core, after_ms, &vips->peak, now);
+    gossip_forget_dead(vips->control->core, after_ms, &vips->peak, now);
 }

@@ -153,8 +153,8 @@ static bool is_reserved(struct reserved *reserved, const struct addr *address, b
 static bool is_static_elsewhere(const struct vips *vips, const struct vip_entry *entry,
                                 char out[VIPS_PROBLEM_MAX])
 {
-    for (size_t i = 0; entry->anycast && i < gossip_member_count(vips->parts.core); i++) {
-        const struct gossip_member *member = gossip_member_at(vips->parts.core, i);
+    for (size_t i = 0; entry->anycast && i < gossip_member_count(vips->control->core); i++) {
+        const struct gossip_member *member = gossip_member_at(vips->control->core, i);
         struct vips_told told;
         if (!member->is_self && member->state != MEMBER_LEFT &&
             vips_told_read(vips, entry->key, member->id, &told) && told.link[0] != '\0' &&
@@ -169,7 +169,7 @@ static bool is_static_elsewhere(const struct vips *vips, const struct vip_entry 
 
 void vips_exclude_reserved(struct vips *vips)
 {
-    struct reserved *reserved = reserved_new(vips->parts.core);
+    struct reserved *reserved = reserved_new(vips->control->core);
     for (size_t i = 0; i < vips->set.count; i++) {
         struct vip_entry *entry = &vips->set.entries[i];
         entry->is_reserved = is_reserved(reserved, &entry->addr, entry->anycast, entry->problem) ||
@@ -209,7 +209,7 @@ int vips_check_changes(const struct vips *vips, const struct admin_change *chang
         if (stored != NULL && stored->anycast == anycast && is_same_ip(&stored->addr, &address)) {
             continue;
         }
-        reserved = reserved != NULL ? reserved : reserved_new(vips->parts.core);
+        reserved = reserved != NULL ? reserved : reserved_new(vips->control->core);
         if (is_reserved(reserved, &address, anycast, reason)) {
             rc = err_set(err, RC_INVALID,
                          "VirtualAddress %.80s: spec.address: %s cannot be used: %s", changes[i].id,

@@ -61,13 +61,13 @@ const char *vips_problem_text(const struct vips *vips, const struct vip_entry *e
         (void)snprintf(out, VIPS_PROBLEM_MAX, "%s", entry->problem);
     } else if (command.is_failing) {
         (void)snprintf(out, VIPS_PROBLEM_MAX, "command of %.63s: %.160s",
-                       vips->parts.settings->node_name, command.text);
+                       vips->control->settings->node_name, command.text);
     } else if (entry->state.anycast_problem[0] != '\0') {
         (void)snprintf(out, VIPS_PROBLEM_MAX, "%s", entry->state.anycast_problem);
     } else if (vips_is_last_holder(vips, entry)) {
         (void)snprintf(out, VIPS_PROBLEM_MAX,
                        "%s is not ready, but keeps the address because no ready node holds it",
-                       vips->parts.settings->node_name);
+                       vips->control->settings->node_name);
     } else if (text != NULL) {
         (void)snprintf(out, VIPS_PROBLEM_MAX, "%s%s%s", text, more[0] != '\0' ? ": " : "", more);
     }
@@ -87,7 +87,7 @@ struct seen {
 /* The winning claim among what members that are up tell, and what this node knows. */
 static void see(const struct vips *vips, const struct vip_entry *entry, struct seen *seen)
 {
-    const struct gossip *core = vips->parts.core;
+    const struct gossip *core = vips->control->core;
     *seen = (struct seen){.owner = entry->view.owner, .term = entry->view.term};
     if (entry->view.holds) {
         seen->since_wall_ms = entry->since_wall_ms;
@@ -144,7 +144,7 @@ static Skein__VirtualAddressNode *node_row(const struct vips *vips, const struct
 static void add_nodes(const struct vips *vips, const struct vip_entry *entry,
                       const struct seen *seen, Skein__VirtualAddressStatus *status)
 {
-    const struct gossip *core = vips->parts.core;
+    const struct gossip *core = vips->control->core;
     size_t count = gossip_member_count(core);
     status->nodes = mem_array(count + 1, sizeof(Skein__VirtualAddressNode *));
     for (size_t i = 0; i < count; i++) {
@@ -328,9 +328,10 @@ static void gauges(const struct vips *vips, struct buf *out)
     }
 }
 
-void vips_metrics(const struct vips *vips, struct buf *out)
+void vips_metrics(const void *self, struct buf *out)
 {
-    if (vips == NULL || vips->thread == NULL || vips->report == NULL) {
+    const struct vips *vips = self;
+    if (vips->thread == NULL || vips->report == NULL) {
         return; /* no virtual addresses, nothing to say */
     }
     const struct beat_report *report = vips->report;

@@ -7,6 +7,7 @@
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
 #include "node/control/cluster/row_seal.h"
+#include "node/control/traffic/tier.h"
 #include "proto/codec/json.h"
 #include "proto/codec/json_path.h"
 
@@ -71,13 +72,14 @@ static void remove_guard(struct guards *guards, struct guard *guard)
 static void restart_others(struct guards *guards, const struct guard *guard)
 {
     for (struct guard *other = guards->table; other != NULL; other = other->hh.next) {
-        guard_meter_restart(&other->counts, guards->parts.meter, guard->scope);
+        guard_meter_restart(&other->counts, tier_meter(guards->control->tier), guard->scope);
     }
 }
 
-void guards_apply(struct guards *guards, const struct row *row)
+void guards_apply(void *self, const struct row *row, const struct row *old UNUSED)
 {
-    if (guards == NULL || row->id_len < GUARD_ID_LEN) {
+    struct guards *guards = self;
+    if (row->id_len < GUARD_ID_LEN) {
         return;
     }
     struct guard *guard = NULL;
@@ -101,13 +103,15 @@ void guards_apply(struct guards *guards, const struct row *row)
         stop_running(guard);
     } else if (!guard->is_running) {
         guard->is_running = true;
-        guard->counts = (struct guard_meter){.change_tick = guards->parts.meter->tick};
+        guard->counts =
+            (struct guard_meter){.change_tick = tier_meter(guards->control->tier)->tick};
     }
 }
 
-void guards_free(struct guards *guards)
+void guards_free(void *self)
 {
-    while (guards != NULL && guards->table != NULL) {
+    struct guards *guards = self;
+    while (guards->table != NULL) {
         remove_guard(guards, guards->table); /* NOLINT(clang-analyzer-unix.Malloc) */
     }
     mem_free(guards);
@@ -145,7 +149,7 @@ bool guard_load(const struct guards *guards, struct guard *guard)
     uint8_t *plain = mem_new(len + 1);
     Skein__Rows__GuardUndo *undo =
         len > SEAL_OVERHEAD &&
-                row_seal_open(guards->parts.seal, &owner, sealed, len, plain, NULL) == RC_OK
+                row_seal_open(guards->control->seal, &owner, sealed, len, plain, NULL) == RC_OK
             ? skein__rows__guard_undo__unpack(NULL, len - SEAL_OVERHEAD, plain)
             : NULL;
     mem_wipe(plain, len);

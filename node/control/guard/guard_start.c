@@ -141,7 +141,7 @@ static void add_undo(const struct guards *guards, const char *id,
     const struct seal_row owner = {GUARD_ROW_KIND, id, GUARD_ID_LEN};
     uint8_t *plain = mem_new(len);
     uint8_t *sealed = mem_new(len + SEAL_OVERHEAD);
-    row_seal_close(guards->parts.seal, &owner, plain, skein__rows__guard_undo__pack(undo, plain),
+    row_seal_close(guards->control->seal, &owner, plain, skein__rows__guard_undo__pack(undo, plain),
                    sealed);
     for (size_t at = 0; at < len + SEAL_OVERHEAD; at += GUARD_PART_BYTES) {
         char *name = mem_printf("%s/%zu", id, at / GUARD_PART_BYTES);
@@ -202,10 +202,10 @@ int guards_start(struct guards *guards, const struct admin_change *changes, size
                        count, OBJECTS_MAX);
     }
     Skein__Rows__GuardUndo *undo = NULL;
-    int rc = guard_undo_make(guards->parts.objects, changes, count, &undo, err);
+    int rc = guard_undo_make(guards->control->objects, changes, count, &undo, err);
     if (rc == RC_OK && undo->n_objects > 0) {
-        json_t *scope = guard_scope_make(guards->parts.routing, guards->parts.objects, changes,
-                                         count, request->namespace_);
+        json_t *scope = guard_scope_make(guards->control->routing, guards->control->objects,
+                                         changes, count, request->namespace_);
         rc = add_rows(guards, undo, scope, request, rows, err);
         json_decref(scope);
     }

@@ -13,8 +13,13 @@
 #include "node/control/cluster/membership.h"
 #include "node/control/cluster/rpc_json.h"
 #include "node/control/guard/guard_scope.h"
+#include "node/control/module/module.h"
 #include "node/control/routing/routing.h"
+#include "node/control/traffic/tier.h"
+#include "node/control/writes/writes.h"
+#include "node/proxy/api/proxy_flows.h"
 #include "proto/codec/json_path.h"
+#include "store/writer.h"
 
 #include <stdio.h>
 
@@ -74,7 +79,7 @@ static void end_guard(const struct guards *guards, const struct guard *guard, co
 static struct guard_undo_source source_of(const struct guards *guards, const struct guard *guard)
 {
     return (struct guard_undo_source){
-        guards->core, guards->parts.objects,        guards->parts.routing,
+        guards->core, guards->control->objects,     guards->control->routing,
         guard->undo,  guard_row(guards, guard, ""), json_object()};
 }
 
@@ -82,7 +87,7 @@ static int plan_rollback(const struct guards *guards, const struct guard *guard,
                          struct guard_rollback *ret_rollback, json_t **ret_warnings,
                          struct err_info *err)
 {
-    routing_flush(guards->parts.routing);
+    routing_flush(guards->control->routing);
     const struct guard_undo_source source = source_of(guards, guard);
     int rc = guard_rollback_plan(&source, user, ret_rollback, err);
     const struct admin_prediction request = {.changes = ret_rollback->changes,
@@ -90,7 +95,7 @@ static int plan_rollback(const struct guards *guards, const struct guard *guard,
                                              .namespace_ =
                                                  text_at_or(guard->summary, "namespace", NULL)};
     *ret_warnings = rc == RC_OK && request.count > 0
-                        ? guards->parts.predict(guards->parts.ctx, &request)
+                        ? guards->control->ops->predict(guards->control, &request)
                         : json_array();
     json_decref(source.groups);
     return rc;
@@ -144,7 +149,8 @@ static void roll_back(const struct guards *guards, const struct guard *guard, co
     } else if (rc == RC_OK && rollback.count > 0) {
         struct row_batch rows = {0};
         guard_add_end(guards, guard, "RolledBack", message, evidence, &rows);
-        rc = guards->parts.commit(guards->parts.ctx, rollback.changes, rollback.count, &rows, &err);
+        rc = write_changes(guards->control, rollback.changes, rollback.count, &rows, &(uint64_t){0},
+                           &err);
         row_batch_deinit(&rows);
         if (rc == RC_OK) {
             log_warn("guard rolls a change back", "guard=%s objects=%zu reason=%s", guard->id,
@@ -351,7 +357,7 @@ static void start_poll(struct guards *guards, json_t *ids)
     struct err_info err = {0};
     struct poll *poll = mem_new(sizeof(*poll));
     *poll = (struct poll){guards, json_incref(ids)};
-    if (rpc_json_call(guards->parts.net, request, ids, on_counts, poll, &err) == RC_OK) {
+    if (rpc_json_call(guards->control->net, request, ids, on_counts, poll, &err) == RC_OK) {
         guards->polls++;
     } else {
         json_decref(poll->ids);
@@ -359,10 +365,20 @@ static void start_poll(struct guards *guards, json_t *ids)
     }
 }
 
-void guards_tick(struct guards *guards, uint64_t unrouted, bool may_decide)
+static void guards_tick(void *self, struct control *control)
 {
-    const struct meter *meter = guards->parts.meter;
-    guard_unrouted_tick(&guards->unrouted, meter, unrouted);
+    struct guards *guards = self;
+    if (control->proxy == NULL) {
+        return;
+    }
+    struct store_health disk;
+    struct err_info err = {0};
+    /* A node that does not serve, or cannot write, only counts. */
+    bool may_decide = control->phase == NODE_SERVING && control_disk_is_writable(control, &disk) &&
+                      gossip_writable(control->core) &&
+                      gossip_check_writes(control->core, &err) == RC_OK;
+    const struct meter *meter = tier_meter(guards->control->tier);
+    guard_unrouted_tick(&guards->unrouted, meter, proxy_unrouted(control->proxy));
     guards->may_decide = may_decide;
     if (guards->table == NULL) {
         return;
@@ -380,7 +396,7 @@ void guards_tick(struct guards *guards, uint64_t unrouted, bool may_decide)
             continue;
         }
         guard_meter_tick(&guard->counts, meter, &guards->unrouted, guard->scope);
-        guard_meter_find_waiting(&guard->counts, meter, guards->parts.routing);
+        guard_meter_find_waiting(&guard->counts, meter, guards->control->routing);
         if (time_mono_ms() >= guard->polled_ms + rank * TAKEOVER_MS) {
             (void)json_array_append_new(ids, json_string(guard->id));
         }
@@ -392,27 +408,26 @@ void guards_tick(struct guards *guards, uint64_t unrouted, bool may_decide)
     guards_sweep(guards, may_decide && rank == 0);
 }
 
-void guards_stop(struct guards *guards)
+static void guards_stop(void *self)
 {
-    if (guards != NULL) {
-        guards->may_decide = false;
-    }
+    struct guards *guards = self;
+    guards->may_decide = false;
 }
 
-static bool index_row(void *guards, const struct row *row)
-{
-    if (row->kind == GUARD_ROW_KIND) {
-        guards_apply(guards, row);
-    }
-    return true;
-}
-
-struct guards *guards_new(const struct guard_parts *parts)
+static int guards_new(struct control *control, struct err_info *err UNUSED)
 {
     struct guards *guards = mem_new(sizeof(*guards));
-    guards->parts = *parts;
-    guards->core = gossip_net_core(parts->net);
-    gossip_each_resident_row(guards->core, index_row, guards);
-    rpc_register(parts->net, method, serve_counts, guards);
-    return guards;
+    guards->control = control;
+    guards->core = control->core;
+    rpc_register(control->net, method, serve_counts, guards);
+    control->guards = guards;
+    return RC_OK;
 }
+
+MODULE(guards) = {
+    .start = guards_new,
+    .row_changed = guards_apply,
+    .tick = guards_tick,
+    .stop = guards_stop,
+    .free = guards_free,
+};

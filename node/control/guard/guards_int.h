@@ -12,6 +12,7 @@
 #include "node/control/guard/guard_undo.h"
 #include "node/control/guard/guard_verdict.h"
 #include "node/control/guard/guards.h"
+#include "node/control/module/module.h"
 
 enum {
     GUARD_ID_LEN = 12,
@@ -40,7 +41,7 @@ struct guard {
 };
 
 struct guards {
-    struct guard_parts parts;
+    struct control *control;
     struct gossip *core;
     struct guard *table;
     struct guard_unrouted unrouted;
@@ -84,5 +85,9 @@ void guards_sweep(struct guards *guards, bool deletes);
 /* Writes and releases the rows. ret_token may be NULL. */
 int guards_write(const struct guards *guards, struct row_batch *rows, uint64_t *ret_token,
                  struct err_info *err);
+
+/* Hooks of the module. */
+void guards_apply(void *self, const struct row *row, const struct row *old);
+void guards_free(void *self);
 
 #endif

@@ -7,6 +7,7 @@
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
 #include "node/control/history/snapshot.h"
+#include "node/control/module/module.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -15,21 +16,20 @@
 
 enum { KEY_SIZE = OBJECT_ID_MAX + 2 };
 
-struct history *history_new(struct gossip *core, struct objects *objects, struct row_seal *seal)
+static int history_new(struct control *control, struct err_info *err UNUSED)
 {
     struct history *history = mem_new(sizeof(*history));
-    history->core = core;
-    history->objects = objects;
-    history->seal = seal;
+    history->core = control->core;
+    history->objects = control->objects;
+    history->seal = control->seal;
     history->sweep_ms = time_mono_ms() + CLOCK_JUMP_TRUST_MS; /* a clock may start wrong */
-    return history;
+    control->history = history;
+    return RC_OK;
 }
 
-void history_free(struct history *history)
+static void history_free(void *self)
 {
-    if (history == NULL) {
-        return;
-    }
+    struct history *history = self;
     struct history_object *object = history->by_object;
     HASH_CLEAR(hh, history->entries);
     HASH_CLEAR(hh, history->by_object);
@@ -128,8 +128,9 @@ static Skein__Rows__Change *unpack(const struct row *row)
                : NULL;
 }
 
-void history_apply(struct history *history, const struct row *row)
+static void history_apply(void *self, const struct row *row, const struct row *old UNUSED)
 {
+    struct history *history = self;
     struct history_entry *entry = NULL;
     HASH_FIND(hh, history->entries, row->id, row->id_len, entry);
     if (entry != NULL && entry->is_own && !row_is_live(row)) {
@@ -242,3 +243,11 @@ json_t *history_list(const struct history *history, const struct admin_history_q
     mem_free(list);
     return items;
 }
+
+MODULE(history) = {
+    .start = history_new,
+    .stage = MODULE_BEFORE_LOAD,
+    .row_changed = history_apply,
+    .tick = history_tick,
+    .free = history_free,
+};

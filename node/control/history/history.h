@@ -11,20 +11,9 @@
 #include "admin/server/admin.h"
 #include "gossip/core/gossip.h"
 #include "node/control/cluster/objects.h"
-
-enum { HISTORY_ROW_KIND = 35, GUARD_ROW_KIND = 37 };
+#include "node/control/module/row_kinds.h"
 
 struct history;
-
-/* The arguments are borrowed. */
-struct history *history_new(struct gossip *core, struct objects *objects, struct row_seal *seal);
-void history_free(struct history *history);
-
-/* A row of HISTORY_ROW_KIND has changed. */
-void history_apply(struct history *history, const struct row *row);
-
-/* Call about once a second while the node serves. Deletes the records beyond the retention. */
-void history_tick(struct history *history);
 
 /* As gossip_write of `rows`, together with the history records of `changes`. */
 MUST_CHECK int history_write(struct history *history, const struct admin_change *changes,

@@ -7,6 +7,7 @@
 #include "node/base/hashtable.h"
 #include "node/control/cluster/clock_jump.h"
 #include "node/control/history/history.h"
+#include "node/control/module/module.h"
 #include "proto/rows.pb-c.h"
 
 enum {
@@ -69,5 +70,8 @@ Skein__Rows__Change *history_read(const struct history *history, const struct hi
 const struct history_entry **history_sorted(const struct history *history);
 
 struct gossip_change history_deletion(const struct history_entry *entry);
+
+/* Hooks of the module. */
+void history_tick(void *self, struct control *control);
 
 #endif

@@ -3,11 +3,11 @@
  */
 #include "node/control/history/history_index.h"
 
+#include "gossip/core/clock.h"
 #include "gossip/net/gossip_net.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
 #include "node/control/cluster/membership.h"
-#include "node/control/purge/purge_row.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -99,8 +99,7 @@ static void trim_class(const struct history *history, enum history_class class_,
 
 static bool add_if_quarantined(void *arg, const struct row *row)
 {
-    if ((row->kind == HISTORY_ROW_KIND || row->kind == PURGE_ROW_KIND) &&
-        (row->flags & ROW_QUARANTINED) != 0) {
+    if (row_kind_has(row->kind, ROWS_QUARANTINE_DELETES) && (row->flags & ROW_QUARANTINED) != 0) {
         add(arg,
             (struct gossip_change){
                 .kind = row->kind, .flags = ROW_TOMBSTONE, .id = row->id, .id_len = row->id_len});
@@ -120,8 +119,12 @@ static bool is_sweeper(const struct gossip *core)
     return member_rank_of_self(core) == 0;
 }
 
-void history_tick(struct history *history)
+void history_tick(void *self, struct control *control)
 {
+    struct history *history = self;
+    if (control->phase != NODE_SERVING || gossip_clock_is_disputed(control->core)) {
+        return;
+    }
     uint64_t now_ms = time_mono_ms();
     uint64_t wall_ms = time_wall_ms();
     wall_ms -= clock_jump_ms(&history->clock, wall_ms, now_ms);

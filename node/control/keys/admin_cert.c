@@ -9,6 +9,7 @@
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
 #include "node/control/cluster/row_seal.h"
+#include "node/control/module/module.h"
 #include "node/tls/tls_cert.h"
 
 #include <inttypes.h>
@@ -55,7 +56,7 @@ static void free_secret(char *text)
     mem_free(text);
 }
 
-void admin_cert_deinit(struct admin_cert *cert)
+static void admin_cert_deinit(struct admin_cert *cert)
 {
     MEM_FREE(cert->chain);
     free_secret(cert->key);
@@ -183,3 +184,28 @@ json_t *admin_cert_show(const struct admin_cert *cert)
     tls_cert_unref(parsed);
     return json;
 }
+
+static int admin_cert_on_start(struct control *control, struct err_info *err UNUSED)
+{
+    control->admin_cert = mem_new(sizeof(struct admin_cert));
+    *control->admin_cert = (struct admin_cert){.core = control->core, .seal = control->seal};
+    return RC_OK;
+}
+
+static void admin_cert_on_row_changed(void *self, const struct row *row UNUSED,
+                                      const struct row *old UNUSED)
+{
+    ((struct admin_cert *)self)->is_stale = true;
+}
+
+static void admin_cert_on_free(void *self)
+{
+    admin_cert_deinit(self);
+    mem_free(self);
+}
+
+MODULE(admin_cert) = {
+    .start = admin_cert_on_start,
+    .row_changed = admin_cert_on_row_changed,
+    .free = admin_cert_on_free,
+};

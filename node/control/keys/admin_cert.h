@@ -13,22 +13,20 @@
 #define SKEIN_NODE_CONTROL_KEYS_ADMIN_CERT_H
 
 #include "node/base/errors.h"
+#include "node/control/module/row_kinds.h"
 #include "node/tls/tls_pin.h"
 
 #include <jansson.h>
 
 #define ADMIN_CERT_NAME "admin.skein.internal"
 
-enum { ADMIN_CERT_ROW_KIND = 48 };
-
 struct gossip;
 struct row_seal;
 
-/* The owner sets core and seal, and zeroes the rest. */
 struct admin_cert {
     struct gossip *core;
     struct row_seal *seal;
-    bool is_stale;       /* the owner sets this when a row of the kind changes */
+    bool is_stale;       /* a row of the kind has changed */
     uint32_t generation; /* 0: the cluster has no row, readable or not */
     uint64_t attempt_ms;
     char *chain; /* PEM; NULL until a row could be read */
@@ -48,7 +46,5 @@ MUST_CHECK int admin_cert_rotate(struct admin_cert *cert, uint64_t *ret_write,
 
 /* The public parts as a new reference. It is an empty object while there is no certificate. */
 json_t *admin_cert_show(const struct admin_cert *cert);
-
-void admin_cert_deinit(struct admin_cert *cert);
 
 #endif

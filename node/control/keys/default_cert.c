@@ -3,11 +3,15 @@
  */
 #include "node/control/keys/default_cert.h"
 
+#include "gossip/core/gossip.h"
 #include "gossip/core/row.h"
 #include "node/base/log.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
 #include "node/control/cluster/objects.h"
+#include "node/control/config/settings.h"
+#include "node/control/module/module.h"
+#include "node/control/routing/routing.h"
 #include "node/control/routing/routing_certs.h"
 #include "node/tls/crypto.h"
 #include "node/tls/tls_cert.h"
@@ -19,6 +23,13 @@ enum { AGAIN_MS = 1000 };
 static const char namespace_name[] = "default";
 static const char certificate_name[] = "skein-default";
 static const char generated_host[] = "skein-default.invalid";
+
+struct default_cert {
+    struct control *control;
+    uint64_t tried_ms;
+    bool writing;
+    bool seen; /* its row exists, readable or not */
+};
 
 bool default_cert_is(const struct row *row)
 {
@@ -94,17 +105,26 @@ static int write_pair(struct default_cert *cert, char *chain, char *key, struct 
                                         .id = CERT_STANDARD,
                                         .message = &certificate.base,
                                         .is_generated = true};
-    int rc = cert->ops->commit(cert->ctx, &change, 1, false, on_written, cert, err);
+    int rc = cert->control->ops->commit(cert->control, &change, 1, false, on_written, cert, err);
     cert->writing = rc == RC_OK;
     mem_free(texts[0]);
     mem_free(texts[1]);
     return rc;
 }
 
-void default_cert_turn(struct default_cert *cert, struct objects *objects)
+static bool may_create(const struct control *control)
 {
+    bool has_tls =
+        control->settings->listen_https.count > 0 || routing_has_https_listener(control->routing);
+    return control->may_generate && has_tls && gossip_writable(control->core);
+}
+
+static void default_cert_turn(void *self, struct control *control)
+{
+    struct default_cert *cert = self;
     static const char *const names[] = {generated_host};
-    if (cert->seen || cert->writing || !default_cert_is_wanted(cert, objects)) {
+    if (cert->seen || cert->writing || !may_create(control) ||
+        !default_cert_is_wanted(cert, control->objects)) {
         return;
     }
     uint64_t now_ms = time_mono_ms();
@@ -128,3 +148,17 @@ void default_cert_turn(struct default_cert *cert, struct objects *objects)
     mem_free(key);
     mem_free(chain);
 }
+
+static int default_cert_on_start(struct control *control, struct err_info *err UNUSED)
+{
+    control->default_cert = mem_new(sizeof(struct default_cert));
+    control->default_cert->control = control;
+    return RC_OK;
+}
+
+MODULE(default_cert) = {
+    .start = default_cert_on_start,
+    .stage = MODULE_BEFORE_LOAD,
+    .turn = default_cert_turn,
+    .free = mem_free,
+};

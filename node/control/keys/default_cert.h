@@ -14,14 +14,7 @@
 struct objects;
 struct row;
 
-/* The owner sets ops and ctx and zeroes the rest. */
-struct default_cert {
-    const struct admin_ops *ops; /* commits the Certificate */
-    void *ctx;
-    uint64_t tried_ms;
-    bool writing;
-    bool seen; /* its row exists, readable or not */
-};
+struct default_cert;
 
 bool default_cert_is(const struct row *row);
 
@@ -33,8 +26,5 @@ void default_cert_applied(struct default_cert *cert, const struct row *row);
 
 /* There is none, and Settings name none. */
 bool default_cert_is_wanted(const struct default_cert *cert, struct objects *objects);
-
-/* Once a turn of the loop, while this node may create the certificate. */
-void default_cert_turn(struct default_cert *cert, struct objects *objects);
 
 #endif

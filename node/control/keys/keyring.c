@@ -10,6 +10,7 @@
 #include "node/base/timesrc.h"
 #include "node/control/cluster/facts.h"
 #include "node/control/keys/keyring_int.h"
+#include "node/control/module/module.h"
 #include "node/tls/tls_err.h"
 #include "proto/facts.pb-c.h"
 
@@ -84,8 +85,9 @@ static bool read_rows(struct keyring *keyring)
     return open_rows(keyring, &gathered);
 }
 
-void keyring_applied(struct keyring *keyring)
+static void keyring_applied(void *self, const struct row *row UNUSED, const struct row *old UNUSED)
 {
+    struct keyring *keyring = self;
     keyring->stale = true;
 }
 
@@ -320,11 +322,10 @@ int keyring_new(const struct keyring_home *home, struct keyring **ret_keyring,
     return RC_OK;
 }
 
-void keyring_stop(struct keyring *keyring)
+static void keyring_stop(void *self)
 {
-    if (keyring != NULL) {
-        keyring->stopped = true;
-    }
+    struct keyring *keyring = self;
+    keyring->stopped = true;
 }
 
 void keyring_free(struct keyring *keyring)
@@ -408,3 +409,24 @@ void keyring_reload(struct keyring *keyring)
     crypto_wipe(&fresh, sizeof(fresh));
     key_ring_wipe(&ring);
 }
+
+static void keyring_on_turn(void *self, struct control *control)
+{
+    if (!control->shares_folder) {
+        keyring_turn(self, control->phase == NODE_SERVING);
+    }
+}
+
+static void keyring_on_free(void *self)
+{
+    keyring_free(self);
+}
+
+/* The node creates the keyring itself, because gossip needs the keys. */
+MODULE(keyring) = {
+    .stage = MODULE_BEFORE_LOAD,
+    .row_changed = keyring_applied,
+    .turn = keyring_on_turn,
+    .stop = keyring_stop,
+    .free = keyring_on_free,
+};

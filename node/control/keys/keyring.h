@@ -37,15 +37,11 @@ struct keyring_parts {
 /* Read the keys; errors as key_file_load. *ret_ring: a copy, to be wiped. */
 MUST_CHECK int keyring_new(const struct keyring_home *home, struct keyring **ret_keyring,
                            struct key_ring *ret_ring, struct err_info *err);
-void keyring_stop(struct keyring *keyring); /* no callback follows; NULL is accepted */
 void keyring_free(struct keyring *keyring); /* wipes; after the loop has ended; NULL is accepted */
 
 /* The core has all that is on disk: read its secret rows, which were left out until now. */
 void keyring_loaded(struct keyring *keyring, const struct keyring_parts *parts);
 bool keyring_is_loaded(const struct keyring *keyring);
-
-/* A row of the kind came, from within the core's ops. */
-void keyring_applied(struct keyring *keyring);
 
 /* Read the rows that came. Not from within the core's ops. */
 void keyring_refresh(struct keyring *keyring);

@@ -19,9 +19,9 @@
 
 #include "gossip/core/row.h"
 #include "node/control/cluster/row_seal.h"
+#include "node/control/module/row_kinds.h"
 
 enum {
-    KEYS_ROW_KIND = 33, /* proto/kinds.c */
     KEYS_ID_LEN = 8,
     KEYS_FORM_BYTES = 1 + 1 + 4 + KEY_BYTES,
     KEYS_VALUE_BYTES = KEYS_FORM_BYTES + SEAL_OVERHEAD,

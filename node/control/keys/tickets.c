@@ -7,6 +7,7 @@
  */
 #include "node/control/keys/tickets.h"
 
+#include "gossip/core/clock.h"
 #include "gossip/net/gossip_net.h"
 #include "node/base/log.h"
 #include "node/base/mem.h"
@@ -17,6 +18,7 @@
 #include "node/control/cluster/objects.h"
 #include "node/control/cluster/row_seal.h"
 #include "node/control/keys/tickets_row.h"
+#include "node/control/module/module.h"
 #include "node/control/status/status.h"
 #include "node/proxy/api/proxy.h"
 #include "node/tls/crypto.h"
@@ -44,21 +46,20 @@ struct tickets {
     struct clock_jump clock;
 };
 
-struct tickets *tickets_new(struct gossip *gossip, struct objects *objects, struct row_seal *seal)
+static int tickets_new(struct control *control, struct err_info *err UNUSED)
 {
     struct tickets *tickets = mem_new(sizeof(*tickets));
-    tickets->gossip = gossip;
-    tickets->objects = objects;
-    tickets->seal = seal;
-    tickets->core = tickets_core_new(gossip_origin(gossip).node);
-    return tickets;
+    tickets->gossip = control->core;
+    tickets->objects = control->objects;
+    tickets->seal = control->seal;
+    tickets->core = tickets_core_new(gossip_origin(control->core).node);
+    control->tickets = tickets;
+    return RC_OK;
 }
 
-void tickets_free(struct tickets *tickets)
+static void tickets_free(void *self)
 {
-    if (tickets == NULL) {
-        return;
-    }
+    struct tickets *tickets = self;
     tickets_core_free(tickets->core);
     mem_free(tickets->members);
     mem_free(tickets);
@@ -88,8 +89,9 @@ static int open_row(struct tickets *tickets, const struct row *row, struct ticke
     return rc;
 }
 
-void tickets_apply(struct tickets *tickets, const struct row *row)
+static void tickets_apply(void *self, const struct row *row, const struct row *old UNUSED)
 {
+    struct tickets *tickets = self;
     struct tickets_key key = {0};
     struct err_info err = {0};
     tickets->turned_ms = 0;
@@ -177,14 +179,6 @@ static void publish(struct tickets *tickets)
     ticket_ring_unref(ring);
 }
 
-void tickets_attach(struct tickets *tickets, struct proxy *proxy)
-{
-    tickets->turned_ms = 0;
-    tickets->proxy = proxy;
-    tickets_turn(tickets, false);
-    publish(tickets);
-}
-
 /* ---- rows out ---- */
 
 /* One change-set: a key (NULL: none) and deletions, whose ids are given as names. */
@@ -255,7 +249,7 @@ static void write_todo(struct tickets *tickets, const struct tickets_todo *todo)
     mem_free(batch);
 }
 
-void tickets_turn(struct tickets *tickets, bool may_write)
+static void tickets_turn(struct tickets *tickets, bool may_write)
 {
     uint64_t now_ms = time_mono_ms();
     if (tickets->turned_ms != 0 && now_ms - tickets->turned_ms < TURN_MS) {
@@ -351,8 +345,9 @@ int tickets_rotate(struct tickets *tickets, bool revoke, uint64_t *ret_write, st
     return rc;
 }
 
-void tickets_metrics(const struct tickets *tickets, struct buf *out)
+static void tickets_metrics(const void *self, struct buf *out)
 {
+    const struct tickets *tickets = self;
     size_t counts[TICKET_RETIRING + 1] = {0};
     uint64_t active_ms = 0;
     for (size_t i = 0; i < tickets_core_count(tickets->core); i++) {
@@ -373,3 +368,28 @@ void tickets_metrics(const struct tickets *tickets, struct buf *out)
     text_counter(out, "skein_ticket_keys_damaged_total", "Keys that could not be read.",
                  tickets->damaged);
 }
+
+static void tickets_attach(void *self, struct control *control)
+{
+    struct tickets *tickets = self;
+    tickets->turned_ms = 0;
+    tickets->proxy = control->proxy;
+    tickets_turn(tickets, false);
+    publish(tickets);
+}
+
+static void tickets_on_turn(void *self, struct control *control)
+{
+    /* Nodes that disagree on the time would replace each other's keys without end. */
+    tickets_turn(self, control->may_generate && !gossip_clock_is_disputed(control->core));
+}
+
+MODULE(tickets) = {
+    .start = tickets_new,
+    .stage = MODULE_BEFORE_LOAD,
+    .attach = tickets_attach,
+    .row_changed = tickets_apply,
+    .turn = tickets_on_turn,
+    .metrics = tickets_metrics,
+    .free = tickets_free,
+};

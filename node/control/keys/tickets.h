@@ -18,19 +18,6 @@ struct proxy;
 struct row_seal;
 struct tickets;
 
-/* The arguments are borrowed. */
-struct tickets *tickets_new(struct gossip *gossip, struct objects *objects, struct row_seal *seal);
-void tickets_free(struct tickets *tickets); /* wipes; NULL is accepted */
-
-/* From the core's ops: a row of the kind, or its tombstone. */
-void tickets_apply(struct tickets *tickets, const struct row *row);
-
-/* The data plane has started: give it the keys. */
-void tickets_attach(struct tickets *tickets, struct proxy *proxy);
-
-/* Once per turn of the loop, not from within the core's ops. */
-void tickets_turn(struct tickets *tickets, bool may_write);
-
 /* There is a key, or none is wanted. */
 bool tickets_can_seal(const struct tickets *tickets);
 
@@ -38,7 +25,5 @@ bool tickets_can_seal(const struct tickets *tickets);
 size_t tickets_list(struct tickets *tickets, struct admin_ticket_key *ret_keys, size_t cap);
 MUST_CHECK int tickets_rotate(struct tickets *tickets, bool revoke, uint64_t *ret_write,
                               struct err_info *err);
-
-void tickets_metrics(const struct tickets *tickets, struct buf *out);
 
 #endif

@@ -10,9 +10,9 @@
 
 #include "node/base/errors.h"
 #include "node/control/keys/tickets_core.h"
+#include "node/control/module/row_kinds.h"
 
 enum {
-    TICKETS_ROW_KIND = 32, /* proto/kinds.c */
     TICKETS_ID_LEN = 2 * TICKET_NAME_BYTES,
     TICKETS_FORM_BYTES = 1 + TICKET_NAME_BYTES + TICKET_SECRET_BYTES + 3 * 8 + 2 * 4,
 };

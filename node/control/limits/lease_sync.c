@@ -12,6 +12,7 @@
 #include "node/base/timesrc.h"
 #include "node/control/limits/lease_handoff.h"
 #include "node/control/limits/lease_members.h"
+#include "node/control/module/module.h"
 #include "node/proxy/api/proxy_slots.h"
 
 #include <utlist.h>
@@ -343,44 +344,43 @@ static void start_core(struct lease_sync *sync)
     sync->members_ms = 0;
 }
 
-struct lease_sync *lease_sync_start(uv_loop_t *loop, struct gossip_net *net)
+static int lease_sync_start(struct control *control, struct err_info *err UNUSED)
 {
     struct lease_sync *sync = mem_new(sizeof(*sync));
-    sync->net = net;
-    sync->self = gossip_member_at(gossip_net_core(net), 0)->id;
+    sync->net = control->net;
+    sync->self = gossip_member_at(control->core, 0)->id;
     sync->fetch_turn = (size_t)(sync->self % GOSSIP_MEMBERS_MAX);
     start_core(sync);
-    (void)uv_timer_init(loop, &sync->timer); /* neither call can fail */
-    (void)uv_async_init(loop, &sync->async, on_async);
+    (void)uv_timer_init(&control->loop, &sync->timer); /* neither call can fail */
+    (void)uv_async_init(&control->loop, &sync->async, on_async);
     sync->timer.data = sync->async.data = sync;
     ring(sync);
-    direct_register(net, DIRECT_LEASES, on_datagram, sync);
-    rpc_register(net, members_method, on_members_request, sync);
-    return sync;
+    direct_register(control->net, DIRECT_LEASES, on_datagram, sync);
+    rpc_register(control->net, members_method, on_members_request, sync);
+    control->lease_sync = sync;
+    return RC_OK;
 }
 
-void lease_sync_attach(struct lease_sync *sync, struct proxy *proxy)
+static void lease_sync_attach(void *self, struct control *control)
 {
-    sync->proxy = proxy;
-    proxy_slots_watch(proxy, ring, sync);
+    struct lease_sync *sync = self;
+    sync->proxy = control->proxy;
+    proxy_slots_watch(control->proxy, ring, sync);
     ring(sync);
 }
 
-void lease_sync_stop(struct lease_sync *sync)
+static void lease_sync_stop(void *self)
 {
-    if (sync != NULL) {
-        direct_register(sync->net, DIRECT_LEASES, NULL, NULL);
-        sync->proxy = NULL;
-        uv_close((uv_handle_t *)&sync->timer, NULL);
-        uv_close((uv_handle_t *)&sync->async, NULL);
-    }
+    struct lease_sync *sync = self;
+    direct_register(sync->net, DIRECT_LEASES, NULL, NULL);
+    sync->proxy = NULL;
+    uv_close((uv_handle_t *)&sync->timer, NULL);
+    uv_close((uv_handle_t *)&sync->async, NULL);
 }
 
-void lease_sync_free(struct lease_sync *sync)
+static void lease_sync_free(void *self)
 {
-    if (sync == NULL) {
-        return;
-    }
+    struct lease_sync *sync = self;
     lease_free(sync->core);
     lease_members_clear(&sync->members);
     handoff_table_free(sync->table);
@@ -398,8 +398,9 @@ void lease_sync_free(struct lease_sync *sync)
     mem_free(sync);
 }
 
-void lease_sync_metrics(const struct lease_sync *sync, struct buf *out)
+static void lease_sync_metrics(const void *self, struct buf *out)
 {
+    const struct lease_sync *sync = self;
     struct lease_stats stats = {0};
     if (sync->core != NULL) {
         stats = lease_get_stats(sync->core);
@@ -485,3 +486,11 @@ void lease_sync_take_over(struct lease_sync *sync, struct handoff_message *messa
         ring(sync);
     }
 }
+
+MODULE(lease_sync) = {
+    .start = lease_sync_start,
+    .attach = lease_sync_attach,
+    .metrics = lease_sync_metrics,
+    .detach = lease_sync_stop,
+    .free = lease_sync_free,
+};

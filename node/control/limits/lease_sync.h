@@ -14,15 +14,6 @@ struct gossip_net;
 struct lease_sync;
 struct proxy;
 
-/* Call before the network starts: other nodes need this one even while it serves nothing. */
-struct lease_sync *lease_sync_start(uv_loop_t *loop, struct gossip_net *net);
-void lease_sync_attach(struct lease_sync *sync, struct proxy *proxy);
-/* Stop after the workers have ended, and free after the loop has. Both accept NULL. */
-void lease_sync_stop(struct lease_sync *sync);
-void lease_sync_free(struct lease_sync *sync);
-
-void lease_sync_metrics(const struct lease_sync *sync, struct buf *out);
-
 /* ---- in-place upgrades ---- */
 
 /* The old process leaves the protocol and keeps the slots that it has. */

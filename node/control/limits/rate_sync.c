@@ -7,6 +7,7 @@
 #include "node/base/mem.h"
 #include "node/base/metrics_text.h"
 #include "node/base/timesrc.h"
+#include "node/control/module/module.h"
 
 #include <sys/mman.h>
 #include <unistd.h>
@@ -309,8 +310,9 @@ void rate_sync_stop(struct rate_sync *sync)
     }
 }
 
-void rate_sync_metrics(const struct rate_sync *sync, struct buf *out)
+static void rate_sync_metrics(const void *self, struct buf *out)
 {
+    const struct rate_sync *sync = self;
     static const char reports[] = "skein_rate_limit_reports_total";
     text_family(out, reports, "counter",
                 "Reports on cluster-wide rate limits, counted once per receiving node.");
@@ -320,3 +322,27 @@ void rate_sync_metrics(const struct rate_sync *sync, struct buf *out)
                  "Reports on cluster-wide rate limits that had to postpone some keys.",
                  sync->truncated);
 }
+
+static int rate_sync_on_start(struct control *control, struct err_info *err UNUSED)
+{
+    control->rate_sync = mem_new(sizeof(struct rate_sync));
+    return RC_OK;
+}
+
+static void rate_sync_on_attach(void *self, struct control *control)
+{
+    rate_sync_start(self, &control->loop, control->net, control->proxy);
+}
+
+static void rate_sync_on_detach(void *self)
+{
+    rate_sync_stop(self);
+}
+
+MODULE(rate_sync) = {
+    .start = rate_sync_on_start,
+    .attach = rate_sync_on_attach,
+    .metrics = rate_sync_metrics,
+    .detach = rate_sync_on_detach,
+    .free = mem_free,
+};

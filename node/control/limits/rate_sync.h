@@ -43,7 +43,6 @@ void rate_sync_start(struct rate_sync *sync, uv_loop_t *loop, struct gossip_net 
                      struct proxy *proxy);
 /* Call after the workers have ended, also if it was never started. */
 void rate_sync_stop(struct rate_sync *sync);
-void rate_sync_metrics(const struct rate_sync *sync, struct buf *out);
 
 /* In an in-place upgrade, the old process passes its buckets to the new one. */
 void rate_sync_hand_over(const struct rate_sync *sync, struct handoff *channel);

@@ -4,6 +4,7 @@
 #include "node/base/mem.h"
 #include "node/base/metrics_text.h"
 #include "node/control/keys/keyring.h"
+#include "node/control/module/module.h"
 #include "node/control/oidc/oidc_int.h"
 #include "node/control/routing/routing_egress.h"
 #include "proto/validate/route_oidc.h"
@@ -73,7 +74,7 @@ static const char *deny_mt(void *ctx, const char *namespace_, unsigned writer,
 
 const struct object *oidc_route_of(const struct oidc *oidc, const struct oidc_record *request)
 {
-    const struct object *route = objects_find(oidc->parts.objects, kind_by_name("Route"),
+    const struct object *route = objects_find(oidc->control->objects, kind_by_name("Route"),
                                               request->texts[OIDC_REQUEST_ROUTE]);
     const Skein__OidcAuth *spec =
         route != NULL ? route_oidc((const void *)route->message->spec) : NULL;
@@ -111,7 +112,7 @@ void oidc_run(struct oidc *oidc, const struct oidc_record *request,
     job->namespace_ = mem_strndup(route->id, strcspn(route->id, "/"));
     job->writer = (unsigned)route->message->metadata->written_by;
     job->is_restricted =
-        egress_restricts_provider(oidc->parts.routing, job->namespace_, job->writer);
+        egress_restricts_provider(oidc->control->routing, job->namespace_, job->writer);
     job->request = oidc_record_new(request);
     job->done = done;
     job->arg = arg;
@@ -172,7 +173,7 @@ static void on_wakeup(uv_async_t *handle)
     oidc->calls = NULL;
     oidc->finished = NULL;
     if (check != NULL) {
-        check->denial = egress_provider_denial(oidc->parts.routing, check->namespace_,
+        check->denial = egress_provider_denial(oidc->control->routing, check->namespace_,
                                                check->writer, check->address);
         oidc->check = NULL;
         (void)pthread_cond_signal(&oidc->decided);
@@ -190,25 +191,26 @@ static void on_wakeup(uv_async_t *handle)
 
 /* ---- life cycle ---- */
 
-struct oidc *oidc_new(const struct oidc_parts *parts)
+static int oidc_new(struct control *control, struct err_info *err UNUSED)
 {
     struct oidc *oidc = mem_new(sizeof(*oidc));
     oidc->port.submit = submit_mt;
     oidc->port.copy_keys = copy_keys_mt;
-    oidc->parts = *parts;
+    oidc->control = control;
     oidc->refreshes = oidc_refreshes_new(oidc);
     (void)pthread_mutex_init(&oidc->lock, NULL);
     (void)pthread_cond_init(&oidc->decided, NULL);
-    int status = uv_async_init(parts->loop, &oidc->wakeup, on_wakeup);
+    int status = uv_async_init(&control->loop, &oidc->wakeup, on_wakeup);
     ASSERT(status == 0);
     oidc->wakeup.data = oidc;
-    return oidc;
+    control->oidc = oidc;
+    return RC_OK;
 }
 
-void oidc_update_keys(struct oidc *oidc)
+static void oidc_update_keys(struct oidc *oidc)
 {
     struct oidc_keys keys;
-    keyring_session_keys(oidc->parts.keyring, &keys);
+    keyring_session_keys(oidc->control->keyring, &keys);
     if (!crypto_equal(&keys, &oidc->keys, sizeof(keys))) {
         (void)pthread_mutex_lock(&oidc->lock);
         memcpy(&oidc->keys, &keys, sizeof(keys));
@@ -218,22 +220,28 @@ void oidc_update_keys(struct oidc *oidc)
     mem_wipe(&keys, sizeof(keys));
 }
 
-void oidc_attach(struct oidc *oidc, struct proxy *proxy)
+static void oidc_attach(void *self, struct control *control)
 {
+    struct oidc *oidc = self;
     oidc->is_serving = true;
     oidc_update_keys(oidc);
-    proxy_set_oidc(proxy, &oidc->port);
+    proxy_set_oidc(control->proxy, &oidc->port);
 }
 
-void oidc_tick(struct oidc *oidc)
+static void oidc_tick(void *self, struct control *control UNUSED)
 {
+    struct oidc *oidc = self;
+    if (!oidc->is_serving) {
+        return;
+    }
     oidc_update_keys(oidc);
     oidc_refreshes_tick(oidc->refreshes);
     oidc_problems_tick(oidc);
 }
 
-void oidc_metrics(const struct oidc *oidc, struct buf *out)
+static void oidc_metrics(const void *self, struct buf *out)
 {
+    const struct oidc *oidc = self;
     static const char metric[] = "skein_auth_oidc_operations_total";
     static const char *const operations[] = {"discovery", "sign_in", "refresh", "logout"};
     static const char *const outcomes[] = {"failed", "ok", "rejected", "limited"};
@@ -247,11 +255,9 @@ void oidc_metrics(const struct oidc *oidc, struct buf *out)
     }
 }
 
-void oidc_stop(struct oidc *oidc)
+static void oidc_stop(void *self)
 {
-    if (oidc == NULL) {
-        return;
-    }
+    struct oidc *oidc = self;
     oidc->is_serving = false;
     (void)pthread_mutex_lock(&oidc->lock);
     oidc->is_closed = true;
@@ -264,11 +270,9 @@ void oidc_stop(struct oidc *oidc)
     uv_close((uv_handle_t *)&oidc->wakeup, NULL);
 }
 
-void oidc_free(struct oidc *oidc)
+static void oidc_free(void *self)
 {
-    if (oidc == NULL) {
-        return;
-    }
+    struct oidc *oidc = self;
     oidc_refreshes_free(oidc->refreshes);
     oidc_problems_free(oidc);
     (void)pthread_mutex_destroy(&oidc->lock);
@@ -276,3 +280,21 @@ void oidc_free(struct oidc *oidc)
     mem_wipe(&oidc->keys, sizeof(oidc->keys));
     mem_free(oidc);
 }
+
+static void oidc_on_use_keys(void *self, const struct key_ring *ring UNUSED)
+{
+    oidc_update_keys(self);
+}
+
+MODULE(oidc) = {
+    .start = oidc_new,
+    .use_keys = oidc_on_use_keys,
+    .attach = oidc_attach,
+    .object_changed = oidc_object_changed,
+    .tick = oidc_tick,
+    .ticks_when_retired = true,
+    .status = oidc_status,
+    .metrics = oidc_metrics,
+    .stop = oidc_stop,
+    .free = oidc_free,
+};

@@ -5,13 +5,14 @@
 #define SKEIN_NODE_CONTROL_OIDC_OIDC_INT_H
 
 #include "gossip/net/rpc.h"
+#include "node/control/module/module.h"
 #include "node/control/oidc/oidc.h"
 #include "node/control/oidc/provider.h"
 #include "node/tls/crypto.h"
 
 struct oidc {
     struct proxy_oidc port;
-    struct oidc_parts parts;
+    struct control *control;
     bool is_serving;
     struct providers *providers; /* NULL until the first call */
     struct oidc_refreshes *refreshes;
@@ -54,5 +55,9 @@ void oidc_problems_note(struct oidc *oidc, const struct oidc_record *request,
                         const struct oidc_record *result);
 void oidc_problems_tick(struct oidc *oidc);
 void oidc_problems_free(struct oidc *oidc);
+
+/* Hooks of the module. */
+void oidc_object_changed(void *self, const struct objects_change *change);
+void oidc_status(const void *self, const struct object *object);
 
 #endif

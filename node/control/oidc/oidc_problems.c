@@ -8,6 +8,7 @@
 #include "node/base/timesrc.h"
 #include "node/control/oidc/oidc_int.h"
 #include "node/control/traffic/reports.h"
+#include "node/control/traffic/tier.h"
 #include "proto/validate/route_oidc.h"
 
 #include <stdio.h>
@@ -29,7 +30,7 @@ static void publish(const struct oidc *oidc, const char *route, const char *text
 {
     char subject[OBJECT_ID_MAX + 8];
     (void)snprintf(subject, sizeof(subject), "%s\toidc", route);
-    (void)reports_publish(oidc->parts.reports, subject, text);
+    (void)reports_publish(tier_reports(oidc->control->tier), subject, text);
 }
 
 static struct oidc_problem *find(struct oidc *oidc, const char *route, bool adds)
@@ -88,15 +89,15 @@ void oidc_problems_note(struct oidc *oidc, const struct oidc_record *request,
     }
 }
 
-void oidc_object_changed(struct oidc *oidc, const struct objects_change *change)
+void oidc_object_changed(void *self, const struct objects_change *change)
 {
+    struct oidc *oidc = self;
     const struct object *object = change->now != NULL ? change->now : change->before;
-    if (oidc == NULL || !oidc->is_serving ||
-        object->kind->descriptor != &skein__route__descriptor) {
+    if (!oidc->is_serving || object->kind->descriptor != &skein__route__descriptor) {
         return;
     }
     bool is_own = change->now != NULL && route_oidc((const void *)object->message->spec) != NULL &&
-                  object->writer == gossip_origin(gossip_net_core(oidc->parts.net)).node;
+                  object->writer == gossip_origin(oidc->control->core).node;
     struct oidc_problem *problem = find(oidc, object->id, is_own);
     if (problem != NULL) {
         problem->is_outdated = true;
@@ -114,8 +115,8 @@ static void drop_result(void *arg, struct oidc_record *result)
 /* Returns false if the Route no longer has auth.oidc. */
 static bool probe(struct oidc *oidc, const char *id)
 {
-    size_t mark = objects_mark(oidc->parts.objects);
-    const struct object *route = objects_find(oidc->parts.objects, kind_by_name("Route"), id);
+    size_t mark = objects_mark(oidc->control->objects);
+    const struct object *route = objects_find(oidc->control->objects, kind_by_name("Route"), id);
     const Skein__OidcAuth *spec =
         route != NULL ? route_oidc((const void *)route->message->spec) : NULL;
     if (spec != NULL) {
@@ -126,7 +127,7 @@ static bool probe(struct oidc *oidc, const char *id)
         oidc_record_free(request);
         mem_free(client);
     }
-    objects_release(oidc->parts.objects, mark);
+    objects_release(oidc->control->objects, mark);
     return spec != NULL;
 }
 
@@ -159,16 +160,17 @@ void oidc_problems_free(struct oidc *oidc)
     }
 }
 
-void oidc_status(const struct oidc *oidc, const struct object *object)
+void oidc_status(const void *self, const struct object *object)
 {
-    if (oidc == NULL || object->kind->descriptor != &skein__route__descriptor ||
+    const struct oidc *oidc = self;
+    if (object->kind->descriptor != &skein__route__descriptor ||
         route_oidc((const void *)object->message->spec) == NULL) {
         return;
     }
     Skein__RouteStatus *status = (Skein__RouteStatus *)object->message->status;
     char subject[OBJECT_ID_MAX + 8];
     (void)snprintf(subject, sizeof(subject), "%s\toidc", object->id);
-    json_t *reports = reports_about(oidc->parts.reports, subject);
+    json_t *reports = reports_about(tier_reports(oidc->control->tier), subject);
     for (void *at = json_object_iter(reports); at != NULL;
          at = json_object_iter_next(reports, at)) {
         const json_t *nodes = json_object_iter_value(at);

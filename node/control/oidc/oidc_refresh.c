@@ -173,7 +173,7 @@ static uint64_t rank_of(uint64_t hash, const struct gossip_member *member)
 static const struct gossip_member *best_member(const struct oidc_refreshes *refreshes,
                                                uint64_t hash, uint64_t below, bool may_be_self)
 {
-    const struct gossip *core = gossip_net_core(refreshes->oidc->parts.net);
+    const struct gossip *core = refreshes->oidc->control->core;
     const struct gossip_member *best = NULL;
     for (size_t i = 0; i < gossip_member_count(core); i++) {
         const struct gossip_member *member = gossip_member_at(core, i);
@@ -203,7 +203,7 @@ static bool call_standby(struct refresh *refresh, struct rpc_request rpc, rpc_do
                          : NULL;
     rpc.member = standby != NULL ? standby->id : 0;
     rpc.timeout_ms = BRIEF_TIMEOUT_MS;
-    return standby != NULL && rpc_call(oidc->parts.net, &rpc, done, refresh, NULL) == RC_OK;
+    return standby != NULL && rpc_call(oidc->control->net, &rpc, done, refresh, NULL) == RC_OK;
 }
 
 static void send_copy(struct refresh *refresh)
@@ -340,7 +340,7 @@ void oidc_refreshes_forget(struct oidc_refreshes *refreshes, const struct oidc_r
                                     .timeout_ms = BRIEF_TIMEOUT_MS,
                                     .perishable = true};
     if (logout->texts[OIDC_REQUEST_GRANT][0] != '\0') {
-        int rc = rpc_call(refreshes->oidc->parts.net, &rpc, ignore_results, NULL, NULL);
+        int rc = rpc_call(refreshes->oidc->control->net, &rpc, ignore_results, NULL, NULL);
         (void)rc; /* the results expire in any case */
     }
 }
@@ -415,7 +415,7 @@ static void dispatch(struct refresh_call *call)
                                         .len = request->len,
                                         .timeout_ms = RPC_TIMEOUT_MS};
         bool has_room = refreshes->rpcs < RPCS_MAX && call->share->rpcs < RPCS_PER_NAMESPACE;
-        int rc = has_room ? rpc_call(refreshes->oidc->parts.net, &rpc, on_response, call, NULL)
+        int rc = has_room ? rpc_call(refreshes->oidc->control->net, &rpc, on_response, call, NULL)
                           : RC_BUSY;
         if (rc == RC_OK) {
             refreshes->rpcs++;
@@ -434,7 +434,7 @@ static void take_result(struct refresh_call *call, struct oidc_record *result)
     uint64_t outcome = result->numbers[OIDC_RESULT_OUTCOME];
     bool is_final = outcome == OIDC_OK || outcome == OIDC_REJECTED ||
                     result->numbers[OIDC_RESULT_WAS_SENT] != 0;
-    size_t members = gossip_member_count(gossip_net_core(call->owner->oidc->parts.net));
+    size_t members = gossip_member_count(call->owner->oidc->control->core);
     if (is_final || !call->owner->oidc->is_serving || time_mono_ms() >= call->deadline_ms ||
         (call->tried_here && call->tries >= MIN(members, (size_t)MEMBERS_TRIED))) {
         complete(call, result);
@@ -482,10 +482,10 @@ struct oidc_refreshes *oidc_refreshes_new(struct oidc *oidc)
     refreshes->oidc = oidc;
     refreshes->hash_key = rng_secret_u64();
     refreshes->started_ms = time_mono_ms();
-    rpc_register(oidc->parts.net, method, serve, refreshes);
-    rpc_register(oidc->parts.net, copy_method, serve_copy, refreshes);
-    rpc_register(oidc->parts.net, recall_method, serve_recall, refreshes);
-    rpc_register(oidc->parts.net, forget_method, serve_forget, refreshes);
+    rpc_register(oidc->control->net, method, serve, refreshes);
+    rpc_register(oidc->control->net, copy_method, serve_copy, refreshes);
+    rpc_register(oidc->control->net, recall_method, serve_recall, refreshes);
+    rpc_register(oidc->control->net, forget_method, serve_forget, refreshes);
     return refreshes;
 }
 

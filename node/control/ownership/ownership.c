@@ -3,6 +3,7 @@
  */
 #include "node/control/ownership/ownership.h"
 
+#include "gossip/core/clock.h"
 #include "gossip/net/gossip_net.h"
 #include "node/base/log.h"
 #include "node/base/mem.h"
@@ -10,9 +11,14 @@
 #include "node/base/timesrc.h"
 #include "node/control/cluster/data_probe.h"
 #include "node/control/cluster/owner_roll.h"
+#include "node/control/config/settings.h"
+#include "node/control/module/module.h"
 #include "node/control/ownership/load.h"
 #include "node/control/ownership/routing_place.h"
 #include "node/control/ownership/zone_load.h"
+#include "node/control/routing/routing_egress.h"
+#include "node/control/routing/routing_share.h"
+#include "node/proxy/api/proxy_clocks.h"
 #include "node/proxy/api/proxy_datagrams.h"
 
 #include <inttypes.h>
@@ -25,7 +31,7 @@ enum {
 };
 
 struct ownership {
-    struct ownership_parts parts;
+    struct control *control;
     char *name;
     Skein__Pair **labels;
     size_t label_count;
@@ -65,7 +71,7 @@ struct ownership {
 
 static const struct object *node_object(const struct ownership *ownership, const char *name)
 {
-    return objects_find(ownership->parts.objects, kind_by_name("Node"), name);
+    return objects_find(ownership->control->objects, kind_by_name("Node"), name);
 }
 
 static void look_at(const struct ownership *ownership, const struct gossip_member *member,
@@ -78,7 +84,7 @@ static void look_at(const struct ownership *ownership, const struct gossip_membe
         .state_ms = now_ms - MIN(now_ms, member->state_since_ms),
         .serves = member->ready,
         .version = member->version,
-        .fact = facts_node(ownership->parts.facts, member->id),
+        .fact = facts_node(ownership->control->facts, member->id),
     };
     const struct object *object = node_object(ownership, member->name);
     const Skein__NodeSpec *spec =
@@ -92,7 +98,7 @@ static void look_at(const struct ownership *ownership, const struct gossip_membe
 /* mem_free. */
 static struct owner_candidate *look(const struct ownership *ownership, size_t *ret_count)
 {
-    const struct gossip *core = ownership->parts.core;
+    const struct gossip *core = ownership->control->core;
     uint64_t now_ms = time_mono_ms();
     size_t count = gossip_member_count(core);
     struct owner_candidate *candidates = mem_array(count + 1, sizeof(*candidates));
@@ -174,7 +180,8 @@ static void say(struct ownership *ownership)
         .awaited = ownership->roll.awaited,
         .awaited_count = ownership->roll.awaited_count,
     };
-    int rc = facts_publish(ownership->parts.facts, ownership->parts.core, &self, gossip_net_now());
+    int rc =
+        facts_publish(ownership->control->facts, ownership->control->core, &self, gossip_net_now());
     if (rc != RC_OK && !ownership->fact_refused) {
         log_error("cannot publish this node's state to its peers", "reason=\"%s\"", rc_text(rc));
     }
@@ -222,7 +229,7 @@ static void take_view(struct ownership *ownership, struct owner_view *view)
     tell_forward(ownership, view);
     ownership->view = view;
     zone_loads_assume(ownership->proxy, view);
-    routing_set_owners(ownership->parts.routing, view);
+    routing_set_owners(ownership->control->routing, view);
     owner_view_free(old);
 }
 
@@ -257,8 +264,8 @@ static void probe_members(struct ownership *ownership, const struct owner_candid
                           size_t count)
 {
     if (ownership->probes == NULL && ownership->proxy != NULL && !ownership->stopped &&
-        routing_shards(ownership->parts.routing)->count > 0) {
-        ownership->probes = data_probes_new(ownership->parts.loop, on_member_lost, ownership);
+        routing_shards(ownership->control->routing)->count > 0) {
+        ownership->probes = data_probes_new(&ownership->control->loop, on_member_lost, ownership);
     }
     if (ownership->probes != NULL) {
         data_probes_update(ownership->probes, candidates, count);
@@ -303,7 +310,7 @@ static void refresh(struct ownership *ownership)
     }
     mem_free(candidates);
     ownership->touched = false;
-    ownership->facts_version = facts_version(ownership->parts.facts);
+    ownership->facts_version = facts_version(ownership->control->facts);
     if (owner_view_equal(view, ownership->view)) {
         owner_view_free(view);
     } else {
@@ -316,7 +323,7 @@ static bool is_alone(const struct ownership *ownership)
 {
     const struct owner_view *view = ownership->view;
     for (size_t i = 0; ownership->view_told && i < view->count; i++) {
-        const struct node_fact *fact = facts_node(ownership->parts.facts, view->members[i].id);
+        const struct node_fact *fact = facts_node(ownership->control->facts, view->members[i].id);
         if (view->members[i].usable && !view->members[i].is_self && fact != NULL &&
             fact->has_view && fact->view_hash != ownership->view_hash) {
             return true;
@@ -343,11 +350,11 @@ static void watch_agreement(struct ownership *ownership)
 
 static void tell_view(struct ownership *ownership)
 {
-    uint64_t hash = routing_owners_hash(ownership->parts.routing);
+    uint64_t hash = routing_owners_hash(ownership->control->routing);
     if (ownership->view_told && hash == ownership->view_hash) {
         return;
     }
-    if (facts_publish_view(ownership->parts.core, hash, gossip_net_now()) == RC_OK) {
+    if (facts_publish_view(ownership->control->core, hash, gossip_net_now()) == RC_OK) {
         ownership->view_hash = hash;
         ownership->view_told = true;
     }
@@ -359,40 +366,70 @@ static void tell_view(struct ownership *ownership)
 static void on_move(uv_timer_t *timer)
 {
     struct ownership *ownership = timer->data;
-    if (!routing_shards_turn(ownership->parts.routing, time_mono_ms())) {
+    if (!routing_shards_turn(ownership->control->routing, time_mono_ms())) {
         (void)uv_timer_stop(timer);
     }
 }
 
-void ownership_touch(struct ownership *ownership)
+static void ownership_touch(void *self)
 {
+    struct ownership *ownership = self;
     ownership->touched = true;
 }
 
-void ownership_turn(struct ownership *ownership)
+/* Lists only the members whose clocks differ from this node's, which normally are none. */
+static void member_clocks_publish(const struct gossip *core, struct facts *facts,
+                                  struct proxy *proxy)
 {
-    if (ownership->touched || ownership->facts_version != facts_version(ownership->parts.facts)) {
-        refresh(ownership);
+    if (proxy == NULL) {
+        return;
     }
+    int64_t base_ms = gossip_clock_base_ms(core);
+    struct proxy_clock *clocks = NULL;
+    size_t count = 0;
+    for (size_t i = 1; i < gossip_member_count(core); i++) {
+        const struct gossip_member *member = gossip_member_at(core, i);
+        const struct node_fact *fact =
+            gossip_clock_differs(core, member) ? facts_node(facts, member->id) : NULL;
+        if (fact == NULL || addr_port(&fact->data_addr) == 0) {
+            continue;
+        }
+        struct proxy_clock clock = {fact->data_addr, base_ms + member->clock_offset_ms};
+        clocks = mem_grow(clocks, count + 2, sizeof(*clocks));
+        clocks[count++] = clock;
+        addr_set_port(&clock.addr, fact->udp_port);
+        clocks[count++] = clock;
+    }
+    proxy_set_clocks(proxy, base_ms, clocks, count);
+    mem_free(clocks);
 }
 
-void ownership_turned(struct ownership *ownership)
+static void ownership_turn(void *self, struct control *control)
 {
+    struct ownership *ownership = self;
+    member_clocks_publish(control->core, control->facts, control->proxy);
+    if (ownership->touched ||
+        ownership->facts_version != facts_version(ownership->control->facts)) {
+        refresh(ownership);
+    }
+    egress_turn(control->routing, control->core, facts_version(control->facts), gossip_net_now());
+    routing_flush_early(control->routing);
     tell_view(ownership);
-    if (routing_shards_moving(ownership->parts.routing) &&
+    if (routing_shards_moving(ownership->control->routing) &&
         !uv_is_active((const uv_handle_t *)&ownership->moves)) {
         (void)uv_timer_start(&ownership->moves, on_move, MOVE_TICK_MS, MOVE_TICK_MS);
     }
 }
 
-void ownership_tick(struct ownership *ownership)
+static void ownership_tick(void *self, struct control *control UNUSED)
 {
+    struct ownership *ownership = self;
     refresh(ownership);
     watch_agreement(ownership);
-    routing_shards_tick(ownership->parts.routing);
+    routing_shards_tick(ownership->control->routing);
     forward_tick(ownership->forward);
-    load_tick(&ownership->load, ownership->parts.routing, ownership->parts.core);
-    zone_loads_tick(&ownership->zone_loads, ownership->proxy, ownership->parts.core,
+    load_tick(&ownership->load, ownership->control->routing, ownership->control->core);
+    zone_loads_tick(&ownership->zone_loads, ownership->proxy, ownership->control->core,
                     ownership->view);
 }
 
@@ -420,14 +457,14 @@ void ownership_drain(struct ownership *ownership)
 {
     ownership->draining = true;
     ownership->settled = false;
-    routing_shards_keep(ownership->parts.routing, true);
+    routing_shards_keep(ownership->control->routing, true);
     refresh(ownership); /* at once: peers are to take over */
 }
 
 void ownership_undrain(struct ownership *ownership)
 {
     ownership->draining = false;
-    routing_shards_keep(ownership->parts.routing, false);
+    routing_shards_keep(ownership->control->routing, false);
     become_ready(ownership);
 }
 
@@ -436,15 +473,17 @@ struct forward *ownership_forward(struct ownership *ownership)
     return ownership->forward;
 }
 
-void ownership_attach(struct ownership *ownership, struct proxy *proxy,
-                      const struct addr *data_addr)
+static void ownership_attach(void *self, struct control *control)
 {
-    ownership->data_addr = *data_addr;
-    ownership->proxy = proxy;
-    forward_attach(ownership->forward, proxy);
-    zone_loads_assume(proxy, ownership->view);
+    struct ownership *ownership = self;
+    member_clocks_publish(control->core, control->facts, control->proxy);
+    proxy_hop_addr(control->proxy, &ownership->data_addr);
+    ownership->proxy = control->proxy;
+    forward_attach(ownership->forward, control->proxy);
+    zone_loads_assume(control->proxy, ownership->view);
     become_ready(ownership); /* what is its own when a cluster starts is there from the start */
     refresh(ownership);
+    routing_attach(control->routing, control->proxy);
 }
 
 void ownership_resume(struct ownership *ownership, const struct addr *data_addr)
@@ -460,13 +499,13 @@ void ownership_resume(struct ownership *ownership, const struct addr *data_addr)
 static int on_activate_host(void *ctx, const char *host)
 {
     struct ownership *ownership = ctx;
-    return routing_demand_host(ownership->parts.routing, host);
+    return routing_demand_host(ownership->control->routing, host);
 }
 
 static int on_activate_tcp(void *ctx, uint32_t port_key)
 {
     struct ownership *ownership = ctx;
-    return routing_demand_tcp(ownership->parts.routing, port_key);
+    return routing_demand_tcp(ownership->control->routing, port_key);
 }
 
 static const struct forward_ops forward_ops = {
@@ -474,38 +513,39 @@ static const struct forward_ops forward_ops = {
     .activate_tcp = on_activate_tcp,
 };
 
-int ownership_new(const struct ownership_parts *parts, const struct ownership_config *config,
-                  struct ownership **ret_ownership, struct err_info *err)
+static int ownership_new(struct control *control, struct err_info *err)
 {
     Skein__Pair **labels = NULL;
     size_t label_count = 0;
-    int rc = labels_parse(config->labels, &labels, &label_count, err);
+    int rc = labels_parse(control->settings->node_labels, &labels, &label_count, err);
     if (rc != RC_OK) {
         return err_prefix(err, rc, "node.labels");
     }
     struct ownership *ownership = mem_new(sizeof(*ownership));
-    ownership->parts = *parts;
-    ownership->name = mem_strdup(config->name);
+    ownership->control = control;
+    ownership->name = mem_strdup(control->settings->node_name);
     ownership->labels = labels;
     ownership->label_count = label_count;
-    ownership->capacity = config->capacity;
-    ownership->udp_port = config->udp_port;
-    ownership->join_ms = config->join_ms;
-    ownership->loss_ms = config->loss_ms;
-    ownership->self = gossip_origin(parts->core).node;
-    (void)uv_timer_init(parts->loop, &ownership->moves); /* cannot fail */
+    ownership->capacity = control->settings->capacity;
+    ownership->udp_port = control->resolved->hop_udp_port;
+    ownership->join_ms = control->settings->owner_join_ms;
+    ownership->loss_ms = control->settings->owner_loss_ms;
+    ownership->self = gossip_origin(control->core).node;
+    (void)uv_timer_init(&control->loop, &ownership->moves); /* cannot fail */
     ownership->moves.data = ownership;
-    ownership->forward = forward_new(parts->loop, &forward_ops, ownership);
-    routing_use_forward(parts->routing, ownership->forward);
-    routing_shards_leave(parts->routing, MIN((uint64_t)config->join_ms + 1, (uint64_t)LEAVE_MS));
+    ownership->forward = forward_new(&control->loop, &forward_ops, ownership);
+    routing_use_forward(control->routing, ownership->forward);
+    routing_shards_leave(control->routing,
+                         MIN((uint64_t)control->settings->owner_join_ms + 1, (uint64_t)LEAVE_MS));
     refresh(ownership);
-    *ret_ownership = ownership;
+    control->ownership = ownership;
     return RC_OK;
 }
 
-void ownership_stop(struct ownership *ownership)
+static void ownership_stop(void *self)
 {
-    if (ownership != NULL && !ownership->stopped) {
+    struct ownership *ownership = self;
+    if (!ownership->stopped) {
         ownership->stopped = true;
         uv_close((uv_handle_t *)&ownership->moves, NULL); /* freed after the loop has run out */
         data_probes_free(ownership->probes);
@@ -522,11 +562,9 @@ void ownership_stop_forward(struct ownership *ownership)
     }
 }
 
-void ownership_free(struct ownership *ownership)
+static void ownership_free(void *self)
 {
-    if (ownership == NULL) {
-        return;
-    }
+    struct ownership *ownership = self;
     owner_view_free(ownership->view);
     owner_roll_deinit(&ownership->roll);
     zone_loads_deinit(&ownership->zone_loads);
@@ -537,8 +575,9 @@ void ownership_free(struct ownership *ownership)
 
 /* ---- what is counted ---- */
 
-void ownership_metrics(const struct ownership *ownership, struct buf *out)
+static void ownership_metrics(const void *self, struct buf *out)
 {
+    const struct ownership *ownership = self;
     text_gauge_real(out, "skein_owner_view_disagreement_seconds",
                     "Time for which a live peer has disagreed with this node about host ownership.",
                     (double)ownership_disagreement_ms(ownership) / 1000.0);
@@ -546,6 +585,17 @@ void ownership_metrics(const struct ownership *ownership, struct buf *out)
                ownership->view->counting);
     text_gauge(out, "skein_owner_settled", "1 while this node counts as an owner.",
                ownership->settled && !ownership->draining);
-    routing_shards_metrics(ownership->parts.routing, out);
+    routing_shards_metrics(ownership->control->routing, out);
     forward_metrics(ownership->forward, out);
 }
+
+MODULE(ownership) = {
+    .start = ownership_new,
+    .attach = ownership_attach,
+    .members_changed = ownership_touch,
+    .turn = ownership_turn,
+    .tick = ownership_tick,
+    .metrics = ownership_metrics,
+    .stop = ownership_stop,
+    .free = ownership_free,
+};

@@ -7,11 +7,11 @@
 #define SKEIN_NODE_CONTROL_PURGE_PURGE_ROW_H
 
 #include "gossip/core/row.h"
+#include "node/control/module/row_kinds.h"
 #include "node/proxy/api/proxy_cache.h"
 #include "proto/rows.pb-c.h"
 
 enum {
-    PURGE_ROW_KIND = 41, /* proto/kinds.c */
     PURGE_ROW_ID_MAX = 32,
     PURGE_SCOPE_MAX = 64,
     PURGE_OVERWRITTEN_MAX = 64,

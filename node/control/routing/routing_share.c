@@ -11,6 +11,7 @@
 #include "node/base/hash.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
+#include "node/control/module/module.h"
 #include "node/control/routing/routing_int.h"
 
 #include <string.h>
@@ -447,3 +448,28 @@ void routing_share_stop(struct routing *routing)
     routing->share = NULL;
     uv_close((uv_handle_t *)&share->timer, on_closed);
 }
+
+static int votes_on_start(struct control *control, struct err_info *err UNUSED)
+{
+    control->votes = votes_new(control->core, control->facts);
+    routing_share(control->routing, &control->loop, control->votes);
+    return RC_OK;
+}
+
+static void votes_on_turn(void *self UNUSED, struct control *control)
+{
+    routing_share_turn(control->routing);
+}
+
+static void votes_on_free(void *self)
+{
+    votes_free(self);
+}
+
+MODULE(votes) = {
+    .start = votes_on_start,
+    .fact_changed = votes_heard,
+    .fact_topic = FACT_HEALTH,
+    .turn = votes_on_turn,
+    .free = votes_on_free,
+};

@@ -1,7 +1,7 @@
 /*
  * Removes the settings and keys with which an isolated node could reach a cluster.
  */
-#include "node/app/isolation.h"
+#include "node/control/config/isolation.h"
 
 #include "node/base/mem.h"
 #include "store/store.h"

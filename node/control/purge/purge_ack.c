@@ -2,15 +2,15 @@
  * A member confirms a purge in two steps. Gossip reports that it has stored the row, as for every
  * write. This node then asks it whether its cache has finished the work.
  */
-#include "node/app/purge_ack.h"
+#include "node/control/purge/purge_ack.h"
 
-#include "node/app/write_track.h"
 #include "node/base/capability.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
 #include "node/control/cluster/membership.h"
 #include "node/control/cluster/rpc_json.h"
 #include "node/control/status/status.h"
+#include "node/control/writes/writes.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -37,11 +37,11 @@ struct purge_ack {
     size_t finished_count;
 };
 
-void purge_waiter_end(struct node *node, struct purge_waiter **list, struct purge_waiter *waiter,
-                      int rc, const char *text)
+void purge_waiter_end(struct control *control, struct purge_waiter **list,
+                      struct purge_waiter *waiter, int rc, const char *text)
 {
     DL_DELETE(*list, waiter);
-    waiter->done(waiter->arg, rc, gossip_revision(gossip_net_core(node->net)), text);
+    waiter->done(waiter->arg, rc, gossip_revision(control->core), text);
     purge_request_deinit(&waiter->request);
     mem_free(waiter);
 }
@@ -53,7 +53,7 @@ static void serve_question(void *ctx, struct rpc_reply reply, const void *body, 
     const struct dot write = {{reply.caller, (uint32_t)rpc_json_number(json, "generation")},
                               rpc_json_number(json, "seq")};
     /* During an upgrade, the old process serves from its own cache until the commit. */
-    bool is_done = json != NULL && !takeover_is_active(acks->node) &&
+    bool is_done = json != NULL && !acks->control->is_successor &&
                    purge_queue_is_done(acks->queue, rpc_json_text(json, "scope"), write);
     json_decref(json);
     rpc_json_respond(reply, json_pack("{s:b}", "done", is_done));
@@ -61,7 +61,7 @@ static void serve_question(void *ctx, struct rpc_reply reply, const void *body, 
 
 void purge_acks_serve(struct purge_acks *acks)
 {
-    rpc_register(acks->node->net, method, serve_question, acks);
+    rpc_register(acks->control->net, method, serve_question, acks);
 }
 
 void purge_acks_add(struct purge_acks *acks, const char *scope, struct dot write,
@@ -120,7 +120,7 @@ struct purge_tally {
 static void count_members(const struct purge_acks *acks, const struct purge_ack *batch,
                           struct purge_tally *tally)
 {
-    const struct gossip *core = gossip_net_core(acks->node->net);
+    const struct gossip *core = acks->control->core;
     bool is_tracked = origin_compare(batch->write.origin, gossip_origin(core)) == 0;
     tally->is_done_here = purge_queue_is_done(acks->queue, batch->scope, batch->write);
     for (size_t i = 0; i < gossip_member_count(core); i++) {
@@ -142,7 +142,8 @@ static void count_members(const struct purge_acks *acks, const struct purge_ack 
     }
 }
 
-static void ask_members(struct node *node, struct purge_ack *batch, const struct purge_tally *tally)
+static void ask_members(struct control *control, struct purge_ack *batch,
+                        const struct purge_tally *tally)
 {
     const struct rpc_request request = {.members = tally->to_ask,
                                         .member_count = tally->to_ask_count,
@@ -154,7 +155,7 @@ static void ask_members(struct node *node, struct purge_ack *batch, const struct
     struct err_info err = {0};
     batch->question = mem_new(sizeof(*batch->question));
     batch->question->batch = batch;
-    if (rpc_json_call(node->net, request, body, on_responses, batch->question, &err) != RC_OK) {
+    if (rpc_json_call(control->net, request, body, on_responses, batch->question, &err) != RC_OK) {
         MEM_FREE(batch->question); /* the next turn tries again */
     }
     json_decref(body);
@@ -168,7 +169,7 @@ static void check_batch(struct purge_acks *acks, struct purge_ack *batch, bool i
     bool needs_members = false;
     struct purge_waiter *waiter, *next;
     DL_FOREACH_SAFE (batch->waiters, waiter, next) {
-        size_t required = write_track_required(acks->node, waiter->ack);
+        size_t required = write_track_required(acks->control, waiter->ack);
         bool is_confirmed = tally.is_done_here && tally.confirmed >= required;
         if (!is_confirmed && !is_stopping && waited_ms < WAIT_MS) {
             needs_members = needs_members || required > 1;
@@ -187,12 +188,12 @@ static void check_batch(struct purge_acks *acks, struct purge_ack *batch, bool i
             "durable on this node; %zu of the %zu required nodes had purged after %u s%s%s",
             tally.confirmed, required, (unsigned)(waited_ms / 1000),
             tally.missing.count != 0 ? ", not yet " : "", tally.missing.text);
-        purge_waiter_end(acks->node, &batch->waiters, waiter, is_confirmed ? RC_OK : RC_TIMEOUT,
+        purge_waiter_end(acks->control, &batch->waiters, waiter, is_confirmed ? RC_OK : RC_TIMEOUT,
                          text);
     }
     if (needs_members && tally.to_ask_count != 0 && batch->question == NULL &&
         time_mono_ms() >= batch->ask_ms) {
-        ask_members(acks->node, batch, &tally);
+        ask_members(acks->control, batch, &tally);
     }
 }
 

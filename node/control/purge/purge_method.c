@@ -2,11 +2,11 @@
  * A request is confirmed once this node has stored and applied it. Plugins send many in a row with
  * short timeouts, so waiting for a slow member would lose the later ones.
  */
-#include "node/app/purge_method.h"
+#include "node/control/purge/purge_method.h"
 
 #include "admin/server/handlers/purge_request.h"
-#include "node/app/purge_ops.h"
 #include "node/base/mem.h"
+#include "node/control/purge/purge_ops.h"
 #include "node/proxy/api/proxy_cache.h"
 
 #include <stdio.h>
@@ -18,7 +18,7 @@ _Static_assert((int)PROXY_PURGE_TAGS_MAX <= PURGE_REQUEST_ITEMS_MAX, "a request 
 
 struct purge_method {
     uv_async_t wake;
-    struct node *node;
+    struct control *control;
 };
 
 static void on_done(void *arg, int rc, uint64_t revision UNUSED, const char *text UNUSED)
@@ -26,7 +26,7 @@ static void on_done(void *arg, int rc, uint64_t revision UNUSED, const char *tex
     proxy_cache_end_purge(arg, rc);
 }
 
-static void submit(struct node *node, struct proxy_purge_request *from)
+static void submit(struct control *control, struct proxy_purge_request *from)
 {
     struct purge_request request = {.purges = mem_array(from->count, sizeof(Skein__Rows__Purge *)),
                                     .count = from->count};
@@ -42,7 +42,7 @@ static void submit(struct node *node, struct proxy_purge_request *from)
     }
     struct err_info err = {0};
     int rc = request.bytes <= PURGE_REQUEST_BYTES_MAX
-                 ? purges_submit(node, &request, ADMIN_ACK_1, NULL, on_done, from, &err)
+                 ? purges_submit(control, &request, ADMIN_ACK_1, NULL, on_done, from, &err)
                  : RC_FULL;
     purge_request_deinit(&request);
     if (rc != RC_OK) {
@@ -57,26 +57,26 @@ static void wake_mt(void *handle)
 
 static void on_wake(uv_async_t *handle)
 {
-    struct node *node = CONTAINER_OF(handle, struct purge_method, wake)->node;
+    struct control *control = CONTAINER_OF(handle, struct purge_method, wake)->control;
     for (size_t count = 0; count < PURGES_PER_TURN;) {
-        struct proxy_purge_request *request = proxy_cache_take_purge(node->proxy);
+        struct proxy_purge_request *request = proxy_cache_take_purge(control->proxy);
         if (request == NULL) {
             return;
         }
         count += request->count;
-        submit(node, request);
+        submit(control, request);
     }
     wake_mt(handle);
 }
 
-struct purge_method *purge_method_start(struct node *node)
+struct purge_method *purge_method_start(struct control *control)
 {
     struct purge_method *method = mem_new(sizeof(*method));
-    int rc = uv_async_init(&node->loop, &method->wake, on_wake);
+    int rc = uv_async_init(&control->loop, &method->wake, on_wake);
     ASSERT(rc == 0); /* the loop already has the descriptor for this */
     method->wake.data = method;
-    method->node = node;
-    proxy_cache_accept_purges(node->proxy, wake_mt, &method->wake);
+    method->control = control;
+    proxy_cache_accept_purges(control->proxy, wake_mt, &method->wake);
     return method;
 }
 
@@ -90,7 +90,7 @@ void purge_method_stop(struct purge_method *method)
     if (method == NULL) {
         return;
     }
-    struct proxy *proxy = method->node->proxy;
+    struct proxy *proxy = method->control->proxy;
     proxy_cache_accept_purges(proxy, NULL, NULL);
     for (struct proxy_purge_request *request; (request = proxy_cache_take_purge(proxy)) != NULL;) {
         proxy_cache_end_purge(request, RC_CLOSED);

@@ -2,11 +2,12 @@
  * Responds to the requests of a durable batch of purges once enough nodes have applied it.
  * Thread: the control thread.
  */
-#ifndef SKEIN_NODE_APP_PURGE_ACK_H
-#define SKEIN_NODE_APP_PURGE_ACK_H
+#ifndef SKEIN_NODE_CONTROL_PURGE_PURGE_ACK_H
+#define SKEIN_NODE_CONTROL_PURGE_PURGE_ACK_H
 
+#include "admin/server/admin.h"
 #include "admin/server/handlers/purge_request.h"
-#include "node/app/node.h"
+#include "node/control/module/control.h"
 #include "node/control/purge/purge_queue.h"
 
 struct purge_waiter {
@@ -20,14 +21,14 @@ struct purge_waiter {
 };
 
 struct purge_acks {
-    struct node *node;
+    struct control *control;
     const struct purge_queue *queue;
     struct purge_ack *batches;
 };
 
 /* Responds to a request and frees it. */
-void purge_waiter_end(struct node *node, struct purge_waiter **list, struct purge_waiter *waiter,
-                      int rc, const char *text);
+void purge_waiter_end(struct control *control, struct purge_waiter **list,
+                      struct purge_waiter *waiter, int rc, const char *text);
 
 /* Lets other nodes ask this one. */
 void purge_acks_serve(struct purge_acks *acks);

@@ -1,14 +1,18 @@
 /*
  * Queries for the whole tier, and status from real traffic; see the header.
  */
-#include "node/app/tier.h"
+#include "node/control/traffic/tier.h"
 
 #include "admin/server/job.h"
 #include "admin/server/show.h"
-#include "node/app/node.h"
+#include "gossip/net/gossip_net.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
+#include "node/control/cluster/facts.h"
+#include "node/control/cluster/objects.h"
 #include "node/control/cluster/rpc_json.h"
+#include "node/control/module/control.h"
+#include "node/control/module/module.h"
 #include "node/control/status/status.h"
 #include "node/control/status/status_problems.h"
 #include "node/control/traffic/cache_report.h"
@@ -26,7 +30,7 @@
 enum { CHANGES_MAX = 1024, MERGES_MAX = 32, NAMED_NODES_MAX = 8 };
 
 struct tier {
-    struct node *node;
+    struct control *control;
     struct meter *meter;
     struct tails tails;
     struct reports reports;
@@ -64,7 +68,7 @@ static void on_dropped(void *tier, size_t tail, uint64_t count)
 static void collect(struct tier *tier)
 {
     const struct proxy_flow_visitor visitor = {on_flow, on_request, on_dropped, tier};
-    proxy_collect_flows(tier->node->proxy, &visitor);
+    proxy_collect_flows(tier->control->proxy, &visitor);
 }
 
 const struct meter *tier_meter(const struct tier *tier)
@@ -77,12 +81,13 @@ struct reports *tier_reports(struct tier *tier)
     return &tier->reports;
 }
 
-void tier_tick(struct tier *tier)
+static void tier_tick(void *self, struct control *control UNUSED)
 {
-    if (tier->node->proxy != NULL) {
+    struct tier *tier = self;
+    if (tier->control->proxy != NULL) {
         collect(tier);
-        tails_tick(&tier->tails, tier->node->proxy);
-        routing_flush(tier->node->routing);
+        tails_tick(&tier->tails, tier->control->proxy);
+        routing_flush(tier->control->routing);
         owner_health_tick(tier->health);
     }
     meter_tick(tier->meter, read_clocks());
@@ -92,14 +97,14 @@ void tier_tick(struct tier *tier)
     (void)json_object_clear(tier->backend_problems);
 }
 
-void tier_object_changed(struct tier *tier, const struct objects_change *change)
+static void tier_object_changed(void *self, const struct objects_change *change)
 {
+    struct tier *tier = self;
     bool is_new = change->before == NULL;
-    if (tier != NULL && json_object_size(tier->backend_problems) > 0) {
+    if (json_object_size(tier->backend_problems) > 0) {
         (void)json_object_clear(tier->backend_problems);
     }
-    if (tier == NULL || (is_new && tier->failing == NULL) ||
-        json_object_size(tier->changes) >= CHANGES_MAX) {
+    if ((is_new && tier->failing == NULL) || json_object_size(tier->changes) >= CHANGES_MAX) {
         return;
     }
     const struct object *object = is_new ? change->now : change->before;
@@ -135,10 +140,10 @@ static void serve_traffic(void *ctx, struct rpc_reply reply, const void *body, s
     json_t *params = json_loadb(body, len, 0, NULL);
     json_t *response = meter_traffic(tier->meter, params);
     if (rpc_json_text(params, "namespace")[0] == '\0') {
-        (void)json_object_set_new(response, "load", load_json(tier->node->proxy, response));
+        (void)json_object_set_new(response, "load", load_json(tier->control->proxy, response));
     }
-    endpoint_load_report(tier->node->proxy, params, response);
-    cache_usage_report(tier->node->proxy, params, response);
+    endpoint_load_report(tier->control->proxy, params, response);
+    cache_usage_report(tier->control->proxy, params, response);
     rpc_json_respond(reply, response);
     json_decref(params);
 }
@@ -155,22 +160,22 @@ static void serve_cache(void *ctx, struct rpc_reply reply, const void *body, siz
 {
     const struct tier *tier = ctx;
     json_t *params = json_loadb(body, len, 0, NULL);
-    rpc_json_respond(reply, cache_url_report(tier->node->proxy, params));
+    rpc_json_respond(reply, cache_url_report(tier->control->proxy, params));
     json_decref(params);
 }
 
 static void serve_tail(void *ctx, struct rpc_reply reply, const void *body, size_t len)
 {
     struct tier *tier = ctx;
-    json_t *params = tier->node->proxy != NULL ? json_loadb(body, len, 0, NULL) : NULL;
+    json_t *params = tier->control->proxy != NULL ? json_loadb(body, len, 0, NULL) : NULL;
     if (params == NULL) {
-        rpc_fail(reply, tier->node->proxy != NULL ? "invalid request" : "not serving yet");
+        rpc_fail(reply, tier->control->proxy != NULL ? "invalid request" : "not serving yet");
         return;
     }
     struct err_info err = {0};
     json_t *response = NULL;
     collect(tier);
-    if (tails_poll(&tier->tails, tier->node->proxy, params, &response, &err) == RC_OK) {
+    if (tails_poll(&tier->tails, tier->control->proxy, params, &response, &err) == RC_OK) {
         rpc_json_respond(reply, response);
     } else {
         rpc_fail(reply, err.text);
@@ -200,7 +205,7 @@ static void on_audit_read(void *arg, json_t *records)
 
 static void serve_audit(void *ctx, struct rpc_reply reply, const void *body, size_t len)
 {
-    struct admin *admin = ((struct tier *)ctx)->node->admin;
+    struct admin *admin = ((struct tier *)ctx)->control->admin;
     json_t *params = json_loadb(body, len, 0, NULL);
     struct rpc_reply *kept = mem_dup(&reply, sizeof(reply));
     if (admin == NULL || !admin_read_audit(admin, params, on_audit_read, kept)) {
@@ -278,15 +283,15 @@ static int compare_ids(const void *left, const void *right)
 }
 
 /* Limits a request to the members that `names` lists. */
-static int select_members(const struct node *node, const json_t *names,
+static int select_members(const struct control *control, const json_t *names,
                           uint64_t ids[NAMED_NODES_MAX], struct rpc_request *request,
                           struct err_info *err)
 {
     size_t count = MIN(json_array_size(names), (size_t)NAMED_NODES_MAX);
     for (size_t i = 0; i < count; i++) {
         const struct gossip_member *member = NULL;
-        int rc = status_pick_member(gossip_net_core(node->net),
-                                    json_string_value(json_array_get(names, i)), &member, err);
+        int rc = status_pick_member(control->core, json_string_value(json_array_get(names, i)),
+                                    &member, err);
         if (rc != RC_OK) {
             return rc;
         }
@@ -303,8 +308,8 @@ static int select_members(const struct node *node, const json_t *names,
 int tier_query(void *ctx, enum admin_tier_query query, json_t *params, admin_json_done done,
                void *arg, struct err_info *err)
 {
-    const struct node *node = ctx;
-    if (node->tier->merge_count >= MERGES_MAX) {
+    const struct control *control = ctx;
+    if (control->tier->merge_count >= MERGES_MAX) {
         return err_set(err, RC_BUSY, "%d queries to all nodes are waiting to be merged",
                        MERGES_MAX);
     }
@@ -312,18 +317,18 @@ int tier_query(void *ctx, enum admin_tier_query query, json_t *params, admin_jso
     struct rpc_request request = {.member = RPC_ALL_MEMBERS,
                                   .method = queries[query].method,
                                   .timeout_ms = (uint32_t)rpc_json_number(params, "timeoutMs")};
-    int rc = select_members(node, json_object_get(params, "nodes"), ids, &request, err);
+    int rc = select_members(control, json_object_get(params, "nodes"), ids, &request, err);
     if (rc != RC_OK) {
         return rc;
     }
     (void)json_object_del(params, "timeoutMs");
     struct tier_call *call = mem_new(sizeof(*call));
-    *call = (struct tier_call){.tier = node->tier,
+    *call = (struct tier_call){.tier = control->tier,
                                .query = query,
                                .params = json_incref(params),
                                .done = done,
                                .arg = arg};
-    rc = rpc_json_call(node->net, request, params, on_responses, call, err);
+    rc = rpc_json_call(control->net, request, params, on_responses, call, err);
     if (rc != RC_OK) {
         json_decref(params);
         mem_free(call);
@@ -337,7 +342,7 @@ static char **problems_of(const struct tier *tier, const struct object *route, s
 {
     json_t *problems = json_array();
     json_t *failures = failures_of(&tier->reports, route->kind->name, route->id);
-    status_backend_problems(tier->node->routing, route, tier->backend_problems, problems);
+    status_backend_problems(tier->control->routing, route, tier->backend_problems, problems);
     (void)json_array_extend(problems, failures); /* NULL adds nothing */
     json_decref(failures);
     *ret_count = json_array_size(problems);
@@ -349,8 +354,9 @@ static char **problems_of(const struct tier *tier, const struct object *route, s
     return texts;
 }
 
-void tier_status(const struct tier *tier, const struct object *object)
+static void tier_status(const void *self, const struct object *object)
 {
+    const struct tier *tier = self;
     if (object->kind->descriptor == &skein__route__descriptor) {
         Skein__RouteStatus *status = (Skein__RouteStatus *)object->message->status;
         status->problems = problems_of(tier, object, &status->n_problems);
@@ -368,8 +374,9 @@ void tier_status(const struct tier *tier, const struct object *object)
     }
 }
 
-void tier_explain(const struct tier *tier, json_t *explanation)
+static void tier_explain(const void *self, json_t *explanation)
 {
+    const struct tier *tier = self;
     const char *kind = route_kind_of_scheme(rpc_json_text(explanation, "scheme"));
     const char *id = rpc_json_text(explanation, "route");
     json_t *problems = failures_of(&tier->reports, kind, id);
@@ -381,29 +388,26 @@ void tier_explain(const struct tier *tier, json_t *explanation)
 
 /* ---- life cycle ---- */
 
-struct tier *tier_new(struct node *node)
+static int tier_new(struct control *control, struct err_info *err UNUSED)
 {
     struct tier *tier = mem_new(sizeof(*tier));
-    tier->node = node;
-    tier->merges.loop = &node->loop;
+    tier->control = control;
+    tier->merges.loop = &control->loop;
     tier->changes = json_object();
     tier->backend_problems = json_object();
     tier->meter = meter_new(read_clocks());
-    tier->reports = (struct reports){gossip_net_core(node->net), json_object()};
-    tier->health = owner_health_new(node->routing, &tier->reports);
-    node->fact_handlers[FACT_REPORTS] =
-        (struct node_fact_handler){.heard = reports_heard, .arg = &tier->reports};
+    tier->reports = (struct reports){control->core, json_object()};
+    tier->health = owner_health_new(control->routing, &tier->reports);
     for (size_t i = 0; i < ARRAY_LEN(queries); i++) {
-        rpc_register(node->net, queries[i].method, queries[i].serve, tier);
+        rpc_register(control->net, queries[i].method, queries[i].serve, tier);
     }
-    return tier;
+    control->tier = tier;
+    return RC_OK;
 }
 
-void tier_free(struct tier *tier)
+static void tier_free(void *self)
 {
-    if (tier == NULL) {
-        return;
-    }
+    struct tier *tier = self;
     owner_health_free(tier->health);
     failures_free(&tier->failing);
     json_decref(tier->changes);
@@ -413,3 +417,20 @@ void tier_free(struct tier *tier)
     meter_free(tier->meter);
     mem_free(tier);
 }
+
+static void tier_on_fact(void *self, uint64_t member, uint16_t topic, const void *key,
+                         size_t key_len, const void *value, size_t value_len)
+{
+    reports_heard(tier_reports(self), member, topic, key, key_len, value, value_len);
+}
+
+MODULE(tier) = {
+    .start = tier_new,
+    .object_changed = tier_object_changed,
+    .fact_changed = tier_on_fact,
+    .fact_topic = FACT_REPORTS,
+    .tick = tier_tick,
+    .status = tier_status,
+    .explain = tier_explain,
+    .free = tier_free,
+};

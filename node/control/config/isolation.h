@@ -5,8 +5,8 @@
  * It loads no members (store), opens no gossip port (wiring), never orders certificates (wiring)
  * and holds no virtual address (vips). Thread: the control thread.
  */
-#ifndef SKEIN_NODE_APP_ISOLATION_H
-#define SKEIN_NODE_APP_ISOLATION_H
+#ifndef SKEIN_NODE_CONTROL_CONFIG_ISOLATION_H
+#define SKEIN_NODE_CONTROL_CONFIG_ISOLATION_H
 
 #include "node/control/config/settings.h"
 #include "node/tls/key_file.h"

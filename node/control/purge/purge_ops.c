@@ -2,17 +2,21 @@
  * Limits the rate of purge requests and gathers them into batches. A scope has at most one batch on
  * its way to the disk, and the requests that arrive meanwhile form the next one.
  */
-#include "node/app/purge_ops.h"
+#include "node/control/purge/purge_ops.h"
 
-#include "node/app/purge_ack.h"
-#include "node/app/purge_method.h"
-#include "node/app/write_track.h"
 #include "node/base/hashtable.h"
 #include "node/base/mem.h"
 #include "node/base/metrics_text.h"
 #include "node/base/timesrc.h"
+#include "node/control/cluster/objects.h"
+#include "node/control/module/module.h"
+#include "node/control/purge/purge_ack.h"
 #include "node/control/purge/purge_check.h"
+#include "node/control/purge/purge_method.h"
 #include "node/control/purge/purge_ring.h"
+#include "node/control/routing/routing.h"
+#include "node/control/writes/writes.h"
+#include "store/writer.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -49,7 +53,7 @@ struct purge_sender {
 };
 
 struct purges {
-    struct node *node;
+    struct control *control;
     struct purge_queue queue;
     struct purge_ring ring;
     struct purge_acks acks;
@@ -61,20 +65,19 @@ struct purges {
     uint64_t limited;
 };
 
-void purges_start(struct node *node)
+static int purges_start(struct control *control, struct err_info *err UNUSED)
 {
-    purges_free(node->purges);
-    struct purges *purges = node->purges = mem_new(sizeof(*purges));
-    purges->node = node;
-    purges->acks = (struct purge_acks){.node = node, .queue = &purges->queue};
+    struct purges *purges = mem_new(sizeof(*purges));
+    purges->control = control;
+    purges->acks = (struct purge_acks){.control = control, .queue = &purges->queue};
     purge_acks_serve(&purges->acks);
+    control->purges = purges;
+    return RC_OK;
 }
 
-void purges_free(struct purges *purges)
+static void purges_free(void *self)
 {
-    if (purges == NULL) {
-        return;
-    }
+    struct purges *purges = self;
     struct purge_sender *sender, *next;
     HASH_ITER (hh, purges->senders, sender, next) {
         HASH_DEL(purges->senders, sender);
@@ -95,16 +98,18 @@ static bool set_quota(void *proxy, const struct object *namespace_)
     return true;
 }
 
-void purges_attach(struct node *node)
+static void purges_attach(void *self, struct control *control)
 {
-    node->purges->queue.proxy = node->proxy;
-    node->purges->method = purge_method_start(node);
-    objects_each(node->objects, kind_by_name("Namespace"), NULL, set_quota, node->proxy);
+    struct purges *purges = self;
+    purges->queue.proxy = control->proxy;
+    purges->method = purge_method_start(control);
+    objects_each(control->objects, kind_by_name("Namespace"), NULL, set_quota, control->proxy);
 }
 
-void purges_object_changed(struct node *node, const struct objects_change *change)
+static void purges_object_changed(void *self, const struct objects_change *change)
 {
-    struct proxy *proxy = node->purges->queue.proxy;
+    struct purges *purges = self;
+    struct proxy *proxy = purges->queue.proxy;
     const struct object *object = change->now != NULL ? change->now : change->before;
     if (proxy == NULL || object->kind->descriptor != &skein__namespace__descriptor) {
         return;
@@ -122,13 +127,13 @@ static void stop_method(struct purges *purges)
     purges->method = NULL;
 }
 
-void purges_retire(struct node *node)
+void purges_retire(struct purges *purges)
 {
-    struct purge_queue *queue = &node->purges->queue;
+    struct purge_queue *queue = &purges->queue;
     if (queue->proxy == NULL) {
         return;
     }
-    stop_method(node->purges);
+    stop_method(purges);
     proxy_cache_disable(queue->proxy);
     purge_queue_clear(queue);
     queue->proxy = NULL;
@@ -136,8 +141,9 @@ void purges_retire(struct node *node)
 
 /* ---- rows ---- */
 
-void purges_row_applied(struct purges *purges, const struct row *row, const struct row *old)
+static void purges_row_applied(void *self, const struct row *row, const struct row *old)
 {
+    struct purges *purges = self;
     if (old != NULL && row_is_live(old)) {
         purges->rows--;
         purges->row_bytes -= old->value_len;
@@ -179,8 +185,12 @@ static void on_repaired(void *arg UNUSED, int rc UNUSED, uint64_t revision UNUSE
 
 /* A row has one writer, so it can only lose to its deletion, by a node that had forgotten the
  * writer. Other nodes may never see the lost purges, so this node purges everything for them. */
-void purges_row_lost(struct purges *purges, const struct row *lost)
+static void purges_row_lost(void *self, const struct row *lost, const struct row *won UNUSED)
 {
+    struct purges *purges = self;
+    if (lost->kind != PURGE_ROW_KIND) {
+        return;
+    }
     struct purge_sender *sender = sender_use(purges, "");
     if ((lost->flags & ROW_TOMBSTONE) != 0 ||
         (sender->waiting != NULL && sender->waiting->prev->done == on_repaired)) {
@@ -206,26 +216,26 @@ static uint64_t now_units(void)
 int purges_submit(void *ctx, struct purge_request *request, enum admin_ack ack, json_t *warnings,
                   admin_done done, void *arg, struct err_info *err)
 {
-    struct node *node = ctx;
-    int rc = gossip_check_writes(gossip_net_core(node->net), err);
+    struct control *control = ctx;
+    int rc = gossip_check_writes(control->core, err);
     if (rc != RC_OK) {
         return rc;
     }
-    struct purge_sender *sender = sender_use(node->purges, request->namespace_);
+    struct purge_sender *sender = sender_use(control->purges, request->namespace_);
     uint64_t refilled_at =
         MAX(sender->refilled_at, now_units()) + MAX(request->count, request->bytes / UNIT_BYTES);
     if (refilled_at > now_units() + BURST_UNITS || sender->waiting_count >= WAITING_MAX) {
-        node->purges->limited++;
+        control->purges->limited++;
         return err_set(err, RC_FULL,
                        "too many purges; a node accepts %d a second for each namespace, in bursts "
                        "of %d; try again, or purge by tag or prefix",
                        UNITS_PER_MS * 1000, BURST_UNITS);
     }
     sender->refilled_at = refilled_at;
-    node->purges->accepted += request->count;
+    control->purges->accepted += request->count;
     if (warnings != NULL) {
-        routing_flush(node->routing);
-        purge_check_routes(node->routing, request, warnings);
+        routing_flush(control->routing);
+        purge_check_routes(control->routing, request, warnings);
     }
     enqueue(sender, request,
             (struct purge_waiter){.ack = ack,
@@ -240,14 +250,13 @@ static void on_written(void *arg, int rc, uint64_t revision UNUSED, const char *
 {
     struct purge_sender *sender = arg;
     struct purges *purges = sender->purges;
-    struct dot write =
-        purge_ring_written(&purges->ring, gossip_net_core(purges->node->net), sender->slot);
+    struct dot write = purge_ring_written(&purges->ring, purges->control->core, sender->slot);
     if (rc == RC_OK) {
         purge_acks_add(&purges->acks, sender->scope, write, sender->writing);
         sender->writing = NULL;
     }
     while (sender->writing != NULL) {
-        purge_waiter_end(purges->node, &sender->writing, sender->writing, rc, text);
+        purge_waiter_end(purges->control, &sender->writing, sender->writing, rc, text);
     }
 }
 
@@ -274,22 +283,22 @@ static size_t gather(const struct purge_sender *sender, Skein__Rows__PurgeBatch 
 
 static int write_batch(struct purge_sender *sender, struct err_info *err)
 {
-    struct node *node = sender->purges->node;
+    struct control *control = sender->purges->control;
     struct store_health disk;
-    if (!replica_is_writable(node, &disk) && disk.rc == RC_TIMEOUT) {
+    if (!control_disk_is_writable(control, &disk) && disk.rc == RC_TIMEOUT) {
         return err_set(err, RC_IO, "nothing was purged: %s", disk.text);
     }
     Skein__Rows__PurgeBatch batch = SKEIN__ROWS__PURGE_BATCH__INIT;
     batch.namespace_ = sender->scope[0] != '\0' ? sender->scope : NULL;
     size_t requests = gather(sender, &batch);
     uint64_t token = 0;
-    int rc = purge_ring_write(&sender->purges->ring, gossip_net_core(node->net), &batch, &token,
-                              &sender->slot, err);
+    int rc =
+        purge_ring_write(&sender->purges->ring, control->core, &batch, &token, &sender->slot, err);
     mem_free(batch.purges);
     if (rc != RC_OK) {
         return rc;
     }
-    node_write_track(node, token, ADMIN_ACK_1, on_written, sender);
+    write_track(control, token, ADMIN_ACK_1, on_written, sender);
     for (; requests > 0; requests--) {
         struct purge_waiter *waiter = sender->waiting;
         DL_DELETE(sender->waiting, waiter);
@@ -307,7 +316,7 @@ static void fail_waiting(struct purge_sender *sender, uint64_t until_ms, int rc,
     DL_FOREACH_SAFE (sender->waiting, waiter, next) {
         if (waiter->deadline_ms <= until_ms) {
             sender->waiting_count--;
-            purge_waiter_end(sender->purges->node, &sender->waiting, waiter, rc, text);
+            purge_waiter_end(sender->purges->control, &sender->waiting, waiter, rc, text);
         }
     }
 }
@@ -316,7 +325,7 @@ static void send_batch(struct purge_sender *sender)
 {
     struct purges *purges = sender->purges;
     if (sender->writing != NULL || sender->waiting == NULL ||
-        purge_ring_is_pacing(&purges->ring, gossip_net_core(purges->node->net), sender->scope)) {
+        purge_ring_is_pacing(&purges->ring, purges->control->core, sender->scope)) {
         return;
     }
     struct err_info err = {0};
@@ -329,14 +338,10 @@ static void send_batch(struct purge_sender *sender)
     }
 }
 
-static void on_tick(uv_timer_t *timer UNUSED)
+static void purges_turn(void *self, struct control *control)
 {
-}
-
-void purges_turn(struct node *node)
-{
-    struct purges *purges = node->purges;
-    bool has_work = purge_queue_work(&purges->queue, gossip_net_core(node->net));
+    struct purges *purges = self;
+    bool has_work = purge_queue_work(&purges->queue, control->core);
     bool is_waiting = purge_acks_turn(&purges->acks, false);
     struct purge_sender *sender, *next;
     HASH_ITER (hh, purges->senders, sender, next) {
@@ -349,27 +354,28 @@ void purges_turn(struct node *node)
             mem_free(sender);
         }
     }
-    if (has_work || is_waiting) { /* the timer only makes the loop turn */
-        (void)uv_timer_start(&node->purge_tick, on_tick, has_work ? 0 : TICK_MS, 0);
+    if (has_work || is_waiting) {
+        control_wake(control, has_work ? 0 : TICK_MS);
     }
 }
 
-void purges_abort(struct node *node)
+void purges_abort(struct purges *purges)
 {
-    if (node->purges == NULL) {
+    if (purges == NULL) {
         return;
     }
-    stop_method(node->purges);
-    for (struct purge_sender *at = node->purges->senders; at != NULL; at = at->hh.next) {
+    stop_method(purges);
+    for (struct purge_sender *at = purges->senders; at != NULL; at = at->hh.next) {
         fail_waiting(at, UINT64_MAX, RC_CLOSED, "the node is stopping; nothing was purged");
     }
-    (void)purge_acks_turn(&node->purges->acks, true);
-    purge_queue_clear(&node->purges->queue);
-    node->purges->queue.proxy = NULL;
+    (void)purge_acks_turn(&purges->acks, true);
+    purge_queue_clear(&purges->queue);
+    purges->queue.proxy = NULL;
 }
 
-void purges_metrics(const struct purges *purges, struct buf *out)
+static void purges_metrics(const void *self, struct buf *out)
 {
+    const struct purges *purges = self;
     static const char fallbacks[] = "skein_purge_fallbacks_total";
     const struct purge_queue *queue = &purges->queue;
     text_counter(out, "skein_purges_accepted_total",
@@ -388,3 +394,21 @@ void purges_metrics(const struct purges *purges, struct buf *out)
     text_gauge(out, "skein_purge_row_bytes", "Size of the rows that hold recent purges.",
                purges->row_bytes);
 }
+
+static void purges_on_stop(void *self)
+{
+    purges_abort(self);
+}
+
+MODULE(purges) = {
+    .start = purges_start,
+    .stage = MODULE_BEFORE_LOAD,
+    .attach = purges_attach,
+    .object_changed = purges_object_changed,
+    .row_changed = purges_row_applied,
+    .row_lost = purges_row_lost,
+    .turn = purges_turn,
+    .metrics = purges_metrics,
+    .stop = purges_on_stop,
+    .free = purges_free,
+};

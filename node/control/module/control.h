@@ -1,0 +1,86 @@
+/*
+ * The table of modules, and the state that they share. Thread: the control thread.
+ */
+#ifndef SKEIN_NODE_CONTROL_MODULE_CONTROL_H
+#define SKEIN_NODE_CONTROL_MODULE_CONTROL_H
+
+#include "node/base/defs.h"
+
+#include <uv.h>
+
+/*
+ * A row X(name) stands for `const struct module name_module` (module.h), and for that module's
+ * state in `control->name`. Hooks run in this order, except that `stop` runs in reverse.
+ */
+#define MODULE_TABLE(X)                                                                            \
+    X(rate_sync)                                                                                   \
+    X(lease_sync)                                                                                  \
+    X(conflicts) /* repairs endpoint lists before routing is published */                          \
+    X(ownership) /* publishes routing, so the rows below see it current */                         \
+    X(votes)                                                                                       \
+    X(keyring)                                                                                     \
+    X(tickets)                                                                                     \
+    X(vips)                                                                                        \
+    X(default_cert)                                                                                \
+    X(admin_cert)                                                                                  \
+    X(acme)                                                                                        \
+    X(tier) /* measures traffic for guards, and begins status.problems */                          \
+    X(guards)                                                                                      \
+    X(oidc)                                                                                        \
+    X(history)                                                                                     \
+    X(crash_guard)                                                                                 \
+    X(reachability)                                                                                \
+    X(cert_checks)                                                                                 \
+    X(writes) /* responds to writers once the rows above have applied their writes */              \
+    X(purges) /* continues with the writes that have just ended */
+
+#define X(name) MODULE_##name,
+enum module_id { MODULE_TABLE(X) MODULE_NONE };
+#undef X
+
+enum node_phase {
+    NODE_JOINING = 0,
+    NODE_SERVING,
+    NODE_DRAINING, /* not ready; after the delay refuses connections; waits for what is in flight */
+    NODE_STOPPING, /* handles are being closed */
+};
+
+/* The node owns this. Pointers are NULL before their object exists and after it has ended. */
+struct control {
+    const struct settings *settings;
+    const struct settings_resolved *resolved;
+    const struct admin_ops *ops; /* their context is this structure */
+    uv_loop_t loop;
+    uv_timer_t wakeup; /* see control_wake */
+    struct store_writer *writer;
+    struct gossip_net *net;
+    struct gossip *core;
+    struct row_seal *seal;
+    struct objects *objects;
+    struct facts *facts;
+    struct routing *routing;
+    struct proxy *proxy;
+    struct admin *admin;
+    uint64_t change_count; /* counts applied changes; starts at a value no earlier run had */
+
+    enum node_phase phase;
+    bool is_successor; /* the previous process of an upgrade still serves */
+    /* The node updates these three before the `turn` hooks. */
+    bool shares_folder; /* with the other process of an upgrade */
+    bool is_ready;      /* the node serves, and has no problem */
+    bool may_generate;  /* the node may create the keys and certificates that the cluster lacks */
+
+#define X(name) struct name *name; /* NOLINT(bugprone-macro-parentheses) */
+    MODULE_TABLE(X)
+#undef X
+};
+
+/* Makes the loop turn within delay_ms. An earlier turn may use up the request. */
+void control_wake(struct control *control, uint64_t delay_ms);
+
+struct store_health;
+
+/* Returns false if the disk takes no writes. *ret_disk then has the reason. */
+bool control_disk_is_writable(const struct control *control, struct store_health *ret_disk);
+
+#endif

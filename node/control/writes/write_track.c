@@ -1,0 +1,290 @@
+/*
+ * Follows writes until they are durable and confirmed, and calls their authors back.
+ *
+ * A write goes through three lists: writing (until the store answered), confirming (?ack=: until
+ * as many members acknowledged it), finished (its answer is due at the end of the loop
+ * turn, since the core must not be entered from within its own ops).
+ * That end of the turn directly follows the last acknowledgement; the timer is for deadlines.
+ */
+#include "node/control/writes/writes.h"
+
+#include "gossip/net/clones.h"
+#include "gossip/net/gossip_net.h"
+#include "node/base/mem.h"
+#include "node/base/timesrc.h"
+#include "node/control/cluster/membership.h"
+#include "node/control/compile/cert_checks.h"
+#include "node/control/config/settings.h"
+#include "node/control/module/module.h"
+#include "node/control/status/status.h"
+#include "store/writer.h"
+
+#include <stdio.h>
+#include <utlist.h>
+
+enum {
+    CONFIRM_TICK_MS = 5,
+    CONFIRM_WAIT_MS = 10000,
+    WRITABLE_WAIT_MS = 6000, /* the core asks its peers for up to 3 s after a start */
+};
+
+/* A commit of the admin API on its way. */
+struct node_write {
+    uint64_t token; /* gossip_write's */
+    enum admin_ack ack;
+    admin_done done;
+    void *arg;
+    int rc;
+    uint64_t seq;
+    uint32_t generation;  /* of this node then: numbers go on over generations */
+    uint64_t deadline_ms; /* confirming; before: when a disk that does not answer is given up */
+    struct node_write *prev, *next; /* in exactly one of the three lists of struct writes */
+};
+
+struct node_settled {
+    void (*callback)(void *arg);
+    void *arg;
+    struct node_settled *next;
+};
+
+struct writes {
+    struct node_write *writing;    /* not durable yet */
+    struct node_write *confirming; /* durable here; waiting for other nodes */
+    struct node_write *finished;   /* done is due */
+    struct node_settled *settled;
+    uint64_t unwritable_since_ms; /* the core does not take writes; 0: it does */
+};
+
+bool write_track_must_wait(struct control *control)
+{
+    if (gossip_writable(control->core)) {
+        control->writes->unwritable_since_ms = 0;
+        return false;
+    }
+    if (control->writes->unwritable_since_ms == 0) {
+        control->writes->unwritable_since_ms = time_mono_ms();
+    }
+    return time_mono_ms() - control->writes->unwritable_since_ms < WRITABLE_WAIT_MS;
+}
+
+void write_track(struct control *control, uint64_t token, enum admin_ack ack, admin_done done,
+                 void *arg)
+{
+    struct node_write *write = mem_new(sizeof(*write));
+    write->token = token;
+    write->ack = ack;
+    write->deadline_ms = time_mono_ms() + STORE_STALL_MS;
+    write->done = done;
+    write->arg = arg;
+    DL_APPEND(control->writes->writing, write);
+}
+
+void write_track_settled(void *ctx, void (*callback)(void *arg), void *arg)
+{
+    struct control *control = ctx;
+    struct node_settled *settled = mem_new(sizeof(*settled));
+    settled->callback = callback;
+    settled->arg = arg;
+    LL_APPEND(control->writes->settled, settled);
+    if (control->writes->writing == NULL) {
+        /* Nothing will end: let the loop turn once without sleeping. */
+        control_wake(control, 0);
+    }
+}
+
+void write_track_ended(void *ctx, uint64_t token, int rc, uint64_t seq)
+{
+    struct control *control = ctx;
+    struct node_write *write = NULL;
+    DL_SEARCH_SCALAR(control->writes->writing, write, token, token);
+    if (write == NULL) {
+        return;
+    }
+    DL_DELETE(control->writes->writing, write);
+    write->rc = rc;
+    write->seq = seq;
+    write->generation = gossip_origin(control->core).generation;
+    if (rc == RC_OK && write->ack != ADMIN_ACK_1) {
+        write->deadline_ms = time_mono_ms() + CONFIRM_WAIT_MS;
+        DL_APPEND(control->writes->confirming, write);
+    } else {
+        DL_APPEND(control->writes->finished, write);
+    }
+}
+
+/* Who has a write. */
+struct confirmed {
+    size_t have;
+    size_t wanted;
+    struct node_names missing; /* the members that run and have not confirmed it */
+};
+
+size_t write_track_required(const struct control *control, enum admin_ack ack)
+{
+    const struct gossip *core = control->core;
+    size_t running = 0;
+    size_t members = 0;
+    for (size_t i = 0; i < gossip_member_count(core); i++) {
+        const struct gossip_member *member = gossip_member_at(core, i);
+        members += member->state != MEMBER_LEFT ? 1 : 0;
+        running += member->is_self || status_is_running(member) ? 1 : 0;
+    }
+    /* A node that has not joined yet does not know the other members. */
+    bool is_joining = control->phase == NODE_JOINING && control->resolved->cluster_join_count > 0;
+    size_t majority = MAX(members, (size_t)(is_joining ? 2 : 1)) / 2 + 1;
+    const size_t required[] = {
+        [ADMIN_ACK_1] = 1,
+        [ADMIN_ACK_2] = 2,
+        [ADMIN_ACK_MAJORITY] = majority,
+        [ADMIN_ACK_RUNNING] = running,
+        [ADMIN_ACK_ALL] = MAX(running, majority),
+    };
+    return required[ack];
+}
+
+/* Only members that run count as having it, so that all of them are exactly those that are wanted.
+ * A suspect may well run: until it is declared dead, it is waited for. */
+static struct confirmed count_confirmed(const struct control *control,
+                                        const struct node_write *write, bool with_names)
+{
+    const struct gossip *core = control->core;
+    struct confirmed result = {.wanted = write_track_required(control, write->ack)};
+    bool is_told = write->generation == gossip_origin(core).generation;
+    for (size_t i = 0; i < gossip_member_count(core); i++) {
+        const struct gossip_member *member = gossip_member_at(core, i);
+        if (!member->is_self && !status_is_running(member)) {
+            continue;
+        }
+        if (member->is_self || (is_told && member->stored_seq >= write->seq)) {
+            result.have++;
+        } else if (with_names) {
+            node_names_add(&result.missing, member->name);
+        }
+    }
+    bool needs_all = write->ack == ADMIN_ACK_ALL || write->ack == ADMIN_ACK_RUNNING;
+    if (needs_all && clones_are_suspected(gossip_net_clones(control->net), time_mono_ms())) {
+        result.wanted = MAX(result.wanted, result.have + 1);
+        if (with_names) {
+            node_names_add(&result.missing, "a possible clone");
+        }
+    }
+    return result;
+}
+
+static void check_confirming(struct control *control)
+{
+    struct node_write *write = NULL;
+    struct node_write *next = NULL;
+    DL_FOREACH_SAFE (control->writes->confirming, write, next) {
+        struct confirmed confirmed = count_confirmed(control, write, false);
+        bool enough = confirmed.have >= confirmed.wanted;
+        if (enough || time_mono_ms() >= write->deadline_ms) {
+            DL_DELETE(control->writes->confirming, write);
+            write->rc = enough ? RC_OK : RC_TIMEOUT;
+            DL_APPEND(control->writes->finished, write);
+        }
+    }
+}
+
+/* Who writes is not kept waiting for ever by a disk that does not answer. */
+static void check_writing(struct control *control)
+{
+    struct store_health disk;
+    while (control->writes->writing != NULL &&
+           time_mono_ms() >= control->writes->writing->deadline_ms &&
+           !control_disk_is_writable(control, &disk) && disk.rc == RC_TIMEOUT) {
+        struct node_write *write = control->writes->writing;
+        DL_DELETE(control->writes->writing, write);
+        write->rc = RC_AGAIN;
+        DL_APPEND(control->writes->finished, write);
+    }
+}
+
+static void answer(struct control *control, struct node_write *write)
+{
+    const struct gossip *core = control->core;
+    struct store_health disk;
+    char text[256] = "";
+    if (write->rc == RC_TIMEOUT) {
+        struct confirmed confirmed = count_confirmed(control, write, true);
+        (void)snprintf(text, sizeof(text),
+                       "durable on this node; %zu of the %zu required nodes had it after %d s%s%s",
+                       confirmed.have, confirmed.wanted, CONFIRM_WAIT_MS / 1000,
+                       confirmed.missing.count != 0 ? ", not yet " : "", confirmed.missing.text);
+    } else if (write->rc == RC_AGAIN) {
+        (void)snprintf(text, sizeof(text),
+                       "the disk of this node does not respond: this write may still become "
+                       "durable; check before you retry");
+    } else if (write->rc != RC_OK) {
+        bool told = !control_disk_is_writable(control, &disk) && disk.rc == write->rc;
+        (void)snprintf(text, sizeof(text), "nothing was changed: %s",
+                       told ? disk.text : rc_text(write->rc));
+    }
+    write->done(write->arg, write->rc, gossip_revision(core), text);
+    mem_free(write);
+}
+
+static void call_settled(struct control *control)
+{
+    struct node_settled *settled = control->writes->settled;
+    control->writes->settled = NULL;
+    while (settled != NULL) {
+        struct node_settled *next = settled->next;
+        settled->callback(settled->arg);
+        mem_free(settled);
+        settled = next;
+    }
+}
+
+static void deliver(void *self UNUSED, struct control *control)
+{
+    check_writing(control);
+    check_confirming(control);
+    bool ended = control->writes->finished != NULL || control->writes->writing == NULL;
+    bool later = control->writes->settled != NULL && write_track_must_wait(control);
+    while (control->writes->finished != NULL) {
+        struct node_write *write = control->writes->finished;
+        DL_DELETE(control->writes->finished, write);
+        answer(control, write);
+    }
+    if (ended && !later && !cert_checks_busy(control->cert_checks)) {
+        call_settled(control);
+    }
+    if (control->writes->confirming != NULL ||
+        (control->writes->settled != NULL && control->writes->writing == NULL)) {
+        control_wake(control, CONFIRM_TICK_MS);
+    }
+}
+
+void write_track_abort(struct control *control)
+{
+    if (control->writes == NULL) {
+        return;
+    }
+    DL_CONCAT(control->writes->finished, control->writes->confirming);
+    control->writes->confirming = NULL;
+    DL_CONCAT(control->writes->finished, control->writes->writing);
+    control->writes->writing = NULL;
+    while (control->writes->finished != NULL) {
+        struct node_write *write = control->writes->finished;
+        DL_DELETE(control->writes->finished, write);
+        write->done(write->arg, RC_CLOSED, 0,
+                    "the node is stopping; whether this write is durable "
+                    "is not known");
+        mem_free(write);
+    }
+    call_settled(control);
+}
+
+static int writes_on_start(struct control *control, struct err_info *err UNUSED)
+{
+    control->writes = mem_new(sizeof(struct writes));
+    return RC_OK;
+}
+
+MODULE(writes) = {
+    .start = writes_on_start,
+    .stage = MODULE_BEFORE_LOAD,
+    .turn = deliver,
+    .free = mem_free,
+};
