@@ -5,6 +5,7 @@
 
 #include "node/base/file_read.h"
 #include "node/base/mem.h"
+#include "node/base/url.h"
 #include "node/base/user_text.h"
 #include "node/tls/tls_pin.h"
 
@@ -397,15 +398,5 @@ void answer_deinit(struct answer *answer)
 
 void client_escape(const char *text, struct buf *out)
 {
-    static const char hex[] = "0123456789ABCDEF";
-    for (const unsigned char *at = (const unsigned char *)text; *at != '\0'; at++) {
-        bool plain = (*at >= '0' && *at <= '9') || (*at >= 'A' && *at <= 'Z') ||
-                     (*at >= 'a' && *at <= 'z') || strchr("-._~", *at) != NULL;
-        if (plain) {
-            (void)buf_putc(out, (char)*at);
-        } else {
-            char escaped[3] = {'%', hex[*at >> 4], hex[*at & 15]};
-            (void)buf_put(out, escaped, sizeof(escaped));
-        }
-    }
+    url_put_encoded(out, text, strlen(text));
 }

@@ -4,6 +4,7 @@
  */
 #include "admin/server/api_keys.h"
 
+#include "node/base/ascii.h"
 #include "node/base/mem.h"
 #include "node/tls/crypto.h"
 
@@ -17,9 +18,7 @@ static void replace_key(Skein__ApiKey *key)
     mem_wipe(key->key, strlen(key->key));
     MEM_FREE(key->key);
     key->sha256 = mem_new((2 * sizeof(digest)) + 1);
-    for (size_t i = 0; i < sizeof(digest); i++) {
-        (void)snprintf(key->sha256 + (2 * i), sizeof("ff"), "%02x", digest[i]);
-    }
+    *hex_encode(digest, sizeof(digest), key->sha256) = '\0';
 }
 
 void api_keys_hash(struct object_message *object, struct faults *faults)

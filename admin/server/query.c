@@ -4,21 +4,11 @@
 #include "admin/server/query.h"
 
 #include "node/base/mem.h"
+#include "node/base/url.h"
 #include "proto/codec/scalar.h"
 
 #include <inttypes.h>
 #include <string.h>
-
-static int hex_value(char c)
-{
-    if (c >= '0' && c <= '9') {
-        return c - '0';
-    }
-    if (c >= 'a' && c <= 'f') {
-        return c - 'a' + 10;
-    }
-    return c >= 'A' && c <= 'F' ? c - 'A' + 10 : -1;
-}
 
 int percent_decode(const char *text, size_t len, bool plus_is_space, char **ret_text,
                    struct err_info *err)
@@ -28,14 +18,13 @@ int percent_decode(const char *text, size_t len, bool plus_is_space, char **ret_
     for (size_t i = 0; i < len; i++) {
         char c = text[i];
         if (c == '%') {
-            int high = i + 2 < len ? hex_value(text[i + 1]) : -1;
-            int low = high >= 0 ? hex_value(text[i + 2]) : -1;
-            if (low < 0) {
+            int value = url_escape_value(text + i, len - i);
+            if (value < 0) {
                 mem_free(out);
                 return err_set(err, RC_INVALID, "\"%.*s\": %% must be followed by two hex digits",
                                (int)MIN(len, 80), text);
             }
-            c = (char)(high * 16 + low);
+            c = (char)value;
             i += 2;
         } else if (c == '+' && plus_is_space) {
             c = ' ';

@@ -3,6 +3,9 @@
  */
 #include "gossip/net/channel_psk.h"
 
+#include "node/base/ascii.h"
+#include "node/base/byte_order.h"
+
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
@@ -15,19 +18,10 @@ void psk_identity_format(const struct psk_identity *identity, char out[PSK_IDENT
 
 static bool parse_hex(const uint8_t *text, size_t digits, uint64_t *ret)
 {
-    uint64_t value = 0;
-    for (size_t i = 0; i < digits; i++) {
-        uint8_t c = text[i];
-        if (c >= '0' && c <= '9') {
-            value = value << 4 | (uint64_t)(c - '0');
-        } else if (c >= 'a' && c <= 'f') {
-            value = value << 4 | (uint64_t)(c - 'a' + 10);
-        } else {
-            return false;
-        }
-    }
-    *ret = value;
-    return true;
+    uint8_t bytes[sizeof(*ret)] = {0};
+    bool is_valid = hex_decode((const char *)text, bytes, digits / 2);
+    *ret = get_be(bytes, digits / 2);
+    return is_valid;
 }
 
 int psk_identity_parse(const uint8_t *text, size_t len, struct psk_identity *ret)

@@ -4,6 +4,7 @@
  */
 #include "node/auth/json_index.h"
 
+#include "node/base/ascii.h"
 #include "node/base/errors.h"
 #include "node/base/mem.h"
 
@@ -25,14 +26,9 @@ struct json_scanner {
     size_t open; /* the innermost open container, whose `count` holds its parent until it closes */
 };
 
-static bool is_one_of(char byte, const char *set)
-{
-    return byte != '\0' && strchr(set, byte) != NULL;
-}
-
 static bool take(struct json_scanner *scanner, const char *set)
 {
-    bool found = scanner->at < scanner->end && is_one_of(*scanner->at, set);
+    bool found = scanner->at < scanner->end && ascii_is_one_of(*scanner->at, set);
     scanner->at += found;
     return found;
 }

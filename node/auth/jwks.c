@@ -4,7 +4,7 @@
  */
 #include "node/auth/edwards.h"
 #include "node/auth/jws.h"
-#include "node/base/base64url.h"
+#include "node/base/base64.h"
 #include "node/base/mem.h"
 #include "node/base/user_text.h"
 

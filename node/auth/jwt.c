@@ -5,7 +5,7 @@
 #include "node/auth/jwt.h"
 
 #include "node/auth/jws.h"
-#include "node/base/base64url.h"
+#include "node/base/base64.h"
 #include "node/base/mem.h"
 
 #include <string.h>

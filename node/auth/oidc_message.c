@@ -4,8 +4,9 @@
 #include "node/auth/oidc_message.h"
 
 #include "node/auth/json_index.h"
-#include "node/base/base64url.h"
+#include "node/base/base64.h"
 #include "node/base/mem.h"
+#include "node/base/url.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -81,12 +82,7 @@ static const char *check_issuer(const struct json_node *node, const char *issuer
 
 static bool is_url(const char *url, bool allows_http)
 {
-    size_t skip = strncmp(url, "https://", 8) == 0                 ? 8
-                  : allows_http && strncmp(url, "http://", 7) == 0 ? 7
-                                                                   : 0;
-    size_t host_len = strcspn(url + skip, "/?");
-    return skip != 0 && host_len != 0 && memchr(url + skip, '@', host_len) == NULL &&
-           strpbrk(url, "#\\\"<>") == NULL;
+    return url_has_plain_origin(url, allows_http) && strpbrk(url, "#\\\"<>") == NULL;
 }
 
 static const char *read_urls(const struct json_node *root, bool allows_http, char **ret_urls)

@@ -3,7 +3,7 @@
  */
 #include "node/auth/password.h"
 
-#include "node/base/base64url.h"
+#include "node/base/base64.h"
 #include "node/base/mem.h"
 
 #include <apr_md5.h>
@@ -11,29 +11,12 @@
 #include <openssl/rand.h>
 #include <string.h>
 
-/* Basic credentials use padded base64, whose last two digits differ from those of base64url. */
-static bool decode_base64(const char *text, size_t len, char *out, size_t room, size_t *ret_len)
-{
-    char digits[2 * sizeof(struct login)];
-    if (len == 0 || len % 4 != 0 || len > sizeof(digits) || memchr(text, '-', len) != NULL ||
-        memchr(text, '_', len) != NULL) {
-        return false;
-    }
-    len = base64_unpadded_len(text, len);
-    for (size_t i = 0; i < len; i++) {
-        digits[i] = (char)(text[i] == '+' ? '-' : text[i] == '/' ? '_' : text[i]);
-    }
-    bool valid = base64url_decode(digits, len, (uint8_t *)out, room, ret_len);
-    mem_wipe(digits, len);
-    return valid;
-}
-
 bool login_decode(const char *text, size_t len, struct login *ret_login)
 {
     char plain[sizeof(*ret_login) + 1] = "";
     size_t decoded = 0;
     memset(ret_login, 0, sizeof(*ret_login));
-    bool valid = decode_base64(text, len, plain, sizeof(plain) - 1, &decoded);
+    bool valid = base64_decode_strict(text, len, (uint8_t *)plain, sizeof(plain) - 1, &decoded);
     size_t plain_len = strlen(plain);
     size_t user_len = strcspn(plain, ":");
     valid = valid && plain_len == decoded && user_len < plain_len &&

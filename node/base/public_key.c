@@ -4,6 +4,8 @@
  */
 #include "node/base/public_key.h"
 
+#include "node/base/ascii.h"
+#include "node/base/base64.h"
 #include "node/base/mem.h"
 
 #include <ctype.h>
@@ -68,15 +70,7 @@ static bool has_marker(struct key_bytes data)
 
 static int digit_value(char digit, unsigned width)
 {
-    static const char hex[] = "0123456789abcdef";
-    static const char base64[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    const char *digits = width == 4 ? hex : base64;
-    int wanted = width == 4     ? tolower((unsigned char)digit)
-                 : digit == '-' ? '+'
-                 : digit == '_' ? '/'
-                                : digit;
-    const char *found = digit != '\0' ? strchr(digits, wanted) : NULL;
-    return found != NULL ? (int)(found - digits) : -1;
+    return width == 4 ? hex_value(digit) : base64_value(digit);
 }
 
 /* Decodes the digits of `width` bits after the first `skip`. Ignores other bytes and escapes. */

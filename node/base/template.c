@@ -3,6 +3,7 @@
  */
 #include "node/base/template.h"
 
+#include "node/base/ascii.h"
 #include "node/base/mem.h"
 
 #include <string.h>
@@ -66,14 +67,7 @@ static const struct variable {
 /* RFC 9110 5.6.2 */
 static bool is_token(const char *text, size_t len)
 {
-    for (size_t i = 0; i < len; i++) {
-        char c = text[i];
-        bool alnum = (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9');
-        if (!alnum && (c == '\0' || strchr("!#$%&'*+-.^_`|~", c) == NULL)) {
-            return false;
-        }
-    }
-    return len != 0 && len <= TEMPLATE_NAME_MAX;
+    return ascii_is_token(text, len) && len <= TEMPLATE_NAME_MAX;
 }
 
 static bool names_header(enum template_var var)
@@ -252,13 +246,6 @@ static int take_part(const char *text, size_t len, size_t *pos, enum template_pl
     return take_variable(at + 2, (size_t)(end - at) - 2, place, part, err);
 }
 
-static void lower(char *text, size_t len)
-{
-    for (size_t i = 0; i < len; i++) {
-        text[i] = text[i] >= 'A' && text[i] <= 'Z' ? (char)(text[i] | 0x20) : text[i];
-    }
-}
-
 int template_new(const char *text, enum template_place place, struct template **ret_template,
                  struct err_info *err)
 {
@@ -299,7 +286,7 @@ int template_new(const char *text, enum template_place place, struct template **
         if (part->var != TEMPLATE_LITERAL && part->text != NULL) {
             char *name = template->store + (part->text - template->store);
             name[part->len] = '\0'; /* replaces the suffix or closing brace */
-            lower(name, names_header(part->var) ? part->len : 0);
+            ascii_lower(name, names_header(part->var) ? part->len : 0);
         }
     }
     template->parts =

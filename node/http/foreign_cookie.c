@@ -3,19 +3,16 @@
  */
 #include "node/http/foreign_cookie.h"
 
+#include "node/base/ascii.h"
+
 #include <string.h>
 #include <strings.h>
-
-static bool is_one_of(char byte, const char *set)
-{
-    return byte != '\0' && strchr(set, byte) != NULL;
-}
 
 /* These return the position of the first byte from `at` that is not, or is, in the set. */
 
 static size_t skip(struct template_value line, size_t at, const char *set)
 {
-    while (at < line.len && is_one_of(line.at[at], set)) {
+    while (at < line.len && ascii_is_one_of(line.at[at], set)) {
         at++;
     }
     return at;
@@ -23,7 +20,7 @@ static size_t skip(struct template_value line, size_t at, const char *set)
 
 static size_t find(struct template_value line, size_t at, const char *set)
 {
-    while (at < line.len && !is_one_of(line.at[at], set)) {
+    while (at < line.len && !ascii_is_one_of(line.at[at], set)) {
         at++;
     }
     return at;
@@ -31,12 +28,9 @@ static size_t find(struct template_value line, size_t at, const char *set)
 
 static struct template_value trimmed(struct template_value line, size_t from, size_t to)
 {
-    line.len = to;
-    from = skip(line, from, " \t");
-    while (to > from && is_one_of(line.at[to - 1], " \t")) {
-        to--;
-    }
-    return (struct template_value){line.at + from, to - from};
+    struct template_value part = {line.at + from, to - from};
+    ascii_trim(&part.at, &part.len);
+    return part;
 }
 
 /* The position of the first separator outside double quotes. */

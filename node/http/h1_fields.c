@@ -4,6 +4,7 @@
  * The sweep has proven that lines end in CRLF and hold no other control byte than tab, so a value
  * needs no look at its bytes here unless it is one that this unit acts on.
  */
+#include "node/base/ascii.h"
 #include "node/http/h1_int.h"
 
 enum {
@@ -209,21 +210,16 @@ static inline int apply_connection(struct h1_head *head, const char *bytes,
     return take_connections(head, bytes, first);
 }
 
-static inline bool is_blank(char byte)
-{
-    return byte == ' ' || byte == '\t';
-}
-
 /* The value without white space around it, from behind the colon at `colon` to `end`. */
 static void set_value(struct h1_field *field, const char *bytes, size_t colon, size_t end)
 {
     size_t at = colon + 1;
     at += bytes[at] == ' ';
     if (UNLIKELY((unsigned char)bytes[at] <= ' ' || (unsigned char)bytes[end - 1] <= ' ')) {
-        while (is_blank(bytes[at])) { /* ends at the CR, if not before */
+        while (ascii_is_blank(bytes[at])) { /* ends at the CR, if not before */
             at++;
         }
-        while (end > at && is_blank(bytes[end - 1])) {
+        while (end > at && ascii_is_blank(bytes[end - 1])) {
             end--;
         }
     }

@@ -3,6 +3,7 @@
  */
 #include "node/http/h2_block.h"
 
+#include "node/base/ascii.h"
 #include "node/http/h1_body.h"
 #include "node/http/h1_int.h"
 #include "node/http/status.h"
@@ -181,14 +182,7 @@ static bool is_valid_name(const char *name, size_t len)
 
 static void trim_value(struct http_field *field)
 {
-    const char *end = field->value + field->value_len;
-    while (field->value < end && (*field->value == ' ' || *field->value == '\t')) {
-        field->value++;
-    }
-    while (field->value < end && (end[-1] == ' ' || end[-1] == '\t')) {
-        end--;
-    }
-    field->value_len = (size_t)(end - field->value);
+    ascii_trim(&field->value, &field->value_len);
 }
 
 static void add_regular(struct h2_block *block, const struct http_field *field)

@@ -3,14 +3,10 @@
  */
 #include "node/http/message.h"
 
+#include "node/base/ascii.h"
 #include "node/http/h1_int.h"
 
 #include <strings.h>
-
-static bool is_blank(char byte)
-{
-    return byte == ' ' || byte == '\t';
-}
 
 bool http_fields_next(struct http_fields *rest, struct http_field *ret_field)
 {
@@ -24,13 +20,8 @@ bool http_fields_next(struct http_fields *rest, struct http_field *ret_field)
     rest->data = end + 2;
     rest->len -= (size_t)(rest->data - name);
     const char *value = colon + 1;
-    while (value < end && is_blank(*value)) {
-        value++;
-    }
-    while (end > value && is_blank(end[-1])) {
-        end--;
-    }
     *ret_field = (struct http_field){name, (size_t)(colon - name), value, (size_t)(end - value)};
+    ascii_trim(&ret_field->value, &ret_field->value_len);
     return true;
 }
 

@@ -3,44 +3,18 @@
  */
 #include "node/http/query_edit.h"
 
+#include "node/base/url.h"
 #include "node/http/uri.h"
 
 #include <ctype.h>
 #include <stdlib.h>
 #include <string.h>
 
-/* Decodes one byte and advances *at. A malformed escape stands for itself, as in HTML forms. */
-static char take_byte(const char *text, size_t len, size_t *at)
-{
-    const char *byte = text + (*at)++;
-    if (*byte != '%' || len - *at < 2 || !isxdigit((unsigned char)byte[1]) ||
-        !isxdigit((unsigned char)byte[2])) {
-        return *byte;
-    }
-    const char digits[] = {byte[1], byte[2], '\0'};
-    *at += 2;
-    return (char)strtol(digits, NULL, 16);
-}
-
-void query_put_encoded(struct buf *out, const char *text, size_t len)
-{
-    static const char hex[] = "0123456789ABCDEF";
-    for (size_t i = 0; i < len; i++) {
-        unsigned char byte = (unsigned char)text[i];
-        if (byte != 0 && byte < 0x80 && (isalnum(byte) || strchr("-._~", byte) != NULL)) {
-            (void)buf_putc(out, text[i]);
-        } else {
-            const char escape[] = {'%', hex[byte >> 4], hex[byte & 15]};
-            (void)buf_put(out, escape, sizeof(escape));
-        }
-    }
-}
-
 void query_put_path_part(struct buf *out, const char *text, size_t len)
 {
     for (size_t at = 0; at < len;) {
-        char byte = take_byte(text, len, &at);
-        query_put_encoded(out, &byte, 1);
+        char byte = url_take_byte(text, len, &at);
+        url_put_encoded(out, &byte, 1);
     }
 }
 
@@ -51,7 +25,7 @@ static char take_form_byte(const char *text, size_t len, size_t *at)
         (*at)++;
         return ' ';
     }
-    return take_byte(text, len, at);
+    return url_take_byte(text, len, at);
 }
 
 /* Whether "name" or "name=value" has this decoded name. Servers such as PHP end a name at %00.
@@ -149,7 +123,7 @@ static void put_edit(const struct query_edits *edits, size_t index, size_t start
     size_t mark = out->len;
     const char *name = edits->items[index].name;
     (void)buf_putc(out, mark == start ? '?' : '&');
-    query_put_encoded(out, name, strlen(name));
+    url_put_encoded(out, name, strlen(name));
     (void)buf_putc(out, '=');
     if (!edits->value(edits->ctx, index, out) && !out->full) {
         out->len = mark;

@@ -41,8 +41,6 @@ void query_edits_apply(const struct query_edits *edits, const char *query, size_
 /* Appends the decoded value of the first parameter with this decoded name, if there is one. */
 void query_put_value(struct buf *out, const char *query, size_t len, const char *name);
 
-/* Appends text as a name or value: all but the unreserved characters are percent-encoded. */
-void query_put_encoded(struct buf *out, const char *text, size_t len);
 /* The same for a part of a path, which already has percent escapes. */
 void query_put_path_part(struct buf *out, const char *text, size_t len);
 

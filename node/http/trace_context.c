@@ -3,6 +3,8 @@
  */
 #include "node/http/trace_context.h"
 
+#include "node/base/ascii.h"
+
 #include <string.h>
 #include <strings.h>
 
@@ -31,39 +33,21 @@ void trace_id_format(const uint8_t *id, size_t len, char *out)
     }
 }
 
-static bool read_hex(const char *text, uint8_t *out, size_t len)
-{
-    /* A digit's value plus 16; 0 for any other byte, including upper case. */
-    static const uint8_t values[256] = {
-        ['0'] = 16, ['1'] = 17, ['2'] = 18, ['3'] = 19, ['4'] = 20, ['5'] = 21,
-        ['6'] = 22, ['7'] = 23, ['8'] = 24, ['9'] = 25, ['a'] = 26, ['b'] = 27,
-        ['c'] = 28, ['d'] = 29, ['e'] = 30, ['f'] = 31,
-    };
-    unsigned valid = 16;
-    for (size_t i = 0; i < len; i++) {
-        unsigned high = values[(uint8_t)text[2 * i]];
-        unsigned low = values[(uint8_t)text[2 * i + 1]];
-        valid &= high & low;
-        out[i] = (uint8_t)(high << 4 | (low & 15));
-    }
-    return valid != 0;
-}
-
 static bool read_id(const char *text, uint8_t *out, size_t len)
 {
     static const uint8_t zeros[TRACE_ID_BYTES];
-    return text[-1] == '-' && read_hex(text, out, len) && memcmp(out, zeros, len) != 0;
+    return text[-1] == '-' && hex_decode(text, out, len) && memcmp(out, zeros, len) != 0;
 }
 
 bool traceparent_parse(const char *text, size_t len, struct trace_context *ret_context)
 {
     uint8_t version = 0;
     struct trace_context context;
-    if (len < TRACEPARENT_LEN || !read_hex(text, &version, 1) || version == 0xff ||
+    if (len < TRACEPARENT_LEN || !hex_decode(text, &version, 1) || version == 0xff ||
         (len > TRACEPARENT_LEN && (version == 0 || text[TRACEPARENT_LEN] != '-')) ||
         !read_id(text + TRACE_ID_AT, context.trace_id, TRACE_ID_BYTES) ||
         !read_id(text + SPAN_ID_AT, context.span_id, SPAN_ID_BYTES) || text[FLAGS_AT - 1] != '-' ||
-        !read_hex(text + FLAGS_AT, &context.flags, 1)) {
+        !hex_decode(text + FLAGS_AT, &context.flags, 1)) {
         return false;
     }
     context.flags &= TRACE_FLAG_SAMPLED | TRACE_FLAG_RANDOM;
@@ -106,11 +90,6 @@ static bool is_member(const char *text, size_t len)
     return true;
 }
 
-static bool is_blank(char byte)
-{
-    return byte == ' ' || byte == '\t';
-}
-
 /* Validates one line and adds its members to *count. Empty members are allowed and not counted. */
 static bool count_members(const char *text, size_t len, size_t *count)
 {
@@ -118,10 +97,10 @@ static bool count_members(const char *text, size_t len, size_t *count)
         const char *comma = memchr(text + start, ',', len - start);
         size_t end = comma != NULL ? (size_t)(comma - text) : len;
         next = end + 1;
-        while (start < end && is_blank(text[start])) {
+        while (start < end && ascii_is_blank(text[start])) {
             start++;
         }
-        while (end > start && is_blank(text[end - 1])) {
+        while (end > start && ascii_is_blank(text[end - 1])) {
             end--;
         }
         if (start != end &&

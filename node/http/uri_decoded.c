@@ -3,6 +3,7 @@
  */
 #include "node/http/uri_decoded.h"
 
+#include "node/base/url.h"
 #include "node/http/uri.h"
 
 #include <string.h>
@@ -51,7 +52,6 @@ static bool needs_escape(char byte, enum uri_text kind)
 
 void uri_path_escape(struct buf *text, size_t start, size_t end, enum uri_text kind)
 {
-    static const char digits[] = "0123456789ABCDEF";
     size_t growth = 0;
     for (size_t i = start; i < end; i++) {
         growth += needs_escape(text->data[i], kind) ? 2 : 0;
@@ -69,11 +69,10 @@ void uri_path_escape(struct buf *text, size_t start, size_t end, enum uri_text k
     for (size_t i = end; i > start; i--) {
         char byte = text->data[i - 1];
         if (needs_escape(byte, kind)) {
-            *--to = digits[(unsigned char)byte % 16];
-            *--to = digits[(unsigned char)byte / 16];
-            byte = '%';
+            to = url_write_escape(byte, to - 3);
+        } else {
+            *--to = byte;
         }
-        *--to = byte;
     }
     buf_grow(text, growth);
 }

@@ -1,62 +1,33 @@
 /*
  * Paths and queries: canonical form, escapes, parameters.
  */
+#include "node/base/url.h"
 #include "node/http/uri.h"
 
 #include <string.h>
-
-static int hex_value(char digit)
-{
-    if (digit >= '0' && digit <= '9') {
-        return digit - '0';
-    }
-    if (digit >= 'a' && digit <= 'f') {
-        return digit - 'a' + 10;
-    }
-    return digit >= 'A' && digit <= 'F' ? digit - 'A' + 10 : -1;
-}
-
-/* The byte that "%xy" at text stands for; -1: malformed. */
-static int escape_value(const char *text, size_t left)
-{
-    if (left < 3) {
-        return -1;
-    }
-    int high = hex_value(text[1]), low = hex_value(text[2]);
-    return high < 0 || low < 0 ? -1 : high * 16 + low;
-}
-
-/* RFC 3986 2.3 */
-static bool is_unreserved(int byte)
-{
-    return (byte >= 'a' && byte <= 'z') || (byte >= 'A' && byte <= 'Z') ||
-           (byte >= '0' && byte <= '9') || byte == '-' || byte == '.' || byte == '_' || byte == '~';
-}
 
 /* Copy with escapes made canonical. Bytes above ASCII are escaped, so that both spellings of a path
  * match the same route. */
 static int decode_unreserved(const char *path, size_t len, char *out, size_t size, size_t *ret_len)
 {
-    static const char digits[] = "0123456789ABCDEF";
     size_t to = 0;
     for (size_t at = 0; at < len; at++) {
         int byte = (unsigned char)path[at];
         bool escape = byte >= 0x80;
         if (byte == '%') {
-            byte = escape_value(path + at, len - at);
+            byte = url_escape_value(path + at, len - at);
             if (byte <= 0) {
                 return RC_INVALID;
             }
-            escape = !is_unreserved(byte);
+            escape = !url_is_unreserved(byte);
             at += 2;
         }
         if (size - to < (escape ? 3U : 1U)) {
             return RC_TOO_BIG;
         }
         if (escape) {
-            out[to++] = '%';
-            out[to++] = digits[byte / 16];
-            out[to++] = digits[byte % 16];
+            url_write_escape((char)byte, out + to);
+            to += 3;
         } else {
             out[to++] = (char)byte;
         }
@@ -255,7 +226,7 @@ int uri_decode(const char *text, size_t len, bool form, char *out, size_t out_si
     for (size_t at = 0; at < len; at++) {
         int byte = (unsigned char)text[at];
         if (byte == '%') {
-            byte = escape_value(text + at, len - at);
+            byte = url_escape_value(text + at, len - at);
             if (byte <= 0) {
                 return RC_INVALID;
             }

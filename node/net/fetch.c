@@ -7,6 +7,7 @@
  */
 #include "node/net/fetch.h"
 
+#include "node/base/ascii.h"
 #include "node/base/cidr.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
@@ -282,11 +283,7 @@ static int describe_failure(const struct libcurl *curl, struct fetch *fetch, CUR
                  transfer->stage == FETCH_PROXIED ? "through outbound.proxy: " : "",
                  transfer->cause[0] != '\0' ? transfer->cause : curl->easy_strerror(code));
     /* The text may quote the server's certificate. */
-    for (char *at = fetch->error.text; *at != '\0'; at++) {
-        if (*at < ' ' || *at > '~') {
-            *at = '?';
-        }
-    }
+    ascii_make_printable(fetch->error.text);
     return rc;
 }
 

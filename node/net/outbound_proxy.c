@@ -5,7 +5,7 @@
 
 #include "node/base/cidr.h"
 #include "node/base/mem.h"
-#include "node/net/url_origin.h"
+#include "node/base/url.h"
 
 #include <string.h>
 
@@ -15,22 +15,21 @@ static struct outbound_proxy current = {.url = ""};
 
 static bool is_proxy_url(const char *url)
 {
-    const char *slashes = strstr(url, "://");
-    bool valid = slashes != NULL && strlen(url) <= PROXY_URL_MAX;
+    const struct url_parts parts = url_split(url, strlen(url));
+    bool valid = parts.authority != NULL && strlen(url) <= PROXY_URL_MAX;
     for (const char *at = url; valid && *at != '\0'; at++) {
         valid = *at > ' ' && *at <= '~';
     }
     if (!valid) {
         return false;
     }
-    const char *authority = slashes + strlen("://");
-    const char *rest = authority + strcspn(authority, "/?#");
+    const char *authority = parts.authority;
     const char *user_end = strchr(authority, '@');
     char *bare = mem_printf("%.*s%s", (int)(authority - url), url,
                             user_end != NULL ? user_end + 1 : authority);
     struct url_origin origin;
     valid = url_origin_parse(bare, &origin) && origin.states_port &&
-            (rest[0] == '\0' || strcmp(rest, "/") == 0);
+            (parts.rest[0] == '\0' || strcmp(parts.rest, "/") == 0);
     mem_free(bare);
     return valid;
 }

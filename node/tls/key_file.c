@@ -5,6 +5,7 @@
 #include "node/tls/key_file.h"
 
 #include "node/base/atomic_file.h"
+#include "node/base/base64.h"
 #include "node/base/check.h"
 #include "node/base/file_read.h"
 #include "node/base/mem.h"
@@ -56,21 +57,9 @@ void key_file_format(const struct key_ring *ring, char *out, size_t size)
 
 static int parse_key(const char *text, size_t len, uint8_t ret_key[KEY_BYTES])
 {
-    unsigned char bytes[BASE64_LEN / 4 * 3];
-    unsigned char again[BASE64_LEN + 1];
-    if (len != BASE64_LEN ||
-        EVP_DecodeBlock(bytes, (const unsigned char *)text, BASE64_LEN) != (int)sizeof(bytes)) {
-        return RC_INVALID;
-    }
-    int rc = RC_INVALID;
-    if (EVP_EncodeBlock(again, bytes, KEY_BYTES) == BASE64_LEN &&
-        memcmp(again, text, BASE64_LEN) == 0) {
-        memcpy(ret_key, bytes, KEY_BYTES);
-        rc = RC_OK;
-    }
-    crypto_wipe(bytes, sizeof(bytes));
-    crypto_wipe(again, sizeof(again));
-    return rc;
+    size_t size = 0;
+    bool is_valid = base64_decode_strict(text, len, ret_key, KEY_BYTES, &size);
+    return is_valid && size == KEY_BYTES ? RC_OK : RC_INVALID;
 }
 
 /* One line without its newline, which is neither empty nor a comment. */

@@ -1,6 +1,7 @@
 /*
  * What an open connection came to, for logs and header fields.
  */
+#include "node/base/ascii.h"
 #include "node/base/check.h"
 #include "node/base/mem.h"
 #include "node/tls/tls_impl.h"
@@ -108,9 +109,7 @@ bool tls_engine_peer(const struct tls_engine *eng, struct tls_peer *ret_peer)
     unsigned char print[EVP_MAX_MD_SIZE];
     unsigned len = 0;
     ASSERT(X509_digest(x509, EVP_sha256(), print, &len) == 1 && len == 32);
-    for (size_t i = 0; i < len; i++) {
-        (void)snprintf(ret_peer->fingerprint + i * 2, 3, "%02x", print[i]);
-    }
+    *hex_encode(print, len, ret_peer->fingerprint) = '\0';
     return true;
 }
 

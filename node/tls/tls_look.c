@@ -5,6 +5,7 @@
  * What is said here is proved where a certificate is written (tls_pair_prove) and by the handshakes
  * that use it. Source: RFC 5280 4.1, RFC 5480, RFC 8410.
  */
+#include "node/base/ascii.h"
 #include "node/base/buf.h"
 #include "node/base/check.h"
 #include "node/base/mem.h"
@@ -200,9 +201,7 @@ static char *fingerprint(const uint8_t *bytes, size_t len)
     uint8_t print[SHA256_BYTES];
     char *text = mem_new(2 * sizeof(print) + 1);
     crypto_sha256(bytes, len, print);
-    for (size_t i = 0; i < sizeof(print); i++) {
-        (void)snprintf(text + i * 2, 3, "%02x", print[i]);
-    }
+    *hex_encode(print, sizeof(print), text) = '\0';
     return text;
 }
 

@@ -4,6 +4,7 @@
  */
 #include "node/tls/tls_variables.h"
 
+#include "node/base/url.h"
 #include "node/tls/tls_impl.h"
 
 #include <ctype.h>
@@ -36,12 +37,12 @@ static void put_time(struct buf *out, const ASN1_TIME *time)
 
 static void put_escaped(struct buf *out, const char *text, size_t len)
 {
-    static const char digits[] = "0123456789ABCDEF";
     for (size_t i = 0; i < len; i++) {
         unsigned char byte = (unsigned char)text[i];
-        const char escape[] = {'%', digits[byte >> 4], digits[byte & 0xf]};
+        char escape[3];
         bool plain = isalnum(byte) || byte == '-';
-        (void)buf_put(out, plain ? text + i : escape, plain ? 1 : sizeof(escape));
+        (void)buf_put(out, plain ? text + i : url_write_escape(text[i], escape),
+                      plain ? 1 : sizeof(escape));
     }
 }
 

@@ -6,6 +6,7 @@
  */
 #include "proto/validate/validate.h"
 
+#include "node/base/url.h"
 #include "proto/codec/scalar.h"
 
 #include <arpa/inet.h>
@@ -162,24 +163,10 @@ int route_host_canonical(const char *text, char *out, struct err_info *err)
     return RC_OK;
 }
 
-static bool is_unreserved(unsigned char c)
-{
-    return c < 0x80 && (isalnum(c) || c == '-' || c == '.' || c == '_' || c == '~');
-}
-
 /* RFC 3986 3.3: pchar, and the slash between segments. */
 static bool is_path_byte(unsigned char c)
 {
-    return is_unreserved(c) || (c != '\0' && strchr("/!$&'()*+,;=:@", c) != NULL);
-}
-
-static int hex_value(char c)
-{
-    if (c >= '0' && c <= '9') {
-        return c - '0';
-    }
-    c = (char)tolower((unsigned char)c);
-    return c >= 'a' && c <= 'f' ? c - 'a' + 10 : -1;
+    return url_is_unreserved(c) || (c != '\0' && strchr("/!$&'()*+,;=:@", c) != NULL);
 }
 
 static bool has_dot_segment(const char *path)
@@ -198,25 +185,20 @@ static bool has_dot_segment(const char *path)
 /* One escape at text ("%41"); writes one or three bytes. */
 static int decode_escape(const char *text, char *out, size_t *ret_used, struct err_info *err)
 {
-    int high = text[1] != '\0' ? hex_value(text[1]) : -1;
-    int low = high >= 0 && text[2] != '\0' ? hex_value(text[2]) : -1;
-    if (low < 0) {
+    int byte = url_escape_value(text, 3);
+    if (byte < 0) {
         return err_set(err, RC_INVALID,
                        "\"%.3s\" is not an escape; %% is followed by two hex digits", text);
     }
-    unsigned char byte = (unsigned char)(high * 16 + low);
     if (byte == 0) {
         return err_set(err, RC_INVALID, "%%00 is not accepted in a path");
     }
-    if (is_unreserved(byte)) {
+    if (url_is_unreserved(byte)) {
         out[0] = (char)byte;
         *ret_used = 1;
         return RC_OK;
     }
-    static const char digits[] = "0123456789ABCDEF";
-    out[0] = '%';
-    out[1] = digits[high];
-    out[2] = digits[low];
+    url_write_escape((char)byte, out);
     *ret_used = 3;
     return RC_OK;
 }

@@ -6,7 +6,7 @@
 #include "tests/fuzz/support/target.h"
 
 #include "node/auth/jwt.h"
-#include "node/base/base64url.h"
+#include "node/base/base64.h"
 #include "node/base/mem.h"
 #include "node/base/public_key.h"
 

@@ -8,7 +8,7 @@
 
 #include "node/auth/json_index.h"
 #include "node/auth/jwt.h"
-#include "node/base/base64url.h"
+#include "node/base/base64.h"
 #include "node/base/mem.h"
 
 #include <jansson.h>

@@ -3,6 +3,7 @@
  * Query edits: whether a server splits at "&" alone or also at ";", it finds no deleted parameter
  * and only the configured value of one that was set. A second pass changes nothing.
  */
+#include "node/base/url.h"
 #include "node/http/query_edit.h"
 #include "node/http/uri.h"
 
@@ -15,7 +16,7 @@ static bool put_value(void *ctx, size_t index, struct buf *out)
 {
     const struct buf *input = ctx;
     (void)index;
-    query_put_encoded(out, input->data, input->len);
+    url_put_encoded(out, input->data, input->len);
     return true;
 }
 

@@ -6,8 +6,8 @@
 
 #include "node/base/check.h"
 #include "node/base/mem.h"
+#include "node/base/url.h"
 #include "node/net/outbound_proxy.h"
-#include "node/net/url_origin.h"
 
 #include <string.h>
 

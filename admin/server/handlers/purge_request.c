@@ -4,6 +4,7 @@
 #include "admin/server/handlers/purge_request.h"
 
 #include "node/base/mem.h"
+#include "node/base/url.h"
 #include "node/http/uri.h"
 
 #include <string.h>
@@ -34,12 +35,12 @@ static int read_host(const char *text, size_t len, char **ret_host, struct err_i
 static int read_url(const char *text, Skein__Rows__Purge *purge, struct err_info *err)
 {
     const char *slash = text + strcspn(text, "/?#");
-    if (strncmp(slash, "//", 2) == 0 && (slash == text || slash[-1] == ':')) {
-        if (slash != text && strncasecmp(text, "http:/", 6) != 0 &&
-            strncasecmp(text, "https:/", 7) != 0) {
+    const struct url_parts url = url_split(text, strlen(text));
+    if (url.authority != NULL) {
+        if (url.scheme_len != 0 && !url.is_http && !url.is_https) {
             return err_set(err, RC_INVALID, "the scheme must be http or https");
         }
-        text = slash + 2;
+        text = url.authority;
     } else if (slash[0] == '/' && slash != text && slash[-1] == ':') {
         return err_set(err, RC_INVALID, "expected two slashes after the scheme");
     }

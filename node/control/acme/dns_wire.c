@@ -3,6 +3,7 @@
  */
 #include "node/control/acme/dns_wire.h"
 
+#include "node/base/ascii.h"
 #include "node/base/byte_order.h"
 #include "node/tls/crypto.h"
 #include "proto/validate/acme_dns.h"
@@ -297,20 +298,13 @@ int dns_wire_read_update(const struct buf *message, const struct tsig_key *key,
     return RC_OK;
 }
 
-static void lowercase(char *text)
-{
-    for (; *text != '\0'; text++) {
-        *text = (char)tolower((unsigned char)*text);
-    }
-}
-
 static bool read_name_data(const ns_msg *message, const ns_rr *record, char out[NS_MAXDNAME])
 {
     if (record->rdlength == 0 || dn_expand(ns_msg_base(*message), ns_msg_end(*message),
                                            record->rdata, out, NS_MAXDNAME) != record->rdlength) {
         return false;
     }
-    lowercase(out);
+    ascii_lower(out, strlen(out));
     return true;
 }
 
@@ -346,7 +340,7 @@ static bool read_section(ns_msg *message, ns_sect section, const char *name, int
         if (record.rr_class != ns_c_in) {
             continue;
         }
-        lowercase(record.name);
+        ascii_lower(record.name, strlen(record.name));
         bool is_answer = section == ns_s_an && strcmp(record.name, name) == 0;
         if (record.type == ns_t_soa && acme_dns_is_name(record.name) &&
             acme_dns_is_within(name, record.name)) {

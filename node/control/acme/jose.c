@@ -3,7 +3,7 @@
  */
 #include "node/control/acme/jose.h"
 
-#include "node/base/base64url.h"
+#include "node/base/base64.h"
 #include "node/base/mem.h"
 #include "node/control/acme/fields.h"
 #include "node/tls/crypto.h"

@@ -1,6 +1,7 @@
 /*
  * Which node orders, what is due, and when. Every node computes this from replicated state.
  */
+#include "node/base/ascii.h"
 #include "node/base/capability.h"
 #include "node/base/timesrc.h"
 #include "node/control/acme/acme_int.h"
@@ -22,9 +23,7 @@ void acme_digest(const void *bytes, size_t len, char out[ACME_DIGEST_SIZE])
 {
     uint8_t digest[SHA256_BYTES];
     crypto_sha256(bytes, len, digest);
-    for (size_t i = 0; i < ACME_DIGEST_SIZE / 2; i++) {
-        (void)snprintf(out + 2 * i, 3, "%02x", digest[i]);
-    }
+    *hex_encode(digest, ACME_DIGEST_SIZE / 2, out) = '\0';
 }
 
 void acme_certificate_id(const char *namespace_, const char *host, char out[ACME_ID_SIZE])

@@ -3,7 +3,7 @@
  */
 #include "node/control/acme/protocol.h"
 
-#include "node/base/base64url.h"
+#include "node/base/base64.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
 #include "node/control/acme/chain.h"

@@ -3,6 +3,7 @@
  */
 #include "node/control/crash/crash_files.h"
 
+#include "node/base/ascii.h"
 #include "node/base/file_read.h"
 #include "node/base/log.h"
 #include "node/base/mem.h"
@@ -32,13 +33,8 @@ bool crash_file_parse(const char *text, struct crash_report *ret_report)
         return false;
     }
     const char *hex = text + strlen(CRASH_FILE_REPORT);
-    if (strspn(hex, "0123456789abcdef") != 2 * sizeof(bytes)) {
-        return false;
-    }
-    for (size_t i = 0; i < sizeof(bytes); i++) {
-        bytes[i] = (uint8_t)strtoul((const char[]){hex[2 * i], hex[2 * i + 1], '\0'}, NULL, 16);
-    }
-    return crash_report_decode(bytes, ret_report);
+    return strspn(hex, "0123456789abcdef") == 2 * sizeof(bytes) &&
+           hex_decode(hex, bytes, sizeof(bytes)) && crash_report_decode(bytes, ret_report);
 }
 
 /* Returns what follows the first occurrence of the label, or "". */

@@ -5,6 +5,7 @@
  */
 #include "node/control/crash/crash_handler.h"
 
+#include "node/base/ascii.h"
 #include "node/base/rng.h"
 #include "node/base/timesrc.h"
 #include "node/control/crash/crash_files.h"
@@ -51,14 +52,10 @@ static void send_report(const struct crash_context *context, const uint8_t *data
 
 static void write_file(const uint8_t *report, int number)
 {
-    static const char digits[] = "0123456789abcdef";
     char thread[THREAD_NAME_BYTES + 1] = "";
     char text[2 * CRASH_REPORT_BYTES + 256];
     char *at = stpcpy(text, CRASH_FILE_REPORT);
-    for (size_t i = 0; i < CRASH_REPORT_BYTES; i++) {
-        *at++ = digits[report[i] >> 4];
-        *at++ = digits[report[i] & 15];
-    }
+    at = hex_encode(report, CRASH_REPORT_BYTES, at);
     (void)prctl(PR_GET_NAME, thread);
     at = stpcpy(stpcpy(at, "\nsignal: "), crash_signal_name((unsigned)number));
     at = stpcpy(at, "\n" CRASH_FILE_VERSION SKEIN_VERSION "\n" CRASH_FILE_THREAD);

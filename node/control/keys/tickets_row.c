@@ -3,6 +3,7 @@
  */
 #include "node/control/keys/tickets_row.h"
 
+#include "node/base/ascii.h"
 #include "node/base/byte_order.h"
 
 #include <string.h>
@@ -11,12 +12,7 @@ enum { FORM_VERSION = 1 };
 
 void tickets_row_id(const uint8_t name[TICKET_NAME_BYTES], char ret_id[TICKETS_ID_LEN + 1])
 {
-    static const char digits[] = "0123456789abcdef";
-    for (size_t i = 0; i < TICKET_NAME_BYTES; i++) {
-        ret_id[2 * i] = digits[name[i] >> 4];
-        ret_id[2 * i + 1] = digits[name[i] & 15];
-    }
-    ret_id[TICKETS_ID_LEN] = '\0';
+    *hex_encode(name, TICKET_NAME_BYTES, ret_id) = '\0';
 }
 
 static int digit_of(char c)

@@ -5,8 +5,8 @@
 #include "node/base/mem.h"
 #include "node/base/rng.h"
 #include "node/base/timesrc.h"
+#include "node/base/url.h"
 #include "node/control/oidc/provider_int.h"
-#include "node/net/url_origin.h"
 #include "node/tls/tls_err.h"
 
 #include <pthread.h>

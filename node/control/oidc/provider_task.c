@@ -4,9 +4,9 @@
  */
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
+#include "node/base/url.h"
 #include "node/control/oidc/provider_int.h"
 #include "node/http/query_edit.h"
-#include "node/net/url_origin.h"
 #include "proto/validate/route_oidc.h"
 #include "proto/validate/validate.h"
 
@@ -262,7 +262,7 @@ static bool verify(struct provider_task *task)
 static void put_field(struct buf *form, const char *name, const char *value)
 {
     (void)buf_printf(form, "%s%s=", form->len != 0 ? "&" : "", name);
-    query_put_encoded(form, value, strlen(value));
+    url_put_encoded(form, value, strlen(value));
 }
 
 /* RFC 6749 section 2.3.1: both parts are form-encoded before they are joined. */
@@ -271,9 +271,9 @@ static void put_basic(struct buf *header, const Skein__OidcAuth *spec)
     struct buf pair;
     buf_init(&pair, TEXT_BYTES_MAX / 2);
     pair.wipes = true;
-    query_put_encoded(&pair, spec->client_id, strlen(spec->client_id));
+    url_put_encoded(&pair, spec->client_id, strlen(spec->client_id));
     (void)buf_putc(&pair, ':');
-    query_put_encoded(&pair, spec->client_secret, strlen(spec->client_secret));
+    url_put_encoded(&pair, spec->client_secret, strlen(spec->client_secret));
     (void)buf_puts(header, "Authorization: Basic ");
     uint8_t *room = (uint8_t *)buf_reserve(header, ((pair.len + 2) / 3 * 4) + 1);
     ASSERT(room != NULL);

@@ -5,6 +5,7 @@
 #include "node/net/dns/resolver_sources.h"
 
 #include "node/base/addr.h"
+#include "node/base/ascii.h"
 #include "node/base/buf.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
@@ -42,10 +43,7 @@ static char *read_words(FILE *file, const char *prefix, bool *is_partial)
 
 static char *to_lower(char *text)
 {
-    for (char *at = text; *at != '\0'; at++) {
-        *at = (char)tolower((unsigned char)*at);
-    }
-    return text;
+    return ascii_lower(text, strlen(text));
 }
 
 /* c-ares ignores AI_ADDRCONFIG. As in glibc, all addresses except 127.0.0.1 and ::1 count. */

@@ -8,7 +8,7 @@
  */
 #include "node/proxy/auth/oidc_cookie.h"
 
-#include "node/base/base64url.h"
+#include "node/base/base64.h"
 #include "node/base/byte_order.h"
 #include "node/base/mem.h"
 #include "node/base/rng.h"

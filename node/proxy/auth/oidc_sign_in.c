@@ -5,9 +5,10 @@
  * ties to the browser, so any node can finish it and any number of tabs can sign in together.
  */
 #include "node/auth/oidc_message.h"
-#include "node/base/base64url.h"
+#include "node/base/base64.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
+#include "node/base/url.h"
 #include "node/http/query_edit.h"
 #include "node/http/uri.h"
 #include "node/proxy/auth/oidc_callback.h"
@@ -75,7 +76,7 @@ static void put_parameter(struct buf *url, char *separator, const char *name, co
 {
     if (value != NULL && value[0] != '\0') {
         (void)buf_printf(url, "%c%s=", *separator, name);
-        query_put_encoded(url, value, strlen(value));
+        url_put_encoded(url, value, strlen(value));
         *separator = '&';
     }
 }

@@ -3,6 +3,8 @@
  */
 #include "node/proxy/base/hop_note.h"
 
+#include "node/base/ascii.h"
+#include "node/base/byte_order.h"
 #include "node/proxy/base/hop_header.h"
 
 #include <string.h>
@@ -19,8 +21,6 @@ static size_t put(char *out, size_t at, const char *text, size_t len)
     return at + len;
 }
 
-static const char digits[] = "0123456789abcdef";
-
 static size_t put_addr(char *out, size_t at, const struct addr *addr)
 {
     uint8_t bytes[HOP_ADDR_BYTES];
@@ -28,10 +28,7 @@ static size_t put_addr(char *out, size_t at, const struct addr *addr)
         return put(out, at, "- ", 2);
     }
     hop_addr_put(bytes, addr);
-    for (size_t i = 0; i < sizeof(bytes); i++) {
-        out[at++] = digits[bytes[i] >> 4];
-        out[at++] = digits[bytes[i] & 15];
-    }
+    at = (size_t)(hex_encode(bytes, sizeof(bytes), out + at) - out);
     return put(out, at, " ", 1);
 }
 
@@ -40,9 +37,9 @@ size_t hop_note_write(char out[HOP_NOTE_MAX], const struct hop_note *note)
     size_t at = put(out, 0, name, sizeof(name) - 1);
     if (note->table != 0) {
         out[at++] = '@';
-        for (size_t i = TABLE_DIGITS; i-- > 0;) {
-            out[at++] = digits[note->table >> 4 * i & 15];
-        }
+        uint8_t bytes[TABLE_DIGITS / 2];
+        put_be(bytes, note->table, sizeof(bytes));
+        at = (size_t)(hex_encode(bytes, sizeof(bytes), out + at) - out);
         out[at++] = ' ';
     }
     at = put_addr(out, at, &note->client);
@@ -71,12 +68,6 @@ static bool next_word(const char **at, const char *end, const char **ret_word, s
     return *ret_len != 0;
 }
 
-/* What a digit stands for, and one more; 0: it is none of ours. */
-static const uint8_t values[256] = {
-    ['0'] = 1, ['1'] = 2,  ['2'] = 3,  ['3'] = 4,  ['4'] = 5,  ['5'] = 6,  ['6'] = 7,  ['7'] = 8,
-    ['8'] = 9, ['9'] = 10, ['a'] = 11, ['b'] = 12, ['c'] = 13, ['d'] = 14, ['e'] = 15, ['f'] = 16,
-};
-
 static bool take_addr(const char **at, const char *end, struct addr *ret_addr)
 {
     const char *word;
@@ -89,16 +80,7 @@ static bool take_addr(const char **at, const char *end, struct addr *ret_addr)
     if (len == 1 && word[0] == '-') {
         return true;
     }
-    if (len != 2 * sizeof(bytes)) {
-        return false;
-    }
-    bool sound = true;
-    for (size_t i = 0; i < sizeof(bytes); i++) {
-        uint8_t high = values[(uint8_t)word[2 * i]], low = values[(uint8_t)word[2 * i + 1]];
-        sound = sound && high != 0 && low != 0;
-        bytes[i] = (uint8_t)((high - 1u) << 4 | ((low - 1u) & 15));
-    }
-    if (!sound) {
+    if (len != 2 * sizeof(bytes) || !hex_decode(word, bytes, sizeof(bytes))) {
         return false;
     }
     hop_addr_take(bytes, ret_addr);
@@ -115,12 +97,8 @@ static bool take_table(const char **at, const char *end, uint64_t *table)
     if (!next_word(at, end, &word, &len) || len != 1 + TABLE_DIGITS) {
         return false;
     }
-    for (size_t i = 1; i < len; i++) {
-        if (values[(uint8_t)word[i]] == 0) {
-            return false;
-        }
-        *table = *table << 4 | (values[(uint8_t)word[i]] - 1U);
-    }
+    uint8_t bytes[TABLE_DIGITS / 2];
+    *table = hex_decode(word + 1, bytes, sizeof(bytes)) ? get_be(bytes, sizeof(bytes)) : 0;
     return *table != 0;
 }
 

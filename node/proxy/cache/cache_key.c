@@ -5,6 +5,7 @@
 
 #include "node/base/hash.h"
 #include "node/base/mem.h"
+#include "node/base/url.h"
 #include "node/http/cookie.h"
 #include "node/http/header_alias.h"
 
@@ -243,12 +244,8 @@ static bool is_credential(const struct http_field *field)
 
 static void put_lower(struct buf *out, struct cache_text text)
 {
-    char *room = buf_reserve(out, text.len);
-    for (size_t i = 0; room != NULL && i < text.len; i++) {
-        room[i] = (char)(text.at[i] >= 'A' && text.at[i] <= 'Z' ? text.at[i] | 0x20 : text.at[i]);
-    }
-    if (room != NULL) {
-        buf_grow(out, text.len);
+    if (text.len != 0 && buf_put(out, text.at, text.len) == RC_OK) {
+        ascii_lower(out->data + out->len - text.len, text.len);
     }
 }
 
@@ -447,14 +444,8 @@ void cache_key_add_variant(struct cache_text names, struct http_fields request, 
 
 static void put_decoded(struct buf *out, const char *text, size_t len)
 {
-    for (size_t i = 0; i < len; i++) {
-        char byte = text[i];
-        if (byte == '%' && len - i > 2 && isxdigit((unsigned char)text[i + 1]) &&
-            isxdigit((unsigned char)text[i + 2])) {
-            byte = (char)strtol((const char[]){text[i + 1], text[i + 2], '\0'}, NULL, 16);
-            i += 2;
-        }
-        (void)buf_putc(out, byte);
+    for (size_t at = 0; at < len;) {
+        (void)buf_putc(out, url_take_byte(text, len, &at));
     }
 }
 

@@ -3,6 +3,7 @@
  */
 #include "node/proxy/cache/cache_response.h"
 
+#include "node/base/url.h"
 #include "node/proxy/cache/cache_body.h"
 
 /* These follow the head, because a reason phrase must be a span of the same bytes. */
@@ -238,19 +239,15 @@ static struct cache_text same_host_target(struct cache_text reference, const cha
 {
     const char *fragment = memchr(reference.at, '#', reference.len);
     const char *end = fragment != NULL ? fragment : reference.at + reference.len;
-    const char *at = reference.at;
-    const char *slash = memchr(at, '/', (size_t)(end - at));
-    if (slash != NULL && end - slash > 2 && slash[1] == '/' && (slash == at || slash[-1] == ':')) {
-        char name[URI_HOST_MAX + 1];
-        struct uri_host parts;
-        for (at = slash + 2; at < end && *at != '/' && *at != '?'; at++) {
-        }
-        if (uri_host_canon(slash + 2, (size_t)(at - slash - 2), name, &parts) != RC_OK ||
-            strcmp(name, host) != 0) {
-            return (struct cache_text){0};
-        }
+    const struct url_parts url = url_split(reference.at, (size_t)(end - reference.at));
+    char name[URI_HOST_MAX + 1];
+    struct uri_host parts;
+    if (url.authority != NULL &&
+        (uri_host_canon(url.authority, url.authority_len, name, &parts) != RC_OK ||
+         strcmp(name, host) != 0)) {
+        return (struct cache_text){0};
     }
-    return (struct cache_text){at, (size_t)(end - at)};
+    return (struct cache_text){url.rest, (size_t)(end - url.rest)};
 }
 
 static void invalidate_target(const struct cache_config *config, const char *host,

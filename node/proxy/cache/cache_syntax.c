@@ -3,17 +3,13 @@
  */
 #include "node/proxy/cache/cache_syntax.h"
 
+#include "node/base/ascii.h"
+
 #include <time.h>
 
 static struct cache_text trim(struct cache_text text)
 {
-    while (text.len != 0 && (text.at[0] == ' ' || text.at[0] == '\t')) {
-        text.at++;
-        text.len--;
-    }
-    while (text.len != 0 && (text.at[text.len - 1] == ' ' || text.at[text.len - 1] == '\t')) {
-        text.len--;
-    }
+    ascii_trim(&text.at, &text.len);
     return text;
 }
 

@@ -4,6 +4,7 @@
  */
 #include "node/proxy/exchange/exchange_match.h"
 
+#include "node/base/url.h"
 #include "node/http/foreign_cookie.h"
 #include "node/proxy/api/proxy_explain.h"
 #include "node/proxy/exchange/affinity.h"
@@ -48,15 +49,10 @@ static bool read_header(const struct http_message *request, const struct match_c
 static void decode(const char *text, size_t len, struct buf *out)
 {
     buf_reset(out);
-    for (size_t i = 0; i < len; i++) {
-        if (text[i] == '%' && i + 2 < len && isxdigit((unsigned char)text[i + 1]) &&
-            isxdigit((unsigned char)text[i + 2])) {
-            const char digits[] = {text[i + 1], text[i + 2], '\0'};
-            (void)buf_putc(out, (char)strtol(digits, NULL, 16));
-            i += 2;
-        } else {
-            (void)buf_putc(out, (char)(text[i] == '+' ? ' ' : text[i]));
-        }
+    for (size_t at = 0; at < len;) {
+        bool is_space = text[at] == '+';
+        char byte = url_take_byte(text, len, &at);
+        (void)buf_putc(out, (char)(is_space ? ' ' : byte));
     }
 }
 

@@ -3,6 +3,7 @@
  */
 #include "node/proxy/exchange/path_guard.h"
 
+#include "node/base/url.h"
 #include "node/http/uri_decoded.h"
 #include "node/proxy/api/proxy_explain.h"
 #include "node/proxy/exchange/client_address.h"
@@ -40,13 +41,10 @@ static size_t decode_delimiters(char *path, size_t len)
     size_t out = 0;
     for (size_t i = 0; i < len; i++) {
         char byte = path[i];
-        if (byte == '%' && i + 2 < len) {
-            const char digits[] = {path[i + 1], path[i + 2], '\0'};
-            char decoded = (char)strtol(digits, NULL, 16);
-            if (decoded != '\0' && strchr("/\\:@!$&'()*+,;=", decoded) != NULL) {
-                byte = decoded;
-                i += 2;
-            }
+        int decoded = url_escape_value(path + i, len - i);
+        if (decoded > 0 && strchr("/\\:@!$&'()*+,;=", decoded) != NULL) {
+            byte = (char)decoded;
+            i += 2;
         }
         path[out++] = (char)(byte == '\\' ? '/' : byte);
     }

@@ -1,6 +1,7 @@
 /*
  * Settings.uniqueId: gives each request an ID and sends it to the endpoint.
  */
+#include "node/base/ascii.h"
 #include "node/base/mem.h"
 #include "node/proxy/exchange/filter.h"
 #include "node/proxy/filter/filter_table.h"
@@ -46,15 +47,11 @@ static void free_config(void *arg)
     mem_free(config);
 }
 
-static const char id_digits[] = "0123456789abcdef";
-
 void request_id_randomize(struct exchange *exchange)
 {
-    for (unsigned half = 0; half < 2; half++) {
+    for (size_t half = 0; half < 2; half++) {
         uint64_t number = rng_next(&exchange->worker->io.rng);
-        for (unsigned i = 0; i < 16; i++) {
-            exchange->request_id[half * 16 + i] = id_digits[number >> (60 - 4 * i) & 15];
-        }
+        hex_encode(&number, sizeof(number), exchange->request_id + (half * 16));
     }
     exchange->request_id_len = 32;
 }

@@ -4,6 +4,7 @@
 #include "node/proxy/filter/rewrite.h"
 
 #include "node/base/mem.h"
+#include "node/base/url.h"
 #include "node/http/uri_decoded.h"
 #include "node/proxy/exchange/exchange_match.h"
 #include "node/proxy/exchange/path_match.h"
@@ -118,12 +119,11 @@ enum reason rewrite_pattern(const struct filter *filter, const char *prefix, con
 /* RFC 3986 2: what a request target may hold and a URI may not. */
 static void put_uri(struct buf *out, const char *bytes, size_t len)
 {
-    static const char hex[] = "0123456789ABCDEF";
     for (size_t i = 0; i < len; i++) {
         unsigned char c = (unsigned char)bytes[i];
         if (c <= 0x20 || c >= 0x7f || strchr("\"#<>\\^`{|}", c) != NULL) {
-            const char escape[3] = {'%', hex[c >> 4], hex[c & 15]};
-            (void)buf_put(out, escape, sizeof(escape));
+            char escape[3];
+            (void)buf_put(out, url_write_escape(bytes[i], escape), sizeof(escape));
         } else {
             (void)buf_putc(out, (char)c);
         }

@@ -4,6 +4,7 @@
 #include "node/proxy/filter/rewrite_query.h"
 
 #include "node/base/mem.h"
+#include "node/base/url.h"
 #include "node/http/query_edit.h"
 #include "node/proxy/exchange/path_match.h"
 #include "node/proxy/filter/policy_keep.h"
@@ -85,7 +86,7 @@ static bool put_value(void *ctx, size_t index, struct buf *out)
     for (size_t i = 0; i < value->count && !out->full; i++) {
         const struct template_part *part = &value->parts[i];
         if (part->var == TEMPLATE_LITERAL) {
-            query_put_encoded(out, part->text, part->len);
+            url_put_encoded(out, part->text, part->len);
         } else if (part->var == TEMPLATE_GROUP) {
             put_group(rendering, part->len, out);
         } else {
@@ -93,7 +94,7 @@ static bool put_value(void *ctx, size_t index, struct buf *out)
             if (part->form == TEMPLATE_NGINX_QUERY) { /* it is still encoded */
                 (void)buf_put(out, text.at, text.len);
             } else {
-                query_put_encoded(out, text.at, text.len);
+                url_put_encoded(out, text.at, text.len);
             }
             has_variables = true;
         }

@@ -3,8 +3,10 @@
  * the Path and Domain attributes of cookies. The saved state is the length of the request's Host
  * header in two bytes, that header, and the request values that `location` uses.
  */
+#include "node/base/ascii.h"
 #include "node/base/mem.h"
 #include "node/base/regex.h"
+#include "node/base/url.h"
 #include "node/http/uri_decoded.h"
 #include "node/proxy/exchange/filter.h"
 #include "node/proxy/exchange/response_source.h"
@@ -146,12 +148,7 @@ static struct text before(struct text text, const char *stops)
 
 static struct text trim(struct text text)
 {
-    while (text.len != 0 && strchr(" \t", text.at[0]) != NULL) {
-        text = skip(text, 1);
-    }
-    while (text.len != 0 && strchr(" \t", text.at[text.len - 1]) != NULL) {
-        text.len--;
-    }
+    ascii_trim(&text.at, &text.len);
     return text;
 }
 
@@ -333,10 +330,10 @@ static bool names_endpoint(const struct filter *filter, struct text authority, s
 
 static void put_public_url(const struct filter *filter, struct text url)
 {
-    bool https = starts_with(url, "https://");
-    if (https || starts_with(url, "http://") || starts_with(url, "//")) {
-        struct text rest = skip(url, before(url, "/").len + 2);
-        struct text authority = before(rest, "/?#");
+    const struct url_parts parts = url_split(url.at, url.len);
+    bool https = parts.is_https;
+    if (https || parts.is_http || starts_with(url, "//")) {
+        struct text authority = {parts.authority, parts.authority_len};
         struct text host = request_host(filter);
         if (host.len == 0 || !names_endpoint(filter, authority, host)) {
             put(filter, url);
@@ -349,7 +346,7 @@ static void put_public_url(const struct filter *filter, struct text url)
         }
         (void)buf_puts(filter->added, https || secure ? "https://" : "http://");
         put(filter, host);
-        url = skip(rest, authority.len);
+        url = skip(url, (size_t)(parts.rest - url.at));
         if (!starts_with(url, "/")) {
             put_public_path(filter, (struct text){"/", 1}, false);
         }

@@ -4,6 +4,7 @@
  */
 #include "node/proxy/log/access_redact.h"
 
+#include "node/base/url.h"
 #include "node/http/uri.h"
 #include "node/proxy/route/policy.h"
 #include "node/proxy/route/rules.h"
@@ -13,7 +14,7 @@
 
 enum { MASK_BYTES = 3, PARAMETER_BYTES_MAX = 256 };
 
-static bool is_credential_parameter(const struct rules *rules, const char *text, size_t len)
+static bool is_credential_parameter(const void *rules, const char *text, size_t len)
 {
     char name[PARAMETER_BYTES_MAX];
     size_t name_len = 0;
@@ -22,10 +23,11 @@ static bool is_credential_parameter(const struct rules *rules, const char *text,
             rules_have_credential(rules, ROUTE_CREDENTIAL_PARAMETER, name, name_len));
 }
 
-/* What an OpenID provider sends to auth.oidc. */
-static bool is_callback_parameter(const char *name, size_t len)
+/* Also what an OpenID provider sends to auth.oidc. */
+static bool is_callback_parameter(const void *rules, const char *name, size_t len)
 {
-    return (len == strlen("code") && memcmp(name, "code", len) == 0) ||
+    return is_credential_parameter(rules, name, len) ||
+           (len == strlen("code") && memcmp(name, "code", len) == 0) ||
            (len == strlen("state") && memcmp(name, "state", len) == 0);
 }
 
@@ -36,35 +38,17 @@ static size_t put_mask(char *out, size_t hidden_len)
     return len;
 }
 
-/* Edits a URL, a query or a Cookie header in place, and returns its new length. A parameter can
- * also be part of another one's value, as in /login?next=/app?token=secret. */
-static size_t mask_parameters(const struct rules *rules, char *text, size_t len)
+size_t access_redact_url(const struct rules *rules, char *text, size_t len)
 {
+    if (!credential_names_exist(ROUTE_CREDENTIAL_PARAMETER)) {
+        return len;
+    }
     bool is_callback = memmem(text, len, "state=", strlen("state=")) != NULL &&
                        rules_have_credential(rules, ROUTE_CREDENTIAL_PARAMETER,
                                              ROUTE_SESSION_COOKIE, strlen(ROUTE_SESSION_COOKIE));
-    size_t out = 0;
-    size_t name = 0; /* where the current name starts in the output */
-    for (size_t at = 0; at < len;) {
-        char byte = text[out++] = text[at++];
-        if (byte == '=' && (is_credential_parameter(rules, text + name, out - 1 - name) ||
-                            (is_callback && is_callback_parameter(text + name, out - 1 - name)))) {
-            size_t start = at;
-            while (at < len && text[at] != '&' &&
-                   (text[at] != ';' || at + 1 == len || text[at + 1] != ' ')) {
-                at++;
-            }
-            out += put_mask(text + out, at - start);
-        }
-        name = byte != '\0' && strchr("?&;#= ", byte) != NULL ? out : name;
-    }
-    return out;
-}
-
-size_t access_redact_url(const struct rules *rules, char *text, size_t len)
-{
-    return credential_names_exist(ROUTE_CREDENTIAL_PARAMETER) ? mask_parameters(rules, text, len)
-                                                              : len;
+    const struct url_mask mask = {is_callback ? is_callback_parameter : is_credential_parameter,
+                                  rules, "***"};
+    return url_mask_parameters(&mask, text, len, text);
 }
 
 /* Returns the new length of the item's value. */

@@ -4,6 +4,7 @@
 #include "node/proxy/log/span_encode.h"
 
 #include "node/base/mem.h"
+#include "node/base/url.h"
 #include "node/http/grpc.h"
 #include "node/http/uri.h"
 #include "node/proxy/base/stats.h"
@@ -165,7 +166,7 @@ static void read_texts(struct span_record *record, span_bytes texts[SPAN_TEXTS])
 }
 
 /* The signatures that the conventions name, and the credentials of OAuth, in any spelling. */
-static bool is_secret_parameter(const uint8_t *text, size_t len)
+static bool is_secret_parameter(const void *arg UNUSED, const char *text, size_t len)
 {
     static const char names[] =
         " awsaccesskeyid signature sig x-amz-credential x-amz-signature x-amz-security-token"
@@ -173,8 +174,7 @@ static bool is_secret_parameter(const uint8_t *text, size_t len)
         " password ";
     char word[64] = " ";
     size_t name_len = 0;
-    if (uri_decode((const char *)text, len, false, word + 1, sizeof(word) - 2, &name_len) !=
-            RC_OK ||
+    if (uri_decode(text, len, false, word + 1, sizeof(word) - 2, &name_len) != RC_OK ||
         memchr(word + 1, ' ', name_len) != NULL) {
         return false;
     }
@@ -187,19 +187,8 @@ static bool is_secret_parameter(const uint8_t *text, size_t len)
  * or be part of another one's value, as in next=/app?code=1. The query at most triples. */
 static span_bytes redact_query(span_bytes query, char *out)
 {
-    size_t len = 0;
-    for (size_t at = 0, name = 0; at < query.len;) {
-        uint8_t byte = query.data[at++];
-        out[len++] = (char)byte;
-        if (byte == '=' && at < query.len && query.data[at] != '&' &&
-            is_secret_parameter(query.data + name, at - 1 - name)) {
-            const uint8_t *end = memchr(query.data + at, '&', query.len - at);
-            at = end != NULL ? (size_t)(end - query.data) : query.len;
-            len = append(out, len, LITERAL("REDACTED"));
-        }
-        name = byte == '&' || byte == ';' || byte == '?' || byte == '=' ? at : name;
-    }
-    return bytes_of(out, len);
+    static const struct url_mask mask = {is_secret_parameter, NULL, "REDACTED"};
+    return bytes_of(out, url_mask_parameters(&mask, (const char *)query.data, query.len, out));
 }
 
 /* Adds what all HTTP spans have. Returns the method as a span's name has it. */

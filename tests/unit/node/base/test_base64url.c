@@ -1,7 +1,7 @@
 /*
  * Tests base64url against the vectors of RFC 4648 and RFC 7515, and its refusal of other forms.
  */
-#include "node/base/base64url.h"
+#include "node/base/base64.h"
 #include "node/base/mem.h"
 #include "tests/support/unit.h"
 

@@ -3,6 +3,7 @@
  */
 #include "tests/support/unit.h"
 
+#include "node/base/url.h"
 #include "node/http/query_edit.h"
 
 /* The value of an edit is its index. An edit of the name "absent" has no value. */
@@ -68,7 +69,7 @@ static void text_is_encoded_once(void **state)
     static const char text[] = "aZ9-._~ +&=;#%20\r\n\xc3\xa9";
     struct buf out;
     buf_init(&out, 256);
-    query_put_encoded(&out, text, sizeof(text));
+    url_put_encoded(&out, text, sizeof(text));
     assert_string_equal(out.data, "aZ9-._~%20%2B%26%3D%3B%23%2520%0D%0A%C3%A9%00");
     buf_reset(&out);
     query_put_path_part(&out, "a%20b+c&d/%2f%2", 15);
