@@ -23,7 +23,7 @@
 #include "node/control/status/status_inputs.h"
 #include "node/control/traffic/reports.h"
 #include "node/control/writes/writes.h"
-#include "node/proxy/api/proxy_tracing.h"
+#include "node/proxy/trace/proxy_tracing.h"
 
 #include <stdio.h>
 #include <stdlib.h>

@@ -32,8 +32,8 @@
 #include "node/control/status/status.h"
 #include "node/control/status/status_inputs.h"
 #include "node/net/loop.h"
-#include "node/proxy/api/proxy_cache.h"
 #include "node/proxy/api/proxy_datagrams.h"
+#include "node/proxy/cache/proxy_cache.h"
 #include "node/tls/crypto.h"
 #include "proto/codec/json.h"
 

@@ -6,8 +6,8 @@
 
 #include "node/base/mem.h"
 #include "node/proxy/exchange/filter.h"
+#include "node/proxy/exchange/filter_table.h"
 #include "node/proxy/filter/access.h"
-#include "node/proxy/filter/filter_table.h"
 #include "node/proxy/log/tls_info.h"
 #include "node/proxy/route/matchers.h"
 #include "node/proxy/worker/proxy_int.h"

@@ -8,10 +8,10 @@
 #include "node/proxy/cache/cache_store.h"
 #include "node/proxy/log/access_log.h"
 #include "node/proxy/log/shake.h"
-#include "node/proxy/log/span_export.h"
 #include "node/proxy/route/forwarding.h"
 #include "node/proxy/tcp/listener_port.h"
 #include "node/proxy/tcp/tcp_port.h"
+#include "node/proxy/trace/span_export.h"
 #include "node/proxy/udp/datagram_hub.h"
 #include "node/proxy/worker/proxy_int.h"
 

@@ -5,8 +5,8 @@
  */
 #include "node/base/mem.h"
 #include "node/http/h1_write.h"
-#include "node/proxy/exchange/affinity.h"
 #include "node/proxy/route/rules.h"
+#include "node/proxy/sticky/affinity.h"
 #include "node/proxy/worker/worker.h"
 #include "tests/fuzz/strict.h"
 

@@ -8,7 +8,7 @@
 #include "node/base/mem.h"
 #include "node/http/cookie.h"
 #include "node/proxy/auth/oidc_cookie.h"
-#include "node/proxy/exchange/session_cookies.h"
+#include "node/proxy/auth/session_cookies.h"
 #include "proto/validate/route_oidc.h"
 
 #include <string.h>

@@ -17,8 +17,8 @@
 #include "node/control/traffic/meter.h"
 #include "node/control/traffic/tails.h"
 #include "node/proxy/api/proxy.h"
-#include "node/proxy/api/proxy_rates.h"
 #include "node/proxy/base/hop_note.h"
+#include "node/proxy/limits/proxy_rates.h"
 
 enum { PREFIX_LEN = 3, FIELDS_MAX = 32, WALL_MS = 36000000 };
 

@@ -7,7 +7,7 @@
  */
 #include "node/base/byte_order.h"
 #include "node/base/check.h"
-#include "node/proxy/base/cluster_rates.h"
+#include "node/proxy/limits/cluster_rates.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -6,7 +6,7 @@
 #include "tests/fuzz/support/target.h"
 
 #include "node/base/mem.h"
-#include "node/proxy/log/span_encode.h"
+#include "node/proxy/trace/span_encode.h"
 #include "proto/codec/utf8.h"
 #include "proto/otlp.pb-c.h"
 

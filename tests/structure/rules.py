@@ -30,13 +30,23 @@ LEVEL = {
     "node/app": 6, "admin/cli": 6,
 }
 
-# Units with subfolders. A subfolder may include those listed before it; the unit's own folder may include all.
+# Units with subfolders. A subfolder may include those of its own entry and of earlier ones. The unit's own folder
+# may include all.
 LAYERS = {
-    "node/proxy": ("api", "base", "io", "route", "worker", "log", "exchange", "cache", "filter", "auth",
-                   "upstream", "client", "tcp", "udp", "quic"),
+    "node/proxy": ("api", "base", "io", "route", "worker", "log", "exchange match trace sticky",
+                   "filter cache auth limits", "upstream", "client", "tcp", "udp", "quic"),
     "node/control": ("module", "cluster", "config", "compile", "routing", "ownership", "status", "explain", "failover",
                      "keys", "impact", "history", "conflicts", "writes", "purge", "traffic", "guard", "crash", "acme",
                      "limits", "oidc"),
+}
+
+# Files that lie in the folder of their feature, but follow the rules of another layer.
+LAYER_OF_FILES = {
+    r"node/proxy/\w+/proxy_(?!int)\w+\.h": "api",
+    r"node/proxy/limits/(limiter|cluster_rates)\..": "base",
+    r"node/proxy/\w+/(access_capture|cache_version|rate_limits|shared_slots|sticky_cookie|tcp_rule)\..": "route",
+    r"node/proxy/\w+/(quic_tables|zones)\..": "worker",
+    r"node/proxy/\w+/(access_draft|log_policy|session_cookies)\..": "exchange",
 }
 
 # What a unit may include besides its own files. Nobody may include what is not below it (LEVEL).
@@ -153,7 +163,8 @@ def layer_of(path):
     unit = unit_of(path)
     layers = LAYERS.get(unit, ())
     folder = os.path.dirname(path)[len(unit) + 1:]
-    return layers.index(folder) if folder in layers else len(layers)
+    folder = next((layer for pattern, layer in LAYER_OF_FILES.items() if re.fullmatch(pattern, path)), folder)
+    return next((i for i, names in enumerate(layers) if folder in names.split()), len(layers))
 
 
 def sources(tree, *suffixes):

@@ -1,5 +1,5 @@
 // A route's filters in the order in which they run. The steps are named after the rows of
-// node/proxy/filter/filter_table.h, and a test compares their order with that table.
+// node/proxy/exchange/filter_table.h, and a test compares their order with that table.
 import { h } from "./dom.js";
 import { count, note } from "./figures.js";
 import { backendLink } from "./kinds.js";

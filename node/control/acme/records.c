@@ -7,7 +7,7 @@
 #include "node/base/mem.h"
 #include "node/control/cluster/row_seal.h"
 #include "node/control/writes/writes.h"
-#include "node/proxy/api/proxy_challenges.h"
+#include "node/proxy/worker/proxy_challenges.h"
 
 void records_publish(const struct acme_records *records)
 {

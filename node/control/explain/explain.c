@@ -15,8 +15,8 @@
 #include "node/control/routing/routing_shards.h"
 #include "node/control/routing/routing_tls.h"
 #include "node/http/uri.h"
-#include "node/proxy/api/proxy_challenges.h"
-#include "node/proxy/api/proxy_http3.h"
+#include "node/proxy/quic/proxy_http3.h"
+#include "node/proxy/worker/proxy_challenges.h"
 
 #include <stdarg.h>
 #include <stdio.h>

@@ -2,7 +2,7 @@
  * The second half of an explanation: endpoints and their health, and what the client gets.
  */
 #include "node/control/explain/explain_int.h"
-#include "node/proxy/api/proxy_slots.h"
+#include "node/proxy/limits/proxy_slots.h"
 
 #include "admin/server/problem.h"
 #include "node/base/mem.h"

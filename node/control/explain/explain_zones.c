@@ -4,7 +4,7 @@
 #include "node/control/compile/compile.h"
 #include "node/control/explain/explain_int.h"
 #include "node/control/routing/routing_int.h"
-#include "node/proxy/api/proxy_zones.h"
+#include "node/proxy/route/proxy_zones.h"
 
 #include <string.h>
 

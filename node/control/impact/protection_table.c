@@ -12,7 +12,7 @@
  */
 #include "node/control/impact/protection_rules.h"
 
-#include "node/proxy/api/proxy_udp.h"
+#include "node/proxy/udp/proxy_udp.h"
 #include "proto/validate/route_waf.h"
 
 #define ROW(message, name, class, ...)                                                             \

@@ -6,7 +6,7 @@
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
 #include "node/control/keys/keyring_int.h"
-#include "node/proxy/api/proxy_oidc.h"
+#include "node/proxy/auth/proxy_oidc.h"
 #include "proto/validate/route_oidc.h"
 
 #include <string.h>

@@ -13,7 +13,7 @@
 #include "node/control/limits/lease_handoff.h"
 #include "node/control/limits/lease_members.h"
 #include "node/control/module/module.h"
-#include "node/proxy/api/proxy_slots.h"
+#include "node/proxy/limits/proxy_slots.h"
 
 #include <utlist.h>
 

@@ -13,7 +13,7 @@
 
 #include "node/control/limits/rate_peers.h"
 #include "node/net/handoff.h"
-#include "node/proxy/api/proxy_rates.h"
+#include "node/proxy/limits/proxy_rates.h"
 
 #include <uv.h>
 

@@ -7,7 +7,7 @@
 #define SKEIN_NODE_CONTROL_OIDC_PROVIDER_H
 
 #include "node/base/addr.h"
-#include "node/proxy/api/proxy_oidc.h"
+#include "node/proxy/auth/proxy_oidc.h"
 
 enum { PROVIDER_JOB_MS = 12000 };
 

@@ -11,7 +11,7 @@
 #include "node/base/timesrc.h"
 #include "node/place/place.h"
 #include "node/proxy/api/proxy_flows.h"
-#include "node/proxy/api/proxy_zones.h"
+#include "node/proxy/route/proxy_zones.h"
 #include "proto/facts.pb-c.h"
 
 #include <string.h>

@@ -7,7 +7,7 @@
 #include "admin/server/handlers/purge_request.h"
 #include "node/base/mem.h"
 #include "node/control/purge/purge_ops.h"
-#include "node/proxy/api/proxy_cache.h"
+#include "node/proxy/cache/proxy_cache.h"
 
 #include <stdio.h>
 #include <string.h>

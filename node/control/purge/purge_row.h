@@ -8,7 +8,7 @@
 
 #include "gossip/core/row.h"
 #include "node/control/module/row_kinds.h"
-#include "node/proxy/api/proxy_cache.h"
+#include "node/proxy/cache/proxy_cache.h"
 #include "proto/rows.pb-c.h"
 
 enum {

@@ -7,7 +7,7 @@
 #include "node/base/timesrc.h"
 #include "node/control/compile/compile.h"
 #include "node/control/compile/compile_tls.h"
-#include "node/proxy/api/proxy_http3.h"
+#include "node/proxy/quic/proxy_http3.h"
 #include "proto/validate/acme.h"
 #include "proto/validate/route_tls.h"
 

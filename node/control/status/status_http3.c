@@ -8,7 +8,7 @@
 #include "node/control/routing/routing_int.h"
 #include "node/control/status/status.h"
 #include "node/proxy/api/proxy_datagrams.h"
-#include "node/proxy/api/proxy_http3.h"
+#include "node/proxy/quic/proxy_http3.h"
 
 /* `table` is NULL for listen.https. Returns NULL if its ports are open or not needed. */
 static char *port_warning(const struct routing *routing, const struct route_table *table)

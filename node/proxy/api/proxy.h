@@ -19,8 +19,8 @@
 #include "node/proxy/api/proxy_listener.h"
 #include "node/proxy/api/proxy_match.h"
 #include "node/proxy/api/proxy_policy.h"
-#include "node/proxy/api/proxy_tcp.h"
 #include "node/proxy/api/proxy_tls.h"
+#include "node/proxy/tcp/proxy_tcp.h"
 
 enum {
     PROXY_WORKERS_MAX = 64,

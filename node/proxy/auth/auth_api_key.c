@@ -3,9 +3,9 @@
  */
 #include "node/auth/api_key.h"
 #include "node/base/mem.h"
+#include "node/proxy/auth/auth.h"
 #include "node/proxy/auth/auth_credential.h"
-#include "node/proxy/filter/auth.h"
-#include "node/proxy/filter/filter_table.h"
+#include "node/proxy/exchange/filter_table.h"
 
 struct api_key_config {
     const Skein__ApiKeyAuth *spec;

@@ -2,10 +2,10 @@
  * Route auth.basic: checks a user name and password against an htpasswd file.
  */
 #include "node/base/mem.h"
+#include "node/proxy/auth/auth.h"
 #include "node/proxy/auth/auth_credential.h"
 #include "node/proxy/auth/password_queue.h"
-#include "node/proxy/filter/auth.h"
-#include "node/proxy/filter/filter_table.h"
+#include "node/proxy/exchange/filter_table.h"
 
 enum { QUEUE_TIMEOUT_MS = 30000 };
 

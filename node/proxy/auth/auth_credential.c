@@ -4,8 +4,8 @@
 #include "node/proxy/auth/auth_credential.h"
 
 #include "node/http/uri.h"
-#include "node/proxy/exchange/affinity.h"
 #include "node/proxy/exchange/identity.h"
+#include "node/proxy/sticky/affinity.h"
 
 #include <strings.h>
 

@@ -2,10 +2,10 @@
  * Route auth.forward: lets a service such as oauth2-proxy or Authelia decide on each request.
  */
 #include "node/base/mem.h"
+#include "node/proxy/auth/auth.h"
 #include "node/proxy/auth/script_request.h"
+#include "node/proxy/exchange/filter_table.h"
 #include "node/proxy/exchange/subrequest.h"
-#include "node/proxy/filter/auth.h"
-#include "node/proxy/filter/filter_table.h"
 #include "node/proxy/filter/headers.h"
 #include "node/proxy/filter/policy_keep.h"
 #include "node/proxy/worker/proxy_int.h"

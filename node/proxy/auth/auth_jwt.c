@@ -5,11 +5,11 @@
 #include "node/base/mem.h"
 #include "node/base/public_key.h"
 #include "node/base/timesrc.h"
+#include "node/proxy/auth/auth.h"
 #include "node/proxy/auth/auth_credential.h"
 #include "node/proxy/auth/claim_rules.h"
 #include "node/proxy/auth/jwks_cache.h"
-#include "node/proxy/filter/auth.h"
-#include "node/proxy/filter/filter_table.h"
+#include "node/proxy/exchange/filter_table.h"
 
 #include <strings.h>
 

@@ -7,9 +7,9 @@
 #include "node/base/timesrc.h"
 #include "node/proxy/auth/claim_rules.h"
 #include "node/proxy/auth/oidc_filter.h"
+#include "node/proxy/auth/session_cookies.h"
+#include "node/proxy/exchange/filter_table.h"
 #include "node/proxy/exchange/request_copy.h"
-#include "node/proxy/exchange/session_cookies.h"
-#include "node/proxy/filter/filter_table.h"
 
 #include <strings.h>
 

@@ -3,7 +3,7 @@
  */
 #include "node/proxy/auth/claim_rules.h"
 
-#include "node/proxy/filter/auth.h"
+#include "node/proxy/auth/auth.h"
 
 #include <stdio.h>
 

@@ -5,9 +5,9 @@
 
 #include "node/base/hashtable.h"
 #include "node/base/mem.h"
+#include "node/proxy/exchange/filter_table.h"
 #include "node/proxy/exchange/subrequest.h"
 #include "node/proxy/exchange/suspension.h"
-#include "node/proxy/filter/filter_table.h"
 
 #include <utlist.h>
 

@@ -6,9 +6,9 @@
 #include "node/base/hash.h"
 #include "node/base/hashtable.h"
 #include "node/base/mem.h"
-#include "node/proxy/exchange/affinity.h"
+#include "node/proxy/exchange/filter_table.h"
 #include "node/proxy/exchange/suspension.h"
-#include "node/proxy/filter/filter_table.h"
+#include "node/proxy/sticky/affinity.h"
 #include "node/proxy/worker/proxy_int.h"
 
 #include <utlist.h>

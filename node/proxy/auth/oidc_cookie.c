@@ -14,7 +14,7 @@
 #include "node/base/rng.h"
 #include "node/http/cookie.h"
 #include "node/http/uri.h"
-#include "node/proxy/exchange/session_cookies.h"
+#include "node/proxy/auth/session_cookies.h"
 #include "proto/validate/route_oidc.h"
 
 #include <ctype.h>

@@ -5,7 +5,7 @@
 #define SKEIN_NODE_PROXY_AUTH_OIDC_COOKIE_H
 
 #include "node/http/message.h"
-#include "node/proxy/api/proxy_oidc.h"
+#include "node/proxy/auth/proxy_oidc.h"
 #include "node/tls/crypto.h"
 
 enum {

@@ -5,8 +5,8 @@
 #define SKEIN_NODE_PROXY_AUTH_OIDC_FILTER_H
 
 #include "node/auth/oidc_claims.h"
+#include "node/proxy/auth/auth.h"
 #include "node/proxy/auth/oidc_calls.h"
-#include "node/proxy/filter/auth.h"
 #include "proto/validate/route_oidc.h"
 
 enum { OIDC_TAG_CHARS = 8 };

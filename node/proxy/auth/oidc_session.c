@@ -8,7 +8,7 @@
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
 #include "node/proxy/auth/oidc_filter.h"
-#include "node/proxy/filter/filter_table.h"
+#include "node/proxy/exchange/filter_table.h"
 
 #include <inttypes.h>
 #include <stdio.h>

@@ -14,7 +14,7 @@
 #include "node/proxy/auth/oidc_callback.h"
 #include "node/proxy/auth/oidc_filter.h"
 #include "node/proxy/auth/script_request.h"
-#include "node/proxy/exchange/exchange_match.h"
+#include "node/proxy/match/exchange_match.h"
 
 #include <stdio.h>
 

@@ -5,10 +5,10 @@
 #include "node/proxy/auth/password_queue.h"
 
 #include "node/base/mem.h"
-#include "node/proxy/exchange/affinity.h"
 #include "node/proxy/exchange/client_address.h"
+#include "node/proxy/exchange/filter_table.h"
 #include "node/proxy/exchange/suspension.h"
-#include "node/proxy/filter/filter_table.h"
+#include "node/proxy/sticky/affinity.h"
 
 #include <utlist.h>
 

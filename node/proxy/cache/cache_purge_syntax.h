@@ -4,8 +4,8 @@
 #ifndef SKEIN_NODE_PROXY_CACHE_CACHE_PURGE_SYNTAX_H
 #define SKEIN_NODE_PROXY_CACHE_CACHE_PURGE_SYNTAX_H
 
-#include "node/proxy/api/proxy_cache.h"
 #include "node/proxy/cache/cache_syntax.h"
+#include "node/proxy/cache/proxy_cache.h"
 
 struct cache_purge_list {
     enum proxy_purge_kind kind;

@@ -8,9 +8,9 @@
 
 #include "node/base/addr.h"
 #include "node/base/hashtable.h"
-#include "node/proxy/api/proxy_cache.h"
 #include "node/proxy/base/shared.h"
 #include "node/proxy/cache/cache_rules.h"
+#include "node/proxy/cache/proxy_cache.h"
 
 #define CACHE_DEFAULT_BYTES (UINT64_C(256) << 20)
 

@@ -3,7 +3,7 @@
  */
 #include "node/proxy/client/client_conn.h"
 
-#include "node/proxy/base/limiter.h"
+#include "node/proxy/limits/limiter.h"
 
 #include <utlist.h>
 

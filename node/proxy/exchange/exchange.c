@@ -12,9 +12,9 @@
 #include "node/proxy/exchange/filter.h"
 #include "node/proxy/exchange/identity.h"
 #include "node/proxy/exchange/request_buffer.h"
-#include "node/proxy/exchange/spans.h"
 #include "node/proxy/exchange/suspension.h"
 #include "node/proxy/log/access_log.h"
+#include "node/proxy/trace/spans.h"
 #include "node/proxy/worker/proxy_int.h"
 
 void exchange_begin_tries(struct exchange *exchange)

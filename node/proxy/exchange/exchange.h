@@ -28,11 +28,11 @@
 #include "node/http/h1_write.h"
 #include "node/proxy/exchange/binding.h"
 #include "node/proxy/exchange/exchange_account.h"
-#include "node/proxy/exchange/exchange_tracing.h"
 #include "node/proxy/exchange/upstream_protocol.h"
 #include "node/proxy/log/exchange_end.h"
 #include "node/proxy/route/attempt.h"
 #include "node/proxy/route/queue.h"
+#include "node/proxy/trace/exchange_tracing.h"
 #include "node/proxy/worker/worker.h"
 
 struct client_tls;

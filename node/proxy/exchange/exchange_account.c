@@ -11,9 +11,9 @@
 #include "node/proxy/exchange/exchange.h"
 #include "node/proxy/exchange/exchange_grpc.h"
 #include "node/proxy/exchange/response_source.h"
-#include "node/proxy/exchange/spans.h"
 #include "node/proxy/log/access_log.h"
 #include "node/proxy/route/forwarding.h"
+#include "node/proxy/trace/spans.h"
 #include "node/proxy/worker/proxy_int.h"
 
 static struct backend_slot *slot_of(const struct exchange *exchange)

@@ -10,11 +10,11 @@
 #include "node/proxy/base/hop_note.h"
 #include "node/proxy/exchange/filter.h"
 #include "node/proxy/exchange/https_port.h"
-#include "node/proxy/exchange/spans.h"
 #include "node/proxy/log/access_log.h"
 #include "node/proxy/log/tls_info.h"
 #include "node/proxy/route/forwarding.h"
 #include "node/proxy/route/hop_timeouts.h"
+#include "node/proxy/trace/spans.h"
 #include "node/proxy/worker/proxy_int.h"
 #include "node/proxy/worker/wish.h"
 

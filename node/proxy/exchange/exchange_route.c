@@ -3,13 +3,13 @@
  * that can be refused without an endpoint is refused here.
  */
 #include "node/http/uri.h"
-#include "node/proxy/exchange/affinity.h"
 #include "node/proxy/exchange/exchange_forward.h"
-#include "node/proxy/exchange/exchange_match.h"
 #include "node/proxy/exchange/exchange_tls.h"
 #include "node/proxy/exchange/filter.h"
-#include "node/proxy/exchange/path_guard.h"
 #include "node/proxy/exchange/suspension.h"
+#include "node/proxy/match/exchange_match.h"
+#include "node/proxy/match/path_guard.h"
+#include "node/proxy/sticky/affinity.h"
 #include "node/proxy/worker/challenges.h"
 #include "node/proxy/worker/proxy_int.h"
 

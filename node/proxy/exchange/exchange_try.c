@@ -10,8 +10,8 @@
 #include "node/proxy/exchange/exchange_forward.h"
 #include "node/proxy/exchange/filter.h"
 #include "node/proxy/exchange/response_source.h"
-#include "node/proxy/exchange/spans.h"
 #include "node/proxy/log/access_log.h"
+#include "node/proxy/trace/spans.h"
 
 void exchange_forget_replay(struct exchange *exchange)
 {

@@ -7,10 +7,10 @@
 #include "node/proxy/exchange/filter.h"
 
 #include "node/proxy/api/proxy_explain.h"
+#include "node/proxy/auth/session_cookies.h"
 #include "node/proxy/exchange/identity.h"
-#include "node/proxy/exchange/session_cookies.h"
-#include "node/proxy/exchange/spans.h"
 #include "node/proxy/exchange/suspension.h"
+#include "node/proxy/trace/spans.h"
 #include "node/proxy/worker/proxy_int.h"
 
 #include <stdarg.h>

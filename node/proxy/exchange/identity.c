@@ -5,7 +5,7 @@
 
 #include "node/http/header_alias.h"
 #include "node/http/uri.h"
-#include "node/proxy/exchange/session_cookies.h"
+#include "node/proxy/auth/session_cookies.h"
 #include "node/proxy/route/policy.h"
 #include "node/proxy/worker/proxy_int.h"
 

@@ -6,7 +6,7 @@
 
 #include "node/proxy/api/proxy_explain.h"
 #include "node/proxy/exchange/filter.h"
-#include "node/proxy/filter/filter_table.h"
+#include "node/proxy/exchange/filter_table.h"
 
 static bool has_lists(const struct policy *policy)
 {

@@ -7,9 +7,9 @@
 #include "node/base/mem.h"
 #include "node/proxy/cache/cache_request.h"
 #include "node/proxy/exchange/filter.h"
+#include "node/proxy/exchange/filter_table.h"
 #include "node/proxy/filter/accept_encoding.h"
 #include "node/proxy/filter/encoder.h"
-#include "node/proxy/filter/filter_table.h"
 
 #include <fnmatch.h>
 #include <strings.h>

@@ -7,7 +7,7 @@
 #include "node/base/mem.h"
 #include "node/http/h1_edit.h"
 #include "node/proxy/exchange/filter.h"
-#include "node/proxy/filter/filter_table.h"
+#include "node/proxy/exchange/filter_table.h"
 
 #include <ctype.h>
 #include <string.h>

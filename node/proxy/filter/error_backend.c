@@ -2,10 +2,10 @@
  * Route errorBackend: fetches the page for an error of the route from a Backend.
  */
 #include "node/base/mem.h"
+#include "node/proxy/exchange/filter_table.h"
 #include "node/proxy/exchange/identity.h"
 #include "node/proxy/exchange/request_copy.h"
 #include "node/proxy/exchange/subrequest.h"
-#include "node/proxy/filter/filter_table.h"
 #include "node/proxy/filter/headers.h"
 
 #include <strings.h>

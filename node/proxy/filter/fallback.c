@@ -2,9 +2,9 @@
  * Route fallback: sends a request to another Backend if no endpoint of its target accepts it.
  */
 #include "node/base/mem.h"
+#include "node/proxy/cache/cache.h"
+#include "node/proxy/exchange/filter_table.h"
 #include "node/proxy/exchange/request_copy.h"
-#include "node/proxy/filter/cache.h"
-#include "node/proxy/filter/filter_table.h"
 #include "node/proxy/filter/headers.h"
 
 struct fallback_state {

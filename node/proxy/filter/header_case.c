@@ -2,7 +2,7 @@
  * Settings.headerNameCase: respells received header names for peers that compare them with case.
  */
 #include "node/proxy/exchange/filter.h"
-#include "node/proxy/filter/filter_table.h"
+#include "node/proxy/exchange/filter_table.h"
 
 #include <strings.h>
 

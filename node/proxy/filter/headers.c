@@ -7,7 +7,7 @@
 #include "node/proxy/filter/headers.h"
 
 #include "node/base/mem.h"
-#include "node/proxy/filter/filter_table.h"
+#include "node/proxy/exchange/filter_table.h"
 #include "node/proxy/filter/policy_keep.h"
 
 #include <stdlib.h>

@@ -2,7 +2,7 @@
  * Route interceptErrors: replaces an endpoint's error response by the error page for its status.
  */
 #include "node/proxy/exchange/filter.h"
-#include "node/proxy/filter/filter_table.h"
+#include "node/proxy/exchange/filter_table.h"
 
 #include <strings.h>
 

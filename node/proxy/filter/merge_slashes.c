@@ -3,7 +3,7 @@
  * head in place, so that matching, every later filter and the endpoint see the same path.
  */
 #include "node/proxy/exchange/filter.h"
-#include "node/proxy/filter/filter_table.h"
+#include "node/proxy/exchange/filter_table.h"
 
 #include <string.h>
 

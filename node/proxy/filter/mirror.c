@@ -3,9 +3,9 @@
  * A copy never pauses the client. It is dropped when it would exceed a limit.
  */
 #include "node/base/mem.h"
+#include "node/proxy/exchange/filter_table.h"
 #include "node/proxy/exchange/request_buffer.h"
 #include "node/proxy/exchange/subrequest.h"
-#include "node/proxy/filter/filter_table.h"
 #include "proto/validate/route_auth.h"
 
 enum {

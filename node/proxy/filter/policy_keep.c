@@ -6,12 +6,12 @@
 
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
-#include "node/proxy/exchange/match_values.h"
-#include "node/proxy/exchange/path_match.h"
-#include "node/proxy/exchange/trace_propagation.h"
-#include "node/proxy/filter/auth.h"
+#include "node/proxy/auth/auth.h"
 #include "node/proxy/log/tls_info.h"
+#include "node/proxy/match/match_values.h"
+#include "node/proxy/match/path_match.h"
 #include "node/proxy/route/hosts.h"
+#include "node/proxy/trace/trace_propagation.h"
 #include "node/tls/tls_variables.h"
 
 #include <stdio.h>

@@ -3,10 +3,10 @@
  */
 #include "node/base/mem.h"
 #include "node/http/uri_decoded.h"
-#include "node/proxy/exchange/path_match.h"
-#include "node/proxy/filter/filter_table.h"
+#include "node/proxy/exchange/filter_table.h"
 #include "node/proxy/filter/policy_keep.h"
 #include "node/proxy/filter/rewrite.h"
+#include "node/proxy/match/path_match.h"
 
 static int compile(const struct filter_source *from, void **ret_config, struct err_info *err)
 {

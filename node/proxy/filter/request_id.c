@@ -4,7 +4,7 @@
 #include "node/base/ascii.h"
 #include "node/base/mem.h"
 #include "node/proxy/exchange/filter.h"
-#include "node/proxy/filter/filter_table.h"
+#include "node/proxy/exchange/filter_table.h"
 #include "node/proxy/filter/policy_keep.h"
 
 #include <ctype.h>

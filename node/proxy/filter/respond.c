@@ -4,7 +4,7 @@
 #include "node/base/mem.h"
 #include "node/proxy/exchange/exchange_forward.h"
 #include "node/proxy/exchange/filter.h"
-#include "node/proxy/filter/filter_table.h"
+#include "node/proxy/exchange/filter_table.h"
 #include "node/proxy/filter/target_headers.h"
 
 #include <string.h>

@@ -6,12 +6,12 @@
 #include "node/base/mem.h"
 #include "node/base/url.h"
 #include "node/http/uri_decoded.h"
-#include "node/proxy/exchange/exchange_match.h"
-#include "node/proxy/exchange/path_match.h"
-#include "node/proxy/filter/filter_table.h"
+#include "node/proxy/exchange/filter_table.h"
 #include "node/proxy/filter/policy_keep.h"
 #include "node/proxy/filter/target_headers.h"
 #include "node/proxy/log/access_log.h"
+#include "node/proxy/match/exchange_match.h"
+#include "node/proxy/match/path_match.h"
 
 #include <string.h>
 

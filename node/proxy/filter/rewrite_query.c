@@ -6,8 +6,8 @@
 #include "node/base/mem.h"
 #include "node/base/url.h"
 #include "node/http/query_edit.h"
-#include "node/proxy/exchange/path_match.h"
 #include "node/proxy/filter/policy_keep.h"
+#include "node/proxy/match/path_match.h"
 
 #include <string.h>
 

@@ -9,8 +9,8 @@
 #include "node/base/url.h"
 #include "node/http/uri_decoded.h"
 #include "node/proxy/exchange/filter.h"
+#include "node/proxy/exchange/filter_table.h"
 #include "node/proxy/exchange/response_source.h"
-#include "node/proxy/filter/filter_table.h"
 #include "node/proxy/filter/policy_keep.h"
 #include "node/proxy/filter/rewrite.h"
 

@@ -5,7 +5,7 @@
 #include "node/proxy/filter/target_headers.h"
 
 #include "node/base/mem.h"
-#include "node/proxy/filter/filter_table.h"
+#include "node/proxy/exchange/filter_table.h"
 #include "node/proxy/filter/headers.h"
 #include "node/proxy/filter/policy_keep.h"
 

@@ -3,7 +3,7 @@
  */
 #include "node/http/fwd_client.h"
 #include "node/proxy/exchange/filter.h"
-#include "node/proxy/filter/filter_table.h"
+#include "node/proxy/exchange/filter_table.h"
 
 static int compile(const struct filter_source *from, void **ret_config, struct err_info *err)
 {

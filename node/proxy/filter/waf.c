@@ -3,9 +3,9 @@
  * Nothing of the request reaches an endpoint or a mirror before that. See docs/guides/waf.md.
  */
 #include "node/base/mem.h"
+#include "node/proxy/exchange/filter_table.h"
 #include "node/proxy/exchange/request_buffer.h"
 #include "node/proxy/exchange/suspension.h"
-#include "node/proxy/filter/filter_table.h"
 #include "node/proxy/filter/waf_check.h"
 #include "node/proxy/log/access_log.h"
 #include "proto/validate/route_waf.h"

@@ -12,9 +12,9 @@
 
 #include "node/base/errors.h"
 #include "node/http/message.h"
+#include "node/proxy/log/access_capture.h"
 #include "node/proxy/log/access_record.h"
 #include "node/proxy/log/exchange_end.h"
-#include "node/proxy/route/access_capture.h"
 #include "node/proxy/worker/worker.h"
 
 struct client_tls;

@@ -6,9 +6,9 @@
 #include "node/proxy/exchange/tls_client.h"
 #include "node/proxy/quic/conn.h"
 #include "node/proxy/route/forwarding.h"
-#include "node/proxy/route/tcp_rule.h"
 #include "node/proxy/tcp/hello.h"
 #include "node/proxy/tcp/hello_plan.h"
+#include "node/proxy/tcp/tcp_rule.h"
 #include "node/proxy/worker/proxy_int.h"
 
 #include <utlist.h>

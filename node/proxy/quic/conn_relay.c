@@ -10,7 +10,7 @@
 #include "node/proxy/quic/conn.h"
 #include "node/proxy/route/balance.h"
 #include "node/proxy/route/forwarding.h"
-#include "node/proxy/route/tcp_rule.h"
+#include "node/proxy/tcp/tcp_rule.h"
 #include "node/proxy/udp/datagram_hop.h"
 #include "node/proxy/worker/proxy_int.h"
 

@@ -5,8 +5,8 @@
 #ifndef SKEIN_NODE_PROXY_QUIC_QUIC_H
 #define SKEIN_NODE_PROXY_QUIC_QUIC_H
 
-#include "node/proxy/api/proxy_http3.h"
 #include "node/proxy/io/datagram_path.h"
+#include "node/proxy/quic/proxy_http3.h"
 
 struct acceptor;
 struct worker;

@@ -7,10 +7,10 @@
 #include "node/base/timesrc.h"
 #include "node/proxy/api/proxy_datagrams.h"
 #include "node/proxy/quic/quic_ingress.h"
+#include "node/proxy/quic/quic_tables.h"
 #include "node/proxy/tcp/listener_port.h"
 #include "node/proxy/udp/datagram_hub.h"
 #include "node/proxy/worker/datagram_group.h"
-#include "node/proxy/worker/quic_tables.h"
 
 #include <utlist.h>
 

@@ -5,10 +5,10 @@
 
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
+#include "node/proxy/limits/shared_slots.h"
 #include "node/proxy/route/balance_zone.h"
 #include "node/proxy/route/catalog.h"
 #include "node/proxy/route/queue.h"
-#include "node/proxy/route/shared_slots.h"
 #include "node/tls/tls_policy.h"
 
 #include <utlist.h>

@@ -10,8 +10,8 @@
 #ifndef SKEIN_NODE_PROXY_ROUTE_BALANCE_ZONE_H
 #define SKEIN_NODE_PROXY_ROUTE_BALANCE_ZONE_H
 
-#include "node/proxy/api/proxy_zones.h"
 #include "node/proxy/route/balance.h"
+#include "node/proxy/route/proxy_zones.h"
 
 /* Splits a new set by zone and changes its policy to BALANCE_ZONE, unless its usable endpoints are
  * backups or all in one zone. from[i] describes entry i. Control thread. */

@@ -4,9 +4,9 @@
 #include "node/proxy/route/catalog.h"
 
 #include "node/base/mem.h"
-#include "node/proxy/base/limiter.h"
+#include "node/proxy/limits/limiter.h"
+#include "node/proxy/limits/shared_slots.h"
 #include "node/proxy/route/forwarding.h"
-#include "node/proxy/route/shared_slots.h"
 
 #include <utlist.h>
 

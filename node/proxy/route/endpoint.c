@@ -6,7 +6,7 @@
 #include "node/base/byte_order.h"
 #include "node/base/hash.h"
 #include "node/base/mem.h"
-#include "node/proxy/route/shared_slots.h"
+#include "node/proxy/limits/shared_slots.h"
 
 /* Family, address and port; scopes are of one machine. IPv6 counts whole. */
 static uint64_t identity_of(const struct addr *addr)

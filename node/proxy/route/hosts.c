@@ -9,7 +9,7 @@
 #include "node/http/uri.h"
 #include "node/proxy/route/catalog.h"
 #include "node/proxy/route/matchers.h"
-#include "node/proxy/route/tcp_rule.h"
+#include "node/proxy/tcp/tcp_rule.h"
 
 enum {
     TABLE_SLOTS_MIN = 64,

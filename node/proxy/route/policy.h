@@ -17,9 +17,9 @@
 #include "node/base/template.h"
 #include "node/http/h1_edit.h"
 #include "node/proxy/api/proxy.h"
-#include "node/proxy/base/limiter.h"
 #include "node/proxy/base/shared.h"
-#include "node/proxy/route/access_capture.h"
+#include "node/proxy/limits/limiter.h"
+#include "node/proxy/log/access_capture.h"
 #include "node/proxy/route/filter_chain.h"
 #include "node/proxy/route/guarded_headers.h"
 

@@ -14,9 +14,9 @@
 #include "node/proxy/route/queue.h"
 
 #include "node/proxy/io/io_loop.h"
+#include "node/proxy/limits/shared_slots.h"
 #include "node/proxy/route/balance.h"
 #include "node/proxy/route/catalog.h"
-#include "node/proxy/route/shared_slots.h"
 
 #include <utlist.h>
 

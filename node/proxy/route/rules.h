@@ -14,7 +14,7 @@
 #include "node/proxy/api/proxy_tls.h"
 #include "node/proxy/route/backend.h"
 #include "node/proxy/route/guarded_headers.h"
-#include "node/proxy/route/sticky_cookie.h"
+#include "node/proxy/sticky/sticky_cookie.h"
 
 enum {
     RULE_PATH_MAX = 8192,

@@ -10,9 +10,9 @@
 #include "node/proxy/io/listen.h"
 #include "node/proxy/io/socket.h"
 #include "node/proxy/log/shake.h"
+#include "node/proxy/quic/quic_tables.h"
 #include "node/proxy/route/peer_filter.h"
 #include "node/proxy/worker/proxy_int.h"
-#include "node/proxy/worker/quic_tables.h"
 
 #include <unistd.h>
 

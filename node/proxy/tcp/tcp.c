@@ -6,9 +6,9 @@
 
 #include "node/base/mem.h"
 #include "node/proxy/io/socket.h"
+#include "node/proxy/limits/rate_limits.h"
 #include "node/proxy/log/access_log.h"
 #include "node/proxy/route/half_close.h"
-#include "node/proxy/route/rate_limits.h"
 #include "node/proxy/tcp/tcp_account.h"
 #include "node/proxy/tcp/tcp_handshake.h"
 

@@ -2,10 +2,10 @@
  * The beginning of TCP connections: access lists, limits, the choice of a backend; see tcp.h.
  */
 #include "node/base/mem.h"
-#include "node/proxy/exchange/affinity.h"
+#include "node/proxy/limits/rate_limits.h"
 #include "node/proxy/log/access_log.h"
 #include "node/proxy/route/policy.h"
-#include "node/proxy/route/rate_limits.h"
+#include "node/proxy/sticky/affinity.h"
 #include "node/proxy/tcp/tcp.h"
 #include "node/proxy/tcp/tcp_handshake.h"
 #include "node/proxy/worker/proxy_int.h"

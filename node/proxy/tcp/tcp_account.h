@@ -4,7 +4,7 @@
 #ifndef SKEIN_NODE_PROXY_TCP_TCP_ACCOUNT_H
 #define SKEIN_NODE_PROXY_TCP_TCP_ACCOUNT_H
 
-#include "node/proxy/route/tcp_rule.h"
+#include "node/proxy/tcp/tcp_rule.h"
 #include "node/proxy/worker/worker.h"
 
 /* What a connection or flow has moved since it was last counted. */

@@ -10,7 +10,7 @@
 #define SKEIN_NODE_PROXY_TCP_TCP_PORT_H
 
 #include "node/proxy/io/worker_mail.h"
-#include "node/proxy/route/tcp_rule.h"
+#include "node/proxy/tcp/tcp_rule.h"
 #include "node/proxy/worker/acceptor.h"
 
 struct proxy;

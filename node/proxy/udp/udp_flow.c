@@ -5,8 +5,8 @@
 
 #include "node/base/crash_subject.h"
 #include "node/base/mem.h"
+#include "node/proxy/limits/rate_limits.h"
 #include "node/proxy/log/access_log.h"
-#include "node/proxy/route/rate_limits.h"
 #include "node/proxy/tcp/tcp_account.h"
 #include "node/proxy/udp/udp.h"
 #include "node/proxy/worker/proxy_int.h"

@@ -5,8 +5,8 @@
 #ifndef SKEIN_NODE_PROXY_UDP_UDP_PORT_H
 #define SKEIN_NODE_PROXY_UDP_UDP_PORT_H
 
-#include "node/proxy/base/limiter.h"
-#include "node/proxy/route/tcp_rule.h"
+#include "node/proxy/limits/limiter.h"
+#include "node/proxy/tcp/tcp_rule.h"
 
 struct udp_flow;
 

@@ -6,8 +6,8 @@
 
 #include "node/base/crash_subject.h"
 #include "node/base/mem.h"
-#include "node/proxy/exchange/affinity.h"
 #include "node/proxy/route/forwarding.h"
+#include "node/proxy/sticky/affinity.h"
 #include "node/proxy/tcp/tcp_port.h"
 #include "node/proxy/udp/datagram_hop.h"
 #include "node/proxy/udp/udp_flow.h"

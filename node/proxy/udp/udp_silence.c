@@ -8,7 +8,7 @@
 #include "node/proxy/udp/udp_flow.h"
 
 #include "node/base/hash.h"
-#include "node/proxy/exchange/affinity.h"
+#include "node/proxy/sticky/affinity.h"
 
 enum {
     TRIAL_INTERVAL_MS = 10000,

@@ -5,9 +5,9 @@
 
 #include "node/base/crash_subject.h"
 #include "node/base/mem.h"
-#include "node/proxy/exchange/affinity.h"
 #include "node/proxy/io/socket.h"
 #include "node/proxy/route/queue.h"
+#include "node/proxy/sticky/affinity.h"
 #include "node/proxy/udp/datagram_hop.h"
 #include "node/proxy/worker/datagram_group.h"
 

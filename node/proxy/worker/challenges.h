@@ -4,7 +4,7 @@
 #ifndef SKEIN_NODE_PROXY_WORKER_CHALLENGES_H
 #define SKEIN_NODE_PROXY_WORKER_CHALLENGES_H
 
-#include "node/proxy/api/proxy_challenges.h"
+#include "node/proxy/worker/proxy_challenges.h"
 #include "node/proxy/worker/proxy_int.h"
 
 struct challenges {

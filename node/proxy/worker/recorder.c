@@ -4,7 +4,7 @@
 #include "node/proxy/worker/recorder.h"
 
 #include "node/base/hash.h"
-#include "node/proxy/route/tcp_rule.h"
+#include "node/proxy/tcp/tcp_rule.h"
 
 #include <sys/mman.h>
 

@@ -1,4 +1,4 @@
-"""rateLimit.scope: Cluster on real nodes. tests/unit/node/proxy/base/test_cluster_rates.c simulates larger tiers."""
+"""rateLimit.scope: Cluster on real nodes. tests/unit/node/proxy/limits/test_cluster_rates.c simulates larger tiers."""
 
 import http.client
 import time

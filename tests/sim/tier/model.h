@@ -12,7 +12,7 @@
 
 #include "gossip/net/net_impl.h"
 #include "node/control/limits/rate_sync.h"
-#include "node/proxy/base/cluster_rates.h"
+#include "node/proxy/limits/cluster_rates.h"
 #include "tests/support/chance.h"
 
 struct model_node {

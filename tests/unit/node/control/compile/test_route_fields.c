@@ -5,7 +5,7 @@
 #include "tests/unit/proto/objects.h"
 
 #include "node/control/compile/compile_route.h"
-#include "node/proxy/filter/filter_table.h"
+#include "node/proxy/exchange/filter_table.h"
 #include "node/proxy/route/backend.h"
 #include "node/proxy/route/catalog.h"
 #include "node/proxy/route/policy.h"

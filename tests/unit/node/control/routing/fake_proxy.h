@@ -16,9 +16,9 @@
 #include "node/proxy/api/proxy.h"
 #include "node/proxy/api/proxy_datagrams.h"
 #include "node/proxy/api/proxy_flows.h"
-#include "node/proxy/api/proxy_http3.h"
-#include "node/proxy/api/proxy_slots.h"
 #include "node/proxy/api/proxy_transaction.h"
+#include "node/proxy/limits/proxy_slots.h"
+#include "node/proxy/quic/proxy_http3.h"
 #include "node/tls/tls_cert.h"
 #include "tests/unit/node/control/routing/fake_listeners.h"
 

@@ -6,7 +6,7 @@
 #include "tests/unit/node/proxy/specs.h"
 
 #include "node/proxy/exchange/filter.h"
-#include "node/proxy/filter/filter_table.h"
+#include "node/proxy/exchange/filter_table.h"
 #include "proto/validate/route_auth.h"
 
 static struct catalog catalog;

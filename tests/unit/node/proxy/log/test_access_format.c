@@ -3,9 +3,9 @@
  */
 #include "node/base/mem.h"
 #include "node/proxy/exchange/exchange.h"
+#include "node/proxy/log/access_capture.h"
 #include "node/proxy/log/access_record.h"
 #include "node/proxy/log/shake.h"
-#include "node/proxy/route/access_capture.h"
 #include "tests/unit/node/proxy/specs.h"
 
 static _Alignas(8) char bytes[ACCESS_RECORD_MAX];

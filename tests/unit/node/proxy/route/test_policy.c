@@ -4,10 +4,10 @@
  */
 #include "tests/unit/node/proxy/specs.h"
 
-#include "node/proxy/filter/filter_table.h"
+#include "node/proxy/exchange/filter_table.h"
+#include "node/proxy/limits/rate_limits.h"
 #include "node/proxy/route/catalog.h"
 #include "node/proxy/route/policy.h"
-#include "node/proxy/route/rate_limits.h"
 
 static struct catalog catalog;
 

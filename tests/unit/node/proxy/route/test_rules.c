@@ -3,7 +3,7 @@
  */
 #include "node/base/mem.h"
 #include "node/base/rng.h"
-#include "node/proxy/filter/filter_table.h"
+#include "node/proxy/exchange/filter_table.h"
 #include "node/proxy/route/catalog.h"
 #include "tests/support/unit.h"
 

@@ -1,0 +1,202 @@
+/*
+ * Applies rateLimit, rateLimits and limits.connections to requests, in two rows: limits by user or
+ * claim follow authentication, and all others precede it. The limits are part of struct policy,
+ * because TCP routes use them too.
+ */
+#include "node/proxy/limits/rate_limit.h"
+
+#include "node/proxy/api/proxy_explain.h"
+#include "node/proxy/auth/auth.h"
+#include "node/proxy/exchange/filter_table.h"
+#include "node/proxy/exchange/identity.h"
+#include "node/proxy/match/match_values.h"
+
+#include <endian.h>
+#include <stdio.h>
+#include <string.h>
+
+enum { FIELD_NAME_SIZE = 24 };
+
+struct rate_usage *rate_limit_usage(const struct filter *filter)
+{
+    const struct filter first = {.exchange = filter->exchange, .row = FILTER_ROW_rate_limit};
+    return filter_state(&first, NULL);
+}
+
+/* ---- keys ---- */
+
+/* Returns 0 if the request has no such user or claim. */
+static uint64_t identity_key(const struct filter *filter, const struct rate_rule *rule)
+{
+    const struct policy *policy = filter->config;
+    const struct limiter *limiter = policy->limits->limiter;
+    const struct exchange *exchange = filter->exchange;
+    struct buf *value = &exchange->worker->value;
+    buf_reset(value);
+    if (rule->key == SKEIN__RATE_LIMIT__KEY__User ? !auth_user(exchange, value)
+                                                  : !auth_claim(exchange, rule->name, value)) {
+        return 0;
+    }
+    uint64_t parts[2] = {
+        htobe64(limiter_key_bytes(limiter, &rule->limit, value->data, value->len))};
+    buf_reset(value);
+    /* Two issuers may give one name to different users. */
+    if (policy->limits->has_issuers && auth_claim(exchange, "iss", value)) {
+        parts[1] = htobe64(limiter_key_bytes(limiter, &rule->limit, value->data, value->len));
+    }
+    /* No address has this length, so a name cannot select the bucket of an address. */
+    return limiter_key_bytes(limiter, &rule->limit, (const char *)parts, sizeof(parts));
+}
+
+/* A request without the header, user or claim counts by its address. */
+static uint64_t key_of(const struct filter *filter, const struct rate_rule *rule)
+{
+    const struct limiter *limiter = ((const struct policy *)filter->config)->limits->limiter;
+    struct exchange *exchange = filter->exchange;
+    uint64_t key = 0;
+    if (rule->key == SKEIN__RATE_LIMIT__KEY__Route) {
+        key = limiter_key_all(limiter, &rule->limit);
+    } else if (rule->key == SKEIN__RATE_LIMIT__KEY__Header) {
+        const struct http_message *request = &filter->request->message;
+        struct buf *scratch = &exchange->worker->value;
+        size_t len = (size_t)(strchrnul(rule->name, ':') - rule->name); /* NAME or NAME:nginx */
+        struct template_value value;
+        if (rule->name[len] == '\0') {
+            value = h1_value_named(request->head, request->bytes, rule->name, len, scratch);
+        } else {
+            buf_reset(scratch);
+            value = match_values_nginx_header(request, rule->name, len, scratch);
+        }
+        key = value.len != 0 ? limiter_key_bytes(limiter, &rule->limit, value.at, value.len) : 0;
+    } else if (rule->key != SKEIN__RATE_LIMIT__KEY__ClientAddress) {
+        key = identity_key(filter, rule);
+    }
+    return key != 0 ? key : limiter_key_addr(limiter, &rule->limit, &exchange->client_addr);
+}
+
+/* ---- reports ---- */
+
+static const char *field_name(const struct rate_rule *rule, char out[FIELD_NAME_SIZE])
+{
+    if (rule->position == 0) {
+        return rule->is_route_total ? "limits.connections" : "rateLimit";
+    }
+    (void)snprintf(out, FIELD_NAME_SIZE, "rateLimits[%d]", rule->position - 1);
+    return out;
+}
+
+static void explain_rule(const struct filter *filter, const struct rate_rule *rule, bool is_exempt)
+{
+    static const char *const keys[] = {
+        [SKEIN__RATE_LIMIT__KEY__ClientAddress] = ", counted per client address",
+        [SKEIN__RATE_LIMIT__KEY__Header] = ", counted per value of the header ",
+        [SKEIN__RATE_LIMIT__KEY__Route] = "",
+        [SKEIN__RATE_LIMIT__KEY__User] = ", counted per user",
+        [SKEIN__RATE_LIMIT__KEY__Claim] = ", counted per value of the claim ",
+    };
+    char storage[FIELD_NAME_SIZE];
+    const char *field = field_name(rule, storage);
+    struct proxy_trace *trace = filter->exchange->trace;
+    if (is_exempt) {
+        filter_trace(trace, false, "the client is exempt from %s", field);
+    } else if (rule->key == SKEIN__RATE_LIMIT__KEY__Header &&
+               identity_is_stripped(filter->exchange, rule->name)) {
+        filter_trace(trace, false,
+                     "above %s clients get %u, counted per client address, because %s is an "
+                     "identity header",
+                     field, (unsigned)rule->status, rule->name);
+    } else {
+        filter_trace(trace, false, "above %s clients get %u%s%s", field, (unsigned)rule->status,
+                     keys[rule->key], rule->name != NULL ? rule->name : "");
+    }
+    if (!is_exempt && rule->group != NULL) {
+        filter_trace(trace, false, "%s counts together with the equal limits of group %s", field,
+                     rule->group);
+    }
+}
+
+static enum reason reject(struct filter *filter, const struct rate_verdict *verdict)
+{
+    uint64_t wait_s = (verdict->wait_ns + 999999999) / 1000000000;
+    http_fields_add_number(filter->added, "Retry-After", MAX(wait_s, UINT64_C(1)));
+    filter->answer->status = verdict->rule->status;
+    if (filter->exchange->log != NULL) {
+        char storage[FIELD_NAME_SIZE];
+        const char *field = field_name(verdict->rule, storage);
+        access_note(filter->exchange, ACCESS_ITEM_CAUSE, field, strlen(field));
+    }
+    return verdict->reason;
+}
+
+/* ---- the filters ---- */
+
+static enum reason apply_rules(struct filter *filter, rate_rule_set rules, struct rate_usage *usage)
+{
+    const struct rate_limits *limits = ((const struct policy *)filter->config)->limits;
+    const struct exchange *exchange = filter->exchange;
+    for (rate_rule_set rest = rules; rest != 0; rest &= rest - 1) {
+        unsigned i = rate_rule_first(rest);
+        const struct rate_rule *rule = &limits->rules[i];
+        bool is_exempt = rule->exempt != NULL && cidr_set_has(rule->exempt, &exchange->client_addr);
+        if (is_exempt) {
+            rules &= ~(1U << i);
+        } else {
+            usage->keys[i] = key_of(filter, rule);
+        }
+        if (UNLIKELY(exchange->trace != NULL)) {
+            explain_rule(filter, rule, is_exempt);
+        }
+    }
+    uint64_t now_ns = (rules & limits->with_rate) != 0 ? uv_hrtime() : 0;
+    const struct rate_verdict verdict = rate_limits_admit(limits, rules, usage, now_ns);
+    return verdict.reason != REASON_NONE ? reject(filter, &verdict) : REASON_NONE;
+}
+
+static enum reason before_auth(struct filter *filter)
+{
+    static const struct rate_usage unused;
+    const struct rate_limits *limits = ((const struct policy *)filter->config)->limits;
+    rate_rule_set all = (1U << limits->count) - 1;
+    return apply_rules(filter, all & ~limits->after_auth,
+                       filter_save(filter, &unused, sizeof(unused)));
+}
+
+static enum reason after_auth(struct filter *filter)
+{
+    const struct rate_limits *limits = ((const struct policy *)filter->config)->limits;
+    return apply_rules(filter, limits->after_auth, rate_limit_usage(filter));
+}
+
+static int compile(const struct filter_source *from, void **ret_config, struct err_info *err)
+{
+    (void)err;
+    if (from->policy->limits != NULL) {
+        *ret_config = unconst(from->policy);
+    }
+    return RC_OK;
+}
+
+static int compile_after_auth(const struct filter_source *from, void **ret_config,
+                              struct err_info *err)
+{
+    const struct rate_limits *limits = from->policy->limits;
+    return limits != NULL && limits->after_auth != 0 ? compile(from, ret_config, err) : RC_OK;
+}
+
+static void on_close(void *state)
+{
+    rate_usage_release(state);
+}
+
+FILTER(rate_limit) = {
+    .name = "rateLimit",
+    .compile = compile,
+    .on = {[FILTER_REQUEST] = before_auth},
+    .on_close = on_close,
+};
+
+FILTER(user_rate_limit) = {
+    .name = "rateLimit by user or claim",
+    .compile = compile_after_auth,
+    .on = {[FILTER_REQUEST] = after_auth},
+};

@@ -1,0 +1,13 @@
+/*
+ * The state that the rate limit filters share. The row `rate_limit` saves it.
+ */
+#ifndef SKEIN_NODE_PROXY_LIMITS_RATE_LIMIT_H
+#define SKEIN_NODE_PROXY_LIMITS_RATE_LIMIT_H
+
+#include "node/proxy/exchange/filter.h"
+#include "node/proxy/limits/rate_limits.h"
+
+/* Returns NULL if the request has not reached the limits. */
+struct rate_usage *rate_limit_usage(const struct filter *filter);
+
+#endif

@@ -1,0 +1,25 @@
+/*
+ * Evaluates the matchers of a host (route/matchers.h) for a request. Thread: the worker's.
+ */
+#ifndef SKEIN_NODE_PROXY_MATCH_EXCHANGE_MATCH_H
+#define SKEIN_NODE_PROXY_MATCH_EXCHANGE_MATCH_H
+
+#include "node/proxy/exchange/exchange.h"
+
+struct rule_choice {
+    const struct rule *rule; /* NULL: none matches */
+    bool undecided;          /* the rule reached a limit, so no other rule may get the request */
+    bool bad_path;           /* with undecided: the path has no Decoded form */
+    bool bad_client;         /* with undecided: the rule's clientAddress cannot read its header */
+};
+
+/* rules has matchers, and path is the request's normalized path. Uses worker->value. */
+struct rule_choice exchange_match_request(struct exchange *exchange,
+                                          const struct exchange_request *request,
+                                          const struct rules *rules, const struct uri_path *path);
+
+/* The same for another normalized path, as if the client had sent it in that spelling. */
+struct rule_choice exchange_match(struct exchange *exchange, const struct exchange_request *request,
+                                  const struct rules *rules, const struct uri_path *path);
+
+#endif
