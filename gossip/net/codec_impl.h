@@ -38,10 +38,4 @@ void *scratch_need(struct codec_scratch *scratch, size_t count, size_t size);
         message->field.data = unconst(ptr);                                                        \
     } while (0)
 
-/* codec_facts.c */
-Skein__Gossip__FactPart *codec_put_facts(struct codec_scratch *scratch,
-                                         const struct gossip_part *part);
-int codec_get_facts(struct codec_scratch *scratch, const Skein__Gossip__FactPart *wire,
-                    struct gossip_part *part);
-
 #endif

@@ -3,13 +3,105 @@
  */
 #include "gossip/net/seal.h"
 
-#include "gossip/net/seal_sender.h"
+#include "gossip/net/cluster_key.h"
 #include "node/base/byte_order.h"
 #include "node/base/check.h"
+#include "node/base/hashtable.h"
 #include "node/base/mem.h"
+#include "node/base/replay.h"
 #include "node/base/rng.h"
 
 #include <string.h>
+
+/*
+ * What is remembered of each sender of datagrams. For gossip/net only.
+ *
+ * An entry exists only for senders whose seal was good at least once. Its key is cached for the
+ * (key, generation) last used; its window belongs to the (generation, salt) that was proven.
+ */
+
+struct sender {
+    uint64_t id; /* key of the table */
+    UT_hash_handle hh;
+    uint64_t heard_ms;
+
+    /* Cached key. */
+    struct aead *aead;
+    uint32_t aead_key; /* its id */
+    uint32_t aead_generation;
+
+    /* The start that is believed. */
+    bool proven;
+    uint32_t generation;
+    uint32_t salt;
+    struct replay replay;
+    uint32_t used_key; /* id of the cluster key of its last datagram that counted; 0: none did */
+
+    /* What a new start must answer; 0: nothing was asked. */
+    uint64_t challenge;
+    uint64_t challenged_ms;
+
+    uint64_t reported_ms; /* when it was last sent its highest counter */
+};
+
+struct sender_table {
+    struct sender *head; /* uthash */
+    size_t count_max;
+};
+
+static struct sender *sender_find(const struct sender_table *table, uint64_t id)
+{
+    struct sender *sender = NULL;
+    HASH_FIND(hh, table->head, &id, sizeof(id), sender);
+    return sender;
+}
+
+static void sender_remove(struct sender_table *table, struct sender *sender)
+{
+    HASH_DEL(table->head, sender);
+    aead_free(sender->aead);
+    mem_free(sender);
+}
+
+/* Linear, but only members of the cluster can make it happen, and only above count_max. */
+static void evict_oldest(struct sender_table *table)
+{
+    struct sender *oldest = table->head;
+    for (struct sender *at = table->head; at != NULL; at = at->hh.next) {
+        if (at->heard_ms < oldest->heard_ms) {
+            oldest = at;
+        }
+    }
+    sender_remove(table, oldest);
+}
+
+/* Make an entry; the one not heard for longest goes when the table is full. */
+static struct sender *sender_add(struct sender_table *table, uint64_t id, uint64_t now_ms)
+{
+    if (HASH_COUNT(table->head) >= table->count_max) {
+        evict_oldest(table);
+    }
+    struct sender *sender = mem_new(sizeof(*sender));
+    sender->id = id;
+    sender->heard_ms = now_ms;
+    HASH_ADD(hh, table->head, id, sizeof(sender->id), sender);
+    return sender;
+}
+
+/* Whether this start of the sender is the one believed. */
+static bool sender_is_current(const struct sender *sender, uint32_t generation, uint32_t salt)
+{
+    return sender->proven && sender->generation == generation && sender->salt == salt;
+}
+
+static void sender_table_deinit(struct sender_table *table)
+{
+    while (table->head != NULL) {
+        sender_remove(table, table->head);
+    }
+}
+
+/* ---- seal ---- */
 
 enum {
     VERSION_SEALED = 0xa1,

@@ -8,9 +8,6 @@
 #include "node/control/routing/routing.h"
 #include "node/net/handoff.h"
 
-/* Sends HANDOFF_UNHEALTHY for each endpoint that is down, and with startDown each that is up. */
-void health_handoff_send(const struct routing *routing, struct handoff *channel);
-
 /* Gives the endpoint that state until its first verdict. After routing_attach. */
 void health_handoff_receive(struct routing *routing, const struct handoff_message *message);
 

@@ -2,7 +2,7 @@
  * In-place upgrade: upgrade.c is the old process, takeover.c the new one.
  *
  *   new process reports   old process responds
- *   STARTED               confirms that the data folder, name and keys fit (upgrade_check.c)
+ *   STARTED               confirms that the data folder, name and keys fit (upgrade.c)
  *   CHECKED               pauses the admin listeners and its store; sends the data folder's lock
  *   LOADED                pauses gossip; sends its sockets and its role in the cluster
  *   SYNCED                sends the endpoints that are down, and the shared rate limits
@@ -82,10 +82,6 @@ void upgrade_cancel(struct node *node);
 
 /* True while another process may use the data folder. */
 bool upgrade_shares_folder(const struct node *node);
-
-/* Fails if the message is an announcement that rules out the upgrade. */
-MUST_CHECK int upgrade_check(const struct node *node, const struct handoff_message *message,
-                             struct err_info *err);
 
 /* True if a listener of this process keeps a new process from using the address. */
 bool upgrade_overlaps(const struct node *node, const struct addr *wanted);

@@ -28,4 +28,12 @@ size_t pem_remove_keys(char *text, size_t len, const char *marker);
  * result for a file that OpenSSL wrote is that file. The caller frees it with mem_free. */
 char *pem_canonical(const char *text);
 
+/*
+ * Recognizes public keys and certificates in text that should be a secret. Thread: any; pure.
+ */
+
+/* Finds PEM, DER, JWK, OpenSSH, XML and OpenSSL's text dump, also inside base64 or hexadecimal.
+ * A bare modulus or curve point looks like a random secret and is not found. */
+bool public_key_in_text(const char *text);
+
 #endif

@@ -30,7 +30,4 @@ struct libcurl {
     __typeof__(curl_slist_free_all) *slist_free_all;
 };
 
-/* Returns false if the library is unusable; a later call tries again. It is never unloaded. */
-bool libcurl_load(struct libcurl *ret_curl, struct err_info *err);
-
 #endif

@@ -16,7 +16,7 @@
 #include "node/base/defs.h"
 #include "node/base/errors.h"
 #include "node/tls/tls_ctx.h"
-#include "node/tls/tls_failure.h"
+#include "node/tls/tls_err.h"
 
 enum tls_role {
     TLS_CLIENT = 0,

@@ -102,7 +102,7 @@ struct tls_quic_key *tls_quic_record_key(struct tls_lib *lib, const struct tls_q
                                          uint8_t ret_iv[TLS_QUIC_IV_BYTES]);
 void tls_quic_algorithms_free(struct tls_lib *lib);
 
-/* ---- tls_ticket.c ---- */
+/* ---- tls_tickets.c ---- */
 
 /* False: OpenSSL lacks an algorithm. */
 bool tls_ticket_begin(struct tls_lib *lib);

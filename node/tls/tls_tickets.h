@@ -37,10 +37,6 @@ struct ticket_ring *ticket_ring_new(const struct ticket_key *keys, size_t count,
 void ticket_ring_ref(struct ticket_ring *ring);
 void ticket_ring_unref(struct ticket_ring *ring); /* wipes; NULL is accepted */
 
-/* Borrowed. NULL: none. */
-const struct ticket_key *ticket_ring_find(const struct ticket_ring *ring,
-                                          const uint8_t name[TICKET_NAME_BYTES]);
-const struct ticket_key *ticket_ring_active(const struct ticket_ring *ring);
 uint32_t ticket_ring_life_s(const struct ticket_ring *ring);
 
 #endif

@@ -30,13 +30,6 @@ struct waf_queue {
     uint32_t running_max;       /* for each tenant */
 };
 
-void waf_queue_add(struct waf_queue *queue, struct waf_check *check, const char *tenant);
-void waf_queue_remove(struct waf_queue *queue, struct waf_check *check);
-
-/* Removes the next check that may run, or returns NULL. Pass the tenant to waf_queue_finish. */
-struct waf_check *waf_queue_take(struct waf_queue *queue, struct waf_tenant **ret_tenant);
-void waf_queue_finish(struct waf_queue *queue, struct waf_tenant *tenant, uint64_t used_ns);
-
 /* The newest check of the tenant with the largest queue, if that is larger than `charge`. */
 struct waf_check *waf_queue_victim(const struct waf_queue *queue, size_t charge);
 

@@ -4,7 +4,7 @@
 #include "proto/validate/route_auth.h"
 
 #include "node/base/mem.h"
-#include "node/base/public_key.h"
+#include "node/base/pem.h"
 #include "node/base/template.h"
 #include "proto/compat/unknown.h"
 #include "proto/validate/validate.h"

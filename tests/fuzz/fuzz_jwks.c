@@ -8,7 +8,7 @@
 #include "node/auth/jwt.h"
 #include "node/base/base64.h"
 #include "node/base/mem.h"
-#include "node/base/public_key.h"
+#include "node/base/pem.h"
 
 #include <openssl/err.h>
 #include <string.h>

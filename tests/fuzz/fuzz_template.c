@@ -7,7 +7,7 @@
 #include "node/base/check.h"
 #include "node/base/mem.h"
 #include "node/base/template.h"
-#include "node/http/foreign_cookie.h"
+#include "node/http/cookie.h"
 #include "node/http/h1_edit.h"
 
 #include <string.h>

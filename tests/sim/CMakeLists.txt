@@ -1,7 +1,7 @@
 # The simulator over the core as shipped, and a second one whose core has the deliberate bugs of
 # gossip/core/mutant.h built in. The codec is compiled in, so that nothing else of gossip/net is needed.
 file(GLOB sim_sources CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/*.c)
-set(sim_codec ${CMAKE_SOURCE_DIR}/gossip/net/codec.c ${CMAKE_SOURCE_DIR}/gossip/net/codec_facts.c)
+set(sim_codec ${CMAKE_SOURCE_DIR}/gossip/net/codec.c ${CMAKE_SOURCE_DIR}/gossip/net/codec.c)
 
 add_executable(skein_sim ${sim_sources} ${sim_codec})
 target_link_libraries(skein_sim PRIVATE gossip_core proto m)

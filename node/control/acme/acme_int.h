@@ -121,7 +121,7 @@ void acme_quota_charge(const struct acme *acme, const char *namespace_, json_t *
 struct acme_job *acme_job_new(struct acme *acme, const struct acme_target *target);
 /* Fetches renewal information. Takes the reference to the result of renewal_queue_batch. */
 struct acme_job *acme_job_new_renewal_check(struct acme *acme, json_t *batch);
-/* Removes the value of a txt record (job_dns.c). */
+/* Removes the value of a txt record (job.c). */
 struct acme_job *acme_job_new_cleanup(struct acme *acme, const char *txt_id);
 /* Runs the next step if the last one has ended. Returns false when the job is over. */
 bool acme_job_advance(struct acme_job *job);
@@ -131,7 +131,7 @@ bool acme_is_busy(const struct acme *acme, const char *namespace_);
 /* Whether a job orders for this host record, or removes one of its TXT values. */
 bool acme_works_on(const struct acme *acme, const char *record_id);
 
-/* ---- renewal_queue.c: which certificates the CA is asked about ---- */
+/* ---- renewal.c: which certificates the CA is asked about ---- */
 
 /* The most overdue checks of one scan. Starts zeroed. */
 struct renewal_queue {
@@ -148,7 +148,7 @@ json_t *renewal_queue_batch(const struct renewal_queue *queue, const struct acme
 /* Counts the results of renewal_fetch, and sets the pause before the next batch. */
 void renewal_queue_finish(struct acme *acme, const struct acme_session *session, json_t *batch);
 
-/* ---- dns01_shared.c: orders whose TXT values have the same name ---- */
+/* ---- dns01_check.c: orders whose TXT values have the same name ---- */
 
 /* Adds a due DNS-01 order to {name: {record id: true}}, unless the CA can see its value already. */
 void dns01_note_writer(json_t *writers, const struct acme_target *target, uint64_t now_ms);

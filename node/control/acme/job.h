@@ -1,5 +1,5 @@
 /*
- * What job.c and job_dns.c share. Thread: the control thread.
+ * What job.c and job.c share. Thread: the control thread.
  */
 #ifndef SKEIN_NODE_CONTROL_ACME_JOB_H
 #define SKEIN_NODE_CONTROL_ACME_JOB_H
@@ -42,28 +42,7 @@ struct acme_job {
 
 /* ---- job.c ---- */
 
-struct acme_job *job_allocate(struct acme *acme);
-
-/* Runs `work` on the job's thread, and then `next`. */
-void job_start_work(struct acme_job *job, job_work work, job_step next);
-
-/* Writes the job's record together with `changes`, whose reference it takes, and then runs `next`.
- * If the cluster is busy, the current step runs again. */
-void job_save(struct acme_job *job, json_t *changes, job_step next);
-
-uint64_t job_backoff(uint64_t first_ms, uint64_t doublings, uint64_t max_ms);
-uint64_t job_outage_interval(const struct acme_job *job);
-/* The consecutive failures of a record under the current Settings. */
-uint64_t job_failures(const struct acme_job *job, const json_t *record);
-/* Records the result of the attempt and the delay before the next one. Returns the new member. */
-json_t *job_set_retry(const struct acme_job *job, uint64_t delay_ms);
-
-/* Steps of an order. */
-void job_prepare_order(struct acme_job *job);
-void job_complete_order(struct acme_job *job);
-void job_fail_order(struct acme_job *job);
-
-/* ---- job_dns.c: further steps of an order ---- */
+/* ---- job.c: further steps of an order ---- */
 
 void job_dns_locate(struct acme_job *job);  /* continues with job_prepare_order */
 void job_dns_present(struct acme_job *job); /* continues with job_dns_check */

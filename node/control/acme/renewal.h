@@ -10,9 +10,6 @@
 
 enum { RENEWAL_CHECK_DEFAULT_MS = 6 * 3600 * 1000 };
 
-/* The shortest time between two requests about one certificate. */
-uint64_t renewal_check_interval_min(const Skein__Acme *config);
-
 /* Updates `batch`, which maps ids to renewal records that each have a `chain` added. Removes that
  * member, and the records that were not checked because the CA is unavailable or has no renewal
  * information. Blocks, and runs on a job's thread. */

@@ -5,7 +5,6 @@
 
 #include "node/auth/jwt.h"
 #include "node/base/pem.h"
-#include "node/base/public_key.h"
 #include "node/control/compile/cert_checks.h"
 #include "node/control/compile/compile.h"
 #include "node/control/compile/compile_tls.h"

@@ -26,7 +26,7 @@ enum forwarded_policy compile_forwarded(Skein__ForwardedPolicy policy);
 struct proxy_backend compile_backend(const Skein__BackendSpec *spec,
                                      const Skein__SettingsSpec *settings);
 
-/* ---- compile_target.c ---- */
+/* ---- compile_route.c ---- */
 
 /* Is the traffic of a backend with this (NULL: none) encrypted? Else it is there for checks. */
 bool compile_target_enabled(const Skein__BackendTls *tls);
@@ -35,7 +35,7 @@ bool compile_target_enabled(const Skein__BackendTls *tls);
 MUST_CHECK int compile_target(const Skein__BackendTls *tls, struct tls_cert *own,
                               struct tls_target **ret_target, struct err_info *err);
 
-/* ---- compile_check.c ---- */
+/* ---- compile_backend.c ---- */
 
 /* The check of a backend as it is to run, over that of Settings; both may be NULL. False: there is
  * none. ret_check borrows the parts of both. */

@@ -1,7 +1,15 @@
 /*
  * Follows which members hold each address, and reports every change to the watches.
  */
+#include "gossip/net/gossip_net.h"
+#include "node/base/log.h"
+#include "node/base/mem.h"
 #include "node/control/failover/vips_int.h"
+#include "node/control/status/status.h"
+#include "proto/validate/validate.h"
+
+#include <ctype.h>
+#include <string.h>
 
 /* Returns a number that differs for each owner and term, or for each set of holders; 0: none. */
 static uint64_t survey(const struct vips *vips, struct vip_entry *entry)
@@ -93,4 +101,132 @@ const char *vips_held_only_by(const struct vips *vips, uint64_t member,
         }
     }
     return NULL;
+}
+
+/*
+ * Protects the majority that a claim needs: warns when one more failure would lose it, and applies
+ * Settings.forgetDeadMembersAfter.
+ */
+
+enum { CHECK_MS = 500, NAMES_MAX = 16, WARNING_BYTES_MAX = 4096 };
+
+struct vips_census vips_census(const struct vips *vips)
+{
+    struct vips_census census = {0};
+    for (size_t i = 0; i < gossip_member_count(vips->control->core); i++) {
+        enum member_state state = gossip_member_at(vips->control->core, i)->state;
+        census.members += state != MEMBER_LEFT;
+        census.up += state <= MEMBER_SUSPECT;
+    }
+    return census;
+}
+
+bool vips_is_at_risk(const struct vip_entry *entry, struct vips_census census)
+{
+    return !entry->anycast && census.members > 1 &&
+           claim_needs_majority(entry->quorum, census.members) &&
+           2 * (census.up - 1) <= census.members;
+}
+
+/* Names come from other nodes and go into a command, so an odd or shared name gives way to the id.
+ */
+static const char *command_name(const struct gossip *core, const struct gossip_member *member,
+                                char id[MEMBER_ID_TEXT_MAX])
+{
+    bool usable = isalnum((unsigned char)member->name[0]) != 0;
+    for (const char *at = member->name; *at != '\0'; at++) {
+        usable = usable && (isalnum((unsigned char)*at) != 0 || strchr(".-_", *at) != NULL);
+    }
+    for (size_t i = 0; i < gossip_member_count(core); i++) {
+        const struct gossip_member *other = gossip_member_at(core, i);
+        usable = usable && (other == member || other->state <= MEMBER_SUSPECT ||
+                            strcmp(other->name, member->name) != 0);
+    }
+    return usable ? member->name : status_member_id(member->id, id);
+}
+
+static void put_dead_members(const struct gossip *core, struct buf *out)
+{
+    char id[MEMBER_ID_TEXT_MAX];
+    size_t named = 0;
+    for (size_t i = 0; i < gossip_member_count(core) && named < NAMES_MAX; i++) {
+        const struct gossip_member *member = gossip_member_at(core, i);
+        if (member->state == MEMBER_DEAD) {
+            named++;
+            (void)buf_printf(out, " %s", command_name(core, member, id));
+        }
+    }
+}
+
+char *vips_risk_text(const struct vips *vips, struct vips_census census)
+{
+    struct buf text;
+    buf_init(&text, WARNING_BYTES_MAX); /* NAMES_MAX names fit */
+    (void)buf_printf(&text,
+                     "if the owner fails, no node can take over: %zu of %zu members are up, and a "
+                     "claim needs %zu; ",
+                     census.up, census.members, census.members / 2 + 1);
+    if (census.up == census.members) {
+        (void)buf_puts(&text, "add a node, or set spec.quorum: None");
+    } else {
+        (void)buf_puts(&text, "restart the dead members, or run 'skeinctl forget");
+        put_dead_members(vips->control->core, &text);
+        (void)buf_puts(&text, "' if they are gone for good");
+    }
+    return buf_take(&text, NULL);
+}
+
+char *vips_majority_warning(const struct vips *vips)
+{
+    struct vips_census census = vips_census(vips);
+    size_t count = 0;
+    const char *first = NULL;
+    for (size_t i = 0; i < vips->set.count; i++) {
+        if (vips_is_at_risk(&vips->set.entries[i], census) && count++ == 0) {
+            first = vips->set.entries[i].id;
+        }
+    }
+    if (first == NULL) {
+        return NULL;
+    }
+    char *reason = vips_risk_text(vips, census);
+    char *text = count == 1
+                     ? mem_printf("virtual address %s: %s", first, reason)
+                     : mem_printf("%zu virtual addresses, such as %s: %s", count, first, reason);
+    mem_free(reason);
+    return text;
+}
+
+static void log_risk(struct vips *vips)
+{
+    char *text = vips_majority_warning(vips);
+    if (text != NULL && (vips->risk == NULL || strcmp(text, vips->risk) != 0)) {
+        log_warn("virtual addresses would not survive another failure", "reason=\"%s\"", text);
+    } else if (text == NULL && vips->risk != NULL && vips->set.count > 0) {
+        log_info("virtual addresses can fail over again", "up=%zu", vips_census(vips).up);
+    }
+    mem_free(vips->risk);
+    vips->risk = text;
+}
+
+static bool read_delay(void *ret_ms, const struct object *settings)
+{
+    const Skein__SettingsSpec *spec = (const Skein__SettingsSpec *)settings->message->spec;
+    *(uint64_t *)ret_ms = spec != NULL ? duration_ms(spec->forget_dead_members_after, 0) : 0;
+    return false;
+}
+
+void vips_watch_majority(struct vips *vips, bool serving)
+{
+    const struct gossip_now now = gossip_net_now();
+    if (now.mono_ms < vips->majority_due_ms) {
+        return;
+    }
+    vips->majority_due_ms = now.mono_ms + CHECK_MS;
+    uint64_t after_ms = 0;
+    if (serving) {
+        objects_each(vips->control->objects, kind_by_name("Settings"), NULL, read_delay, &after_ms);
+        log_risk(vips);
+    }
+    gossip_forget_dead(vips->control->core, after_ms, &vips->peak, now);
 }

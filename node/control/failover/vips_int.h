@@ -147,7 +147,7 @@ void vips_command_state(const struct vips *vips, const struct vip_entry *entry,
 bool vips_owner_is_gaining(const struct vips *vips, const struct vip_entry *entry);
 void vips_commands_metrics(const struct vips *vips, struct buf *out);
 
-/* ---- vips_majority.c ---- */
+/* ---- vips_holders.c ---- */
 
 struct vips_census {
     size_t members; /* that have not left */

@@ -11,8 +11,8 @@
 #include "node/control/cluster/objects.h"
 #include "node/control/conflicts/list_row.h"
 #include "node/control/impact/change_set.h"
-#include "node/control/routing/pool_routes.h"
 #include "node/control/routing/routing_int.h"
+#include "node/control/routing/routing_pool.h"
 #include "proto/claims.h"
 #include "proto/compat/unknown.h"
 

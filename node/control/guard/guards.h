@@ -16,12 +16,6 @@ struct guards;
 struct meter;
 struct routing;
 
-/* Adds the rows that start a guard, which must be the last ones of the write, and sets
- * request->result. Does neither if only Tokens change. */
-MUST_CHECK int guards_start(struct guards *guards, const struct admin_change *changes, size_t count,
-                            struct admin_guard *request, struct row_batch *rows,
-                            struct err_info *err);
-
 /* See admin_ops.guards. */
 json_t *guards_list(const struct guards *guards, const char *namespace_, const char *id);
 

@@ -1,18 +1,456 @@
 /*
  * Indexes the history rows and lists them.
  */
-#include "node/control/history/history_index.h"
-
 #include "admin/server/problem.h"
+#include "admin/server/show.h"
+#include "gossip/core/clock.h"
+#include "gossip/net/gossip_net.h"
+#include "node/base/log.h"
 #include "node/base/mem.h"
+#include "node/base/rng.h"
 #include "node/base/timesrc.h"
+#include "node/control/cluster/membership.h"
+#include "node/control/history/history_index.h"
 #include "node/control/history/snapshot.h"
 #include "node/control/module/module.h"
+#include "proto/selector.h"
 
+#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <utlist.h>
+
+/*
+ * Adds history records to a write. A record never makes the write fail: what does not fit is left
+ * out.
+ */
+
+enum { CREATIONS_PER_WRITE = 100 };
+
+struct recorder {
+    struct history *history;
+    struct change_set changes;
+    struct gossip_change *rows; /* those that it adds own their id and value */
+    size_t count;
+    size_t capacity;
+    size_t bytes;
+    size_t records;
+    size_t skipped;
+    bool with_creations;
+    uint64_t write_id;
+    uint32_t objects;   /* that the write changes */
+    json_t *namespaces; /* the same number for each namespace */
+    json_t *recorded;   /* the set of namespaces that have a record */
+};
+
+/* The Kubernetes controller would revert a rollback, and its writes follow pod churn. */
+static bool is_managed(const void *message)
+{
+    const struct object_message *object = message;
+    return object == NULL || labels_find(object->metadata->labels, object->metadata->n_labels,
+                                         "skein.dev/managed-by") != NULL;
+}
+
+/* Whether a write without a record, such as one on an older node, came after the newest record. */
+static bool has_gap(const struct history *history, const struct history_object *object,
+                    const struct object *stored, const Skein__Rows__Snapshot *before)
+{
+    if (before == NULL || stored == NULL) {
+        return false;
+    }
+    if (object == NULL || stored->modified_hlc > object->newest->hlc) {
+        return true;
+    }
+    Skein__Rows__Change *last = history_read(history, object->newest);
+    bool differs = last == NULL || last->after == NULL ||
+                   (last->after->n_objects != 0 && last->after->n_objects != before->n_objects);
+    for (size_t i = 1; !differs && i < last->after->n_objects; i++) {
+        ProtobufCBinaryData endpoint = last->after->objects[i];
+        differs = endpoint.len != before->objects[i].len ||
+                  memcmp(endpoint.data, before->objects[i].data, endpoint.len) != 0;
+    }
+    message_free((ProtobufCMessage *)last);
+    return differs;
+}
+
+static char *free_slot(struct history *history)
+{
+    char slot[HISTORY_SLOT_SIZE];
+    const struct row *row = NULL;
+    do {
+        (void)snprintf(slot, sizeof(slot), "%016" PRIx64 "%" PRIx32,
+                       gossip_origin(history->core).node, history->next_slot++);
+        row = gossip_find(history->core, HISTORY_ROW_KIND, slot, strlen(slot));
+    } while (row != NULL && row_is_live(row));
+    return mem_strdup(slot);
+}
+
+/* Evicts the object's records beyond its limit, and reuses the slot of one if it is this node's. */
+static char *take_slot(struct recorder *recorder, const struct history_object *object,
+                       enum history_class class_)
+{
+    char *slot = NULL;
+    size_t count = 0;
+    for (const struct history_entry *at = object != NULL ? object->newest : NULL; at != NULL;
+         at = at->next) {
+        if (at->class_ != class_ || ++count < HISTORY_PER_OBJECT) {
+            continue;
+        }
+        if (slot == NULL && at->is_own) {
+            slot = mem_strdup(at->slot);
+        } else if (recorder->count + 1 < recorder->capacity) {
+            recorder->rows[recorder->count] = history_deletion(at);
+            recorder->rows[recorder->count++].id = mem_strdup(at->slot);
+        }
+    }
+    return slot != NULL ? slot : free_slot(recorder->history);
+}
+
+static void add_row(struct recorder *recorder, const struct history_object *object,
+                    const Skein__Rows__Change *record)
+{
+    Skein__Rows__Snapshot *snapshots[] = {record->after, record->before};
+    struct gossip_change row = {.kind = HISTORY_ROW_KIND};
+    for (size_t i = 0; i < ARRAY_LEN(snapshots); i++) {
+        if (skein__rows__change__get_packed_size(record) > ROW_VALUE_MAX) {
+            snapshot_empty(snapshots[i]);
+        }
+        if (snapshots[i] != NULL && snapshots[i]->sealed) {
+            row.flags = ROW_SECRET;
+        }
+    }
+    row.value_len = skein__rows__change__get_packed_size(record);
+    if (recorder->bytes + row.value_len > CHANGE_SET_BYTES_MAX ||
+        recorder->count == recorder->capacity || recorder->records == HISTORY_EDITS_MAX) {
+        recorder->skipped++;
+        return;
+    }
+    uint8_t *value = mem_new(row.value_len);
+    recorder->bytes += skein__rows__change__pack(record, value);
+    recorder->records++;
+    row.value = value;
+    row.id = take_slot(recorder, object, history_class_of(record));
+    row.id_len = strlen(row.id);
+    recorder->rows[recorder->count++] = row;
+}
+
+/* Cluster-wide objects count as the namespace "". */
+static size_t namespace_len(const struct kind *kind, const char *id)
+{
+    return kind->namespaced ? strcspn(id, "/") : 0;
+}
+
+static json_int_t namespace_objects(const struct recorder *recorder, const char *id, size_t len)
+{
+    return json_integer_value(json_object_getn(recorder->namespaces, id, len));
+}
+
+static void count_object(struct recorder *recorder, const struct kind *kind, const char *id,
+                         const char *user)
+{
+    (void)user;
+    size_t len = namespace_len(kind, id);
+    (void)json_object_setn_new_nocheck(recorder->namespaces, id, len,
+                                       json_integer(namespace_objects(recorder, id, len) + 1));
+    recorder->objects++;
+}
+
+static void record_object(struct recorder *recorder, const struct kind *kind, const char *id,
+                          const char *user)
+{
+    static const struct change_set none;
+    struct history *history = recorder->history;
+    const struct admin_change *change = change_set_find(&recorder->changes, kind, id);
+    const struct object *stored = objects_find(history->objects, kind, id);
+    const struct history_object *object = history_find(history, kind, id);
+    size_t len = namespace_len(kind, id);
+    /* Of a bulk creation, one record in each namespace stands for the whole write. */
+    if (stored == NULL && object == NULL && !recorder->with_creations &&
+        (json_object_getn(recorder->recorded, id, len) != NULL ||
+         json_object_size(recorder->recorded) >= CREATIONS_PER_WRITE)) {
+        return;
+    }
+    (void)json_object_setn_new_nocheck(recorder->recorded, id, len, json_true());
+    Skein__Rows__Change record = SKEIN__ROWS__CHANGE__INIT;
+    if (recorder->objects > 1) {
+        record.has_write_id = record.has_write_objects = record.has_namespace_objects = true;
+        record.write_id = recorder->write_id;
+        record.write_objects = recorder->objects;
+        record.namespace_objects = (uint32_t)namespace_objects(recorder, id, len);
+    }
+    record.has_kind = record.has_revision = true;
+    record.kind = kind->number;
+    record.id = unconst(id);
+    record.user = unconst(user);
+    record.node = unconst(gossip_member_at(history->core, 0)->name);
+    record.has_endpoints_only = record.endpoints_only = change == NULL;
+    record.before = snapshot_take(history->objects, history->seal, &none, kind, id);
+    record.after = snapshot_take(history->objects, history->seal, &recorder->changes, kind, id);
+    record.revision = (object != NULL ? object->revision : 0) +
+                      (has_gap(history, object, stored, record.before) ? 2 : 1);
+    add_row(recorder, object, &record);
+    message_free((ProtobufCMessage *)record.before);
+    message_free((ProtobufCMessage *)record.after);
+}
+
+static bool has_history(const struct recorder *recorder, const struct kind *kind, const char *id)
+{
+    const struct admin_change *change = change_set_find(&recorder->changes, kind, id);
+    const struct object *stored = objects_find(recorder->history->objects, kind, id);
+    return !is_managed(stored != NULL ? stored->message : NULL) ||
+           !is_managed(change != NULL ? change->message : NULL);
+}
+
+/* Visits the changed objects that have a history. Endpoints count as their Backend. */
+static void each_object(struct recorder *recorder,
+                        void (*visit)(struct recorder *recorder, const struct kind *kind,
+                                      const char *id, const char *user))
+{
+    const struct kind *backend = kind_by_name("Backend");
+    char previous[OBJECT_ID_MAX + 1] = "";
+    for (size_t i = 0; i < recorder->changes.count; i++) {
+        const struct admin_change *change = &recorder->changes.items[i];
+        char id[OBJECT_ID_MAX + 1];
+        if (change->user == NULL || kind_is_token(change->kind)) {
+            continue;
+        }
+        if (!kind_is_endpoint(change->kind)) {
+            if (has_history(recorder, change->kind, change->id)) {
+                visit(recorder, change->kind, change->id, change->user);
+            }
+        } else if (strcmp(endpoint_backend_id(change->id, id), previous) != 0 &&
+                   change_set_find(&recorder->changes, backend, id) == NULL) {
+            if (has_history(recorder, backend, id)) {
+                visit(recorder, backend, id, change->user);
+            }
+            memcpy(previous, id, strlen(id) + 1);
+        }
+    }
+}
+
+static void record_all(struct recorder *recorder)
+{
+    recorder->namespaces = json_object();
+    recorder->recorded = json_object();
+    each_object(recorder, count_object);
+    recorder->write_id = recorder->objects > 1 ? rng_secret_u64() : 0;
+    each_object(recorder, record_object);
+    json_decref(recorder->namespaces);
+    json_decref(recorder->recorded);
+}
+
+int history_write(struct history *history, const struct admin_change *changes, size_t count,
+                  const struct gossip_change *rows, size_t row_count, uint64_t *ret_token,
+                  struct err_info *err)
+{
+    struct recorder recorder = {
+        .history = history,
+        .changes = change_set_sort(changes, count),
+        .count = row_count,
+        .capacity = MAX(row_count, MIN(row_count + 2 * count + HISTORY_PER_OBJECT,
+                                       (size_t)CHANGE_SET_ROWS_MAX)),
+    };
+    recorder.rows = mem_array(recorder.capacity, sizeof(*recorder.rows));
+    for (size_t i = 0; i < row_count; i++) {
+        recorder.rows[i] = rows[i];
+        recorder.bytes += rows[i].value_len;
+    }
+    size_t creations = 0;
+    for (size_t i = 0; i < count; i++) {
+        creations += !kind_is_endpoint(changes[i].kind) &&
+                     objects_find(history->objects, changes[i].kind, changes[i].id) == NULL;
+    }
+    recorder.with_creations = creations <= CREATIONS_PER_WRITE;
+    uint32_t first_slot = history->next_slot;
+    record_all(&recorder);
+    int rc = gossip_write(history->core, recorder.rows, recorder.count, gossip_net_now(), ret_token,
+                          err);
+    if (rc != RC_OK) {
+        history->next_slot = first_slot;
+    } else if (recorder.skipped > 0) {
+        log_warn("a write is too large for a complete history", "unrecorded=%zu", recorder.skipped);
+    }
+    for (size_t i = row_count; i < recorder.count; i++) {
+        mem_free(unconst(recorder.rows[i].id));
+        mem_free(unconst(recorder.rows[i].value));
+    }
+    mem_free(recorder.rows);
+    mem_free(recorder.changes.items);
+    return rc;
+}
+
+/*
+ * Deletes history records: beyond the limits of their class, after 30 days, and on request.
+ */
+
+enum { SWEEP_MS = 60000, FULL_SHARE = 1 << 30 };
+
+static const uint64_t keep_ms = UINT64_C(30) * 24 * 3600 * 1000;
+
+static const struct history_usage limits[HISTORY_CLASSES] = {
+    [HISTORY_EDIT] = {HISTORY_EDITS_MAX, 16 << 20},
+    [HISTORY_CREATION] = {2000, 2 << 20},
+    [HISTORY_ENDPOINTS] = {2000, 4 << 20},
+};
+
+struct deletions {
+    struct gossip_change *rows;
+    size_t count;
+};
+
+struct ranked {
+    const struct history_entry *entry;
+    json_int_t
+        share; /* of the class's limit, used by this and the newer records of its namespace */
+};
+
+struct gossip_change history_deletion(const struct history_entry *entry)
+{
+    return (struct gossip_change){.kind = HISTORY_ROW_KIND,
+                                  .flags = ROW_TOMBSTONE,
+                                  .id = entry->slot,
+                                  .id_len = strlen(entry->slot)};
+}
+
+static void add(struct deletions *deletions, struct gossip_change row)
+{
+    if ((deletions->count & (deletions->count - 1)) == 0) {
+        deletions->rows = mem_grow(deletions->rows, deletions->count * 2 + 1, sizeof(row));
+    }
+    if (deletions->count < CHANGE_SET_ROWS_MAX) {
+        deletions->rows[deletions->count++] = row;
+    }
+}
+
+static bool exceeds(struct history_usage usage, struct history_usage limit)
+{
+    return usage.count > limit.count || usage.bytes > limit.bytes;
+}
+
+static int largest_share_first(const void *a, const void *b)
+{
+    const struct ranked *left = a;
+    const struct ranked *right = b;
+    return (left->share < right->share) - (left->share > right->share);
+}
+
+/* Evicts the oldest records of the namespaces that use the most, down to 90% of the limit. */
+static void trim_class(const struct history *history, enum history_class class_,
+                       struct deletions *deletions)
+{
+    const struct history_usage limit = limits[class_];
+    struct history_usage usage = history->usage[class_];
+    const struct history_entry **list = history_sorted(history);
+    struct ranked *ranks = mem_array(usage.count, sizeof(*ranks));
+    json_t *shares = json_object();
+    size_t count = 0;
+    for (size_t i = 0; list[i] != NULL; i++) {
+        const struct history_object *object = list[i]->object;
+        if (list[i]->class_ != class_) {
+            continue;
+        }
+        const char *id = object->key + 1;
+        size_t len = object->kind->namespaced ? strcspn(id, "/") : 0;
+        size_t cost = MAX(FULL_SHARE / limit.count, FULL_SHARE / limit.bytes * list[i]->bytes);
+        json_int_t share = json_integer_value(json_object_getn(shares, id, len)) + (json_int_t)cost;
+        (void)json_object_setn_new_nocheck(shares, id, len, json_integer(share));
+        ranks[count++] = (struct ranked){list[i], share};
+    }
+    qsort(ranks, count, sizeof(*ranks), largest_share_first);
+    const struct history_usage target = {limit.count / 10 * 9, limit.bytes / 10 * 9};
+    for (size_t i = 0; i < count && exceeds(usage, target); i++) {
+        add(deletions, history_deletion(ranks[i].entry));
+        usage.count--;
+        usage.bytes -= ranks[i].entry->bytes;
+    }
+    json_decref(shares);
+    mem_free(ranks);
+    mem_free(list);
+}
+
+static bool add_if_quarantined(void *arg, const struct row *row)
+{
+    if (row_kind_has(row->kind, ROWS_QUARANTINE_DELETES) && (row->flags & ROW_QUARANTINED) != 0) {
+        add(arg,
+            (struct gossip_change){
+                .kind = row->kind, .flags = ROW_TOMBSTONE, .id = row->id, .id_len = row->id_len});
+    }
+    return true;
+}
+
+/* A node that lags behind could delete a slot that has been reused since. */
+static bool is_sweeper(const struct gossip *core)
+{
+    for (size_t i = 1; i < gossip_member_count(core); i++) {
+        const struct gossip_member *member = gossip_member_at(core, i);
+        if (member->state == MEMBER_ALIVE && member->revision > gossip_revision(core)) {
+            return false;
+        }
+    }
+    return member_rank_of_self(core) == 0;
+}
+
+/* Hooks of the module. */
+static void history_tick(void *self, struct control *control)
+{
+    struct history *history = self;
+    if (control->phase != NODE_SERVING || gossip_clock_is_disputed(control->core)) {
+        return;
+    }
+    uint64_t now_ms = time_mono_ms();
+    uint64_t wall_ms = time_wall_ms();
+    wall_ms -= clock_jump_ms(&history->clock, wall_ms, now_ms);
+    if (!gossip_writable(history->core)) {
+        return;
+    }
+    bool sweeps = now_ms >= history->sweep_ms && is_sweeper(history->core);
+    struct deletions deletions = {0};
+    for (enum history_class i = 0; i < HISTORY_CLASSES; i++) {
+        if ((history->has_written || sweeps) && exceeds(history->usage[i], limits[i])) {
+            trim_class(history, i, &deletions);
+        }
+    }
+    history->has_written = deletions.count > 0; /* check again, because the write may fail */
+    if (sweeps && deletions.count == 0) {
+        history->sweep_ms = now_ms + SWEEP_MS;
+        for (const struct history_entry *at = history->entries; at != NULL; at = at->hh.next) {
+            if (hlc_wall_ms(at->hlc) + keep_ms < wall_ms) {
+                add(&deletions, history_deletion(at));
+            }
+        }
+    }
+    if (history->quarantined != gossip_quarantined(history->core)) {
+        gossip_each_resident_row(history->core, add_if_quarantined, &deletions);
+        history->quarantined = deletions.count == 0 ? gossip_quarantined(history->core) : 0;
+    }
+    struct err_info err = {0};
+    uint64_t token = 0;
+    if (deletions.count > 0 && gossip_write(history->core, deletions.rows, deletions.count,
+                                            gossip_net_now(), &token, &err) != RC_OK) {
+        history->has_written = true;
+    }
+    mem_free(deletions.rows);
+}
+
+int history_clear(struct history *history, const struct kind *kind, const char *id,
+                  uint64_t *ret_token, struct err_info *err)
+{
+    const struct history_object *object = history_find(history, kind, id);
+    if (object == NULL) {
+        return err_set(err, RC_NOT_FOUND, "%s \"%s\" has no history", kind->name, id);
+    }
+    struct deletions deletions = {0};
+    for (const struct history_entry *at = object->newest; at != NULL; at = at->next) {
+        add(&deletions, history_deletion(at));
+    }
+    int rc = gossip_write(history->core, deletions.rows, deletions.count, gossip_net_now(),
+                          ret_token, err);
+    mem_free(deletions.rows);
+    return rc;
+}
+
+/* ---- history ---- */
 
 enum { KEY_SIZE = OBJECT_ID_MAX + 2 };
 

@@ -71,7 +71,4 @@ const struct history_entry **history_sorted(const struct history *history);
 
 struct gossip_change history_deletion(const struct history_entry *entry);
 
-/* Hooks of the module. */
-void history_tick(void *self, struct control *control);
-
 #endif

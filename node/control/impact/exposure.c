@@ -7,9 +7,9 @@
 #include "node/base/mem.h"
 #include "node/control/compile/compile_match.h"
 #include "node/control/impact/protection.h"
-#include "node/control/routing/pool_routes.h"
 #include "node/control/routing/routing_grants.h"
 #include "node/control/routing/routing_hosts.h"
+#include "node/control/routing/routing_pool.h"
 
 #include <stdio.h>
 #include <string.h>

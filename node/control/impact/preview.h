@@ -8,7 +8,7 @@
 
 #include "node/control/cluster/objects.h"
 #include "node/control/impact/change_set.h"
-#include "node/control/routing/claim_write.h"
+#include "node/control/routing/routing_claims.h"
 #include "node/control/routing/routing_int.h"
 
 struct preview {

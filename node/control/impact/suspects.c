@@ -9,8 +9,8 @@
 #include "node/control/compile/admission.h"
 #include "node/control/impact/protection.h"
 #include "node/control/impact/takeover.h"
-#include "node/control/routing/pool_routes.h"
 #include "node/control/routing/routing_hosts.h"
+#include "node/control/routing/routing_pool.h"
 #include "proto/codec/json.h"
 #include "proto/validate/validate.h"
 

@@ -57,19 +57,6 @@ struct keyring_said {
 };
 void keyring_hear(const struct gossip *core, uint64_t member, struct keyring_said *ret_said);
 
-/* The next member that may be alive, from *at on (0: the first), and what it says; NULL: none. */
-const struct gossip_member *keyring_next(const struct gossip *core, size_t *at,
-                                         struct keyring_said *ret_said);
-
-/* Where this key stands among them; said->count: it is not there. */
-size_t keyring_place(const struct keyring_said *said, uint32_t id);
-
-/* Every member that may be alive has this key; sealing: as its first one. */
-bool keyring_all_have(const struct keyring *keyring, uint32_t id, bool sealing);
-
-/* What is to stay of a key of the ring, that which opens its rows: a KEPT one. */
-void keyring_leave(const struct keyring *keyring, size_t idx, struct key_row *ret_row);
-
 /* Write what is due, if it is for this node to do. */
 void keyring_write(struct keyring *keyring, uint64_t now_ms);
 

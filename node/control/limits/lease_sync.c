@@ -5,17 +5,140 @@
 
 #include "gossip/net/direct.h"
 #include "gossip/net/rpc.h"
+#include "node/base/defs.h"
 #include "node/base/hashtable.h"
 #include "node/base/log.h"
+#include "node/base/mem.h"
 #include "node/base/metrics_text.h"
 #include "node/base/rng.h"
 #include "node/base/timesrc.h"
-#include "node/control/limits/lease_handoff.h"
 #include "node/control/limits/lease_members.h"
 #include "node/control/module/module.h"
 #include "node/proxy/limits/proxy_slots.h"
 
+#include <fcntl.h>
+#include <stdatomic.h>
+#include <stdlib.h>
+#include <sys/mman.h>
+#include <sys/stat.h>
+#include <unistd.h>
 #include <utlist.h>
+
+/*
+ * Shares a node's slots between its processes during and after an in-place upgrade.
+ *
+ * Only the newest process can talk to other nodes, but an older one finishes its requests. Each
+ * older process therefore has a table in shared memory. It records there what it wants, and takes
+ * slots out when it no longer needs them. The newest process counts the table's slots as in use,
+ * and adds slots to it. A file lock shows whether the older process still runs. Thread: control.
+ * The tables in shared memory through which the processes of one node share its slots.
+ */
+
+/* Different versions share this layout. */
+struct handoff_slots {
+    uint64_t key;
+    _Atomic uint32_t held;
+    _Atomic uint32_t wanted;
+};
+
+struct handoff_table {
+    int fd;
+    struct handoff_slots *slots; /* ordered by key */
+    size_t count;
+    uint64_t *seen; /* `held` and `wanted` of each entry at the last scan */
+    struct handoff_table *next;
+    bool is_own; /* a process cannot see its own lock */
+};
+
+/* For the newest process. Takes over the descriptor, also if it fails and returns NULL. */
+struct handoff_table *handoff_table_open(int fd);
+
+static int compare_keys(const void *left, const void *right)
+{
+    const struct handoff_slots *a = left;
+    const struct handoff_slots *b = right;
+    return a->key < b->key ? -1 : a->key > b->key;
+}
+
+/* For the older process. Sorts `slots`. Returns NULL if the system lacks the resources. */
+static struct handoff_table *handoff_table_create(struct handoff_slots *slots, size_t count)
+{
+    int fd = memfd_create("leases", MFD_CLOEXEC);
+    if (fd < 0) {
+        return NULL;
+    }
+    qsort(slots, count, sizeof(*slots), compare_keys);
+    /* This kind of lock belongs to the process, not to the descriptor that it passes on. */
+    struct flock lock = {.l_type = F_WRLCK};
+    size_t len = count * sizeof(*slots);
+    if (write(fd, slots, len) != (ssize_t)len || fcntl(fd, F_SETLK, &lock) != 0) {
+        (void)close(fd);
+        return NULL;
+    }
+    struct handoff_table *table = handoff_table_open(fd);
+    if (table != NULL) {
+        table->is_own = true;
+    }
+    return table;
+}
+
+struct handoff_table *handoff_table_open(int fd)
+{
+    struct stat info = {0};
+    size_t count = fstat(fd, &info) == 0 ? (size_t)info.st_size / sizeof(struct handoff_slots) : 0;
+    void *slots =
+        mmap(NULL, count * sizeof(struct handoff_slots), PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
+    if (slots == MAP_FAILED) {
+        (void)close(fd);
+        return NULL;
+    }
+    struct handoff_table *table = mem_new(sizeof(*table));
+    *table = (struct handoff_table){
+        .fd = fd, .slots = slots, .count = count, .seen = mem_array(count, sizeof(uint64_t))};
+    return table;
+}
+
+/* NULL is accepted. */
+static void handoff_table_free(struct handoff_table *table)
+{
+    if (table != NULL) {
+        (void)munmap(table->slots, table->count * sizeof(*table->slots));
+        (void)close(table->fd);
+        mem_free(table->seen);
+        mem_free(table);
+    }
+}
+
+static struct handoff_slots *handoff_table_find(const struct handoff_table *table, uint64_t key)
+{
+    const struct handoff_slots wanted = {.key = key};
+    return bsearch(&wanted, table->slots, table->count, sizeof(wanted), compare_keys);
+}
+
+/* Visits the keys that have changed since the last scan. Returns false if the table's process has
+ * exited; all its entries are zero then. */
+static bool handoff_table_scan(struct handoff_table *table, void (*visit)(void *ctx, uint64_t key),
+                               void *ctx)
+{
+    struct flock lock = {.l_type = F_WRLCK};
+    bool is_running =
+        table->is_own || fcntl(table->fd, F_GETLK, &lock) != 0 || lock.l_type != F_UNLCK;
+    for (size_t i = 0; i < table->count; i++) {
+        struct handoff_slots *slots = &table->slots[i];
+        if (!is_running) {
+            slots->held = 0;
+            slots->wanted = 0;
+        }
+        uint64_t now = (uint64_t)slots->held << 32 | slots->wanted;
+        if (now != table->seen[i] || !is_running) {
+            table->seen[i] = now;
+            visit(ctx, slots->key);
+        }
+    }
+    return is_running;
+}
+
+/* ---- lease sync ---- */
 
 enum { MEMBERS_MS = 20, FETCH_MS = 400, FETCH_TIMEOUT_MS = 1000, TABLES_MS = 10 };
 

@@ -49,15 +49,6 @@ void oidc_refreshes_tick(struct oidc_refreshes *refreshes);
 void oidc_refreshes_stop(struct oidc_refreshes *refreshes);
 void oidc_refreshes_free(struct oidc_refreshes *refreshes);
 
-/* ---- oidc_problems.c ---- */
-
-void oidc_problems_note(struct oidc *oidc, const struct oidc_record *request,
-                        const struct oidc_record *result);
-void oidc_problems_tick(struct oidc *oidc);
-void oidc_problems_free(struct oidc *oidc);
-
-/* Hooks of the module. */
-void oidc_object_changed(void *self, const struct objects_change *change);
-void oidc_status(const void *self, const struct object *object);
+/* ---- oidc.c ---- */
 
 #endif

@@ -4,23 +4,209 @@
  */
 #include "node/control/purge/purge_ops.h"
 
+#include "admin/server/handlers/purge_request.h"
 #include "node/base/hashtable.h"
 #include "node/base/mem.h"
 #include "node/base/metrics_text.h"
 #include "node/base/timesrc.h"
 #include "node/control/cluster/objects.h"
+#include "node/control/module/control.h"
 #include "node/control/module/module.h"
 #include "node/control/purge/purge_ack.h"
-#include "node/control/purge/purge_check.h"
-#include "node/control/purge/purge_method.h"
 #include "node/control/purge/purge_ring.h"
 #include "node/control/routing/routing.h"
+#include "node/control/routing/routing_int.h"
 #include "node/control/writes/writes.h"
+#include "node/proxy/cache/proxy_cache.h"
+#include "proto/validate/listener.h"
 #include "store/writer.h"
 
 #include <stdio.h>
 #include <string.h>
 #include <utlist.h>
+
+/*
+ * Finds the purges that can match no route with a cache. Thread: the control thread.
+ * Compares the hosts of a purge with the routes. Paths are not compared, and a search that would
+ * take long ends without a warning.
+ */
+
+enum { ROUTES_READ_MAX = 1000, WARNINGS_MAX = 20 };
+
+struct cache_search {
+    char prefix[PURGE_NAMESPACE_MAX + 1]; /* of the routes' ids */
+    size_t budget;
+    bool may_match;
+};
+
+static bool is_in_scope(const struct cache_search *search, const char *id)
+{
+    return strncmp(id, search->prefix, strlen(search->prefix)) == 0;
+}
+
+static bool visit_route(void *arg, const struct object *route)
+{
+    struct cache_search *search = arg;
+    if (!is_in_scope(search, route->id)) {
+        return false;
+    }
+    search->budget -= search->budget != 0 ? 1U : 0U;
+    search->may_match =
+        search->budget == 0 || (route_spec(route) != NULL && route_spec(route)->cache != NULL);
+    return !search->may_match;
+}
+
+static void search_table(const struct routing *routing, const struct route_table *table,
+                         const char *name, struct cache_search *search)
+{
+    for (unsigned protocol = BUILTIN_HTTP; protocol <= BUILTIN_HTTPS; protocol++) {
+        const struct host *host = routing_find_host(routing, table, protocol, name);
+        for (const struct route *route = host != NULL ? host->routes : NULL;
+             route != NULL && !search->may_match; route = route->next) {
+            if (route->admitted && is_in_scope(search, route->id)) {
+                (void)visit_route(search, route_object(route));
+            }
+        }
+    }
+}
+
+static bool may_match(const struct routing *routing, const char *host, struct cache_search *search)
+{
+    search->may_match = search->budget == 0;
+    if (host == NULL) {
+        objects_scan(routing->objects, routing->route_kind, search->prefix, visit_route, search);
+        return search->may_match;
+    }
+    search_table(routing, NULL, host, search);
+    for (const struct route_table *table = routing->tables.by_name;
+         table != NULL && !search->may_match; table = table->hh.next) {
+        search_table(routing, table, host, search);
+    }
+    return search->may_match;
+}
+
+/* Appends warnings, which never depend on the routes of a namespace outside the request's. Flush
+ * the routing first. */
+static void purge_check_routes(const struct routing *routing, const struct purge_request *request,
+                               json_t *warnings)
+{
+    struct cache_search search = {.budget = ROUTES_READ_MAX};
+    const char *where = request->namespace_[0] != '\0' ? " in namespace " : "";
+    if (request->namespace_[0] != '\0') {
+        (void)snprintf(search.prefix, sizeof(search.prefix), "%s/", request->namespace_);
+    }
+    json_t *checked = json_object();
+    for (size_t i = 0; i < request->count && json_array_size(warnings) < WARNINGS_MAX; i++) {
+        const char *host = request->purges[i]->host;
+        if (json_object_get(checked, host != NULL ? host : "") != NULL) {
+            continue;
+        }
+        (void)json_object_set_new(checked, host != NULL ? host : "", json_true());
+        if (!may_match(routing, host, &search)) {
+            (void)json_array_append_new(warnings, json_sprintf("no route%s%s has a cache%s%s",
+                                                               where, request->namespace_,
+                                                               host != NULL ? " for the host " : "",
+                                                               host != NULL ? host : ""));
+        }
+    }
+    json_decref(checked);
+}
+
+/*
+ * Submits the PURGE requests of the data plane like those of the API. Thread: the control thread.
+ * A request is confirmed once this node has stored and applied it. Plugins send many in a row with
+ * short timeouts, so waiting for a slow member would lose the later ones.
+ */
+
+enum { PURGES_PER_TURN = 1024 };
+
+_Static_assert((int)PROXY_PURGE_TAGS_MAX <= PURGE_REQUEST_ITEMS_MAX, "a request must fit a batch");
+
+struct purge_method {
+    uv_async_t wake;
+    struct control *control;
+};
+
+static void on_done(void *arg, int rc, uint64_t revision UNUSED, const char *text UNUSED)
+{
+    proxy_cache_end_purge(arg, rc);
+}
+
+static void submit(struct control *control, struct proxy_purge_request *from)
+{
+    struct purge_request request = {.purges = mem_array(from->count, sizeof(Skein__Rows__Purge *)),
+                                    .count = from->count};
+    (void)snprintf(request.namespace_, sizeof(request.namespace_), "%s", from->purges->namespace_);
+    for (size_t i = 0; i < from->count; i++) {
+        Skein__Rows__Purge *purge = request.purges[i] = mem_new(sizeof(*purge));
+        skein__rows__purge__init(purge);
+        purge->has_kind = true;
+        purge->kind = from->purges[i].kind;
+        purge->host = mem_strdup(from->purges[i].host);
+        purge->value = mem_strdup(from->purges[i].value);
+        request.bytes += strlen(purge->host) + strlen(purge->value);
+    }
+    struct err_info err = {0};
+    int rc = request.bytes <= PURGE_REQUEST_BYTES_MAX
+                 ? purges_submit(control, &request, ADMIN_ACK_1, NULL, on_done, from, &err)
+                 : RC_FULL;
+    purge_request_deinit(&request);
+    if (rc != RC_OK) {
+        proxy_cache_end_purge(from, rc);
+    }
+}
+
+static void wake_mt(void *handle)
+{
+    (void)uv_async_send(handle); /* cannot fail while the handle is open */
+}
+
+static void on_wake(uv_async_t *handle)
+{
+    struct control *control = CONTAINER_OF(handle, struct purge_method, wake)->control;
+    for (size_t count = 0; count < PURGES_PER_TURN;) {
+        struct proxy_purge_request *request = proxy_cache_take_purge(control->proxy);
+        if (request == NULL) {
+            return;
+        }
+        count += request->count;
+        submit(control, request);
+    }
+    wake_mt(handle);
+}
+
+/* The data plane has opened. */
+static struct purge_method *purge_method_start(struct control *control)
+{
+    struct purge_method *method = mem_new(sizeof(*method));
+    int rc = uv_async_init(&control->loop, &method->wake, on_wake);
+    ASSERT(rc == 0); /* the loop already has the descriptor for this */
+    method->wake.data = method;
+    method->control = control;
+    proxy_cache_accept_purges(control->proxy, wake_mt, &method->wake);
+    return method;
+}
+
+static void on_closed(uv_handle_t *handle)
+{
+    mem_free(handle->data);
+}
+
+/* Fails the requests that have not been submitted, and frees the object. NULL is accepted. */
+static void purge_method_stop(struct purge_method *method)
+{
+    if (method == NULL) {
+        return;
+    }
+    struct proxy *proxy = method->control->proxy;
+    proxy_cache_accept_purges(proxy, NULL, NULL);
+    for (struct proxy_purge_request *request; (request = proxy_cache_take_purge(proxy)) != NULL;) {
+        proxy_cache_end_purge(request, RC_CLOSED);
+    }
+    uv_close((uv_handle_t *)&method->wake, on_closed);
+}
+
+/* ---- purge ops ---- */
 
 enum {
     TICK_MS = 5,

@@ -5,7 +5,7 @@
 
 #include "node/base/mem.h"
 #include "node/control/compile/admission.h"
-#include "node/control/routing/pool_routes.h"
+#include "node/control/routing/routing_pool.h"
 
 #include <string.h>
 

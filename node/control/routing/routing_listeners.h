@@ -124,7 +124,7 @@ void tables_open_ports(struct routing *routing);
 /* Schedules another attempt for the addresses that are not open. */
 void tables_retry(struct routing *routing);
 
-/* ---- routing_non_tls.c; the table NULL stands for listen.https ---- */
+/* ---- routing_tcp_claims.c; the table NULL stands for listen.https ---- */
 
 /* Rebuilds tables.non_tls from Settings and the Listeners. */
 void non_tls_flush(struct routing *routing);

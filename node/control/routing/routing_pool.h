@@ -8,6 +8,7 @@
 #ifndef SKEIN_NODE_CONTROL_ROUTING_ROUTING_POOL_H
 #define SKEIN_NODE_CONTROL_ROUTING_ROUTING_POOL_H
 
+#include "node/base/defs.h"
 #include "node/base/hashtable.h"
 #include "node/control/routing/routing.h"
 #include "node/control/routing/routing_share.h"
@@ -85,7 +86,7 @@ struct pool {
     struct pool_extra *extra;    /* never NULL, but read-only until pool_extend */
     struct backend *backend;     /* NULL while it is idle, and before a proxy is attached */
     struct endpoint_node *nodes; /* while is_loaded; see pool_endpoints */
-    void *routes;                /* pool_routes.c */
+    void *routes;                /* routing_pool.c */
     struct pool *marked_next;
     uint64_t created_hlc;    /* of the Backend */
     uint64_t sampled_shards; /* scratch of failover/endpoint_sample.c */
@@ -106,7 +107,7 @@ struct pool {
     bool is_udp : 1;
     bool target_stale : 1; /* the object, or its certificate, has changed */
     bool starts_down : 1;  /* it has a check with startDown */
-    bool is_shared : 1;    /* pool_routes.c */
+    bool is_shared : 1;    /* routing_pool.c */
     bool had_names : 1;    /* an endpoint is or was a DNS name */
     bool is_finishing : 1; /* in routing_shards.finishing */
     bool marked : 1;
@@ -175,5 +176,21 @@ static inline bool pool_serves(const struct pool *pool)
 {
     return pool->exists && pool->extra->refusal == NULL && pool->extra->target_fault == NULL;
 }
+
+/*
+ * Finds the routes that mention a pool without a scan of all routes. A pool with one route costs
+ * one pointer.
+ */
+
+struct pool;
+struct route;
+
+/* Call these while the route holds its pools. */
+void pool_routes_add(struct route *route);
+void pool_routes_remove(const struct route *route);
+
+/* Visits each entry of a Route once, in the order of indexing, until `visit` returns false. */
+void pool_routes_each(const struct pool *pool, bool (*visit)(void *arg, const struct route *route),
+                      void *arg);
 
 #endif

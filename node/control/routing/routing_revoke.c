@@ -7,7 +7,7 @@
 
 #include "node/base/mem.h"
 #include "node/control/compile/access_change.h"
-#include "node/control/routing/pool_routes.h"
+#include "node/control/routing/routing_pool.h"
 #include "node/proxy/api/proxy_transaction.h"
 
 #include <stdio.h>

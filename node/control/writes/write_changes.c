@@ -9,7 +9,6 @@
 #include "node/control/failover/vips.h"
 #include "node/control/history/history.h"
 #include "node/control/impact/routing_limits.h"
-#include "node/control/routing/claim_write.h"
 #include "node/control/routing/routing_claims.h"
 #include "node/control/routing/routing_tcp.h"
 #include "node/control/status/placement.h"

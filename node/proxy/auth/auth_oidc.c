@@ -9,7 +9,7 @@
 #include "node/proxy/auth/oidc_filter.h"
 #include "node/proxy/auth/session_cookies.h"
 #include "node/proxy/exchange/filter_table.h"
-#include "node/proxy/exchange/request_copy.h"
+#include "node/proxy/exchange/request_buffer.h"
 
 #include <strings.h>
 

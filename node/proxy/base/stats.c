@@ -3,8 +3,6 @@
  */
 #include "node/proxy/base/stats.h"
 
-#include "node/proxy/base/stats_text.h"
-
 #include <stdio.h>
 
 static const struct reason_row reasons[REASON_COUNT] = {
@@ -165,4 +163,18 @@ void traffic_merge(struct traffic *sum, const struct traffic *part)
     }
     counter_add(&sum->bytes_in, counter_read(&part->bytes_in));
     counter_add(&sum->bytes_out, counter_read(&part->bytes_out));
+}
+
+/* ---- Metrics as text ---- */
+
+void text_histogram(struct buf *out, const char *metric, const struct buf *labels,
+                    const struct histogram *histogram)
+{
+    uint64_t counts[HISTOGRAM_BOUNDS + 1];
+    for (size_t i = 0; i < ARRAY_LEN(counts); i++) {
+        counts[i] = counter_read(&histogram->buckets[i]);
+    }
+    const struct text_buckets buckets = {histogram_bounds_text, HISTOGRAM_BOUNDS, counts,
+                                         counter_read(&histogram->sum_ns)};
+    text_buckets(out, metric, labels, &buckets);
 }

@@ -8,6 +8,7 @@
 #define SKEIN_NODE_PROXY_BASE_STATS_H
 
 #include "node/base/buf.h"
+#include "node/base/metrics_text.h"
 #include "node/http/grpc.h"
 #include "node/proxy/base/histogram.h"
 
@@ -318,5 +319,11 @@ static inline void traffic_count(struct traffic *traffic, size_t klass, uint64_t
 
 /* sum += part; the caller owns sum. */
 void traffic_merge(struct traffic *sum, const struct traffic *part);
+
+/* ---- Passes the data plane's histograms to the Prometheus writer ---- */
+
+/* _bucket, _sum and _count. */
+void text_histogram(struct buf *out, const char *metric, const struct buf *labels,
+                    const struct histogram *histogram);
 
 #endif

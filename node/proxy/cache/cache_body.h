@@ -24,7 +24,7 @@ struct cache_body {
     uint64_t capacity; /* counted against the quota */
     uint64_t limit;
     _Atomic uint64_t filled;
-    _Atomic int64_t pins;     /* see cache_pin.c */
+    _Atomic int64_t pins;     /* see cache_store.c */
     _Atomic uint32_t changes; /* counts the calls of cache_body_notify */
     _Atomic bool has_failed;
     _Atomic uint64_t encode_after_ms[PROXY_CODINGS];

@@ -155,7 +155,7 @@ void cache_unlink(struct cache_entry *entry, struct cache_entry **removed);
 /* Without the lock. */
 void cache_release_all(struct cache_entry *removed);
 
-/* ---- cache_evict.c ---- */
+/* ---- cache_store.c ---- */
 
 /* Under the lock. */
 void cache_enqueue(struct cache_entry *entry);

@@ -104,8 +104,6 @@ void cache_maintain(struct cache *cache);
 
 struct proxy_cache_usage cache_usage(struct cache *cache, const char *namespace_);
 void cache_metrics(struct cache *cache, struct buf *out);
-void cache_describe(struct cache *cache, const char *namespace_, const char *host,
-                    const char *target, struct buf *out);
 
 /* ---- entries ---- */
 

@@ -49,14 +49,8 @@ void client_update_reading(struct client *client);
 /* Of an accepted descriptor. NULL: its address has too many already, and it is closed. */
 struct client *client_begin(struct worker *worker, const struct client_origin *origin, bool secure);
 
-/* ---- client_tls.c; of one that speaks TLS ---- */
+/* ---- client.c; of one that speaks TLS ---- */
 
-/* The handshake is done. */
-void client_tls_opened(struct client *client);
-/* It is being closed: if it has not shaken hands, that is counted and told. */
-void client_tls_closed(struct client *client);
-/* Its first exchange has begun; the deadline is set. */
-void client_tls_first_request(struct client *client);
 /* It is ended here; if it has not shaken hands, this is why. Also for one that speaks in clear. */
 void client_give_up(struct client *client, enum shake_failure failure);
 

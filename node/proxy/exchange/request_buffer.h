@@ -59,4 +59,16 @@ void request_buffer_update(struct exchange *exchange);
 /* Sends the node's own 100 Continue. */
 void request_send_continue(struct client_side *client);
 
+/* ---- A copy of a request head that outlives the scratch memory of the worker ---- */
+
+struct request_copy {
+    struct exchange_request request;
+    struct uri_path path;
+    struct h1_head head;
+    struct h1_field fields[]; /* followed by the bytes of the head and the path */
+};
+
+/* In FILTER_REQUEST. The copy is valid while the exchange lasts; release it with mem_free. */
+struct request_copy *request_copy_new(const struct filter *filter);
+
 #endif

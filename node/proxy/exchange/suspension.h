@@ -4,7 +4,7 @@
 #ifndef SKEIN_NODE_PROXY_EXCHANGE_SUSPENSION_H
 #define SKEIN_NODE_PROXY_EXCHANGE_SUSPENSION_H
 
-#include "node/proxy/exchange/request_copy.h"
+#include "node/proxy/exchange/request_buffer.h"
 
 /* The result of a hook, and of exchange_route, for a request that waits. */
 #define EXCHANGE_SUSPENDED ((enum reason)(REASON_COUNT + 1))

@@ -7,7 +7,7 @@
 #include "node/base/regex.h"
 #include "node/proxy/route/rules.h"
 #include "node/proxy/worker/proxy_int.h"
-#include "node/tls/tls_subject.h"
+#include "node/tls/tls_variables.h"
 
 struct client_tls *tls_client_new(struct worker *worker, struct acceptor *acceptor,
                                   struct tls_engine *engine, const struct tls_policy *policy,

@@ -12,7 +12,298 @@
 #include "node/proxy/filter/encoder.h"
 
 #include <fnmatch.h>
+#include <string.h>
 #include <strings.h>
+
+/*
+ * Parses Accept-Encoding. Weights are in thousandths, and a malformed weight counts as 0.
+ */
+
+enum { UNLISTED = -1, WEIGHT_ONE = 1000 };
+
+struct coding_text {
+    const char *at;
+    size_t len;
+};
+
+const char *coding_name(enum proxy_coding coding)
+{
+    static const char *const names[] = {
+        [PROXY_GZIP] = "gzip",
+        [PROXY_BROTLI] = "br",
+        [PROXY_ZSTD] = "zstd",
+        [PROXY_IDENTITY] = "identity",
+    };
+    return names[coding];
+}
+
+/* Removes the text up to the separator from *rest and returns it without surrounding blanks. */
+static struct coding_text take_until(struct coding_text *rest, char separator)
+{
+    const char *end = memchr(rest->at, separator, rest->len);
+    struct coding_text part = {rest->at, end != NULL ? (size_t)(end - rest->at) : rest->len};
+    size_t used = MIN(part.len + 1, rest->len);
+    *rest = (struct coding_text){rest->at + used, rest->len - used};
+    while (part.len != 0 && (part.at[0] == ' ' || part.at[0] == '\t')) {
+        part.at++;
+        part.len--;
+    }
+    while (part.len != 0 && (part.at[part.len - 1] == ' ' || part.at[part.len - 1] == '\t')) {
+        part.len--;
+    }
+    return part;
+}
+
+static bool equals(struct coding_text text, const char *word)
+{
+    return text.len == strlen(word) && strncasecmp(text.at, word, text.len) == 0;
+}
+
+/* Parses "q=0.5". */
+static int parse_weight(struct coding_text text)
+{
+    if (!equals(take_until(&text, '='), "q")) {
+        return 0;
+    }
+    struct coding_text whole = take_until(&text, '.');
+    if (!equals(whole, "0") && !equals(whole, "1")) {
+        return 0;
+    }
+    int weight = equals(whole, "1") ? WEIGHT_ONE : 0;
+    int scale = WEIGHT_ONE;
+    for (size_t i = 0; i < text.len; i++) {
+        if (text.at[i] < '0' || text.at[i] > '9') {
+            return 0;
+        }
+        scale /= 10;
+        weight += (text.at[i] - '0') * scale;
+    }
+    return weight <= WEIGHT_ONE ? weight : 0;
+}
+
+static int weight_of(struct coding_text list, enum proxy_coding coding)
+{
+    int wildcard = UNLISTED;
+    while (list.len != 0) {
+        struct coding_text item = take_until(&list, ',');
+        struct coding_text name = take_until(&item, ';');
+        int weight = item.len != 0 ? parse_weight(item) : WEIGHT_ONE;
+        if (equals(name, coding_name(coding)) || (coding == PROXY_GZIP && equals(name, "x-gzip"))) {
+            return weight;
+        }
+        if (equals(name, "*")) {
+            wildcard = weight;
+        }
+    }
+    return wildcard;
+}
+
+enum proxy_coding accept_encoding_choose(const char *value, size_t len,
+                                         const enum proxy_coding *offered, size_t count)
+{
+    const struct coding_text list = {value, len};
+    enum proxy_coding best = PROXY_IDENTITY;
+    int best_weight = 0;
+    for (size_t i = 0; i < count; i++) {
+        int weight = weight_of(list, offered[i]);
+        if (weight > best_weight) {
+            best = offered[i];
+            best_weight = weight;
+        }
+    }
+    return weight_of(list, PROXY_IDENTITY) > best_weight ? PROXY_IDENTITY : best;
+}
+
+/* ---- Adapters for zlib, libbrotlienc and libzstd ---- */
+
+#define ZLIB_CONST
+#include <brotli/encode.h>
+#include <zlib.h>
+#include <zstd.h>
+
+enum {
+    OUTPUT_BYTES = 16384,
+    WINDOW_BITS_MIN = 12,
+    WINDOW_BITS_MAX = 17,
+    GZIP_WRAPPER = 16, /* added to the window bits */
+    LEVEL_GZIP = 4,
+    LEVEL_BROTLI = 3,
+    LEVEL_ZSTD = 3,
+};
+
+struct encoder {
+    enum proxy_coding coding;
+    bool failed;
+    encoder_sink *sink;
+    void *ctx;
+    union {
+        z_stream gzip;
+        BrotliEncoderState *brotli;
+        ZSTD_CCtx *zstd;
+    };
+};
+
+static void emit(const struct encoder *encoder, const uint8_t *bytes, size_t len)
+{
+    if (len != 0) {
+        encoder->sink(encoder->ctx, (const char *)bytes, len);
+    }
+}
+
+/* ---- gzip ---- */
+
+static bool gzip_open(struct encoder *encoder, int window_bits)
+{
+    int bits = MIN(window_bits, MAX_WBITS);
+    int memory_level = bits - 7; /* one hash slot per byte of the window */
+    return deflateInit2(&encoder->gzip, LEVEL_GZIP, Z_DEFLATED, bits + GZIP_WRAPPER, memory_level,
+                        Z_DEFAULT_STRATEGY) == Z_OK;
+}
+
+static bool gzip_write(struct encoder *encoder, const uint8_t *bytes, size_t len,
+                       enum encoder_mode mode)
+{
+    static const int modes[] = {Z_NO_FLUSH, Z_SYNC_FLUSH, Z_FINISH};
+    uint8_t out[OUTPUT_BYTES];
+    z_stream *stream = &encoder->gzip;
+    stream->next_in = bytes;
+    stream->avail_in = (uInt)len;
+    int rc = Z_OK;
+    do {
+        stream->next_out = out;
+        stream->avail_out = sizeof(out);
+        rc = deflate(stream, modes[mode]);
+        emit(encoder, out, sizeof(out) - stream->avail_out);
+    } while (stream->avail_out == 0);
+    stream->next_out = NULL;
+    return rc != Z_STREAM_ERROR;
+}
+
+static void gzip_close(struct encoder *encoder)
+{
+    (void)deflateEnd(&encoder->gzip); /* it reports an unfinished stream, and frees it anyway */
+}
+
+/* ---- Brotli ---- */
+
+static bool brotli_open(struct encoder *encoder, int window_bits)
+{
+    encoder->brotli = BrotliEncoderCreateInstance(NULL, NULL, NULL);
+    return encoder->brotli != NULL &&
+           BrotliEncoderSetParameter(encoder->brotli, BROTLI_PARAM_QUALITY, LEVEL_BROTLI) &&
+           BrotliEncoderSetParameter(encoder->brotli, BROTLI_PARAM_LGWIN, (uint32_t)window_bits);
+}
+
+static bool brotli_write(struct encoder *encoder, const uint8_t *bytes, size_t len,
+                         enum encoder_mode mode)
+{
+    static const BrotliEncoderOperation modes[] = {BROTLI_OPERATION_PROCESS, BROTLI_OPERATION_FLUSH,
+                                                   BROTLI_OPERATION_FINISH};
+    uint8_t out[OUTPUT_BYTES];
+    do {
+        uint8_t *next = out;
+        size_t room = sizeof(out);
+        if (!BrotliEncoderCompressStream(encoder->brotli, modes[mode], &len, &bytes, &room, &next,
+                                         NULL)) {
+            return false;
+        }
+        emit(encoder, out, sizeof(out) - room);
+    } while (len != 0 || BrotliEncoderHasMoreOutput(encoder->brotli));
+    return true;
+}
+
+static void brotli_close(struct encoder *encoder)
+{
+    BrotliEncoderDestroyInstance(encoder->brotli);
+}
+
+/* ---- Zstandard ---- */
+
+static bool zstd_set(struct encoder *encoder, ZSTD_cParameter parameter, int value)
+{
+    return !ZSTD_isError(ZSTD_CCtx_setParameter(encoder->zstd, parameter, value));
+}
+
+static bool zstd_open(struct encoder *encoder, int window_bits)
+{
+    encoder->zstd = ZSTD_createCCtx();
+    return encoder->zstd != NULL && zstd_set(encoder, ZSTD_c_compressionLevel, LEVEL_ZSTD) &&
+           zstd_set(encoder, ZSTD_c_windowLog, window_bits) &&
+           zstd_set(encoder, ZSTD_c_hashLog, window_bits - 2) &&
+           zstd_set(encoder, ZSTD_c_chainLog, window_bits - 2);
+}
+
+static bool zstd_write(struct encoder *encoder, const uint8_t *bytes, size_t len,
+                       enum encoder_mode mode)
+{
+    static const ZSTD_EndDirective modes[] = {ZSTD_e_continue, ZSTD_e_flush, ZSTD_e_end};
+    uint8_t out[OUTPUT_BYTES];
+    ZSTD_inBuffer input = {.src = bytes, .size = len};
+    size_t pending = 0;
+    do {
+        ZSTD_outBuffer output = {.dst = out, .size = sizeof(out)};
+        pending = ZSTD_compressStream2(encoder->zstd, &output, &input, modes[mode]);
+        if (ZSTD_isError(pending)) {
+            return false;
+        }
+        emit(encoder, out, output.pos);
+    } while (input.pos < len || (mode != ENCODER_BUFFER && pending != 0));
+    return true;
+}
+
+static void zstd_close(struct encoder *encoder)
+{
+    (void)ZSTD_freeCCtx(encoder->zstd); /* fails only for a static context */
+}
+
+/* ---- the interface ---- */
+
+static const struct {
+    bool (*open)(struct encoder *encoder, int window_bits);
+    bool (*write)(struct encoder *encoder, const uint8_t *bytes, size_t len,
+                  enum encoder_mode mode);
+    void (*close)(struct encoder *encoder);
+} libraries[PROXY_CODINGS] = {
+    [PROXY_GZIP] = {gzip_open, gzip_write, gzip_close},
+    [PROXY_BROTLI] = {brotli_open, brotli_write, brotli_close},
+    [PROXY_ZSTD] = {zstd_open, zstd_write, zstd_close},
+};
+
+struct encoder *encoder_new(enum proxy_coding coding, uint64_t size_hint, encoder_sink *sink,
+                            void *ctx)
+{
+    /* A window larger than the input only costs memory and set-up time. */
+    int window_bits = size_hint != 0 ? WINDOW_BITS_MIN : WINDOW_BITS_MAX;
+    while (window_bits < WINDOW_BITS_MAX && size_hint >> window_bits != 0) {
+        window_bits++;
+    }
+    struct encoder *encoder = mem_new(sizeof(*encoder));
+    encoder->coding = coding;
+    encoder->sink = sink;
+    encoder->ctx = ctx;
+    if (!libraries[coding].open(encoder, window_bits)) {
+        encoder_free(encoder);
+        return NULL;
+    }
+    return encoder;
+}
+
+void encoder_free(struct encoder *encoder)
+{
+    if (encoder != NULL) {
+        libraries[encoder->coding].close(encoder);
+        mem_free(encoder);
+    }
+}
+
+bool encoder_write(struct encoder *encoder, const char *bytes, size_t len, enum encoder_mode mode)
+{
+    encoder->failed = encoder->failed ||
+                      !libraries[encoder->coding].write(encoder, (const uint8_t *)bytes, len, mode);
+    return !encoder->failed;
+}
+
+/* ---- compression ---- */
 
 enum { ENCODERS_MAX = 256, MEDIA_TYPE_MAX = 256 };
 

@@ -4,7 +4,7 @@
 #include "node/base/mem.h"
 #include "node/proxy/cache/cache.h"
 #include "node/proxy/exchange/filter_table.h"
-#include "node/proxy/exchange/request_copy.h"
+#include "node/proxy/exchange/request_buffer.h"
 #include "node/proxy/filter/headers.h"
 
 struct fallback_state {

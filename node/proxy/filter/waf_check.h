@@ -22,16 +22,6 @@ struct waf_result {
     char rules[WAF_VERDICT_RULES_MAX * sizeof("4294967295,")]; /* IDs with commas between them */
 };
 
-/* Whether the canonical path lies below the prefix, however a server reads it. */
-bool waf_path_is_below(const struct uri_path *path, const char *prefix);
-
-/* Whether this is the request's only media type. application/grpc includes its +proto form. */
-bool waf_has_type(const struct http_message *request, const char *type);
-
-/* Prepares the check of a request with the first body_bytes of exchange->body. Returns NULL if the
- * request is part of a loop. */
-struct subrequest *waf_check_new(const struct filter *filter, size_t body_bytes, bool truncated);
-
 /* Returns false unless the bytes are a verdict. */
 bool waf_result_read(const char *bytes, size_t len, struct waf_result *ret_result);
 

@@ -7,7 +7,4 @@
 #include "node/proxy/exchange/filter.h"
 #include "node/proxy/limits/rate_limits.h"
 
-/* Returns NULL if the request has not reached the limits. */
-struct rate_usage *rate_limit_usage(const struct filter *filter);
-
 #endif

@@ -11,7 +11,7 @@
 #include "node/base/log_output.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
-#include "node/proxy/base/stats_text.h"
+#include "node/proxy/base/stats.h"
 #include "node/proxy/log/access_message.h"
 #include "node/proxy/log/record_ring.h"
 

@@ -3,7 +3,7 @@
  */
 #include "node/proxy/log/shake.h"
 
-#include "node/proxy/base/stats_text.h"
+#include "node/proxy/base/stats.h"
 #include "node/proxy/log/access_log.h"
 
 #include <stdio.h>

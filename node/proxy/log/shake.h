@@ -12,7 +12,7 @@
 #include "node/base/addr.h"
 #include "node/base/buf.h"
 #include "node/proxy/base/histogram.h"
-#include "node/tls/tls_failure.h"
+#include "node/tls/tls_err.h"
 
 /* X(enum, label, who ended it: exchange_end without its prefix) */
 #define SHAKE_TABLE(X)                                                                             \

@@ -5,7 +5,7 @@
 #include "node/proxy/match/exchange_match.h"
 
 #include "node/base/url.h"
-#include "node/http/foreign_cookie.h"
+#include "node/http/cookie.h"
 #include "node/proxy/api/proxy_explain.h"
 #include "node/proxy/exchange/client_address.h"
 #include "node/proxy/exchange/filter.h"

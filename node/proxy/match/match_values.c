@@ -5,7 +5,7 @@
 #include "node/proxy/match/match_values.h"
 
 #include "node/base/cidr.h"
-#include "node/http/foreign_cookie.h"
+#include "node/http/cookie.h"
 #include "node/http/query_edit.h"
 #include "node/http/uri.h"
 #include "node/proxy/exchange/client_address.h"

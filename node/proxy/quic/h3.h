@@ -51,7 +51,7 @@ enum {
     H3_OFFER_PIECES = 2,
 };
 
-/* ---- h3_frames.c ---- */
+/* ---- h3_control.c ---- */
 
 /* A variable-length integer (RFC 9000 16) that may arrive in pieces. Zeroed: none has begun. */
 struct h3_varint {
@@ -71,9 +71,6 @@ struct h3_frame {
     enum h3_frame_part { H3_IN_TYPE = 0, H3_IN_LENGTH, H3_IN_PAYLOAD } part;
 };
 
-/* These consume input, and return true when the value, or the frame's type and length, is complete.
- */
-bool h3_read_varint(struct h3_varint *varint, struct h3_input *in);
 bool h3_read_frame_header(struct h3_frame *frame, struct h3_input *in);
 /* Consumes and returns what there is of the payload. After its last byte the next frame begins. */
 struct h3_input h3_read_payload(struct h3_frame *frame, struct h3_input *in);

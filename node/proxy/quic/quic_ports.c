@@ -6,6 +6,8 @@
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
 #include "node/proxy/api/proxy_datagrams.h"
+#include "node/proxy/quic/proxy_http3.h"
+#include "node/proxy/quic/quic.h"
 #include "node/proxy/quic/quic_ingress.h"
 #include "node/proxy/quic/quic_tables.h"
 #include "node/proxy/tcp/listener_port.h"
@@ -276,4 +278,11 @@ void quic_port_note_use(struct worker *worker, const struct addr *local)
     if (port != NULL && worker_now(worker) >= port->used_ms + 1000) {
         port->used_ms = worker_now(worker);
     }
+}
+
+/* ---- Reports the QUIC library to the control plane ---- */
+
+const char *proxy_http3_library(void)
+{
+    return quic_library_version();
 }

@@ -13,7 +13,6 @@
 #include "node/proxy/quic/quic_ports.h"
 #include "node/proxy/udp/datagram_hop.h"
 #include "node/proxy/udp/datagram_hub.h"
-#include "node/proxy/udp/envelope_mail.h"
 #include "node/proxy/worker/datagram_group.h"
 
 enum {

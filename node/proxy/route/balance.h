@@ -58,7 +58,7 @@ uint32_t balance_healthy_share(const struct endpoint_set *set, struct endpoint *
 const struct set_entry *balance_within(const struct endpoint_set *set, enum balance balance,
                                        const struct balance_ask *ask);
 
-/* balance_hash.c: the fit one with the highest score; NULL: none. */
+/* balance.c: the fit one with the highest score; NULL: none. */
 const struct set_entry *balance_by_hash(const struct endpoint_set *set,
                                         const struct balance_ask *ask);
 

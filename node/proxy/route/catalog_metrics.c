@@ -13,7 +13,7 @@
  * One pass sums up, then each family is written in one run, as the format wants it.
  */
 #include "node/base/mem.h"
-#include "node/proxy/base/stats_text.h"
+#include "node/proxy/base/stats.h"
 #include "node/proxy/route/catalog.h"
 
 #include <utlist.h>

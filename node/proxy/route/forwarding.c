@@ -5,7 +5,7 @@
 
 #include "node/base/buf.h"
 #include "node/base/mem.h"
-#include "node/proxy/base/stats_text.h"
+#include "node/proxy/base/stats.h"
 #include "node/proxy/route/catalog.h"
 #include "node/proxy/route/endpoint.h"
 

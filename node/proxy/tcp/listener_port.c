@@ -1,5 +1,5 @@
 /*
- * Opens, finds and closes the ports of Listeners and TcpRoutes. listener_slot.c has the workers'
+ * Opens, finds and closes the ports of Listeners and TcpRoutes. sweeps.c has the workers'
  * side of closing.
  */
 #include "node/proxy/tcp/listener_port.h"

@@ -196,12 +196,10 @@ void tcp_start(struct tcp *tcp);
 /* The connect came to nothing: another endpoint, or the end. */
 void tcp_connect_failed(struct tcp *tcp, enum lost lost, int error);
 
-/* ---- tcp_forward.c: connections of what other nodes own ---- */
+/* ---- tcp_connect.c: connections of what other nodes own ---- */
 
 /* Its rule forwards: to an owner, or wait to be served here. May end it. */
 void tcp_forward(struct tcp *tcp);
-/* An owner has accepted the forwarded connection. */
-void tcp_forward_connected(struct tcp *tcp);
 /* No owner takes it. True: it is served here instead, and this one is over. */
 bool tcp_forward_failed(struct tcp *tcp);
 /* What goes before its bytes. */

@@ -57,4 +57,14 @@ void datagram_hop_receive(struct worker *worker, void *ctx, const struct datagra
 void datagram_hop_probe(struct worker *worker);
 void datagram_hop_stop(struct worker *worker);
 
+/*
+ * Passes datagrams to another worker of this process. Those of one loop turn travel in one message.
+ */
+
+enum { ENVELOPE_MAIL_BYTES_MAX = 4 << 20 }; /* that may wait for one worker */
+
+/* Copies the envelope for the hub's handler on that worker. Returns false, and counts the drop, if
+ * too much waits there already. */
+bool envelope_mail_send(struct worker *worker, size_t to_idx, const struct envelope *envelope);
+
 #endif

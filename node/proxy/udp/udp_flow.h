@@ -148,21 +148,13 @@ void udp_upstream_check(struct udp_flow *flow);
 /* Whether a datagram from this peer was sent by a flow of this process. */
 bool udp_is_own_source(const struct udp_node *node, const struct addr *peer);
 
-/* ---- udp_silence.c ---- */
-
-/* Records that the flow's endpoint has answered nobody since the flow began to wait. Returns true
- * if it has also ignored another client address. */
-bool udp_silence_note(const struct udp_flow *flow);
+/* ---- udp_upstream.c ---- */
 
 enum udp_silence {
     UDP_SILENCE_NONE,
     UDP_SILENCE_AVOID,
     UDP_SILENCE_TRIAL, /* this flow should find out whether the endpoint is back */
 };
-
-/* What a new flow should do about an endpoint of a Backend. */
-enum udp_silence udp_silence_check(const struct udp_flow *flow, const struct backend *backend,
-                                   const struct endpoint *endpoint);
 
 /* ---- udp_receive.c ---- */
 

@@ -58,7 +58,7 @@ struct udp_node {
     _Atomic size_t draining; /* workers with flows that delay the exit */
     /* By local port: a hash of the source address of the flow socket that has it, or 0. */
     _Atomic uint32_t sources[UINT16_MAX + 1];
-    _Atomic uint64_t silences[UDP_SILENCES]; /* udp_silence.c */
+    _Atomic uint64_t silences[UDP_SILENCES]; /* udp_upstream.c */
 };
 
 /* Returns NULL if the node has never had a UdpRoute. Any thread. */

@@ -19,13 +19,10 @@ void upstream_begin(struct upstream *up, struct endpoint *endpoint);
 struct upstream *upstream_open(struct exchange *exchange, struct endpoint *endpoint,
                                int *ret_error);
 
-/* ---- upstream_tls.c ---- */
+/* ---- upstream_open.c ---- */
 
 /* How the exchange's requests go to endpoints; NULL: in clear. The worker is online. */
 struct tls_target *upstream_target(const struct exchange *exchange);
-/* Have it speak TLS: all that is written from here on is encrypted, and leaves when the handshake
- * is done. False: no memory. */
-bool upstream_secure(struct upstream *up, struct tls_target *target, bool http2);
 /* The handshake is done: count it. */
 void upstream_secured(struct upstream *up, struct exchange *exchange);
 /* Counts and logs a failed handshake. In all of these functions the exchange may be NULL. */
@@ -43,8 +40,6 @@ void upstream_lose(struct upstream *up, enum lost lost);
 /* BUSY: bytes of the response. May end the exchange and the connection. */
 void upstream_input(struct upstream *up, const char *bytes, size_t len);
 
-/* After a piece of the response: have the rest of a large body moved inside the kernel. */
-void upstream_begin_splice(struct upstream *up);
 /* Move what is there: bytes have come, or the client has room again. May end the exchange. */
 bool upstream_splice(struct upstream *up);
 void upstream_end_splice(struct upstream *up);

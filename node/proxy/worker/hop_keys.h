@@ -1,11 +1,16 @@
 /*
- * Writes and verifies the header of a connection between nodes with the current cluster keys.
- * Thread: the worker's.
+ * The keys and the clocks with which workers authenticate traffic between nodes.
  */
 #ifndef SKEIN_NODE_PROXY_WORKER_HOP_KEYS_H
 #define SKEIN_NODE_PROXY_WORKER_HOP_KEYS_H
 
+#include "node/base/addr.h"
 #include "node/proxy/base/hop_header.h"
+
+/*
+ * Writes and verifies the header of a connection between nodes with the current cluster keys.
+ * Thread: the worker's.
+ */
 
 struct endpoint;
 struct worker;
@@ -18,5 +23,14 @@ size_t hop_introduce(struct worker *worker, const struct endpoint *to, struct ho
 /* Verifies a received header; returns what hop_header_read returns. */
 MUST_CHECK int hop_read(struct worker *worker, const char *bytes, size_t len,
                         struct hop_header *ret_header, size_t *ret_len);
+
+/* ---- The times in hop headers and envelopes. Thread: the worker's. ---- */
+
+/* The wall time of the node at this address. */
+uint64_t hop_clock_of(struct worker *worker, const struct addr *to);
+
+/* This node's wall time without a step of the last HOP_WINDOW_MS. Senders use that time until they
+ * have measured the step. */
+uint64_t hop_clock_before_step(struct worker *worker);
 
 #endif

@@ -1,7 +1,7 @@
 /*
  * OpenSSL's reasons as kinds of failures.
  */
-#include "node/tls/tls_failure.h"
+#include "node/tls/tls_err.h"
 #include "tests/support/unit.h"
 
 #include <openssl/err.h>

@@ -9,7 +9,6 @@
 #include "node/proxy/quic/quic_ingress.h"
 #include "node/proxy/udp/datagram_hop.h"
 #include "node/proxy/udp/datagram_hub.h"
-#include "node/proxy/udp/envelope_mail.h"
 #include "node/proxy/worker/datagram_group.h"
 #include "tests/support/unit.h"
 #include "tests/unit/node/proxy/quic/stepped_proxy.h"

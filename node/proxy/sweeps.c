@@ -1,0 +1,249 @@
+/*
+ * Tasks that visit all connections of a worker, whatever their protocol.
+ */
+#include "node/base/mem.h"
+#include "node/proxy/client/client.h"
+#include "node/proxy/client/client_conn.h"
+#include "node/proxy/client/client_int.h"
+#include "node/proxy/endpoint_down.h"
+#include "node/proxy/io/socket.h"
+#include "node/proxy/listener_slot.h"
+#include "node/proxy/lost_node.h"
+#include "node/proxy/streams.h"
+#include "node/proxy/tcp/greet.h"
+#include "node/proxy/tcp/hello.h"
+#include "node/proxy/tcp/park.h"
+#include "node/proxy/tcp/tcp.h"
+#include "node/proxy/upstream/mux.h"
+#include "node/proxy/upstream/upstream.h"
+#include "node/proxy/worker/proxy_int.h"
+
+#include <errno.h>
+
+/*
+ * Resets TCP connections and tunnels. Requests fail or are retried as if the endpoint had reset
+ * them.
+ */
+
+static void abort_upstream(struct upstream *up)
+{
+    if (up->state == UPSTREAM_CLOSED) {
+        return;
+    }
+    enum lost lost = up->sock.connecting ? LOST_CONNECT : LOST_RESET;
+    io_reset_on_close(up->sock.fd);
+    if (up->mux != NULL) {
+        mux_abort(up->mux, lost, "the endpoint is down");
+    } else {
+        upstream_lose(up, lost);
+    }
+}
+
+/* A retry can open and close other connections, so the list is copied. Closed connections stay in
+ * memory until the end of the event. */
+static void abort_upstreams(struct worker *worker, const struct endpoint *endpoint)
+{
+    struct upstream **found = mem_array(counter_read(&worker->stats.upstreams) + 1, sizeof(*found));
+    size_t count = 0;
+    for (struct upstream *up = worker->upstreams; up != NULL; up = up->next) {
+        if (up->endpoint == endpoint) {
+            found[count++] = up;
+        }
+    }
+    for (size_t i = 0; i < count; i++) {
+        abort_upstream(found[i]);
+    }
+    mem_free(found);
+}
+
+void endpoint_down_abort(struct worker *worker, struct endpoint *endpoint)
+{
+    worker_online(worker);
+    upstream_flush(worker, endpoint);
+    if (endpoint_load(endpoint) == 0) {
+        return;
+    }
+    abort_upstreams(worker, endpoint);
+    for (struct tcp *tcp = worker->tcps, *next = NULL; tcp != NULL; tcp = next) {
+        next = tcp->next;
+        if (tcp->endpoint == endpoint && tcp->state == TCP_CONNECTING) {
+            tcp_connect_failed(tcp, LOST_CONNECT, ECONNABORTED);
+        } else if (tcp->endpoint == endpoint) {
+            tcp->reset = true;
+            tcp_end(tcp, EXCHANGE_END_PROXY);
+        }
+    }
+}
+
+/*
+ * Ends the connections with a lost node. Requests fail or are retried as if it had closed them.
+ */
+
+struct lost_node_mail {
+    struct worker_mail mail;
+    struct addr addr;
+    bool inbound;
+};
+
+static bool comes_from(int fd, const struct addr *node)
+{
+    struct addr peer;
+    if (!io_peer_addr(fd, &peer)) {
+        return false;
+    }
+    addr_set_port(&peer, addr_port(node));
+    return addr_compare(&peer, node) == 0;
+}
+
+/* A retry can close other connections, so the list is copied. Closed connections stay in memory
+ * until the end of the event. */
+static void abort_hops(struct worker *worker, const struct addr *node)
+{
+    struct upstream **found = mem_array(counter_read(&worker->stats.upstreams) + 1, sizeof(*found));
+    size_t count = 0;
+    for (struct upstream *up = worker->upstreams; up != NULL; up = up->next) {
+        if (up->mux == NULL && addr_compare(&up->endpoint->addr, node) == 0) {
+            found[count++] = up;
+        }
+    }
+    for (size_t i = 0; i < count; i++) {
+        upstream_abort(found[i]);
+    }
+    mem_free(found);
+}
+
+static void abort_tcp(struct tcp *tcp, const struct lost_node_mail *lost)
+{
+    if (tcp->forwarded && tcp->endpoint != NULL &&
+        addr_compare(&tcp->endpoint->addr, &lost->addr) == 0) {
+        if (tcp->state == TCP_CONNECTING) {
+            tcp_connect_failed(tcp, LOST_CONNECT, ETIMEDOUT);
+        } else {
+            tcp->reset = true;
+            tcp_end(tcp, EXCHANGE_END_ENDPOINT);
+        }
+    } else if (lost->inbound && tcp->here && comes_from(tcp->client.fd, &lost->addr)) {
+        tcp->reset = true;
+        tcp_end(tcp, EXCHANGE_END_CLIENT);
+    }
+}
+
+void lost_node_on_mail(struct worker *worker, struct worker_mail *message)
+{
+    struct lost_node_mail *lost = CONTAINER_OF(message, struct lost_node_mail, mail);
+    worker_online(worker);
+    abort_hops(worker, &lost->addr);
+    for (struct tcp *tcp = worker->tcps, *next = NULL; tcp != NULL; tcp = next) {
+        next = tcp->next;
+        abort_tcp(tcp, lost);
+    }
+    struct client_conn *next = NULL;
+    for (struct client_conn *conn = worker->clients; lost->inbound && conn != NULL; conn = next) {
+        struct client *client = client_of_conn(conn);
+        next = conn->next;
+        if (client != NULL && client->over && comes_from(client->sock.fd, &lost->addr)) {
+            io_reset_on_close(client->sock.fd);
+            client_lost(client);
+        }
+    }
+    mem_free(lost);
+}
+
+void proxy_abort_node(struct proxy *proxy, const struct addr *data_addr, bool inbound)
+{
+    for (size_t i = 0; i < proxy->worker_count; i++) {
+        struct lost_node_mail *lost = mem_new(sizeof(*lost));
+        lost->mail.kind = WORKER_MAIL_NODE_LOST;
+        lost->addr = *data_addr;
+        lost->inbound = inbound;
+        if (!worker_send_mt(proxy->workers[i], &lost->mail)) {
+            mem_free(lost); /* the worker has stopped */
+        }
+    }
+}
+
+/*
+ * Connections do not count references to their acceptor, so a closed port is released by a search.
+ */
+
+void listener_slot_open(struct worker *worker, struct listener_slot *slot)
+{
+    acceptor_start(&slot->acceptor, worker);
+    if (worker->draining) {
+        acceptor_abandon(&slot->acceptor);
+    }
+}
+
+void listener_slot_close(struct worker *worker, struct listener_slot *slot)
+{
+    if (slot->port->accepts_queued) {
+        acceptor_close(&slot->acceptor);
+    } else if (listener_port_has_socket(slot->port)) {
+        acceptor_abandon(&slot->acceptor);
+    }
+    if (counter_read(&slot->acceptor.open) != 0) {
+        client_drain_acceptor(worker, &slot->acceptor);
+    }
+    slot->next = worker->closed_slots;
+    worker->closed_slots = slot;
+}
+
+static bool is_in_use(const struct worker *worker, const struct acceptor *acceptor)
+{
+    bool used = counter_read(&acceptor->open) != 0;
+    for (const struct tcp *at = worker->tcps; at != NULL && !used; at = at->next) {
+        used = at->acceptor == acceptor;
+    }
+    for (const struct hello *at = worker->hellos; at != NULL && !used; at = at->next) {
+        used = at->acceptor == acceptor;
+    }
+    for (const struct greet *at = worker->greets; at != NULL && !used; at = at->next) {
+        used = at->acceptor == acceptor;
+    }
+    for (const struct parked *at = worker->parked; at != NULL && !used; at = at->next) {
+        used = at->acceptor == acceptor;
+    }
+    return used;
+}
+
+void listener_slots_release(struct worker *worker)
+{
+    worker_settle(worker); /* deferred tasks may refer to an acceptor */
+    for (struct listener_slot **link = &worker->closed_slots; *link != NULL;) {
+        struct listener_slot *slot = *link;
+        if (is_in_use(worker, &slot->acceptor)) {
+            link = &slot->next;
+        } else {
+            *link = slot->next;
+            slot->port->holders--;
+        }
+    }
+}
+
+/*
+ * A stream is a TCP connection, a tunnel, or a response whose body is still being sent.
+ */
+
+void streams_survey(struct worker *worker)
+{
+    if (!worker->parting) {
+        return;
+    }
+    uint64_t oldest_ms = worker->tcps != NULL ? worker->tcps->accepted_ms : UINT64_MAX;
+    for (const struct client_conn *conn = worker->clients; conn != NULL; conn = conn->next) {
+        uint64_t since_ms = conn->ops->oldest_response_ms(conn);
+        oldest_ms = MIN(oldest_ms, since_ms);
+    }
+    counter_set(&worker->stats.oldest_stream_ms, oldest_ms);
+}
+
+bool proxy_has_stream_since(const struct proxy *proxy, uint64_t since_ms)
+{
+    for (size_t i = 0; i < proxy->worker_count; i++) {
+        uint64_t oldest_ms = counter_read(&proxy->workers[i]->stats.oldest_stream_ms);
+        if (oldest_ms != 0 && oldest_ms <= since_ms) {
+            return true;
+        }
+    }
+    return false;
+}
