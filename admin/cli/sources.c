@@ -3,7 +3,7 @@
  */
 #include "admin/cli/cli.h"
 
-#include "admin/server/problem_lines.h"
+#include "admin/server/problem.h"
 #include "node/base/mem.h"
 #include "proto/codec/json_path.h"
 #include "proto/codec/manifest_lines.h"

@@ -2,7 +2,7 @@
  * Hashes the API keys of a document with SHA-256. The hash has no salt, so that applying the same
  * document again changes nothing.
  */
-#include "admin/server/api_keys.h"
+#include "admin/server/plan.h"
 
 #include "node/base/ascii.h"
 #include "node/base/mem.h"

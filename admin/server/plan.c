@@ -5,7 +5,6 @@
 
 #include "admin/server/endpoint_order.h"
 #include "admin/server/oldest_member.h"
-#include "admin/server/provenance.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
 #include "proto/codec/diff.h"

@@ -20,9 +20,12 @@
 #ifndef SKEIN_ADMIN_SERVER_PLAN_H
 #define SKEIN_ADMIN_SERVER_PLAN_H
 
+#include "admin/server/access.h"
 #include "admin/server/problem.h"
 #include "admin/server/show.h"
 #include "node/base/hashtable.h"
+#include "proto/fault.h"
+#include "proto/object.h"
 
 /* The Certificate that a cluster generates for itself. */
 #define PLAN_GENERATED_CERTIFICATE "default/skein-default"
@@ -189,5 +192,28 @@ void plan_check_overrides(const struct view *view, const struct plan_requests *r
 /* What a deletion leaves behind, a line for each: a new list, or NULL. */
 json_t *plan_left(const struct plan *plan, const struct plan_requests *requests,
                   const struct plan_result *result);
+
+/*
+ * Replaces the API keys of a Route by their hashes as soon as a document is read, so that no plan,
+ * diff, log or row ever holds a key. Thread: any; pure.
+ */
+
+/* Accepts a valid object of any kind. Refuses a key that occurs twice. */
+void api_keys_hash(struct object_message *object, struct faults *faults);
+
+/*
+ * metadata.writtenBy of Backends and Endpoints, which decides whether they may point at the
+ * cluster's own listeners. An admin's document is stored as it is, so the mark survives export and
+ * apply. Other users can only raise it. Pure.
+ */
+
+Skein__Metadata__WrittenBy provenance_of(const struct who *who);
+
+/* Before the comparison with the stored message, so that an unchanged document stays unchanged. */
+void provenance_keep(Skein__Metadata__WrittenBy writer, const struct object_message *message,
+                     const struct object_message *stored);
+
+/* Marks a message that is about to be written. NULL is accepted. */
+void provenance_mark(Skein__Metadata__WrittenBy writer, const struct object_message *message);
 
 #endif

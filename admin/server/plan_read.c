@@ -3,7 +3,6 @@
  */
 #include "admin/server/plan.h"
 
-#include "admin/server/api_keys.h"
 #include "admin/server/endpoint_order.h"
 #include "node/base/mem.h"
 #include "proto/codec/json.h"

@@ -3,7 +3,6 @@
  */
 #include "admin/server/problem.h"
 
-#include "admin/server/problem_lines.h"
 #include "node/base/mem.h"
 #include "node/http/status.h"
 #include "proto/codec/json_path.h"

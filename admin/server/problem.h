@@ -44,4 +44,14 @@ json_t *problem_to_json(struct problem *problem, int status, const char *detail)
 /* The status that a result code of the planning or of admin_ops stands for. */
 int problem_status(int rc);
 
+/*
+ * Gives the errors of a problem document the lines of their fields. Implemented in problem.c.
+ */
+
+/* The path of the field in an element of "errors", or "" for the object as a whole. Borrowed. */
+const char *problem_field(const json_t *error);
+
+/* Sets "line" in each error. It parses the manifest again, which is slow for a large one. */
+void problem_locate(struct problem *problem, const struct buf *manifest);
+
 #endif

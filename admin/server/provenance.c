@@ -1,7 +1,7 @@
 /*
  * Sets metadata.writtenBy; see the header.
  */
-#include "admin/server/provenance.h"
+#include "admin/server/plan.h"
 
 #include "proto/validate/port_route.h"
 #include "proto/validate/route_oidc.h"

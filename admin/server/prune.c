@@ -1,7 +1,7 @@
 /*
  * Preconditions and pruning for apply; docs/guides/changes.md has the rules.
  */
-#include "admin/server/prune.h"
+#include "admin/server/write.h"
 
 #include "node/base/mem.h"
 #include "proto/selector.h"

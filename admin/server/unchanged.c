@@ -1,7 +1,7 @@
 /*
  * The rules for writes that change nothing on this node.
  */
-#include "admin/server/unchanged.h"
+#include "admin/server/write.h"
 
 #include "node/base/mem.h"
 

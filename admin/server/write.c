@@ -3,9 +3,8 @@
  */
 #include "admin/server/write.h"
 
-#include "admin/server/problem_lines.h"
-#include "admin/server/provenance.h"
-#include "admin/server/unchanged.h"
+#include "admin/server/plan.h"
+#include "admin/server/problem.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
 #include "node/tls/crypto.h"

@@ -125,4 +125,34 @@ MUST_CHECK int write_ack(const struct query *query, enum admin_ack *ret_ack, str
 MUST_CHECK int write_check_preconditions(const struct call *call, const struct object *object,
                                          struct err_info *err);
 
+/*
+ * The parts of POST /v1/apply that depend on the stored objects: preconditions and pruning.
+ * Thread: the control thread.
+ */
+
+/* A write.before_plan hook. Checks preconditions, and appends a deletion for each pruned object. */
+MUST_CHECK int apply_before_plan(struct write *write, struct problem *problem,
+                                 struct err_info *err);
+
+/*
+ * Decides what becomes of objects that a write leaves unchanged on this node. Another node may have
+ * a different version that has not arrived, and only writing the object again beats that version.
+ * docs/reference/api.md has the rules. Thread: the control thread.
+ */
+
+/* Before planning: whether unchanged objects are written without asking the members. */
+bool unchanged_always_repeats(const struct write *write);
+
+/* After planning: whether admin_ops.compare has to decide that. */
+bool unchanged_needs_comparison(const struct write *write);
+
+/* Whether the write is the deletion of one absent object. If so, fills err. */
+bool unchanged_is_not_found(const struct write *write, struct err_info *err);
+
+/* Why the write is unconfirmed although enough nodes have it, or NULL. */
+const char *unchanged_unconfirmed(const struct write *write);
+
+/* A new array, which may be empty. */
+json_t *unchanged_warnings(const struct write *write);
+
 #endif

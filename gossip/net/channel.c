@@ -7,7 +7,6 @@
  */
 #include "gossip/net/channel.h"
 
-#include "gossip/net/channel_psk.h"
 #include "gossip/net/frame.h"
 #include "node/base/ascii.h"
 #include "node/base/byte_order.h"

@@ -17,6 +17,7 @@
 #include "gossip/core/gossip.h"
 #include "gossip/net/cluster_key.h"
 #include "node/base/buf.h"
+#include "node/base/errors.h"
 #include "node/net/stream.h"
 #include "node/tls/tls_ctx.h"
 
@@ -96,5 +97,21 @@ bool channel_is_inbound(const struct channel *channel);
 bool channel_is_open(const struct channel *channel); /* proved and not ended */
 bool channel_has_ended(const struct channel *channel);
 const struct addr *channel_addr(const struct channel *channel);
+
+/* ---- The identity text of a peer stream's pre-shared key. For gossip/net only; pure. ---- */
+
+enum { PSK_IDENTITY_LEN = 50 }; /* "skein-1 " key 8, ' ', client 16, ' ', server 16, in hex */
+
+struct psk_identity {
+    uint32_t key_id;
+    uint64_t client;
+    uint64_t server;
+};
+
+/* out: PSK_IDENTITY_LEN bytes and NUL. */
+void psk_identity_format(const struct psk_identity *identity, char out[PSK_IDENTITY_LEN + 1]);
+
+/* Exactly the form that format makes, nothing else: RC_INVALID. */
+MUST_CHECK int psk_identity_parse(const uint8_t *text, size_t len, struct psk_identity *ret);
 
 #endif

@@ -4,7 +4,6 @@
 #include "gossip/core/counters.h"
 #include "gossip/core/gossip.h"
 #include "gossip/net/net_impl.h"
-#include "gossip/net/traffic.h"
 #include "node/base/mem.h"
 #include "node/base/metrics_text.h"
 

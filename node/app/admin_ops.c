@@ -2,16 +2,12 @@
  * What the admin API may ask of a node.
  */
 #include "admin/server/show.h"
-#include "node/app/cluster_warnings.h"
-#include "node/app/members.h"
 #include "node/app/node.h"
-#include "node/app/peer_check.h"
 #include "node/base/check.h"
 #include "node/base/log.h"
 #include "node/base/mem.h"
 #include "node/control/cluster/change_marks.h"
 #include "node/control/compile/cert_checks.h"
-#include "node/control/compile/check_tls.h"
 #include "node/control/explain/explain.h"
 #include "node/control/guard/guards.h"
 #include "node/control/impact/impact.h"

@@ -1,10 +1,9 @@
 /*
  * Every part of a node keeps the identity that it started with, so a new one takes a restart.
  */
-#include "node/app/cloned.h"
+#include "node/app/node.h"
 
 #include "gossip/net/clones.h"
-#include "node/app/node.h"
 #include "node/base/atomic_file.h"
 #include "node/base/file_read.h"
 #include "node/base/log.h"

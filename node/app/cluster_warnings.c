@@ -1,12 +1,11 @@
 /*
  * Turns the findings of the gossip core and of the join list into sentences and metrics.
  */
-#include "node/app/cluster_warnings.h"
+#include "node/app/node.h"
 
 #include "admin/server/problem.h"
 #include "gossip/core/clock.h"
 #include "gossip/core/transport.h"
-#include "node/app/node.h"
 #include "node/base/log.h"
 #include "node/base/mem.h"
 #include "node/base/metrics_text.h"

@@ -4,11 +4,10 @@
  * The file has the node's name on its first line and one address on each further line. An empty
  * file, as `skeinctl init` creates it, means that the node has never had peers.
  */
-#include "node/app/join_list.h"
+#include "node/app/node.h"
 
 #include "admin/server/problem.h"
 #include "gossip/core/catchup.h"
-#include "node/app/node.h"
 #include "node/base/file_read.h"
 #include "node/base/hash.h"
 #include "node/base/log.h"

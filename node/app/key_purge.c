@@ -1,7 +1,7 @@
 /*
  * Every node produces the same bytes for a row, so concurrent rewrites record no conflict.
  */
-#include "node/app/key_purge.h"
+#include "node/app/node.h"
 
 #include "node/base/log.h"
 #include "node/base/mem.h"

@@ -4,7 +4,6 @@
 #include "node/app/dev.h"
 #include "node/app/heap.h"
 #include "node/app/node.h"
-#include "node/app/preflight.h"
 #include "node/base/log.h"
 #include "node/base/log_output.h"
 #include "node/base/mem.h"

@@ -1,10 +1,8 @@
 /*
  * Members; see the header.
  */
-#include "node/app/members.h"
-
-#include "node/app/cluster_warnings.h"
 #include "node/app/node.h"
+
 #include "node/base/hash.h"
 #include "node/base/mem.h"
 #include "node/base/metrics_text.h"

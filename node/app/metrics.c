@@ -1,7 +1,6 @@
 /*
  * What the parts count, one after the other, as Prometheus text.
  */
-#include "node/app/members.h"
 #include "node/app/node.h"
 #include "node/base/file_read.h"
 #include "node/base/log_output.h"

@@ -2,7 +2,7 @@
  * Life of a node: start order, readiness, draining, and an end that leaves nothing on the loop.
  *
  *   phase     event                                   next      what happens
- *   JOINING   it has caught up (startup.h)            SERVING   the data plane opens its listeners
+ *   JOINING   it has caught up (node.h)            SERVING   the data plane opens its listeners
  *   JOINING   another node has our name               STOPPING  exit code 75
  *   SERVING   SIGTERM, SIGINT                         DRAINING  not ready at once, refuses later
  *   SERVING   SIGUSR2, and the new process serves     DRAINING  retired; see upgrade.h
@@ -11,12 +11,7 @@
  */
 #include "node/app/node.h"
 
-#include "node/app/cluster_warnings.h"
 #include "node/app/heap.h"
-#include "node/app/key_purge.h"
-#include "node/app/members.h"
-#include "node/app/preflight.h"
-#include "node/app/reload.h"
 #include "node/base/check.h"
 #include "node/base/log.h"
 #include "node/base/log_output.h"

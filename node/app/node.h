@@ -13,14 +13,14 @@
 #define SKEIN_NODE_APP_NODE_H
 
 #include "admin/server/admin.h"
+#include "gossip/core/catchup.h"
+#include "gossip/core/gossip.h"
 #include "gossip/net/gossip_net.h"
 #include "node/app/admin_tls.h"
-#include "node/app/cloned.h"
-#include "node/app/join_list.h"
-#include "node/app/readiness.h"
-#include "node/app/sockets.h"
-#include "node/app/startup.h"
 #include "node/app/upgrade.h"
+#include "node/base/addr.h"
+#include "node/base/buf.h"
+#include "node/base/defs.h"
 #include "node/control/cluster/condition.h"
 #include "node/control/cluster/objects.h"
 #include "node/control/cluster/row_seal.h"
@@ -41,6 +41,7 @@
 #include "node/control/status/census.h"
 #include "node/control/traffic/tier.h"
 #include "node/control/writes/writes.h"
+#include "node/net/handoff.h"
 #include "node/net/inherited.h"
 #include "node/net/mailbox.h"
 #include "node/net/turns.h"
@@ -48,7 +49,166 @@
 #include "store/store.h"
 #include "store/writer.h"
 
+#include <jansson.h>
 #include <uv.h>
+
+/*
+ * What a node does after it has yielded its identity to another running node (gossip/net/clones.h).
+ * Thread: the control thread.
+ */
+
+struct node;
+
+struct cloned {
+    const char *problem; /* why the node is out of traffic; NULL: it is no clone */
+    bool restarts;       /* once it has stopped */
+};
+
+/* Call in every loop turn. Returns true once, if the node must stop. */
+bool cloned_turn(struct node *node);
+
+/* At a start: a former clone without cluster.join contacts the node that kept the identity. */
+void cloned_rejoin(struct node *node);
+
+/* Replaces the stopped process with a new one. Returns only on failure. */
+void cloned_restart(const struct node *node);
+
+/*
+ * The addresses at which a node looks for its cluster, and those of them that do not answer.
+ *
+ * They come from cluster.join. A node without that setting records its peers in the file
+ * `cluster.keyFile` + ".peers", outside its data folder, and uses them if it starts empty.
+ * Thread: the control thread.
+ */
+
+struct join_list {
+    struct addr former[SETTINGS_LIST_MAX]; /* from the peers file */
+    size_t former_count;
+    bool must_listen;       /* the peers file cannot rule out that a cluster exists */
+    bool has_names;         /* cluster.join has entries whose addresses may be incomplete */
+    uint64_t recorded_hash; /* of the text last written to the peers file; 0: none */
+};
+
+/* Call after the gossip driver has started. is_new: the node has never caught up. */
+void join_list_start(struct node *node, bool is_new);
+
+/* Adds the peers in the text of a peers file, unless another node wrote it. Changes the text. */
+void join_list_parse_peers(struct join_list *list, const char *node_name, char *text);
+
+/* Updates the peers file if the members have changed. Call every second while serving. */
+void join_list_record(struct node *node);
+
+/*
+ * Appends one sentence to the array `problems` for each name that does not resolve and each address
+ * at which no live member is known. Without with_members, it skips the addresses of dead members.
+ */
+void join_list_problems(const struct node *node, bool with_members, json_t *problems);
+
+/*
+ * Detects conditions under which a running node cannot serve its cluster's traffic.
+ *
+ * A joining node that lacks the configuration keeps its listeners closed. A serving node with a
+ * problem is taken out of traffic like a drained one, and returns when the problem ends.
+ * Thread: the control thread.
+ */
+
+struct readiness {
+    const char *problem;   /* static text; NULL: none */
+    unsigned missed_pings; /* consecutive seconds in which a worker did not respond */
+    bool was_behind;
+};
+
+/* Call once the database is loaded. Carries has_forgotten over restarts until data is back. */
+void readiness_load(struct node *node);
+
+/* Why the node has no configuration to serve, or NULL. */
+const char *readiness_missing_config(const struct node *node);
+
+/* Evaluates `problem` again and logs a change. */
+void readiness_update(struct node *node);
+
+/* Every loop turn: follows the gossip core's verdict on staying behind without delay. */
+void readiness_turn(struct node *node);
+
+/* Once a second: pings the workers, feeds the watchdog and updates. */
+void readiness_tick(struct node *node);
+
+/*
+ * The data plane's listening sockets, as the service manager's descriptor store and the next
+ * process of an upgrade receive them. Thread: the control thread.
+ */
+
+struct open_socket {
+    struct addr addr;
+    int type; /* SOCK_STREAM or SOCK_DGRAM */
+    int fd;   /* a worker owns it; invalid after proxy_drain */
+};
+
+struct open_sockets {
+    struct open_socket *items;
+    size_t count;
+    bool stored; /* a next start is expected, so the descriptor store follows every change */
+};
+
+struct proxy_keeper sockets_keeper(struct node *node);
+
+/* Before binding: shuts down stored sockets of earlier settings, which may block new addresses. */
+void sockets_drop_stale(struct node *node);
+
+/* Once the node serves: closes the inherited sockets and stores exactly those in use. */
+void sockets_store(struct node *node);
+
+/* Empties the descriptor store, so that closing a listener refuses clients. */
+void sockets_unstore(struct node *node);
+
+/* Refuses new clients but lets TCP handshakes in progress finish, which closing a listener would
+ * reset. Call it shortly before the final proxy_drain; it cannot be undone. */
+void sockets_refuse_new(const struct node *node);
+
+/* Removes the UDP sockets from the descriptor store before the next process takes over, which
+ * stores those that it uses. Version 0.2 would leave them there, bound and unread. */
+void sockets_unstore_datagram(struct node *node);
+
+/* Sends these sockets and those in node->inherited. */
+void sockets_send(struct node *node, struct handoff *channel);
+
+/*
+ * Decides when a starting node may open its listeners.
+ *
+ * gossip/core/catchup.h has the rules about peers. This file supplies what only the node knows, and
+ * adds short waits for things that the first requests need. Thread: the control thread.
+ */
+
+enum { STARTUP_REASON_MAX = 512 };
+
+struct startup {
+    bool is_new;          /* the node had never caught up when it started */
+    bool may_write;       /* before it serves: the first ticket key and default certificate */
+    bool has_marker;      /* the file `catching-up` may exist */
+    uint32_t marked;      /* the generation in that file; 0: not written */
+    uint64_t deadline_ms; /* the end of node.joinWait */
+    uint64_t names_ms;    /* the end of the wait for endpoint names; 0: it has not begun */
+    uint64_t keys_ms;     /* the same for the first ticket key and the default certificate */
+    uint64_t logged_hash; /* of the reason that was logged last */
+    char reason[STARTUP_REASON_MAX]; /* what the node waits for */
+};
+
+/* Call once the database is loaded, before the gossip driver starts. */
+void startup_load(struct node *node);
+
+/* Call after the gossip driver has started. Returns the time limit of the wait for peers. */
+uint32_t startup_begin(struct node *node);
+
+/* Call in every loop turn while the node is joining. Returns why it may serve now, or NULL. */
+const char *startup_decide(struct node *node);
+
+/* Call in every later turn. Removes the marker of a new node once its data is on disk. */
+void startup_turn(struct node *node);
+
+/* Call every second. Logs what the node waits for. */
+void startup_tick(struct node *node);
+
+/* ---- shared state ---- */
 
 /* Exit codes of skeind, as sysexits.h has them. */
 enum node_exit {
@@ -157,5 +317,85 @@ bool node_is_ready(const struct node *node, char *reason, size_t size);
 /* ---- metrics.c ---- */
 
 void node_metrics(struct node *node, struct buf *out);
+
+/*
+ * Reports faults between nodes that do not stop this node: silent join addresses, lost transports
+ * and syncs that do not succeed. The log, /readyz, the API and the metrics use the same findings.
+ * Thread: the control thread.
+ */
+
+/* A new array of sentences, the most serious one first. */
+json_t *cluster_warnings(const struct node *node);
+
+/* As admin_ops.cluster_warnings; ctx is the node. */
+json_t *cluster_warnings_op(void *ctx, bool refresh);
+
+/* Call every second. Logs each warning that two calls in a row have seen, and its end. */
+void cluster_warnings_tick(struct node *node);
+
+void cluster_warnings_metrics(const struct node *node, struct buf *out);
+
+/*
+ * What this node knows of every member, for people and for metrics: part of it from gossip, part
+ * from what the member says of itself. Thread: the control thread.
+ */
+
+/* As admin_ops.members. */
+size_t members_list(const struct node *node, struct admin_member *ret_members, size_t cap);
+
+/* Tell who watches of members that are shown in another state than at the last call, and of those
+ * that were forgotten. The first call only looks. */
+void members_turn(struct node *node);
+
+/* Prometheus text, a series for each of the first hundred members besides this node. */
+void members_metrics(const struct node *node, struct buf *out);
+
+/* The drain_check operation of struct admin_ops; ctx is the node. */
+MUST_CHECK int members_drain_check(void *ctx, const char *member, bool drain,
+                                   char ret_object[ADMIN_NAME_MAX], struct err_info *err);
+
+/*
+ * Asks every member whether it has the same writes as this node.
+ *
+ * A write that changes nothing here may change something on a node whose writes have not arrived.
+ * Membership cannot rule that out, because a node notices a partition only after seconds. A fresh
+ * response with an equal frontier can. Thread: the control thread.
+ */
+
+/* Responds to the checks of other nodes from now on. */
+void peer_check_serve(struct node *node);
+
+/* admin_ops.compare; ctx is the node. */
+void peer_check_start(void *ctx, enum admin_ack ack, admin_compared done, void *arg);
+
+/*
+ * SIGHUP applies no settings. It reports how the settings file differs from the running node, and
+ * which command applies it. Thread: the control thread; reading the file blocks briefly.
+ */
+
+/* Reports to the log and to the service manager. */
+void reload_report_settings(struct node *node);
+
+/*
+ * Rewrites unsealed rows that hold a private key, which earlier versions accepted in public fields.
+ * object_unpack already hides such a key; the rewrite takes it off disks, backups and the network.
+ * Thread: the control thread.
+ */
+
+/* Returns whether the row is live, unsealed and holds a private key. */
+bool key_purge_is_needed(const struct row *row);
+
+/* Rewrites one batch if the node is in sync. Returns whether it must be called again later. */
+bool key_purge_run(struct gossip *core, struct gossip_now now);
+
+/*
+ * Checks the files, folders and addresses that the settings name. Every start begins with this, and
+ * `skeind --check` ends with it. It creates no file and accepts no connection.
+ */
+
+/* Returns an exit code (enum node_exit); err names the setting. inherited may be NULL. */
+MUST_CHECK int preflight_run(const struct settings *settings,
+                             const struct settings_resolved *resolved,
+                             const struct inherited *inherited, struct err_info *err);
 
 #endif

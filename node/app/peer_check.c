@@ -1,7 +1,7 @@
 /*
  * Compares frontiers in rounds, because writes that are in transit make them differ for a moment.
  */
-#include "node/app/peer_check.h"
+#include "node/app/node.h"
 
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"

@@ -3,10 +3,9 @@
  * manager provides them and an operator's shell does not: the default runtime folder and privileged
  * ports.
  */
-#include "node/app/preflight.h"
+#include "node/app/node.h"
 
 #include "node/app/dev.h"
-#include "node/app/node.h"
 #include "node/base/log.h"
 #include "node/base/mem.h"
 #include "node/control/config/peers.h"

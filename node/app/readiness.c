@@ -1,11 +1,9 @@
 /*
  * What /readyz reports, and why.
  */
-#include "node/app/readiness.h"
+#include "node/app/node.h"
 
 #include "gossip/core/clock.h"
-#include "node/app/cluster_warnings.h"
-#include "node/app/node.h"
 #include "node/base/atomic_file.h"
 #include "node/base/log.h"
 #include "node/base/mem.h"

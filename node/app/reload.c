@@ -1,9 +1,8 @@
 /*
  * Compares the settings file with the running settings. Reports name settings, but no values.
  */
-#include "node/app/reload.h"
-
 #include "node/app/node.h"
+
 #include "node/base/atomic_file.h"
 #include "node/base/mem.h"
 #include "node/control/config/isolation.h"

@@ -6,7 +6,6 @@
  * core in order. What the core applies is unpacked at once and marked for the data plane.
  */
 #include "gossip/core/catchup.h"
-#include "node/app/key_purge.h"
 #include "node/app/node.h"
 #include "node/base/check.h"
 #include "node/base/log.h"

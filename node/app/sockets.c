@@ -1,9 +1,8 @@
 /*
  * Sockets are stored under their address, so all workers' sockets of one address share a name.
  */
-#include "node/app/sockets.h"
-
 #include "node/app/node.h"
+
 #include "node/base/mem.h"
 
 #include <stdio.h>

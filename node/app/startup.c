@@ -5,9 +5,8 @@
  * `catching-up` in the data folder preserves that state across restarts. It names the node's
  * identity and generation, so a restored backup, which changes one of them, invalidates it.
  */
-#include "node/app/startup.h"
-
 #include "node/app/node.h"
+
 #include "node/base/atomic_file.h"
 #include "node/base/file_read.h"
 #include "node/base/hash.h"

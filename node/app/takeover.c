@@ -1,12 +1,12 @@
 /*
  * The new process of an in-place upgrade; see upgrade.h.
  */
-#include "node/app/health_handoff.h"
 #include "node/app/node.h"
+#include "node/app/upgrade.h"
 #include "node/base/log.h"
 #include "node/base/log_output.h"
 #include "node/base/timesrc.h"
-#include "node/control/failover/vips_handoff.h"
+#include "node/control/failover/vips.h"
 #include "node/control/limits/lease_sync.h"
 #include "node/net/handoff_socket.h"
 

@@ -3,11 +3,10 @@
  */
 #include "node/app/upgrade.h"
 
-#include "node/app/health_handoff.h"
 #include "node/app/node.h"
 #include "node/base/log.h"
 #include "node/base/timesrc.h"
-#include "node/control/failover/vips_handoff.h"
+#include "node/control/failover/vips.h"
 #include "node/control/limits/lease_sync.h"
 #include "node/control/purge/purge_ops.h"
 #include "node/control/routing/routing_int.h"

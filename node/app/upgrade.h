@@ -22,6 +22,7 @@
 #define SKEIN_NODE_APP_UPGRADE_H
 
 #include "node/base/addr.h"
+#include "node/control/routing/routing.h"
 #include "node/net/handoff.h"
 
 #include <uv.h>
@@ -121,5 +122,13 @@ MUST_CHECK int takeover_step(struct node *node, enum handoff_type stage, struct 
 void takeover_commit(struct node *node);
 
 void takeover_report_failure(struct node *node, const char *reason);
+
+/*
+ * Keeps unhealthy endpoints out of traffic across an in-place upgrade. Without it, the new process
+ * would use every endpoint until its first probe ends.
+ */
+
+/* Gives the endpoint that state until its first verdict. After routing_attach. */
+void health_handoff_receive(struct routing *routing, const struct handoff_message *message);
 
 #endif

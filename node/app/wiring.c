@@ -2,7 +2,6 @@
  * Loads the keys and the database, and starts the modules of the control plane.
  */
 #include "node/app/node.h"
-#include "node/app/peer_check.h"
 #include "node/base/log.h"
 #include "node/base/rng.h"
 #include "node/control/config/isolation.h"

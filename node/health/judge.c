@@ -5,7 +5,7 @@
 
 #include "node/base/check.h"
 #include "node/base/timesrc.h"
-#include "node/health/body_pattern.h"
+#include "node/health/probe_steps.h"
 
 #include <stdio.h>
 #include <string.h>

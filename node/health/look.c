@@ -6,7 +6,6 @@
 #include "node/health/look.h"
 
 #include "node/base/mem.h"
-#include "node/health/probe_h2.h"
 #include "node/health/probe_steps.h"
 #include "node/net/proxy_header.h"
 #include "node/net/tls_stream.h"

@@ -1,7 +1,7 @@
 /*
- * Health probes over HTTP/2; see probe_h2.h.
+ * Health probes over HTTP/2; see probe_steps.h.
  */
-#include "node/health/probe_h2.h"
+#include "node/health/probe_steps.h"
 
 #include "node/base/mem.h"
 #include "node/http/grpc.h"

@@ -6,7 +6,6 @@
 #include "node/base/mem.h"
 #include "node/base/regex.h"
 #include "node/base/timesrc.h"
-#include "node/health/body_pattern.h"
 
 #include <stdio.h>
 

@@ -1,7 +1,7 @@
 /*
  * Opens the UDP port between nodes, publishes the members, and dispatches envelopes by kind.
  */
-#include "node/proxy/datagrams.h"
+#include "node/proxy/thread.h"
 
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"

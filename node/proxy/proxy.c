@@ -10,7 +10,6 @@
 #include "node/proxy/api/proxy_datagrams.h"
 #include "node/proxy/base/cpu_count.h"
 #include "node/proxy/cache/cache_store.h"
-#include "node/proxy/datagrams.h"
 #include "node/proxy/exchange/filter_table.h"
 #include "node/proxy/io/listen.h"
 #include "node/proxy/log/access_log.h"

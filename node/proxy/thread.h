@@ -1,11 +1,13 @@
 /*
  * A worker's thread: start and stop, and the dispatch of connections, timeouts and mail to the
- * protocols. Thread: the control thread.
+ * protocols. Thread: the control thread, unless a section names another.
  */
 #ifndef SKEIN_NODE_PROXY_THREAD_H
 #define SKEIN_NODE_PROXY_THREAD_H
 
 #include "node/base/errors.h"
+#include "node/proxy/tcp/listener_port.h"
+#include "node/proxy/worker/worker.h"
 
 struct worker;
 
@@ -17,5 +19,46 @@ MUST_CHECK int thread_start(struct worker *worker);
 void thread_join(struct worker *worker);
 /* Follows thread_join, or thread_init if the thread never started. */
 void thread_deinit(struct worker *worker);
+
+/*
+ * Connects the UDP port between nodes with QUIC and UdpRoutes. api/proxy_datagrams.h has the calls
+ * of the control plane.
+ */
+
+struct proxy;
+
+/* Call this when the workers exist. */
+void datagrams_init(struct proxy *proxy);
+
+/* Call this after the workers' loops have ended, and before the workers are freed. It does nothing
+ * unless datagrams_init has run. */
+void datagrams_deinit(struct proxy *proxy);
+
+/*
+ * Aborts the connections to an endpoint that its health check has marked down
+ * (healthCheck.closeOnDown). Thread: the worker.
+ */
+
+void endpoint_down_abort(struct worker *worker, struct endpoint *endpoint);
+
+/* ---- A worker's side of opening and closing the port of a Listener. Thread: the worker's. ---- */
+
+void listener_slot_open(struct worker *worker, struct listener_slot *slot);
+void listener_slot_close(struct worker *worker, struct listener_slot *slot);
+
+/* Releases the closed ports that no connection refers to any more. Call it periodically. */
+void listener_slots_release(struct worker *worker);
+
+/*
+ * Ends the connections with a node that has vanished without closing them. Thread: the worker.
+ */
+
+/* Handles and frees a message of proxy_abort_node. */
+void lost_node_on_mail(struct worker *worker, struct worker_mail *message);
+
+/* ---- Finds the long-lived traffic that delays a graceful stop. Thread: the worker. ---- */
+
+/* Updates what proxy_has_stream_since reads. Visits every connection, but only during a drain. */
+void streams_survey(struct worker *worker);
 
 #endif

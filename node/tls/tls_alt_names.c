@@ -1,8 +1,6 @@
 /*
  * Accepts an endpoint's certificate if it has one of the DNS names, addresses or URIs of a target.
  */
-#include "node/tls/tls_alt_names.h"
-
 #include "node/tls/tls_lib_int.h"
 
 #include <openssl/x509v3.h>

@@ -110,4 +110,11 @@ void tls_ticket_end(struct tls_lib *lib);
 int tls_ticket_callback(SSL *ssl, unsigned char *name, unsigned char *iv, EVP_CIPHER_CTX *cipher,
                         EVP_MAC_CTX *mac, int sealing);
 
+/*
+ * Compares the subject alternative names of an endpoint's certificate with those of a Backend.
+ */
+
+/* For SSL_CTX_set_cert_verify_callback: verifies the chain, then the target's alt_names. */
+int tls_verify_alt_names(X509_STORE_CTX *ctx, void *arg);
+
 #endif

@@ -5,7 +5,6 @@
  */
 #include "node/base/check.h"
 #include "node/base/timesrc.h"
-#include "node/tls/tls_alt_names.h"
 #include "node/tls/tls_err.h"
 #include "node/tls/tls_lib_int.h"
 

@@ -6,7 +6,6 @@
 #include "node/net/loop.h"
 #include "node/waf/rules.h"
 #include "node/waf/server.h"
-#include "node/waf/worker.h"
 
 #include <stdio.h>
 #include <string.h>

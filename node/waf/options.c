@@ -1,7 +1,7 @@
 /*
  * Parses the flags and prints their reference, from one table.
  */
-#include "node/waf/options.h"
+#include "node/waf/server.h"
 
 #include <getopt.h>
 #include <stdio.h>

@@ -2,15 +2,13 @@
  * The server's side of the loader and the workers. Workers are forked when a check needs one, so a
  * worker that dies costs one check and cannot cause a loop of restarts.
  */
-#include "node/waf/pool.h"
+#include "node/waf/server.h"
 
 #include "node/base/check.h"
 #include "node/base/log.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
-#include "node/waf/queue.h"
 #include "node/waf/request.h"
-#include "node/waf/worker.h"
 
 #include <stdio.h>
 #include <string.h>

@@ -1,7 +1,7 @@
 /*
  * Loads the rules once, and runs checks in forked processes that share them.
  */
-#include "node/waf/worker.h"
+#include "node/waf/server.h"
 
 #include "node/base/log.h"
 #include "node/base/mem.h"

@@ -6,7 +6,7 @@
 #include "tests/fuzz/support/target.h"
 
 #include "node/base/check.h"
-#include "node/proxy/filter/accept_encoding.h"
+#include "node/proxy/filter/compression.h"
 
 #include <string.h>
 #include <strings.h>

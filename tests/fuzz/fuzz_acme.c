@@ -8,10 +8,8 @@
  * process. Whatever the CA sends, the text for logs and status must be printable ASCII.
  */
 #include "node/base/mem.h"
-#include "node/control/acme/acme_int.h"
-#include "node/control/acme/chain.h"
+#include "node/control/acme/acme.h"
 #include "node/control/acme/protocol.h"
-#include "node/control/acme/renewal.h"
 #include "node/net/libcurl.h"
 
 #include <sys/socket.h>

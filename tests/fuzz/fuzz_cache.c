@@ -7,7 +7,7 @@
 #include "tests/fuzz/support/target.h"
 
 #include "node/proxy/cache/cache_body.h"
-#include "node/proxy/cache/cache_purge_syntax.h"
+#include "node/proxy/cache/cache_purge_call.h"
 #include "node/proxy/cache/cache_response.h"
 
 enum { FIELDS = 64, NOW_S = 784111777, BYTES_MAX = 65536 };

@@ -5,7 +5,7 @@
  */
 #include "node/base/check.h"
 #include "node/base/mem.h"
-#include "node/control/crash/crash_files.h"
+#include "node/control/crash/crash_report.h"
 
 #include <string.h>
 

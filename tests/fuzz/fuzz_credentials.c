@@ -7,10 +7,9 @@
 
 #include "node/base/mem.h"
 #include "node/http/uri.h"
-#include "node/proxy/auth/auth_credential.h"
-#include "node/proxy/auth/script_request.h"
+#include "node/proxy/auth/auth_int.h"
 #include "node/proxy/exchange/identity.h"
-#include "node/proxy/log/access_redact.h"
+#include "node/proxy/log/access_log.h"
 
 #include <string.h>
 

@@ -8,7 +8,7 @@
  */
 #include "node/base/check.h"
 #include "node/base/mem.h"
-#include "node/net/dns/resolver_dns.h"
+#include "node/net/dns/resolver_int.h"
 #include "node/net/loop.h"
 
 #include <signal.h>

@@ -9,7 +9,7 @@
 #include "node/base/byte_order.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
-#include "node/proxy/quic/quic_cid.h"
+#include "node/proxy/quic/quic_steer.h"
 #include "node/proxy/udp/datagram_hop.h"
 #include "node/proxy/udp/datagram_hub.h"
 #include "tests/unit/node/proxy/quic/stepped_proxy.h"

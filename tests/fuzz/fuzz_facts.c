@@ -119,7 +119,7 @@ static void read_vips(struct world *world, uint64_t member)
 {
     struct vips *vips = mem_new(sizeof(*vips));
     struct vips_told told;
-    vips->parts.core = world->core;
+    vips->control = &(struct control){.core = world->core};
     if (vips_told_read(vips, KEY, member, &told)) {
         ASSERT(strlen(told.link) < sizeof(told.link) && strlen(told.problem) < VIPS_PROBLEM_MAX);
     }

@@ -6,7 +6,7 @@
  * whole input is also read as a member list.
  */
 #include "node/base/check.h"
-#include "node/control/limits/lease_members.h"
+#include "node/control/limits/lease.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -5,7 +5,7 @@
 #include "tests/fuzz/support/target.h"
 
 #include "node/base/check.h"
-#include "node/proxy/auth/oidc_callback.h"
+#include "node/proxy/auth/auth_int.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {

@@ -7,7 +7,7 @@
 
 #include "node/base/mem.h"
 #include "node/http/cookie.h"
-#include "node/proxy/auth/oidc_cookie.h"
+#include "node/proxy/auth/auth_int.h"
 #include "node/proxy/auth/session_cookies.h"
 #include "proto/validate/route_oidc.h"
 

@@ -13,9 +13,8 @@
 
 #include "node/control/cluster/row_seal.h"
 #include "node/control/history/snapshot.h"
-#include "node/control/traffic/merge.h"
 #include "node/control/traffic/meter.h"
-#include "node/control/traffic/tails.h"
+#include "node/control/traffic/traffic_int.h"
 #include "node/proxy/api/proxy.h"
 #include "node/proxy/base/hop_note.h"
 #include "node/proxy/limits/proxy_rates.h"

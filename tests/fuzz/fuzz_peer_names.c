@@ -3,7 +3,7 @@
  * Two short texts from outside: the identity that a stranger offers for a stream, and a key file.
  * What is taken is written back to the same bytes, so there is one form of each.
  */
-#include "gossip/net/channel_psk.h"
+#include "gossip/net/channel.h"
 #include "node/base/check.h"
 #include "node/tls/key_file.h"
 

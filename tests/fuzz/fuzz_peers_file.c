@@ -2,7 +2,7 @@
 /*
  * The file cluster.key.peers: only the node's own file counts, and it yields only usable addresses.
  */
-#include "node/app/join_list.h"
+#include "node/app/node.h"
 #include "node/base/check.h"
 #include "node/base/mem.h"
 

@@ -5,7 +5,7 @@
  */
 #include "tests/fuzz/support/target.h"
 
-#include "node/health/probe_h2.h"
+#include "node/health/probe_steps.h"
 
 #include <string.h>
 

@@ -6,7 +6,7 @@
 #include "admin/server/handlers/purge_request.h"
 #include "node/base/check.h"
 #include "node/base/mem.h"
-#include "node/control/purge/purge_row.h"
+#include "node/control/purge/purge_int.h"
 
 #include <string.h>
 

@@ -5,7 +5,7 @@
  */
 #include "node/base/check.h"
 #include "node/base/mem.h"
-#include "node/net/dns/resolver_sources.h"
+#include "node/net/dns/resolver_int.h"
 
 #include <string.h>
 

@@ -5,7 +5,7 @@
 #include "tests/fuzz/support/target.h"
 
 #include "node/base/check.h"
-#include "node/control/config/settings_file.h"
+#include "node/control/config/settings_table.h"
 
 #include <stdio.h>
 #include <sys/mman.h>

@@ -1,13 +1,12 @@
 /*
- * Reads cluster keys and follows their rotations; see backup_keys.h.
+ * Reads cluster keys and follows their rotations; see commands.h.
  */
-#include "admin/cli/commands/backup_keys.h"
+#include "admin/cli/commands/commands.h"
 
-#include "admin/cli/commands/restore_key.h"
 #include "node/base/mem.h"
 #include "node/base/paths.h"
 #include "node/control/config/settings.h"
-#include "node/control/keys/keyring_home.h"
+#include "node/control/keys/keyring.h"
 #include "node/control/keys/keyring_rows.h"
 #include "node/control/keys/tickets_row.h"
 

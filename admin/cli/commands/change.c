@@ -1,7 +1,7 @@
 /*
  * Reads and writes objects for edit, patch and endpoint.
  */
-#include "admin/cli/commands/change.h"
+#include "admin/cli/commands/commands.h"
 
 #include "admin/server/show.h"
 #include "node/base/mem.h"

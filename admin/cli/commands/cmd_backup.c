@@ -3,7 +3,7 @@
  */
 #include "admin/cli/cli.h"
 
-#include "admin/cli/commands/restore_key.h"
+#include "admin/cli/commands/commands.h"
 #include "node/base/atomic_file.h"
 #include "node/base/mem.h"
 #include "store/store.h"

@@ -3,7 +3,7 @@
  * happens.
  */
 #include "admin/cli/cli.h"
-#include "admin/cli/commands/export_backup.h"
+#include "admin/cli/commands/commands.h"
 
 #include "admin/cli/table.h"
 #include "admin/cli/terminal.h"

@@ -3,7 +3,7 @@
  * apply. An existing object is read first and keeps the fields that the command does not state. A
  * dry run precedes the write, so that these shortcuts do not silently change such an object.
  */
-#include "admin/cli/commands/expose.h"
+#include "admin/cli/commands/commands.h"
 
 #include "node/auth/password.h"
 #include "node/base/mem.h"

@@ -6,7 +6,7 @@
  */
 #include "admin/cli/cli.h"
 
-#include "admin/cli/commands/cmd_get.h"
+#include "admin/cli/commands/commands.h"
 #include "admin/cli/table.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"

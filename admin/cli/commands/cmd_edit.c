@@ -5,8 +5,8 @@
  * made in the meantime are merged field by field, and a field that both changed stops the edit.
  */
 #include "admin/cli/cli.h"
-#include "admin/cli/commands/change.h"
-#include "admin/server/problem_lines.h"
+#include "admin/cli/commands/commands.h"
+#include "admin/server/problem.h"
 #include "admin/server/show.h"
 #include "node/base/atomic_file.h"
 #include "node/base/mem.h"

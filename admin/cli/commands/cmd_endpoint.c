@@ -2,7 +2,7 @@
  * endpoint: adds, removes, drains and undrains endpoints of one Backend. All addresses are checked
  * before anything is written.
  */
-#include "admin/cli/commands/change.h"
+#include "admin/cli/commands/commands.h"
 
 #include "admin/server/problem.h"
 #include "node/base/mem.h"

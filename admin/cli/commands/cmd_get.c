@@ -1,7 +1,7 @@
 /*
  * get: objects as a table, JSON or YAML.
  */
-#include "admin/cli/commands/cmd_get.h"
+#include "admin/cli/commands/commands.h"
 
 #include "admin/cli/table.h"
 #include "node/base/capability.h"

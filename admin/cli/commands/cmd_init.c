@@ -269,7 +269,7 @@ static int write_key(struct node_setup *setup)
 }
 
 /*
- * The first node lists no peers, so it records them in this file (node/app/join_list.h). A given
+ * The first node lists no peers, so it records them in this file (node/app/node.h). A given
  * key may belong to a running cluster; the node's name in the file makes it wait for that cluster.
  * If the file cannot be created, the node waits as well.
  */

@@ -1,7 +1,7 @@
 /*
  * patch: changes some fields of one object with a JSON merge patch (RFC 7386).
  */
-#include "admin/cli/commands/change.h"
+#include "admin/cli/commands/commands.h"
 
 #include "node/base/mem.h"
 #include "proto/codec/json.h"

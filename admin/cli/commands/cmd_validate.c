@@ -7,7 +7,6 @@
 #include "admin/server/plan.h"
 #include "admin/server/schema/object_schema.h"
 #include "node/control/compile/cert_checks.h"
-#include "node/control/compile/check_tls.h"
 #include "proto/codec/json_path.h"
 
 #include <string.h>

@@ -2,9 +2,8 @@
  * Loads the rows of a backup into the node's own table of objects, and renders that table by the
  * API's rules. Objects with secrets are sealed as a whole, so reading them takes the cluster key.
  */
-#include "admin/cli/commands/export_backup.h"
+#include "admin/cli/commands/commands.h"
 
-#include "admin/cli/commands/backup_keys.h"
 #include "admin/server/export.h"
 #include "node/base/log.h"
 #include "node/base/mem.h"

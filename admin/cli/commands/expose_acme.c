@@ -1,7 +1,7 @@
 /*
  * expose --acme: names the CA in Settings if they have none, and waits for the certificate.
  */
-#include "admin/cli/commands/expose.h"
+#include "admin/cli/commands/commands.h"
 
 #include "node/base/timesrc.h"
 #include "proto/codec/json_path.h"

@@ -1,7 +1,7 @@
 /*
  * Collects the members of the cluster and the namespaces in use for a list.
  */
-#include "admin/server/handlers/h_implicit.h"
+#include "admin/server/handlers/handlers.h"
 
 #include "admin/server/problem.h"
 #include "node/base/mem.h"

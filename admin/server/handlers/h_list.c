@@ -7,8 +7,7 @@
  * nothing. An export has nothing of the node in it: equal objects give equal bytes.
  */
 #include "admin/server/export.h"
-#include "admin/server/handlers/h_implicit.h"
-#include "admin/server/handlers/list_order.h"
+#include "admin/server/handlers/handlers.h"
 #include "admin/server/list/summary_cache.h"
 #include "admin/server/server.h"
 #include "admin/server/sift.h"

@@ -1,8 +1,7 @@
 /*
  * One object: get, put, patch, delete. And apply: many objects in one change.
  */
-#include "admin/server/problem_lines.h"
-#include "admin/server/prune.h"
+#include "admin/server/problem.h"
 #include "admin/server/server.h"
 #include "admin/server/write.h"
 #include "node/base/mem.h"

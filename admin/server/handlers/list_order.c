@@ -2,7 +2,7 @@
  * Pages of sorted lists. A position is the text "KEY ID", and positions compare as strings. The
  * position of a page's last object is the continue value, so concurrent writes shift no page.
  */
-#include "admin/server/handlers/list_order.h"
+#include "admin/server/handlers/handlers.h"
 
 #include "admin/server/problem.h"
 #include "node/base/mem.h"

@@ -2,7 +2,6 @@
  * Creates, updates and replaces the ACME account (RFC 8555 section 7.3).
  */
 #include "node/base/timesrc.h"
-#include "node/control/acme/jose.h"
 #include "node/control/acme/protocol.h"
 
 static json_t *contact_of(const Skein__Acme *config)

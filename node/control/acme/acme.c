@@ -1,10 +1,10 @@
 /*
  * Follows Settings and routes, and starts the jobs that are due; see the header.
  */
+#include "node/control/acme/acme.h"
 #include "gossip/net/gossip_net.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
-#include "node/control/acme/acme_int.h"
 #include "node/control/acme/protocol.h"
 #include "node/control/cluster/change_marks.h"
 #include "node/control/cluster/facts.h"

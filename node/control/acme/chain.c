@@ -1,7 +1,7 @@
 /*
  * Normalizes the PEM chain in a CA's response, and derives a certificate's renewal identifier.
  */
-#include "node/control/acme/chain.h"
+#include "node/control/acme/protocol.h"
 
 #include "node/base/base64.h"
 #include "node/base/mem.h"

@@ -4,9 +4,8 @@
  */
 #include "node/base/log.h"
 #include "node/base/timesrc.h"
-#include "node/control/acme/acme_int.h"
+#include "node/control/acme/acme.h"
 #include "node/control/acme/dns01.h"
-#include "node/control/acme/eligibility.h"
 
 enum { DEFAULT_RETAIN_MS = 7 * 24 * 3600 * 1000, BATCH_MAX = 32 };
 

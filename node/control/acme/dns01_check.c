@@ -2,9 +2,8 @@
  * Checks whether the DNS servers show a TXT value, and decides when the CA may validate it.
  */
 #include "node/base/timesrc.h"
-#include "node/control/acme/acme_int.h"
+#include "node/control/acme/acme.h"
 #include "node/control/acme/dns01.h"
-#include "node/control/acme/dns_transport.h"
 
 /*
  * Decides when the CA may validate a TXT value whose name other orders use too, as a wildcard and

@@ -6,7 +6,6 @@
 #include "node/base/rng.h"
 #include "node/base/timesrc.h"
 #include "node/control/acme/dns01.h"
-#include "node/control/acme/dns_transport.h"
 #include "node/control/acme/protocol.h"
 
 #include <inttypes.h>

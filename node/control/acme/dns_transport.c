@@ -1,7 +1,7 @@
 /*
  * DNS over TCP with timeouts and cancellation, and the addresses of configured servers.
  */
-#include "node/control/acme/dns_transport.h"
+#include "node/control/acme/dns01.h"
 
 #include "node/base/byte_order.h"
 #include "node/base/rng.h"

@@ -1,7 +1,7 @@
 /*
  * Builds and signs DNS messages, and interprets the responses, which libresolv parses.
  */
-#include "node/control/acme/dns_wire.h"
+#include "node/control/acme/dns01.h"
 
 #include "node/base/ascii.h"
 #include "node/base/byte_order.h"

@@ -1,7 +1,7 @@
 /*
  * Which routes may order certificates; see the header.
  */
-#include "node/control/acme/eligibility.h"
+#include "node/control/acme/acme.h"
 
 #include "node/control/compile/admission.h"
 #include "node/control/compile/compile.h"

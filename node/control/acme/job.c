@@ -16,11 +16,9 @@
 #include "node/base/mem.h"
 #include "node/base/rng.h"
 #include "node/base/timesrc.h"
-#include "node/control/acme/chain.h"
+#include "node/control/acme/acme.h"
 #include "node/control/acme/dns01.h"
-#include "node/control/acme/jose.h"
 #include "node/control/acme/protocol.h"
-#include "node/control/acme/renewal.h"
 #include "node/control/routing/routing_egress.h"
 
 enum {

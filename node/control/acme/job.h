@@ -4,7 +4,7 @@
 #ifndef SKEIN_NODE_CONTROL_ACME_JOB_H
 #define SKEIN_NODE_CONTROL_ACME_JOB_H
 
-#include "node/control/acme/acme_int.h"
+#include "node/control/acme/acme.h"
 
 #include <pthread.h>
 #include <stdatomic.h>

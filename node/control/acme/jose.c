@@ -1,11 +1,11 @@
 /*
  * Generates P-256 account keys, and signs requests with ES256 and account bindings with HS256.
  */
-#include "node/control/acme/jose.h"
+#include "node/control/acme/protocol.h"
 
 #include "node/base/base64.h"
 #include "node/base/mem.h"
-#include "node/control/acme/fields.h"
+#include "node/control/acme/acme.h"
 #include "node/tls/crypto.h"
 
 #include <openssl/core_names.h>

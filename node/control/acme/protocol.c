@@ -6,8 +6,6 @@
 #include "node/base/base64.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
-#include "node/control/acme/chain.h"
-#include "node/control/acme/jose.h"
 #include "node/tls/crypto.h"
 #include "node/tls/tls_cert.h"
 #include "proto/codec/scalar.h"

@@ -1,13 +1,15 @@
 /*
  * The steps of RFC 8555 section 7. They block, and run on a job's thread.
  *
- * Each step updates a record (records.h), which the job replicates before the next step. Each one
+ * Each step updates a record (acme.h), which the job replicates before the next step. Each one
  * asks the CA how far the order has come, so that any node can repeat it after a failover.
  */
 #ifndef SKEIN_NODE_CONTROL_ACME_PROTOCOL_H
 #define SKEIN_NODE_CONTROL_ACME_PROTOCOL_H
 
-#include "node/control/acme/session.h"
+#include "node/control/acme/acme.h"
+
+#include <jansson.h>
 
 #define ACME_HTTP_01     "http-01"
 #define ACME_TLS_ALPN_01 "tls-alpn-01"
@@ -41,5 +43,32 @@ bool protocol_prepare(struct acme_session *session, json_t *record);
 /* Has the challenge validated and finalizes the order. The checked chain is then session->body,
  * and the order has its `fingerprint` and `notAfter`. */
 bool protocol_complete(struct acme_session *session, json_t *record);
+
+/*
+ * Account keys and request signatures (RFC 7515, RFC 7638). Keys are JWKs.
+ * Every function returns a new reference or allocation, or NULL on failure. Thread: any.
+ */
+
+json_t *jose_generate_key(void); /* P-256 */
+json_t *jose_public_key(const json_t *key);
+char *jose_thumbprint(const json_t *key);
+
+/* Both return a flattened JWS and take the reference to `header`. A NULL payload is signed as
+ * empty. The first uses ES256, and the second HS256 with a secret in base64url. */
+json_t *jose_sign(const json_t *key, json_t *header, const json_t *payload);
+json_t *jose_sign_hmac(const char *secret, json_t *header, const json_t *payload);
+
+/*
+ * Reads the PEM certificate chains that a CA issues. The caller frees results with mem_free.
+ * Thread: any.
+ */
+
+/* Returns only the certificates of the text, without comments, keys or other blocks. Returns NULL
+ * if the text has no certificate, or has a truncated or damaged block. */
+char *acme_chain_extract(const char *text);
+
+/* Returns the identifier of the first certificate (RFC 9773 section 4.1), or NULL if it lacks an
+ * authority key identifier or cannot be read. */
+char *acme_chain_identifier(const char *chain);
 
 #endif

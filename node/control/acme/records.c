@@ -1,7 +1,7 @@
 /*
  * The replicated state of ACME; see the header.
  */
-#include "node/control/acme/records.h"
+#include "node/control/acme/acme.h"
 
 #include "gossip/net/gossip_net.h"
 #include "node/base/mem.h"

@@ -1,13 +1,12 @@
 /*
  * Fetches renewal windows from the CA, and selects the time at which a certificate is renewed.
  */
-#include "node/control/acme/renewal.h"
+#include "node/control/acme/acme.h"
 
 #include "node/base/log.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
-#include "node/control/acme/acme_int.h"
-#include "node/control/acme/chain.h"
+#include "node/control/acme/protocol.h"
 #include "node/tls/crypto.h"
 #include "proto/codec/scalar.h"
 

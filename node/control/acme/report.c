@@ -4,7 +4,7 @@
 #include "node/base/mem.h"
 #include "node/base/metrics_text.h"
 #include "node/base/timesrc.h"
-#include "node/control/acme/acme_int.h"
+#include "node/control/acme/acme.h"
 #include "node/control/status/status.h"
 #include "node/control/status/status_aliases.h"
 

@@ -1,12 +1,12 @@
 /*
  * HTTPS requests to an ACME server (RFC 8555 section 6); see the header.
  */
-#include "node/control/acme/session.h"
+#include "node/control/acme/acme.h"
 
 #include "node/base/check.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
-#include "node/control/acme/jose.h"
+#include "node/control/acme/protocol.h"
 #include "proto/validate/acme_dns.h"
 
 #include <stdarg.h>

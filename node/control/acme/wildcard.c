@@ -2,10 +2,9 @@
  * Finds the names below a wildcard host that are not its namespace's: hosts of other namespaces,
  * denied domains, and domains that a DNS provider reserves.
  */
-#include "node/control/acme/wildcard.h"
+#include "node/control/acme/acme.h"
 
 #include "node/base/mem.h"
-#include "node/control/acme/eligibility.h"
 #include "node/control/compile/admission.h"
 #include "node/control/routing/routing_tls.h"
 #include "proto/validate/acme_dns.h"

@@ -1,7 +1,7 @@
 /*
  * Places a fixed sample of keys and compares each zone's part of them with its capacity.
  */
-#include "node/control/cluster/shard_zones.h"
+#include "node/control/cluster/shards.h"
 
 #include "node/base/hash.h"
 #include "node/base/mem.h"

@@ -8,7 +8,6 @@
 
 #include "node/base/hashtable.h"
 #include "node/base/mem.h"
-#include "node/control/cluster/shard_zones.h"
 #include "proto/claims.h"
 #include "proto/fault.h"
 #include "proto/selector.h"

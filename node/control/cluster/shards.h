@@ -108,4 +108,9 @@ bool shard_selects_member(const struct shard *shard, const struct owner_member *
 
 struct shard *shards_find(const struct shards *shards, const char *id);
 
+/* ---- Reports a Shard whose small zones own far more hosts than their capacity suggests ---- */
+
+/* Returns a text for the Shard's status (mem_free), or NULL. */
+char *shard_zone_problem(const struct shard *shard, const struct owner_view *view);
+
 #endif

@@ -46,4 +46,17 @@ bool cert_checks_busy(const struct cert_checks *checks);
 /* How many were checked here, and how many in the pool: Prometheus text, appended. */
 void cert_checks_metrics(const struct cert_checks *checks, struct buf *out);
 
+/*
+ * What of TLS in an object only the TLS library can judge: certificates and keys, bundles of
+ * authorities, names of suites and groups.
+ */
+
+struct faults;
+
+/* message has passed object_validate and is complete. Adds to faults. False: a Certificate whose
+ * check is under way, to be asked for again (cert_checks.h). Thread: the control thread's; up to
+ * some milliseconds. */
+MUST_CHECK bool check_tls(struct cert_checks *checks, const struct kind *kind,
+                          const ProtobufCMessage *message, struct faults *faults);
+
 #endif

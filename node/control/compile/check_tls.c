@@ -1,11 +1,10 @@
 /*
  * Everything is made once and dropped: what can be made here can be made on every node.
  */
-#include "node/control/compile/check_tls.h"
+#include "node/control/compile/cert_checks.h"
 
 #include "node/auth/jwt.h"
 #include "node/base/pem.h"
-#include "node/control/compile/cert_checks.h"
 #include "node/control/compile/compile.h"
 #include "node/control/compile/compile_tls.h"
 #include "proto/fault.h"

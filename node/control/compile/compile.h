@@ -6,7 +6,9 @@
 
 #include "node/health/check_spec.h"
 #include "node/proxy/api/proxy.h"
+#include "node/proxy/api/proxy_listener.h"
 #include "proto/object.h"
+#include "proto/objects.pb-c.h"
 
 /* The built-in defaults, over which Settings lays its own. */
 struct proxy_defaults compile_defaults(const Skein__SettingsSpec *spec);
@@ -51,5 +53,12 @@ bool compile_check_tls(const Skein__HealthCheck *check, const Skein__BackendTls 
 
 /* A merged check for the checker; texts are borrowed. */
 void compile_check(const Skein__HealthCheck *check, struct check_config *ret_config);
+
+/*
+ * The fields allowPeers and denyPeers for the data plane. The results borrow from the spec.
+ */
+
+struct proxy_peers compile_listener_peers(const Skein__ListenerSpec *spec);
+struct proxy_peers compile_tcp_peers(const Skein__TcpRouteSpec *spec);
 
 #endif

@@ -1,7 +1,7 @@
 /*
  * Reads the lists of peers from a Listener or a TcpRoute.
  */
-#include "node/control/compile/compile_peers.h"
+#include "node/control/compile/compile.h"
 
 struct proxy_peers compile_listener_peers(const Skein__ListenerSpec *spec)
 {

@@ -1,7 +1,7 @@
 /*
  * What Certificates, routes and Settings say of TLS, made into the descriptions of node/tls.
  *
- * The same functions judge a document before it is written (check_tls.h) and compile what is
+ * The same functions judge a document before it is written (cert_checks.h) and compile what is
  * stored, so that nothing is accepted that does not work. Pure; all that is made is the caller's to
  * drop. Thread: the control thread's, but for compile_certificate_whole.
  */

@@ -10,7 +10,6 @@
 #include "node/base/mem.h"
 #include "node/base/paths.h"
 #include "node/base/user_text.h"
-#include "node/control/config/settings_file.h"
 #include "node/control/config/settings_table.h"
 #include "node/net/log_socket.h"
 #include "proto/codec/near.h"

@@ -1,7 +1,7 @@
 /*
  * Walks the nodes of a libyaml document, after a scan has bounded its depth and its aliases.
  */
-#include "node/control/config/settings_file.h"
+#include "node/control/config/settings_table.h"
 
 #include "node/base/file_read.h"
 #include "node/base/mem.h"

@@ -5,6 +5,7 @@
 #define SKEIN_NODE_CONTROL_CONFIG_SETTINGS_TABLE_H
 
 #include "node/base/defs.h"
+#include "node/base/errors.h"
 
 /* At the start of a --dev default, this stands for the development folder. */
 #define SETTING_DEV_FOLDER "DEV"
@@ -39,5 +40,32 @@ extern const size_t settings_count;
 
 /* Turns "node.dataDir" into "SKEIN_NODE_DATA_DIR". */
 void setting_variable_name(const char *path, char *out, size_t size);
+
+/*
+ * Reads a YAML settings file as a flat list of scalars with their dotted path and line.
+ */
+
+struct settings_file_value {
+    const char *path; /* "node.name" */
+    const char *text;
+    size_t line;  /* from 1 */
+    int index;    /* position in a sequence, or one of the values below */
+    bool is_null; /* the key has no value, or an unquoted null or ~ */
+};
+
+enum {
+    SETTINGS_FILE_PLAIN = -1,      /* not in a sequence */
+    SETTINGS_FILE_EMPTY_LIST = -2, /* stands for a sequence without elements; text is "" */
+};
+
+/* Called per scalar, and for an empty sequence; what it returns other than 0 ends the reading with
+ * that. */
+typedef int (*settings_file_visit)(void *arg, const struct settings_file_value *value,
+                                   struct err_info *err);
+
+/* RC_IO: cannot be read; RC_INVALID: not YAML, or not mappings of scalars and lists of scalars. The
+ * text names the file and the line. */
+MUST_CHECK int settings_file_read(const char *file, settings_file_visit visit, void *arg,
+                                  struct err_info *err);
 
 #endif

@@ -1,7 +1,7 @@
 /*
  * Reads, logs and prunes crash files at the start of a node, and keeps the history in a file.
  */
-#include "node/control/crash/crash_files.h"
+#include "node/control/crash/crash_report.h"
 
 #include "node/base/ascii.h"
 #include "node/base/file_read.h"

@@ -8,7 +8,7 @@
 #include "node/base/ascii.h"
 #include "node/base/rng.h"
 #include "node/base/timesrc.h"
-#include "node/control/crash/crash_files.h"
+#include "node/control/crash/crash_report.h"
 
 #include <execinfo.h>
 #include <fcntl.h>

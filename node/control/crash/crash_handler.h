@@ -1,6 +1,7 @@
 /*
  * The handler of fatal signals. It sends a crash report to the other nodes and writes it, with a
- * backtrace, to a file (crash_files.h). The process then dies of the signal as it would without it.
+ * backtrace, to a file (crash_report.h). The process then dies of the signal as it would without
+ * it.
  *
  * Thread: the control thread calls these functions, and the handler runs on any thread.
  */

@@ -7,7 +7,6 @@
 #include "node/base/crash_subject.h"
 #include "node/base/mem.h"
 #include "node/control/compile/compile.h"
-#include "node/control/compile/compile_peers.h"
 #include "node/control/explain/explain_int.h"
 #include "node/control/ownership/routing_place.h"
 #include "node/control/routing/routing_int.h"

@@ -6,7 +6,7 @@
 
 #include "node/base/buf.h"
 #include "node/control/cluster/owner_view.h"
-#include "node/control/compile/compile_peers.h"
+#include "node/control/compile/compile.h"
 #include "node/control/compile/compile_route.h"
 #include "node/control/routing/routing.h"
 #include "node/http/h1_head.h"

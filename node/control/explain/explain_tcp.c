@@ -2,7 +2,6 @@
  * The parts of explain for tcp:// and udp:// URLs that depend on addresses, TLS, nonTls and flows.
  */
 #include "node/control/compile/compile.h"
-#include "node/control/compile/compile_peers.h"
 #include "node/control/explain/explain_int.h"
 #include "node/control/routing/routing_grants.h"
 #include "node/control/routing/routing_int.h"

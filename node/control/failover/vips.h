@@ -13,6 +13,7 @@
 #include "node/base/buf.h"
 #include "node/control/config/settings.h"
 #include "node/control/module/control.h"
+#include "node/net/handoff.h"
 #include "node/tls/key_file.h"
 #include "proto/object.h"
 
@@ -72,5 +73,24 @@ char *vips_majority_warning(const struct vips *vips);
 
 /* Replaces the status of a VirtualAddress object. */
 void vips_status(struct vips *vips, const struct object *object);
+
+/*
+ * Passes virtual addresses to the next process of the same node. The addresses never leave their
+ * links, and peers see the same heartbeat socket, start value and terms.
+ */
+
+/* True while connections from before an address move depend on state that is not passed on. */
+bool vips_is_relaying(const struct vips *vips);
+
+/* Old process: shares the heartbeat socket and keeps sending heartbeats. */
+void vips_send_socket(const struct vips *vips, struct handoff *channel);
+/* Old process: ends the heartbeat thread and the commands, and sends its claims. Without
+ * with_anycast, it removes its anycast addresses. vips_turn must not follow. */
+void vips_send_claims(struct vips *vips, struct handoff *channel, bool with_anycast);
+
+/* New process, before vips_attach. Ignores other types of message. RC_INVALID: the heartbeat
+ * address has changed. */
+MUST_CHECK int vips_receive(struct vips *vips, struct handoff_message *message,
+                            struct err_info *err);
 
 #endif

@@ -1,7 +1,7 @@
 /*
  * Virtual addresses during an in-place upgrade; see the header.
  */
-#include "node/control/failover/vips_handoff.h"
+#include "node/control/failover/vips.h"
 
 #include "node/base/cidr.h"
 #include "node/base/mem.h"

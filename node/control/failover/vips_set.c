@@ -1,7 +1,7 @@
 /*
  * From objects to entries; see the header.
  */
-#include "node/control/failover/vips_set.h"
+#include "node/control/failover/vips_int.h"
 
 #include "node/base/hash.h"
 #include "node/base/mem.h"

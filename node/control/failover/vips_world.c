@@ -1,7 +1,7 @@
 /*
  * Members and facts to the plain structures of the claims; see the header.
  */
-#include "node/control/failover/vips_world.h"
+#include "node/control/failover/vips_int.h"
 
 #include "node/base/byte_order.h"
 #include "node/base/mem.h"

@@ -1,12 +1,9 @@
 /*
  * Reads the flows of the node's meter, so a guard costs the data plane nothing.
  */
-#include "node/control/guard/guard_meter.h"
+#include "node/control/guard/guards_int.h"
 
 #include "node/base/mem.h"
-#include "node/control/guard/guard_counts.h"
-#include "node/control/guard/guard_scope.h"
-#include "node/control/guard/guard_verdict.h"
 #include "node/control/routing/routing_int.h"
 #include "proto/codec/json_path.h"
 

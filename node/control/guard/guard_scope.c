@@ -2,7 +2,7 @@
  * Finds the routes that a write touches: those that it changes, those that use a changed Backend,
  * and those that inherit the requests of a route that matches less than before.
  */
-#include "node/control/guard/guard_scope.h"
+#include "node/control/guard/guards_int.h"
 
 #include "admin/server/show.h"
 #include "node/base/mem.h"

@@ -9,7 +9,6 @@
 #include "node/base/rng.h"
 #include "node/base/timesrc.h"
 #include "node/control/cluster/row_seal.h"
-#include "node/control/guard/guard_scope.h"
 #include "node/control/guard/guards.h"
 #include "node/control/guard/guards_int.h"
 #include "node/control/routing/routing.h"

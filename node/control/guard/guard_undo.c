@@ -3,7 +3,7 @@
  * and what such an edit depends on. Its rows are backdated, so it also loses against later edits
  * that this node has not received yet.
  */
-#include "node/control/guard/guard_undo.h"
+#include "node/control/guard/guards_int.h"
 
 #include "admin/server/show.h"
 #include "node/base/hash.h"

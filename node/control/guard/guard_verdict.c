@@ -3,9 +3,8 @@
  * two error rates against one (the G-test). A ratio of 12 has a chance of about one in two million,
  * which leaves room for a test every second.
  */
-#include "node/control/guard/guard_verdict.h"
+#include "node/control/guard/guards_int.h"
 
-#include "node/control/guard/guard_scope.h"
 #include "node/control/traffic/series.h"
 
 #include <math.h>

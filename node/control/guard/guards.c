@@ -12,7 +12,6 @@
 #include "node/base/timesrc.h"
 #include "node/control/cluster/membership.h"
 #include "node/control/cluster/rpc_json.h"
-#include "node/control/guard/guard_scope.h"
 #include "node/control/module/module.h"
 #include "node/control/routing/routing.h"
 #include "node/control/traffic/tier.h"

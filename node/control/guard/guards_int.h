@@ -8,11 +8,222 @@
 #ifndef SKEIN_NODE_CONTROL_GUARD_GUARDS_INT_H
 #define SKEIN_NODE_CONTROL_GUARD_GUARDS_INT_H
 
-#include "node/control/guard/guard_meter.h"
-#include "node/control/guard/guard_undo.h"
-#include "node/control/guard/guard_verdict.h"
+#include "admin/server/change.h"
+#include "gossip/core/gossip.h"
+#include "node/base/defs.h"
+#include "node/base/hashtable.h"
 #include "node/control/guard/guards.h"
 #include "node/control/module/module.h"
+#include "node/control/traffic/meter.h"
+#include "proto/rows.pb-c.h"
+
+#include <jansson.h>
+
+/*
+ * What a guard has counted for each target of its routes, on one node or summed over all. Pure.
+ */
+
+enum { GUARD_CAUSE_MAX = 160, GUARD_STEADY_S = 3 };
+
+/* Nodes exchange both enums by position, so new values go at the end. */
+enum guard_window {
+    GUARD_BEFORE,      /* up to a minute before the change */
+    GUARD_AFTER,       /* since the change */
+    GUARD_RECENT,      /* the same, but each second counts a tenth less than the next */
+    GUARD_LAST_SECOND, /* the last complete one */
+    GUARD_WINDOWS,
+};
+
+enum guard_signal {
+    GUARD_ERRORS,   /* as FLOW_ERRORS */
+    GUARD_REJECTED, /* 4xx responses that are not denials, and requests that clients abandoned */
+    GUARD_DENIED,   /* by access rules, limits and spec.respond; these never cause a rollback */
+    GUARD_SIGNALS,
+};
+
+struct guard_sample {
+    double requests;
+    double bad[GUARD_SIGNALS];
+};
+
+/* The key is "ROUTE\tKIND\tBACKEND". The key "" counts the requests that reached no route. */
+struct guard_counts {
+    struct guard_sample windows[GUARD_WINDOWS];
+    double expected;               /* requests since the change, had the earlier rate continued */
+    double waiting;                /* requests in flight at Backends that have stopped responding */
+    double steady[GUARD_STEADY_S]; /* requests in each second before the change; not exchanged */
+    uint64_t first_tick;           /* that counts, after a restart; not exchanged */
+    char *cause;                   /* of the latest error, or NULL */
+    char *key;
+    UT_hash_handle hh;
+};
+
+/* Finds or adds a row. An empty table is NULL. */
+struct guard_counts *guard_counts_get(struct guard_counts **table, const char *key, size_t len);
+void guard_counts_free(struct guard_counts **table);
+
+void guard_sample_add(struct guard_sample *sum, const struct guard_sample *part);
+/* Adds everything but the key. `sum` borrows the cause if it has none. */
+void guard_counts_add(struct guard_counts *sum, const struct guard_counts *part);
+
+/* Returns a new object with as many rows as fit into `bytes`, those with the most errors first. */
+json_t *guard_counts_encode(struct guard_counts **table, size_t bytes);
+
+/* Adds the windows from `first` to `last` of encoded rows. Malformed parts count as zero. */
+void guard_counts_merge(struct guard_counts **table, json_t *rows, enum guard_window first,
+                        enum guard_window last);
+
+/*
+ * The routes that a guard watches, as a JSON object that is stored with the guard:
+ *
+ *   routes      "ID\tKIND" -> true if the route is watched only because the write changed it
+ *   targets     "ID\tKIND\tBACKEND" -> enum guard_target, for routes with several targets
+ *   namespaces  NAME -> true, for namespaces whose routes are all watched
+ *   all         true if every route is watched
+ */
+
+struct objects;
+struct routing;
+
+/* The values are stored. */
+enum guard_target {
+    GUARD_TARGET_NONE = 0,
+    GUARD_TARGET_UNTOUCHED = 1,
+    GUARD_TARGET_CHANGED = 2, /* its Backend, endpoints, headers or rewrite */
+    GUARD_TARGET_GROWN = 3,   /* it gets a larger share of the requests */
+};
+
+/* The scope of changes that are about to be written. Routes outside `namespace_` are left out,
+ * unless that is "". Scans all routes. Thread: the control thread, after routing_flush. */
+json_t *guard_scope_make(const struct routing *routing, const struct objects *objects,
+                         const struct admin_change *changes, size_t count, const char *namespace_);
+
+/* Both take the key of a flow, or of guard counts. */
+bool guard_scope_covers(const json_t *scope, const char *key);
+enum guard_target guard_scope_target(const json_t *scope, const char *key);
+
+/* Stops watching a route that was edited again, unless the write affects it in another way. */
+void guard_scope_forget(json_t *scope, const struct kind *kind, const char *id);
+
+/* Writes "Route shop/web" for such a key. */
+void guard_route_name(const char *key, char *out, size_t size);
+
+/*
+ * Counts this node's traffic for one guard. The second in which the change took effect here counts
+ * neither as before nor as after it. Thread: the control thread.
+ */
+
+/* Requests that reached no route, for each of the meter's last ticks. Starts as zero. */
+struct guard_unrouted {
+    uint64_t total;
+    double seconds[METER_SECONDS];
+};
+
+/* Call after each meter_tick, with the count since the node started. */
+void guard_unrouted_tick(struct guard_unrouted *unrouted, const struct meter *meter,
+                         uint64_t total);
+
+struct guard_meter {
+    uint64_t change_tick; /* set by the caller */
+    uint64_t next_tick;   /* the first one that is not counted; 0: the baseline is missing too */
+    struct guard_counts *table; /* release with guard_counts_free */
+};
+
+/* Call after each meter_tick. */
+void guard_meter_tick(struct guard_meter *counts, const struct meter *meter,
+                      const struct guard_unrouted *unrouted, const json_t *scope);
+
+/* Forgets what was counted for the routes of a scope since the change, and keeps their baseline. */
+void guard_meter_restart(struct guard_meter *counts, const struct meter *meter,
+                         const json_t *scope);
+
+/* Updates `waiting`. */
+void guard_meter_find_waiting(struct guard_meter *counts, const struct meter *meter,
+                              const struct routing *routing);
+
+/*
+ * Decides from the counts of all nodes whether a change has made traffic clearly worse.
+ * docs/guides/guard.md states the rules. Pure.
+ */
+
+enum { GUARD_EVIDENCE_MAX = 1200 };
+
+struct guard_verdict {
+    bool is_worse;
+    bool is_ongoing; /* the last second was worse too */
+    /* The last second of what the evidence is about, and what was usual. Empty if traffic stopped.
+     */
+    enum guard_signal signal;
+    struct guard_sample latest;
+    double usual;
+    bool is_silence;
+    const char *route; /* the key of a row of the table, or "" for all routes together */
+    char evidence[GUARD_EVIDENCE_MAX]; /* if is_worse */
+    struct guard_sample before;        /* of all routes */
+    struct guard_sample total;         /* of all routes since the change */
+};
+
+/* `scope` is that of guards_int.h, and `seconds` the time since the change. Sorts the table. */
+void guard_evaluate(struct guard_counts **table, const json_t *scope, uint64_t seconds,
+                    struct guard_verdict *ret_verdict);
+
+/* What has been seen since the verdicts turned bad. Starts as zero. */
+struct guard_suspicion {
+    unsigned verdicts;
+    double requests;
+    double bad;
+    double usual_bad;
+};
+
+/* Returns true if the change is to be rolled back. One burst of errors spoils the sums for a long
+ * time, so the requests that follow a bad verdict have to confirm it on their own. */
+bool guard_confirm(const struct guard_verdict *verdict, struct guard_suspicion *suspicion);
+
+/* Whether the share of bad requests in `sample` is both much and significantly higher. */
+bool guard_is_clearly_above(const struct guard_sample *sample, const struct guard_sample *reference,
+                            enum guard_signal signal);
+
+/*
+ * What a guard needs to undo a write: the earlier version of each changed object. It does not rely
+ * on the history, which leaves records out and evicts them. Thread: the control thread.
+ */
+
+/* Records the stored versions before `changes` are written. Tokens are left out, because a
+ * revocation is final. The result holds secrets; release it with guard_undo_free, also on failure.
+ */
+MUST_CHECK int guard_undo_make(struct objects *objects, const struct admin_change *changes,
+                               size_t count, Skein__Rows__GuardUndo **ret_undo,
+                               struct err_info *err);
+void guard_undo_free(Skein__Rows__GuardUndo *undo); /* accepts NULL */
+
+struct guard_undo_source {
+    const struct gossip *core;
+    struct objects *objects;
+    const struct routing *routing; /* flushed */
+    const Skein__Rows__GuardUndo *undo;
+    const struct row *guard; /* the guard's row, which is the last one of its write */
+    json_t *groups;          /* a cache that starts as an empty object */
+};
+
+/* Whether the two writes have an object in common. */
+bool guard_undo_overlaps(const Skein__Rows__GuardUndo *a, const Skein__Rows__GuardUndo *b);
+
+/* Whether the object differs from what the guarded write stored. */
+bool guard_undo_is_edited(const struct guard_undo_source *source,
+                          const Skein__Rows__GuardObject *object);
+
+struct guard_rollback {
+    struct admin_change *changes; /* ids are borrowed from the undo record */
+    size_t count;
+    json_t *kept; /* "Route shop/web" for each object that stays because of a later edit */
+};
+
+/* Plans the rollback. Release it with guard_rollback_deinit, also on failure. */
+MUST_CHECK int guard_rollback_plan(const struct guard_undo_source *source, const char *user,
+                                   struct guard_rollback *ret_rollback, struct err_info *err);
+void guard_rollback_deinit(struct guard_rollback *rollback);
+
+/* ---- shared state ---- */
 
 enum {
     GUARD_ID_LEN = 12,

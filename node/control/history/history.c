@@ -1,18 +1,22 @@
 /*
  * Indexes the history rows and lists them.
  */
+#include "node/control/history/history.h"
+
 #include "admin/server/problem.h"
 #include "admin/server/show.h"
 #include "gossip/core/clock.h"
 #include "gossip/net/gossip_net.h"
+#include "node/base/hashtable.h"
 #include "node/base/log.h"
 #include "node/base/mem.h"
 #include "node/base/rng.h"
 #include "node/base/timesrc.h"
+#include "node/control/cluster/clock_jump.h"
 #include "node/control/cluster/membership.h"
-#include "node/control/history/history_index.h"
 #include "node/control/history/snapshot.h"
 #include "node/control/module/module.h"
+#include "proto/rows.pb-c.h"
 #include "proto/selector.h"
 
 #include <inttypes.h>
@@ -20,6 +24,68 @@
 #include <stdlib.h>
 #include <string.h>
 #include <utlist.h>
+
+enum {
+    HISTORY_PER_OBJECT = 10, /* records in each class */
+    HISTORY_EDITS_MAX = 20000,
+    HISTORY_NODE_DIGITS = 16,
+    HISTORY_SLOT_SIZE = HISTORY_NODE_DIGITS + 8 + 1, /* node id and slot number in hex, and a NUL */
+};
+
+/* Each class has its own limits, so that one cannot evict another. */
+enum history_class { HISTORY_EDIT, HISTORY_CREATION, HISTORY_ENDPOINTS, HISTORY_CLASSES };
+
+struct history_entry {
+    char slot[HISTORY_SLOT_SIZE];
+    bool is_own;
+    enum history_class class_;
+    uint32_t bytes;
+    uint64_t hlc;
+    uint64_t write_id; /* 0: its write changed no other object */
+    struct history_object *object;
+    struct history_entry *next; /* the next older one of the object */
+    UT_hash_handle hh;
+};
+
+struct history_object {
+    const struct kind *kind;
+    struct history_entry *newest;
+    uint32_t revision; /* the highest one seen */
+    UT_hash_handle hh;
+    char key[]; /* the kind's number as one byte, then the id */
+};
+
+struct history_usage {
+    size_t count;
+    size_t bytes;
+};
+
+struct history {
+    struct gossip *core;
+    struct objects *objects;
+    struct row_seal *seal;
+    struct history_entry *entries;
+    struct history_object *by_object;
+    struct history_usage usage[HISTORY_CLASSES];
+    uint32_t next_slot; /* no slot below is known to be free */
+    bool has_written;   /* since the last trim */
+    size_t quarantined; /* rows of any kind, when history rows were last looked for among them */
+    uint64_t sweep_ms;  /* when old records are next looked for */
+    struct clock_jump clock;
+};
+
+static enum history_class history_class_of(const Skein__Rows__Change *record);
+static struct history_object *history_find(const struct history *history, const struct kind *kind,
+                                           const char *id);
+
+/* Returns NULL if the row is unreadable. Use message_free. */
+static Skein__Rows__Change *history_read(const struct history *history,
+                                         const struct history_entry *entry);
+
+/* All entries, newest first, followed by NULL. Use mem_free. */
+static const struct history_entry **history_sorted(const struct history *history);
+
+static struct gossip_change history_deletion(const struct history_entry *entry);
 
 /*
  * Adds history records to a write. A record never makes the write fail: what does not fit is left
@@ -305,7 +371,7 @@ struct ranked {
         share; /* of the class's limit, used by this and the newer records of its namespace */
 };
 
-struct gossip_change history_deletion(const struct history_entry *entry)
+static struct gossip_change history_deletion(const struct history_entry *entry)
 {
     return (struct gossip_change){.kind = HISTORY_ROW_KIND,
                                   .flags = ROW_TOMBSTONE,
@@ -391,7 +457,6 @@ static bool is_sweeper(const struct gossip *core)
     return member_rank_of_self(core) == 0;
 }
 
-/* Hooks of the module. */
 static void history_tick(void *self, struct control *control)
 {
     struct history *history = self;
@@ -484,8 +549,8 @@ static void history_free(void *self)
     mem_free(history);
 }
 
-struct history_object *history_find(const struct history *history, const struct kind *kind,
-                                    const char *id)
+static struct history_object *history_find(const struct history *history, const struct kind *kind,
+                                           const char *id)
 {
     char key[KEY_SIZE] = "";
     struct history_object *object = NULL;
@@ -508,7 +573,7 @@ static struct history_object *use_object(struct history *history, const struct k
     return object;
 }
 
-enum history_class history_class_of(const Skein__Rows__Change *record)
+static enum history_class history_class_of(const Skein__Rows__Change *record)
 {
     if (record->before == NULL) {
         return HISTORY_CREATION;
@@ -585,7 +650,8 @@ static void history_apply(void *self, const struct row *row, const struct row *o
     }
 }
 
-Skein__Rows__Change *history_read(const struct history *history, const struct history_entry *entry)
+static Skein__Rows__Change *history_read(const struct history *history,
+                                         const struct history_entry *entry)
 {
     return unpack(gossip_find(history->core, HISTORY_ROW_KIND, entry->slot, strlen(entry->slot)));
 }
@@ -596,7 +662,7 @@ static int compare_pointers(const void *a, const void *b)
                         *(const struct history_entry *const *)b);
 }
 
-const struct history_entry **history_sorted(const struct history *history)
+static const struct history_entry **history_sorted(const struct history *history)
 {
     const struct history_entry **list = mem_array(HASH_COUNT(history->entries) + 1, sizeof(void *));
     size_t count = 0;

@@ -1,7 +1,7 @@
 /*
  * Files of cluster keys; see the header.
  */
-#include "node/control/keys/keyring_home.h"
+#include "node/control/keys/keyring.h"
 
 #include "node/base/mem.h"
 #include "node/tls/crypto.h"

@@ -21,7 +21,7 @@ struct keyring {
     struct keyring_home home;
     struct key_ring ring; /* in use: the first seals, all open */
     uint32_t ids[KEY_FILE_KEYS_MAX];
-    bool beside; /* keyring_home.h */
+    bool beside; /* keyring.h */
 
     struct key_row *rows; /* those that known keys open */
     size_t row_count;

@@ -2,7 +2,7 @@
  * Builds, encodes and decodes the list of members. An encoded member is its id (8 bytes), its
  * incarnation (8), whether it is leaving (1) and its address as text, padded with NUL bytes.
  */
-#include "node/control/limits/lease_members.h"
+#include "node/control/limits/lease.h"
 
 #include "node/base/byte_order.h"
 #include "node/base/capability.h"

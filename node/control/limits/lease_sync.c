@@ -12,7 +12,7 @@
 #include "node/base/metrics_text.h"
 #include "node/base/rng.h"
 #include "node/base/timesrc.h"
-#include "node/control/limits/lease_members.h"
+#include "node/control/limits/lease.h"
 #include "node/control/module/module.h"
 #include "node/proxy/limits/proxy_slots.h"
 

@@ -1,6 +1,7 @@
 /*
  * Connects the workers, the control thread and the provider thread.
  */
+#include "node/control/oidc/oidc.h"
 #include "node/base/hashtable.h"
 #include "node/base/log.h"
 #include "node/base/mem.h"
@@ -8,7 +9,6 @@
 #include "node/base/timesrc.h"
 #include "node/control/keys/keyring.h"
 #include "node/control/module/module.h"
-#include "node/control/oidc/oidc_int.h"
 #include "node/control/routing/routing_egress.h"
 #include "node/control/traffic/reports.h"
 #include "node/control/traffic/tier.h"

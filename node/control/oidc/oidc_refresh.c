@@ -14,7 +14,7 @@
 #include "node/base/mem.h"
 #include "node/base/rng.h"
 #include "node/base/timesrc.h"
-#include "node/control/oidc/oidc_int.h"
+#include "node/control/oidc/oidc.h"
 
 #include <string.h>
 #include <utlist.h>

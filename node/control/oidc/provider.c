@@ -6,7 +6,7 @@
 #include "node/base/rng.h"
 #include "node/base/timesrc.h"
 #include "node/base/url.h"
-#include "node/control/oidc/provider_int.h"
+#include "node/control/oidc/oidc.h"
 #include "node/tls/tls_err.h"
 
 #include <pthread.h>

@@ -5,7 +5,7 @@
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
 #include "node/base/url.h"
-#include "node/control/oidc/provider_int.h"
+#include "node/control/oidc/oidc.h"
 #include "node/http/query_edit.h"
 #include "proto/validate/route_oidc.h"
 #include "proto/validate/validate.h"

@@ -1,7 +1,7 @@
 /*
  * Reports the usage of this node's response cache, and what it has for one URL.
  */
-#include "node/control/purge/cache_report.h"
+#include "node/control/purge/purge_ops.h"
 
 #include "admin/server/problem.h"
 #include "node/control/cluster/rpc_json.h"

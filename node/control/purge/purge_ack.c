@@ -2,7 +2,7 @@
  * A member confirms a purge in two steps. Gossip reports that it has stored the row, as for every
  * write. This node then asks it whether its cache has finished the work.
  */
-#include "node/control/purge/purge_ack.h"
+#include "node/control/purge/purge_int.h"
 
 #include "node/base/capability.h"
 #include "node/base/mem.h"

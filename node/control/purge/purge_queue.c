@@ -1,7 +1,7 @@
 /*
  * Turns rows into jobs, one lane of jobs for each scope, and feeds them to the cache.
  */
-#include "node/control/purge/purge_queue.h"
+#include "node/control/purge/purge_int.h"
 
 #include "node/base/hashtable.h"
 #include "node/base/log.h"

@@ -1,7 +1,7 @@
 /*
  * Chooses the slot that a batch overwrites, and deletes the rows of former writers.
  */
-#include "node/control/purge/purge_ring.h"
+#include "node/control/purge/purge_int.h"
 
 #include "gossip/net/gossip_net.h"
 #include "node/base/mem.h"

@@ -1,7 +1,7 @@
 /*
  * Names, encodes and decodes the rows of cache purges.
  */
-#include "node/control/purge/purge_row.h"
+#include "node/control/purge/purge_int.h"
 
 #include "node/base/mem.h"
 

@@ -4,7 +4,7 @@
  */
 #include "node/base/cidr.h"
 #include "node/base/mem.h"
-#include "node/control/compile/compile_peers.h"
+#include "node/control/compile/compile.h"
 #include "node/control/routing/routing_int.h"
 #include "proto/claims.h"
 

@@ -6,7 +6,6 @@
 #include "node/base/check.h"
 #include "node/base/mem.h"
 #include "node/control/compile/compile.h"
-#include "node/control/compile/compile_peers.h"
 #include "node/control/compile/compile_route.h"
 #include "node/control/routing/routing_grants.h"
 #include "node/control/routing/routing_int.h"

@@ -1,7 +1,7 @@
 /*
  * Status from real traffic; see the header.
  */
-#include "node/control/traffic/failures.h"
+#include "node/control/traffic/traffic_int.h"
 
 #include "node/base/buf.h"
 #include "node/base/mem.h"

@@ -1,7 +1,7 @@
 /*
  * Responses for the whole tier; see the header.
  */
-#include "node/control/traffic/merge.h"
+#include "node/control/traffic/traffic_int.h"
 
 #include "admin/server/problem.h"
 #include "node/base/mem.h"

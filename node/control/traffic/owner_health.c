@@ -3,7 +3,7 @@
  *
  * A report is "U" (up), or "D" (down) or "P" (down, in panic mode) followed by the cause.
  */
-#include "node/control/traffic/owner_health.h"
+#include "node/control/traffic/traffic_int.h"
 
 #include "node/base/mem.h"
 #include "node/control/routing/routing_int.h"

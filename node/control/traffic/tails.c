@@ -1,7 +1,7 @@
 /*
  * Tail sessions; see the header.
  */
-#include "node/control/traffic/tails.h"
+#include "node/control/traffic/traffic_int.h"
 
 #include "node/control/cluster/rpc_json.h"
 #include "node/control/traffic/series.h"

@@ -19,9 +19,8 @@
 #include "node/base/rng.h"
 #include "node/base/timesrc.h"
 #include "node/net/agenda.h"
+#include "node/net/dns/resolver_int.h"
 #include "node/net/dns/resolver_pool.h"
-#include "node/net/dns/resolver_service.h"
-#include "node/net/dns/resolver_sources.h"
 
 #include <netdb.h>
 #include <string.h>

@@ -1,7 +1,7 @@
 /*
  * Keeps DNS names resolved: each name once, however many ask for it, again at an interval.
  *
- * c-ares queries DNS on the loop. Names from other sources (resolver_sources.h), and names that
+ * c-ares queries DNS on the loop. Names from other sources (resolver_int.h), and names that
  * c-ares does not find, go to getaddrinfo on a few threads, which start on demand.
  * Names that failed last time have at most half of the threads: those
  * of a dead server do not keep others from being looked up. What was found stays while look-ups

@@ -4,7 +4,7 @@
  * walks the search list and sends the A and AAAA lookups, because ares_search and ares_getaddrinfo
  * stop at a domain that fails and do not report that one of the two lookups failed.
  */
-#include "node/net/dns/resolver_dns.h"
+#include "node/net/dns/resolver_int.h"
 
 #include "node/base/mem.h"
 

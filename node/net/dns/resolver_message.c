@@ -2,7 +2,7 @@
  * Tells records, negative responses and failures apart (RFC 2308, section 2). libresolv parses the
  * message: the parsers of c-ares omit the TTLs of SRV records and the authority section.
  */
-#include "node/net/dns/resolver_message.h"
+#include "node/net/dns/resolver_int.h"
 
 #include "node/base/byte_order.h"
 #include "node/base/mem.h"

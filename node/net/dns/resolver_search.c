@@ -2,7 +2,7 @@
  * Reads search, domain, ndots and no-tld-query with the precedence of glibc, and orders the
  * candidates of a name as res_search does.
  */
-#include "node/net/dns/resolver_search.h"
+#include "node/net/dns/resolver_int.h"
 
 #include "node/base/mem.h"
 

@@ -1,7 +1,7 @@
 /*
- * The targets of one SRV name; see resolver_service.h.
+ * The targets of one SRV name; see resolver_int.h.
  */
-#include "node/net/dns/resolver_service.h"
+#include "node/net/dns/resolver_int.h"
 
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"

@@ -2,7 +2,7 @@
  * Reads /etc/hosts and /etc/nsswitch.conf only far enough to choose a resolver. Every unusual
  * configuration is left to getaddrinfo.
  */
-#include "node/net/dns/resolver_sources.h"
+#include "node/net/dns/resolver_int.h"
 
 #include "node/base/addr.h"
 #include "node/base/ascii.h"

@@ -35,7 +35,7 @@ struct h1_head;
 
 enum { PROXY_HOP_KEYS_MAX = 8, PROXY_HOP_KEY_BYTES = 32 };
 
-/* Where other nodes hand over what this one owns (hop.h). */
+/* Where other nodes hand over what this one owns (tcp_int.h). */
 struct proxy_hop {
     struct addr listen;
     struct addr advertise; /* what the others connect to; port 0: that of the listener */

@@ -4,7 +4,7 @@
 #include "node/auth/api_key.h"
 #include "node/base/mem.h"
 #include "node/proxy/auth/auth.h"
-#include "node/proxy/auth/auth_credential.h"
+#include "node/proxy/auth/auth_int.h"
 #include "node/proxy/exchange/filter_table.h"
 
 struct api_key_config {

@@ -2,12 +2,10 @@
  * Reads what the authentication filters need from a request: credentials, claims and the kind of
  * client.
  */
-#include "node/proxy/auth/auth_credential.h"
+#include "node/proxy/auth/auth_int.h"
 
 #include "node/http/uri.h"
 #include "node/proxy/auth/auth.h"
-#include "node/proxy/auth/claim_rules.h"
-#include "node/proxy/auth/script_request.h"
 #include "node/proxy/exchange/identity.h"
 #include "node/proxy/sticky/affinity.h"
 

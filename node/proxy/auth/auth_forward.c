@@ -3,7 +3,7 @@
  */
 #include "node/base/mem.h"
 #include "node/proxy/auth/auth.h"
-#include "node/proxy/auth/script_request.h"
+#include "node/proxy/auth/auth_int.h"
 #include "node/proxy/exchange/filter_table.h"
 #include "node/proxy/exchange/subrequest.h"
 #include "node/proxy/filter/headers.h"

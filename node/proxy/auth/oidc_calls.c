@@ -1,7 +1,7 @@
 /*
  * Merges a worker's calls to providers, limits them, and holds the worker's copy of the keys.
  */
-#include "node/proxy/auth/oidc_calls.h"
+#include "node/proxy/auth/auth_int.h"
 
 #include "node/base/hash.h"
 #include "node/base/hashtable.h"

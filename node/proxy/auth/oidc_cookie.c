@@ -6,7 +6,7 @@
  * first chunk starts with the number of chunks, so that a leftover chunk does no harm. The suffix
  * -e marks a session as ended, and -n counts sign-ins to detect a loop.
  */
-#include "node/proxy/auth/oidc_cookie.h"
+#include "node/proxy/auth/auth_int.h"
 
 #include "node/base/base64.h"
 #include "node/base/byte_order.h"

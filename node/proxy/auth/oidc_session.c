@@ -7,7 +7,7 @@
 #include "node/base/hash.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
-#include "node/proxy/auth/oidc_filter.h"
+#include "node/proxy/auth/auth_int.h"
 #include "node/proxy/exchange/filter_table.h"
 
 #include <inttypes.h>

@@ -11,9 +11,7 @@
 #include "node/base/url.h"
 #include "node/http/query_edit.h"
 #include "node/http/uri.h"
-#include "node/proxy/auth/oidc_callback.h"
-#include "node/proxy/auth/oidc_filter.h"
-#include "node/proxy/auth/script_request.h"
+#include "node/proxy/auth/auth_int.h"
 #include "node/proxy/match/exchange_match.h"
 
 #include <stdio.h>

@@ -292,7 +292,7 @@ struct stats {
     struct counter h3_clients;
     struct counter h3_streams;
 
-    struct counter oldest_stream_ms; /* see streams.h; 0: not surveyed yet */
+    struct counter oldest_stream_ms; /* see thread.h; 0: not surveyed yet */
     struct counter grpc_calls[GRPC_STATUS_COUNT];
     struct counter buffered_bytes; /* see body_budget.h */
 };

@@ -9,7 +9,7 @@
 #include "node/proxy/cache/cache_response.h"
 #include "node/proxy/exchange/filter_table.h"
 #include "node/proxy/exchange/suspension.h"
-#include "node/proxy/filter/target_headers.h"
+#include "node/proxy/filter/headers.h"
 #include "node/proxy/worker/proxy_int.h"
 
 #include <inttypes.h>

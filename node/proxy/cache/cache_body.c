@@ -8,8 +8,8 @@
 
 #include "node/base/file_read.h"
 #include "node/proxy/cache/cache_int.h"
-#include "node/proxy/cache/cache_pin.h"
-#include "node/proxy/cache/cache_select.h"
+#include "node/proxy/cache/cache_rules.h"
+#include "node/proxy/cache/cache_store.h"
 #include "node/proxy/cache/cache_stream.h"
 
 #include <fcntl.h>

@@ -4,8 +4,8 @@
 #include "node/proxy/cache/cache_fill.h"
 
 #include "node/base/timesrc.h"
-#include "node/proxy/cache/cache_pin.h"
 #include "node/proxy/cache/cache_response.h"
+#include "node/proxy/cache/cache_store.h"
 #include "node/proxy/cache/cache_stream.h"
 #include "node/proxy/exchange/subrequest.h"
 

@@ -76,7 +76,7 @@ struct cache_space {
     _Atomic uint64_t quota; /* in effect */
     _Atomic uint64_t bytes;
     _Atomic uint64_t encoded_bytes; /* of compressed copies, which no weight includes */
-    _Atomic int64_t pinned_bytes;   /* see cache_pin.h */
+    _Atomic int64_t pinned_bytes;   /* see cache_store.h */
     _Atomic uint64_t call_bytes;    /* of the PURGE requests under way */
     uint64_t responses;
     uint64_t evictions;

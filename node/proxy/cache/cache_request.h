@@ -6,7 +6,7 @@
 #define SKEIN_NODE_PROXY_CACHE_CACHE_REQUEST_H
 
 #include "node/proxy/cache/cache_fill.h"
-#include "node/proxy/cache/cache_select.h"
+#include "node/proxy/cache/cache_rules.h"
 #include "node/proxy/cache/cache_stream.h"
 #include "node/proxy/exchange/response_source.h"
 

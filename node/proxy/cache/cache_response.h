@@ -5,7 +5,7 @@
 #define SKEIN_NODE_PROXY_CACHE_CACHE_RESPONSE_H
 
 #include "node/proxy/cache/cache_query.h"
-#include "node/proxy/cache/cache_select.h"
+#include "node/proxy/cache/cache_rules.h"
 
 /* Lists the response's end-to-end fields in scratch->fields. With `validated`, the response is a
  * 304 that updates the fields of that entry (RFC 9111 3.2). */

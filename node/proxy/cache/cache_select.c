@@ -1,7 +1,7 @@
 /*
  * Evaluates If-None-Match, If-Modified-Since, If-Range and Range.
  */
-#include "node/proxy/cache/cache_select.h"
+#include "node/proxy/cache/cache_rules.h"
 
 /* `at` is NULL if the header is absent. */
 static struct cache_text find(struct http_fields fields, const char *name)

@@ -2,9 +2,9 @@
  * Sends a stored response as the source of an exchange, a bounded amount in each turn.
  */
 #include "node/proxy/base/ops_check.h"
-#include "node/proxy/cache/cache_pin.h"
 #include "node/proxy/cache/cache_request.h"
 #include "node/proxy/cache/cache_response.h"
+#include "node/proxy/cache/cache_store.h"
 
 #include <inttypes.h>
 

@@ -1,10 +1,10 @@
 /*
  * The table of entries, their labels, and the recent refusals.
  */
+#include "node/proxy/cache/cache_store.h"
 #include "node/proxy/cache/cache_body.h"
 #include "node/proxy/cache/cache_int.h"
-#include "node/proxy/cache/cache_pin.h"
-#include "node/proxy/cache/cache_select.h"
+#include "node/proxy/cache/cache_rules.h"
 
 #include <utlist.h>
 

@@ -9,6 +9,7 @@
 #include "node/base/addr.h"
 #include "node/base/hashtable.h"
 #include "node/proxy/base/shared.h"
+#include "node/proxy/cache/cache_body.h"
 #include "node/proxy/cache/cache_rules.h"
 #include "node/proxy/cache/proxy_cache.h"
 
@@ -160,5 +161,25 @@ void cache_note_refusal(struct cache *cache, uint64_t id, enum cache_refusal ref
                         uint64_t now_ms);
 enum cache_refusal cache_recent_refusal(const struct cache *cache, uint64_t id, uint64_t now_ms);
 uint64_t cache_url_id(const struct cache_space *space, struct cache_text url);
+
+/*
+ * Limits the memory that eviction cannot free. A client or a fetch pins a body while it uses it,
+ * and a namespace may pin only as much as all namespaces together leave unpinned. Thread: any.
+ */
+
+/* A complete body below this size leaves in one piece, so a hit does not pin it. */
+enum { CACHE_PIN_MIN_BYTES = 32768 };
+
+/* Whether the namespace may pin `more` bytes of a body, which then has `total` bytes. */
+bool cache_pin_has_room(const struct cache_space *space, uint64_t more, uint64_t total);
+/* Whether the body is already pinned, or there is room for it. */
+bool cache_may_pin(const struct cache_body *body);
+
+void cache_pin(struct cache_body *body);
+void cache_unpin(struct cache_body *body);
+uint32_t cache_pin_count(const struct cache_body *body);
+
+/* Reports a change of the memory that lives as long as the body. */
+void cache_pin_resize(struct cache_body *body, int64_t change);
 
 #endif

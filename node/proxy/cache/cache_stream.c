@@ -5,7 +5,7 @@
 #include "node/proxy/cache/cache_stream.h"
 
 #include "node/proxy/cache/cache_int.h"
-#include "node/proxy/cache/cache_pin.h"
+#include "node/proxy/cache/cache_store.h"
 
 enum { LEAD_BYTES_MAX = 16 << 20 }; /* of the fastest reader over the slowest, in the queue */
 

@@ -5,7 +5,6 @@
 #include "node/proxy/api/proxy_explain.h"
 #include "node/proxy/cache/cache_int.h"
 #include "node/proxy/cache/cache_purge_call.h"
-#include "node/proxy/cache/cache_purge_syntax.h"
 #include "node/proxy/cache/cache_query.h"
 #include "node/proxy/exchange/filter_table.h"
 #include "node/proxy/exchange/suspension.h"

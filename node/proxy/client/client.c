@@ -7,7 +7,6 @@
 #include "node/base/mem.h"
 #include "node/proxy/base/hop_note.h"
 #include "node/proxy/client/client_int.h"
-#include "node/proxy/client/default_host.h"
 #include "node/proxy/client/h2.h"
 #include "node/proxy/client/h2_int.h"
 #include "node/proxy/exchange/filter.h"

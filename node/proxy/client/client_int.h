@@ -5,6 +5,7 @@
 #define SKEIN_NODE_PROXY_CLIENT_CLIENT_INT_H
 
 #include "node/proxy/client/client.h"
+#include "node/proxy/exchange/exchange.h"
 
 enum {
     CLIENT_PIPELINE_BYTES = 16384, /* kept behind the request under way; more is left unread */
@@ -72,5 +73,14 @@ void client_close_soon(struct client *client, bool linger);
 void client_all_sent(struct client *client);
 /* Drops input that arrives during a lingering close. May close the connection. */
 void client_discard(struct client *client, size_t len);
+
+/*
+ * Gives an HTTP/1.0 request without a Host header the address that the client connected to as its
+ * host (RFC 9112 3.3). Owners and endpoints get HTTP/1.1, which requires one. Thread: the worker's.
+ */
+
+/* Like exchange_start. If the header does not fit, the request matches no route. */
+void exchange_start_without_host(struct worker *worker, struct client_side *side,
+                                 const struct exchange_request *request);
 
 #endif

@@ -1,7 +1,7 @@
 /*
- * Parses a copy of the request head that has a Host header; see default_host.h.
+ * Parses a copy of the request head that has a Host header; see client_int.h.
  */
-#include "node/proxy/client/default_host.h"
+#include "node/proxy/client/client_int.h"
 
 #include <stdio.h>
 

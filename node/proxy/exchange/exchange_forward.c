@@ -8,8 +8,8 @@
 
 #include "node/base/mem.h"
 #include "node/proxy/base/hop_note.h"
+#include "node/proxy/exchange/exchange_int.h"
 #include "node/proxy/exchange/filter.h"
-#include "node/proxy/exchange/https_port.h"
 #include "node/proxy/log/access_log.h"
 #include "node/proxy/log/tls_info.h"
 #include "node/proxy/route/forwarding.h"

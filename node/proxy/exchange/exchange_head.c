@@ -4,7 +4,7 @@
 #include "node/base/mem.h"
 #include "node/http/forwarded.h"
 #include "node/http/h2_head.h"
-#include "node/proxy/exchange/exchange_loop.h"
+#include "node/proxy/exchange/exchange_int.h"
 #include "node/proxy/exchange/exchange_tls.h"
 #include "node/proxy/exchange/filter.h"
 #include "node/proxy/exchange/identity.h"

@@ -1,7 +1,7 @@
 /*
  * Reads and writes Skein-Hops; see the header.
  */
-#include "node/proxy/exchange/exchange_loop.h"
+#include "node/proxy/exchange/exchange_int.h"
 
 #include <strings.h>
 

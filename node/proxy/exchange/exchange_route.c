@@ -8,7 +8,6 @@
 #include "node/proxy/exchange/filter.h"
 #include "node/proxy/exchange/suspension.h"
 #include "node/proxy/match/exchange_match.h"
-#include "node/proxy/match/path_guard.h"
 #include "node/proxy/sticky/affinity.h"
 #include "node/proxy/worker/challenges.h"
 #include "node/proxy/worker/proxy_int.h"

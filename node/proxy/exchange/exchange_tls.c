@@ -5,8 +5,8 @@
 
 #include "node/base/mem.h"
 #include "node/proxy/api/proxy_explain.h"
+#include "node/proxy/exchange/exchange_int.h"
 #include "node/proxy/exchange/filter.h"
-#include "node/proxy/exchange/https_port.h"
 #include "node/proxy/exchange/identity.h"
 #include "node/proxy/exchange/tls_client.h"
 #include "node/proxy/worker/proxy_int.h"

@@ -1,7 +1,7 @@
 /*
- * The port of HTTPS redirects; see https_port.h.
+ * The port of HTTPS redirects; see exchange_int.h.
  */
-#include "node/proxy/exchange/https_port.h"
+#include "node/proxy/exchange/exchange_int.h"
 
 #include "node/proxy/worker/proxy_int.h"
 

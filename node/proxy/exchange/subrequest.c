@@ -7,7 +7,7 @@
 #include "node/http/h2_head.h"
 #include "node/proxy/base/ops_check.h"
 #include "node/proxy/exchange/client_address.h"
-#include "node/proxy/exchange/exchange_loop.h"
+#include "node/proxy/exchange/exchange_int.h"
 #include "node/proxy/sticky/affinity.h"
 #include "node/proxy/trace/spans.h"
 

@@ -4,12 +4,11 @@
  * Output goes straight to the client's codec, which pauses the endpoint when the client is slow.
  * The encoder is flushed at the end of each event, so no data waits for the endpoint's next write.
  */
+#include "node/proxy/filter/compression.h"
 #include "node/base/mem.h"
 #include "node/proxy/cache/cache_request.h"
 #include "node/proxy/exchange/filter.h"
 #include "node/proxy/exchange/filter_table.h"
-#include "node/proxy/filter/accept_encoding.h"
-#include "node/proxy/filter/encoder.h"
 
 #include <fnmatch.h>
 #include <string.h>

@@ -32,4 +32,13 @@ void service_request_copy(const struct filter *filter, const struct h1_edits *ed
 void service_request_edit(const struct filter *filter, const struct h1_edits *edits,
                           struct buf *list);
 
+/*
+ * The selected target of a request, which the filter for to[].headers shares with other filters.
+ */
+
+/* Records that to[index] responds to this request. */
+void target_headers_select(const struct filter *filter, size_t index);
+/* For later rows of FILTER_FORWARD. SIZE_MAX for a fallback Backend, or if no target has edits. */
+size_t target_headers_selected(const struct filter *filter);
+
 #endif

@@ -5,7 +5,7 @@
 #include "node/proxy/exchange/exchange_forward.h"
 #include "node/proxy/exchange/filter.h"
 #include "node/proxy/exchange/filter_table.h"
-#include "node/proxy/filter/target_headers.h"
+#include "node/proxy/filter/headers.h"
 
 #include <string.h>
 

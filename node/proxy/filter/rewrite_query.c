@@ -1,7 +1,7 @@
 /*
  * Compiles query edits, and renders their values from variables and the groups of the path.
  */
-#include "node/proxy/filter/rewrite_query.h"
+#include "node/proxy/filter/rewrite.h"
 
 #include "node/base/mem.h"
 #include "node/base/url.h"

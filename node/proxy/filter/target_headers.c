@@ -2,11 +2,10 @@
  * Route to[].headers: edits the requests and responses of one target. The saved state is one byte
  * with the index of the selected target, followed by the request values that response edits use.
  */
-#include "node/proxy/filter/target_headers.h"
+#include "node/proxy/filter/headers.h"
 
 #include "node/base/mem.h"
 #include "node/proxy/exchange/filter_table.h"
-#include "node/proxy/filter/headers.h"
 #include "node/proxy/filter/policy_keep.h"
 
 #include <string.h>

@@ -10,7 +10,7 @@ struct endpoint;
 
 enum worker_mail_kind {
     WORKER_MAIL_ENDPOINT_GONE = 0, /* one reference passes to the worker */
-    WORKER_MAIL_ENDPOINT_DOWN,     /* the same; see endpoint_down.h */
+    WORKER_MAIL_ENDPOINT_DOWN,     /* the same; see thread.h */
     WORKER_MAIL_DRAIN,
     WORKER_MAIL_STOP,
     WORKER_MAIL_PING, /* proxy_is_alive */
@@ -24,7 +24,7 @@ enum worker_mail_kind {
     WORKER_MAIL_LISTENER_OPEN, /* part of a struct listener_slot (listener_port.h) */
     WORKER_MAIL_LISTENER_CLOSE,
     WORKER_MAIL_CONNECTION, /* accepted by another worker (spread.h) */
-    WORKER_MAIL_NODE_LOST,  /* see lost_node.h */
+    WORKER_MAIL_NODE_LOST,  /* see thread.h */
 };
 
 struct worker_mail {

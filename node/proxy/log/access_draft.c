@@ -7,7 +7,6 @@
 #include "node/proxy/exchange/exchange.h"
 #include "node/proxy/exchange/identity.h"
 #include "node/proxy/log/access_log.h"
-#include "node/proxy/log/access_redact.h"
 #include "node/proxy/route/policy.h"
 #include "node/proxy/worker/proxy_int.h"
 

@@ -12,7 +12,6 @@
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
 #include "node/proxy/base/stats.h"
-#include "node/proxy/log/access_message.h"
 #include "node/proxy/log/record_ring.h"
 
 #include <errno.h>

@@ -12,6 +12,7 @@
 
 #include "node/base/errors.h"
 #include "node/http/message.h"
+#include "node/net/log_socket.h"
 #include "node/proxy/log/access_capture.h"
 #include "node/proxy/log/access_record.h"
 #include "node/proxy/log/exchange_end.h"
@@ -23,7 +24,6 @@ struct exchange_refusal;
 struct exchange_request;
 
 struct access_log;
-struct client_tls;
 struct shake_end;
 
 /* What the control thread may change. All zero: as the node's settings say, JSON. */
@@ -122,5 +122,26 @@ struct tcp_record {
 void access_log_tcp(struct worker *worker, const struct tcp_record *record);
 
 void access_log_wake(struct access_ring *ring);
+
+/*
+ * Formats an access log record as one datagram for syslog or journald. Thread: the log's writer.
+ */
+
+/* Writes the message to `out`, which is empty. */
+void access_message(struct buf *out, const struct log_target *target,
+                    const struct access_record *record, struct access_style *style);
+
+/*
+ * Hides the tokens and API keys in the items of an access log record. Thread: the worker's.
+ */
+
+struct rules;
+
+/* Replaces each credential by up to three asterisks, so the items never grow. `rules` are those of
+ * the request's host. If they are NULL, the names that any route of the node uses count. */
+void access_redact(struct access_items *items, const struct rules *rules);
+
+/* Does the same to a URL or a request target, and returns its new length. */
+size_t access_redact_url(const struct rules *rules, char *text, size_t len);
 
 #endif

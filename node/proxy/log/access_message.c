@@ -2,7 +2,7 @@
  * Wraps an access log line in a syslog message (RFC 3164), or in the journal's native protocol
  * with one journal field for each field of the JSON format.
  */
-#include "node/proxy/log/access_message.h"
+#include "node/proxy/log/access_log.h"
 
 #include <ctype.h>
 #include <string.h>

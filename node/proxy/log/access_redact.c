@@ -2,7 +2,7 @@
  * Hides credentials by the names that routes give them. All routes of the host count, because a
  * client also sends its credentials to paths that need none.
  */
-#include "node/proxy/log/access_redact.h"
+#include "node/proxy/log/access_log.h"
 
 #include "node/base/url.h"
 #include "node/http/uri.h"

@@ -22,4 +22,13 @@ struct rule_choice exchange_match_request(struct exchange *exchange,
 struct rule_choice exchange_match(struct exchange *exchange, const struct exchange_request *request,
                                   const struct rules *rules, const struct uri_path *path);
 
+/*
+ * Many servers read //admin, /admin%2Fx or /admin;x as a path below /admin. Such a spelling must
+ * not reach them through a route that is more open than that of /admin.
+ */
+
+/* Returns whether another reading of the path belongs to a route that restricts this client. */
+bool path_evades_guard(struct exchange *exchange, const struct exchange_request *request,
+                       const struct uri_path *path);
+
 #endif

@@ -1,14 +1,13 @@
 /*
- * Matches each reading of an ambiguous path; see path_guard.h.
+ * Matches each reading of an ambiguous path; see exchange_match.h.
  */
-#include "node/proxy/match/path_guard.h"
+#include "node/proxy/match/exchange_match.h"
 
 #include "node/base/url.h"
 #include "node/http/uri_decoded.h"
 #include "node/proxy/api/proxy_explain.h"
 #include "node/proxy/exchange/client_address.h"
 #include "node/proxy/exchange/exchange_tls.h"
-#include "node/proxy/match/exchange_match.h"
 #include "node/proxy/match/path_match.h"
 
 /* A server may apply any subset of these steps, in this order. */

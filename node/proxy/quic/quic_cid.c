@@ -1,7 +1,7 @@
 /*
  * Encodes and decodes connection IDs, and derives their stateless reset tokens.
  */
-#include "node/proxy/quic/quic_cid.h"
+#include "node/proxy/quic/quic_steer.h"
 
 #include "node/base/byte_order.h"
 #include "node/proxy/api/proxy.h"

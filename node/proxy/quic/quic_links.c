@@ -1,7 +1,7 @@
 /*
  * Listens for the workers of other processes, and connects to them on demand.
  */
-#include "node/proxy/quic/quic_links.h"
+#include "node/proxy/quic/quic_steer.h"
 
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"

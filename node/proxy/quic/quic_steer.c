@@ -9,7 +9,6 @@
 
 #include "node/base/mem.h"
 #include "node/proxy/quic/quic_ingress.h"
-#include "node/proxy/quic/quic_links.h"
 #include "node/proxy/quic/quic_ports.h"
 #include "node/proxy/udp/datagram_hop.h"
 #include "node/proxy/udp/datagram_hub.h"

@@ -6,7 +6,7 @@
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
 #include "node/proxy/limits/shared_slots.h"
-#include "node/proxy/route/balance_zone.h"
+#include "node/proxy/route/balance.h"
 #include "node/proxy/route/catalog.h"
 #include "node/proxy/route/queue.h"
 #include "node/tls/tls_policy.h"

@@ -38,7 +38,7 @@ struct endpoint_set {
     uint32_t token_mask;
     uint32_t *schedule;
     uint64_t *identities;      /* BALANCE_HASH: of the usable ones, close together */
-    struct set_zones *zones;   /* BALANCE_ZONE; see balance_zone.h */
+    struct set_zones *zones;   /* BALANCE_ZONE; see balance.h */
     struct set_token *tokens;  /* NULL: none has one */
     struct set_entry *by_addr; /* the entries sorted by address; NULL if they are in that order */
     /* The usable backup endpoints, for balancing only. NULL if there are none, or if there are no

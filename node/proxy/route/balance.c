@@ -4,7 +4,6 @@
 #include "node/proxy/route/balance.h"
 
 #include "node/base/hash.h"
-#include "node/proxy/route/balance_zone.h"
 
 #include <math.h>
 

@@ -4,7 +4,7 @@
  * Workers recalculate the split while they pick, because ejections and slow starts end without an
  * event. Its fields are separate atomics: a reader that sees two versions only skews one draw.
  */
-#include "node/proxy/route/balance_zone.h"
+#include "node/proxy/route/balance.h"
 
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"

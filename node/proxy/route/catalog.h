@@ -90,7 +90,7 @@ struct catalog {
     struct route *routes;               /* uthash by name */
     struct proxy_forward *forwards;     /* utlist, in order of making */
     struct limiter *limiter;            /* NULL until a policy asks for limits */
-    struct set_zones *zoned_sets;       /* utlist; see balance_zone.h */
+    struct set_zones *zoned_sets;       /* utlist; see balance.h */
     uint64_t zone;                      /* of this node; 0: none */
     struct proxy_zone_load *zone_loads; /* assumed for backends without measured loads */
     size_t zone_load_count;

@@ -71,7 +71,7 @@ struct rule {
     bool has_groups : 1; /* an expression supplies $1 to $9 */
     enum path_form path_form : 2;
     bool in_connection_group : 1; /* that of its host */
-    bool has_guarded_sibling;     /* another rule of the host restricts access (path_guard.h) */
+    bool has_guarded_sibling;     /* another rule of the host restricts access (exchange_match.h) */
 };
 
 struct rule_index;

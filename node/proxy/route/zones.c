@@ -1,7 +1,7 @@
 /*
  * Passes the calls of api/proxy_zones.h on to the catalog.
  */
-#include "node/proxy/route/balance_zone.h"
+#include "node/proxy/route/balance.h"
 #include "node/proxy/worker/proxy_int.h"
 
 void proxy_set_zones(struct proxy *proxy, uint64_t own, const struct proxy_zone_load *loads,

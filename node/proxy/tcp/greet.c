@@ -7,9 +7,9 @@
 #include "node/proxy/client/client.h"
 #include "node/proxy/io/socket.h"
 #include "node/proxy/tcp/hello.h"
-#include "node/proxy/tcp/hop.h"
 #include "node/proxy/tcp/peers.h"
 #include "node/proxy/tcp/tcp.h"
+#include "node/proxy/tcp/tcp_int.h"
 #include "node/proxy/worker/hop_tls.h"
 
 #include <errno.h>

@@ -2,7 +2,7 @@
  * Connections that begin with a PROXY header: it is read before they are anything else.
  *
  * Only those of peers in the trusted networks come here (proxy_config.proxy_trusted), and those of
- * other nodes, whose header must prove it (hop.h). The header is
+ * other nodes, whose header must prove it (tcp_int.h). The header is
  * looked at in the kernel's buffer and taken out exactly, so what follows it is untouched and the
  * connection goes on as any other, with the addresses that the header tells. What is missing,
  * malformed or late ends it, and is counted.

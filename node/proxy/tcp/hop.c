@@ -1,7 +1,7 @@
 /*
- * Connections between nodes; see hop.h.
+ * Connections between nodes; see tcp_int.h.
  */
-#include "node/proxy/tcp/hop.h"
+#include "node/proxy/tcp/tcp_int.h"
 
 #include "node/base/log.h"
 #include "node/proxy/client/client.h"

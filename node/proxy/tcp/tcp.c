@@ -2,7 +2,7 @@
  * TCP connections: what happens to them, and their end; see tcp.h. tcp_connect.c finds and connects
  * endpoints, tcp_flow.c moves bytes.
  */
-#include "node/proxy/tcp/tcp_tls.h"
+#include "node/proxy/tcp/tcp_int.h"
 
 #include "node/base/mem.h"
 #include "node/proxy/io/socket.h"
@@ -10,7 +10,6 @@
 #include "node/proxy/log/access_log.h"
 #include "node/proxy/route/half_close.h"
 #include "node/proxy/tcp/tcp_account.h"
-#include "node/proxy/tcp/tcp_handshake.h"
 
 #include <unistd.h>
 #include <utlist.h>

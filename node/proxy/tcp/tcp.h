@@ -2,7 +2,7 @@
  * TCP connections of TcpRoutes: one accepted socket, one to an endpoint, and the bytes between.
  *
  *   state      event                                            next
- *   HANDSHAKE  see tcp_handshake.h                              WAITING, else GONE
+ *   HANDSHAKE  see tcp_int.h                              WAITING, else GONE
  *   WAITING    a place at an endpoint                           CONNECTING
  *   WAITING    none, queue full or late; client gone            GONE
  *   CONNECTING connected                                        OPEN
@@ -90,7 +90,7 @@ struct tcp {
     bool logged : 1;    /* wanted in the access log */
     bool settled : 1;   /* what lasts has its options */
     bool through : 1;   /* by the Passthrough or Stream rule of its server name */
-    bool here : 1;      /* served by this node, whoever owns it (hop.h) */
+    bool here : 1;      /* served by this node, whoever owns it (tcp_int.h) */
     bool again : 1;     /* it has waited for that (park.h) */
     bool forwarded : 1; /* on its way to another node */
     bool truncated : 1; /* the TLS client ended without close_notify */
@@ -102,7 +102,7 @@ struct tcp {
     uint64_t crash_subject;          /* of the rule */
     struct backend *backend;         /* of the rule */
     struct endpoint *endpoint;       /* a reference, while there is one */
-    struct tcp_tls *tls;             /* with it (tcp_tls.h); NULL: in clear */
+    struct tcp_tls *tls;             /* with it (tcp_int.h); NULL: in clear */
     struct tls_engine *hop_tls;      /* owned; with the node that forwarded it, or NULL */
     struct client_tls *client_tls;   /* owned with its engine; inside hop_tls if both are set */
     struct proxy_timeouts timeouts;

@@ -7,7 +7,7 @@
 #include "node/proxy/route/policy.h"
 #include "node/proxy/sticky/affinity.h"
 #include "node/proxy/tcp/tcp.h"
-#include "node/proxy/tcp/tcp_handshake.h"
+#include "node/proxy/tcp/tcp_int.h"
 #include "node/proxy/worker/proxy_int.h"
 
 static bool within_limits(struct tcp *tcp, const struct policy *policy)

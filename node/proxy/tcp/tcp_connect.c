@@ -7,10 +7,9 @@
 #include "node/proxy/route/forwarding.h"
 #include "node/proxy/route/hop_timeouts.h"
 #include "node/proxy/tcp/hello.h"
-#include "node/proxy/tcp/hop.h"
 #include "node/proxy/tcp/park.h"
 #include "node/proxy/tcp/tcp.h"
-#include "node/proxy/tcp/tcp_tls.h"
+#include "node/proxy/tcp/tcp_int.h"
 #include "node/proxy/worker/proxy_int.h"
 
 #include <errno.h>

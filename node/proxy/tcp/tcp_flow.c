@@ -11,7 +11,7 @@
 #include "node/net/proxy_header.h"
 #include "node/proxy/exchange/tls_client.h"
 #include "node/proxy/io/socket.h"
-#include "node/proxy/tcp/tcp_tls.h"
+#include "node/proxy/tcp/tcp_int.h"
 #include "node/proxy/worker/hop_keys.h"
 
 #include <errno.h>

@@ -1,14 +1,13 @@
 /*
  * Gathers the first bytes of a TcpRoute's client in up.held, and runs its TLS handshake.
  */
-#include "node/proxy/tcp/tcp_handshake.h"
+#include "node/proxy/tcp/tcp_int.h"
 
 #include "node/base/mem.h"
 #include "node/proxy/exchange/tls_client.h"
 #include "node/proxy/io/socket.h"
 #include "node/proxy/tcp/hello.h"
 #include "node/proxy/tcp/hello_plan.h"
-#include "node/proxy/tcp/tcp_tls.h"
 #include "node/proxy/worker/proxy_int.h"
 
 #include <utlist.h>

@@ -1,7 +1,7 @@
 /*
- * TLS towards endpoints of TCP connections; see tcp_tls.h.
+ * TLS towards endpoints of TCP connections; see tcp_int.h.
  */
-#include "node/proxy/tcp/tcp_tls.h"
+#include "node/proxy/tcp/tcp_int.h"
 
 #include "node/base/log.h"
 #include "node/base/mem.h"

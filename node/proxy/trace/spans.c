@@ -7,7 +7,6 @@
 #include "node/proxy/exchange/exchange_grpc.h"
 #include "node/proxy/exchange/suspension.h"
 #include "node/proxy/log/access_log.h"
-#include "node/proxy/log/access_redact.h"
 #include "node/proxy/trace/span_export.h"
 #include "node/proxy/worker/proxy_int.h"
 

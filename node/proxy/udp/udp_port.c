@@ -1,7 +1,7 @@
 /*
  * Keeps the rules and the sockets of each UDP port, and finds the rule of a datagram.
  */
-#include "node/proxy/udp/udp_port.h"
+#include "node/proxy/udp/udp_flow.h"
 
 #include "node/base/crash_subject.h"
 #include "node/base/file_read.h"
@@ -9,7 +9,6 @@
 #include "node/proxy/route/policy.h"
 #include "node/proxy/tcp/tcp_port.h"
 #include "node/proxy/udp/udp.h"
-#include "node/proxy/udp/udp_flow.h"
 #include "node/proxy/worker/datagram_group.h"
 #include "node/proxy/worker/proxy_int.h"
 

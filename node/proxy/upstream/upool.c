@@ -1,7 +1,7 @@
 /*
- * The pool of idle upstream connections; see upool.h.
+ * The pool of idle upstream connections; see upstream_int.h.
  */
-#include "node/proxy/upstream/upool.h"
+#include "node/proxy/upstream/upstream_int.h"
 
 #include "node/proxy/upstream/mux.h"
 #include "node/proxy/worker/utls.h"

@@ -11,7 +11,6 @@
 #include "node/proxy/io/socket.h"
 #include "node/proxy/upstream/mux.h"
 #include "node/proxy/upstream/race.h"
-#include "node/proxy/upstream/upool.h"
 #include "node/proxy/upstream/upstream_int.h"
 #include "node/proxy/worker/utls.h"
 

@@ -10,7 +10,6 @@
 #include "node/proxy/log/tls_info.h"
 #include "node/proxy/upstream/mux.h"
 #include "node/proxy/upstream/race.h"
-#include "node/proxy/upstream/upool.h"
 #include "node/proxy/upstream/upstream_int.h"
 #include "node/proxy/worker/hop_keys.h"
 #include "node/proxy/worker/hop_tls.h"

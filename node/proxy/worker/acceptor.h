@@ -31,7 +31,7 @@ struct acceptor {
     enum proxy_greeting greeting;
     int fd;
     bool tls; /* clients speak TLS */
-    bool hop; /* other nodes come by it (hop.h) */
+    bool hop; /* other nodes come by it (tcp_int.h) */
     uint16_t port;
     char text[ADDR_TEXT_MAX]; /* where it listens */
     uint32_t budget;          /* connections per event: grows while events follow each other */

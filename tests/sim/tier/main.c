@@ -9,8 +9,8 @@
 
 #include "node/base/mem.h"
 #include "node/control/cluster/rpc_json.h"
-#include "node/control/traffic/merge.h"
 #include "node/control/traffic/meter.h"
+#include "node/control/traffic/traffic_int.h"
 
 #include <inttypes.h>
 #include <stdio.h>

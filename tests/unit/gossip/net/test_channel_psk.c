@@ -1,7 +1,7 @@
 /*
  * Identity texts: one form, nothing else.
  */
-#include "gossip/net/channel_psk.h"
+#include "gossip/net/channel.h"
 #include "tests/support/unit.h"
 
 static void round_trip(void **state)

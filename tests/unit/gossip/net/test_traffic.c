@@ -1,7 +1,7 @@
 #include "tests/support/unit.h"
 
 #include "gossip/core/gossip.h"
-#include "gossip/net/traffic.h"
+#include "gossip/net/net_impl.h"
 
 static void test_peers(void **state)
 {

@@ -1,7 +1,7 @@
 /*
  * Searches for a body pattern: what matches, and how slow patterns are limited.
  */
-#include "node/health/body_pattern.h"
+#include "node/health/probe_steps.h"
 #include "tests/support/unit.h"
 
 enum { MINUTE_MS = 60000 };

@@ -1,7 +1,7 @@
 /*
  * gRPC probes against scripted responses, delivered one byte at a time.
  */
-#include "node/health/probe_h2.h"
+#include "node/health/probe_steps.h"
 #include "tests/support/unit.h"
 
 #define SETTINGS                    "\0\0\0\4\0\0\0\0\0"

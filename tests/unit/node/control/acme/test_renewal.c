@@ -4,8 +4,8 @@
 #include "tests/support/unit.h"
 
 #include "node/base/mem.h"
-#include "node/control/acme/chain.h"
-#include "node/control/acme/renewal.h"
+#include "node/control/acme/acme.h"
+#include "node/control/acme/protocol.h"
 
 #define DAY(n) ((UINT64_C(20000) + (uint64_t)(n)) * 86400 * 1000)
 

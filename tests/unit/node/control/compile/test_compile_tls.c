@@ -5,7 +5,6 @@
 #include "tests/unit/proto/objects.h"
 
 #include "node/control/compile/cert_checks.h"
-#include "node/control/compile/check_tls.h"
 #include "node/control/compile/compile_tls.h"
 #include "node/net/loop.h"
 

@@ -4,8 +4,7 @@
 #include "tests/unit/proto/objects.h"
 
 #include "node/control/cluster/facts.h"
-#include "node/control/failover/vips_set.h"
-#include "node/control/failover/vips_world.h"
+#include "node/control/failover/vips_int.h"
 #include "proto/facts.pb-c.h"
 
 static struct objects *objects;

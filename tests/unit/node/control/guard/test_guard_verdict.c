@@ -1,8 +1,7 @@
 /*
  * Random traffic in simulated time, through the meter, the exchange format and the verdict.
  */
-#include "node/control/guard/guard_meter.h"
-#include "node/control/guard/guard_verdict.h"
+#include "node/control/guard/guards_int.h"
 #include "tests/support/chance.h"
 #include "tests/support/unit.h"
 

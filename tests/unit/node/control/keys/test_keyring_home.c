@@ -1,7 +1,7 @@
 /*
  * Where keys lie: in the key file, or beside the data while that may not be written.
  */
-#include "node/control/keys/keyring_home.h"
+#include "node/control/keys/keyring.h"
 
 #include "tests/support/unit.h"
 

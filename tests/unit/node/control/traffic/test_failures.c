@@ -1,7 +1,7 @@
 /*
  * When a route counts as failing, in simulated time.
  */
-#include "node/control/traffic/failures.h"
+#include "node/control/traffic/traffic_int.h"
 #include "tests/support/unit.h"
 
 static struct meter *meter;

@@ -3,8 +3,8 @@
  */
 #include "node/base/mem.h"
 #include "node/control/cluster/rpc_json.h"
-#include "node/control/traffic/merge.h"
 #include "node/control/traffic/meter.h"
+#include "node/control/traffic/traffic_int.h"
 #include "tests/support/unit.h"
 
 static struct meter_time now = {.wall_ms = UINT64_C(1800000000000)};

@@ -3,7 +3,7 @@
  */
 #include "tests/support/unit.h"
 
-#include "node/proxy/cache/cache_select.h"
+#include "node/proxy/cache/cache_rules.h"
 #include "tests/unit/node/proxy/cache/texts.h"
 
 #define NONE_MATCH(value) HTTP_FIELD("If-None-Match", value)

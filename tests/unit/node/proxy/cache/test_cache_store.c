@@ -5,7 +5,7 @@
 
 #include "node/base/timesrc.h"
 #include "node/proxy/cache/cache_body.h"
-#include "node/proxy/cache/cache_select.h"
+#include "node/proxy/cache/cache_rules.h"
 #include "node/proxy/cache/cache_store.h"
 #include "tests/unit/node/proxy/cache/texts.h"
 

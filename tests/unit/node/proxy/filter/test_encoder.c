@@ -5,8 +5,7 @@
 #include "tests/support/unit.h"
 
 #include "node/base/rng.h"
-#include "node/proxy/filter/accept_encoding.h"
-#include "node/proxy/filter/encoder.h"
+#include "node/proxy/filter/compression.h"
 
 #include <malloc.h>
 

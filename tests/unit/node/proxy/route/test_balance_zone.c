@@ -2,7 +2,7 @@
  * prefer_zone: where the requests of nodes in different zones go, with a seeded generator.
  */
 #include "node/base/timesrc.h"
-#include "node/proxy/route/balance_zone.h"
+#include "node/proxy/route/balance.h"
 #include "node/proxy/route/catalog.h"
 #include "tests/support/unit.h"
 

@@ -1,4 +1,52 @@
 /*
+ * What only the files of this folder use. Thread: the worker's.
+ */
+#ifndef SKEIN_NODE_PROXY_TCP_TCP_INT_H
+#define SKEIN_NODE_PROXY_TCP_TCP_INT_H
+
+#include "node/proxy/tcp/tcp.h"
+#include "node/proxy/worker/hop_keys.h"
+
+/*
+ * Between nodes: how connections to another node's cluster port begin, and what becomes of those
+ * that come in by our own (hop_header.h). What came in is served here and never goes on to a third
+ * node.
+ */
+
+struct acceptor;
+struct tls_engine;
+struct worker;
+
+/* Its header is taken out of the socket: go on with what follows. The descriptor is taken, and
+ * so is tls, the established session of an encrypted connection. */
+void hop_arrived(struct worker *worker, struct acceptor *acceptor, int fd, const struct addr *peer,
+                 const struct hop_header *header, struct tls_engine *tls);
+
+/* It had none that is right: count it, and close it. */
+void hop_refuse(struct worker *worker, int fd, int rc);
+
+/*
+ * The TLS handshake of a TcpRoute with its client, in the state TCP_HANDSHAKE. Access lists and
+ * limits have admitted the connection, and no endpoint is contacted before the handshake is done.
+ *
+ *   the first bytes are                  result
+ *   a ClientHello                        the handshake, then tcp_dispatch to the route's backends
+ *   not TLS, or none before the timeout  tcp_dispatch to the nonTls backend, or closed without one
+ *   TLS, but malformed or incomplete     closed
+ *
+ * Complete ClientHellos wait in a queue, so that a burst of them does not delay other connections.
+ */
+
+/* Each of these three may end the connection. A Stream route passes `accept`, and has its whole
+ * ClientHello in up.held. A TcpRoute passes NULL. */
+void tcp_handshake_begin(struct tcp *tcp, const struct tls_accept *accept);
+void tcp_handshake_run(struct tcp *tcp, uint32_t events);
+void tcp_handshake_timeout(struct tcp *tcp);
+
+/* Counts and logs a handshake that ends before it is done. Nothing happens for other states. */
+void tcp_handshake_abort(struct tcp *tcp);
+
+/*
  * TLS from TCP connections to their endpoints, where the backend of a TcpRoute asks for it: the
  * client speaks in clear, or whatever it likes; what it sends is encrypted, what the endpoint sends
  * is decrypted.
@@ -8,17 +56,13 @@
  * one OPEN: tcp_flow copies through the engine       never by a pipe
  *
  * Either side may also be an encrypted connection with another node (hop_tls.h), and the client's
- * side may have TLS that the route terminates (tcp_handshake.h), by itself or inside the former.
+ * side may have TLS that the route terminates (tcp_int.h), by itself or inside the former.
  *
  * close_notify stands for the end of a direction. An endpoint that ends without it has cut the
  * connection, and the client sees a reset. Many clients end without it; their endpoint gets all
  * data and a FIN, but no close_notify either. What is passed through speaks TLS by itself and has
- * none of this. Thread: the worker's.
+ * none of this.
  */
-#ifndef SKEIN_NODE_PROXY_TCP_TCP_TLS_H
-#define SKEIN_NODE_PROXY_TCP_TCP_TLS_H
-
-#include "node/proxy/tcp/tcp.h"
 
 enum {
     TCP_TLS_READ_BYTES = 49152, /* read in one go: what it decrypts to fits the worker's buffer */
