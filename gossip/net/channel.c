@@ -50,7 +50,7 @@ int psk_identity_parse(const uint8_t *text, size_t len, struct psk_identity *ret
     return RC_OK;
 }
 
-/* ---- channel ---- */
+/* ---- channels ---- */
 
 enum {
     HANDSHAKE_MS = 5000, /* connect and handshake together */

@@ -152,7 +152,7 @@ static int codec_get_facts(struct codec_scratch *scratch, const Skein__Gossip__F
     return RC_OK;
 }
 
-/* ---- codec ---- */
+/* ---- messages ---- */
 
 enum {
     BLOCK_SIZE = 32 << 10,

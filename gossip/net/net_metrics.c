@@ -49,7 +49,7 @@ void traffic_clear(struct traffic **table)
     }
 }
 
-/* ---- net metrics ---- */
+/* ---- all metrics ---- */
 
 static void put_core(const struct gossip_net *net, struct buf *out)
 {

@@ -101,7 +101,7 @@ static void sender_table_deinit(struct sender_table *table)
     }
 }
 
-/* ---- seal ---- */
+/* ---- sealing and opening ---- */
 
 enum {
     VERSION_SEALED = 0xa1,

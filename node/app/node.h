@@ -208,7 +208,7 @@ void startup_turn(struct node *node);
 /* Call every second. Logs what the node waits for. */
 void startup_tick(struct node *node);
 
-/* ---- shared state ---- */
+/* ---- the node ---- */
 
 /* Exit codes of skeind, as sysexits.h has them. */
 enum node_exit {

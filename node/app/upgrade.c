@@ -182,7 +182,7 @@ void health_handoff_receive(struct routing *routing, const struct handoff_messag
     }
 }
 
-/* ---- upgrade ---- */
+/* ---- the stages of an upgrade ---- */
 
 enum {
     TICK_MS = 5,

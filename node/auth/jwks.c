@@ -73,7 +73,7 @@ static MUST_CHECK bool edwards_key_is_valid(const uint8_t *bytes, size_t len)
     return valid;
 }
 
-/* ---- jwks ---- */
+/* ---- key sets ---- */
 
 enum {
     NUMBER_BYTES_MAX = JWS_RSA_BITS_MAX / 8 + 1, /* Java's libraries add a zero byte as the sign */

@@ -1,5 +1,5 @@
 /*
- * Scans PEM text by its BEGIN and END markers, wherever they are in a line.
+ * Finds keys in text. PEM is scanned by its BEGIN and END markers, wherever they are in a line.
  */
 #include "node/base/pem.h"
 

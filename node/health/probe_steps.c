@@ -62,7 +62,7 @@ enum look_result body_pattern_search_within(const char *pattern, const struct bu
     return LOOK_BODY;
 }
 
-/* ---- probe steps ---- */
+/* ---- steps ---- */
 
 struct probe_steps {
     const struct check_spec *spec;

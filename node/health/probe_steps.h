@@ -26,7 +26,7 @@ enum look_result body_pattern_search_within(const char *pattern, const struct bu
                                             uint64_t now_ms, int64_t *free_ns,
                                             char why[LOOK_TEXT_MAX]);
 
-/* ---- shared state ---- */
+/* ---- steps ---- */
 
 /* The limits of the response to one send. */
 enum { PROBE_STEP_BYTES_MAX = 16 * 1024, PROBE_STEP_READS_MAX = 32 };

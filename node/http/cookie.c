@@ -1,5 +1,5 @@
 /*
- * Splits a Cookie field into its pairs.
+ * Splits a Cookie field into its pairs, as RFC 6265 and as other proxies do.
  */
 #include "node/http/cookie.h"
 

@@ -63,7 +63,7 @@ static bool libcurl_load(struct libcurl *ret_curl, struct err_info *err)
     return ok;
 }
 
-/* ---- fetch ---- */
+/* ---- requests ---- */
 
 enum {
     CONNECT_TIMEOUT_MS = 30000,

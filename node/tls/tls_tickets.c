@@ -1,5 +1,5 @@
 /*
- * The ring of ticket keys: a counted, immutable array.
+ * Session tickets, and the ring of their keys: a counted, immutable array.
  */
 #include "node/tls/tls_tickets.h"
 

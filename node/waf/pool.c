@@ -103,7 +103,7 @@ struct waf_check *waf_queue_victim(const struct waf_queue *queue, size_t charge)
     return victim;
 }
 
-/* ---- pool ---- */
+/* ---- workers ---- */
 
 /* A check whose caller has left may run this long, since most end sooner and keep their worker. */
 enum { ABANDONED_MS = 50 };

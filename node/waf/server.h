@@ -124,7 +124,7 @@ void waf_pool_cancel(struct waf_pool *pool, struct waf_check *check);
 /* Ends all processes. Every check must be done or cancelled. */
 void waf_pool_close(struct waf_pool *pool);
 
-/* ---- shared state ---- */
+/* ---- the server ---- */
 
 struct waf_connection;
 

@@ -163,7 +163,7 @@ static void editor_close(struct cli *cli, struct editor_file *file, bool keep)
     MEM_FREE(file->path);
 }
 
-/* ---- cmd edit ---- */
+/* ---- the command ---- */
 
 enum {
     ROUNDS_MAX = 50, /* ends the loop of an editor that is a script */

@@ -274,7 +274,7 @@ static const char *import_files_missing(struct import_inputs inputs)
     return ((const struct reader *)inputs.ctx)->missing;
 }
 
-/* ---- cmd import ---- */
+/* ---- the command ---- */
 
 struct import_run {
     struct cli *cli;

@@ -115,8 +115,6 @@ MUST_CHECK int dns_query(const struct dns_budget *budget, struct dns_addresses *
                          const char *name, int type, bool wants_recursion,
                          struct dns_response *ret_response, struct err_info *err);
 
-/* ---- shared state ---- */
-
 #define DNS01_FAIL(session, format, ...)                                                           \
     session_fail(session, ACME_UNVALIDATED, "dns-01 failed: " format, __VA_ARGS__)
 

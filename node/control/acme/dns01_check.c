@@ -109,7 +109,7 @@ void dns01_note_validation(json_t *record, bool begins)
     field_set_number(cached, "until", now_ms + ttl_ms + TTL_ROUNDING_MS);
 }
 
-/* ---- dns01 check ---- */
+/* ---- checks ---- */
 
 enum {
     DEFAULT_TIMEOUT_MS = 2 * 60 * 1000,

@@ -165,7 +165,7 @@ void compile_check(const Skein__HealthCheck *check, struct check_config *ret_con
     }
 }
 
-/* ---- compile backend ---- */
+/* ---- backends ---- */
 
 enum {
     PASSIVE_FAILURES = 5,

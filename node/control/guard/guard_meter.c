@@ -1,5 +1,6 @@
 /*
- * Reads the flows of the node's meter, so a guard costs the data plane nothing.
+ * Counts the traffic that a guard watches. It reads the flows of the node's meter, so a guard costs
+ * the data plane nothing.
  */
 #include "node/control/guard/guards_int.h"
 
@@ -131,7 +132,7 @@ void guard_counts_merge(struct guard_counts **table, json_t *rows, enum guard_wi
     }
 }
 
-/* ---- guard meter ---- */
+/* ---- the meter ---- */
 
 enum {
     ROWS_MAX = 2048, /* failing targets may exceed this by a quarter */

@@ -1,5 +1,5 @@
 /*
- * Makes the rows of a new guard, and checks its limits.
+ * Starts guards within their limits, and serves the admin API.
  */
 #include "admin/server/oldest_member.h"
 #include "admin/server/problem.h"

@@ -1,5 +1,5 @@
 /*
- * Indexes the history rows and lists them.
+ * Writes, trims, indexes and lists the history rows.
  */
 #include "node/control/history/history.h"
 
@@ -515,7 +515,7 @@ int history_clear(struct history *history, const struct kind *kind, const char *
     return rc;
 }
 
-/* ---- history ---- */
+/* ---- the index ---- */
 
 enum { KEY_SIZE = OBJECT_ID_MAX + 2 };
 

@@ -43,7 +43,7 @@ MUST_CHECK int keyring_load(const struct keyring_home *home, struct key_ring *re
 MUST_CHECK int keyring_save(const struct keyring_home *home, const struct key_ring *ring,
                             bool *ret_beside, struct err_info *err);
 
-/* ---- shared state ---- */
+/* ---- the keyring ---- */
 
 struct keyring;
 

@@ -138,7 +138,7 @@ static bool handoff_table_scan(struct handoff_table *table, void (*visit)(void *
     return is_running;
 }
 
-/* ---- lease sync ---- */
+/* ---- the protocol on a node ---- */
 
 enum { MEMBERS_MS = 20, FETCH_MS = 400, FETCH_TIMEOUT_MS = 1000, TABLES_MS = 10 };
 

@@ -196,7 +196,7 @@ static void oidc_status(const void *self, const struct object *object)
     json_decref(reports);
 }
 
-/* ---- oidc ---- */
+/* ---- calls and threads ---- */
 
 /* The provider thread waits while the control thread applies the endpoint address policy. */
 struct address_check {

@@ -205,7 +205,7 @@ static void purge_method_stop(struct purge_method *method)
     uv_close((uv_handle_t *)&method->wake, on_closed);
 }
 
-/* ---- purge ops ---- */
+/* ---- batches ---- */
 
 enum {
     TICK_MS = 5,

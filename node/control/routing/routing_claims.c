@@ -123,7 +123,7 @@ const struct object *claim_write_donor(const struct claim_write *write,
     return donor != NULL ? route_object(donor) : NULL;
 }
 
-/* ---- routing claims ---- */
+/* ---- claims ---- */
 
 static const char *domain_of(const struct object *shard)
 {

@@ -38,7 +38,7 @@ const struct object *claim_write_donor(const struct claim_write *write,
                                        const struct routing *routing, const struct object *next,
                                        size_t number);
 
-/* ---- shared state ---- */
+/* ---- claims ---- */
 
 struct claim_write;
 struct route;

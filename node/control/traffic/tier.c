@@ -68,7 +68,7 @@ static void endpoint_load_report(const struct proxy *proxy, const json_t *params
     (void)json_object_set_new(response, "backendLoad", encode(&load));
 }
 
-/* ---- tier ---- */
+/* ---- state ---- */
 
 enum { CHANGES_MAX = 1024, MERGES_MAX = 32, NAMED_NODES_MAX = 8 };
 

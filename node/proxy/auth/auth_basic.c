@@ -184,7 +184,7 @@ static void password_queue_stop(void *arg)
     mem_free(queue);
 }
 
-/* ---- auth basic ---- */
+/* ---- the filter ---- */
 
 enum { QUEUE_TIMEOUT_MS = 30000 };
 

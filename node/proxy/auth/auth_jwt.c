@@ -224,7 +224,7 @@ static void jwks_cache_stop(void *arg)
     mem_free(cache);
 }
 
-/* ---- auth jwt ---- */
+/* ---- the filter ---- */
 
 enum { CLOCK_SKEW_MS = 60000, JWKS_REFRESH_MS = 300000 };
 

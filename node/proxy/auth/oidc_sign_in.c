@@ -83,7 +83,7 @@ void oidc_callback_deinit(struct oidc_callback *callback)
     MEM_FREE(callback->error);
 }
 
-/* ---- oidc sign in ---- */
+/* ---- signing in ---- */
 
 enum { STATE_MS = 30 * 60000, RESTARTS_MAX = 2, TARGET_MAX = 2048, LOOPS_MAX = 4 };
 enum { TAB_RESTARTS_MAX = 6 }; /* each takes at least two of a browser's 20 redirects */

@@ -22,7 +22,7 @@ struct cache_purge_list {
 const char *cache_read_purge(const struct http_message *request, const char *tag_header,
                              struct cache_purge_list *ret);
 
-/* ---- shared state ---- */
+/* ---- calls ---- */
 
 struct cache_purge_call;
 struct exchange;

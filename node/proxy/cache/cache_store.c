@@ -1,5 +1,5 @@
 /*
- * The table of entries, their labels, and the recent refusals.
+ * The table of entries, with their labels, eviction and pins, and the recent refusals.
  */
 #include "node/proxy/cache/cache_store.h"
 #include "node/proxy/cache/cache_body.h"

@@ -257,7 +257,7 @@ void cache_purge_call_end(struct proxy_purge_request *request, int rc)
     }
 }
 
-/* ---- purge method ---- */
+/* ---- the filter ---- */
 
 enum { TIMEOUT_MS = 30000 }; /* longer than the control thread waits */
 

@@ -86,7 +86,7 @@ void client_accept_tls(struct worker *worker, const struct client_origin *origin
     sock_start(&client->sock);
 }
 
-/* ---- client ---- */
+/* ---- connections ---- */
 
 static const struct client_conn_ops conn_ops;
 

@@ -302,7 +302,7 @@ bool encoder_write(struct encoder *encoder, const char *bytes, size_t len, enum 
     return !encoder->failed;
 }
 
-/* ---- compression ---- */
+/* ---- the filter ---- */
 
 enum { ENCODERS_MAX = 256, MEDIA_TYPE_MAX = 256 };
 

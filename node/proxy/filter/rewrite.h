@@ -33,7 +33,7 @@ void rewrite_query_free(struct rewrite_query *query); /* accepts NULL */
 enum reason rewrite_query_put(const struct rewrite_query *query, const struct filter *filter,
                               struct buf *out);
 
-/* ---- shared state ---- */
+/* ---- paths and addresses ---- */
 
 struct policy_redirect {
     const Skein__Redirect *spec;

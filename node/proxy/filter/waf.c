@@ -314,7 +314,7 @@ bool waf_result_read(const char *bytes, size_t len, struct waf_result *ret_resul
     return valid;
 }
 
-/* ---- waf ---- */
+/* ---- the filter ---- */
 
 /* Checks are piling up if those of one worker wait with this many bytes. */
 enum { BACKLOG_BYTES = BODY_BUDGET_BYTES / 16 };

@@ -1,5 +1,5 @@
 /*
- * Opens UDP sockets and sets their options.
+ * Opens UDP sockets, sets their options, and sends through them.
  */
 #include "node/proxy/io/datagram_socket.h"
 

@@ -68,7 +68,7 @@ size_t h3_put_varint(uint8_t *out, uint64_t value)
     return len;
 }
 
-/* ---- h3 control ---- */
+/* ---- streams ---- */
 
 enum {
     TYPE_CONTROL = 0,

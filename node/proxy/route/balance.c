@@ -79,7 +79,7 @@ const struct set_entry *balance_by_hash(const struct endpoint_set *set,
     return ramping ? highest_weighted(set, ask) : best;
 }
 
-/* ---- balance ---- */
+/* ---- policies ---- */
 
 enum {
     SCAN_ALL_MAX = 256, /* least connections above it: the best of SAMPLE draws */

@@ -127,7 +127,7 @@ struct hop_header tcp_hop_header(struct tcp *tcp)
         .kind = kind_of(tcp), .source = tcp->peer, .destination = tcp->local, .table = table};
 }
 
-/* ---- tcp connect ---- */
+/* ---- connecting ---- */
 
 void tcp_connect_failed(struct tcp *tcp, enum lost lost, int error)
 {

@@ -369,7 +369,7 @@ static bool span_queue_is_empty(const struct span_queue *queue)
     return count == 0;
 }
 
-/* ---- span export ---- */
+/* ---- the exporter ---- */
 
 enum {
     WAKE_EVERY_BYTES = RECORD_RING_BYTES / 8,

@@ -114,7 +114,7 @@ bool envelope_mail_send(struct worker *worker, size_t to_idx, const struct envel
     return true;
 }
 
-/* ---- datagram hop ---- */
+/* ---- the port between nodes ---- */
 
 enum {
     TRAIN_SEGMENTS_MAX = 64, /* the kernel's limit for one GSO call */

@@ -78,7 +78,7 @@ struct udp_node {
 /* Returns NULL if the node has never had a UdpRoute. Any thread. */
 struct udp_node *udp_node_of(const struct proxy *proxy);
 
-/* ---- shared state ---- */
+/* ---- flows ---- */
 
 enum {
     UDP_CHECK_MS = 2000, /* between two runs of a flow's timer, at most */

@@ -96,7 +96,7 @@ static enum udp_silence udp_silence_check(const struct udp_flow *flow,
     return UDP_SILENCE_NONE;
 }
 
-/* ---- udp upstream ---- */
+/* ---- endpoints ---- */
 
 enum {
     HELD_BYTES_MAX = 4096,

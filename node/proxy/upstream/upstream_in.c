@@ -109,7 +109,7 @@ bool upstream_splice(struct upstream *up)
     UNREACHABLE("splice result");
 }
 
-/* ---- upstream in ---- */
+/* ---- responses ---- */
 
 static struct worker *worker_of(const struct upstream *up)
 {

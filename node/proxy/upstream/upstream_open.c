@@ -153,7 +153,7 @@ enum lost upstream_lost_by(struct upstream *up, struct exchange *exchange)
     return verify[0] != '\0' ? LOST_CERTIFICATE : LOST_TLS;
 }
 
-/* ---- upstream open ---- */
+/* ---- connections ---- */
 
 /* To another node: once for all requests of the connection, which may be of many clients. */
 static void introduce_hop(struct upstream *up)
