@@ -49,6 +49,11 @@ LAYER_OF_FILES = {
     r"node/proxy/\w+/(access_draft|log_policy|session_cookies)\..": "exchange",
 }
 
+# Each feature, by the words in its file names, has at most one folder in each of FEATURE_UNITS.
+FEATURES = ("acme|challenges", "(?<!summary_)cache|purge", "explain", "oidc|jwt|auth", "quic|h3|http3",
+            "rates?|lease|limiter", "sticky|affinity", "trace|tracing|spans?", "tcp", "udp", "vips?", "waf")
+FEATURE_UNITS = ("proto", "node/proxy", "node/control", "admin/cli", "admin/server")
+
 # What a unit may include besides its own files. Nobody may include what is not below it (LEVEL).
 ALLOWED = {
     "node/base": set(),
@@ -119,6 +124,7 @@ BANNED_CALLS = (
 
 UNIT_FOLDERS = tuple(LEVEL)
 README_FOLDERS = ("", "tests", "tests/bench", "deploy") + UNIT_FOLDERS
+README_LINES_MAX = 45
 
 # Written in pieces, so that this file does not break its own rule.
 MACHINE_PATHS = tuple("/" + name for name in ("work/", "tmp/skein/", "root/", "root\""))
@@ -466,6 +472,32 @@ def rule_readme(tree):
     return [f"{folder or '.'}: no README.md" for folder in README_FOLDERS
             if os.path.join(folder, "README.md") not in tree
             and any(p.startswith(folder + "/" if folder else "") for p in tree)]
+
+
+def rule_source_readme(tree):
+    """Each folder with sources has a README of one screen, which names only files and functions that exist."""
+    words = {word for path in tree if unit_of(path) and not path.endswith(".md")
+             for word in re.findall(r"\w+", text(tree, path))}
+    words |= {part for path in tree for part in (*re.split(r"[/.]", path), os.path.basename(path))}
+    bad = []
+    for path in sorted({os.path.dirname(source) + "/README.md" for source in sources(tree)}):
+        if path not in tree or tree[path].count(b"\n") > README_LINES_MAX:
+            bad.append(f"{path}: expected a file of at most {README_LINES_MAX} lines")
+            continue
+        names = re.findall(r"`(?:[\w/]*/)?(\w+\.[ch]|[a-z]\w*_\w*[a-z])(?:\(\))?`", text(tree, path))
+        bad += [f"{path}: {name} does not exist" for name in names if name not in words]
+    return bad
+
+
+def rule_feature_folders(tree):
+    """A feature is not scattered over the folders of a unit."""
+    folders = collections.defaultdict(set)
+    for path in sources(tree):
+        for feature in FEATURES if unit_of(path) in FEATURE_UNITS else ():
+            if re.search(rf"[/_]({feature})[/_.]", path):
+                folders[unit_of(path), feature].add(os.path.dirname(path))
+    return [f"{feature} lies in {' and '.join(sorted(names))}"
+            for (_, feature), names in sorted(folders.items()) if len(names) > 1]
 
 
 def rule_tests_have_sources(tree):

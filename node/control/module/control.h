@@ -45,7 +45,7 @@ enum node_phase {
     NODE_STOPPING, /* handles are being closed */
 };
 
-/* The node owns this. Pointers are NULL before their object exists and after it has ended. */
+/* The node owns this. Pointers are NULL until their object exists. */
 struct control {
     const struct settings *settings;
     const struct settings_resolved *resolved;
