@@ -227,9 +227,9 @@ struct node {
 
     struct store *store;
     struct mailbox persisted; /* struct persisted_mail from the store thread */
-    bool mailbox_open;
-    admin_copied copied; /* of the backup that is being made; NULL: none */
+    admin_copied copied;      /* of the backup that is being made; NULL: none */
     void *copied_arg;
+    bool mailbox_open;
     bool store_restarting; /* its database was damaged: an empty one is on its way */
     bool has_forgotten;    /* it ran before, and its database is gone with all whom it knew */
 
