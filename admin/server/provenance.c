@@ -1,5 +1,5 @@
 /*
- * Sets metadata.writtenBy; see the header.
+ * Sets metadata.writtenBy.
  */
 #include "admin/server/plan.h"
 

@@ -46,7 +46,6 @@ static Skein__Gossip__FactDelta *put_delta(struct codec_scratch *scratch,
     return message;
 }
 
-/* codec.c */
 static Skein__Gossip__FactPart *codec_put_facts(struct codec_scratch *scratch,
                                                 const struct gossip_part *part)
 {

@@ -1,5 +1,5 @@
 /*
- * Members; see the header.
+ * Members.
  */
 #include "node/app/node.h"
 

@@ -269,6 +269,8 @@ struct node {
     bool drain_refusing;     /* proxy_drain was called */
 };
 
+_Static_assert(offsetof(struct node, control) == 0, "callbacks get either as their context");
+
 /* ---- node.c: life ---- */
 
 /* Run a node until it is told to stop. Returns its exit code. */

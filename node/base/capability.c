@@ -5,26 +5,32 @@
 
 #include <string.h>
 
-static const char *const first_versions[] = {
-    [CAPABILITY_RPC] = "0.2.0",
-    [CAPABILITY_ACME] = "0.2.0",
-    [CAPABILITY_LARGE_SETS] = "0.2.0",
-    [CAPABILITY_ACME_DNS] = "0.3.0",
-    [CAPABILITY_ALIASES] = "0.3.0",
-    [CAPABILITY_CACHE] = "0.3.0",
-    [CAPABILITY_CRASH_REPORTS] = "0.3.0",
-    [CAPABILITY_GUARDS] = "0.3.0",
-    [CAPABILITY_IMPLICIT_OBJECTS] = "0.3.0",
-    [CAPABILITY_LEASES] = "0.3.0",
-    [CAPABILITY_OIDC] = "0.3.0",
-    [CAPABILITY_RATE_RELAYS] = "0.3.0",
-    [CAPABILITY_UNADMITTED_FILTER] = "0.3.0",
-    [CAPABILITY_ZONES] = "0.3.0",
-};
+static const char *first_version(enum capability capability)
+{
+    switch (capability) {
+    case CAPABILITY_RPC:
+    case CAPABILITY_ACME:
+    case CAPABILITY_LARGE_SETS:
+        return "0.2.0";
+    case CAPABILITY_ACME_DNS:
+    case CAPABILITY_ALIASES:
+    case CAPABILITY_CACHE:
+    case CAPABILITY_CRASH_REPORTS:
+    case CAPABILITY_GUARDS:
+    case CAPABILITY_IMPLICIT_OBJECTS:
+    case CAPABILITY_LEASES:
+    case CAPABILITY_OIDC:
+    case CAPABILITY_RATE_RELAYS:
+    case CAPABILITY_UNADMITTED_FILTER:
+    case CAPABILITY_ZONES:
+        return "0.3.0";
+    }
+    return SKEIN_VERSION;
+}
 
 bool version_supports(const char *version, enum capability capability)
 {
-    return strverscmp(version, first_versions[capability]) >= 0;
+    return strverscmp(version, first_version(capability)) >= 0;
 }
 
 bool version_lacks(const char *version, enum capability capability)

@@ -1,5 +1,6 @@
 /*
- * The conversation of a TCP check that has steps. It does no I/O. Thread: the owner's.
+ * The conversations of health checks: patterns, TCP steps and HTTP/2. They do no I/O. Thread: the
+ * owner's.
  */
 #ifndef SKEIN_NODE_HEALTH_PROBE_STEPS_H
 #define SKEIN_NODE_HEALTH_PROBE_STEPS_H

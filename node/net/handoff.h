@@ -38,7 +38,7 @@ enum handoff_type {
     HANDOFF_VIP_CLAIM = 27,   /* values: key, term, interface index; address */
     HANDOFF_SOCKET = 28,      /* fd: the listener of node.upgradeSocket */
     HANDOFF_RATES = 30,       /* fd: a snapshot of cluster-wide rate limits; values: its length */
-    HANDOFF_LEASES = 35,      /* fd: a table of node/control/limits/lease_handoff.h */
+    HANDOFF_LEASES = 35,      /* fd: a table of node/control/limits/lease_sync.c */
     HANDOFF_VIP_ANYCAST = 40, /* address; values: it is held, and not only routed */
     HANDOFF_VIP_ARP = 41,     /* values: interface index, arp_ignore and arp_announce to restore */
 };

@@ -1,5 +1,6 @@
 /*
- * The HTTP/1.1 server for `POST /v1/check` and `GET /healthz`. Thread: the loop's.
+ * The options, the workers and the HTTP/1.1 server for `POST /v1/check` and `GET /healthz`. Thread:
+ * the loop's.
  */
 #ifndef SKEIN_NODE_WAF_SERVER_H
 #define SKEIN_NODE_WAF_SERVER_H

@@ -1,8 +1,9 @@
 /*
  * Obtains and renews certificates for routes with tls.acme (docs/guides/acme.md).
  *
- * All state is replicated (acme.h). One node, the leader, runs the orders. Every node serves
- * the challenges and reports status from the records. Thread: the control thread.
+ * All state is replicated as records. One node, the leader, runs the orders. Every node serves
+ * the challenges and reports status from the records. Thread: the control thread, unless a section
+ * names another.
  */
 #ifndef SKEIN_NODE_CONTROL_ACME_ACME_H
 #define SKEIN_NODE_CONTROL_ACME_ACME_H
@@ -225,8 +226,8 @@ const char *wildcard_denial(struct wildcard_index *index, const Skein__Acme *con
 bool wildcard_is_used(struct wildcard_index *index, const char *namespace_, const char *wildcard);
 
 /*
- * ACME Renewal Information (RFC 9773): fetches the CA's suggested windows into renewal records
- * (acme.h), and selects a time within a window.
+ * ACME Renewal Information (RFC 9773): fetches the CA's suggested windows into renewal records,
+ * and selects a time within a window.
  */
 
 enum { RENEWAL_CHECK_DEFAULT_MS = 6 * 3600 * 1000 };

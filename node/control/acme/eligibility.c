@@ -1,5 +1,5 @@
 /*
- * Which routes may order certificates; see the header.
+ * Which routes may order certificates.
  */
 #include "node/control/acme/acme.h"
 

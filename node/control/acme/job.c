@@ -7,11 +7,9 @@
  *   order:   charge the quota, prepare, save the order, complete, save the Certificate and result
  *   renewal: fetch the windows, save them
  *
- * job.c has the further steps of DNS-01.
+ * The further steps of DNS-01 are at the end.
  * While the thread runs, it owns `session` and `record`.
  */
-#include "node/control/acme/job.h"
-
 #include "node/base/log.h"
 #include "node/base/mem.h"
 #include "node/base/rng.h"
@@ -20,6 +18,46 @@
 #include "node/control/acme/dns01.h"
 #include "node/control/acme/protocol.h"
 #include "node/control/routing/routing_egress.h"
+
+#include <pthread.h>
+#include <stdatomic.h>
+
+typedef void (*job_step)(struct acme_job *job);
+typedef bool (*job_work)(struct acme_session *session, json_t *record);
+
+struct acme_job {
+    struct acme *acme;
+    struct acme_session *session;
+    json_t *record;
+    char *record_id;
+    char *owner_id;   /* the host record of an order or of a TXT value; otherwise NULL */
+    char *namespace_; /* "" for the account, NULL for renewal checks and cleanup */
+    job_step next;    /* NULL: the job is over */
+    job_work work;    /* not NULL while the thread exists */
+    pthread_t thread;
+    atomic_bool work_done;
+    bool writing;
+    char config_digest[ACME_DIGEST_SIZE];
+
+    /* Only for orders. */
+    bool is_exempt; /* from the quota */
+    bool uses_dns;
+    bool may_skip_dns;   /* another type of challenge may be tried first */
+    bool is_first_write; /* no earlier attempt can have written the TXT value */
+    bool has_dns_error;  /* the order has failed before the CA validated anything */
+    char *route_id;      /* NULL unless it is an order */
+    char *host;
+    const char *challenge; /* the type for a new order */
+    char *provider;        /* the DNS provider that the order may use, or NULL */
+    uint64_t renew_ms;     /* when the certificate became due */
+    uint64_t not_after_ms; /* when it expires; 0 without one */
+};
+
+/* ---- job.c: further steps of an order ---- */
+
+static void job_dns_locate(struct acme_job *job);  /* continues with job_prepare_order */
+static void job_dns_present(struct acme_job *job); /* continues with job_dns_check */
+static void job_dns_check(struct acme_job *job); /* continues with job_complete_order, or pauses */
 
 enum {
     DEFAULT_RETRY_MS = 5 * 60 * 1000,
@@ -691,7 +729,7 @@ static void finish_locating(struct acme_job *job)
     }
 }
 
-void job_dns_locate(struct acme_job *job)
+static void job_dns_locate(struct acme_job *job)
 {
     (void)json_object_set_new(job->record, "dns",
                               json_pack("{s:s,s:s,s:b}", "config", job->config_digest, "provider",
@@ -719,7 +757,7 @@ static void finish_check(struct acme_job *job)
     }
 }
 
-void job_dns_check(struct acme_job *job)
+static void job_dns_check(struct acme_job *job)
 {
     filter_servers(job); /* the policy may have changed */
     if (!has_failed(job, ACME_DNS_LOOKUP)) {
@@ -764,7 +802,7 @@ static void present_record(struct acme_job *job)
     job_start_work(job, dns01_present, finish_presenting);
 }
 
-void job_dns_present(struct acme_job *job)
+static void job_dns_present(struct acme_job *job)
 {
     json_t *dns = dns_of(job);
     json_t *txt = new_txt(job);

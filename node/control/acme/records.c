@@ -1,5 +1,5 @@
 /*
- * The replicated state of ACME; see the header.
+ * The replicated state of ACME.
  */
 #include "node/control/acme/acme.h"
 

@@ -1,5 +1,5 @@
 /*
- * HTTPS requests to an ACME server (RFC 8555 section 6); see the header.
+ * HTTPS requests to an ACME server (RFC 8555 section 6).
  */
 #include "node/control/acme/acme.h"
 

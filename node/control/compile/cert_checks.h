@@ -54,7 +54,7 @@ void cert_checks_metrics(const struct cert_checks *checks, struct buf *out);
 struct faults;
 
 /* message has passed object_validate and is complete. Adds to faults. False: a Certificate whose
- * check is under way, to be asked for again (cert_checks.h). Thread: the control thread's; up to
+ * check is under way, to be asked for again. Thread: the control thread's; up to
  * some milliseconds. */
 MUST_CHECK bool check_tls(struct cert_checks *checks, const struct kind *kind,
                           const ProtobufCMessage *message, struct faults *faults);

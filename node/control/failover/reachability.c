@@ -45,11 +45,9 @@ struct connect_target {
 };
 
 struct reachability {
+    struct control *control;
     uv_timer_t timer; /* wakes the loop while there are targets */
     unsigned refs;    /* the timer, and each pending request */
-    struct gossip_net *net;
-    struct routing *routing;
-    const struct ownership *ownership;
     struct prober *prober;
     struct check_spec *connect;
     struct connect_target *targets;
@@ -148,7 +146,7 @@ static void drop_unused_targets(struct reachability *self, uint64_t now_ms)
 static void on_request(void *ctx, struct rpc_reply reply, const void *body, size_t len)
 {
     struct reachability *self = ctx;
-    bool serves = gossip_member_at(gossip_net_core(self->net), 0)->ready;
+    bool serves = gossip_member_at(gossip_net_core(self->control->net), 0)->ready;
     json_t *request = json_loadb(body, len, 0, NULL);
     const json_t *addresses = json_object_get(request, "addresses");
     json_t *reached = json_array();
@@ -200,7 +198,7 @@ static void ask_peers(struct reachability *self)
         struct peer_request *request = mem_new(sizeof(*request));
         struct err_info err = {0};
         *request = (struct peer_request){.reachability = self, .round = self->reach.round};
-        if (rpc_json_call(self->net, call, body, on_response, request, &err) == RC_OK) {
+        if (rpc_json_call(self->control->net, call, body, on_response, request, &err) == RC_OK) {
             self->refs++;
         } else {
             mem_free(request); /* the next round tries again */
@@ -211,7 +209,7 @@ static void ask_peers(struct reachability *self)
 
 static void update_members(struct reachability *self)
 {
-    const struct gossip *core = gossip_net_core(self->net);
+    const struct gossip *core = gossip_net_core(self->control->net);
     size_t others = gossip_member_count(core) - 1;
     struct reach_member *members = mem_array(others + 1, sizeof(*members));
     size_t count = 0;
@@ -219,10 +217,10 @@ static void update_members(struct reachability *self)
         const struct gossip_member *member =
             gossip_member_at(core, 1 + (self->first_peer + i) % others);
         const struct owner_member *owner =
-            owner_view_find(ownership_view(self->ownership), member->id);
+            owner_view_find(ownership_view(self->control->ownership), member->id);
         if (member->state == MEMBER_ALIVE && member->ready && owner != NULL && owner->usable) {
             members[count++] = (struct reach_member){
-                .id = member->id, .shards = endpoint_sample_shards(self->routing, owner)};
+                .id = member->id, .shards = endpoint_sample_shards(self->control->routing, owner)};
         }
     }
     reach_set_members(&self->reach, members, count);
@@ -233,9 +231,10 @@ static void update_members(struct reachability *self)
 
 static void take_sample(struct reachability *self, uint64_t now_ms)
 {
-    const struct owner_view *view = ownership_view(self->ownership);
+    const struct owner_view *view = ownership_view(self->control->ownership);
     struct endpoint_sample sample;
-    endpoint_sample_take(self->routing, owner_view_find(view, view->self), &self->sample, &sample);
+    endpoint_sample_take(self->control->routing, owner_view_find(view, view->self), &self->sample,
+                         &sample);
     bool moved = sample.reach.count != self->sample.reach.count;
     for (size_t i = 0; i < sample.reach.count && !moved; i++) {
         moved = addr_compare(&sample.addresses[i], &self->sample.addresses[i]) != 0;
@@ -270,9 +269,9 @@ static bool is_suspicious(struct reachability *self, const struct proxy *proxy, 
         return false;
     }
     self->scan_due_ms =
-        now_ms + SCAN_MS + endpoints_in_index(self->routing) / SCAN_ENDPOINTS_PER_MS;
+        now_ms + SCAN_MS + endpoints_in_index(self->control->routing) / SCAN_ENDPOINTS_PER_MS;
     struct probe_coverage coverage;
-    endpoint_probe_coverage(self->routing, now_ms, &coverage);
+    endpoint_probe_coverage(self->control->routing, now_ms, &coverage);
     uint64_t interval_ms = MAX(coverage.substitute_interval_ms, (uint32_t)SUBSTITUTE_MS);
     if (coverage.substitute_interval_ms == 0) {
         self->substituted_ms = now_ms;
@@ -282,7 +281,7 @@ static bool is_suspicious(struct reachability *self, const struct proxy *proxy, 
     }
     uint64_t failures = proxy_connect_failures(proxy);
     bool fails = (coverage.is_failing || failures != self->connect_failures) &&
-                 endpoints_mostly_fail(self->routing, now_ms);
+                 endpoints_mostly_fail(self->control->routing, now_ms);
     self->connect_failures = failures;
     if (!fails && coverage.substitute_interval_ms == 0) {
         self->survey_due_ms = 0;
@@ -296,7 +295,8 @@ static void describe(struct reachability *self)
     const struct owner_member *witness = NULL;
     for (size_t i = 0; i < reach->peer_count && witness == NULL; i++) {
         if (reach->peers[i].is_witness) {
-            witness = owner_view_find(ownership_view(self->ownership), reach->peers[i].member.id);
+            witness = owner_view_find(ownership_view(self->control->ownership),
+                                      reach->peers[i].member.id);
         }
     }
     (void)snprintf(self->reason, sizeof(self->reason),
@@ -339,7 +339,8 @@ const char *reachability_turn(struct reachability *self, const struct proxy *pro
         return NULL;
     }
     self->tick_due_ms = now_ms + TICK_MS / 2;
-    if (self->reach.state == REACH_IDLE && gossip_member_count(gossip_net_core(self->net)) > 1 &&
+    if (self->reach.state == REACH_IDLE &&
+        gossip_member_count(gossip_net_core(self->control->net)) > 1 &&
         is_suspicious(self, proxy, now_ms) && now_ms >= self->survey_due_ms) {
         self->first_peer += REACH_PEERS_PER_SHARD;
         self->sample.reach.count = 0; /* addresses of an earlier survey may be outdated */
@@ -367,9 +368,7 @@ static int reachability_new(struct control *control, struct err_info *err UNUSED
     };
     struct reachability *self = mem_new(sizeof(*self));
     self->refs = 1;
-    self->net = control->net;
-    self->routing = control->routing;
-    self->ownership = control->ownership;
+    self->control = control;
     self->prober = prober_new(&control->loop, &ops);
     int rc = check_spec_new(&connect, &self->connect);
     ASSERT(rc == RC_OK);
@@ -393,6 +392,7 @@ static void reachability_stop(void *self)
     }
     prober_free(reachability->prober);
     check_spec_unref(reachability->connect);
+    reachability->control->reachability = NULL;
     uv_close((uv_handle_t *)&reachability->timer, on_closed);
 }
 

@@ -1,5 +1,5 @@
 /*
- * Virtual addresses during an in-place upgrade; see the header.
+ * Virtual addresses during an in-place upgrade.
  */
 #include "node/control/failover/vips.h"
 

@@ -1,5 +1,5 @@
 /*
- * From objects to entries; see the header.
+ * From objects to entries.
  */
 #include "node/control/failover/vips_int.h"
 

@@ -1,5 +1,5 @@
 /*
- * Members and facts to the plain structures of the claims; see the header.
+ * Members and facts to the plain structures of the claims.
  */
 #include "node/control/failover/vips_int.h"
 

@@ -163,7 +163,7 @@ struct guard_verdict {
     struct guard_sample total;         /* of all routes since the change */
 };
 
-/* `scope` is that of guards_int.h, and `seconds` the time since the change. Sorts the table. */
+/* `scope` is described above, and `seconds` the time since the change. Sorts the table. */
 void guard_evaluate(struct guard_counts **table, const json_t *scope, uint64_t seconds,
                     struct guard_verdict *ret_verdict);
 

@@ -1,5 +1,5 @@
 /*
- * Files of cluster keys; see the header.
+ * Files of cluster keys.
  */
 #include "node/control/keys/keyring.h"
 

@@ -31,7 +31,7 @@ void modules_row_changed(const struct control *control, const struct row *row,
 {
     enum module_id id = row_kind_of(row->kind).module;
     void *self = module_state(control, id);
-    if (self != NULL) {
+    if (self != NULL && module_table[id]->row_changed != NULL) {
         module_table[id]->row_changed(self, row, old);
     }
 }
@@ -52,7 +52,7 @@ int modules_start(struct control *control, enum module_stage stage, struct err_i
         if (module->start == NULL || module->stage != stage) {
             continue;
         }
-        if (module_state(control, id) != NULL) {
+        if (module_state(control, id) != NULL && module->free != NULL) {
             module->free(module_state(control, id));
         }
         int rc = module->start(control, err);

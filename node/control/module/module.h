@@ -20,7 +20,7 @@ struct row;
 enum module_stage {
     MODULE_AFTER_LOAD, /* the database is loaded, and gossip has not started yet */
     /* The module sees every row as it loads. If the database turns out to be damaged, `free` and
-     * `start` run again, so `start` must not open a handle. */
+     * `start` run again, so `start` must neither open a handle nor fail. */
     MODULE_BEFORE_LOAD,
 };
 

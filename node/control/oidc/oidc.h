@@ -1,6 +1,7 @@
 /*
  * Serves the calls of the auth.oidc filter: talks to providers, lets one node refresh each session,
- * and reports problems. See docs/design/oidc.md. Thread: the control thread.
+ * and reports problems. See docs/design/oidc.md. Thread: the control thread, unless a section names
+ * another.
  */
 #ifndef SKEIN_NODE_CONTROL_OIDC_OIDC_H
 #define SKEIN_NODE_CONTROL_OIDC_OIDC_H

@@ -1,5 +1,5 @@
 /*
- * Status from real traffic; see the header.
+ * Status from real traffic.
  */
 #include "node/control/traffic/traffic_int.h"
 

@@ -1,5 +1,5 @@
 /*
- * Responses for the whole tier; see the header.
+ * Responses for the whole tier.
  */
 #include "node/control/traffic/traffic_int.h"
 

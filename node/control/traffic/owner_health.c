@@ -1,5 +1,5 @@
 /*
- * Endpoint health for non-owners; see the header.
+ * Endpoint health for non-owners.
  *
  * A report is "U" (up), or "D" (down) or "P" (down, in panic mode) followed by the cause.
  */

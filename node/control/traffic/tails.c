@@ -1,5 +1,5 @@
 /*
- * Tail sessions; see the header.
+ * Tail sessions.
  */
 #include "node/control/traffic/traffic_int.h"
 

@@ -1,5 +1,5 @@
 /*
- * A route's `cache`: compiles its options, connects the exchange to node/proxy/cache, and explains
+ * A route's `cache`: compiles its options, connects the exchange to the store, and explains
  * what the cache would do. See docs/design/cache.md.
  */
 #include "node/proxy/cache/cache.h"

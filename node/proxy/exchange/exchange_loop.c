@@ -1,5 +1,5 @@
 /*
- * Reads and writes Skein-Hops; see the header.
+ * Reads and writes Skein-Hops.
  */
 #include "node/proxy/exchange/exchange_int.h"
 

@@ -1,5 +1,5 @@
 /*
- * The slots of endpoints whose limit all nodes share; api/proxy_slots.h is the control plane's
+ * The slots of endpoints whose limit all nodes share; limits/proxy_slots.h is the control plane's
  * view.
  *
  * Workers take slots up to a cap, which the control thread sets from the node's lease. They never

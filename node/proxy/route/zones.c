@@ -1,5 +1,5 @@
 /*
- * Passes the calls of api/proxy_zones.h on to the catalog.
+ * Passes the calls of route/proxy_zones.h on to the catalog.
  */
 #include "node/proxy/route/balance.h"
 #include "node/proxy/worker/proxy_int.h"

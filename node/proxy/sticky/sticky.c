@@ -1,6 +1,6 @@
 /*
  * Route sticky: hides the cookie or header from the endpoint and sets it on the response. The
- * cookie itself is part of the rule, because it also selects the backend (exchange/affinity.h).
+ * cookie itself is part of the rule, because it also selects the backend (sticky/affinity.h).
  */
 #include "node/http/h1_edit.h"
 #include "node/proxy/exchange/filter.h"

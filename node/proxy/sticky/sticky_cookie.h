@@ -1,5 +1,5 @@
 /*
- * The sticky cookie of a rule; exchange/affinity.h uses it. Immutable.
+ * The sticky cookie of a rule; sticky/affinity.h uses it. Immutable.
  */
 #ifndef SKEIN_NODE_PROXY_STICKY_STICKY_COOKIE_H
 #define SKEIN_NODE_PROXY_STICKY_STICKY_COOKIE_H

@@ -56,7 +56,7 @@ void tcp_handshake_abort(struct tcp *tcp);
  * one OPEN: tcp_flow copies through the engine       never by a pipe
  *
  * Either side may also be an encrypted connection with another node (hop_tls.h), and the client's
- * side may have TLS that the route terminates (tcp_int.h), by itself or inside the former.
+ * side may have TLS that the route terminates, by itself or inside the former.
  *
  * close_notify stands for the end of a direction. An endpoint that ends without it has cut the
  * connection, and the client sees a reset. Many clients end without it; their endpoint gets all
