@@ -6,6 +6,8 @@
 #include "admin/import/shorthand.h"
 #include "node/base/mem.h"
 
+#include <ctype.h>
+#include <fnmatch.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -151,4 +153,40 @@ const char *draft_pem_blocks(struct draft *draft, const char *text, const char *
         inside &= after(row, "-----END ") == NULL;
     }
     return blocks;
+}
+
+const char *draft_escape(struct draft *draft, const char *text, const char *doubled)
+{
+    char *result = draft_new(draft, (2 * strlen(text)) + 1);
+    for (char *out = result; *text != '\0'; *out++ = *text++) {
+        if (strchr(doubled, *text) != NULL) {
+            *out++ = *text;
+        }
+    }
+    return result;
+}
+
+char *draft_to_lower(char *text)
+{
+    for (char *at = text; *at != '\0'; at++) {
+        *at = (char)tolower((unsigned char)*at);
+    }
+    return text;
+}
+
+bool draft_is_listed(const char *name, const char *patterns)
+{
+    for (const char *at = patterns; *at != '\0'; at += *at == ' ') {
+        char pattern[64];
+        size_t len = strcspn(at, " ");
+        if ((strchr("*?[", *at) != NULL || *at == *name) && len < sizeof(pattern)) {
+            memcpy(pattern, at, len);
+            pattern[len] = '\0';
+            if (fnmatch(pattern, name, 0) == 0) {
+                return true;
+            }
+        }
+        at += len;
+    }
+    return false;
 }

@@ -44,6 +44,11 @@ json_t *draft_array(json_t *parent, const char *key);
 int draft_index(const char *text, const char *words); /* among space-separated words, or -1 */
 long draft_number(const char *text);                  /* or -1 */
 
+bool draft_is_listed(const char *name, const char *patterns); /* space-separated shell patterns */
+char *draft_to_lower(char *text);                             /* in place */
+/* Doubles each byte of `doubled`, so that a template or replacement takes the text literally. */
+const char *draft_escape(struct draft *draft, const char *text, const char *doubled);
+
 /* Copies a subject of regex_match. PCRE2's machine code reads whole vectors around its end. */
 const char *draft_padded(struct draft *draft, const char *text);
 

@@ -3,8 +3,6 @@
  */
 #include "admin/import/haproxy/rules.h"
 
-#include <fnmatch.h>
-
 /* The names of HAProxy 1.5 to 3.3 as shell patterns. A family of rare names is one pattern. */
 static const char fetches[] =
     "*.timer.* 51d.* accept_date acl act_conn always_false always_true avg_queue base base32 "
@@ -41,18 +39,6 @@ static const char converters[] =
     "sub table_* tcp.* ub64dec ub64enc ungrpc unset-var upper url_dec url_enc us_ltime us_utime "
     "utime when word wt6 x509_v_err_str xor xxh3 xxh32 xxh64 ";
 
-static bool is_listed(const char *name, const char *patterns)
-{
-    for (const char *at = patterns; *at != '\0'; at += strcspn(at, " ") + 1) {
-        char pattern[32];
-        (void)snprintf(pattern, sizeof(pattern), "%.*s", (int)strcspn(at, " "), at);
-        if (fnmatch(pattern, name, 0) == 0) {
-            return true;
-        }
-    }
-    return false;
-}
-
 /* The method that a keyword such as path_beg names, or "". */
 static const char *method_of(struct config *config, const char *keyword)
 {
@@ -87,7 +73,7 @@ static const char *expression_error(struct config *config, const char *text, con
         const char *own = i == 0 && method != NULL ? method_of(config, call->name) : "";
         if (*own != '\0') {
             *method = calls.count == 1 ? own : "";
-        } else if (!is_listed(call->name, i == 0 ? fetches : converters)) {
+        } else if (!draft_is_listed(call->name, i == 0 ? fetches : converters)) {
             return hap_printf(config, "has the unknown %s %s", i == 0 ? "fetch" : "converter",
                               call->name);
         } else if (among(call->name, "var set-var") && !is_variable(call_arg(call, 0))) {

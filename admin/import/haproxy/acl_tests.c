@@ -233,9 +233,7 @@ static bool read_host(const struct reader *reader, struct test *test, const char
         return true;
     }
     char *name = hap_printf(reader->config, "%.*s", (int)strcspn(pattern, ":"), pattern);
-    for (char *at = name; *at != '\0'; at++) {
-        *at = (char)tolower((unsigned char)*at);
-    }
+    (void)draft_to_lower(name);
     size_t len = strlen(name);
     bool dotted = len > 0 && name[len - 1] == '.';
     if (test->comparison == EQUALS && dotted) {

@@ -196,9 +196,7 @@ static json_t *with_certificate(struct config *config, json_t *tls, json_t *name
 static void add_name(struct config *config, struct bind *bind, const char *text, json_t *tls)
 {
     char *name = hap_printf(config, "%s", text);
-    for (char *at = name; *at != '\0'; at++) {
-        *at = (char)tolower((unsigned char)*at);
-    }
+    (void)draft_to_lower(name);
     if (!has(bind->names, name)) {
         put(bind->names, name, json_incref(tls));
     }

@@ -23,12 +23,6 @@ bool hap_is_peer_rule(const struct bind *bind, const struct rule *rule)
     return (bind->entry.accept_proxy || bind->before_set_src) && is_connection_line(rule->line);
 }
 
-static bool covers(const struct network *outer, const struct network *inner)
-{
-    return outer->cidr.bits <= inner->cidr.bits &&
-           cidr_has(&outer->cidr, inner->cidr.addr, inner->cidr.len);
-}
-
 /* Collects the networks of a rule. Returns false if the rule depends on anything else. */
 static bool collect(struct config *config, const struct bind *bind, const struct rule *rule,
                     struct list *networks)
@@ -60,7 +54,7 @@ static bool holds(struct config *config, const struct bind *bind, const struct t
     (void)hap_spend(config, networks->count / 8);
     for (size_t i = 0; peer != NULL && i < networks->count; i++) {
         const struct network *network = networks->items[i];
-        if (network->test == test && covers(network, peer)) {
+        if (network->test == test && network_covers(&network->cidr, &peer->cidr)) {
             return true;
         }
     }
@@ -94,8 +88,8 @@ static bool put_lists(struct config *config, json_t *peers, const struct list *n
         bool has_exception = false;
         for (size_t j = 0; !network->admitted && j < networks->count; j++) {
             const struct network *other = networks->items[j];
-            denied |= other->admitted && covers(other, network);
-            has_exception |= other->admitted && covers(network, other);
+            denied |= other->admitted && network_covers(&other->cidr, &network->cidr);
+            has_exception |= other->admitted && network_covers(&network->cidr, &other->cidr);
         }
         if (denied && has_exception) {
             return false;

@@ -7,11 +7,6 @@
 #include "node/base/cidr.h"
 #include "proto/validate/listener.h"
 
-static bool has_address(const struct bind *bind, const char *address)
-{
-    return json_object_get(bind->addresses, address) != NULL;
-}
-
 static bool is_wildcard(const char *address)
 {
     return among(address, "0.0.0.0 ::");

@@ -57,8 +57,8 @@ const char *hap_literal_pattern(struct config *config, const char *text)
         if (!isgraph(byte)) {
             out += snprintf(out, 5, "\\x%02x", byte);
         } else {
-            out +=
-                snprintf(out, 3, "%s%c", strchr("\\^$.|?*+()[]{}", byte) != NULL ? "\\" : "", byte);
+            out += snprintf(out, 3, "%s%c", strchr(EXPRESSION_SPECIAL, byte) != NULL ? "\\" : "",
+                            byte);
         }
     }
     return pattern;

@@ -7,7 +7,7 @@
 #define SKEIN_ADMIN_IMPORT_HAPROXY_CONFIG_H
 
 #include "admin/import/haproxy/haproxy.h"
-#include "admin/import/shorthand.h"
+#include "admin/import/match.h"
 #include "proto/codec/json_path.h"
 
 #include <string.h>
@@ -170,17 +170,19 @@ static inline const char *word(const struct line *line, size_t idx)
 #define LOST(config, at, ...)                                                                      \
     import_note((config)->import, IMPORT_ERROR, PLACE(config, at), __VA_ARGS__)
 
-#define hap_spend(config, work)      draft_spend(&(config)->draft, work)
-#define hap_new(config, size)        draft_new(&(config)->draft, size)
-#define hap_printf(config, ...)      draft_printf(&(config)->draft, __VA_ARGS__)
-#define hap_keep(config, value)      draft_keep(&(config)->draft, value)
-#define hap_push(config, list, item) draft_push(&(config)->draft, list, item)
-#define hap_group(config, map, key)  draft_group(&(config)->draft, map, key)
-#define hap_find                     draft_find
-#define hap_object                   draft_object
-#define hap_array                    draft_array
-#define hap_index                    draft_index
-#define hap_number                   draft_number
+#define hap_spend(config, work)        draft_spend(&(config)->draft, work)
+#define hap_new(config, size)          draft_new(&(config)->draft, size)
+#define hap_printf(config, ...)        draft_printf(&(config)->draft, __VA_ARGS__)
+#define hap_keep(config, value)        draft_keep(&(config)->draft, value)
+#define hap_push(config, list, item)   draft_push(&(config)->draft, list, item)
+#define hap_group(config, map, key)    draft_group(&(config)->draft, map, key)
+#define hap_quote(config, text)        expression_quote(&(config)->draft, text)
+#define hap_escape(config, text, byte) draft_escape(&(config)->draft, text, (char[2]){byte})
+#define hap_find                       draft_find
+#define hap_object                     draft_object
+#define hap_array                      draft_array
+#define hap_index                      draft_index
+#define hap_number                     draft_number
 
 /* config.c */
 size_t hap_position(const struct line *line, size_t from, const char *words); /* or the count */

@@ -70,4 +70,9 @@ struct list hap_derive_connections(struct frontends *all, struct bind *bind);
 /* The DNS names of an emitted Certificate, as a list of strings. */
 struct list *hap_certificate_names(struct config *config, const char *name);
 
+static inline bool has_address(const struct bind *bind, const char *address)
+{
+    return json_object_get(bind->addresses, address) != NULL;
+}
+
 #endif

@@ -3,11 +3,6 @@
  */
 #include "admin/import/haproxy/frontend.h"
 
-static bool has_address(const struct bind *bind, const char *address)
-{
-    return json_object_get(bind->addresses, address) != NULL;
-}
-
 /* The addresses that no wildcard of the bind covers. */
 static json_t *addresses_of(struct config *config, const struct bind *bind)
 {

@@ -15,8 +15,8 @@ static bool covers(const json_t *outer, const json_t *inner)
     struct cidr narrow;
     struct err_info err;
     return cidr_parse(json_string_value(outer), &wide, &err) == 0 &&
-           cidr_parse(json_string_value(inner), &narrow, &err) == 0 && wide.len == narrow.len &&
-           wide.bits <= narrow.bits && cidr_has(&wide, narrow.addr, narrow.len);
+           cidr_parse(json_string_value(inner), &narrow, &err) == 0 &&
+           network_covers(&wide, &narrow);
 }
 
 json_t *hap_intersection(struct config *config, json_t *left, json_t *right)
@@ -71,14 +71,11 @@ static void put_value_match(struct config *config, json_t *match, struct test te
                     strchr(test.value, ',') == NULL;
     bool present = test.comparison == FOUND && test.occurrence <= 1;
     bool regex = test.comparison == REGEX || (is_list && !anywhere && !present);
-    json_t *item =
-        json_pack("{ss ss}", "name", name, "type", types[regex ? REGEX : test.comparison]);
-    if (regex || !present) {
-        put(item, "value", json_string(regex ? hap_pattern(config, &test) : test.value));
-        put(item, "ignoreCase", test.ignore_case && !regex ? json_true() : NULL);
-    }
+    const char *value = regex ? hap_pattern(config, &test) : test.value;
     bool is_template = test.subject >= COOKIE || test.spelling != NULL || by_line;
-    (void)json_array_append_new(hap_array(match, is_template ? "values" : "headers"), item);
+    (void)match_add_value(match, is_template ? "values" : "headers", name,
+                          types[regex ? REGEX : test.comparison], present ? NULL : value,
+                          test.ignore_case && !regex && !present);
 }
 
 static bool is_literal(struct config *config, const struct test *test)
@@ -144,15 +141,14 @@ static const char *put_paths(const struct view *view, json_t *spec, json_t *step
                 put(spec, "pathType",
                     json_string(test->comparison == EQUALS ? "Exact" : "StringPrefix"));
             } else {
-                (void)json_array_append_new(steps,
-                                            json_pack("{ss}", "match", hap_pattern(config, test)));
+                match_add_step(steps, hap_pattern(config, test), NULL);
             }
         }
         if (step == NULL) {
             if (!rewrites || stage == 0) {
                 return NULL;
             }
-            (void)json_array_append_new(steps, json_pack("{ss}", "match", "(.*)"));
+            match_add_step(steps, "(.*)", NULL);
             return "$1";
         }
         bool ends = stage >= last && rewrite_at(view, stage + 1) == NULL;
@@ -160,9 +156,7 @@ static const char *put_paths(const struct view *view, json_t *spec, json_t *step
         const json_t *previous = json_array_get(steps, json_array_size(steps) - 1);
         if (!ends || json_object_get(previous, "replace") != NULL || step->guard != NULL ||
             strchr(step->replacement, '$') != NULL) {
-            (void)json_array_append_new(steps,
-                                        json_pack("{ss ss*}", "match", step->pattern, "replace",
-                                                  ends ? NULL : step->replacement));
+            match_add_step(steps, step->pattern, ends ? NULL : step->replacement);
         }
         if (ends) {
             return step->replacement;

@@ -5,22 +5,7 @@
 
 #include "node/base/regex.h"
 
-#include <ctype.h>
-
-#define SPECIAL "\\^$.|?*+()[]{}"
-
 enum { COMPILE_WORK = 1024 };
-
-const char *hap_quote(struct config *config, const char *text)
-{
-    char *quoted = hap_new(config, 2 * strlen(text) + 1);
-    for (char *out = quoted; *text != '\0'; *out++ = *text++) {
-        if (strchr(SPECIAL, *text) != NULL) {
-            *out++ = '\\';
-        }
-    }
-    return quoted;
-}
 
 int hap_matches(struct config *config, const char *pattern, const char *text)
 {
@@ -67,47 +52,14 @@ const char *hap_numbers_from(struct config *config, long number)
     return hap_printf(config, "^0*(?:%s)$", regex);
 }
 
-/* The length of the escape, class, repetition count or single byte at the start. */
-static size_t token_len(const char *at)
-{
-    if (*at == '\\') {
-        return at[1] != '\0' ? 2 : 1;
-    }
-    if (*at == '{') {
-        size_t len = 1 + strspn(at + 1, "0123456789,");
-        return at[len] == '}' && isdigit((unsigned char)at[1]) ? len + 1 : 1;
-    }
-    if (*at != '[') {
-        return 1;
-    }
-    size_t len = 1 + (at[1] == '^');
-    for (len += at[len] == ']'; at[len] != '\0' && at[len] != ']'; len++) {
-        const char *end = after(at + len, "[:") != NULL ? strstr(at + len, ":]") : NULL;
-        len = end != NULL ? (size_t)(end - at) + 1 : len + (at[len] == '\\' && at[len + 1] != '\0');
-    }
-    return len + (at[len] != '\0');
-}
-
-static bool has_outer_alternatives(const char *regex)
-{
-    int depth = 0;
-    for (const char *at = regex; *at != '\0'; at += token_len(at)) {
-        depth += (*at == '(') - (*at == ')');
-        if (*at == '|' && depth <= 0) {
-            return true;
-        }
-    }
-    return false;
-}
-
 const char *hap_anywhere(struct config *config, const char *regex)
 {
-    if (has_outer_alternatives(regex) || strstr(regex, "\\Q") != NULL) {
+    if (expression_has_alternatives(regex) || strstr(regex, "\\Q") != NULL) {
         return hap_printf(config, ".*?(?:%s%s).*", regex,
                           strstr(regex, "\\Q") != NULL ? "\\E" : "");
     }
     const char *last = regex;
-    for (const char *at = regex; *at != '\0'; at += token_len(at)) {
+    for (const char *at = regex; *at != '\0'; at += expression_token_length(at)) {
         last = at;
     }
     bool starts = *regex == '^';
@@ -119,23 +71,9 @@ const char *hap_anywhere(struct config *config, const char *regex)
 
 const char *hap_regex_prefix(struct config *config, const char *regex, const char **rest)
 {
-    char *prefix = hap_new(config, strlen(regex) + 1);
-    *rest = regex;
-    if (*regex != '^' || has_outer_alternatives(regex)) {
-        return prefix;
-    }
-    const char *at = regex + 1;
-    for (char *out = prefix; *at != '\0'; at += token_len(at)) {
-        bool escaped = *at == '\\' && ispunct((unsigned char)at[1]);
-        char next = at[token_len(at)];
-        if ((!escaped && strchr(SPECIAL, *at) != NULL) ||
-            (next != '\0' && strchr("?*+{", next) != NULL)) {
-            break;
-        }
-        *out++ = at[escaped];
-    }
-    *rest = at;
-    return prefix;
+    bool anchored = *regex == '^' && !expression_has_alternatives(regex);
+    *rest = regex + anchored;
+    return anchored ? expression_prefix(&config->draft, rest, false) : "";
 }
 
 /*
@@ -152,10 +90,11 @@ static const char *for_element(struct config *config, const char *regex, bool cr
     }
     char *result = hap_new(config, 20 * strlen(regex) + 1);
     char *out = result;
-    for (const char *at = regex; *at != '\0' && config->draft.budget > 0; at += token_len(at)) {
-        const char *token = hap_printf(config, "%.*s", (int)token_len(at), at);
-        if (among(token, "\\Q \\G \\K \\p \\P \\c") || after(at, "(*") != NULL ||
-            after(at, "(?^") != NULL) {
+    for (const char *at = regex; *at != '\0' && config->draft.budget > 0;
+         at += expression_token_length(at)) {
+        const char *token = hap_printf(config, "%.*s", (int)expression_token_length(at), at);
+        if (after(at, "\\Q") != NULL || among(token, "\\G \\K \\p \\P \\c") ||
+            after(at, "(*") != NULL || after(at, "(?^") != NULL) {
             return NULL;
         }
         if (among(token, "^ \\A")) {

@@ -34,8 +34,6 @@ static inline const char *call_arg(const struct call *call, size_t idx)
 struct list hap_sample(struct config *config, const char *text);
 /* Splits a log format into pieces. Returns NULL if it is malformed. */
 struct list *hap_pieces(struct config *config, const char *format);
-/* Doubles each `special`, so that a format or replacement takes the text literally. */
-const char *hap_escape(struct config *config, const char *text, char special);
 bool hap_removes_port(const struct call *call); /* a converter for the Host header */
 /* The variable that a var() or capture.req.hdr() fetch reads, or NULL. */
 const char *hap_variable_of(struct config *config, const struct call *fetch);
@@ -50,7 +48,6 @@ const char *hap_networks_key(struct config *config, const json_t *list);
 #define QUOTED "\"(?:\\\\.|[^\"\\\\])*+\""
 /* An element of a header with its comma. A comma inside double quotes does not end it. */
 #define ELEMENT "(?:(?:[^\",]++|" QUOTED ")*+,\\s*)"
-const char *hap_quote(struct config *config, const char *text); /* as a regular expression */
 /* An expression for a whole text in which `regex` is found. */
 const char *hap_anywhere(struct config *config, const char *regex);
 const char *hap_numbers_from(struct config *config, long number); /* an expression for them */

@@ -141,17 +141,6 @@ struct list *hap_pieces(struct config *config, const char *format)
     return format != NULL ? pieces : NULL;
 }
 
-const char *hap_escape(struct config *config, const char *text, char special)
-{
-    char *escaped = hap_new(config, 2 * strlen(text) + 1);
-    for (char *out = escaped; *text != '\0'; *out++ = *text++) {
-        if (*text == special) {
-            *out++ = special;
-        }
-    }
-    return escaped;
-}
-
 bool hap_removes_port(const struct call *call)
 {
     if (among(call->name, "field word")) {

@@ -9,6 +9,7 @@
 
 #include "admin/import/kube/kube_graph.h"
 #include "admin/import/kube/kubernetes.h"
+#include "admin/import/match.h"
 #include "proto/codec/json_path.h"
 #include "proto/codec/scalar.h"
 
@@ -86,10 +87,7 @@ struct service_ref {
 #define KUBE_EACH(item, array)                                                                     \
     for (size_t item##_at = 0; ((item) = json_array_get(array, item##_at)) != NULL; item##_at++)
 
-static inline bool text_is(const char *left, const char *right)
-{
-    return strcmp(left, right) == 0;
-}
+#define text_is same
 
 static inline const char *text_or(const char *text, const char *fallback)
 {
@@ -100,7 +98,8 @@ static inline const char *text_or(const char *text, const char *fallback)
 
 json_t *kube_keep(struct kube *kube, json_t *value);
 const char *kube_printf(struct kube *kube, const char *fmt, ...) PRINTF_LIKE(2, 3);
-json_t *kube_child(json_t *object, const char *key); /* an object, created if absent */
+const char *kube_lower(struct kube *kube, const char *text);
+#define kube_child draft_object /* an object, created if absent */
 /* These two take the reference to value, and create the objects along the path. */
 void kube_set(json_t *object, const char *path, json_t *value);
 void kube_append(json_t *object, const char *path, json_t *value);

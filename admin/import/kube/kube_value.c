@@ -27,17 +27,17 @@ const char *kube_printf(struct kube *kube, const char *fmt, ...)
     return text_of(kube_keep(kube, text));
 }
 
+const char *kube_lower(struct kube *kube, const char *text)
+{
+    return draft_to_lower(unconst(kube_printf(kube, "%s", text)));
+}
+
 static json_t *child(json_t *object, const char *key, size_t len)
 {
     if (json_object_getn(object, key, len) == NULL) {
         (void)json_object_setn_new(object, key, len, json_object());
     }
     return json_object_getn(object, key, len);
-}
-
-json_t *kube_child(json_t *object, const char *key)
-{
-    return child(object, key, strlen(key));
 }
 
 void kube_set(json_t *object, const char *path, json_t *value)

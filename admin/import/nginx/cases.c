@@ -149,9 +149,9 @@ static enum verdict deduce_client(const struct walk *walk, const struct test *te
     if (walk->clients.len == 0) {
         return ASSUMED;
     }
-    return ngx_covers(&network, &walk->clients)   ? YES
-           : ngx_covers(&walk->clients, &network) ? ASSUMED
-                                                  : NO;
+    return network_covers(&network, &walk->clients)   ? YES
+           : network_covers(&walk->clients, &network) ? ASSUMED
+                                                      : NO;
 }
 
 /* The variable is empty for the two values that only concern the client's own connection. */
@@ -298,19 +298,11 @@ static void accept_path(struct walk *walk, const struct test *test, const struct
     walk->uri.whole |= exact;
 }
 
-static void add_condition(struct walk *walk, const char *name, const char *type, const char *value,
-                          bool ignore_case)
-{
-    (void)json_array_append_new(draft_array(walk->match, "values"),
-                                json_pack("{ss ss ss* so*}", "name", name, "type", type, "value",
-                                          value, "ignoreCase", ignore_case ? json_true() : NULL));
-}
-
 /* The argument is a list of methods that `|` separates. */
 static void assume_methods(struct walk *walk, const char *methods, bool exact)
 {
     if (json_object_get(walk->match, "methods") != NULL) {
-        add_condition(walk, "%{method}", "Regex", methods, !exact);
+        (void)match_add_value(walk->match, "values", "%{method}", "Regex", methods, !exact);
         return;
     }
     for (char *rest = TEXT(walk->config, "%s", methods); rest != NULL;) {
@@ -324,7 +316,7 @@ static void assume(struct walk *walk, const struct test *test, const struct patt
 {
     const char *text = test->text;
     if (test->subject == ON_CLIENT && ngx_network(text, &walk->clients)) {
-        put(walk->match, "clients", json_pack("[o]", ngx_network_json(&walk->clients)));
+        put(walk->match, "clients", json_pack("[o]", network_json(&walk->clients, false)));
     } else if (test->subject == ON_METHODS) {
         assume_methods(walk, text, true);
     } else if (same(test->value, "%{method}") && test->comparison == EQUALS && *text != '\0' &&
@@ -332,12 +324,13 @@ static void assume(struct walk *walk, const struct test *test, const struct patt
         assume_methods(walk, text, test->exact_method);
     } else if (pattern != NULL) {
         bool guarded = test->not_empty && ngx_matches(walk->config, pattern, "");
-        add_condition(walk, test->value, "Regex",
-                      TEXT(walk->config, "%s%s", guarded ? "(?=.)" : "", pattern->whole), false);
+        (void)match_add_value(walk->match, "values", test->value, "Regex",
+                              TEXT(walk->config, "%s%s", guarded ? "(?=.)" : "", pattern->whole),
+                              false);
     } else if (test->comparison == NOT_EMPTY) {
-        add_condition(walk, test->value, "Present", NULL, false);
+        (void)match_add_value(walk->match, "values", test->value, "Present", NULL, false);
     } else {
-        add_condition(walk, test->value, "Exact", text, test->ignore_case);
+        (void)match_add_value(walk->match, "values", test->value, "Exact", text, test->ignore_case);
     }
 }
 
@@ -418,9 +411,8 @@ static json_t *build_match(struct walk *walk)
     for (size_t i = 0; i < walk->steps.count && i < STEPS_MAX; i++) {
         const struct step *step = walk->steps.items[i];
         bool is_last = i + 1 == MIN(walk->steps.count, (size_t)STEPS_MAX);
-        (void)json_array_append_new(
-            draft_array(walk->match, "paths"),
-            json_pack("{ss ss*}", "match", step->match, "replace", is_last ? NULL : step->replace));
+        match_add_step(draft_array(walk->match, "paths"), step->match,
+                       is_last ? NULL : step->replace);
     }
     put(fields, "pathForm", json_string("Decoded"));
     put(fields, "match", json_object_size(walk->match) > 0 ? json_incref(walk->match) : NULL);

@@ -6,8 +6,8 @@
 #ifndef SKEIN_ADMIN_IMPORT_NGINX_CONFIG_H
 #define SKEIN_ADMIN_IMPORT_NGINX_CONFIG_H
 
+#include "admin/import/match.h"
 #include "admin/import/nginx/syntax.h"
-#include "admin/import/shorthand.h"
 #include "node/base/cidr.h"
 #include "proto/codec/json_path.h"
 
@@ -106,6 +106,9 @@ struct config {
 #define NOTE(config, at, ...)  import_note((config)->import, IMPORT_NOTE, (at)->place, __VA_ARGS__)
 #define LOST(config, at, ...)  import_note((config)->import, IMPORT_ERROR, (at)->place, __VA_ARGS__)
 
+#define ngx_quote(config, text) expression_quote(&(config)->draft, text)
+#define ngx_lower(config, text) draft_to_lower(TEXT(config, "%s", text))
+
 /* scope.c: reads an http or stream block, and reports the directives that are not translated. */
 struct scope *ngx_read_scope(struct config *config, const struct nginx_directive *directive);
 struct list ngx_own(const struct scope *scope, const char *name);
@@ -126,16 +129,13 @@ json_t *ngx_duration(long long ms);
 const char *ngx_option(const struct nginx_directive *directive, const char *prefix); /* or NULL */
 bool ngx_has_word(const struct nginx_directive *directive, size_t from, const char *words);
 size_t ngx_name_length(const char *text); /* of the variable name at its start */
-const char *ngx_escape(struct config *config, const char *text, const char *doubled);
 const char *ngx_unescape(struct config *config, const char *text); /* percent-decodes */
-const char *ngx_lower(struct config *config, const char *text);
 
 /* pattern.c: NULL for an invalid expression. `lines`: the subject can contain a line feed. */
 const struct pattern *ngx_pattern(struct config *config, const char *text, bool ignore_case,
                                   bool lines);
 bool ngx_matches(struct config *config, const struct pattern *pattern, const char *subject);
 const char *ngx_group(struct config *config, const char *subject, size_t number); /* after it */
-const char *ngx_quote(struct config *config, const char *text);
 void ngx_free_patterns(struct config *config);
 
 /* networks.c */
@@ -148,8 +148,6 @@ struct address_rules {
 bool ngx_any_network(const char *text, struct cidr *ret_cidr);
 /* The same, but false for an IPv4-mapped network, in which nginx finds no IPv4 client. */
 bool ngx_network(const char *text, struct cidr *ret_cidr);
-json_t *ngx_network_json(const struct cidr *cidr);
-bool ngx_covers(const struct cidr *outer, const struct cidr *inner);
 struct address_rules ngx_address_rules(struct config *config, const struct scope *scope);
 /* Sets allowFrom and denyFrom. Returns false if the rules admit nobody. */
 bool ngx_put_address_rules(json_t *spec, struct address_rules rules);

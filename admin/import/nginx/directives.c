@@ -3,7 +3,6 @@
  */
 #include "admin/import/nginx/config.h"
 
-#include <fnmatch.h>
 #include <strings.h>
 
 enum kind {
@@ -130,23 +129,6 @@ static const struct row {
      "proxy_protocol_timeout status_zone charset auth_delay ssl_password_file"},
 };
 
-static bool has_name(const struct row *row, const char *name)
-{
-    for (const char *at = row->names; *at != '\0'; at += *at == ' ') {
-        char pattern[64];
-        size_t len = strcspn(at, " ");
-        if ((*at == '*' || *at == *name) && len < sizeof(pattern)) {
-            memcpy(pattern, at, len);
-            pattern[len] = '\0';
-            if (fnmatch(pattern, name, 0) == 0) {
-                return true;
-            }
-        }
-        at += len;
-    }
-    return false;
-}
-
 /* Returns what is wrong with the arguments, or NULL. */
 static const char *check_arguments(const struct row *row, const struct nginx_directive *directive)
 {
@@ -202,7 +184,7 @@ bool ngx_check_directive(struct config *config, struct scope *scope,
     bool is_misplaced = false;
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         const struct row *row = &rows[i];
-        if ((row->kind == NO_EFFECT && is_misplaced) || !has_name(row, name)) {
+        if ((row->kind == NO_EFFECT && is_misplaced) || !draft_is_listed(name, row->names)) {
             continue;
         }
         if ((row->contexts & scope->context) == 0) {

@@ -3,8 +3,6 @@
  */
 #include "admin/import/nginx/config.h"
 
-#include <arpa/inet.h>
-
 enum { MAPPED_BITS = 96 };
 
 bool ngx_any_network(const char *text, struct cidr *ret_cidr)
@@ -29,42 +27,6 @@ bool ngx_network(const char *text, struct cidr *ret_cidr)
     return ngx_any_network(text, ret_cidr) && (ret_cidr->len != 4 || strchr(text, ':') == NULL);
 }
 
-json_t *ngx_network_json(const struct cidr *cidr)
-{
-    char text[INET6_ADDRSTRLEN] = "";
-    (void)inet_ntop(cidr->len == 4 ? AF_INET : AF_INET6, cidr->addr, text, sizeof(text));
-    return cidr->bits == cidr->len * 8 ? json_string(text)
-                                       : json_sprintf("%s/%d", text, cidr->bits);
-}
-
-bool ngx_covers(const struct cidr *outer, const struct cidr *inner)
-{
-    return outer->bits <= inner->bits && cidr_has(outer, inner->addr, inner->len);
-}
-
-/* Appends the parts of the network that none of `holes` contains. */
-static void subtract(struct config *config, json_t *out, struct cidr network, struct list holes)
-{
-    struct list inside = {0};
-    (void)draft_spend(&config->draft, 64 + holes.count);
-    for (size_t i = 0; i < holes.count; i++) {
-        if (ngx_covers(holes.items[i], &network)) {
-            return;
-        }
-        if (ngx_covers(&network, holes.items[i])) {
-            PUSH(config, &inside, holes.items[i]);
-        }
-    }
-    if (inside.count == 0) {
-        (void)json_array_append_new(out, ngx_network_json(&network));
-    } else if (config->draft.budget > 0) {
-        uint8_t bit = network.bits++;
-        subtract(config, out, network, inside);
-        network.addr[bit / 8] |= (uint8_t)(0x80 >> (bit % 8));
-        subtract(config, out, network, inside);
-    }
-}
-
 struct address_rules ngx_address_rules(struct config *config, const struct scope *scope)
 {
     struct address_rules rules = {.allowed = KEEP(config, json_array()),
@@ -82,7 +44,8 @@ struct address_rules ngx_address_rules(struct config *config, const struct scope
         }
         /* With ipv6only=off, a deny of a mapped network can match. */
         if ((allows ? ngx_network : ngx_any_network)(WORD(directive, 1), network)) {
-            subtract(config, allows ? rules.allowed : rules.denied, *network, earlier[!allows]);
+            network_subtract(&config->draft, allows ? rules.allowed : rules.denied, *network,
+                             earlier[!allows], false);
             PUSH(config, &earlier[allows], network);
         }
     }

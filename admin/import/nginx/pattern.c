@@ -21,24 +21,6 @@ struct shape {
                            groups */
 };
 
-/* Returns the length of the escape, character class or single character at `text`. */
-static size_t atom_length(const char *text)
-{
-    if (after(text, "\\Q") != NULL) {
-        const char *end = strstr(text, "\\E");
-        return end != NULL ? (size_t)(end - text) + 2 : strlen(text);
-    }
-    if (*text != '[') {
-        return *text == '\\' && text[1] != '\0' ? 2 : 1;
-    }
-    size_t len = text[1] == '^' ? 2 : 1;
-    for (len += text[len] == ']'; text[len] != '\0' && text[len] != ']'; len++) {
-        const char *end = after(text + len, "[:") != NULL ? strstr(text + len, ":]") : NULL;
-        len = end != NULL ? (size_t)(end - text) + 1 : len + (text[len] == '\\' && text[len + 1]);
-    }
-    return len + (text[len] != '\0');
-}
-
 static void read_group(struct config *config, struct pattern *pattern, const char *text)
 {
     const char *name = after(text, "(?P<") != NULL                                ? text + 4
@@ -62,12 +44,9 @@ static bool changes_syntax(const char *text)
 
 static struct shape read_shape(struct draft *draft, const char *text, bool lines)
 {
-    struct shape shape = {0};
+    struct shape shape = {.keeps_anchors = expression_has_alternatives(text)};
     const char *dollar = "\\Z";
-    int depth = 0;
-    for (const char *at = text; *at != '\0'; at += atom_length(at)) {
-        depth += (*at == '(') - (*at == ')');
-        shape.keeps_anchors |= *at == '|' && depth == 0;
+    for (const char *at = text; *at != '\0'; at += expression_token_length(at)) {
         shape.has_dot |= *at == '.';
         if (changes_syntax(at)) {
             shape.keeps_anchors = true;
@@ -76,11 +55,12 @@ static struct shape read_shape(struct draft *draft, const char *text, bool lines
     }
     shape.anchored = *text == '^' && !shape.keeps_anchors;
     char *out = shape.body = draft_new(draft, (strlen(dollar) * strlen(text)) + sizeof("\\E"));
-    for (const char *at = text + shape.anchored; *at != '\0'; at += atom_length(at)) {
+    for (const char *at = text + shape.anchored; *at != '\0'; at += expression_token_length(at)) {
         if (same(at, "$") && !shape.keeps_anchors) {
             shape.ends = true;
         } else {
-            out = *at == '$' && lines ? stpcpy(out, dollar) : mempcpy(out, at, atom_length(at));
+            out = *at == '$' && lines ? stpcpy(out, dollar)
+                                      : mempcpy(out, at, expression_token_length(at));
         }
         if (after(at, "\\Q") != NULL && strstr(at, "\\E") == NULL) {
             out = stpcpy(out, "\\E");
@@ -92,21 +72,11 @@ static struct shape read_shape(struct draft *draft, const char *text, bool lines
 static void find_prefix(struct config *config, struct pattern *pattern, const struct shape *shape,
                         bool ignore_case)
 {
-    char *prefix = draft_new(&config->draft, strlen(shape->body) + 1);
     const char *at = shape->body;
-    size_t len = 0;
-    while (*at != '\0' && strchr(".[()|^$*+?{", *at) == NULL) {
-        size_t width = *at == '\\' ? 2 : 1;
-        unsigned char byte = (unsigned char)at[width - 1];
-        if ((isalnum(byte) && (width == 2 || (ignore_case && isalpha(byte)))) || byte == '\0' ||
-            (at[width] != '\0' && strchr("*+?{", at[width]) != NULL)) {
-            break;
-        }
-        prefix[len++] = (char)byte;
-        at += width;
-    }
+    const char *prefix = expression_prefix(&config->draft, &at, ignore_case);
     pattern->prefix = shape->anchored ? prefix : "";
-    pattern->only_prefix = (shape->anchored || len == 0) && !shape->ends && among(at, " .* (.*)");
+    pattern->only_prefix =
+        (shape->anchored || *prefix == '\0') && !shape->ends && among(at, " .* (.*)");
 }
 
 const char *nginx_whole_pattern(struct draft *draft, const char *text, bool ignore_case, bool lines)
@@ -135,7 +105,7 @@ static bool convert(struct config *config, struct pattern *pattern, const char *
     if (pattern->whole == NULL) {
         return false;
     }
-    for (const char *at = text; *at != '\0'; at += atom_length(at)) {
+    for (const char *at = text; *at != '\0'; at += expression_token_length(at)) {
         if (*at == '(') {
             read_group(config, pattern, at);
         }
@@ -182,17 +152,6 @@ const char *ngx_group(struct config *config, const char *subject, size_t number)
     const char *text = TEXT(config, "%.*s", (int)out.len, out.len > 0 ? out.data : "");
     buf_deinit(&out);
     return text;
-}
-
-const char *ngx_quote(struct config *config, const char *text)
-{
-    char *result = draft_new(&config->draft, (2 * strlen(text)) + 1);
-    for (char *out = result; *text != '\0'; *out++ = *text++) {
-        if (strchr("\\.[](){}|^$*+?", *text) != NULL) {
-            *out++ = '\\';
-        }
-    }
-    return result;
 }
 
 void ngx_free_patterns(struct config *config)

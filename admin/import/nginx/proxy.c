@@ -392,7 +392,7 @@ static void add_default_redirect(struct walk *walk, json_t *rewrite)
         add_replacement(rewrite, "location",
                         TEXT(config, "%s%s(.*)", ngx_quote(config, url), has_uri ? "" : "/"),
                         TEXT(config, "%s%s$1", ngx_origin(walk),
-                             ngx_escape(config, has_uri ? name : "/", "$")));
+                             draft_escape(&config->draft, has_uri ? name : "/", "$")));
     }
 }
 

@@ -15,7 +15,7 @@ static json_t *read_networks(struct config *config, const struct scope *scope)
     for (size_t i = 0; i < trusted.count && draft_spend(&config->draft, 8); i++) {
         struct cidr network;
         if (ngx_network(WORD((const struct nginx_directive *)trusted.items[i], 1), &network)) {
-            (void)json_array_append_new(networks, ngx_network_json(&network));
+            (void)json_array_append_new(networks, network_json(&network, false));
         }
     }
     return networks;

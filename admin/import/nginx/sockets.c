@@ -179,7 +179,7 @@ bool ngx_put_peers(struct config *config, const struct socket *socket, const str
         struct cidr network;
         if (ngx_network(WORD(directive, 1), &network)) {
             (void)json_array_append_new(draft_array(spec, "allowPeers"),
-                                        ngx_network_json(&network));
+                                        network_json(&network, false));
             NOTE(config, directive, "other peers cannot connect to port %ld", socket->port);
         }
     }

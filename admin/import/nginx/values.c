@@ -146,7 +146,7 @@ static const char *render_part(struct walk *walk, const struct nginx_directive *
         return part->text;
     }
     if (part->known != NULL) {
-        return ngx_escape(walk->config, part->known, doubled[form]);
+        return draft_escape(&walk->config->draft, part->known, doubled[form]);
     }
     if (part->kind == GROUP && (form == AS_URL || form == AS_PATH)) {
         return use_group(walk, at, part->step, part->text);

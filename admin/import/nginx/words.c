@@ -70,17 +70,6 @@ bool ngx_has_word(const struct nginx_directive *directive, size_t from, const ch
     return false;
 }
 
-const char *ngx_escape(struct config *config, const char *text, const char *doubled)
-{
-    char *result = draft_new(&config->draft, (2 * strlen(text)) + 1);
-    for (char *out = result; *text != '\0'; *out++ = *text++) {
-        if (strchr(doubled, *text) != NULL) {
-            *out++ = *text;
-        }
-    }
-    return result;
-}
-
 const char *ngx_unescape(struct config *config, const char *text)
 {
     char *result = draft_new(&config->draft, strlen(text) + 1);
@@ -91,15 +80,6 @@ const char *ngx_unescape(struct config *config, const char *text)
             *out = (char)strtol((const char[]){text[1], text[2], '\0'}, NULL, 16);
             text += 2;
         }
-    }
-    return result;
-}
-
-const char *ngx_lower(struct config *config, const char *text)
-{
-    char *result = TEXT(config, "%s", text);
-    for (char *at = result; *at != '\0'; at++) {
-        *at = (char)tolower((unsigned char)*at);
     }
     return result;
 }

@@ -427,8 +427,8 @@ static void emit_match(const struct split *split, const char *list, const char *
         return;
     }
     json_t *spec = json_copy(split->spec);
-    kube_set(spec, "match",
-             json_pack("{s[{ss ss ss}]}", list, "name", name, "type", type, "value", value));
+    kube_set(spec, "match", json_object());
+    (void)match_add_value(value_at(spec, "match"), list, name, type, value, false);
     kube_set(spec, "to", json_pack("[{ss}]", "backend", backend));
     kube_emit_route(split->source, split->path, split->host, spec);
     json_decref(spec);

@@ -9,7 +9,6 @@
 #include "node/base/htpasswd.h"
 #include "node/base/mem.h"
 
-#include <arpa/inet.h>
 #include <fnmatch.h>
 
 enum {
@@ -387,73 +386,40 @@ static void add_mirror(struct source *source, const json_t *host, const json_t *
  * The exempt clients are therefore the allow list without the deny list, and neither list remains.
  */
 
-enum { COMPARISONS_MAX = 1 << 20 };
-
-struct subtraction {
-    struct cidr *denied;
-    size_t denied_count;
-    size_t comparisons;
-    json_t *result;
-};
-
-static bool contains(const struct cidr *outer, const struct cidr *inner)
-{
-    return outer->len == inner->len && outer->bits <= inner->bits &&
-           cidr_has(outer, inner->addr, inner->len);
-}
-
-/* Adds the parts of the network that are not denied. Recurses at most once per address bit. */
-static void subtract(struct subtraction *work, struct cidr network)
-{
-    bool overlaps = false;
-    work->comparisons += work->denied_count;
-    for (size_t i = 0; i < work->denied_count; i++) {
-        if (work->comparisons > COMPARISONS_MAX || contains(&work->denied[i], &network)) {
-            return;
-        }
-        overlaps = overlaps || contains(&network, &work->denied[i]);
-    }
-    if (!overlaps) {
-        char text[INET6_ADDRSTRLEN];
-        (void)inet_ntop(network.len == 4 ? AF_INET : AF_INET6, network.addr, text, sizeof(text));
-        (void)json_array_append_new(work->result, json_sprintf("%s/%u", text, network.bits));
-        return;
-    }
-    unsigned bit = network.bits++;
-    subtract(work, network);
-    network.addr[bit / 8] |= (uint8_t)(0x80U >> bit % 8);
-    subtract(work, network);
-}
+enum { SUBTRACTION_WORK = 4 << 20 };
 
 /* Returns NULL if an address is invalid. The lists then stay, and make the Route invalid. */
 static json_t *exempt_networks(struct source *source, const json_t *at, const json_t *route)
 {
     const json_t *allowed = value_at(route, "allowFrom");
     const json_t *denied = value_at(route, "denyFrom");
-    struct subtraction work = {.denied =
-                                   mem_array(json_array_size(denied) + 1, sizeof(*work.denied)),
-                               .result = kube_keep(source->kube, json_array())};
+    json_t *result = kube_keep(source->kube, json_array());
+    struct list holes = {0};
+    struct draft draft;
+    draft_init(&draft, 0);
     struct err_info err;
     bool valid = true;
     const json_t *item;
     KUBE_EACH(item, denied)
     {
-        valid =
-            valid && cidr_parse(text_of(item), &work.denied[work.denied_count++], &err) == RC_OK;
+        struct cidr *hole = draft_new(&draft, sizeof(*hole));
+        valid = valid && cidr_parse(text_of(item), hole, &err) == RC_OK;
+        draft_push(&draft, &holes, hole);
     }
+    draft.budget = SUBTRACTION_WORK;
     KUBE_EACH(item, allowed)
     {
         struct cidr network;
         valid = valid && cidr_parse(text_of(item), &network, &err) == RC_OK;
-        if (valid) {
-            subtract(&work, network);
+        if (valid && draft.budget > 0) {
+            network_subtract(&draft, result, network, holes, true);
         }
     }
-    if (work.comparisons > COMPARISONS_MAX) {
+    if (draft.budget == 0) {
         kube_report(source, KUBE_BLOCK, at, "satisfy: the address lists are too long to combine");
     }
-    mem_free(work.denied);
-    return valid ? work.result : NULL;
+    draft_release(&draft);
+    return valid ? result : NULL;
 }
 
 static void read_satisfy(struct source *source)

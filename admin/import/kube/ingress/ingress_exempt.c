@@ -44,7 +44,7 @@ static bool is_listed(const struct source *source, const char *key, const json_t
 
 static bool is_literal(const json_t *path)
 {
-    return strpbrk(text_at(path, "path"), "|()[]{}*+?^$\\") == NULL;
+    return strpbrk(text_at(path, "path"), EXPRESSION_SPECIAL) == NULL;
 }
 
 bool ingress_is_solver(const struct source *source, const json_t *path)

@@ -124,7 +124,7 @@ static bool set_specific_path(struct source *source, const char *text, json_t *s
             text = kube_printf(kube, "%.*s", (int)strlen(text) - 1, text);
         }
         set_path(spec, "StringPrefix", text_or(text, "/"));
-        return strpbrk(text, "*?+^$|()[]{}\\") == NULL &&
+        return strpbrk(text, EXPRESSION_SPECIAL) == NULL &&
                (source->controller != CONTROLLER_CONTOUR || strchr(text, '%') == NULL);
     }
 }

@@ -8,17 +8,6 @@
 
 #include "admin/import/kube/kube_certificate.h"
 
-#include <ctype.h>
-
-static const char *lower_case(struct kube *kube, const char *text)
-{
-    char *copy = unconst(kube_printf(kube, "%s", text));
-    for (char *at = copy; *at != '\0'; at++) {
-        *at = (char)tolower((unsigned char)*at);
-    }
-    return copy;
-}
-
 static void set_first(json_t *positions, const char *name, size_t position)
 {
     if (json_object_get(positions, name) == NULL) {
@@ -40,7 +29,7 @@ json_t *ingress_index_tls(const struct source *source)
         }
         KUBE_EACH(name, value_at(entry, "hosts"))
         {
-            set_first(value_at(index, "listed"), lower_case(source->kube, text_of(name)), entry_at);
+            set_first(value_at(index, "listed"), kube_lower(source->kube, text_of(name)), entry_at);
         }
     }
     return index;
@@ -82,7 +71,7 @@ void ingress_add_secrets(struct source *source, const json_t *index, const char 
     if (json_array_size(entries) == 0) {
         return;
     }
-    name = lower_case(kube, name);
+    name = kube_lower(kube, name);
     const char *wildcard = kube_printf(kube, "*%s", strchrnul(name, '.'));
     const json_t *listed = value_at(index, "listed");
     const json_t *position = json_object_get(listed, name);
