@@ -358,6 +358,9 @@ bool ngx_holds(struct walk *walk, const struct test *test)
     if (walk->problem != NULL || !draft_spend(&walk->config->draft, 1)) {
         return false;
     }
+    if (walk->snippet != NULL) {
+        return ngx_assume_in_snippet(walk, test);
+    }
     if (walk->trail == NULL && test->is_constant && test->comparison == NOT_EMPTY) {
         return *test->value != '\0';
     }
@@ -419,18 +422,23 @@ static json_t *build_match(struct walk *walk)
     return fields;
 }
 
+struct walk ngx_new_walk(struct config *config, const struct socket *socket, const char *host)
+{
+    return (struct walk){.config = config,
+                         .socket = socket,
+                         .host = host,
+                         .path = "/",
+                         .uri.known = "/",
+                         .match = KEEP(config, json_object()),
+                         .spec = KEEP(config, json_object()),
+                         .at = socket->directive};
+}
+
 static struct leaf *run_case(struct config *config, const struct socket *socket, const char *host,
                              struct trail *trail)
 {
-    struct walk walk = {.config = config,
-                        .socket = socket,
-                        .host = host,
-                        .trail = trail,
-                        .path = "/",
-                        .uri.known = "/",
-                        .match = KEEP(config, json_object()),
-                        .spec = KEEP(config, json_object()),
-                        .at = socket->directive};
+    struct walk walk = ngx_new_walk(config, socket, host);
+    walk.trail = trail;
     ngx_walk(&walk);
     struct leaf *leaf = NEW(config, struct leaf);
     leaf->reads_match = walk.used_step != NULL || walk.uses_value_groups ||

@@ -27,6 +27,22 @@ bool ngx_network(const char *text, struct cidr *ret_cidr)
     return ngx_any_network(text, ret_cidr) && (ret_cidr->len != 4 || strchr(text, ':') == NULL);
 }
 
+/* With ipv6only=off, a deny of a mapped network can match. */
+static bool rule_network(const struct nginx_directive *directive, struct cidr *ret_cidr)
+{
+    bool allows = same(WORD(directive, 0), "allow");
+    return (allows ? ngx_network : ngx_any_network)(WORD(directive, 1), ret_cidr);
+}
+
+json_t *nginx_rule_network(const struct nginx_directive *directive)
+{
+    struct cidr network;
+    if (!ngx_any_network(WORD(directive, 1), &network)) {
+        return NULL;
+    }
+    return rule_network(directive, &network) ? network_json(&network, false) : json_null();
+}
+
 struct address_rules ngx_address_rules(struct config *config, const struct scope *scope)
 {
     struct address_rules rules = {.allowed = KEEP(config, json_array()),
@@ -42,8 +58,7 @@ struct address_rules ngx_address_rules(struct config *config, const struct scope
             rules.denies_rest = !allows;
             break;
         }
-        /* With ipv6only=off, a deny of a mapped network can match. */
-        if ((allows ? ngx_network : ngx_any_network)(WORD(directive, 1), network)) {
+        if (rule_network(directive, network)) {
             network_subtract(&config->draft, allows ? rules.allowed : rules.denied, *network,
                              earlier[!allows], false);
             PUSH(config, &earlier[allows], network);

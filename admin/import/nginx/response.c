@@ -237,6 +237,9 @@ const char *ngx_origin(struct walk *walk)
 {
     const struct socket *socket = walk->socket;
     const struct scope *scope = walk->scope;
+    if (walk->snippet != NULL) { /* only the client knows the port */
+        return "%{scheme}://%{request.header.host}";
+    }
     if (!ngx_is_on(scope, "absolute_redirect", true)) {
         return "";
     }
@@ -256,8 +259,11 @@ static bool begins_with_slash(struct walk *walk, const struct nginx_directive *a
     if (ngx_is_value_group(first) && !first->is_rooted) {
         PROBLEM(walk, at, "the URL of a redirect cannot begin with this group; add the host");
     }
-    if (first->kind == VARIABLE && after(first->text, "%{request.") != NULL &&
-        !same(first->text, "%{request.target}")) {
+    if (walk->snippet != NULL && first->kind == GROUP) {
+        return true; /* as for the redirects of annotations */
+    }
+    if (walk->snippet == NULL && first->kind == VARIABLE &&
+        after(first->text, "%{request.") != NULL && !same(first->text, "%{request.target}")) {
         struct test test = {at, ON_VALUE, first->text, .comparison = REGEX, .text = "^/"};
         return ngx_holds(walk, &test);
     }
@@ -285,7 +291,7 @@ void ngx_redirect(struct walk *walk, const struct nginx_directive *at, long stat
         return;
     }
     const struct part *first = url.items[0];
-    if (!with_query && !has_query &&
+    if ((walk->snippet != NULL || (!with_query && !has_query)) &&
         ((const struct part *)url.items[url.count - 1])->kind == QUERY_SUFFIX) {
         url.count--;
         keeps_query = true;

@@ -26,18 +26,18 @@ static bool compare(struct walk *walk, const struct nginx_directive *at, struct 
 {
     const char *subject = words.items[0];
     const char *operation = words.count > 1 ? words.items[1] : "~";
-    bool negated = *operation == '!';
     struct test test = ngx_test_of(walk, at, subject);
     test.comparison = strchr(operation, '~') != NULL ? REGEX : EQUALS;
     test.ignore_case = strchr(operation, '*') != NULL;
-    test.exact_method = negated;
+    test.selects = true;
+    test.exact_method = test.negated = *operation == '!';
     test.text = words.count > 1 ? words.items[2] : "^(?!0$).";
     if (test.comparison == EQUALS) {
         test.text = ngx_text(walk, at, test.text, AS_CONSTANT);
     }
     if (test.comparison == EQUALS && *test.text == '\0' && test.subject == ON_VALUE) {
         test.comparison = NOT_EMPTY;
-        negated = !negated;
+        test.negated = !test.negated;
     }
     const struct part *groups[GROUPS_MAX];
     memcpy((void *)groups, (const void *)walk->groups, sizeof(groups));
@@ -47,7 +47,7 @@ static bool compare(struct walk *walk, const struct nginx_directive *at, struct 
     } else if (!holds) {
         memset((void *)walk->groups, 0, sizeof(walk->groups));
     }
-    return holds != negated;
+    return holds != test.negated;
 }
 
 static bool condition_holds(struct walk *walk, const struct statement *statement)
@@ -118,7 +118,7 @@ static void set_query(struct walk *walk, struct list *value, bool drops)
 /* Returns whether the script goes on. */
 static bool rewrite(struct walk *walk, const struct nginx_directive *at)
 {
-    struct test test = {at, ON_PATH, .comparison = REGEX, .text = WORD(at, 1)};
+    struct test test = {at, ON_PATH, .comparison = REGEX, .text = WORD(at, 1), .selects = true};
     if (!ngx_holds(walk, &test)) {
         memset((void *)walk->groups, 0, sizeof(walk->groups));
         return true;
@@ -133,6 +133,11 @@ static bool rewrite(struct walk *walk, const struct nginx_directive *at)
     if (among(flag, "redirect permanent") || after(target, "http://") != NULL ||
         after(target, "https://") != NULL || after(target, "$scheme") != NULL) {
         ngx_redirect(walk, at, same(flag, "permanent") ? 301 : 302, value, !drops);
+        return false;
+    }
+    if (walk->snippet != NULL) { /* its owner writes the proxy_pass, and so the new target */
+        put(walk->spec, "target", json_string(target));
+        ngx_set_problem(walk, at, same(flag, "break") ? NULL : "the other locations are unknown");
         return false;
     }
     set_query(walk, &value, drops);

@@ -66,4 +66,34 @@ const char *nginx_read_file(struct import *import, struct draft *draft,
 const char *nginx_whole_pattern(struct draft *draft, const char *text, bool ignore_case,
                                 bool lines);
 
+/* networks.c: the network of an allow or deny as a new string, or NULL if it is invalid. The result
+ * is JSON's null if the rule can match no client. */
+json_t *nginx_rule_network(const struct nginx_directive *directive);
+
+/* words.c: advances past $name or ${name} and returns the name. Its length is 0 if it is invalid.
+ */
+const char *nginx_scan_variable(const char **cursor, size_t *ret_len);
+
+/* The syntax of a field, and the parts that it can express. */
+enum form { AS_CONSTANT, AS_TEST, AS_HEADER, AS_URL, AS_LOCATION, AS_PATH };
+
+/* What surrounds a snippet. */
+struct nginx_snippet {
+    /* Runs first for each variable, with its name in lower case. Returns its value, or NULL. */
+    const char *(*variable)(const void *ctx, const char *name);
+    const void *ctx;
+    bool is_literal;      /* those values are plain text instead of templates */
+    const char *built_in; /* the variables of nginx that are allowed; NAME_ allows a family */
+};
+
+/* snippet.c: both return a new reference, or NULL if any part cannot be translated. */
+json_t *nginx_snippet_text(const struct nginx_snippet *snippet, const char *text, enum form form);
+/*
+ * Returns the part of a Route's spec that a return, rewrite, if or location stands for. "target" is
+ * the replacement of a rewrite with break, and "beatsRegex" marks ^~. The caller must have checked
+ * the directives of a block against its allow list; a block can have one return or rewrite.
+ */
+json_t *nginx_snippet_rule(const struct nginx_snippet *snippet,
+                           const struct nginx_directive *directive);
+
 #endif

@@ -67,7 +67,6 @@ struct list ngx_expand(struct walk *walk, const struct nginx_directive *at, cons
     while (*text != '\0' && walk->problem == NULL && config->draft.budget > 0) {
         size_t len = strcspn(text, "$");
         const char *rest = after(text, "$is_args$args");
-        bool braced = after(text, "${") != NULL;
         if (len > 0) {
             append_part(walk, &value,
                         ngx_part(walk, LITERAL, TEXT(config, "%.*s", (int)len, text)));
@@ -79,15 +78,14 @@ struct list ngx_expand(struct walk *walk, const struct nginx_directive *at, cons
             append_part(walk, &value, ngx_part(walk, QUERY_SUFFIX, "$is_args$args"));
             len = (size_t)(rest - text);
         } else {
-            const char *name = text + 1 + braced;
-            len = ngx_name_length(name);
-            if (len == 0 || (braced && name[len] != '}')) {
+            const char *name = nginx_scan_variable(&text, &len);
+            if (len == 0) {
                 PROBLEM(walk, at, "a dollar sign is not followed by the name of a variable");
                 break;
             }
             name = TEXT(config, "%.*s", (int)len, name);
             ngx_append(walk, &value, look_up(walk, at, name));
-            len += braced ? 3 : 1;
+            continue;
         }
         text += len;
     }

@@ -40,7 +40,7 @@ static struct list literal(struct walk *walk, const char *text)
 struct test ngx_test_of(struct walk *walk, const struct nginx_directive *at, const char *text)
 {
     struct test test = {.at = at, .subject = ON_PATH, .text = ""};
-    if (!among(text, "$uri $document_uri")) {
+    if (!among(ngx_lower(walk->config, text), "$uri $document_uri")) {
         struct list value = ngx_expand(walk, at, text);
         test.subject = ON_VALUE;
         test.is_constant = ngx_is_constant(value);
@@ -176,6 +176,11 @@ static const char *with_hyphens(struct config *config, const char *name)
 static struct list request_header(struct walk *walk, const char *name)
 {
     struct config *config = walk->config;
+    if (walk->snippet !=
+        NULL) { /* the nginx of ingress-nginx joins repeated lines, as Skein does */
+        return single(walk, VARIABLE,
+                      TEXT(config, "%%{request.header.%s}", with_hyphens(config, name)), NULL);
+    }
     if (among(name, "keep_alive skein_forwarded")) { /* nodes replace these */
         return single(walk, UNKNOWN, TEXT(config, "$http_%s", name), NULL);
     }
@@ -323,10 +328,28 @@ static struct list own_variable(struct walk *walk, const struct nginx_directive 
                   NULL);
 }
 
+/* Returns an empty list for a variable that the snippet may take from nginx. */
+static struct list snippet_variable(struct walk *walk, const char *name)
+{
+    const struct nginx_snippet *snippet = walk->snippet;
+    const char *text = snippet->variable(snippet->ctx, name);
+    if (text != NULL) {
+        return single(walk, snippet->is_literal ? LITERAL : VARIABLE, text, NULL);
+    }
+    const char *family = TEXT(walk->config, "%.*s_", (int)strcspn(name, "_"), name);
+    bool is_allowed = among(family, snippet->built_in) ? strlen(name) > strlen(family)
+                                                       : among(name, snippet->built_in);
+    return is_allowed ? (struct list){0} : single(walk, UNKNOWN, name, NULL);
+}
+
 struct list ngx_variable(struct walk *walk, const struct nginx_directive *at, const char *name)
 {
     struct config *config = walk->config;
     const char *lower = ngx_lower(config, name);
+    struct list given = walk->snippet != NULL ? snippet_variable(walk, lower) : (struct list){0};
+    if (given.count > 0) {
+        return given;
+    }
     const struct nginx_directive *definition =
         draft_find(walk->server->definitions, TEXT(config, "$%s", lower));
     if (definition == NULL && after(lower, "cookie_") != NULL) {

@@ -34,6 +34,7 @@ static bool matches(struct walk *walk, const struct scope *location)
 {
     struct test test = {location->directive, ON_PATH, .comparison = location->comparison,
                         .text = location->name, .ignore_case = location->ignore_case};
+    test.selects = true;
     return location->comparison != NAMED && ngx_holds(walk, &test);
 }
 

@@ -41,9 +41,6 @@ struct part {
     bool is_rooted; /* a group of a value that begins with a slash for every request */
 };
 
-/* The syntax of a field, and the parts that it can express. */
-enum form { AS_CONSTANT, AS_TEST, AS_HEADER, AS_URL, AS_LOCATION, AS_PATH };
-
 enum subject { ON_PATH, ON_VALUE, ON_CLIENT, ON_METHODS };
 
 struct test {
@@ -56,6 +53,8 @@ struct test {
     bool ignore_case;
     bool exact_method; /* otherwise a method matches in any case */
     bool not_empty;    /* an empty subject fails */
+    bool selects;      /* it decides whether a location, if or rewrite applies */
+    bool negated;      /* that directive applies if the test fails */
 };
 
 /* The current $uri and $args. */
@@ -73,10 +72,11 @@ struct trail;
 struct walk {
     struct config *config;
     const struct socket *socket;
-    const char *host; /* of the Route */
+    const char *host;                    /* of the Route */
+    const struct nginx_snippet *snippet; /* NULL in a whole configuration */
 
     /* The case: cases.c */
-    struct trail *trail; /* NULL in a stream block, which has one case */
+    struct trail *trail; /* NULL in a stream block or snippet, which has one case */
     size_t position;
     const char *path; /* the longest literal that the received path is assumed to have */
     bool exact_path;
@@ -129,11 +129,16 @@ struct result {
     json_t *spec; /* without host, listeners, tls and priority */
     const struct nginx_directive *at;
 };
+struct walk ngx_new_walk(struct config *config, const struct socket *socket, const char *host);
 struct list ngx_cases(struct config *config, const struct socket *socket, const char *host);
 /* A NULL text sets no problem. */
 void ngx_set_problem(struct walk *walk, const struct nginx_directive *at, const char *text);
 bool ngx_holds(struct walk *walk, const struct test *test);
 const struct step *ngx_add_step(struct walk *walk, const char *match, const char *prefix);
+
+/* snippet.c: returns the result with which the test's directive applies, and adds that condition.
+ */
+bool ngx_assume_in_snippet(struct walk *walk, const struct test *test);
 
 /* values.c */
 const struct part *ngx_part(struct walk *walk, enum part_kind kind, const char *text);

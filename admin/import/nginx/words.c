@@ -92,3 +92,13 @@ size_t ngx_name_length(const char *text)
     }
     return len;
 }
+
+const char *nginx_scan_variable(const char **cursor, size_t *ret_len)
+{
+    bool braced = (*cursor)[1] == '{';
+    const char *name = *cursor + 1 + braced;
+    size_t len = ngx_name_length(name);
+    *ret_len = !braced || name[len] == '}' ? len : 0;
+    *cursor = *ret_len > 0 ? name + len + braced : *cursor;
+    return name;
+}

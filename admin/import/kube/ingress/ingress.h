@@ -45,21 +45,6 @@ bool nginx_has_access_rule(const json_t *map);
 bool nginx_has_settings(const json_t *map);
 void nginx_read_settings(struct source *map, json_t *settings);
 
-/* ---- ingress_variables.c ---- */
-
-enum nginx_syntax {
-    NGINX_REQUEST_VARIABLES = 1, /* the result is a template of Skein */
-    NGINX_GROUPS = 2,            /* $1 to $9 stay */
-};
-
-/* Returns NULL if a variable has no translation. backend, which may be NULL, names the Service. */
-const char *nginx_expand(const struct source *source, const json_t *backend, const char *text,
-                         unsigned syntax);
-/* Reads $name or ${name} and advances past it. Returns the name, or "". */
-const char *nginx_read_variable(struct kube *kube, const char **cursor);
-const char *nginx_header_of(struct kube *kube, const char *variable); /* of http_*, or NULL */
-bool nginx_is_own_host(const char *text);
-
 /* ---- ingress_headers.c ---- */
 
 struct nginx_edit {
@@ -82,7 +67,7 @@ json_t *nginx_header_map(struct source *source, const char *key, const json_t *v
                          enum kube_outcome outcome);
 void nginx_add_custom_headers(struct source *source);
 
-/* ---- ingress_directives.c ---- */
+/* ---- ingress_snippet.c ---- */
 
 /* Returns the directives as the children of one, or NULL after it has blocked the source. */
 const struct nginx_directive *nginx_parse_annotation(struct source *source, struct draft *draft,
@@ -90,10 +75,23 @@ const struct nginx_directive *nginx_parse_annotation(struct source *source, stru
 /* Adds to the policy or settings. Blocks the source and returns false at an unknown directive. */
 bool nginx_read_snippet(struct source *source, const char *name, const json_t *snippet,
                         json_t *policy);
-bool nginx_is_tuning(const struct nginx_directive *line);
-/* Returns false unless the directive is a header edit that can be translated. */
-bool nginx_read_header(struct source *source, const struct nginx_directive *line, bool in_location,
-                       json_t *policy);
+
+enum { INGRESS_PATH_RULES_MAX = 8, INGRESS_HOST_RULES_MAX = 64 };
+
+void nginx_apply_rule(const struct source *source, const json_t *rule, json_t *spec);
+/* As nginx_whole_pattern. */
+const char *nginx_search_pattern(struct kube *kube, const char *text, bool ignore_case, bool lines);
+
+/* Returns NULL if a variable has no translation. backend, which may be NULL, names the Service. */
+const char *nginx_expand(const struct source *source, const json_t *backend, const char *text,
+                         enum form form);
+/* The same with further variables. `own` maps their names, in lower case, to templates. */
+const char *nginx_expand_with(const struct source *source, const json_t *backend, const json_t *own,
+                              const char *text, enum form form);
+/* Reads $name or ${name} and advances past it. Returns the name, or "". */
+const char *nginx_read_variable(struct kube *kube, const char **cursor);
+const char *nginx_header_of(struct kube *kube, const char *variable); /* of http_*, or NULL */
+bool nginx_is_own_host(const char *text);
 
 /* ---- ingress_cache.c ---- */
 
@@ -103,20 +101,8 @@ bool ingress_take_cache_directive(struct source *source, const char *name, const
 /* server, which may be NULL, has the directives of the host's server-snippet. */
 void ingress_apply_cache(struct source *source, const json_t *server, json_t *spec);
 
-/* ---- ingress_rules.c ---- */
-
-enum { INGRESS_PATH_RULES_MAX = 8, INGRESS_HOST_RULES_MAX = 64 };
-
-/* Returns false unless the directive is a return, rewrite, if or location that can be translated.
- */
-bool nginx_read_rule(struct source *source, const struct nginx_directive *line, bool in_location);
-void nginx_apply_rule(const struct source *source, const json_t *rule, json_t *spec);
-/* As nginx_whole_pattern. */
-const char *nginx_search_pattern(struct kube *kube, const char *text, bool ignore_case, bool lines);
-
 /* ---- ingress_rewrite.c ---- */
 
-bool nginx_is_absolute(const char *url);
 /* Both return the fields of a Route's rewrite or redirect, or NULL if Skein has none for url. */
 json_t *nginx_target(const struct source *source, const char *url);
 json_t *nginx_redirect(const struct source *source, const char *url, const char *status,

@@ -293,7 +293,7 @@ static void add_sign_in(struct source *source, const json_t *host, const json_t 
                     "auth-signin: the redirect keeps the client's scheme");
     }
     const char *url = kube_printf(kube, "%s%s", base, query);
-    url = strchr(url, '$') != NULL ? nginx_expand(source, NULL, url, NGINX_REQUEST_VARIABLES) : url;
+    url = strchr(url, '$') != NULL ? nginx_expand(source, NULL, url, AS_HEADER) : url;
     if (url == NULL) {
         kube_report(source, KUBE_BLOCK, value, "auth-signin: its variables cannot be translated");
     }

@@ -3,36 +3,8 @@
  */
 #include "admin/import/kube/ingress/ingress.h"
 
-#include "node/base/buf.h"
-#include "proto/validate/checks.h"
-
 #include <stdio.h>
 #include <strings.h>
-
-/* Returns a template, or NULL. `own` maps further variables to headers of the service's response.
- */
-static const char *expand(const struct source *source, const char *text, const json_t *own)
-{
-    struct kube *kube = source->kube;
-    struct buf out;
-    buf_init(&out, HEADER_VALUE_MAX);
-    const char *part = "";
-    while (part != NULL && *text != '\0' && !out.full) {
-        const char *start = text;
-        const char *name = *text == '$' ? nginx_read_variable(kube, &text) : "";
-        const char *header = nginx_header_of(kube, text_of(json_object_get(own, name)));
-        text += text == start ? 1 + strcspn(text + 1, "$") : 0;
-        part = header != NULL ? kube_printf(kube, "%%{auth.header.%s}", header)
-                              : nginx_expand(source, NULL,
-                                             kube_printf(kube, "%.*s", (int)(text - start), start),
-                                             NGINX_REQUEST_VARIABLES);
-        (void)buf_puts(&out, text_or(part, ""));
-    }
-    const char *result =
-        part != NULL && !out.full ? kube_printf(kube, "%s", out.len != 0 ? out.data : "") : NULL;
-    buf_deinit(&out);
-    return result;
-}
 
 /* ---- the subrequest ---- */
 
@@ -78,7 +50,7 @@ static bool set_header(struct source *source, json_t *forward, const char *name,
         (strcasecmp(name, "X-Request-ID") == 0 && text_is(text, "$req_id"))) {
         return true;
     }
-    const char *value = expand(source, text, NULL);
+    const char *value = nginx_expand(source, NULL, text, AS_HEADER);
     if (value == NULL || is_built_in(name, value)) {
         return value != NULL;
     }
@@ -175,20 +147,17 @@ static const char *skip_cookie_block(const char *text)
     return text + len;
 }
 
-/* Records in `headers` which response header a variable holds, as http_NAME; "" for a cookie. */
-static bool take_variable(const struct nginx_directive *line, json_t *headers)
+/* Records in `headers` the template of the response header that a variable holds. */
+static bool take_variable(struct kube *kube, const struct nginx_directive *line, json_t *headers)
 {
-    static const char header[] = "$upstream_http_";
-    static const char cookie[] = "$upstream_cookie_";
-    const char *value = nginx_word(line, 2);
-    bool is_header = strncmp(value, header, strlen(header)) == 0;
+    const char *value = text_or(after(nginx_word(line, 2), "$upstream_"), "");
+    const char *header = nginx_header_of(kube, value);
     if (line->words.count != 3 || !text_is(nginx_word(line, 0), "auth_request_set") ||
-        nginx_word(line, 1)[0] != '$' ||
-        (!is_header && strncmp(value, cookie, strlen(cookie)) != 0)) {
+        nginx_word(line, 1)[0] != '$' || (header == NULL && after(value, "cookie_") == NULL)) {
         return false;
     }
-    (void)json_object_set_new(headers, nginx_word(line, 1) + 1,
-                              json_string(is_header ? value + strlen("$upstream_") : ""));
+    const char *name = kube_lower(kube, nginx_word(line, 1) + 1);
+    put(headers, name, header != NULL ? json_sprintf("%%{auth.header.%s}", header) : json_null());
     return true;
 }
 
@@ -200,7 +169,8 @@ static bool take_header(struct source *source, const struct nginx_directive *lin
         (!to_client && !text_is(nginx_word(line, 0), "proxy_set_header"))) {
         return false;
     }
-    const char *value = text_or(expand(source, nginx_word(line, 2), headers), "");
+    const char *value =
+        text_or(nginx_expand_with(source, NULL, headers, nginx_word(line, 2), AS_HEADER), "");
     if (to_client && strcasecmp(nginx_word(line, 1), "Set-Cookie") == 0 &&
         text_is(value, "%{auth.header.set-cookie}")) {
         return true;
@@ -243,7 +213,7 @@ bool ingress_take_auth_directive(struct source *source, const struct nginx_direc
         return false;
     }
     json_t *headers = kube_child(policy, "authVariables");
-    kube_set_text(headers, "auth_cookie", "http_set_cookie");
-    return take_variable(line, headers) ||
+    kube_set_text(headers, "auth_cookie", "%{auth.header.set-cookie}");
+    return take_variable(source->kube, line, headers) ||
            take_header(source, line, headers, kube_child(policy, "route"));
 }

@@ -79,7 +79,7 @@ static bool read_key(const struct source *source, struct nginx_cache *cache)
     for (const char *rest = nginx_word(at, 1); (rest = strchr(rest, '$')) != NULL;) {
         const char *name =
             kube_printf(source->kube, "$%s", nginx_read_variable(source->kube, &rest));
-        const char *value = nginx_expand(source, NULL, name, NGINX_REQUEST_VARIABLES);
+        const char *value = nginx_expand(source, NULL, name, AS_HEADER);
         bool is_constant = value != NULL && *value != '%';
         if (!is_constant && !nginx_cache_add_to_key(cache, text_or(value, name))) {
             return nginx_cache_omit(cache, at,

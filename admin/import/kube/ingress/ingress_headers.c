@@ -108,9 +108,8 @@ bool nginx_add_edit(const struct source *source, json_t *policy, struct nginx_ed
     if (!edit.in_request && strcasecmp(edit.name, "Strict-Transport-Security") == 0) {
         return add_hsts(policy, edit.value);
     }
-    if (!is_editable(edit.name) ||
-        (!edit.is_literal && !text_is(edit.value, "$req_id") &&
-         nginx_expand(source, NULL, edit.value, NGINX_REQUEST_VARIABLES) == NULL)) {
+    if (!is_editable(edit.name) || (!edit.is_literal && !text_is(edit.value, "$req_id") &&
+                                    nginx_expand(source, NULL, edit.value, AS_HEADER) == NULL)) {
         return false;
     }
     kube_append(policy, "edits",
@@ -160,8 +159,7 @@ static void apply_edit(const struct source *source, const json_t *backend, const
         put_edit(spec, edit, "Set", "%{request.header.x-request-id}");
         put_edit(spec, edit, "SetIfAbsent", "%{request.id}");
     } else {
-        put_edit(spec, edit, adds ? "Add" : "Set",
-                 nginx_expand(source, backend, value, NGINX_REQUEST_VARIABLES));
+        put_edit(spec, edit, adds ? "Add" : "Set", nginx_expand(source, backend, value, AS_HEADER));
     }
 }
 

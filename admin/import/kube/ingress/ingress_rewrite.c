@@ -58,7 +58,7 @@ static bool add_query(const struct source *source, const char *query, json_t *ta
         const char *name = decode_parameter(kube, text_before(kube, text_of(item), equals));
         const char *value = decode_parameter(kube, equals + (*equals == '='));
         if (value != NULL) {
-            value = nginx_expand(source, NULL, value, NGINX_REQUEST_VARIABLES | NGINX_GROUPS);
+            value = nginx_expand(source, NULL, value, AS_URL);
         }
         if (name == NULL || value == NULL || strchr(name, '$') != NULL) {
             return false;
@@ -70,7 +70,7 @@ static bool add_query(const struct source *source, const char *query, json_t *ta
     return true;
 }
 
-bool nginx_is_absolute(const char *url)
+static bool nginx_is_absolute(const char *url)
 {
     return strncmp(url, "http://", strlen("http://")) == 0 ||
            strncmp(url, "https://", strlen("https://")) == 0 ||
@@ -105,7 +105,7 @@ json_t *nginx_target(const struct source *source, const char *url)
     const char *query = strchrnul(url, '?');
     const char *path = text_before(kube, url, query);
     if (!text_is(path, "$uri")) {
-        path = nginx_expand(source, NULL, path, NGINX_GROUPS);
+        path = nginx_expand(source, NULL, path, AS_PATH);
         if (path == NULL) {
             return NULL;
         }
@@ -127,9 +127,9 @@ json_t *nginx_redirect(const struct source *source, const char *url, const char 
     keeps_query |= cut_own_query(kube, &url);
     /* With the origin in front, no request can turn a path into another host. */
     bool is_path = *url == '/' || kube_is_listed("$[1-9]* $uri* $request_uri*", url, "");
-    url = nginx_expand(source, NULL,
-                       kube_printf(kube, "%s%s", is_path ? "$scheme://$http_host" : "", url),
-                       NGINX_REQUEST_VARIABLES | NGINX_GROUPS);
+    url =
+        nginx_expand(source, NULL,
+                     kube_printf(kube, "%s%s", is_path ? "$scheme://$http_host" : "", url), AS_URL);
     return url == NULL || *url == '\0'
                ? NULL
                : kube_keep(kube, json_pack("{ss ss so*}", "url", url, "status", status, "keepQuery",
@@ -180,9 +180,9 @@ static void add_replacement(struct source *source, const json_t *at, const char 
     const char *match = NULL;
     if (*from == '~') {
         match = nginx_search_pattern(kube, from + 1 + (from[1] == '*'), from[1] == '*', false);
-        to = nginx_expand(source, NULL, to, NGINX_GROUPS);
-    } else if ((from = nginx_expand(source, NULL, from, 0)) != NULL &&
-               (to = nginx_expand(source, NULL, to, 0)) != NULL) {
+        to = nginx_expand(source, NULL, to, AS_PATH);
+    } else if ((from = nginx_expand(source, NULL, from, AS_CONSTANT)) != NULL &&
+               (to = nginx_expand(source, NULL, to, AS_CONSTANT)) != NULL) {
         match = kube_printf(kube, "\\Q%s\\E%s", from + (is_domain && *from == '.'),
                             is_domain ? "" : "(.*)");
         to = is_domain ? to : kube_printf(kube, "%s$1", to);
@@ -241,7 +241,7 @@ void nginx_read_rewrites(struct source *source)
     if (vhost == NULL || nginx_is_own_host(text_of(vhost))) {
         return;
     }
-    if (nginx_expand(source, NULL, text_of(vhost), 0) == NULL) {
+    if (nginx_expand(source, NULL, text_of(vhost), AS_CONSTANT) == NULL) {
         kube_report(source, KUBE_BLOCK, vhost,
                     "upstream-vhost: its variables cannot be translated");
     }
@@ -318,8 +318,9 @@ void nginx_apply_rewrites(const struct source *source, const json_t *backend, bo
         (void)json_object_update_new(kube_child(spec, "rewrite"),
                                      json_deep_copy(value_at(policy, "targetRewrite")));
     }
-    kube_set_text(spec, "rewrite.host",
-                  text_or(nginx_expand(source, backend, text_at(policy, "vhost"), 0), ""));
+    kube_set_text(
+        spec, "rewrite.host",
+        text_or(nginx_expand(source, backend, text_at(policy, "vhost"), AS_CONSTANT), ""));
     ingress_trim_local(spec);
     nginx_remove_absent_groups(spec);
 }

@@ -1,0 +1,489 @@
+/*
+ * Lays the snippets of ingress-nginx over the Routes of an Ingress.
+ *
+ * A snippet is a tenant's input. Any directive that this file does not list may be an access rule,
+ * so it denies the Ingress. The walk of nginx/ evaluates the variables, and turns each return,
+ * rewrite, if and location into a rule: a part of a Route's spec, here with optional "edits". The
+ * policy has the rules in "pathRules" for a configuration-snippet, and in "hostRules" and
+ * "locations" for a server-snippet.
+ */
+#include "admin/import/kube/ingress/ingress.h"
+
+#include "proto/validate/checks.h"
+
+enum { DIRECTIVES_MAX = 256 };
+
+struct reader {
+    struct source *source;
+    const json_t *snippet;
+    json_t *policy;
+    bool in_location;
+    bool is_allowing; /* an allow still lacks its deny all */
+};
+
+/* These change neither where a request goes, nor who may send it, nor what the endpoint gets. */
+static const char tuning[] =
+    "proxy_buffering proxy_buffers proxy_buffer_size proxy_request_buffering "
+    "proxy_busy_buffers_size client_body_buffer_size client_header_buffer_size "
+    "proxy_max_temp_file_size large_client_header_buffers gzip gzip_* brotli brotli_* "
+    "chunked_transfer_encoding keepalive_* client_*_timeout send_timeout proxy_cache_bypass "
+    "proxy_no_cache proxy_cache=off proxy_redirect=off proxy_http_version=1.1 server_tokens "
+    "tcp_no* access_log error_log log_not_found proxy_headers_hash_*";
+
+/* Each location of the template overrides these, so they have no effect in a server. */
+static const char overridden[] = "proxy_*_timeout client_max_body_size";
+
+static bool is_tuning(const struct nginx_directive *line)
+{
+    return !line->has_block && line->words.count > 1 &&
+           kube_is_listed(tuning, nginx_word(line, 0), nginx_word(line, 1));
+}
+
+/* ---- variables ---- */
+
+/* These have the same meaning in every server and location. */
+static const char built_in_variables[] =
+    "remote_addr remote_port request_method request_uri uri args query_string request_id "
+    "proxy_add_x_forwarded_for ssl_client_s_dn ssl_client_i_dn "
+    "ssl_client_escaped_cert http_ arg_ cookie_";
+
+struct surroundings {
+    const struct source *source;
+    const json_t *backend;
+    const json_t *own; /* further variables, and their templates */
+    bool is_literal;
+};
+
+bool nginx_is_own_host(const char *text)
+{
+    return text_is(text, "$host") || text_is(text, "$http_host") ||
+           text_is(text, "$best_http_host") || text_is(text, "$server_name");
+}
+
+/* The variables that the template of ingress-nginx sets, or that depend on its server block. */
+static const char *template_variable(const void *ctx, const char *name)
+{
+    const struct surroundings *around = ctx;
+    const struct source *source = around->source;
+    const struct service_ref service = ingress_service(source, around->backend);
+    const char *host = text_or(text_at(source->policy, "host"), "*");
+    host = *host != '*' ? host : NULL;
+    const struct {
+        const char *names, *template, *literal;
+    } variables[] = {
+        {"namespace", source->namespace_, source->namespace_},
+        {"ingress_name", source->name, source->name},
+        {"service_name", service.name, service.name},
+        {"service_port", service.port, service.port},
+        {"host server_name", "%{host}", host},
+        {"http_host best_http_host", "%{request.header.host}", host},
+        {"scheme pass_access_scheme", "%{scheme}", NULL},
+        {"server_port pass_port", "%{listener.port}", NULL},
+        {"ssl_client_verify", "%{cert.verify}", NULL},
+    };
+    const char *value = json_string_value(json_object_get(around->own, name));
+    for (size_t i = 0; value == NULL && i < ARRAY_LEN(variables); i++) {
+        if (among(name, variables[i].names)) {
+            value = around->is_literal ? variables[i].literal : variables[i].template;
+        }
+    }
+    return value;
+}
+
+const char *nginx_expand_with(const struct source *source, const json_t *backend, const json_t *own,
+                              const char *text, enum form form)
+{
+    if (strlen(text) > HEADER_VALUE_MAX) {
+        return NULL;
+    }
+    if (strpbrk(text, "$%") == NULL) {
+        return kube_printf(source->kube, "%s", text);
+    }
+    struct surroundings around = {source, backend, own, form == AS_CONSTANT || form == AS_PATH};
+    struct nginx_snippet snippet = {template_variable, &around, around.is_literal,
+                                    built_in_variables};
+    const json_t *value = kube_keep(source->kube, nginx_snippet_text(&snippet, text, form));
+    return json_string_length(value) <= HEADER_VALUE_MAX ? json_string_value(value) : NULL;
+}
+
+const char *nginx_expand(const struct source *source, const json_t *backend, const char *text,
+                         enum form form)
+{
+    return nginx_expand_with(source, backend, NULL, text, form);
+}
+
+const char *nginx_read_variable(struct kube *kube, const char **cursor)
+{
+    size_t len = 0;
+    const char *name = nginx_scan_variable(cursor, &len);
+    return kube_printf(kube, "%.*s", (int)len, name);
+}
+
+const char *nginx_header_of(struct kube *kube, const char *variable)
+{
+    const char *rest = after(variable, "http_");
+    char name[128];
+    if (rest == NULL || *rest == '\0' || strlen(rest) >= sizeof(name)) {
+        return NULL;
+    }
+    for (size_t i = 0; i <= strlen(rest); i++) {
+        name[i] = (char)(rest[i] == '_' ? '-' : rest[i]);
+    }
+    return kube_printf(kube, "%s", name);
+}
+
+const char *nginx_search_pattern(struct kube *kube, const char *text, bool ignore_case, bool lines)
+{
+    struct draft draft;
+    draft_init(&draft, 0);
+    const char *whole = nginx_whole_pattern(&draft, text, ignore_case, lines);
+    whole = whole != NULL ? kube_printf(kube, "%s", whole) : NULL;
+    draft_release(&draft);
+    return whole;
+}
+
+/* ---- headers ---- */
+
+/* more_set_headers and its relatives take any number of "Name: value" or "Name". */
+static bool add_header_list(struct source *source, const struct nginx_directive *line,
+                            json_t *policy)
+{
+    bool in_request = strstr(nginx_word(line, 0), "_input_") != NULL;
+    for (size_t i = 1; i < line->words.count; i++) {
+        const char *text = nginx_word(line, i);
+        const char *colon = strchrnul(text, ':');
+        struct nginx_edit edit = {.name =
+                                      kube_printf(source->kube, "%.*s", (int)(colon - text), text),
+                                  .value = colon + strspn(colon, ": "),
+                                  .in_request = in_request,
+                                  .always = !in_request};
+        if (*text == '-' || strchr(edit.name, '*') != NULL ||
+            !nginx_add_edit(source, policy, edit)) {
+            return false;
+        }
+    }
+    return line->words.count > 1;
+}
+
+static bool read_header(struct source *source, const struct nginx_directive *line, bool in_location,
+                        json_t *policy)
+{
+    const char *directive = nginx_word(line, 0);
+    size_t count = line->words.count;
+    struct nginx_edit edit = {.name = nginx_word(line, 1), .value = nginx_word(line, 2)};
+    if (line->has_block) {
+        return false;
+    }
+    if (draft_index(directive, "more_set_headers more_set_input_headers more_clear_headers "
+                               "more_clear_input_headers") >= 0) {
+        return add_header_list(source, line, policy);
+    }
+    if (text_is(directive, "proxy_set_header") || text_is(directive, "grpc_set_header")) {
+        edit.in_request = true;
+        /* Each location of the template sets headers, so it inherits none from the server. */
+        return count == 3 && (!in_location || nginx_add_edit(source, policy, edit));
+    }
+    if (text_is(directive, "add_header")) {
+        edit.adds = true;
+        edit.always = count == 4 && text_is(nginx_word(line, 3), "always");
+        return (count == 3 || edit.always) && nginx_add_edit(source, policy, edit);
+    }
+    return text_is(directive, "proxy_hide_header") && count == 2 &&
+           nginx_add_edit(source, policy, edit);
+}
+
+/* ---- rules ---- */
+
+/* The allow list: whether the walk may see this directive of an if or a location. */
+static bool is_for_walk(const struct nginx_directive *line, bool is_location, bool allows_headers)
+{
+    const char *name = nginx_word(line, 0);
+    const char *first = nginx_word(line, 1);
+    if (text_is(name, "add_header")) {
+        return allows_headers && line->words.count == 3 &&
+               strchr(nginx_word(line, 2), '$') == NULL && strcasecmp(first, "Content-Type") == 0;
+    }
+    return is_location ? among(name, "return default_type") ||
+                             (text_is(name, "deny") && text_is(first, "all"))
+                       : among(name, "return rewrite");
+}
+
+/* Leaves in `block` what the walk may see, and moves its header edits to the rule. Returns false if
+ * it has any other directive. */
+static bool filter_block(const struct reader *reader, struct nginx_directive *block, json_t *rule)
+{
+    bool is_location = text_is(nginx_word(block, 0), "location");
+    bool allows_headers = is_location || reader->in_location;
+    bool denies = false;
+    bool expires = false; /* has no effect on 403 and 404 */
+    size_t responses = 0;
+    struct list lines = block->children;
+    block->children.count = 0;
+    for (size_t i = 0; i < lines.count; i++) {
+        struct nginx_directive *line = lines.items[i];
+        const char *name = nginx_word(line, 0);
+        bool is_length = allows_headers && text_is(name, "add_header") && line->words.count == 3 &&
+                         strcasecmp(nginx_word(line, 1), "Content-Length") == 0;
+        if (line->has_block) {
+            return false;
+        }
+        if (is_for_walk(line, is_location, allows_headers)) {
+            lines.items[block->children.count++] = line;
+            responses += among(name, "return rewrite");
+            denies |= text_is(name, "deny");
+        } else if (is_location && text_is(name, "expires")) {
+            expires = true;
+        } else if (!is_length && !is_tuning(line) &&
+                   !(allows_headers && read_header(reader->source, line, false, rule))) {
+            return false;
+        }
+    }
+    if (is_location && responses == 0 && !denies) {
+        kube_report(reader->source, KUBE_NOTE, reader->snippet,
+                    "server-snippet: as in ingress-nginx, location %s has no backend and "
+                    "responds with 404",
+                    nginx_word(block, block->words.count - 1));
+    }
+    return responses + expires <= 1;
+}
+
+/* A rule whose conditions are invalid would match nothing, and so leave its requests open. */
+static bool has_valid_conditions(struct source *source, const json_t *rule)
+{
+    static const char *const fields[] = {"path", "pathType", "pathForm", "match"};
+    json_t *trial = kube_keep(source->kube, json_pack("{ss s{}}", "host", "*", "respond"));
+    for (size_t i = 0; i < ARRAY_LEN(fields); i++) {
+        kube_set(trial, fields[i], json_deep_copy(value_at(rule, fields[i])));
+    }
+    return kube_validate(source,
+                         kube_document(source->kube, "Route", source->namespace_, "rule", trial));
+}
+
+/* Returns what the walk makes of a directive, or NULL. */
+static json_t *walk_rule(const struct reader *reader, struct nginx_directive *line)
+{
+    struct source *source = reader->source;
+    struct surroundings around = {.source = source};
+    struct nginx_snippet snippet = {template_variable, &around, false, built_in_variables};
+    json_t *rule = kube_keep(source->kube, json_object());
+    if ((line->has_block && !filter_block(reader, line, rule)) ||
+        json_object_update_new(rule, nginx_snippet_rule(&snippet, line)) != 0) {
+        return NULL;
+    }
+    if (value_at(rule, "target") != NULL && reader->in_location && !line->has_block) {
+        kube_set(rule, "rewrite", json_incref(nginx_target(source, text_at(rule, "target"))));
+    }
+    bool has_effect = ingress_is_local(rule) || value_at(rule, "rewrite") != NULL;
+    return has_effect && has_valid_conditions(source, rule) ? rule : NULL;
+}
+
+static bool read_rule(const struct reader *reader, struct nginx_directive *line)
+{
+    json_t *policy = reader->policy;
+    bool in_location = reader->in_location;
+    bool is_location = text_is(nginx_word(line, 0), "location") && !in_location;
+    json_t *rule = is_location || among(nginx_word(line, 0), "return rewrite if")
+                       ? walk_rule(reader, line)
+                       : NULL;
+    if (rule == NULL || (in_location && value_at(policy, "returns") != NULL)) {
+        return rule != NULL;
+    }
+    if (in_location && value_at(rule, "match") == NULL) {
+        /* It comes before the redirect of an annotation, and nothing after it runs. */
+        (void)json_object_del(value_at(policy, "route"), "redirect");
+        (void)json_object_update(value_at(policy, "route"), rule);
+        kube_set(policy, "returns", json_true());
+        return true;
+    }
+    const char *list = is_location ? "locations" : "hostRules";
+    list = in_location ? "pathRules" : list;
+    kube_append(policy, list, json_incref(rule));
+    kube_set(policy, "refusesOnHost",
+             !in_location && value_at(rule, "respond") != NULL ? json_true() : NULL);
+    return json_array_size(value_at(policy, list)) <=
+           (in_location ? INGRESS_PATH_RULES_MAX : INGRESS_HOST_RULES_MAX);
+}
+
+void nginx_apply_rule(const struct source *source, const json_t *rule, json_t *spec)
+{
+    static const char *const fields[] = {"path",  "pathType", "pathForm",
+                                         "match", "redirect", "respond"};
+    /* nginx runs return and rewrite before its access checks and limits. */
+    static const char *const later[] = {"allowFrom", "denyFrom", "rateLimit", "rateLimits"};
+    (void)json_object_del(spec, "redirect");
+    (void)json_object_del(spec, "respond");
+    for (size_t i = 0; i < ARRAY_LEN(fields); i++) {
+        kube_set(spec, fields[i], json_deep_copy(value_at(rule, fields[i])));
+    }
+    if (value_at(rule, "rewrite") != NULL) {
+        json_t *rewrite = kube_child(spec, "rewrite");
+        (void)json_object_del(rewrite, "replacePath");
+        (void)json_object_del(rewrite, "query");
+        (void)json_object_del(rewrite, "mergeSlashes");
+        (void)json_object_update_new(rewrite, json_deep_copy(value_at(rule, "rewrite")));
+    } else {
+        ingress_remove_auth(spec);
+        for (size_t i = 0; i < ARRAY_LEN(later); i++) {
+            (void)json_object_del(spec, later[i]);
+        }
+        nginx_apply_rule_edits(source, rule, spec);
+        ingress_trim_local(spec);
+    }
+    nginx_remove_absent_groups(spec);
+}
+
+/* ---- the whole snippet ---- */
+
+/* Translates "deny NETWORK; ... allow NETWORK; ... deny all;" in an Ingress without an allow list.
+ */
+static bool add_address_rule(struct reader *reader, const struct nginx_directive *line)
+{
+    bool allows = text_is(nginx_word(line, 0), "allow");
+    bool has_list = value_at(reader->policy, "route.allowFrom") != NULL;
+    if (!among(nginx_word(line, 0), "allow deny") || line->words.count != 2 || line->has_block ||
+        (has_list && !reader->is_allowing)) {
+        return false;
+    }
+    if (text_is(nginx_word(line, 1), "all")) {
+        reader->is_allowing = false;
+        return !allows && has_list;
+    }
+    json_t *network = kube_keep(reader->source->kube, nginx_rule_network(line));
+    if (json_is_string(network)) {
+        kube_append(reader->policy, allows ? "route.allowFrom" : "route.denyFrom",
+                    json_incref(network));
+    }
+    reader->is_allowing |= allows;
+    return network != NULL && allows == reader->is_allowing;
+}
+
+/* Without a trusted proxy in the ConfigMap, nginx never reads the header. */
+static void report_real_ip_header(struct source *source, const char *name, const json_t *snippet)
+{
+    bool is_read = nginx_setting_is_on(source, "use-forwarded-headers", false) ||
+                   nginx_setting_is_on(source, "enable-real-ip", false) ||
+                   nginx_setting_is_on(source, "use-proxy-protocol", false);
+    kube_report(source, is_read ? KUBE_CHANGED : KUBE_NOTE, snippet,
+                "%s: real_ip_header is ignored; Settings.trustedProxies takes the client from "
+                "X-Forwarded-For",
+                name);
+}
+
+static bool has_address_rule(const json_t *policy)
+{
+    return value_at(policy, "route.allowFrom") != NULL ||
+           value_at(policy, "route.denyFrom") != NULL;
+}
+
+static bool read_directive(struct reader *reader, const char *name, struct nginx_directive *line)
+{
+    struct source *source = reader->source;
+    const json_t *snippet = reader->snippet;
+    json_t *policy = reader->policy;
+    bool in_location = reader->in_location;
+    bool in_ingress = text_is(source->kind, "Ingress");
+    const char *directive = nginx_word(line, 0);
+    bool has_one_value = line->words.count == 2 && !line->has_block;
+    if (ingress_take_cache_directive(source, name, snippet, line, policy)) {
+        return true;
+    }
+    if (is_tuning(line) ||
+        (!in_location && has_one_value && kube_is_listed(overridden, directive, ""))) {
+        kube_report(source, KUBE_NOTE, snippet, "%s: %s is ignored", name, directive);
+        return true;
+    }
+    if (!in_location && has_one_value && text_is(directive, "underscores_in_headers")) {
+        if (text_is(nginx_word(line, 1), "on")) {
+            kube_set(policy, "route.dropUnusualHeaders", json_false());
+        }
+        return true;
+    }
+    if (in_ingress && has_one_value && text_is(directive, "real_ip_header")) {
+        report_real_ip_header(source, name, snippet);
+        kube_set(policy, "hasRealIpHeader", json_true());
+        return true;
+    }
+    return (in_location && in_ingress &&
+            (ingress_take_auth_directive(source, line, policy) ||
+             add_address_rule(reader, line))) ||
+           read_header(source, line, in_location, policy) ||
+           (in_ingress && read_rule(reader, line));
+}
+
+static size_t count_directives(const struct nginx_directive *block)
+{
+    size_t count = block->children.count;
+    for (size_t i = 0; i < block->children.count; i++) {
+        count += count_directives(block->children.items[i]);
+    }
+    return count;
+}
+
+const struct nginx_directive *nginx_parse_annotation(struct source *source, struct draft *draft,
+                                                     const char *name, const json_t *snippet)
+{
+    const char *text = text_of(snippet);
+    struct nginx_syntax_error error = {0};
+    const struct nginx_directive *all = nginx_parse_snippet(
+        draft,
+        text_is(name, "configuration-snippet") ? ingress_without_cookie_block(source, text) : text,
+        &error);
+    if (all == NULL) {
+        kube_report(source, KUBE_BLOCK, snippet, "%s: line %zu: %s", name, error.line, error.text);
+    } else if (count_directives(all) > DIRECTIVES_MAX) {
+        kube_report(source, KUBE_BLOCK, snippet, "%s has more than %d directives", name,
+                    DIRECTIVES_MAX);
+        return NULL;
+    }
+    return all;
+}
+
+/* A block with an add_header of its own inherits none. */
+static void remove_inherited_additions(const struct nginx_directive *all, json_t *policy)
+{
+    bool adds = false;
+    for (size_t i = 0; i < all->children.count; i++) {
+        adds |= text_is(nginx_word(all->children.items[i], 0), "add_header");
+    }
+    json_t *edits = value_at(policy, "edits");
+    for (size_t i = json_array_size(edits); adds && i-- > 0;) {
+        if (json_is_true(value_at(json_array_get(edits, i), "adds"))) {
+            (void)json_array_remove(edits, i);
+        }
+    }
+}
+
+bool nginx_read_snippet(struct source *source, const char *name, const json_t *snippet,
+                        json_t *policy)
+{
+    if (snippet == NULL) {
+        return true;
+    }
+    struct draft draft;
+    draft_init(&draft, 0);
+    const struct nginx_directive *all = nginx_parse_annotation(source, &draft, name, snippet);
+    struct reader reader = {source, snippet, policy,
+                            .in_location = among(name, "configuration-snippet location-snippet")};
+    bool known = all != NULL;
+    if (known && text_is(name, "configuration-snippet")) {
+        remove_inherited_additions(all, policy);
+    }
+    for (size_t i = 0; known && i < all->children.count; i++) {
+        struct nginx_directive *line = all->children.items[i];
+        known = read_directive(&reader, name, line);
+        if (!known) {
+            kube_report(source, KUBE_BLOCK, snippet, "%s: \"%s %s\" cannot be translated", name,
+                        nginx_word(line, 0), nginx_word(line, 1));
+        }
+    }
+    draft_release(&draft);
+    bool is_open = reader.is_allowing;
+    if (known &&
+        (is_open || (value_at(policy, "hasRealIpHeader") != NULL && has_address_rule(policy)))) {
+        kube_report(source, KUBE_BLOCK, snippet, "%s: %s cannot be translated", name,
+                    is_open ? "allow without a final deny all"
+                            : "real_ip_header with an address list");
+        return false;
+    }
+    return known;
+}
