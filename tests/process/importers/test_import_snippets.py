@@ -84,6 +84,8 @@ def test_snippets_and_rewrites_equal_those_of_nginx(make_cluster, tmp_path):
             cases.append(("lists", REQUESTS[1], "127.0.1.1"))
             cases += [(host, ("GET", "/app/admin%0a", {})) for host in (*SERVER_SNIPPETS, "target")]
             results = [(case, outcome(nginx.port, *case), outcome(node.http_port, *case)) for case in cases]
+            lower = ("options", "/app/x", {})
+            assert [outcome(port, "preflight", lower)[0] for port in (nginx.port, node.http_port)] == [400, 204]
     assert [result for result in results if result[1] != result[2]] == []
     assert {result[1][0] for result in results} >= {200, 204, 301, 302, 403, 404, 405, 410}
 
@@ -134,6 +136,15 @@ def test_expressions_match_what_they_match_in_nginx(make_cluster, tmp_path):
     ("configuration", "if ($host ~ (.*)) { return 301 /$1; }", "if"), ("configuration", "if { }", "if"),
     ("configuration", f"if ($host = {'a' * 1100}) {{ return 403; }}", "if"),
     ("configuration", "if ($host = a) { return 403; }" * 9, "if"), ("configuration", "gzip on;" * 257, "more than 256"),
+    *(("server", f"location /a {{ {text} }}", "location") for text in (
+        "root /etc;", "include a;", "auth_basic a; auth_basic_user_file a;", "auth_request /b;", "error_page 404 /b;",
+        "location /a/b { deny all; }", "rewrite ^ /b last;", "return 200 $host;", "return 99;", "deny all b;")),
+    *(("server", f"location {head} {{ deny all; }}", "location") for head in ("", "''", "@a", "/", "! /a", "~ (")),
+    *(("configuration", f"if ({text}) {{ return 403; }}", "if") for text in (
+        "-f /a", "!-f /a", "$https", "$arg_a", "$ssl_client_verify != SUCCESS", "$namespace", "$host = $service_name",
+        "$is_args$args", "$invalid_referer", "$host$uri", "$1", "$http_")),
+    ("server", "rewrite ^ /b break;", "rewrite"), ("configuration", "return 403 { }", "return"),
+    ("configuration", "allow ::ffff:10.0.0.1; deny all;", "deny"), ("configuration", "deny office;", "deny"),
     ("server", "location /a { allow 10.0.0.0/8; deny all; }", "location"),
     ("server", "location /a { proxy_pass http://a; }", "location"), ("auth", "proxy_set_header A b", "line 1")],
     ids=lambda value: value[:30])
@@ -141,3 +152,11 @@ def test_other_snippets_fail_closed(name, text, message):
     result = run([ingress("web", "a.test", annotations={f"{name}-snippet": text, "auth-url": "http://auth.test/"})], 1)
     assert any(f"{name}-snippet" in line and message in line for line in result.stderr.splitlines())
     assert {spec["respond"]["status"] for spec in specs(result, "Route")} == {403}
+
+
+def test_a_text_has_the_type_that_nginx_gives_it():
+    snippet = ("location = /robots.txt { return 200 a; } location = /b { return 200 b; }"
+               "location = /c { default_type text/c; return 200 c; }"
+               "location = /d { add_header Content-Type text/d; return 200 d; }")
+    routes = specs(run([ingress("web", "a.test", annotations={"server-snippet": snippet})]), "Route")
+    assert [spec["respond"]["contentType"] for spec in routes[:4]] == ["text/plain", "text/html", "text/c", "text/d"]

@@ -496,7 +496,9 @@ static void emit_path_rules(struct source *source, json_t *host, const json_t *p
         json_t *copy = json_deep_copy(spec);
         nginx_apply_rule(source, rule, copy);
         kube_set(copy, "priority", json_integer(priority--));
-        kube_emit_route(source, snippet, host, copy);
+        if (!kube_is_claimed(source->kube, host, copy)) { /* else an earlier rule always wins */
+            kube_emit_route(source, snippet, host, copy);
+        }
         json_decref(copy);
     }
 }
@@ -535,7 +537,10 @@ static void emit_local(struct source *source, const json_t *at, json_t *host, co
     kube_set_text(spec, "host", text_at(host, "name"));
     add_tls(source, host, spec);
     if (!kube_is_foreign(source)) {
-        nginx_apply_edits(source, NULL, NULL, spec);
+        /* A rule of the server inherits nothing from the locations of the Ingress. */
+        struct source block = *source;
+        block.policy = rule != NULL ? value_at(source->policy, "server") : source->policy;
+        nginx_apply_edits(&block, NULL, NULL, spec);
     }
     if (rule != NULL) {
         nginx_apply_rule(source, rule, spec);
