@@ -24,9 +24,9 @@ SUBJECTS = {"$uri": (PATHS, EXPRESSIONS), "$URI": (PATHS, EXPRESSIONS), "$reques
             "$request_method": (("GET", "POST"), ("^(GET|HEAD)$", "^PO")), "$args": (("", "q=1"), ("q=", "^$")),
             "$http_x_team": (("", "red", "r.d"), ("^r", "ed$")), "$cookie_id": (("", "1"), (r"^\d$",)),
             "$remote_addr": (("127.0.1.1",), (r"^127\.0\.1\.",)), "$scheme": (("http", "https"), ("s$",))}
-VALUES = ("1", "50%", "$host", "${scheme}x", "$request_method .", "$http_x_team", "$cookie_id", "$arg_q",
+VALUES = ("1", "50%", "$host", "${scheme}x", "$request_method .", "$http_x_team", "$cookie_id",
           "$remote_addr", "$request_uri", "$namespace")
-URLS = ("/new", "https://new.test$request_uri", "$scheme://$host/n?v=1", "/$namespace/$request_method")
+URLS = ("/n?$args", "/n?a=$arg_q", "https://new.test$request_uri", "$scheme://$host/n?v=1", "/$namespace")
 CLIENTS = ("127.0.0.1", "127.0.1.1", "127.0.1.130", "127.0.2.1")
 NETWORKS = ("127.0.1.1", "127.0.1.128/25", "127.0.1.7/24", "127.0.0.0/23", "::1")
 
