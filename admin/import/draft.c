@@ -3,7 +3,6 @@
  */
 #include "admin/import/draft.h"
 
-#include "admin/import/shorthand.h"
 #include "node/base/mem.h"
 
 #include <ctype.h>

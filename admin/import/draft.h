@@ -9,6 +9,7 @@
 #include "node/base/defs.h"
 
 #include <jansson.h>
+#include <string.h>
 
 struct list {
     void **items;
@@ -54,5 +55,32 @@ const char *draft_padded(struct draft *draft, const char *text);
 
 /* Returns the PEM blocks whose label ends with `label`, such as "PRIVATE KEY-". */
 const char *draft_pem_blocks(struct draft *draft, const char *text, const char *label);
+
+/*
+ * Short names for the string and JSON operations that the translators of text formats use most.
+ */
+
+static inline bool same(const char *left, const char *right)
+{
+    return strcmp(left, right) == 0;
+}
+
+/* What follows the prefix, or NULL. */
+static inline const char *after(const char *text, const char *prefix)
+{
+    return strncmp(text, prefix, strlen(prefix)) == 0 ? text + strlen(prefix) : NULL;
+}
+
+/* Takes the reference. A NULL value sets nothing. */
+static inline void put(json_t *object, const char *key, json_t *value)
+{
+    (void)json_object_set_new(object, key, value);
+}
+
+/* Whether the text is one of the space-separated words. */
+static inline bool among(const char *text, const char *words)
+{
+    return draft_index(text, words) >= 0;
+}
 
 #endif

@@ -5,7 +5,7 @@
 #ifndef SKEIN_ADMIN_IMPORT_MATCH_H
 #define SKEIN_ADMIN_IMPORT_MATCH_H
 
-#include "admin/import/shorthand.h"
+#include "admin/import/draft.h"
 #include "node/base/cidr.h"
 
 #define EXPRESSION_SPECIAL "\\^$.|?*+()[]{}"

@@ -1,9 +1,9 @@
 /*
  * The published addresses; see the header.
  */
-#include "admin/kube/addresses.h"
+#include "admin/kube/sources.h"
 
-#include "admin/kube/value.h"
+#include "admin/kube/http.h"
 #include "node/base/addr.h"
 #include "node/base/mem.h"
 

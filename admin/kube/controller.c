@@ -4,11 +4,7 @@
  */
 #include "admin/kube/controller.h"
 
-#include "admin/import/kube/kube_zone.h"
-#include "admin/kube/http3_setting.h"
-#include "admin/kube/lease.h"
-#include "admin/kube/reports.h"
-#include "admin/kube/writer.h"
+#include "admin/kube/tier.h"
 #include "node/base/log.h"
 #include "node/base/metrics_text.h"
 #include "node/base/timesrc.h"

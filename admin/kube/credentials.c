@@ -1,7 +1,7 @@
 /*
  * Reads kubeconfig files, the service account and the flags for the nodes.
  */
-#include "admin/kube/credentials.h"
+#include "admin/kube/controller.h"
 
 #include "node/base/addr.h"
 #include "node/base/mem.h"

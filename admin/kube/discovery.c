@@ -1,7 +1,7 @@
 /*
  * Reads aggregated and per-version discovery documents into a catalog.
  */
-#include "admin/kube/discovery.h"
+#include "admin/kube/sources.h"
 
 #include "node/base/log.h"
 #include "node/base/mem.h"

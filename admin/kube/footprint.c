@@ -1,8 +1,6 @@
 /*
  * Extracts footprints from objects, and counts the users of each object.
  */
-#include "admin/kube/footprint.h"
-
 #include "admin/kube/ledger.h"
 
 #include <stdlib.h>

@@ -1,10 +1,9 @@
 /*
  * The rules for writes that wait, and the Backends that stay up to date meanwhile.
  */
-#include "admin/kube/holds.h"
-
-#include "admin/import/kube/kube_retained.h"
 #include "admin/kube/ledger.h"
+
+#include "admin/import/kube/kube_model.h"
 
 #include <inttypes.h>
 #include <stdio.h>

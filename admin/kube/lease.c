@@ -1,7 +1,7 @@
 /*
  * Reads the Lease, then writes it with its resourceVersion; see the header.
  */
-#include "admin/kube/lease.h"
+#include "admin/kube/controller.h"
 
 #include "node/base/log.h"
 #include "node/base/mem.h"

@@ -3,7 +3,7 @@
  */
 #include "admin/kube/ledger.h"
 
-#include "admin/import/kube/kube_retained.h"
+#include "admin/import/kube/kube_model.h"
 #include "node/base/log.h"
 #include "proto/codec/json.h"
 #include "proto/compat/features.h"

@@ -1,17 +1,87 @@
 /*
- * What each Skein object should be, what it is, and who owns it. It does no I/O.
- *
- * Content is compared by digest, where 0 means that the object is absent.
+ * The Skein objects that the controller wants and sees, and the writes that must wait.
  */
 #ifndef SKEIN_ADMIN_KUBE_LEDGER_H
 #define SKEIN_ADMIN_KUBE_LEDGER_H
 
+#include "admin/import/kube/kube_model.h"
 #include "admin/import/route_order.h"
-#include "admin/kube/footprint.h"
-#include "admin/kube/holds.h"
+#include "admin/kube/http.h"
 #include "admin/kube/sources.h"
 #include "node/base/hashtable.h"
 #include "proto/object.h"
+
+/* ---- footprint.c ---- */
+
+/*
+ * What one version of a Skein object means for other objects: which requests it takes, and which
+ * objects it refers to.
+ */
+
+struct entry;
+struct ledger;
+
+enum footprint_side { WANTED, STORED, SIDE_COUNT };
+
+/* All zero for an absent object. */
+struct footprint {
+    struct entry **uses; /* ends with NULL; may be NULL */
+    uint64_t requests;   /* digest of a Route's host, path, conditions and priority */
+    uint32_t source;     /* digest of the id of its Kubernetes object */
+    uint16_t port;       /* of a Backend's endpoints, when it last had some */
+    bool is_open;        /* a Route without access rules */
+};
+
+/* object is in the form that a node shows, or NULL. */
+void footprint_set(struct ledger *ledger, struct entry *entry, enum footprint_side side,
+                   const json_t *object);
+
+/* After a write: what was wanted is now stored. */
+void footprint_store(struct ledger *ledger, struct entry *entry);
+
+void footprint_see_endpoint(struct footprint *footprint, const char *address);
+bool footprint_uses(const struct footprint *footprint, const struct entry *entry);
+
+/* ---- holds.c ---- */
+
+/*
+ * Decides which writes must wait because Skein has refused another, so that a refusal neither opens
+ * nor breaks traffic. A refusal delays only the routes of its own namespace.
+ *
+ * A route is in place if its stored version takes the same requests as the wanted one. Such a route
+ * delays no other route.
+ */
+
+struct entry;
+struct ledger;
+
+struct holds {
+    json_t *misplaced; /* ids of unwritten routes that were not in place, by namespace and host */
+    json_t *leaving;   /* sources and hosts of the routes that the plan deletes */
+    json_t *retained;  /* what the model was last told */
+    bool changed;      /* the retained Backends have to be worked out again */
+};
+
+void holds_init(struct holds *holds);
+void holds_deinit(struct holds *holds);
+
+void holds_begin_plan(struct ledger *ledger, struct entry **plan, size_t count);
+
+/* Sets is_waiting on the entries of a batch. The earlier batches of the plan must have ended. */
+void holds_check_batch(struct ledger *ledger, struct entry **batch, size_t count);
+
+bool holds_is_in_place(const struct entry *route);
+
+/* Tells the model which Backends the previous versions of unwritten routes still need. */
+void holds_publish_retained(struct ledger *ledger, struct kube *model);
+
+/* ---- ledger.c ---- */
+
+/*
+ * What each Skein object should be, what it is, and who owns it. It does no I/O.
+ *
+ * Content is compared by digest, where 0 means that the object is absent.
+ */
 
 #define OWNER_LABEL       "skein.dev/managed-by"
 #define SOURCE_ANNOTATION "skein.dev/source"

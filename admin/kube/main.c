@@ -2,7 +2,6 @@
  * skein-kube. Exit codes: 0 after a signal, 1 if it cannot listen, 2 for bad flags or credentials.
  */
 #include "admin/kube/controller.h"
-#include "admin/kube/credentials.h"
 #include "node/base/log.h"
 #include "node/base/log_output.h"
 #include "node/base/mem.h"

@@ -1,7 +1,7 @@
 /*
  * The listener for probes and metrics; see the header.
  */
-#include "admin/kube/probes.h"
+#include "admin/kube/controller.h"
 
 #include "node/base/addr.h"
 #include "node/base/mem.h"

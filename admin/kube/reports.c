@@ -1,7 +1,7 @@
 /*
  * The queues of status patches and Events; see the header.
  */
-#include "admin/kube/reports.h"
+#include "admin/kube/controller.h"
 
 #include "node/base/hash.h"
 #include "node/base/log.h"

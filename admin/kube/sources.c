@@ -3,7 +3,6 @@
  */
 #include "admin/kube/sources.h"
 
-#include "admin/kube/discovery.h"
 #include "node/base/log.h"
 #include "node/base/mem.h"
 #include "node/base/metrics_text.h"

@@ -49,4 +49,46 @@ void tier_discard_survey(struct tier *tier);
 void tier_fail(struct tier *tier, const char *problem, uint64_t now);
 void tier_close(struct tier *tier);
 
+/* ---- writer.c ---- */
+
+/*
+ * Carries out the plan of the ledger, one batch at a time. An apply is atomic, so a refused batch
+ * is sent again without the objects that caused the refusal, and without those that wait for them.
+ */
+
+struct writer {
+    struct tier *tier;
+    struct transfer transfer;
+    struct entry **plan; /* NULL while idle */
+    size_t count, done;
+    size_t batch; /* entries in flight, from plan[done] */
+    size_t limit; /* on the next batch while searching for a bad object; otherwise 0 */
+    uint64_t no_ack_until_ms;
+    uint64_t writes;
+};
+
+/* Starts on the pending writes, if there are any. Desired state must not change until they end. */
+void writer_begin(struct writer *writer);
+void writer_step(struct writer *writer, uint64_t now);
+void writer_end(struct writer *writer);
+
+/*
+ * --http3: keeps tls.http3 on in the Settings object, and changes no other field. An annotation
+ * records that this controller turned it on, so that it turns off only its own change.
+ */
+
+struct http3_setting {
+    const struct tier *tier;
+    bool is_wanted;
+    struct transfer transfer;
+    bool is_writing; /* the transfer is the write, and not the readiness check before it */
+    uint64_t due_ms;
+};
+
+/* Call it on each turn of the loop. may_write: this replica leads and has listed Skein. */
+void http3_setting_step(struct http3_setting *setting, bool may_write, uint64_t now);
+
+/* Whether the stored Settings still differ from the flag. */
+bool http3_setting_is_pending(const struct http3_setting *setting);
+
 #endif

@@ -5,7 +5,7 @@
  */
 #include "tests/fuzz/support/target.h"
 
-#include "admin/import/kube/kubernetes.h"
+#include "admin/import/kube/kube_model.h"
 #include "admin/kube/ledger.h"
 #include "node/base/check.h"
 #include "node/base/log.h"

@@ -4,7 +4,7 @@
  */
 #include "tests/fuzz/support/target.h"
 
-#include "admin/import/kube/ingress/modsecurity.h"
+#include "admin/import/kube/ingress/ingress.h"
 #include "node/base/check.h"
 #include "node/base/mem.h"
 #include "proto/codec/json_path.h"

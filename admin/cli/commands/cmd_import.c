@@ -3,11 +3,11 @@
  */
 #include "admin/cli/args.h"
 #include "admin/cli/cli.h"
+#include "admin/import/draft.h"
 #include "admin/import/haproxy/haproxy.h"
 #include "admin/import/import.h"
-#include "admin/import/kube/kubernetes.h"
+#include "admin/import/kube/kube_model.h"
 #include "admin/import/nginx/nginx.h"
-#include "admin/import/shorthand.h"
 #include "node/base/file_read.h"
 #include "node/base/mem.h"
 #include "node/base/user_text.h"

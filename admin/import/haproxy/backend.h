@@ -43,7 +43,7 @@ long hap_milliseconds(const json_t *duration); /* of a result of hap_duration; 0
 json_t *hap_timeout(struct config *config, const struct section *section,
                     const char *key); /* a new reference, or NULL */
 
-/* use_server.c */
+/* lookups.c */
 /* Reads a use-server rule. Returns why it is not supported, or NULL. */
 const char *hap_read_use_server(struct config *config, const struct section *section,
                                 struct rule *rule, const struct line *line);
@@ -86,5 +86,17 @@ json_t *hap_sticky(struct config *config, const struct section *backend); /* or 
 
 /* backend.c: what hap_emit_backend has found for the routes, such as "sticky"; or NULL. */
 json_t *hap_route_fields(const struct section *backend);
+
+/* ---- forwarding.c ---- */
+
+/* The clients for which `option forwardfor` adds no header. They need routes of their own. */
+
+/* Returns the SOURCE test for the networks of `except`, or NULL. */
+struct test *hap_forwardfor_exception(struct config *config, const struct section *frontend,
+                                      const struct section *backend);
+
+/* hap_put_backend for a route whose clients all pass that test. */
+void hap_put_backend_excepted(struct config *config, json_t *spec, const struct section *frontend,
+                              struct section *backend, long port);
 
 #endif

@@ -1,8 +1,8 @@
 /*
  * Translates the options of a bind line: TLS settings, certificates and crt-list files.
  */
+#include "admin/import/haproxy/config.h"
 #include "admin/import/haproxy/frontend.h"
-#include "admin/import/haproxy/keywords.h"
 #include "proto/validate/listener.h"
 
 #include <ctype.h>

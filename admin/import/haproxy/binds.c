@@ -3,7 +3,7 @@
  */
 #include "admin/import/haproxy/frontend.h"
 
-#include "admin/import/haproxy/keywords.h"
+#include "admin/import/haproxy/config.h"
 #include "node/base/cidr.h"
 #include "proto/validate/listener.h"
 

@@ -202,6 +202,29 @@ static inline bool hap_is_subdomain_test(const struct test *test)
     return test->subject == HOST && test->comparison == ENDS && *test->value == '.';
 }
 
+/* Evaluates the conditional blocks of haproxy.cfg: .if, .elif, .else and .endif. */
+
+enum { CONDITIONAL_DEPTH_MAX = 32 };
+
+struct conditionals {
+    size_t depth;
+    struct {
+        const struct line *start;
+        bool active;
+        bool decided; /* no later branch can be active */
+        bool has_else;
+    } blocks[CONDITIONAL_DEPTH_MAX];
+};
+
+static inline bool hap_is_active(const struct conditionals *state)
+{
+    return state->depth == 0 || state->blocks[state->depth - 1].active;
+}
+
+/* Applies a line that starts with a dot. Returns false after an error. */
+bool hap_apply_directive(struct config *config, struct conditionals *state,
+                         const struct line *line);
+
 /* acl.c: the condition of a request rule that starts at a word, as alternative lists of tests. */
 struct list hap_condition(struct config *config, struct section *section, struct line *line,
                           size_t at);
@@ -258,5 +281,48 @@ const char *hap_emit(struct config *config, const char *kind, const char *text,
 
 /* binds.c */
 void hap_translate_frontends(struct config *config, const struct list *frontends);
+
+/* Decides what it means that no translator has used a line of haproxy.cfg. */
+
+enum keyword_class {
+    KEYWORD_NO_EFFECT,
+    KEYWORD_HARMLESS,  /* cannot affect routing, health, access or what the endpoint receives */
+    KEYWORD_ON_DEMAND, /* the translators read it wherever it matters */
+    KEYWORD_ESSENTIAL, /* an error if it is in effect and no translator has used it */
+};
+
+/* The conditions under which HAProxy applies a keyword of a proxy. */
+enum {
+    KEYWORD_FRONTEND = 1,
+    KEYWORD_BACKEND = 2,
+    KEYWORD_HTTP = 4,         /* only in mode http */
+    KEYWORD_CHECK = 8,        /* only if a server has a health check */
+    KEYWORD_ADDS = 16,        /* does not replace an earlier line of its section */
+    KEYWORD_NO_DEFAULTS = 32, /* HAProxy refuses it in a defaults section */
+    KEYWORD_NO_NEGATION = 64, /* HAProxy refuses `no` before this option */
+    KEYWORD_CHECK_TYPE = 128, /* replaces every other option with this flag */
+    KEYWORD_CLOSES = 256,     /* never translated, so a frontend that has it refuses all traffic */
+};
+
+struct keyword {
+    const char *sections; /* "proxy" stands for defaults, frontend, listen and backend */
+    const char *head;     /* the first word, if the names are second words; or NULL */
+    enum keyword_class class;
+    unsigned flags;
+    const char *names; /* space-separated; one that ends with a dot or a dash is a prefix */
+    const char *hint;  /* what to use in Skein, or NULL */
+};
+
+/* keywords.c: each returns NULL for a keyword that HAProxy does not have there. */
+const struct keyword *hap_keyword(const char *section, const char *first, const char *second);
+const struct keyword *hap_bind_keyword(const char *name, bool *ret_has_value);
+
+/* report.c: adds a note or an error for each line that is not marked as used. */
+void hap_report_lines(struct config *config);
+/* Whether HAProxy would accept every keyword of a proxy and of its defaults. */
+bool hap_is_understood(struct config *config, const struct section *proxy);
+/* Whether a keyword with KEYWORD_CLOSES is in effect. */
+bool hap_must_close(struct config *config, struct section *frontend);
+bool hap_only_statistics(const struct section *section);
 
 #endif

@@ -6,7 +6,7 @@
  */
 #include "admin/import/haproxy/rules.h"
 
-#include "admin/import/haproxy/log_format.h"
+#include "admin/import/haproxy/haproxy.h"
 #include "node/base/regex.h"
 #include "node/base/template.h"
 

@@ -2,9 +2,8 @@
  * Translates what a frontend and a backend together ask of a route that forwards: timeouts,
  * retries, X-Forwarded-For, persistence and compression.
  */
-#include "admin/import/haproxy/forwarding.h"
-
 #include "admin/import/haproxy/backend.h"
+
 #include "admin/import/haproxy/rules.h"
 
 #include <arpa/inet.h>

@@ -55,7 +55,7 @@ void hap_read_peers(struct config *config, struct bind *bind);
 /* listeners.c: emits the TcpRoute or Listener of a bind, or assigns one of the nodes' listeners. */
 void hap_open_port(struct frontends *all, struct bind *bind, const char *port);
 
-/* loops.c: finds the backends of an SNI frontend that lead to a TLS bind of the same file. */
+/* listeners.c: finds the backends of an SNI frontend that lead to a TLS bind of the same file. */
 void hap_find_loops(struct frontends *all, const struct bind *bind);
 
 /* route_settings.c: adds error pages and the request edits that are not rules. */

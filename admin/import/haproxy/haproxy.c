@@ -3,7 +3,7 @@
  */
 #include "admin/import/haproxy/haproxy.h"
 
-#include "admin/import/haproxy/keywords.h"
+#include "admin/import/haproxy/config.h"
 #include "node/base/user_text.h"
 
 #include <ctype.h>

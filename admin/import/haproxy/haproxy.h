@@ -17,4 +17,14 @@ struct haproxy_source {
  * another configuration if the files before it have a frontend. */
 void import_haproxy(struct import *import, const struct haproxy_source *sources, size_t count);
 
+/* ---- log_format.c ---- */
+
+/* Translates the header values of haproxy.cfg and of OpenShift Routes. Pure. */
+
+/* Returns an HAProxy log format as a header template (mem_free), or NULL if there is none. */
+char *log_format_to_template(const char *format);
+
+/* The name of the template variable that equals a sample expression, or NULL. */
+const char *log_format_variable(const char *sample);
+
 #endif

@@ -4,7 +4,7 @@
  * A keyword is harmless only if it cannot affect routing, health, access or what the endpoint
  * receives. Whatever this file does not list is an error.
  */
-#include "admin/import/haproxy/keywords.h"
+#include "admin/import/haproxy/config.h"
 
 #define FRONT  KEYWORD_FRONTEND
 #define BACK   KEYWORD_BACKEND

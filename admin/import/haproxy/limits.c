@@ -4,7 +4,7 @@
  * HAProxy counts in one rule and refuses in another. A limit of Skein does both, so the two rules
  * must cover the same requests. The table becomes the limit's group.
  */
-#include "admin/import/haproxy/policy.h"
+#include "admin/import/haproxy/rules.h"
 
 #include "admin/import/haproxy/backend.h"
 

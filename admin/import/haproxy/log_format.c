@@ -1,7 +1,7 @@
 /*
  * Maps HAProxy's log variables and sample expressions to template variables.
  */
-#include "admin/import/haproxy/log_format.h"
+#include "admin/import/haproxy/haproxy.h"
 
 #include "node/base/buf.h"
 #include "node/base/template.h"

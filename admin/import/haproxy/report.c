@@ -4,7 +4,7 @@
  * An unused line of an essential keyword is an error if it is in effect for an imported proxy,
  * whether it stands in that proxy or in one of its defaults sections.
  */
-#include "admin/import/haproxy/keywords.h"
+#include "admin/import/haproxy/config.h"
 #include "admin/import/haproxy/rules.h"
 
 bool hap_only_statistics(const struct section *section)

@@ -6,8 +6,7 @@
  * route needs a negated match.
  */
 #include "admin/import/haproxy/backend.h"
-#include "admin/import/haproxy/forwarding.h"
-#include "admin/import/haproxy/policy.h"
+#include "admin/import/haproxy/rules.h"
 #include "admin/import/haproxy/walk.h"
 #include "node/base/check.h"
 

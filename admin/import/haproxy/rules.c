@@ -4,7 +4,6 @@
 #include "admin/import/haproxy/rules.h"
 
 #include "admin/import/haproxy/backend.h"
-#include "admin/import/haproxy/policy.h"
 #include "node/base/check.h"
 
 #define HEADER_VERBS  "set-header add-header del-header replace-header replace-value"

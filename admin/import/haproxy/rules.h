@@ -4,7 +4,7 @@
  * rules.c compiles lines into rules, with acl.c for the conditions, and responses.c, rewrites.c,
  * headers.c, legacy.c and lookups.c for the actions. routes.c then runs the rules symbolically:
  * effects.c says what the rules so far did to the request, and match.c writes the conditions of
- * each route. readers.c checks what reads the request outside of conditions.
+ * each route. policy.c checks what reads the request outside of conditions.
  */
 #ifndef SKEIN_ADMIN_IMPORT_HAPROXY_RULES_H
 #define SKEIN_ADMIN_IMPORT_HAPROXY_RULES_H
@@ -79,7 +79,7 @@ void hap_add_alternative(struct config *config, struct list *any, struct test te
 /* acl_names.c: why HAProxy would refuse a line's ACLs or set-var, even if nothing uses them. */
 const char *hap_sample_error(struct config *config, const struct line *line);
 
-/* source.c */
+/* headers.c */
 /* Reads set-src, and takes the trusted networks out of its condition. Returns an error or NULL. */
 const char *hap_read_source(struct config *config, struct rule *rule, const struct line *line,
                             size_t end, struct list *any);
@@ -177,7 +177,7 @@ struct test *hap_resolve(const struct view *view, const struct line *line, struc
 /* Stands for the query with its question mark, if the request has one. */
 #define KEPT_QUERY "%{keptQuery}"
 
-/* readers.c: the policies and hashes of Skein read the request as it was received. */
+/* policy.c: the policies and hashes of Skein read the request as it was received. */
 bool hap_sees(const struct test *test, const struct line *line); /* it has run before the test */
 struct test hap_resolve_policy(const struct view *view, struct test test);
 /* Reports a backend whose hash reads something that the rules changed, and returns false. */
@@ -193,5 +193,20 @@ const char *hap_put_match(const struct view *view, json_t *spec, struct test *co
 /* Adds the edits, or only those of a local response. Reports one that fails, and returns false. */
 bool hap_put_effects(const struct view *view, json_t *spec, bool local);
 json_t *hap_intersection(struct config *config, json_t *left, json_t *right); /* of networks */
+
+/* Turns the rules that depend on credentials or on a counter into policies of routes. */
+
+/* limits.c: reads an ACL such as `sc_http_req_rate(0) gt 10` for hap_read_policy. */
+bool hap_read_counter(struct config *config, const struct line *line, size_t at, size_t end,
+                      struct test *test);
+
+/* limits.c: completes the rules that test a counter, with the rule that tracks it and its table.
+ * Call it once, when the section has all its rules. */
+void hap_resolve_limits(struct config *config, struct section *section);
+
+/* policy.c: replaces *policies, which may be NULL, by a copy that has the rule's policy. Clients in
+ * `exempt`, which may be NULL, do not reach the rule. Returns false if the policy does not fit. */
+bool hap_apply_policy(struct config *config, json_t **policies, const struct rule *rule,
+                      const struct test *test, json_t *exempt);
 
 #endif

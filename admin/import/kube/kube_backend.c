@@ -3,9 +3,11 @@
  */
 #include "admin/import/kube/kube_internal.h"
 
-#include "admin/import/kube/kube_zone.h"
+#include "admin/import/kube/kube_model.h"
 #include "node/base/addr.h"
+#include "proto/compat/features.h"
 #include "proto/validate/validate.h"
+#include "proto/validate/zone.h"
 
 enum pod_state { POD_NOT_READY, POD_TERMINATING, POD_READY };
 
@@ -337,4 +339,96 @@ void kube_backend_task(struct kube *kube, const char *key)
     /* Tenants choose these addresses, so the nodes must keep them away from their own ports. */
     kube_set_text(document, "metadata.writtenBy", "Tenant");
     (void)json_array_append(kube->documents, document);
+}
+
+/*
+ * Translates the topology of Services and EndpointSlices. Hints are not read, because the nodes
+ * split the traffic by their own measurements.
+ */
+
+static const char NO_ZONES[] = "nodes without zones";
+
+void kube_set_oldest_version(struct kube *kube, const char *version)
+{
+    json_t *value = version != NULL && version_is_older(version, "0.3.0") ? json_object() : NULL;
+    graph_put(kube->graph, NO_ZONES, value);
+    json_decref(value);
+}
+
+static bool nodes_know_zones(struct kube *kube)
+{
+    return !kube->live || graph_value(kube->graph, NO_ZONES) == NULL;
+}
+
+bool kube_service_prefers_zone(const json_t *service)
+{
+    const json_t *annotations = value_at(service, "metadata.annotations");
+    const json_t *mode = json_object_get(annotations, "service.kubernetes.io/topology-aware-hints");
+    mode =
+        mode != NULL ? mode : json_object_get(annotations, "service.kubernetes.io/topology-mode");
+    const char *distribution = text_at(service, "spec.trafficDistribution");
+    /* PreferSameNode falls back to the zone, which is as near as Skein can get. */
+    return text_is(text_of(mode), "Auto") || text_is(text_of(mode), "auto") ||
+           text_is(distribution, "PreferClose") || text_is(distribution, "PreferSameZone") ||
+           text_is(distribution, "PreferSameNode");
+}
+
+/* Kubernetes accepts any text as a zone, and an invalid one must not hold up the Backend. */
+const char *kube_endpoint_zone(struct kube *kube, const json_t *endpoint)
+{
+    const char *zone = text_at(endpoint, "zone");
+    return zone_is_valid(zone) && nodes_know_zones(kube) ? zone : "";
+}
+
+void kube_prefer_zone(struct kube *kube, const json_t *service, json_t *spec)
+{
+    const char *balance = text_at(spec, "balance");
+    bool binds =
+        text_is(balance, "Source") || text_is(balance, "Hash") || text_is(balance, "First");
+    if (kube_service_prefers_zone(service) && !binds && nodes_know_zones(kube)) {
+        kube_set(spec, "preferZone", json_true());
+    }
+}
+
+/*
+ * Requests retained Backends from kube_backend_task, as a route would.
+ */
+
+void kube_model_retain_backend(struct kube *kube, const char *path, const json_t *record)
+{
+    graph_put(kube->graph, kube_printf(kube, "retained %s", path), record);
+    graph_release(kube->graph);
+}
+
+/* Without a successor, the Backend's name gives the Service, unless that name was shortened. */
+static json_t *service_by_name(const char *path, json_int_t port)
+{
+    const char *name = strchr(path, '/') + 1;
+    size_t len = strlen(name) - MIN(strlen(name), KUBE_NAME_HASH_LENGTH);
+    return json_pack("[s% s% o bb]", path, (size_t)(name - path - 1), name, len,
+                     json_sprintf("%lld", (long long)port), true, false);
+}
+
+void kube_retained_task(struct kube *kube, const char *key)
+{
+    const json_t *record = graph_value(kube->graph, key);
+    const char *path = strchr(key, ' ') + 1, *backend = kube_printf(kube, "backend %s", path);
+    if (value_at(record, "guests") != NULL) {
+        (void)json_object_update(
+            graph_publish(kube->graph, kube_printf(kube, "guests %s", backend)),
+            value_at(record, "guests"));
+    }
+    const json_t *requests = graph_facts(kube->graph, backend);
+    if (json_object_size(requests) > (json_object_get(requests, key) != NULL ? 1U : 0U)) {
+        return; /* the translation still asks for it */
+    }
+    json_t *request = graph_publish(kube->graph, backend);
+    (void)json_object_update(
+        request,
+        graph_any_fact(kube->graph, kube_printf(kube, "backend %s", text_at(record, "successor"))));
+    (void)json_object_del(request, "sources");
+    if (value_at(request, "service") == NULL) {
+        kube_set(request, "service", service_by_name(path, integer_at(record, "port")));
+    }
+    kube_set(request, "options", json_incref(value_at(record, "options")));
 }

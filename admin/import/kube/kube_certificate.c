@@ -1,7 +1,7 @@
 /*
  * Certificates from Secrets and from the inline keys of OpenShift Routes.
  */
-#include "admin/import/kube/kube_certificate.h"
+#include "admin/import/kube/kube_internal.h"
 
 #include "node/base/mem.h"
 #include "node/tls/tls_cert.h"

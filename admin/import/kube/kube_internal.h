@@ -8,7 +8,7 @@
 #define SKEIN_ADMIN_IMPORT_KUBE_KUBE_INTERNAL_H
 
 #include "admin/import/kube/kube_graph.h"
-#include "admin/import/kube/kubernetes.h"
+#include "admin/import/kube/kube_model.h"
 #include "admin/import/match.h"
 #include "proto/codec/json_path.h"
 #include "proto/codec/scalar.h"
@@ -214,16 +214,16 @@ const char *kube_port_protocol(const struct service_ref *ref); /* "TCP" or "UDP"
 const json_t *kube_service_port(struct kube *kube, const struct service_ref *ref);
 void kube_backend_task(struct kube *kube, const char *key);
 
-/* ---- kube_certificate.c ---- */
+/* Zones of endpoints, and preferZone for Services that ask for topology-aware routing. */
 
-void kube_certificate_task(struct kube *kube, const char *key);
-bool kube_is_key_pair(struct kube *kube, const json_t *secret);
-bool kube_is_certificate(const char *pem);
-/* Both return the name of the Certificate, or "". holder is the id of a Secret or a Route. */
-const char *kube_certificate(struct source *source, const char *namespace_, const char *holder);
-const char *kube_secret_certificate(struct source *source, const char *namespace_,
-                                    const char *secret_namespace, const char *name);
-const char *kube_secret_value(struct kube *kube, const json_t *secret, const char *key);
+/* Reads spec.trafficDistribution and the topology-mode annotation. */
+bool kube_service_prefers_zone(const json_t *service);
+
+/* Returns the zone of an EndpointSlice's endpoint, or "". */
+const char *kube_endpoint_zone(struct kube *kube, const json_t *endpoint);
+
+/* Sets preferZone in a Backend's spec if the Service asks for it and the balance allows it. */
+void kube_prefer_zone(struct kube *kube, const json_t *service, json_t *spec);
 
 /* ---- kube_host.c ---- */
 
@@ -273,5 +273,73 @@ bool nginx_needs_config_map(struct kube *kube, const json_t *map); /* with all o
 void nginx_config_map_task(struct kube *kube, const char *id);
 void nginx_config_task(struct kube *kube, const char *key);
 struct service_ref ingress_service(const struct source *source, const json_t *backend);
+
+/* ---- kube_certificate.c ---- */
+
+/* Client certificates, the default certificate, and the choice among several Secrets. */
+
+void kube_certificate_task(struct kube *kube, const char *key);
+bool kube_is_key_pair(struct kube *kube, const json_t *secret);
+bool kube_is_certificate(const char *pem);
+/* Both return the name of the Certificate, or "". holder is the id of a Secret or a Route. */
+const char *kube_certificate(struct source *source, const char *namespace_, const char *holder);
+const char *kube_secret_certificate(struct source *source, const char *namespace_,
+                                    const char *secret_namespace, const char *name);
+const char *kube_secret_value(struct kube *kube, const json_t *secret, const char *key);
+
+/* The host names of the Secret's certificate, or NULL if it holds no certificate with a key. */
+const json_t *kube_secret_names(struct kube *kube, const json_t *secret);
+bool kube_names_cover(struct kube *kube, const json_t *names, const char *host);
+
+/* Like kube_certificate, for a Certificate that only Backends present. */
+const char *kube_client_certificate(struct source *source, const char *namespace_,
+                                    const char *holder);
+/* The Certificate of the one holder that covers the host. If several do, nodes select among them
+ * by name, and the result is "". */
+const char *kube_choose_certificate(struct source *source, const char *namespace_,
+                                    const json_t *holders, const char *host);
+/* Starts the task that follows options.default_secret. */
+void kube_watch_default_certificate(struct kube *kube);
+
+/* ---- kube_ownership.c ---- */
+
+/*
+ * Decides which namespaces may use a host, for every kind of object. Only the controller does this.
+ *
+ * A Route, an Ingress, a Gateway API route and a listener with a hostname each make a claim. A
+ * claim is admitted if all claims of other namespaces that precede it agree. Those are the admitted
+ * claims on the same host or, if there are none, on the nearest wildcard that covers it.
+ * docs/guides/tenants.md has the rule in full.
+ */
+
+/* Lets wildcards and the hosts that they cover find a source that joins the host with this key. */
+void kube_announce_claim(const struct source *source, const char *key);
+
+/* Makes the claim of a listener that has a table. owner is its Gateway or ListenerSet. */
+void kube_claim_for_listener(const struct source *owner, const json_t *listener);
+
+/*
+ * Removes the sources that may not use the host from kube->sources, and reports them. Sets these
+ * members of the host's record:
+ *
+ *   namespace  that of the first admitted source
+ *   first      the first admitted claim, with the "id" of its object
+ *   owners     for a wildcard, the admitted claims
+ *   refused    the ids of the objects whose listeners must not serve the host
+ */
+void kube_admit_sources(struct kube *kube, json_t *host);
+
+/* Tells the hosts below a wildcard who has it. The owners of a closed one only deny requests. */
+void kube_publish_owners(struct kube *kube, const char *key, json_t *owners, bool is_closed);
+
+/* Whether the namespace was served on the host before the running update. */
+bool kube_is_incumbent(struct kube *kube, const char *key, const char *namespace_);
+
+/*
+ * Whether a newer wildcard that the host's first claim does not admit would get its requests, if
+ * the host had no Route on the table.
+ */
+bool kube_would_fall_to_stranger(struct kube *kube, const char *key, const json_t *first,
+                                 const char *table);
 
 #endif

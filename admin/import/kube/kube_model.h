@@ -14,6 +14,7 @@
 #ifndef SKEIN_ADMIN_IMPORT_KUBE_KUBE_MODEL_H
 #define SKEIN_ADMIN_IMPORT_KUBE_KUBE_MODEL_H
 
+#include "admin/import/import.h"
 #include "node/base/defs.h"
 
 #include <jansson.h>
@@ -124,5 +125,46 @@ json_t *kube_model_status(struct kube *kube, const char *id, const char *now);
 
 /* After kube_model_update: how many objects are invalid, refused or have lost a claim. */
 size_t kube_model_rejected(struct kube *kube);
+
+/* Nodes before 0.3 refuse zones, so Backends get none while such a node runs. NULL: unknown. */
+void kube_set_oldest_version(struct kube *kube, const char *version);
+
+/* ---- kube_backend.c ---- */
+
+/*
+ * Keeps the endpoints of a Backend up to date after the translation has stopped asking for it. The
+ * controller needs this while Skein serves the previous version of a route that it has refused.
+ */
+
+/* The reason for a refusal that an upgrade of the nodes will end. It changes no status. */
+#define KUBE_UPGRADE_PENDING "UpgradePending"
+
+enum { KUBE_NAME_HASH_LENGTH = 17 }; /* what kube_stable_name appends to the name of a Service */
+
+/*
+ * path is "namespace/name". The record is borrowed; NULL ends the retention. Its members:
+ *   options     the spec without endpoints and allowNamespaces
+ *   port        that of the pods, or 0
+ *   successor   optional: the path of a Backend that has the same endpoints
+ *   guests      optional: an object whose keys are the other namespaces that may use the Backend
+ */
+void kube_model_retain_backend(struct kube *kube, const char *path, const json_t *record);
+
+void kube_retained_task(struct kube *kube, const char *key);
+
+/* ---- kubernetes.c ---- */
+
+/*
+ * Translates Kubernetes and OpenShift objects. Objects refer to each other across files, so all
+ * files are read before any is translated. Pure. Thread: the owner's.
+ */
+
+struct kube *kube_new(struct import *import);
+
+/* Reads YAML or JSON. After false, do not translate: the unread part may hold an access rule. */
+MUST_CHECK bool kube_read(struct kube *kube, const char *file, const char *text, size_t len);
+
+/* Adds the translation of everything that was read to the import. Call it once. */
+void kube_translate(struct kube *kube);
 
 #endif

@@ -8,9 +8,9 @@
  *   routes     ids of an Ingress's Routes        lost      ids of Routes that lost a claim in Skein
  *   addresses  an Ingress's own addresses        lostListeners  name -> why it lost its hostname
  */
-#include "admin/import/kube/kube_status.h"
+#include "admin/import/kube/gateway/gateway.h"
 
-#include "admin/import/kube/kube_retained.h"
+#include "admin/import/kube/kube_model.h"
 
 #include <stdlib.h>
 

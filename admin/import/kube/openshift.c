@@ -3,7 +3,7 @@
  */
 #include "admin/import/kube/kube_internal.h"
 
-#include "admin/import/haproxy/log_format.h"
+#include "admin/import/haproxy/haproxy.h"
 #include "node/base/mem.h"
 
 #include <ctype.h>

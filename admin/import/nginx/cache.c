@@ -4,7 +4,7 @@
  * A request that proxy_cache_bypass or proxy_no_cache covers becomes a case without a cache. What
  * cannot be evaluated also leaves the route without a cache, and never refuses its requests.
  */
-#include "admin/import/nginx/cache_options.h"
+#include "admin/import/nginx/syntax.h"
 #include "admin/import/nginx/walk.h"
 
 #include <stdlib.h>

@@ -1,7 +1,7 @@
 /*
  * Translates the key, lifetimes, stale responses and lock of nginx's cache.
  */
-#include "admin/import/nginx/cache_options.h"
+#include "admin/import/nginx/syntax.h"
 
 #include "admin/import/nginx/config.h"
 #include "proto/validate/checks.h"

@@ -1,9 +1,9 @@
 /*
  * Tells the environment variables of a template from nginx's own variables, and replaces them.
  */
-#include "admin/import/nginx/envsubst.h"
+#include "admin/import/nginx/syntax.h"
 
-#include "admin/import/shorthand.h"
+#include "admin/import/draft.h"
 #include "node/base/errors.h"
 
 #include <ctype.h>

@@ -3,8 +3,7 @@
  */
 #include "admin/import/nginx/syntax.h"
 
-#include "admin/import/nginx/envsubst.h"
-#include "admin/import/shorthand.h"
+#include "admin/import/draft.h"
 #include "node/base/user_text.h"
 
 #include <fnmatch.h>

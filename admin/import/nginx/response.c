@@ -1,7 +1,7 @@
 /*
  * Translates nginx's own responses and redirects, and what it adds to every response.
  */
-#include "admin/import/nginx/cache_options.h"
+#include "admin/import/nginx/syntax.h"
 #include "admin/import/nginx/walk.h"
 
 #include <stdlib.h>

@@ -6,6 +6,7 @@
 
 #include "admin/import/draft.h"
 #include "admin/import/nginx/nginx.h"
+#include "node/base/buf.h"
 
 enum {
     NGINX_WORD_MAX = 4096, /* bytes, as in nginx */
@@ -70,7 +71,7 @@ const char *nginx_whole_pattern(struct draft *draft, const char *text, bool igno
  * is JSON's null if the rule can match no client. */
 json_t *nginx_rule_network(const struct nginx_directive *directive);
 
-/* words.c: advances past $name or ${name} and returns the name. Its length is 0 if it is invalid.
+/* parse.c: advances past $name or ${name} and returns the name. Its length is 0 if it is invalid.
  */
 const char *nginx_scan_variable(const char **cursor, size_t *ret_len);
 
@@ -95,5 +96,66 @@ json_t *nginx_snippet_text(const struct nginx_snippet *snippet, const char *text
  */
 json_t *nginx_snippet_rule(const struct nginx_snippet *snippet,
                            const struct nginx_directive *directive);
+
+/* ---- envsubst.c ---- */
+
+/*
+ * Fills in the environment variables of a template, as the official nginx image does at its start.
+ * Pure. Thread: the owner's.
+ */
+
+/* Shared by all files of one configuration. */
+struct envsubst {
+    struct import *import;
+    struct draft *draft;
+    json_t *defined; /* keys: the variables that the configuration defines */
+    json_t *filled;  /* keys: the variables that were replaced */
+};
+
+/* Appends the filled text to `out`. Returns false if it does not fit. */
+bool envsubst_fill(struct envsubst *subst, char *const *environment, const char *file,
+                   const char *text, size_t len, struct buf *out);
+
+/* After the last file: records an error for each variable in the tree that has no value. */
+void envsubst_check(struct envsubst *subst, const struct nginx_directive *block);
+
+/* ---- cache_options.c ---- */
+
+/*
+ * Turns the proxy_cache_* directives of a location into a Route's `cache`, for nginx.conf and for
+ * the snippets of ingress-nginx. The caller evaluates the variables. Pure. Thread: the owner's.
+ */
+
+/* Skein never stores a response for which this value of proxy_no_cache holds. */
+#define NGINX_SETS_COOKIE "$upstream_http_set_cookie"
+#define NGINX_STATUS_NOTE "the header %s is left out: Skein reports hits in Cache-Status"
+
+struct nginx_cache {
+    struct draft *draft;
+    struct list blocks;  /* from the innermost; each maps a name to the list of its directives */
+    json_t *key_headers; /* an array, or NULL */
+    bool key_has_query;
+    bool key_has_cookie;
+    void (*note)(void *ctx, const struct nginx_directive *at, const char *text);
+    void *ctx;
+};
+
+/* The directives of the innermost block that has any of this name, and the last of them. */
+struct list nginx_cache_settings(const struct nginx_cache *cache, const char *name);
+const struct nginx_directive *nginx_cache_setting(const struct nginx_cache *cache,
+                                                  const char *name);
+
+/* Reports why the route gets no cache. Returns false. */
+bool nginx_cache_omit(const struct nginx_cache *cache, const struct nginx_directive *at,
+                      const char *cause);
+
+/*
+ * Makes the key cover one variable of proxy_cache_key, given as Skein's %{...} or, if Skein has no
+ * equal one, as nginx's $name. Returns false if no key can.
+ */
+bool nginx_cache_add_to_key(struct nginx_cache *cache, const char *variable);
+
+/* Returns the field, which the draft keeps, or NULL. Reports what differs from nginx. */
+json_t *nginx_cache_spec(const struct nginx_cache *cache, const char *zone);
 
 #endif

@@ -160,10 +160,9 @@ struct list ngx_variable(struct walk *walk, const struct nginx_directive *at, co
 /* Returns a test that lacks only its comparison. */
 struct test ngx_test_of(struct walk *walk, const struct nginx_directive *at, const char *text);
 
-/* referers.c */
 bool ngx_has_valid_referer(struct walk *walk);
 
-/* real_ip.c: the first is called for the server, and again for the block that serves. */
+/* networks.c: the first is called for the server, and again for the block that serves. */
 void ngx_apply_real_ip(struct walk *walk, const struct scope *scope);
 /* Returns why Skein would see another client address than nginx, or NULL. */
 const char *ngx_read_client(struct walk *walk);

@@ -78,16 +78,6 @@ void gateway_merge_listeners(const struct gateway_allotment *all);
 /* Whether requests for the host belong to a listener of the Gateway with a narrower hostname. */
 bool gateway_is_isolated(struct kube *kube, const json_t *listener, const char *host);
 
-/* ---- gateway_listener.c ---- */
-
-void gateway_request_listeners(const struct gateway_allotment *all);
-void gateway_listener_task(struct kube *kube, const char *key);
-json_t *gateway_binding(struct kube *kube, const json_t *listener, const char *host);
-/* Stores holdings in the document of a Listener, TcpRoute or UdpRoute, for the next leader. */
-void gateway_record_holdings(struct kube *kube, json_t *document, const json_t *holdings);
-
-/* ---- gateway_names.c ---- */
-
 bool gateway_is_tls(const json_t *listener); /* or its binding: whether the protocol is TLS */
 /* Gives a "connectionGroup" to the bindings of HTTPS listeners that share a Gateway and a port. */
 void gateway_group_listeners(const struct gateway_allotment *all);
@@ -97,6 +87,14 @@ void gateway_record_protocol(json_t *request, const json_t *listener);
 bool gateway_has_strict_sni(const json_t *request);
 /* The spec of a Route that closes the host's TLS connections before the handshake. */
 json_t *gateway_closed_spec(struct kube *kube, const char *host, json_t *listeners);
+
+/* ---- gateway_listener.c ---- */
+
+void gateway_request_listeners(const struct gateway_allotment *all);
+void gateway_listener_task(struct kube *kube, const char *key);
+json_t *gateway_binding(struct kube *kube, const json_t *listener, const char *host);
+/* Stores holdings in the document of a Listener, TcpRoute or UdpRoute, for the next leader. */
+void gateway_record_holdings(struct kube *kube, json_t *document, const json_t *holdings);
 
 /* ---- gateway_attach.c ---- */
 
@@ -139,5 +137,31 @@ void gateway_survey(struct kube *kube, json_t *host);
 void gateway_translate(struct source *source, json_t *host);
 void gateway_finish(struct kube *kube, json_t *host);
 void gateway_layer4_task(struct kube *kube, const char *key);
+
+/* What the files that compute the status of source objects share. */
+
+struct report {
+    struct source source;
+    json_t *facts;
+    const json_t *old; /* the status that the object has */
+    const char *now;
+};
+
+/* ---- kube_status.c ---- */
+
+/* As kube_fault, unless fault is NULL. A NULL reason stands for that of the fault. */
+void kube_copy_fault(json_t *fact, const char *type, const char *reason, const json_t *fault);
+const json_t *kube_find_entry(const json_t *list, const char *field, const char *value);
+/* Sets the conditions of the given types. Conditions of other types stay in their places. */
+void kube_set_conditions(const struct report *report, json_t *entry, const json_t *old,
+                         const json_t *fact, const char *types);
+
+/* ---- gateway_status.c ---- */
+
+void gateway_class_status(const struct report *report, json_t *status);
+void gateway_status(const struct report *report, json_t *status);
+void gateway_set_status(const struct report *report, json_t *status);
+/* Skein reports an unusable TCP or UDP port on the route, and the Gateway API on the listener. */
+bool gateway_concerns_port(const json_t *refusal);
 
 #endif

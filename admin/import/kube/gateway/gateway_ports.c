@@ -2,9 +2,9 @@
  * Divides the ports among the listeners of all Gateways and ListenerSets, and completes their
  * plans.
  */
-#include "admin/import/kube/kube_status.h"
+#include "admin/import/kube/gateway/gateway.h"
 
-#include "admin/import/kube/kube_ownership.h"
+#include "admin/import/kube/kube_internal.h"
 #include "node/base/mem.h"
 
 #include <stdlib.h>

@@ -1,7 +1,7 @@
 /*
  * The status of GatewayClasses, Gateways and ListenerSets.
  */
-#include "admin/import/kube/kube_status.h"
+#include "admin/import/kube/gateway/gateway.h"
 
 enum { ADDRESSES_MAX = 16 };
 

@@ -207,4 +207,20 @@ bool ingress_read_mtls(struct source *source);
 void ingress_survey_mtls(struct source *source, json_t *host);
 void ingress_apply_mtls(struct source *source, json_t *host); /* adds to source->policy */
 
+/* ---- modsecurity.c ---- */
+
+/*
+ * Reads the ModSecurity directives that a Route's `waf` can express. Pure. Thread: the owner's.
+ */
+
+#define MODSECURITY_DEFAULT_FILE "/etc/nginx/modsecurity/modsecurity.conf"
+
+/*
+ * Applies the directives to config, in which a later one overrides an earlier one. config gets
+ * "waf" with fields of a Route's waf, whose bodyBytes may be too large, and the booleans "off",
+ * "noBody", "hasCoreRules", "hasDefaults", "neverBlocks" and "overridesOn" (the default file
+ * follows SecRuleEngine On). Returns 0, or the number of the first line that cannot be translated.
+ */
+size_t modsecurity_read(const char *text, json_t *config);
+
 #endif

@@ -3,7 +3,7 @@
  * their snippet, until all blocks that a location inherits from are known.
  */
 #include "admin/import/kube/ingress/ingress.h"
-#include "admin/import/nginx/cache_options.h"
+#include "admin/import/nginx/syntax.h"
 
 static const char directives[] =
     "proxy_cache proxy_cache_path proxy_cache_key proxy_cache_valid proxy_cache_use_stale "

@@ -6,7 +6,7 @@
  */
 #include "admin/import/kube/ingress/ingress.h"
 
-#include "admin/import/kube/kube_certificate.h"
+#include "admin/import/kube/kube_internal.h"
 
 enum { DEPTH_MAX = 100 };
 

@@ -6,7 +6,7 @@
  */
 #include "admin/import/kube/ingress/ingress.h"
 
-#include "admin/import/kube/kube_certificate.h"
+#include "admin/import/kube/kube_internal.h"
 
 static void set_first(json_t *positions, const char *name, size_t position)
 {

@@ -2,7 +2,6 @@
  * Translates the ModSecurity switches of ingress-nginx, in its ConfigMap and in annotations.
  */
 #include "admin/import/kube/ingress/ingress.h"
-#include "admin/import/kube/ingress/modsecurity.h"
 #include "proto/validate/route_waf.h"
 #include "proto/validate/waf_exclusion.h"
 

@@ -1,7 +1,7 @@
 /*
  * Parses a modsecurity-snippet of ingress-nginx. Custom rules have no translation.
  */
-#include "admin/import/kube/ingress/modsecurity.h"
+#include "admin/import/kube/ingress/ingress.h"
 
 #include "admin/import/kube/kube_internal.h"
 #include "node/base/mem.h"
