@@ -110,7 +110,8 @@ json_t *nginx_snippet_text(const struct nginx_snippet *snippet, const char *text
 {
     struct snippet_run run = {0};
     struct walk *walk = begin_run(&run, snippet);
-    return end_run(&run, json_string(ngx_text(walk, NULL, text, form)));
+    const struct nginx_directive at = {.place.file = "snippet"};
+    return end_run(&run, json_string(ngx_text(walk, &at, text, form)));
 }
 
 /* Returns a server that has only this location, or one location with only this directive. */

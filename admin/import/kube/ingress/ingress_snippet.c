@@ -49,7 +49,7 @@ static const char built_in_variables[] =
 
 struct surroundings {
     const struct source *source;
-    const json_t *backend;
+    struct service_ref service;
     const json_t *own; /* further variables, and their templates */
     bool is_literal;
 };
@@ -65,7 +65,7 @@ static const char *template_variable(const void *ctx, const char *name)
 {
     const struct surroundings *around = ctx;
     const struct source *source = around->source;
-    const struct service_ref service = ingress_service(source, around->backend);
+    const struct service_ref service = around->service;
     const char *host = text_or(text_at(source->policy, "host"), "*");
     host = *host != '*' ? host : NULL;
     const struct {
@@ -99,7 +99,8 @@ const char *nginx_expand_with(const struct source *source, const json_t *backend
     if (strpbrk(text, "$%") == NULL) {
         return kube_printf(source->kube, "%s", text);
     }
-    struct surroundings around = {source, backend, own, form == AS_CONSTANT || form == AS_PATH};
+    struct surroundings around = {source, ingress_service(source, backend), own,
+                                  form == AS_CONSTANT || form == AS_PATH};
     struct nginx_snippet snippet = {template_variable, &around, around.is_literal,
                                     built_in_variables};
     const json_t *value = kube_keep(source->kube, nginx_snippet_text(&snippet, text, form));
@@ -263,7 +264,7 @@ static bool has_valid_conditions(struct source *source, const json_t *rule)
 static json_t *walk_rule(const struct reader *reader, struct nginx_directive *line)
 {
     struct source *source = reader->source;
-    struct surroundings around = {.source = source};
+    struct surroundings around = {source, .service = ingress_service(source, NULL)};
     struct nginx_snippet snippet = {template_variable, &around, false, built_in_variables};
     json_t *rule = kube_keep(source->kube, json_object());
     if ((line->has_block && !filter_block(reader, line, rule)) ||
