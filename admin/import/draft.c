@@ -3,6 +3,7 @@
  */
 #include "admin/import/draft.h"
 
+#include "node/base/ascii.h"
 #include "node/base/mem.h"
 
 #include <ctype.h>
@@ -167,10 +168,7 @@ const char *draft_escape(struct draft *draft, const char *text, const char *doub
 
 char *draft_to_lower(char *text)
 {
-    for (char *at = text; *at != '\0'; at++) {
-        *at = (char)tolower((unsigned char)*at);
-    }
-    return text;
+    return ascii_lower(text, strlen(text));
 }
 
 bool draft_is_listed(const char *name, const char *patterns)

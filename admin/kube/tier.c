@@ -4,9 +4,9 @@
  */
 #include "admin/kube/tier.h"
 
+#include "node/base/capability.h"
 #include "node/base/log.h"
 #include "node/base/mem.h"
-#include "proto/compat/features.h"
 
 enum {
     REQUEST_MS = 10000,
@@ -173,10 +173,12 @@ static void request_survey(struct tier *tier)
         transfer_start(&survey->transfer, node, "GET", NULL, REQUEST_MS, "/v1/%s", name);
     } else {
         /* Nodes of 0.2 lack the narrow filter, so they also send every route with a warning. */
-        transfer_start(
-            &survey->transfer, node, "GET", NULL, REQUEST_MS, "/v1/%s?%s=true&limit=200%s", name,
-            version_is_older(tier->ledger->oldest_version, "0.3.0") ? "troubled" : "unadmitted",
-            survey->next_page != NULL ? survey->next_page : "");
+        transfer_start(&survey->transfer, node, "GET", NULL, REQUEST_MS,
+                       "/v1/%s?%s=true&limit=200%s", name,
+                       !version_supports(tier->ledger->oldest_version, CAPABILITY_UNADMITTED_FILTER)
+                           ? "troubled"
+                           : "unadmitted",
+                       survey->next_page != NULL ? survey->next_page : "");
     }
 }
 

@@ -5,7 +5,7 @@
 
 #include "admin/import/kube/kube_model.h"
 #include "node/base/addr.h"
-#include "proto/compat/features.h"
+#include "node/base/capability.h"
 #include "proto/validate/validate.h"
 #include "proto/validate/zone.h"
 
@@ -350,7 +350,8 @@ static const char NO_ZONES[] = "nodes without zones";
 
 void kube_set_oldest_version(struct kube *kube, const char *version)
 {
-    json_t *value = version != NULL && version_is_older(version, "0.3.0") ? json_object() : NULL;
+    json_t *value =
+        version != NULL && !version_supports(version, CAPABILITY_ZONES) ? json_object() : NULL;
     graph_put(kube->graph, NO_ZONES, value);
     json_decref(value);
 }

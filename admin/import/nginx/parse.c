@@ -6,6 +6,7 @@
 
 #include "admin/import/draft.h"
 #include "admin/import/nginx/config.h"
+#include "node/base/url.h"
 #include "proto/codec/utf8.h"
 
 #include <ctype.h>
@@ -33,11 +34,6 @@ static char peek(const struct parser *parser, size_t ahead)
     return *(ahead < (size_t)(parser->end - parser->at) ? parser->at + ahead : "");
 }
 
-static bool is_one_of(char byte, const char *set)
-{
-    return byte != '\0' && strchr(set, byte) != NULL;
-}
-
 static void advance(struct parser *parser, size_t count)
 {
     for (; count > 0 && parser->at < parser->end; count--) {
@@ -54,7 +50,7 @@ static void skip_line(struct parser *parser)
 
 static void skip_space(struct parser *parser)
 {
-    while (is_one_of(peek(parser, 0), " \t\r\n#")) {
+    while (ascii_is_one_of(peek(parser, 0), " \t\r\n#")) {
         if (*parser->at == '#') {
             skip_line(parser);
         }
@@ -70,7 +66,7 @@ static void skip_word(struct parser *parser, char quote)
         if (byte == '{' && after_dollar) {
             continue;
         }
-        if (quote != '\0' ? byte == quote : is_one_of(byte, " \t\r\n;{")) {
+        if (quote != '\0' ? byte == quote : ascii_is_one_of(byte, " \t\r\n;{")) {
             return;
         }
         after_dollar = byte == '$';
@@ -83,7 +79,7 @@ static char *unescape(struct draft *draft, const char *text, size_t len)
     static const char meanings[] = "\"'\\\t\r\n";
     char *word = draft_new(draft, len + 1);
     for (size_t i = 0, used = 0; i < len; i++) {
-        if (text[i] == '\\' && i + 1 < len && is_one_of(text[i + 1], escapes)) {
+        if (text[i] == '\\' && i + 1 < len && ascii_is_one_of(text[i + 1], escapes)) {
             word[used++] = meanings[strchr(escapes, text[++i]) - escapes];
         } else {
             word[used++] = text[i];
@@ -95,7 +91,7 @@ static char *unescape(struct draft *draft, const char *text, size_t len)
 static bool read_word(struct parser *parser, struct list *words)
 {
     size_t line = parser->place.line;
-    char quote = *(is_one_of(*parser->at, "\"'") ? parser->at++ : "");
+    char quote = *(ascii_is_one_of(*parser->at, "\"'") ? parser->at++ : "");
     const char *start = parser->at;
     skip_word(parser, quote);
     size_t len = (size_t)(parser->at - start);
@@ -110,7 +106,7 @@ static bool read_word(struct parser *parser, struct list *words)
         return fail(parser, line, "a word is not valid UTF-8; save the file as UTF-8");
     }
     advance(parser, quote != '\0');
-    if (parser->at < parser->end && !is_one_of(*parser->at, " \t\r\n;{)")) {
+    if (parser->at < parser->end && !ascii_is_one_of(*parser->at, " \t\r\n;{)")) {
         return fail(parser, parser->place.line, "expected a space or \";\" after the quote");
     }
     draft_push(parser->draft, words, unescape(parser->draft, start, len));
@@ -159,7 +155,7 @@ static bool read_block(struct parser *parser, struct nginx_directive *block, uns
 static bool read_directive(struct parser *parser, struct nginx_directive *directive, unsigned depth)
 {
     size_t line = directive->place.line;
-    for (; parser->at < parser->end && !is_one_of(*parser->at, ";{}"); skip_space(parser)) {
+    for (; parser->at < parser->end && !ascii_is_one_of(*parser->at, ";{}"); skip_space(parser)) {
         if (parser->draft->budget == 0) {
             return fail(parser, line, "the configuration has too many directives");
         }
@@ -305,9 +301,9 @@ const char *ngx_unescape(struct config *config, const char *text)
     char *result = draft_new(&config->draft, strlen(text) + 1);
     for (char *out = result; *text != '\0'; out++, text++) {
         *out = *text;
-        if (*text == '%' && isxdigit((unsigned char)text[1]) && isxdigit((unsigned char)text[2]) &&
-            after(text, "%00") == NULL) {
-            *out = (char)strtol((const char[]){text[1], text[2], '\0'}, NULL, 16);
+        int byte = url_escape_value(text, 3);
+        if (byte > 0) {
+            *out = (char)byte;
             text += 2;
         }
     }

@@ -176,8 +176,8 @@ static const char *with_hyphens(struct config *config, const char *name)
 static struct list request_header(struct walk *walk, const char *name)
 {
     struct config *config = walk->config;
-    if (walk->snippet !=
-        NULL) { /* the nginx of ingress-nginx joins repeated lines, as Skein does */
+    /* The nginx of ingress-nginx joins repeated lines, as Skein does. */
+    if (walk->snippet != NULL) {
         return single(walk, VARIABLE,
                       TEXT(config, "%%{request.header.%s}", with_hyphens(config, name)), NULL);
     }

@@ -6,6 +6,7 @@
 
 #include "node/base/mem.h"
 #include "node/base/regex.h"
+#include "node/base/url.h"
 
 #include <ctype.h>
 #include <stdlib.h>
@@ -35,8 +36,8 @@ static const char *decode_parameter(struct kube *kube, const char *text)
     bool plain = true;
     for (const char *at = text; *at != '\0'; at++) {
         int byte = *at == '+' ? ' ' : *at;
-        if (*at == '%' && isxdigit((unsigned char)at[1]) && isxdigit((unsigned char)at[2])) {
-            byte = (int)strtol((char[]){at[1], at[2], '\0'}, NULL, 16);
+        if (url_escape_value(at, 3) >= 0) {
+            byte = url_escape_value(at, 3);
             plain = plain && byte >= ' ' && byte <= '~' && byte != '$';
             at += 2;
         }
