@@ -7,10 +7,16 @@ file(MAKE_DIRECTORY ${generated}/proto)
 set(proto_sources)
 foreach(file ${proto_files})
   get_filename_component(stem ${file} NAME_WE)
+  # protoc reads a copy without comments, so a new description or limit does not rebuild the tree.
+  file(READ ${file} text)
+  string(REGEX REPLACE "[ \n]*//[^\n]*" "" text "${text}")
+  set(copy ${generated}/proto/${stem}.proto)
+  file(CONFIGURE OUTPUT ${copy} CONTENT "${text}" @ONLY)
+  set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${file})
   add_custom_command(
     OUTPUT ${generated}/proto/${stem}.pb-c.c ${generated}/proto/${stem}.pb-c.h
-    COMMAND ${PROTOC_C} --proto_path=${CMAKE_SOURCE_DIR} --c_out=${generated} ${file}
-    DEPENDS ${file} VERBATIM)
+    COMMAND ${PROTOC_C} --proto_path=${generated} --c_out=${generated} ${copy}
+    DEPENDS ${copy} VERBATIM)
   list(APPEND proto_sources ${generated}/proto/${stem}.pb-c.c ${generated}/proto/${stem}.pb-c.h)
 endforeach()
 add_library(proto_generated STATIC ${proto_sources})
