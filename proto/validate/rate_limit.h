@@ -9,6 +9,14 @@
 
 enum { RATE_LIMIT_LIST_MAX = 8 };
 
+/* Reads both spellings. Position 0 is `rateLimit`, which may be NULL, and the positions from 1 to
+ * n_rate_limits are the entries of `rateLimits`. */
+static inline const Skein__RateLimit *route_rate_limit(const Skein__RouteSpec *spec,
+                                                       size_t position)
+{
+    return position == 0 ? spec->rate_limit : spec->rate_limits[position - 1];
+}
+
 static inline uint32_t rate_limit_window_ms(const Skein__RateLimit *limit)
 {
     return limit->window != NULL ? (uint32_t)limit->window->ms : 1000;

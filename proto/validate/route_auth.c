@@ -7,6 +7,7 @@
 #include "node/base/pem.h"
 #include "node/base/template.h"
 #include "proto/compat/unknown.h"
+#include "proto/validate/rate_limit.h"
 #include "proto/validate/validate.h"
 
 #include <ctype.h>
@@ -201,6 +202,20 @@ struct route_jwt_keys route_shared_keys(const Skein__JwtAuth *jwt)
 int route_jwt_key_fields(struct route_jwt_keys keys)
 {
     return (keys.jwks != NULL) + (keys.pem != NULL) + (keys.source != NULL) + (keys.secret != NULL);
+}
+
+Skein__JwtIssuer route_jwt_issuer(const Skein__JwtAuth *jwt, size_t index)
+{
+    Skein__JwtIssuer issuer = SKEIN__JWT_ISSUER__INIT;
+    issuer.issuer = jwt->issuer;
+    if (jwt->n_issuers != 0) {
+        issuer = *jwt->issuers[index];
+    }
+    if (issuer.n_audiences == 0) {
+        issuer.audiences = jwt->audiences;
+        issuer.n_audiences = jwt->n_audiences;
+    }
+    return issuer;
 }
 
 bool route_uses_shared_keys(const Skein__JwtAuth *jwt)
@@ -578,7 +593,7 @@ static void find_identity_header(void *arg, struct route_name name)
 char *route_rate_limit_warning(const Skein__RouteSpec *spec)
 {
     for (size_t i = 0; spec != NULL && i <= spec->n_rate_limits; i++) {
-        const Skein__RateLimit *limit = i != 0 ? spec->rate_limits[i - 1] : spec->rate_limit;
+        const Skein__RateLimit *limit = route_rate_limit(spec, i);
         struct header_search search = {limit != NULL ? limit->header : NULL, false};
         if (search.name != NULL &&
             !route_reads_header(spec->auth, search.name, strlen(search.name))) {

@@ -106,4 +106,8 @@ char *route_rate_limit_warning(const Skein__RouteSpec *spec);
 /* Validates spec.auth and spec.mirrors. */
 void check_auth_and_mirrors(struct faults *faults, const Skein__RouteSpec *spec);
 
+/* Reads both spellings: an entry of `issuers`, or without that list `issuer` at index 0. The result
+ * is a shallow copy that has the audiences of `jwt` unless the entry has its own. */
+Skein__JwtIssuer route_jwt_issuer(const Skein__JwtAuth *jwt, size_t index);
+
 #endif

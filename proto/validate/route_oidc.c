@@ -5,6 +5,7 @@
 
 #include "node/base/buf.h"
 #include "node/base/mem.h"
+#include "proto/validate/rate_limit.h"
 
 #include <ctype.h>
 #include <stdio.h>
@@ -120,7 +121,7 @@ void route_visit_claims(const Skein__RouteSpec *spec, route_claim_visit *visit, 
         visit(context, rules.headers[i]->claim, strlen(rules.headers[i]->claim));
     }
     for (size_t i = 0; i <= spec->n_rate_limits; i++) {
-        const Skein__RateLimit *limit = i != 0 ? spec->rate_limits[i - 1] : spec->rate_limit;
+        const Skein__RateLimit *limit = route_rate_limit(spec, i);
         if (limit != NULL && limit->claim != NULL) {
             visit(context, limit->claim, strlen(limit->claim));
         }

@@ -239,22 +239,14 @@ char *compile_http3_warning(const Skein__SettingsTls *settings, const char *libr
 int compile_reencrypt(const Skein__RouteTls *tls, const char *host, struct tls_target **ret_target,
                       struct err_info *err)
 {
-    static const enum tls_verify map[] = {
-        [SKEIN__ROUTE_TLS__VERIFY__Full] = TLS_VERIFY_FULL,
-        [SKEIN__ROUTE_TLS__VERIFY__CaOnly] = TLS_VERIFY_CA_ONLY,
-        [SKEIN__ROUTE_TLS__VERIFY__Skip] = TLS_VERIFY_NONE,
-    };
-    const char *name = tls->server_name;
-    if (name == NULL && host[0] != '*') {
-        name = host;
-    }
-    const struct tls_target_spec spec = {
-        .verify = tls->has_verify && (size_t)tls->verify < ARRAY_LEN(map) ? map[tls->verify]
-                                                                          : TLS_VERIFY_FULL,
-        .ca = tls->destination_ca,
-        .server_name = name,
-    };
-    return tls_target_new(&spec, ret_target, err);
+    /* Reencrypt is another spelling of a Backend's `tls`. */
+    Skein__BackendTls same = SKEIN__BACKEND_TLS__INIT;
+    same.has_verify = tls->has_verify;
+    same.verify = tls->verify;
+    same.ca = tls->destination_ca;
+    same.server_name =
+        tls->server_name == NULL && host[0] != '*' ? unconst(host) : tls->server_name;
+    return compile_target(&same, NULL, ret_target, err);
 }
 
 const struct proxy_client_cert *compile_client_cert(const Skein__ClientAuth *auth,

@@ -29,7 +29,7 @@ static const char *state_of(const struct endpoint_node *node, bool ready)
         (spec->has_state && spec->state == SKEIN__ENDPOINT_SPEC__STATE__Disabled)) {
         return "Disabled";
     }
-    if (node->is_drained || spec->state == SKEIN__ENDPOINT_SPEC__STATE__Drain) {
+    if (endpoint_node_drains(node, spec)) {
         return "Draining";
     }
     if (ready && spec->backup) {

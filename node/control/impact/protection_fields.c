@@ -158,12 +158,8 @@ struct accepted_issuer {
 
 static struct accepted_issuer issuer_at(const Skein__JwtAuth *jwt, size_t index)
 {
-    if (jwt->n_issuers == 0) {
-        return (struct accepted_issuer){jwt->issuer, LIST(jwt, audiences)};
-    }
-    const Skein__JwtIssuer *issuer = jwt->issuers[index];
-    return (struct accepted_issuer){
-        issuer->issuer, issuer->n_audiences > 0 ? LIST(issuer, audiences) : LIST(jwt, audiences)};
+    const Skein__JwtIssuer issuer = route_jwt_issuer(jwt, index);
+    return (struct accepted_issuer){issuer.issuer, LIST(&issuer, audiences)};
 }
 
 /* The row's `number` is 1 for the audiences, and 0 for the issuers themselves. */

@@ -75,8 +75,7 @@ bool node_offers(const struct endpoint_node *node, struct proxy_endpoint *ret_en
         .weight = compile_weight(spec->has_weight, spec->weight),
         .backup = spec->backup,
         .zone = place_zone(spec->zone),
-        .draining = node->is_drained ||
-                    (spec->has_state && spec->state == SKEIN__ENDPOINT_SPEC__STATE__Drain),
+        .draining = endpoint_node_drains(node, spec),
     };
     return node_is_offered(node);
 }

@@ -40,6 +40,13 @@ struct endpoint_node {
     char id[];
 };
 
+/* Reads both spellings: an EndpointDrain, and `state: Drain` in the endpoint's spec. */
+static inline bool endpoint_node_drains(const struct endpoint_node *node,
+                                        const Skein__EndpointSpec *spec)
+{
+    return node->is_drained || spec->state == SKEIN__ENDPOINT_SPEC__STATE__Drain;
+}
+
 /* One address of a pool under active checks. */
 struct watched {
     struct pool *pool;

@@ -302,25 +302,24 @@ static int issuer_init(struct jwt_config *config, size_t index, const struct fil
                        struct err_info *err)
 {
     const Skein__JwtAuth *jwt = config->spec;
-    const Skein__JwtIssuer *spec = jwt->n_issuers != 0 ? jwt->issuers[index] : NULL;
+    const Skein__JwtIssuer spec = route_jwt_issuer(jwt, index);
     struct token_issuer *issuer = &config->issuers[index];
-    bool has_audiences = spec != NULL && spec->n_audiences != 0;
-    size_t count = has_audiences ? spec->n_audiences : jwt->n_audiences;
+    size_t count = spec.n_audiences;
     issuer->rules = (struct jwt_rules){
-        .issuer = spec != NULL ? spec->issuer : jwt->issuer,
+        .issuer = spec.issuer,
         .audiences = mem_array(count + 1, sizeof(char *)),
         .claims = config->claims,
         .skew_ms = (uint32_t)duration_ms(jwt->clock_skew, CLOCK_SKEW_MS),
     };
     for (size_t i = 0; i < count; i++) {
-        issuer->rules.audiences[i] = has_audiences ? spec->audiences[i] : jwt->audiences[i];
+        issuer->rules.audiences[i] = spec.audiences[i];
     }
-    if (spec == NULL || route_jwt_key_fields(route_issuer_keys(spec)) == 0) {
+    if (route_jwt_key_fields(route_issuer_keys(&spec)) == 0) {
         issuer->keys = &config->shared;
         return RC_OK;
     }
     issuer->keys = &issuer->own;
-    return keys_init(&issuer->own, from, route_issuer_keys(spec), err);
+    return keys_init(&issuer->own, from, route_issuer_keys(&spec), err);
 }
 
 static int compile(const struct filter_source *from, void **ret_config, struct err_info *err)

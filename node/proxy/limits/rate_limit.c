@@ -273,9 +273,7 @@ static int compile_headers(const struct filter_source *from, void **ret_config,
             reports = mem_new(sizeof(*reports) + limits->count * sizeof(struct reported_limit));
             reports->limits = limits;
         }
-        add_report(reports, i,
-                   rule->position == 0 ? from->route->rate_limit
-                                       : from->route->rate_limits[rule->position - 1]);
+        add_report(reports, i, route_rate_limit(from->route, rule->position));
     }
     *ret_config = reports;
     return RC_OK;
