@@ -52,8 +52,20 @@ struct cli {
     bool too_large;
 };
 
+/* The sections of `skeinctl --help`, in order. */
+enum help_group {
+    HELP_CORE,
+    HELP_CHANGES,
+    HELP_TRAFFIC,
+    HELP_CLUSTER,
+    HELP_SECURITY,
+    HELP_SETUP,
+    HELP_IMPORT,
+};
+
 struct command {
     const char *name;
+    enum help_group group;
     /* Behind the name: "KIND [NAME...]", "list | move NAME NODE". What begins an alternative in
      * small letters is a word of the command's own (command_verb). */
     const char *usage;

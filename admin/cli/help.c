@@ -68,12 +68,22 @@ static void put_command(struct reference *doc, const struct command *command)
 
 static void put_overview(struct reference *doc)
 {
+    static const char *const titles[] = {
+        [HELP_CORE] = "Core commands", [HELP_CHANGES] = "Manifests and changes",
+        [HELP_TRAFFIC] = "Traffic",    [HELP_CLUSTER] = "Cluster",
+        [HELP_SECURITY] = "Security",  [HELP_SETUP] = "Setup",
+        [HELP_IMPORT] = "Migration",
+    };
     reference_paragraph(doc, "Usage: skeinctl COMMAND [ARGUMENTS] [OPTIONS]");
-    reference_section(doc, "Commands");
-    for (const struct command *command = commands; command->name != NULL; command++) {
-        char *term = synopsis(command);
-        reference_item(doc, term, command->doc);
-        mem_free(term);
+    for (size_t group = 0; group < ARRAY_LEN(titles); group++) {
+        reference_section(doc, titles[group]);
+        for (const struct command *command = commands; command->name != NULL; command++) {
+            if (command->group == group) {
+                char *term = synopsis(command);
+                reference_item(doc, term, command->doc);
+                mem_free(term);
+            }
+        }
     }
     put_kinds(doc);
     put_environment(doc);

@@ -50,6 +50,8 @@ static void test_help(void **state)
         assert_int_equal(run("help"), CLI_OK);
     }
     assert_int_equal(run("--help"), CLI_OK);
+    assert_non_null(strstr(out_text, "Core commands:\n  expose "));
+    assert_non_null(strstr(out_text, "Migration:\n  import "));
     assert_int_equal(run("--version"), CLI_OK);
     assert_non_null(strstr(out_text, SKEIN_VERSION));
 }
