@@ -71,7 +71,7 @@ static bool read_text(const json_t *value, const char *wanted, const char **ret_
     return true;
 }
 
-/* The errors name no range: check_u32 adds the range of the field. */
+/* The errors name no range: validation adds the range of the field. */
 static bool read_signed(const json_t *value, int64_t low, int64_t high, int64_t *ret_number,
                         struct faults *faults)
 {

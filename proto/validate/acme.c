@@ -14,8 +14,6 @@
 
 enum { EMAIL_MAX = 254, KEY_ID_MAX = 256, HMAC_KEY_MIN = 22, HMAC_KEY_MAX = 1024 };
 
-static const uint64_t hour_ms = 3600000;
-
 const struct acme_ca *acme_ca_find(const char *text)
 {
     static const struct acme_ca known[] = {
@@ -162,11 +160,6 @@ void acme_check_settings(struct faults *faults, const Skein__Acme *acme)
         fault_field(faults, "eab.hmacKey", "expected %d to %d characters of base64url",
                     HMAC_KEY_MIN, HMAC_KEY_MAX);
     }
-    check_u32(faults, "namespaceOrders", acme->has_namespace_orders, acme->namespace_orders, 1,
-              100000);
-    check_duration(faults, "namespaceWindow", acme->namespace_window, 1000, hour_ms * 24 * 30);
-    check_duration(faults, "retryInterval", acme->retry_interval, 100, hour_ms * 6);
-    check_duration(faults, "retainUnused", acme->retain_unused, 0, hour_ms * 24 * 365);
     acme_dns_check(faults, acme);
     faults_leave(faults, mark);
 }

@@ -12,11 +12,8 @@
 #include <string.h>
 
 enum {
-    DOMAINS_MAX = 64, /* also of namespaces */
-    SERVERS_MAX = 8,
     TSIG_KEY_MAX = 512, /* bytes */
     AUTHORIZATION_MAX = 4096,
-    WAIT_MAX_MS = 3600 * 1000,
 };
 
 bool acme_dns_is_name(const char *text)
@@ -132,7 +129,7 @@ size_t acme_dns_candidates(const Skein__Acme *acme, const char *host,
 {
     size_t count = 0;
     size_t best = 1;
-    for (size_t i = 0; i < MIN(acme->n_dns, (size_t)ACME_DNS_PROVIDERS_MAX); i++) {
+    for (size_t i = 0; i < acme->n_dns; i++) {
         size_t rank = specificity(acme->dns[i], host);
         if (rank >= best) {
             count = rank > best ? 0 : count;
@@ -260,11 +257,9 @@ static void check_dns_server(struct faults *faults, const char *field, const cha
 }
 
 static void check_each(struct faults *faults, const char *field, char *const *texts, size_t count,
-                       size_t max,
                        void (*check)(struct faults *faults, const char *field, const char *text))
 {
-    check_count(faults, field, count, max);
-    for (size_t i = 0; i < MIN(count, max); i++) {
+    for (size_t i = 0; i < count; i++) {
         size_t mark = faults_enter_item(faults, field, i);
         check(faults, NULL, texts[i]);
         faults_leave(faults, mark);
@@ -351,18 +346,14 @@ static void check_provider(struct faults *faults, const Skein__Acme *acme,
     } else {
         check_name(faults, "name", provider->name, NAME_MAX_BYTES);
     }
-    check_each(faults, "domains", provider->domains, provider->n_domains, DOMAINS_MAX,
-               check_domain);
+    check_each(faults, "domains", provider->domains, provider->n_domains, check_domain);
     check_each(faults, "cnameDomains", provider->cname_domains, provider->n_cname_domains,
-               DOMAINS_MAX, check_domain);
-    check_each(faults, "namespaces", provider->namespaces, provider->n_namespaces, DOMAINS_MAX,
+               check_domain);
+    check_each(faults, "namespaces", provider->namespaces, provider->n_namespaces,
                check_namespace_name);
-    check_each(faults, "resolvers", provider->resolvers, provider->n_resolvers, SERVERS_MAX,
-               check_dns_server);
+    check_each(faults, "resolvers", provider->resolvers, provider->n_resolvers, check_dns_server);
     check_each(faults, "checkServers", provider->check_servers, provider->n_check_servers,
-               SERVERS_MAX, check_dns_server);
-    check_duration(faults, "propagationTimeout", provider->propagation_timeout, 1000, WAIT_MAX_MS);
-    check_duration(faults, "propagationDelay", provider->propagation_delay, 0, WAIT_MAX_MS);
+               check_dns_server);
     if ((provider->rfc2136 != NULL) == (provider->webhook != NULL)) {
         fault_add(faults, "expected either rfc2136 or webhook");
     } else if (provider->rfc2136 != NULL) {
@@ -380,8 +371,7 @@ void acme_dns_check(struct faults *faults, const Skein__Acme *acme)
     if (acme->challenge == SKEIN__ACME__CHALLENGE__Dns01 && acme->n_dns == 0) {
         fault_field(faults, "challenge", "Dns01 needs at least one provider in dns");
     }
-    check_count(faults, "dns", acme->n_dns, ACME_DNS_PROVIDERS_MAX);
-    for (size_t i = 0; i < MIN(acme->n_dns, (size_t)ACME_DNS_PROVIDERS_MAX); i++) {
+    for (size_t i = 0; i < acme->n_dns; i++) {
         size_t mark = faults_enter_item(faults, "dns", i);
         check_provider(faults, acme, acme->dns[i]);
         faults_leave(faults, mark);

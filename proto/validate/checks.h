@@ -14,20 +14,24 @@
 enum {
     TIMEOUT_MS_MAX = 2147483647, /* 24d20h31m23s647ms: what a signed 32-bit number of ms holds */
     HEADER_ACTIONS_MAX = 64,
-    HEALTH_HEADERS_MAX = 20,
     HEADER_VALUE_MAX = 16384,
-    CAPTURES_MAX = 20,
-    ERROR_PAGES_MAX = 32,
-    PEOPLE_TEXT_MAX = 4096, /* bytes of descriptions */
+    ORDERED_MAX = 512,      /* endpoints with balance First, whose addresses the Backend stores */
     HEALTH_BODY_MAX = 1024, /* bytes that a health check looks for */
 };
 
+/* ---- limits.c ---- */
+
+/*
+ * Checks the limits that objects.proto declares, at any depth, and runs `rules` on the message.
+ * `rules` never sees more elements in a list than its limit allows, so its cost is bounded.
+ */
+typedef void message_rules(const ProtobufCMessage *message, struct faults *faults,
+                           const void *context);
+void check_within_limits(struct faults *faults, const ProtobufCMessage *message,
+                         message_rules *rules, const void *context);
+
 /* ---- checks_scalar.c ---- */
 
-void check_u32(struct faults *faults, const char *field, bool has, uint32_t value, uint32_t low,
-               uint32_t high);
-void check_duration(struct faults *faults, const char *field, const Skein__Duration *value,
-                    uint64_t low_ms, uint64_t high_ms);
 /* Bytes above the cap, or a control character other than newline and tab. */
 void check_people_text(struct faults *faults, const char *field, const char *text, size_t max);
 /* RFC 9110 5.6.2 token: header names, methods, cookie names. */
@@ -47,14 +51,13 @@ void check_server_name(struct faults *faults, const char *field, const char *tex
 void check_path(struct faults *faults, const char *field, const char *text);
 void check_labels(struct faults *faults, const char *field, Skein__Pair *const *pairs, size_t count,
                   bool annotations);
-/* More elements than max. */
-void check_count(struct faults *faults, const char *field, size_t count, size_t max);
 /* A field that has no meaning with what another says. */
 void check_absent(struct faults *faults, const char *field, bool present, const char *why);
 
 /* ---- checks_http.c ---- */
 
-void check_timeouts(struct faults *faults, const Skein__Timeouts *timeouts, bool settings);
+/* Refuses the timeouts that only Settings may have. */
+void check_timeouts(struct faults *faults, const Skein__Timeouts *timeouts);
 /* A header that may be set: neither of framing nor of one connection. NULL is a fault. */
 void check_header_name(struct faults *faults, const char *field, const char *name);
 /* The value of a Host header: a name or an IP address, and optionally a port. */
@@ -67,8 +70,8 @@ void check_header_list(struct faults *faults, const char *field,
 void check_headers(struct faults *faults, const Skein__HeaderActions *headers);
 void check_hsts(struct faults *faults, const Skein__Hsts *hsts);
 void check_captures(struct faults *faults, const Skein__Captures *captures);
-/* The fields contentType and body of a local response. */
-void check_page(struct faults *faults, const char *content_type, const char *body);
+/* The field contentType of a local response. */
+void check_page(struct faults *faults, const char *content_type);
 void check_error_pages(struct faults *faults, Skein__ErrorPage *const *pages, size_t count);
 void check_compression(struct faults *faults, const Skein__Compression *compression);
 void check_retries(struct faults *faults, const Skein__Retries *retries);

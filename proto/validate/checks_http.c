@@ -13,38 +13,20 @@
 #include <string.h>
 #include <strings.h>
 
-void check_timeouts(struct faults *faults, const Skein__Timeouts *timeouts, bool settings)
+void check_timeouts(struct faults *faults, const Skein__Timeouts *timeouts)
 {
     if (timeouts == NULL) {
         return;
     }
-    const struct {
-        const char *name;
-        const Skein__Duration *value;
-        bool settings_only;
-    } all[] = {
-        {"connect", timeouts->connect, false},
-        {"client", timeouts->client, false},
-        {"server", timeouts->server, false},
-        {"tunnel", timeouts->tunnel, false},
-        {"request", timeouts->request, false},
-        {"queue", timeouts->queue, false},
-        {"clientFin", timeouts->client_fin, false},
-        {"serverFin", timeouts->server_fin, false},
-        {"clientHeader", timeouts->client_header, true},
-        {"keepAlive", timeouts->keep_alive, true},
-        {"tlsInspect", timeouts->tls_inspect, true},
-    };
-    size_t mark = faults_enter(faults, "timeouts");
-    for (size_t i = 0; i < ARRAY_LEN(all); i++) {
-        if (all[i].settings_only && !settings && all[i].value != NULL) {
-            fault_field(faults, all[i].name,
-                        "applies before the route is known; set it in Settings");
-            continue;
+    const char *const names[] = {"timeouts.clientHeader", "timeouts.keepAlive",
+                                 "timeouts.tlsInspect"};
+    const Skein__Duration *values[] = {timeouts->client_header, timeouts->keep_alive,
+                                       timeouts->tls_inspect};
+    for (size_t i = 0; i < ARRAY_LEN(names); i++) {
+        if (values[i] != NULL) {
+            fault_field(faults, names[i], "applies before the route is known; set it in Settings");
         }
-        check_duration(faults, all[i].name, all[i].value, 1, TIMEOUT_MS_MAX);
     }
-    faults_leave(faults, mark);
 }
 
 /* Headers that frame the message, name the host or bind clients are not for rules to change. */
@@ -171,9 +153,7 @@ static bool is_status_range(const char *text)
 
 static void check_statuses(struct faults *faults, char *const *statuses, size_t count)
 {
-    enum { STATUS_RANGES_MAX = 16 };
-    check_count(faults, "statuses", count, STATUS_RANGES_MAX);
-    for (size_t i = 0; i < MIN(count, (size_t)STATUS_RANGES_MAX); i++) {
+    for (size_t i = 0; i < count; i++) {
         if (!is_status_range(statuses[i])) {
             size_t item = faults_enter_item(faults, "statuses", i);
             fault_add(faults, "\"%.40s\" is not a status such as 200 or 200-399", statuses[i]);
@@ -185,8 +165,7 @@ static void check_statuses(struct faults *faults, char *const *statuses, size_t 
 void check_header_list(struct faults *faults, const char *field,
                        Skein__HeaderAction *const *actions, size_t count, enum template_place place)
 {
-    check_count(faults, field, count, HEADER_ACTIONS_MAX);
-    for (size_t i = 0; i < MIN(count, (size_t)HEADER_ACTIONS_MAX); i++) {
+    for (size_t i = 0; i < count; i++) {
         const Skein__HeaderAction *action = actions[i];
         size_t item = faults_enter_item(faults, field, i);
         const char *cookies = place == TEMPLATE_IN_RESPONSE ? "Set-Cookie" : "Cookie";
@@ -240,7 +219,6 @@ void check_hsts(struct faults *faults, const Skein__Hsts *hsts)
     if (hsts->max_age == NULL) {
         fault_field(faults, "maxAge", "is missing; expected a duration such as 365d");
     }
-    check_duration(faults, "maxAge", hsts->max_age, 0, 3650ULL * 86400000);
     if (hsts->max_age != NULL && hsts->max_age->ms % 1000 != 0) {
         fault_field(faults, "maxAge", "expected whole seconds");
     }
@@ -250,15 +228,12 @@ void check_hsts(struct faults *faults, const Skein__Hsts *hsts)
 static void check_capture_list(struct faults *faults, const char *field,
                                Skein__Capture *const *captures, size_t count)
 {
-    check_count(faults, field, count, CAPTURES_MAX);
-    for (size_t i = 0; i < MIN(count, (size_t)CAPTURES_MAX); i++) {
+    for (size_t i = 0; i < count; i++) {
         size_t item = faults_enter_item(faults, field, i);
         if (captures[i]->name == NULL) {
             fault_field(faults, "name", "is missing; expected a name");
         }
         check_token(faults, "name", captures[i]->name, "name of a header or cookie");
-        check_u32(faults, "maxLength", captures[i]->has_max_length, captures[i]->max_length, 1,
-                  4096);
         faults_leave(faults, item);
     }
 }
@@ -275,28 +250,24 @@ void check_captures(struct faults *faults, const Skein__Captures *captures)
     faults_leave(faults, mark);
 }
 
-void check_page(struct faults *faults, const char *content_type, const char *body)
+void check_page(struct faults *faults, const char *content_type)
 {
-    check_people_text(faults, "body", body, 32 * 1024);
     if (content_type != NULL) {
         size_t len = strcspn(content_type, "\r\n\t");
         if (content_type[len] != '\0' || strchr(content_type, '/') == NULL) {
             fault_field(faults, "contentType", "is not a media type such as text/html");
         }
-        check_people_text(faults, "contentType", content_type, 256);
     }
 }
 
 void check_error_pages(struct faults *faults, Skein__ErrorPage *const *pages, size_t count)
 {
-    check_count(faults, "errorPages", count, ERROR_PAGES_MAX);
-    for (size_t i = 0; i < MIN(count, (size_t)ERROR_PAGES_MAX); i++) {
+    for (size_t i = 0; i < count; i++) {
         const Skein__ErrorPage *page = pages[i];
         size_t item = faults_enter_item(faults, "errorPages", i);
         if (!page->has_status) {
             fault_field(faults, "status", "is missing; expected 400 to 599");
         }
-        check_u32(faults, "status", page->has_status, page->status, 400, 599);
         for (size_t j = 0; j < i; j++) {
             if (page->has_status && pages[j]->has_status && pages[j]->status == page->status) {
                 fault_field(faults, "status", "%u has a page already", page->status);
@@ -306,7 +277,7 @@ void check_error_pages(struct faults *faults, Skein__ErrorPage *const *pages, si
         if (page->body == NULL) {
             fault_field(faults, "body", "is missing; expected text");
         }
-        check_page(faults, page->content_type, page->body);
+        check_page(faults, page->content_type);
         faults_leave(faults, item);
     }
 }
@@ -330,9 +301,7 @@ void check_compression(struct faults *faults, const Skein__Compression *compress
         return;
     }
     size_t mark = faults_enter(faults, "compression");
-    check_count(faults, "algorithms", compression->n_algorithms, 8);
-    check_count(faults, "mimeTypes", compression->n_mime_types, 64);
-    for (size_t i = 0; i < MIN(compression->n_mime_types, (size_t)64); i++) {
+    for (size_t i = 0; i < compression->n_mime_types; i++) {
         if (!is_mime_type(compression->mime_types[i])) {
             size_t item = faults_enter_item(faults, "mimeTypes", i);
             fault_add(faults, "\"%.60s\" is not a media type such as text/html",
@@ -350,8 +319,6 @@ void check_retries(struct faults *faults, const Skein__Retries *retries)
     }
     size_t mark = faults_enter(faults, "retries");
     bool on_status = false;
-    check_u32(faults, "attempts", retries->has_attempts, retries->attempts, 0, 10);
-    check_count(faults, "on", retries->n_on, 8);
     for (size_t i = 0; i < retries->n_on; i++) {
         on_status = on_status || retries->on[i] == SKEIN__RETRIES__ON__Status;
     }
@@ -360,13 +327,6 @@ void check_retries(struct faults *faults, const Skein__Retries *retries)
     }
     check_absent(faults, "statuses", !on_status && retries->n_statuses != 0,
                  "unless \"on\" has Status");
-    check_count(faults, "statuses", retries->n_statuses, 16);
-    for (size_t i = 0; i < MIN(retries->n_statuses, (size_t)16); i++) {
-        size_t item = faults_enter_item(faults, "statuses", i);
-        check_u32(faults, NULL, true, retries->statuses[i], 400, 599);
-        faults_leave(faults, item);
-    }
-    check_duration(faults, "perTry", retries->per_try, 1, TIMEOUT_MS_MAX);
     faults_leave(faults, mark);
 }
 
@@ -406,18 +366,11 @@ void check_client_auth(struct faults *faults, const Skein__ClientAuth *auth)
     check_absent(faults, "verifyDepth", off && auth->has_verify_depth, "with policy: Off");
     check_absent(faults, "subjectPattern", off && auth->subject_pattern != NULL,
                  "with policy: Off");
-    check_u32(faults, "verifyDepth", auth->has_verify_depth, auth->verify_depth, 0, 100);
     check_subject_pattern(faults, auth->subject_pattern);
-    check_count(faults, "subjects", auth->n_subjects, 64);
-    for (size_t i = 0; i < MIN(auth->n_subjects, (size_t)64); i++) {
-        size_t item = faults_enter_item(faults, "subjects", i);
-        check_people_text(faults, NULL, auth->subjects[i], 1024);
-        faults_leave(faults, item);
-    }
     faults_leave(faults, mark);
 }
 
-enum { HEALTH_STEPS_MAX = 16, HEALTH_SEND_MAX = 1024 };
+enum { HEALTH_SEND_MAX = 1024 };
 
 /* A path as a route has it, and a query after it. */
 static void check_health_path(struct faults *faults, const char *path)
@@ -488,13 +441,8 @@ void check_endpoint_health(struct faults *faults, const Skein__EndpointCheck *ow
         return;
     }
     size_t mark = faults_enter(faults, "healthCheck");
-    check_u32(faults, "port", own->has_port, own->port, 1, UINT16_MAX);
     check_health_path(faults, own->path);
     check_search_pattern(faults, "bodyPattern", own->body_pattern);
-    check_duration(faults, "interval", own->interval, 100, 86400000);
-    check_duration(faults, "intervalDown", own->interval_down, 100, 86400000);
-    check_u32(faults, "rise", own->has_rise, own->rise, 1, 100);
-    check_u32(faults, "fall", own->has_fall, own->fall, 1, 100);
     Skein__EndpointCheck rest = *own;
     rest.has_enabled = false;
     if (own->has_enabled && !own->enabled && skein__endpoint_check__get_packed_size(&rest) != 0) {
@@ -533,9 +481,8 @@ static void check_health_http(struct faults *faults, const Skein__HealthCheck *h
     check_authority(faults, "host", health->host);
     check_token(faults, "method", health->method, "method such as GET");
     check_statuses(faults, health->statuses, health->n_statuses);
-    check_count(faults, "headers", health->n_headers, HEALTH_HEADERS_MAX);
     size_t mark = faults_enter(faults, "headers");
-    for (size_t i = 0; i < MIN(health->n_headers, (size_t)HEALTH_HEADERS_MAX); i++) {
+    for (size_t i = 0; i < health->n_headers; i++) {
         const char *key = health->headers[i]->key != NULL ? health->headers[i]->key : "";
         size_t item = faults_enter_key(faults, key);
         check_header_name(faults, NULL, key);
@@ -571,8 +518,7 @@ static void check_health_steps(struct faults *faults, const Skein__HealthCheck *
     check_absent(faults, "steps",
                  health->n_steps != 0 && health->type != SKEIN__HEALTH_CHECK__TYPE__Tcp,
                  "unless type is Tcp");
-    check_count(faults, "steps", health->n_steps, HEALTH_STEPS_MAX);
-    for (size_t i = 0; i < MIN(health->n_steps, (size_t)HEALTH_STEPS_MAX); i++) {
+    for (size_t i = 0; i < health->n_steps; i++) {
         size_t item = faults_enter_item(faults, "steps", i);
         check_health_step(faults, health->steps[i]);
         faults_leave(faults, item);
@@ -594,17 +540,9 @@ void check_health(struct faults *faults, const Skein__HealthCheck *health)
                      "unless type is Grpc");
     }
     check_health_steps(faults, health);
-    check_people_text(faults, "service", health->service, 256);
-    check_duration(faults, "interval", health->interval, 100, 86400000);
-    check_duration(faults, "intervalDown", health->interval_down, 100, 86400000);
-    check_duration(faults, "timeout", health->timeout, 10, 600000);
-    check_u32(faults, "rise", health->has_rise, health->rise, 1, 100);
-    check_u32(faults, "fall", health->has_fall, health->fall, 1, 100);
-    check_u32(faults, "checkers", health->has_checkers, health->checkers, 1, 16);
     check_absent(faults, "checkers",
                  health->has_checkers && health->has_sharing &&
                      health->sharing == SKEIN__HEALTH_CHECK__SHARING__Never,
                  "when sharing is Never");
-    check_u32(faults, "port", health->has_port, health->port, 1, 65535);
     faults_leave(faults, mark);
 }

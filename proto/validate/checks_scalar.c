@@ -3,41 +3,10 @@
  */
 #include "proto/validate/checks.h"
 
-#include "proto/codec/range.h"
-#include "proto/codec/scalar.h"
 #include "proto/validate/zone.h"
 
 #include <ctype.h>
 #include <string.h>
-
-void check_u32(struct faults *faults, const char *field, bool has, uint32_t value, uint32_t low,
-               uint32_t high)
-{
-    fault_add_range(faults, field, low, high);
-    if (has && value < low) {
-        fault_field(faults, field, "%u is below %u", value, low);
-    } else if (has && value > high) {
-        fault_field(faults, field, "%u is above %u", value, high);
-    }
-}
-
-void check_duration(struct faults *faults, const char *field, const Skein__Duration *value,
-                    uint64_t low_ms, uint64_t high_ms)
-{
-    if (value == NULL) {
-        return;
-    }
-    char found[DURATION_TEXT_MAX];
-    char limit[DURATION_TEXT_MAX];
-    (void)duration_format(value->ms, found);
-    if (!value->has_ms) {
-        fault_field(faults, field, "is empty; expected a duration such as 30s");
-    } else if (value->ms < low_ms) {
-        fault_field(faults, field, "%s is below %s", found, duration_format(low_ms, limit));
-    } else if (value->ms > high_ms) {
-        fault_field(faults, field, "%s is above %s", found, duration_format(high_ms, limit));
-    }
-}
 
 void check_people_text(struct faults *faults, const char *field, const char *text, size_t max)
 {
@@ -86,8 +55,7 @@ void check_token(struct faults *faults, const char *field, const char *text, con
 
 void check_cidrs(struct faults *faults, const char *field, char *const *texts, size_t count)
 {
-    check_count(faults, field, count, CIDRS_MAX);
-    for (size_t i = 0; i < MIN(count, (size_t)CIDRS_MAX); i++) {
+    for (size_t i = 0; i < count; i++) {
         struct cidr cidr;
         struct err_info err;
         if (cidr_parse(texts[i], &cidr, &err) != RC_OK) {
@@ -206,9 +174,8 @@ static bool is_label_key(const char *key)
 void check_labels(struct faults *faults, const char *field, Skein__Pair *const *pairs, size_t count,
                   bool annotations)
 {
-    check_count(faults, field, count, LABEL_COUNT_MAX);
     size_t mark = faults_enter(faults, field);
-    for (size_t i = 0; i < MIN(count, (size_t)LABEL_COUNT_MAX); i++) {
+    for (size_t i = 0; i < count; i++) {
         const char *key = pairs[i]->key != NULL ? pairs[i]->key : "";
         const char *value = pairs[i]->value != NULL ? pairs[i]->value : "";
         size_t item = faults_enter_key(faults, key);
@@ -236,13 +203,6 @@ void check_labels(struct faults *faults, const char *field, Skein__Pair *const *
         faults_leave(faults, item);
     }
     faults_leave(faults, mark);
-}
-
-void check_count(struct faults *faults, const char *field, size_t count, size_t max)
-{
-    if (count > max) {
-        fault_field(faults, field, "has %zu elements; at most %zu are accepted", count, max);
-    }
 }
 
 void check_absent(struct faults *faults, const char *field, bool present, const char *why)

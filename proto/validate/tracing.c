@@ -16,7 +16,6 @@
 enum {
     URL_BYTES_MAX = 2048,
     HEADERS_BYTES_MAX = 8192,
-    ATTRIBUTES_MAX = 32,
     KEY_BYTES_MAX = 128,
     VALUE_BYTES_MAX = 256,
 };
@@ -197,9 +196,8 @@ char *tracing_warning(const Skein__SettingsSpec *spec)
 
 static void check_attributes(struct faults *faults, const Skein__Tracing *tracing)
 {
-    check_count(faults, "attributes", tracing->n_attributes, ATTRIBUTES_MAX);
     size_t mark = faults_enter(faults, "attributes");
-    for (size_t i = 0; i < MIN(tracing->n_attributes, (size_t)ATTRIBUTES_MAX); i++) {
+    for (size_t i = 0; i < tracing->n_attributes; i++) {
         const Skein__Pair *pair = tracing->attributes[i];
         if (!is_visible_ascii(pair->key, KEY_BYTES_MAX)) {
             fault_add(faults, "a key must have 1 to %d ASCII characters without spaces",
@@ -229,7 +227,6 @@ void tracing_check(struct faults *faults, const Skein__Tracing *tracing)
     if (tracing->has_percent && !(tracing->percent >= 0 && tracing->percent <= 100)) {
         fault_field(faults, "percent", "%g is not between 0 and 100", tracing->percent);
     }
-    check_people_text(faults, "serviceName", tracing->service_name, VALUE_BYTES_MAX);
     if (tracing->service_name != NULL && tracing->service_name[0] == '\0') {
         fault_field(faults, "serviceName", "is empty");
     }

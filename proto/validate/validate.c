@@ -70,12 +70,18 @@ static size_t stored_size(const ProtobufCMessage *message)
     return protobuf_c_message_get_packed_size(&stored.base);
 }
 
-void object_validate(const struct kind *kind, const ProtobufCMessage *message,
-                     struct faults *faults)
+static void kind_rules(const ProtobufCMessage *message, struct faults *faults, const void *context)
 {
+    const struct kind *kind = context;
     const struct object_message *object = (const struct object_message *)(const void *)message;
     check_metadata(faults, kind, object->metadata);
     kind->validate(message, faults);
+}
+
+void object_validate(const struct kind *kind, const ProtobufCMessage *message,
+                     struct faults *faults)
+{
+    check_within_limits(faults, message, kind_rules, kind);
 
     size_t packed = stored_size(message);
     if (packed > OBJECT_PACKED_MAX) {
@@ -93,7 +99,6 @@ void validate_namespace(const ProtobufCMessage *message, struct faults *faults)
     size_t mark = faults_enter(faults, "spec");
     check_endpoint_policy(faults, spec->endpoint_policy);
     check_cache_bytes(faults, "cacheBytes", spec->cache_bytes);
-    check_people_text(faults, "description", spec->description, PEOPLE_TEXT_MAX);
     faults_leave(faults, mark);
 }
 

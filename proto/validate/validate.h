@@ -17,16 +17,13 @@ struct faults;
 enum {
     NAME_MAX_BYTES = 63,       /* namespaces; one label of a name */
     NAME_LONG_MAX_BYTES = 253, /* names of other objects; host names */
-    LABEL_COUNT_MAX = 64,      /* labels, and annotations, of one object */
     WEIGHT_MAX = 256,
     WEIGHT_DEFAULT = 100,
     TARGETS_MAX = 32,      /* backends of one route */
     ENDPOINTS_MAX = 32768, /* of one backend */
     PATH_MAX_BYTES = 1024, /* of a route */
-    CIDRS_MAX = 4096,      /* of one list */
     PEM_MAX_BYTES = 64 * 1024,
     TOKEN_HASH_BYTES = 32,  /* SHA-256 */
-    SHARD_OWNERS_MAX = 64,  /* of one host */
     SHARD_DOMAIN_MAX = 126, /* bytes; NAME-NAMESPACE goes before it: 63 + 1 + 63 */
 };
 

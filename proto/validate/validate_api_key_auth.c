@@ -9,8 +9,6 @@
 #include <strings.h>
 
 enum {
-    KEYS_MAX = 1024,
-    KEY_NAME_MAX = 128,
     KEY_BYTES_MIN = 20, /* a random key of this length cannot be found from its unsalted hash */
     KEY_BYTES_MAX = 512,
     SHA256_DIGITS = 64,
@@ -34,7 +32,6 @@ static void check_key(struct faults *faults, const Skein__ApiKey *key)
                strpbrk(key->name, "\t\r\n") != NULL) {
         fault_field(faults, "name", "must be one line without tabs and outer spaces");
     }
-    check_people_text(faults, "name", key->name, KEY_NAME_MAX);
     if (key->key != NULL && key->sha256 != NULL) {
         fault_add(faults, "expected only one of key and sha256");
     }
@@ -65,8 +62,7 @@ void check_api_key_auth(struct faults *faults, const Skein__ApiKeyAuth *auth)
                      auth->keep_key && strcasecmp(auth->user_header, header) == 0,
                      "if userHeader replaces the key's header");
     }
-    check_count(faults, "keys", auth->n_keys, KEYS_MAX);
-    for (size_t i = 0; i < MIN(auth->n_keys, (size_t)KEYS_MAX); i++) {
+    for (size_t i = 0; i < auth->n_keys; i++) {
         size_t item = faults_enter_item(faults, "keys", i);
         check_key(faults, auth->keys[i]);
         faults_leave(faults, item);

@@ -11,14 +11,13 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { REALM_MAX = 256, PARAMETER_MAX = 64 };
+enum { PARAMETER_MAX = 64 };
 
 void check_auth_text(struct faults *faults, const char *field, const char *text)
 {
     if (text == NULL || text[0] == '\0') {
         fault_field(faults, field, "is missing");
     }
-    check_people_text(faults, field, text, AUTH_TEXT_MAX);
 }
 
 void check_auth_url(struct faults *faults, const char *field, const char *url, bool absolute)
@@ -84,7 +83,6 @@ static void check_basic(struct faults *faults, const Skein__BasicAuth *basic)
         fault_field(faults, "users", "%s", err.text);
     }
     htpasswd_deinit(&file);
-    check_people_text(faults, "realm", basic->realm, REALM_MAX);
     if (basic->realm != NULL && strpbrk(basic->realm, "\"\\\n") != NULL) {
         fault_field(faults, "realm", "must not contain a double quote, backslash or line break");
     }
@@ -212,12 +210,10 @@ void check_auth_and_mirrors(struct faults *faults, const Skein__RouteSpec *spec)
     }
     check_auth_in_edits(faults, spec);
     check_absent(faults, "mirrors", spec->n_mirrors != 0 && spec->n_to == 0, "without to");
-    check_count(faults, "mirrors", spec->n_mirrors, ROUTE_MIRRORS_MAX);
-    for (size_t i = 0; i < MIN(spec->n_mirrors, (size_t)ROUTE_MIRRORS_MAX); i++) {
+    for (size_t i = 0; i < spec->n_mirrors; i++) {
         const Skein__Mirror *mirror = spec->mirrors[i];
         size_t item = faults_enter_item(faults, "mirrors", i);
         check_backend_reference(faults, mirror->namespace_, mirror->backend);
-        check_u32(faults, "percent", mirror->has_percent, mirror->percent, 0, 100);
         faults_leave(faults, item);
     }
 }

@@ -6,7 +6,7 @@
 
 #include "proto/validate/checks.h"
 
-enum { AUTH_ITEMS_MAX = 32, AUTH_TEXT_MAX = 2048 };
+enum { AUTH_TEXT_MAX = 2048 };
 
 void check_forward_auth(struct faults *faults, const Skein__ForwardAuth *forward);
 void check_jwt_auth(struct faults *faults, const Skein__RouteAuth *auth);

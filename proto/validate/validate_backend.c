@@ -104,9 +104,7 @@ static void check_id_length(struct faults *faults, const char *namespace_, const
 
 static void check_grants(struct faults *faults, const Skein__BackendSpec *spec)
 {
-    enum { GRANTS_MAX = 1024 };
-    check_count(faults, "allowNamespaces", spec->n_allow_namespaces, GRANTS_MAX);
-    for (size_t i = 0; i < MIN(spec->n_allow_namespaces, (size_t)GRANTS_MAX); i++) {
+    for (size_t i = 0; i < spec->n_allow_namespaces; i++) {
         size_t mark = faults_enter_item(faults, "allowNamespaces", i);
         if (strcmp(spec->allow_namespaces[i], "*") != 0) {
             check_namespace_name(faults, NULL, spec->allow_namespaces[i]);
@@ -118,8 +116,7 @@ static void check_grants(struct faults *faults, const Skein__BackendSpec *spec)
 static void check_endpoints(struct faults *faults, const Skein__Metadata *metadata,
                             const Skein__BackendSpec *spec)
 {
-    check_count(faults, "endpoints", spec->n_endpoints, ENDPOINTS_MAX);
-    size_t count = MIN(spec->n_endpoints, (size_t)ENDPOINTS_MAX);
+    size_t count = spec->n_endpoints;
     for (size_t i = 0; i < count; i++) {
         const Skein__BackendEndpoint *endpoint = spec->endpoints[i];
         size_t mark = faults_enter_item(faults, "endpoints", i);
@@ -127,7 +124,6 @@ static void check_endpoints(struct faults *faults, const Skein__Metadata *metada
         if (metadata != NULL) {
             check_id_length(faults, metadata->namespace_, metadata->name, endpoint->address);
         }
-        check_u32(faults, "weight", endpoint->has_weight, endpoint->weight, 0, WEIGHT_MAX);
         check_endpoint_health(faults, endpoint->health_check, spec);
         check_zone(faults, endpoint->zone);
         faults_leave(faults, mark);
@@ -137,7 +133,6 @@ static void check_endpoints(struct faults *faults, const Skein__Metadata *metada
 
 static void check_order(struct faults *faults, const Skein__BackendSpec *spec)
 {
-    enum { ORDERED_MAX = 512 }; /* the addresses are stored in the Backend */
     if (spec->balance != SKEIN__BACKEND_SPEC__BALANCE__First) {
         check_absent(faults, "endpointOrder", spec->n_endpoint_order > 0,
                      "unless balance is First");
@@ -151,8 +146,7 @@ static void check_order(struct faults *faults, const Skein__BackendSpec *spec)
         fault_field(faults, "endpoints", "has %zu entries; balance First accepts at most %d",
                     spec->n_endpoints, ORDERED_MAX);
     }
-    check_count(faults, "endpointOrder", spec->n_endpoint_order, ORDERED_MAX);
-    for (size_t i = 0; i < MIN(spec->n_endpoint_order, (size_t)ORDERED_MAX); i++) {
+    for (size_t i = 0; i < spec->n_endpoint_order; i++) {
         char canonical[ENDPOINT_ADDRESS_MAX];
         struct err_info err;
         size_t mark = faults_enter_item(faults, "endpointOrder", i);
@@ -189,38 +183,18 @@ static void check_hash(struct faults *faults, const Skein__BackendSpec *spec)
     faults_leave(faults, mark);
 }
 
-static void check_passive(struct faults *faults, const Skein__PassiveCheck *passive)
-{
-    if (passive == NULL) {
-        return;
-    }
-    size_t mark = faults_enter(faults, "passiveCheck");
-    check_u32(faults, "failures", passive->has_failures, passive->failures, 1, 10000);
-    check_duration(faults, "window", passive->window, 100, 3600000);
-    check_duration(faults, "eject", passive->eject, 100, 86400000);
-    check_u32(faults, "maxEjectedPercent", passive->has_max_ejected_percent,
-              passive->max_ejected_percent, 0, 100);
-    faults_leave(faults, mark);
-}
-
 static void check_limits(struct faults *faults, const Skein__BackendLimits *limits, bool http2)
 {
     if (limits == NULL) {
         return;
     }
     size_t mark = faults_enter(faults, "limits");
-    check_u32(faults, "connectionsPerEndpoint", limits->has_connections_per_endpoint,
-              limits->connections_per_endpoint, 1, 1000000);
     check_absent(faults, "connectionsPerEndpoint", http2 && limits->has_connections_per_endpoint,
                  "with protocol Http2, where requests share connections; use requestsPerEndpoint");
-    check_u32(faults, "requestsPerEndpoint", limits->has_requests_per_endpoint,
-              limits->requests_per_endpoint, 1, 1000000);
     check_absent(faults, "scope",
                  limits->scope == SKEIN__BACKEND_LIMITS__SCOPE__Cluster &&
                      !limits->has_connections_per_endpoint && !limits->has_requests_per_endpoint,
                  "as Cluster without connectionsPerEndpoint or requestsPerEndpoint");
-    check_u32(faults, "queue", limits->has_queue, limits->queue, 0, 1000000);
-    check_duration(faults, "queueTimeout", limits->queue_timeout, 1, TIMEOUT_MS_MAX);
     faults_leave(faults, mark);
 }
 
@@ -236,9 +210,8 @@ static bool is_uri(const char *text)
 
 static void check_alt_names(struct faults *faults, const Skein__BackendTls *tls)
 {
-    enum { ALT_NAMES_MAX = 16, ALT_NAME_BYTES_MAX = 2048 };
-    check_count(faults, "subjectAltNames", tls->n_subject_alt_names, ALT_NAMES_MAX);
-    for (size_t i = 0; i < MIN(tls->n_subject_alt_names, (size_t)ALT_NAMES_MAX); i++) {
+    enum { ALT_NAME_BYTES_MAX = 2048 };
+    for (size_t i = 0; i < tls->n_subject_alt_names; i++) {
         const char *name = tls->subject_alt_names[i];
         size_t item = faults_enter_item(faults, "subjectAltNames", i);
         if (strlen(name) > ALT_NAME_BYTES_MAX) {
@@ -287,24 +260,9 @@ static void check_tls(struct faults *faults, const Skein__BackendTls *tls)
     check_absent(faults, "verifyDepth",
                  tls->has_verify_depth && tls->verify == SKEIN__ROUTE_TLS__VERIFY__Skip,
                  "with verify: Skip");
-    check_u32(faults, "verifyDepth", tls->has_verify_depth, tls->verify_depth, 0, 100);
     check_alt_names(faults, tls);
     check_ciphers(faults, tls);
     check_name(faults, "clientCertificate", tls->client_certificate, NAME_LONG_MAX_BYTES);
-    faults_leave(faults, mark);
-}
-
-static void check_pool(struct faults *faults, const Skein__BackendPool *pool)
-{
-    if (pool == NULL) {
-        return;
-    }
-    size_t mark = faults_enter(faults, "pool");
-    check_u32(faults, "idlePerEndpoint", pool->has_idle_per_endpoint, pool->idle_per_endpoint, 0,
-              65536);
-    check_duration(faults, "idleTimeout", pool->idle_timeout, 1, TIMEOUT_MS_MAX);
-    check_u32(faults, "requestsPerConnection", pool->has_requests_per_connection,
-              pool->requests_per_connection, 1, UINT32_MAX);
     faults_leave(faults, mark);
 }
 
@@ -313,7 +271,6 @@ static void check_proxy_tlvs(struct faults *faults, const Skein__BackendSpec *sp
     bool v2 =
         spec->has_proxy_protocol && spec->proxy_protocol == SKEIN__BACKEND_SPEC__PROXY_PROTOCOL__V2;
     check_absent(faults, "proxyTlvs", spec->n_proxy_tlvs > 0 && !v2, "unless proxyProtocol is V2");
-    check_count(faults, "proxyTlvs", spec->n_proxy_tlvs, 2);
     if (spec->n_proxy_tlvs == 2 && spec->proxy_tlvs[0] == spec->proxy_tlvs[1]) {
         size_t mark = faults_enter_item(faults, "proxyTlvs", 1);
         fault_add(faults, "is in proxyTlvs[0] already");
@@ -343,18 +300,12 @@ void validate_backend(const ProtobufCMessage *message, struct faults *faults)
     check_prefer_zone(faults, spec);
     check_health(faults, spec->health_check);
     check_health_tls(faults, spec);
-    check_passive(faults, spec->passive_check);
     check_limits(faults, spec->limits, spec->protocol == SKEIN__BACKEND_SPEC__PROTOCOL__Http2);
-    check_duration(faults, "slowStart", spec->slow_start, 0, 3600000);
     check_endpoints(faults, ((const Skein__Backend *)(const void *)message)->metadata, spec);
     check_grants(faults, spec);
     check_tls(faults, spec->tls);
-    check_pool(faults, spec->pool);
     check_udp_backend(faults, spec);
     check_proxy_tlvs(faults, spec);
-    check_u32(faults, "panicPercent", spec->has_panic_percent, spec->panic_percent, 0, 100);
-    check_duration(faults, "resolveInterval", spec->resolve_interval, 1000, 86400000);
-    check_duration(faults, "resolveHold", spec->resolve_hold, 0, 30ULL * 86400000);
     faults_leave(faults, mark);
 }
 
@@ -373,7 +324,6 @@ void validate_endpoint(const ProtobufCMessage *message, struct faults *faults)
     if (endpoint->metadata != NULL) {
         check_id_length(faults, endpoint->metadata->namespace_, spec->backend, spec->address);
     }
-    check_u32(faults, "weight", spec->has_weight, spec->weight, 0, WEIGHT_MAX);
     check_endpoint_health(faults, spec->health_check, NULL);
     check_zone(faults, spec->zone);
     faults_leave(faults, mark);
@@ -431,7 +381,6 @@ void check_sticky(struct faults *faults, const Skein__Sticky *sticky)
         check_sticky_header(faults, sticky);
     }
     check_token(faults, "cookie", sticky->cookie, "cookie name");
-    check_duration(faults, "maxAge", sticky->max_age, 1000, 400ULL * 86400000);
     check_path(faults, "path", sticky->path);
     if (sticky->path != NULL && strchr(sticky->path, ';') != NULL) {
         /* RFC 6265 4.1.1: what follows would be an attribute of its own. */
@@ -460,9 +409,4 @@ void validate_endpoint_drain(const ProtobufCMessage *message, struct faults *fau
         mem_free(backend);
     }
     faults_leave(faults, mark);
-    if (drain->spec != NULL) {
-        mark = faults_enter(faults, "spec");
-        check_people_text(faults, "reason", drain->spec->reason, PEOPLE_TEXT_MAX);
-        faults_leave(faults, mark);
-    }
 }

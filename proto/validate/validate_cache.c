@@ -11,16 +11,11 @@
 #include <string.h>
 #include <strings.h>
 
-#define YEAR_MS         (UINT64_C(365) * 86400000)
 #define CACHE_BYTES_MAX (UINT64_C(1) << 40)
 
 enum {
-    KEY_NAMES_MAX = 32,
-    STATUSES_MAX = 64,
     PARAMETER_BYTES_MAX = 255,
-    OBJECT_BYTES_MAX = 1 << 30,
     DEFAULT_SIZE_BYTES = 256 << 20,
-    LOCK_TIMEOUT_MS_MAX = 300000,
 };
 
 typedef void name_check(struct faults *faults, const Skein__CacheKey *key, const char *name);
@@ -93,7 +88,7 @@ static void check_ignored_header(struct faults *faults, const Skein__CacheKey *k
                       identifying[i]);
         }
     }
-    for (size_t i = 0; i < MIN(key->n_headers, (size_t)KEY_NAMES_MAX); i++) {
+    for (size_t i = 0; i < key->n_headers; i++) {
         if (strcasecmp(name, key->headers[i]) == 0) {
             fault_add(faults, "is also in headers[%zu], which makes it part of the key", i);
             break;
@@ -118,8 +113,7 @@ static void check_key(struct faults *faults, const Skein__CacheKey *key)
     };
     size_t mark = faults_enter(faults, "key");
     for (size_t i = 0; i < ARRAY_LEN(lists); i++) {
-        check_count(faults, lists[i].field, lists[i].count, KEY_NAMES_MAX);
-        for (size_t j = 0; j < MIN(lists[i].count, (size_t)KEY_NAMES_MAX); j++) {
+        for (size_t j = 0; j < lists[i].count; j++) {
             size_t item = faults_enter_item(faults, lists[i].field, j);
             lists[i].check(faults, key, lists[i].names[j]);
             faults_leave(faults, item);
@@ -148,22 +142,9 @@ void check_route_cache(struct faults *faults, const Skein__RouteSpec *spec)
     check_absent(faults, "cache", !has_backend(spec) || route_tls_relays(spec->tls),
                  "unless the route sends HTTP requests to Backends");
     size_t mark = faults_enter(faults, "cache");
-    check_duration(faults, "defaultTtl", cache->default_ttl, 0, YEAR_MS);
-    check_duration(faults, "maxTtl", cache->max_ttl, 1000, YEAR_MS);
     if (cache->default_ttl != NULL && cache->max_ttl != NULL &&
         cache->default_ttl->ms > cache->max_ttl->ms) {
         fault_field(faults, "defaultTtl", "is above maxTtl");
-    }
-    check_u32(faults, "objectBytes", cache->has_object_bytes, cache->object_bytes, 1,
-              OBJECT_BYTES_MAX);
-    check_duration(faults, "staleWhileRevalidate", cache->stale_while_revalidate, 0, YEAR_MS);
-    check_duration(faults, "staleIfError", cache->stale_if_error, 0, YEAR_MS);
-    check_duration(faults, "lockTimeout", cache->lock_timeout, 0, LOCK_TIMEOUT_MS_MAX);
-    check_count(faults, "statuses", cache->n_statuses, STATUSES_MAX);
-    for (size_t i = 0; i < MIN(cache->n_statuses, (size_t)STATUSES_MAX); i++) {
-        size_t item = faults_enter_item(faults, "statuses", i);
-        check_u32(faults, NULL, true, cache->statuses[i], 200, 599);
-        faults_leave(faults, item);
     }
     check_cidrs(faults, "purgeFrom", cache->purge_from, cache->n_purge_from);
     check_token(faults, "tagHeader", cache->tag_header, "header name");

@@ -14,7 +14,6 @@
 #include <string.h>
 
 enum {
-    PAIRS_MAX = 2, /* besides the first: one of each kind of key */
     OCSP_MAX = 16384,
 };
 
@@ -63,8 +62,7 @@ void validate_certificate(const ProtobufCMessage *message, struct faults *faults
     }
     size_t mark = faults_enter(faults, "spec");
     check_pair(faults, spec->chain, spec->key, spec->has_ocsp, spec->ocsp.len);
-    check_count(faults, "also", spec->n_also, PAIRS_MAX);
-    for (size_t i = 0; i < MIN(spec->n_also, (size_t)PAIRS_MAX); i++) {
+    for (size_t i = 0; i < spec->n_also; i++) {
         const Skein__CertificatePair *pair = spec->also[i];
         size_t item = faults_enter_item(faults, "also", i);
         check_pair(faults, pair->chain, pair->key, pair->has_ocsp, pair->ocsp.len);

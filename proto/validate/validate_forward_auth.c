@@ -69,9 +69,7 @@ void check_forward_auth(struct faults *faults, const Skein__ForwardAuth *forward
     check_token(faults, "signInParameter", forward->sign_in_parameter, "parameter name");
     check_absent(faults, "signInParameter",
                  forward->sign_in_parameter != NULL && forward->sign_in == NULL, "without signIn");
-    check_duration(faults, "timeout", forward->timeout, 1, 60000);
-    check_count(faults, "responseHeaders", forward->n_response_headers, AUTH_ITEMS_MAX);
-    for (size_t i = 0; i < MIN(forward->n_response_headers, (size_t)AUTH_ITEMS_MAX); i++) {
+    for (size_t i = 0; i < forward->n_response_headers; i++) {
         size_t item = faults_enter_item(faults, "responseHeaders", i);
         check_header_name(faults, NULL, forward->response_headers[i]);
         faults_leave(faults, item);

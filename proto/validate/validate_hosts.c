@@ -7,7 +7,6 @@
 #include <string.h>
 
 enum {
-    ALIASES_MAX = 100,
     /* What the largest Route without aliases costs on the most Listeners. */
     COPIES_BYTES_MAX = 4 * 1024 * 1024,
 };
@@ -65,8 +64,7 @@ void check_route_hosts(struct faults *faults, const Skein__RouteSpec *spec)
     if (spec->host != NULL && route_host_canonical(spec->host, host, &err) != RC_OK) {
         fault_field(faults, "host", "%s", err.text);
     }
-    check_count(faults, "aliases", spec->n_aliases, ALIASES_MAX);
-    if (spec->n_aliases == 0 || spec->n_aliases > ALIASES_MAX) {
+    if (spec->n_aliases == 0) {
         return;
     }
     for (size_t i = 0; i < spec->n_aliases; i++) {

@@ -14,8 +14,6 @@ enum {
     JWKS_BYTES_MAX = 65536,
     JWKS_KEYS_MAX = 64,
     RSA_2048_CHARS = 342, /* of the modulus in base64url */
-    REQUIREMENTS_MAX = 16,
-    VALUES_MAX = 64,
 };
 
 static bool has_member(const json_t *key, const char *name)
@@ -75,18 +73,7 @@ static void check_public_keys(struct faults *faults, struct route_jwt_keys keys)
         check_auth_text(faults, "host", keys.source->host);
         check_auth_host(faults, keys.source->host);
         check_auth_url(faults, "path", keys.source->path, false);
-        check_duration(faults, "refresh", keys.source->refresh, 100, 86400000);
         faults_leave(faults, mark);
-    }
-}
-
-static void check_audiences(struct faults *faults, char *const *audiences, size_t count)
-{
-    check_count(faults, "audiences", count, AUTH_ITEMS_MAX);
-    for (size_t i = 0; i < MIN(count, (size_t)AUTH_ITEMS_MAX); i++) {
-        size_t item = faults_enter_item(faults, "audiences", i);
-        check_people_text(faults, NULL, audiences[i], AUTH_TEXT_MAX);
-        faults_leave(faults, item);
     }
 }
 
@@ -105,7 +92,6 @@ static void check_issuer(struct faults *faults, const Skein__JwtAuth *jwt, size_
         fault_add(faults, "expected only one of jwks, jwksFrom and publicKeys");
     }
     check_public_keys(faults, route_issuer_keys(issuer));
-    check_audiences(faults, issuer->audiences, issuer->n_audiences);
     faults_leave(faults, item);
 }
 
@@ -131,8 +117,7 @@ static void check_requirement(struct faults *faults, const Skein__ClaimRequireme
     if (requirement->n_values == 0) {
         fault_field(faults, "values", "is missing; expected at least one value");
     }
-    check_count(faults, "values", requirement->n_values, VALUES_MAX);
-    for (size_t i = 0; i < MIN(requirement->n_values, (size_t)VALUES_MAX); i++) {
+    for (size_t i = 0; i < requirement->n_values; i++) {
         size_t item = faults_enter_item(faults, "values", i);
         check_auth_text(faults, NULL, requirement->values[i]);
         faults_leave(faults, item);
@@ -142,15 +127,13 @@ static void check_requirement(struct faults *faults, const Skein__ClaimRequireme
 void check_claim_rules(struct faults *faults, const Skein__RouteAuth *auth)
 {
     struct route_claims rules = route_claims(auth);
-    check_count(faults, "claimHeaders", rules.header_count, AUTH_ITEMS_MAX);
-    for (size_t i = 0; i < MIN(rules.header_count, (size_t)AUTH_ITEMS_MAX); i++) {
+    for (size_t i = 0; i < rules.header_count; i++) {
         size_t item = faults_enter_item(faults, "claimHeaders", i);
         check_auth_text(faults, "claim", rules.headers[i]->claim);
         check_header_name(faults, "header", rules.headers[i]->header);
         faults_leave(faults, item);
     }
-    check_count(faults, "require", rules.require_count, REQUIREMENTS_MAX);
-    for (size_t i = 0; i < MIN(rules.require_count, (size_t)REQUIREMENTS_MAX); i++) {
+    for (size_t i = 0; i < rules.require_count; i++) {
         size_t item = faults_enter_item(faults, "require", i);
         check_requirement(faults, rules.require[i]);
         faults_leave(faults, item);
@@ -162,16 +145,12 @@ void check_jwt_auth(struct faults *faults, const Skein__RouteAuth *auth)
     const Skein__JwtAuth *jwt = auth->jwt;
     size_t mark = faults_enter(faults, "jwt");
     check_keys(faults, jwt);
-    check_people_text(faults, "issuer", jwt->issuer, AUTH_TEXT_MAX);
     check_absent(faults, "issuer", jwt->issuer != NULL && jwt->n_issuers != 0, "with issuers");
-    check_count(faults, "issuers", jwt->n_issuers, ROUTE_ISSUERS_MAX);
-    for (size_t i = 0; i < MIN(jwt->n_issuers, (size_t)ROUTE_ISSUERS_MAX); i++) {
+    for (size_t i = 0; i < jwt->n_issuers; i++) {
         check_issuer(faults, jwt, i);
     }
     check_credential_source(faults, jwt->header, jwt->query);
     check_token(faults, "cookie", jwt->cookie, "cookie name");
-    check_duration(faults, "clockSkew", jwt->clock_skew, 0, 3600000);
-    check_audiences(faults, jwt->audiences, jwt->n_audiences);
     check_claim_rules(faults, auth);
     faults_leave(faults, mark);
 }

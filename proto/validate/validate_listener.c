@@ -9,10 +9,9 @@
 typedef void (*item_check)(struct faults *faults, char *const *items, size_t idx);
 
 static void check_list(struct faults *faults, const char *field, char *const *items, size_t count,
-                       size_t max, item_check check)
+                       item_check check)
 {
-    check_count(faults, field, count, max);
-    for (size_t i = 0; i < MIN(count, max); i++) {
+    for (size_t i = 0; i < count; i++) {
         size_t mark = faults_enter_item(faults, field, i);
         check(faults, items, i);
         faults_leave(faults, mark);
@@ -80,8 +79,7 @@ static void check_reference(struct faults *faults, char *const *items, size_t id
 
 void check_listen_addresses(struct faults *faults, char *const *addresses, size_t count)
 {
-    check_list(faults, "addresses", addresses, count, LISTENER_ADDRESSES_MAX,
-               check_unicast_address);
+    check_list(faults, "addresses", addresses, count, check_unicast_address);
 }
 
 void check_non_tls(struct faults *faults, const Skein__BackendReference *to)
@@ -95,8 +93,7 @@ void check_non_tls(struct faults *faults, const Skein__BackendReference *to)
 
 void check_route_listeners(struct faults *faults, const Skein__RouteSpec *spec)
 {
-    check_list(faults, "listeners", spec->listeners, spec->n_listeners, ROUTE_LISTENERS_MAX,
-               check_reference);
+    check_list(faults, "listeners", spec->listeners, spec->n_listeners, check_reference);
 }
 
 void validate_listener(const ProtobufCMessage *message, struct faults *faults)
@@ -113,17 +110,13 @@ void validate_listener(const ProtobufCMessage *message, struct faults *faults)
     if (!spec->has_port && spec->n_addresses == 0) {
         fault_field(faults, "port", "is missing; a Listener needs a port, addresses or both");
     }
-    check_u32(faults, "port", spec->has_port, spec->port, 1, UINT16_MAX);
     /* Release 0.2 stored Listeners with multicast addresses, so they stay valid. */
-    check_list(faults, "addresses", spec->addresses, spec->n_addresses, LISTENER_ADDRESSES_MAX,
-               check_address);
+    check_list(faults, "addresses", spec->addresses, spec->n_addresses, check_address);
     check_cidrs(faults, "allowPeers", spec->allow_peers, spec->n_allow_peers);
     check_cidrs(faults, "denyPeers", spec->deny_peers, spec->n_deny_peers);
     check_non_tls(faults, spec->non_tls);
-    check_list(faults, "namespaces", spec->namespaces, spec->n_namespaces, LISTENER_NAMESPACES_MAX,
-               check_namespace);
-    check_list(faults, "certificates", spec->certificates, spec->n_certificates,
-               LISTENER_CERTIFICATES_MAX, check_certificate);
+    check_list(faults, "namespaces", spec->namespaces, spec->n_namespaces, check_namespace);
+    check_list(faults, "certificates", spec->certificates, spec->n_certificates, check_certificate);
     check_certificate_id(faults, "defaultCertificate", spec->default_certificate);
     if (spec->protocol != SKEIN__LISTENER_SPEC__PROTOCOL__Https) {
         const char *why = "unless protocol is Https";

@@ -7,7 +7,7 @@
 
 #include <string.h>
 
-enum { CONDITIONS_MAX = 16, PARAMETER_NAME_MAX = 256 };
+enum { PARAMETER_NAME_MAX = 256 };
 
 uint32_t check_regex(struct faults *faults, const char *field, const char *pattern,
                      bool ignore_case)
@@ -55,8 +55,7 @@ static void check_value_template(struct faults *faults, const char *text)
 static void check_conditions(struct faults *faults, const char *field,
                              Skein__ValueMatch *const *conditions, size_t count, const char *token)
 {
-    check_count(faults, field, count, CONDITIONS_MAX);
-    for (size_t i = 0; i < MIN(count, (size_t)CONDITIONS_MAX); i++) {
+    for (size_t i = 0; i < count; i++) {
         const Skein__ValueMatch *condition = conditions[i];
         size_t item = faults_enter_item(faults, field, i);
         if (condition->name == NULL || condition->name[0] == '\0') {
@@ -68,7 +67,6 @@ static void check_conditions(struct faults *faults, const char *field,
         } else {
             check_people_text(faults, "name", condition->name, PARAMETER_NAME_MAX);
         }
-        check_people_text(faults, "value", condition->value, REGEX_BYTES_MAX);
         if (condition->type == SKEIN__VALUE_MATCH__TYPE__Present) {
             check_absent(faults, "value", condition->value != NULL, "with type: Present");
         } else if (condition->value == NULL) {
@@ -87,9 +85,7 @@ void check_match(struct faults *faults, const Skein__RequestMatch *match)
     }
     size_t mark = faults_enter(faults, "match");
     check_cidrs(faults, "clients", match->clients, match->n_clients);
-    check_count(faults, "methods", match->n_methods, CONDITIONS_MAX);
-    check_token_list(faults, "methods", match->methods,
-                     MIN(match->n_methods, (size_t)CONDITIONS_MAX), "method such as GET");
+    check_token_list(faults, "methods", match->methods, match->n_methods, "method such as GET");
     check_conditions(faults, "headers", match->headers, match->n_headers, "header name");
     check_conditions(faults, "query", match->query, match->n_query, NULL);
     check_conditions(faults, "cookies", match->cookies, match->n_cookies, "cookie name");
@@ -98,11 +94,17 @@ void check_match(struct faults *faults, const Skein__RequestMatch *match)
     faults_leave(faults, mark);
 }
 
+static void match_rules(const ProtobufCMessage *match, struct faults *faults,
+                        UNUSED const void *context)
+{
+    check_match(faults, (const void *)match);
+}
+
 bool match_is_valid(const Skein__RequestMatch *match)
 {
     struct faults faults;
     faults_init(&faults);
-    check_match(&faults, match);
+    check_within_limits(&faults, &match->base, match_rules, NULL);
     bool is_valid = !faults_any(&faults);
     faults_deinit(&faults);
     return is_valid;

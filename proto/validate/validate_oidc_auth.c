@@ -9,7 +9,7 @@
 #include <string.h>
 #include <strings.h>
 
-enum { PARAMETERS_MAX = 16, WORD_MAX = 256, CA_BYTES_MAX = 65536, EMAIL_DOMAINS_MAX = 64 };
+enum { WORD_MAX = 256, CA_BYTES_MAX = 65536 };
 
 static bool is_word(const char *text, const char *forbidden, size_t max)
 {
@@ -48,8 +48,7 @@ static void check_provider_url(struct faults *faults, const Skein__OidcAuth *oid
 
 static void check_email_domains(struct faults *faults, const Skein__OidcAuth *oidc)
 {
-    check_count(faults, "emailDomains", oidc->n_email_domains, EMAIL_DOMAINS_MAX);
-    for (size_t i = 0; i < MIN(oidc->n_email_domains, (size_t)EMAIL_DOMAINS_MAX); i++) {
+    for (size_t i = 0; i < oidc->n_email_domains; i++) {
         char *domain = mem_strdup(oidc->email_domains[i] != NULL ? oidc->email_domains[i] : "");
         for (char *at = domain; *at != '\0'; at++) {
             *at = (char)tolower((unsigned char)*at);
@@ -124,8 +123,7 @@ static void check_parameters(struct faults *faults, const Skein__OidcAuth *oidc)
         "client_id",     "client_secret", "code_challenge", "code_challenge_method",
         "nonce",         "redirect_uri",  "request",        "request_uri",
         "response_mode", "response_type", "scope",          "state"};
-    check_count(faults, "parameters", oidc->n_parameters, PARAMETERS_MAX);
-    for (size_t i = 0; i < MIN(oidc->n_parameters, (size_t)PARAMETERS_MAX); i++) {
+    for (size_t i = 0; i < oidc->n_parameters; i++) {
         const Skein__Pair *pair = oidc->parameters[i];
         if (!is_word(pair->key, "&=#%+", WORD_MAX)) {
             fault_field(faults, "parameters",
@@ -173,8 +171,7 @@ void check_oidc_auth(struct faults *faults, const Skein__RouteSpec *spec)
     if (oidc->client_secret != NULL && strlen(oidc->client_secret) > AUTH_TEXT_MAX) {
         fault_field(faults, "clientSecret", "must have at most %d bytes", AUTH_TEXT_MAX);
     }
-    check_count(faults, "scopes", oidc->n_scopes, AUTH_ITEMS_MAX);
-    for (size_t i = 0; i < MIN(oidc->n_scopes, (size_t)AUTH_ITEMS_MAX); i++) {
+    for (size_t i = 0; i < oidc->n_scopes; i++) {
         size_t item = faults_enter_item(faults, "scopes", i);
         if (!is_word(oidc->scopes[i], "\"\\", WORD_MAX)) {
             fault_add(faults, "expected one scope of 1 to %d printable characters, without spaces",
@@ -190,9 +187,6 @@ void check_oidc_auth(struct faults *faults, const Skein__RouteSpec *spec)
     } else {
         check_pem(faults, "ca", oidc->ca, "CERTIFICATE");
     }
-    check_duration(faults, "sessionLifetime", oidc->session_lifetime, 1000,
-                   OIDC_LIFETIME_MAX_S * UINT64_C(1000));
-    check_duration(faults, "clockSkew", oidc->clock_skew, 0, 3600000);
     check_token_header(faults, spec->auth, "accessTokenHeader", oidc->access_token_header);
     check_token_header(faults, spec->auth, "idTokenHeader", oidc->id_token_header);
     faults_leave(faults, mark);

@@ -12,12 +12,7 @@
 #include <string.h>
 #include <strings.h>
 
-enum {
-    CONNECTION_LIMITS_MAX = 3,
-    CLAIM_NAME_MAX = 2048,
-    GROUP_NAME_MAX = 253,
-    FIELD_NAME_SIZE = 32
-};
+enum { CONNECTION_LIMITS_MAX = 3, GROUP_NAME_MAX = 253, FIELD_NAME_SIZE = 32 };
 
 /* The limits of a route, and what the route can count by. */
 struct limit_list {
@@ -35,10 +30,6 @@ static void check_amounts(struct faults *faults, const Skein__RateLimit *limit)
     if (!limit->has_requests && !limit->has_connections) {
         fault_add(faults, "is empty; expected requests or connections");
     }
-    check_u32(faults, "requests", limit->has_requests, limit->requests, 1, 1000000000);
-    check_u32(faults, "connections", limit->has_connections, limit->connections, 1, 1000000000);
-    check_u32(faults, "burst", limit->has_burst, limit->burst, 1, 1000000000);
-    check_duration(faults, "window", limit->window, 100, 86400000);
 }
 
 static void check_without_requests(struct faults *faults, const Skein__RateLimit *limit)
@@ -65,7 +56,6 @@ static void check_key_names(struct faults *faults, const Skein__RateLimit *limit
     }
     check_absent(faults, "header", !by_header && limit->header != NULL, "unless key is Header");
     bool by_claim = limit->key == SKEIN__RATE_LIMIT__KEY__Claim;
-    check_people_text(faults, "claim", limit->claim, CLAIM_NAME_MAX);
     if (by_claim && (limit->claim == NULL || limit->claim[0] == '\0')) {
         fault_field(faults, "claim", "is missing; key is Claim");
     }
@@ -117,7 +107,6 @@ static void check_limit(struct faults *faults, const Skein__RateLimit *limit,
         check_without_requests(faults, limit);
     }
     check_group(faults, limit->group);
-    check_u32(faults, "status", limit->has_status, limit->status, 400, 599);
     check_absent(faults, "status",
                  limit->has_status && (list->in_port_route != NULL || list->is_passthrough),
                  "where a limit sends no response: in a TcpRoute, UdpRoute, Passthrough or Stream");
@@ -171,8 +160,7 @@ static void check_list(struct faults *faults, const struct limit_list *list)
         faults_leave(faults, mark);
         with_connections += list->single->has_connections != 0;
     }
-    check_count(faults, "rateLimits", list->count, RATE_LIMIT_LIST_MAX);
-    for (size_t i = 0; i < MIN(list->count, (size_t)RATE_LIMIT_LIST_MAX); i++) {
+    for (size_t i = 0; i < list->count; i++) {
         size_t mark = faults_enter_item(faults, "rateLimits", i);
         check_limit(faults, list->items[i], list);
         check_unique(faults, list, i);

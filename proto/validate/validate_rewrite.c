@@ -10,9 +10,7 @@
 #include <ctype.h>
 #include <string.h>
 
-enum { REPLACEMENTS_MAX = 16 };
-enum { QUERY_ACTIONS_MAX = 32, QUERY_NAME_MAX = 256, QUERY_VALUE_MAX = 4096 };
-enum { REDIRECT_URL_MAX = 4096, HOST_TEMPLATE_MAX = 1024 };
+enum { HOST_TEMPLATE_MAX = 1024 };
 
 static void check_groups(struct faults *faults, const char *field, const char *text,
                          const char *pattern_name, uint32_t groups)
@@ -55,13 +53,11 @@ static void check_url_template(struct faults *faults, const char *field, const c
 
 void check_path_steps(struct faults *faults, const Skein__RequestMatch *match)
 {
-    check_count(faults, "paths", match->n_paths, REPLACEMENTS_MAX);
-    for (size_t i = 0; i < MIN(match->n_paths, (size_t)REPLACEMENTS_MAX); i++) {
+    for (size_t i = 0; i < match->n_paths; i++) {
         const Skein__Replacement *step = match->paths[i];
         size_t item = faults_enter_item(faults, "paths", i);
         check_absent(faults, "replace", step->replace != NULL && i + 1 == match->n_paths,
                      "in the last step; use rewrite.replacePath to change the path");
-        check_people_text(faults, "replace", step->replace, REGEX_BYTES_MAX);
         if (step->match == NULL) {
             fault_field(faults, "match", "is missing");
         } else {
@@ -107,7 +103,7 @@ static void check_new_path(struct faults *faults, const Skein__RouteSpec *spec, 
 static void check_query_groups(struct faults *faults, Skein__QueryAction *const *actions,
                                size_t count, const Skein__RouteSpec *spec, uint32_t groups)
 {
-    for (size_t i = 0; i < MIN(count, (size_t)QUERY_ACTIONS_MAX); i++) {
+    for (size_t i = 0; i < count; i++) {
         size_t item = faults_enter_item(faults, "query", i);
         check_url_template(faults, "value", actions[i]->value, TEMPLATE_IN_URL, groups_source(spec),
                            groups);
@@ -119,7 +115,7 @@ static void check_query_groups(struct faults *faults, Skein__QueryAction *const 
 static void check_target_rewrites(struct faults *faults, const Skein__RouteSpec *spec,
                                   uint32_t groups)
 {
-    for (size_t i = 0; i < MIN(spec->n_to, (size_t)TARGETS_MAX); i++) {
+    for (size_t i = 0; i < spec->n_to; i++) {
         const Skein__TargetRewrite *own = spec->to[i]->rewrite;
         if (own == NULL) {
             continue;
@@ -181,14 +177,12 @@ void check_redirect_status(struct faults *faults, const char *field, bool has, u
 static void check_replacements(struct faults *faults, const char *field,
                                Skein__Replacement *const *rules, size_t count, bool has_variables)
 {
-    check_count(faults, field, count, REPLACEMENTS_MAX);
-    for (size_t i = 0; i < MIN(count, (size_t)REPLACEMENTS_MAX); i++) {
+    for (size_t i = 0; i < count; i++) {
         const Skein__Replacement *rule = rules[i];
         size_t item = faults_enter_item(faults, field, i);
         if (rule->match == NULL || rule->replace == NULL) {
             fault_field(faults, rule->match == NULL ? "match" : "replace", "is missing");
         } else {
-            check_people_text(faults, "replace", rule->replace, REGEX_BYTES_MAX);
             uint32_t groups = check_regex(faults, "match", rule->match, false);
             if (has_variables && template_is_location(rule->replace)) {
                 check_url_template(faults, "replace", rule->replace, TEMPLATE_IN_LOCATION, "match",
@@ -204,8 +198,7 @@ static void check_replacements(struct faults *faults, const char *field,
 /* check_path_groups checks the templates. */
 static void check_query(struct faults *faults, Skein__QueryAction *const *actions, size_t count)
 {
-    check_count(faults, "query", count, QUERY_ACTIONS_MAX);
-    for (size_t i = 0; i < MIN(count, (size_t)QUERY_ACTIONS_MAX); i++) {
+    for (size_t i = 0; i < count; i++) {
         const Skein__QueryAction *action = actions[i];
         bool deletes = action->action == SKEIN__HEADER_ACTION__ACTION__Delete;
         const char *star = action->name != NULL ? strchr(action->name, '*') : NULL;
@@ -215,7 +208,6 @@ static void check_query(struct faults *faults, Skein__QueryAction *const *action
         } else if (star != NULL && (!deletes || star[1] != '\0')) {
             fault_field(faults, "name", "can have a * only at its end and with action: Delete");
         }
-        check_people_text(faults, "name", action->name, QUERY_NAME_MAX);
         if (action->action == SKEIN__HEADER_ACTION__ACTION__SetIfAbsent) {
             fault_field(faults, "action",
                         "SetIfAbsent is for headers; expected Set, Add or Delete");
@@ -227,8 +219,6 @@ static void check_query(struct faults *faults, Skein__QueryAction *const *action
             check_absent(faults, "value", action->value != NULL, "with action: Delete");
         } else if (action->value == NULL) {
             fault_field(faults, "value", "is missing; expected the value of the parameter");
-        } else {
-            check_people_text(faults, "value", action->value, QUERY_VALUE_MAX);
         }
         faults_leave(faults, item);
     }
@@ -238,7 +228,7 @@ static void check_cookie_domains(struct faults *faults, const Skein__Rewrite *re
 {
     check_replacements(faults, "cookieDomain", rewrite->cookie_domain, rewrite->n_cookie_domain,
                        false);
-    for (size_t i = 0; i < MIN(rewrite->n_cookie_domain, (size_t)REPLACEMENTS_MAX); i++) {
+    for (size_t i = 0; i < rewrite->n_cookie_domain; i++) {
         const char *at = rewrite->cookie_domain[i]->replace;
         while (at != NULL && *at != '\0' &&
                (isalnum((unsigned char)*at) || strchr("-._", *at) != NULL ||
@@ -349,7 +339,6 @@ static void check_redirect_url(struct faults *faults, const Skein__Redirect *red
     check_absent(faults, "replacePrefix", redirect->replace_prefix != NULL, why);
     check_absent(faults, "replacePath", redirect->replace_path != NULL, why);
     check_absent(faults, "query", redirect->n_query != 0, why);
-    check_people_text(faults, "url", redirect->url, REDIRECT_URL_MAX);
     if (redirect->url[0] == '\0') {
         fault_field(faults, "url", "is empty; expected a URL such as https://%%{host}/new");
     } else if (strpbrk(redirect->url, "\r\n") != NULL) {
@@ -369,7 +358,6 @@ void check_redirect(struct faults *faults, const Skein__RouteSpec *spec)
     check_absent(faults, "rewrite", spec->rewrite != NULL, "beside redirect");
     size_t mark = faults_enter(faults, "redirect");
     check_server_name(faults, "host", redirect->host);
-    check_u32(faults, "port", redirect->has_port, redirect->port, 1, 65535);
     check_replaced_path(faults, spec, "replacePrefix", redirect->replace_prefix, "redirect");
     check_replaced_path(faults, spec, "replacePath", redirect->replace_path, "redirect");
     check_absent(faults, "replacePath",

@@ -19,8 +19,6 @@
 #include <string.h>
 #include <strings.h>
 
-enum { PRIORITY_MAX = 1000000 };
-
 static Skein__RouteTls__Termination termination_of(const Skein__RouteSpec *spec)
 {
     return spec->tls != NULL ? spec->tls->termination : SKEIN__ROUTE_TLS__TERMINATION__None;
@@ -157,7 +155,6 @@ static void check_tls(struct faults *faults, const Skein__RouteSpec *spec)
     check_absent(faults, "redirectStatus",
                  tls->has_redirect_status && tls->insecure != SKEIN__ROUTE_TLS__INSECURE__Redirect,
                  "unless insecure is Redirect");
-    check_u32(faults, "redirectPort", tls->has_redirect_port, tls->redirect_port, 1, UINT16_MAX);
     check_absent(faults, "redirectPort",
                  tls->has_redirect_port && tls->insecure != SKEIN__ROUTE_TLS__INSECURE__Redirect,
                  "unless insecure is Redirect");
@@ -167,8 +164,7 @@ static void check_tls(struct faults *faults, const Skein__RouteSpec *spec)
 static void check_fixed_response(struct faults *faults, const Skein__FixedResponse *respond)
 {
     size_t mark = faults_enter(faults, "respond");
-    check_u32(faults, "status", respond->has_status, respond->status, 200, 599);
-    check_page(faults, respond->content_type, respond->body);
+    check_page(faults, respond->content_type);
     bool bodiless = respond->status == 204 || respond->status == 205 || respond->status == 304;
     check_absent(faults, "body", bodiless && respond->body != NULL && respond->body[0] != '\0',
                  "with status 204, 205 or 304");
@@ -206,7 +202,7 @@ static void check_sticky_targets(struct faults *faults, const Skein__RouteSpec *
     if (spec->sticky == NULL || (spec->sticky->has_enabled && !spec->sticky->enabled)) {
         return;
     }
-    for (size_t i = 0; i < MIN(spec->n_to, (size_t)TARGETS_MAX); i++) {
+    for (size_t i = 0; i < spec->n_to; i++) {
         size_t item = faults_enter_item(faults, "to", i);
         for (size_t j = 0; j < i && spec->to[i]->backend != NULL; j++) {
             if (is_same_backend(spec->to[j], spec->to[i])) {
@@ -228,8 +224,7 @@ void check_targets(struct faults *faults, Skein__Target *const *targets, size_t 
     if (count == 0) {
         fault_field(faults, "to", "is missing; expected at least one backend");
     }
-    check_count(faults, "to", count, TARGETS_MAX);
-    for (size_t i = 0; i < MIN(count, (size_t)TARGETS_MAX); i++) {
+    for (size_t i = 0; i < count; i++) {
         const Skein__Target *target = targets[i];
         size_t item = faults_enter_item(faults, "to", i);
         if (target->respond == NULL) {
@@ -254,7 +249,6 @@ void check_targets(struct faults *faults, Skein__Target *const *targets, size_t 
                      "where requests are not seen");
         check_absent(faults, "rewrite", target->respond != NULL && target->rewrite != NULL,
                      "together with respond");
-        check_u32(faults, "weight", target->has_weight, target->weight, 0, WEIGHT_MAX);
         for (size_t j = 0; j < i && target->backend != NULL; j++) {
             if (is_same_backend(targets[j], target) && !has_edits(targets[j]) &&
                 !has_edits(target)) {
@@ -305,8 +299,7 @@ static bool has_own_port(const char *origin)
 void check_token_list(struct faults *faults, const char *field, char *const *texts, size_t count,
                       const char *what)
 {
-    check_count(faults, field, count, 64);
-    for (size_t i = 0; i < MIN(count, (size_t)64); i++) {
+    for (size_t i = 0; i < count; i++) {
         size_t item = faults_enter_item(faults, field, i);
         check_token(faults, NULL, texts[i], what);
         faults_leave(faults, item);
@@ -335,7 +328,7 @@ static void check_cors(struct faults *faults, const Skein__RouteSpec *spec)
         return;
     }
     check_cors_edits(faults, spec->headers);
-    for (size_t i = 0; i < MIN(spec->n_to, (size_t)TARGETS_MAX); i++) {
+    for (size_t i = 0; i < spec->n_to; i++) {
         size_t item = faults_enter_item(faults, "to", i);
         check_cors_edits(faults, spec->to[i]->headers);
         faults_leave(faults, item);
@@ -345,8 +338,7 @@ static void check_cors(struct faults *faults, const Skein__RouteSpec *spec)
         fault_field(faults, "allowOrigins",
                     "is missing; expected origins such as https://example.com");
     }
-    check_count(faults, "allowOrigins", cors->n_allow_origins, 64);
-    for (size_t i = 0; i < MIN(cors->n_allow_origins, (size_t)64); i++) {
+    for (size_t i = 0; i < cors->n_allow_origins; i++) {
         const char *origin = cors->allow_origins[i];
         size_t item = faults_enter_item(faults, "allowOrigins", i);
         if (strcmp(origin, "*") == 0) {
@@ -368,7 +360,6 @@ static void check_cors(struct faults *faults, const Skein__RouteSpec *spec)
                      "header name");
     check_token_list(faults, "exposeHeaders", cors->expose_headers, cors->n_expose_headers,
                      "header name");
-    check_duration(faults, "maxAge", cors->max_age, 0, INT32_MAX * UINT64_C(1000));
     faults_leave(faults, mark);
 }
 
@@ -397,19 +388,6 @@ static void check_fallback(struct faults *faults, const Skein__RouteSpec *spec)
         fault_field(faults, "backend", "%s is the route's only target", fallback->backend);
     }
     faults_leave(faults, mark);
-}
-
-static void check_intercept_errors(struct faults *faults, const Skein__RouteSpec *spec)
-{
-    enum { STATUSES_MAX = 64 };
-    check_absent(faults, "interceptErrors", spec->n_intercept_errors != 0 && spec->n_to == 0,
-                 "without to");
-    check_count(faults, "interceptErrors", spec->n_intercept_errors, STATUSES_MAX);
-    for (size_t i = 0; i < MIN(spec->n_intercept_errors, (size_t)STATUSES_MAX); i++) {
-        size_t item = faults_enter_item(faults, "interceptErrors", i);
-        check_u32(faults, NULL, true, spec->intercept_errors[i], 400, 599);
-        faults_leave(faults, item);
-    }
 }
 
 static void check_error_backend(struct faults *faults, const Skein__RouteSpec *spec)
@@ -514,7 +492,6 @@ static void check_client_address(struct faults *faults, const Skein__ClientAddre
 static void check_backoff(struct faults *faults, const Skein__RouteSpec *spec)
 {
     const Skein__Duration *backoff = spec->retries != NULL ? spec->retries->backoff : NULL;
-    check_duration(faults, "retries.backoff", backoff, 1, 60000);
     check_absent(faults, "retries.backoff",
                  backoff != NULL && (spec->n_to == 0 || route_tls_relays(spec->tls)),
                  "unless the route sends HTTP requests to Backends");
@@ -535,7 +512,6 @@ void validate_route(const ProtobufCMessage *message, struct faults *faults)
     acme_check_route(faults, spec);
     check_match(faults, spec->match);
     check_match_groups(faults, &spec->base, spec->match);
-    check_u32(faults, "priority", spec->has_priority, spec->priority, 0, PRIORITY_MAX);
     if (spec->respond != NULL) {
         check_respond(faults, spec);
     } else if (spec->redirect != NULL) {
@@ -543,7 +519,7 @@ void validate_route(const ProtobufCMessage *message, struct faults *faults)
     } else {
         check_targets(faults, spec->to, spec->n_to, !route_tls_relays(spec->tls));
     }
-    check_timeouts(faults, spec->timeouts, false);
+    check_timeouts(faults, spec->timeouts);
     check_rewrite(faults, spec, spec->rewrite);
     check_redirect(faults, spec);
     check_headers(faults, spec->headers);
@@ -557,10 +533,6 @@ void validate_route(const ProtobufCMessage *message, struct faults *faults)
     check_client_address(faults, spec->client_address);
     check_cidrs(faults, "allowFrom", spec->allow_from, spec->n_allow_from);
     check_cidrs(faults, "denyFrom", spec->deny_from, spec->n_deny_from);
-    if (spec->limits != NULL) {
-        check_u32(faults, "limits.connections", spec->limits->has_connections,
-                  spec->limits->connections, 1, UINT32_MAX);
-    }
     check_sticky(faults, spec->sticky);
     check_sticky_targets(faults, spec);
     check_retries(faults, spec->retries);
@@ -569,7 +541,8 @@ void validate_route(const ProtobufCMessage *message, struct faults *faults)
     check_captures(faults, spec->captures);
     check_error_pages(faults, spec->error_pages, spec->n_error_pages);
     check_fallback(faults, spec);
-    check_intercept_errors(faults, spec);
+    check_absent(faults, "interceptErrors", spec->n_intercept_errors != 0 && spec->n_to == 0,
+                 "without to");
     check_error_backend(faults, spec);
     check_compression(faults, spec->compression);
     check_passthrough(faults, spec);

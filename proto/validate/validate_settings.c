@@ -12,17 +12,6 @@
 
 #include <string.h>
 
-static void check_text_list(struct faults *faults, const char *field, char *const *texts,
-                            size_t count)
-{
-    check_count(faults, field, count, 64);
-    for (size_t i = 0; i < MIN(count, (size_t)64); i++) {
-        size_t item = faults_enter_item(faults, field, i);
-        check_token(faults, NULL, texts[i], "name");
-        faults_leave(faults, item);
-    }
-}
-
 void check_certificate_id(struct faults *faults, const char *field, const char *id)
 {
     if (id == NULL) {
@@ -42,8 +31,6 @@ static void check_tickets(struct faults *faults, const Skein__SettingsTickets *t
         return;
     }
     size_t mark = faults_enter(faults, "tickets");
-    check_duration(faults, "rotation", tickets->rotation, 1000, 30 * day_ms);
-    check_duration(faults, "life", tickets->life, 1000, 7 * day_ms);
     uint64_t rotation_ms = tickets->rotation != NULL ? tickets->rotation->ms : day_ms / 2;
     if (tickets->life != NULL && tickets->life->ms > rotation_ms) {
         fault_field(faults, "life", "is above rotation (12h when unset)");
@@ -71,9 +58,9 @@ static void check_tls(struct faults *faults, const Skein__SettingsTls *tls)
         fault_field(faults, "minVersion", "\"%.20s\" is not one of 1.1, 1.2, 1.3",
                     tls->min_version);
     }
-    check_text_list(faults, "ciphers", tls->ciphers, tls->n_ciphers);
-    check_text_list(faults, "ciphersuites", tls->ciphersuites, tls->n_ciphersuites);
-    check_text_list(faults, "groups", tls->groups, tls->n_groups);
+    check_token_list(faults, "ciphers", tls->ciphers, tls->n_ciphers, "name");
+    check_token_list(faults, "ciphersuites", tls->ciphersuites, tls->n_ciphersuites, "name");
+    check_token_list(faults, "groups", tls->groups, tls->n_groups, "name");
     check_certificate_id(faults, "defaultCertificate", tls->default_certificate);
     check_client_auth(faults, tls->client_auth);
     check_tickets(faults, tls->tickets);
@@ -87,27 +74,18 @@ static void check_limits(struct faults *faults, const Skein__SettingsLimits *lim
         return;
     }
     size_t mark = faults_enter(faults, "limits");
-    check_u32(faults, "headerBytes", limits->has_header_bytes, limits->header_bytes, 4096, 1 << 20);
-    check_u32(faults, "headerCount", limits->has_header_count, limits->header_count, 16, 1024);
-    check_u32(faults, "http2Streams", limits->has_http2_streams, limits->http2_streams, 1, 1000);
-    check_u32(faults, "uriBytes", limits->has_uri_bytes, limits->uri_bytes, 256, 65536);
     if (limits->has_uri_bytes && limits->has_header_bytes &&
         limits->uri_bytes > limits->header_bytes) {
         fault_field(faults, "uriBytes", "%u is above headerBytes, of which it is a part",
                     limits->uri_bytes);
     }
-    check_u32(faults, "connectionsPerClient", limits->has_connections_per_client,
-              limits->connections_per_client, 1, UINT32_MAX);
-    check_u32(faults, "idlePerEndpoint", limits->has_idle_per_endpoint, limits->idle_per_endpoint,
-              0, 65536);
     faults_leave(faults, mark);
 }
 
 static void check_domains(struct faults *faults, const char *field, char *const *domains,
                           size_t count)
 {
-    check_count(faults, field, count, 256);
-    for (size_t i = 0; i < MIN(count, (size_t)256); i++) {
+    for (size_t i = 0; i < count; i++) {
         char canonical[NAME_LONG_MAX_BYTES + 1];
         struct err_info err;
         if (host_canonical(domains[i], canonical, &err) != RC_OK) {
@@ -120,16 +98,13 @@ static void check_domains(struct faults *faults, const char *field, char *const 
 
 static void check_required_hsts(struct faults *faults, const Skein__SettingsSpec *spec)
 {
-    check_count(faults, "requiredHsts", spec->n_required_hsts, 64);
-    for (size_t i = 0; i < MIN(spec->n_required_hsts, (size_t)64); i++) {
+    for (size_t i = 0; i < spec->n_required_hsts; i++) {
         const Skein__RequiredHsts *rule = spec->required_hsts[i];
         size_t item = faults_enter_item(faults, "requiredHsts", i);
         if (rule->n_domains == 0) {
             fault_field(faults, "domains", "is missing; expected hosts such as *.example.com");
         }
         check_domains(faults, "domains", rule->domains, rule->n_domains);
-        check_duration(faults, "minMaxAge", rule->min_max_age, 0, 3650ULL * 86400000);
-        check_duration(faults, "maxMaxAge", rule->max_max_age, 0, 3650ULL * 86400000);
         if (rule->min_max_age != NULL && rule->max_max_age != NULL &&
             rule->min_max_age->ms > rule->max_max_age->ms) {
             fault_field(faults, "minMaxAge", "is above maxMaxAge");
@@ -140,7 +115,6 @@ static void check_required_hsts(struct faults *faults, const Skein__SettingsSpec
 
 static void check_one_line(struct faults *faults, const char *field, const char *text)
 {
-    check_people_text(faults, field, text, 1024);
     if (text != NULL && strpbrk(text, "\r\n") != NULL) {
         fault_field(faults, field, "has a line break");
     }
@@ -176,9 +150,8 @@ static void check_rest(struct faults *faults, const Skein__SettingsSpec *spec)
                       spec->admission->n_denied_domains);
         faults_leave(faults, mark);
     }
-    check_text_list(faults, "headerNameCase", spec->header_name_case, spec->n_header_name_case);
-    check_duration(faults, "forgetDeadMembersAfter", spec->forget_dead_members_after, 1000,
-                   365ULL * 86400000);
+    check_token_list(faults, "headerNameCase", spec->header_name_case, spec->n_header_name_case,
+                     "name");
     if (spec->has_balance && spec->balance == SKEIN__BACKEND_SPEC__BALANCE__Hash) {
         fault_field(faults, "balance", "Hash needs a key, so it can only be set on a Backend");
     }
@@ -202,7 +175,6 @@ void validate_settings(const ProtobufCMessage *message, struct faults *faults)
         return;
     }
     size_t mark = faults_enter(faults, "spec");
-    check_timeouts(faults, spec->timeouts, true);
     check_tls(faults, spec->tls);
     acme_check_settings(faults, spec->acme);
     check_match_groups(faults, &spec->base, NULL);

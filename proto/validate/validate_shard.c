@@ -43,8 +43,6 @@ void validate_shard(const ProtobufCMessage *message, struct faults *faults)
     selector_check(faults, "routeSelector", spec->route_selector);
     selector_check(faults, "namespaceSelector", spec->namespace_selector);
     selector_check(faults, "nodeSelector", spec->node_selector);
-    check_u32(faults, "owners", spec->has_owners, spec->owners, 0, SHARD_OWNERS_MAX);
     check_domain(faults, spec->domain);
-    check_people_text(faults, "description", spec->description, PEOPLE_TEXT_MAX);
     faults_leave(faults, mark);
 }

@@ -10,7 +10,7 @@
 
 #include <string.h>
 
-enum { ALPN_COUNT_MAX = 16, ALPN_BYTES_MAX = 31 };
+enum { ALPN_BYTES_MAX = 31 };
 
 static void check_tcp_timeouts(struct faults *faults, const Skein__Timeouts *timeouts, bool has_tls)
 {
@@ -19,11 +19,10 @@ static void check_tcp_timeouts(struct faults *faults, const Skein__Timeouts *tim
     }
     Skein__Timeouts common = *timeouts;
     common.tls_inspect = NULL;
-    check_timeouts(faults, &common, false);
+    check_timeouts(faults, &common);
     const char *why = "in a TcpRoute; use tunnel for the idle timeout";
     size_t mark = faults_enter(faults, "timeouts");
     check_absent(faults, "tlsInspect", !has_tls && timeouts->tls_inspect != NULL, "without tls");
-    check_duration(faults, "tlsInspect", timeouts->tls_inspect, 1, TIMEOUT_MS_MAX);
     check_absent(faults, "client", timeouts->client != NULL, why);
     check_absent(faults, "server", timeouts->server != NULL, why);
     check_absent(faults, "request", timeouts->request != NULL, why);
@@ -54,8 +53,7 @@ static void check_tcp_retries(struct faults *faults, const Skein__Retries *retri
 
 void check_alpn(struct faults *faults, char *const *names, size_t count)
 {
-    check_count(faults, "alpn", count, ALPN_COUNT_MAX);
-    for (size_t i = 0; i < MIN(count, (size_t)ALPN_COUNT_MAX); i++) {
+    for (size_t i = 0; i < count; i++) {
         size_t item = faults_enter_item(faults, "alpn", i);
         size_t len = 0;
         while (names[i][len] > ' ' && names[i][len] <= '~') {
@@ -152,7 +150,6 @@ void check_port_route(struct faults *faults, const Skein__TcpRouteSpec *spec)
     if (!spec->has_port) {
         fault_field(faults, "port", "is missing; expected a number from 1 to 65535");
     }
-    check_u32(faults, "port", spec->has_port, spec->port, 1, 65535);
     check_targets(faults, spec->to, spec->n_to, false);
     check_listen_addresses(faults, spec->addresses, spec->n_addresses);
     check_cidrs(faults, "allowFrom", spec->allow_from, spec->n_allow_from);
@@ -174,10 +171,6 @@ void validate_tcp_route(const ProtobufCMessage *message, struct faults *faults)
     check_cidrs(faults, "allowPeers", spec->allow_peers, spec->n_allow_peers);
     check_cidrs(faults, "denyPeers", spec->deny_peers, spec->n_deny_peers);
     check_tcp_rate_limits(faults, spec);
-    if (spec->limits != NULL) {
-        check_u32(faults, "limits.connections", spec->limits->has_connections,
-                  spec->limits->connections, 1, UINT32_MAX);
-    }
     check_tcp_retries(faults, spec->retries);
     faults_leave(faults, mark);
 }

@@ -36,6 +36,5 @@ void validate_token(const ProtobufCMessage *message, struct faults *faults)
     if (spec->has_hash && spec->hash.len != TOKEN_HASH_BYTES) {
         fault_field(faults, "hash", "has %zu bytes; expected %d", spec->hash.len, TOKEN_HASH_BYTES);
     }
-    check_people_text(faults, "description", spec->description, PEOPLE_TEXT_MAX);
     faults_leave(faults, mark);
 }

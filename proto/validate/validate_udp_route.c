@@ -5,13 +5,6 @@
 #include "proto/validate/port_route.h"
 #include "proto/validate/validate_listener.h"
 
-enum {
-    FLOWS_MAX = 1000000,
-    RESPONSES_MAX = 1000,
-    IDLE_MS_MIN = 100,
-    IDLE_MS_MAX = 24 * 3600 * 1000,
-};
-
 const Skein__TcpRouteSpec *port_route_spec(const ProtobufCMessage *spec, Skein__TcpRouteSpec *view)
 {
     if (spec == NULL || spec->descriptor != &skein__udp_route_spec__descriptor) {
@@ -35,18 +28,6 @@ const Skein__TcpRouteSpec *port_route_spec(const ProtobufCMessage *spec, Skein__
     return view;
 }
 
-static void check_flow_limits(struct faults *faults, const Skein__UdpRouteLimits *limits)
-{
-    if (limits == NULL) {
-        return;
-    }
-    size_t mark = faults_enter(faults, "limits");
-    check_u32(faults, "flows", limits->has_flows, limits->flows, 1, FLOWS_MAX);
-    check_u32(faults, "flowsPerClient", limits->has_flows_per_client, limits->flows_per_client, 1,
-              FLOWS_MAX);
-    faults_leave(faults, mark);
-}
-
 void validate_udp_route(const ProtobufCMessage *message, struct faults *faults)
 {
     static const Skein__UdpRouteSpec empty = SKEIN__UDP_ROUTE_SPEC__INIT;
@@ -54,9 +35,6 @@ void validate_udp_route(const ProtobufCMessage *message, struct faults *faults)
     const Skein__UdpRouteSpec *spec = route->spec != NULL ? route->spec : &empty;
     size_t mark = faults_enter(faults, "spec");
     check_port_route(faults, PORT_SPEC(&spec->base));
-    check_duration(faults, "idleTimeout", spec->idle_timeout, IDLE_MS_MIN, IDLE_MS_MAX);
-    check_u32(faults, "responses", spec->has_responses, spec->responses, 0, RESPONSES_MAX);
-    check_flow_limits(faults, spec->limits);
     check_udp_rate_limit(faults, spec->rate_limit);
     faults_leave(faults, mark);
 }

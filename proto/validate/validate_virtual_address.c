@@ -141,8 +141,6 @@ static void check_detection_time(struct faults *faults, const Skein__VirtualAddr
     if (spec->detection_time != NULL && spec->mode == SKEIN__VIRTUAL_ADDRESS_SPEC__MODE__Anycast) {
         fault_field(faults, "detectionTime",
                     "has no effect with mode: Anycast, where the routers detect a failed node");
-    } else {
-        check_duration(faults, "detectionTime", spec->detection_time, 100, 30000);
     }
 }
 

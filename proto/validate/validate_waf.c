@@ -9,17 +9,13 @@
 #include <string.h>
 #include <strings.h>
 
-enum { STREAM_TYPES_MAX = 16, STREAM_TYPE_BYTES_MAX = 128 };
-enum { METHODS_MAX = 32, METHOD_BYTES_MAX = 32, CONTENT_TYPES_MAX = 16 };
+enum { STREAM_TYPE_BYTES_MAX = 128 };
+enum { METHOD_BYTES_MAX = 32 };
 
 static void check_parts(struct faults *faults, const char *field, enum waf_exclusion_part part,
                         char *const *texts, size_t count)
 {
-    static const size_t limits[] = {[WAF_EXCLUSION_RULE] = WAF_EXCLUSION_RULES_MAX,
-                                    [WAF_EXCLUSION_TAG] = WAF_EXCLUSION_TAGS_MAX,
-                                    [WAF_EXCLUSION_VARIABLE] = WAF_EXCLUSION_VARIABLES_MAX};
-    check_count(faults, field, count, limits[part]);
-    for (size_t i = 0; i < MIN(count, limits[part]); i++) {
+    for (size_t i = 0; i < count; i++) {
         struct err_info err;
         size_t item = faults_enter_item(faults, field, i);
         if (waf_exclusion_check(part, texts[i], &err) != RC_OK) {
@@ -53,8 +49,7 @@ static bool is_media_type(const char *text)
 
 static void check_stream_types(struct faults *faults, const Skein__Waf *waf)
 {
-    check_count(faults, "streamTypes", waf->n_stream_types, STREAM_TYPES_MAX);
-    for (size_t i = 0; i < MIN(waf->n_stream_types, (size_t)STREAM_TYPES_MAX); i++) {
+    for (size_t i = 0; i < waf->n_stream_types; i++) {
         size_t item = faults_enter_item(faults, "streamTypes", i);
         if (!is_media_type(waf->stream_types[i])) {
             fault_add(faults, "expected a media type such as application/grpc, without parameters "
@@ -66,8 +61,7 @@ static void check_stream_types(struct faults *faults, const Skein__Waf *waf)
 
 static void check_allowed_methods(struct faults *faults, const Skein__Waf *waf)
 {
-    check_count(faults, "allowMethods", waf->n_allow_methods, METHODS_MAX);
-    for (size_t i = 0; i < MIN(waf->n_allow_methods, (size_t)METHODS_MAX); i++) {
+    for (size_t i = 0; i < waf->n_allow_methods; i++) {
         size_t item = faults_enter_item(faults, "allowMethods", i);
         size_t len = strspn(waf->allow_methods[i], "ABCDEFGHIJKLMNOPQRSTUVWXYZ-_");
         if (len == 0 || len > METHOD_BYTES_MAX || waf->allow_methods[i][len] != '\0') {
@@ -113,23 +107,17 @@ void check_waf(struct faults *faults, const Skein__Waf *waf)
     }
     size_t mark = faults_enter(faults, "waf");
     check_backend_reference(faults, waf->namespace_, waf->backend);
-    check_u32(faults, "level", waf->has_level, waf->level, 1, WAF_LEVEL_MAX);
-    check_u32(faults, "threshold", waf->has_threshold, waf->threshold, 1, WAF_THRESHOLD_MAX);
-    check_u32(faults, "bodyBytes", waf->has_body_bytes, waf->body_bytes, 0, WAF_BODY_BYTES_MAX);
     if (waf_body_bytes(waf) == 0 && waf->oversize != SKEIN__WAF__OVERSIZE__Partial) {
         fault_field(faults, "bodyBytes", "0 inspects no body, and needs oversize: Partial");
     }
-    check_duration(faults, "timeout", waf->timeout, 10, 60000);
     check_stream_types(faults, waf);
     check_allowed_methods(faults, waf);
-    check_count(faults, "allowContentTypes", waf->n_allow_content_types, CONTENT_TYPES_MAX);
-    for (size_t i = 0; i < MIN(waf->n_allow_content_types, (size_t)CONTENT_TYPES_MAX); i++) {
+    for (size_t i = 0; i < waf->n_allow_content_types; i++) {
         size_t item = faults_enter_item(faults, "allowContentTypes", i);
         check_allowed_type(faults, waf, i);
         faults_leave(faults, item);
     }
-    check_count(faults, "exclusions", waf->n_exclusions, WAF_EXCLUSIONS_MAX);
-    for (size_t i = 0; i < MIN(waf->n_exclusions, (size_t)WAF_EXCLUSIONS_MAX); i++) {
+    for (size_t i = 0; i < waf->n_exclusions; i++) {
         size_t item = faults_enter_item(faults, "exclusions", i);
         check_exclusion(faults, waf->exclusions[i]);
         faults_leave(faults, item);

@@ -6,6 +6,7 @@ import { filterChain } from "./chain.js";
 import { at, h, list, mark, show, table } from "./dom.js";
 import { drainButton } from "./drain.js";
 import { closeEditor, edit, hasUnsavedEdit, remove } from "./editor.js";
+import { SPEC_ORDER } from "./fields.js";
 import { cacheSize, count, FIGURE_TITLES, figureCells, hitShare, note } from "./figures.js";
 import { loadGuards } from "./guards.js";
 import { loadRevisions, recentChanges, revisionTable } from "./history.js";
@@ -233,6 +234,13 @@ async function overviewPage(cluster) {
   return scanMs;
 }
 
+// The object as JSON, with the core fields of its spec first.
+function definition(object) {
+  const order = SPEC_ORDER[object.kind] || [];
+  const fields = Object.entries(object.spec || {}).sort(([a], [b]) => order.indexOf(a) - order.indexOf(b));
+  return JSON.stringify({ ...object, spec: Object.fromEntries(fields) }, null, 2);
+}
+
 async function objectPage(now) {
   const { kind, open: id } = now;
   const object = Promise.resolve().then(() => find(objectPath(kind, id)));
@@ -240,7 +248,7 @@ async function objectPage(now) {
   const fills = [
     fill("object", async () => objectHeading(now, await object)),
     fill("history", async () => revisionTable(kind, id, await revisions)),
-    fill("definition", () => object, (found) => found && h("pre", { tabindex: 0 }, JSON.stringify(found, null, 2))),
+    fill("definition", () => object, (found) => found && h("pre", { tabindex: 0 }, definition(found))),
   ];
   if (["routes", "tcproutes", "udproutes"].includes(kind)) {
     const traffic = loadTraffic({ route: id, limit: 1 });

@@ -1,12 +1,12 @@
 /*
- * Copies the deciding fields into an empty spec, and compares the encodings.
+ * Compares the fields that objects.proto marks with `recheck`, and has the rules for
+ * `recheck=code`.
  */
 #include "node/control/compile/access_change.h"
 
 #include "node/base/mem.h"
+#include "proto/fields.h"
 #include "proto/validate/port_route.h"
-
-#define COPY_LIST(to, from, field) ((to).field = (from)->field, (to).n_##field = (from)->n_##field)
 
 struct encoding {
     uint8_t *bytes;
@@ -33,107 +33,85 @@ static bool encodings_differ(struct encoding a, struct encoding b)
     return differ;
 }
 
+static bool items_differ(ProtobufCType type, const void *a, const void *b)
+{
+    if (type == PROTOBUF_C_TYPE_MESSAGE) {
+        return encodings_differ(encode(*(ProtobufCMessage *const *)a),
+                                encode(*(ProtobufCMessage *const *)b));
+    }
+    if (type == PROTOBUF_C_TYPE_STRING) {
+        return strcmp(*(char *const *)a, *(char *const *)b) != 0;
+    }
+    return memcmp(a, b, message_item_size(type)) != 0;
+}
+
+/* Compares the fields with this mark. A NULL message has no field set. */
+static bool fields_differ(const ProtobufCMessage *a, const ProtobufCMessage *b,
+                          enum field_recheck mark)
+{
+    if (a == NULL) {
+        return b != NULL && fields_differ(b, NULL, mark);
+    }
+    const struct field_info *infos = message_field_infos(a->descriptor);
+    bool differ = false;
+    for (unsigned i = 0; !differ && i < a->descriptor->n_fields; i++) {
+        const ProtobufCFieldDescriptor *field = &a->descriptor->fields[i];
+        size_t a_count = 0;
+        size_t b_count = 0;
+        const void *a_items = message_field_values(a, field, &a_count);
+        const void *b_items = b != NULL ? message_field_values(b, field, &b_count) : NULL;
+        if (infos[i].recheck == RECHECK_NESTED) {
+            differ = fields_differ(a_count != 0 ? *(ProtobufCMessage *const *)a_items : NULL,
+                                   b_count != 0 ? *(ProtobufCMessage *const *)b_items : NULL, mark);
+        } else if (infos[i].recheck == mark) {
+            size_t size = message_item_size(field->type);
+            differ = a_count != b_count;
+            for (size_t j = 0; !differ && j < b_count; j++) {
+                differ = items_differ(field->type, (const char *)a_items + j * size,
+                                      (const char *)b_items + j * size);
+            }
+        }
+    }
+    return differ;
+}
+
 /* ---- restrictions ---- */
 
-static Skein__RouteTls *client_auth_only(const Skein__RouteTls *tls, Skein__RouteTls *part)
+/* All fields of a Listener count, except its certificates. */
+static struct encoding listener_restrictions(const ProtobufCMessage *spec)
 {
-    skein__route_tls__init(part);
-    part->client_auth = tls != NULL ? tls->client_auth : NULL;
-    return part->client_auth != NULL ? part : NULL;
-}
-
-static struct encoding route_restrictions(const Skein__RouteSpec *spec)
-{
-    Skein__RouteSpec part = SKEIN__ROUTE_SPEC__INIT;
-    Skein__FixedResponse local = SKEIN__FIXED_RESPONSE__INIT;
-    Skein__RouteTls tls;
-    COPY_LIST(part, spec, allow_from);
-    COPY_LIST(part, spec, deny_from);
-    part.auth = spec->auth;
-    part.waf = spec->waf;
-    part.client_address = spec->client_address;
-    part.tls = client_auth_only(spec->tls, &tls);
-    part.respond = spec->respond != NULL || spec->redirect != NULL ? &local : NULL;
-    return encode(&part.base);
-}
-
-static struct encoding port_restrictions(const Skein__TcpRouteSpec *spec)
-{
-    Skein__TcpRouteSpec part = SKEIN__TCP_ROUTE_SPEC__INIT;
-    Skein__RouteTls tls;
-    COPY_LIST(part, spec, allow_from);
-    COPY_LIST(part, spec, deny_from);
-    COPY_LIST(part, spec, allow_peers);
-    COPY_LIST(part, spec, deny_peers);
-    part.tls = client_auth_only(spec->tls, &tls);
-    return encode(&part.base);
-}
-
-static struct encoding listener_restrictions(const Skein__ListenerSpec *spec)
-{
-    Skein__ListenerSpec part = *spec;
+    if (spec == NULL || spec->descriptor != &skein__listener_spec__descriptor) {
+        return (struct encoding){0};
+    }
+    Skein__ListenerSpec part = *(const Skein__ListenerSpec *)spec;
     part.default_certificate = NULL;
     part.n_certificates = 0;
     return encode(&part.base);
 }
 
-static struct encoding settings_restrictions(const Skein__SettingsSpec *spec)
+static bool responds_locally(const ProtobufCMessage *spec)
 {
-    Skein__SettingsSpec part = SKEIN__SETTINGS_SPEC__INIT;
-    Skein__SettingsTls tls = SKEIN__SETTINGS_TLS__INIT;
-    tls.client_auth = spec->tls != NULL ? spec->tls->client_auth : NULL;
-    part.tls = tls.client_auth != NULL ? &tls : NULL;
-    part.admission = spec->admission;
-    COPY_LIST(part, spec, trusted_proxies);
-    return encode(&part.base);
-}
-
-static struct encoding restrictions(const ProtobufCMessage *spec)
-{
-    if (spec == NULL) {
-        return (struct encoding){0};
-    }
-    if (spec->descriptor == &skein__route_spec__descriptor) {
-        return route_restrictions((const Skein__RouteSpec *)spec);
-    }
-    if (spec->descriptor == &skein__listener_spec__descriptor) {
-        return listener_restrictions((const Skein__ListenerSpec *)spec);
-    }
-    if (spec->descriptor == &skein__settings_spec__descriptor) {
-        return settings_restrictions((const Skein__SettingsSpec *)spec);
-    }
-    return port_restrictions(PORT_SPEC(spec));
+    const Skein__RouteSpec *route = (const void *)spec;
+    return spec != NULL && spec->descriptor == &skein__route_spec__descriptor &&
+           (route->respond != NULL || route->redirect != NULL);
 }
 
 bool access_rules_differ(const ProtobufCMessage *now, const ProtobufCMessage *before)
 {
-    return encodings_differ(restrictions(now), restrictions(before));
+    return responds_locally(now) != responds_locally(before) ||
+           fields_differ(now, before, RECHECK_RULES) ||
+           encodings_differ(listener_restrictions(now), listener_restrictions(before));
 }
 
 /* ---- matches ---- */
 
-static struct encoding route_match(const Skein__RouteSpec *spec)
+/* A shallow copy, so that a write that only spells out a default is no change. */
+static Skein__RouteSpec with_path_defaults(const ProtobufCMessage *message)
 {
-    Skein__RouteSpec part = SKEIN__ROUTE_SPEC__INIT;
-    part.has_path_type = part.has_path_form = true;
-    part.path = spec->path != NULL ? spec->path : unconst("/");
-    part.path_type = spec->path_type;
-    part.path_form = spec->path_form;
-    part.match = spec->match;
-    return encode(&part.base);
-}
-
-static struct encoding port_match(const Skein__TcpRouteSpec *spec)
-{
-    Skein__TcpRouteSpec part = SKEIN__TCP_ROUTE_SPEC__INIT;
-    Skein__RouteTls tls = SKEIN__ROUTE_TLS__INIT;
-    part.has_port = true;
-    part.port = spec->port;
-    part.has_proxy_protocol = spec->has_proxy_protocol;
-    part.proxy_protocol = spec->proxy_protocol;
-    part.tls = spec->tls != NULL ? &tls : NULL;
-    COPY_LIST(part, spec, addresses);
-    return encode(&part.base);
+    Skein__RouteSpec spec = *(const Skein__RouteSpec *)message;
+    spec.has_path_type = spec.has_path_form = true;
+    spec.path = spec.path != NULL ? spec.path : unconst("/");
+    return spec;
 }
 
 static bool serves_tls(const Skein__RouteSpec *spec)
@@ -149,11 +127,12 @@ static bool serves_plaintext(const Skein__RouteSpec *spec)
 bool access_match_differs(const ProtobufCMessage *now, const ProtobufCMessage *before)
 {
     if (now->descriptor != &skein__route_spec__descriptor) {
-        return encodings_differ(port_match(PORT_SPEC(now)), port_match(PORT_SPEC(before)));
+        return (PORT_SPEC(now)->tls != NULL) != (PORT_SPEC(before)->tls != NULL) ||
+               fields_differ(now, before, RECHECK_MATCH);
     }
-    const Skein__RouteSpec *route = (const Skein__RouteSpec *)now;
-    const Skein__RouteSpec *was = (const Skein__RouteSpec *)before;
-    return (serves_tls(was) && !serves_tls(route)) ||
-           (serves_plaintext(was) && !serves_plaintext(route)) ||
-           encodings_differ(route_match(route), route_match(was));
+    const Skein__RouteSpec route = with_path_defaults(now);
+    const Skein__RouteSpec was = with_path_defaults(before);
+    return (serves_tls(&was) && !serves_tls(&route)) ||
+           (serves_plaintext(&was) && !serves_plaintext(&route)) ||
+           fields_differ(&route.base, &was.base, RECHECK_MATCH);
 }

@@ -34,8 +34,8 @@ typedef const char *protection_rule(const struct field_change *change);
 
 struct protection_row {
     const ProtobufCMessageDescriptor *type;
-    const char *fields;    /* one name of the schema; without a rule, several with spaces between */
-    protection_rule *rule; /* NULL: the fields never cause a warning by themselves */
+    const char *fields; /* the name of the field in the schema */
+    protection_rule *rule;
     enum loss_class loss;
     const char *text; /* the rule's arguments */
     uint64_t number;

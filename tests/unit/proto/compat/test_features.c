@@ -52,8 +52,7 @@ static void check_leaf(struct walk *walk, const char *path)
         object_check_features(walk->kind, &walk->object.base, NULL, &previous, &faults);
         walk->released += released;
         if (released == faults_any(&faults)) {
-            print_error("%s %s row in proto/compat/features.c\n", path,
-                        released ? "needs no" : "needs a");
+            print_error("%s has the wrong since= in proto/objects.proto\n", path);
             walk->wrong++;
         }
     } else if (!is_inapplicable(path)) {

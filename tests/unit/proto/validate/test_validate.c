@@ -353,9 +353,9 @@ static void health_checks(void **state)
                   "  healthCheck: {type: Tcp, path: /x, service: y, interval: 1ms, rise: 0, "
                   "port: 65536}\n",
                   "spec.healthCheck.path: is not allowed unless type is "
-                  "Http\nspec.healthCheck.service: is not allowed unless type is "
-                  "Grpc\nspec.healthCheck.interval: 1ms is below 100ms\nspec.healthCheck.rise: 0 "
-                  "is below 1\nspec.healthCheck.port: 65536 is above 65535\n");
+                  "Http\nspec.healthCheck.interval: 1ms is below 100ms\nspec.healthCheck.rise: 0 "
+                  "is below 1\nspec.healthCheck.port: 65536 is above 65535\n"
+                  "spec.healthCheck.service: is not allowed unless type is Grpc\n");
     assert_faults(
         BACKEND "  healthCheck: {type: Http, path: '', statuses: ['2xx', '399-200', '99'], "
                 "headers: {Host: x, 'a b': c}}\n",

@@ -1,4 +1,4 @@
-/* Every field of every spec has a decision in protection_table.c, and sample paths fit. */
+/* Every row of protection_table.c names a field, and sample paths fit. */
 
 #include "node/control/impact/protection_rules.h"
 #include "node/control/impact/sample.h"
@@ -7,74 +7,11 @@
 
 #include <string.h>
 
-static bool has_word(const char *words, const char *word)
-{
-    for (const char *at = words; *at != '\0'; at += strspn(at, " =")) {
-        size_t len = strcspn(at, " =");
-        if (len == strlen(word) && strncmp(at, word, len) == 0) {
-            return true;
-        }
-        at += len;
-    }
-    return false;
-}
-
-static void check_ranks(const struct protection_row *row, const ProtobufCEnumDescriptor *type)
-{
-    for (size_t i = 0; i < type->n_values; i++) {
-        if (!has_word(row->text, type->values[i].name)) {
-            fail_msg("%s.%s: protection_table.c does not rank %s", row->type->short_name,
-                     row->fields, type->values[i].name);
-        }
-    }
-}
-
-static void check_message(const ProtobufCMessageDescriptor *type)
-{
-    for (size_t i = 0; i < type->n_fields; i++) {
-        const ProtobufCFieldDescriptor *field = &type->fields[i];
-        bool is_decided = false;
-        for (const struct protection_row *row = protection_rows;
-             row < protection_rows + protection_row_count; row++) {
-            if (row->type == type && has_word(row->fields, field->name)) {
-                is_decided = true;
-                if (row->rule == rule_ranked) {
-                    check_ranks(row, field->descriptor);
-                }
-            }
-        }
-        if (!is_decided) {
-            fail_msg("%s.%s: decide in protection_table.c whether a write that removes or loosens "
-                     "it needs a warning",
-                     type->short_name, field->name);
-        }
-        if (field->type == PROTOBUF_C_TYPE_MESSAGE) {
-            check_message(field->descriptor);
-        }
-    }
-}
-
-static void every_field_has_a_decision(UNUSED void **state)
-{
-    for (const struct kind *kind = kinds; kind->name != NULL; kind++) {
-        check_message(
-            protobuf_c_message_descriptor_get_field_by_name(kind->descriptor, "spec")->descriptor);
-    }
-}
-
 static void every_row_names_only_fields(UNUSED void **state)
 {
     for (const struct protection_row *row = protection_rows;
          row < protection_rows + protection_row_count; row++) {
-        size_t words = 1;
-        size_t found = 0;
-        for (const char *at = row->fields; *at != '\0'; at++) {
-            words += *at == ' ';
-        }
-        for (size_t i = 0; i < row->type->n_fields; i++) {
-            found += has_word(row->fields, row->type->fields[i].name);
-        }
-        if (found != words || (row->rule != NULL && words != 1)) {
+        if (protobuf_c_message_descriptor_get_field_by_name(row->type, row->fields) == NULL) {
             fail_msg("%s: \"%s\"", row->type->short_name, row->fields);
         }
     }
@@ -117,7 +54,6 @@ static void hosts_widen_in_the_order_of_the_data_plane(UNUSED void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(every_field_has_a_decision),
         cmocka_unit_test(every_row_names_only_fields),
         cmocka_unit_test(samples_match_their_expressions),
         cmocka_unit_test(hosts_widen_in_the_order_of_the_data_plane),

@@ -1,0 +1,35 @@
+/*
+ * What objects.proto and api.proto declare about each field besides its type. Thread: pure.
+ */
+#ifndef SKEIN_PROTO_FIELDS_H
+#define SKEIN_PROTO_FIELDS_H
+
+#include "proto/object.h"
+
+enum field_tier { FIELD_CORE, FIELD_ADVANCED, FIELD_IMPORT };
+
+/* Why a change of the field makes a node evaluate its open connections again. */
+enum field_recheck {
+    RECHECK_NONE,
+    RECHECK_RULES,  /* the field decides which clients are admitted */
+    RECHECK_MATCH,  /* the field decides which requests belong to the route */
+    RECHECK_NESTED, /* some fields of the field's message do */
+};
+
+/* A maximum of 0 means that the field has no such limit. */
+struct field_info {
+    const char *description; /* includes the limits */
+    const char *since;       /* "0.3" */
+    enum field_tier tier;
+    enum field_recheck recheck;
+    uint64_t range_min; /* of a number, or of a Duration in milliseconds */
+    uint64_t range_max;
+    uint32_t count_max; /* elements of a list */
+    uint32_t text_max;  /* bytes of a string, which must not have control characters */
+    bool is_filtered;   /* normalization removes some elements before they are counted */
+};
+
+/* Returns an array that is parallel to type->fields, or NULL for Duration, Time and Pair. */
+const struct field_info *message_field_infos(const ProtobufCMessageDescriptor *type);
+
+#endif
