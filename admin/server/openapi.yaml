@@ -161,10 +161,23 @@ parameters:
 
 # Fields that the response to a write adds to an object.
 writeFields:
-  warnings: {type: array, items: {type: string}, readOnly: true}
-  revision: {type: integer, readOnly: true}
-  wait: {$ref: "#/components/schemas/Acknowledgement", readOnly: true}
-  guard: {$ref: "#/components/schemas/Guard", readOnly: true}
+  warnings: {type: array, items: {type: string}, readOnly: true,
+    description: Problems that did not prevent the request.}
+  revision: {type: integer, readOnly: true, description: This node's configuration revision after the request.}
+  wait: {$ref: "#/components/schemas/Acknowledgement", readOnly: true,
+    description: The result of waiting for the nodes that ack requires.}
+  guard: {$ref: "#/components/schemas/Guard", readOnly: true, description: The guard that watches the write.}
+
+# The response to a list request. h_openapi.c adds the schema of the items.
+list:
+  type: object
+  required: [since, items]
+  properties:
+    since: {type: string, description: The position from which a watch reports later changes.}
+    continue: {type: string, description: The parameter for the next page. The last page has none.}
+    items: {type: array, description: The objects of this page.}
+    total: {type: integer, description: "With sort, the number of matching objects on all pages."}
+    offset: {type: integer, description: "With sort, the number of objects before this page."}
 
 schemas:
   Text: {type: string}
@@ -181,288 +194,299 @@ schemas:
     type: object
     required: [type, title, status, detail]
     properties:
-      type: {type: string}
-      title: {type: string}
-      status: {type: integer}
-      detail: {type: string}
-      errors: {type: array, items: {$ref: "#/components/schemas/FieldError"}}
-      errorsTotal: {type: integer}
+      type: {type: string, description: The URI of the problem type.}
+      title: {type: string, description: A short name of the error.}
+      status: {type: integer, description: The HTTP status.}
+      detail: {type: string, description: What went wrong.}
+      errors: {type: array, items: {$ref: "#/components/schemas/FieldError"}, description: The invalid fields.}
+      errorsTotal: {type: integer, description: "The number of errors, including those that are not listed."}
   FieldError:
     description: One invalid field. index (from 0) and line locate the object in a manifest.
     type: object
     required: [path, message]
     properties:
-      path: {type: string}
-      message: {type: string}
-      index: {type: integer}
-      line: {type: integer}
+      path: {type: string, description: The path of the field.}
+      message: {type: string, description: What is wrong with the field.}
+      index: {type: integer, description: "The position of the object in the manifest, from 0."}
+      line: {type: integer, description: The line in the manifest.}
   Index:
     description: The operations and kinds of the API.
     type: object
     required: [version, endpoints, kinds]
     properties:
-      version: {type: string}
-      endpoints: {type: array, items: {$ref: "#/components/schemas/IndexOperation"}}
-      kinds: {type: array, items: {$ref: "#/components/schemas/IndexKind"}}
-      user: {$ref: "#/components/schemas/IndexUser"}
+      version: {type: string, description: The version of Skein on the node.}
+      endpoints: {type: array, items: {$ref: "#/components/schemas/IndexOperation"},
+        description: The operations of the API.}
+      kinds: {type: array, items: {$ref: "#/components/schemas/IndexKind"}, description: The kinds of objects.}
+      user: {$ref: "#/components/schemas/IndexUser", description: The caller.}
   IndexUser:
     description: The caller. namespace is empty unless the caller is restricted to one.
     type: object
     required: [name, role, namespace]
     properties:
-      name: {type: string}
-      role: {type: string}
-      namespace: {type: string}
+      name: {type: string, description: The name of the caller.}
+      role: {type: string, description: The role of the caller.}
+      namespace: {type: string, description: "The only namespace that the caller may access, or empty."}
   IndexOperation:
     type: object
     required: [method, path, parameters, doc, role]
     properties:
-      method: {type: string}
-      path: {type: string}
-      parameters: {type: string}
-      doc: {type: string}
-      role: {type: string}
+      method: {type: string, description: The HTTP method.}
+      path: {type: string, description: "The path, with placeholders in braces."}
+      parameters: {type: string, description: "The query parameters, separated by spaces."}
+      doc: {type: string, description: What the operation does.}
+      role: {type: string, description: The lowest role that may call it.}
   IndexKind:
     type: object
     required: [kind, path, namespaced]
     properties:
-      kind: {type: string}
-      path: {type: string}
-      namespaced: {type: boolean}
+      kind: {type: string, description: The name of the kind.}
+      path: {type: string, description: "The path segment of the kind, such as routes."}
+      namespaced: {type: boolean, description: Whether its objects have a namespace.}
   Export:
     description: All objects, without status and secrets. The YAML form has one document per object.
     type: object
     required: [items]
     properties:
-      items: {type: array, items: {$ref: "#/components/schemas/Object"}}
+      items: {type: array, items: {$ref: "#/components/schemas/Object"}, description: The objects.}
   Acknowledgement:
     description: Whether as many nodes as ack required have stored the write.
     type: object
     required: [confirmed]
     properties:
-      confirmed: {type: boolean}
-      detail: {type: string}
+      confirmed: {type: boolean, description: Whether enough nodes have the write on disk.}
+      detail: {type: string, description: Why the write is not confirmed.}
   ApplyResult:
     description: The result of an apply or of any dry run.
     type: object
     required: [revision, dryRun, items]
     properties:
-      revision: {type: integer}
-      dryRun: {type: boolean}
-      items: {type: array, items: {$ref: "#/components/schemas/ApplyItem"}}
+      revision: {type: integer, description: This node's configuration revision after the request.}
+      dryRun: {type: boolean, description: "Whether the request was a dry run, which writes nothing."}
+      items: {type: array, items: {$ref: "#/components/schemas/ApplyItem"}, description: The result for each object.}
       warnings: {type: array, items: {type: string}, description: The traffic or protection that the write removes.}
-      moves: {$ref: "#/components/schemas/MovePreview"}
-      guard: {$ref: "#/components/schemas/Guard"}
-      wait: {$ref: "#/components/schemas/Acknowledgement"}
+      moves: {$ref: "#/components/schemas/MovePreview", description: How a change to Shards would move hosts.}
+      guard: {$ref: "#/components/schemas/Guard", description: The guard that watches the write.}
+      wait: {$ref: "#/components/schemas/Acknowledgement",
+        description: The result of waiting for the nodes that ack requires.}
   ApplyItem:
     type: object
     required: [action, kind, name]
     properties:
-      action: {type: string, enum: [created, configured, unchanged, deleted, skipped]}
-      kind: {type: string}
-      namespace: {type: string}
-      name: {type: string}
-      endpoints: {type: object, additionalProperties: {type: integer}}
-      warnings: {type: array, items: {type: string}}
-      diff: {type: array, items: {$ref: "#/components/schemas/Difference"}}
+      action: {type: string, enum: [created, configured, unchanged, deleted, skipped],
+        description: What the write does to the object.}
+      kind: {type: string, description: The kind of the object.}
+      namespace: {type: string, description: "The namespace of the object, if its kind has one."}
+      name: {type: string, description: The name of the object.}
+      endpoints: {type: object, additionalProperties: {type: integer},
+        description: "For a Backend, the number of its endpoints by action."}
+      warnings: {type: array, items: {type: string}, description: Problems that did not prevent the request.}
+      diff: {type: array, items: {$ref: "#/components/schemas/Difference"}, description: The fields that differ.}
   History:
     description: Recorded changes, newest first.
     type: object
     required: [items]
     properties:
-      items: {type: array, items: {$ref: "#/components/schemas/HistoryItem"}}
+      items: {type: array, items: {$ref: "#/components/schemas/HistoryItem"}, description: "The changes, newest first."}
   HistoryItem:
     type: object
     required: [kind, id, revision, action]
     properties:
-      kind: {type: string}
-      id: {type: string}
-      revision: {type: integer}
-      action: {type: string, enum: [created, configured, deleted, unrecorded]}
+      kind: {type: string, description: The kind of the object.}
+      id: {type: string, description: "The object, as NAME or NAMESPACE/NAME."}
+      revision: {type: integer, description: "The revision of the object, for a rollback."}
+      action: {type: string, enum: [created, configured, deleted, unrecorded],
+        description: What the write did. unrecorded is a state whose write has no record.}
       writeObjects: {type: integer, description: "How many objects the write changed, if several. Limited to namespace."}
-      time: {type: string, format: date-time}
-      user: {type: string}
-      node: {type: string}
-      diff: {type: array, items: {$ref: "#/components/schemas/Difference"}}
+      time: {type: string, format: date-time, description: The time of the write.}
+      user: {type: string, description: The user who made the write.}
+      node: {type: string, description: The node that accepted the write.}
+      diff: {type: array, items: {$ref: "#/components/schemas/Difference"}, description: The fields that differ.}
   Difference:
     type: object
     required: [path]
     properties:
-      path: {type: string}
-      old: {description: Any JSON value.}
-      new: {description: Any JSON value.}
+      path: {type: string, description: "The path of the field, or empty for the whole object."}
+      old: {description: The value before the write.}
+      new: {description: The value after the write.}
   MovePreview:
     description: How a change to Shards would move hosts.
     type: object
     required: [hosts, moved, unselected, selected, nodes]
     properties:
-      hosts: {type: integer}
-      moved: {type: integer}
-      unselected: {type: integer}
-      selected: {type: integer}
-      unselectedRoute: {type: string}
-      nodes: {type: array, items: {$ref: "#/components/schemas/MovePreviewNode"}}
+      hosts: {type: integer, description: The number of hosts.}
+      moved: {type: integer, description: The number of hosts that would get another owner.}
+      unselected: {type: integer, description: The number of routes that no Shard would select any longer.}
+      selected: {type: integer, description: The number of routes that would gain their first Shard.}
+      unselectedRoute: {type: string, description: One of the routes that unselected counts.}
+      nodes: {type: array, items: {$ref: "#/components/schemas/MovePreviewNode"}, description: The effect on each node.}
   MovePreviewNode:
     type: object
     required: [name, before, after]
     properties:
-      name: {type: string}
-      before: {type: integer}
-      after: {type: integer}
+      name: {type: string, description: The name of the node.}
+      before: {type: integer, description: The number of hosts that it owns now.}
+      after: {type: integer, description: The number of hosts that it would own.}
   WatchEvent:
     description: One line of a watch.
     type: object
     required: [type, node, since]
     properties:
-      type: {type: string, enum: [start, changed, deleted, member, heartbeat, gone]}
-      node: {type: string}
-      since: {type: string}
+      type: {type: string, enum: [start, changed, deleted, member, heartbeat, gone],
+        description: "What happened. After gone, the client must list again."}
+      node: {type: string, description: The name of the node that responded.}
+      since: {type: string, description: The position from which a watch on this node can resume.}
       moved: {type: boolean, description: The owner or the holders of a VirtualAddress changed.}
-      object: {$ref: "#/components/schemas/Object"}
-      member: {$ref: "#/components/schemas/ClusterMember"}
+      object: {$ref: "#/components/schemas/Object", description: The object that was changed or deleted.}
+      member: {$ref: "#/components/schemas/ClusterMember", description: The member whose state changed.}
   Cluster:
     description: The cluster as this node sees it.
     type: object
     required: [node, version, revision, ready, inStep, members]
     properties:
-      node: {type: string}
-      version: {type: string}
-      revision: {type: integer}
-      ready: {type: boolean}
-      reason: {type: string}
-      inStep: {type: boolean}
-      warnings: {type: array, items: {type: string}}
-      members: {type: array, items: {$ref: "#/components/schemas/ClusterMember"}}
+      node: {type: string, description: The name of the node that responded.}
+      version: {type: string, description: The version of Skein on the node.}
+      revision: {type: integer, description: This node's configuration revision.}
+      ready: {type: boolean, description: Whether this node is ready for traffic.}
+      reason: {type: string, description: Why this node is not ready.}
+      inStep: {type: boolean, description: Whether the members are in sync.}
+      warnings: {type: array, items: {type: string}, description: Problems of the cluster.}
+      members: {type: array, items: {$ref: "#/components/schemas/ClusterMember"},
+        description: "The members, including this node."}
   ClusterMember:
     description: A forgotten member has only id, name and state.
     type: object
     required: [id, name, state]
     properties:
-      id: {type: string}
-      name: {type: string}
-      state: {type: string}
-      self: {type: boolean}
-      ready: {type: boolean}
-      drained: {type: boolean}
-      zone: {type: string}
-      address: {type: string}
-      version: {type: string}
-      revision: {type: integer}
-      lag: {type: integer}
-      lagMs: {type: integer}
-      inStep: {type: boolean}
-      clockOffsetMs: {type: integer}
-      clockFlagged: {type: boolean}
-      rttUs: {type: integer}
-      heardMsAgo: {type: [integer, "null"]}
-      bytesIn: {type: integer}
-      bytesOut: {type: integer}
-      syncs: {type: integer}
-      localHealth: {type: [integer, "null"]}
-      disk: {type: [string, "null"]}
-      diskReason: {type: string}
-      diskSince: {type: string, format: date-time}
+      id: {type: string, description: The member ID.}
+      name: {type: string, description: The name of the member.}
+      state: {type: string, description: "The membership state, such as alive or dead."}
+      self: {type: boolean, description: Whether the member is the node that responded.}
+      ready: {type: boolean, description: Whether the member is ready for traffic.}
+      drained: {type: boolean, description: Whether the member is drained.}
+      zone: {type: string, description: The member's label zone.}
+      address: {type: string, description: The gossip address.}
+      version: {type: string, description: The version of Skein on the node.}
+      revision: {type: integer, description: The member's configuration revision.}
+      lag: {type: integer, description: The number of writes that the member lacks.}
+      lagMs: {type: integer, description: "How long the member has lacked writes of this node, in milliseconds."}
+      inStep: {type: boolean, description: Whether the member is in sync.}
+      clockOffsetMs: {type: integer, description: "How far the member's clock is ahead, in milliseconds."}
+      clockFlagged: {type: boolean, description: Whether the clock offset is above the limit.}
+      rttUs: {type: integer, description: The round-trip time to the member in microseconds.}
+      heardMsAgo: {type: [integer, "null"], description: "The milliseconds since the member's last message, or null."}
+      bytesIn: {type: integer, description: The gossip bytes received from the member.}
+      bytesOut: {type: integer, description: The gossip bytes sent to the member.}
+      syncs: {type: integer, description: The number of sync sessions with the member.}
+      localHealth: {type: [integer, "null"],
+        description: "The member's local health score, where 0 is best. null if unknown."}
+      disk: {type: [string, "null"], description: "The state of the member's disk, or null if unknown."}
+      diskReason: {type: string, description: Why the member cannot write to its disk.}
+      diskSince: {type: string, format: date-time, description: When the disk problem began.}
   ForgetResult:
     type: object
     required: [forgotten]
     properties:
-      forgotten: {type: string}
+      forgotten: {type: string, description: "The name or ID of the member, as in the request."}
   OwnedHost:
     type: object
     required: [host, routes, owners]
     properties:
-      host: {type: string}
-      routes: {type: integer}
-      owners: {type: array, items: {type: string}}
+      host: {type: string, description: "The host, or the port of a TcpRoute or UdpRoute."}
+      routes: {type: integer, description: The number of its routes.}
+      owners: {type: array, items: {type: string}, description: The nodes that own it.}
   ShardHosts:
     type: object
     required: [shard, routes, hostCount, owners, nodes, moves, problems, hosts]
     properties:
-      shard: {type: string}
-      routes: {type: integer}
-      hostCount: {type: integer}
-      owners: {type: integer}
-      nodes: {type: array, items: {$ref: "#/components/schemas/ShardHostsNode"}}
-      moves: {$ref: "#/components/schemas/ShardHostsMoves"}
-      problems: {type: array, items: {type: string}}
-      hosts: {type: array, items: {$ref: "#/components/schemas/OwnedHost"}}
-      continue: {type: string}
+      shard: {type: string, description: The name of the Shard.}
+      routes: {type: integer, description: The number of routes that the Shard selects.}
+      hostCount: {type: integer, description: The number of hosts on all pages.}
+      owners: {type: integer, description: The actual number of owners of each host.}
+      nodes: {type: array, items: {$ref: "#/components/schemas/ShardHostsNode"},
+        description: The nodes that the Shard selects.}
+      moves: {$ref: "#/components/schemas/ShardHostsMoves", description: How many hosts changed their owner.}
+      problems: {type: array, items: {type: string}, description: Likely configuration mistakes.}
+      hosts: {type: array, items: {$ref: "#/components/schemas/OwnedHost"}, description: The hosts of this page.}
+      continue: {type: string, description: The parameter for the next page. The last page has none.}
   ShardHostsNode:
     type: object
     required: [id, name, capacity, hosts, routes, counts]
     properties:
-      id: {type: string}
-      name: {type: string}
-      capacity: {type: integer}
-      hosts: {type: integer}
-      routes: {type: integer}
-      counts: {type: boolean}
-      reason: {type: string}
-      requestsPerSecond: {type: integer}
-      connectionsPerSecond: {type: integer}
+      id: {type: string, description: The member ID.}
+      name: {type: string, description: The name of the node.}
+      capacity: {type: integer, description: The node's weight in placement.}
+      hosts: {type: integer, description: The number of the Shard's hosts that the node owns.}
+      routes: {type: integer, description: The number of routes of those hosts.}
+      counts: {type: boolean, description: Whether the node can own hosts now.}
+      reason: {type: string, description: Why the node cannot own hosts now.}
+      requestsPerSecond: {type: integer, description: The node's request rate.}
+      connectionsPerSecond: {type: integer, description: The node's rate of new connections.}
   ShardHostsMoves:
     type: object
     required: [last, total]
     properties:
-      last: {type: integer}
-      total: {type: integer}
-      at: {type: string, format: date-time}
+      last: {type: integer, description: The number of hosts that the last change moved.}
+      total: {type: integer, description: The number of moves that this node has seen.}
+      at: {type: string, format: date-time, description: The time of the last move.}
   NodeHosts:
     type: object
     required: [node, counts, capacity, hostCount, routes, hosts]
     properties:
-      node: {type: string}
-      counts: {type: boolean}
-      reason: {type: string}
-      capacity: {type: integer}
-      hostCount: {type: integer}
-      routes: {type: integer}
-      hosts: {type: array, items: {$ref: "#/components/schemas/OwnedHost"}}
-      continue: {type: string}
+      node: {type: string, description: The name of the node that owns the hosts.}
+      counts: {type: boolean, description: Whether the node can own hosts now.}
+      reason: {type: string, description: Why the node cannot own hosts now.}
+      capacity: {type: integer, description: The node's weight in placement.}
+      hostCount: {type: integer, description: The number of hosts on all pages.}
+      routes: {type: integer, description: The number of routes of its hosts.}
+      hosts: {type: array, items: {$ref: "#/components/schemas/OwnedHost"}, description: The hosts of this page.}
+      continue: {type: string, description: The parameter for the next page. The last page has none.}
   Explanation:
     description: How a request would be handled.
     type: object
     required: [result, steps]
     properties:
-      result: {type: string}
-      steps: {type: array, items: {type: string}}
-      node: {type: string}
-      scheme: {type: string}
-      client: {type: string}
-      status: {type: integer}
-      host: {type: string}
-      path: {type: string}
-      port: {type: integer}
-      listener: {type: string}
-      problems: {type: array, items: {type: string}}
-      matchedHost: {type: string}
-      route: {type: string}
-      action: {type: string}
-      shards: {type: array, items: {type: string}}
-      owners: {type: array, items: {type: string}}
-      backends: {type: array, items: {$ref: "#/components/schemas/ExplainedBackend"}}
+      result: {type: string, description: The outcome for the request.}
+      steps: {type: array, items: {type: string}, description: "The decisions in order, as text."}
+      node: {type: string, description: The node that receives the request.}
+      scheme: {type: string, description: The scheme of the request.}
+      client: {type: string, description: The address of the client.}
+      status: {type: integer, description: "The status, if the node itself would respond."}
+      host: {type: string, description: The host of the request.}
+      path: {type: string, description: The path of the request.}
+      port: {type: integer, description: The port of the request.}
+      listener: {type: string, description: The Listener that receives the request.}
+      problems: {type: array, items: {type: string}, description: The problems that the route's status reports.}
+      matchedHost: {type: string, description: The exact or wildcard host that matches.}
+      route: {type: string, description: "The matching route, as NAMESPACE/NAME."}
+      action: {type: string, description: What the route does with the request.}
+      shards: {type: array, items: {type: string}, description: The Shards that select the route.}
+      owners: {type: array, items: {type: string}, description: The nodes that own the host.}
+      backends: {type: array, items: {$ref: "#/components/schemas/ExplainedBackend"},
+        description: The Backends that can get the request.}
   ExplainedBackend:
     type: object
     required: [backend, weight, percent, endpointCount, ready, endpoints]
     properties:
-      backend: {type: string}
-      weight: {type: integer}
-      percent: {type: integer}
+      backend: {type: string, description: "The Backend, as NAMESPACE/NAME."}
+      weight: {type: integer, description: The weight of the target.}
+      percent: {type: integer, description: Its share of the requests.}
       fallback: {type: boolean, description: The Backend is the route's fallback.}
-      endpointCount: {type: integer}
-      ready: {type: integer}
-      problem: {type: string}
-      endpoints: {type: array, items: {$ref: "#/components/schemas/ExplainedEndpoint"}}
+      endpointCount: {type: integer, description: "The number of endpoints, including those not listed."}
+      ready: {type: integer, description: The number of endpoints that accept new requests.}
+      problem: {type: string, description: Why the Backend cannot serve the request.}
+      endpoints: {type: array, items: {$ref: "#/components/schemas/ExplainedEndpoint"},
+        description: The first endpoints.}
   ExplainedEndpoint:
     type: object
     required: [address, weight, state]
     properties:
-      address: {type: string}
-      weight: {type: integer}
-      zone: {type: string}
-      state: {type: string}
-      health: {type: string}
-      message: {type: string}
+      address: {type: string, description: The address of the endpoint.}
+      weight: {type: integer, description: The weight of the endpoint.}
+      zone: {type: string, description: The zone of the endpoint.}
+      state: {type: string, description: "Whether the endpoint is active, drained or disabled."}
+      health: {type: string, description: The result of the health checks.}
+      message: {type: string, description: The reason for that result.}
       addresses: {type: array, items: {type: string}, description: What a DNS name resolves to on this node.}
   AdminCertificate:
     type: object
@@ -471,9 +495,9 @@ schemas:
       name: {type: string, description: The DNS name in the certificate.}
       pin: {type: string, description: The SHA-256 of the public key in base64.}
       fingerprint: {type: string, description: The SHA-256 of the certificate in hexadecimal.}
-      expires: {type: string}
+      expires: {type: string, description: The end of the validity period.}
       certificate: {type: string, description: The certificate in PEM format.}
-      unconfirmed: {type: string}
+      unconfirmed: {type: string, description: Present if fewer nodes than ack requires have confirmed the write.}
   AdminCertificateRotation:
     type: object
     properties:
@@ -482,359 +506,366 @@ schemas:
     type: object
     required: [items, problems]
     properties:
-      items: {type: array, items: {$ref: "#/components/schemas/ClusterKey"}}
-      problems: {type: array, items: {$ref: "#/components/schemas/ClusterKeyProblem"}}
-      unconfirmed: {type: string}
+      items: {type: array, items: {$ref: "#/components/schemas/ClusterKey"},
+        description: "The cluster keys, without their secrets."}
+      problems: {type: array, items: {$ref: "#/components/schemas/ClusterKeyProblem"},
+        description: The nodes that have a problem with a key.}
+      unconfirmed: {type: string, description: Present if fewer nodes than ack requires have confirmed the write.}
   ClusterKey:
-    description: The lists name the nodes that encrypt with the key, have it, and lack it.
     type: object
     required: [id, state, sealing, having, missing]
     properties:
-      id: {type: string}
-      state: {type: string}
-      sealing: {type: array, items: {type: string}}
-      having: {type: array, items: {type: string}}
-      missing: {type: array, items: {type: string}}
-      made: {type: string, format: date-time}
-      until: {type: string, format: date-time}
+      id: {type: string, description: The ID of the key.}
+      state: {type: string, description: The stage of the key in its rotation.}
+      sealing: {type: array, items: {type: string}, description: The nodes that encrypt with the key.}
+      having: {type: array, items: {type: string}, description: The nodes that have the key.}
+      missing: {type: array, items: {type: string}, description: The nodes that lack the key.}
+      made: {type: string, format: date-time, description: When the key was created.}
+      until: {type: string, format: date-time, description: When an old key stops being accepted.}
   ClusterKeyProblem:
     type: object
     required: [node, problem]
     properties:
-      node: {type: string}
-      problem: {type: string}
+      node: {type: string, description: The name of the node.}
+      problem: {type: string, description: What is wrong.}
   KeyRotation:
     description: keep is how long the old key stays valid. The default is 24h and the maximum 90d.
     type: object
     properties:
-      keep: {type: string}
+      keep: {type: string, description: How long the old key stays valid.}
   TicketKeys:
     type: object
     required: [items]
     properties:
-      items: {type: array, items: {$ref: "#/components/schemas/TicketKey"}}
-      revision: {type: integer}
-      unconfirmed: {type: string}
+      items: {type: array, items: {$ref: "#/components/schemas/TicketKey"},
+        description: "The session ticket keys, without their secrets."}
+      revision: {type: integer, description: This node's configuration revision after the request.}
+      unconfirmed: {type: string, description: Present if fewer nodes than ack requires have confirmed the write.}
   TicketKey:
     type: object
     required: [name, state, epoch, creator]
     properties:
-      name: {type: string}
-      state: {type: string}
-      epoch: {type: integer}
-      created: {type: string, format: date-time}
-      notBefore: {type: string, format: date-time}
-      expires: {type: string, format: date-time}
-      creator: {type: string}
+      name: {type: string, description: The name of the key.}
+      state: {type: string, description: The stage of the key in its rotation.}
+      epoch: {type: integer, description: The sequence number of the key.}
+      created: {type: string, format: date-time, description: When the key was created.}
+      notBefore: {type: string, format: date-time, description: When nodes start to issue tickets with the key.}
+      expires: {type: string, format: date-time, description: When tickets of the key stop being accepted.}
+      creator: {type: string, description: The node that created the key.}
   TicketRotation:
-    description: revoke invalidates all existing session tickets.
     type: object
     properties:
-      revoke: {type: boolean}
+      revoke: {type: boolean, description: Invalidates all existing session tickets.}
   PurgeRequest:
     description: At most 1,024 URLs, prefixes and tags, or all. host narrows tags and all.
     type: object
     properties:
-      urls: {type: array, items: {type: string}}
-      prefixes: {type: array, items: {type: string}}
-      tags: {type: array, items: {type: string}}
-      all: {type: boolean}
-      host: {type: string}
+      urls: {type: array, items: {type: string}, description: Purges the responses for these URLs.}
+      prefixes: {type: array, items: {type: string},
+        description: Purges the responses whose URL starts with one of these.}
+      tags: {type: array, items: {type: string}, description: Purges the responses that have one of these tags.}
+      all: {type: boolean, description: Purges all responses.}
+      host: {type: string, description: Limits tags and all to this host.}
       soft: {type: boolean, description: Makes the responses stale instead of removing them.}
   PurgeResult:
     description: purges counts the URLs, prefixes and tags of the request, not the responses that matched.
     type: object
     required: [purges, revision]
     properties:
-      purges: {type: integer}
-      namespace: {type: string}
-      revision: {type: integer}
-      warnings: {type: array, items: {type: string}}
-      wait: {$ref: "#/components/schemas/Acknowledgement"}
+      purges: {type: integer, description: "The number of URLs, prefixes and tags in the request."}
+      namespace: {type: string, description: The namespace to which the purge is limited.}
+      revision: {type: integer, description: This node's configuration revision after the request.}
+      warnings: {type: array, items: {type: string}, description: Problems that did not prevent the request.}
+      wait: {$ref: "#/components/schemas/Acknowledgement",
+        description: The result of waiting for the nodes that ack requires.}
   Conflicts:
     type: object
     required: [items, total]
     properties:
-      items: {type: array, items: {$ref: "#/components/schemas/Conflict"}}
-      total: {type: integer}
+      items: {type: array, items: {$ref: "#/components/schemas/Conflict"},
+        description: The versions that lost to a concurrent write.}
+      total: {type: integer, description: "The number of conflicts, including those not listed."}
   Conflict:
-    description: stands is true until the object is written again.
     type: object
     required: [id, kind, name, lost, won, stands]
     properties:
-      id: {type: string}
-      kind: {type: string}
-      namespace: {type: string}
-      name: {type: string}
-      lost: {$ref: "#/components/schemas/ConflictVersion"}
-      won: {$ref: "#/components/schemas/ConflictVersion"}
-      stands: {type: boolean}
+      id: {type: string, description: "The ID of the conflict, for a restore."}
+      kind: {type: string, description: The kind of the object.}
+      namespace: {type: string, description: "The namespace of the object, if its kind has one."}
+      name: {type: string, description: The name of the object.}
+      lost: {$ref: "#/components/schemas/ConflictVersion", description: The write that lost.}
+      won: {$ref: "#/components/schemas/ConflictVersion", description: The write that won.}
+      stands: {type: boolean, description: True until the object is written again.}
   ConflictVersion:
     type: object
     required: [node, time, action]
     properties:
-      node: {type: string}
-      time: {type: string, format: date-time}
-      action: {type: string, enum: [edited, deleted]}
+      node: {type: string, description: The node that accepted the write.}
+      time: {type: string, format: date-time, description: The time of the write.}
+      action: {type: string, enum: [edited, deleted], description: What the write did.}
       endpoints: {type: string, description: The first addresses of a list that lost with its Backend.}
   GuardList:
     type: object
     required: [items]
     properties:
-      items: {type: array, items: {$ref: "#/components/schemas/Guard"}}
+      items: {type: array, items: {$ref: "#/components/schemas/Guard"}, description: The running and recent guards.}
   Guard:
     description: routes and objects name about the first 20. evidence is present if traffic got worse.
     type: object
     required: [id, state, message, user, started, until, routes, routeCount, objects, objectCount]
     properties:
-      id: {type: string}
-      state: {type: string, enum: [Watching, Passed, RolledBack, Cancelled, Superseded, Failed]}
-      message: {type: string}
-      evidence: {type: string}
+      id: {type: string, description: The ID of the guard.}
+      state: {type: string, enum: [Watching, Passed, RolledBack, Cancelled, Superseded, Failed],
+        description: "Whether the guard is running, or how it ended."}
+      message: {type: string, description: The state in words.}
+      evidence: {type: string, description: The figures that show that traffic got worse.}
       rollbackWarnings: {type: array, items: {type: string}, description: Only when one running guard is read.}
-      user: {type: string}
-      namespace: {type: string}
-      started: {type: string, format: date-time}
-      until: {type: string, format: date-time}
-      routes: {type: array, items: {type: string}}
-      routeCount: {type: integer}
-      objectCount: {type: integer}
+      user: {type: string, description: The user who made the write.}
+      namespace: {type: string, description: "The namespace to which the guard belongs, if any."}
+      started: {type: string, format: date-time, description: When the guard started.}
+      until: {type: string, format: date-time, description: When the guard stops watching.}
+      routes: {type: array, items: {type: string}, description: The first of the watched routes.}
+      routeCount: {type: integer, description: The number of watched routes.}
+      objectCount: {type: integer, description: The number of objects that the write changed.}
       objects:
+        description: The first of the objects that the write changed.
         type: array
         items:
           type: object
           required: [kind, name]
           properties:
-            kind: {type: string}
-            namespace: {type: string}
-            name: {type: string}
+            kind: {type: string, description: The kind of the object.}
+            namespace: {type: string, description: "The namespace of the object, if its kind has one."}
+            name: {type: string, description: The name of the object.}
   Quarantine:
-    description: waiting counts the deletions that await confirmation on this node.
     type: object
     required: [items, count, waiting]
     properties:
-      items: {type: array, items: {$ref: "#/components/schemas/QuarantinedObject"}}
-      count: {type: integer}
-      waiting: {type: integer}
+      items: {type: array, items: {$ref: "#/components/schemas/QuarantinedObject"},
+        description: The quarantined objects.}
+      count: {type: integer, description: The number of objects that the request listed or affected.}
+      waiting: {type: integer, description: The number of deletions that await confirmation on this node.}
       incomplete: {type: boolean, description: "The database has missing or outdated rows, and no peer has repaired it."}
       unexplained:
         description: Waiting objects that a peer lacks without a record of their deletion. This node still serves them.
         type: array
         items: {$ref: "#/components/schemas/QuarantinedObject"}
-      revision: {type: integer}
-      unconfirmed: {type: string}
+      revision: {type: integer, description: This node's configuration revision after the request.}
+      unconfirmed: {type: string, description: Present if fewer nodes than ack requires have confirmed the write.}
   QuarantinedObject:
     type: object
     required: [name, written, by]
     properties:
-      name: {type: string}
-      written: {type: string, format: date-time}
-      by: {type: string}
+      name: {type: string, description: "The object, such as Route/shop/checkout."}
+      written: {type: string, format: date-time, description: The time of its last write.}
+      by: {type: string, description: The node that accepted that write.}
   QuarantineSelection:
     description: Either items, such as Route/shop/checkout, or all.
     type: object
     properties:
-      items: {type: array, items: {type: string}}
-      all: {type: boolean}
+      items: {type: array, items: {type: string}, description: "The objects, such as Route/shop/checkout."}
+      all: {type: boolean, description: Selects all quarantined objects.}
   MoveRequest:
-    description: to is the name or id of a member.
     type: object
     required: [to]
     properties:
-      to: {type: string}
+      to: {type: string, description: The name or ID of the member that is to hold the address.}
   MoveResult:
     type: object
     required: [moved]
     properties:
-      moved: {type: boolean}
+      moved: {type: boolean, description: "Always true, because a failed move is an error."}
   DrainRequest:
-    description: force allows draining the last node of the cluster or of a Shard.
     type: object
     properties:
-      force: {type: boolean}
+      force: {type: boolean, description: Allows draining the last node of the cluster or of a Shard.}
   DrainEndpointRequest:
     description: force allows draining the last usable endpoint of a Backend that a route uses.
     type: object
     properties:
-      force: {type: boolean}
-      reason: {type: string}
+      force: {type: boolean, description: Allows draining the last usable endpoint.}
+      reason: {type: string, description: Why the endpoint is drained.}
   AuditTrail:
     type: object
     required: [node, items]
     properties:
-      node: {type: string}
-      items: {type: array, items: {$ref: "#/components/schemas/AuditRecord"}}
-      nodes: {type: array, items: {$ref: "#/components/schemas/TierNode"}}
-      truncated: {type: boolean}
+      node: {type: string, description: The name of the node that responded.}
+      items: {type: array, items: {$ref: "#/components/schemas/AuditRecord"}, description: The latest records.}
+      nodes: {type: array, items: {$ref: "#/components/schemas/TierNode"}, description: The members that were asked.}
+      truncated: {type: boolean, description: Whether a limit left something out.}
   AuditRecord:
     type: object
     required: [time, node, user, via, from, method, path, status]
     properties:
-      time: {type: string, format: date-time}
-      node: {type: string}
-      user: {type: string}
-      via: {type: string}
-      from: {type: string}
-      method: {type: string}
-      path: {type: string}
-      status: {type: integer}
-      changes: {type: array, items: {$ref: "#/components/schemas/AuditChange"}}
-      refusedLeftOut: {type: integer}
+      time: {type: string, format: date-time, description: The time of the request.}
+      node: {type: string, description: The node that received the request.}
+      user: {type: string, description: The name of the caller.}
+      via: {type: string, description: How the caller authenticated.}
+      from: {type: string, description: Where the request came from.}
+      method: {type: string, description: The HTTP method.}
+      path: {type: string, description: The path of the request.}
+      status: {type: integer, description: The status of the response.}
+      changes: {type: array, items: {$ref: "#/components/schemas/AuditChange"},
+        description: The objects that the request changed.}
+      refusedLeftOut: {type: integer, description: The number of earlier refused requests that have no record.}
   AuditChange:
     type: object
     required: [action, kind, id]
     properties:
-      action: {type: string}
-      kind: {type: string}
-      id: {type: string}
-      fields: {type: array, items: {type: string}}
+      action: {type: string, description: What the request did to the object.}
+      kind: {type: string, description: The kind of the object.}
+      id: {type: string, description: "The object, as NAME or NAMESPACE/NAME."}
+      fields: {type: array, items: {type: string}, description: The paths of the changed fields.}
   TierNode:
     type: object
     required: [id, name, state]
     properties:
-      id: {type: string}
-      name: {type: string}
-      state: {type: string}
-      error: {type: string}
-      connections: {type: integer}
-      cpuPercent: {type: number}
-      memoryMegabytes: {type: number}
+      id: {type: string, description: The member ID.}
+      name: {type: string, description: The name of the member.}
+      state: {type: string, description: The membership state.}
+      error: {type: string, description: Why the member's response is missing.}
+      connections: {type: integer, description: The number of open client connections.}
+      cpuPercent: {type: number, description: "The CPU use of the process, where 100 is one core."}
+      memoryMegabytes: {type: number, description: The memory use of the process.}
       loadMissing: {type: boolean, description: "The node's version does not report active, queued and retries."}
-      requestsPerSecond: {type: number}
-      errorsPerSecond: {type: number}
-      requests: {type: integer}
-      errors: {type: integer}
-      bytesIn: {type: integer}
-      bytesOut: {type: integer}
-      responses: {$ref: "#/components/schemas/StatusClasses"}
-      latencyMs: {$ref: "#/components/schemas/Percentiles"}
+      requestsPerSecond: {type: number, description: The rate of finished requests and TCP connections.}
+      errorsPerSecond: {type: number, description: The rate of errors.}
+      requests: {type: integer, description: The number of finished requests and TCP connections.}
+      errors: {type: integer, description: The number of requests and TCP connections that failed.}
+      bytesIn: {type: integer, description: "The body bytes received from clients, or all bytes for TCP."}
+      bytesOut: {type: integer, description: "The body bytes sent to clients, or all bytes for TCP."}
+      responses: {$ref: "#/components/schemas/StatusClasses", description: The HTTP responses by status class.}
+      latencyMs: {$ref: "#/components/schemas/Percentiles", description: The duration of HTTP requests in milliseconds.}
       cacheLookups: {type: integer, description: "Requests that a cache could have served."}
-      cacheHits: {type: integer}
-      cacheHitPercent: {type: number}
+      cacheHits: {type: integer, description: Requests that a cache served.}
+      cacheHitPercent: {type: number, description: cacheHits as a percentage of cacheLookups.}
       cacheBytes: {type: integer, description: "In nodes and total, the memory that the cache uses."}
-      cacheLimitBytes: {type: integer}
-      cacheResponses: {type: integer}
+      cacheLimitBytes: {type: integer, description: "The size of the cache, or the quota of the namespace."}
+      cacheResponses: {type: integer, description: The number of stored responses.}
       cacheEvictions: {type: integer, description: "Since the nodes started."}
   TrafficRow:
     type: object
     required: [requestsPerSecond, errorsPerSecond, requests, errors, bytesIn, bytesOut]
     properties:
-      name: {type: string}
-      kind: {type: string}
-      backend: {type: string}
-      address: {type: string}
-      time: {type: string}
+      name: {type: string, description: "The route or Backend, as NAMESPACE/NAME."}
+      kind: {type: string, description: The kind of the route.}
+      backend: {type: string, description: The Backend of the endpoint.}
+      address: {type: string, description: The address of the endpoint.}
+      time: {type: string, description: "In a history, the start of the step."}
       active: {type: integer, description: "With backend, the requests and TCP connections in progress."}
       queued: {type: integer, description: "With backend, those that wait for a connection slot."}
       retries: {type: integer, description: "With backend, the attempts that were repeated since the nodes started."}
-      requestsPerSecond: {type: number}
-      errorsPerSecond: {type: number}
-      requests: {type: integer}
-      errors: {type: integer}
-      bytesIn: {type: integer}
-      bytesOut: {type: integer}
-      responses: {$ref: "#/components/schemas/StatusClasses"}
-      latencyMs: {$ref: "#/components/schemas/Percentiles"}
+      requestsPerSecond: {type: number, description: The rate of finished requests and TCP connections.}
+      errorsPerSecond: {type: number, description: The rate of errors.}
+      requests: {type: integer, description: The number of finished requests and TCP connections.}
+      errors: {type: integer, description: The number of requests and TCP connections that failed.}
+      bytesIn: {type: integer, description: "The body bytes received from clients, or all bytes for TCP."}
+      bytesOut: {type: integer, description: "The body bytes sent to clients, or all bytes for TCP."}
+      responses: {$ref: "#/components/schemas/StatusClasses", description: The HTTP responses by status class.}
+      latencyMs: {$ref: "#/components/schemas/Percentiles", description: The duration of HTTP requests in milliseconds.}
       cacheLookups: {type: integer, description: "Requests that a cache could have served."}
-      cacheHits: {type: integer}
-      cacheHitPercent: {type: number}
+      cacheHits: {type: integer, description: Requests that a cache served.}
+      cacheHitPercent: {type: number, description: cacheHits as a percentage of cacheLookups.}
       cacheBytes: {type: integer, description: "In nodes and total, the memory that the cache uses."}
-      cacheLimitBytes: {type: integer}
-      cacheResponses: {type: integer}
+      cacheLimitBytes: {type: integer, description: "The size of the cache, or the quota of the namespace."}
+      cacheResponses: {type: integer, description: The number of stored responses.}
       cacheEvictions: {type: integer, description: "Since the nodes started."}
   StatusClasses:
     type: object
     required: [none, 1xx, 2xx, 3xx, 4xx, 5xx]
     properties:
-      none: {type: integer}
-      1xx: {type: integer}
-      2xx: {type: integer}
-      3xx: {type: integer}
-      4xx: {type: integer}
-      5xx: {type: integer}
+      none: {type: integer, description: Requests without a complete response.}
+      1xx: {type: integer, description: Informational responses.}
+      2xx: {type: integer, description: Successful responses.}
+      3xx: {type: integer, description: Redirection responses.}
+      4xx: {type: integer, description: Client errors.}
+      5xx: {type: integer, description: Server errors.}
   Percentiles:
     type: object
     required: [p50, p90, p99]
     properties:
-      p50: {type: number}
-      p90: {type: number}
-      p99: {type: number}
+      p50: {type: number, description: The median.}
+      p90: {type: number, description: The 90th percentile.}
+      p99: {type: number, description: The 99th percentile.}
   Traffic:
     type: object
     required: [node, nodes, truncated, windowSeconds, total, routes, backends, endpoints]
     properties:
-      node: {type: string}
-      nodes: {type: array, items: {$ref: "#/components/schemas/TierNode"}}
-      truncated: {type: boolean}
-      windowSeconds: {type: integer}
-      total: {$ref: "#/components/schemas/TrafficRow"}
-      routes: {type: array, items: {$ref: "#/components/schemas/TrafficRow"}}
-      backends: {type: array, items: {$ref: "#/components/schemas/TrafficRow"}}
-      endpoints: {type: array, items: {$ref: "#/components/schemas/TrafficRow"}}
+      node: {type: string, description: The name of the node that responded.}
+      nodes: {type: array, items: {$ref: "#/components/schemas/TierNode"}, description: The members that were asked.}
+      truncated: {type: boolean, description: Whether a limit left something out.}
+      windowSeconds: {type: integer, description: The time span of the figures.}
+      total: {$ref: "#/components/schemas/TrafficRow", description: The sum of the selected traffic.}
+      routes: {type: array, items: {$ref: "#/components/schemas/TrafficRow"}, description: The traffic by route.}
+      backends: {type: array, items: {$ref: "#/components/schemas/TrafficRow"}, description: The traffic by Backend.}
+      endpoints: {type: array, items: {$ref: "#/components/schemas/TrafficRow"}, description: The traffic by endpoint.}
   Totals:
     description: The number of objects by kind, and up to 1,000 namespaces that have objects.
     type: object
     required: [objects, namespaces, truncated]
     properties:
-      objects: {type: object, additionalProperties: {type: integer}}
-      namespaces: {type: array, items: {type: string}}
-      truncated: {type: boolean}
+      objects: {type: object, additionalProperties: {type: integer},
+        description: "The number of objects by kind, such as routes."}
+      namespaces: {type: array, items: {type: string}, description: The namespaces that have objects.}
+      truncated: {type: boolean, description: Whether a limit left something out.}
   TrafficHistory:
     type: object
     required: [node, nodes, truncated, stepSeconds, points]
     properties:
-      node: {type: string}
-      nodes: {type: array, items: {$ref: "#/components/schemas/TierNode"}}
-      truncated: {type: boolean}
-      stepSeconds: {type: integer}
-      points: {type: array, items: {$ref: "#/components/schemas/TrafficRow"}}
+      node: {type: string, description: The name of the node that responded.}
+      nodes: {type: array, items: {$ref: "#/components/schemas/TierNode"}, description: The members that were asked.}
+      truncated: {type: boolean, description: Whether a limit left something out.}
+      stepSeconds: {type: integer, description: The time span of each point.}
+      points: {type: array, items: {$ref: "#/components/schemas/TrafficRow"},
+        description: "The last hour, oldest first. The last point is incomplete."}
   Tail:
     type: object
     required: [node, nodes, session, dropped, items]
     properties:
-      node: {type: string}
-      nodes: {type: array, items: {$ref: "#/components/schemas/TierNode"}}
-      truncated: {type: boolean}
-      session: {type: string}
-      dropped: {type: integer}
-      items: {type: array, items: {$ref: "#/components/schemas/TailedRequest"}}
+      node: {type: string, description: The name of the node that responded.}
+      nodes: {type: array, items: {$ref: "#/components/schemas/TierNode"}, description: The members that were asked.}
+      truncated: {type: boolean, description: Whether a limit left something out.}
+      session: {type: string, description: The parameter for the next poll.}
+      dropped: {type: integer, description: The number of requests that were left out.}
+      items: {type: array, items: {$ref: "#/components/schemas/TailedRequest"},
+        description: The requests since the previous poll.}
   TailedRequest:
     type: object
     required: [time, node, host, path]
     properties:
-      time: {type: string}
-      node: {type: string}
-      client: {type: string}
-      method: {type: string}
-      host: {type: string}
-      path: {type: string}
-      version: {type: string}
-      route: {type: string}
-      backend: {type: string}
-      endpoint: {type: string}
-      end: {type: string}
-      reason: {type: string}
-      cause: {type: string}
-      requestId: {type: string}
-      traceId: {type: string}
-      spanId: {type: string}
-      userAgent: {type: string}
-      grpcStatus: {type: string}
-      cache: {type: string}
-      waf: {type: string}
-      wafRules: {type: array, items: {type: integer}}
-      status: {type: integer}
-      bytesIn: {type: integer}
-      bytesOut: {type: integer}
-      totalUs: {type: integer}
-      retries: {type: integer}
+      time: {type: string, description: The time of the request.}
+      node: {type: string, description: The node that handled the request.}
+      client: {type: string, description: The address of the client.}
+      method: {type: string, description: The HTTP method.}
+      host: {type: string, description: The requested host.}
+      path: {type: string, description: The requested path.}
+      version: {type: string, description: The HTTP version.}
+      route: {type: string, description: The route that matched.}
+      backend: {type: string, description: The Backend that got the request.}
+      endpoint: {type: string, description: The endpoint that got the request.}
+      end: {type: string, description: "How the request ended, unless it completed normally."}
+      reason: {type: string, description: "The reason for that end, as in the access log."}
+      cause: {type: string, description: A readable explanation of a failure or rejection.}
+      requestId: {type: string, description: The request ID.}
+      traceId: {type: string, description: The ID of the trace.}
+      spanId: {type: string, description: The ID of the node's span.}
+      userAgent: {type: string, description: The User-Agent header.}
+      grpcStatus: {type: string, description: The status of a gRPC call.}
+      cache: {type: string, description: The result of the cache lookup.}
+      waf: {type: string, description: The verdict of the web application firewall.}
+      wafRules: {type: array, items: {type: integer}, description: The IDs of the firewall rules that matched.}
+      status: {type: integer, description: The status of the response.}
+      bytesIn: {type: integer, description: "The body bytes received from clients, or all bytes for TCP."}
+      bytesOut: {type: integer, description: "The body bytes sent to clients, or all bytes for TCP."}
+      totalUs: {type: integer, description: The duration of the request in microseconds.}
+      retries: {type: integer, description: The number of repeated attempts.}
   OpenApi:
     description: This document.
     type: object
     required: [openapi, info, security, components, paths]
     properties:
-      openapi: {type: string}
-      info: {type: object}
-      security: {type: array, items: {type: object}}
-      components: {type: object}
-      paths: {type: object}
+      openapi: {type: string, description: The version of the OpenAPI specification.}
+      info: {type: object, description: The title and version of the API.}
+      security: {type: array, items: {type: object}, description: The accepted kinds of credentials.}
+      components: {type: object, description: The schemas and security schemes.}
+      paths: {type: object, description: The operations by path.}

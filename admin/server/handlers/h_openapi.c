@@ -93,19 +93,16 @@ static json_t *bodies_of(const json_t *source, const struct route *route, const 
     return json_pack("{s:s}", "response", kind->name);
 }
 
-static json_t *responses_of(const struct route *route, const json_t *bodies)
+static json_t *responses_of(const json_t *source, const struct route *route, const json_t *bodies)
 {
     const char *name = json_string_value(json_object_get(bodies, "response"));
     ASSERT(name != NULL); /* a new route needs an entry in openapi.yaml */
     json_t *schema = schema_reference(name);
     if (route->handler == handle_list) {
-        schema =
-            json_pack("{s:s, s:[s, s], s:{s:o, s:o, s:{s:s, s:o}}}", "type", "object", "required",
-                      "since", "items", "properties", "since", schema_of_type("string"), "continue",
-                      schema_of_type("string"), "items", "type", "array", "items", schema);
-        (void)json_object_update_new(json_object_get(schema, "properties"),
-                                     json_pack("{s:o, s:o}", "total", schema_of_type("integer"),
-                                               "offset", schema_of_type("integer")));
+        json_t *list = json_deep_copy(json_object_get(source, "list"));
+        json_t *items = json_object_get(json_object_get(list, "properties"), "items");
+        (void)json_object_set_new(items, "items", schema);
+        schema = list;
     } else if (strstr(route->params, "dryRun") != NULL && strcmp(name, "ApplyResult") != 0) {
         schema = json_pack("{s:[o, o]}", "anyOf", schema, schema_reference("ApplyResult"));
     }
@@ -136,7 +133,7 @@ static json_t *operation(const json_t *source, const struct route *route, const 
         (void)json_object_set_new(json, "requestBody",
                                   json_pack("{s:b, s:o}", "required", required, "content", media));
     }
-    (void)json_object_set_new(json, "responses", responses_of(route, bodies));
+    (void)json_object_set_new(json, "responses", responses_of(source, route, bodies));
     if (route->least == ACCESS_OPEN) {
         (void)json_object_set_new(json, "security", json_array());
     }

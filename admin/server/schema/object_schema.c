@@ -7,6 +7,7 @@
 #include "proto/codec/json.h"
 #include "proto/compat/unknown.h"
 #include "proto/fault.h"
+#include "proto/fields.h"
 
 #include <ctype.h>
 #include <string.h>
@@ -35,7 +36,7 @@ static void set_text(json_t *object, const char *name, const char *text)
     (void)json_object_set_new(object, name, json_string(text));
 }
 
-json_t *schema_of_type(const char *type)
+static json_t *schema_of_type(const char *type)
 {
     return json_pack("{s:s}", "type", type);
 }
@@ -233,33 +234,46 @@ static json_t *value_schema(const ProtobufCFieldDescriptor *field, const struct 
     return schema_of_type("integer");
 }
 
+/* Limits on texts and maps are only described, because the reader trims texts and skips nulls. */
 static json_t *field_schema(const ProtobufCMessageDescriptor *type,
-                            const ProtobufCFieldDescriptor *field, const struct schema_set *set)
+                            const ProtobufCFieldDescriptor *field, const struct field_info *info,
+                            const struct schema_set *set)
 {
     if (set->is_for_editors && strcmp(field->name, "status") == 0 &&
         field->type == PROTOBUF_C_TYPE_MESSAGE) {
-        return json_pack("{s:s}", "description", "Set by the node, and ignored in a manifest.");
+        return json_object();
     }
     bool is_map = field->descriptor == &skein__pair__descriptor;
     json_t *value = is_map ? schema_of_type("string") : value_schema(field, set);
     value = set->is_for_editors ? with_spellings(type, field, value) : value;
+    if (info->range_max != 0 && field->type != PROTOBUF_C_TYPE_MESSAGE) {
+        (void)json_object_set_new(value, "minimum", json_integer((json_int_t)info->range_min));
+        (void)json_object_set_new(value, "maximum", json_integer((json_int_t)info->range_max));
+    }
     if (field->label != PROTOBUF_C_LABEL_REPEATED) {
         return value;
     }
     json_t *schema = schema_of_type(is_map ? "object" : "array");
     (void)json_object_set_new(schema, is_map ? "additionalProperties" : "items", value);
+    if (info->count_max != 0 && !is_map && !info->is_filtered) {
+        (void)json_object_set_new(schema, "maxItems", json_integer(info->count_max));
+    }
     if (set->is_for_editors) {
         add_type(schema, "null");
     }
     return schema;
 }
 
-static json_t *message_schema(const ProtobufCMessageDescriptor *descriptor,
-                              const struct schema_set *set)
+static void add_properties(json_t *properties, const ProtobufCMessageDescriptor *descriptor,
+                           enum field_tier tier, const struct schema_set *set)
 {
-    json_t *schema = schema_of_type("object");
-    json_t *properties = json_object();
+    static const char *const tiers[] = {
+        [FIELD_CORE] = "core", [FIELD_ADVANCED] = "advanced", [FIELD_IMPORT] = "import"};
+    const struct field_info *infos = message_field_infos(descriptor);
     for (unsigned i = 0; i < descriptor->n_fields; i++) {
+        if (infos[i].tier != tier) {
+            continue;
+        }
         const ProtobufCFieldDescriptor *field = &descriptor->fields[i];
         char name[JSON_NAME_MAX];
         (void)json_field_name(field, name);
@@ -267,12 +281,25 @@ static json_t *message_schema(const ProtobufCMessageDescriptor *descriptor,
         if (secret != NULL && kind_is_token(secret)) {
             continue; /* it does not even go in: the server makes it */
         }
-        json_t *value = field_schema(descriptor, field, set);
+        json_t *value = field_schema(descriptor, field, &infos[i], set);
+        set_text(value, "description", infos[i].description);
+        set_text(value, "x-tier", tiers[tier]);
+        set_text(value, "x-since", infos[i].since);
         if (secret != NULL) {
             (void)json_object_set_new(value, "writeOnly", json_true());
         }
         (void)json_object_set_new(properties, name, value);
     }
+}
+
+static json_t *message_schema(const ProtobufCMessageDescriptor *descriptor,
+                              const struct schema_set *set)
+{
+    json_t *schema = schema_of_type("object");
+    json_t *properties = json_object();
+    add_properties(properties, descriptor, FIELD_CORE, set);
+    add_properties(properties, descriptor, FIELD_ADVANCED, set);
+    add_properties(properties, descriptor, FIELD_IMPORT, set);
     (void)json_object_set_new(schema, "properties", properties);
     if (set->is_for_editors) {
         add_type(schema, "null");
@@ -295,11 +322,14 @@ void object_schema_add_kinds(json_t *schemas, json_t *write_fields)
         json_t *properties = json_object_get(schema, "properties");
         json_t *name = schema_of_type("string");
         set_text(name, "const", kind->name);
+        set_text(name, "description", "The kind of the object.");
         (void)json_object_set_new(properties, "kind", name);
         (void)json_object_update(properties, write_fields);
         if (kind_is_token(kind)) {
             (void)json_object_set_new(properties, "secret",
-                                      json_pack("{s:s, s:b}", "type", "string", "readOnly", 1));
+                                      json_pack("{s:s, s:b, s:s}", "type", "string", "readOnly", 1,
+                                                "description",
+                                                "The credential, shown only when it is created."));
         }
         (void)json_object_set_new(set->schemas, kind->name, schema);
         (void)json_array_append_new(all, reference(set, kind->name));

@@ -12,9 +12,6 @@
 
 #include <jansson.h>
 
-/* {"type": type} */
-json_t *schema_of_type(const char *type);
-
 /* A reference to one of OpenAPI's components. */
 json_t *schema_reference(const char *name);
 

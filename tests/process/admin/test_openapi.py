@@ -2,6 +2,7 @@
 
 import contextlib
 import http.client
+import json
 import re
 import subprocess
 from pathlib import Path
@@ -33,6 +34,22 @@ def test_every_operation_has_schemas(shared):
         Draft202012Validator.check_schema(schema)
     messages = re.findall(r"^message (\w+)", Path(TOP, "proto/objects.proto").read_text(), re.M)
     assert not set(messages) & set(yaml.safe_load(Path(TOP, "admin/server/openapi.yaml").read_text())["schemas"])
+
+
+def test_every_property_is_described(shared):
+    properties = []
+
+    def collect(schema):
+        properties.extend(schema.get("properties", {}).items())
+        return schema
+
+    schemas = json.loads(shared[0].api.call("GET", "/openapi.json").text, object_hook=collect)["components"]["schemas"]
+    assert len(properties) > 1200
+    assert [name for name, schema in properties if not schema.get("description", "").endswith(".")] == []
+    spec = schemas["RouteSpec"]["properties"]
+    tiers = [field["x-tier"] for field in spec.values()]
+    assert tiers == sorted(tiers, key=["core", "advanced", "import"].index) and tiers.count("core") == 9
+    assert (spec["aliases"]["maxItems"], spec["aliases"]["x-since"]) == (100, "0.3")
 
 
 def test_manual_lists_every_operation(shared):

@@ -162,11 +162,16 @@ def test_the_schema_agrees_with_the_node(schema):
             route({"limits": {"bodyBytes": "1.5 GiB"}, "timeouts": {"server": "1 min 30s"}}, kind="route"),
             route({}, metadata={"name": "a", "labels": {"version": 2}}, status={"admitted": True}),
             {"kind": "Endpoint", "spec": {"backend": "b", "address": "10.0.0.1:80"}},
+            route({"priority": 1000000, "interceptErrors": [400] * 63 + [599]}),
+            route({"auth": {"forward": {"backend": "b", "responseHeaders": ["Set-Cookie"] * 33}}}),
+            {"kind": "Settings", "metadata": {"name": "default"},
+             "spec": {"tracing": {"url": "http://a.test", "percent": 0.1}}},
             [route({})], {"kind": "List", "items": [route({})]}]
     bad = [route({"timeout": {}}), route({"pathType": "Prefx"}), route({"timeouts": {"server": 30}}),
            route({"timeouts": {"server": "30"}}), route({"to": [{"backend": "b", "weight": "10%"}]}),
            route({"to": {"backend": "b"}}), route({"accessLog": "maybe"}), route({"host": 5}), route({"priority": -1}),
            route({"limits": {"bodyBytes": "10M"}}), route({}, kind="Rout"), route({}, metadata={}),
+           route({"priority": 1000001}), route({"interceptErrors": [399]}), route({"interceptErrors": [400] * 65}),
            route({}, apiVersion="v1"), {"metadata": {"name": "a"}}, [route({"x": 1})], {"items": [route({"x": 1})]}]
     validator = jsonschema.Draft7Validator(schema)
     for document in good + bad:
