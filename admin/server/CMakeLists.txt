@@ -2,6 +2,7 @@ skein_unit(admin_server LINK node_base proto node_http node_tls node_net PkgConf
 
 # The dashboard's files as lists of bytes: WEB_FILE("index.html", 0x3c,0x21,...), for h_web.c.
 file(GLOB web_files CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/web/*)
+list(FILTER web_files EXCLUDE REGEX "\\.md$")
 find_file(SKEIN_CHART_JS chart.min.js PATHS /usr/share/javascript/chart.js DOC "The UMD bundle of Chart.js")
 if(NOT SKEIN_CHART_JS)
   message(FATAL_ERROR "The dashboard needs Chart.js: install libjs-chart.js, or pass -DSKEIN_CHART_JS=/path/to/chart.min.js")
