@@ -5,7 +5,6 @@
 
 #include "node/base/check.h"
 #include "node/base/mem.h"
-#include "proto/codec/range.h"
 #include "proto/codec/utf8.h"
 
 #include <ctype.h>

@@ -62,4 +62,14 @@ static inline bool faults_any(const struct faults *faults)
 /* The first fault, and how many more there are, into err. Returns rc. Needs faults_any. */
 int faults_err(const struct faults *faults, int rc, struct err_info *err);
 
+/* ---- ranges ---- */
+
+/*
+ * Completes the error for a value that is not a number, such as `weight: 10%`. The JSON reader
+ * reports it, but only validation knows the range of the field.
+ */
+
+/* Appends the range to the reader's error for this field (NULL: the current place), if any. */
+void fault_add_range(struct faults *faults, const char *field, uint64_t low, uint64_t high);
+
 #endif

@@ -13,7 +13,6 @@
 #include "proto/validate/port_route.h"
 #include "proto/validate/route_auth.h"
 #include "proto/validate/tracing.h"
-#include "proto/validate/validate_backend.h"
 
 #include <stddef.h>
 #include <string.h>

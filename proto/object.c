@@ -11,7 +11,6 @@
 #include "node/base/mem.h"
 #include "node/base/pem.h"
 #include "proto/codec/utf8.h"
-#include "proto/compat/endpoint_drain.h"
 #include "proto/compat/lockout.h"
 #include "proto/validate/private_keys.h"
 

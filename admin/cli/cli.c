@@ -11,7 +11,7 @@
 #include "proto/codec/json.h"
 #include "proto/codec/manifest.h"
 #include "proto/codec/near.h"
-#include "proto/compat/endpoint_drain.h"
+#include "proto/compat/lockout.h"
 
 #include <stdarg.h>
 #include <stdlib.h>

@@ -6,7 +6,7 @@
 #include "admin/server/problem.h"
 #include "node/base/mem.h"
 #include "proto/codec/json_path.h"
-#include "proto/codec/manifest_lines.h"
+#include "proto/codec/manifest.h"
 
 struct cli_source {
     char *name;

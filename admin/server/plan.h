@@ -176,7 +176,7 @@ void plan_own(struct plan *plan, char *text, ProtobufCMessage *message);
 
 /*
  * plan_drain.c: deletes the EndpointDrain of each Endpoint that the plan deletes. It also keeps the
- * mark for older nodes (proto/compat/endpoint_drain.h) up to date: it flags the writes of drained
+ * mark for older nodes (proto/compat/lockout.h) up to date: it flags the writes of drained
  * Endpoints, and writes an Endpoint again when its drain starts or ends.
  */
 void plan_drains(const struct view *view, struct plan *plan);

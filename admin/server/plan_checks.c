@@ -3,7 +3,7 @@
  */
 #include "admin/server/plan.h"
 
-#include "proto/validate/validate_backend.h"
+#include "proto/validate/checks.h"
 
 struct override_check {
     const struct plan_requests *requests;

@@ -6,7 +6,7 @@
 #include "node/base/mem.h"
 #include "node/http/status.h"
 #include "proto/codec/json_path.h"
-#include "proto/codec/manifest_lines.h"
+#include "proto/codec/manifest.h"
 
 #include <stdarg.h>
 #include <stdio.h>

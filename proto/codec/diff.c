@@ -6,6 +6,7 @@
  */
 #include "proto/codec/diff.h"
 
+#include "node/base/defs.h"
 #include "node/base/mem.h"
 #include "proto/fault.h"
 
@@ -177,4 +178,26 @@ json_t *object_diff(const json_t *old_object, const json_t *new_object)
     json_decref(before);
     json_decref(after);
     return differ.entries;
+}
+
+/* ---- JSON merge patch ---- */
+
+json_t *json_merge_patch(const json_t *target, const json_t *patch)
+{
+    if (!json_is_object(patch)) {
+        return json_deep_copy(patch);
+    }
+    json_t *result = json_is_object(target) ? json_deep_copy(target) : json_object();
+    const char *key = NULL;
+    json_t *value = NULL;
+    json_object_foreach(unconst(patch), key, value)
+    {
+        if (json_is_null(value)) {
+            (void)json_object_del(result, key); /* deleting what is not there is no error */
+        } else {
+            json_t *merged = json_merge_patch(json_object_get(result, key), value);
+            (void)json_object_set_new(result, key, merged);
+        }
+    }
+    return result;
 }

@@ -21,4 +21,11 @@
  */
 json_t *object_diff(const json_t *old_object, const json_t *new_object);
 
+/* ---- JSON merge patch (RFC 7396) ---- */
+
+/* What target becomes under patch; both are borrowed and unchanged. target NULL: nothing there yet.
+ * A new reference that shares no container with either. Depth is that of the arguments (bounded by
+ * json_parse). */
+json_t *json_merge_patch(const json_t *target, const json_t *patch);
+
 #endif

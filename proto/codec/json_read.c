@@ -5,13 +5,12 @@
  * Memory is proportional to the JSON that is there already. Recursion is bounded by the schema, and
  * by READ_DEPTH_MAX should a schema ever recurse.
  */
-#include "proto/codec/json_read.h"
 #include "node/base/check.h"
 #include "node/base/mem.h"
 #include "node/base/user_text.h"
+#include "proto/codec/internal.h"
 #include "proto/codec/json.h"
 #include "proto/codec/scalar.h"
-#include "proto/codec/suggest.h"
 #include "proto/fault.h"
 #include "proto/object.h"
 

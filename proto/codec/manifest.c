@@ -6,10 +6,9 @@
 #include "node/base/check.h"
 #include "node/base/mem.h"
 #include "node/base/user_text.h"
-#include "proto/codec/manifest_lines.h"
+#include "proto/codec/internal.h"
 #include "proto/codec/scalar.h"
 #include "proto/codec/utf8.h"
-#include "proto/codec/value_lines.h"
 #include "proto/codec/yaml_read.h"
 
 #include <ctype.h>

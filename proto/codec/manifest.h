@@ -59,4 +59,21 @@ MUST_CHECK int yaml_parse_one(const char *text, size_t len, json_t **ret_value, 
  * back as the same value. */
 void yaml_emit(const json_t *value, struct buf *out);
 
+/* ---- lines ---- */
+
+/*
+ * Finds the line of a field in a manifest. It parses the text again, so that only a manifest with
+ * errors pays for it. Thread: the owner's.
+ */
+
+struct manifest_lines;
+
+/* Returns NULL if the text does not parse. The other functions accept NULL. */
+struct manifest_lines *manifest_lines_new(const char *text, size_t len);
+void manifest_lines_free(struct manifest_lines *lines);
+
+/* `document` is an index into the result of manifest_parse. A missing field has the line of the
+ * nearest enclosing one. Returns 0 if there is no such document. */
+size_t manifest_lines_find(const struct manifest_lines *lines, size_t document, const char *path);
+
 #endif

@@ -1,7 +1,7 @@
 /*
  * Compares an unknown name with the names of the schema. Case, '-' and '_' are ignored.
  */
-#include "proto/codec/suggest.h"
+#include "proto/codec/internal.h"
 
 #include "proto/codec/json.h"
 #include "proto/codec/near.h"

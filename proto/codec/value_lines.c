@@ -1,7 +1,7 @@
 /*
  * Records the lines of values, and follows the path of an error to its value.
  */
-#include "proto/codec/value_lines.h"
+#include "proto/codec/internal.h"
 
 #include "node/base/mem.h"
 

@@ -1,7 +1,7 @@
 /*
  * Finds the cause of a YAML syntax error in the line that libyaml reports.
  */
-#include "proto/codec/yaml_error.h"
+#include "proto/codec/yaml_read.h"
 
 #include <string.h>
 

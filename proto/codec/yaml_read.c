@@ -10,10 +10,9 @@
 #include "node/base/check.h"
 #include "node/base/mem.h"
 #include "node/base/user_text.h"
+#include "proto/codec/internal.h"
 #include "proto/codec/manifest.h"
 #include "proto/codec/utf8.h"
-#include "proto/codec/value_lines.h"
-#include "proto/codec/yaml_error.h"
 #include "proto/fault.h"
 
 #include <string.h>

@@ -8,6 +8,7 @@
 #include "node/base/errors.h"
 
 #include <jansson.h>
+#include <yaml.h>
 
 /* The line that each document starts at. */
 struct yaml_document {
@@ -38,5 +39,19 @@ void yaml_reader_record(struct yaml_reader *reader, struct value_lines *values);
 /* RC_NOT_FOUND: no more documents. RC_INVALID, RC_TOO_BIG: err says where; stop then. */
 MUST_CHECK int yaml_reader_next(struct yaml_reader *reader, struct yaml_document *ret_document,
                                 struct err_info *err);
+
+/* ---- yaml_error.c ---- */
+
+/*
+ * Syntax errors of libyaml, reworded to name the usual causes. Pure, any thread.
+ */
+
+struct yaml_error {
+    yaml_mark_t mark;  /* line and column count from 0 */
+    const char *cause; /* static text */
+};
+
+/* Describes why the parser failed on the given input. */
+struct yaml_error yaml_error_describe(const yaml_parser_t *parser, const char *text, size_t len);
 
 #endif

@@ -6,6 +6,7 @@
 #define SKEIN_PROTO_COMPAT_LOCKOUT_H
 
 #include "proto/compat/features.h"
+#include "proto/object.h"
 
 enum { LOCKOUT_VERSION_MAX = 32 };
 
@@ -29,5 +30,28 @@ static inline bool lockout_excludes_this_version(const char *version)
 {
     return version_is_older(SKEIN_VERSION, version);
 }
+
+/* ---- drained endpoints ---- */
+
+/*
+ * An EndpointDrain drains the Endpoint of the same name. It is an object of its own so that no
+ * write of the Endpoint, not even a concurrent one, can undo it.
+ *
+ * Version 0.2 does not read that kind. The stored form of a drained Endpoint therefore ends with a
+ * mark, which 0.2 reads as `state: Drain` and which later versions skip. Pure.
+ */
+
+/* Whether the names of this kind have the form BACKEND/ADDRESS. */
+static inline bool kind_is_named_by_endpoint(const struct kind *kind)
+{
+    return kind->descriptor == &skein__endpoint__descriptor ||
+           kind->descriptor == &skein__endpoint_drain__descriptor;
+}
+
+/* Appends the mark to the packed form of an Endpoint, unless its own state stops new requests. */
+void drain_mark_append(const Skein__Endpoint *endpoint, uint8_t **bytes, size_t *len);
+
+/* The length of a stored Endpoint without its mark. */
+size_t drain_mark_skip(const uint8_t *bytes, size_t len);
 
 #endif

@@ -91,11 +91,9 @@ void check_token_list(struct faults *faults, const char *field, char *const *tex
 
 void check_alpn(struct faults *faults, char *const *names, size_t count);
 
-/* ---- validate_hosts.c ---- */
+/* ---- validate_match.c ---- */
 
 void check_route_hosts(struct faults *faults, const Skein__RouteSpec *spec);
-
-/* ---- validate_match.c ---- */
 
 /* Returns the number of capture groups, or UINT32_MAX after an error. */
 uint32_t check_regex(struct faults *faults, const char *field, const char *pattern,
@@ -150,5 +148,65 @@ void validate_shard(const ProtobufCMessage *message, struct faults *faults);
 
 /* A chain that stays keeps the key that a document leaves out. */
 void certificate_keep_keys(ProtobufCMessage *now, const ProtobufCMessage *before);
+
+/* ---- authentication ---- */
+
+enum { AUTH_TEXT_MAX = 2048 };
+
+void check_forward_auth(struct faults *faults, const Skein__ForwardAuth *forward);
+void check_jwt_auth(struct faults *faults, const Skein__RouteAuth *auth);
+void check_api_key_auth(struct faults *faults, const Skein__ApiKeyAuth *auth);
+void check_oidc_auth(struct faults *faults, const Skein__RouteSpec *spec);
+
+/* The fields claimHeaders and require. */
+void check_claim_rules(struct faults *faults, const Skein__RouteAuth *auth);
+
+/* The requestHeaders of a fallback or an error Backend. */
+void check_service_headers(struct faults *faults, Skein__HeaderAction *const *actions,
+                           size_t count);
+/* A required text. */
+void check_auth_text(struct faults *faults, const char *field, const char *text);
+/* A path with an optional query, or with `absolute` also a whole URL. */
+void check_auth_url(struct faults *faults, const char *field, const char *url, bool absolute);
+/* The field `host`, which becomes the Host header of a subrequest. */
+void check_auth_host(struct faults *faults, const char *host);
+/* The fields `header` and `query`, which say where a token or key is. */
+void check_credential_source(struct faults *faults, const char *header, const char *query);
+
+/* Refuses the auth.* variables that `auth` cannot supply. It may be NULL. */
+void check_auth_in_headers(struct faults *faults, const Skein__RouteAuth *auth,
+                           const Skein__HeaderActions *headers);
+
+/* ---- endpoints ---- */
+
+/* `backend` is NULL for a separate Endpoint object, whose Backend is not known. checks_http.c */
+void check_endpoint_health(struct faults *faults, const Skein__EndpointCheck *own,
+                           const Skein__BackendSpec *backend);
+
+void validate_endpoint_drain(const ProtobufCMessage *message, struct faults *faults);
+
+/* ---- checks that Listeners share with TcpRoutes and Settings ---- */
+
+/* The fields `addresses` and `nonTls`. */
+void check_listen_addresses(struct faults *faults, char *const *addresses, size_t count);
+void check_non_tls(struct faults *faults, const Skein__BackendReference *to);
+
+/* ---- endpointPolicy of Settings and of a Namespace ---- */
+
+static inline void check_endpoint_policy(struct faults *faults, const Skein__EndpointPolicy *policy)
+{
+    if (policy != NULL) {
+        size_t mark = faults_enter(faults, "endpointPolicy");
+        check_cidrs(faults, "allow", policy->allow, policy->n_allow);
+        check_cidrs(faults, "deny", policy->deny, policy->n_deny);
+        faults_leave(faults, mark);
+    }
+}
+
+/* ---- each %{match.I.N} must name a group in match.values ---- */
+
+/* Visits every text of the message. match is NULL if the object has none. */
+void check_match_groups(struct faults *faults, const ProtobufCMessage *message,
+                        const Skein__RequestMatch *match);
 
 #endif

@@ -6,7 +6,6 @@
 #include "node/base/mem.h"
 #include "node/base/regex.h"
 #include "proto/codec/scalar.h"
-#include "proto/validate/validate_backend.h"
 
 #include <arpa/inet.h>
 #include <ctype.h>

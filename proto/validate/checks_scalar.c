@@ -3,7 +3,7 @@
  */
 #include "proto/validate/checks.h"
 
-#include "proto/validate/zone.h"
+#include "proto/validate/validate.h"
 
 #include <ctype.h>
 #include <string.h>

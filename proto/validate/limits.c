@@ -5,8 +5,8 @@
 
 #include "node/base/regex.h"
 #include "proto/codec/json.h"
-#include "proto/codec/range.h"
 #include "proto/codec/scalar.h"
+#include "proto/fault.h"
 #include "proto/fields.h"
 #include "proto/validate/acme_dns.h"
 #include "proto/validate/listener.h"

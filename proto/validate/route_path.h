@@ -4,6 +4,7 @@
 #ifndef SKEIN_PROTO_VALIDATE_ROUTE_PATH_H
 #define SKEIN_PROTO_VALIDATE_ROUTE_PATH_H
 
+#include "proto/object.h"
 #include "proto/validate/validate.h"
 
 /* The stored form of spec->path, which is set and is not a Regex. out has PATH_MAX_BYTES + 1 bytes.
@@ -27,5 +28,11 @@ static inline bool route_has_groups(const Skein__RouteSpec *spec)
 {
     return spec->path_type == SKEIN__ROUTE_SPEC__PATH_TYPE__Regex || route_step_count(spec) != 0;
 }
+
+/* ---- warnings of a literal path that is written as a pattern ---- */
+
+/* Each returns a warning that says what to write instead (mem_free), or NULL. */
+char *path_pattern_warning(const Skein__RouteSpec *spec);
+char *path_replacement_warning(const Skein__RouteSpec *spec);
 
 #endif

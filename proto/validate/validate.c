@@ -3,11 +3,11 @@
  */
 #include "proto/validate/validate.h"
 
-#include "proto/compat/endpoint_drain.h"
+#include "proto/compat/lockout.h"
 #include "proto/fault.h"
+#include "proto/selector.h"
 #include "proto/validate/checks.h"
 #include "proto/validate/route_cache.h"
-#include "proto/validate/validate_endpoint_policy.h"
 
 #include <string.h>
 
@@ -110,5 +110,91 @@ void validate_node(const ProtobufCMessage *message, struct faults *faults)
     }
     size_t mark = faults_enter(faults, "spec");
     check_labels(faults, "labels", spec->labels, spec->n_labels, false);
+    faults_leave(faults, mark);
+}
+
+/* ---- Token ---- */
+
+/*
+ * What makes a Token acceptable.
+ *
+ * The hash is the server's to set, so it is not looked for here: an object without one opens
+ * nothing.
+ */
+
+void validate_token(const ProtobufCMessage *message, struct faults *faults)
+{
+    static const Skein__TokenSpec empty = SKEIN__TOKEN_SPEC__INIT;
+    const Skein__TokenSpec *spec = ((const Skein__Token *)(const void *)message)->spec;
+    if (spec == NULL) {
+        spec = &empty;
+    }
+    size_t mark = faults_enter(faults, "spec");
+    if (!spec->has_role) {
+        fault_field(faults, "role", "is missing; expected one of Viewer, Editor, Admin");
+    }
+    if (spec->namespace_ != NULL) {
+        if (!name_is_label(spec->namespace_, strlen(spec->namespace_))) {
+            fault_field(faults, "namespace",
+                        "\"%.80s\" is not a valid namespace: up to 63 lower-case letters, digits "
+                        "and '-', starting and ending with a letter or digit",
+                        spec->namespace_);
+        }
+        check_absent(faults, "namespace",
+                     spec->has_role && spec->role == SKEIN__TOKEN_SPEC__ROLE__Admin,
+                     "with role Admin, which is for the whole cluster; use Editor");
+    }
+    if (spec->expires != NULL && !spec->expires->has_wall_ms) {
+        fault_field(faults, "expires", "is not a time; expected one such as 2026-01-31T10:00:00Z");
+    }
+    if (spec->has_hash && spec->hash.len != TOKEN_HASH_BYTES) {
+        fault_field(faults, "hash", "has %zu bytes; expected %d", spec->hash.len, TOKEN_HASH_BYTES);
+    }
+    faults_leave(faults, mark);
+}
+
+/* ---- Shard ---- */
+
+/*
+ * What makes a Shard acceptable.
+ *
+ * Whether its selectors find anything is not for here: routes and nodes come and go, and the status
+ * tells.
+ */
+
+/* The longest host is NAME-NAMESPACE.DOMAIN, so that a domain has to leave room. */
+static void check_domain(struct faults *faults, const char *domain)
+{
+    char host[NAME_LONG_MAX_BYTES + 1];
+    struct err_info err = {0};
+    if (domain == NULL) {
+        return;
+    }
+    if (host_canonical(domain, host, &err) != RC_OK) {
+        fault_field(faults, "domain", "%s", err.text);
+    } else if (domain[0] == '*') {
+        fault_field(faults, "domain",
+                    "\"%.80s\" is a wildcard; expected a domain such as apps.example.com", domain);
+    } else if (strcmp(domain, host) != 0) {
+        fault_field(faults, "domain", "\"%.80s\" is not in canonical form; expected \"%.80s\"",
+                    domain, host);
+    } else if (strlen(host) > SHARD_DOMAIN_MAX) {
+        fault_field(faults, "domain",
+                    "has %zu bytes; at most %d leave room for the names of routes", strlen(host),
+                    SHARD_DOMAIN_MAX);
+    }
+}
+
+void validate_shard(const ProtobufCMessage *message, struct faults *faults)
+{
+    const Skein__ShardSpec *spec = ((const Skein__Shard *)(const void *)message)->spec;
+    if (spec == NULL) {
+        return; /* everything, on every node */
+    }
+    size_t mark = faults_enter(faults, "spec");
+    selector_check(faults, "routeSelector", spec->route_selector);
+    selector_check(faults, "namespaceSelector", spec->namespace_selector);
+    selector_check(faults, "nodeSelector", spec->node_selector);
+    check_domain(faults, spec->domain);
     faults_leave(faults, mark);
 }

@@ -12,6 +12,8 @@
 #include "node/base/errors.h"
 #include "proto/object.h"
 
+#include <stdbool.h>
+
 struct faults;
 
 enum {
@@ -112,5 +114,17 @@ void backend_clear_endpoints(Skein__Backend *backend);
 uint64_t duration_ms(const Skein__Duration *duration, uint64_t fallback);
 
 bool match_is_valid(const Skein__RequestMatch *match);
+
+/* ---- zones, whose names have the syntax of a label value ---- */
+
+bool zone_is_valid(const char *zone);
+
+/* ---- which hosts a Certificate serves ---- */
+
+/* Replaces the generated default certificate, unless Settings name another one. */
+#define CERTIFICATE_CUSTOM_DEFAULT "default/skein-custom-default"
+
+/* With the value "false", a Certificate is used only where an object refers to it. */
+#define CERTIFICATE_SELECT_BY_NAME "skein.dev/select-by-name"
 
 #endif

@@ -1,15 +1,19 @@
 /*
  * Validates the authentication and the mirrors of a Route. No message quotes a secret.
  */
-#include "proto/validate/validate_auth.h"
+#include "proto/validate/checks.h"
 
 #include "node/base/htpasswd.h"
 #include "node/base/mem.h"
+#include "node/base/pem.h"
+#include "node/base/user_text.h"
 #include "proto/validate/route_auth.h"
 
 #include <ctype.h>
+#include <jansson.h>
 #include <stdlib.h>
 #include <string.h>
+#include <strings.h>
 
 enum { PARAMETER_MAX = 64 };
 
@@ -216,4 +220,294 @@ void check_auth_and_mirrors(struct faults *faults, const Skein__RouteSpec *spec)
         check_backend_reference(faults, mirror->namespace_, mirror->backend);
         faults_leave(faults, item);
     }
+}
+
+/* ---- auth.forward ---- */
+
+/* The subrequest precedes the service's decision and the choice of a Backend. */
+static void check_request_headers(struct faults *faults, const Skein__ForwardAuth *forward)
+{
+    const uint64_t unknown = TEMPLATE_AUTH_BITS | TEMPLATE_BIT(TEMPLATE_BACKEND);
+    check_header_list(faults, "requestHeaders", forward->request_headers,
+                      forward->n_request_headers, TEMPLATE_IN_REQUEST);
+    for (size_t i = 0; i < forward->n_request_headers; i++) {
+        size_t item = faults_enter_item(faults, "requestHeaders", i);
+        if ((template_variables(forward->request_headers[i]->value) & unknown) != 0) {
+            fault_field(faults, "value",
+                        "%%{auth.*} and %%{backend} have no value before the service responds");
+        }
+        faults_leave(faults, item);
+    }
+}
+
+static void check_method(struct faults *faults, const char *method)
+{
+    static const char *const methods[] = {"GET",   "HEAD",   "POST",   "PUT",
+                                          "PATCH", "DELETE", "OPTIONS"};
+    bool known = method == NULL;
+    for (size_t i = 0; i < ARRAY_LEN(methods) && !known; i++) {
+        known = strcmp(method, methods[i]) == 0;
+    }
+    if (!known) {
+        fault_field(faults, "method", "expected GET, HEAD, POST, PUT, PATCH, DELETE or OPTIONS");
+    }
+}
+
+/* Values are not percent-encoded, so the parts of the URL belong in signInParameter. */
+static void check_sign_in_variables(struct faults *faults, const Skein__ForwardAuth *forward)
+{
+    const uint64_t known = TEMPLATE_BIT(TEMPLATE_LITERAL) | TEMPLATE_BIT(TEMPLATE_SCHEME) |
+                           TEMPLATE_BIT(TEMPLATE_HOST) | TEMPLATE_BIT(TEMPLATE_METHOD) |
+                           TEMPLATE_BIT(TEMPLATE_REQUEST_HEADER);
+    struct err_info err;
+    if (forward->sign_in == NULL || strstr(forward->sign_in, "%{") == NULL) {
+        return;
+    }
+    if (template_check(forward->sign_in, TEMPLATE_IN_REQUEST, &err) != RC_OK) {
+        fault_field(faults, "signIn", "%s", err.text);
+    } else if ((template_variables(forward->sign_in) & ~known) != 0) {
+        fault_field(faults, "signIn",
+                    "may have only the variables %%{scheme}, %%{host}, %%{method} and "
+                    "%%{request.header.NAME}");
+    }
+    check_absent(faults, "signInParameter",
+                 forward->sign_in_parameter != NULL &&
+                     strchr(forward->sign_in_parameter, '%') != NULL,
+                 "with a % if signIn has variables");
+}
+
+void check_forward_auth(struct faults *faults, const Skein__ForwardAuth *forward)
+{
+    size_t mark = faults_enter(faults, "forward");
+    check_backend_reference(faults, forward->namespace_, forward->backend);
+    check_auth_url(faults, "path", forward->path, false);
+    check_auth_host(faults, forward->host);
+    check_auth_url(faults, "signIn", forward->sign_in, true);
+    check_sign_in_variables(faults, forward);
+    check_method(faults, forward->method);
+    check_token(faults, "signInParameter", forward->sign_in_parameter, "parameter name");
+    check_absent(faults, "signInParameter",
+                 forward->sign_in_parameter != NULL && forward->sign_in == NULL, "without signIn");
+    for (size_t i = 0; i < forward->n_response_headers; i++) {
+        size_t item = faults_enter_item(faults, "responseHeaders", i);
+        check_header_name(faults, NULL, forward->response_headers[i]);
+        faults_leave(faults, item);
+    }
+    if (forward->user_from != NULL) {
+        check_header_name(faults, "userFrom", forward->user_from);
+    }
+    check_request_headers(faults, forward);
+    faults_leave(faults, mark);
+}
+
+/* ---- auth.jwt ---- */
+
+enum {
+    SECRET_MIN = 32,
+    JWKS_BYTES_MAX = 65536,
+    JWKS_KEYS_MAX = 64,
+    RSA_2048_CHARS = 342, /* of the modulus in base64url */
+};
+
+static bool has_member(const json_t *key, const char *name)
+{
+    const json_t *value = json_object_get(key, name);
+    return value != NULL && !json_is_null(value);
+}
+
+/* The node checks the numbers of each key before it stores the route. */
+static void check_jwks(struct faults *faults, const char *text)
+{
+    size_t len = strlen(text);
+    user_text_skip_bom(&text, &len);
+    json_t *document = len <= JWKS_BYTES_MAX ? json_loadb(text, len, 0, NULL) : NULL;
+    const json_t *keys = json_object_get(document, "keys");
+    bool usable = false;
+    bool secret = false;
+    for (size_t i = 0; i < json_array_size(keys); i++) {
+        const json_t *key = json_array_get(keys, i);
+        secret = secret || has_member(key, "d") || has_member(key, "k");
+        usable = usable || json_string_length(json_object_get(key, "n")) >= RSA_2048_CHARS ||
+                 json_is_string(json_object_get(key, "x"));
+    }
+    if (document == NULL && strstr(text, "-----BEGIN ") != NULL) {
+        fault_field(faults, "jwks", "is PEM text, not JSON; put it into publicKeys");
+    } else if (strncmp(text, "http", strlen("http")) == 0 || text[0] == '/') {
+        fault_field(faults, "jwks", "is a URL or path, not JSON; use jwksFrom to fetch the keys");
+    } else if (!json_is_array(keys) || json_array_size(keys) > JWKS_KEYS_MAX) {
+        fault_field(faults, "jwks",
+                    "expected JSON of the form {\"keys\": [...]} with at most %d keys and %d bytes",
+                    JWKS_KEYS_MAX, JWKS_BYTES_MAX);
+    } else if (secret) {
+        fault_field(faults, "jwks",
+                    "contains a private or symmetric key, but this field is public");
+    } else if (!usable) {
+        fault_field(faults, "jwks", "has no EC or OKP key and no RSA key of at least 2048 bits");
+    }
+    json_decref(document);
+}
+
+static void check_public_keys(struct faults *faults, struct route_jwt_keys keys)
+{
+    if (keys.jwks != NULL) {
+        check_jwks(faults, keys.jwks);
+    }
+    if (keys.pem != NULL && strlen(keys.pem) > JWKS_BYTES_MAX) {
+        fault_field(faults, "publicKeys", "must have at most %d bytes", JWKS_BYTES_MAX);
+    }
+    if (keys.pem != NULL && strstr(keys.pem, PEM_KEY_REMOVED) != NULL) {
+        fault_field(faults, "publicKeys",
+                    "contains a private key, but this field is public; get the public key with "
+                    "`openssl pkey -pubout`");
+    }
+    if (keys.source != NULL) {
+        size_t mark = faults_enter(faults, "jwksFrom");
+        check_backend_reference(faults, keys.source->namespace_, keys.source->backend);
+        check_auth_text(faults, "host", keys.source->host);
+        check_auth_host(faults, keys.source->host);
+        check_auth_url(faults, "path", keys.source->path, false);
+        faults_leave(faults, mark);
+    }
+}
+
+static void check_issuer(struct faults *faults, const Skein__JwtAuth *jwt, size_t index)
+{
+    const Skein__JwtIssuer *issuer = jwt->issuers[index];
+    size_t item = faults_enter_item(faults, "issuers", index);
+    check_auth_text(faults, "issuer", issuer->issuer);
+    for (size_t i = 0; i < index && issuer->issuer != NULL; i++) {
+        const char *earlier = jwt->issuers[i]->issuer;
+        if (earlier != NULL && strcmp(earlier, issuer->issuer) == 0) {
+            fault_field(faults, "issuer", "repeats that of issuers[%zu]", i);
+        }
+    }
+    if (route_jwt_key_fields(route_issuer_keys(issuer)) > 1) {
+        fault_add(faults, "expected only one of jwks, jwksFrom and publicKeys");
+    }
+    check_public_keys(faults, route_issuer_keys(issuer));
+    faults_leave(faults, item);
+}
+
+static void check_keys(struct faults *faults, const Skein__JwtAuth *jwt)
+{
+    struct route_jwt_keys shared = route_shared_keys(jwt);
+    if (route_jwt_key_fields(shared) > 1) {
+        fault_add(faults, "expected only one of jwks, jwksFrom, publicKeys and secret");
+    }
+    if (route_jwt_key_fields(shared) != 0 && !route_uses_shared_keys(jwt)) {
+        fault_add(faults, "has keys that nothing uses, because each of the issuers has its own");
+    }
+    check_public_keys(faults, shared);
+    if (jwt->secret != NULL &&
+        (strlen(jwt->secret) < SECRET_MIN || strlen(jwt->secret) > AUTH_TEXT_MAX)) {
+        fault_field(faults, "secret", "must have %d to %d bytes", SECRET_MIN, AUTH_TEXT_MAX);
+    }
+}
+
+static void check_requirement(struct faults *faults, const Skein__ClaimRequirement *requirement)
+{
+    check_auth_text(faults, "claim", requirement->claim);
+    if (requirement->n_values == 0) {
+        fault_field(faults, "values", "is missing; expected at least one value");
+    }
+    for (size_t i = 0; i < requirement->n_values; i++) {
+        size_t item = faults_enter_item(faults, "values", i);
+        check_auth_text(faults, NULL, requirement->values[i]);
+        faults_leave(faults, item);
+    }
+}
+
+void check_claim_rules(struct faults *faults, const Skein__RouteAuth *auth)
+{
+    struct route_claims rules = route_claims(auth);
+    for (size_t i = 0; i < rules.header_count; i++) {
+        size_t item = faults_enter_item(faults, "claimHeaders", i);
+        check_auth_text(faults, "claim", rules.headers[i]->claim);
+        check_header_name(faults, "header", rules.headers[i]->header);
+        faults_leave(faults, item);
+    }
+    for (size_t i = 0; i < rules.require_count; i++) {
+        size_t item = faults_enter_item(faults, "require", i);
+        check_requirement(faults, rules.require[i]);
+        faults_leave(faults, item);
+    }
+}
+
+void check_jwt_auth(struct faults *faults, const Skein__RouteAuth *auth)
+{
+    const Skein__JwtAuth *jwt = auth->jwt;
+    size_t mark = faults_enter(faults, "jwt");
+    check_keys(faults, jwt);
+    check_absent(faults, "issuer", jwt->issuer != NULL && jwt->n_issuers != 0, "with issuers");
+    for (size_t i = 0; i < jwt->n_issuers; i++) {
+        check_issuer(faults, jwt, i);
+    }
+    check_credential_source(faults, jwt->header, jwt->query);
+    check_token(faults, "cookie", jwt->cookie, "cookie name");
+    check_claim_rules(faults, auth);
+    faults_leave(faults, mark);
+}
+
+/* ---- auth.apiKey ---- */
+
+enum {
+    KEY_BYTES_MIN = 20, /* a random key of this length cannot be found from its unsalted hash */
+    KEY_BYTES_MAX = 512,
+    SHA256_DIGITS = 64,
+};
+
+static bool is_key(const char *key)
+{
+    size_t len = 0;
+    while (isgraph((unsigned char)key[len])) {
+        len++;
+    }
+    return key[len] == '\0' && len >= KEY_BYTES_MIN && len <= KEY_BYTES_MAX;
+}
+
+static void check_key(struct faults *faults, const Skein__ApiKey *key)
+{
+    size_t len = key->name != NULL ? strlen(key->name) : 0;
+    if (len == 0) {
+        fault_field(faults, "name", "is missing; expected the user that this key stands for");
+    } else if (key->name[0] == ' ' || key->name[len - 1] == ' ' ||
+               strpbrk(key->name, "\t\r\n") != NULL) {
+        fault_field(faults, "name", "must be one line without tabs and outer spaces");
+    }
+    if (key->key != NULL && key->sha256 != NULL) {
+        fault_add(faults, "expected only one of key and sha256");
+    }
+    if (key->key != NULL && route_secret_is_placeholder(key->key)) {
+        fault_field(faults, "key",
+                    "looks like a placeholder; Skein expands no variables, so insert the key "
+                    "before you apply the file");
+    } else if (key->key != NULL && !is_key(key->key)) {
+        fault_field(faults, "key",
+                    "expected %d to %d ASCII characters without spaces; create a random key with "
+                    "`openssl rand -hex 32`",
+                    KEY_BYTES_MIN, KEY_BYTES_MAX);
+    }
+    if (key->sha256 != NULL && (strlen(key->sha256) != SHA256_DIGITS ||
+                                strspn(key->sha256, "0123456789abcdef") != SHA256_DIGITS)) {
+        fault_field(faults, "sha256", "expected %d hexadecimal digits", SHA256_DIGITS);
+    }
+}
+
+void check_api_key_auth(struct faults *faults, const Skein__ApiKeyAuth *auth)
+{
+    size_t mark = faults_enter(faults, "apiKey");
+    check_credential_source(faults, auth->header, auth->query);
+    if (auth->user_header != NULL) {
+        const char *header = auth->header != NULL ? auth->header : ROUTE_API_KEY_HEADER;
+        check_header_name(faults, "userHeader", auth->user_header);
+        check_absent(faults, "keepKey",
+                     auth->keep_key && strcasecmp(auth->user_header, header) == 0,
+                     "if userHeader replaces the key's header");
+    }
+    for (size_t i = 0; i < auth->n_keys; i++) {
+        size_t item = faults_enter_item(faults, "keys", i);
+        check_key(faults, auth->keys[i]);
+        faults_leave(faults, item);
+    }
+    faults_leave(faults, mark);
 }

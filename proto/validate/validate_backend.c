@@ -3,11 +3,11 @@
  *
  * Loopback and link-local addresses are accepted: backends on the machine itself are ordinary.
  */
-#include "proto/validate/validate_backend.h"
+#include "proto/validate/checks.h"
 
 #include "node/base/mem.h"
 #include "proto/validate/port_route.h"
-#include "proto/validate/zone.h"
+#include "proto/validate/validate.h"
 
 #include <ctype.h>
 #include <fnmatch.h>

@@ -2,7 +2,7 @@
  * Validates the fields of the response cache, and warns of limits that defeat a route's cache.
  */
 #include "node/base/mem.h"
-#include "proto/codec/range.h"
+#include "proto/fault.h"
 #include "proto/validate/checks.h"
 #include "proto/validate/route_cache.h"
 #include "proto/validate/route_tls.h"

@@ -1,7 +1,6 @@
 /*
  * Validates Listener objects and the references to them in Routes.
  */
-#include "proto/validate/validate_listener.h"
 #include "proto/validate/checks.h"
 #include "proto/validate/listener.h"
 

@@ -2,8 +2,8 @@
  * Validates auth.oidc of a Route. No message quotes the client secret.
  */
 #include "node/base/mem.h"
+#include "proto/validate/checks.h"
 #include "proto/validate/route_oidc.h"
-#include "proto/validate/validate_auth.h"
 
 #include <ctype.h>
 #include <string.h>

@@ -8,12 +8,10 @@
 #include "proto/validate/route_path.h"
 
 #include "proto/validate/acme.h"
-#include "proto/validate/match_groups.h"
 #include "proto/validate/route_auth.h"
 #include "proto/validate/route_cache.h"
 #include "proto/validate/route_tls.h"
 #include "proto/validate/route_waf.h"
-#include "proto/validate/validate_auth.h"
 
 #include <stdio.h>
 #include <string.h>

@@ -3,12 +3,8 @@
  */
 #include "proto/validate/acme.h"
 #include "proto/validate/checks.h"
-#include "proto/validate/match_groups.h"
 #include "proto/validate/route_cache.h"
 #include "proto/validate/tracing.h"
-#include "proto/validate/validate_auth.h"
-#include "proto/validate/validate_endpoint_policy.h"
-#include "proto/validate/validate_listener.h"
 
 #include <string.h>
 

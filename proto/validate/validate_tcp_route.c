@@ -6,7 +6,6 @@
  */
 #include "proto/validate/checks.h"
 #include "proto/validate/port_route.h"
-#include "proto/validate/validate_listener.h"
 
 #include <string.h>
 

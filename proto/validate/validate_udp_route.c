@@ -3,7 +3,6 @@
  */
 #include "proto/validate/checks.h"
 #include "proto/validate/port_route.h"
-#include "proto/validate/validate_listener.h"
 
 const Skein__TcpRouteSpec *port_route_spec(const ProtobufCMessage *spec, Skein__TcpRouteSpec *view)
 {

@@ -8,7 +8,6 @@
 #include "proto/codec/diff.h"
 #include "proto/codec/json.h"
 #include "proto/codec/manifest.h"
-#include "proto/codec/merge.h"
 #include "proto/compat/offered.h"
 #include "proto/fault.h"
 #include "proto/validate/validate.h"

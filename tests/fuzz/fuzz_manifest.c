@@ -7,7 +7,6 @@
 #include "node/base/mem.h"
 #include "proto/codec/json.h"
 #include "proto/codec/manifest.h"
-#include "proto/codec/manifest_lines.h"
 #include "proto/fault.h"
 #include "proto/selector.h"
 

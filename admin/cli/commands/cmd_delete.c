@@ -4,7 +4,7 @@
 #include "admin/cli/cli.h"
 
 #include "proto/codec/json_path.h"
-#include "proto/compat/endpoint_drain.h"
+#include "proto/compat/lockout.h"
 
 #include <string.h>
 

@@ -4,10 +4,10 @@
 #include "admin/cli/commands/commands.h"
 
 #include "node/base/mem.h"
+#include "proto/codec/diff.h"
 #include "proto/codec/json.h"
 #include "proto/codec/json_path.h"
 #include "proto/codec/manifest.h"
-#include "proto/codec/merge.h"
 
 #include <string.h>
 

@@ -7,7 +7,6 @@
 #include "node/base/addr.h"
 #include "node/base/capability.h"
 #include "proto/validate/validate.h"
-#include "proto/validate/zone.h"
 
 enum pod_state { POD_NOT_READY, POD_TERMINATING, POD_READY };
 

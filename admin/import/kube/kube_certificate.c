@@ -6,7 +6,7 @@
 #include "node/base/mem.h"
 #include "node/tls/tls_cert.h"
 #include "proto/codec/json.h"
-#include "proto/validate/certificate_roles.h"
+#include "proto/validate/validate.h"
 
 #define DEFAULT_KEY "certificate " CERTIFICATE_CUSTOM_DEFAULT
 

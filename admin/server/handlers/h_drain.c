@@ -5,8 +5,8 @@
 #include "admin/server/show.h"
 #include "admin/server/write.h"
 
+#include "proto/codec/diff.h"
 #include "proto/codec/json.h"
-#include "proto/codec/merge.h"
 
 /* The object as it would be written by hand. */
 static json_t *with_drain(const struct view *view, const char *name, bool drain)

@@ -5,9 +5,9 @@
 #include "admin/server/server.h"
 #include "admin/server/write.h"
 #include "node/base/mem.h"
+#include "proto/codec/diff.h"
 #include "proto/codec/export_header.h"
 #include "proto/codec/manifest.h"
-#include "proto/codec/merge.h"
 
 #include <stdio.h>
 #include <string.h>

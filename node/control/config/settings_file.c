@@ -7,7 +7,7 @@
 #include "node/base/mem.h"
 #include "node/base/user_text.h"
 #include "node/control/config/settings.h"
-#include "proto/codec/yaml_error.h"
+#include "proto/codec/yaml_read.h"
 
 #include <errno.h>
 #include <stdio.h>

@@ -8,7 +8,6 @@
 #include "node/control/routing/routing_egress.h"
 #include "node/control/routing/routing_grants.h"
 #include "node/control/routing/routing_tls.h"
-#include "proto/validate/certificate_roles.h"
 #include "proto/validate/validate.h"
 
 #include <stdio.h>

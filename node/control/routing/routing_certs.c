@@ -10,8 +10,8 @@
 #include "node/control/routing/cert_expiry.h"
 #include "node/control/routing/routing_int.h"
 #include "proto/compat/unknown.h"
-#include "proto/validate/certificate_roles.h"
 #include "proto/validate/route_tls.h"
+#include "proto/validate/validate.h"
 
 #include <inttypes.h>
 #include <stdio.h>

@@ -21,8 +21,8 @@
 #include "node/control/status/status_place.h"
 #include "node/control/status/status_problems.h"
 #include "proto/compat/unknown.h"
-#include "proto/validate/path_warning.h"
 #include "proto/validate/route_cache.h"
+#include "proto/validate/route_path.h"
 #include "proto/validate/route_waf.h"
 #include "proto/validate/tracing.h"
 

@@ -13,7 +13,7 @@
 #include "node/control/routing/routing_tcp.h"
 #include "node/control/status/placement.h"
 #include "node/control/writes/writes.h"
-#include "proto/compat/endpoint_drain.h"
+#include "proto/compat/lockout.h"
 #include "store/writer.h"
 
 #include <string.h>

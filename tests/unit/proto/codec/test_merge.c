@@ -4,7 +4,7 @@
 #include "tests/support/unit.h"
 
 #include "node/base/defs.h"
-#include "proto/codec/merge.h"
+#include "proto/codec/diff.h"
 
 static json_t *of(const char *text)
 {

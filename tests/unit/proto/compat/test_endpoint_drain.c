@@ -3,7 +3,7 @@
  * it.
  */
 #include "node/base/mem.h"
-#include "proto/compat/endpoint_drain.h"
+#include "proto/compat/lockout.h"
 #include "tests/support/unit.h"
 
 static void assert_states(Skein__EndpointSpec__State own, Skein__EndpointSpec__State on_old_nodes)

@@ -1,16 +1,39 @@
 /*
+ * What only the sources of proto/codec share.
+ */
+#ifndef SKEIN_PROTO_CODEC_INTERNAL_H
+#define SKEIN_PROTO_CODEC_INTERNAL_H
+
+#include "node/base/defs.h"
+#include "proto/fault.h"
+#include "proto/object.h"
+
+#include <jansson.h>
+
+/* ---- json_read.c ---- */
+
+/* "a string", "a number", ... for texts of faults. */
+const char *json_type_name(const json_t *value);
+
+/* ---- suggest.c: what the author of an unknown name meant ---- */
+
+/* Adds the error for an unknown key of a message. `parent` is the enclosing message, or NULL. */
+void suggest_field(const ProtobufCMessageDescriptor *type, const ProtobufCMessageDescriptor *parent,
+                   const char *key, struct faults *faults);
+
+/* Both return the most similar name, or NULL if none is similar. */
+const char *suggest_keyword(const ProtobufCEnumDescriptor *type, const char *word);
+const char *suggest_kind(const char *word);
+
+/* ---- value_lines.c ---- */
+
+/*
  * The line of every value of a YAML or JSON text, for error messages.
  *
  * Values are numbered in the order of the text, which jansson keeps, so a value's number follows
  * from its place in the parsed document. A member of an object has the line of its key.
  * Thread: the owner's.
  */
-#ifndef SKEIN_PROTO_CODEC_VALUE_LINES_H
-#define SKEIN_PROTO_CODEC_VALUE_LINES_H
-
-#include "node/base/defs.h"
-
-#include <jansson.h>
 
 /* Zeroed is empty. Free `items` with mem_free. */
 struct value_lines {
