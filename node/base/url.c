@@ -27,14 +27,15 @@ struct url_parts url_split(const char *text, size_t len)
     parts.has_user = memchr(parts.authority, '@', parts.authority_len) != NULL;
     parts.is_http = parts.scheme_len == 5 && strncasecmp(text, "http:", 5) == 0;
     parts.is_https = parts.scheme_len == 6 && strncasecmp(text, "https:", 6) == 0;
+    parts.has_plain_scheme =
+        (parts.is_http || parts.is_https) && memcmp(text, "https", parts.scheme_len - 1) == 0;
     return parts;
 }
 
 bool url_has_plain_origin(const char *url, bool allows_http)
 {
     const struct url_parts parts = url_split(url, strlen(url));
-    return (parts.is_https || (allows_http && parts.is_http)) &&
-           memcmp(url, "https", parts.scheme_len - 1) == 0 && parts.authority_len != 0 &&
+    return parts.has_plain_scheme && (parts.is_https || allows_http) && parts.authority_len != 0 &&
            !parts.has_user;
 }
 

@@ -18,6 +18,7 @@ struct url_parts {
     bool has_user;
     bool is_http; /* these two ignore case */
     bool is_https;
+    bool has_plain_scheme; /* one of the two, in lower case */
 };
 
 struct url_parts url_split(const char *text, size_t len);

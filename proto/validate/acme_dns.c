@@ -4,6 +4,7 @@
 #include "proto/validate/acme_dns.h"
 
 #include "node/base/mem.h"
+#include "node/base/url.h"
 #include "proto/codec/scalar.h"
 #include "proto/validate/acme.h"
 #include "proto/validate/checks.h"
@@ -310,13 +311,8 @@ static bool is_printable(const char *text, size_t max)
 
 static bool is_webhook_url(const char *url)
 {
-    if (url == NULL || (strncmp(url, "https://", 8) != 0 && strncmp(url, "http://", 7) != 0)) {
-        return false;
-    }
-    const char *authority = strchr(url, '/') + 2;
-    size_t len = strcspn(authority, "/");
-    return is_printable(url, ACME_URL_MAX) && strpbrk(url, " ?#") == NULL && len > 0 &&
-           memchr(authority, '@', len) == NULL;
+    return url != NULL && url_has_plain_origin(url, true) && is_printable(url, ACME_URL_MAX) &&
+           strpbrk(url, " ?#") == NULL;
 }
 
 static void check_webhook(struct faults *faults, const Skein__AcmeWebhook *webhook)

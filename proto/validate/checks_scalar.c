@@ -3,6 +3,7 @@
  */
 #include "proto/validate/checks.h"
 
+#include "node/base/ascii.h"
 #include "proto/validate/validate.h"
 
 #include <ctype.h>
@@ -28,16 +29,7 @@ void check_people_text(struct faults *faults, const char *field, const char *tex
 
 bool is_token(const char *text)
 {
-    if (*text == '\0') {
-        return false;
-    }
-    for (; *text != '\0'; text++) {
-        unsigned char c = (unsigned char)*text;
-        if (c >= 0x80 || (!isalnum(c) && strchr("!#$%&'*+-.^_`|~", c) == NULL)) {
-            return false;
-        }
-    }
-    return true;
+    return ascii_is_token(text, strlen(text));
 }
 
 void check_token(struct faults *faults, const char *field, const char *text, const char *what)

@@ -4,6 +4,7 @@
 #include "proto/validate/tracing.h"
 
 #include "node/base/mem.h"
+#include "node/base/url.h"
 #include "node/base/user_text.h"
 #include "proto/validate/checks.h"
 #include "proto/validate/route_auth.h"
@@ -22,12 +23,6 @@ enum {
 
 /* ---- headers ---- */
 
-static char *trimmed_copy(const char *text, size_t len)
-{
-    user_text_trim(&text, &len);
-    return mem_strndup(text, len);
-}
-
 static void free_secret(char *text, size_t len)
 {
     mem_wipe(text, len);
@@ -39,17 +34,12 @@ static bool decode_value(char *text)
 {
     char *out = text;
     for (const char *at = text; *at != '\0'; at++, out++) {
-        *out = *at;
-        if (at[0] == '%') {
-            if (!isxdigit((unsigned char)at[1]) || !isxdigit((unsigned char)at[2])) {
-                return false;
-            }
-            *out = (char)strtol((const char[]){at[1], at[2], '\0'}, NULL, 16);
-            at += 2;
-        }
-        if (!isprint((unsigned char)*out)) {
+        int byte = *at == '%' ? url_escape_value(at, 3) : *at;
+        if (byte < ' ' || byte > '~') {
             return false;
         }
+        at += *at == '%' ? 2 : 0;
+        *out = (char)byte;
     }
     *out = '\0';
     return text[strspn(text, " ")] != '\0';
@@ -74,8 +64,8 @@ static const char *add_header(struct tracing_headers *headers, const char *entry
     if (equals == NULL) {
         return "has no '='; expected name=value,name=value, with %2C for a comma in a value";
     }
-    char *name = trimmed_copy(entry, (size_t)(equals - entry));
-    char *value = trimmed_copy(equals + 1, len - (size_t)(equals + 1 - entry));
+    char *name = user_text_trimmed(entry, (size_t)(equals - entry));
+    char *value = user_text_trimmed(equals + 1, len - (size_t)(equals + 1 - entry));
     size_t value_len = strlen(value);
     const char *error = NULL;
     if (!is_token(name)) {
@@ -130,12 +120,11 @@ void tracing_headers_deinit(struct tracing_headers *headers)
 /* Returns where the authority starts, or NULL for another scheme. */
 static const char *authority_of(const char *url)
 {
-    if (url != NULL && strncmp(url, "http://", strlen("http://")) == 0) {
-        return url + strlen("http://");
+    if (url == NULL) {
+        return NULL;
     }
-    return url != NULL && strncmp(url, "https://", strlen("https://")) == 0
-               ? url + strlen("https://")
-               : NULL;
+    const struct url_parts parts = url_split(url, strlen(url));
+    return parts.has_plain_scheme ? parts.authority : NULL;
 }
 
 char *tracing_export_url(const char *url)

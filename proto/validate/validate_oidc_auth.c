@@ -2,6 +2,7 @@
  * Validates auth.oidc of a Route. No message quotes the client secret.
  */
 #include "node/base/mem.h"
+#include "node/base/url.h"
 #include "proto/validate/checks.h"
 #include "proto/validate/route_oidc.h"
 
@@ -27,12 +28,7 @@ static bool is_http(const char *url)
 
 static bool is_url(const char *url, bool allows_http)
 {
-    if (strncmp(url, "https://", strlen("https://")) != 0 && !(allows_http && is_http(url))) {
-        return false;
-    }
-    const char *host = url + strcspn(url, ":") + strlen("://");
-    size_t len = strcspn(host, "/?");
-    return len != 0 && memchr(host, '@', len) == NULL && is_word(url, "#\"<>\\{}", AUTH_TEXT_MAX);
+    return url_has_plain_origin(url, allows_http) && is_word(url, "#\"<>\\{}", AUTH_TEXT_MAX);
 }
 
 static void check_provider_url(struct faults *faults, const Skein__OidcAuth *oidc,
