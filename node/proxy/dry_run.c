@@ -5,14 +5,16 @@
 #include "node/proxy/api/proxy_explain.h"
 
 #include "node/base/mem.h"
+#include "node/proxy/api/proxy_listener.h"
 #include "node/proxy/exchange/filter.h"
 #include "node/proxy/exchange/filter_table.h"
 #include "node/proxy/filter/access.h"
 #include "node/proxy/log/tls_info.h"
+#include "node/proxy/match/exchange_match.h"
 #include "node/proxy/route/matchers.h"
 #include "node/proxy/worker/proxy_int.h"
 
-enum { HTTP_PORT = 80 };
+enum { HTTP_PORT = 80, HTTPS_PORT = 443, HEAD_FIELDS_MAX = 128 };
 
 struct dry_run {
     struct worker worker;
@@ -20,6 +22,9 @@ struct dry_run {
     struct settings settings;
     struct exchange exchange;
     struct addr listener;
+    struct addr client;
+    struct fwd_peer peer;
+    const struct rules *rules; /* set by dry_run_open */
 };
 
 static struct dry_run *dry_run_new(struct proxy_trace *trace)
@@ -54,8 +59,11 @@ static struct dry_run *dry_run_new(struct proxy_trace *trace)
     return run;
 }
 
-static void dry_run_free(struct dry_run *run)
+void dry_run_free(struct dry_run *run)
 {
+    if (run == NULL) {
+        return;
+    }
     struct worker *worker = &run->worker;
     filters_on_close(&run->exchange);
     filters_stop(worker);
@@ -111,22 +119,20 @@ static const struct rule *relay_rule(const struct host *host, const struct proxy
     return NULL;
 }
 
-static void route_request(struct exchange *exchange, const struct proxy_trace *trace,
-                          struct exchange_answer *answer)
+static struct exchange_request request_of(struct dry_run *run, struct h1_head *head,
+                                          const char *bytes, bool is_tls)
 {
     static const struct client_tls tls;
     static struct binding_list no_bindings; /* only read */
-    const struct addr client = exchange->client_addr;
-    struct fwd_peer peer;
-    fwd_peer_init(&peer, &client, trace->tls ? trace->https_port : HTTP_PORT, trace->tls);
-    const struct exchange_request request = {
-        .message = {.head = trace->head, .bytes = trace->bytes, .version = HTTP_1_1},
-        .peer = &peer,
-        .client = &client,
-        .tls = trace->tls ? &tls : NULL,
+    run->client = run->exchange.client_addr;
+    fwd_peer_init(&run->peer, &run->client, is_tls ? run->proxy.https_port : HTTP_PORT, is_tls);
+    return (struct exchange_request){
+        .message = {.head = head, .bytes = bytes, .version = HTTP_1_1},
+        .peer = &run->peer,
+        .client = &run->client,
+        .tls = is_tls ? &tls : NULL,
         .bindings = &no_bindings,
     };
-    answer->reason = exchange_route(exchange, &request, answer);
 }
 
 static void report_filters(struct dry_run *run, struct proxy_trace *trace)
@@ -163,7 +169,9 @@ static void evaluate(struct dry_run *run, struct proxy_trace *trace)
     } else if (rule != NULL) {
         answer.reason = access_lists_check(exchange, rule->policy);
     } else {
-        route_request(exchange, trace, &answer);
+        const struct exchange_request request =
+            request_of(run, trace->head, trace->bytes, trace->tls);
+        answer.reason = exchange_route(exchange, &request, &answer);
         report_filters(run, trace);
         rule = exchange->rule;
     }
@@ -201,4 +209,58 @@ int proxy_explain(struct proxy_trace *trace, struct err_info *err)
     dry_run_free(run);
     crash_attribute(0);
     return rc;
+}
+
+struct dry_run *dry_run_open(const struct proxy_rule *rules, size_t count)
+{
+    static const struct proxy_defaults defaults;
+    struct proxy_trace trace = {.defaults = &defaults,
+                                .host = "any",
+                                .rules = rules,
+                                .rule_count = count,
+                                .node_name = "",
+                                .https_port = HTTPS_PORT};
+    struct dry_run *run = dry_run_new(&trace);
+    run->exchange.trace = NULL;
+    if (count == 0 || load_rules(&run->proxy.catalog, &trace, NULL) != RC_OK) {
+        dry_run_free(run);
+        return NULL;
+    }
+    run->rules = &hosts_find(&run->proxy.catalog.hosts, trace.host, strlen(trace.host))->rules;
+    return run;
+}
+
+const char *dry_run_route(struct dry_run *run, const char *head, const struct addr *client,
+                          bool tls)
+{
+    static const struct h1_limits limits = {H1_HEAD_BYTES_MAX, HEAD_FIELDS_MAX, RULE_PATH_MAX};
+    struct h1_field fields[HEAD_FIELDS_MAX];
+    struct h1_head parsed;
+    struct uri_path path;
+    h1_head_init(&parsed, fields, ARRAY_LEN(fields));
+    if (run == NULL ||
+        h1_parse_request(&(struct h1_scan){0}, head, strlen(head), &limits, &parsed) != RC_OK ||
+        uri_path_canon(head + parsed.path.off, parsed.path.len, URI_DOTS_REMOVE, run->worker.path,
+                       sizeof(run->worker.path), &path) != RC_OK) {
+        return "";
+    }
+    run->exchange.client_addr = *client;
+    run->exchange.client_of_route = false;
+    const struct exchange_request request = request_of(run, &parsed, head, tls);
+    struct rule_choice choice =
+        run->rules->matcher_count != 0
+            ? exchange_match_request(&run->exchange, &request, run->rules, &path)
+            : (struct rule_choice){.rule = rules_match(run->rules, path.at, path.len)};
+    return choice.rule != NULL && !choice.undecided ? choice.rule->route->name : "";
+}
+
+const char *proxy_own_listener(const struct proxy *proxy, const struct addr *addr, bool *ret_yields)
+{
+    for (size_t i = 0; proxy != NULL && i < proxy->listen_count; i++) {
+        if (addrs_overlap(&proxy->listen_addrs[i], addr) && !proxy->workers[0]->acceptors[i].hop) {
+            *ret_yields = addr_is_any(&proxy->listen_addrs[i]) && !addr_is_any(addr);
+            return i < proxy->http_count ? "http" : "https";
+        }
+    }
+    return NULL;
 }

@@ -13,6 +13,7 @@
 #include "node/control/routing/routing_rules.h"
 #include "node/control/routing/routing_shards.h"
 #include "node/control/routing/routing_tls.h"
+#include "node/control/status/status.h"
 #include "node/http/uri.h"
 #include "node/proxy/quic/proxy_http3.h"
 #include "node/proxy/worker/proxy_challenges.h"
@@ -234,6 +235,34 @@ static void explain_http3(struct explanation *explanation, const struct question
     }
 }
 
+/* A host name does not tell to which address the client connects. */
+static void explain_shadows(struct explanation *explanation, const struct question *question,
+                            unsigned protocol)
+{
+    enum { SHOWN_MAX = 16 };
+    const struct routing *routing = explanation->routing;
+    size_t shown = 0;
+    for (const struct route_table *at = routing->tables.by_name; at != NULL; at = at->hh.next) {
+        for (size_t i = 0; i < at->address_count && shown < SHOWN_MAX; i++) {
+            const struct addr *addr = &at->addresses[i].config.addr;
+            struct address_listener other = listener_shadowed(routing, at, addr);
+            if (other.protocol != protocol || other.table != question->table) {
+                continue;
+            }
+            char text[ADDR_TEXT_MAX];
+            bool is_tenant = question->scope[0] != '\0';
+            bool lacks_host =
+                !is_tenant && routing_find_host(routing, at, protocol, question->host) == NULL;
+            shown++;
+            explain_step(explanation,
+                         "this result does not apply to connections to %s: %s%s takes them%s",
+                         addr_format(addr, text), is_tenant ? "another Listener" : "Listener ",
+                         is_tenant ? "" : at->name,
+                         lacks_host ? " and has no route for this host, so they get 404" : "");
+        }
+    }
+}
+
 static int explain_request(struct explanation *explanation, struct question *question,
                            struct err_info *err)
 {
@@ -272,6 +301,7 @@ static int explain_request(struct explanation *explanation, struct question *que
     unsigned protocol = strcmp(question->scheme, "https") == 0 ? BUILTIN_HTTPS : BUILTIN_HTTP;
     const struct host *host = find_host(explanation->routing, question, protocol);
     if (host != NULL) {
+        explain_shadows(explanation, question, protocol);
         trace->host = host->name;
         trace->host_has_mtls = host_has_mtls(explanation->routing, host);
         trace->rules = routing_host_rules(explanation->routing, host, protocol, explanation->store,

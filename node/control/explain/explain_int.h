@@ -39,7 +39,7 @@ struct question {
     char path[EXPLAIN_PATH_MAX];
     bool had_dots;
     unsigned long port;              /* of tcp and udp */
-    struct addr address;             /* with that port; unset: the URL names none */
+    struct addr address;             /* with the port; unset: the URL names none */
     int32_t url_port;                /* of http and https; -1: none */
     const struct route_table *table; /* NULL: listen.http or listen.https */
 

@@ -6,6 +6,7 @@
 
 #include "node/base/cidr.h"
 #include "node/control/routing/routing_int.h"
+#include "node/control/status/status.h"
 #include "proto/api.pb-c.h"
 #include "proto/codec/json.h"
 #include "proto/fault.h"
@@ -35,6 +36,17 @@ static bool names_port(const struct question *question)
     return strncmp(question->scheme, "http", strlen("http")) != 0;
 }
 
+/* Sets question->address if the text is an IP address. */
+static void take_ip(struct question *question, const char *text, size_t len, uint16_t port)
+{
+    size_t brackets = len > 2 && text[0] == '[' && text[len - 1] == ']';
+    struct addr addr;
+    if (addr_parse_ip(text + brackets, len - 2 * brackets, &addr) == RC_OK) {
+        addr_set_port(&addr, port);
+        question->address = addr_unmapped(&addr);
+    }
+}
+
 static int take_host(struct question *question, const char *text, size_t len, struct err_info *err)
 {
     struct uri_host host;
@@ -42,13 +54,8 @@ static int take_host(struct question *question, const char *text, size_t len, st
     if (names_port(question)) {
         const char *colon = memrchr(text, ':', len);
         question->port = colon != NULL ? strtoul(colon + 1, &end, 10) : 0;
-        size_t ip_len = colon != NULL ? (size_t)(colon - text) : 0;
-        size_t brackets = ip_len > 2 && text[0] == '[' && text[ip_len - 1] == ']';
-        struct addr addr;
-        if (addr_parse_ip(text + brackets, ip_len - 2 * brackets, &addr) == RC_OK) {
-            addr_set_port(&addr, (uint16_t)question->port);
-            question->address = addr_unmapped(&addr);
-        }
+        take_ip(question, text, colon != NULL ? (size_t)(colon - text) : 0,
+                (uint16_t)question->port);
         return question->port >= 1 && question->port <= UINT16_MAX
                    ? RC_OK
                    : err_set(err, RC_INVALID, "expected the port of a %s, as in %s://:9000",
@@ -59,6 +66,9 @@ static int take_host(struct question *question, const char *text, size_t len, st
                        "\"%.*s\" is not a host; expected one such as shop.example.com",
                        (int)MIN(len, (size_t)80), text);
     }
+    int32_t default_port = strcmp(question->scheme, "https") == 0 ? 443 : 80;
+    take_ip(question, question->host, strlen(question->host),
+            (uint16_t)(host.port > 0 ? host.port : default_port));
     question->url_port = host.port;
     question->authority = text;
     question->authority_len = len;
@@ -288,9 +298,15 @@ int question_find_listener(const struct routing *routing, struct question *quest
     const char *name = question->asked->listener;
     if (name == NULL) {
         bool tls = strcmp(question->scheme, "https") == 0;
-        question->table = question->url_port > 0
-                              ? listener_on_port(routing, (uint32_t)question->url_port, tls)
-                              : NULL;
+        struct address_listener found = {0};
+        if (!names_port(question) && question->address.sa.sa_family != AF_UNSPEC) {
+            found = listener_of_address(routing, &question->address, NULL);
+        }
+        if (found.protocol == (tls ? BUILTIN_HTTPS : BUILTIN_HTTP)) {
+            question->table = found.table;
+        } else if (question->url_port > 0) {
+            question->table = listener_on_port(routing, (uint32_t)question->url_port, tls);
+        }
         return RC_OK;
     }
     const char *scheme = name;

@@ -420,15 +420,22 @@ static void on_takeover(void *context, const struct takeover *takeover)
     const struct route *from = takeover->from;
     const struct route *to = takeover->to;
     losses_from_takeover(&assessment->losses, &assessment->after, takeover);
-    if (from == NULL || takeover->is_exposure ||
+    if (from == NULL || takeover->is_exposure || takeover->kind == TAKEOVER_HANDSHAKE ||
         !route_serves_content(route_spec(route_object(from))) ||
         !losses_can_show(&assessment->losses, route_object(from))) {
         return;
     }
     struct verdict before = judge_route(assessment->before.routing, from);
-    if (to == NULL) {
+    if (to == NULL && takeover->listener != NULL) {
+        char *text = mem_printf(
+            "Listener %s would take an address on which it has no route for the requests",
+            takeover->listener);
+        note(assessment, route_object(from), NULL,
+             regression(before, (struct verdict){.outage = text}));
+        mem_free(text);
+    } else if (to == NULL) {
         /* The host "*" is there for the requests that nothing else takes. */
-        if (takeover->is_new_host && takeover->from_stays && strcmp(from->host->name, "*") != 0) {
+        if (strcmp(from->host->name, "*") != 0) {
             const struct verdict after = {
                 .outage = "a narrower host would take requests for which it has no route"};
             note(assessment, route_object(from), NULL, regression(before, after));
@@ -436,25 +443,31 @@ static void on_takeover(void *context, const struct takeover *takeover)
     } else if (losses_can_show(&assessment->losses, route_object(to)) &&
                change_set_find(&assessment->after.changes, route_object(to)->kind, to->id) !=
                    NULL) {
-        note(assessment, route_object(to), NULL,
-             regression(before, judge_route(assessment->after.routing, to)));
+        char *text = regression(before, judge_route(assessment->after.routing, to));
+        if (text != NULL &&
+            takeover_check(takeover) < (takeover->to_is_new ? MOVE_POSSIBLE : MOVE_WITNESSED)) {
+            MEM_FREE(text);
+        }
+        note(assessment, route_object(to), NULL, text);
     }
 }
 
-/* Returns false if the search ran out of time. */
-static bool assess_takeovers(struct assessment *assessment)
+/* Returns false if the search reached a limit. */
+static bool assess_takeovers(struct assessment *assessment, bool is_first_slice)
 {
     struct preview *before = &assessment->before;
     struct preview *after = &assessment->after;
     suspects_add_deletions(before, after);
-    if (before->items == NULL && after->routing->routes == NULL) {
+    preview_settle(after);
+    if (before->items == NULL && after->routing->routes == NULL &&
+        after->routing->tables.by_name == NULL && after->live->tables.by_name == NULL) {
         return true;
     }
-    preview_settle(after);
     preview_settle(before);
     losses_from_ports(&assessment->losses, before, after);
     return takeovers_find(&(struct takeover_search){before, after, is_troubled, on_takeover,
-                                                    assessment, assessment->exposures});
+                                                    assessment, assessment->exposures,
+                                                    &assessment->losses, is_first_slice});
 }
 
 static json_t *describe(const char *cause, json_t *routes, bool is_complete)
@@ -500,9 +513,10 @@ static void assess_slice(struct assessment *assessment, const json_t *changed_ro
 {
     struct impact_progress *progress = assessment->progress;
     preview_settle(&assessment->after);
+    bool is_first = progress->sweep.from[0] == '\0';
     suspects_add_routes(&assessment->after, &progress->sweep, changed_routes);
     compare_routes(assessment);
-    progress->has_timed_out |= !assess_takeovers(assessment);
+    progress->has_timed_out |= !assess_takeovers(assessment, is_first);
     size_t affected = 0;
     for (void *at = json_object_iter(assessment->causes); at != NULL;
          at = json_object_iter_next(assessment->causes, at)) {

@@ -6,19 +6,22 @@
 #include "admin/server/problem.h"
 #include "node/base/mem.h"
 #include "node/control/compile/admission.h"
-#include "node/control/compile/compile_match.h"
 #include "node/control/impact/protection_rules.h"
+#include "node/control/routing/routing_tls.h"
+#include "proto/validate/route_tls.h"
 
 #include <string.h>
 
 enum { CAUSES_MAX = 20, EXAMPLES_MAX = 3, TEXT_SIZE = 2048 };
 
+#define UNPROVED_TEXT "protection: the node cannot prove that "
+
 struct finding {
     struct loss_list *list;
     const struct kind *kind;
     const char *id;
-    const struct object *successor; /* the route that takes its requests, or NULL */
-    const char *host;               /* where the successor serves them, if that is a further host */
+    const struct object *successor;  /* the route that takes its requests, or NULL */
+    const struct takeover *takeover; /* set if the successor is a Route */
 };
 
 bool losses_can_show(const struct loss_list *list, const struct object *route)
@@ -45,17 +48,27 @@ static void on_loss(void *context, enum loss_class loss, const char *text)
 {
     const struct finding *finding = context;
     const struct object *successor = finding->successor;
-    char *cause =
-        finding->host != NULL
-            ? mem_printf("protection: Route %s would serve its paths on %s without the same %.*s",
-                         successor->id, finding->host, (int)strcspn(text, " "), text)
-        : successor != NULL
-            ? mem_printf("protection: %s %s would take %s without the same %.*s",
-                         successor->kind->name, successor->id,
-                         successor->kind->descriptor == &skein__route__descriptor ? "requests"
-                                                                                  : "the port",
-                         (int)strcspn(text, " "), text)
-            : mem_printf("%s: %s", loss == LOSS_TRAFFIC ? "traffic" : "protection", text);
+    const struct takeover *takeover = finding->takeover;
+    int field_len = (int)strcspn(text, " ");
+    char *cause = NULL;
+    if (successor == NULL) {
+        cause = mem_printf("%s: %s", loss == LOSS_TRAFFIC ? "traffic" : "protection", text);
+    } else if (takeover != NULL && takeover->kind == TAKEOVER_HANDSHAKE) {
+        cause = mem_printf("protection: other routes of %s would be served without the same %.*s",
+                           takeover->to->host->name, field_len, text);
+    } else if (takeover != NULL && takeover_check(takeover) == MOVE_IMPOSSIBLE) {
+        return;
+    } else if (takeover != NULL && takeover_check(takeover) == MOVE_POSSIBLE) {
+        cause = mem_printf(UNPROVED_TEXT "Route %s takes no requests without the same %.*s",
+                           successor->id, field_len, text);
+    } else if (takeover != NULL && takeover->is_exposure) {
+        cause = mem_printf("protection: Route %s would serve its paths on %s without the same %.*s",
+                           successor->id, takeover->to->host->name, field_len, text);
+    } else {
+        cause = mem_printf("protection: %s %s would take %s without the same %.*s",
+                           successor->kind->name, successor->id,
+                           takeover != NULL ? "requests" : "the port", field_len, text);
+    }
     add(finding, cause);
     mem_free(cause);
 }
@@ -172,24 +185,89 @@ void losses_from_edits(struct loss_list *list, const struct preview *after)
     }
 }
 
-static void compare_routes(struct loss_list *list, const struct preview *after,
-                           const struct object *from, const struct object *to, const char *host)
+static void compare_access(struct finding *finding, const struct preview *after, const void *from,
+                           const void *to)
 {
-    struct finding finding = {list, from->kind, from->id, to, host};
     const struct protection_query query = {.settings = settings_spec_of(after->routing),
                                            .access_only = true,
                                            .report = on_loss,
-                                           .context = &finding};
-    if (losses_can_show(list, from) && losses_can_show(list, to)) {
-        protection_compare(&query, from->message->spec, to->message->spec);
-    }
+                                           .context = finding};
+    protection_compare(&query, from, to);
 }
 
-/* A route that refuses a whole host is there for the requests that no other route takes. */
-static bool is_default_denial(const Skein__RouteSpec *spec)
+/* The oldest TLS route of a host decides which certificates the handshake requires for all. */
+static void compare_handshakes(struct finding *finding, const struct preview *after)
 {
-    return route_denies_all(spec) && !route_needs_matcher(spec) &&
-           (spec->path == NULL || strcmp(spec->path, "/") == 0);
+    const struct route *to = finding->takeover->to;
+    const struct route *decider = host_tls_decider(to->host);
+    const struct route *routes[] = {finding->takeover->from, decider != NULL ? decider : to};
+    const Skein__RouteTls *own = route_spec(route_object(to))->tls;
+    if (to->tls_lost || !(route_tls_terminates(own) || route_tls_relays(own)) ||
+        (strcmp(routes[0]->id, routes[1]->id) == 0 &&
+         route_serves_content(route_spec(route_object(routes[1]))))) {
+        return; /* losses_from_edits reports an edit of the deciding route */
+    }
+    Skein__RouteSpec specs[] = {SKEIN__ROUTE_SPEC__INIT, SKEIN__ROUTE_SPEC__INIT};
+    for (size_t i = 0; i < 2; i++) {
+        specs[i].tls = route_spec(route_object(routes[i]))->tls;
+    }
+    compare_access(finding, after, &specs[0], &specs[1]);
+}
+
+/* Whether two routes may accept different credentials. The table compares the omitted fields. */
+static bool credentials_differ(const Skein__RouteAuth *a, const Skein__RouteAuth *b)
+{
+    Skein__RouteAuth auth[] = {*a, *b};
+    Skein__BasicAuth basic[] = {SKEIN__BASIC_AUTH__INIT, SKEIN__BASIC_AUTH__INIT};
+    Skein__JwtAuth jwt[2];
+    for (size_t i = 0; i < 2; i++) {
+        auth[i].n_exempt = 0;
+        if (auth[i].basic != NULL) {
+            basic[i].users = auth[i].basic->users;
+            auth[i].basic = &basic[i];
+        }
+        if (auth[i].jwt != NULL) {
+            jwt[i] = *auth[i].jwt;
+            jwt[i].n_require = jwt[i].n_audiences = jwt[i].n_claim_headers = 0;
+            auth[i].jwt = &jwt[i];
+        }
+    }
+    return (a->oidc == NULL || b->oidc == NULL) && messages_differ(&auth[0], &auth[1]);
+}
+
+static void compare_successor(struct finding *finding, const struct preview *after)
+{
+    const struct takeover *takeover = finding->takeover;
+    const Skein__RouteSpec *from = route_spec(route_object(takeover->from));
+    const Skein__RouteSpec *to = route_spec(route_object(takeover->to));
+    if (takeover->is_exposure) {
+        if (route_denies_all(from) || routes_share_backend(takeover->from, takeover->to)) {
+            compare_access(finding, after, from, to);
+        }
+        return;
+    }
+    if (takeover->from_stays && route_is_default_denial(from) &&
+        (takeover->to_is_new || from->respond->status == 404)) {
+        return;
+    }
+    compare_access(finding, after, from, to);
+    /* A new route with its own users counts as adding credentials. */
+    if (from->auth != NULL && to->auth != NULL && !takeover->to_is_new &&
+        credentials_differ(from->auth, to->auth)) {
+        on_loss(finding, LOSS_ACCESS, "spec.auth");
+    }
+    if ((to->n_allow_from + to->n_deny_from > 0 || (to->auth != NULL && to->auth->n_exempt > 0) ||
+         (to->match != NULL && to->match->n_clients > 0)) &&
+        route_restricts_access(from, NULL) &&
+        messages_differ(from->client_address, to->client_address)) {
+        on_loss(finding, LOSS_ACCESS, "spec.clientAddress");
+    }
+    /* impact.c reports a new route without TLS. A wider host is another site. */
+    if (!takeover->is_tls && !route_accepts_plaintext(from) && route_accepts_plaintext(to) &&
+        (to->tls != NULL || !takeover->to_is_new) &&
+        strcmp(takeover->from->host->name, takeover->to->host->name) == 0) {
+        on_loss(finding, LOSS_ACCESS, "spec.tls.insecure");
+    }
 }
 
 void losses_from_takeover(struct loss_list *list, const struct preview *after,
@@ -199,18 +277,37 @@ void losses_from_takeover(struct loss_list *list, const struct preview *after,
         return;
     }
     const struct object *to = route_object(takeover->to);
-    const struct object *from = takeover->from != NULL ? route_object(takeover->from) : NULL;
-    if (from != NULL && takeover->is_exposure) {
-        if (route_denies_all(route_spec(from)) ||
-            routes_share_backend(takeover->from, takeover->to)) {
-            compare_routes(list, after, from, to, takeover->to->host->name);
-        }
-    } else if (from != NULL && !(takeover->from_stays && is_default_denial(route_spec(from)))) {
-        compare_routes(list, after, from, to, NULL);
-    } else if (takeover->is_new_client && losses_can_show(list, to) &&
-               route_serves_content(route_spec(to)) && route_spec(to)->n_allow_from == 0) {
-        add(&(struct finding){.list = list, .kind = to->kind, .id = to->id},
-            "protection: spec.match.clients would allow more addresses");
+    const struct object *from = takeover->from != NULL ? route_object(takeover->from) : to;
+    struct finding finding = {list, from->kind, from->id, to, takeover};
+    if (!losses_can_show(list, from) || !losses_can_show(list, to) ||
+        !route_serves_content(route_spec(to)) ||
+        (takeover->is_tls && route_spec(to)->tls == NULL)) {
+        return;
+    }
+    if (takeover->kind == TAKEOVER_REQUESTS) {
+        compare_successor(&finding, after);
+    } else if (takeover->kind == TAKEOVER_HANDSHAKE) {
+        compare_handshakes(&finding, after);
+    } else if (route_spec(to)->n_allow_from == 0) {
+        add(&finding, "protection: spec.match.clients would allow more addresses");
+    }
+}
+
+static struct network_filter peer_filter_of(const struct route_table *table)
+{
+    const Skein__ListenerSpec *spec = table_spec(table);
+    return spec != NULL ? (struct network_filter){.allow = {spec->allow_peers, spec->n_allow_peers},
+                                                  .deny = {spec->deny_peers, spec->n_deny_peers}}
+                        : (struct network_filter){0};
+}
+
+void losses_from_listeners(struct loss_list *list, const struct route_table *from,
+                           const struct route_table *to)
+{
+    if (from != NULL && list->namespace_ == NULL &&
+        network_filter_widens(peer_filter_of(from), peer_filter_of(to))) {
+        add(&(struct finding){.list = list, .kind = from->object->kind, .id = from->name},
+            "protection: a listener that allows more peers would take its address");
     }
 }
 
@@ -231,8 +328,12 @@ void losses_from_ports(struct loss_list *list, const struct preview *before,
         }
         for (const struct tcp_route *at = claims != NULL ? claims->routes : NULL; at != NULL;
              at = at->next) {
-            if (at->admitted && !holds_port(before->routing, at)) {
-                compare_routes(list, after, old->object, at->object, NULL);
+            if (at->admitted && !holds_port(before->routing, at) &&
+                losses_can_show(list, old->object) && losses_can_show(list, at->object)) {
+                struct finding finding = {list, old->object->kind, old->object->id, at->object,
+                                          NULL};
+                compare_access(&finding, after, old->object->message->spec,
+                               at->object->message->spec);
             }
         }
     }
@@ -247,11 +348,14 @@ void losses_describe(const struct loss_list *list, json_t *warnings)
         void *name = json_object_iter(objects);
         struct buf text;
         buf_init(&text, TEXT_SIZE);
+        const char *cause = json_object_iter_key(at);
+        bool is_certain = strncmp(cause, UNPROVED_TEXT, strlen(UNPROVED_TEXT)) != 0;
         if (count == 1) {
-            (void)buf_printf(&text, "%s loses %s", json_object_iter_key(name),
-                             json_object_iter_key(at));
+            (void)buf_printf(&text, "%s %s %s", json_object_iter_key(name),
+                             is_certain ? "loses" : "may lose", cause);
         } else {
-            (void)buf_printf(&text, "%zu objects lose %s", count, json_object_iter_key(at));
+            (void)buf_printf(&text, "%zu objects %s %s", count, is_certain ? "lose" : "may lose",
+                             cause);
             for (size_t i = 0; i < MIN(count, (size_t)EXAMPLES_MAX); i++) {
                 (void)buf_printf(&text, "%s%s", i == 0 ? " (" : ", ", json_object_iter_key(name));
                 name = json_object_iter_next(objects, name);

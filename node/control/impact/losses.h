@@ -20,6 +20,10 @@ void losses_from_edits(struct loss_list *list, const struct preview *after);
 void losses_from_takeover(struct loss_list *list, const struct preview *after,
                           const struct takeover *takeover);
 
+/* Compares a listener with one that gets its address. NULL stands for one of the node's own. */
+void losses_from_listeners(struct loss_list *list, const struct route_table *from,
+                           const struct route_table *to);
+
 /* Compares each TcpRoute that leaves its port with those that get the port. */
 void losses_from_ports(struct loss_list *list, const struct preview *before,
                        const struct preview *after);

@@ -118,7 +118,7 @@ static void add_port(struct preview *preview, uint32_t port)
     }
 }
 
-static void add_port_rivals(struct preview *preview, uint32_t port)
+void preview_add_port_rivals(struct preview *preview, uint32_t port)
 {
     add_port(preview, port);
     for (const struct route_table *at = preview->live->tables.by_name; at != NULL;
@@ -214,7 +214,7 @@ static void follow(struct preview *preview, const struct object *object)
     } else if (kind_is_port_route(object->kind)) {
         const struct tcp_route *route = tcp_route_find(preview->routing, object->kind, object->id);
         if (route != NULL) {
-            add_port_rivals(preview, route->claims->port);
+            preview_add_port_rivals(preview, route->claims->port);
             if (route->tls != NULL) {
                 add(preview, "Certificate", route->tls->cert->id);
             }
@@ -225,7 +225,8 @@ static void follow(struct preview *preview, const struct object *object)
         for (size_t i = 0; i < table->cert_count; i++) {
             add(preview, "Certificate", table->certs[i]->id);
         }
-        add_port_rivals(preview, ((const Skein__ListenerSpec *)object->message->spec)->port);
+        preview_add_port_rivals(preview,
+                                ((const Skein__ListenerSpec *)object->message->spec)->port);
     }
 }
 

@@ -5,6 +5,7 @@
 
 #include "node/base/cidr.h"
 #include "node/base/mem.h"
+#include "node/control/compile/compile_match.h"
 #include "node/control/compile/compile_tls.h"
 #include "proto/codec/json.h"
 #include "proto/validate/route_tls.h"
@@ -166,7 +167,7 @@ static void compare_messages(const struct protection_query *query, const char *p
     for (size_t i = 0; i < protection_row_count; i++) {
         const struct protection_row *row = &protection_rows[i];
         if (row->type != type || row->rule == NULL ||
-            (query->access_only && row->loss != LOSS_ACCESS)) {
+            (query->access_only && row->loss != LOSS_ACCESS && type != &skein__waf__descriptor)) {
             continue;
         }
         const struct field_change change = {
@@ -258,6 +259,32 @@ bool route_restricts_access(const Skein__RouteSpec *spec, const Skein__SettingsS
            waf_blocks(spec->waf) || route_denies_all(spec) ||
            (route_tls_terminates(spec->tls) &&
             compile_client_auth(spec->tls, settings != NULL ? settings->tls : NULL) != NULL);
+}
+
+bool route_is_default_denial(const Skein__RouteSpec *spec)
+{
+    return route_denies_all(spec) && !route_needs_matcher(spec) &&
+           compile_path_type(spec) == PATH_PREFIX &&
+           (spec->path == NULL || strcmp(spec->path, "/") == 0);
+}
+
+bool route_accepts_plaintext(const Skein__RouteSpec *spec)
+{
+    return spec->tls == NULL || spec->tls->termination == SKEIN__ROUTE_TLS__TERMINATION__None ||
+           spec->tls->insecure == SKEIN__ROUTE_TLS__INSECURE__Allow;
+}
+
+bool messages_differ(const void *a, const void *b)
+{
+    if (a == b || a == NULL || b == NULL) {
+        return a != b;
+    }
+    size_t len = protobuf_c_message_get_packed_size(a);
+    uint8_t *bytes = mem_new(len + protobuf_c_message_get_packed_size(b) + 1);
+    bool differ = protobuf_c_message_pack(a, bytes) != protobuf_c_message_pack(b, bytes + len) ||
+                  memcmp(bytes, bytes + len, len) != 0;
+    mem_free(bytes);
+    return differ;
 }
 
 /* ---- rules ---- */

@@ -36,4 +36,12 @@ bool route_serves_content(const Skein__RouteSpec *spec);
 /* Whether the route refuses any client. settings may be NULL. */
 bool route_restricts_access(const Skein__RouteSpec *spec, const Skein__SettingsSpec *settings);
 
+/* Whether the route refuses a whole host, and so is there for what no other route takes. */
+bool route_is_default_denial(const Skein__RouteSpec *spec);
+
+bool route_accepts_plaintext(const Skein__RouteSpec *spec);
+
+/* Compares two messages of one type, including unknown fields. Either may be NULL. */
+bool messages_differ(const void *a, const void *b);
+
 #endif

@@ -267,6 +267,13 @@ const char *rule_client_auth(const struct field_change *change)
     if (!verifies_clients(field_pointer(&change->after))) {
         return change->after.count == 0 ? REMOVED_TEXT : "would be turned off";
     }
+    const char *pattern =
+        ((const Skein__ClientAuth *)field_pointer(&change->after))->subject_pattern;
+    if (before->subject_pattern != NULL && pattern != NULL &&
+        strcmp(before->subject_pattern, pattern) != 0) {
+        (void)rule_nested(change);
+        return "would have another subjectPattern, which may accept more clients";
+    }
     return rule_nested(change);
 }
 

@@ -1,175 +1,18 @@
 /*
- * Evaluates the data plane's compiled matchers for sample requests, in the order of
- * exchange_match.c, and derives sample paths from regular expressions.
+ * Builds requests that two routes probably both match. The data plane decides whether they do.
  */
 #include "node/control/impact/sample.h"
 
+#include "node/base/mem.h"
+
 #include <ctype.h>
 #include <string.h>
-#include <strings.h>
-#include <time.h>
 
-enum { BUDGET_MS = 500, WORK_PER_CHECK = 4096, REGEX_WORK = 256, DEPTH_MAX = 32, REPEAT_MAX = 64 };
+enum { DEPTH_MAX = 32, REPEAT_MAX = 64, REQUESTS_MAX = 512, CLIENTS_MAX = 16, HEAD_MAX = 16384 };
 
-/* ---- the budget ---- */
+/* ---- texts for regular expressions ---- */
 
-static bool spend(struct sample_budget *budget, unsigned work)
-{
-    budget->work += work;
-    if (budget->work >= WORK_PER_CHECK) {
-        struct timespec used = {0};
-        (void)clock_gettime(CLOCK_THREAD_CPUTIME_ID, &used);
-        int64_t used_ms = (int64_t)used.tv_sec * 1000 + used.tv_nsec / 1000000;
-        budget->deadline_ms = budget->deadline_ms != 0 ? budget->deadline_ms : used_ms + BUDGET_MS;
-        budget->is_spent = used_ms > budget->deadline_ms;
-        budget->work = 0;
-    }
-    return !budget->is_spent;
-}
-
-bool sample_budget_step(struct sample_budget *budget)
-{
-    return spend(budget, 1);
-}
-
-void sample_budget_deinit(struct sample_budget *budget)
-{
-    regex_scratch_free(budget->scratch);
-}
-
-static bool regex_holds(const struct regex *regex, const char *text, struct sample_budget *budget)
-{
-    return spend(budget, REGEX_WORK) &&
-           regex_match(regex, text, strlen(text), &budget->scratch) == MATCH_YES;
-}
-
-/* ---- matching ---- */
-
-static bool steps_hold(const struct matcher *matcher, const char *path,
-                       struct sample_budget *budget)
-{
-    struct buf subjects[2];
-    buf_init(&subjects[0], SAMPLE_PATH_MAX);
-    buf_init(&subjects[1], SAMPLE_PATH_MAX);
-    bool holds = true;
-    for (size_t i = 0, replaced = 0; holds && i < matcher->step_count; i++) {
-        holds = regex_holds(matcher->steps[i].regex, path, budget);
-        if (holds && matcher->steps[i].replace != NULL) {
-            struct buf *next = &subjects[replaced++ % 2];
-            buf_reset(next);
-            regex_expand(budget->scratch, path, matcher->steps[i].replace, next);
-            path = next->len > 0 ? next->data : "";
-        }
-    }
-    buf_deinit(&subjects[0]);
-    buf_deinit(&subjects[1]);
-    return holds;
-}
-
-bool sample_path_matches(const struct matcher *matcher, const char *path,
-                         struct sample_budget *budget)
-{
-    const struct rule *rule = matcher->rule;
-    size_t len = rule->path_len;
-    bool matches = rule->path_type == PATH_PREFIX && len <= 1;
-    if (rule->path_type == PATH_REGEX) {
-        matches = regex_holds(matcher->path, path, budget);
-    } else if (!matches && strncmp(path, rule->path, len) == 0) {
-        matches = path[len] == '\0' || rule->path_type == PATH_STRING_PREFIX ||
-                  (rule->path_type == PATH_PREFIX && path[len] == '/');
-    }
-    return matches && (matcher->step_count == 0 || steps_hold(matcher, path, budget));
-}
-
-/* The condition that gives the request its value for this name, or NULL if it has none. */
-static const struct proxy_condition *find_value(const struct sample *sample,
-                                                const struct proxy_condition *wanted)
-{
-    for (size_t i = 0; i < ARRAY_LEN(sample->sources); i++) {
-        for (size_t j = 0; j < sample->sources[i]->condition_count; j++) {
-            const struct proxy_condition *own = &sample->sources[i]->conditions[j].spec;
-            if ((!own->invert || (i == 1 && sample->violates)) && own->source == wanted->source &&
-                (own->source == PROXY_IN_HEADER ? strcasecmp : strcmp)(own->name, wanted->name) ==
-                    0) {
-                return own;
-            }
-        }
-    }
-    return NULL;
-}
-
-/* Whether every value that satisfies `own` satisfies the condition too. */
-static bool implies(const struct proxy_condition *own, const struct match_condition *condition,
-                    struct sample_budget *budget)
-{
-    const struct proxy_condition *wanted = &condition->spec;
-    int (*compare)(const char *, const char *, size_t) =
-        wanted->ignore_case ? strncasecmp : strncmp;
-    size_t len = strlen(own->value);
-    bool is_exact = own->comparison == PROXY_EQUALS;
-    if (wanted->comparison == PROXY_IS_PRESENT) {
-        return true;
-    }
-    if (own->ignore_case && !wanted->ignore_case) {
-        return false;
-    }
-    if (wanted->comparison == PROXY_MATCHES_REGEX && is_exact) {
-        return regex_holds(condition->regex, own->value, budget);
-    }
-    if (wanted->comparison == PROXY_CONTAINS && own->comparison != PROXY_MATCHES_REGEX) {
-        return (wanted->ignore_case ? strcasestr(own->value, wanted->value)
-                                    : strstr(own->value, wanted->value)) != NULL;
-    }
-    if ((!is_exact && own->comparison != wanted->comparison) || len < condition->value_len) {
-        return false;
-    }
-    size_t start = wanted->comparison == PROXY_ENDS_WITH ? len - condition->value_len : 0;
-    size_t end = wanted->comparison == PROXY_STARTS_WITH ? condition->value_len : len + 1;
-    return compare(own->value + start, wanted->value, end - start) == 0;
-}
-
-static bool matches(const struct matcher *matcher, const struct sample *sample,
-                    struct sample_budget *budget)
-{
-    const struct matcher *assumed = sample->assumed;
-    bool holds = (assumed != NULL && strcmp(assumed->rule->path, matcher->rule->path) == 0 &&
-                  assumed->step_count == matcher->step_count &&
-                  (matcher->step_count == 0 || strcmp(assumed->route, matcher->route) == 0)) ||
-                 sample_path_matches(matcher, sample->path, budget);
-    bool has_method = matcher->method_count == 0;
-    for (size_t i = 0; holds && sample->method != NULL && i < matcher->method_count; i++) {
-        has_method |= strcasecmp(matcher->methods[i], sample->method) == 0;
-    }
-    holds = holds && has_method;
-    for (size_t i = 0; holds && i < matcher->condition_count; i++) {
-        const struct match_condition *condition = &matcher->conditions[i];
-        const struct proxy_condition *own = find_value(sample, &condition->spec);
-        holds = (own != NULL && implies(own, condition, budget)) != condition->spec.invert;
-    }
-    return holds;
-}
-
-const struct matcher *sample_route(const struct matchers *matchers, const struct sample *sample,
-                                   struct sample_budget *budget)
-{
-    const struct matcher *best = NULL;
-    uint64_t rank_needed = 0;
-    for (size_t i = 0; i < matchers->count && matchers->items[i].rank >= rank_needed; i++) {
-        const struct matcher *matcher = &matchers->items[i];
-        uint64_t rank = matcher_rank_for(matcher, &sample->client);
-        if (spend(budget, 1) && rank != 0 && rank >= rank_needed &&
-            matches(matcher, sample, budget)) {
-            best = matcher;
-            rank_needed = rank + 1;
-        }
-    }
-    return best;
-}
-
-/* ---- paths for regular expressions ---- */
-
-/* Returns the end of the character, escape, class or group at `at`, which is not the NUL. */
-static const char *skip_atom(const char *at)
+const char *pattern_skip_atom(const char *at)
 {
     size_t depth = 0;
     do {
@@ -246,16 +89,16 @@ static void put_choice(const char *at, const char *end, unsigned variant, unsign
                        struct buf *out)
 {
     unsigned count = 1;
-    for (const char *scan = at; scan < end; scan = skip_atom(scan)) {
+    for (const char *scan = at; scan < end; scan = pattern_skip_atom(scan)) {
         count += *scan == '|';
     }
-    for (unsigned skipped = 0; skipped < variant % count; at = skip_atom(at)) {
+    for (unsigned skipped = 0; skipped < variant % count; at = pattern_skip_atom(at)) {
         skipped += *at == '|';
     }
     while (at < end && *at != '|') {
         const char *atom = at;
         size_t start = out->len;
-        at = skip_atom(atom);
+        at = pattern_skip_atom(atom);
         put_atom(atom, at, variant, depth, out);
         size_t len = out->len - start;
         for (size_t left = take_quantifier(&at, end); left > 1 && !out->full; left--) {
@@ -269,4 +112,128 @@ static void put_choice(const char *at, const char *end, unsigned variant, unsign
 void sample_from_regex(const char *pattern, unsigned variant, struct buf *out)
 {
     put_choice(pattern, pattern + strlen(pattern), variant, 0, out);
+}
+
+/* ---- requests ---- */
+
+/* How a request departs from the plainest one. */
+enum sample_twist {
+    TWIST_NONE,
+    TWIST_LAST_METHOD,
+    TWIST_LOWER_METHOD,
+    TWIST_EXCLUDED_VALUES,
+    TWISTS
+};
+
+struct sampler {
+    const struct sample_search *search;
+    struct buf head;
+    size_t left; /* requests; 0 ends the search */
+};
+
+static void put_values(struct sampler *sampler, enum proxy_source source, enum sample_twist twist)
+{
+    for (size_t i = 0; i < (twist == TWIST_EXCLUDED_VALUES ? 4U : 2U); i++) {
+        const struct matcher *matcher = sampler->search->selectors[i]->matcher;
+        for (size_t j = 0; j < matcher->condition_count; j++) {
+            const struct proxy_condition *condition = &matcher->conditions[j].spec;
+            if (condition->source != source || condition->invert != (i >= 2)) {
+                continue;
+            }
+            char *name = source == PROXY_IN_HEADER
+                             ? mem_printf("\r\n%s: ", condition->name)
+                             : mem_printf("%s%s=", source == PROXY_IN_QUERY ? "&" : "\r\nCookie: ",
+                                          condition->name);
+            if (strstr(sampler->head.data, name) == NULL) {
+                (void)buf_puts(&sampler->head, name);
+                if (condition->comparison == PROXY_MATCHES_REGEX) {
+                    sample_from_regex(condition->value, 0, &sampler->head);
+                } else {
+                    (void)buf_puts(&sampler->head, condition->value);
+                }
+            }
+            mem_free(name);
+        }
+    }
+}
+
+static void put_request(struct sampler *sampler, const char *path, enum sample_twist twist)
+{
+    const struct sample_search *search = sampler->search;
+    const struct matcher *matcher =
+        search->selectors[search->selectors[0]->matcher->method_count == 0]->matcher;
+    struct buf *head = &sampler->head;
+    buf_reset(head);
+    size_t index = twist == TWIST_LAST_METHOD ? matcher->method_count - 1U : 0;
+    (void)buf_puts(head, matcher->method_count > 0 ? matcher->methods[index] : "SAMPLE");
+    if (twist == TWIST_LOWER_METHOD) {
+        head->data[0] = (char)tolower((unsigned char)head->data[0]);
+    }
+    (void)buf_printf(head, " %s?", path);
+    put_values(sampler, PROXY_IN_QUERY, twist);
+    (void)buf_printf(head, " HTTP/1.1\r\nHost: %s%s", search->host[0] == '*' ? "x" : "",
+                     search->host + strspn(search->host, "*"));
+    put_values(sampler, PROXY_IN_HEADER, twist);
+    put_values(sampler, PROXY_IN_COOKIE, twist);
+    (void)buf_puts(head, "\r\n\r\n");
+}
+
+/* Takes the path. */
+static void try_path(struct sampler *sampler, char *path)
+{
+    const struct sample_search *search = sampler->search;
+    for (enum sample_twist twist = TWIST_NONE; twist < TWISTS && sampler->left > 0; twist++) {
+        put_request(sampler, path, twist);
+        for (size_t i = 0; i < ARRAY_LEN(search->selectors); i++) {
+            size_t count = search->selectors[i]->matcher->clients != NULL ? CLIENTS_MAX : i == 0;
+            struct addr client;
+            for (size_t j = 0; j < count && sampler->left > 0 &&
+                               selector_client(search->selectors[i], j, &client);
+                 j++) {
+                sampler->left = search->visit(search->context, sampler->head.data, &client)
+                                    ? 0
+                                    : sampler->left - 1;
+            }
+        }
+    }
+    mem_free(path);
+}
+
+static void try_spellings(struct sampler *sampler, struct path_lead lead)
+{
+    int len = (int)lead.len;
+    try_path(sampler, mem_printf("%.*s", MAX(len, 1), len > 0 ? lead.text : "/"));
+    try_path(sampler, mem_printf("%.*s/~sample", len, lead.text));
+    try_path(sampler, mem_printf("%.*s~sample", len, lead.text));
+    if (len > 1) {
+        unsigned char first = (unsigned char)lead.text[1];
+        try_path(sampler, mem_printf("/%c%.*s", toupper(first), len - 2, lead.text + 2));
+    }
+}
+
+void samples_visit(const struct sample_search *search)
+{
+    struct sampler sampler = {.search = search, .left = REQUESTS_MAX};
+    struct buf path;
+    buf_init(&sampler.head, HEAD_MAX);
+    buf_init(&path, SAMPLE_PATH_MAX);
+    try_spellings(&sampler, search->selectors[0]->lead);
+    try_spellings(&sampler, search->selectors[1]->lead);
+    for (unsigned i = 0; i < 2 * SAMPLE_VARIANTS && sampler.left > 0; i++) {
+        const struct selector *own = search->selectors[i % 2];
+        struct path_lead other = search->selectors[1 - i % 2]->lead;
+        buf_reset(&path);
+        if (own->matcher->step_count > 0 && own->spec->match->paths[0]->match != NULL) {
+            sample_from_regex(own->spec->match->paths[0]->match, i / 2, &path);
+        } else if (own->matcher->rule->path_type == PATH_REGEX) {
+            sample_from_regex(own->matcher->rule->path, i / 2, &path);
+        }
+        if (path.len > 0) {
+            try_spellings(&sampler, (struct path_lead){path.data, path.len, false});
+            try_path(&sampler, mem_printf("%.*s%s", (int)other.len, other.text,
+                                          path.data)); /* /admin/x.php */
+        }
+    }
+    buf_deinit(&path);
+    buf_deinit(&sampler.head);
 }

@@ -7,10 +7,13 @@
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
 #include "node/control/compile/admission.h"
+#include "node/control/compile/compile_match.h"
 #include "node/control/impact/protection.h"
+#include "node/control/impact/sample.h"
 #include "node/control/impact/takeover.h"
 #include "node/control/routing/routing_hosts.h"
 #include "node/control/routing/routing_pool.h"
+#include "node/control/routing/routing_tls.h"
 #include "proto/codec/json.h"
 #include "proto/validate/validate.h"
 
@@ -83,19 +86,6 @@ static const struct cert *find_cert(const struct routing *routing, const char *i
     return cert != NULL && cert->tls != NULL ? cert : NULL;
 }
 
-static bool differ(const void *a, const void *b)
-{
-    if (a == b || a == NULL || b == NULL) {
-        return a != b;
-    }
-    json_t *left = message_to_json(a);
-    json_t *right = message_to_json(b);
-    bool same = json_equal(left, right) != 0;
-    json_decref(left);
-    json_decref(right);
-    return !same;
-}
-
 /* ---- the changed objects ---- */
 
 static bool may_lose_all_endpoints(const struct preview *after, const char *backend)
@@ -160,18 +150,20 @@ static bool may_hurt_host(const struct preview *after, const Skein__Route *route
                           const struct host *host, bool is_wider)
 {
     const Skein__RouteSpec *spec = route->spec;
-    if (is_wider && strcmp(host->name, "*") != 0) {
+    if (is_wider && (strcmp(host->name, "*") != 0 || host_has_mtls(after->live, host))) {
         return true;
     }
     bool meets = false;
     for (const struct route *at = host->routes; at != NULL; at = at->next) {
         const Skein__RouteSpec *old = route_spec(route_object(at));
-        if (!paths_may_meet(spec, old)) {
+        if (at->extent != EXTENT_HOST &&
+            spec_paths_are_disjoint(spec, old, settings_spec_of(after->live))) {
             continue;
         }
         if (route_restricts_access(old, settings_spec_of(after->live)) ||
             (old->tls != NULL &&
-             (is_wider || spec->tls == NULL || spec->tls->termination != old->tls->termination))) {
+             (is_wider || spec->tls == NULL || spec->tls->termination != old->tls->termination ||
+              spec->tls->insecure != old->tls->insecure))) {
             return true;
         }
         meets |= route_serves_content(old);
@@ -272,6 +264,9 @@ void suspects_add_deletions(struct preview *before, struct preview *after)
              at = at->next) {
             (void)preview_add(before, at->object->kind, at->object->id);
             (void)preview_add(after, at->object->kind, at->object->id);
+        }
+        if (old != NULL && change->kind->descriptor == &skein__listener__descriptor) {
+            preview_add_port_rivals(after, ((const Skein__ListenerSpec *)old->message->spec)->port);
         }
         if (old != NULL && change->message == NULL &&
             change->kind->descriptor == &skein__route__descriptor &&
@@ -421,8 +416,8 @@ static void compare_policy(struct losses *losses, const struct admin_change *cha
                            const char *namespace_)
 {
     const struct object *stored = objects_find(losses->after->objects, change->kind, change->id);
-    if (differ(policy_of(stored != NULL ? stored->message : NULL),
-               policy_of((const void *)change->message))) {
+    if (messages_differ(policy_of(stored != NULL ? stored->message : NULL),
+                        policy_of((const void *)change->message))) {
         insert(losses->policies, namespace_);
     }
 }
@@ -460,8 +455,8 @@ static void find_losses(struct losses *losses)
     const Skein__SettingsSpec *spec = settings_spec_of(after->routing);
     old = old != NULL ? old : &defaults;
     spec = spec != NULL ? spec : &defaults;
-    losses->admission = differ(old->admission, spec->admission);
-    losses->tls = differ(old->tls, spec->tls) || (old->acme != NULL && spec->acme == NULL);
+    losses->admission = messages_differ(old->admission, spec->admission);
+    losses->tls = messages_differ(old->tls, spec->tls) || (old->acme != NULL && spec->acme == NULL);
 }
 
 /* ---- who depends on it ---- */

@@ -1,28 +1,40 @@
 /*
- * For each host of two previews, takes the routes whose path or conditions differ between them,
- * builds sample requests where such a route meets another one, and routes them in both previews.
+ * Pairs the routes that get a host's requests before a write with those that get them afterwards.
+ * A request may move within a pair unless selector.c proves otherwise. See docs/design/impact.md.
  */
 #include "node/control/impact/takeover.h"
 
 #include "node/base/mem.h"
-#include "node/control/compile/compile_match.h"
+#include "node/control/impact/losses.h"
 #include "node/control/impact/protection_rules.h"
 #include "node/control/impact/sample.h"
 #include "node/control/routing/routing_claims.h"
 #include "node/control/routing/routing_hosts.h"
+#include "node/control/routing/routing_rules.h"
+#include "node/control/routing/routing_tls.h"
+#include "node/control/status/status.h"
+#include "node/proxy/api/proxy_explain.h"
+#include "proto/validate/route_tls.h"
 
 #include <stdio.h>
 #include <string.h>
+#include <time.h>
 
-#define UNLISTED_SEGMENT "~sample"
-#define UNLISTED_CLIENT  "192.0.2.255"
+enum {
+    BUDGET_MS = 500,     /* of CPU time; witnesses may use the first half */
+    CHANGES_PER_MS = 10, /* a large write gets more time */
+    WORK_PER_CHECK = 4096,
+    VISIT_WORK = 64,
+    LISTENER_ROUTES_MAX = 2000,
+};
 
 struct candidate {
     const struct route *route;
-    char *paths[SAMPLE_VARIANTS]; /* samples; filled at first use */
-    size_t path_count;
-    bool is_assumed; /* the only sample does not match */
-    bool stays;      /* the other preview has it on this host, with the same path and conditions */
+    const struct route *counterpart; /* the same Route and host in the other preview, or NULL */
+    struct selector selector;        /* has no matcher or lead until the view is compiled */
+    size_t work;                     /* the relative cost of one comparison */
+    bool stays;                      /* the counterpart has the same requests and precedence */
+    bool restricts;
 };
 
 /* The admitted routes of one host for one protocol. */
@@ -31,13 +43,13 @@ struct host_view {
         const struct host *host;
         uintptr_t protocol;
     } key;
+    const struct routing *routing;
     struct candidate *candidates;
     size_t count;
-    const struct route **guards; /* those that refuse or skip some clients */
-    size_t guard_count;
+    size_t mover_count;              /* the candidates that do not stay, which come first */
+    const struct route *tls_decider; /* NULL for plain HTTP */
     bool has_tls;
-    bool has_movers;
-    struct rule *rules; /* parallel to the candidates; NULL until the matchers are compiled */
+    struct proxy_rule *rules; /* parallel to the candidates; NULL until the view is compiled */
     struct matchers matchers;
     UT_hash_handle hh;
 };
@@ -45,14 +57,35 @@ struct host_view {
 struct finder {
     const struct takeover_search *search;
     struct host_view *views;
-    struct sample_budget budget;
-    json_t *seen; /* the takeovers that were visited, by their bytes */
-    /* The host that is being examined: */
-    struct host_view *before;
-    struct host_view *after;
-    bool is_new_host;
-    const struct route *exposed; /* if set, `after` is its host, and `before` is another one */
+    struct compile_store store;
+    int64_t deadline_ms;
+    int64_t left_ms;
+    size_t work; /* since left_ms was set */
+    /* The host and the pair that are being examined, before and after the write: */
+    struct host_view *sides[2];
+    struct dry_run *runs[2];
+    const struct candidate *pair[2];
+    struct takeover takeover;
+    enum takeover_evidence evidence;
 };
+
+static int64_t thread_cpu_ms(void)
+{
+    struct timespec used = {0};
+    (void)clock_gettime(CLOCK_THREAD_CPUTIME_ID, &used);
+    return (int64_t)used.tv_sec * 1000 + used.tv_nsec / 1000000;
+}
+
+/* Returns false once the time is used up. */
+static bool spend(struct finder *finder, size_t work)
+{
+    finder->work += work;
+    if (finder->work >= WORK_PER_CHECK) {
+        finder->work = 0;
+        finder->left_ms = finder->deadline_ms - thread_cpu_ms();
+    }
+    return finder->left_ms > 0;
+}
 
 bool host_widen(char name[WIDER_HOST_SIZE])
 {
@@ -70,14 +103,6 @@ bool host_widen(char name[WIDER_HOST_SIZE])
     return true;
 }
 
-bool paths_may_meet(const Skein__RouteSpec *a, const Skein__RouteSpec *b)
-{
-    return a->path == NULL || b->path == NULL ||
-           a->path_type == SKEIN__ROUTE_SPEC__PATH_TYPE__Regex ||
-           b->path_type == SKEIN__ROUTE_SPEC__PATH_TYPE__Regex ||
-           strncmp(a->path, b->path, MIN(strlen(a->path), strlen(b->path))) == 0;
-}
-
 /* ---- the hosts of a preview ---- */
 
 /* `table` may belong to another index. */
@@ -90,7 +115,7 @@ static const struct host *find_host(const struct routing *routing, const struct 
 
 static bool takes_requests(const struct route *route, unsigned protocol)
 {
-    return route->admitted && (route_protocols(route) & protocol) != 0;
+    return route->admitted && (route->excluded & protocol) == 0;
 }
 
 static bool host_takes_requests(const struct host *host, unsigned protocol)
@@ -100,11 +125,6 @@ static bool host_takes_requests(const struct host *host, unsigned protocol)
         route = route->next;
     }
     return route != NULL;
-}
-
-static const char *path_of(const Skein__RouteSpec *spec)
-{
-    return spec->path != NULL ? spec->path : "/";
 }
 
 /* The entry of the same Route for the same host in another preview, or NULL. */
@@ -119,12 +139,28 @@ static const struct route *counterpart(const struct routing *other, const struct
     return at != NULL && takes_requests(at, protocol) ? at : NULL;
 }
 
-static bool selects_the_same(const struct route *route, const struct route *other)
+static struct candidate candidate_of(const struct routing *routing, const struct routing *other,
+                                     const struct route *route, unsigned protocol)
 {
-    const Skein__RouteSpec *a = route_spec(route_object(route));
-    const Skein__RouteSpec *b = other != NULL ? route_spec(route_object(other)) : NULL;
-    return a == b || (b != NULL && a->path_type == b->path_type &&
-                      strcmp(path_of(a), path_of(b)) == 0 && route_compare_match(a, b) == 0);
+    const Skein__RouteSpec *spec = route_spec(route_object(route));
+    const struct route *twin = counterpart(other, route, protocol);
+    return (struct candidate){
+        .route = route,
+        .counterpart = twin,
+        .selector = {.spec = spec, .settings = settings_spec_of(routing)},
+        .work = spec->match != NULL ? VISIT_WORK + spec->match->n_clients : 1,
+        .stays = twin != NULL && twin->extent == route->extent &&
+                 specs_select_the_same(spec, route_spec(route_object(twin))) &&
+                 route_claim_ages(routing, route).hlc[CLAIM_ON_PATH] ==
+                     route_claim_ages(other, twin).hlc[CLAIM_ON_PATH],
+        .restricts = route_restricts_access(spec, settings_spec_of(routing)),
+    };
+}
+
+static bool relays_tls(const struct route *route)
+{
+    return takes_requests(route, BUILTIN_HTTPS) &&
+           route_tls_relays(route_spec(route_object(route))->tls);
 }
 
 static struct host_view *view_of(struct finder *finder, const struct routing *routing,
@@ -141,17 +177,24 @@ static struct host_view *view_of(struct finder *finder, const struct routing *ro
     view = mem_new(sizeof(*view));
     view->key = key;
     view->candidates = mem_array(key.host->route_count, sizeof(*view->candidates));
-    view->guards = mem_array(key.host->route_count, sizeof(void *));
+    view->routing = routing;
+    bool is_relayed = false; /* then no path is read, and plain routes get nothing */
+    if (key.protocol == BUILTIN_HTTPS) {
+        view->tls_decider = host_tls_decider(key.host);
+        for (const struct route *route = key.host->routes; route != NULL; route = route->next) {
+            is_relayed |= relays_tls(route);
+        }
+    }
     for (const struct route *route = key.host->routes; route != NULL; route = route->next) {
-        const Skein__RouteSpec *spec = route_spec(route_object(route));
-        if (takes_requests(route, (unsigned)key.protocol)) {
-            bool stays = selects_the_same(route, counterpart(other, route, (unsigned)key.protocol));
-            view->candidates[view->count++] = (struct candidate){.route = route, .stays = stays};
-            view->has_movers |= !stays;
-            view->has_tls |= spec->tls != NULL;
-            view->guards[view->guard_count] = route;
-            view->guard_count += route_restricts_access(spec, settings_spec_of(routing)) ||
-                                 (spec->match != NULL && spec->match->n_clients > 0);
+        if (is_relayed ? relays_tls(route) : takes_requests(route, (unsigned)key.protocol)) {
+            struct candidate *candidate = &view->candidates[view->count++];
+            *candidate = candidate_of(routing, other, route, (unsigned)key.protocol);
+            view->has_tls |= candidate->selector.spec->tls != NULL;
+            if (!candidate->stays) {
+                const struct candidate mover = *candidate;
+                *candidate = view->candidates[view->mover_count];
+                view->candidates[view->mover_count++] = mover;
+            }
         }
     }
     HASH_ADD(hh, finder->views, key, sizeof(key), view);
@@ -160,14 +203,15 @@ static struct host_view *view_of(struct finder *finder, const struct routing *ro
 
 /* The routes that get the requests for a host, which may be those of a wildcard. NULL: none do. */
 static struct host_view *serving_view(struct finder *finder, const struct routing *routing,
-                                      const struct host *host, unsigned protocol)
+                                      struct address_listener listener, const char *host)
 {
     char name[WIDER_HOST_SIZE];
-    (void)snprintf(name, sizeof(name), "%s", host->name);
+    (void)snprintf(name, sizeof(name), "%s", host);
     do {
-        const struct host *found = find_host(routing, host->table, name);
+        const struct host *found = find_host(routing, listener.table, name);
         struct host_view *view =
-            found != NULL ? view_of(finder, routing, (struct view_key){found, protocol}) : NULL;
+            found != NULL ? view_of(finder, routing, (struct view_key){found, listener.protocol})
+                          : NULL;
         if (view != NULL && view->count > 0) {
             return view;
         }
@@ -175,30 +219,36 @@ static struct host_view *serving_view(struct finder *finder, const struct routin
     return NULL;
 }
 
-static void compile_view(struct host_view *view, const struct routing *routing)
+/* Gives every route a matcher, so that the data plane's order applies to all of them. */
+static void compile_view(struct finder *finder, struct host_view *view)
 {
-    if (view->rules != NULL) {
+    /* In the data plane, a rule without a matcher loses a tie. */
+    static const struct proxy_match plain = {.claim_hlc = UINT64_MAX};
+    if (view == NULL || view->rules != NULL) {
         return;
     }
-    struct compile_store store = {0};
-    struct proxy_rule *from = mem_array(view->count, sizeof(*from));
-    view->rules = mem_array(view->count, sizeof(*view->rules));
-    for (size_t i = 0; i < view->count; i++) {
-        const struct route *route = view->candidates[i].route;
-        const Skein__RouteSpec *spec = route_spec(route_object(route));
-        struct proxy_match *match = compile_match(spec, &store);
-        match = match != NULL ? match : compile_make(&store, 1, sizeof(*match));
-        match->claim_hlc = route_claim_ages(routing, route).hlc[CLAIM_ON_PATH];
-        from[i] = (struct proxy_rule){.route = route->id, .match = match};
-        view->rules[i] = (struct rule){.path = path_of(spec),
-                                       .path_len = (uint16_t)strlen(path_of(spec)),
-                                       .path_type = compile_path_type(spec)};
-    }
     const uint32_t count = (uint32_t)view->count;
-    const struct rules rules = {.rules = view->rules, .count = count, .matcher_count = count};
-    matchers_init(&view->matchers, &rules, from);
+    struct proxy_rule *from = mem_array(count, sizeof(*from));
+    struct rule *rules = compile_make(&finder->store, count, sizeof(*rules));
+    view->rules = compile_make(&finder->store, count, sizeof(*view->rules));
+    for (size_t i = 0; i < count; i++) {
+        from[i] = view->rules[i] =
+            route_selector_rule(view->routing, view->candidates[i].route, &finder->store);
+        from[i].match = from[i].match != NULL ? from[i].match : &plain;
+        rules[i] = (struct rule){.path = from[i].path,
+                                 .path_len = (uint16_t)strlen(from[i].path),
+                                 .path_type = from[i].path_type,
+                                 .path_form = from[i].match->path_form};
+    }
+    matchers_init(&view->matchers,
+                  &(struct rules){.rules = rules, .count = count, .matcher_count = count}, from);
+    for (size_t i = 0; i < count; i++) {
+        const struct matcher *matcher = &view->matchers.items[i];
+        struct selector *selector = &view->candidates[matcher->rule - rules].selector;
+        selector->matcher = matcher;
+        selector->lead = path_lead_of(matcher->rule->path, matcher->rule->path_type);
+    }
     mem_free(from);
-    compile_store_free(&store);
 }
 
 static void free_views(struct finder *finder)
@@ -207,266 +257,207 @@ static void free_views(struct finder *finder)
     HASH_CLEAR(hh, finder->views);
     while (view != NULL) {
         struct host_view *next = view->hh.next;
-        for (size_t i = 0; i < view->count; i++) {
-            for (size_t j = 0; j < view->candidates[i].path_count; j++) {
-                mem_free(view->candidates[i].paths[j]);
-            }
-        }
         matchers_deinit(&view->matchers);
-        mem_free(view->rules);
-        mem_free(view->guards);
         mem_free(view->candidates);
         mem_free(view);
         view = next;
     }
+    compile_store_free(&finder->store);
 }
 
-/* ---- samples ---- */
+/* ---- one pair of routes ---- */
 
-struct side {
-    const struct matcher *matcher;
-    struct candidate *candidate;
-};
-
-static struct side side_of(const struct host_view *view, const struct matcher *matcher)
+static bool try_witness(void *context, const char *head, const struct addr *client)
 {
-    return (struct side){matcher, &view->candidates[matcher->rule - view->rules]};
-}
-
-static bool has_expression(const struct matcher *matcher)
-{
-    return matcher->rule->path_type == PATH_REGEX || matcher->step_count > 0;
-}
-
-static void add_expression_paths(struct finder *finder, struct side side)
-{
-    struct candidate *candidate = side.candidate;
-    const Skein__RouteSpec *spec = route_spec(route_object(candidate->route));
-    const char *pattern =
-        side.matcher->step_count > 0 ? spec->match->paths[0]->match : side.matcher->rule->path;
-    struct buf path;
-    buf_init(&path, SAMPLE_PATH_MAX);
-    for (unsigned variant = 0; pattern != NULL && variant < SAMPLE_VARIANTS; variant++) {
-        buf_reset(&path);
-        sample_from_regex(pattern, variant, &path);
-        if (path.len > 0 && path.data[0] == '/' &&
-            !text_list_has((struct text_list){candidate->paths, candidate->path_count},
-                           path.data) &&
-            sample_path_matches(side.matcher, path.data, &finder->budget)) {
-            candidate->paths[candidate->path_count++] = mem_strdup(path.data);
+    struct finder *finder = context;
+    for (size_t i = 0; i < 2; i++) {
+        if (!spend(finder, WORK_PER_CHECK) || finder->left_ms < BUDGET_MS / 2) {
+            return true;
+        }
+        if (finder->runs[i] == NULL) {
+            finder->runs[i] = dry_run_open(finder->sides[i]->rules, finder->sides[i]->count);
+        }
+        if (strcmp(dry_run_route(finder->runs[i], head, client, finder->takeover.is_tls),
+                   finder->pair[i]->route->id) != 0) {
+            return false;
         }
     }
-    buf_deinit(&path);
-    if (candidate->path_count == 0) {
-        candidate->is_assumed = true;
-        candidate->paths[candidate->path_count++] = mem_strdup(
-            side.matcher->rule->path_type == PATH_REGEX ? "/" UNLISTED_SEGMENT : path_of(spec));
-    }
+    finder->evidence = MOVE_WITNESSED;
+    return true;
 }
 
-static void fill_paths(struct finder *finder, struct side side)
+enum takeover_evidence takeover_check(const struct takeover *takeover)
 {
-    struct candidate *candidate = side.candidate;
-    const struct rule *rule = side.matcher->rule;
-    if (candidate->path_count > 0) {
-        return;
+    struct finder *finder = takeover->finder;
+    if (finder->evidence != MOVE_UNCHECKED) {
+        return finder->evidence;
     }
-    if (has_expression(side.matcher)) {
-        add_expression_paths(finder, side);
-        return;
+    struct sample_search samples = {
+        .host = takeover->to->host->name, .visit = try_witness, .context = finder};
+    for (size_t side = 0; side < 2; side++) {
+        const struct candidate *own = finder->pair[side];
+        const struct candidate *other = finder->pair[1 - side];
+        samples.selectors[side] = samples.selectors[2 + side] = &own->selector;
+        for (size_t i = 0; i < finder->sides[side]->count && spend(finder, own->work + other->work);
+             i++) {
+            const struct candidate *rival = &finder->sides[side]->candidates[i];
+            finder->work += rival->work;
+            if (selector_preempts(&rival->selector, &own->selector, &other->selector)) {
+                return finder->evidence = MOVE_IMPOSSIBLE;
+            }
+            if (rival->route == other->counterpart) {
+                samples.selectors[2 + side] = &rival->selector;
+            }
+        }
     }
-    candidate->paths[candidate->path_count++] = mem_strdup(rule->path);
-    if (rule->path_type != PATH_EXACT) {
-        bool needs_slash = rule->path_type == PATH_PREFIX && rule->path_len > 1;
-        candidate->paths[candidate->path_count++] =
-            mem_printf("%s%s" UNLISTED_SEGMENT, rule->path, needs_slash ? "/" : "");
-    }
+    finder->evidence = MOVE_POSSIBLE;
+    samples_visit(&samples);
+    return finder->evidence;
 }
 
-static bool excluded_client(const struct finder *finder, const struct matcher *matcher,
-                            const struct addr *client)
+static void visit(struct finder *finder, enum takeover_kind kind, const struct candidate *from,
+                  const struct candidate *to)
 {
-    const struct matchers *old = &finder->before->matchers;
-    for (size_t i = 0; i < old->count; i++) {
-        if (old->items[i].clients != NULL && strcmp(old->items[i].route, matcher->route) == 0) {
-            return matcher_rank_for(&old->items[i], client) == 0;
+    struct takeover takeover = finder->takeover;
+    takeover.kind = kind;
+    takeover.finder = finder;
+    takeover.from = from != NULL ? from->route : NULL;
+    takeover.from_stays = from != NULL && from->stays;
+    takeover.to = to != NULL ? to->route : NULL;
+    takeover.to_is_new = to != NULL && to->counterpart == NULL;
+    finder->pair[0] = from;
+    finder->pair[1] = to;
+    finder->evidence = MOVE_UNCHECKED;
+    finder->work += VISIT_WORK;
+    finder->search->visit(finder->search->context, &takeover);
+}
+
+/* ---- one host ---- */
+
+/* Whether one route of the view (may be NULL) matches all requests of `inner`. */
+static bool view_covers(struct finder *finder, const struct host_view *view,
+                        const struct candidate *inner, bool counts_default)
+{
+    for (size_t i = 0; view != NULL && i < view->count; i++) {
+        const struct candidate *outer = &view->candidates[i];
+        if (spend(finder, outer->work + inner->work) &&
+            selector_covers(&outer->selector, &inner->selector) &&
+            (counts_default || !route_is_default_denial(outer->selector.spec))) {
+            return true;
         }
     }
     return false;
 }
 
-static void route_sample(struct finder *finder, const struct sample *sample)
+static struct network_filter client_filter(const struct route *route)
 {
-    const struct matcher *from = sample_route(&finder->before->matchers, sample, &finder->budget);
-    const struct matcher *to = sample_route(&finder->after->matchers, sample, &finder->budget);
-    if (finder->budget.is_spent || (from == NULL && to == NULL) ||
-        (from != NULL && to != NULL && strcmp(from->route, to->route) == 0)) {
+    const Skein__RequestMatch *match = route_spec(route_object(route))->match;
+    return match != NULL ? (struct network_filter){.allow = {match->clients, match->n_clients}}
+                         : (struct network_filter){0};
+}
+
+static bool changes_handshake(const struct finder *finder)
+{
+    const Skein__ClientAuth *auth[2] = {0};
+    for (size_t i = 0; i < 2; i++) {
+        if (finder->sides[i] != NULL && finder->sides[i]->tls_decider != NULL) {
+            auth[i] = route_spec(route_object(finder->sides[i]->tls_decider))->tls->client_auth;
+        }
+    }
+    return messages_differ(auth[0], auth[1]) && finder->sides[0]->tls_decider != NULL;
+}
+
+/* `guards` lists the routes of the first side that restrict access, and ends with NULL. */
+static void pair_with(struct finder *finder, const struct candidate *to,
+                      const struct candidate *const *guards, bool stays)
+{
+    const struct host_view *before = finder->sides[0];
+    bool may_hurt_any = !finder->takeover.is_exposure &&
+                        ((before->has_tls && route_accepts_plaintext(to->selector.spec)) ||
+                         finder->search->is_troubled(finder->search->context, to->route));
+    for (size_t i = 0; may_hurt_any ? i < before->count : guards[i] != NULL; i++) {
+        const struct candidate *from = may_hurt_any ? &before->candidates[i] : guards[i];
+        if (stays && from->stays) {
+            break; /* so do all later ones */
+        }
+        if (!spend(finder, from->work + to->work)) {
+            return;
+        }
+        if (!selectors_are_disjoint(&from->selector, &to->selector) &&
+            strcmp(from->route->id, to->route->id) != 0) {
+            visit(finder, TAKEOVER_REQUESTS, from, to);
+        }
+    }
+    if (!to->stays && to->counterpart != NULL &&
+        network_filter_widens(client_filter(to->counterpart), client_filter(to->route)) &&
+        !view_covers(finder, before, to, false)) {
+        visit(finder, TAKEOVER_CLIENTS, NULL, to);
+    }
+}
+
+/* Compares finder->sides, of which the second may be NULL. `only` limits it to one route. */
+static void compare_sides(struct finder *finder, bool is_same_host, const struct route *only)
+{
+    struct host_view *before = finder->sides[0];
+    struct host_view *after = finder->sides[1];
+    bool has_new_handshake = changes_handshake(finder);
+    if ((is_same_host && before->mover_count + after->mover_count == 0 && !has_new_handshake) ||
+        !spend(finder, VISIT_WORK + before->count)) {
         return;
     }
-    if (finder->exposed != NULL &&
-        (from == NULL || to == NULL || strcmp(to->route, finder->exposed->id) != 0)) {
+    compile_view(finder, before);
+    compile_view(finder, after);
+    const struct candidate **guards = mem_array(before->count + 1, sizeof(void *));
+    for (size_t i = 0, count = 0; i < before->count; i++) {
+        const struct candidate *from = &before->candidates[i];
+        if (from->restricts) {
+            guards[count++] = from;
+        }
+        bool is_displaced = finder->takeover.listener != NULL
+                                ? from->counterpart != NULL
+                                : finder->takeover.is_new_host && from->stays;
+        if (is_displaced && !view_covers(finder, after, from, true)) {
+            visit(finder, TAKEOVER_UNROUTED, from, NULL);
+        }
+    }
+    for (size_t i = 0; after != NULL && i < after->count && spend(finder, 1); i++) {
+        const struct candidate *to = &after->candidates[i];
+        if (only != NULL && to->route != only) {
+            continue;
+        }
+        pair_with(finder, to, guards, is_same_host && to->stays);
+        if (has_new_handshake) {
+            visit(finder, TAKEOVER_HANDSHAKE, &(struct candidate){.route = before->tls_decider},
+                  to);
+        }
+    }
+    mem_free((void *)guards);
+    for (size_t i = 0; i < 2; i++) {
+        dry_run_free(finder->runs[i]);
+        finder->runs[i] = NULL;
+    }
+}
+
+/* The requests for a host arrive on `from` before the write, and on `to` afterwards. `to` has a
+ * name only if the two differ. */
+static void examine(struct finder *finder, const char *host, struct address_listener from,
+                    struct address_listener to)
+{
+    const struct host_view *before = finder->sides[0] =
+        serving_view(finder, finder->search->before->routing, from, host);
+    if (before == NULL) {
         return;
     }
-    struct takeover takeover;
-    memset(&takeover, 0, sizeof(takeover)); /* its padding is part of the key */
-    takeover.is_new_host = finder->is_new_host;
-    takeover.is_exposure = finder->exposed != NULL;
-    if (from != NULL) {
-        takeover.from = side_of(finder->before, from).candidate->route;
-        takeover.from_stays = side_of(finder->before, from).candidate->stays;
-    }
-    if (to != NULL) {
-        takeover.to = side_of(finder->after, to).candidate->route;
-        takeover.is_new_client = excluded_client(finder, to, &sample->client);
-    }
-    if (json_object_getn(finder->seen, (const char *)&takeover, sizeof(takeover)) == NULL) {
-        (void)json_object_setn_new_nocheck(finder->seen, (const char *)&takeover, sizeof(takeover),
-                                           json_true());
-        finder->search->visit(finder->search->context, &takeover);
-    }
-}
-
-/* Tries a client on each side of the edge of every network that the two routes name. */
-static void vary_client(struct finder *finder, const struct side pair[2], struct sample *sample)
-{
-    if (addr_parse_ip(UNLISTED_CLIENT, strlen(UNLISTED_CLIENT), &sample->client) == RC_OK) {
-        route_sample(finder, sample);
-    }
-    for (size_t i = 0; i < (pair[0].matcher == pair[1].matcher ? 1U : 2U); i++) {
-        const Skein__RequestMatch *match =
-            route_spec(route_object(pair[i].candidate->route))->match;
-        for (size_t j = 0; match != NULL && j < match->n_clients && !finder->budget.is_spent; j++) {
-            struct cidr network;
-            bool is_valid = cidr_parse(match->clients[j], &network, NULL) == RC_OK;
-            for (int edge = 0; is_valid && edge < 2; edge++) {
-                sample->client = network_address(&network);
-                route_sample(finder, sample);
-                network_advance(&network);
-            }
-        }
-    }
-}
-
-/* `assumed` is the one of the pair whose path counts as matching, or NULL. */
-static void try_path(struct finder *finder, const struct side pair[2], const char *path,
-                     const struct matcher *assumed)
-{
-    const struct matcher *first = pair[0].matcher;
-    const struct matcher *second = pair[1].matcher;
-    if ((first != assumed && !sample_path_matches(first, path, &finder->budget)) ||
-        (second != assumed && !sample_path_matches(second, path, &finder->budget))) {
-        return;
-    }
-    const struct matcher *methods = first->method_count > 0 ? first : second;
-    struct sample sample = {.path = path, .sources = {first, second}, .assumed = assumed};
-    bool has_exclusion = false;
-    for (size_t i = 0; i < second->condition_count; i++) {
-        has_exclusion |= second->conditions[i].spec.invert;
-    }
-    for (size_t i = 0; i < MAX((size_t)methods->method_count, (size_t)1); i++) {
-        sample.method = i < methods->method_count ? methods->methods[i] : NULL;
-        for (int violates = 0; violates <= (int)has_exclusion; violates++) {
-            sample.violates = violates != 0;
-            vary_client(finder, pair, &sample);
-        }
-    }
-}
-
-static void try_pair(struct finder *finder, const struct side pair[2])
-{
-    const struct rule *a = pair[0].matcher->rule;
-    const struct rule *b = pair[1].matcher->rule;
-    if (a->path_type != PATH_REGEX && b->path_type != PATH_REGEX &&
-        memcmp(a->path, b->path, MIN(a->path_len, b->path_len)) != 0) {
-        return;
-    }
-    for (size_t i = 0; i < (a == b ? 1U : 2U); i++) {
-        const struct candidate *own = pair[i].candidate;
-        const struct rule *other = pair[1 - i].matcher->rule;
-        fill_paths(finder, pair[i]);
-        for (size_t j = 0; j < own->path_count; j++) {
-            try_path(finder, pair, own->paths[j], own->is_assumed ? pair[i].matcher : NULL);
-            if (has_expression(pair[i].matcher) && other->path_type != PATH_REGEX &&
-                other->path_len > 1) { /* as in /admin/x.php */
-                char *joined = mem_printf("%s%s", other->path, own->paths[j]);
-                try_path(finder, pair, joined, NULL);
-                mem_free(joined);
-            }
-        }
-    }
-}
-
-/* ---- one host ---- */
-
-/* Whether the route may get other requests than before, or than afterwards. */
-static bool is_mover(const struct finder *finder, const struct candidate *candidate)
-{
-    return !candidate->stays ||
-           strcmp(finder->before->key.host->name, finder->after->key.host->name) != 0;
-}
-
-static bool may_hurt(struct finder *finder, const struct host_view *view, const struct route *route)
-{
-    for (size_t i = 0; i < finder->before->guard_count && sample_budget_step(&finder->budget);
-         i++) {
-        if (paths_may_meet(route_spec(route_object(route)),
-                           route_spec(route_object(finder->before->guards[i])))) {
-            return true;
-        }
-    }
-    if (view == finder->before) {
-        return finder->is_new_host && strcmp(view->key.host->name, "*") != 0;
-    }
-    return (finder->before->has_tls && route_spec(route_object(route))->tls == NULL) ||
-           finder->search->is_troubled(finder->search->context, route);
-}
-
-static void try_mover(struct finder *finder, const struct host_view *view, struct side mover)
-{
-    const struct host_view *other = view == finder->before ? finder->after : finder->before;
-    for (size_t i = 0; i < view->count && sample_budget_step(&finder->budget); i++) {
-        const struct matcher *rival = &view->matchers.items[i];
-        bool always_wins = rival->rank > mover.matcher->rank && rival->clients == NULL &&
-                           rival->condition_count + rival->method_count == 0;
-        if (!always_wins) {
-            try_pair(finder, (const struct side[]){mover, side_of(view, rival)});
-        }
-    }
-    for (size_t i = 0; i < other->count && sample_budget_step(&finder->budget); i++) {
-        struct side rival = side_of(other, &other->matchers.items[i]);
-        if (is_mover(finder, rival.candidate)) {
-            try_pair(finder, (const struct side[]){mover, rival});
-        }
-    }
-}
-
-static void examine(struct finder *finder, const struct host *host, unsigned protocol)
-{
-    const struct routing *before = finder->search->before->routing;
-    const struct routing *after = finder->search->after->routing;
-    finder->before = serving_view(finder, before, host, protocol);
-    finder->after = finder->before != NULL ? serving_view(finder, after, host, protocol) : NULL;
-    if (finder->after == NULL) {
-        return;
-    }
-    bool was_own = strcmp(finder->before->key.host->name, host->name) == 0;
-    bool is_own = strcmp(finder->after->key.host->name, host->name) == 0;
-    if ((!was_own && !is_own) ||
-        (was_own && is_own && !finder->before->has_movers && !finder->after->has_movers)) {
-        return;
-    }
-    finder->is_new_host = !was_own;
-    struct host_view *views[] = {finder->before, finder->after};
-    compile_view(finder->before, before);
-    compile_view(finder->after, after);
-    for (size_t i = 0; i < ARRAY_LEN(views); i++) {
-        for (size_t j = 0; j < views[i]->count && !finder->budget.is_spent; j++) {
-            struct side side = side_of(views[i], &views[i]->matchers.items[j]);
-            if (is_mover(finder, side.candidate) &&
-                may_hurt(finder, views[i], side.candidate->route)) {
-                try_mover(finder, views[i], side);
-            }
-        }
+    const struct host_view *after = finder->sides[1] =
+        from.protocol == to.protocol
+            ? serving_view(finder, finder->search->after->routing, to, host)
+            : NULL;
+    bool was_own = strcmp(before->key.host->name, host) == 0;
+    bool is_own = after != NULL && strcmp(after->key.host->name, host) == 0;
+    finder->takeover = (struct takeover){
+        .listener = to.name, .is_tls = to.protocol == BUILTIN_HTTPS, .is_new_host = !was_own};
+    if ((was_own || is_own) && (after != NULL || to.name != NULL)) {
+        compare_sides(finder, was_own && is_own && to.name == NULL, NULL);
     }
 }
 
@@ -482,26 +473,11 @@ static void examine_exposure(struct finder *finder, const struct host *source,
         return;
     }
     unsigned served = host_takes_requests(source, protocol) ? protocol : BUILTIN_BOTH ^ protocol;
-    struct host_view *from = finder->before =
-        view_of(finder, before, (struct view_key){source, served});
-    struct host_view *to = finder->after =
-        view_of(finder, after, (struct view_key){route->host, protocol});
-    if (from->count == 0) {
-        return;
-    }
-    compile_view(from, before);
-    compile_view(to, after);
-    finder->exposed = route;
-    for (size_t i = 0; i < to->count && sample_budget_step(&finder->budget); i++) {
-        struct side own = side_of(to, &to->matchers.items[i]);
-        for (size_t j = 0; own.candidate->route == route && j < from->count; j++) {
-            struct side guard = side_of(from, &from->matchers.items[j]);
-            if (sample_budget_step(&finder->budget) &&
-                route_restricts_access(route_spec(route_object(guard.candidate->route)),
-                                       settings_spec_of(before))) {
-                try_pair(finder, (const struct side[]){own, guard});
-            }
-        }
+    finder->sides[0] = view_of(finder, before, (struct view_key){source, served});
+    finder->sides[1] = view_of(finder, after, (struct view_key){route->host, protocol});
+    finder->takeover = (struct takeover){.is_tls = protocol == BUILTIN_HTTPS, .is_exposure = true};
+    if (finder->sides[0]->count > 0) {
+        compare_sides(finder, false, route);
     }
 }
 
@@ -518,6 +494,85 @@ static void examine_exposures(struct finder *finder)
             examine_exposure(finder, source, route, BUILTIN_HTTP);
             examine_exposure(finder, source, route, BUILTIN_HTTPS);
         }
+    }
+}
+
+/* ---- addresses that pass to another listener ---- */
+
+struct address_moves {
+    struct address_move {
+        struct address_listener from; /* in the live index */
+        struct address_listener to;   /* in the second preview */
+    } items[64];
+    size_t count;
+    bool is_truncated;
+};
+
+static void add_to_both(const struct takeover_search *search, const struct route *route)
+{
+    (void)preview_add(search->before, route_object(route)->kind, route->id);
+    (void)preview_add(search->after, route_object(route)->kind, route->id);
+}
+
+static bool is_on_listener(const struct host *host, struct address_listener listener)
+{
+    return host->table != NULL ? strcmp(host->table->name, listener.name) == 0
+                               : listener.table == NULL;
+}
+
+static void add_address_moves(const struct preview *after, const struct route_table *table,
+                              struct address_moves *moves)
+{
+    for (size_t i = 0; table != NULL && i < table->address_count; i++) {
+        const struct addr *addr = &table->addresses[i].config.addr;
+        struct address_move move = {listener_of_address(after->live, addr, NULL),
+                                    listener_of_address(after->routing, addr, NULL)};
+        bool is_new = move.from.name != NULL && move.to.name != NULL &&
+                      strcmp(move.from.name, move.to.name) != 0;
+        for (size_t j = 0; is_new && j < moves->count; j++) {
+            is_new = moves->items[j].from.name != move.from.name ||
+                     moves->items[j].to.name != move.to.name;
+        }
+        moves->is_truncated |= is_new && moves->count == ARRAY_LEN(moves->items);
+        if (is_new && !moves->is_truncated) {
+            moves->items[moves->count++] = move;
+        }
+    }
+}
+
+/* Also adds the routes of those listeners to the previews. */
+static void find_address_moves(const struct takeover_search *search, struct address_moves *moves)
+{
+    struct preview *after = search->after;
+    const struct change_set *changes = &after->changes;
+    for (size_t i = 0; i < changes->count; i++) {
+        if (changes->items[i].kind->descriptor == &skein__listener__descriptor) {
+            add_address_moves(after, table_find(after->live, changes->items[i].id), moves);
+        }
+    }
+    for (const struct route_table *at = after->routing->tables.by_name; at != NULL;
+         at = at->hh.next) {
+        add_address_moves(after, at, moves);
+    }
+    size_t added = 0;
+    for (size_t i = 0; i < moves->count; i++) {
+        for (const struct host *host = after->live->hosts; host != NULL && !moves->is_truncated;
+             host = host->hh.next) {
+            bool is_affected = is_on_listener(host, moves->items[i].from) ||
+                               is_on_listener(host, moves->items[i].to);
+            for (const struct route *at = host->routes; is_affected && at != NULL; at = at->next) {
+                add_to_both(search, at);
+                moves->is_truncated = ++added > LISTENER_ROUTES_MAX;
+            }
+        }
+    }
+    for (size_t i = 0; moves->count > 0 && i < changes->count; i++) {
+        (void)preview_add(after, changes->items[i].kind, changes->items[i].id);
+    }
+    if (moves->count > 0) {
+        preview_settle(after);
+        (void)preview_add_routes(search->before, after);
+        preview_settle(search->before);
     }
 }
 
@@ -543,53 +598,53 @@ static void add_wider_hosts(const struct takeover_search *search, const struct h
         }
         (void)json_object_setn_new_nocheck(seen, wider->name, wider->hh.keylen, json_true());
         for (const struct route *route = wider->routes; route != NULL; route = route->next) {
-            (void)preview_add(search->before, route_object(route)->kind, route->id);
-            (void)preview_add(search->after, route_object(route)->kind, route->id);
+            add_to_both(search, route);
         }
     }
-}
-
-/* Whether every route of the host serves both protocols. */
-static bool is_unsplit(const struct host_view *view)
-{
-    for (const struct route *at = view != NULL ? view->key.host->routes : NULL; at != NULL;
-         at = at->next) {
-        if (route_protocols(at) != BUILTIN_BOTH) {
-            return false;
-        }
-    }
-    return true;
 }
 
 bool takeovers_find(const struct takeover_search *search)
 {
     const struct routing *sides[] = {search->before->routing, search->after->routing};
-    struct finder finder = {.search = search, .seen = json_object()};
+    struct address_moves moves = {0};
+    if (search->checks_addresses) {
+        find_address_moves(search, &moves);
+    }
+    json_t *seen = json_object();
     for (size_t i = 0; i < ARRAY_LEN(sides); i++) {
         for (const struct host *host = sides[i]->hosts; host != NULL; host = host->hh.next) {
             if (opens_or_closes(host, sides[1 - i])) {
-                add_wider_hosts(search, host, finder.seen);
+                add_wider_hosts(search, host, seen);
             }
         }
     }
-    (void)json_object_clear(finder.seen);
+    json_decref(seen);
     preview_settle(search->before);
     preview_settle(search->after);
+    struct finder finder = {.search = search,
+                            .left_ms =
+                                BUDGET_MS + (int64_t)search->after->changes.count / CHANGES_PER_MS};
+    finder.deadline_ms = thread_cpu_ms() + finder.left_ms;
     for (size_t i = 0; i < ARRAY_LEN(sides); i++) {
         for (const struct host *host = sides[i]->hosts; host != NULL; host = host->hh.next) {
-            if (i == 1 && find_host(sides[0], host->table, host->name) != NULL) {
-                continue;
+            const struct address_listener plain = {NULL, host->table, BUILTIN_HTTP};
+            const struct address_listener tls = {NULL, host->table, BUILTIN_HTTPS};
+            if (i == 0 || find_host(sides[0], host->table, host->name) == NULL) {
+                examine(&finder, host->name, plain, plain);
+                examine(&finder, host->name, tls, tls);
             }
-            examine(&finder, host, BUILTIN_HTTP);
-            if (finder.after == NULL || !is_unsplit(finder.before) || !is_unsplit(finder.after) ||
-                opens_or_closes(host, sides[1 - i])) {
-                examine(&finder, host, BUILTIN_HTTPS);
+            for (const struct address_move *at = moves.items; at < moves.items + moves.count;
+                 at++) {
+                if (is_on_listener(host, i == 0 ? at->from : at->to)) {
+                    examine(&finder, host->name, at->from, at->to);
+                }
             }
         }
+    }
+    for (size_t i = 0; i < moves.count; i++) {
+        losses_from_listeners(search->losses, moves.items[i].from.table, moves.items[i].to.table);
     }
     examine_exposures(&finder);
     free_views(&finder);
-    json_decref(finder.seen);
-    sample_budget_deinit(&finder.budget);
-    return !finder.budget.is_spent;
+    return finder.left_ms > 0 && !moves.is_truncated;
 }

@@ -289,6 +289,24 @@ static const struct proxy_policy *route_policy(const struct route *route,
     return policy;
 }
 
+struct proxy_rule route_selector_rule(const struct routing *routing, const struct route *route,
+                                      struct compile_store *store)
+{
+    const Skein__RouteSpec *spec = route_spec(route_object(route));
+    struct proxy_match *match = compile_match(spec, store);
+    if (match != NULL) {
+        match->claim_hlc = route_claim_ages(routing, route).hlc[CLAIM_ON_PATH];
+    }
+    struct proxy_rule rule = {.route = route->id,
+                              .path = spec->path != NULL ? spec->path : "/",
+                              .path_type = compile_path_type(spec),
+                              .match = match};
+    if (route->extent != EXTENT_EXACT) {
+        compile_widen_rule(spec, route->extent, &rule, store);
+    }
+    return rule;
+}
+
 /* What is refused is handed over without targets rather than left out: it shadows shorter paths. */
 static void compile_rule(const struct routing *routing, const struct route *route,
                          struct proxy_rule *ret_rule, struct proxy_target *targets,
@@ -306,15 +324,12 @@ static void compile_rule(const struct routing *routing, const struct route *rout
                           : compile_weight(spec->to[i]->has_weight, spec->to[i]->weight),
         };
     }
-    struct proxy_match *match = compile_match(spec, store);
-    if (match != NULL) {
-        match->claim_hlc = route_claim_ages(routing, route).hlc[CLAIM_ON_PATH];
-    }
+    const struct proxy_rule selector = route_selector_rule(routing, route, store);
     *ret_rule = (struct proxy_rule){
         .route = route->id,
-        .path = spec->path != NULL ? spec->path : "/",
-        .path_type = compile_path_type(spec),
-        .match = match,
+        .path = selector.path,
+        .path_type = selector.path_type,
+        .match = selector.match,
         .targets = targets,
         .target_count = count,
         .timeouts = compile_timeouts(spec->timeouts),
@@ -326,9 +341,6 @@ static void compile_rule(const struct routing *routing, const struct route *rout
     };
     ret_rule->tls.redirect_port = route_https_port(routing, route);
     ret_rule->tls.misdirected = route->tls_lost;
-    if (route->extent != EXTENT_EXACT) {
-        compile_widen_rule(spec, route->extent, ret_rule, store);
-    }
 }
 
 const struct proxy_rule *routing_host_rules(const struct routing *routing, const struct host *host,

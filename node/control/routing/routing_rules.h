@@ -12,4 +12,8 @@ const struct proxy_rule *routing_host_rules(const struct routing *routing, const
                                             unsigned protocol, struct compile_store *store,
                                             size_t *ret_count);
 
+/* Only the members of a route's rule that select requests. */
+struct proxy_rule route_selector_rule(const struct routing *routing, const struct route *route,
+                                      struct compile_store *store);
+
 #endif

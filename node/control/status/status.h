@@ -52,4 +52,22 @@ MUST_CHECK int status_pick_member(const struct gossip *core, const char *text,
 const struct gossip_member *status_namesake(const struct gossip *core,
                                             const struct gossip_member *of);
 
+struct route_table;
+
+/* A Listener, or one of the node's own listeners. */
+struct address_listener {
+    const char *name;                /* NULL: there is none */
+    const struct route_table *table; /* NULL: listen.http or listen.https */
+    unsigned protocol;               /* BUILTIN_HTTP or BUILTIN_HTTPS */
+};
+
+/* The listener that gets this node's connections to an address and port, if the Listener `without`
+ * (may be NULL) did not exist. */
+struct address_listener listener_of_address(const struct routing *routing, const struct addr *addr,
+                                            const struct route_table *without);
+
+/* The listener with a wildcard address from which a Listener takes one of its addresses. */
+struct address_listener listener_shadowed(const struct routing *routing,
+                                          const struct route_table *table, const struct addr *addr);
+
 #endif

@@ -8,6 +8,69 @@
 #include "node/control/routing/routing_int.h"
 #include "node/control/status/status.h"
 #include "node/control/status/status_http3.h"
+#include "node/proxy/api/proxy_explain.h"
+
+struct address_listener listener_of_address(const struct routing *routing, const struct addr *addr,
+                                            const struct route_table *without)
+{
+    bool yields = true;
+    const char *own =
+        proxy_own_listener((routing->live != NULL ? routing->live : routing)->proxy, addr, &yields);
+    struct address_listener found = {own, NULL, own != NULL ? listener_builtin(own) : 0};
+    for (const struct route_table *at = routing->tables.by_name; yields && at != NULL;
+         at = at->hh.next) {
+        for (size_t i = 0; at != without && at->port == addr_port(addr) && i < at->address_count;
+             i++) {
+            const struct proxy_listener *config = &at->addresses[i].config;
+            if (addr_compare(&config->addr, addr) == 0 ||
+                (found.name == NULL && addr_is_any(&config->addr) &&
+                 addrs_overlap(&config->addr, addr))) {
+                found = (struct address_listener){at->name, at,
+                                                  config->tls ? BUILTIN_HTTPS : BUILTIN_HTTP};
+            }
+        }
+    }
+    return found;
+}
+
+struct address_listener listener_shadowed(const struct routing *routing,
+                                          const struct route_table *table, const struct addr *addr)
+{
+    return listener_of_address(routing, addr, NULL).table == table
+               ? listener_of_address(routing, addr, table)
+               : (struct address_listener){0};
+}
+
+/* Whether `other` serves a host for which `table` has no route. */
+static bool hides_host(const struct routing *routing, const struct route_table *table,
+                       struct address_listener other)
+{
+    for (const struct host *host = routing->hosts; host != NULL; host = host->hh.next) {
+        for (const struct route *at = host->table == other.table ? host->routes : NULL; at != NULL;
+             at = at->next) {
+            if (at->admitted && (at->excluded & other.protocol) == 0 &&
+                routing_find_host(routing, table, other.protocol, host->name) == NULL) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
+static char *shadow_warning(const struct routing *routing, const struct route_table *table)
+{
+    for (size_t i = 0; i < table->address_count; i++) {
+        const struct addr *addr = &table->addresses[i].config.addr;
+        struct address_listener other = listener_shadowed(routing, table, addr);
+        char text[ADDR_TEXT_MAX];
+        if (other.name != NULL && hides_host(routing, table, other)) {
+            return mem_printf("this Listener takes %s from listener %s, whose hosts get 404 there "
+                              "unless their routes name this Listener in spec.listeners",
+                              addr_format(addr, text), other.name);
+        }
+    }
+    return NULL;
+}
 
 static void set_reason(const struct route_table *table, Skein__ListenerStatus *status)
 {
@@ -55,6 +118,7 @@ void status_listener(const struct routing *routing, const struct object *object)
         }
     }
     status_warn(object, non_tls_warning(routing, table));
+    status_warn(object, shadow_warning(routing, table));
     status_http3_listener(routing, table, object);
     for (size_t i = 0; i < table->cert_count; i++) {
         const struct cert *cert = table->certs[i];

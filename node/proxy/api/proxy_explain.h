@@ -43,4 +43,21 @@ struct proxy_trace {
 /* Fails if the configuration cannot be compiled. */
 MUST_CHECK int proxy_explain(struct proxy_trace *trace, struct err_info *err);
 
+/* The rules of one host, compiled once to route many requests. No filter runs. */
+struct dry_run;
+
+/* The rules need no targets or policy. Returns NULL if there are none or they are invalid. */
+struct dry_run *dry_run_open(const struct proxy_rule *rules, size_t count);
+void dry_run_free(struct dry_run *run); /* accepts NULL */
+
+/* Returns the id of the Route that takes an HTTP/1.1 request head. The result is "" if no route
+ * does, the head is invalid, or a match reaches a limit. It lasts as long as `run`. */
+const char *dry_run_route(struct dry_run *run, const char *head, const struct addr *client,
+                          bool tls);
+
+/* "http" or "https" if that listener of the node is bound to an overlapping address, or NULL.
+ * *ret_yields tells whether a Listener may take `addr` from it. */
+const char *proxy_own_listener(const struct proxy *proxy, const struct addr *addr,
+                               bool *ret_yields);
+
 #endif

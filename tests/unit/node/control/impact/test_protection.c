@@ -40,6 +40,40 @@ static void samples_match_their_expressions(UNUSED void **state)
     regex_scratch_free(scratch);
 }
 
+static void a_lead_is_only_what_every_match_starts_with(UNUSED void **state)
+{
+    static const char *const cases[][2] = {
+        {"/admin(/.*)?", "/admin"},
+        {"(?i)^/a/(b|c)", "/a/"},
+        {"/ab?", "/a"},
+        {"/ab{0}", "/a"},
+        {"/a|/b", ""},
+        {"/a[(]|/b", ""},
+        {"/a\\(|/b", ""},
+        {"/ab\\E?", ""},
+        {"/ab(?#)?", ""},
+        {"/a\\Q(\\E|/b", ""},
+        {"/a\\c(|/b", ""},
+        {"/a[[:alpha:](]|/b", ""},
+        {"/a(*:()|/b", ""},
+        {"/a.b", "/a"},
+    };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct path_lead lead = path_lead_of(cases[i][0], PATH_REGEX);
+        assert_int_equal(lead.len, strlen(cases[i][1]));
+        assert_int_equal(strncmp(lead.text, cases[i][1], lead.len), 0);
+    }
+}
+
+/* A further way to select requests needs its place in the proofs of selector.c. */
+static void the_proofs_know_every_part_of_a_match(UNUSED void **state)
+{
+    assert_int_equal(skein__request_match__descriptor.n_fields, 8);
+    assert_int_equal(skein__value_match__descriptor.n_fields, 5);
+    assert_int_equal(skein__route_spec__path_type__descriptor.n_values, 4);
+    assert_int_equal(skein__route_spec__path_form__descriptor.n_values, 3);
+}
+
 static void hosts_widen_in_the_order_of_the_data_plane(UNUSED void **state)
 {
     static const char *const expected[] = {"*.b.test", "**.b.test", "**.test", "*"};
@@ -56,6 +90,8 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(every_row_names_only_fields),
         cmocka_unit_test(samples_match_their_expressions),
+        cmocka_unit_test(a_lead_is_only_what_every_match_starts_with),
+        cmocka_unit_test(the_proofs_know_every_part_of_a_match),
         cmocka_unit_test(hosts_widen_in_the_order_of_the_data_plane),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,0 +1,291 @@
+/*
+ * Proves that the requests of routes are disjoint, or contained in each other, from the structure
+ * of their compiled matchers. It evaluates no request. See docs/design/impact.md.
+ */
+#include "node/control/impact/sample.h"
+
+#include "node/control/compile/compile_match.h"
+#include "node/control/impact/protection_rules.h"
+
+#include <string.h>
+#include <strings.h>
+
+/* Every path form spells these bytes alike, and they stand for themselves in an expression. */
+#define PLAIN_BYTES "/-_~0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ"
+
+/* Whether `match` has a field that this file does not know, and that may exclude any request. */
+static bool has_unknown_condition(const Skein__RouteSpec *spec)
+{
+    if (spec->match == NULL) {
+        return false;
+    }
+    Skein__RequestMatch rest = *spec->match;
+    rest.n_methods = rest.n_headers = rest.n_query = rest.n_cookies = 0;
+    rest.n_values = rest.n_clients = rest.n_paths = 0;
+    rest.has_exact_methods = false;
+    return skein__request_match__get_packed_size(&rest) != 0;
+}
+
+static const char *spec_path(const Skein__RouteSpec *spec)
+{
+    return spec->path != NULL ? spec->path : "/";
+}
+
+bool specs_select_the_same(const Skein__RouteSpec *a, const Skein__RouteSpec *b)
+{
+    return a == b || (a->path_type == b->path_type && a->path_form == b->path_form &&
+                      a->priority == b->priority && strcmp(spec_path(a), spec_path(b)) == 0 &&
+                      !messages_differ(a->match, b->match) &&
+                      !messages_differ(a->client_address, b->client_address));
+}
+
+/* ---- paths ---- */
+
+/* False for syntax in which pattern_skip_atom could miss a quantifier or a top-level "|". */
+static bool is_simple_sequence(const char *pattern)
+{
+    static const char *const unusual[] = {"\\Q", "\\E", "\\c", "(*", "[:"};
+    bool is_simple = true;
+    for (size_t i = 0; is_simple && i < ARRAY_LEN(unusual); i++) {
+        is_simple = strstr(pattern, unusual[i]) == NULL;
+    }
+    for (const char *at = strstr(pattern, "(?"); is_simple && at != NULL;
+         at = strstr(at + 1, "(?")) {
+        is_simple = strspn(at + 2, ":=!<") > 0;
+    }
+    for (const char *at = pattern; is_simple && *at != '\0'; at = pattern_skip_atom(at)) {
+        is_simple = *at != '|';
+    }
+    return is_simple;
+}
+
+struct path_lead path_lead_of(const char *path, enum path_type type)
+{
+    if (type != PATH_REGEX) { /* the prefix "/" also matches the target "*" */
+        return (struct path_lead){path, type == PATH_PREFIX && strlen(path) <= 1 ? 0 : strlen(path),
+                                  false};
+    }
+    bool ignores_case = strncmp(path, "(?i)", strlen("(?i)")) == 0;
+    path += ignores_case ? strlen("(?i)") : 0;
+    path += *path == '^';
+    size_t len = is_simple_sequence(path) ? strspn(path, PLAIN_BYTES) : 0;
+    len -= len > 0 && strspn(path + len, "?*{") > 0;
+    return (struct path_lead){path, len, ignores_case};
+}
+
+/* The length of the part of a lead that all forms of a path have in common. */
+static size_t plain_length(const struct selector *selector)
+{
+    const char *text = selector->lead.text;
+    if (selector->settings != NULL &&
+        selector->settings->dot_segments == SKEIN__DOT_SEGMENTS__Keep) {
+        return 0; /* /a/../b decodes to /b */
+    }
+    return strstr(text, "//") == NULL ? strspn(text, PLAIN_BYTES) : 0;
+}
+
+static bool leads_differ(const struct selector *a, const struct selector *b)
+{
+    size_t len = MIN(a->lead.len, b->lead.len);
+    if (a->spec->path_form != b->spec->path_form) {
+        len = MIN(len, plain_length(a));
+        len = MIN(len, plain_length(b));
+    }
+    return (a->lead.ignores_case || b->lead.ignores_case ? strncasecmp : strncmp)(
+               a->lead.text, b->lead.text, len) != 0;
+}
+
+bool spec_paths_are_disjoint(const Skein__RouteSpec *a, const Skein__RouteSpec *b,
+                             const Skein__SettingsSpec *settings)
+{
+    return leads_differ(
+        &(struct selector){a, NULL, path_lead_of(spec_path(a), compile_path_type(a)), settings},
+        &(struct selector){b, NULL, path_lead_of(spec_path(b), compile_path_type(b)), settings});
+}
+
+/* Whether the paths of `longer` continue in a way that the type of `shorter` excludes. */
+static bool overshoots(const struct selector *longer, const struct selector *shorter)
+{
+    const struct rule *rule = shorter->matcher->rule;
+    size_t len = shorter->lead.len;
+    return longer->matcher->rule->path_form == rule->path_form && longer->lead.len > len &&
+           (rule->path_type == PATH_EXACT ||
+            (rule->path_type == PATH_PREFIX && len > 0 && longer->lead.text[len] != '/'));
+}
+
+static bool path_covers(const struct selector *outer, const struct selector *inner)
+{
+    const struct rule *a = outer->matcher->rule;
+    const struct rule *b = inner->matcher->rule;
+    size_t len = outer->lead.len;
+    if (a->path_type == PATH_PREFIX && len == 0) {
+        return true;
+    }
+    if (a->path_form != b->path_form) {
+        return false;
+    }
+    if (a->path_type == PATH_REGEX || a->path_type == PATH_EXACT) {
+        return a->path_type == b->path_type && strcmp(a->path, b->path) == 0;
+    }
+    if (inner->lead.ignores_case || inner->lead.len < len ||
+        memcmp(a->path, inner->lead.text, len) != 0) {
+        return false;
+    }
+    return a->path_type == PATH_STRING_PREFIX ||
+           (inner->lead.len > len ? inner->lead.text[len] == '/'
+                                  : b->path_type == PATH_PREFIX || b->path_type == PATH_EXACT);
+}
+
+/* Each step can only exclude requests, so the first steps of a list cover the whole list. */
+static bool steps_cover(const struct selector *outer, const struct selector *inner)
+{
+    bool covers = outer->matcher->step_count <= inner->matcher->step_count;
+    for (size_t i = 0; covers && i < outer->matcher->step_count; i++) {
+        covers = outer->spec->path_form == inner->spec->path_form &&
+                 !messages_differ(outer->spec->match->paths[i], inner->spec->match->paths[i]);
+    }
+    return covers;
+}
+
+/* ---- methods and values ---- */
+
+/* Counts the methods of `inner` that `outer` lists too. */
+static size_t common_methods(const struct matcher *outer, const struct matcher *inner,
+                             bool with_case)
+{
+    size_t count = 0;
+    for (size_t i = 0; i < inner->method_count; i++) {
+        bool is_listed = false;
+        for (size_t j = 0; j < outer->method_count; j++) {
+            is_listed |=
+                (with_case ? strcmp : strcasecmp)(inner->methods[i], outer->methods[j]) == 0;
+        }
+        count += is_listed;
+    }
+    return count;
+}
+
+static bool methods_cover(const struct matcher *outer, const struct matcher *inner)
+{
+    return outer->method_count == 0 ||
+           (inner->method_count > 0 && (inner->exact_methods || !outer->exact_methods) &&
+            common_methods(outer, inner, outer->exact_methods) == inner->method_count);
+}
+
+static bool see_same_client(const struct selector *a, const struct selector *b)
+{
+    return !messages_differ(a->spec->client_address, b->spec->client_address);
+}
+
+/* Whether a condition of `owner` has the result `holds` for every request of `given`. */
+static bool decides(const struct selector *given, const struct selector *owner, size_t index,
+                    bool holds)
+{
+    const struct proxy_condition *wanted = &owner->matcher->conditions[index].spec;
+    bool is_template = wanted->source == PROXY_IN_TEMPLATE;
+    bool compares_true = holds != wanted->invert;
+    for (size_t i = 0; i < given->matcher->condition_count; i++) {
+        const struct proxy_condition *own = &given->matcher->conditions[i].spec;
+        if (own->source != wanted->source || strcmp(own->name, wanted->name) != 0 ||
+            (is_template && (given->spec->path_form != owner->spec->path_form ||
+                             !see_same_client(given, owner)))) {
+            continue;
+        }
+        if (own->comparison == wanted->comparison && own->ignore_case == wanted->ignore_case &&
+            strcmp(own->value, wanted->value) == 0) {
+            return compares_true != own->invert;
+        }
+        /* A template can have several values. */
+        if (!is_template && !own->invert && own->comparison == PROXY_EQUALS &&
+            wanted->comparison == PROXY_EQUALS && strcasecmp(own->value, wanted->value) != 0) {
+            return !compares_true;
+        }
+    }
+    return false;
+}
+
+/* ---- clients ---- */
+
+bool selector_client(const struct selector *selector, size_t index, struct addr *ret_client)
+{
+    static const char *const everyone[] = {"0.0.0.0/0", "::/0"};
+    const Skein__RequestMatch *match = selector->spec->match;
+    size_t count = selector->matcher->clients != NULL ? 2 * match->n_clients : 0;
+    struct cidr network;
+    if (index >= count + ARRAY_LEN(everyone) ||
+        cidr_parse(index < count ? match->clients[index / 2] : everyone[index - count], &network,
+                   NULL) != RC_OK) {
+        return false;
+    }
+    if (index % 2 == 1) {
+        network_advance(&network);
+    }
+    *ret_client = network_address(&network);
+    return true;
+}
+
+/* Whether `outer` matches every client of both `a` and `b`, and with `must_win` precedes `a` for
+ * it. A NULL `outer` matches no client. Ranks change only at the edges of networks. */
+static bool clients_cover(const struct selector *outer, const struct selector *a,
+                          const struct selector *b, bool must_win)
+{
+    const struct selector *all[] = {a, b, outer != NULL ? outer : a};
+    const struct selector *reader = NULL;
+    for (size_t i = 0; i < ARRAY_LEN(all); i++) {
+        if (all[i]->matcher->clients == NULL) {
+            continue;
+        }
+        if (reader != NULL && !see_same_client(reader, all[i])) {
+            return false;
+        }
+        reader = all[i];
+        struct addr client;
+        for (size_t j = 0; selector_client(reader, j, &client); j++) {
+            uint64_t own = matcher_rank_for(a->matcher, &client);
+            if (own != 0 && matcher_rank_for(b->matcher, &client) != 0 &&
+                (outer == NULL || matcher_rank_for(outer->matcher, &client) <
+                                      (must_win ? own + (outer->matcher > a->matcher) : 1))) {
+                return false;
+            }
+        }
+    }
+    return reader != NULL || (outer != NULL && (!must_win || outer->matcher < a->matcher));
+}
+
+/* ---- whole routes ---- */
+
+bool selectors_are_disjoint(const struct selector *a, const struct selector *b)
+{
+    bool are_disjoint = leads_differ(a, b) || overshoots(a, b) || overshoots(b, a) ||
+                        (a->matcher->method_count > 0 && b->matcher->method_count > 0 &&
+                         common_methods(a->matcher, b->matcher, false) == 0);
+    for (size_t i = 0; !are_disjoint && i < a->matcher->condition_count; i++) {
+        are_disjoint = decides(b, a, i, false);
+    }
+    return are_disjoint || clients_cover(NULL, a, b, false);
+}
+
+/* Whether each requirement of `outer` follows from `a` or from `b`. */
+static bool covers_both(const struct selector *outer, const struct selector *a,
+                        const struct selector *b, bool must_win)
+{
+    bool covers =
+        (path_covers(outer, a) || path_covers(outer, b)) &&
+        (steps_cover(outer, a) || steps_cover(outer, b)) &&
+        (methods_cover(outer->matcher, a->matcher) || methods_cover(outer->matcher, b->matcher));
+    for (size_t i = 0; covers && i < outer->matcher->condition_count; i++) {
+        covers = decides(a, outer, i, true) || decides(b, outer, i, true);
+    }
+    return covers && !has_unknown_condition(outer->spec) && clients_cover(outer, a, b, must_win);
+}
+
+bool selector_covers(const struct selector *outer, const struct selector *inner)
+{
+    return covers_both(outer, inner, inner, false);
+}
+
+bool selector_preempts(const struct selector *rival, const struct selector *loser,
+                       const struct selector *other)
+{
+    return rival != loser && covers_both(rival, loser, other, true);
+}
