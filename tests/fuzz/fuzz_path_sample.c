@@ -7,7 +7,7 @@
 
 #include "node/base/check.h"
 #include "node/base/mem.h"
-#include "node/control/impact/sample.h"
+#include "node/control/impact/impact_int.h"
 
 #include <string.h>
 

@@ -6,7 +6,6 @@
 #include "node/base/timesrc.h"
 #include "node/control/acme/acme.h"
 #include "node/control/status/status.h"
-#include "node/control/status/status_aliases.h"
 
 struct progress {
     Skein__RouteAcmeStatus__State state;

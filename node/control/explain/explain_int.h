@@ -87,19 +87,11 @@ MUST_CHECK int question_read(const json_t *json, const struct proxy_defaults *de
                              struct question *question, struct err_info *err);
 void question_deinit(struct question *question);
 
-/* ---- explain_client.c: what depends on who asks, and how ---- */
-
-/* Which endpoint of the route's backends the request is bound to. */
-void explain_binding(struct explanation *explanation, const struct question *question,
-                     const struct route *route);
-
-/* ---- explain_cache.c ---- */
+/* ---- explain_nodes.c ---- */
 
 /* For a route with a cache, sets "cacheQuery" to the parameters of ADMIN_TIER_CACHE. */
 void explain_cache(struct explanation *explanation, const struct question *question,
                    const struct route *route, enum way way);
-
-/* ---- explain_zones.c ---- */
 
 /* Adds a step that says whether one of these owners is in the zone of the node. */
 void explain_nearest_owner(struct explanation *explanation, const char *const *owners,
@@ -126,6 +118,10 @@ bool explain_non_tls(struct explanation *explanation, const struct question *que
 /* "backends" of the answer; returns how many endpoints are ready, as explanation->ready. */
 size_t explain_backends(struct explanation *explanation, const struct object *route,
                         Skein__Target *const *to, struct pool *const *pools, size_t count);
+
+/* Which endpoint of the route's backends the request is bound to. */
+void explain_binding(struct explanation *explanation, const struct question *question,
+                     const struct route *route);
 
 /* Sets the result for traffic that reaches an endpoint. subject: "connections go". */
 void explain_served(struct explanation *explanation, const char *subject, enum way way);

@@ -2,7 +2,6 @@
  * The second half of an explanation: endpoints and their health, and what the client gets.
  */
 #include "node/control/explain/explain_int.h"
-#include "node/proxy/limits/proxy_slots.h"
 
 #include "admin/server/problem.h"
 #include "node/base/mem.h"
@@ -10,6 +9,7 @@
 #include "node/control/routing/routing_egress.h"
 #include "node/control/routing/routing_grants.h"
 #include "node/control/routing/routing_int.h"
+#include "node/proxy/limits/proxy_slots.h"
 
 #include <string.h>
 
@@ -303,5 +303,44 @@ void explain_outcome(struct explanation *explanation, const struct question *que
     } else {
         explain_binding(explanation, question, route);
         explain_served(explanation, "the request goes", way);
+    }
+}
+
+/* ---- cookies and hash keys ---- */
+
+void explain_binding(struct explanation *explanation, const struct question *question,
+                     const struct route *route)
+{
+    const struct proxy_rule *rule = explanation->trace.matched;
+    char cookie[PROXY_COOKIE_NAME_BYTES];
+    const Skein__Sticky *sticky = route_spec(route_object(route))->sticky;
+    const struct proxy_binding binding = {
+        .is_header = sticky != NULL && sticky->header != NULL,
+        .cookie = proxy_sticky_cookie(rule->route, rule->policy, cookie),
+        .head = &question->head,
+        .bytes = question->bytes.data,
+        .path = question->path,
+        .client = question->has_client ? &question->client : NULL,
+    };
+    for (size_t i = 0; i < route->target_count; i++) {
+        const struct pool *pool = route->pools[i];
+        struct addr addr;
+        char text[ADDR_TEXT_MAX];
+        enum proxy_bound bound =
+            pool->backend != NULL ? backend_bound(pool->backend, &binding, &addr) : PROXY_UNBOUND;
+        const Skein__BackendSpec *spec = pool_spec(pool);
+        if (bound == PROXY_BOUND_FIRST) {
+            explain_step(explanation, "balance First sends it to %s of Backend %s",
+                         addr_format(&addr, text), pool->name);
+        } else if (bound == PROXY_UNBOUND && spec != NULL && spec->n_endpoint_order > 0) {
+            explain_step(explanation, "balance First tries %s of Backend %s, then the next ones",
+                         spec->endpoint_order[0], pool->name);
+        } else if (bound != PROXY_UNBOUND) {
+            explain_step(explanation, "%s binds it to %s of Backend %s",
+                         bound == PROXY_BOUND_HASH ? "the hash key"
+                         : binding.is_header       ? "the sticky header"
+                                                   : "the sticky cookie",
+                         addr_format(&addr, text), pool->name);
+        }
     }
 }

@@ -5,6 +5,8 @@
 #define SKEIN_NODE_CONTROL_IMPACT_IMPACT_H
 
 #include "admin/server/admin.h"
+#include "node/base/defs.h"
+#include "node/base/errors.h"
 
 struct gossip;
 struct objects;
@@ -20,5 +22,26 @@ struct impact_parts {
 
 /* See admin_ops.predict. */
 json_t *impact_predict(const struct impact_parts *parts, const struct admin_prediction *request);
+
+/* ---- routing_limits.c ---- */
+
+/*
+ * Limits on sets of objects, which the validation of a single object cannot check.
+ *
+ * The limits apply to writes only. Concurrent writes or an older version can exceed them; a node
+ * then still serves every route and endpoint. Thread: the control thread, after routing_flush.
+ */
+
+struct admin_change;
+struct member_version;
+struct objects;
+struct routing;
+
+enum { HOST_ROUTES_MAX = 32768 };
+
+/* RC_INVALID: the changes would grow a set past its limit, or that of `oldest` (may be NULL). */
+MUST_CHECK int routing_check_limits(const struct routing *routing, const struct objects *objects,
+                                    const struct admin_change *changes, size_t count,
+                                    const struct member_version *oldest, struct err_info *err);
 
 #endif

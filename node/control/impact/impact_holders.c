@@ -1,7 +1,7 @@
 /*
  * Applies each VirtualAddress's selectors to the running members, before and after a write.
  */
-#include "node/control/impact/impact_holders.h"
+#include "node/control/impact/impact_int.h"
 
 #include "node/control/status/status.h"
 #include "proto/selector.h"

@@ -1,7 +1,7 @@
 /*
  * Decides which specs protection.c compares, and groups its findings by cause.
  */
-#include "node/control/impact/losses.h"
+#include "node/control/impact/impact_int.h"
 
 #include "admin/server/problem.h"
 #include "node/base/mem.h"

@@ -1,7 +1,7 @@
 /*
  * The items are a work list in insertion order: indexing one appends those that it depends on.
  */
-#include "node/control/impact/preview.h"
+#include "node/control/impact/impact_int.h"
 
 #include "node/base/mem.h"
 #include "node/control/routing/routing_claims.h"

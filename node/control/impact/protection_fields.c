@@ -5,10 +5,13 @@
 
 #include "node/control/compile/compile_tls.h"
 #include "proto/validate/acme.h"
+#include "proto/validate/acme_dns.h"
 #include "proto/validate/port_route.h"
 #include "proto/validate/route_auth.h"
 #include "proto/validate/route_tls.h"
+#include "proto/validate/route_waf.h"
 #include "proto/validate/validate.h"
+#include "proto/validate/waf_exclusion.h"
 
 #include <string.h>
 #include <strings.h>
@@ -665,4 +668,301 @@ const char *rule_token_namespace(const struct field_change *change)
         return NULL;
     }
     return after == NULL ? REMOVED_TEXT : "would be another namespace";
+}
+
+/* ---- DNS providers of ACME ---- */
+
+/* Neither version can list these, so they stand for all unlisted names. */
+static const char other_domain[] = "-";
+static const char other_namespace[] = "";
+
+static Skein__Acme providers_of(const struct field_values *values)
+{
+    Skein__Acme acme = SKEIN__ACME__INIT;
+    acme.dns = unconst(values->items);
+    acme.n_dns = values->count;
+    return acme;
+}
+
+/* Whether some namespace may validate `domain` under `wide` but not under `narrow`. With
+ * `only_covered`, a domain that `narrow` does not cover at all is ignored. */
+static bool grants_more(const Skein__Acme *wide, const Skein__Acme *narrow, const char *domain,
+                        bool only_covered)
+{
+    const Skein__AcmeDns *granting[ACME_DNS_PROVIDERS_MAX];
+    const Skein__AcmeDns *others[ACME_DNS_PROVIDERS_MAX];
+    size_t count = acme_dns_candidates(wide, domain, granting);
+    size_t other_count = acme_dns_candidates(narrow, domain, others);
+    for (size_t i = 0; i < count && (other_count > 0 || !only_covered); i++) {
+        const Skein__AcmeDns *provider = granting[i];
+        for (size_t j = 0; j < MAX(provider->n_namespaces, (size_t)1); j++) {
+            const char *name =
+                provider->n_namespaces > 0 ? provider->namespaces[j] : other_namespace;
+            if (acme_dns_first_for(others, other_count, name) == NULL) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
+static bool grants_more_anywhere(const struct field_values *wide_values,
+                                 const struct field_values *narrow_values, bool only_covered)
+{
+    const Skein__Acme both[] = {providers_of(wide_values), providers_of(narrow_values)};
+    bool found = grants_more(&both[0], &both[1], other_domain, only_covered);
+    for (size_t side = 0; side < ARRAY_LEN(both); side++) {
+        for (size_t i = 0; i < both[side].n_dns; i++) {
+            const Skein__AcmeDns *provider = both[side].dns[i];
+            for (size_t j = 0; j < provider->n_domains && !found; j++) {
+                found = grants_more(&both[0], &both[1], provider->domains[j], only_covered);
+            }
+        }
+    }
+    return found;
+}
+
+/* A provider for a new domain is the purpose of its write. */
+const char *rule_acme_dns_grants(const struct field_change *change)
+{
+    if (grants_more_anywhere(&change->after, &change->before, true)) {
+        return "would let more namespaces obtain certificates for a domain";
+    }
+    const Skein__Acme before = providers_of(&change->before);
+    Skein__AcmeDns *const *after = change->after.items;
+    for (size_t i = 0; i < change->after.count; i++) {
+        const Skein__AcmeDns *old = acme_dns_find(&before, after[i]->name);
+        if (old != NULL && old->n_domains > 0 && after[i]->n_domains == 0) {
+            return "would no longer limit a provider to its domains";
+        }
+    }
+    return NULL;
+}
+
+static bool lacks_secret_of(const Skein__AcmeDns *provider, const Skein__AcmeDns *old)
+{
+    if (provider->rfc2136 != NULL) {
+        return provider->rfc2136->secret == NULL && old->rfc2136 != NULL &&
+               old->rfc2136->secret != NULL;
+    }
+    return provider->webhook != NULL && provider->webhook->authorization == NULL &&
+           old->webhook != NULL && old->webhook->authorization != NULL &&
+           old->webhook->authorization[0] != '\0';
+}
+
+/* A provider with a new name counts as the successor of every one whose name is gone. */
+static bool discards_secret(const struct field_change *change)
+{
+    const Skein__Acme before = providers_of(&change->before);
+    const Skein__Acme after = providers_of(&change->after);
+    for (size_t i = 0; i < before.n_dns; i++) {
+        const Skein__AcmeDns *successor = acme_dns_find(&after, before.dns[i]->name);
+        for (size_t j = 0; j < after.n_dns; j++) {
+            bool succeeds = successor != NULL ? after.dns[j] == successor
+                                              : acme_dns_find(&before, after.dns[j]->name) == NULL;
+            if (succeeds && lacks_secret_of(after.dns[j], before.dns[i])) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
+const char *rule_acme_dns_renewals(const struct field_change *change)
+{
+    if (discards_secret(change)) {
+        return "would lose the secret of a provider whose name, server, keyName or url changes, so "
+               "certificates that need DNS-01 would expire; give the secret again";
+    }
+    return grants_more_anywhere(&change->before, &change->after, false)
+               ? "would cover fewer domains or namespaces, so certificates that need DNS-01 "
+                 "would expire"
+               : NULL;
+}
+
+/* ---- the response cache ---- */
+
+/* Whether `list` has a name that `other` lacks. */
+static bool has_more_names(const struct field_values *list, const struct field_values *other,
+                           int (*compare)(const char *, const char *))
+{
+    char *const *names = list->items;
+    char *const *others = other->items;
+    for (size_t i = 0; i < list->count; i++) {
+        bool found = false;
+        for (size_t j = 0; j < other->count && !found; j++) {
+            found = compare(names[i], others[j]) == 0;
+        }
+        if (!found) {
+            return true;
+        }
+    }
+    return false;
+}
+
+#define SHARING_TEXT ", so clients could get each other's responses"
+
+const char *rule_key_headers(const struct field_change *change)
+{
+    return has_more_names(&change->before, &change->after, strcasecmp)
+               ? "would lose a header" SHARING_TEXT
+               : NULL;
+}
+
+const char *rule_key_cookies(const struct field_change *change)
+{
+    return has_more_names(&change->before, &change->after, strcmp)
+               ? "would lose a cookie" SHARING_TEXT
+               : NULL;
+}
+
+const char *rule_ignored_headers(const struct field_change *change)
+{
+    return has_more_names(&change->after, &change->before, strcasecmp)
+               ? "would take a header out of the key" SHARING_TEXT
+               : NULL;
+}
+
+/* Unlike in rule_limit, 0 is the strictest value. */
+const char *rule_cache_quota(const struct field_change *change)
+{
+    if (change->before.count == 0 || change->after.count == 0) {
+        return change->before.count != 0 ? REMOVED_TEXT : NULL;
+    }
+    uint64_t before = *(const uint64_t *)change->before.items;
+    uint64_t after = *(const uint64_t *)change->after.items;
+    return before != 0 && after / LIMIT_FACTOR >= before ? "would grow tenfold or more" : NULL;
+}
+
+/* ---- the WAF ---- */
+
+#define LIST(message, field) ((struct text_list){(message)->field, (message)->n_##field})
+
+/* A WAF that only detects has no protection to lose, and one that stops blocking loses all. */
+const char *rule_waf(const struct field_change *change)
+{
+    const Skein__Waf *after = field_pointer(&change->after);
+    if (!waf_blocks(field_pointer(&change->before))) {
+        return NULL;
+    }
+    return after != NULL && !waf_blocks(after) ? "would only detect, and no longer block"
+                                               : rule_kept(change);
+}
+
+static uint64_t number_of(const struct field_change *change, const struct field_values *values)
+{
+    return values->count > 0 ? *(const uint32_t *)values->items : change->row->number;
+}
+
+const char *rule_not_lower(const struct field_change *change)
+{
+    return number_of(change, &change->after) < number_of(change, &change->before) ? "would be lower"
+                                                                                  : NULL;
+}
+
+const char *rule_not_higher(const struct field_change *change)
+{
+    return number_of(change, &change->after) > number_of(change, &change->before)
+               ? "would be higher"
+               : NULL;
+}
+
+/* With Reject, a lower limit refuses more. With Partial, it inspects less. */
+const char *rule_waf_body(const struct field_change *change)
+{
+    const Skein__Waf *after = change->after.message;
+    return after->oversize == SKEIN__WAF__OVERSIZE__Partial ? rule_not_lower(change) : NULL;
+}
+
+const char *rule_waf_streams(const struct field_change *change)
+{
+    const Skein__Waf *before = change->before.message;
+    const Skein__Waf *after = change->after.message;
+    return text_list_is_within(LIST(after, stream_types), LIST(before, stream_types))
+               ? NULL
+               : "would leave more bodies uninspected";
+}
+
+static bool is_unparsed(const Skein__Waf *waf, const char *type)
+{
+    for (size_t i = 0; i < waf->n_allow_content_types; i++) {
+        const Skein__WafContentType *item = waf->allow_content_types[i];
+        if (item->type != NULL && strcmp(item->type, type) == 0) {
+            return item->parser == SKEIN__WAF_CONTENT_TYPE__PARSER__None;
+        }
+    }
+    return false;
+}
+
+const char *rule_waf_parsers(const struct field_change *change)
+{
+    const Skein__Waf *after = change->after.message;
+    for (size_t i = 0; i < after->n_allow_content_types; i++) {
+        const char *type = after->allow_content_types[i]->type;
+        if (type != NULL && is_unparsed(after, type) &&
+            !is_unparsed(change->before.message, type)) {
+            return "would leave more bodies uninspected";
+        }
+    }
+    return NULL;
+}
+
+/* Whether `wide` applies to every path and variable of `narrow`. */
+static bool has_scope_of(const Skein__WafExclusion *wide, const Skein__WafExclusion *narrow)
+{
+    char outer[PATH_MAX_BYTES + 1], inner[PATH_MAX_BYTES + 1];
+    if (wide->n_variables != 0 &&
+        (narrow->n_variables == 0 ||
+         !text_list_is_within(LIST(narrow, variables), LIST(wide, variables)))) {
+        return false;
+    }
+    if (wide->path == NULL || narrow->path == NULL) {
+        return wide->path == NULL;
+    }
+    if (path_canonical(wide->path, false, outer, NULL) != RC_OK ||
+        path_canonical(narrow->path, false, inner, NULL) != RC_OK) {
+        return false;
+    }
+    size_t len = strlen(outer);
+    return strncmp(inner, outer, len) == 0 && (len == 1 || inner[len] == '\0' || inner[len] == '/');
+}
+
+static bool has_rules(const Skein__WafExclusion *exclusion, const char *range)
+{
+    uint32_t first, last, from, to;
+    bool found = false;
+    for (size_t i = 0; i < exclusion->n_rules && !found; i++) {
+        found = waf_rule_range(range, &first, &last) &&
+                waf_rule_range(exclusion->rules[i], &from, &to) && from <= first && last <= to;
+    }
+    return found;
+}
+
+static bool is_excluded(const Skein__Waf *waf, const Skein__WafExclusion *exclusion)
+{
+    bool covered[WAF_EXCLUSION_RULES_MAX + WAF_EXCLUSION_TAGS_MAX] = {false};
+    size_t count = MIN(exclusion->n_rules + exclusion->n_tags, ARRAY_LEN(covered));
+    for (size_t i = 0; i < waf->n_exclusions; i++) {
+        const Skein__WafExclusion *old = waf->exclusions[i];
+        bool applies = has_scope_of(old, exclusion);
+        for (size_t j = 0; applies && j < count; j++) {
+            covered[j] =
+                covered[j] ||
+                (j < exclusion->n_rules
+                     ? has_rules(old, exclusion->rules[j])
+                     : text_list_has(LIST(old, tags), exclusion->tags[j - exclusion->n_rules]));
+        }
+    }
+    return memchr(covered, false, count) == NULL;
+}
+
+const char *rule_waf_exclusions(const struct field_change *change)
+{
+    const Skein__Waf *after = change->after.message;
+    for (size_t i = 0; i < after->n_exclusions; i++) {
+        if (!is_excluded(change->before.message, after->exclusions[i])) {
+            return "would exclude more";
+        }
+    }
+    return NULL;
 }

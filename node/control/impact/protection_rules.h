@@ -123,14 +123,14 @@ protection_rule rule_tls_profile;
 protection_rule rule_token_namespace;
 protection_rule rule_trusted_proxies;
 
-/* ---- protection_cache.c ---- */
+/* ---- protection_fields.c: the cache ---- */
 
 protection_rule rule_cache_quota;
 protection_rule rule_ignored_headers;
 protection_rule rule_key_cookies;
 protection_rule rule_key_headers;
 
-/* ---- protection_waf.c ---- */
+/* ---- protection_fields.c: the WAF ---- */
 
 protection_rule rule_not_lower;  /* a number; `number` is its default */
 protection_rule rule_not_higher; /* the same */

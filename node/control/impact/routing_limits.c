@@ -1,7 +1,7 @@
 /*
  * Counts how much a list of changes grows each limited set.
  */
-#include "node/control/impact/routing_limits.h"
+#include "node/control/impact/impact.h"
 
 #include "admin/server/admin.h"
 #include "node/base/mem.h"

@@ -1,7 +1,7 @@
 /*
  * Builds requests that two routes probably both match. The data plane decides whether they do.
  */
-#include "node/control/impact/sample.h"
+#include "node/control/impact/impact_int.h"
 
 #include "node/base/mem.h"
 

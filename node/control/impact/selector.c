@@ -2,7 +2,7 @@
  * Proves that the requests of routes are disjoint, or contained in each other, from the structure
  * of their compiled matchers. It evaluates no request. See docs/design/impact.md.
  */
-#include "node/control/impact/sample.h"
+#include "node/control/impact/impact_int.h"
 
 #include "node/control/compile/compile_match.h"
 #include "node/control/impact/protection_rules.h"

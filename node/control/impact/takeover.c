@@ -2,12 +2,10 @@
  * Pairs the routes that get a host's requests before a write with those that get them afterwards.
  * A request may move within a pair unless selector.c proves otherwise. See docs/design/impact.md.
  */
-#include "node/control/impact/takeover.h"
+#include "node/control/impact/impact_int.h"
 
 #include "node/base/mem.h"
-#include "node/control/impact/losses.h"
 #include "node/control/impact/protection_rules.h"
-#include "node/control/impact/sample.h"
 #include "node/control/routing/routing_claims.h"
 #include "node/control/routing/routing_hosts.h"
 #include "node/control/routing/routing_rules.h"

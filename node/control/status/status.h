@@ -8,6 +8,8 @@
 #include "node/control/routing/routing.h"
 #include "proto/object.h"
 
+#include <jansson.h>
+
 /* Replaces object->message->status. Kinds without a status here get none. core may be NULL: then
  * nodes have none either. */
 void status_fill(const struct routing *routing, const struct gossip *core,
@@ -69,5 +71,24 @@ struct address_listener listener_of_address(const struct routing *routing, const
 /* The listener with a wildcard address from which a Listener takes one of its addresses. */
 struct address_listener listener_shadowed(const struct routing *routing,
                                           const struct route_table *table, const struct addr *addr);
+
+/* Collects the warnings about a Route's aliases, of which only the first few are listed. */
+struct alias_warnings {
+    const struct object *route;
+    size_t count;
+};
+
+/* Ignores a NULL text, and one that the Route already has as a warning. */
+void alias_warnings_add(struct alias_warnings *warnings, const char *alias, const char *text);
+/* Adds the number of warnings that were left out. */
+void alias_warnings_finish(const struct alias_warnings *warnings);
+
+/*
+ * Appends one text to the array `problems` for each Backend of a route that exists but cannot take
+ * traffic. The object `cache` keeps the results for large Backends, which many routes may share;
+ * the caller clears it when they may be out of date.
+ */
+void status_backend_problems(const struct routing *routing, const struct object *route,
+                             json_t *cache, json_t *problems);
 
 #endif

@@ -1,7 +1,7 @@
 /*
  * See the header.
  */
-#include "node/control/status/status_place.h"
+#include "node/control/status/status_int.h"
 
 #include "node/base/mem.h"
 #include "node/control/ownership/routing_place.h"

@@ -15,7 +15,6 @@
 #include "node/control/module/module.h"
 #include "node/control/purge/purge_ops.h"
 #include "node/control/status/status.h"
-#include "node/control/status/status_problems.h"
 #include "node/control/traffic/series.h"
 #include "node/control/traffic/traffic_int.h"
 #include "node/proxy/api/proxy_load.h"

@@ -8,7 +8,7 @@
 #include "node/control/conflicts/conflicts.h"
 #include "node/control/failover/vips.h"
 #include "node/control/history/history.h"
-#include "node/control/impact/routing_limits.h"
+#include "node/control/impact/impact.h"
 #include "node/control/routing/routing_claims.h"
 #include "node/control/routing/routing_tcp.h"
 #include "node/control/status/placement.h"

@@ -1,8 +1,7 @@
 /* Every row of protection_table.c names a field, and sample paths fit. */
 
+#include "node/control/impact/impact_int.h"
 #include "node/control/impact/protection_rules.h"
-#include "node/control/impact/sample.h"
-#include "node/control/impact/takeover.h"
 #include "tests/support/unit.h"
 
 #include <string.h>

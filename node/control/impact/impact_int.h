@@ -1,0 +1,262 @@
+/*
+ * What the files of a prediction share. Thread: the control thread, within one turn of the loop.
+ */
+#ifndef SKEIN_NODE_CONTROL_IMPACT_IMPACT_INT_H
+#define SKEIN_NODE_CONTROL_IMPACT_IMPACT_INT_H
+
+#include "node/control/cluster/objects.h"
+#include "node/control/cluster/owner_view.h"
+#include "node/control/impact/change_set.h"
+#include "node/control/routing/routing_claims.h"
+#include "node/control/routing/routing_int.h"
+#include "node/proxy/route/matchers.h"
+#include "proto/object.h"
+#include "proto/validate/validate.h"
+
+/* ---- preview.c ---- */
+
+/*
+ * A temporary routing index without a data plane. It holds some objects as they would be after a
+ * write, and whatever their status depends on, so predictions use the code that routes traffic.
+ * Thread: the control thread, within one turn of the loop.
+ */
+
+struct preview {
+    /* Set by the caller: */
+    const struct routing *live; /* flushed */
+    struct objects *objects;
+    struct change_set changes;
+    struct claim_write claims; /* of the same changes */
+    const struct owner_view *owners;
+
+    struct routing *routing; /* valid after preview_settle */
+    struct preview_item *items;
+    struct preview_item *settled; /* the last item that is in the index */
+};
+
+/* Returns the preview's copy of the object, or NULL if it would not exist. */
+const struct object *preview_add(struct preview *preview, const struct kind *kind, const char *id);
+
+/* As preview_add, but returns NULL if the object has not been added. */
+const struct object *preview_find(const struct preview *preview, const struct kind *kind,
+                                  const char *id);
+
+/* Adds the Routes and TcpRoutes that `from` has. Returns whether any of them exists here. */
+bool preview_add_routes(struct preview *preview, const struct preview *from);
+
+/* Adds the routes and Listeners that claim a port. The port 0 stands for all Listeners. */
+void preview_add_port_rivals(struct preview *preview, uint32_t port);
+
+/* Adds the dependencies of the added objects, and decides admission. More may be added later. */
+void preview_settle(struct preview *preview);
+void preview_deinit(struct preview *preview);
+
+/* Whether the configuration lets the endpoint take new requests. Health does not count. */
+bool endpoint_is_usable(const struct endpoint_node *node);
+
+/* ---- suspects.c: the routes that a write could break; the others need no preview ---- */
+
+/* Adds the changed objects that can affect traffic. Returns false if there are none. */
+bool suspects_add_changes(struct preview *after);
+
+/* The position of a search for suspects between its slices. It starts zeroed. */
+struct suspect_sweep {
+    char from[OBJECT_ID_MAX + 1]; /* the id of the next Route */
+    bool is_complete;
+};
+
+/*
+ * Adds one slice of the unchanged routes that depend on something that the write takes away. Routes
+ * are scanned only if it takes away more than Backends with few routes. `changed` is an array with
+ * the ids of Routes to examine again, or NULL.
+ */
+void suspects_add_routes(struct preview *after, struct suspect_sweep *sweep, const json_t *changed);
+
+/* Adds the deleted routes that restrict access to `before`, and rivals for their ports to `after`.
+ */
+void suspects_add_deletions(struct preview *before, struct preview *after);
+
+/* Whether an endpoint can take new requests. With `live`, those that are down there cannot. */
+bool pool_has_endpoint(const struct pool *pool, const struct routing *live);
+
+/* False if the pool has no usable endpoint, or if its preview has lost the last healthy one. */
+bool pool_is_usable(const struct pool *pool);
+
+/* Whether some node serves a route of these Shards, as an owner or on demand. */
+bool shards_have_server(const struct shards *shards, uint64_t mask);
+
+/*
+ * Finds the routes that would serve a Backend on a further host, while a host that serves it now
+ * has a separate route that protects some of its paths. Thread: the control thread.
+ */
+
+struct exposure {
+    const struct admin_change *route;
+    const struct host *source; /* in the live index */
+};
+
+/* The caller frees `items`. */
+struct exposure_list {
+    struct exposure *items;
+    size_t count;
+};
+
+/* Adds the routes of both hosts of each result to the previews. */
+struct exposure_list exposures_find(struct preview *before, struct preview *after);
+
+/* Whether a target of the first route is also one of the second. The indexes may differ. */
+bool routes_share_backend(const struct route *a, const struct route *b);
+
+/* ---- the set of requests that a route matches ---- */
+
+enum { SAMPLE_PATH_MAX = 2048, SAMPLE_VARIANTS = 8 };
+
+/* The text with which every matching path starts. It points into the route's path. */
+struct path_lead {
+    const char *text;
+    size_t len;
+    bool ignores_case;
+};
+
+struct selector {
+    const Skein__RouteSpec *spec;
+    const struct matcher *matcher; /* those of one host are in one array, in order of precedence */
+    struct path_lead lead;
+    const Skein__SettingsSpec *settings; /* may be NULL */
+};
+
+/* ---- selector.c: a result of true is certain, and false means "not evident" ---- */
+
+struct path_lead path_lead_of(const char *path, enum path_type type);
+
+/* Whether two routes have the same requests and the same rank. */
+bool specs_select_the_same(const Skein__RouteSpec *a, const Skein__RouteSpec *b);
+
+/* Whether no request matches both. The first function compares only the paths. */
+bool spec_paths_are_disjoint(const Skein__RouteSpec *a, const Skein__RouteSpec *b,
+                             const Skein__SettingsSpec *settings);
+bool selectors_are_disjoint(const struct selector *a, const struct selector *b);
+
+/* Whether `outer` matches every request that `inner` matches. */
+bool selector_covers(const struct selector *outer, const struct selector *inner);
+
+/* Whether `rival` takes from `loser`, a route of its host, every request that `other` matches. */
+bool selector_preempts(const struct selector *rival, const struct selector *loser,
+                       const struct selector *other);
+
+/* Yields an address on each side of every edge of a route's match.clients, for `index` from 0 up.
+ * Returns false after the last one. */
+bool selector_client(const struct selector *selector, size_t index, struct addr *ret_client);
+
+/* ---- sample.c ---- */
+
+struct sample_search {
+    const char *host;
+    /* Requests are built to match the first two, and to miss the others, which may repeat them. */
+    const struct selector *selectors[4];
+    /* Gets each request, of at most a few hundred. True ends the search. */
+    bool (*visit)(void *context, const char *head, const struct addr *client);
+    void *context;
+};
+
+void samples_visit(const struct sample_search *search);
+
+/* Returns the end of the character, escape, class or group at `at`, which is not the NUL. */
+const char *pattern_skip_atom(const char *at);
+
+/*
+ * Appends a path that a regular expression probably matches; the caller has to check that. Each
+ * variant below SAMPLE_VARIANTS takes other alternatives.
+ */
+void sample_from_regex(const char *pattern, unsigned variant, struct buf *out);
+
+/* ---- takeover.c: the requests that a write moves from one Route to another ---- */
+
+enum { WIDER_HOST_SIZE = NAME_LONG_MAX_BYTES + 4 };
+
+enum takeover_kind {
+    TAKEOVER_REQUESTS,  /* `to` may get requests of `from` */
+    TAKEOVER_UNROUTED,  /* no route of a narrower host or another listener covers `from` */
+    TAKEOVER_CLIENTS,   /* `to` matches further clients, which no route served */
+    TAKEOVER_HANDSHAKE, /* `from` decided the mTLS settings for the requests of `to`, and they
+                           change */
+};
+
+enum takeover_evidence { MOVE_UNCHECKED, MOVE_IMPOSSIBLE, MOVE_POSSIBLE, MOVE_WITNESSED };
+
+struct takeover {
+    enum takeover_kind kind;
+    const struct route *from; /* in the first preview; NULL with TAKEOVER_CLIENTS */
+    const struct route *to;   /* in the second one; NULL with TAKEOVER_UNROUTED */
+    const char *listener;     /* the listener that gets an address of another one, or NULL */
+    bool is_tls;
+    bool from_stays;  /* `from` keeps its host, path and conditions */
+    bool to_is_new;   /* `to` did not serve its host before */
+    bool is_new_host; /* a narrower host takes the requests from a wildcard */
+    bool is_exposure; /* `to` serves on a further host what `from` has on its own */
+    struct finder *finder;
+};
+
+struct takeover_search {
+    struct preview *before;
+    struct preview *after;
+    /* Whether a route of the second preview may serve its requests worse than another did. */
+    bool (*is_troubled)(void *context, const struct route *route);
+    /* Gets each takeover that could lose protection or traffic, possibly more than once. */
+    void (*visit)(void *context, const struct takeover *takeover);
+    void *context;
+    struct exposure_list exposures;
+    struct loss_list *losses;
+    bool checks_addresses; /* one slice of a prediction is enough for that */
+};
+
+/* Adds the routes that it needs to both previews. Returns false if it reached a limit. */
+bool takeovers_find(const struct takeover_search *search);
+
+/* During the visit of TAKEOVER_REQUESTS: whether any request moves. This is the costly part, so the
+ * visitor calls it only if a move would lose something. */
+enum takeover_evidence takeover_check(const struct takeover *takeover);
+
+/*
+ * Replaces a host by the next wider one that gets its requests if it has no route: a.b.test,
+ * *.b.test, **.b.test, **.test and * in turn. Returns false after the last one.
+ */
+bool host_widen(char name[WIDER_HOST_SIZE]);
+
+/* ---- losses.c: collects the protection that a write removes, and words the warnings ---- */
+
+struct loss_list {
+    const char *namespace_; /* of a namespace token, or NULL */
+    json_t *causes;         /* a JSON object: each cause to the set of objects that it affects */
+};
+
+/* Whether the user may learn anything from this route. */
+bool losses_can_show(const struct loss_list *list, const struct object *route);
+
+/* Compares each changed object with its stored version. */
+void losses_from_edits(struct loss_list *list, const struct preview *after);
+
+void losses_from_takeover(struct loss_list *list, const struct preview *after,
+                          const struct takeover *takeover);
+
+/* Compares a listener with one that gets its address. NULL stands for one of the node's own. */
+void losses_from_listeners(struct loss_list *list, const struct route_table *from,
+                           const struct route_table *to);
+
+/* Compares each TcpRoute that leaves its port with those that get the port. */
+void losses_from_ports(struct loss_list *list, const struct preview *before,
+                       const struct preview *after);
+
+/* Appends one warning for each cause. */
+void losses_describe(const struct loss_list *list, json_t *warnings);
+
+/* ---- impact_holders.c: the virtual addresses that a write leaves without a node ---- */
+
+/* Whether a Node object drains this member, after `changes`. */
+bool impact_is_drained(struct objects *objects, const struct change_set *changes,
+                       const struct owner_member *member);
+
+void impact_assess_holders(const struct preview *before, const struct preview *after,
+                           json_t *warnings);
+
+#endif
