@@ -47,6 +47,7 @@ struct host_view {
     size_t mover_count;              /* the candidates that do not stay, which come first */
     const struct route *tls_decider; /* NULL for plain HTTP */
     bool has_tls;
+    bool refuses_plaintext;   /* some route does */
     struct proxy_rule *rules; /* parallel to the candidates; NULL until the view is compiled */
     struct matchers matchers;
     UT_hash_handle hh;
@@ -187,6 +188,7 @@ static struct host_view *view_of(struct finder *finder, const struct routing *ro
         if (is_relayed ? relays_tls(route) : takes_requests(route, (unsigned)key.protocol)) {
             struct candidate *candidate = &view->candidates[view->count++];
             *candidate = candidate_of(routing, other, route, (unsigned)key.protocol);
+            view->refuses_plaintext |= !route_accepts_plaintext(candidate->selector.spec);
             view->has_tls |= candidate->selector.spec->tls != NULL;
             if (!candidate->stays) {
                 const struct candidate mover = *candidate;
@@ -370,9 +372,11 @@ static void pair_with(struct finder *finder, const struct candidate *to,
                       const struct candidate *const *guards, bool stays)
 {
     const struct host_view *before = finder->sides[0];
-    bool may_hurt_any = !finder->takeover.is_exposure &&
-                        ((before->has_tls && route_accepts_plaintext(to->selector.spec)) ||
-                         finder->search->is_troubled(finder->search->context, to->route));
+    bool may_hurt_any =
+        !finder->takeover.is_exposure &&
+        ((before->has_tls && to->selector.spec->tls == NULL) ||
+         (before->refuses_plaintext && route_accepts_plaintext(to->selector.spec)) ||
+         finder->search->is_troubled(finder->search->context, to->route));
     for (size_t i = 0; may_hurt_any ? i < before->count : guards[i] != NULL; i++) {
         const struct candidate *from = may_hurt_any ? &before->candidates[i] : guards[i];
         if (stays && from->stays) {

@@ -23,7 +23,8 @@ Specs = dict[str, dict[str, Any]]
 HOST, SHADOWED, LISTENER = "a.example.test", "127.0.0.9", "side"
 ROOT = issue("root")
 EDGE = {"termination": "Edge", "insecure": "Allow"}
-MTLS = {**EDGE, "clientAuth": {"policy": "Required", "ca": issue("clients", ROOT).document()["spec"]["chain"]}}
+REQUIRED = {"policy": "Required", "ca": issue("clients", ROOT).document()["spec"]["chain"]}
+MTLS = {**EDGE, "clientAuth": REQUIRED}
 DENY = {"respond": {"status": 403}}
 NO_HANDSHAKE = 0
 REFUSED = (401, 403, NO_HANDSHAKE)
@@ -145,6 +146,9 @@ OPENING = {
     "plaintext": ({"a": {"path": "/a", "tls": {"termination": "Edge"}}}, {"a": None}, Request("/a"), "tls.insecure"),
     "other-users": ({"a": {"path": "/a", **basic("root")}, "open": basic("ann")}, {"a": None},
                     Request("/a", headers=(("Authorization", "Basic YW5uOng="),)), TAKES + "auth"),
+    "client-address": ({"a": {"path": "/a", "allowFrom": ["10.0.0.0/8"]},
+                        "open": {"allowFrom": ["10.0.0.0/8"], "clientAddress": {"trustedProxies": ["127.0.0.0/8"]}}},
+                       {"a": None}, Request("/a", headers=(("X-Forwarded-For", "10.0.0.1"),)), TAKES + "clientAddress"),
     "default-denial": ({"a": DENY, "open": {"match": {"methods": ["GET"]}}},
                        {"open": {"match": {"methods": ["GET", "PUT"]}}}, Request("/", "PUT"), TAKES),
     "new-listener": ({"a": ADMIN}, {LISTENER: SIDE, "open": {"listeners": ["http", LISTENER]}},
@@ -179,6 +183,19 @@ def test_an_edit_that_opens_a_request_warns(site, name):
     assert any(text in line for line in warnings), warnings
 
 
+@pytest.mark.parametrize("specs, edit, text", [
+    ({"a": {"path": "/a", "waf": {"backend": "w", "level": 2}}, "b": {"waf": {"backend": "w"}}}, {"a": None},
+     TAKES + "waf.level"),
+    ({LISTENER: {**SIDE, "allowPeers": ["10.0.0.0/8"]}}, {LISTENER: None}, "a listener that allows more peers"),
+    (*({"a": {"tls": {**EDGE, "clientAuth": {**REQUIRED, "subjectPattern": pattern}}}}
+       for pattern in ("CN=a", "CN=.")), "another subjectPattern"),
+], ids=["waf", "peers", "subjects"])
+def test_weaker_settings_warn(site, specs, edit, text):
+    site.write(specs)
+    (warning,) = site.write(edited(specs, edit))
+    assert text in warning
+
+
 def test_everyday_edits_beside_protected_routes_are_silent(site):
     for edit in EVERYDAY:
         site.write(GUARDED)
@@ -193,6 +210,26 @@ def test_a_listener_that_shadows_the_nodes_own(site):
     assert site.send([request])[0][0] == site.explain(request)["status"] == 404
     assert "Listener side takes them and has no route for this host" in site.owner.ctl("explain", HOST).stdout
     assert f"takes {SHADOWED}:{site.port(request)} from listener http" in site.api.call("GET", "/v1/listeners").text
+
+
+def test_status_knows_which_route_takes_an_oidc_callback(site):
+    login = {"auth": {"oidc": {"issuer": f"http://127.0.0.1:{site.owner.http_port}", "clientId": "a",
+                               "clientSecret": "", "callbackPath": "/app/back"}}}
+    for specs, is_lost in (({"a": regex("/app/.*", **login)}, False),
+                           ({"a": {"path": "/app", **login}, "b": regex(".*/back")}, True)):
+        site.write(specs)
+        assert ("may not match" in site.api.call("GET", "/v1/namespaces/default/routes/a").text) == is_lost
+
+
+@pytest.mark.long
+def test_ten_thousand_harmless_edits_are_silent(site):
+    def hosts(priority: int) -> Specs:
+        return {f"{name}{i}": {"host": f"h{i}.test", **spec, "priority": priority}
+                for i in range(4990) for name, spec in (("open", {}), ("admin", ADMIN))}
+
+    site.write(hosts(1))
+    assert site.write(hosts(2)) == []
+    site.write({})
 
 
 def test_a_large_host_is_checked_or_reported(site):
