@@ -284,10 +284,10 @@ void losses_from_takeover(struct loss_list *list, const struct preview *after,
         (takeover->is_tls && route_spec(to)->tls == NULL)) {
         return;
     }
-    if (takeover->kind == TAKEOVER_REQUESTS) {
-        compare_successor(&finding, after);
-    } else if (takeover->kind == TAKEOVER_HANDSHAKE) {
+    if (takeover->from != NULL && takeover->kind == TAKEOVER_HANDSHAKE) {
         compare_handshakes(&finding, after);
+    } else if (takeover->from != NULL) {
+        compare_successor(&finding, after);
     } else if (route_spec(to)->n_allow_from == 0) {
         add(&finding, "protection: spec.match.clients would allow more addresses");
     }

@@ -236,8 +236,8 @@ def test_a_large_host_is_checked_or_reported(site):
     specs = {"open": {}, **{f"r{i}": regex(f"/p{i}/.*", **DENY) for i in range(1000)}}
     site.write(specs)
     assert site.write({**specs, "new": regex("/new/.*")}) == []
-    slow = {f"r{i}": regex(f"(/|p|[0-9]|.?)*(.*)*{i}!", **DENY) for i in range(1000)}
-    assert any("protection" in line for line in site.write({**specs, **slow}))
+    slow = [document(f"s{i}", regex(f"(/|p|[0-9]|.?)*(.*)*{i}!")) for i in range(300)]
+    assert "too many paths to check" in site.api.apply(slow, "?strict", expect=409).text
     site.write({})
 
 
