@@ -137,6 +137,10 @@ bool spec_paths_are_disjoint(const Skein__RouteSpec *a, const Skein__RouteSpec *
                              const Skein__SettingsSpec *settings);
 bool selectors_are_disjoint(const struct selector *a, const struct selector *b);
 
+/* Whether `open` matches another spelling of a path of `guard`, such as //a for /a, only if it
+ * matches that path too. */
+bool selector_ignores_spelling(const struct selector *open, const struct selector *guard);
+
 /* Whether `outer` matches every request that `inner` matches. */
 bool selector_covers(const struct selector *outer, const struct selector *inner);
 

@@ -103,6 +103,18 @@ bool spec_paths_are_disjoint(const Skein__RouteSpec *a, const Skein__RouteSpec *
         &(struct selector){b, NULL, path_lead_of(spec_path(b), compile_path_type(b)), settings});
 }
 
+bool selector_ignores_spelling(const struct selector *open, const struct selector *guard)
+{
+    const struct rule *rule = open->matcher->rule;
+    const Skein__RequestMatch *match = open->spec->match;
+    size_t len = MIN(open->lead.len, plain_length(open));
+    size_t guard_len = MIN(guard->lead.len, plain_length(guard));
+    bool is_literal = rule->path_type != PATH_REGEX && strpbrk(rule->path, "%;\\") == NULL &&
+                      (len > 0 || open->lead.len == 0);
+    return (is_literal && (match == NULL || match->n_paths + match->n_values == 0)) ||
+           strncasecmp(open->lead.text, guard->lead.text, MIN(len, guard_len)) != 0;
+}
+
 /* Whether the paths of `longer` continue in a way that the type of `shorter` excludes. */
 static bool overshoots(const struct selector *longer, const struct selector *shorter)
 {

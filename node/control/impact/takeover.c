@@ -33,6 +33,7 @@ struct candidate {
     size_t work;                     /* the relative cost of one comparison */
     bool stays;                      /* the counterpart has the same requests and precedence */
     bool restricts;
+    bool is_dropped; /* it restricts paths that may get no route, or one that diverts */
 };
 
 /* The admitted routes of one host for one protocol. */
@@ -138,6 +139,12 @@ static const struct route *counterpart(const struct routing *other, const struct
     return at != NULL && takes_requests(at, protocol) ? at : NULL;
 }
 
+/* Whether a route neither restricts nor serves, such as a redirect. */
+static bool diverts(const Skein__RouteSpec *spec)
+{
+    return !route_serves_content(spec) && !route_restricts_access(spec, NULL);
+}
+
 static struct candidate candidate_of(const struct routing *routing, const struct routing *other,
                                      const struct route *route, unsigned protocol)
 {
@@ -149,6 +156,7 @@ static struct candidate candidate_of(const struct routing *routing, const struct
         .selector = {.spec = spec, .settings = settings_spec_of(routing)},
         .work = spec->match != NULL ? VISIT_WORK + spec->match->n_clients : 1,
         .stays = twin != NULL && twin->extent == route->extent &&
+                 diverts(spec) == diverts(route_spec(route_object(twin))) &&
                  specs_select_the_same(spec, route_spec(route_object(twin))) &&
                  route_claim_ages(routing, route).hlc[CLAIM_ON_PATH] ==
                      route_claim_ages(other, twin).hlc[CLAIM_ON_PATH],
@@ -267,6 +275,12 @@ static void free_views(struct finder *finder)
 
 /* ---- one pair of routes ---- */
 
+/* A restricting route also refuses other spellings of its paths, whichever route matches those. */
+static bool frees_spellings(const struct candidate *from, const struct candidate *to)
+{
+    return from->is_dropped && !selector_ignores_spelling(&to->selector, &from->selector);
+}
+
 static bool try_witness(void *context, const char *head, const struct addr *client)
 {
     struct finder *finder = context;
@@ -302,7 +316,9 @@ enum takeover_evidence takeover_check(const struct takeover *takeover)
              i++) {
             const struct candidate *rival = &finder->sides[side]->candidates[i];
             finder->work += rival->work;
-            if (selector_preempts(&rival->selector, &own->selector, &other->selector)) {
+            if (selector_preempts(&rival->selector, &own->selector, &other->selector) &&
+                !frees_spellings(finder->pair[0], finder->pair[1]) &&
+                !(side == 1 && other->restricts && diverts(rival->selector.spec))) {
                 return finder->evidence = MOVE_IMPOSSIBLE;
             }
             if (rival->route == other->counterpart) {
@@ -334,15 +350,15 @@ static void visit(struct finder *finder, enum takeover_kind kind, const struct c
 
 /* ---- one host ---- */
 
-/* Whether one route of the view (may be NULL) matches all requests of `inner`. */
+/* Whether one route of the view matches all requests of `inner`. `view` and `skips` may be NULL. */
 static bool view_covers(struct finder *finder, const struct host_view *view,
-                        const struct candidate *inner, bool counts_default)
+                        const struct candidate *inner, bool (*skips)(const Skein__RouteSpec *))
 {
     for (size_t i = 0; view != NULL && i < view->count; i++) {
         const struct candidate *outer = &view->candidates[i];
         if (spend(finder, outer->work + inner->work) &&
             selector_covers(&outer->selector, &inner->selector) &&
-            (counts_default || !route_is_default_denial(outer->selector.spec))) {
+            (skips == NULL || !skips(outer->selector.spec))) {
             return true;
         }
     }
@@ -385,14 +401,15 @@ static void pair_with(struct finder *finder, const struct candidate *to,
         if (!spend(finder, from->work + to->work)) {
             return;
         }
-        if (!selectors_are_disjoint(&from->selector, &to->selector) &&
+        if ((!selectors_are_disjoint(&from->selector, &to->selector) ||
+             frees_spellings(from, to)) &&
             strcmp(from->route->id, to->route->id) != 0) {
             visit(finder, TAKEOVER_REQUESTS, from, to);
         }
     }
     if (!to->stays && to->counterpart != NULL &&
         network_filter_widens(client_filter(to->counterpart), client_filter(to->route)) &&
-        !view_covers(finder, before, to, false)) {
+        !view_covers(finder, before, to, route_is_default_denial)) {
         visit(finder, TAKEOVER_CLIENTS, NULL, to);
     }
 }
@@ -411,14 +428,16 @@ static void compare_sides(struct finder *finder, bool is_same_host, const struct
     compile_view(finder, after);
     const struct candidate **guards = mem_array(before->count + 1, sizeof(void *));
     for (size_t i = 0, count = 0; i < before->count; i++) {
-        const struct candidate *from = &before->candidates[i];
+        struct candidate *from = &before->candidates[i];
+        from->is_dropped = from->restricts && only == NULL && !(is_same_host && from->stays) &&
+                           !view_covers(finder, after, from, diverts);
         if (from->restricts) {
             guards[count++] = from;
         }
         bool is_displaced = finder->takeover.listener != NULL
                                 ? from->counterpart != NULL
                                 : finder->takeover.is_new_host && from->stays;
-        if (is_displaced && !view_covers(finder, after, from, true)) {
+        if (is_displaced && !view_covers(finder, after, from, NULL)) {
             visit(finder, TAKEOVER_UNROUTED, from, NULL);
         }
     }

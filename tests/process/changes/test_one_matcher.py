@@ -149,6 +149,8 @@ OPENING = {
     "client-address": ({"a": {"path": "/a", "allowFrom": ["10.0.0.0/8"]},
                         "open": {"allowFrom": ["10.0.0.0/8"], "clientAddress": {"trustedProxies": ["127.0.0.0/8"]}}},
                        {"a": None}, Request("/a", headers=(("X-Forwarded-For", "10.0.0.1"),)), TAKES + "clientAddress"),
+    "spelling": ({"a": ADMIN, "open": regex("/(?!admin).*")}, {"a": None}, Request("//admin"), UNPROVED),
+    "spelling-of-503": ({"a": ADMIN}, {"a": {**ADMIN, "respond": {"status": 503}}}, Request("//admin"), UNPROVED),
     "default-denial": ({"a": DENY, "open": {"match": {"methods": ["GET"]}}},
                        {"open": {"match": {"methods": ["GET", "PUT"]}}}, Request("/", "PUT"), TAKES),
     "new-listener": ({"a": ADMIN}, {LISTENER: SIDE, "open": {"listeners": ["http", LISTENER]}},
