@@ -1,5 +1,5 @@
 /*
- * The published addresses; see the header.
+ * The published addresses.
  */
 #include "admin/kube/sources.h"
 

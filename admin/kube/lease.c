@@ -1,5 +1,5 @@
 /*
- * Reads the Lease, then writes it with its resourceVersion; see the header.
+ * Reads the Lease, then writes it with its resourceVersion.
  */
 #include "admin/kube/controller.h"
 

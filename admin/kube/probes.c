@@ -1,5 +1,5 @@
 /*
- * The listener for probes and metrics; see the header.
+ * The listener for probes and metrics.
  */
 #include "admin/kube/controller.h"
 

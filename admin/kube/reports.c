@@ -1,5 +1,5 @@
 /*
- * The queues of status patches and Events; see the header.
+ * The queues of status patches and Events.
  */
 #include "admin/kube/controller.h"
 

@@ -117,7 +117,7 @@ def filter_names():
     proxy = Path(TOP, "node/proxy")
     source = "".join(path.read_text() for path in proxy.glob("*/*.c"))
     names = dict(re.findall(r'^FILTER\((\w+)\) = \{\s*(?:\.name = "(.*?)")?', source, re.M))
-    table = (proxy / "filter/filter_table.h").read_text()
+    table = (proxy / "exchange/filter_table.h").read_text()
     return {row: names[row] for row in re.findall(r"^ +X\((\w+)\)", table, re.M)}
 
 

@@ -99,7 +99,7 @@ void explain_nearest_owner(struct explanation *explanation, const char *const *o
 /* Adds a step for a Backend with preferZone. */
 void explain_zone_preference(struct explanation *explanation, const struct pool *pool);
 
-/* ---- explain_tcp.c ---- */
+/* ---- explain_port.c ---- */
 
 /* The admitted TcpRoute or UdpRoute for the question's port and address, or NULL. */
 const struct tcp_route *explain_find_tcp_route(struct explanation *explanation,

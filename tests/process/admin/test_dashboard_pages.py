@@ -254,7 +254,7 @@ def test_the_chain_has_the_order_of_the_filter_table(tier, page):
                                             "Request headers", "Rewrite", "Mirror", "Backend", "Fallback",
                                             "Response headers", "Compression"]
 
-    folder = Path(__file__).parents[3] / "node/proxy/filter"
+    folder = Path(__file__).parents[3] / "node/proxy/exchange"
     rows = re.findall(r"^ +X\((\w+)\)", (folder / "filter_table.h").read_text(), re.M)
     source = "".join(path.read_text() for path in folder.parent.glob("*/*.c"))
     hooks = dict(re.findall(r"^FILTER\((\w+)\) = \{(.*?)^\};", source, re.M | re.S))

@@ -1,4 +1,4 @@
-"""limits.scope: Cluster on real nodes. tests/unit/node/control/lease simulates faults and larger tiers."""
+"""limits.scope: Cluster on real nodes. tests/unit/node/control/limits simulates faults and larger tiers."""
 
 import contextlib
 import signal
