@@ -4,6 +4,7 @@
 #include "node/control/impact/impact.h"
 
 #include "admin/server/admin.h"
+#include "node/base/capability.h"
 #include "node/base/mem.h"
 #include "node/control/cluster/objects.h"
 #include "node/control/routing/routing_hosts.h"
@@ -139,7 +140,7 @@ static int check_set(const struct limited_set *set, const struct member_version 
                        size, set->kind->name, set->limit);
     }
     if (size > FIRST_RELEASE_SET_MAX && oldest != NULL &&
-        version_is_older(oldest->version, "0.2.0")) {
+        !version_supports(oldest->version, CAPABILITY_LARGE_SETS)) {
         return err_set(err, RC_INVALID,
                        "%s would have %zu %s objects; the limit is %d while member %s runs %s",
                        set->name, size, set->kind->name, FIRST_RELEASE_SET_MAX, oldest->name,

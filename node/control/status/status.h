@@ -5,6 +5,7 @@
 #define SKEIN_NODE_CONTROL_STATUS_STATUS_H
 
 #include "gossip/core/gossip.h"
+#include "node/control/cluster/membership.h"
 #include "node/control/routing/routing.h"
 #include "proto/object.h"
 
@@ -22,37 +23,6 @@ void status_warn(const struct object *object, char *text);
 /* Sets whether one host of a Route is admitted, and why not. `route` is a result of route_entry. */
 void status_route_admission(const struct routing *routing, const struct route *route,
                             Skein__RouteStatus *status);
-
-/* A node's name while it is a member, else its id. */
-void status_node_name(const struct gossip *core, uint64_t id, char *out, size_t size);
-
-/* "alive", "suspect", "dead", "left". Static storage. */
-const char *status_member_state(enum member_state state);
-
-/* As far as is known: a suspect may well run. */
-bool status_is_running(const struct gossip_member *member);
-
-enum { MEMBER_ID_TEXT_MAX = 20 };
-
-/* 16 hex digits, into out; returns out. */
-const char *status_member_id(uint64_t id, char out[MEMBER_ID_TEXT_MAX]);
-
-/* text is its name or its id. */
-bool status_is_member(const struct gossip_member *member, const char *text);
-
-/* The member of this name or id. Of several the one that is most alive: a node may have come back
- * without its disk. NULL: there is none, or core is NULL. */
-const struct gossip_member *status_find_member(const struct gossip *core, const char *text);
-
-/* The member that a person means by a name or an id, for what concerns one that runs. RC_NOT_FOUND;
- * RC_EXISTS: several run under the name, and err tells their ids. */
-MUST_CHECK int status_pick_member(const struct gossip *core, const char *text,
-                                  const struct gossip_member **ret_member, struct err_info *err);
-
-/* Another member that runs under the same name at another address: two clusters have met, or a
- * setting was copied. NULL: none. */
-const struct gossip_member *status_namesake(const struct gossip *core,
-                                            const struct gossip_member *of);
 
 struct route_table;
 

@@ -4,6 +4,7 @@
 #include "node/control/status/status_int.h"
 
 #include "gossip/core/gossip.h"
+#include "node/base/capability.h"
 #include "node/base/cidr.h"
 #include "node/base/mem.h"
 #include "node/control/routing/routing_hosts.h"
@@ -11,7 +12,6 @@
 #include "node/control/routing/routing_rules.h"
 #include "node/control/status/status.h"
 #include "node/proxy/api/proxy_explain.h"
-#include "proto/compat/features.h"
 #include "proto/validate/route_oidc.h"
 #include "proto/validate/validate.h"
 
@@ -101,8 +101,7 @@ static void warn_of_older_member(const struct gossip *core, const struct object 
 {
     for (size_t i = 0; core != NULL && i < gossip_member_count(core); i++) {
         const struct gossip_member *member = gossip_member_at(core, i);
-        if (member->state != MEMBER_LEFT && member->version[0] != '\0' &&
-            version_is_older(member->version, "0.3.0")) {
+        if (member->state != MEMBER_LEFT && version_lacks(member->version, CAPABILITY_ALIASES)) {
             status_warn(object, mem_printf("member %s runs %s, which ignores aliases: on that "
                                            "node, other routes can get their requests; upgrade it",
                                            member->name, member->version));
