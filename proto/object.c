@@ -360,3 +360,18 @@ ProtobufCMessage *message_copy(const ProtobufCMessage *message)
     ASSERT(copy != NULL);
     return copy;
 }
+
+bool messages_differ(const void *a, const void *b)
+{
+    if (a == b || a == NULL || b == NULL) {
+        return a != b;
+    }
+    size_t len = protobuf_c_message_get_packed_size(a);
+    size_t size = len + protobuf_c_message_get_packed_size(b) + 1;
+    uint8_t *bytes = mem_new(size);
+    bool differ = protobuf_c_message_pack(a, bytes) != protobuf_c_message_pack(b, bytes + len) ||
+                  memcmp(bytes, bytes + len, len) != 0;
+    mem_wipe(bytes, size); /* they may contain credentials */
+    mem_free(bytes);
+    return differ;
+}

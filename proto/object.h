@@ -129,4 +129,7 @@ bool message_has_unknown(const ProtobufCMessage *message);
 void message_keep_unknown(ProtobufCMessage *to, const ProtobufCMessage *from,
                           struct faults *faults);
 
+/* Compares two messages of one type, including unknown fields. Either may be NULL. */
+bool messages_differ(const void *a, const void *b);
+
 #endif

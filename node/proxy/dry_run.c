@@ -253,14 +253,3 @@ const char *dry_run_route(struct dry_run *run, const char *head, const struct ad
             : (struct rule_choice){.rule = rules_match(run->rules, path.at, path.len)};
     return choice.rule != NULL && !choice.undecided ? choice.rule->route->name : "";
 }
-
-const char *proxy_own_listener(const struct proxy *proxy, const struct addr *addr, bool *ret_yields)
-{
-    for (size_t i = 0; proxy != NULL && i < proxy->listen_count; i++) {
-        if (addrs_overlap(&proxy->listen_addrs[i], addr) && !proxy->workers[0]->acceptors[i].hop) {
-            *ret_yields = addr_is_any(&proxy->listen_addrs[i]) && !addr_is_any(addr);
-            return i < proxy->http_count ? "http" : "https";
-        }
-    }
-    return NULL;
-}

@@ -23,4 +23,10 @@ static inline bool route_tls_relays(const Skein__RouteTls *tls)
                            tls->termination == SKEIN__ROUTE_TLS__TERMINATION__Stream);
 }
 
+static inline bool route_accepts_plaintext(const Skein__RouteSpec *spec)
+{
+    return spec->tls == NULL || spec->tls->termination == SKEIN__ROUTE_TLS__TERMINATION__None ||
+           spec->tls->insecure == SKEIN__ROUTE_TLS__INSECURE__Allow;
+}
+
 #endif

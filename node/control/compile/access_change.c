@@ -7,37 +7,12 @@
 #include "node/base/mem.h"
 #include "proto/fields.h"
 #include "proto/validate/port_route.h"
-
-struct encoding {
-    uint8_t *bytes;
-    size_t len;
-};
-
-static struct encoding encode(const ProtobufCMessage *message)
-{
-    uint8_t *bytes = mem_new(protobuf_c_message_get_packed_size(message) + 1);
-    return (struct encoding){bytes, protobuf_c_message_pack(message, bytes)};
-}
-
-/* Frees both encodings, which may contain credentials. */
-static bool encodings_differ(struct encoding a, struct encoding b)
-{
-    bool differ = a.len != b.len || (a.len != 0 && memcmp(a.bytes, b.bytes, a.len) != 0);
-    const struct encoding both[] = {a, b};
-    for (size_t i = 0; i < ARRAY_LEN(both); i++) {
-        if (both[i].bytes != NULL) {
-            mem_wipe(both[i].bytes, both[i].len);
-            mem_free(both[i].bytes);
-        }
-    }
-    return differ;
-}
+#include "proto/validate/route_tls.h"
 
 static bool items_differ(ProtobufCType type, const void *a, const void *b)
 {
     if (type == PROTOBUF_C_TYPE_MESSAGE) {
-        return encodings_differ(encode(*(ProtobufCMessage *const *)a),
-                                encode(*(ProtobufCMessage *const *)b));
+        return messages_differ(*(ProtobufCMessage *const *)a, *(ProtobufCMessage *const *)b);
     }
     if (type == PROTOBUF_C_TYPE_STRING) {
         return strcmp(*(char *const *)a, *(char *const *)b) != 0;
@@ -78,15 +53,15 @@ static bool fields_differ(const ProtobufCMessage *a, const ProtobufCMessage *b,
 /* ---- restrictions ---- */
 
 /* All fields of a Listener count, except its certificates. */
-static struct encoding listener_restrictions(const ProtobufCMessage *spec)
+static const void *listener_restrictions(const ProtobufCMessage *spec, Skein__ListenerSpec *part)
 {
     if (spec == NULL || spec->descriptor != &skein__listener_spec__descriptor) {
-        return (struct encoding){0};
+        return NULL;
     }
-    Skein__ListenerSpec part = *(const Skein__ListenerSpec *)spec;
-    part.default_certificate = NULL;
-    part.n_certificates = 0;
-    return encode(&part.base);
+    *part = *(const Skein__ListenerSpec *)spec;
+    part->default_certificate = NULL;
+    part->n_certificates = 0;
+    return part;
 }
 
 static bool responds_locally(const ProtobufCMessage *spec)
@@ -98,9 +73,11 @@ static bool responds_locally(const ProtobufCMessage *spec)
 
 bool access_rules_differ(const ProtobufCMessage *now, const ProtobufCMessage *before)
 {
+    Skein__ListenerSpec parts[2];
     return responds_locally(now) != responds_locally(before) ||
            fields_differ(now, before, RECHECK_RULES) ||
-           encodings_differ(listener_restrictions(now), listener_restrictions(before));
+           messages_differ(listener_restrictions(now, &parts[0]),
+                           listener_restrictions(before, &parts[1]));
 }
 
 /* ---- matches ---- */
@@ -119,11 +96,6 @@ static bool serves_tls(const Skein__RouteSpec *spec)
     return spec->tls != NULL && spec->tls->termination != SKEIN__ROUTE_TLS__TERMINATION__None;
 }
 
-static bool serves_plaintext(const Skein__RouteSpec *spec)
-{
-    return !serves_tls(spec) || spec->tls->insecure == SKEIN__ROUTE_TLS__INSECURE__Allow;
-}
-
 bool access_match_differs(const ProtobufCMessage *now, const ProtobufCMessage *before)
 {
     if (now->descriptor != &skein__route_spec__descriptor) {
@@ -133,6 +105,6 @@ bool access_match_differs(const ProtobufCMessage *now, const ProtobufCMessage *b
     const Skein__RouteSpec route = with_path_defaults(now);
     const Skein__RouteSpec was = with_path_defaults(before);
     return (serves_tls(&was) && !serves_tls(&route)) ||
-           (serves_plaintext(&was) && !serves_plaintext(&route)) ||
+           (route_accepts_plaintext(&was) && !route_accepts_plaintext(&route)) ||
            fields_differ(&route.base, &was.base, RECHECK_MATCH);
 }

@@ -5,6 +5,7 @@
 #include "node/control/explain/explain_int.h"
 
 #include "node/base/cidr.h"
+#include "node/base/url.h"
 #include "node/control/routing/routing_int.h"
 #include "node/control/status/status.h"
 #include "proto/api.pb-c.h"
@@ -105,9 +106,9 @@ static int take_path(struct question *question, const char *text, struct err_inf
 
 static int take_url(struct question *question, const char *url, struct err_info *err)
 {
-    const char *mark = strstr(url, "://");
-    const char *host = mark != NULL ? mark + 3 : url;
-    int rc = mark != NULL ? take_scheme(question, url, (size_t)(mark - url), err) : RC_OK;
+    const struct url_parts parts = url_split(url, strlen(url));
+    const char *host = parts.scheme_len != 0 ? parts.authority : url;
+    int rc = parts.scheme_len != 0 ? take_scheme(question, url, parts.scheme_len - 1, err) : RC_OK;
     size_t len = strcspn(host, "/?#");
     rc = rc != RC_OK ? rc : take_host(question, host, len, err);
     return rc != RC_OK ? rc : take_path(question, host + len, err);

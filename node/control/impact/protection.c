@@ -268,25 +268,6 @@ bool route_is_default_denial(const Skein__RouteSpec *spec)
            (spec->path == NULL || strcmp(spec->path, "/") == 0);
 }
 
-bool route_accepts_plaintext(const Skein__RouteSpec *spec)
-{
-    return spec->tls == NULL || spec->tls->termination == SKEIN__ROUTE_TLS__TERMINATION__None ||
-           spec->tls->insecure == SKEIN__ROUTE_TLS__INSECURE__Allow;
-}
-
-bool messages_differ(const void *a, const void *b)
-{
-    if (a == b || a == NULL || b == NULL) {
-        return a != b;
-    }
-    size_t len = protobuf_c_message_get_packed_size(a);
-    uint8_t *bytes = mem_new(len + protobuf_c_message_get_packed_size(b) + 1);
-    bool differ = protobuf_c_message_pack(a, bytes) != protobuf_c_message_pack(b, bytes + len) ||
-                  memcmp(bytes, bytes + len, len) != 0;
-    mem_free(bytes);
-    return differ;
-}
-
 /* ---- rules ---- */
 
 const char *rule_nested(const struct field_change *change)

@@ -6,6 +6,7 @@
 #define SKEIN_NODE_CONTROL_IMPACT_PROTECTION_H
 
 #include "proto/object.h"
+#include "proto/validate/route_tls.h"
 
 enum loss_class {
     LOSS_ACCESS,     /* clients that were refused get through */
@@ -38,10 +39,5 @@ bool route_restricts_access(const Skein__RouteSpec *spec, const Skein__SettingsS
 
 /* Whether the route refuses a whole host, and so is there for what no other route takes. */
 bool route_is_default_denial(const Skein__RouteSpec *spec);
-
-bool route_accepts_plaintext(const Skein__RouteSpec *spec);
-
-/* Compares two messages of one type, including unknown fields. Either may be NULL. */
-bool messages_differ(const void *a, const void *b);
 
 #endif

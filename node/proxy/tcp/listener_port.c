@@ -7,6 +7,7 @@
 #include "node/base/cidr.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
+#include "node/proxy/api/proxy_explain.h"
 #include "node/proxy/io/listen.h"
 #include "node/proxy/io/socket.h"
 #include "node/proxy/log/shake.h"
@@ -256,6 +257,23 @@ int listener_port_bind(struct proxy *proxy, struct tcp_port *tcp, const struct a
     return rc;
 }
 
+/* Whether a Listener may take an overlapping address from one of the node's own listeners. */
+static bool yields(const struct addr *own, const struct addr *wanted)
+{
+    return addr_is_any(own) && !addr_is_any(wanted);
+}
+
+const char *proxy_own_listener(const struct proxy *proxy, const struct addr *addr, bool *ret_yields)
+{
+    for (size_t i = 0; proxy != NULL && i < proxy->listen_count; i++) {
+        if (addrs_overlap(&proxy->listen_addrs[i], addr) && !proxy->workers[0]->acceptors[i].hop) {
+            *ret_yields = yields(&proxy->listen_addrs[i], addr);
+            return i < proxy->http_count ? "http" : "https";
+        }
+    }
+    return NULL;
+}
+
 int proxy_listener_open(struct proxy *proxy, const struct proxy_listener *config,
                         const struct proxy_peers *peers, struct listener_port **ret_port,
                         struct err_info *err)
@@ -269,7 +287,7 @@ int proxy_listener_open(struct proxy *proxy, const struct proxy_listener *config
         if (!addrs_overlap(&proxy->listen_addrs[i], &config->addr)) {
             continue;
         }
-        if (own->hop || !addr_is_any(&proxy->listen_addrs[i]) || addr_is_any(&config->addr)) {
+        if (own->hop || !yields(&proxy->listen_addrs[i], &config->addr)) {
             return err_set(err, RC_BUSY, "this node itself listens on %s", own->text);
         }
         kind = LISTENER_PORT_SHARED;
