@@ -61,8 +61,8 @@ foreach(file ${unit_tests})
   endif()
 endforeach()
 # These fake the data plane's setters but link its real dry run. The fakes come first and win.
-foreach(name node_control_test_explain node_control_test_placement)
-  target_link_options(${name} PRIVATE -Wl,--allow-multiple-definition)
+foreach(name explain placement routing routing_tcp routing_tls)
+  target_link_options(node_control_test_${name} PRIVATE -Wl,--allow-multiple-definition)
 endforeach()
 
 foreach(part sim fuzz process bench net)
