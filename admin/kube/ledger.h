@@ -111,7 +111,7 @@ struct entry {
     char *options;   /* of a Service's Backend: the observed spec without endpoints, unless empty */
     bool is_service; /* it is observed as the managed Backend of a Service */
     bool is_active;  /* it is in the ledger's active list */
-    bool is_waiting; /* for another object; see holds.h */
+    bool is_waiting; /* for another object; see holds.c */
     uint8_t tenure;  /* the enum kube_tenure that the document gives its namespace */
     bool is_foreign; /* it exists without our label */
     bool was_desired, is_blocked;

@@ -9,6 +9,7 @@
 #include "node/control/cluster/objects.h"
 #include "node/control/routing/routing_int.h"
 #include "node/control/routing/routing_pool.h"
+#include "node/control/routing/routing_shards.h"
 #include "node/control/traffic/series.h"
 #include "proto/codec/json.h"
 #include "proto/codec/json_path.h"
@@ -114,14 +115,11 @@ static void add_hosts(struct builder *builder, const char *id)
     const struct route *route = NULL;
     HASH_FIND_STR(builder->routing->routes, id, route);
     for (; route != NULL; route = route_extra(route)->sibling) {
-        const char *name = route->host->name;
-        (void)json_object_set_new(builder->hosts, name, json_true());
-        (void)json_object_set_new(builder->hosts, "*", json_true());
-        for (const char *dot = strchr(name, '.'); dot != NULL; dot = strchr(dot + 1, '.')) {
-            char *wildcard = mem_printf("*%s", dot);
-            (void)json_object_set_new(builder->hosts, wildcard, json_true());
-            mem_free(wildcard);
-        }
+        char name[WIDER_HOST_SIZE];
+        (void)snprintf(name, sizeof(name), "%s", route->host->name);
+        do {
+            (void)json_object_set_new(builder->hosts, name, json_true());
+        } while (host_widen(name));
     }
 }
 

@@ -9,6 +9,7 @@
 #include "node/control/impact/change_set.h"
 #include "node/control/routing/routing_claims.h"
 #include "node/control/routing/routing_int.h"
+#include "node/control/routing/routing_shards.h"
 #include "node/proxy/route/matchers.h"
 #include "proto/object.h"
 #include "proto/validate/validate.h"
@@ -176,8 +177,6 @@ void sample_from_regex(const char *pattern, unsigned variant, struct buf *out);
 
 /* ---- takeover.c: the requests that a write moves from one Route to another ---- */
 
-enum { WIDER_HOST_SIZE = NAME_LONG_MAX_BYTES + 4 };
-
 enum takeover_kind {
     TAKEOVER_REQUESTS,  /* `to` may get requests of `from` */
     TAKEOVER_UNROUTED,  /* no route of a narrower host or another listener covers `from` */
@@ -220,12 +219,6 @@ bool takeovers_find(const struct takeover_search *search);
 /* During the visit of TAKEOVER_REQUESTS: whether any request moves. This is the costly part, so the
  * visitor calls it only if a move would lose something. */
 enum takeover_evidence takeover_check(const struct takeover *takeover);
-
-/*
- * Replaces a host by the next wider one that gets its requests if it has no route: a.b.test,
- * *.b.test, **.b.test, **.test and * in turn. Returns false after the last one.
- */
-bool host_widen(char name[WIDER_HOST_SIZE]);
 
 /* ---- losses.c: collects the protection that a write removes, and words the warnings ---- */
 

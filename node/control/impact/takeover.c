@@ -87,22 +87,6 @@ static bool spend(struct finder *finder, size_t work)
     return finder->left_ms > 0;
 }
 
-bool host_widen(char name[WIDER_HOST_SIZE])
-{
-    char wider[WIDER_HOST_SIZE];
-    const char *domain = strchr(name, '.');
-    if (strcmp(name, "*") == 0) {
-        return false;
-    }
-    if (strncmp(name, "**.", strlen("**.")) == 0) {
-        domain = strchr(domain + 1, '.');
-    }
-    (void)snprintf(wider, sizeof(wider), "%s%s", domain != NULL && name[0] == '*' ? "**" : "*",
-                   domain != NULL ? domain : "");
-    memcpy(name, wider, sizeof(wider));
-    return true;
-}
-
 /* ---- the hosts of a preview ---- */
 
 /* `table` may belong to another index. */

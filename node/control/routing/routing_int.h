@@ -98,7 +98,7 @@ struct host_tls {
 };
 
 struct routing {
-    const struct routing *live; /* in a preview (impact/preview.h): the real index */
+    const struct routing *live; /* in a preview (impact/preview.c): the real index */
     struct proxy *proxy;
     struct route *routes;
     struct host *hosts;

@@ -697,18 +697,20 @@ static bool has_admitted_route(const struct host *host, unsigned protocols)
     return route != NULL;
 }
 
-/* As in the data plane, a host without an admitted route does not hide a wildcard. */
-static struct host *or_wildcard(const struct routing *routing, const struct route_table *table,
-                                unsigned protocols, struct host *host, const char *stars,
-                                const char *suffix)
+bool host_widen(char name[WIDER_HOST_SIZE])
 {
-    if (has_admitted_route(host, protocols)) {
-        return host;
+    char wider[WIDER_HOST_SIZE];
+    const char *domain = strchr(name, '.');
+    if (strcmp(name, "*") == 0) {
+        return false;
     }
-    char wildcard[NAME_LONG_MAX_BYTES + 3];
-    (void)snprintf(wildcard, sizeof(wildcard), "%s%s", stars, suffix);
-    struct host *covering = host_find(routing, table, wildcard);
-    return covering != NULL ? covering : host;
+    if (strncmp(name, "**.", strlen("**.")) == 0) {
+        domain = strchr(domain + 1, '.');
+    }
+    (void)snprintf(wider, sizeof(wider), "%s%s", domain != NULL && name[0] == '*' ? "**" : "*",
+                   domain != NULL ? domain : "");
+    memcpy(name, wider, sizeof(wider));
+    return true;
 }
 
 struct host *routing_find_host(const struct routing *routing, const struct route_table *table,
@@ -718,14 +720,13 @@ struct host *routing_find_host(const struct routing *routing, const struct route
     if (name[0] == '*') {
         return host;
     }
-    const char *dot = strchr(name, '.');
-    if (dot != NULL) {
-        host = or_wildcard(routing, table, protocols, host, "*", dot);
+    char wider[WIDER_HOST_SIZE];
+    (void)snprintf(wider, sizeof(wider), "%s", name);
+    while (!has_admitted_route(host, protocols) && host_widen(wider)) {
+        struct host *covering = host_find(routing, table, wider);
+        host = covering != NULL ? covering : host;
     }
-    for (; dot != NULL; dot = strchr(dot + 1, '.')) {
-        host = or_wildcard(routing, table, protocols, host, "**", dot);
-    }
-    return or_wildcard(routing, table, protocols, host, "*", "");
+    return host;
 }
 
 static int demand_host(struct routing *routing, struct host *host)

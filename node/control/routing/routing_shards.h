@@ -19,6 +19,7 @@
 #include "node/control/cluster/shards.h"
 #include "node/control/routing/forward.h"
 #include "node/control/routing/routing.h"
+#include "proto/validate/validate.h"
 
 struct host;
 struct route;
@@ -117,6 +118,14 @@ uint64_t route_select(const struct routing *routing, const struct shards *shards
 
 /* A shard selects it, or there are none. */
 bool route_is_selected(const struct routing *routing, uint64_t mask);
+
+enum { WIDER_HOST_SIZE = NAME_LONG_MAX_BYTES + 4 };
+
+/*
+ * Replaces a host by the next wider one that gets its requests if it has no route: a.b.test,
+ * *.b.test, **.b.test, **.test and * in turn. Returns false after the last one.
+ */
+bool host_widen(char name[WIDER_HOST_SIZE]);
 
 /* The host of this name, else the wildcard that covers it; NULL: neither is there. */
 struct host *routing_find_host(const struct routing *routing, const struct route_table *table,

@@ -46,7 +46,7 @@ struct flow_counts meter_sum_recent(const struct series_slot *slots, uint64_t fi
 /* The seconds per point of the history that `params` select. */
 uint64_t meter_history_step(const json_t *params);
 
-/* This node's responses, for merge.h. params: namespace, route, backend, window,
+/* This node's responses, for merge.c. params: namespace, route, backend, window,
  * sort, limit. */
 json_t *meter_traffic(const struct meter *meter, const json_t *params);
 json_t *meter_history(const struct meter *meter, const json_t *params);
