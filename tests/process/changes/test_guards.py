@@ -212,10 +212,10 @@ def test_requests_that_move_to_a_working_route_are_not_missing(cluster, make_ori
 
 def test_a_guard_watches_the_wildcards_that_could_serve_the_host(cluster):
     node = cluster[0]
-    hosts = {"near": "*.b.wild.test", "deep": "**.wild.test", "unrelated": "*.wild.test"}
+    hosts = {"exact": "a.b.wild.test", "near": "*.b.wild.test", "deep": "**.wild.test", "unrelated": "*.wild.test"}
     node.api.apply(documents(backend("wild"), *(route(name, host, "wild") for name, host in hosts.items())))
     guard = node.api.write("PUT", "/v1/namespaces/default/routes/exact?guard=10m",
-                           route("exact", "a.b.wild.test", "wild"), expect=201).json()["guard"]
+                           route("exact", "moved.test", "wild"), expect=200).json()["guard"]
     assert sorted(name.rpartition("/")[2] for name in guard["routes"]) == ["deep", "exact", "near"]
     node.api.call("DELETE", f"/v1/guards/{guard['id']}", expect=200)
 
