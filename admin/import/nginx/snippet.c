@@ -5,6 +5,7 @@
  * only the case in which a directive takes effect, and writes negated conditions where necessary.
  */
 #include "admin/import/nginx/walk.h"
+#include "node/base/regex.h"
 
 /* A walk, and everything that it refers to. */
 struct snippet_run {
@@ -37,6 +38,16 @@ static void assume_location(struct walk *walk, const struct test *test, const ch
     put(walk->spec, "pathType", json_string(test->comparison == EQUALS ? "Exact" : "StringPrefix"));
 }
 
+static bool matches_empty_text(const char *pattern)
+{
+    struct regex_scratch *scratch = NULL;
+    struct regex *regex = regex_new(pattern, false, NULL);
+    bool matches = regex_match(regex, "", 0, &scratch) == MATCH_YES;
+    regex_scratch_free(scratch);
+    regex_free(regex);
+    return matches;
+}
+
 static void assume_value(struct walk *walk, const struct test *test, const char *regex)
 {
     /* nginx does not decode $arg_NAME, and the node matches before it verifies a certificate. */
@@ -47,9 +58,17 @@ static void assume_value(struct walk *walk, const struct test *test, const char 
     }
     /* nginx refuses a method in lower case, so that spelling must not evade the rule. */
     bool any_case = same(test->value, "%{method}") && !test->exact_method;
-    json_t *condition =
-        match_add_value(walk->match, "values", test->value, "Regex", regex, any_case);
-    put(condition, "invert", test->negated != (test->comparison == NOT_EMPTY) ? json_true() : NULL);
+    bool inverts = test->negated != (test->comparison == NOT_EMPTY);
+    const char *value = test->value;
+    /* A header that Connection names counts as empty, which must not evade the rule either. */
+    if (after(value, "%{request.header.") != NULL && !same(value, "%{request.header.host}") &&
+        matches_empty_text(regex) == inverts) {
+        value = TEXT(walk->config, "%.*s:any}", (int)strlen(value) - 1, value);
+        regex = inverts ? TEXT(walk->config, "(?!(?:%s)$).*", regex) : regex;
+        inverts = false;
+    }
+    json_t *condition = match_add_value(walk->match, "values", value, "Regex", regex, any_case);
+    put(condition, "invert", inverts ? json_true() : NULL);
 }
 
 bool ngx_assume_in_snippet(struct walk *walk, const struct test *test)

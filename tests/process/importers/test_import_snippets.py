@@ -154,6 +154,29 @@ def test_other_snippets_fail_closed(name, text, message):
     assert {spec["respond"]["status"] for spec in specs(result, "Route")} == {403}
 
 
+def test_no_spelling_of_a_request_evades_a_refusal(make_cluster, tmp_path):
+    snippets = [*(f"if ($http_x_k {test}) {{ return 403; }}"
+                  for test in ("", "~* BOT", "= bot", "!= bot", '!= ""', '= ""', '!~ "^(ok|)$"')),
+                "return 410;", "return 503;", "if ($http_x_k) { return 429; }"]
+    plain = [("GET", "/app/x", headers) for headers in ({}, {"X-K": "bot"}, {"X-K": "ok"}, {"X-K": ""})]
+    odd = [("GET", "/app/x", {"X-K": "bot", "Connection": "X-K"}), ("GET", "/app/x", {"X-K": "bot", "x-k": "ok"}),
+           *(("GET", path, {"X-K": "bot"}) for path in ("//app/x", "/app%2fx"))]
+    with Server() as web:
+        proxy = f"proxy_pass http://{web.address};"
+        objects, servers = pods("a", web.server_port), {}
+        for text in snippets:
+            host = f"h{len(servers)}"
+            objects += [ingress(host, host),
+                        ingress(f"{host}-app", host, "/app", annotations={"configuration-snippet": text})]
+            servers[host] = f"location /app/ {{ {text} {proxy} }} location / {{ {proxy} }}"
+        node = make_cluster(1, workers=1).start()[0]
+        node.api.apply(run(objects).stdout)
+        with contextlib.closing(ConfiguredNginx(tmp_path, servers)) as nginx:
+            for host, request in itertools.product(servers, plain + odd):
+                theirs, ours = (outcome(port, host, request)[0] for port in (nginx.port, node.http_port))
+                assert ours == theirs or (request in odd and ours >= 400), (servers[host], request)
+
+
 def test_a_text_has_the_type_that_nginx_gives_it():
     snippet = ("location = /robots.txt { return 200 a; } location = /b { return 200 b; }"
                "location = /c { default_type text/c; return 200 c; }"

@@ -274,6 +274,11 @@ static json_t *walk_rule(const struct reader *reader, struct nginx_directive *li
     if (value_at(rule, "target") != NULL && reader->in_location && !line->has_block) {
         kube_set(rule, "rewrite", json_incref(nginx_target(source, text_at(rule, "target"))));
     }
+    /* The node refuses other spellings of a path, such as //a, only for 401, 403 and 404. */
+    json_int_t status = json_integer_value(value_at(rule, "respond.status"));
+    if (reader->in_location && status >= 400 && status != 401 && status != 403 && status != 404) {
+        kube_set_text(rule, "pathForm", "Decoded");
+    }
     bool has_effect = ingress_is_local(rule) || value_at(rule, "rewrite") != NULL;
     return has_effect && has_valid_conditions(source, rule) ? rule : NULL;
 }
