@@ -351,7 +351,8 @@ static json_t *kind_rule(const struct kind *kind, const struct schema_set *set)
         (void)json_object_set_new(properties, ignored[i],
                                   json_pack("{s:b}", "doNotSuggest", i > 0));
     }
-    if (!kind_is_endpoint(kind)) { /* its name can follow from its spec */
+    /* The name of an Endpoint can follow from its spec, and that of Settings is fixed. */
+    if (!kind_is_endpoint(kind) && kind->descriptor != &skein__settings__descriptor) {
         (void)json_object_set_new(schema, "required", json_pack("[s]", "metadata"));
         (void)json_object_set_new(properties, "metadata",
                                   json_pack("{s:[O], s:[s]}", "allOf",
