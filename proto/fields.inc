@@ -30,7 +30,7 @@ MESSAGE(timeouts,
 MESSAGE(header_action,
     FIELD(action, CORE, "0.1", "Replace all headers of this name, add one, or remove all. Default: `Set`.")
     FIELD(name, CORE, "0.1", "The header name.")
-    FIELD(value, CORE, "0.1", "Text with variables in the manual, up to 16 KiB.")
+    FIELD(value, CORE, "0.1", "Text with variables (in the manual), up to 16 KiB.")
     FIELD(always, ADVANCED, "0.3", "Also applies a response edit to Skein's own responses, such as 401 and 503. Default: false.")
     FIELD(omit_empty, IMPORT, "0.3", "Sends no header if the value is empty after its variables are replaced. Default: true.")
     FIELD(statuses, ADVANCED, "0.3", "Statuses or ranges, such as `200-399`, to which a response edit is limited. Default: all. Up to 16 entries.", .count_max = 16)
@@ -40,7 +40,7 @@ MESSAGE(header_actions,
     FIELD(response, CORE, "0.1", "Edits of responses from endpoints. Up to 64 entries.", .count_max = 64)
 )
 MESSAGE(query_action,
-    FIELD(action, ADVANCED, "0.3", "Default: `Set`.")
+    FIELD(action, ADVANCED, "0.3", "Default: `Set`. `SetIfAbsent` is only for headers.")
     FIELD(name, ADVANCED, "0.3", "The decoded name of the parameter. With `Delete`, a final `*` makes it a prefix. Required. Up to 256 bytes.", .text_max = 256)
     FIELD(value, ADVANCED, "0.3", "The decoded value, which may contain variables. Required unless `action` is `Delete`. Up to 4,096 bytes.", .text_max = 4096)
     FIELD(prepend, ADVANCED, "0.3", "With `Add`, inserts the parameter before the received ones. Default: false.")
@@ -59,9 +59,9 @@ MESSAGE(captures,
     FIELD(cookies, ADVANCED, "0.1", "Request cookies. Up to 20 entries.", .count_max = 20)
 )
 MESSAGE(error_page,
-    FIELD(status, ADVANCED, "0.1", "The status that the page is for. Range: 400 to 599.", .range_max = 599, .range_min = 400)
+    FIELD(status, ADVANCED, "0.1", "The status that the page is for. Required. Range: 400 to 599.", .range_max = 599, .range_min = 400)
     FIELD(content_type, ADVANCED, "0.1", "The Content-Type of the page. Up to 256 bytes.", .text_max = 256)
-    FIELD(body, ADVANCED, "0.1", "The text of the page. Up to 32 KiB.", .text_max = 32768)
+    FIELD(body, ADVANCED, "0.1", "The text of the page. Required. Up to 32 KiB.", .text_max = 32768)
 )
 MESSAGE(compression,
     FIELD(mime_types, ADVANCED, "0.2", "Media types to compress, such as text/html, text/* or application/*+json. Default: text, JSON, XML, JavaScript, SVG, WebAssembly and uncompressed fonts. Up to 64 entries.", .count_max = 64)
@@ -77,7 +77,7 @@ MESSAGE(retries,
     FIELD(backoff, ADVANCED, "0.3", "Routes only: the shortest wait before each further attempt. With it, an endpoint gets the request again if no other is left. Default: none. Range: 1ms to 1m.", .range_max = 60000, .range_min = 1)
 )
 MESSAGE(hsts,
-    FIELD(max_age, ADVANCED, "0.1", "How long browsers use only HTTPS. Range: 0s to 3650d.", .range_max = 315360000000)
+    FIELD(max_age, ADVANCED, "0.1", "How long browsers use only HTTPS. Required. Range: 0s to 3650d.", .range_max = 315360000000)
     FIELD(include_subdomains, ADVANCED, "0.1", "Adds `includeSubDomains`.")
     FIELD(preload, ADVANCED, "0.1", "Adds `preload`.")
 )
@@ -136,7 +136,7 @@ MESSAGE(token,
 MESSAGE(endpoint_policy,
     FIELD(allow, ADVANCED, "0.2", "CIDRs that endpoints may be in. Default: all. Up to 4,096 entries.", .count_max = 4096)
     FIELD(deny, ADVANCED, "0.2", "CIDRs that endpoints must not be in. Checked first. Up to 4,096 entries.", .count_max = 4096)
-    FIELD(cluster_listeners, ADVANCED, "0.2", "Who may use the cluster's own ports as endpoints; see Security in the manual. Default: `ByWriter`.")
+    FIELD(cluster_listeners, ADVANCED, "0.2", "Who may use the cluster's own ports as endpoints; see Security (in the manual). Default: `ByWriter`.")
 )
 MESSAGE(namespace_spec,
     FIELD(description, ADVANCED, "0.1", "Free text. Up to 4,096 bytes.", .text_max = 4096)
@@ -168,13 +168,13 @@ MESSAGE(target_rewrite,
     FIELD(host, ADVANCED, "0.3", "The Host header that endpoints get. Default: as for the route.")
 )
 MESSAGE(route_tls,
-    FIELD(termination, CORE, "0.1", "Where TLS ends; see TLS in the manual. Prefer `Edge` with the Backend's `tls` to `Reencrypt`. Required in a Route.")
+    FIELD(termination, CORE, "0.1", "Where TLS ends; see TLS (in the manual). Prefer `Edge` with the Backend's `tls` to `Reencrypt`. Required in a Route.")
     FIELD(certificate, CORE, "0.1", "A Certificate in the same namespace. Default: one that covers the host.")
     FIELD(insecure, CORE, "0.1", "What a plaintext request gets. Default: `Deny` (404).")
     FIELD(redirect_status, ADVANCED, "0.1", "With `insecure: Redirect`: 301, 302, 307 or 308. Default: 308.")
     FIELD(destination_ca, ADVANCED, "0.1", "With `Reencrypt`, the CA certificates for endpoints as PEM. Prefer the Backend's `tls.ca`. Default: the system's.")
     FIELD(server_name, ADVANCED, "0.1", "The name sent to endpoints as SNI and expected in their certificates.")
-    FIELD(verify, ADVANCED, "0.1", "What is verified of an endpoint's certificate: chain and name, only the chain, or nothing. Default: `Full`.")
+    FIELD(verify, ADVANCED, "0.1", "What is verified of an endpoint's certificate: chain and name, only the chain, or nothing. Default: `Full`. Only with `Reencrypt`.")
     FIELD(profile, ADVANCED, "0.1", "The TLS versions and ciphers. Default: `Intermediate`.")
     FIELD(http2, ADVANCED, "0.2", "Whether TLS clients of this host may use HTTP/2. Default: Settings.tls.http2.")
     FIELD(client_auth, ADVANCED, "0.1", "Client certificate authentication (mTLS).", .recheck = RECHECK_RULES)
@@ -216,7 +216,7 @@ MESSAGE(redirect,
     FIELD(keep_query, ADVANCED, "0.3", "Appends the request's query to `url`. Default: false.")
 )
 MESSAGE(cors,
-    FIELD(allow_origins, ADVANCED, "0.1", "Origins such as `https://example.com`, `https://*.example.com` or `*`. Up to 64 entries.", .count_max = 64)
+    FIELD(allow_origins, ADVANCED, "0.1", "Origins such as `https://example.com`, `https://*.example.com` or `*`. Required. Up to 64 entries.", .count_max = 64)
     FIELD(allow_methods, ADVANCED, "0.1", "The allowed methods. Default: whatever the preflight requests. Up to 64 entries.", .count_max = 64)
     FIELD(allow_headers, ADVANCED, "0.1", "The allowed request headers. Default: whatever the preflight requests. Up to 64 entries.", .count_max = 64)
     FIELD(expose_headers, ADVANCED, "0.1", "Response headers that scripts may read. Up to 64 entries.", .count_max = 64)
@@ -274,7 +274,7 @@ MESSAGE(fixed_response,
     FIELD(close, ADVANCED, "0.3", "Closes the connection, or resets the HTTP/2 stream, without a response. Default: false.")
 )
 MESSAGE(mirror,
-    FIELD(backend, ADVANCED, "0.2", "The Backend that gets a copy of each request. Its responses are discarded.")
+    FIELD(backend, ADVANCED, "0.2", "The Backend that gets a copy of each request. Its responses are discarded. Required.")
     FIELD(namespace, ADVANCED, "0.2", "The namespace of the Backend, which must grant access. Default: the route's.")
     FIELD(percent, ADVANCED, "0.2", "The share of requests to copy. Default: 100. Range: 0 to 100.", .range_max = 100)
 )
@@ -446,7 +446,7 @@ MESSAGE(fallback,
 )
 MESSAGE(route_spec,
     FIELD(host, CORE, "0.1", "An exact name, `*.example.com` for one label, `**.example.com` for one or more, or `*` for any host. Without it, a Shard's `domain` generates one.")
-    FIELD(path, CORE, "0.1", "A literal path, or the expression for `pathType: Regex`, of up to 1,024 bytes. Default: `/`.", .recheck = RECHECK_MATCH)
+    FIELD(path, CORE, "0.1", "A literal path, or the expression for `pathType: Regex`, of up to 1,024 bytes. Default: `/`. `Exact` and `Regex` have no default.", .recheck = RECHECK_MATCH)
     FIELD(path_type, ADVANCED, "0.1", "`Prefix` matches whole segments, `StringPrefix` any path that starts with `path`, and `Regex` the whole path. Default: `Prefix`.", .recheck = RECHECK_MATCH)
     FIELD(tls, CORE, "0.1", "TLS termination. Default: plaintext only.", .recheck = RECHECK_NESTED)
     FIELD(to, CORE, "0.1", "The Backends. Up to 32 entries.", .count_max = 32)
@@ -623,7 +623,7 @@ MESSAGE(hash,
     FIELD(name, ADVANCED, "0.1", "The name of the header, cookie or query parameter.")
 )
 MESSAGE(health_check,
-    FIELD(type, CORE, "0.1", "The kind of probe. `None` turns off the check of Settings.")
+    FIELD(type, CORE, "0.1", "The kind of probe. `None` turns off the check of Settings. Required.")
     FIELD(path, CORE, "0.1", "The request target. Default: `/`.")
     FIELD(host, ADVANCED, "0.1", "The Host header, with an optional port. Default: the endpoint's address.")
     FIELD(method, ADVANCED, "0.1", "The request method. Default: `GET`.")
@@ -659,7 +659,7 @@ MESSAGE(passive_check,
 MESSAGE(backend_tls,
     FIELD(enabled, ADVANCED, "0.1", "Whether connections to endpoints use TLS. Default: true.")
     FIELD(ca, CORE, "0.1", "The CA certificates for endpoints as PEM. Default: the system's.")
-    FIELD(server_name, CORE, "0.1", "The name sent to endpoints as SNI and expected in their certificates.")
+    FIELD(server_name, CORE, "0.1", "The name sent to endpoints as SNI and expected in their certificates. `verify: Full` needs this or `subjectAltNames`.")
     FIELD(verify, CORE, "0.1", "What is verified of an endpoint's certificate: chain and name, only the chain, or nothing. Default: `Full`.")
     FIELD(client_certificate, ADVANCED, "0.1", "A Certificate to present to endpoints (mTLS).")
     FIELD(profile, ADVANCED, "0.1", "The TLS versions and ciphers. Default: `Intermediate`.")
@@ -669,14 +669,14 @@ MESSAGE(backend_tls,
 )
 MESSAGE(backend_limits,
     FIELD(connections_per_endpoint, ADVANCED, "0.1", "Concurrent connections in use per endpoint, for each node or for the cluster; see `scope`. Default: no limit. Range: 1 to 1,000,000.", .range_max = 1000000, .range_min = 1)
-    FIELD(requests_per_endpoint, ADVANCED, "0.2", "Concurrent requests per endpoint, counted as `scope` says; see gRPC in the manual. Default: no limit. Range: 1 to 1,000,000.", .range_max = 1000000, .range_min = 1)
+    FIELD(requests_per_endpoint, ADVANCED, "0.2", "Concurrent requests per endpoint, counted as `scope` says; see gRPC (in the manual). Default: no limit. Range: 1 to 1,000,000.", .range_max = 1000000, .range_min = 1)
     FIELD(queue, ADVANCED, "0.1", "Requests that may wait for a slot. Default: 128. Range: 0 to 1,000,000.", .range_max = 1000000)
     FIELD(queue_timeout, ADVANCED, "0.1", "How long a request waits before it gets 503. Default: `timeouts.queue`. Range: 1ms to 24d20h31m23s647ms.", .range_max = 2147483647, .range_min = 1)
     FIELD(scope, ADVANCED, "0.3", "Where `connectionsPerEndpoint` and `requestsPerEndpoint` are counted. Default: Node.")
 )
 MESSAGE(backend_pool,
     FIELD(idle_per_endpoint, ADVANCED, "0.1", "Idle connections per worker and endpoint. Default: `limits.idlePerEndpoint` of Settings. Range: 0 to 65,536.", .range_max = 65536)
-    FIELD(idle_timeout, ADVANCED, "0.1", "How long a connection may be idle; see Connections to endpoints in the manual. Range: 1ms to 24d20h31m23s647ms.", .range_max = 2147483647, .range_min = 1)
+    FIELD(idle_timeout, ADVANCED, "0.1", "How long a connection may be idle; see Connections to endpoints (in the manual). Range: 1ms to 24d20h31m23s647ms.", .range_max = 2147483647, .range_min = 1)
     FIELD(requests_per_connection, ADVANCED, "0.1", "Requests after which a connection is closed. Default: no limit. Range: 1 to 4,294,967,295.", .range_max = 4294967295, .range_min = 1)
 )
 MESSAGE(endpoint_check,
@@ -690,7 +690,7 @@ MESSAGE(endpoint_check,
     FIELD(fall, ADVANCED, "0.3", "The consecutive probes that mark it down. Default: that of the Backend's `healthCheck`. Range: 1 to 100.", .range_max = 100, .range_min = 1)
 )
 MESSAGE(backend_endpoint,
-    FIELD(address, CORE, "0.1", "`10.1.0.4:8080`, `[2001:db8::1]:8080`, a DNS name with a port, or an SRV name in the manual.")
+    FIELD(address, CORE, "0.1", "`10.1.0.4:8080`, `[2001:db8::1]:8080`, a DNS name with a port, or an SRV name (in the manual).")
     FIELD(weight, CORE, "0.1", "The relative share of traffic. Default: 100. Range: 0 to 256.", .range_max = 256)
     FIELD(state, ADVANCED, "0.1", "`Disabled` accepts no clients, and `Drain` only those that are bound to the endpoint. Prefer an EndpointDrain to `Drain`. Default: `Active`.")
     FIELD(backup, ADVANCED, "0.2", "The endpoint gets traffic only while no other endpoint is available. Default: false.")
@@ -735,7 +735,7 @@ MESSAGE(backend,
 )
 MESSAGE(endpoint_spec,
     FIELD(backend, ADVANCED, "0.1", "The Backend that the endpoint belongs to.")
-    FIELD(address, ADVANCED, "0.1", "`10.1.0.4:8080`, `[2001:db8::1]:8080`, a DNS name with a port, or an SRV name in the manual.")
+    FIELD(address, ADVANCED, "0.1", "`10.1.0.4:8080`, `[2001:db8::1]:8080`, a DNS name with a port, or an SRV name (in the manual).")
     FIELD(weight, ADVANCED, "0.1", "The relative share of traffic. Default: 100. Range: 0 to 256.", .range_max = 256)
     FIELD(state, ADVANCED, "0.1", "`Disabled` accepts no clients, and `Drain` only those that are bound to the endpoint. Prefer an EndpointDrain to `Drain`. Default: `Active`.")
     FIELD(backup, ADVANCED, "0.2", "The endpoint gets traffic only while no other endpoint is available. Default: false.")
@@ -827,7 +827,7 @@ MESSAGE(required_hsts,
 )
 MESSAGE(unique_id,
     FIELD(header, ADVANCED, "0.1", "The header that carries the request ID.")
-    FIELD(format, ADVANCED, "0.1", "Text with variables in the manual. Default: 128 random bits in hex. Up to 1,024 bytes.", .text_max = 1024)
+    FIELD(format, ADVANCED, "0.1", "Text with variables (in the manual). Default: 128 random bits in hex. Up to 1,024 bytes.", .text_max = 1024)
 )
 MESSAGE(settings_access_log,
     FIELD(enabled, ADVANCED, "0.1", "Turns the access log on or off on every node. Default: each node's `log.access`.")
@@ -855,7 +855,7 @@ MESSAGE(settings_spec,
     FIELD(hsts, ADVANCED, "0.1", "The Strict-Transport-Security header for TLS clients. Default: none.")
     FIELD(required_hsts, ADVANCED, "0.2", "Rules. Apply refuses a TLS route that breaks the first rule that covers its host. Up to 64 entries.", .count_max = 64)
     FIELD(retries, ADVANCED, "0.1", "The retry policy.")
-    FIELD(balance, ADVANCED, "0.1", "The default balancing policy. Default: `Random`, the less loaded of two random endpoints.")
+    FIELD(balance, ADVANCED, "0.1", "The default balancing policy. Default: `Random`, the less loaded of two random endpoints. Only a Backend can have `Hash` or `First`.")
     FIELD(health_check, ADVANCED, "0.1", "The check for Backends without one, and default times and counts for the others.")
     FIELD(access_log, ADVANCED, "0.1", "The access log.")
     FIELD(captures, ADVANCED, "0.1", "Headers and cookies to add to the access log.")
@@ -1308,7 +1308,7 @@ IMPACT(route_spec, "rate_limits", LOSS_PROTECTION, rule_rate_limits)
 IMPACT(route_spec, "limits", LOSS_PROTECTION, rule_nested)
 IMPACT(route_spec, "headers", LOSS_PROTECTION, rule_nested)
 IMPACT(route_spec, "forwarded", LOSS_PROTECTION, rule_ranked, .text = "Replace Append IfNone=Never")
-IMPACT(route_spec, "client_address", LOSS_PROTECTION, rule_nested)
+IMPACT(route_spec, "client_address", LOSS_PROTECTION, rule_client_address)
 IMPACT(route_spec, "listeners", LOSS_PROTECTION, rule_listeners)
 IMPACT(route_spec, "share_host", LOSS_PROTECTION, rule_stays_off)
 IMPACT(route_spec, "drop_unusual_headers", LOSS_PROTECTION, rule_stays_on)
@@ -1385,6 +1385,7 @@ IMPACT(settings_spec, "dot_segments", LOSS_PROTECTION, rule_ranked, .text = "Ref
 IMPACT(settings_spec, "encrypt_forwarding", LOSS_PROTECTION, rule_stays_on)
 IMPACT(settings_spec, "block_crashing_routes", LOSS_PROTECTION, rule_stays_on, .number = true)
 IMPACT(settings_spec, "acme", LOSS_PROTECTION, rule_if_both)
+IMPACT(settings_spec, "merge_slashes", LOSS_PROTECTION, rule_stays_on)
 IMPACT(settings_spec, "tracing", LOSS_PROTECTION, rule_if_both)
 IMPACT(acme, "directory", LOSS_TRAFFIC, rule_acme_directory)
 IMPACT(acme, "namespace_orders", LOSS_PROTECTION, rule_limit, .number = 30)

@@ -235,7 +235,7 @@ def field_rows(schema: Schema) -> Iterator[str]:
     for message in schema.messages.values():
         yield f"MESSAGE({message.c_name},"
         for field in sorted(message.fields, key=lambda field: field.number):
-            text = re.sub(r"\[([^]]+)\]\(([^)]+)\)", r"\1 in the manual", field.text)
+            text = re.sub(r"\[([^]]+)\]\(([^)]+)\)", r"\1 (in the manual)", field.text)
             cells = [field.c_name, field.tier.upper(), f'"{field.keys["since"]}"', json.dumps(text)]
             for key, limit in field.limits.items():
                 cells.append(f".{key}_max = {amount(limit.high)}")

@@ -35,4 +35,13 @@ static inline bool route_has_groups(const Skein__RouteSpec *spec)
 char *path_pattern_warning(const Skein__RouteSpec *spec);
 char *path_replacement_warning(const Skein__RouteSpec *spec);
 
+/* Whether the route's fixed response also refuses other spellings of its paths, such as //a. */
+static inline bool route_refuses_spellings(const Skein__RouteSpec *spec)
+{
+    unsigned status = spec->respond != NULL ? spec->respond->status : 0;
+    return status == 401 || status == 403 || status == 404 ||
+           (status >= 400 && spec->path_form == SKEIN__ROUTE_SPEC__PATH_FORM__Raw) ||
+           (spec->respond != NULL && spec->respond->close);
+}
+
 #endif

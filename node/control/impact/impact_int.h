@@ -92,7 +92,7 @@ bool shards_have_server(const struct shards *shards, uint64_t mask);
  */
 
 struct exposure {
-    const struct admin_change *route;
+    const char *route;         /* its id */
     const struct host *source; /* in the live index */
 };
 
@@ -107,6 +107,10 @@ struct exposure_list exposures_find(struct preview *before, struct preview *afte
 
 /* Whether a target of the first route is also one of the second. The indexes may differ. */
 bool routes_share_backend(const struct route *a, const struct route *b);
+
+/* Whether a later version of a route may send requests to a Backend that the earlier one did not.
+ */
+bool route_reaches_more(const struct route *earlier, const struct route *later);
 
 /* ---- the set of requests that a route matches ---- */
 

@@ -153,6 +153,32 @@ static bool trade_addresses(const struct preview *after, const struct admin_chan
     return trades;
 }
 
+static struct network_filter peer_filter_of(const Skein__ListenerSpec *spec)
+{
+    return spec != NULL ? (struct network_filter){.allow = {spec->allow_peers, spec->n_allow_peers},
+                                                  .deny = {spec->deny_peers, spec->n_deny_peers}}
+                        : (struct network_filter){0};
+}
+
+/* Whether a route gains a Listener that allows more peers than each one that it has. */
+static bool gains_peers(const struct preview *after, const Skein__RouteSpec *old,
+                        const Skein__RouteSpec *now)
+{
+    bool gains = false;
+    for (size_t i = 0; !gains && old->n_listeners > 0 && i < now->n_listeners; i++) {
+        const Skein__ListenerSpec *added = spec_after(after, "Listener", now->listeners[i]);
+        gains =
+            listener_builtin(now->listeners[i]) == 0 && /* rule_listeners reports those */
+            !text_list_has((struct text_list){old->listeners, old->n_listeners}, now->listeners[i]);
+        for (size_t j = 0; gains && j < old->n_listeners; j++) {
+            gains = network_filter_widens(
+                peer_filter_of(table_spec(table_find(after->live, old->listeners[j]))),
+                peer_filter_of(added));
+        }
+    }
+    return gains;
+}
+
 void losses_from_edits(struct loss_list *list, const struct preview *after)
 {
     struct finding finding = {.list = list};
@@ -182,6 +208,11 @@ void losses_from_edits(struct loss_list *list, const struct preview *after)
                                  trade_addresses(after, change, old, query);
         protection_compare(&query, old != NULL ? old->message->spec : NULL,
                            spec_of(change->message));
+        if (type == &skein__route__descriptor && old != NULL && route != NULL &&
+            route_serves_content(route->spec) && gains_peers(after, route_spec(old), route->spec)) {
+            add(&finding,
+                "protection: spec.listeners would gain a Listener that allows more peers");
+        }
     }
 }
 
@@ -293,19 +324,11 @@ void losses_from_takeover(struct loss_list *list, const struct preview *after,
     }
 }
 
-static struct network_filter peer_filter_of(const struct route_table *table)
-{
-    const Skein__ListenerSpec *spec = table_spec(table);
-    return spec != NULL ? (struct network_filter){.allow = {spec->allow_peers, spec->n_allow_peers},
-                                                  .deny = {spec->deny_peers, spec->n_deny_peers}}
-                        : (struct network_filter){0};
-}
-
 void losses_from_listeners(struct loss_list *list, const struct route_table *from,
                            const struct route_table *to)
 {
     if (from != NULL && list->namespace_ == NULL &&
-        network_filter_widens(peer_filter_of(from), peer_filter_of(to))) {
+        network_filter_widens(peer_filter_of(table_spec(from)), peer_filter_of(table_spec(to)))) {
         add(&(struct finding){.list = list, .kind = from->object->kind, .id = from->name},
             "protection: a listener that allows more peers would take its address");
     }

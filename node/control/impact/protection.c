@@ -241,15 +241,26 @@ void protection_compare(const struct protection_query *query, const ProtobufCMes
                      inherit(after, query->settings, &storage[1]));
 }
 
+static bool is_denial(const Skein__FixedResponse *respond)
+{
+    return respond != NULL && (respond->close || respond->status / 100 == 4);
+}
+
 bool route_denies_all(const Skein__RouteSpec *spec)
 {
-    const Skein__FixedResponse *respond = spec->respond;
-    return respond != NULL && (respond->close || respond->status / 100 == 4);
+    bool denies = is_denial(spec->respond);
+    for (size_t i = 0; i < spec->n_to; i++) {
+        if (target_has_weight(spec->to[i]) && !is_denial(spec->to[i]->respond)) {
+            return false;
+        }
+        denies |= target_has_weight(spec->to[i]);
+    }
+    return denies;
 }
 
 bool route_serves_content(const Skein__RouteSpec *spec)
 {
-    return spec->redirect == NULL &&
+    return spec->redirect == NULL && !route_denies_all(spec) &&
            (spec->respond == NULL || (!spec->respond->close && spec->respond->status < 400));
 }
 
@@ -261,11 +272,15 @@ bool route_restricts_access(const Skein__RouteSpec *spec, const Skein__SettingsS
             compile_client_auth(spec->tls, settings != NULL ? settings->tls : NULL) != NULL);
 }
 
+bool route_matches_all(const Skein__RouteSpec *spec)
+{
+    return !route_needs_matcher(spec) && compile_path_type(spec) == PATH_PREFIX &&
+           (spec->path == NULL || strcmp(spec->path, "/") == 0);
+}
+
 bool route_is_default_denial(const Skein__RouteSpec *spec)
 {
-    return route_denies_all(spec) && !route_needs_matcher(spec) &&
-           compile_path_type(spec) == PATH_PREFIX &&
-           (spec->path == NULL || strcmp(spec->path, "/") == 0);
+    return is_denial(spec->respond) && route_matches_all(spec);
 }
 
 /* ---- rules ---- */

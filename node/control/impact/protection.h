@@ -40,4 +40,12 @@ bool route_restricts_access(const Skein__RouteSpec *spec, const Skein__SettingsS
 /* Whether the route refuses a whole host, and so is there for what no other route takes. */
 bool route_is_default_denial(const Skein__RouteSpec *spec);
 
+/* Whether the route matches every request for its host. */
+bool route_matches_all(const Skein__RouteSpec *spec);
+
+static inline bool target_has_weight(const Skein__Target *target)
+{
+    return !target->has_weight || target->weight != 0;
+}
+
 #endif

@@ -607,7 +607,9 @@ const char *rule_trusted_proxies(const struct field_change *change)
 {
     struct text_list after = list_after(change);
     if (change->before.count == 0) { /* the first list is the purpose of its write */
-        bool is_everyone = text_list_has(after, "0.0.0.0/0") || text_list_has(after, "::/0");
+        char *const all[] = {unconst("0.0.0.0/0"), unconst("::/0")};
+        bool is_everyone = !networks_grow(after, (struct text_list){all, 1}) ||
+                           !networks_grow(after, (struct text_list){all + 1, 1});
         return is_everyone ? "would cover every address" : NULL;
     }
     return after.count == 0 ? REMOVED_TEXT : rule_exempt_nets(change);
@@ -635,6 +637,19 @@ const char *rule_listen_addresses(const struct field_change *change)
 static bool uses_node_listeners(struct text_list names)
 {
     return names.count == 0 || text_list_has(names, "http") || text_list_has(names, "https");
+}
+
+const char *rule_client_address(const struct field_change *change)
+{
+    const Skein__SettingsSpec *settings = change->query->settings;
+    if (change->before.count != 0 || change->after.count == 0 || settings == NULL) {
+        return rule_nested(change);
+    }
+    Skein__ClientAddress inherited = SKEIN__CLIENT_ADDRESS__INIT;
+    inherited.trusted_proxies = settings->trusted_proxies;
+    inherited.n_trusted_proxies = settings->n_trusted_proxies;
+    protection_descend(change, &inherited, field_pointer(&change->after));
+    return NULL;
 }
 
 const char *rule_listeners(const struct field_change *change)

@@ -108,6 +108,7 @@ protection_rule rule_grants;
 protection_rule rule_hsts_age;
 protection_rule rule_issuers;
 protection_rule rule_listen_addresses;
+protection_rule rule_client_address;
 protection_rule rule_listeners;
 protection_rule rule_oidc_issuer;
 protection_rule rule_email_domains;

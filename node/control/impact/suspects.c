@@ -677,11 +677,34 @@ struct scan {
     struct exposure_list found;
 };
 
-static bool sends_to(const struct route *route, const char *backend)
+static const Skein__Route *message_of(const struct route *route)
 {
-    for (size_t i = 0; route != NULL && i < route->target_count; i++) {
-        if (route_spec(route_object(route))->to[i]->backend != NULL &&
-            strcmp(pool_backend_id(route->pools[i]), backend) == 0) {
+    return route != NULL ? (const void *)route_object(route)->message : NULL;
+}
+
+/* The index n_to stands for the fallback. Returns false if no Backend gets requests there. */
+static bool backend_at(const Skein__Route *route, size_t index, char ret_id[OBJECT_ID_MAX + 1])
+{
+    const Skein__RouteSpec *spec = route->spec;
+    const char *name = NULL;
+    const char *namespace_ = NULL;
+    if (index < spec->n_to && target_has_weight(spec->to[index])) {
+        name = spec->to[index]->backend;
+        namespace_ = spec->to[index]->namespace_;
+    } else if (index == spec->n_to && spec->fallback != NULL) {
+        name = spec->fallback->backend;
+        namespace_ = spec->fallback->namespace_;
+    }
+    return name != NULL &&
+           snprintf(ret_id, OBJECT_ID_MAX + 1, "%s/%s",
+                    namespace_ != NULL ? namespace_ : route->metadata->namespace_, name) > 0;
+}
+
+static bool sends_to(const Skein__Route *route, const char *backend)
+{
+    char id[OBJECT_ID_MAX + 1];
+    for (size_t i = 0; i <= route->spec->n_to; i++) {
+        if (backend_at(route, i, id) && strcmp(id, backend) == 0) {
             return true;
         }
     }
@@ -690,13 +713,38 @@ static bool sends_to(const struct route *route, const char *backend)
 
 bool routes_share_backend(const struct route *a, const struct route *b)
 {
-    for (size_t i = 0; i < a->target_count; i++) {
-        if (route_spec(route_object(a))->to[i]->backend != NULL &&
-            sends_to(b, pool_backend_id(a->pools[i]))) {
+    char id[OBJECT_ID_MAX + 1];
+    for (size_t i = 0; i <= message_of(a)->spec->n_to; i++) {
+        if (backend_at(message_of(a), i, id) && sends_to(message_of(b), id)) {
             return true;
         }
     }
     return false;
+}
+
+/* Whether `now` may send further requests to the Backend at `index`. `old` may be NULL. */
+static bool gains_requests(const Skein__Route *old, const Skein__Route *now, size_t index,
+                           char ret_id[OBJECT_ID_MAX + 1])
+{
+    if (!backend_at(now, index, ret_id)) {
+        return false;
+    }
+    if (old == NULL || !sends_to(old, ret_id)) {
+        return true;
+    }
+    Skein__RouteSpec spec = *now->spec;
+    spec.priority = old->spec->priority;
+    return !route_matches_all(old->spec) && !specs_select_the_same(old->spec, &spec);
+}
+
+bool route_reaches_more(const struct route *earlier, const struct route *later)
+{
+    char id[OBJECT_ID_MAX + 1];
+    bool gains = false;
+    for (size_t i = 0; !gains && i <= message_of(later)->spec->n_to; i++) {
+        gains = gains_requests(message_of(earlier), message_of(later), i, id);
+    }
+    return gains;
 }
 
 static bool host_is_guarded(struct scan *scan, const struct host *host)
@@ -719,24 +767,17 @@ static bool host_is_guarded(struct scan *scan, const struct host *host)
     return at != NULL;
 }
 
-/* The live pool of a target that the stored route does not have, or NULL. */
+/* The live pool of the Backend at `index` if it gains requests, or NULL. */
 static const struct pool *gained_pool(const struct routing *live, const struct admin_change *change,
-                                      const Skein__Target *target)
+                                      size_t index)
 {
-    const Skein__Route *route = (const void *)change->message;
     const struct pool *pool = NULL;
     char id[OBJECT_ID_MAX + 1];
-    if (target->backend == NULL) {
-        return NULL;
+    if (gains_requests(message_of(route_entry(live, change->id, NULL)),
+                       (const void *)change->message, index, id)) {
+        HASH_FIND_STR(live->pools, id, pool);
     }
-    (void)snprintf(id, sizeof(id), "%s/%s",
-                   target->namespace_ != NULL ? target->namespace_ : route->metadata->namespace_,
-                   target->backend);
-    HASH_FIND_STR(live->pools, id, pool);
-    return pool != NULL && pool->route_count > 0 &&
-                   !sends_to(route_entry(live, change->id, NULL), id)
-               ? pool
-               : NULL;
+    return pool != NULL && pool->route_count > 0 ? pool : NULL;
 }
 
 static struct gained_backend *find_backend(const struct scan *scan, const char *id)
@@ -756,8 +797,8 @@ static const Skein__RouteSpec *written_route(const struct admin_change *change)
 static void collect_backends(struct scan *scan, const struct admin_change *change)
 {
     const Skein__RouteSpec *spec = written_route(change);
-    for (size_t i = 0; spec != NULL && i < spec->n_to; i++) {
-        const struct pool *pool = gained_pool(scan->live, change, spec->to[i]);
+    for (size_t i = 0; spec != NULL && i <= spec->n_to; i++) {
+        const struct pool *pool = gained_pool(scan->live, change, i);
         if (pool != NULL && find_backend(scan, pool->name) == NULL) {
             struct gained_backend *backend = mem_new(sizeof(*backend));
             backend->pool = pool;
@@ -771,7 +812,7 @@ static void note_route(struct scan *scan, struct gained_backend *backend, const 
     const Skein__RouteSpec *spec = route_spec(route_object(route));
     if (!host_is_guarded(scan, route->host)) {
         backend->is_public =
-            !route_needs_matcher(spec) && (spec->path == NULL || strcmp(spec->path, "/") == 0);
+            route_matches_all(spec) && sends_to(message_of(route), backend->pool->name);
         return;
     }
     size_t i = 0;
@@ -805,13 +846,42 @@ static void collect_sources(struct scan *scan)
     }
 }
 
-static void add(struct exposure_list *list, const struct admin_change *route,
-                const struct host *source)
+static void add(struct exposure_list *list, const char *route, const struct host *source)
 {
     if ((list->count & (list->count - 1)) == 0) { /* 0 and powers of two: grow */
         list->items = mem_grow(list->items, list->count * 2 + 1, sizeof(*list->items));
     }
     list->items[list->count++] = (struct exposure){route, source};
+}
+
+static void add_own_hosts(struct scan *scan, const struct route *old)
+{
+    for (size_t count = 0; old != NULL && count < SOURCES_MAX; old = route_extra(old)->sibling) {
+        if (old->admitted && old->host->route_count > 1 && host_is_guarded(scan, old->host)) {
+            add(&scan->found, old->id, old->host);
+            count++;
+        }
+    }
+}
+
+/* The routes that name a Listener gain a host when it is created. */
+static void add_waiting_routes(struct scan *scan, struct preview *after,
+                               const struct admin_change *listener)
+{
+    const struct route_table *table = table_find(scan->live, listener->id);
+    if (table == NULL || table->object != NULL) {
+        return;
+    }
+    for (const struct host *host = scan->live->hosts; host != NULL; host = host->hh.next) {
+        for (const struct route *at = host->table == table ? host->routes : NULL; at != NULL;
+             at = at->next) {
+            size_t count = scan->found.count;
+            add_own_hosts(scan, route_entry(scan->live, at->id, NULL));
+            if (scan->found.count > count) {
+                (void)preview_add(after, route_object(at)->kind, at->id);
+            }
+        }
+    }
 }
 
 static void add_exposures(struct scan *scan, const struct admin_change *change)
@@ -822,15 +892,11 @@ static void add_exposures(struct scan *scan, const struct admin_change *change)
     bool may_gain_host =
         stored != NULL && (spec->n_aliases + spec->n_listeners + stored->n_listeners > 0 ||
                            spec->host == NULL || strcmp(spec->host, old->host->name) != 0);
-    for (size_t count = 0; may_gain_host && old != NULL && count < SOURCES_MAX;
-         old = route_extra(old)->sibling) {
-        if (old->admitted && old->host->route_count > 1 && host_is_guarded(scan, old->host)) {
-            add(&scan->found, change, old->host);
-            count++;
-        }
+    if (may_gain_host) {
+        add_own_hosts(scan, old);
     }
-    for (size_t i = 0; spec != NULL && i < spec->n_to; i++) {
-        const struct pool *pool = gained_pool(scan->live, change, spec->to[i]);
+    for (size_t i = 0; spec != NULL && i <= spec->n_to; i++) {
+        const struct pool *pool = gained_pool(scan->live, change, i);
         const struct gained_backend *backend = pool != NULL ? find_backend(scan, pool->name) : NULL;
         for (size_t j = 0; backend != NULL && !backend->is_public && j < backend->source_count;
              j++) {
@@ -838,7 +904,7 @@ static void add_exposures(struct scan *scan, const struct admin_change *change)
             if (spec->host == NULL || spec->n_aliases + spec->n_listeners > 0 ||
                 backend->sources[j]->table != NULL ||
                 strcmp(spec->host, backend->sources[j]->name) != 0) {
-                add(&scan->found, change, backend->sources[j]);
+                add(&scan->found, change->id, backend->sources[j]);
             }
         }
     }
@@ -854,6 +920,9 @@ struct exposure_list exposures_find(struct preview *before, struct preview *afte
     collect_sources(&scan);
     for (size_t i = 0; i < changes->count; i++) {
         add_exposures(&scan, &changes->items[i]);
+        if (changes->items[i].kind->descriptor == &skein__listener__descriptor) {
+            add_waiting_routes(&scan, after, &changes->items[i]);
+        }
     }
     for (size_t i = 0; i < scan.found.count; i++) {
         const struct object *first = route_object(scan.found.items[i].source->routes);

@@ -5,6 +5,7 @@
 #include "node/control/impact/impact_int.h"
 
 #include "node/base/mem.h"
+#include "node/base/regex.h"
 #include "node/control/impact/protection_rules.h"
 #include "node/control/routing/routing_claims.h"
 #include "node/control/routing/routing_hosts.h"
@@ -12,6 +13,7 @@
 #include "node/control/routing/routing_tls.h"
 #include "node/control/status/status.h"
 #include "node/proxy/api/proxy_explain.h"
+#include "proto/validate/route_path.h"
 #include "proto/validate/route_tls.h"
 
 #include <stdio.h>
@@ -123,10 +125,15 @@ static const struct route *counterpart(const struct routing *other, const struct
     return at != NULL && takes_requests(at, protocol) ? at : NULL;
 }
 
-/* Whether a route neither restricts nor serves, such as a redirect. */
+/* Whether a route serves nothing, but leaves other spellings of its paths open, as a redirect does.
+ */
 static bool diverts(const Skein__RouteSpec *spec)
 {
-    return !route_serves_content(spec) && !route_restricts_access(spec, NULL);
+    Skein__RouteSpec rest = *spec;
+    rest.respond = NULL;
+    rest.n_to = 0;
+    return !route_serves_content(spec) && !route_refuses_spellings(spec) &&
+           !route_restricts_access(&rest, NULL);
 }
 
 static struct candidate candidate_of(const struct routing *routing, const struct routing *other,
@@ -284,6 +291,19 @@ static bool try_witness(void *context, const char *head, const struct addr *clie
     return true;
 }
 
+/* An Exact route has one path, so the other route's compiled expression can decide. */
+static bool misses_exact_path(struct finder *finder, const struct matcher *expression,
+                              const struct rule *exact)
+{
+    struct regex_scratch *scratch = NULL;
+    bool misses = expression->path != NULL && exact->path_type == PATH_EXACT &&
+                  expression->rule->path_form == exact->path_form &&
+                  spend(finder, WORK_PER_CHECK) &&
+                  regex_match(expression->path, exact->path, exact->path_len, &scratch) == MATCH_NO;
+    regex_scratch_free(scratch);
+    return misses;
+}
+
 enum takeover_evidence takeover_check(const struct takeover *takeover)
 {
     struct finder *finder = takeover->finder;
@@ -295,6 +315,10 @@ enum takeover_evidence takeover_check(const struct takeover *takeover)
     for (size_t side = 0; side < 2; side++) {
         const struct candidate *own = finder->pair[side];
         const struct candidate *other = finder->pair[1 - side];
+        if (!frees_spellings(finder->pair[0], finder->pair[1]) &&
+            misses_exact_path(finder, own->selector.matcher, other->selector.matcher->rule)) {
+            return finder->evidence = MOVE_IMPOSSIBLE;
+        }
         samples.selectors[side] = samples.selectors[2 + side] = &own->selector;
         for (size_t i = 0; i < finder->sides[side]->count && spend(finder, own->work + other->work);
              i++) {
@@ -302,7 +326,8 @@ enum takeover_evidence takeover_check(const struct takeover *takeover)
             finder->work += rival->work;
             if (selector_preempts(&rival->selector, &own->selector, &other->selector) &&
                 !frees_spellings(finder->pair[0], finder->pair[1]) &&
-                !(side == 1 && other->restricts && diverts(rival->selector.spec))) {
+                !(side == 1 && other->restricts && !diverts(other->selector.spec) &&
+                  diverts(rival->selector.spec))) {
                 return finder->evidence = MOVE_IMPOSSIBLE;
             }
             if (rival->route == other->counterpart) {
@@ -413,7 +438,8 @@ static void compare_sides(struct finder *finder, bool is_same_host, const struct
     const struct candidate **guards = mem_array(before->count + 1, sizeof(void *));
     for (size_t i = 0, count = 0; i < before->count; i++) {
         struct candidate *from = &before->candidates[i];
-        from->is_dropped = from->restricts && only == NULL && !(is_same_host && from->stays) &&
+        from->is_dropped = from->restricts && !diverts(from->selector.spec) && only == NULL &&
+                           !(is_same_host && from->stays) &&
                            !view_covers(finder, after, from, diverts);
         if (from->restricts) {
             guards[count++] = from;
@@ -473,7 +499,7 @@ static void examine_exposure(struct finder *finder, const struct host *source,
     const struct routing *before = finder->search->before->routing;
     const struct routing *after = finder->search->after->routing;
     const struct route *old = counterpart(before, route, protocol);
-    if (!takes_requests(route, protocol) || (old != NULL && routes_share_backend(old, route)) ||
+    if (!takes_requests(route, protocol) || (old != NULL && !route_reaches_more(old, route)) ||
         find_host(after, source->table, source->name) == route->host) {
         return;
     }
@@ -494,7 +520,7 @@ static void examine_exposures(struct finder *finder)
         const struct host *source =
             find_host(search->before->routing, exposure->source->table, exposure->source->name);
         const struct route *route = NULL;
-        HASH_FIND_STR(search->after->routing->routes, exposure->route->id, route);
+        HASH_FIND_STR(search->after->routing->routes, exposure->route, route);
         for (; source != NULL && route != NULL; route = route_extra(route)->sibling) {
             examine_exposure(finder, source, route, BUILTIN_HTTP);
             examine_exposure(finder, source, route, BUILTIN_HTTPS);

@@ -14,6 +14,7 @@
 #include "node/tls/crypto.h"
 #include "proto/validate/route_auth.h"
 #include "proto/validate/route_oidc.h"
+#include "proto/validate/route_path.h"
 #include "proto/validate/route_waf.h"
 
 #include <inttypes.h>
@@ -161,10 +162,7 @@ static int policy_fill(struct policy *policy, struct catalog *catalog, const cha
     policy->waf_id = waf_blocks(spec->waf) ? message_id(route, &spec->waf->base) : 0;
     policy->cache_id = spec->cache != NULL ? cache_version(from->spec) : 0;
     policy->oidc_id = route_oidc(spec) != NULL ? proxy_oidc_id(route, route_oidc(spec)) : NULL;
-    unsigned status = spec->respond != NULL ? spec->respond->status : 0;
-    policy->denies_all = status == 401 || status == 403 || status == 404 ||
-                         (status >= 400 && spec->path_form == SKEIN__ROUTE_SPEC__PATH_FORM__Raw) ||
-                         (spec->respond != NULL && spec->respond->close);
+    policy->denies_all = route_refuses_spellings(spec);
     policy->access_log_off = from->access_log_off;
     policy->captures = captures_new(spec->captures);
     keep_services(policy, from);

@@ -151,6 +151,9 @@ OPENING = {
                        {"a": None}, Request("/a", headers=(("X-Forwarded-For", "10.0.0.1"),)), TAKES + "clientAddress"),
     "spelling": ({"a": ADMIN, "open": regex("/(?!admin).*")}, {"a": None}, Request("//admin"), UNPROVED),
     "spelling-of-503": ({"a": ADMIN}, {"a": {**ADMIN, "respond": {"status": 503}}}, Request("//admin"), UNPROVED),
+    "spelling-of-410": ({"a": ADMIN}, {"a": {**ADMIN, "respond": {"status": 410}}}, Request("//admin"), UNPROVED),
+    "exact-path": ({"a": regex(".*php", **DENY), "open": {"path": "/a", "pathType": "Exact"}},
+                   {"open": {"path": "/php", "pathType": "Exact"}}, Request("/php"), TAKES),
     "default-denial": ({"a": DENY, "open": {"match": {"methods": ["GET"]}}},
                        {"open": {"match": {"methods": ["GET", "PUT"]}}}, Request("/", "PUT"), TAKES),
     "new-listener": ({"a": ADMIN}, {LISTENER: SIDE, "open": {"listeners": ["http", LISTENER]}},
@@ -202,6 +205,12 @@ def test_everyday_edits_beside_protected_routes_are_silent(site):
     for edit in EVERYDAY:
         site.write(GUARDED)
         assert site.write(edited(GUARDED, edit)) == [], edit
+
+
+def test_an_exact_path_that_a_protecting_expression_misses_is_silent(site):
+    specs = {"a": regex(r".*\.php", **DENY)}
+    site.write(specs)
+    assert site.write({**specs, "health": {"path": "/healthz", "pathType": "Exact"}}) == []
 
 
 def test_a_listener_that_shadows_the_nodes_own(site):

@@ -319,6 +319,16 @@ def test_a_further_host_needs_the_routes_that_protect_its_backend(node):
         ([app, admin], [site("app", host=www, to=to)], opens),
         ([app, admin], [site("new", host=www, to=to)], opens),
         ([app, admin, site("new", host=www, to=other)], [site("new", host=www, to=to)], opens),
+        ([app, admin, site("new", "/api", www, to=to)], [site("new", host=www, to=to)], opens),
+        ([app, admin, site("new", "/api", www, to=to)], [site("new", "/v2", www, to=to)], None),
+        ([app, admin, site("new", host=www, to=other)], [site("new", host=www, to=other + to)], opens),
+        ([app, admin, site("new", host=www, to=[*other, {**to[0], "weight": 0}])],
+         [site("new", host=www, to=other + to)], opens),
+        ([app, admin], [site("new", host=www, to=other, fallback=to[0])], opens),
+        ([site("app", to=to, listeners=["http", "late"]), admin], [thing("Listener", "late", port=free_port())],
+         f"would serve its paths on {HOST} without the same spec.auth"),
+        ([site("app", to=to, listeners=["http", "late"]), locked("admin", "/admin", to=to, listeners=["http", "late"])],
+         [thing("Listener", "late", port=free_port())], None),
         ([app, DENY], [aliased], opens + "respond"),
         ([app, admin], [aliased, locked("admin", "/admin", to=to, aliases=[www])], None),
         ([app, admin], [site("new", host=www, to=to), locked("new-admin", "/admin", www, to=to)], None),
@@ -331,6 +341,31 @@ def test_a_further_host_needs_the_routes_that_protect_its_backend(node):
         clear(node)
         node.api.apply([backend("b", ADDRESS), backend("other", ADDRESS), *routes])
         warnings = impact(node, change)
+        assert len(warnings) == (text is not None) and all(text in line for line in warnings), (change, warnings)
+
+
+def test_protection_that_lies_outside_the_routes_own_fields(node):
+    inner = thing("Listener", "inner", port=free_port(), allowPeers=["10.0.0.0/8"])
+    outer = thing("Listener", "outer", port=free_port())
+    proxies = thing("Settings", "default", trustedProxies=["10.0.0.0/24"])
+    refusing = site("r", "/admin", to=[{"respond": {"status": 403}}])
+
+    def trusting(*networks):
+        return site("r", clientAddress={"trustedProxies": networks})
+
+    for objects, change, text in [
+        ([inner, outer, site("r", listeners=["inner"])], site("r", listeners=["inner", "outer"]), "allows more peers"),
+        ([inner, outer, site("r", listeners=["outer"])], site("r", listeners=["inner", "outer"]), None),
+        ([proxies, site("r")], trusting("10.0.0.0/8"), "would cover more addresses"),
+        ([proxies, site("r")], trusting("10.0.0.0/25"), None),
+        ([site("r")], trusting("0.0.0.0/1", "128.0.0.0/1"), "would cover every address"),
+        ([refusing], site("r", "/admin"), "would no longer refuse"),
+        ([refusing], site("new", "/admin/x"), "would take requests"),
+        ([thing("Settings", "default", mergeSlashes=True)], thing("Settings", "default"), "mergeSlashes"),
+    ]:
+        clear(node)
+        node.api.apply(objects)
+        warnings = impact(node, [change])
         assert len(warnings) == (text is not None) and all(text in line for line in warnings), (change, warnings)
 
 
