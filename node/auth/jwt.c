@@ -5,6 +5,7 @@
 #include "node/auth/jwt.h"
 
 #include "node/auth/jws.h"
+#include "node/base/ascii.h"
 #include "node/base/base64.h"
 #include "node/base/mem.h"
 
@@ -271,7 +272,7 @@ static bool has_word(const struct json_node *node, const char *word)
     for (size_t at = 0, len = 0; readable && !found && at < text.len; at += len + 1) {
         const char *space = memchr(text.data + at, ' ', text.len - at);
         len = space != NULL ? (size_t)(space - text.data) - at : text.len - at;
-        found = len == strlen(word) && memcmp(text.data + at, word, len) == 0;
+        found = ascii_equals(text.data + at, len, word);
     }
     buf_deinit(&text);
     return found;
@@ -282,7 +283,7 @@ static bool is_value(const struct json_node *node, const char *value)
     if (node == NULL || strchr("\"{[n", node->at[0]) != NULL) {
         return is_text(node, value);
     }
-    return node->len == strlen(value) && memcmp(node->at, value, node->len) == 0;
+    return ascii_equals(node->at, node->len, value);
 }
 
 bool jwt_claim_contains(const struct jwt_result *result, const char *name, const char *value)

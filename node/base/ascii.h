@@ -8,6 +8,7 @@
 #include "node/base/defs.h"
 
 #include <string.h>
+#include <strings.h>
 
 static inline bool ascii_is_blank(char byte)
 {
@@ -24,6 +25,22 @@ static inline bool ascii_is_alnum(int byte)
 static inline bool ascii_is_one_of(char byte, const char *set)
 {
     return byte != '\0' && strchr(set, byte) != NULL;
+}
+
+/* These compare `len` bytes of text, which needs no NUL, with a string. */
+static inline bool ascii_equals(const char *text, size_t len, const char *word)
+{
+    return len == strlen(word) && memcmp(text, word, len) == 0;
+}
+
+static inline bool ascii_equals_nocase(const char *text, size_t len, const char *word)
+{
+    return len == strlen(word) && strncasecmp(text, word, len) == 0;
+}
+
+static inline bool ascii_starts_nocase(const char *text, size_t len, const char *prefix)
+{
+    return len >= strlen(prefix) && strncasecmp(text, prefix, strlen(prefix)) == 0;
 }
 
 /* Narrows the text to exclude spaces and tabs at both ends. */

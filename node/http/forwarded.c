@@ -4,6 +4,7 @@
  */
 #include "node/http/forwarded.h"
 
+#include "node/base/cidr.h"
 #include "node/http/forwarded_int.h"
 #include "node/http/fwd_client.h"
 #include "node/http/h1_int.h"
@@ -17,18 +18,6 @@ static const uint64_t forwarded_names = H1_BIT(H1_FORWARDED) | H1_BIT(H1_X_FORWA
 /* Five names, separators, line ends, "for=", "host=", "proto=", brackets, quotes, two schemes; and
  * what put_address and put_port write beyond their end. */
 enum { NAMES_ROOM = 176 + sizeof(((struct fwd_peer *)NULL)->address) };
-
-/* The IPv4 address inside an IPv4-mapped IPv6 one, as dual-stack listeners give it. */
-static struct addr unmapped(const struct addr *client)
-{
-    if (client->sa.sa_family != AF_INET6 || !IN6_IS_ADDR_V4MAPPED(&client->in6.sin6_addr)) {
-        return *client;
-    }
-    struct addr plain = {0};
-    plain.in4.sin_family = AF_INET;
-    memcpy(&plain.in4.sin_addr, client->in6.sin6_addr.s6_addr + 12, 4);
-    return plain;
-}
 
 /* A decimal of at most five digits; returns its length. */
 static uint8_t format_port(char out[6], unsigned port)
@@ -48,7 +37,7 @@ static uint8_t format_port(char out[6], unsigned port)
 void fwd_peer_init(struct fwd_peer *peer, const struct addr *client, uint16_t local_port,
                    bool secure)
 {
-    struct addr plain = unmapped(client);
+    struct addr plain = addr_unmapped(client);
     char text[ADDR_TEXT_MAX];
     bool is_known = plain.sa.sa_family == AF_INET || plain.sa.sa_family == AF_INET6;
     const char *address = is_known ? addr_format_ip(&plain, text) : "unknown";

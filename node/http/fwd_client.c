@@ -6,6 +6,7 @@
  */
 #include "node/http/fwd_client.h"
 
+#include "node/base/ascii.h"
 #include "node/http/h1_int.h"
 
 #include <strings.h>
@@ -23,13 +24,7 @@ struct hops {
 
 static void add_hop(struct hops *hops, const char *at, size_t len)
 {
-    while (len != 0 && (*at == ' ' || *at == '\t')) {
-        at++;
-        len--;
-    }
-    while (len != 0 && (at[len - 1] == ' ' || at[len - 1] == '\t')) {
-        len--;
-    }
+    ascii_trim(&at, &len);
     hops->ring[hops->count++ % FWD_HOPS_MAX] = (struct hop){.at = at, .len = len};
     if (hops->count == 1) {
         hops->first = hops->ring[0];

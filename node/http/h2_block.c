@@ -83,11 +83,6 @@ static bool has(const struct h2_block *block, enum h2_pseudo pseudo)
     return (block->seen >> pseudo & 1) != 0;
 }
 
-static bool equals(const char *text, size_t len, const char *word)
-{
-    return len == strlen(word) && memcmp(text, word, len) == 0;
-}
-
 static const char *pseudo_at(const struct h2_block *block, enum h2_pseudo pseudo)
 {
     return block->pseudo[pseudo].len != 0 ? block->text.data + block->pseudo[pseudo].off : "";
@@ -95,7 +90,7 @@ static const char *pseudo_at(const struct h2_block *block, enum h2_pseudo pseudo
 
 static bool pseudo_is(const struct h2_block *block, enum h2_pseudo pseudo, const char *word)
 {
-    return equals(pseudo_at(block, pseudo), block->pseudo[pseudo].len, word);
+    return ascii_equals(pseudo_at(block, pseudo), block->pseudo[pseudo].len, word);
 }
 
 static struct h1_field field_at(const struct h2_block *block, size_t position)
@@ -112,7 +107,7 @@ static void add_pseudo(struct h2_block *block, const struct http_field *field)
     static const char *const names[H2_PSEUDO_COUNT] = {":method",    ":scheme",   ":path",
                                                        ":authority", ":protocol", ":status"};
     enum h2_pseudo which = H2_METHOD;
-    while (which < H2_PSEUDO_COUNT && !equals(field->name, field->name_len, names[which])) {
+    while (which < H2_PSEUDO_COUNT && !ascii_equals(field->name, field->name_len, names[which])) {
         which++;
     }
     size_t offset = block->text.len;
@@ -204,7 +199,7 @@ static void add_regular(struct h2_block *block, const struct http_field *field)
     } else if ((connection_names & H1_BIT(known->id)) != 0 ||
                (known->id == H1_TE && (len != 8 || !h1_same_word(field->value, "trailers", 8)))) {
         refuse_malformed(block, H1_FAULT_CONNECTION);
-    } else if (equals(field->name, field->name_len, "priority")) {
+    } else if (ascii_equals(field->name, field->name_len, "priority")) {
         block->priority = store(block, field, known);
     } else {
         store(block, field, known);
@@ -218,7 +213,7 @@ void h2_block_field(struct h2_block *block, const char *name, size_t name_len, c
     if (block->fault != H1_FAULT_NONE) {
         return;
     }
-    if (!equals(name, name_len, ":method") && !equals(name, name_len, ":path")) {
+    if (!ascii_equals(name, name_len, ":method") && !ascii_equals(name, name_len, ":path")) {
         trim_value(&field); /* as HTTP/1 does, which allows no extra space in its request line */
     }
     if (!h1_is_field_value(value, value_len)) {
@@ -426,7 +421,7 @@ nghttp2_extpri h2_block_priority(const struct h2_block *block)
         const char *at = list + item.off;
         if (item.len == 3 && at[0] == 'u' && at[1] == '=' && at[2] >= '0' && at[2] <= '7') {
             priority.urgency = (uint32_t)(at[2] - '0');
-        } else if (equals(at, item.len, "i") || equals(at, item.len, "i=?1")) {
+        } else if (ascii_equals(at, item.len, "i") || ascii_equals(at, item.len, "i=?1")) {
             priority.inc = 1;
         }
     }

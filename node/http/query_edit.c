@@ -6,7 +6,6 @@
 #include "node/base/url.h"
 #include "node/http/uri.h"
 
-#include <ctype.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -26,6 +25,13 @@ static char take_form_byte(const char *text, size_t len, size_t *at)
         return ' ';
     }
     return url_take_byte(text, len, at);
+}
+
+void query_put_decoded(struct buf *out, const char *text, size_t len)
+{
+    for (size_t at = 0; at < len;) {
+        (void)buf_putc(out, take_form_byte(text, len, &at));
+    }
 }
 
 /* Whether "name" or "name=value" has this decoded name. Servers such as PHP end a name at %00.
@@ -53,9 +59,7 @@ void query_put_value(struct buf *out, const char *query, size_t len, const char 
         /* A name that only equals this one up to a %00 is another parameter to most servers. */
         if (has_name(param.name, param.name_len, name, false) &&
             memmem(param.name, param.name_len, "%00", strlen("%00")) == NULL) {
-            for (size_t at = 0; at < param.value_len;) {
-                (void)buf_putc(out, take_form_byte(param.value, param.value_len, &at));
-            }
+            query_put_decoded(out, param.value, param.value_len);
             return;
         }
     }

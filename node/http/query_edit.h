@@ -44,4 +44,7 @@ void query_put_value(struct buf *out, const char *query, size_t len, const char 
 /* The same for a part of a path, which already has percent escapes. */
 void query_put_path_part(struct buf *out, const char *text, size_t len);
 
+/* Decodes as application/x-www-form-urlencoded does, which keeps a malformed escape. */
+void query_put_decoded(struct buf *out, const char *text, size_t len);
+
 #endif

@@ -215,8 +215,8 @@ static bool is_host(const unsigned char *name, size_t len)
     }
     for (size_t i = begin; i < len; i++) {
         unsigned char c = name[i];
-        bool good = (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') ||
-                    c == '-' || c == '_' || (c == '.' && i > begin && name[i - 1] != '.');
+        bool good = ascii_is_alnum(c) || c == '-' || c == '_' ||
+                    (c == '.' && i > begin && name[i - 1] != '.');
         if (!good) {
             return false;
         }
@@ -230,10 +230,7 @@ static void add_name(struct tls_cert_info *info, const unsigned char *bytes, siz
     if (!is_host(bytes, len) || info->name_count == TLS_CERT_NAMES_MAX) {
         return;
     }
-    char *name = mem_strndup((const char *)bytes, len);
-    for (char *c = name; *c != '\0'; c++) {
-        *c = *c >= 'A' && *c <= 'Z' ? (char)(*c | 0x20) : *c;
-    }
+    char *name = ascii_lower(mem_strndup((const char *)bytes, len), len);
     size_t at = 0;
     while (at < info->name_count && strcmp(info->names[at], name) < 0) {
         at++;

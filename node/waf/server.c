@@ -3,6 +3,7 @@
  */
 #include "node/waf/server.h"
 
+#include "node/base/ascii.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
 #include "node/http/status.h"
@@ -212,8 +213,7 @@ static bool reserve(struct waf_connection *connection, uint32_t len)
 static bool has_path(const struct waf_connection *connection, const struct h1_head *head,
                      const char *path)
 {
-    return head->path.len == strlen(path) &&
-           memcmp(connection->head.data + head->path.off, path, head->path.len) == 0;
+    return ascii_equals(connection->head.data + head->path.off, head->path.len, path);
 }
 
 /* `rest` is what has arrived after the head. */

@@ -4,6 +4,7 @@
 #include "node/proxy/auth/auth.h"
 
 #include "node/auth/jwt.h"
+#include "node/base/ascii.h"
 #include "node/proxy/api/proxy_explain.h"
 #include "node/proxy/exchange/filter_table.h"
 #include "node/proxy/exchange/subrequest.h"
@@ -50,8 +51,7 @@ bool auth_header(const struct exchange *exchange, const char *name, struct buf *
     struct http_field field;
     size_t before = out->len;
     while (http_fields_next(&rest, &field)) {
-        if (field.value_len != 0 && field.name_len == strlen(name) &&
-            strncasecmp(field.name, name, field.name_len) == 0) {
+        if (field.value_len != 0 && ascii_equals_nocase(field.name, field.name_len, name)) {
             (void)buf_puts(out, out->len != before ? ", " : "");
             (void)buf_put(out, field.value, field.value_len);
         }

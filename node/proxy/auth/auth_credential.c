@@ -4,6 +4,7 @@
  */
 #include "node/proxy/auth/auth_int.h"
 
+#include "node/base/ascii.h"
 #include "node/http/uri.h"
 #include "node/proxy/auth/auth.h"
 #include "node/proxy/exchange/identity.h"
@@ -168,7 +169,7 @@ void claim_rules_add_headers(const struct filter *filter)
 
 static bool equals(const char *bytes, struct h1_span span, const char *text)
 {
-    return span.len == strlen(text) && strncasecmp(bytes + span.off, text, span.len) == 0;
+    return ascii_equals_nocase(bytes + span.off, span.len, text);
 }
 
 static bool contains(const char *bytes, struct h1_span span, const char *text)

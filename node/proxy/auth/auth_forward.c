@@ -1,7 +1,9 @@
 /*
  * Route auth.forward: lets a service such as oauth2-proxy or Authelia decide on each request.
  */
+#include "node/base/ascii.h"
 #include "node/base/mem.h"
+#include "node/base/url.h"
 #include "node/proxy/auth/auth.h"
 #include "node/proxy/auth/auth_int.h"
 #include "node/proxy/exchange/filter_table.h"
@@ -196,7 +198,7 @@ static void copy_fields(const struct subrequest *from, const char *name, struct 
     struct http_fields rest = http_fields_of(&from->fields);
     struct http_field field;
     while (http_fields_next(&rest, &field)) {
-        if (field.name_len == strlen(name) && strncasecmp(field.name, name, field.name_len) == 0) {
+        if (ascii_equals_nocase(field.name, field.name_len, name)) {
             http_fields_put(to, &field);
         }
     }
@@ -218,13 +220,8 @@ static void add_sign_in(const struct filter *filter, const struct original_url *
     }
     /* A target that starts with two slashes would name another host. */
     bool relative = sign_in[0] == '/' && strspn(url->target, "/\\") == 1;
-    for (const char *at = relative ? url->target : url->whole; *at != '\0'; at++) {
-        if (isalnum((unsigned char)*at) || strchr("-._~", *at) != NULL) {
-            (void)buf_putc(list, *at);
-        } else {
-            (void)buf_printf(list, "%%%02X", (unsigned char)*at);
-        }
-    }
+    const char *back = relative ? url->target : url->whole;
+    url_put_encoded(list, back, strlen(back));
     http_fields_close(list, mark);
 }
 

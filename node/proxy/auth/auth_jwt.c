@@ -3,6 +3,7 @@
  * as headers.
  */
 #include "node/auth/jwt.h"
+#include "node/base/ascii.h"
 #include "node/base/hashtable.h"
 #include "node/base/mem.h"
 #include "node/base/pem.h"
@@ -384,7 +385,7 @@ static const struct token_issuer *find_issuer(const struct jwt_config *config,
     const char *error = jwt_peek_issuer(token.at, token.len, &name);
     for (size_t i = 0; error == NULL && i < config->issuer_count; i++) {
         const char *issuer = config->issuers[i].rules.issuer;
-        if (name.len == strlen(issuer) && memcmp(name.data, issuer, name.len) == 0) {
+        if (ascii_equals(name.data, name.len, issuer)) {
             found = &config->issuers[i];
         }
     }

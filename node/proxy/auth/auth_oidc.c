@@ -3,6 +3,7 @@
  * to sign in.
  */
 #include "node/auth/oidc_message.h"
+#include "node/base/ascii.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
 #include "node/proxy/auth/auth_int.h"
@@ -221,8 +222,7 @@ static enum reason check_session(struct filter *filter)
 
 static bool is_path(const struct filter *filter, const char *path)
 {
-    return path != NULL && strlen(path) == filter->path->len &&
-           memcmp(path, filter->path->at, filter->path->len) == 0;
+    return path != NULL && ascii_equals(filter->path->at, filter->path->len, path);
 }
 
 static enum reason explain(const struct filter *filter)

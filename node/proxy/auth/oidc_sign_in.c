@@ -5,6 +5,7 @@
  * ties to the browser, so any node can finish it and any number of tabs can sign in together.
  */
 #include "node/auth/oidc_message.h"
+#include "node/base/ascii.h"
 #include "node/base/base64.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
@@ -38,11 +39,6 @@ static bool read_value(const struct uri_param *param, char **ret_value)
     return valid;
 }
 
-static bool is_named(const struct uri_param *param, const char *name)
-{
-    return param->name_len == strlen(name) && memcmp(param->name, name, param->name_len) == 0;
-}
-
 static void read_description(const struct uri_param *param, char out[OIDC_QUOTE_SIZE])
 {
     static const char *const no_secrets[] = {NULL};
@@ -63,11 +59,11 @@ struct oidc_callback oidc_callback_parse(const char *query, size_t len)
     char **const values[] = {&callback.state, &callback.code, &callback.issuer, &callback.error};
     struct uri_param param;
     for (size_t cursor = 0; uri_query_next(query, len, &cursor, &param);) {
-        if (is_named(&param, "error_description")) {
+        if (ascii_equals(param.name, param.name_len, "error_description")) {
             read_description(&param, callback.description);
         }
         for (size_t i = 0; i < ARRAY_LEN(names); i++) {
-            if (is_named(&param, names[i])) {
+            if (ascii_equals(param.name, param.name_len, names[i])) {
                 callback.is_malformed |= !read_value(&param, values[i]);
             }
         }

@@ -3,6 +3,7 @@
  */
 #include "node/proxy/auth/session_cookies.h"
 
+#include "node/base/ascii.h"
 #include "node/http/cookie.h"
 #include "proto/validate/route_oidc.h"
 
@@ -11,8 +12,7 @@
 static bool is_hidden(const struct cookie *cookie, const char *other)
 {
     return route_session_cookie(cookie->name.at, cookie->name.len) != NULL ||
-           (other != NULL && cookie->name.len == strlen(other) &&
-            memcmp(cookie->name.at, other, cookie->name.len) == 0);
+           (other != NULL && ascii_equals(cookie->name.at, cookie->name.len, other));
 }
 
 static void hide_in_field(struct h1_field *field, char *value, const char *other)

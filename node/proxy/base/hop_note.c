@@ -102,11 +102,6 @@ static bool take_table(const char **at, const char *end, uint64_t *table)
     return *table != 0;
 }
 
-static bool is_word(const char *word, size_t len, const char *text)
-{
-    return len == strlen(text) && memcmp(word, text, len) == 0;
-}
-
 int hop_note_read(const struct h1_head *head, const char *bytes, struct hop_note *ret_note)
 {
     const struct h1_field *field = h1_find(head, H1_SKEIN_FORWARDED);
@@ -122,8 +117,8 @@ int hop_note_read(const struct h1_head *head, const char *bytes, struct hop_note
         !take_addr(&at, end, &note.local) || !next_word(&at, end, &scheme, &len)) {
         return RC_INVALID;
     }
-    note.secure = is_word(scheme, len, secure);
-    if ((!note.secure && !is_word(scheme, len, plain)) || end - at > HOP_NOTE_ID_MAX) {
+    note.secure = ascii_equals(scheme, len, secure);
+    if ((!note.secure && !ascii_equals(scheme, len, plain)) || end - at > HOP_NOTE_ID_MAX) {
         return RC_INVALID;
     }
     note.id = at;

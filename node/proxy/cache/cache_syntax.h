@@ -4,6 +4,7 @@
 #ifndef SKEIN_NODE_PROXY_CACHE_CACHE_SYNTAX_H
 #define SKEIN_NODE_PROXY_CACHE_CACHE_SYNTAX_H
 
+#include "node/base/ascii.h"
 #include "node/http/message.h"
 
 #include <string.h>
@@ -21,7 +22,7 @@ struct cache_text {
 
 static inline bool cache_text_is(struct cache_text text, const char *word)
 {
-    return text.len == strlen(word) && strncasecmp(text.at, word, text.len) == 0;
+    return ascii_equals_nocase(text.at, text.len, word);
 }
 
 static inline bool cache_field_is(const struct http_field *field, const char *name)

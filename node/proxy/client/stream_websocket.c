@@ -3,6 +3,7 @@
  * HTTP/1.1 upgrade request without a body. After the endpoint's 101 the stream's DATA frames are
  * the tunnel.
  */
+#include "node/base/ascii.h"
 #include "node/base/mem.h"
 #include "node/http/h1_edit.h"
 #include "node/proxy/client/client_stream.h"
@@ -36,8 +37,7 @@ void stream_websocket_drop_client_key(struct http_message *request)
     bool has_own = false; /* which is the last one */
     for (uint32_t i = request->head->field_count; i-- > 0;) {
         struct h1_field *field = &request->head->fields[i];
-        if (field->name.len == strlen(key_name) &&
-            memcmp(request->bytes + field->name.off, key_name, field->name.len) == 0) {
+        if (ascii_equals(request->bytes + field->name.off, field->name.len, key_name)) {
             field->drop = has_own;
             has_own = true;
         }

@@ -3,10 +3,10 @@
  */
 #include "node/proxy/exchange/binding.h"
 
+#include "node/base/ascii.h"
 #include "node/base/mem.h"
 #include "node/proxy/exchange/exchange.h"
 
-#include <strings.h>
 #include <utlist.h>
 
 /* Matches prefixes, because a lenient endpoint may. "nego" covers Negotiate and Nego2. */
@@ -14,8 +14,7 @@ static bool is_bound_scheme(const char *value, size_t len)
 {
     static const char *const prefixes[] = {"ntlm", "nego", "kerberos"};
     for (size_t i = 0; i < ARRAY_LEN(prefixes); i++) {
-        size_t prefix_len = strlen(prefixes[i]);
-        if (len >= prefix_len && strncasecmp(value, prefixes[i], prefix_len) == 0) {
+        if (ascii_starts_nocase(value, len, prefixes[i])) {
             return true;
         }
     }

@@ -6,6 +6,7 @@
  */
 #include "node/proxy/exchange/exchange_forward.h"
 
+#include "node/base/ascii.h"
 #include "node/base/mem.h"
 #include "node/proxy/base/hop_note.h"
 #include "node/proxy/exchange/exchange_int.h"
@@ -17,8 +18,6 @@
 #include "node/proxy/trace/spans.h"
 #include "node/proxy/worker/proxy_int.h"
 #include "node/proxy/worker/wish.h"
-
-#include <strings.h>
 
 struct exchange_wish {
     struct wish wish;
@@ -54,8 +53,8 @@ bool exchange_forwards_field(const struct http_message *request, const struct h1
     case H1_UPGRADE:
         return request->head->minor != 0; /* the owner gets HTTP/1.1, and would upgrade */
     case H1_CONNECTION:
-        return (len != strlen("close") || strncasecmp(value, "close", len) != 0) &&
-               (len != strlen("keep-alive") || strncasecmp(value, "keep-alive", len) != 0);
+        return !ascii_equals_nocase(value, len, "close") &&
+               !ascii_equals_nocase(value, len, "keep-alive");
     default:
         return true;
     }
@@ -190,8 +189,8 @@ bool exchange_owner_closes(const struct http_message *response)
     const struct h1_field *field = response->head->status == reason_row(REASON_CLOSED)->status
                                        ? h1_find(response->head, H1_KEEP_ALIVE)
                                        : NULL;
-    return field != NULL && field->value.len == strlen(EXCHANGE_CLOSE_CLIENT) &&
-           memcmp(response->bytes + field->value.off, EXCHANGE_CLOSE_CLIENT, field->value.len) == 0;
+    return field != NULL && ascii_equals(response->bytes + field->value.off, field->value.len,
+                                         EXCHANGE_CLOSE_CLIENT);
 }
 
 /* ---- served here ---- */

@@ -3,6 +3,7 @@
  */
 #include "node/proxy/exchange/identity.h"
 
+#include "node/base/ascii.h"
 #include "node/http/header_alias.h"
 #include "node/http/uri.h"
 #include "node/proxy/auth/session_cookies.h"
@@ -80,7 +81,7 @@ bool identity_is_parameter(const struct uri_param *param, const char *name)
     size_t len = 0;
     return uri_decode(param->name, param->name_len, false, decoded, sizeof(decoded), &len) ==
                RC_OK &&
-           len == strlen(name) && memcmp(decoded, name, len) == 0;
+           ascii_equals(decoded, len, name);
 }
 
 /* `name` may be NULL. */

@@ -5,6 +5,7 @@
  * The encoder is flushed at the end of each event, so no data waits for the endpoint's next write.
  */
 #include "node/proxy/filter/compression.h"
+#include "node/base/ascii.h"
 #include "node/base/mem.h"
 #include "node/proxy/cache/cache_request.h"
 #include "node/proxy/exchange/filter.h"
@@ -43,19 +44,13 @@ static struct coding_text take_until(struct coding_text *rest, char separator)
     struct coding_text part = {rest->at, end != NULL ? (size_t)(end - rest->at) : rest->len};
     size_t used = MIN(part.len + 1, rest->len);
     *rest = (struct coding_text){rest->at + used, rest->len - used};
-    while (part.len != 0 && (part.at[0] == ' ' || part.at[0] == '\t')) {
-        part.at++;
-        part.len--;
-    }
-    while (part.len != 0 && (part.at[part.len - 1] == ' ' || part.at[part.len - 1] == '\t')) {
-        part.len--;
-    }
+    ascii_trim(&part.at, &part.len);
     return part;
 }
 
 static bool equals(struct coding_text text, const char *word)
 {
-    return text.len == strlen(word) && strncasecmp(text.at, word, text.len) == 0;
+    return ascii_equals_nocase(text.at, text.len, word);
 }
 
 /* Parses "q=0.5". */

@@ -3,6 +3,7 @@
  */
 #include "node/proxy/filter/cors.h"
 
+#include "node/base/ascii.h"
 #include "node/base/check.h"
 #include "node/base/mem.h"
 #include "node/http/h1_edit.h"
@@ -251,7 +252,7 @@ static enum reason on_request(struct filter *filter)
 static void list_name(const char *name, size_t len, struct buf *names)
 {
     bool is_hidden =
-        (len == 10 && strncasecmp(name, "Set-Cookie", len) == 0) ||
+        ascii_equals_nocase(name, len, "Set-Cookie") ||
         (len > strlen(field_prefix) && strncasecmp(name, field_prefix, strlen(field_prefix)) == 0);
     if (!is_hidden && names->len + len + 2 <= CORS_ECHO_MAX) {
         (void)buf_printf(names, "%s%.*s", names->len != 0 ? ", " : "", (int)len, name);

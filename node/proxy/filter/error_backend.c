@@ -1,14 +1,13 @@
 /*
  * Route errorBackend: fetches the page for an error of the route from a Backend.
  */
+#include "node/base/ascii.h"
 #include "node/base/mem.h"
 #include "node/proxy/exchange/filter_table.h"
 #include "node/proxy/exchange/identity.h"
 #include "node/proxy/exchange/request_buffer.h"
 #include "node/proxy/exchange/subrequest.h"
 #include "node/proxy/filter/headers.h"
-
-#include <strings.h>
 
 enum { PAGE_TIMEOUT_MS = 5000, PAGE_BYTES_MAX = 256 << 10 };
 
@@ -119,8 +118,7 @@ static bool adds_up(const struct http_field *field)
     static const char *const names[] = {"Set-Cookie", "WWW-Authenticate", "Vary"};
     bool found = false;
     for (size_t i = 0; i < ARRAY_LEN(names); i++) {
-        found = found || (field->name_len == strlen(names[i]) &&
-                          strncasecmp(field->name, names[i], field->name_len) == 0);
+        found = found || (ascii_equals_nocase(field->name, field->name_len, names[i]));
     }
     return found;
 }

@@ -1,6 +1,7 @@
 /*
  * Route interceptErrors: replaces an endpoint's error response by the error page for its status.
  */
+#include "node/base/ascii.h"
 #include "node/proxy/exchange/filter.h"
 #include "node/proxy/exchange/filter_table.h"
 
@@ -37,8 +38,7 @@ static bool is_kept(const struct http_field *field)
     static const char *const names[] = {"WWW-Authenticate", "Retry-After", "Allow",
                                         "Content-Range",    "Set-Cookie",  "Vary"};
     for (size_t i = 0; i < ARRAY_LEN(names); i++) {
-        if (field->name_len == strlen(names[i]) &&
-            strncasecmp(field->name, names[i], field->name_len) == 0) {
+        if (ascii_equals_nocase(field->name, field->name_len, names[i])) {
             return true;
         }
     }

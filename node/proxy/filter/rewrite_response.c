@@ -154,7 +154,7 @@ static struct text trim(struct text text)
 
 static bool starts_with(struct text text, const char *word)
 {
-    return text.len >= strlen(word) && strncasecmp(text.at, word, strlen(word)) == 0;
+    return ascii_starts_nocase(text.at, text.len, word);
 }
 
 static struct text text_of(const char *word)

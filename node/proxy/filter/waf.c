@@ -2,6 +2,7 @@
  * Route waf: buffers the request body, has skein-waf inspect the request, and applies the verdict.
  * Nothing of the request reaches an endpoint or a mirror before that. See docs/guides/waf.md.
  */
+#include "node/base/ascii.h"
 #include "node/base/mem.h"
 #include "node/proxy/exchange/client_address.h"
 #include "node/proxy/exchange/filter_table.h"
@@ -69,8 +70,7 @@ static bool waf_has_type(const struct http_message *request, const char *type)
     if (len > strlen(type) && strcasecmp(type, "application/grpc") == 0) {
         type = "application/grpc+proto";
     }
-    return len == strlen(type) && strncasecmp(value, type, len) == 0 &&
-           memchr(value, ',', field->value.len) == NULL;
+    return ascii_equals_nocase(value, len, type) && memchr(value, ',', field->value.len) == NULL;
 }
 
 static ProtobufCBinaryData bytes_of(const char *at, size_t len)
@@ -86,12 +86,6 @@ static void add_header(struct check_message *message, const struct http_field *f
     header->name = bytes_of(field->name, field->name_len);
     header->value = bytes_of(field->value, field->value_len);
     message->request.headers[message->request.n_headers++] = header;
-}
-
-static bool name_begins(const struct http_field *field, const char *prefix)
-{
-    return field->name_len >= strlen(prefix) &&
-           strncasecmp(field->name, prefix, strlen(prefix)) == 0;
 }
 
 /* Dropped and hop-by-hop fields are included, because a header template can read them. */
@@ -120,7 +114,8 @@ static void add_headers(struct check_message *message, const struct filter *filt
         }
     }
     while (http_fields_next(&trailers, &field)) {
-        if (!name_begins(&field, "content-")) { /* it must not choose the WAF's body parser */
+        /* A trailer must not choose the WAF's body parser. */
+        if (!ascii_starts_nocase(field.name, field.name_len, "content-")) {
             add_header(message, &field);
         }
     }
@@ -543,11 +538,6 @@ static enum reason check_buffered(const struct filter *filter, struct waf_state 
     return send_check(filter, state, result != REQUEST_BUFFER_COMPLETE);
 }
 
-static bool equals_text(const char *at, size_t len, const char *text)
-{
-    return len == strlen(text) && strncasecmp(at, text, len) == 0;
-}
-
 static bool is_stream(const Skein__Waf *spec, const struct http_message *request)
 {
     bool listed = false;
@@ -560,8 +550,9 @@ static bool is_stream(const Skein__Waf *spec, const struct http_message *request
 static bool is_encoded(const struct http_message *request)
 {
     const struct h1_field *field = h1_find(request->head, H1_CONTENT_ENCODING);
-    while (field != NULL && (field->value.len == 0 || equals_text(request->bytes + field->value.off,
-                                                                  field->value.len, "identity"))) {
+    while (field != NULL &&
+           (field->value.len == 0 ||
+            ascii_equals_nocase(request->bytes + field->value.off, field->value.len, "identity"))) {
         field = h1_find_next(request->head, field);
     }
     return field != NULL;

@@ -11,6 +11,7 @@
 #include "node/proxy/log/access_record.h"
 #include "node/proxy/log/exchange_end.h"
 #include "node/proxy/log/shake.h"
+#include "proto/codec/utf8.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -145,34 +146,6 @@ const char *access_end_text(const struct access_record *record, char *out, size_
 
 /* ---- JSON ---- */
 
-/* Bytes of the sound UTF-8 sequence at the front of text (RFC 3629), 0: there is none. */
-static size_t utf8_len(const unsigned char *text, size_t len)
-{
-    static const struct {
-        unsigned char lead_min, lead_max, second_min, second_max;
-        uint8_t len;
-    } rows[] = {
-        {0xc2, 0xdf, 0x80, 0xbf, 2}, {0xe0, 0xe0, 0xa0, 0xbf, 3}, {0xe1, 0xec, 0x80, 0xbf, 3},
-        {0xed, 0xed, 0x80, 0x9f, 3}, {0xee, 0xef, 0x80, 0xbf, 3}, {0xf0, 0xf0, 0x90, 0xbf, 4},
-        {0xf1, 0xf3, 0x80, 0xbf, 4}, {0xf4, 0xf4, 0x80, 0x8f, 4},
-    };
-    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
-        if (text[0] < rows[i].lead_min || text[0] > rows[i].lead_max) {
-            continue;
-        }
-        if (rows[i].len > len || text[1] < rows[i].second_min || text[1] > rows[i].second_max) {
-            return 0;
-        }
-        for (size_t j = 2; j < rows[i].len; j++) {
-            if (text[j] < 0x80 || text[j] > 0xbf) {
-                return 0;
-            }
-        }
-        return rows[i].len;
-    }
-    return 0;
-}
-
 static void put_json_escape(struct pen *pen, unsigned high, unsigned low)
 {
     put(pen, "\\u", 2);
@@ -192,7 +165,7 @@ static size_t put_json_special(struct pen *pen, const unsigned char *at, size_t 
         put_json_escape(pen, 0, at[0]);
         return 1;
     }
-    size_t n = utf8_len(at, len);
+    size_t n = utf8_char_len((const char *)at, len);
     if (n == 0) {
         put_json_escape(pen, 0xff, 0xfd);
         return 1;

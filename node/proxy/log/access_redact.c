@@ -4,6 +4,7 @@
  */
 #include "node/proxy/log/access_log.h"
 
+#include "node/base/ascii.h"
 #include "node/base/url.h"
 #include "node/http/uri.h"
 #include "node/proxy/route/policy.h"
@@ -26,9 +27,8 @@ static bool is_credential_parameter(const void *rules, const char *text, size_t 
 /* Also what an OpenID provider sends to auth.oidc. */
 static bool is_callback_parameter(const void *rules, const char *name, size_t len)
 {
-    return is_credential_parameter(rules, name, len) ||
-           (len == strlen("code") && memcmp(name, "code", len) == 0) ||
-           (len == strlen("state") && memcmp(name, "state", len) == 0);
+    return is_credential_parameter(rules, name, len) || ascii_equals(name, len, "code") ||
+           ascii_equals(name, len, "state");
 }
 
 static size_t put_mask(char *out, size_t hidden_len)

@@ -4,8 +4,8 @@
  */
 #include "node/proxy/match/exchange_match.h"
 
-#include "node/base/url.h"
 #include "node/http/cookie.h"
+#include "node/http/query_edit.h"
 #include "node/proxy/api/proxy_explain.h"
 #include "node/proxy/exchange/client_address.h"
 #include "node/proxy/exchange/filter.h"
@@ -13,7 +13,6 @@
 #include "node/proxy/match/path_match.h"
 #include "node/proxy/sticky/affinity.h"
 
-#include <ctype.h>
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
@@ -45,17 +44,6 @@ static bool read_header(const struct http_message *request, const struct match_c
     return found;
 }
 
-/* Decodes as application/x-www-form-urlencoded does, which keeps a malformed escape. */
-static void decode(const char *text, size_t len, struct buf *out)
-{
-    buf_reset(out);
-    for (size_t at = 0; at < len;) {
-        bool is_space = text[at] == '+';
-        char byte = url_take_byte(text, len, &at);
-        (void)buf_putc(out, (char)(is_space ? ' ' : byte));
-    }
-}
-
 static bool read_parameter(const struct http_message *request,
                            const struct match_condition *condition, struct buf *out)
 {
@@ -64,10 +52,12 @@ static bool read_parameter(const struct http_message *request,
     struct uri_param param;
     while (head->has_query &&
            uri_query_next(request->bytes + head->query.off, head->query.len, &cursor, &param)) {
-        decode(param.name, param.name_len, out);
+        buf_reset(out);
+        query_put_decoded(out, param.name, param.name_len);
         if (out->len != 0 && out->len == condition->name_len &&
             memcmp(out->data, condition->spec.name, out->len) == 0) {
-            decode(param.value, param.value_len, out);
+            buf_reset(out);
+            query_put_decoded(out, param.value, param.value_len);
             return true;
         }
     }

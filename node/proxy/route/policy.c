@@ -4,6 +4,7 @@
  */
 #include "node/proxy/route/policy.h"
 
+#include "node/base/ascii.h"
 #include "node/base/byte_order.h"
 #include "node/base/mem.h"
 #include "node/proxy/auth/proxy_oidc.h"
@@ -18,7 +19,6 @@
 #include "proto/validate/route_waf.h"
 
 #include <inttypes.h>
-#include <strings.h>
 
 static const Skein__RouteSpec no_route = SKEIN__ROUTE_SPEC__INIT;
 static const Skein__SettingsSpec no_settings = SKEIN__SETTINGS_SPEC__INIT;
@@ -227,8 +227,8 @@ void policy_free(struct policy *policy)
 bool policy_takes_purge(const struct policy *policy, const struct http_message *request)
 {
     const struct h1_span method = request->head->method;
-    return policy != NULL && policy->purge_from != NULL && method.len == strlen("PURGE") &&
-           memcmp(request->bytes + method.off, "PURGE", method.len) == 0;
+    return policy != NULL && policy->purge_from != NULL &&
+           ascii_equals(request->bytes + method.off, method.len, "PURGE");
 }
 
 bool policy_allows(const struct policy *policy, const struct addr *client)

@@ -3,6 +3,7 @@
  */
 #include "node/proxy/sticky/affinity.h"
 
+#include "node/base/base64.h"
 #include "node/base/hash.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
@@ -31,31 +32,11 @@ static void token_format(const uint8_t token[PROXY_TOKEN_BYTES], char out[TOKEN_
     }
 }
 
-static int digit_value(char c)
-{
-    const char *at = c != '\0' ? strchr(digits, c) : NULL;
-    return at != NULL ? (int)(at - digits) : -1;
-}
-
 static bool token_parse(struct template_value text, uint8_t ret_token[PROXY_TOKEN_BYTES])
 {
-    if (text.len != TOKEN_TEXT_LEN) {
-        return false;
-    }
-    for (size_t i = 0; i < PROXY_TOKEN_BYTES / 3; i++) {
-        uint32_t bits = 0;
-        for (size_t j = 0; j < 4; j++) {
-            int value = digit_value(text.at[4 * i + j]);
-            if (value < 0) {
-                return false;
-            }
-            bits = bits << 6 | (uint32_t)value;
-        }
-        ret_token[3 * i] = (uint8_t)(bits >> 16);
-        ret_token[3 * i + 1] = (uint8_t)(bits >> 8);
-        ret_token[3 * i + 2] = (uint8_t)bits;
-    }
-    return true;
+    size_t len = 0;
+    return text.len == TOKEN_TEXT_LEN &&
+           base64url_decode(text.at, text.len, ret_token, PROXY_TOKEN_BYTES, &len);
 }
 
 /* ---- cookies of a request (RFC 6265 4.2.1) ---- */

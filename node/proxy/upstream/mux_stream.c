@@ -1,6 +1,7 @@
 /*
  * One request and its response on an HTTP/2 connection to an endpoint; see mux.h.
  */
+#include "node/base/ascii.h"
 #include "node/base/mem.h"
 #include "node/proxy/base/ops_check.h"
 #include "node/proxy/exchange/exchange_grpc.h"
@@ -10,7 +11,6 @@
 #include "node/proxy/upstream/race.h"
 
 #include <stdio.h>
-#include <strings.h>
 #include <utlist.h>
 
 enum {
@@ -157,8 +157,7 @@ static void watch_expectation(struct mux_stream *stream, const struct h2_fields 
 {
     for (size_t i = 0; i < fields->count && !stream->request_done; i++) {
         const nghttp2_nv *field = &fields->at[i];
-        if (field->namelen == strlen("expect") &&
-            strncasecmp((const char *)field->name, "expect", field->namelen) == 0) {
+        if (ascii_equals_nocase((const char *)field->name, field->namelen, "expect")) {
             worker_deadline(mux_worker(stream->mux), &stream->continue_timer.entry,
                             CONTINUE_WAIT_MS);
         }
