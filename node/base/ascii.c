@@ -68,3 +68,16 @@ bool hex_decode(const char *text, uint8_t *out, size_t len)
     }
     return valid != 0;
 }
+
+int64_t decimal_parse(const char *text, size_t len, int64_t max)
+{
+    int64_t value = 0;
+    for (size_t i = 0; i < len; i++) {
+        int digit = text[i] - '0';
+        if (digit < 0 || digit > 9 || value > max / 10 || value * 10 > max - digit) {
+            return -1;
+        }
+        value = value * 10 + digit;
+    }
+    return len != 0 ? value : -1;
+}

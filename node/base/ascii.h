@@ -1,5 +1,5 @@
 /*
- * ASCII text in protocols: blanks, case, tokens and hexadecimal digits. Pure, and safe in signal
+ * ASCII text in protocols: blanks, case, tokens and numbers. Pure, and safe in signal
  * handlers.
  */
 #ifndef SKEIN_NODE_BASE_ASCII_H
@@ -71,5 +71,20 @@ char *hex_encode(const void *bytes, size_t len, char *out);
 
 /* Reads 2 * len bytes. Returns false unless all are digits in lower case. */
 MUST_CHECK bool hex_decode(const char *text, uint8_t *out, size_t len);
+
+enum { DECIMAL_DIGITS_MAX = 20 };
+
+/* Writes the digits so that they end before `end`, without a NUL. Returns their start. */
+static inline char *decimal_prepend(char *end, uint64_t value)
+{
+    do {
+        *--end = (char)('0' + value % 10);
+        value /= 10;
+    } while (value != 0);
+    return end;
+}
+
+/* Returns -1 unless the text is one or more digits whose value is at most `max`. */
+int64_t decimal_parse(const char *text, size_t len, int64_t max);
 
 #endif

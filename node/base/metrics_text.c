@@ -3,6 +3,8 @@
  */
 #include "node/base/metrics_text.h"
 
+#include "node/base/ascii.h"
+
 #include <stdio.h>
 #include <string.h>
 
@@ -52,12 +54,8 @@ void text_label(struct buf *labels, const char *key, const char *value)
 static char *put_number(char *at, uint64_t value)
 {
     char digits[NUMBER_MAX];
-    size_t i = sizeof(digits);
-    do {
-        digits[--i] = (char)('0' + value % 10);
-        value /= 10;
-    } while (value != 0);
-    return put(at, digits + i, sizeof(digits) - i);
+    const char *first = decimal_prepend(digits + sizeof(digits), value);
+    return put(at, first, (size_t)(digits + sizeof(digits) - first));
 }
 
 /* The name with its labels, and room behind it for a number and a line break. */

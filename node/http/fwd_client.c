@@ -64,15 +64,9 @@ static void add_lines(struct hops *hops, const struct h1_head *head, const char 
 
 static bool parse_port(const char *text, size_t len, struct addr *addr)
 {
-    unsigned port = 0;
-    for (size_t i = 0; i < len; i++) {
-        if (text[i] < '0' || text[i] > '9' || i == 5) {
-            return false;
-        }
-        port = port * 10 + (unsigned)(text[i] - '0');
-    }
-    addr_set_port(addr, port <= 65535 ? (uint16_t)port : 0);
-    return len != 0 && port <= 65535;
+    int64_t port = len <= 5 ? decimal_parse(text, len, UINT16_MAX) : -1;
+    addr_set_port(addr, port >= 0 ? (uint16_t)port : 0);
+    return port >= 0;
 }
 
 /* "10.0.0.1", "10.0.0.1:80", "2001:db8::1", "[2001:db8::1]", "[2001:db8::1]:80" */

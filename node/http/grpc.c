@@ -3,6 +3,8 @@
  */
 #include "node/http/grpc.h"
 
+#include "node/base/ascii.h"
+
 #include <nghttp2/nghttp2.h>
 #include <strings.h>
 
@@ -45,14 +47,8 @@ const char *grpc_status_name(enum grpc_status status)
 
 enum grpc_status grpc_status_parse(const char *text, size_t len)
 {
-    unsigned code = 0;
-    for (size_t i = 0; i < len && code < GRPC_STATUS_COUNT; i++) {
-        if (text[i] < '0' || text[i] > '9') {
-            return GRPC_UNKNOWN;
-        }
-        code = code * 10 + (unsigned)(text[i] - '0');
-    }
-    return len != 0 && code < GRPC_STATUS_COUNT ? (enum grpc_status)code : GRPC_UNKNOWN;
+    int64_t code = decimal_parse(text, len, GRPC_STATUS_COUNT - 1);
+    return code >= 0 ? (enum grpc_status)code : GRPC_UNKNOWN;
 }
 
 enum grpc_status grpc_status_from_http(unsigned status)

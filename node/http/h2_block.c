@@ -352,15 +352,9 @@ enum h1_fault h2_block_request(struct h2_block *block, const struct h1_limits *l
 /* Returns 0 unless :status has three digits. */
 static int status_of(const struct h2_block *block)
 {
-    const char *digits = pseudo_at(block, H2_STATUS);
-    int status = 0;
-    for (size_t i = 0; i < 3; i++) {
-        if (block->pseudo[H2_STATUS].len != 3 || !h1_is_class(digits[i], H1_CLASS_DIGIT)) {
-            return 0;
-        }
-        status = status * 10 + (digits[i] - '0');
-    }
-    return status;
+    size_t len = block->pseudo[H2_STATUS].len;
+    int64_t status = len == 3 ? decimal_parse(pseudo_at(block, H2_STATUS), len, 999) : -1;
+    return status >= 0 ? (int)status : 0;
 }
 
 enum h1_fault h2_block_response(struct h2_block *block, enum h1_method method, bool end_stream,

@@ -3,6 +3,7 @@
  */
 #include "node/http/h2_head.h"
 
+#include "node/base/ascii.h"
 #include "node/http/h1_int.h"
 #include "node/http/status.h"
 
@@ -118,11 +119,8 @@ void h2_put_response(struct h2_fields *fields, const struct h1_head *head, const
     bool is_announced = how->framing == H1_BODY_NONE && head->length_announced;
     if (!is_interim && status != 204 && (how->framing == H1_BODY_LENGTH || is_announced)) {
         uint64_t length = is_announced ? head->content_length : how->content_length;
-        char *end = fields->length + sizeof(fields->length), *at = end;
-        do {
-            *--at = (char)('0' + length % 10);
-            length /= 10;
-        } while (length != 0);
+        char *end = fields->length + sizeof(fields->length);
+        const char *at = decimal_prepend(end, length);
         put_field(fields, "content-length", 14, at, (size_t)(end - at));
     }
     h2_put_fields(fields, (struct http_fields){how->extra, how->extra_len});

@@ -73,13 +73,8 @@ void http_fields_add(struct buf *list, const char *name, const char *value)
 
 void http_fields_add_number(struct buf *list, const char *name, uint64_t value)
 {
-    char digits[21] = {0};
-    char *at = digits + sizeof(digits) - 1;
-    do {
-        *--at = (char)('0' + value % 10);
-        value /= 10;
-    } while (value != 0);
-    http_fields_add(list, name, at);
+    char digits[DECIMAL_DIGITS_MAX + 1] = {0};
+    http_fields_add(list, name, decimal_prepend(digits + DECIMAL_DIGITS_MAX, value));
 }
 
 size_t http_fields_open(struct buf *list, const char *name)
@@ -114,4 +109,13 @@ void http_fields_remove(struct buf *list, const char *name, size_t len, bool pre
         }
     }
     truncate_list(list, kept);
+}
+
+int32_t http_host_port(const struct http_message *request)
+{
+    char name[URI_HOST_MAX + 1];
+    struct uri_host parts;
+    struct h1_span host = request->head->host;
+    int rc = uri_host_canon(request->bytes + host.off, host.len, name, &parts);
+    return rc == RC_OK ? parts.port : -1;
 }

@@ -33,6 +33,9 @@ static inline bool http_message_is_complete(const struct http_message *message)
                : head->framing == H1_BODY_LENGTH && head->content_length == 0;
 }
 
+/* Returns the port in the request's Host, or -1 if it states none. */
+int32_t http_host_port(const struct http_message *request);
+
 struct http_field {
     const char *name;
     size_t name_len;

@@ -1,6 +1,7 @@
 /*
  * Sends a stored response as the source of an exchange, a bounded amount in each turn.
  */
+#include "node/base/ascii.h"
 #include "node/proxy/base/ops_check.h"
 #include "node/proxy/cache/cache_request.h"
 #include "node/proxy/cache/cache_response.h"
@@ -42,12 +43,7 @@ static void on_wake(struct cache_waiter *waiter)
 static void put_number(struct buf *out, const char *before, int64_t number)
 {
     char digits[24];
-    char *at = digits + sizeof(digits);
-    uint64_t rest = (uint64_t)imaxabs(number);
-    do {
-        *--at = (char)('0' + rest % 10);
-        rest /= 10;
-    } while (rest != 0);
+    char *at = decimal_prepend(digits + sizeof(digits), (uint64_t)imaxabs(number));
     if (number < 0) {
         *--at = '-';
     }

@@ -1,6 +1,7 @@
 /*
  * The head that goes to the endpoint: kept while the request may be repeated.
  */
+#include "node/base/ascii.h"
 #include "node/base/mem.h"
 #include "node/http/forwarded.h"
 #include "node/http/h2_head.h"
@@ -45,19 +46,12 @@ static bool count_hop(const struct h1_head *head, const char *bytes, struct buf 
         return true;
     }
     const struct h1_span *value = &h1_find(head, H1_MAX_FORWARDS)->value;
-    uint64_t hops = 0;
-    for (uint16_t i = 0; i < value->len; i++) {
-        char c = bytes[value->off + i];
-        if (c < '0' || c > '9' || i > 9) {
-            return true;
-        }
-        hops = hops * 10 + (uint64_t)(c - '0');
-    }
-    if (value->len == 0 || hops == 0) {
-        return value->len == 0;
+    int64_t hops = value->len <= 10 ? decimal_parse(bytes + value->off, value->len, INT64_MAX) : -1;
+    if (hops <= 0) {
+        return hops < 0;
     }
     how->drop |= H1_BIT(H1_MAX_FORWARDS);
-    http_fields_add_number(added, "Max-Forwards", hops - 1);
+    http_fields_add_number(added, "Max-Forwards", (uint64_t)hops - 1);
     return true;
 }
 

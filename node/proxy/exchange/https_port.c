@@ -3,6 +3,7 @@
  */
 #include "node/proxy/exchange/exchange_int.h"
 
+#include "node/base/ascii.h"
 #include "node/proxy/worker/proxy_int.h"
 
 #include <string.h>
@@ -14,14 +15,8 @@ enum { PARAMETER_LEN = sizeof(PARAMETER) - 1, PORT_DIGITS = 5, DEFAULT_PORT = 44
 /* Returns 0 unless the text is a port number. */
 static uint16_t read_port(const char *text, size_t len)
 {
-    unsigned port = 0;
-    for (size_t i = 0; i < len; i++) {
-        if (text[i] < '0' || text[i] > '9') {
-            return 0;
-        }
-        port = port * 10 + (unsigned)(text[i] - '0');
-    }
-    return port <= UINT16_MAX ? (uint16_t)port : 0;
+    int64_t port = decimal_parse(text, len, UINT16_MAX);
+    return port >= 0 ? (uint16_t)port : 0;
 }
 
 static uint16_t reported_port(const struct exchange_request *request, uint16_t fallback)
@@ -74,9 +69,6 @@ size_t https_port_write(char out[HTTPS_PORT_LINE_MAX], const struct exchange *ex
     static const char line[] = HTTP_FIELD("Keep-Alive", PARAMETER "00000");
     _Static_assert(sizeof(line) <= HTTPS_PORT_LINE_MAX, "the line must fit");
     memcpy(out, line, sizeof(line));
-    char *digit = out + (strrchr(line, '0') - line) + 1;
-    for (unsigned port = https_port_for(exchange, request); port != 0; port /= 10) {
-        *--digit = (char)('0' + port % 10);
-    }
+    (void)decimal_prepend(out + (strrchr(line, '0') - line) + 1, https_port_for(exchange, request));
     return sizeof(line) - 1;
 }

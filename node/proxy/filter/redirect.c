@@ -32,17 +32,6 @@ static void free_config(void *arg)
     mem_free(config);
 }
 
-static int32_t host_port(const struct exchange_request *request)
-{
-    char name[URI_HOST_MAX + 1];
-    struct uri_host parts;
-    const struct h1_span *host = &request->message.head->host;
-    if (uri_host_canon(request->message.bytes + host->off, host->len, name, &parts) != RC_OK) {
-        return -1;
-    }
-    return parts.port;
-}
-
 /* Whether a client that follows this Location would send the same request again. */
 static bool is_loop(const struct filter *filter, struct redirect_ask url)
 {
@@ -136,7 +125,7 @@ static enum reason add_location_from_fields(const struct filter *filter)
     const struct redirect_ask url = {
         .scheme = exchange->secure ? "https" : "http",
         .host = filter->request->message.head->host_name,
-        .port = host_port(filter->request),
+        .port = http_host_port(&filter->request->message),
         .rule_path = exchange->rule->path,
         .path = path.at,
         .path_len = path.len,

@@ -6,6 +6,7 @@
  * obey), bytes that are no UTF-8 become U+FFFD. Combined: all but printable ASCII becomes \xHH, and
  * quotes and backslashes get a backslash; numbers, names of our own and addresses need none.
  */
+#include "node/base/ascii.h"
 #include "node/base/timesrc.h"
 #include "node/proxy/base/stats.h"
 #include "node/proxy/log/access_record.h"
@@ -48,13 +49,9 @@ static inline void put_byte(struct pen *pen, char byte)
 
 static void put_number(struct pen *pen, uint64_t value)
 {
-    char digits[20];
-    size_t i = sizeof(digits);
-    do {
-        digits[--i] = (char)('0' + value % 10);
-        value /= 10;
-    } while (value != 0);
-    put(pen, digits + i, sizeof(digits) - i);
+    char digits[DECIMAL_DIGITS_MAX];
+    const char *at = decimal_prepend(digits + sizeof(digits), value);
+    put(pen, at, (size_t)(digits + sizeof(digits) - at));
 }
 
 /* Copies the leading bytes that need no escape in either format, and returns their number. */

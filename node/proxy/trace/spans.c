@@ -128,17 +128,8 @@ static struct span_draft *draft_new(struct exchange *exchange, const struct http
 /* Returns 0 if Host has no port. The parser has validated it. */
 static uint16_t port_of_host(const struct http_message *request)
 {
-    const char *host = request->bytes + request->head->host.off;
-    size_t start = request->head->host.len;
-    while (start != 0 && host[start - 1] >= '0' && host[start - 1] <= '9') {
-        start--;
-    }
-    unsigned port = 0;
-    for (size_t i = start; start != 0 && host[start - 1] == ':' && i < request->head->host.len;
-         i++) {
-        port = port * 10 + (unsigned)(host[i] - '0');
-    }
-    return (uint16_t)port;
+    int32_t port = http_host_port(request);
+    return port >= 0 ? (uint16_t)port : 0;
 }
 
 /* A longer tracestate reaches the endpoint, but is not exported. */
