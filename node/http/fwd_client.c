@@ -8,8 +8,7 @@
 
 #include "node/base/ascii.h"
 #include "node/http/h1_int.h"
-
-#include <strings.h>
+#include "node/http/message.h"
 
 struct hop {
     const char *at;
@@ -142,8 +141,7 @@ static bool find_client(const struct fwd_source *source, const struct h1_head *h
     struct hops hops = {.count = 0};
     for (uint32_t i = 0; i < head->field_count; i++) {
         const struct h1_field *field = &head->fields[i];
-        if (field->name.len == name_len &&
-            strncasecmp(bytes + field->name.off, source->header, name_len) == 0) {
+        if (h1_field_is(field, bytes, source->header, name_len)) {
             if (hops.count != 0 && plain && id != H1_X_FORWARDED_FOR) {
                 return false; /* nothing says which line the proxy wrote */
             }

@@ -136,7 +136,7 @@ struct template_value h1_value_named(const struct h1_head *head, const char *byt
     size_t found = 0;
     for (uint32_t i = 0; i < head->field_count; i++) {
         const struct h1_field *field = &head->fields[i];
-        if (field->name.len != len || !same_name(bytes + field->name.off, name, len)) {
+        if (!h1_field_is(field, bytes, name, len)) {
             continue;
         }
         const char *part = bytes + field->value.off;
@@ -160,7 +160,7 @@ struct template_value h1_last_line(const struct h1_head *head, const char *bytes
 {
     for (uint32_t i = head->field_count; i-- != 0;) {
         const struct h1_field *field = &head->fields[i];
-        if (field->name.len == len && same_name(bytes + field->name.off, name, len)) {
+        if (h1_field_is(field, bytes, name, len)) {
             return (struct template_value){.at = bytes + field->value.off, .len = field->value.len};
         }
     }

@@ -36,6 +36,17 @@ bool http_fields_find(struct http_fields fields, const char *name, struct http_f
     return false;
 }
 
+bool http_fields_have(struct http_fields fields, const struct http_field *wanted)
+{
+    for (struct http_field field; http_fields_next(&fields, &field);) {
+        if (field.name_len == wanted->name_len &&
+            strncasecmp(field.name, wanted->name, field.name_len) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static void truncate_list(struct buf *list, size_t len)
 {
     list->len = len;

@@ -7,6 +7,7 @@
 #ifndef SKEIN_NODE_HTTP_MESSAGE_H
 #define SKEIN_NODE_HTTP_MESSAGE_H
 
+#include "node/base/ascii.h"
 #include "node/base/buf.h"
 #include "node/http/h1_head.h"
 
@@ -43,6 +44,25 @@ struct http_field {
     size_t value_len;
 };
 
+/* `bytes` are those of the head that has the field. */
+static inline struct http_field http_field_of(const struct h1_field *field, const char *bytes)
+{
+    return (struct http_field){bytes + field->name.off, field->name.len, bytes + field->value.off,
+                               field->value.len};
+}
+
+/* Both compare the field's name, ignoring case. */
+static inline bool http_field_is(const struct http_field *field, const char *name)
+{
+    return ascii_equals_nocase(field->name, field->name_len, name);
+}
+
+static inline bool h1_field_is(const struct h1_field *field, const char *bytes, const char *name,
+                               size_t len)
+{
+    return field->name.len == len && strncasecmp(bytes + field->name.off, name, len) == 0;
+}
+
 /*
  * A borrowed, ordered list of fields. It contains no pointers and no NUL, so it can be copied as
  * bytes or kept as a string. Only codecs may rely on the layout, which HTTP/1 can send unchanged.
@@ -67,6 +87,8 @@ static inline struct http_fields http_fields_of(const struct buf *list)
 bool http_fields_next(struct http_fields *rest, struct http_field *ret_field);
 /* Finds the first field with this name, ignoring case. */
 bool http_fields_find(struct http_fields fields, const char *name, struct http_field *ret_field);
+/* Returns whether the list has a field with the name of `wanted`. */
+bool http_fields_have(struct http_fields fields, const struct http_field *wanted);
 
 /*
  * Each function appends one field. The name must be a token. Control bytes in the value become

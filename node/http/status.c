@@ -5,7 +5,6 @@
 
 #include <stdio.h>
 #include <string.h>
-#include <strings.h>
 #include <time.h>
 
 const char STATUS_CONTINUE[25 + 1] = "HTTP/1.1 100 Continue\r\n\r\n";
@@ -164,17 +163,6 @@ static void add_default(const struct status_answer *answer, struct buf *fields, 
     }
 }
 
-static bool has_field(struct http_fields fields, const struct http_field *wanted)
-{
-    for (struct http_field field; http_fields_next(&fields, &field);) {
-        if (field.name_len == wanted->name_len &&
-            strncasecmp(field.name, wanted->name, field.name_len) == 0) {
-            return true;
-        }
-    }
-    return false;
-}
-
 void status_render(const struct status_answer *answer, struct buf *fields,
                    struct status_body *ret_body)
 {
@@ -198,7 +186,7 @@ void status_render(const struct status_answer *answer, struct buf *fields,
     }
     struct http_fields extra = {answer->extra, answer->extra != NULL ? strlen(answer->extra) : 0};
     for (struct http_field field; http_fields_next(&extra, &field);) {
-        if (!has_field(answer->fields, &field)) {
+        if (!http_fields_have(answer->fields, &field)) {
             http_fields_put(fields, &field);
         }
     }

@@ -4,7 +4,6 @@
 #include "node/proxy/auth/auth.h"
 
 #include "node/auth/jwt.h"
-#include "node/base/ascii.h"
 #include "node/proxy/api/proxy_explain.h"
 #include "node/proxy/exchange/filter_table.h"
 #include "node/proxy/exchange/subrequest.h"
@@ -51,7 +50,7 @@ bool auth_header(const struct exchange *exchange, const char *name, struct buf *
     struct http_field field;
     size_t before = out->len;
     while (http_fields_next(&rest, &field)) {
-        if (field.value_len != 0 && ascii_equals_nocase(field.name, field.name_len, name)) {
+        if (field.value_len != 0 && http_field_is(&field, name)) {
             (void)buf_puts(out, out->len != before ? ", " : "");
             (void)buf_put(out, field.value, field.value_len);
         }

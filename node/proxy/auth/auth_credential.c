@@ -39,8 +39,7 @@ static bool read_header(const struct http_message *request, const char *name, co
     bool found = false;
     for (uint32_t i = 0; i < request->head->field_count; i++) {
         const struct h1_field *field = &request->head->fields[i];
-        if (field->name.len != len ||
-            strncasecmp(request->bytes + field->name.off, name, len) != 0) {
+        if (!h1_field_is(field, request->bytes, name, len)) {
             continue;
         }
         /* A non-owner removes a field that Connection lists, and the endpoint never gets it. */

@@ -1,7 +1,6 @@
 /*
  * Route auth.forward: lets a service such as oauth2-proxy or Authelia decide on each request.
  */
-#include "node/base/ascii.h"
 #include "node/base/mem.h"
 #include "node/base/url.h"
 #include "node/proxy/auth/auth.h"
@@ -198,7 +197,7 @@ static void copy_fields(const struct subrequest *from, const char *name, struct 
     struct http_fields rest = http_fields_of(&from->fields);
     struct http_field field;
     while (http_fields_next(&rest, &field)) {
-        if (ascii_equals_nocase(field.name, field.name_len, name)) {
+        if (http_field_is(&field, name)) {
             http_fields_put(to, &field);
         }
     }

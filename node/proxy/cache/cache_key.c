@@ -3,13 +3,13 @@
  */
 #include "node/proxy/cache/cache_key.h"
 
+#include "node/base/ascii.h"
 #include "node/base/hash.h"
 #include "node/base/mem.h"
 #include "node/base/url.h"
 #include "node/http/cookie.h"
 #include "node/http/header_alias.h"
 
-#include <ctype.h>
 #include <stdlib.h>
 
 void cache_names_add_unique(struct cache_names *names, const Skein__HeaderActions *edits)
@@ -146,7 +146,7 @@ void cache_trim_head(const Skein__CacheKey *spec, const struct cache_request_hea
     cache_trim_target(spec, head->target, out);
     (void)buf_puts(out, " HTTP/1.1\r\n");
     for (struct http_field field; http_fields_next(&rest, &field);) {
-        if (spec->n_ignore_cookies != 0 && cache_field_is(&field, "cookie")) {
+        if (spec->n_ignore_cookies != 0 && http_field_is(&field, "cookie")) {
             put_cookies(spec, &field, out);
         } else {
             (void)buf_put(out, field.name, (size_t)(rest.data - field.name));
@@ -221,7 +221,7 @@ static bool overrides_request(const struct http_field *field)
         NAME("x-middleware-subrequest"),
     };
     if ((field->name[0] | 0x20) != 'x') {
-        return cache_field_is(field, "host") || cache_field_is(field, "front-end-https");
+        return http_field_is(field, "host") || http_field_is(field, "front-end-https");
     }
     if (field->name_len > forwarded.len &&
         header_alias_matches(field->name, forwarded.at, forwarded.len)) {
@@ -296,7 +296,7 @@ static bool is_ignored(const Skein__CacheKey *spec, const struct http_field *fie
 
 static bool is_own_port(const struct cache_key_rules *rules, const struct http_field *field)
 {
-    return cache_field_is(field, "x-forwarded-port") && field->value_len != 0 &&
+    return http_field_is(field, "x-forwarded-port") && field->value_len != 0 &&
            field->value_len == rules->own_port.len &&
            memcmp(field->value, rules->own_port.at, field->value_len) == 0;
 }
@@ -316,7 +316,7 @@ static bool is_in_lists(const struct http_field *field, const struct cache_names
 static bool edit_counts(const struct cache_key_rules *rules, const struct http_field *field)
 {
     return !is_descriptive(field) && !overrides_request(field) && !is_ignored(rules->spec, field) &&
-           !cache_field_is(field, "forwarded") &&
+           !http_field_is(field, "forwarded") &&
            !is_in_lists(field, rules->unique, ARRAY_LEN(rules->unique));
 }
 
@@ -331,8 +331,8 @@ static void put_added(const struct cache_key_rules *rules, struct http_fields ad
     for (struct http_field field; http_fields_next(&added, &field);) {
         /* A higher count is in the key, so that a request that loops does not wait for itself. */
         bool is_left_out =
-            (cache_field_is(&field, "skein-hops") && cache_text_is(cache_value_of(&field), "1")) ||
-            !edit_counts(rules, &field) || cache_field_is(&field, "cookie") ||
+            (http_field_is(&field, "skein-hops") && cache_text_is(cache_value_of(&field), "1")) ||
+            !edit_counts(rules, &field) || http_field_is(&field, "cookie") ||
             is_merged(rules, &field);
         if (!is_left_out) {
             put_header(key, &field);
@@ -356,23 +356,23 @@ enum cache_refusal cache_key_read(const struct cache_key_rules *rules,
              !is_own_port(rules, &field))) {
             put_header(key, &field);
         }
-        if (cache_field_is(&field, "forwarded")) {
+        if (http_field_is(&field, "forwarded")) {
             put_forwarded(key, cache_value_of(&field));
-        } else if (cache_field_is(&field, "cookie")) {
+        } else if (http_field_is(&field, "cookie")) {
             facts->has_cookies |= !is_named && put_key_cookies(spec, &field, key);
-        } else if (cache_field_is(&field, "cache-control") && rules->honors_request_directives) {
+        } else if (http_field_is(&field, "cache-control") && rules->honors_request_directives) {
             has_cache_control = true;
             cache_parse_cache_control(cache_value_of(&field), &facts->directives);
-        } else if (cache_field_is(&field, "pragma") && rules->honors_request_directives) {
+        } else if (http_field_is(&field, "pragma") && rules->honors_request_directives) {
             has_pragma |= h1_list_has(field.value, field.value_len, "no-cache");
-        } else if (cache_field_is(&field, "if-match") ||
-                   cache_field_is(&field, "if-unmodified-since")) {
+        } else if (http_field_is(&field, "if-match") ||
+                   http_field_is(&field, "if-unmodified-since")) {
             return CACHE_REFUSED_PRECONDITION;
         }
         facts->is_authenticated |= is_credential(&field);
-        facts->has_range |= cache_field_is(&field, "range");
+        facts->has_range |= http_field_is(&field, "range");
         facts->is_conditional |=
-            cache_field_is(&field, "if-none-match") || cache_field_is(&field, "if-modified-since");
+            http_field_is(&field, "if-none-match") || http_field_is(&field, "if-modified-since");
     }
     facts->directives.present |= has_pragma && !has_cache_control ? 1U << CACHE_NO_CACHE : 0;
     put_added(rules, added, key);
@@ -389,8 +389,8 @@ void cache_vary_names(struct http_fields response, struct buf *out)
     bool is_encoded = false, names_encoding = false;
     for (struct http_field field; http_fields_next(&response, &field);) {
         struct cache_text list = cache_value_of(&field), name;
-        is_encoded = is_encoded || cache_field_is(&field, "content-encoding");
-        while (cache_field_is(&field, "vary") && cache_list_next(&list, ",", &name)) {
+        is_encoded = is_encoded || http_field_is(&field, "content-encoding");
+        while (http_field_is(&field, "vary") && cache_list_next(&list, ",", &name)) {
             names_encoding = names_encoding || cache_text_is(name, "accept-encoding");
             (void)buf_puts(out, out->len != before ? "," : "");
             put_lower(out, name);

@@ -17,28 +17,17 @@ static bool is_for_one_hop(const struct h1_field *index, const struct http_field
     const uint64_t ids = H1_BIT(H1_CONTENT_LENGTH) | H1_BIT(H1_TRANSFER_ENCODING) |
                          H1_BIT(H1_PROXY_AUTHENTICATE) | H1_BIT(H1_PROXY_AUTHORIZATION);
     /* A response that addresses these to this hop still means them. */
-    bool restricts = index->id == H1_SET_COOKIE || cache_field_is(field, "cache-control") ||
-                     cache_field_is(field, "vary");
+    bool restricts = index->id == H1_SET_COOKIE || http_field_is(field, "cache-control") ||
+                     http_field_is(field, "vary");
     return (index->hop && !restricts) || (ids >> index->id & 1) != 0 ||
-           cache_field_is(field, "proxy-authentication-info");
+           http_field_is(field, "proxy-authentication-info");
 }
 
 /* A 304 cannot change these, because the body stays. */
 static bool describes_body(const struct http_field *field)
 {
-    return cache_field_is(field, "content-encoding") || cache_field_is(field, "content-md5") ||
-           cache_field_is(field, "content-range") || cache_field_is(field, "etag");
-}
-
-static bool has_field(struct http_fields fields, const struct http_field *wanted)
-{
-    for (struct http_field field; http_fields_next(&fields, &field);) {
-        if (field.name_len == wanted->name_len &&
-            strncasecmp(field.name, wanted->name, field.name_len) == 0) {
-            return true;
-        }
-    }
-    return false;
+    return http_field_is(field, "content-encoding") || http_field_is(field, "content-md5") ||
+           http_field_is(field, "content-range") || http_field_is(field, "etag");
 }
 
 struct http_fields cache_collect_fields(struct cache_scratch *scratch,
@@ -49,7 +38,7 @@ struct http_fields cache_collect_fields(struct cache_scratch *scratch,
     bool has_date = false;
     buf_reset(list);
     for (uint32_t i = 0; i < response->head->field_count; i++) {
-        const struct http_field field = cache_field_at(response, i);
+        const struct http_field field = http_field_of(&response->head->fields[i], response->bytes);
         if (!is_for_one_hop(&response->head->fields[i], &field) &&
             (validated == NULL || !describes_body(&field))) {
             has_date = has_date || response->head->fields[i].id == H1_DATE;
@@ -62,7 +51,7 @@ struct http_fields cache_collect_fields(struct cache_scratch *scratch,
     size_t new_len = list->len;
     struct http_fields rest = validated != NULL ? cache_entry_fields(validated) : HTTP_NO_FIELDS;
     for (struct http_field field; http_fields_next(&rest, &field);) {
-        if (!has_field((struct http_fields){list->data, new_len}, &field)) {
+        if (!http_fields_have((struct http_fields){list->data, new_len}, &field)) {
             http_fields_put(list, &field);
         }
     }
@@ -82,10 +71,10 @@ bool cache_names_other_version(const struct http_message *response, const struct
     const struct cache_text modified = stored_value(entry, "last-modified");
     bool differs = false;
     for (uint32_t i = 0; i < response->head->field_count && !differs; i++) {
-        const struct http_field field = cache_field_at(response, i);
-        if (cache_field_is(&field, "etag") && field.value_len != 0 && tag.len != 0) {
+        const struct http_field field = http_field_of(&response->head->fields[i], response->bytes);
+        if (http_field_is(&field, "etag") && field.value_len != 0 && tag.len != 0) {
             differs = !cache_tags_match(cache_value_of(&field), tag);
-        } else if (cache_field_is(&field, "last-modified") && modified.len != 0) {
+        } else if (http_field_is(&field, "last-modified") && modified.len != 0) {
             differs = field.value_len != modified.len ||
                       memcmp(field.value, modified.at, modified.len) != 0;
         }
@@ -124,7 +113,7 @@ struct cache_entry *cache_make_entry(const struct cache_query *query, unsigned s
     buf_reset(text);
     (void)buf_printf(text, "HTTP/1.1 %03u %.*s\r\n", status, (int)reason.len, reason.at);
     for (struct http_field field; http_fields_next(&fields, &field);) {
-        if (!cache_field_is(&field, "age")) {
+        if (!http_field_is(&field, "age")) {
             http_fields_put(text, &field);
         }
     }
@@ -273,8 +262,8 @@ void cache_invalidate_for(const struct cache_config *config, const char *url,
     memcpy(host, url, MIN((size_t)(path - url), sizeof(host) - 1));
     invalidate_target(config, host, path);
     for (uint32_t i = 0; i < response->head->field_count; i++) {
-        const struct http_field field = cache_field_at(response, i);
-        if (!cache_field_is(&field, "location") && !cache_field_is(&field, "content-location")) {
+        const struct http_field field = http_field_of(&response->head->fields[i], response->bytes);
+        if (!http_field_is(&field, "location") && !http_field_is(&field, "content-location")) {
             continue;
         }
         struct cache_text target = same_host_target(cache_value_of(&field), host);

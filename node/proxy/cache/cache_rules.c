@@ -37,7 +37,7 @@ struct response_facts {
 
 static void keep_first(struct cache_text *kept, const struct http_field *field, const char *name)
 {
-    if (kept->at == NULL && cache_field_is(field, name)) {
+    if (kept->at == NULL && http_field_is(field, name)) {
         *kept = cache_value_of(field);
     }
 }
@@ -65,8 +65,8 @@ static bool is_stream_type(struct cache_text value)
 static bool opts_out(const struct http_field *field, int64_t now_s)
 {
     struct cache_text value = cache_value_of(field);
-    if (!cache_field_is(field, "x-accel-expires")) {
-        return cache_field_is(field, "x-accel-buffering") && cache_text_is(value, "no");
+    if (!http_field_is(field, "x-accel-expires")) {
+        return http_field_is(field, "x-accel-buffering") && cache_text_is(value, "no");
     }
     if (value.len == 0 || value.at[0] != '@') {
         return cache_text_is(value, "0");
@@ -89,11 +89,11 @@ static void read_response(struct http_fields fields, int64_t now_s, struct respo
     bool has_opted_out = false;
     for (struct http_field field; http_fields_next(&fields, &field);) {
         struct cache_text value = cache_value_of(&field);
-        if (cache_field_is(&field, "cache-control")) {
+        if (http_field_is(&field, "cache-control")) {
             cache_parse_cache_control(value, &facts->directives);
-        } else if (cache_field_is(&field, "cdn-cache-control")) {
+        } else if (http_field_is(&field, "cdn-cache-control")) {
             cache_parse_cdn_cache_control(value, &cdn);
-        } else if (cache_field_is(&field, "surrogate-control")) {
+        } else if (http_field_is(&field, "surrogate-control")) {
             cache_parse_surrogate_control(value, &surrogate);
         }
         has_opted_out |= opts_out(&field, now_s);
@@ -101,14 +101,14 @@ static void read_response(struct http_fields fields, int64_t now_s, struct respo
         keep_first(&facts->date, &field, "date");
         keep_first(&facts->expires, &field, "expires");
         keep_first(&facts->last_modified, &field, "last-modified");
-        facts->has_etag |= cache_field_is(&field, "etag") && value.len != 0;
+        facts->has_etag |= http_field_is(&field, "etag") && value.len != 0;
         facts->has_pragma |=
-            cache_field_is(&field, "pragma") && h1_list_has(value.at, value.len, "no-cache");
-        facts->sets_cookie |= cache_field_is(&field, "set-cookie");
+            http_field_is(&field, "pragma") && h1_list_has(value.at, value.len, "no-cache");
+        facts->sets_cookie |= http_field_is(&field, "set-cookie");
         facts->varies_on_all |=
-            cache_field_is(&field, "vary") && varies_on_all(value, &facts->vary_count);
-        facts->is_stream |= cache_field_is(&field, "trailer") ||
-                            (cache_field_is(&field, "content-type") && is_stream_type(value));
+            http_field_is(&field, "vary") && varies_on_all(value, &facts->vary_count);
+        facts->is_stream |= http_field_is(&field, "trailer") ||
+                            (http_field_is(&field, "content-type") && is_stream_type(value));
     }
     /* A header for this kind of cache replaces Cache-Control and Expires (RFC 9213 2.2). A server
      * may add it to every response, so only "public" in it overrides "private". */

@@ -49,7 +49,7 @@ static bool is_not_modified(struct http_fields request, struct http_fields respo
     struct http_fields rest = request;
     bool has_tags = false;
     for (struct http_field field; http_fields_next(&rest, &field);) {
-        if (cache_field_is(&field, "if-none-match")) {
+        if (http_field_is(&field, "if-none-match")) {
             has_tags = true;
             if (lists_tag(cache_value_of(&field), etag)) {
                 return true;

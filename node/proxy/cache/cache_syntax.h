@@ -25,29 +25,16 @@ static inline bool cache_text_is(struct cache_text text, const char *word)
     return ascii_equals_nocase(text.at, text.len, word);
 }
 
-static inline bool cache_field_is(const struct http_field *field, const char *name)
-{
-    return cache_text_is((struct cache_text){field->name, field->name_len}, name);
-}
-
 static inline struct cache_text cache_value_of(const struct http_field *field)
 {
     return (struct cache_text){field->value, field->value_len};
 }
 
-static inline struct http_field cache_field_at(const struct http_message *message, uint32_t index)
-{
-    const struct h1_field *at = &message->head->fields[index];
-    return (struct http_field){message->bytes + at->name.off, at->name.len,
-                               message->bytes + at->value.off, at->value.len};
-}
-
 /* `tag_header` is that of the route, or NULL. */
 static inline bool cache_field_has_tags(const struct http_field *field, const char *tag_header)
 {
-    return cache_field_is(field, "cache-tag") || cache_field_is(field, "surrogate-key") ||
-           cache_field_is(field, "xkey") ||
-           (tag_header != NULL && cache_field_is(field, tag_header));
+    return http_field_is(field, "cache-tag") || http_field_is(field, "surrogate-key") ||
+           http_field_is(field, "xkey") || (tag_header != NULL && http_field_is(field, tag_header));
 }
 
 /* Takes the next non-empty member off a list and trims it. A quoted string may contain any of the

@@ -95,11 +95,11 @@ const char *cache_read_purge(const struct http_message *request, const char *tag
     ret->kind = PROXY_PURGE_URL;
     ret->count = 0;
     for (uint32_t i = 0; i < request->head->field_count && error == NULL; i++) {
-        const struct http_field field = cache_field_at(request, i);
-        bool is_pattern = cache_field_is(&field, "x-cache-tags-pattern");
+        const struct http_field field = http_field_of(&request->head->fields[i], request->bytes);
+        bool is_pattern = http_field_is(&field, "x-cache-tags-pattern");
         if (is_pattern || cache_field_has_tags(&field, tag_header)) {
             error = add_tags(cache_value_of(&field), is_pattern, ret);
-        } else if (cache_field_is(&field, "x-purge-method")) {
+        } else if (http_field_is(&field, "x-purge-method")) {
             error = method.at != NULL ? "X-Purge-Method is repeated.\n" : NULL;
             method = cache_value_of(&field);
         } else if (is_other_selector((struct cache_text){field.name, field.name_len})) {

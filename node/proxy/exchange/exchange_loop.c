@@ -3,8 +3,6 @@
  */
 #include "node/proxy/exchange/exchange_int.h"
 
-#include <strings.h>
-
 static const char header_name[] = "Skein-Hops";
 
 /* Drops every count and returns the highest. Text that is not a number counts as 0. */
@@ -13,8 +11,7 @@ static unsigned take_count(struct h1_head *head, const char *bytes)
     unsigned highest = 0;
     for (uint32_t i = 0; i < head->field_count; i++) {
         struct h1_field *field = &head->fields[i];
-        if (field->name.len != sizeof(header_name) - 1 ||
-            strncasecmp(bytes + field->name.off, header_name, field->name.len) != 0) {
+        if (!h1_field_is(field, bytes, header_name, sizeof(header_name) - 1)) {
             continue;
         }
         field->drop = true;

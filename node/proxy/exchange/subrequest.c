@@ -30,8 +30,7 @@ static void on_head(struct client_side *side, const struct http_message *respons
     subrequest->status = response->head->status;
     for (uint32_t i = 0; i < response->head->field_count && subrequest->body.cap_bytes != 0; i++) {
         const struct h1_field *at = &response->head->fields[i];
-        const struct http_field field = {response->bytes + at->name.off, at->name.len,
-                                         response->bytes + at->value.off, at->value.len};
+        const struct http_field field = http_field_of(at, response->bytes);
         if (at->id == H1_CONTENT_TYPE) {
             mem_free(subrequest->content_type);
             subrequest->content_type = mem_strndup(field.value, MIN(field.value_len, (size_t)256));

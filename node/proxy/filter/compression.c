@@ -484,9 +484,7 @@ static const char *header(const struct filter *filter, const char *name)
     for (uint32_t i = 0; i < message->head->field_count; i++) {
         const struct h1_field *field = &message->head->fields[i];
         if (!field->drop && !field->hop) {
-            join_if_named(out, name, len,
-                          (struct http_field){message->bytes + field->name.off, field->name.len,
-                                              message->bytes + field->value.off, field->value.len});
+            join_if_named(out, name, len, http_field_of(field, message->bytes));
         }
     }
     struct http_fields rest = http_fields_of(filter->added);

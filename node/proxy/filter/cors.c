@@ -307,8 +307,8 @@ static void remove_vary_origin(struct buf *list)
 {
     struct http_field field;
     for (struct http_fields rest = http_fields_of(list); http_fields_next(&rest, &field);) {
-        if (field.name_len == 4 && strncasecmp(field.name, "Vary", 4) == 0 &&
-            (field.value_len != 6 || strncasecmp(field.value, "Origin", 6) != 0)) {
+        if (http_field_is(&field, "Vary") &&
+            !ascii_equals_nocase(field.value, field.value_len, "Origin")) {
             return;
         }
     }

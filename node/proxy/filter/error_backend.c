@@ -1,7 +1,6 @@
 /*
  * Route errorBackend: fetches the page for an error of the route from a Backend.
  */
-#include "node/base/ascii.h"
 #include "node/base/mem.h"
 #include "node/proxy/exchange/filter_table.h"
 #include "node/proxy/exchange/identity.h"
@@ -118,7 +117,7 @@ static bool adds_up(const struct http_field *field)
     static const char *const names[] = {"Set-Cookie", "WWW-Authenticate", "Vary"};
     bool found = false;
     for (size_t i = 0; i < ARRAY_LEN(names); i++) {
-        found = found || (ascii_equals_nocase(field->name, field->name_len, names[i]));
+        found = found || http_field_is(field, names[i]);
     }
     return found;
 }

@@ -1,7 +1,6 @@
 /*
  * Route interceptErrors: replaces an endpoint's error response by the error page for its status.
  */
-#include "node/base/ascii.h"
 #include "node/proxy/exchange/filter.h"
 #include "node/proxy/exchange/filter_table.h"
 
@@ -38,7 +37,7 @@ static bool is_kept(const struct http_field *field)
     static const char *const names[] = {"WWW-Authenticate", "Retry-After", "Allow",
                                         "Content-Range",    "Set-Cookie",  "Vary"};
     for (size_t i = 0; i < ARRAY_LEN(names); i++) {
-        if (ascii_equals_nocase(field->name, field->name_len, names[i])) {
+        if (http_field_is(field, names[i])) {
             return true;
         }
     }
@@ -60,8 +59,7 @@ static enum reason on_response(struct filter *filter)
     }
     for (uint32_t i = 0; i < head->field_count; i++) {
         const struct h1_field *at = &head->fields[i];
-        const struct http_field field = {bytes + at->name.off, at->name.len, bytes + at->value.off,
-                                         at->value.len};
+        const struct http_field field = http_field_of(at, bytes);
         if (!at->hop && is_kept(&field)) {
             http_fields_put(filter->added, &field);
         }

@@ -43,8 +43,7 @@ void service_request_copy(const struct filter *filter, const struct h1_edits *ed
     const char *bytes = filter->request->message.bytes;
     for (uint32_t i = 0; i < head->field_count; i++) {
         const struct h1_field *at = &head->fields[i];
-        const struct http_field field = {bytes + at->name.off, at->name.len, bytes + at->value.off,
-                                         at->value.len};
+        const struct http_field field = http_field_of(at, bytes);
         if (is_copied(filter, at, field.name) && !is_replaced(edits, field.name, field.name_len)) {
             http_fields_put(list, &field);
         }

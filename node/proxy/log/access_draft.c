@@ -71,11 +71,6 @@ static void draft_text(struct exchange *exchange, enum access_item_id id, const 
 
 /* ---- heads ---- */
 
-static bool name_is(const struct h1_field *field, const char *bytes, const char *name, size_t len)
-{
-    return field->name.len == len && strncasecmp(bytes + field->name.off, name, len) == 0;
-}
-
 static void take_field(struct exchange *exchange, enum access_item_id id,
                        const struct h1_field *field, const char *bytes, size_t max)
 {
@@ -95,7 +90,7 @@ static void take_known_fields(struct exchange *exchange, const struct h1_head *h
                    ACCESS_ID_MAX);
     }
     for (uint32_t i = 0; i < head->field_count; i++) {
-        if (name_is(&head->fields[i], bytes, referer, sizeof(referer) - 1)) {
+        if (h1_field_is(&head->fields[i], bytes, referer, sizeof(referer) - 1)) {
             take_field(exchange, ACCESS_ITEM_REFERER, &head->fields[i], bytes, ACCESS_REFERER_MAX);
             return;
         }
@@ -140,7 +135,7 @@ static void capture_field(struct exchange *exchange, enum access_item_id id,
     value.any = false;
     for (uint32_t i = 0; i < head->field_count; i++) {
         const struct h1_field *field = &head->fields[i];
-        if (name_is(field, bytes, capture->name, capture->name_len)) {
+        if (h1_field_is(field, bytes, capture->name, capture->name_len)) {
             join_value(&value, capture, bytes + field->value.off, field->value.len);
         }
     }

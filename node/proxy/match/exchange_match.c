@@ -33,9 +33,7 @@ static bool read_header(const struct http_message *request, const struct match_c
     bool found = false;
     for (uint32_t i = 0; i < head->field_count; i++) {
         const struct h1_field *field = &head->fields[i];
-        const char *name = request->bytes + field->name.off;
-        if (field->name.len == condition->name_len &&
-            strncasecmp(name, condition->spec.name, condition->name_len) == 0) {
+        if (h1_field_is(field, request->bytes, condition->spec.name, condition->name_len)) {
             (void)buf_puts(out, found ? "," : "");
             (void)buf_put(out, request->bytes + field->value.off, field->value.len);
             found = true;
@@ -178,8 +176,7 @@ static enum match_result compare_each(struct worker *worker, const struct http_m
     enum match_result result = MATCH_NO;
     for (uint32_t i = 0; i < request->head->field_count && result == MATCH_NO; i++) {
         const struct h1_field *field = &request->head->fields[i];
-        if (field->name.len != len ||
-            strncasecmp(request->bytes + field->name.off, name, len) != 0) {
+        if (!h1_field_is(field, request->bytes, name, len)) {
             continue;
         }
         struct template_value line = {request->bytes + field->value.off, field->value.len};

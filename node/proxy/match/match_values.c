@@ -39,9 +39,8 @@ static void put_lines(const struct http_message *request, const struct template_
     size_t start = out->len;
     for (uint32_t i = 0; i < head->field_count; i++) {
         const struct h1_field *field = &head->fields[i];
-        if (field->name.len == name->len &&
-            (!field->hop || (with_hop_by_hop && exchange_forwards_field(request, field))) &&
-            strncasecmp(request->bytes + field->name.off, name->text, name->len) == 0) {
+        if (h1_field_is(field, request->bytes, name->text, name->len) &&
+            (!field->hop || (with_hop_by_hop && exchange_forwards_field(request, field)))) {
             if (name->form == TEMPLATE_LAST_LINE) {
                 out->len = start;
             } else {

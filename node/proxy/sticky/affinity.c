@@ -13,7 +13,6 @@
 #include "node/proxy/route/rules.h"
 
 #include <stdio.h>
-#include <strings.h>
 
 enum { TOKEN_TEXT_LEN = PROXY_TOKEN_BYTES * 4 / 3 };
 
@@ -88,8 +87,7 @@ static struct template_value find_header(const struct exchange_request *request,
     size_t len = strlen(name);
     for (uint32_t i = 0; i < head->field_count; i++) {
         const struct h1_field *field = &head->fields[i];
-        if (field->name.len == len &&
-            strncasecmp(request->message.bytes + field->name.off, name, len) == 0) {
+        if (h1_field_is(field, request->message.bytes, name, len)) {
             return field_value(field, request->message.bytes);
         }
     }
