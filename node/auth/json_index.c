@@ -238,6 +238,20 @@ bool json_node_equals(const struct json_node *node, const char *text, size_t len
     return matched == len;
 }
 
+bool json_node_is_text(const struct json_node *node, const char *text)
+{
+    return json_node_equals(node, text, strlen(text));
+}
+
+bool json_node_lists(const struct json_node *list, const char *text)
+{
+    bool found = false;
+    for (const struct json_node *at = NULL; !found && (at = json_node_next(list, at)) != NULL;) {
+        found = json_node_is_text(at, text);
+    }
+    return found;
+}
+
 const struct json_node *json_node_next(const struct json_node *array,
                                        const struct json_node *previous)
 {

@@ -37,6 +37,7 @@ const struct json_node *json_node_member(const struct json_node *object, const c
 
 /* Returns whether the node is a string with exactly this content. */
 bool json_node_equals(const struct json_node *node, const char *text, size_t len);
+bool json_node_is_text(const struct json_node *node, const char *text);
 
 /* Returns false unless the node is a number within the range of a double. */
 bool json_node_number(const struct json_node *node, double *ret_number);
@@ -44,5 +45,8 @@ bool json_node_number(const struct json_node *node, double *ret_number);
 /* Appends the content of a string, which may include NUL, or any other value as compact JSON.
  * Returns false if the string has an unpaired surrogate or the buffer is full. */
 bool json_node_put(const struct json_node *node, struct buf *out);
+
+/* Returns whether the node is an array that has this string. */
+bool json_node_lists(const struct json_node *list, const char *text);
 
 #endif

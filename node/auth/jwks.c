@@ -113,11 +113,6 @@ static const struct json_node *member(struct jwk_reader *reader, const char *nam
     return json_node_is(value, 'n') ? NULL : value;
 }
 
-static bool is_text(const struct json_node *value, const char *text)
-{
-    return json_node_equals(value, text, strlen(text));
-}
-
 /* Some providers pad their keys, so correct padding is accepted. */
 static bool read_number(struct jwk_reader *reader, const char *name, struct jwk_number *ret_number)
 {
@@ -228,12 +223,13 @@ static const char *read_point(struct jwk_reader *reader, const struct jwk_curve 
 static const char *read_material(struct jwk_reader *reader, struct jws_key *key)
 {
     const struct json_node *family = member(reader, "kty");
-    if (is_text(family, "RSA")) {
+    if (json_node_is_text(family, "RSA")) {
         return read_rsa(reader, key);
     }
     const struct json_node *name = member(reader, "crv");
     for (size_t i = 0; i < ARRAY_LEN(curves); i++) {
-        if (is_text(family, curves[i].family) && is_text(name, curves[i].name)) {
+        if (json_node_is_text(family, curves[i].family) &&
+            json_node_is_text(name, curves[i].name)) {
             return read_point(reader, &curves[i], key);
         }
     }
@@ -247,9 +243,9 @@ static bool is_for_verifying(struct jwk_reader *reader)
     const struct json_node *operations = member(reader, "key_ops");
     bool allowed = operations == NULL || (json_node_is(operations, '[') && operations->count == 1);
     for (const struct json_node *at = NULL; (at = json_node_next(operations, at)) != NULL;) {
-        allowed = allowed || is_text(at, "verify");
+        allowed = allowed || json_node_is_text(at, "verify");
     }
-    return allowed && (use == NULL || is_text(use, "sig"));
+    return allowed && (use == NULL || json_node_is_text(use, "sig"));
 }
 
 static const char *read_key(struct jwk_reader *reader, struct jws_key *key)

@@ -29,7 +29,7 @@ static const struct jws_algorithm algorithms[] = {
 const struct jws_algorithm *jws_algorithm_find(const struct json_node *name)
 {
     for (size_t i = 0; i < ARRAY_LEN(algorithms); i++) {
-        if (json_node_equals(name, algorithms[i].name, strlen(algorithms[i].name))) {
+        if (json_node_is_text(name, algorithms[i].name)) {
             return &algorithms[i];
         }
     }

@@ -39,11 +39,6 @@ static const struct json_node *member(const struct json_node *object, const char
     return json_node_member(object, name, strlen(name), duplicate);
 }
 
-static bool is_text(const struct json_node *value, const char *text)
-{
-    return json_node_equals(value, text, strlen(text));
-}
-
 /* ---- form and signature ---- */
 
 /* RFC 7515 forbids padding, but AWS load balancers pad every part and sign the padded text. */
@@ -134,11 +129,7 @@ static bool has_audience(const struct json_node *claim, char *const *audiences)
 {
     bool found = audiences[0] == NULL;
     for (; *audiences != NULL && !found; audiences++) {
-        found = is_text(claim, *audiences);
-        for (const struct json_node *at = NULL;
-             !found && (at = json_node_next(claim, at)) != NULL;) {
-            found = is_text(at, *audiences);
-        }
+        found = json_node_is_text(claim, *audiences) || json_node_lists(claim, *audiences);
     }
     return found;
 }
@@ -185,7 +176,7 @@ static const char *check_claims(const struct json_node *claims, const struct jwt
     if (error != NULL) {
         return error;
     }
-    if (rules->issuer != NULL && !is_text(issuer, rules->issuer)) {
+    if (rules->issuer != NULL && !json_node_is_text(issuer, rules->issuer)) {
         return "the issuer is not accepted";
     }
     return has_audience(audience, rules->audiences) ? NULL : "the audience is not accepted";
@@ -281,7 +272,7 @@ static bool has_word(const struct json_node *node, const char *word)
 static bool is_value(const struct json_node *node, const char *value)
 {
     if (node == NULL || strchr("\"{[n", node->at[0]) != NULL) {
-        return is_text(node, value);
+        return json_node_is_text(node, value);
     }
     return ascii_equals(node->at, node->len, value);
 }

@@ -205,7 +205,7 @@ const char *oidc_claims_check_email(const struct jwt_result *claims, char *const
 {
     /* Cognito's UserInfo has the flag as a string. */
     const struct json_node *flag = jwt_find_claim(claims, "email_verified");
-    if (!json_node_is(flag, 't') && !json_node_equals(flag, "true", strlen("true"))) {
+    if (!json_node_is(flag, 't') && !json_node_is_text(flag, "true")) {
         return "emailDomains needs the claim email_verified to be true";
     }
     struct buf address;

@@ -20,11 +20,6 @@ static const struct json_node *member(const struct json_node *object, const char
     return json_node_member(object, name, strlen(name), &duplicate);
 }
 
-static bool is_text(const struct json_node *node, const char *text)
-{
-    return json_node_equals(node, text, strlen(text));
-}
-
 /* Returns NULL unless the node is a string of 1 to `max` bytes, each from `low` to `high`. */
 static char *copy_string(const struct json_node *node, size_t max, uint8_t low, uint8_t high)
 {
@@ -42,23 +37,14 @@ static char *copy_string(const struct json_node *node, size_t max, uint8_t low, 
 
 static bool is_absent(const struct json_node *node)
 {
-    return node == NULL || json_node_is(node, 'n') || is_text(node, "");
-}
-
-static bool list_has(const struct json_node *list, const char *text)
-{
-    bool found = false;
-    for (const struct json_node *at = NULL; !found && (at = json_node_next(list, at)) != NULL;) {
-        found = is_text(at, text);
-    }
-    return found;
+    return node == NULL || json_node_is(node, 'n') || json_node_is_text(node, "");
 }
 
 /* ---- discovery ---- */
 
 static const char *check_issuer(const struct json_node *node, const char *issuer)
 {
-    if (is_text(node, issuer)) {
+    if (json_node_is_text(node, issuer)) {
         return NULL;
     }
     char *named = copy_string(node, OIDC_URL_MAX, '!', '~');
@@ -122,8 +108,8 @@ const char *oidc_metadata_parse(const char *text, size_t len, const char *issuer
     struct json_node *root = len != 0 ? json_index_new(text, len) : NULL;
     const struct json_node *methods = member(root, "token_endpoint_auth_methods_supported");
     *ret_metadata = (struct oidc_metadata){
-        .takes_basic = list_has(methods, "client_secret_basic"),
-        .takes_post = list_has(methods, "client_secret_post"),
+        .takes_basic = json_node_lists(methods, "client_secret_basic"),
+        .takes_post = json_node_lists(methods, "client_secret_post"),
         .sends_issuer =
             json_node_is(member(root, "authorization_response_iss_parameter_supported"), 't'),
     };
@@ -211,7 +197,8 @@ void oidc_error_text(const char *text, size_t len, const char *const *secrets,
     struct buf whole;
     buf_init(&whole, len + 1);
     whole.wipes = true;
-    if (json_node_is(code, '"') && !is_text(code, oidc_error_code(code->at + 1, code->len - 2))) {
+    if (json_node_is(code, '"') &&
+        !json_node_is_text(code, oidc_error_code(code->at + 1, code->len - 2))) {
         (void)json_node_put(code, &whole);
     }
     if (json_node_is(description, '"')) {
@@ -231,10 +218,11 @@ static struct oidc_tokens read_refusal(unsigned status, const struct json_node *
     struct oidc_tokens tokens = {.grant = OIDC_GRANT_FAILED,
                                  .error = has_code ? oidc_error_code(error->at + 1, error->len - 2)
                                                    : "no OAuth error code"};
-    bool is_spent = status >= 400 && status <= 403 && is_text(error, "invalid_grant");
-    bool is_temporary = is_text(error, "server_error") || is_text(error, "temporarily_unavailable");
-    if (!is_spent && (status == 401 || is_text(error, "invalid_client") ||
-                      is_text(error, "unauthorized_client"))) {
+    bool is_spent = status >= 400 && status <= 403 && json_node_is_text(error, "invalid_grant");
+    bool is_temporary = json_node_is_text(error, "server_error") ||
+                        json_node_is_text(error, "temporarily_unavailable");
+    if (!is_spent && (status == 401 || json_node_is_text(error, "invalid_client") ||
+                      json_node_is_text(error, "unauthorized_client"))) {
         tokens.grant = OIDC_CLIENT_REJECTED;
     } else if (is_spent || ((status == 400 || status == 403) && has_code && !is_temporary)) {
         tokens.grant = OIDC_GRANT_REJECTED;
@@ -328,10 +316,10 @@ static const char *check_id_claims(const struct jwt_result *token,
     bool has_several = json_node_is(audience, '[') && audience->count > 2;
     char *subject = oidc_subject(token);
     const char *error = NULL;
-    if ((party != NULL || has_several) && !is_text(party, expected->client_id)) {
+    if ((party != NULL || has_several) && !json_node_is_text(party, expected->client_id)) {
         error = "the azp claim does not name this client";
     } else if (expected->nonce[0] != '\0' &&
-               !is_text(member(token->claims, "nonce"), expected->nonce)) {
+               !json_node_is_text(member(token->claims, "nonce"), expected->nonce)) {
         error = "the nonce is not that of this sign-in";
     } else if (subject == NULL) {
         error = "the sub claim is missing or malformed";
