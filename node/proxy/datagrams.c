@@ -87,31 +87,19 @@ static void open_hop_port(struct proxy *proxy)
     hub->is_port_failed = hub->group == NULL;
 }
 
-struct probe_mail {
-    struct worker_callback callback;
-    struct worker *worker;
-};
-
-static void on_probe_mail(struct worker_mail *message)
+static void on_probe_mail(struct worker *worker, UNUSED const void *arg)
 {
-    struct probe_mail *mail = CONTAINER_OF(message, struct probe_mail, callback.mail);
-    if (!mail->worker->stopping) {
-        datagram_hop_probe(mail->worker);
+    if (!worker->stopping) {
+        datagram_hop_probe(worker);
     }
-    mem_free(mail);
 }
 
 /* Pinging ahead finds a firewall before traffic needs the port, and lets the first datagram for a
  * dead member get its stateless reset. */
 static void probe_members(struct proxy *proxy)
 {
-    if (!proxy->hub->is_probing || proxy->hub->nodes == NULL || !proxy->running) {
-        return;
-    }
-    struct probe_mail *mail = mem_new(sizeof(*mail));
-    *mail = (struct probe_mail){{{.kind = WORKER_MAIL_CALLBACK}, on_probe_mail}, proxy->workers[0]};
-    if (!worker_send_mt(mail->worker, &mail->callback.mail)) {
-        mem_free(mail);
+    if (proxy->hub->is_probing && proxy->hub->nodes != NULL && proxy->running) {
+        (void)worker_call_mt(proxy->workers[0], on_probe_mail, NULL, 0);
     }
 }
 

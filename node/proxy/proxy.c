@@ -722,13 +722,7 @@ bool proxy_take_wish(struct proxy *proxy, struct proxy_wish *ret_wish)
 
 void proxy_answer_wish(struct proxy *proxy, const struct proxy_wish *wish, bool served)
 {
-    for (size_t i = 0; i < proxy->worker_count; i++) {
-        struct wish_mail *message = mem_new(sizeof(*message));
-        message->what = *wish;
-        message->served = served;
-        message->mail.kind = WORKER_MAIL_WISH;
-        if (!worker_send_mt(proxy->workers[i], &message->mail)) {
-            mem_free(message);
-        }
-    }
+    struct wish_mail message = {.served = served};
+    memcpy(&message.what, wish, sizeof(*wish)); /* all its bytes are a hash key */
+    workers_call_mt(proxy, wish_mail, &message, sizeof(message));
 }

@@ -77,7 +77,6 @@ void endpoint_down_abort(struct worker *worker, struct endpoint *endpoint)
  */
 
 struct lost_node_mail {
-    struct worker_mail mail;
     struct addr addr;
     bool inbound;
 };
@@ -125,9 +124,9 @@ static void abort_tcp(struct tcp *tcp, const struct lost_node_mail *lost)
     }
 }
 
-void lost_node_on_mail(struct worker *worker, struct worker_mail *message)
+static void lost_node_on_mail(struct worker *worker, const void *arg)
 {
-    struct lost_node_mail *lost = CONTAINER_OF(message, struct lost_node_mail, mail);
+    const struct lost_node_mail *lost = arg;
     worker_online(worker);
     abort_hops(worker, &lost->addr);
     for (struct tcp *tcp = worker->tcps, *next = NULL; tcp != NULL; tcp = next) {
@@ -143,20 +142,12 @@ void lost_node_on_mail(struct worker *worker, struct worker_mail *message)
             client_lost(client);
         }
     }
-    mem_free(lost);
 }
 
 void proxy_abort_node(struct proxy *proxy, const struct addr *data_addr, bool inbound)
 {
-    for (size_t i = 0; i < proxy->worker_count; i++) {
-        struct lost_node_mail *lost = mem_new(sizeof(*lost));
-        lost->mail.kind = WORKER_MAIL_NODE_LOST;
-        lost->addr = *data_addr;
-        lost->inbound = inbound;
-        if (!worker_send_mt(proxy->workers[i], &lost->mail)) {
-            mem_free(lost); /* the worker has stopped */
-        }
-    }
+    const struct lost_node_mail lost = {*data_addr, inbound};
+    workers_call_mt(proxy, lost_node_on_mail, &lost, sizeof(lost));
 }
 
 /*

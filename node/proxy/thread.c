@@ -224,23 +224,14 @@ static void on_mail(struct worker *worker, struct mail *mail)
             client_drain_all(worker); /* the sender had not begun to drain yet */
         }
         return;
-    case WORKER_MAIL_NODE_LOST:
-        lost_node_on_mail(worker, message);
-        return;
     case WORKER_MAIL_CALLBACK:
         CONTAINER_OF(message, struct worker_callback, mail)->run(message);
-        return;
-    case WORKER_MAIL_WISH:
-        wish_mail(worker, CONTAINER_OF(message, struct wish_mail, mail));
         return;
     case WORKER_MAIL_LISTENER_OPEN:
         listener_slot_open(worker, CONTAINER_OF(message, struct listener_slot, open));
         return;
     case WORKER_MAIL_LISTENER_CLOSE:
         listener_slot_close(worker, CONTAINER_OF(message, struct listener_slot, close));
-        return;
-    case WORKER_MAIL_TCP_CUT:
-        tcp_port_mail(worker, CONTAINER_OF(message, struct tcp_mail, mail));
         return;
     }
     mem_free(message);

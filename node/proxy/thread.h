@@ -49,13 +49,6 @@ void listener_slot_close(struct worker *worker, struct listener_slot *slot);
 /* Releases the closed ports that no connection refers to any more. Call it periodically. */
 void listener_slots_release(struct worker *worker);
 
-/*
- * Ends the connections with a node that has vanished without closing them. Thread: the worker.
- */
-
-/* Handles and frees a message of proxy_abort_node. */
-void lost_node_on_mail(struct worker *worker, struct worker_mail *message);
-
 /* ---- Finds the long-lived traffic that delays a graceful stop. Thread: the worker. ---- */
 
 /* Updates what proxy_has_stream_since reads. Visits every connection, but only during a drain. */

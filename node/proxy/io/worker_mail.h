@@ -18,13 +18,10 @@ enum worker_mail_kind {
     WORKER_MAIL_WIND_DOWN,
     WORKER_MAIL_WIND_UP,
     WORKER_MAIL_PLACE,         /* places for those who wait; part of a backend's slot (queue.h) */
-    WORKER_MAIL_WISH,          /* of a struct wish_mail (wish.h) */
     WORKER_MAIL_CALLBACK,      /* part of a struct worker_callback */
-    WORKER_MAIL_TCP_CUT,       /* of a struct tcp_mail (tcp_port.h) */
     WORKER_MAIL_LISTENER_OPEN, /* part of a struct listener_slot (listener_port.h) */
     WORKER_MAIL_LISTENER_CLOSE,
     WORKER_MAIL_CONNECTION, /* accepted by another worker (spread.h) */
-    WORKER_MAIL_NODE_LOST,  /* see thread.h */
 };
 
 struct worker_mail {

@@ -146,29 +146,10 @@ static void publish_tables(struct proxy *proxy)
 
 /* ---- closing ---- */
 
-struct quic_drain_mail {
-    struct worker_callback callback;
-    struct worker *worker;
-};
-
-static void on_drain_mail(struct worker_mail *message)
+static void drain_connections(struct worker *worker, UNUSED const void *arg)
 {
-    struct quic_drain_mail *mail = CONTAINER_OF(message, struct quic_drain_mail, callback.mail);
-    if (!mail->worker->stopping) {
-        quic_drain_all(mail->worker);
-    }
-    mem_free(mail);
-}
-
-static void drain_connections(struct proxy *proxy)
-{
-    for (size_t i = 0; i < proxy->worker_count; i++) {
-        struct quic_drain_mail *mail = mem_new(sizeof(*mail));
-        *mail = (struct quic_drain_mail){{{.kind = WORKER_MAIL_CALLBACK}, on_drain_mail},
-                                         proxy->workers[i]};
-        if (!worker_send_mt(mail->worker, &mail->callback.mail)) {
-            mem_free(mail);
-        }
+    if (!worker->stopping) {
+        quic_drain_all(worker);
     }
 }
 
@@ -238,7 +219,7 @@ void quic_ports_update(struct proxy *proxy, bool enabled, bool retry)
         return;
     }
     if (ports->is_enabled && !enabled) {
-        drain_connections(proxy);
+        workers_call_mt(proxy, drain_connections, NULL, 0);
     }
     ports->is_enabled = enabled;
     ports->listeners_version = proxy->listeners_version;

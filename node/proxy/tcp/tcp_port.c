@@ -64,15 +64,34 @@ static bool table_has(const struct tcp_table *table, const struct route *route)
     return false;
 }
 
-static void post_cut(struct proxy *proxy, struct tcp_port *port, bool all)
+struct tcp_mail {
+    struct tcp_port *port;
+    bool all; /* the port was closed, and may have been opened again since */
+};
+
+/* Closes the connections of routes that have left the port. */
+static void tcp_port_mail(struct worker *worker, const void *arg)
 {
-    for (size_t i = 0; i < proxy->worker_count; i++) {
-        struct tcp_mail *message = mem_new(sizeof(*message));
-        *message = (struct tcp_mail){.mail.kind = WORKER_MAIL_TCP_CUT, .port = port, .all = all};
-        if (!worker_send_mt(proxy->workers[i], &message->mail)) {
-            mem_free(message);
+    const struct tcp_mail *message = arg;
+    const struct tcp_port *port = message->port;
+    worker_online(worker);
+    const struct tcp_table *table = message->all ? NULL : port->table;
+    if (message->all) {
+        greet_cut(worker, port);
+        park_cut(worker, port);
+    }
+    for (struct tcp *tcp = worker->tcps, *next = NULL; tcp != NULL; tcp = next) {
+        next = tcp->next;
+        if (tcp->acceptor->tcp == port && !table_has(table, tcp->rule->route)) {
+            tcp_end(tcp, EXCHANGE_END_PROXY);
         }
     }
+}
+
+static void post_cut(struct proxy *proxy, struct tcp_port *port, bool all)
+{
+    const struct tcp_mail message = {port, all};
+    workers_call_mt(proxy, tcp_port_mail, &message, sizeof(message));
 }
 
 static void table_replace(struct proxy *proxy, struct tcp_port *port, struct tcp_table *table)
@@ -376,22 +395,4 @@ struct tcp_rule *tcp_port_find(struct worker *worker, uint64_t key, uint16_t num
         }
     }
     return NULL;
-}
-
-void tcp_port_mail(struct worker *worker, struct tcp_mail *message)
-{
-    const struct tcp_port *port = message->port;
-    worker_online(worker);
-    const struct tcp_table *table = message->all ? NULL : port->table;
-    if (message->all) {
-        greet_cut(worker, port);
-        park_cut(worker, port);
-    }
-    for (struct tcp *tcp = worker->tcps, *next = NULL; tcp != NULL; tcp = next) {
-        next = tcp->next;
-        if (tcp->acceptor->tcp == port && !table_has(table, tcp->rule->route)) {
-            tcp_end(tcp, EXCHANGE_END_PROXY);
-        }
-    }
-    mem_free(message);
 }

@@ -20,13 +20,6 @@ struct tcp_port {
     struct listener_port *sockets;
 };
 
-/* WORKER_MAIL_TCP_CUT: closes the connections of routes that have left the port. */
-struct tcp_mail {
-    struct worker_mail mail;
-    struct tcp_port *port;
-    bool all; /* the port was closed, and may have been opened again since */
-};
-
 /* As proxy_tcp_set and proxy_tcp_remove. */
 MUST_CHECK int tcp_port_set(struct proxy *proxy, uint16_t number, const struct proxy_tcp *tcp,
                             struct err_info *err);
@@ -52,8 +45,5 @@ uint16_t tcp_port_of_key(uint64_t key);
  * the route without addresses on the port `number`. Returns NULL if there is none. */
 struct tcp_rule *tcp_port_find(struct worker *worker, uint64_t key, uint16_t number,
                                struct acceptor **ret_acceptor);
-
-/* Frees the message. */
-void tcp_port_mail(struct worker *worker, struct tcp_mail *message);
 
 #endif

@@ -49,12 +49,6 @@ struct udp_ports {
     size_t open_count; /* ports with a table; only the control thread uses it */
 };
 
-struct udp_review_mail {
-    struct worker_callback callback;
-    struct worker *worker;
-    uint16_t port;
-};
-
 /* ---- finding ---- */
 
 struct udp_node *udp_node_of(const struct proxy *proxy)
@@ -180,11 +174,9 @@ static void table_free(struct qsbr_node *node)
     mem_free(table);
 }
 
-static void on_review_mail(struct worker_mail *mail)
+static void on_review_mail(struct worker *worker, const void *port)
 {
-    struct udp_review_mail *message = CONTAINER_OF(mail, struct udp_review_mail, callback.mail);
-    udp_flows_review(message->worker, message->port);
-    mem_free(message);
+    udp_flows_review(worker, *(const uint16_t *)port);
 }
 
 static void table_replace(struct proxy *proxy, uint16_t number, struct udp_rule_table *table)
@@ -193,14 +185,7 @@ static void table_replace(struct proxy *proxy, uint16_t number, struct udp_rule_
     if (old == NULL) {
         return;
     }
-    for (size_t i = 0; i < proxy->worker_count; i++) {
-        struct udp_review_mail *message = mem_new(sizeof(*message));
-        *message = (struct udp_review_mail){
-            {{.kind = WORKER_MAIL_CALLBACK}, on_review_mail}, proxy->workers[i], number};
-        if (!worker_send_mt(proxy->workers[i], &message->callback.mail)) {
-            mem_free(message);
-        }
-    }
+    workers_call_mt(proxy, on_review_mail, &number, sizeof(number));
     qsbr_defer(&proxy->catalog.qsbr, &old->retired, table_free);
 }
 

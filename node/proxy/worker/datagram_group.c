@@ -50,12 +50,6 @@ struct datagram_worker {
     bool is_flush_due;
 };
 
-struct datagram_mail {
-    struct worker_callback callback;
-    struct worker *worker;
-    struct datagram_group *group;
-};
-
 /* ---- the table ---- */
 
 static struct datagram_group *first_on_port(const struct proxy *proxy, uint16_t port)
@@ -181,32 +175,14 @@ static void on_readable(struct poller_item *item, UNUSED uint32_t events)
 
 /* ---- messages to the workers ---- */
 
-static bool post(struct worker *worker, struct datagram_group *group,
-                 void (*run)(struct worker_mail *mail))
+static bool post(struct worker *worker, struct datagram_group *group, worker_call_fn *run)
 {
-    struct datagram_mail *message = mem_new(sizeof(*message));
-    *message = (struct datagram_mail){
-        .callback = {{.kind = WORKER_MAIL_CALLBACK}, run}, .worker = worker, .group = group};
-    bool is_sent = worker_send_mt(worker, &message->callback.mail);
-    if (!is_sent) {
-        mem_free(message);
-    }
-    return is_sent;
+    return worker_call_mt(worker, run, &group, sizeof(struct datagram_group *));
 }
 
-static struct datagram_mail take_mail(struct worker_mail *mail)
+static void on_open_mail(struct worker *worker, const void *arg)
 {
-    struct datagram_mail *message = CONTAINER_OF(mail, struct datagram_mail, callback.mail);
-    struct datagram_mail copy = *message;
-    mem_free(message);
-    return copy;
-}
-
-static void on_open_mail(struct worker_mail *mail)
-{
-    const struct datagram_mail message = take_mail(mail);
-    struct worker *worker = message.worker;
-    struct datagram_group *group = message.group;
+    struct datagram_group *group = *(struct datagram_group *const *)arg;
     for (size_t i = worker->io.idx; i < group->count; i += worker->proxy->worker_count) {
         struct datagram_reader *reader = &group->readers[i];
         if (!poller_listen(&worker->io.poller, reader->sock.fd, &reader->item)) {
@@ -232,9 +208,9 @@ static void stop_reading(struct datagram_reader *reader)
     }
 }
 
-static void on_hand_over_mail(struct worker_mail *mail)
+static void on_hand_over_mail(struct worker *worker, UNUSED const void *arg)
 {
-    struct datagram_worker *state = take_mail(mail).worker->datagrams;
+    struct datagram_worker *state = worker->datagrams;
     while (state != NULL && state->readers != NULL) {
         stop_reading(state->readers);
     }
@@ -274,15 +250,14 @@ static void group_release(struct datagram_group *group)
     }
 }
 
-static void on_close_mail(struct worker_mail *mail)
+static void on_close_mail(struct worker *worker, const void *arg)
 {
-    const struct datagram_mail message = take_mail(mail);
-    struct worker *worker = message.worker;
-    for (size_t i = worker->io.idx; i < message.group->count; i += worker->proxy->worker_count) {
-        stop_reading(&message.group->readers[i]);
+    struct datagram_group *group = *(struct datagram_group *const *)arg;
+    for (size_t i = worker->io.idx; i < group->count; i += worker->proxy->worker_count) {
+        stop_reading(&group->readers[i]);
     }
     flush_queue(state_of(worker));
-    group_release(message.group);
+    group_release(group);
 }
 
 void datagram_group_close(struct datagram_group *group)

@@ -83,12 +83,11 @@ void wish_timeout(struct wheel_entry *entry)
     wish->on_answer(wish, false);
 }
 
-void wish_mail(struct worker *worker, struct wish_mail *message)
+void wish_mail(struct worker *worker, const void *arg)
 {
+    const struct wish_mail *message = arg;
     struct wish_group *group = NULL;
     HASH_FIND(hh, worker->wishes, &message->what, sizeof(message->what), group);
-    bool served = message->served;
-    mem_free(message);
     if (group == NULL) {
         return;
     }
@@ -97,7 +96,7 @@ void wish_mail(struct worker *worker, struct wish_mail *message)
     while (group->waiting != NULL) {
         struct wish *wish = group->waiting;
         unlink_wish(wish);
-        wish->on_answer(wish, served);
+        wish->on_answer(wish, message->served);
         worker_settle(worker);
     }
     mem_free(group);

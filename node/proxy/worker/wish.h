@@ -50,13 +50,12 @@ void wish_timeout(struct wheel_entry *entry);
 
 /* An answer for each worker. */
 struct wish_mail {
-    struct worker_mail mail; /* WORKER_MAIL_WISH */
     struct proxy_wish what;
     bool served;
 };
 
-/* Takes over the message. */
-void wish_mail(struct worker *worker, struct wish_mail *message);
+/* A worker_call_fn whose argument is a struct wish_mail. */
+void wish_mail(struct worker *worker, const void *arg);
 
 /* The worker stops: nobody waits any more, and nobody is told. */
 void wish_stop(struct worker *worker);

@@ -154,6 +154,14 @@ void worker_post_mt(struct worker *worker, enum worker_mail_kind kind, struct en
 /* Posts a prepared message. Returns false if it was not taken; the caller still owns it then. */
 MUST_CHECK bool worker_send_mt(struct worker *worker, struct worker_mail *message);
 
+/* Runs on the worker's thread. `arg` is a copy that is valid during the call. */
+typedef void worker_call_fn(struct worker *worker, const void *arg);
+
+/* Posts a call with a copy of `size` bytes at `arg`. Returns false if the worker has stopped. */
+bool worker_call_mt(struct worker *worker, worker_call_fn *run, const void *arg, size_t size);
+/* Posts the call to every worker that has not stopped. */
+void workers_call_mt(const struct proxy *proxy, worker_call_fn *run, const void *arg, size_t size);
+
 /* End of every event and callback. */
 static inline void worker_settle(struct worker *worker)
 {

@@ -99,6 +99,7 @@ static void answer(const char *host, bool served)
     (void)snprintf(message->what.host, sizeof(message->what.host), "%s", host);
     message->served = served;
     wish_mail(world.worker, message);
+    mem_free(message);
 }
 
 static void test_one_post_and_answers_for_all(void **state)
