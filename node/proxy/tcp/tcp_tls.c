@@ -13,10 +13,8 @@
 #include "node/tls/tls_lib.h"
 
 #include <errno.h>
-#include <stdio.h>
 
 enum {
-    CAUSE_MAX = 320,
     LOG_BURST = 5, /* lines a second and worker */
 };
 
@@ -68,18 +66,10 @@ static void note_failure(struct tcp *tcp, enum stat_id reason, const char *why)
 static enum tcp_shaken handshake_failed(struct tcp *tcp, enum lost *ret_lost)
 {
     const struct tls_engine *eng = tcp->tls->engine;
-    const char *verify = tls_engine_verify_text(eng);
-    bool failed = tls_engine_state(eng) == TLS_FAILED;
-    char why[CAUSE_MAX];
-    if (verify[0] != '\0') {
-        (void)snprintf(why, sizeof(why), "endpoint certificate: %s", verify);
-    } else {
-        (void)snprintf(why, sizeof(why), "endpoint TLS: %s",
-                       failed ? tls_engine_error(eng) : "closed in the middle of the handshake");
-    }
+    char why[UTLS_CAUSE_MAX];
+    *ret_lost = utls_describe_failure(eng, why);
     tls_resume_clear(&tcp->tls->utls->resume); /* the next one begins anew */
     note_failure(tcp, utls_reason(eng), why);
-    *ret_lost = verify[0] != '\0' ? LOST_CERTIFICATE : LOST_TLS;
     return TCP_SHAKE_FAILED;
 }
 
@@ -133,18 +123,9 @@ bool tcp_tls_begin(struct tcp *tcp, struct tls_target *target)
 
 static void shaken(struct tcp *tcp)
 {
-    if (tcp->forwarded) {
-        return; /* the owner counts it */
+    if (!tcp->forwarded) { /* otherwise the owner counts it */
+        utls_count_handshake(tcp->worker, tcp->tls->utls, tcp->tls->engine, tcp_slot(tcp));
     }
-    struct tls_facts facts;
-    struct backend_slot *slot = tcp_slot(tcp);
-    tls_engine_facts(tcp->tls->engine, &facts);
-    if (!facts.resumed) {
-        tcp->tls->utls->verified_ms = worker_now(tcp->worker);
-    }
-    stat_add(&tcp->worker->stats,
-             facts.resumed ? STAT_UPSTREAM_TLS_RESUMED : STAT_UPSTREAM_TLS_FULL, 1);
-    counter_add(facts.resumed ? &slot->tls_resumed : &slot->tls_full, 1);
 }
 
 /* Bytes that were read before both sides were ready are plaintext, and the sink may need them

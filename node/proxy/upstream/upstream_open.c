@@ -16,7 +16,6 @@
 #include "node/proxy/worker/utls.h"
 
 #include <errno.h>
-#include <stdio.h>
 
 /*
  * TLS towards endpoints: who wants it, its beginning, and what became of it.
@@ -27,7 +26,6 @@
  */
 
 enum {
-    CAUSE_MAX = 320,
     LOG_BURST = 5, /* lines a second and worker */
 };
 
@@ -84,21 +82,13 @@ static bool upstream_secure(struct upstream *up, struct tls_target *target, bool
 
 void upstream_secured(struct upstream *up, struct exchange *exchange)
 {
-    if (up->tls->target == up->sock.worker->hop_target) {
+    struct worker *worker = up->sock.worker;
+    if (up->tls->target == worker->hop_target) {
         return; /* the owner counts it */
     }
-    struct stats *stats = &up->sock.worker->stats;
-    struct tls_facts facts;
-    tls_engine_facts(up->sock.tls->engine, &facts);
-    if (!facts.resumed) {
-        up->tls->verified_ms = worker_now(up->sock.worker);
-    }
-    stat_add(stats, facts.resumed ? STAT_UPSTREAM_TLS_RESUMED : STAT_UPSTREAM_TLS_FULL, 1);
-    if (exchange != NULL) {
-        struct backend *backend = exchange->backend;
-        struct backend_slot *slot = backend_slot(backend, up->sock.worker->io.idx);
-        counter_add(facts.resumed ? &slot->tls_resumed : &slot->tls_full, 1);
-    }
+    struct backend_slot *slot =
+        exchange != NULL ? backend_slot(exchange->backend, worker->io.idx) : NULL;
+    utls_count_handshake(worker, up->tls, up->sock.tls->engine, slot);
 }
 
 void upstream_tls_failed(struct upstream *up, struct exchange *exchange, enum stat_id reason,
@@ -141,16 +131,10 @@ enum lost upstream_lost_by(struct upstream *up, struct exchange *exchange)
     if (!sock->connecting && !refused) {
         return LOST_CLOSED;
     }
-    char why[CAUSE_MAX];
-    const char *verify = tls_engine_verify_text(eng);
-    if (verify[0] != '\0') {
-        (void)snprintf(why, sizeof(why), "endpoint certificate: %s", verify);
-    } else {
-        (void)snprintf(why, sizeof(why), "endpoint TLS: %s",
-                       failed ? tls_engine_error(eng) : "closed in the middle of the handshake");
-    }
+    char why[UTLS_CAUSE_MAX];
+    enum lost lost = utls_describe_failure(eng, why);
     upstream_tls_failed(up, exchange, utls_reason(eng), why);
-    return verify[0] != '\0' ? LOST_CERTIFICATE : LOST_TLS;
+    return lost;
 }
 
 /* ---- connections ---- */

@@ -6,6 +6,7 @@
 #include "node/base/mem.h"
 #include "node/proxy/worker/worker.h"
 
+#include <stdio.h>
 #include <string.h>
 #include <utlist.h>
 
@@ -123,6 +124,33 @@ void utls_stop(struct worker *worker)
     while (worker->utls_kept != NULL) {
         drop_kept(worker, worker->utls_kept);
     }
+}
+
+void utls_count_handshake(struct worker *worker, struct utls *utls, const struct tls_engine *eng,
+                          struct backend_slot *slot)
+{
+    struct tls_facts facts;
+    tls_engine_facts(eng, &facts);
+    if (!facts.resumed) {
+        utls->verified_ms = worker_now(worker);
+    }
+    stat_add(&worker->stats, facts.resumed ? STAT_UPSTREAM_TLS_RESUMED : STAT_UPSTREAM_TLS_FULL, 1);
+    if (slot != NULL) {
+        counter_add(facts.resumed ? &slot->tls_resumed : &slot->tls_full, 1);
+    }
+}
+
+enum lost utls_describe_failure(const struct tls_engine *eng, char why[UTLS_CAUSE_MAX])
+{
+    const char *verify = tls_engine_verify_text(eng);
+    if (verify[0] != '\0') {
+        (void)snprintf(why, UTLS_CAUSE_MAX, "endpoint certificate: %s", verify);
+        return LOST_CERTIFICATE;
+    }
+    bool failed = tls_engine_state(eng) == TLS_FAILED;
+    (void)snprintf(why, UTLS_CAUSE_MAX, "endpoint TLS: %s",
+                   failed ? tls_engine_error(eng) : "closed in the middle of the handshake");
+    return LOST_TLS;
 }
 
 enum stat_id utls_reason(const struct tls_engine *eng)

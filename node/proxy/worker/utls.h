@@ -12,10 +12,12 @@
 #define SKEIN_NODE_PROXY_WORKER_UTLS_H
 
 #include "node/proxy/base/stats.h"
+#include "node/proxy/route/attempt.h"
 #include "node/proxy/route/endpoint.h"
 #include "node/tls/tls_lib.h"
 
 enum {
+    UTLS_CAUSE_MAX = 320,
     UTLS_KEPT_MAX = 1024,     /* a session is a few kilobytes, the endpoint's chain included */
     UTLS_VERIFY_MS = 3600000, /* who resumes shows no certificate: for so long that is taken */
 };
@@ -49,6 +51,12 @@ void utls_put(struct worker *worker, struct utls *utls);
 void utls_flush(struct worker *worker, struct endpoint *endpoint);
 /* The worker stops; those that have users go with them. */
 void utls_stop(struct worker *worker);
+
+/* Counts a finished handshake. `slot` may be NULL. */
+void utls_count_handshake(struct worker *worker, struct utls *utls, const struct tls_engine *eng,
+                          struct backend_slot *slot);
+/* Writes the cause of a failed handshake. Returns LOST_CERTIFICATE or LOST_TLS. */
+enum lost utls_describe_failure(const struct tls_engine *eng, char why[UTLS_CAUSE_MAX]);
 
 /* Of what a handshake with an endpoint failed, as a counter (STAT_UTLS_*). */
 enum stat_id utls_reason(const struct tls_engine *eng);
