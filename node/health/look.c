@@ -44,7 +44,7 @@ static void look_free(struct look *look)
     mem_free(look);
 }
 
-static void look_close(struct look *look)
+void look_cancel(struct look *look)
 {
     if (!look->closing) {
         look->closing = true;
@@ -60,7 +60,7 @@ static void look_finish(struct look *look, enum look_result result, const char *
 {
     look_done_fn done = look->done;
     void *arg = look->arg;
-    look_close(look);
+    look_cancel(look);
     if (done != NULL) {
         done(arg, result, why);
     }
@@ -371,7 +371,7 @@ enum look_result look_start(const struct look_ask *ask, struct look **ret_look,
     look->io.stream = stream_connect(ask->loop, &look->addr, &probe_stream_ops, look);
     if (!stream_is_open(look->io.stream)) {
         result = connect_failed(&look->addr, stream_error(look->io.stream), why);
-        look_close(look);
+        look_cancel(look);
         return result;
     }
     look->done = ask->done;
@@ -391,9 +391,4 @@ const char *look_waits_for(const struct look *look)
     return look->io.engine != NULL && tls_engine_state(look->io.engine) == TLS_HANDSHAKE
                ? "TLS handshake"
                : "response";
-}
-
-void look_cancel(struct look *look)
-{
-    look_close(look);
 }

@@ -175,11 +175,6 @@ static bool is_valid_name(const char *name, size_t len)
     return len != 0;
 }
 
-static void trim_value(struct http_field *field)
-{
-    ascii_trim(&field->value, &field->value_len);
-}
-
 static void add_regular(struct h2_block *block, const struct http_field *field)
 {
     const struct h1_known_name *known = h1_known(field->name, field->name_len);
@@ -214,7 +209,8 @@ void h2_block_field(struct h2_block *block, const char *name, size_t name_len, c
         return;
     }
     if (!ascii_equals(name, name_len, ":method") && !ascii_equals(name, name_len, ":path")) {
-        trim_value(&field); /* as HTTP/1 does, which allows no extra space in its request line */
+        /* As HTTP/1 does, which allows no extra space in its request line. */
+        ascii_trim(&field.value, &field.value_len);
     }
     if (!h1_is_field_value(value, value_len)) {
         refuse(block, H1_FAULT_CONTROL_BYTE);
