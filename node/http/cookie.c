@@ -35,6 +35,22 @@ bool cookie_next(struct template_value text, size_t *cursor, struct cookie *ret_
     return true;
 }
 
+struct template_value cookie_find(const struct h1_head *head, const char *bytes, const char *name,
+                                  size_t len)
+{
+    const struct h1_field *field = h1_find(head, H1_COOKIE);
+    for (; field != NULL; field = h1_find_next(head, field)) {
+        const struct template_value line = {bytes + field->value.off, field->value.len};
+        struct cookie cookie;
+        for (size_t cursor = 0; cookie_next(line, &cursor, &cookie);) {
+            if (cookie.name.len == len && memcmp(cookie.name.at, name, len) == 0) {
+                return cookie.value;
+            }
+        }
+    }
+    return (struct template_value){0};
+}
+
 /* ---- Reads cookies with the rules of HAProxy 2.6 and nginx 1.22 ---- */
 
 /* These return the position of the first byte from `at` that is not, or is, in the set. */

@@ -5,6 +5,7 @@
 #define SKEIN_NODE_HTTP_COOKIE_H
 
 #include "node/base/template.h"
+#include "node/http/h1_head.h"
 
 struct cookie {
     struct template_value pair; /* without white space around it */
@@ -14,6 +15,10 @@ struct cookie {
 
 /* Finds the next pair of a Cookie field's value. *cursor starts at 0. */
 bool cookie_next(struct template_value text, size_t *cursor, struct cookie *ret_cookie);
+
+/* Returns the value of the request's first cookie of this name. `at` is NULL if there is none. */
+struct template_value cookie_find(const struct h1_head *head, const char *bytes, const char *name,
+                                  size_t len);
 
 /*
  * Finds a cookie in one Cookie line as HAProxy or nginx does, for the rules that were imported from

@@ -3,6 +3,7 @@
  * the head is there, the rest follows when the exchange is over. The draft is a chunk of the
  * worker's pool, taken only while the log is on; see access_log.h.
  */
+#include "node/http/cookie.h"
 #include "node/http/h1_salvage.h"
 #include "node/proxy/exchange/exchange.h"
 #include "node/proxy/exchange/identity.h"
@@ -142,44 +143,16 @@ static void capture_field(struct exchange *exchange, enum access_item_id id,
     put_captured(exchange, id, capture, &value);
 }
 
-/* The value of the cookie in one Cookie field, "a=b; c=d" (RFC 6265 4.2.1); NULL: not in it. */
-static const char *find_cookie(const char *text, size_t len, const struct capture *capture,
-                               size_t *ret_len)
-{
-    const char *end = text + len;
-    while (text < end) {
-        const char *stop = memchr(text, ';', (size_t)(end - text));
-        stop = stop != NULL ? stop : end;
-        while (text < stop && (*text == ' ' || *text == '\t')) {
-            text++;
-        }
-        if ((size_t)(stop - text) > capture->name_len && text[capture->name_len] == '=' &&
-            memcmp(text, capture->name, capture->name_len) == 0) {
-            *ret_len = (size_t)(stop - text) - capture->name_len - 1U;
-            return text + capture->name_len + 1;
-        }
-        text = stop + 1;
-    }
-    return NULL;
-}
-
 static void capture_cookie(struct exchange *exchange, const struct h1_head *head, const char *bytes,
                            const struct capture *capture)
 {
-    for (uint32_t i = 0; i < head->field_count; i++) {
-        const struct h1_field *field = &head->fields[i];
-        if (field->id != H1_COOKIE) {
-            continue;
-        }
-        size_t len;
-        const char *value = find_cookie(bytes + field->value.off, field->value.len, capture, &len);
-        if (value != NULL) {
-            draft_put(exchange, ACCESS_ITEM_COOKIE,
-                      &(const struct access_text){capture->name, capture->name_len},
-                      &(const struct access_text){value, MIN(len, (size_t)capture->max_length)},
-                      ACCESS_DRAFT_MAX);
-            return;
-        }
+    struct template_value value = cookie_find(head, bytes, capture->name, capture->name_len);
+    if (value.at != NULL) {
+        draft_put(
+            exchange, ACCESS_ITEM_COOKIE,
+            &(const struct access_text){capture->name, capture->name_len},
+            &(const struct access_text){value.at, MIN(value.len, (size_t)capture->max_length)},
+            ACCESS_DRAFT_MAX);
     }
 }
 

@@ -50,26 +50,11 @@ static struct template_value field_value(const struct h1_field *field, const cha
     return (struct template_value){.at = bytes + field->value.off, .len = field->value.len};
 }
 
-static const struct h1_field *first_cookies(const struct h1_head *head)
-{
-    return (head->present & H1_BIT(H1_COOKIE)) != 0 ? h1_find(head, H1_COOKIE) : NULL;
-}
-
 /* The first cookie of this name. */
 static struct template_value find_cookie(const struct exchange_request *request, const char *name,
                                          size_t len)
 {
-    const struct h1_field *field = first_cookies(request->message.head);
-    for (; field != NULL; field = h1_find_next(request->message.head, field)) {
-        struct cookie cookie;
-        size_t cursor = 0;
-        while (cookie_next(field_value(field, request->message.bytes), &cursor, &cookie)) {
-            if (is_named(&cookie, name, len)) {
-                return cookie.value;
-            }
-        }
-    }
-    return (struct template_value){0};
+    return cookie_find(request->message.head, request->message.bytes, name, len);
 }
 
 bool affinity_read_cookie(const struct exchange_request *request, const char *name, struct buf *out)
@@ -179,7 +164,7 @@ void affinity_hide_cookie(struct exchange *exchange, const struct exchange_reque
         h1_drop_named(head, request->message.bytes, sticky->cookie, sticky->cookie_len);
         return;
     }
-    for (uint32_t i = 0; first_cookies(head) != NULL && i < head->field_count; i++) {
+    for (uint32_t i = 0; (head->present & H1_BIT(H1_COOKIE)) != 0 && i < head->field_count; i++) {
         struct h1_field *field = &head->fields[i];
         if (field->id != H1_COOKIE || field->drop || field->hop) {
             continue; /* none, or it does not go out anyway */
