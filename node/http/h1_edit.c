@@ -3,6 +3,7 @@
  */
 #include "node/http/h1_edit.h"
 
+#include "node/base/ascii.h"
 #include "node/http/h1_int.h"
 #include "node/http/header_alias.h"
 
@@ -11,20 +12,10 @@ static const char *const refused_names[] = {
     "proxy",      "proxy-connection", "te",     "trailer", "transfer-encoding", "upgrade",
 };
 
-static bool same_name(const char *left, const char *right, size_t len)
-{
-    for (size_t i = 0; i < len; i++) {
-        if (h1_lower(left[i]) != h1_lower(right[i])) {
-            return false;
-        }
-    }
-    return true;
-}
-
 bool h1_edit_refuses(const char *name, size_t len)
 {
     for (size_t i = 0; i < ARRAY_LEN(refused_names); i++) {
-        if (strlen(refused_names[i]) == len && same_name(name, refused_names[i], len)) {
+        if (ascii_equals_nocase(name, len, refused_names[i])) {
             return true;
         }
     }
@@ -69,7 +60,7 @@ void h1_drop_prefix(struct h1_head *head, const char *bytes, const char *prefix,
 {
     for (uint32_t i = 0; i < head->field_count; i++) {
         struct h1_field *field = &head->fields[i];
-        if (field->name.len >= len && same_name(bytes + field->name.off, prefix, len)) {
+        if (field->name.len >= len && strncasecmp(bytes + field->name.off, prefix, len) == 0) {
             field->drop = true;
         }
     }
@@ -104,7 +95,8 @@ static bool keep_existing(const struct h1_edit *edit, struct h1_head *head, cons
         const char *name = bytes + field->name.off;
         if (field->name.len == edit->name_len &&
             header_alias_matches(name, edit->name, edit->name_len)) {
-            field->drop |= field->value.len == 0 || !same_name(name, edit->name, edit->name_len);
+            field->drop |=
+                field->value.len == 0 || strncasecmp(name, edit->name, edit->name_len) != 0;
             found |= !field->drop && !field->hop;
         }
     }

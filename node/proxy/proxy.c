@@ -117,12 +117,17 @@ static void follow_access(struct proxy *proxy, const struct proxy_defaults *defa
     access_log_set(proxy->access_log, &options);
 }
 
+static void post_to_all(const struct proxy *proxy, enum worker_mail_kind kind,
+                        struct endpoint *endpoint)
+{
+    for (size_t i = 0; i < proxy->worker_count; i++) {
+        worker_post_mt(proxy->workers[i], kind, endpoint);
+    }
+}
+
 static void on_endpoint_gone(void *ctx, struct endpoint *endpoint)
 {
-    struct proxy *proxy = ctx;
-    for (size_t i = 0; i < proxy->worker_count; i++) {
-        worker_post_mt(proxy->workers[i], WORKER_MAIL_ENDPOINT_GONE, endpoint);
-    }
+    post_to_all(ctx, WORKER_MAIL_ENDPOINT_GONE, endpoint);
 }
 
 /* One listening socket per worker and address. */
@@ -553,8 +558,8 @@ void backend_health(struct proxy *proxy, struct backend *backend, const struct a
     const struct endpoint_set *set = backend_endpoints(backend);
     const struct set_entry *entry =
         health == PROXY_HEALTH_DOWN && set->policy.close_on_down ? set_find_addr(set, addr) : NULL;
-    for (size_t i = 0; entry != NULL && i < proxy->worker_count; i++) {
-        worker_post_mt(proxy->workers[i], WORKER_MAIL_ENDPOINT_DOWN, entry->endpoint);
+    if (entry != NULL) {
+        post_to_all(proxy, WORKER_MAIL_ENDPOINT_DOWN, entry->endpoint);
     }
     proxy_reclaim(proxy);
 }
@@ -609,17 +614,13 @@ bool proxy_is_alive(struct proxy *proxy)
         return false;
     }
     atomic_store_explicit(&proxy->unanswered, proxy->worker_count, memory_order_relaxed);
-    for (size_t i = 0; i < proxy->worker_count; i++) {
-        worker_post_mt(proxy->workers[i], WORKER_MAIL_PING, NULL);
-    }
+    post_to_all(proxy, WORKER_MAIL_PING, NULL);
     return true;
 }
 
 void proxy_wind_down(struct proxy *proxy, bool on)
 {
-    for (size_t i = 0; i < proxy->worker_count; i++) {
-        worker_post_mt(proxy->workers[i], on ? WORKER_MAIL_WIND_DOWN : WORKER_MAIL_WIND_UP, NULL);
-    }
+    post_to_all(proxy, on ? WORKER_MAIL_WIND_DOWN : WORKER_MAIL_WIND_UP, NULL);
 }
 
 void proxy_drain(struct proxy *proxy)
@@ -628,9 +629,7 @@ void proxy_drain(struct proxy *proxy)
         return;
     }
     proxy->draining = true;
-    for (size_t i = 0; i < proxy->worker_count; i++) {
-        worker_post_mt(proxy->workers[i], WORKER_MAIL_DRAIN, NULL);
-    }
+    post_to_all(proxy, WORKER_MAIL_DRAIN, NULL);
 }
 
 bool proxy_is_drained(const struct proxy *proxy)
@@ -652,14 +651,18 @@ uint64_t proxy_connections(const struct proxy *proxy)
     return sum;
 }
 
-uint64_t proxy_connect_failures(const struct proxy *proxy)
+static uint64_t stat_total(const struct proxy *proxy, enum stat_id id)
 {
     uint64_t sum = 0;
     for (size_t i = 0; i < proxy->worker_count; i++) {
-        sum += counter_read(&proxy->workers[i]->stats.values[STAT_CONNECT_FAILED]) +
-               counter_read(&proxy->workers[i]->stats.values[STAT_CONNECT_TIMEOUT]);
+        sum += counter_read(&proxy->workers[i]->stats.values[id]);
     }
     return sum;
+}
+
+uint64_t proxy_connect_failures(const struct proxy *proxy)
+{
+    return stat_total(proxy, STAT_CONNECT_FAILED) + stat_total(proxy, STAT_CONNECT_TIMEOUT);
 }
 
 void proxy_free(struct proxy *proxy)
@@ -667,8 +670,8 @@ void proxy_free(struct proxy *proxy)
     if (proxy == NULL) {
         return;
     }
-    for (size_t i = 0; proxy->running && i < proxy->worker_count; i++) {
-        worker_post_mt(proxy->workers[i], WORKER_MAIL_STOP, NULL);
+    if (proxy->running) {
+        post_to_all(proxy, WORKER_MAIL_STOP, NULL);
     }
     for (size_t i = 0; proxy->running && i < proxy->worker_count; i++) {
         thread_join(proxy->workers[i]);
@@ -705,14 +708,8 @@ void proxy_take_traffic(struct proxy *proxy, proxy_traffic_visit visit, void *ct
 
 void proxy_forward_share(const struct proxy *proxy, uint64_t *ret_forwarded, uint64_t *ret_all)
 {
-    static const enum stat_id stats[] = {STAT_REQUESTS, STAT_TCP_ACCEPTED};
     *ret_forwarded = forwarding_sum_all(&proxy->catalog, FORWARD_SENT);
-    *ret_all = 0;
-    for (size_t i = 0; i < proxy->worker_count; i++) {
-        for (size_t j = 0; j < ARRAY_LEN(stats); j++) {
-            *ret_all += counter_read(&proxy->workers[i]->stats.values[stats[j]]);
-        }
-    }
+    *ret_all = stat_total(proxy, STAT_REQUESTS) + stat_total(proxy, STAT_TCP_ACCEPTED);
 }
 
 bool proxy_take_wish(struct proxy *proxy, struct proxy_wish *ret_wish)

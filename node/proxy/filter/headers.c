@@ -194,7 +194,7 @@ static int compile_route_early(const struct filter_source *from, void **ret_conf
     return compile_early(from->route->headers, ret_config, err);
 }
 
-static struct request_source source_of(const struct filter *filter)
+struct request_source request_source_of(const struct filter *filter)
 {
     return (struct request_source){.exchange = filter->exchange,
                                    .request = filter->request,
@@ -214,7 +214,7 @@ enum reason header_edits_to_request(const struct h1_edits *edits, struct filter 
         out->drop |= fwd_drop(out->policy);
         out->peer = NULL;
     }
-    struct request_source source = source_of(filter);
+    struct request_source source = request_source_of(filter);
     h1_edits_apply(edits, request->head, request->bytes, request_value, &source, filter->added);
     return REASON_NONE;
 }
@@ -229,7 +229,7 @@ static enum reason on_forward(struct filter *filter)
 static enum reason save_early(struct filter *filter)
 {
     const struct headers_config *config = filter->config;
-    struct request_source source = source_of(filter);
+    struct request_source source = request_source_of(filter);
     struct buf *values = &filter->exchange->worker->head_out;
     buf_reset(values);
     policy_keep(&config->keeps, &source, values);
@@ -243,7 +243,7 @@ static enum reason save_early(struct filter *filter)
 static enum reason on_request(struct filter *filter)
 {
     const struct headers_config *config = filter->config;
-    struct request_source source = source_of(filter);
+    struct request_source source = request_source_of(filter);
     policy_keep(&config->keeps, &source, filter->added);
     return filter_save_added(filter);
 }

@@ -8,7 +8,7 @@
 #ifndef SKEIN_NODE_PROXY_FILTER_POLICY_KEEP_H
 #define SKEIN_NODE_PROXY_FILTER_POLICY_KEEP_H
 
-#include "node/proxy/exchange/exchange.h"
+#include "node/proxy/exchange/filter.h"
 #include "node/proxy/route/policy.h"
 
 /* Values of the request that templates of the response mention. */
@@ -50,6 +50,9 @@ struct template_value response_value(void *ctx, const struct template_part *part
 
 /* Append the values of the keeps. out->full tells that they did not fit. */
 void policy_keep(const struct policy_keeps *keeps, struct request_source *source, struct buf *out);
+
+/* In headers.c: the source of a filter's request, with the worker's `value` as scratch. */
+struct request_source request_source_of(const struct filter *filter);
 
 /* In request_id.c: gives the exchange a new ID of 32 hexadecimal digits. */
 void request_id_randomize(struct exchange *exchange);

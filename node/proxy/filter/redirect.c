@@ -74,9 +74,7 @@ static void put_group(const struct filter *filter, const struct uri_path *subjec
 static enum reason put_url(const struct filter *filter, struct buf *out)
 {
     const struct policy_redirect *config = filter->config;
-    struct exchange *exchange = filter->exchange;
-    struct request_source source = {
-        .exchange = exchange, .request = filter->request, .scratch = &exchange->worker->value};
+    struct request_source source = request_source_of(filter);
     struct uri_path subject = {0};
     size_t start = out->len;
     for (size_t i = 0; i < config->url->count; i++) {

@@ -79,8 +79,7 @@ static bool keep_incoming_id(struct filter *filter)
 static bool format_id(struct filter *filter, const struct template *format)
 {
     struct exchange *exchange = filter->exchange;
-    struct request_source source = {
-        .exchange = exchange, .request = filter->request, .scratch = &exchange->worker->value};
+    struct request_source source = request_source_of(filter);
     struct buf *out = &exchange->worker->lines;
     buf_reset(out);
     template_render(format, request_value, &source, out);

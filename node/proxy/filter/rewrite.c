@@ -341,8 +341,7 @@ static const char *render_host(const struct filter *filter, const struct templat
 {
     const struct policy_rewrite *config = filter->config;
     struct worker *worker = filter->exchange->worker;
-    struct request_source source = {
-        .exchange = filter->exchange, .request = filter->request, .scratch = &worker->value};
+    struct request_source source = request_source_of(filter);
     struct buf *out = &worker->head_out;
     char name[URI_HOST_MAX + 1];
     struct uri_host parts;

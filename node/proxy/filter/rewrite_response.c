@@ -471,9 +471,7 @@ static enum reason on_request(struct filter *filter)
     const struct response_config *config = filter->config;
     const struct http_message *request = &filter->request->message;
     const struct h1_span host = request->head->host;
-    struct request_source source = {.exchange = filter->exchange,
-                                    .request = filter->request,
-                                    .scratch = &filter->exchange->worker->value};
+    struct request_source source = request_source_of(filter);
     (void)buf_put(filter->added, &host.len, sizeof(host.len));
     (void)buf_put(filter->added, request->bytes + host.off, host.len);
     policy_keep(&config->keeps, &source, filter->added);

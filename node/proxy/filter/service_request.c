@@ -53,8 +53,6 @@ void service_request_copy(const struct filter *filter, const struct h1_edits *ed
 void service_request_edit(const struct filter *filter, const struct h1_edits *edits,
                           struct buf *list)
 {
-    struct request_source source = {.exchange = filter->exchange,
-                                    .request = filter->request,
-                                    .scratch = &filter->exchange->worker->value};
+    struct request_source source = request_source_of(filter);
     h1_edits_apply(edits, &(struct h1_head){0}, "", request_value, &source, list);
 }

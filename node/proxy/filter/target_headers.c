@@ -90,8 +90,7 @@ static enum reason on_request(struct filter *filter)
         explain_edits(filter, i, "requests to Backend ", &config->targets[i].request);
         explain_edits(filter, i, "responses of Backend ", &config->targets[i].response);
     }
-    struct request_source source = {
-        .exchange = exchange, .request = filter->request, .scratch = &exchange->worker->value};
+    struct request_source source = request_source_of(filter);
     (void)buf_put(filter->added, &(uint8_t){NO_TARGET}, 1);
     policy_keep(&config->keeps, &source, filter->added);
     return filter_save_added(filter);

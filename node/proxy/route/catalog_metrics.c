@@ -344,15 +344,13 @@ static void show_shared(struct sheet *sheet, const struct kind_row *kind, const 
     }
 }
 
-static void put_responses(const struct sheet *sheet, const char *metric, struct buf *out)
+static void put_responses(const struct traffic *traffic, const char *metric,
+                          const struct buf *label, struct buf *out)
 {
-    for (size_t i = 0; i < sheet->count; i++) {
-        const struct traffic *traffic = &sheet->items[i].sum.traffic;
-        for (size_t j = 0; j < CLASSES; j++) {
-            uint64_t value = counter_read(&traffic->responses[j]);
-            if (value != 0 || j == 2) {
-                text_series(out, metric, &sheet->items[i].label, traffic_classes[j], value);
-            }
+    for (size_t i = 0; i < CLASSES; i++) {
+        uint64_t value = counter_read(&traffic->responses[i]);
+        if (value != 0 || i == 2) {
+            text_series(out, metric, label, traffic_classes[i], value);
         }
     }
 }
@@ -374,7 +372,9 @@ static void put_counters(const struct sheet *sheet, const struct counter_row *ro
 static void put_sheet(struct sheet *sheet, const struct kind_row *kind, struct buf *out)
 {
     text_family(out, kind->metrics[0], "counter", kind->help[0]);
-    put_responses(sheet, kind->metrics[0], out);
+    for (size_t i = 0; i < sheet->count; i++) {
+        put_responses(&sheet->items[i].sum.traffic, kind->metrics[0], &sheet->items[i].label, out);
+    }
     const struct counter_row in = {kind->metrics[1], kind->help[1], 0, false};
     const struct counter_row bytes_out = {kind->metrics[2], kind->help[2], 0, false};
     put_counters(sheet, &in, offsetof(struct catalog_sum, traffic.bytes_in), out);
@@ -504,12 +504,7 @@ static void put_endpoint(const struct endpoint *endpoint, enum endpoint_part par
             traffic_merge(&sum, &slot->traffic);
         }
     }
-    for (size_t i = 0; i < CLASSES; i++) {
-        uint64_t value = counter_read(&sum.responses[i]);
-        if (value != 0 || i == 2) {
-            text_series(out, metric, label, traffic_classes[i], value);
-        }
-    }
+    put_responses(&sum, metric, label, out);
 }
 
 static size_t endpoint_count(const struct backend *backend)

@@ -175,11 +175,6 @@ static void on_readable(struct poller_item *item, UNUSED uint32_t events)
 
 /* ---- messages to the workers ---- */
 
-static bool post(struct worker *worker, struct datagram_group *group, worker_call_fn *run)
-{
-    return worker_call_mt(worker, run, &group, sizeof(struct datagram_group *));
-}
-
 static void on_open_mail(struct worker *worker, const void *arg)
 {
     struct datagram_group *group = *(struct datagram_group *const *)arg;
@@ -219,9 +214,7 @@ static void on_hand_over_mail(struct worker *worker, UNUSED const void *arg)
 void proxy_hand_over(struct proxy *proxy)
 {
     proxy->is_handed_over = true;
-    for (size_t i = 0; i < proxy->worker_count; i++) {
-        (void)post(proxy->workers[i], NULL, on_hand_over_mail); /* else it has stopped */
-    }
+    workers_call_mt(proxy, on_hand_over_mail, NULL, 0);
 }
 
 /* ---- closing ---- */
@@ -279,7 +272,8 @@ void datagram_group_close(struct datagram_group *group)
         proxy->keeper.closed(proxy->keeper.arg, &group->config.addr, SOCK_DGRAM);
     }
     for (size_t i = 0; i < proxy->worker_count; i++) {
-        if (!post(proxy->workers[i], group, on_close_mail)) {
+        if (!worker_call_mt(proxy->workers[i], on_close_mail, &group,
+                            sizeof(struct datagram_group *))) {
             group_release(group);
         }
     }
@@ -358,9 +352,7 @@ static void publish_group(struct datagram_group *group)
         proxy->keeper.opened(proxy->keeper.arg, &group->config.addr, SOCK_DGRAM,
                              group->readers[i].sock.fd);
     }
-    for (size_t i = 0; i < proxy->worker_count; i++) {
-        (void)post(proxy->workers[i], group, on_open_mail); /* else it has stopped */
-    }
+    workers_call_mt(proxy, on_open_mail, &group, sizeof(struct datagram_group *));
 }
 
 int datagram_group_open(struct proxy *proxy, const struct datagram_group_config *config,
