@@ -43,7 +43,8 @@ bool auth_claim(const struct exchange *exchange, const char *name, struct buf *o
     return token != NULL && jwt_put_claim(token, name, out) && out->len != before;
 }
 
-bool auth_header(const struct exchange *exchange, const char *name, struct buf *out)
+/* A header of the auth service's 2xx response. Several values are joined by commas. */
+static bool auth_header(const struct exchange *exchange, const char *name, struct buf *out)
 {
     const struct subrequest *response = identity_of(exchange)->response;
     struct http_fields rest = http_fields_of(response != NULL ? &response->fields : NULL);

@@ -20,8 +20,6 @@ enum { AUTH_SERVICE_TIMEOUT_MS = 5000 };
 bool auth_user(const struct exchange *exchange, struct buf *out);
 /* A claim of the JWT or session. Users and claims are unique only together with the claim `iss`. */
 bool auth_claim(const struct exchange *exchange, const char *name, struct buf *out);
-/* A header of the auth service's 2xx response. Several values are joined by commas. */
-bool auth_header(const struct exchange *exchange, const char *name, struct buf *out);
 
 /* Returns an auth.* variable, or the value that the node gives the identity header in a
  * request.header.* variable. The result is in `scratch`; `at` is NULL for any other header. */

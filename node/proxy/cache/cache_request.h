@@ -95,8 +95,6 @@ MUST_CHECK bool cache_send_hold(struct cache_request *request);
 void cache_send_drop_entry(struct cache_request *request);
 /* Makes the request the source of its exchange, and takes the step at the end of the event. */
 void cache_send_begin(struct cache_request *request, enum cache_step step);
-/* Stops sending and waiting. */
-void cache_send_stop(struct cache_request *request);
 /* Frees the request at the end of the event. */
 void cache_send_end(struct cache_request *request);
 /* Adds Cache-Status, and for a stored response Age and Content-Range. */

@@ -255,6 +255,17 @@ static void on_release(struct upstream_side *side)
     }
 }
 
+/* Stops sending and waiting. */
+static void cache_send_stop(struct cache_request *request)
+{
+    request->step = CACHE_STEP_STOPPED;
+    cache_wait_cancel(request->cache, &request->waiter);
+    wheel_clear(&request->worker->io.wheel, &request->timer.entry);
+    if (request->reader.fill != NULL) {
+        cache_fill_detach(request->reader.fill);
+    }
+}
+
 static void on_abandon(struct upstream_side *side)
 {
     cache_send_stop(of_side(side));
@@ -415,16 +426,6 @@ void cache_send_begin(struct cache_request *request, enum cache_step step)
     }
     if (step != CACHE_STEP_WAIT) {
         schedule(request);
-    }
-}
-
-void cache_send_stop(struct cache_request *request)
-{
-    request->step = CACHE_STEP_STOPPED;
-    cache_wait_cancel(request->cache, &request->waiter);
-    wheel_clear(&request->worker->io.wheel, &request->timer.entry);
-    if (request->reader.fill != NULL) {
-        cache_fill_detach(request->reader.fill);
     }
 }
 

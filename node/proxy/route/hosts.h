@@ -42,13 +42,6 @@ static inline bool host_offers_http2(const struct host_tls *tls,
     return inherits ? !defaults->http1_only : tls->http2 == PROXY_HTTP2_ON;
 }
 
-/* Whether clients of a host may use HTTP/3. tls may be NULL. */
-static inline bool host_offers_http3(const struct host_tls *tls,
-                                     const struct proxy_defaults *defaults)
-{
-    return defaults->http3 && (tls == NULL || !tls->http3_off);
-}
-
 /* One host with its rules; immutable once published. */
 struct host {
     struct qsbr_node retired;

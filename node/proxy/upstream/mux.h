@@ -107,8 +107,7 @@ struct upstream_side *mux_adopt(struct exchange *exchange, struct endpoint *endp
 /* Runs before a stream is submitted, and may move it to another connection. Returns 0, or
  * the errno of a failed connect. */
 int mux_place(struct mux_stream *stream);
-/* Adds the stream to a connection, or removes it from its connection. */
-void mux_attach(struct mux *mux, struct mux_stream *stream);
+/* Removes the stream from its connection. */
 void mux_detach(struct mux_stream *stream);
 /* Runs after the number of streams, or its limit, has changed. */
 void mux_update_pool(struct mux *mux);

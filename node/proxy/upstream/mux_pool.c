@@ -54,7 +54,7 @@ static void unhash(struct mux *mux)
     }
 }
 
-void mux_attach(struct mux *mux, struct mux_stream *stream)
+static void mux_attach(struct mux *mux, struct mux_stream *stream)
 {
     uint32_t limit = atomic_load_explicit(&mux->up->endpoint->requests_max, memory_order_relaxed);
     mux->requests++;
