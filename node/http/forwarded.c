@@ -5,7 +5,6 @@
 #include "node/http/forwarded.h"
 
 #include "node/base/cidr.h"
-#include "node/http/forwarded_int.h"
 #include "node/http/fwd_client.h"
 #include "node/http/h1_int.h"
 

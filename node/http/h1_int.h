@@ -4,6 +4,7 @@
 #ifndef SKEIN_NODE_HTTP_H1_INT_H
 #define SKEIN_NODE_HTTP_H1_INT_H
 
+#include "node/http/forwarded.h"
 #include "node/http/h1_head.h"
 
 #include <string.h>
@@ -239,5 +240,14 @@ static inline int h1_refuse(struct h1_head *head, enum h1_fault fault)
     head->fault = fault;
     return RC_INVALID;
 }
+
+/* ---- the forwarded fields written at a cursor, for h1_write ---- */
+
+/* An upper bound of what fwd_write writes. */
+size_t fwd_room(const struct fwd_peer *peer, const struct h1_head *head);
+
+/* Write the lines at `at`, where fwd_room bytes are free; returns the end. */
+char *fwd_write(char *at, const struct fwd_peer *peer, enum fwd_policy policy,
+                const struct h1_head *head, const char *bytes);
 
 #endif

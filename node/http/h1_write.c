@@ -7,7 +7,6 @@
 #include "node/http/h1_write.h"
 
 #include "node/base/check.h"
-#include "node/http/forwarded_int.h"
 #include "node/http/h1_int.h"
 #include "node/http/status.h"
 
