@@ -6,6 +6,7 @@
 #include "node/base/base64.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
+#include "node/control/cluster/row_seal.h"
 #include "node/tls/crypto.h"
 #include "node/tls/tls_cert.h"
 #include "proto/codec/scalar.h"
@@ -21,12 +22,6 @@ enum {
     LOST_RESPONSE_MS = 45000, /* step-ca needs up to 30 s to record a failed validation */
     CLOCK_SKEW_S = 60,
 };
-
-static void free_secret(char *text)
-{
-    mem_wipe(text, strlen(text));
-    mem_free(text);
-}
 
 const char *protocol_other_challenge(const char *type)
 {
@@ -136,7 +131,7 @@ static bool create_order(struct acme_session *session, json_t *record)
     (void)json_object_set_new(record, "order", order);
     mem_free(csr);
     mem_free(request.der);
-    free_secret(request.key);
+    secret_text_free(request.key);
     return true;
 }
 
@@ -186,7 +181,7 @@ static bool add_challenge(struct acme_session *session, json_t *record, const ch
     field_set_text(challenge, "chain", chain);
     field_set_text(challenge, "key", key);
     mem_free(chain);
-    free_secret(key);
+    secret_text_free(key);
     return true;
 }
 

@@ -40,13 +40,9 @@ void records_publish(const struct acme_records *records)
 static json_t *unseal(struct row_seal *seal, const struct row *row)
 {
     const struct seal_row owner = {ACME_ROW_KIND, row->id, row->id_len};
-    uint8_t *plain = mem_new((size_t)row->value_len + 1);
-    json_t *record = NULL;
-    if (row_seal_open(seal, &owner, row->value, row->value_len, plain, NULL) == RC_OK) {
-        record = json_loads((const char *)plain, 0, NULL);
-    }
-    mem_wipe(plain, row->value_len);
-    mem_free(plain);
+    struct opened_value plain = row_seal_read(seal, &owner, row->value, row->value_len, NULL);
+    json_t *record = plain.rc == RC_OK ? json_loads((const char *)plain.bytes, 0, NULL) : NULL;
+    secret_free(plain.bytes, plain.len);
     return record;
 }
 
@@ -79,14 +75,9 @@ static struct gossip_change seal_record(struct row_seal *seal, const char *id, c
     const struct seal_row owner = {ACME_ROW_KIND, id, change.id_len};
     size_t len = json_dumpb(record, NULL, 0, JSON_COMPACT);
     char *plain = mem_new(len);
-    uint8_t *sealed = mem_new(len + SEAL_OVERHEAD);
-    (void)json_dumpb(record, plain, len, JSON_COMPACT);
-    row_seal_close(seal, &owner, (const uint8_t *)plain, len, sealed);
-    mem_wipe(plain, len);
-    mem_free(plain);
+    change.value_len = json_dumpb(record, plain, len, JSON_COMPACT);
+    change.value = row_seal_take(seal, &owner, plain, &change.value_len);
     change.flags = ROW_SECRET;
-    change.value = sealed;
-    change.value_len = len + SEAL_OVERHEAD;
     return change;
 }
 

@@ -107,20 +107,20 @@ static int unpack(const struct objects *objects, const struct kind *kind, const 
     if (!is_sealed(objects, kind, row)) {
         return object_unpack(kind, row->value, row->value_len, ret_message, err);
     }
-    uint8_t *plain = mem_new(MAX(row->value_len, (size_t)1));
     const struct seal_row whose = {.kind = row->kind, .id = row->id, .id_len = row->id_len};
     const struct sealed_parts parts = row_seal_split(row->value, row->value_len);
-    int rc = row_seal_open(objects->seal, &whose, parts.sealed, parts.sealed_len, plain, err);
+    struct opened_value plain =
+        row_seal_read(objects->seal, &whose, parts.sealed, parts.sealed_len, err);
+    int rc = plain.rc;
     if (rc == RC_OK) {
-        rc = object_unpack(kind, plain, parts.sealed_len - SEAL_OVERHEAD, ret_message, err);
+        rc = object_unpack(kind, plain.bytes, plain.len, ret_message, err);
     } else if (parts.public_part != NULL) {
         /* Otherwise the requests of a protected route would go to a more open one. */
         log_error("no cluster key decrypts the secrets of an object", "kind=%s id=%.*s", kind->name,
                   (int)row->id_len, row->id);
         rc = object_unpack(kind, parts.public_part, parts.public_len, ret_message, err);
     }
-    crypto_wipe(plain, row->value_len);
-    mem_free(plain);
+    secret_free(plain.bytes, plain.len);
     return rc;
 }
 

@@ -142,6 +142,40 @@ int row_seal_open(struct row_seal *seal, const struct seal_row *row, const uint8
     return err_set(err, RC_AUTH, "no current or former cluster key decrypts it");
 }
 
+void secret_free(void *bytes, size_t len)
+{
+    if (bytes != NULL) {
+        mem_wipe(bytes, len);
+        mem_free(bytes);
+    }
+}
+
+void secret_text_free(char *text)
+{
+    secret_free(text, text != NULL ? strlen(text) : 0);
+}
+
+uint8_t *row_seal_take(struct row_seal *seal, const struct seal_row *row, void *plain, size_t *len)
+{
+    uint8_t *sealed = mem_new(*len + SEAL_OVERHEAD);
+    row_seal_close(seal, row, plain, *len, sealed);
+    secret_free(plain, *len);
+    *len += SEAL_OVERHEAD;
+    return sealed;
+}
+
+struct opened_value row_seal_read(struct row_seal *seal, const struct seal_row *row,
+                                  const uint8_t *sealed, size_t len, struct err_info *err)
+{
+    uint8_t *plain = mem_new(len + 1);
+    int rc = row_seal_open(seal, row, sealed, len, plain, err);
+    if (rc != RC_OK) {
+        secret_free(plain, len);
+        return (struct opened_value){.rc = rc};
+    }
+    return (struct opened_value){RC_OK, plain, len - SEAL_OVERHEAD};
+}
+
 struct sealed_parts row_seal_split(const uint8_t *value, size_t len)
 {
     if (len > FIELD_HEADER && value[0] == FIELD_TAG) {

@@ -53,6 +53,23 @@ void row_seal_close(struct row_seal *seal, const struct seal_row *row, const uin
 MUST_CHECK int row_seal_open(struct row_seal *seal, const struct seal_row *row,
                              const uint8_t *sealed, size_t len, uint8_t *out, struct err_info *err);
 
+/* Wipe and free memory that holds a secret. NULL is accepted. */
+void secret_free(void *bytes, size_t len);
+void secret_text_free(char *text);
+
+/* Returns the sealed form of `plain` (mem_free) and updates *len. It wipes and frees `plain`. */
+uint8_t *row_seal_take(struct row_seal *seal, const struct seal_row *row, void *plain, size_t *len);
+
+struct opened_value {
+    int rc;         /* of row_seal_open */
+    uint8_t *bytes; /* NULL after an error; release them with secret_free */
+    size_t len;
+};
+
+/* As row_seal_open, into new memory in which SEAL_OVERHEAD zero bytes follow the plaintext. */
+struct opened_value row_seal_read(struct row_seal *seal, const struct seal_row *row,
+                                  const uint8_t *sealed, size_t len, struct err_info *err);
+
 /* A sealed value may have a public part: tag (1) | length (3) | sealed | public. Version 0.1 reads
  * this as the public object with an unknown field, so a Route keeps its path there. */
 struct sealed_parts {

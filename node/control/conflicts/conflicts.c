@@ -87,37 +87,16 @@ struct endpoint_lists *conflicts_lists(const struct conflicts *conflicts)
 
 /* ---- values ---- */
 
-/* Bytes out of their seal, if they were in one. */
-struct plain {
-    uint8_t *bytes; /* owned; NULL: there are none, or no key opens them */
-    size_t len;
-};
-
-static void plain_free(struct plain *plain)
+/* Bytes out of their seal, if they were in one. NULL: there are none, or no key opens them. */
+static struct opened_value open_value(const struct conflicts *conflicts, const struct row *row)
 {
-    if (plain->bytes != NULL) {
-        mem_wipe(plain->bytes, plain->len);
-        MEM_FREE(plain->bytes);
-    }
-}
-
-static struct plain open_value(const struct conflicts *conflicts, const struct row *row)
-{
-    struct plain plain = {.len = row->value_len};
     if ((row->flags & ROW_SECRET) == 0) {
-        plain.bytes = row->value_len > 0 ? mem_dup(row->value, row->value_len) : NULL;
-        return plain;
+        uint8_t *copy = row->value_len > 0 ? mem_dup(row->value, row->value_len) : NULL;
+        return (struct opened_value){RC_OK, copy, row->value_len};
     }
     const struct seal_row whose = {.kind = row->kind, .id = row->id, .id_len = row->id_len};
-    plain.bytes = mem_new(MAX(row->value_len, 1U));
     const struct sealed_parts parts = row_seal_split(row->value, row->value_len);
-    if (row_seal_open(conflicts->seal, &whose, parts.sealed, parts.sealed_len, plain.bytes, NULL) !=
-        RC_OK) {
-        plain_free(&plain);
-        return plain;
-    }
-    plain.len = parts.sealed_len - SEAL_OVERHEAD;
-    return plain;
+    return row_seal_read(conflicts->seal, &whose, parts.sealed, parts.sealed_len, NULL);
 }
 
 static bool is_same(const struct conflicts *conflicts, const struct row *a, const struct row *b)
@@ -125,12 +104,12 @@ static bool is_same(const struct conflicts *conflicts, const struct row *a, cons
     if (row_is_live(a) != row_is_live(b) || a->value_len != b->value_len) {
         return false;
     }
-    struct plain left = open_value(conflicts, a);
-    struct plain right = open_value(conflicts, b);
+    struct opened_value left = open_value(conflicts, a);
+    struct opened_value right = open_value(conflicts, b);
     bool same = left.len == right.len && (left.bytes == NULL) == (right.bytes == NULL) &&
                 (left.bytes == NULL || memcmp(left.bytes, right.bytes, left.len) == 0);
-    plain_free(&left);
-    plain_free(&right);
+    secret_free(left.bytes, left.len);
+    secret_free(right.bytes, right.len);
     return same;
 }
 
@@ -140,9 +119,9 @@ static bool is_generated_default(const struct conflicts *conflicts, const struct
     if (!default_cert_is(row)) {
         return false;
     }
-    struct plain plain = open_value(conflicts, row);
+    struct opened_value plain = open_value(conflicts, row);
     bool is_generated = plain.bytes == NULL || default_cert_is_generated(plain.bytes, plain.len);
-    plain_free(&plain);
+    secret_free(plain.bytes, plain.len);
     return is_generated;
 }
 
@@ -227,11 +206,11 @@ static int decode_row(const struct conflicts *conflicts, const struct row *row,
                       struct conflict *ret_conflict, uint8_t **ret_packed, size_t *ret_len,
                       struct err_info *err)
 {
-    struct plain plain = open_value(conflicts, row);
+    struct opened_value plain = open_value(conflicts, row);
     int rc = plain.bytes != NULL ? conflict_row_decode(plain.bytes, plain.len, ret_conflict,
                                                        ret_packed, ret_len, err)
                                  : err_set(err, RC_AUTH, "no key in cluster.keyFile decrypts it");
-    plain_free(&plain);
+    secret_free(plain.bytes, plain.len);
     return rc;
 }
 
@@ -300,25 +279,19 @@ static uint8_t *make_value(const struct conflicts *conflicts,
         conflict.endpoints = summary = list_content_summary(content);
         message_free((ProtobufCMessage *)content);
     }
-    struct plain plain = open_value(conflicts, lost);
+    struct opened_value plain = open_value(conflicts, lost);
     size_t len;
     uint8_t *bytes = conflict_row_encode(&conflict, plain.bytes, plain.len, &len);
     if (len + SEAL_OVERHEAD > ROW_VALUE_MAX) {
-        mem_wipe(bytes, len);
-        mem_free(bytes);
+        secret_free(bytes, len);
         bytes = conflict_row_encode(&conflict, NULL, 0, &len);
     }
-    plain_free(&plain);
+    secret_free(plain.bytes, plain.len);
     mem_free(summary);
     mem_free(conflict.object);
     if ((lost->flags & ROW_SECRET) != 0) {
-        uint8_t *sealed = mem_new(len + SEAL_OVERHEAD);
         const struct seal_row whose = {CONFLICTS_ROW_KIND, waiting->id, CONFLICT_ID_LEN};
-        row_seal_close(conflicts->seal, &whose, bytes, len, sealed);
-        mem_wipe(bytes, len);
-        mem_free(bytes);
-        bytes = sealed;
-        len += SEAL_OVERHEAD;
+        bytes = row_seal_take(conflicts->seal, &whose, bytes, &len);
         change->flags = ROW_SECRET;
     }
     change->value = bytes;
@@ -503,8 +476,7 @@ int conflicts_lost(const struct conflicts *conflicts, const char *id, struct adm
         rc = conflict.endpoints != NULL
                  ? read_lost_list(conflicts, packed, len, ret_lost, err)
                  : object_unpack(conflict.kind, packed, len, &ret_lost->message, err);
-        mem_wipe(packed, len);
-        mem_free(packed);
+        secret_free(packed, len);
     } else if (!conflict.lost.deleted) {
         rc = err_set(err, RC_NOT_FOUND, "the version that lost was too large to be kept");
     }

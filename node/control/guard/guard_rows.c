@@ -146,14 +146,10 @@ bool guard_load(const struct guards *guards, struct guard *guard)
         }
     }
     const struct seal_row owner = {GUARD_ROW_KIND, guard->id, GUARD_ID_LEN};
-    uint8_t *plain = mem_new(len + 1);
+    struct opened_value plain = row_seal_read(guards->control->seal, &owner, sealed, len, NULL);
     Skein__Rows__GuardUndo *undo =
-        len > SEAL_OVERHEAD &&
-                row_seal_open(guards->control->seal, &owner, sealed, len, plain, NULL) == RC_OK
-            ? skein__rows__guard_undo__unpack(NULL, len - SEAL_OVERHEAD, plain)
-            : NULL;
-    mem_wipe(plain, len);
-    mem_free(plain);
+        plain.len > 0 ? skein__rows__guard_undo__unpack(NULL, plain.len, plain.bytes) : NULL;
+    secret_free(plain.bytes, plain.len);
     mem_free(sealed);
     if (undo == NULL || undo->scope == NULL || !has_known_objects(undo)) {
         guard_undo_free(undo);

@@ -143,21 +143,18 @@ static void add_undo(const struct guards *guards, const char *id,
 {
     const struct seal_row owner = {GUARD_ROW_KIND, id, GUARD_ID_LEN};
     uint8_t *plain = mem_new(len);
-    uint8_t *sealed = mem_new(len + SEAL_OVERHEAD);
-    row_seal_close(guards->control->seal, &owner, plain, skein__rows__guard_undo__pack(undo, plain),
-                   sealed);
-    for (size_t at = 0; at < len + SEAL_OVERHEAD; at += GUARD_PART_BYTES) {
+    len = skein__rows__guard_undo__pack(undo, plain);
+    uint8_t *sealed = row_seal_take(guards->control->seal, &owner, plain, &len);
+    for (size_t at = 0; at < len; at += GUARD_PART_BYTES) {
         char *name = mem_printf("%s/%zu", id, at / GUARD_PART_BYTES);
-        row_batch_add(rows, &(struct gossip_change){.kind = GUARD_ROW_KIND,
-                                                    .flags = ROW_SECRET,
-                                                    .id = name,
-                                                    .value = sealed + at,
-                                                    .value_len = MIN(len + SEAL_OVERHEAD - at,
-                                                                     (size_t)GUARD_PART_BYTES)});
+        row_batch_add(
+            rows, &(struct gossip_change){.kind = GUARD_ROW_KIND,
+                                          .flags = ROW_SECRET,
+                                          .id = name,
+                                          .value = sealed + at,
+                                          .value_len = MIN(len - at, (size_t)GUARD_PART_BYTES)});
         mem_free(name);
     }
-    mem_wipe(plain, len);
-    mem_free(plain);
     mem_free(sealed);
 }
 

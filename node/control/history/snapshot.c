@@ -95,13 +95,9 @@ Skein__Rows__Snapshot *snapshot_take(struct objects *objects, struct row_seal *s
     append(&builder, kind, message);
     if (snapshot->n_objects > 0 && has_secrets(kind, message)) {
         const struct seal_row owner = {kind->number, id, strlen(id)};
-        ProtobufCBinaryData plain = snapshot->objects[0];
-        snapshot->objects[0].len += SEAL_OVERHEAD;
-        snapshot->objects[0].data = mem_new(snapshot->objects[0].len);
+        ProtobufCBinaryData *first = &snapshot->objects[0];
+        first->data = row_seal_take(seal, &owner, first->data, &first->len);
         snapshot->has_sealed = snapshot->sealed = true;
-        row_seal_close(seal, &owner, plain.data, plain.len, snapshot->objects[0].data);
-        mem_wipe(plain.data, plain.len);
-        mem_free(plain.data);
     }
     if (kind->descriptor == &skein__backend__descriptor) {
         builder.endpoints = change_set_endpoints(changes, id);
@@ -139,12 +135,9 @@ static json_t *read_sealed(struct row_seal *seal, const struct kind *kind, const
                            ProtobufCBinaryData sealed)
 {
     const struct seal_row owner = {kind->number, id, strlen(id)};
-    uint8_t *plain = mem_new(sealed.len + 1);
-    json_t *document = row_seal_open(seal, &owner, sealed.data, sealed.len, plain, NULL) == RC_OK
-                           ? read_plain(kind, plain, sealed.len - SEAL_OVERHEAD)
-                           : NULL;
-    mem_wipe(plain, sealed.len);
-    mem_free(plain);
+    struct opened_value plain = row_seal_read(seal, &owner, sealed.data, sealed.len, NULL);
+    json_t *document = plain.rc == RC_OK ? read_plain(kind, plain.bytes, plain.len) : NULL;
+    secret_free(plain.bytes, plain.len);
     return document;
 }
 

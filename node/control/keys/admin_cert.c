@@ -48,18 +48,10 @@ static bool collect_row(void *arg, const struct row *row)
     return true;
 }
 
-static void free_secret(char *text)
-{
-    if (text != NULL) {
-        crypto_wipe(text, strlen(text));
-    }
-    mem_free(text);
-}
-
 static void admin_cert_deinit(struct admin_cert *cert)
 {
     MEM_FREE(cert->chain);
-    free_secret(cert->key);
+    secret_text_free(cert->key);
     cert->key = NULL;
 }
 
@@ -69,8 +61,10 @@ static bool read_row(struct admin_cert *cert, const struct row *row)
     const struct seal_row owner = {ADMIN_CERT_ROW_KIND, row->id, row->id_len};
     struct err_info err = {0};
     char pin[TLS_PIN_LEN + 1];
-    char *plain = mem_new((size_t)row->value_len + 3); /* zeroed, so that both texts end */
-    int rc = row_seal_open(cert->seal, &owner, row->value, row->value_len, (uint8_t *)plain, &err);
+    struct opened_value opened =
+        row_seal_read(cert->seal, &owner, row->value, row->value_len, &err);
+    const char *plain = (const char *)opened.bytes; /* zeros follow, so both texts end */
+    int rc = opened.rc;
     if (rc == RC_OK && (plain[0] != FORMAT || !tls_pin_of(plain + 1, pin))) {
         rc = err_set(&err, RC_UNSUPPORTED, "it has an unknown format");
     }
@@ -83,8 +77,7 @@ static bool read_row(struct admin_cert *cert, const struct row *row)
     } else if (rc != RC_OK) {
         log_warn("cannot read the shared admin certificate", "reason=\"%s\"", err.text);
     }
-    crypto_wipe(plain, row->value_len);
-    mem_free(plain);
+    secret_free(opened.bytes, opened.len);
     return differs;
 }
 
@@ -111,17 +104,12 @@ static uint8_t *generate_value(struct admin_cert *cert, const char *id, size_t *
         return NULL;
     }
     char *plain = mem_printf("%c%s %s", FORMAT, chain, key);
-    size_t len = strlen(plain);
+    *ret_len = strlen(plain);
     plain[1 + strlen(chain)] = '\0';
     const struct seal_row owner = {ADMIN_CERT_ROW_KIND, id, ID_LEN};
-    *ret_len = len + SEAL_OVERHEAD;
-    uint8_t *value = mem_new(*ret_len);
-    row_seal_close(cert->seal, &owner, (const uint8_t *)plain, len, value);
-    crypto_wipe(plain, len);
-    mem_free(plain);
-    free_secret(key);
+    secret_text_free(key);
     mem_free(chain);
-    return value;
+    return row_seal_take(cert->seal, &owner, plain, ret_len);
 }
 
 int admin_cert_rotate(struct admin_cert *cert, uint64_t *ret_write, struct err_info *err)

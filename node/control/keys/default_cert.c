@@ -9,6 +9,7 @@
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
 #include "node/control/cluster/objects.h"
+#include "node/control/cluster/row_seal.h"
 #include "node/control/config/settings.h"
 #include "node/control/module/module.h"
 #include "node/control/routing/routing.h"
@@ -142,10 +143,7 @@ static void default_cert_turn(void *self, struct control *control)
         log_warn("cannot generate a default certificate", "reason=\"%s\" left_out=%u", err.text,
                  suppressed);
     }
-    if (key != NULL) {
-        crypto_wipe(key, strlen(key));
-    }
-    mem_free(key);
+    secret_text_free(key);
     mem_free(chain);
 }
 

@@ -68,10 +68,8 @@ static bool open_rows(struct keyring *keyring, struct gathered *gathered)
 
 static void forget_rows(struct key_row **rows, size_t *count)
 {
-    if (*rows != NULL) {
-        crypto_wipe(*rows, *count * sizeof(**rows));
-    }
-    MEM_FREE(*rows);
+    secret_free(*rows, *count * sizeof(**rows));
+    *rows = NULL;
     *count = 0;
 }
 
@@ -342,8 +340,7 @@ void keyring_free(struct keyring *keyring)
     forget_rows(&keyring->rows, &keyring->row_count);
     forget_rows(&keyring->had, &keyring->had_count);
     crypto_free(keyring->crypto);
-    crypto_wipe(keyring, sizeof(*keyring));
-    mem_free(keyring);
+    secret_free(keyring, sizeof(*keyring));
 }
 
 /* Another key has taken the place of ours while we were away: the row that says so opens with that

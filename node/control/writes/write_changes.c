@@ -27,14 +27,9 @@ static int seal_change(struct row_seal *seal, struct gossip_change *change, uint
         return err_set(err, RC_TOO_BIG, "%s is %zu bytes; at most %d are accepted", change->id, len,
                        ROW_VALUE_MAX);
     }
-    uint8_t *sealed = mem_new(len);
     const struct seal_row row = {.kind = change->kind, .id = change->id, .id_len = change->id_len};
-    row_seal_close(seal, &row, *bytes, change->value_len, sealed);
-    crypto_wipe(*bytes, change->value_len);
-    mem_free(*bytes);
-    *bytes = sealed;
-    change->value = sealed;
-    change->value_len = len;
+    *bytes = row_seal_take(seal, &row, *bytes, &change->value_len);
+    change->value = *bytes;
     change->flags = ROW_SECRET;
     return RC_OK;
 }
