@@ -5,6 +5,7 @@
 
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
+#include "node/control/cluster/membership.h"
 #include "node/control/cluster/rpc_json.h"
 #include "node/control/writes/writes.h"
 
@@ -54,16 +55,6 @@ static void on_closed(uv_handle_t *timer)
     mem_free(check);
 }
 
-static bool was_equal(const struct peer_check *check, uint64_t member)
-{
-    for (size_t i = 0; i < check->equal_count; i++) {
-        if (check->equal[i] == member) {
-            return true;
-        }
-    }
-    return false;
-}
-
 struct peer_tally {
     size_t equal;
     size_t different;
@@ -77,7 +68,7 @@ static void count_member(struct peer_check *check, const struct rpc_result *resu
     const struct gossip *core = check->node->control.core;
     json_t *response = rpc_json_response(result);
     uint64_t hash = rpc_json_number(response, "hash");
-    bool is_equal = was_equal(check, result->member);
+    bool is_equal = member_ids_contain(check->equal, check->equal_count, result->member);
     if (!is_equal && response != NULL && check->equal_count < GOSSIP_MEMBERS_MAX &&
         (hash == check->sent_hash >> 1 || hash == gossip_frontier_hash(core) >> 1)) {
         check->equal[check->equal_count++] = result->member;

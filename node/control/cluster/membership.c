@@ -28,15 +28,38 @@ size_t member_rank_of_self(const struct gossip *core)
     return rank;
 }
 
-void status_node_name(const struct gossip *core, uint64_t id, char *out, size_t size)
+int member_ids_compare(const void *left, const void *right)
 {
-    (void)snprintf(out, size, "%016llx", (unsigned long long)id);
+    uint64_t a = *(const uint64_t *)left, b = *(const uint64_t *)right;
+    return (a > b) - (a < b);
+}
+
+bool member_ids_contain(const uint64_t *ids, size_t count, uint64_t id)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (ids[i] == id) {
+            return true;
+        }
+    }
+    return false;
+}
+
+const struct gossip_member *member_with_id(const struct gossip *core, uint64_t id)
+{
     for (size_t i = 0; i < gossip_member_count(core); i++) {
         const struct gossip_member *member = gossip_member_at(core, i);
         if (member->id == id) {
-            (void)snprintf(out, size, "%s", member->name);
+            return member;
         }
     }
+    return NULL;
+}
+
+void status_node_name(const struct gossip *core, uint64_t id, char *out, size_t size)
+{
+    const struct gossip_member *member = member_with_id(core, id);
+    char digits[MEMBER_ID_TEXT_MAX];
+    (void)snprintf(out, size, "%s", member != NULL ? member->name : status_member_id(id, digits));
 }
 
 const char *status_member_state(enum member_state state)

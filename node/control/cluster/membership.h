@@ -25,6 +25,13 @@ void node_names_add(struct node_names *names, const char *name);
  * others step in by rank. */
 size_t member_rank_of_self(const struct gossip *core);
 
+/* Compares two uint64_t, for qsort and bsearch. */
+int member_ids_compare(const void *left, const void *right);
+bool member_ids_contain(const uint64_t *ids, size_t count, uint64_t id);
+
+/* Returns NULL if no member, in any state, has this ID. */
+const struct gossip_member *member_with_id(const struct gossip *core, uint64_t id);
+
 /* A node's name while it is a member, else its id. */
 void status_node_name(const struct gossip *core, uint64_t id, char *out, size_t size);
 

@@ -4,18 +4,9 @@
 #include "node/control/cluster/owner_roll.h"
 
 #include "node/base/mem.h"
+#include "node/control/cluster/membership.h"
 
 #include <string.h>
-
-static bool contains(const uint64_t *ids, size_t count, uint64_t id)
-{
-    for (size_t i = 0; i < count; i++) {
-        if (ids[i] == id) {
-            return true;
-        }
-    }
-    return false;
-}
 
 static bool is_in_service(const struct owner_candidate *member)
 {
@@ -65,7 +56,7 @@ void owner_roll_observe(struct owner_roll *roll, const struct owner_roll_self *s
         if (member->id == self->id) {
             continue;
         }
-        bool was_stable = contains(roll->stable, roll->stable_count, member->id);
+        bool was_stable = member_ids_contain(roll->stable, roll->stable_count, member->id);
         if (!has_departed(member)) {
             if (was_stable || (is_in_service(member) &&
                                member->fact->ready_wall_ms + self->join_ms <= self->now_wall_ms)) {

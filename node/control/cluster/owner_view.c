@@ -6,6 +6,7 @@
 #include "node/base/capability.h"
 #include "node/base/hash.h"
 #include "node/base/mem.h"
+#include "node/control/cluster/membership.h"
 #include "proto/selector.h"
 
 #include <stdlib.h>
@@ -230,16 +231,6 @@ static bool shows_age(const struct owner_candidate *other, const struct settling
            other->fact->ready_wall_ms + settling->join_ms <= settling->ready_wall_ms;
 }
 
-static bool is_awaited(const struct node_fact *fact, uint64_t id)
-{
-    for (size_t i = 0; i < fact->awaited_count; i++) {
-        if (fact->awaited[i] == id) {
-            return true;
-        }
-    }
-    return false;
-}
-
 bool owner_is_settled(const struct settling *settling, const struct owner_candidate *candidates,
                       size_t count)
 {
@@ -254,7 +245,8 @@ bool owner_is_settled(const struct settling *settling, const struct owner_candid
         if (other->id == settling->self || other->state > MEMBER_SUSPECT) {
             continue;
         }
-        if (other->fact != NULL && is_awaited(other->fact, settling->self)) {
+        if (other->fact != NULL &&
+            member_ids_contain(other->fact->awaited, other->fact->awaited_count, settling->self)) {
             return true;
         }
         starting = starting && !shows_age(other, settling);

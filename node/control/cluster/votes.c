@@ -8,6 +8,7 @@
 #include "node/base/hashtable.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
+#include "node/control/cluster/membership.h"
 #include "proto/facts.pb-c.h"
 
 #include <stdio.h>
@@ -344,11 +345,6 @@ uint64_t votes_self(const struct votes *votes)
 
 const char *votes_name(const struct votes *votes, uint64_t member)
 {
-    for (size_t i = 0; i < gossip_member_count(votes->core); i++) {
-        const struct gossip_member *one = gossip_member_at(votes->core, i);
-        if (one->id == member) {
-            return one->name;
-        }
-    }
-    return "?";
+    const struct gossip_member *found = member_with_id(votes->core, member);
+    return found != NULL ? found->name : "?";
 }

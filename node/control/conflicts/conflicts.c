@@ -50,13 +50,11 @@ static const struct row *find_row(void *gossip, uint16_t kind, const char *id)
 static bool has_write(void *gossip, const struct dot *dot)
 {
     uint64_t frontier = gossip_frontier_of(gossip, dot->origin);
-    for (size_t i = 0; frontier == 0 && i < gossip_member_count(gossip); i++) {
-        const struct gossip_member *member = gossip_member_at(gossip, i);
-        if (member->id == dot->origin.node && member->generation == dot->origin.generation) {
-            return false;
-        }
+    if (frontier != 0) {
+        return frontier >= dot->seq;
     }
-    return frontier == 0 || frontier >= dot->seq;
+    const struct gossip_member *member = member_with_id(gossip, dot->origin.node);
+    return member == NULL || member->generation != dot->origin.generation;
 }
 
 static int conflicts_new(struct control *control, struct err_info *err UNUSED)

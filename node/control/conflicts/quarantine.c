@@ -7,6 +7,7 @@
 #include "node/base/log.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
+#include "node/control/cluster/membership.h"
 #include "node/control/module/row_kinds.h"
 #include "proto/object.h"
 
@@ -37,17 +38,6 @@ static void row_name(const struct row *row, char out[NAME_BYTES_MAX])
                    row->id); /* fits: kinds have short names */
 }
 
-static const char *writer_name(const struct gossip *core, uint64_t id)
-{
-    for (size_t i = 0; i < gossip_member_count(core); i++) {
-        const struct gossip_member *member = gossip_member_at(core, i);
-        if (member->id == id) {
-            return member->name;
-        }
-    }
-    return "";
-}
-
 struct listing {
     const struct gossip *core;
     json_t *items;
@@ -63,12 +53,12 @@ static bool list_row(void *arg, const struct row *row)
     char name[NAME_BYTES_MAX];
     char written[TIME_TEXT_MAX];
     row_name(row, name);
+    const struct gossip_member *writer = member_with_id(listing->core, row->dot.origin.node);
     json_t *item = json_object();
     (void)json_object_set_new(item, "name", json_string(name));
     (void)json_object_set_new(item, "written",
                               json_string(time_format_wall(hlc_wall_ms(row->hlc), written)));
-    (void)json_object_set_new(item, "by",
-                              json_string(writer_name(listing->core, row->dot.origin.node)));
+    (void)json_object_set_new(item, "by", json_string(writer != NULL ? writer->name : ""));
     (void)json_array_append_new(listing->items, item);
     return true;
 }

@@ -6,6 +6,7 @@
 #include "gossip/net/gossip_net.h"
 #include "node/base/log.h"
 #include "node/base/timesrc.h"
+#include "node/control/cluster/membership.h"
 #include "node/control/failover/notify.h"
 #include "node/control/failover/vips.h"
 #include "node/control/ownership/ownership.h"
@@ -104,14 +105,8 @@ void drain_turn(struct drain *drain, const char *problem)
 /* Its own word is here before the view follows it. */
 static bool is_ready(const struct drain *drain, uint64_t id)
 {
-    const struct gossip *core = drain->control->core;
-    for (size_t i = 0; i < gossip_member_count(core); i++) {
-        const struct gossip_member *member = gossip_member_at(core, i);
-        if (member->id == id) {
-            return member->ready && member->state == MEMBER_ALIVE;
-        }
-    }
-    return false;
+    const struct gossip_member *member = member_with_id(drain->control->core, id);
+    return member != NULL && member->ready && member->state == MEMBER_ALIVE;
 }
 
 /* Does anybody else that serves belong to the shard (NULL: to the cluster)? */

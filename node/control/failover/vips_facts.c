@@ -6,6 +6,7 @@
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
 #include "node/control/cluster/facts.h"
+#include "node/control/cluster/membership.h"
 #include "node/control/failover/vips_int.h"
 #include "proto/facts.pb-c.h"
 
@@ -162,17 +163,10 @@ bool vips_told_read(const struct vips *vips, uint64_t key, uint64_t member,
 
 const char *vips_member_name(const struct vips *vips, uint64_t id, char out[VIPS_NAME_MAX])
 {
-    const struct gossip *core = vips->control->core;
-    (void)snprintf(out, VIPS_NAME_MAX, "%016" PRIx64, id);
-    for (size_t i = 0; i < gossip_member_count(core) && id != 0; i++) {
-        const struct gossip_member *member = gossip_member_at(core, i);
-        if (member->id == id) {
-            (void)snprintf(out, VIPS_NAME_MAX, "%s", member->name);
-        }
-    }
     if (id == 0) {
-        (void)snprintf(out, VIPS_NAME_MAX, "-");
+        return "-";
     }
+    status_node_name(vips->control->core, id, out, VIPS_NAME_MAX);
     return out;
 }
 

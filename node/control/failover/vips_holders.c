@@ -4,6 +4,7 @@
 #include "gossip/net/gossip_net.h"
 #include "node/base/log.h"
 #include "node/base/mem.h"
+#include "node/control/cluster/membership.h"
 #include "node/control/failover/vips_int.h"
 #include "node/control/status/status.h"
 #include "proto/validate/validate.h"
@@ -43,16 +44,11 @@ static uint64_t survey(const struct vips *vips, struct vip_entry *entry)
 /* In a move, this node learns of the new claim before the new owner's fact arrives. */
 static bool awaits_owner_fact(const struct vips *vips, const struct vip_entry *entry)
 {
-    for (size_t i = 0; !entry->anycast && i < gossip_member_count(vips->control->core); i++) {
-        const struct gossip_member *member = gossip_member_at(vips->control->core, i);
-        struct vips_told told;
-        if (member->id == entry->view.owner && !member->is_self) {
-            return member->state == MEMBER_ALIVE &&
-                   vips_told_read(vips, entry->key, member->id, &told) && told.able &&
-                   told.term < entry->view.term;
-        }
-    }
-    return false;
+    const struct gossip_member *member = member_with_id(vips->control->core, entry->view.owner);
+    struct vips_told told;
+    return !entry->anycast && member != NULL && !member->is_self && member->state == MEMBER_ALIVE &&
+           vips_told_read(vips, entry->key, member->id, &told) && told.able &&
+           told.term < entry->view.term;
 }
 
 void vips_follow_holders(struct vips *vips)

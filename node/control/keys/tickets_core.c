@@ -12,6 +12,7 @@
 #include "node/base/check.h"
 #include "node/base/hash.h"
 #include "node/base/mem.h"
+#include "node/control/cluster/membership.h"
 #include "node/tls/crypto.h"
 
 #include <stdlib.h>
@@ -154,23 +155,14 @@ bool tickets_core_put(struct tickets_core *core, const struct tickets_key *key)
 
 /* ---- who has a key ---- */
 
-static bool has_it(const struct held *held, uint64_t member)
-{
-    for (size_t i = 0; i < held->has_count; i++) {
-        if (held->has[i] == member) {
-            return true;
-        }
-    }
-    return false;
-}
-
 /* Whoever has all writes that we have, has all keys that we have. */
 static void learn(struct held *held, const struct tickets_world *world)
 {
     bool all = true;
     for (size_t i = 0; i < world->member_count && !held->settled; i++) {
         const struct tickets_member *member = &world->members[i];
-        if (member->is_self || !member->is_up || has_it(held, member->id)) {
+        if (member->is_self || !member->is_up ||
+            member_ids_contain(held->has, held->has_count, member->id)) {
             continue;
         }
         if (member->in_step && held->has_count < LISTED_MAX) {

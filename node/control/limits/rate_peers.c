@@ -7,6 +7,7 @@
 #include "node/base/capability.h"
 #include "node/base/hash.h"
 #include "node/base/mem.h"
+#include "node/control/cluster/membership.h"
 
 #include <stdlib.h>
 
@@ -18,7 +19,7 @@ enum {
 };
 
 struct rate_peer {
-    uint64_t id; /* first, for compare_id */
+    uint64_t id; /* first, for member_ids_compare */
     uint64_t incarnation;
     uint64_t since_ms;        /* when it joined, restarted or returned */
     uint64_t snapshot_due_ms; /* 0: it has missed nothing */
@@ -52,17 +53,11 @@ static uint64_t weight(uint64_t chooser, uint64_t candidate)
     return hash_mix64(hash_mix64(chooser) ^ candidate);
 }
 
-static int compare_id(const void *left, const void *right)
-{
-    uint64_t a = *(const uint64_t *)left, b = *(const uint64_t *)right;
-    return (a > b) - (a < b);
-}
-
 static struct rate_peer *find_peer(const struct rate_peers *peers, uint64_t id)
 {
     return peers->count == 0
                ? NULL
-               : bsearch(&id, peers->list, peers->count, sizeof(*peers->list), compare_id);
+               : bsearch(&id, peers->list, peers->count, sizeof(*peers->list), member_ids_compare);
 }
 
 /* ---- snapshots ---- */

@@ -6,6 +6,7 @@
 #include "gossip/net/gossip_net.h"
 #include "node/base/timesrc.h"
 #include "node/control/cluster/facts.h"
+#include "node/control/cluster/membership.h"
 #include "node/control/ownership/routing_place.h"
 #include "node/control/routing/routing_int.h"
 #include "proto/facts.pb-c.h"
@@ -161,13 +162,8 @@ void load_tick(struct load *load, const struct routing *routing, struct gossip *
 
 static bool is_there(const struct gossip *core, uint64_t id)
 {
-    for (size_t i = 0; i < gossip_member_count(core); i++) {
-        const struct gossip_member *member = gossip_member_at(core, i);
-        if (member->id == id) {
-            return member->state == MEMBER_ALIVE || member->state == MEMBER_SUSPECT;
-        }
-    }
-    return false;
+    const struct gossip_member *member = member_with_id(core, id);
+    return member != NULL && status_is_running(member);
 }
 
 static void show_node(json_t *node, const struct gossip *core, uint64_t id, uint64_t shard)

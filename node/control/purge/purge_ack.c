@@ -100,12 +100,8 @@ static void on_responses(void *arg, const struct rpc_result *results, size_t cou
 
 static bool has_finished(const struct purge_ack *batch, const struct gossip_member *member)
 {
-    for (size_t i = 0; i < batch->finished_count; i++) {
-        if (batch->finished[i] == member->id) {
-            return true;
-        }
-    }
-    return version_lacks(member->version, CAPABILITY_CACHE);
+    return member_ids_contain(batch->finished, batch->finished_count, member->id) ||
+           version_lacks(member->version, CAPABILITY_CACHE);
 }
 
 struct purge_tally {

@@ -6,6 +6,7 @@
 #include "gossip/net/gossip_net.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
+#include "node/control/cluster/membership.h"
 #include "node/control/status/status.h"
 
 #include <stdio.h>
@@ -117,13 +118,8 @@ struct purge_sweep {
 
 static bool has_writer(const struct gossip *core, const struct row *row)
 {
-    for (size_t i = 0; i < gossip_member_count(core); i++) {
-        const struct gossip_member *member = gossip_member_at(core, i);
-        if (member->id == row->dot.origin.node) {
-            return member->generation <= row->dot.origin.generation;
-        }
-    }
-    return false;
+    const struct gossip_member *member = member_with_id(core, row->dot.origin.node);
+    return member != NULL && member->generation <= row->dot.origin.generation;
 }
 
 static bool add_if_orphan(void *arg, const struct row *row)

@@ -7,6 +7,7 @@
 #include "node/base/log.h"
 #include "node/base/mem.h"
 #include "node/base/metrics_text.h"
+#include "node/control/cluster/membership.h"
 #include "node/tls/key_file.h"
 
 #include <stdlib.h>
@@ -79,12 +80,6 @@ struct forward {
 };
 
 /* ---- sets ---- */
-
-static int compare_ids(const void *left, const void *right)
-{
-    const uint64_t a = *(const uint64_t *)left, b = *(const uint64_t *)right;
-    return a < b ? -1 : a > b;
-}
 
 /* The endpoints of a set, from what is known of its owners. */
 static void set_fill(struct forward_set *set)
@@ -163,7 +158,7 @@ struct forward_set *forward_take(struct forward *forward, const struct forward_p
     size_t count = MIN(place->owner_count, (size_t)FORWARD_OWNERS_MAX);
     if (count != 0) {
         memcpy(owners, place->owners, count * sizeof(*owners));
-        qsort(owners, count, sizeof(*owners), compare_ids);
+        qsort(owners, count, sizeof(*owners), member_ids_compare);
     }
     char *key = make_key(place->shard, place->refuse, owners, count);
     struct forward_set *set = NULL;
@@ -213,7 +208,7 @@ static void refill_sets(struct forward *forward, uint64_t id)
 {
     struct forward_set *set, *next;
     HASH_ITER (hh, forward->sets, set, next) {
-        if (bsearch(&id, set->owners, set->owner_count, sizeof(id), compare_ids) != NULL) {
+        if (bsearch(&id, set->owners, set->owner_count, sizeof(id), member_ids_compare) != NULL) {
             set_fill(set);
         }
     }

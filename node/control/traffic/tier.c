@@ -9,6 +9,7 @@
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
 #include "node/control/cluster/facts.h"
+#include "node/control/cluster/membership.h"
 #include "node/control/cluster/objects.h"
 #include "node/control/cluster/rpc_json.h"
 #include "node/control/module/control.h"
@@ -318,12 +319,6 @@ static void on_responses(void *arg, const struct rpc_result *results, size_t cou
     job_pool(&call->tier->merges, &call->job);
 }
 
-static int compare_ids(const void *left, const void *right)
-{
-    uint64_t a = *(const uint64_t *)left, b = *(const uint64_t *)right;
-    return (a > b) - (a < b);
-}
-
 /* Limits a request to the members that `names` lists. */
 static int select_members(const struct control *control, const json_t *names,
                           uint64_t ids[NAMED_NODES_MAX], struct rpc_request *request,
@@ -340,7 +335,7 @@ static int select_members(const struct control *control, const json_t *names,
         ids[i] = member->id;
     }
     if (count != 0) {
-        qsort(ids, count, sizeof(*ids), compare_ids);
+        qsort(ids, count, sizeof(*ids), member_ids_compare);
         request->members = ids;
         request->member_count = count;
     }
