@@ -432,3 +432,9 @@ uint64_t objects_unknown_kinds(const struct objects *objects)
 {
     return objects->unknown_kinds;
 }
+
+const Skein__SettingsSpec *objects_settings(const struct objects *objects)
+{
+    const struct object *settings = objects_find(objects, kind_by_name("Settings"), "default");
+    return settings != NULL ? (const Skein__SettingsSpec *)settings->message->spec : NULL;
+}

@@ -42,6 +42,9 @@ void objects_change_done(struct objects_change *change);
 const struct object *objects_find(const struct objects *objects, const struct kind *kind,
                                   const char *id);
 
+/* Returns NULL if the cluster has no Settings. */
+const Skein__SettingsSpec *objects_settings(const struct objects *objects);
+
 /* Returns false to stop. */
 typedef bool (*object_visit)(void *arg, const struct object *object);
 

@@ -234,14 +234,6 @@ static const struct block *find_block(const struct block_list *list, const struc
     return NULL;
 }
 
-static bool read_setting(void *ret_enabled, const struct object *settings)
-{
-    const Skein__SettingsSpec *spec = (const Skein__SettingsSpec *)settings->message->spec;
-    *(bool *)ret_enabled =
-        spec == NULL || !spec->has_block_crashing_routes || spec->block_crashing_routes;
-    return false;
-}
-
 /* Every block stops the route's requests. It also stops matching or TLS handshakes, which affects
  * other routes of the host, only if one of the latest crashes happened in that phase. */
 static bool evaluate_route(void *arg, const struct object *route)
@@ -317,8 +309,8 @@ static void log_changes(const struct block_list *before, const struct block_list
 static void update_blocks(struct crash_guard *guard)
 {
     struct block_list *before = guard->blocks;
-    bool enabled = true;
-    objects_each(guard->objects, kind_by_name("Settings"), NULL, read_setting, &enabled);
+    const Skein__SettingsSpec *spec = objects_settings(guard->objects);
+    bool enabled = spec == NULL || !spec->has_block_crashing_routes || spec->block_crashing_routes;
     guard->blocks = mem_new(sizeof(*guard->blocks));
     if (enabled && guard->history.count >= CRASH_LIMIT) {
         objects_each(guard->objects, kind_by_name("Settings"), NULL, evaluate_route, guard);

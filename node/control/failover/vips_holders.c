@@ -205,13 +205,6 @@ static void log_risk(struct vips *vips)
     vips->risk = text;
 }
 
-static bool read_delay(void *ret_ms, const struct object *settings)
-{
-    const Skein__SettingsSpec *spec = (const Skein__SettingsSpec *)settings->message->spec;
-    *(uint64_t *)ret_ms = spec != NULL ? duration_ms(spec->forget_dead_members_after, 0) : 0;
-    return false;
-}
-
 void vips_watch_majority(struct vips *vips, bool serving)
 {
     const struct gossip_now now = gossip_net_now();
@@ -221,7 +214,8 @@ void vips_watch_majority(struct vips *vips, bool serving)
     vips->majority_due_ms = now.mono_ms + CHECK_MS;
     uint64_t after_ms = 0;
     if (serving) {
-        objects_each(vips->control->objects, kind_by_name("Settings"), NULL, read_delay, &after_ms);
+        const Skein__SettingsSpec *spec = objects_settings(vips->control->objects);
+        after_ms = spec != NULL ? duration_ms(spec->forget_dead_members_after, 0) : 0;
         log_risk(vips);
     }
     gossip_forget_dead(vips->control->core, after_ms, &vips->peak, now);

@@ -69,10 +69,7 @@ void default_cert_applied(struct default_cert *cert, const struct row *row)
 
 bool default_cert_is_wanted(const struct default_cert *cert, struct objects *objects)
 {
-    const struct object *settings = objects_find(objects, kind_by_name("Settings"), "default");
-    const Skein__SettingsSpec *spec =
-        settings != NULL ? (const Skein__SettingsSpec *)(const void *)settings->message->spec
-                         : NULL;
+    const Skein__SettingsSpec *spec = objects_settings(objects);
     bool named = spec != NULL && spec->tls != NULL && spec->tls->default_certificate != NULL;
     return !named && !cert->seen;
 }

@@ -119,9 +119,7 @@ static void tickets_apply(void *self, const struct row *row, const struct row *o
 
 static struct tickets_settings read_settings(struct objects *objects)
 {
-    const struct object *object = objects_find(objects, kind_by_name("Settings"), "default");
-    const Skein__SettingsSpec *spec =
-        object != NULL ? (const Skein__SettingsSpec *)(const void *)object->message->spec : NULL;
+    const Skein__SettingsSpec *spec = objects_settings(objects);
     const Skein__SettingsTickets *own =
         spec != NULL && spec->tls != NULL ? spec->tls->tickets : NULL;
     if (own == NULL) {

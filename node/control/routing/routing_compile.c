@@ -94,10 +94,7 @@ static void pool_compile(struct routing *routing, struct pool *pool)
     pool_expand(pool, &expansion);
     checks_sync(routing, pool, &expansion);
     set_tokens(routing, pool, &expansion);
-    const struct object *settings = routing->settings;
-    struct proxy_backend policy = compile_backend(
-        pool_spec(pool),
-        settings != NULL ? (const Skein__SettingsSpec *)settings->message->spec : NULL);
+    struct proxy_backend policy = compile_backend(pool_spec(pool), settings_spec_of(routing));
     const Skein__BackendSpec *spec = pool_spec(pool);
     if (spec != NULL && compile_target_enabled(spec->tls)) {
         policy.tls = pool->extra->target;
@@ -265,14 +262,6 @@ static size_t host_admit(struct routing *routing, struct host *host, struct clai
     return count;
 }
 
-static const Skein__SettingsTls *settings_tls(const struct routing *routing)
-{
-    const Skein__SettingsSpec *spec =
-        routing->settings != NULL ? (const Skein__SettingsSpec *)routing->settings->message->spec
-                                  : NULL;
-    return spec != NULL ? spec->tls : NULL;
-}
-
 static const struct proxy_policy *route_policy(const struct route *route,
                                                struct compile_store *store)
 {
@@ -336,8 +325,8 @@ static void compile_rule(const struct routing *routing, const struct route *rout
         .forwarded_set = spec->has_forwarded,
         .forwarded = compile_forwarded(spec->forwarded),
         .policy = route->refused ? NULL : route_policy(route, store),
-        .tls =
-            compile_rule_tls(spec->tls, settings_tls(routing), route_extra(route)->target, store),
+        .tls = compile_rule_tls(spec->tls, settings_tls_of(routing), route_extra(route)->target,
+                                store),
     };
     ret_rule->tls.redirect_port = route_https_port(routing, route);
     ret_rule->tls.misdirected = route->tls_lost;
@@ -612,9 +601,7 @@ static void flush_pool_defaults(struct routing *routing, const Skein__SettingsSp
 /* Whether namespaces share hosts has changed: all hosts are settled anew. */
 static void flush_ownership(struct routing *routing)
 {
-    const Skein__SettingsSpec *settings =
-        routing->settings != NULL ? (const Skein__SettingsSpec *)routing->settings->message->spec
-                                  : NULL;
+    const Skein__SettingsSpec *settings = settings_spec_of(routing);
     const Skein__Admission *admission = settings != NULL ? settings->admission : NULL;
     bool shared = admission != NULL && admission->has_ownership &&
                   admission->ownership == SKEIN__ADMISSION__OWNERSHIP__Shared;
@@ -660,9 +647,7 @@ static void flush(struct routing *routing)
     grants_flush(routing);
     flush_ownership(routing); /* also before there is a proxy: who lost a host is told then */
     if (routing->settings_marked && routing->proxy != NULL) {
-        const struct object *settings = routing->settings;
-        const Skein__SettingsSpec *spec =
-            settings != NULL ? (const Skein__SettingsSpec *)settings->message->spec : NULL;
+        const Skein__SettingsSpec *spec = settings_spec_of(routing);
         struct proxy_defaults defaults = compile_defaults(spec);
         compile_settings(spec, &defaults);
         struct err_info err = {0};

@@ -52,8 +52,7 @@ static void allow_for_backoff(struct proxy_timeouts *to, const Skein__RouteSpec 
 static unsigned kinds_of(const struct route *route)
 {
     const Skein__RouteTls *tls = route_spec(route_object(route))->tls;
-    if (tls == NULL || !tls->has_termination ||
-        tls->termination == SKEIN__ROUTE_TLS__TERMINATION__None) {
+    if (route_termination(route) == SKEIN__ROUTE_TLS__TERMINATION__None) {
         return FORWARD_PLAIN;
     }
     bool clear = tls->has_insecure && tls->insecure != SKEIN__ROUTE_TLS__INSECURE__Deny;

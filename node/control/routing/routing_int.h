@@ -276,4 +276,17 @@ static inline const Skein__SettingsSpec *settings_spec_of(const struct routing *
                                      : NULL;
 }
 
+static inline const Skein__SettingsTls *settings_tls_of(const struct routing *routing)
+{
+    const Skein__SettingsSpec *spec = settings_spec_of(routing);
+    return spec != NULL ? spec->tls : NULL;
+}
+
+static inline Skein__RouteTls__Termination route_termination(const struct route *route)
+{
+    const Skein__RouteTls *tls = route_spec(route_object(route))->tls;
+    return tls != NULL && tls->has_termination ? tls->termination
+                                               : SKEIN__ROUTE_TLS__TERMINATION__None;
+}
+
 #endif

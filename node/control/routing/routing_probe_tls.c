@@ -16,20 +16,14 @@ struct probe_route {
     UT_hash_handle hh;
 };
 
-static bool terminates_as(const struct route *route, Skein__RouteTls__Termination termination)
-{
-    const Skein__RouteTls *tls = route_spec(route_object(route))->tls;
-    return tls != NULL && tls->has_termination && tls->termination == termination;
-}
-
 static bool is_passthrough(const struct route *route)
 {
-    return terminates_as(route, SKEIN__ROUTE_TLS__TERMINATION__Passthrough);
+    return route_termination(route) == SKEIN__ROUTE_TLS__TERMINATION__Passthrough;
 }
 
 static bool is_reencrypt(const struct route *route)
 {
-    return terminates_as(route, SKEIN__ROUTE_TLS__TERMINATION__Reencrypt);
+    return route_termination(route) == SKEIN__ROUTE_TLS__TERMINATION__Reencrypt;
 }
 
 static bool is_relay(const struct route *route)
@@ -188,9 +182,7 @@ struct tls_target *probe_tls_target(const struct pool *pool, const Skein__Health
 
 static char *pool_warning(const struct pool *pool)
 {
-    const struct object *settings = pool->routing->settings;
-    const Skein__SettingsSpec *defaults =
-        settings != NULL ? (const Skein__SettingsSpec *)settings->message->spec : NULL;
+    const Skein__SettingsSpec *defaults = settings_spec_of(pool->routing);
     const Skein__BackendSpec *spec = pool_spec(pool);
     Skein__HealthCheck check;
     if (count_tls_routes(pool) == 0 || spec == NULL ||

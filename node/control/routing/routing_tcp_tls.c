@@ -5,12 +5,6 @@
 #include "node/control/compile/compile_tls.h"
 #include "node/control/routing/routing_int.h"
 
-static const Skein__SettingsTls *settings_tls_of(const struct routing *routing)
-{
-    const Skein__SettingsSpec *spec = settings_spec_of(routing);
-    return spec != NULL ? spec->tls : NULL;
-}
-
 void tcp_route_tls_add(struct routing *routing, struct tcp_route *route)
 {
     const Skein__RouteTls *tls = tcp_spec(route->object)->tls;

@@ -14,30 +14,11 @@
 #include <stdio.h>
 #include <string.h>
 
-static const Skein__SettingsSpec *settings_of(const struct routing *routing)
-{
-    return routing->settings != NULL ? (const Skein__SettingsSpec *)routing->settings->message->spec
-                                     : NULL;
-}
-
-static const Skein__SettingsTls *settings_tls(const struct routing *routing)
-{
-    const Skein__SettingsSpec *spec = settings_of(routing);
-    return spec != NULL ? spec->tls : NULL;
-}
-
 /* ACME reports its own progress and errors in the status of such a route. */
 static bool uses_acme(const struct routing *routing, const struct route *route)
 {
-    const Skein__SettingsSpec *spec = settings_of(routing);
+    const Skein__SettingsSpec *spec = settings_spec_of(routing);
     return spec != NULL && spec->acme != NULL && acme_is_requested(route_spec(route_object(route)));
-}
-
-static Skein__RouteTls__Termination termination_of(const struct route *route)
-{
-    const Skein__RouteTls *tls = route_spec(route_object(route))->tls;
-    return tls != NULL && tls->has_termination ? tls->termination
-                                               : SKEIN__ROUTE_TLS__TERMINATION__None;
 }
 
 static bool is_terminated(const struct route *route)
@@ -49,7 +30,7 @@ static bool is_terminated(const struct route *route)
 static bool is_passed(const struct route *route)
 {
     return (route->excluded & BUILTIN_HTTPS) == 0 &&
-           termination_of(route) == SKEIN__ROUTE_TLS__TERMINATION__Passthrough;
+           route_termination(route) == SKEIN__ROUTE_TLS__TERMINATION__Passthrough;
 }
 
 static bool has_tls_mode(const struct route *route)
@@ -61,7 +42,7 @@ static bool has_tls_mode(const struct route *route)
 static Skein__RouteTls__Termination tls_mode_of(const struct route *route)
 {
     return route_tls_relays(route_spec(route_object(route))->tls)
-               ? termination_of(route)
+               ? route_termination(route)
                : SKEIN__ROUTE_TLS__TERMINATION__Edge;
 }
 
@@ -82,7 +63,7 @@ void route_tls_add(struct routing *routing, struct route *route)
         route_extend(route)->cert = cert;
         DL_APPEND2(cert->routes, route, extra->cert_prev, extra->cert_next);
     }
-    if (termination_of(route) == SKEIN__ROUTE_TLS__TERMINATION__Reencrypt && !route->refused) {
+    if (route_termination(route) == SKEIN__ROUTE_TLS__TERMINATION__Reencrypt && !route->refused) {
         struct tls_target *target = NULL;
         if (compile_reencrypt(tls, route->host->name, &target, &err) == RC_OK) {
             route_extend(route)->target = target;
@@ -166,7 +147,7 @@ void host_settle_kinds(struct host *host)
         return;
     }
     bool passed_wins = is_passed(winner);
-    bool is_stream = termination_of(winner) == SKEIN__ROUTE_TLS__TERMINATION__Stream;
+    bool is_stream = route_termination(winner) == SKEIN__ROUTE_TLS__TERMINATION__Stream;
     struct route *route;
     for (route = host->routes; route != NULL; route = route->next) {
         if (!route->admitted || !has_tls_mode(route) || tls_mode_of(route) == tls_mode_of(winner)) {
@@ -269,10 +250,8 @@ static const uint8_t *policy_digest(const struct tls_policy *policy)
 /* Settings demand certificates of clients, and the host's policy asks for other ones instead. */
 static bool inherits_demand(const struct routing *routing, const struct route *decider)
 {
-    const Skein__SettingsTls *settings = settings_tls(routing);
-    const Skein__ClientAuth *auth = settings != NULL ? settings->client_auth : NULL;
-    return route_spec(route_object(decider))->tls->client_auth != NULL && auth != NULL &&
-           auth->has_policy && auth->policy != SKEIN__CLIENT_AUTH__POLICY__Off;
+    return route_spec(route_object(decider))->tls->client_auth != NULL &&
+           compile_has_mtls(NULL, settings_tls_of(routing));
 }
 
 static bool needs_own_policy(const struct routing *routing, const struct route *route,
@@ -290,7 +269,7 @@ static bool policy_differs(const struct routing *routing, const struct route *ro
     struct tls_policy *own = NULL;
     struct err_info err = {0};
     const uint8_t *digest = policy_digest(policy != NULL ? policy : routing->tls_policy);
-    if (compile_tls_policy(route_spec(route_object(route))->tls, settings_tls(routing), &own,
+    if (compile_tls_policy(route_spec(route_object(route))->tls, settings_tls_of(routing), &own,
                            &err) != RC_OK) {
         return true;
     }
@@ -309,7 +288,7 @@ bool host_has_mtls(const struct routing *routing, const struct host *host)
 {
     const struct route *decider = host_tls_decider(host);
     return decider != NULL &&
-           compile_has_mtls(route_spec(route_object(decider))->tls, settings_tls(routing));
+           compile_has_mtls(route_spec(route_object(decider))->tls, settings_tls_of(routing));
 }
 
 bool route_loses_tls(const struct routing *routing, const struct route *route,
@@ -322,7 +301,7 @@ bool route_loses_tls(const struct routing *routing, const struct route *route,
     struct tls_policy *policy = NULL;
     struct err_info err = {0};
     if (compile_tls_has_policy(tls) &&
-        compile_tls_policy(tls, settings_tls(routing), &policy, &err) != RC_OK) {
+        compile_tls_policy(tls, settings_tls_of(routing), &policy, &err) != RC_OK) {
         policy = NULL;
     }
     bool loses = policy_differs(routing, route, policy);
@@ -425,7 +404,7 @@ const char *host_http3_obstacle(const struct routing *routing, const struct host
         oldest(host, enables_http3) == NULL) {
         return "this host has tls.http2 set to false, and no route sets tls.http3 to true";
     }
-    if (!compile_allows_quic(route_spec(route_object(decider))->tls, settings_tls(routing))) {
+    if (!compile_allows_quic(route_spec(route_object(decider))->tls, settings_tls_of(routing))) {
         return "the host's TLS profile has no AES-GCM or ChaCha20-Poly1305 suite of TLS 1.3";
     }
     return NULL;
@@ -434,7 +413,7 @@ const char *host_http3_obstacle(const struct routing *routing, const struct host
 /* Returns whether the host is off. Warns the routes that ask for HTTP/3 and do not get it. */
 static bool settle_http3(const struct routing *routing, struct host *host, struct route *decider)
 {
-    const Skein__SettingsTls *settings = settings_tls(routing);
+    const Skein__SettingsTls *settings = settings_tls_of(routing);
     const Skein__RouteTls *tls = route_spec(route_object(decider))->tls;
     const char *obstacle = host_http3_obstacle(routing, host);
     bool is_on = settings != NULL && settings->http3;
@@ -516,9 +495,9 @@ void host_tls_plan(struct routing *routing, struct host *host, struct host_tls_p
     ret_plan->tls.http2 = choose_http2(host);
     ret_plan->tls.http3_off = settle_http3(routing, host, decider);
     ret_plan->tls.connection_group = choose_connection_group(host);
-    ret_plan->tls.tickets_off = compile_tickets_off(tls, settings_tls(routing));
+    ret_plan->tls.tickets_off = compile_tickets_off(tls, settings_tls_of(routing));
     if (compile_tls_has_policy(tls) &&
-        compile_tls_policy(tls, settings_tls(routing), &ret_plan->tls.policy, &err) != RC_OK) {
+        compile_tls_policy(tls, settings_tls_of(routing), &ret_plan->tls.policy, &err) != RC_OK) {
         /* Without its policy it must not be served: all that reaches it is misdirected. */
         ret_plan->tls.policy = NULL;
         decider->tls_lost = true;
@@ -585,9 +564,7 @@ static void log_http3_warning(struct routing *routing, const Skein__SettingsTls 
 
 void routing_tls_flush(struct routing *routing)
 {
-    const Skein__SettingsSpec *spec =
-        routing->settings != NULL ? (const Skein__SettingsSpec *)routing->settings->message->spec
-                                  : NULL;
+    const Skein__SettingsSpec *spec = settings_spec_of(routing);
     const Skein__SettingsTls *tls = spec != NULL ? spec->tls : NULL;
     routing->tls_marked = false;
     certs_set_standard(routing, tls != NULL ? tls->default_certificate : NULL);

@@ -96,9 +96,8 @@ static char *cache_warning(const struct routing *routing, const struct object *r
         objects != NULL
             ? objects_find(objects, kind_by_name("Namespace"), route->message->metadata->namespace_)
             : NULL;
-    return route_cache_warning(
-        cache, routing->settings != NULL ? (const void *)routing->settings->message->spec : NULL,
-        space != NULL ? (const void *)space->message->spec : NULL);
+    return route_cache_warning(cache, settings_spec_of(routing),
+                               space != NULL ? (const void *)space->message->spec : NULL);
 }
 
 static Skein__RouteStatus *route_status(const struct routing *routing, const struct object *object)
