@@ -20,4 +20,16 @@
 
 #include <uthash.h>
 
+/* Empties a table whose handle is named hh, and then passes each of its items to free_item. */
+#define HASH_FREE_ALL(head, free_item)                                                             \
+    do {                                                                                           \
+        __typeof__(head) item_ = (head);                                                           \
+        HASH_CLEAR(hh, head);                                                                      \
+        while (item_ != NULL) {                                                                    \
+            void *next_ = item_->hh.next;                                                          \
+            free_item(item_);                                                                      \
+            item_ = next_;                                                                         \
+        }                                                                                          \
+    } while (0)
+
 #endif

@@ -82,11 +82,7 @@ void objects_free(struct objects *objects)
     objects_drop_statuses(objects);
     for (size_t i = 0; i < KIND_NUMBERS; i++) {
         struct kind_table *table = &objects->kinds[i];
-        struct entry *entry, *next;
-        HASH_ITER (hh, table->by_id, entry, next) {
-            HASH_DEL(table->by_id, entry);
-            entry_free(entry);
-        }
+        HASH_FREE_ALL(table->by_id, entry_free);
         packed_map_deinit(&table->records);
     }
     mem_free(objects->loaded);

@@ -90,16 +90,8 @@ void shards_deinit(struct shards *shards)
     for (size_t i = 0; i < shards->count; i++) {
         shard_free(shards->list[i]);
     }
-    struct shard_object *object, *next_object;
-    HASH_ITER (hh, shards->objects, object, next_object) {
-        HASH_DEL(shards->objects, object);
-        mem_free(object);
-    }
-    struct namespace_labels *labels, *next_labels;
-    HASH_ITER (hh, shards->namespaces, labels, next_labels) {
-        HASH_DEL(shards->namespaces, labels);
-        mem_free(labels);
-    }
+    HASH_FREE_ALL(shards->objects, mem_free);
+    HASH_FREE_ALL(shards->namespaces, mem_free);
     *shards = (struct shards){0};
 }
 

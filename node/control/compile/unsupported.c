@@ -214,13 +214,7 @@ bool unsupported_change(struct unsupported *set, const struct object *now,
 
 void unsupported_deinit(struct unsupported *set)
 {
-    struct unsupported_entry *entry = set->entries;
-    HASH_CLEAR(hh, set->entries);
-    while (entry != NULL) {
-        struct unsupported_entry *next = entry->hh.next;
-        free_entry(entry);
-        entry = next;
-    }
+    HASH_FREE_ALL(set->entries, free_entry);
 }
 
 const char *unsupported_note(const struct unsupported *set, const struct object *object)

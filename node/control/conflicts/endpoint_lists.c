@@ -78,13 +78,7 @@ struct endpoint_lists *endpoint_lists_new(const struct list_source *source)
 
 static void contest_free(struct list_contest *contest)
 {
-    struct list_member *member = contest->members;
-    HASH_CLEAR(hh, contest->members);
-    while (member != NULL) {
-        struct list_member *next = member->hh.next;
-        mem_free(member);
-        member = next;
-    }
+    HASH_FREE_ALL(contest->members, mem_free);
     message_free((ProtobufCMessage *)contest->content);
     mem_free(contest->seen);
     mem_free(contest);

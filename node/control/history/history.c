@@ -533,19 +533,8 @@ static int history_new(struct control *control, struct err_info *err UNUSED)
 static void history_free(void *self)
 {
     struct history *history = self;
-    struct history_object *object = history->by_object;
-    HASH_CLEAR(hh, history->entries);
-    HASH_CLEAR(hh, history->by_object);
-    while (object != NULL) {
-        struct history_object *next = object->hh.next;
-        while (object->newest != NULL) {
-            struct history_entry *entry = object->newest;
-            object->newest = entry->next;
-            mem_free(entry);
-        }
-        mem_free(object);
-        object = next;
-    }
+    HASH_FREE_ALL(history->entries, mem_free);
+    HASH_FREE_ALL(history->by_object, mem_free);
     mem_free(history);
 }
 

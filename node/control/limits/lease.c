@@ -38,13 +38,7 @@ void lease_free(struct lease_core *core)
     }
     holder_free(core);
     ledger_reset(core);
-    struct lease_peer *peer = core->peers;
-    HASH_CLEAR(hh, core->peers);
-    while (peer != NULL) {
-        struct lease_peer *next = peer->hh.next;
-        mem_free(peer);
-        peer = next;
-    }
+    HASH_FREE_ALL(core->peers, mem_free);
     mem_free(core->coordinators);
     mem_free(core);
 }

@@ -511,13 +511,7 @@ static void lease_sync_free(void *self)
     LL_FOREACH_SAFE (sync->older, table, next_table) {
         handoff_table_free(table);
     }
-    struct node_slots *slots = sync->keys;
-    HASH_CLEAR(hh, sync->keys);
-    while (slots != NULL) {
-        struct node_slots *next = slots->hh.next;
-        mem_free(slots);
-        slots = next;
-    }
+    HASH_FREE_ALL(sync->keys, mem_free);
     mem_free(sync);
 }
 

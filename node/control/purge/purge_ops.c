@@ -263,11 +263,7 @@ static int purges_start(struct control *control, struct err_info *err UNUSED)
 static void purges_free(void *self)
 {
     struct purges *purges = self;
-    struct purge_sender *sender, *next;
-    HASH_ITER (hh, purges->senders, sender, next) {
-        HASH_DEL(purges->senders, sender);
-        mem_free(sender);
-    }
+    HASH_FREE_ALL(purges->senders, mem_free);
     purge_queue_clear(&purges->queue);
     mem_free(purges);
 }

@@ -466,11 +466,7 @@ void forward_free(struct forward *forward)
         mem_free(shard->route);
         mem_free(shard);
     }
-    struct member *member, *next_member;
-    HASH_ITER (hh, forward->members, member, next_member) {
-        HASH_DEL(forward->members, member);
-        mem_free(member);
-    }
+    HASH_FREE_ALL(forward->members, mem_free);
     struct pending *pending, *next_pending;
     DL_FOREACH_SAFE (forward->pending, pending, next_pending) {
         mem_free(pending);

@@ -42,11 +42,5 @@ const struct object *drains_find(const struct routing *routing, const char *id)
 
 void drains_clear(struct routing *routing)
 {
-    struct endpoint_drain *drain = routing->drains;
-    HASH_CLEAR(hh, routing->drains);
-    while (drain != NULL) {
-        struct endpoint_drain *next = drain->hh.next;
-        mem_free(drain);
-        drain = next;
-    }
+    HASH_FREE_ALL(routing->drains, mem_free);
 }

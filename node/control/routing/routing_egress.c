@@ -724,13 +724,7 @@ void egress_free(struct routing *routing)
     if (egress == NULL) {
         return;
     }
-    struct egress_policy *policy = egress->policies;
-    HASH_CLEAR(hh, egress->policies);
-    while (policy != NULL) {
-        struct egress_policy *next = policy->hh.next;
-        policy_free(policy);
-        policy = next;
-    }
+    HASH_FREE_ALL(egress->policies, policy_free);
     if (routing->live == NULL) {
         listeners_free(egress->listeners);
     }

@@ -240,11 +240,5 @@ void grants_flush(struct routing *routing)
 
 void grants_clear(struct routing *routing)
 {
-    struct changed_grant *grant = routing->changed_grants;
-    HASH_CLEAR(hh, routing->changed_grants);
-    while (grant != NULL) {
-        struct changed_grant *next = grant->hh.next;
-        mem_free(grant);
-        grant = next;
-    }
+    HASH_FREE_ALL(routing->changed_grants, mem_free);
 }

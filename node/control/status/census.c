@@ -49,13 +49,7 @@ void census_change(struct census **census, const struct object *now, const struc
 
 void census_clear(struct census **census)
 {
-    struct census *row = *census;
-    HASH_CLEAR(hh, *census);
-    while (row != NULL) {
-        struct census *next = row->hh.next;
-        mem_free(row);
-        row = next;
-    }
+    HASH_FREE_ALL(*census, mem_free);
 }
 
 size_t census_count(const struct census *census, const struct kind *kind, const char *namespace_)

@@ -190,11 +190,5 @@ void status_inputs_update(const struct status_sources *sources)
 
 void shared_pools_clear(struct shared_pool **table)
 {
-    struct shared_pool *shared = *table;
-    HASH_CLEAR(hh, *table);
-    while (shared != NULL) {
-        struct shared_pool *next = shared->hh.next;
-        mem_free(shared);
-        shared = next;
-    }
+    HASH_FREE_ALL(*table, mem_free);
 }
