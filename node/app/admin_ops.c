@@ -8,6 +8,7 @@
 #include "node/base/mem.h"
 #include "node/control/cluster/change_marks.h"
 #include "node/control/compile/cert_checks.h"
+#include "node/control/conflicts/quarantine.h"
 #include "node/control/explain/explain.h"
 #include "node/control/guard/guards.h"
 #include "node/control/impact/impact.h"
@@ -155,17 +156,7 @@ static bool op_ready(void *ctx, char *reason, size_t size)
     return node_is_ready(ctx, reason, size);
 }
 
-static void op_metrics(void *ctx, struct buf *out)
-{
-    node_metrics(ctx, out);
-}
-
 /* ---- members ---- */
-
-static size_t op_members(void *ctx, struct admin_member *ret_members, size_t cap)
-{
-    return members_list(ctx, ret_members, cap);
-}
 
 /* Of several with one name only those count that can be forgotten: a node that came back without
  * its disk stands beside its former self. */
@@ -207,12 +198,6 @@ static int op_forget(void *ctx, const char *text, struct err_info *err)
 
 /* ---- writing ---- */
 
-static size_t op_ticket_keys(void *ctx, struct admin_ticket_key *ret_keys, size_t cap)
-{
-    struct node *node = ctx;
-    return tickets_list(node->control.tickets, ret_keys, cap);
-}
-
 static int op_rotate_tickets(void *ctx, bool revoke, enum admin_ack ack, admin_done done, void *arg,
                              struct err_info *err)
 {
@@ -223,31 +208,6 @@ static int op_rotate_tickets(void *ctx, bool revoke, enum admin_ack ack, admin_d
         write_track(&node->control, token, ack, done, arg);
     }
     return rc;
-}
-
-static void op_conflicts(void *ctx, bool (*visit)(void *arg, const struct admin_conflict *conflict),
-                         void *arg)
-{
-    const struct node *node = ctx;
-    conflicts_each(node->control.conflicts, visit, arg);
-}
-
-static int op_conflict_lost(void *ctx, const char *id, struct admin_lost *ret_lost,
-                            struct err_info *err)
-{
-    const struct node *node = ctx;
-    return conflicts_lost(node->control.conflicts, id, ret_lost, err);
-}
-
-static int op_backup(void *ctx, admin_copied done, void *arg)
-{
-    return replica_copy(ctx, done, arg);
-}
-
-static json_t *op_keys(void *ctx)
-{
-    const struct node *node = ctx;
-    return keyring_show(node->control.keyring);
 }
 
 static int op_rotate_key(void *ctx, uint64_t keep_ms, admin_done done, void *arg,
@@ -287,6 +247,18 @@ static int op_move_vip(void *ctx, const char *name, const char *to, admin_done d
     return vips_move(node->control.vips, name, to, done, arg, err);
 }
 
+static int op_settle(void *ctx, bool accept, const json_t *names, admin_done done, void *arg,
+                     struct err_info *err)
+{
+    struct node *node = ctx;
+    uint64_t token = 0;
+    int rc = quarantine_settle(node->control.core, accept, names, &token, err);
+    if (rc == RC_OK) {
+        write_track(&node->control, token, ADMIN_ACK_1, done, arg);
+    }
+    return rc;
+}
+
 static int op_commit(void *ctx, const struct admin_change *changes, size_t count,
                      enum admin_ack ack, admin_done done, void *arg, struct err_info *err)
 {
@@ -316,12 +288,6 @@ static json_t *op_predict(void *ctx, const struct admin_prediction *request)
                                        node->control.ownership, node->control.core};
     routing_flush(node->control.routing);
     return impact_predict(&parts, request);
-}
-
-static json_t *op_history(void *ctx, const struct admin_history_query *query)
-{
-    const struct node *node = ctx;
-    return history_list(node->control.history, query);
 }
 
 static int op_clear_history(void *ctx, const struct kind *kind, const char *id, admin_done done,
@@ -419,28 +385,28 @@ const struct admin_ops node_admin_ops = {
     .cancel_guard = guard_ops_cancel,
     .compare = peer_check_start,
     .predict = op_predict,
-    .history = op_history,
+    .history = history_list,
     .clear_history = op_clear_history,
     .check = op_check,
     .check_host = op_check_host,
     .check_changes = op_check_changes,
     .settled = write_track_settled,
-    .members = op_members,
+    .members = members_list,
     .cluster_warnings = cluster_warnings_op,
     .forget = op_forget,
-    .ticket_keys = op_ticket_keys,
+    .ticket_keys = tickets_list,
     .rotate_tickets = op_rotate_tickets,
-    .conflicts = op_conflicts,
-    .conflict_lost = op_conflict_lost,
-    .backup = op_backup,
+    .conflicts = conflicts_each,
+    .conflict_lost = conflicts_lost,
+    .backup = replica_copy,
     .purge = purges_submit,
     .certificate = op_certificate,
     .rotate_certificate = op_rotate_certificate,
-    .keys = op_keys,
+    .keys = keyring_show,
     .rotate_key = op_rotate_key,
-    .quarantine = replica_quarantine_list,
-    .settle = replica_quarantine_settle,
-    .let_go = replica_quarantine_let_go,
+    .quarantine = quarantine_list,
+    .settle = op_settle,
+    .let_go = quarantine_let_go,
     .drain_check = members_drain_check,
     .move_vip = op_move_vip,
     .shard_hosts = op_shard_hosts,
@@ -451,5 +417,5 @@ const struct admin_ops node_admin_ops = {
     .ready = op_ready,
     .revision = op_revision,
     .node_name = op_node_name,
-    .metrics = op_metrics,
+    .metrics = node_metrics,
 };

@@ -104,8 +104,9 @@ static void fill_member(const struct node *node, const struct gossip_member *fro
     ret_member->lag = highest > ret_member->revision ? highest - ret_member->revision : 0;
 }
 
-size_t members_list(const struct node *node, struct admin_member *ret_members, size_t cap)
+size_t members_list(void *ctx, struct admin_member *ret_members, size_t cap)
 {
+    const struct node *node = ctx;
     const struct gossip *core = node->control.core;
     uint64_t highest = revision_max(core);
     size_t count = gossip_member_count(core);
@@ -263,7 +264,7 @@ static void plain_name(char *name)
     }
 }
 
-void members_metrics(const struct node *node, struct buf *out)
+void members_metrics(struct node *node, struct buf *out)
 {
     struct admin_member *members = mem_array(SERIES_MAX + 1, sizeof(*members));
     size_t count = MIN(members_list(node, members, SERIES_MAX + 1), (size_t)SERIES_MAX + 1);

@@ -140,8 +140,9 @@ static void metrics_process(struct buf *out)
     }
 }
 
-void node_metrics(struct node *node, struct buf *out)
+void node_metrics(void *ctx, struct buf *out)
 {
+    struct node *node = ctx;
     char reason[256];
     text_family(out, "skein_build_info", "gauge", "Version.");
     text_sample(out, "skein_build_info", TEXT_LABELS("version", SKEIN_VERSION), 1);

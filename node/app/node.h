@@ -298,14 +298,9 @@ MUST_CHECK int replica_load(struct node *node, struct err_info *err);
 void replica_reread(void *ctx);
 void replica_start(struct node *node);
 /* For admin_ops.backup; and no answer to who asked for one, but that there will be none. */
-int replica_copy(struct node *node, admin_copied done, void *arg);
+int replica_copy(void *ctx, admin_copied done, void *arg);
 void replica_copy_abort(struct node *node);
 void replica_stop(struct node *node); /* joins the store thread and closes the store */
-/* The quarantine, settle and let_go operations of struct admin_ops; ctx is the node. */
-json_t *replica_quarantine_list(void *ctx);
-MUST_CHECK int replica_quarantine_settle(void *ctx, bool accept, const json_t *names,
-                                         admin_done done, void *arg, struct err_info *err);
-MUST_CHECK int replica_quarantine_let_go(void *ctx, struct err_info *err);
 
 /* ---- admin_ops.c ---- */
 
@@ -318,7 +313,8 @@ bool node_is_ready(const struct node *node, char *reason, size_t size);
 
 /* ---- metrics.c ---- */
 
-void node_metrics(struct node *node, struct buf *out);
+/* As admin_ops.metrics; ctx is the node. */
+void node_metrics(void *ctx, struct buf *out);
 
 /*
  * Reports faults between nodes that do not stop this node: silent join addresses, lost transports
@@ -342,15 +338,15 @@ void cluster_warnings_metrics(const struct node *node, struct buf *out);
  * from what the member says of itself. Thread: the control thread.
  */
 
-/* As admin_ops.members. */
-size_t members_list(const struct node *node, struct admin_member *ret_members, size_t cap);
+/* As admin_ops.members; ctx is the node. */
+size_t members_list(void *ctx, struct admin_member *ret_members, size_t cap);
 
 /* Tell who watches of members that are shown in another state than at the last call, and of those
  * that were forgotten. The first call only looks. */
 void members_turn(struct node *node);
 
 /* Prometheus text, a series for each of the first hundred members besides this node. */
-void members_metrics(const struct node *node, struct buf *out);
+void members_metrics(struct node *node, struct buf *out);
 
 /* The drain_check operation of struct admin_ops; ctx is the node. */
 MUST_CHECK int members_drain_check(void *ctx, const char *member, bool drain,

@@ -11,7 +11,6 @@
 #include "node/base/log.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
-#include "node/control/conflicts/quarantine.h"
 #include "node/control/keys/default_cert.h"
 #include "node/control/status/status.h"
 
@@ -202,8 +201,9 @@ static void on_copied_mt(void *ctx, struct store_copy *copy, int rc, const char 
     ASSERT(posted == RC_OK); /* as on_persisted_mt */
 }
 
-int replica_copy(struct node *node, admin_copied done, void *arg)
+int replica_copy(void *ctx, admin_copied done, void *arg)
 {
+    struct node *node = ctx;
     int rc = node->copied == NULL ? store_writer_copy(node->control.writer, on_copied_mt) : RC_BUSY;
     if (rc == RC_OK) {
         node->copied = done;
@@ -279,32 +279,6 @@ static void on_persisted(void *owner, struct mail *mail)
         }
     }
     mem_free(answer);
-}
-
-/* ---- quarantine ---- */
-
-json_t *replica_quarantine_list(void *ctx)
-{
-    struct node *node = ctx;
-    return quarantine_list(node->control.core);
-}
-
-int replica_quarantine_settle(void *ctx, bool accept, const json_t *names, admin_done done,
-                              void *arg, struct err_info *err)
-{
-    struct node *node = ctx;
-    uint64_t token = 0;
-    int rc = quarantine_settle(node->control.core, accept, names, &token, err);
-    if (rc == RC_OK) {
-        write_track(&node->control, token, ADMIN_ACK_1, done, arg);
-    }
-    return rc;
-}
-
-int replica_quarantine_let_go(void *ctx, struct err_info *err)
-{
-    struct node *node = ctx;
-    return quarantine_let_go(node->control.core, err);
 }
 
 /* ---- loading ---- */

@@ -412,9 +412,10 @@ static bool still_stands(const struct conflicts *conflicts, const struct conflic
                : list_version(conflicts, conflict->object).hlc == conflict->won.hlc;
 }
 
-void conflicts_each(const struct conflicts *conflicts,
-                    bool (*visit)(void *arg, const struct admin_conflict *conflict), void *arg)
+void conflicts_each(void *ctx, bool (*visit)(void *arg, const struct admin_conflict *conflict),
+                    void *arg)
 {
+    const struct conflicts *conflicts = ((struct control *)ctx)->conflicts;
     const struct gossip *core = conflicts->gossip;
     size_t count;
     const struct conflict_entry **list = conflicts_core_list(conflicts->core, &count);
@@ -451,9 +452,9 @@ static int read_lost_list(const struct conflicts *conflicts, const uint8_t *valu
     return rc;
 }
 
-int conflicts_lost(const struct conflicts *conflicts, const char *id, struct admin_lost *ret_lost,
-                   struct err_info *err)
+int conflicts_lost(void *ctx, const char *id, struct admin_lost *ret_lost, struct err_info *err)
 {
+    const struct conflicts *conflicts = ((struct control *)ctx)->conflicts;
     const struct gossip *core = conflicts->gossip;
     const struct row *row = conflicts_core_find(conflicts->core, id) != NULL
                                 ? gossip_find(core, CONFLICTS_ROW_KIND, id, strlen(id))

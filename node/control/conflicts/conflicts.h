@@ -18,10 +18,10 @@ struct row_seal;
 
 struct endpoint_lists *conflicts_lists(const struct conflicts *conflicts);
 
-/* As the ops of admin.h have them. */
-void conflicts_each(const struct conflicts *conflicts,
-                    bool (*visit)(void *arg, const struct admin_conflict *conflict), void *arg);
-MUST_CHECK int conflicts_lost(const struct conflicts *conflicts, const char *id,
-                              struct admin_lost *ret_lost, struct err_info *err);
+/* As the ops of admin.h have them; ctx is the struct control. */
+void conflicts_each(void *ctx, bool (*visit)(void *arg, const struct admin_conflict *conflict),
+                    void *arg);
+MUST_CHECK int conflicts_lost(void *ctx, const char *id, struct admin_lost *ret_lost,
+                              struct err_info *err);
 
 #endif

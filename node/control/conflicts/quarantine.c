@@ -68,8 +68,9 @@ static bool list_quarantined(void *arg, const struct row *row)
     return !is_quarantined(row) || list_row(arg, row);
 }
 
-json_t *quarantine_list(const struct gossip *core)
+json_t *quarantine_list(void *ctx)
 {
+    const struct gossip *core = ((struct control *)ctx)->core;
     struct listing listing = {.core = core, .items = json_array()};
     if (gossip_quarantined(core) != 0) {
         gossip_each_resident_row(core, list_quarantined, &listing);
@@ -206,8 +207,9 @@ int quarantine_settle(struct gossip *core, bool accept, const json_t *names, uin
     return rc;
 }
 
-int quarantine_let_go(struct gossip *core, struct err_info *err)
+int quarantine_let_go(void *ctx, struct err_info *err)
 {
+    struct gossip *core = ((struct control *)ctx)->core;
     size_t count = gossip_guarded(core);
     if (gossip_let_go(core, gossip_net_now()) != RC_OK) {
         return err_set(err, RC_NOT_FOUND, "no deletions are pending on this node");

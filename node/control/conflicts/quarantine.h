@@ -9,10 +9,11 @@
 
 struct gossip;
 
-/* As quarantine, settle and let_go of struct admin_ops; ret_write is gossip_write's token. */
-json_t *quarantine_list(const struct gossip *core);
+/* As quarantine, settle and let_go of struct admin_ops; ret_write is gossip_write's token,
+ * and ctx is the struct control. */
+json_t *quarantine_list(void *ctx);
 MUST_CHECK int quarantine_settle(struct gossip *core, bool accept, const json_t *names,
                                  uint64_t *ret_write, struct err_info *err);
-MUST_CHECK int quarantine_let_go(struct gossip *core, struct err_info *err);
+MUST_CHECK int quarantine_let_go(void *ctx, struct err_info *err);
 
 #endif

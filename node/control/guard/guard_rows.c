@@ -7,7 +7,9 @@
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
 #include "node/control/cluster/row_seal.h"
+#include "node/control/routing/routing.h"
 #include "node/control/traffic/tier.h"
+#include "node/control/writes/writes.h"
 #include "proto/codec/json.h"
 #include "proto/codec/json_path.h"
 
@@ -211,8 +213,10 @@ json_t *guard_show(json_t *summary)
     return shown;
 }
 
-json_t *guards_list(const struct guards *guards, const char *namespace_, const char *id)
+json_t *guard_ops_list(void *ctx, const char *namespace_, const char *id)
 {
+    const struct guards *guards = ((struct control *)ctx)->guards;
+    routing_flush(guards->control->routing); /* so that a rollback which is reported is in effect */
     struct guard *one[] = {id != NULL ? guard_find(guards, id) : NULL, NULL};
     struct guard **all = id == NULL ? sorted(guards) : NULL;
     json_t *items = json_array();
@@ -296,9 +300,10 @@ int guards_write(const struct guards *guards, struct row_batch *rows, uint64_t *
     return rc;
 }
 
-int guards_cancel(struct guards *guards, const char *id, const char *user, uint64_t *ret_token,
-                  struct err_info *err)
+int guard_ops_cancel(void *ctx, const char *id, const char *user, admin_done done, void *arg,
+                     struct err_info *err)
 {
+    const struct guards *guards = ((struct control *)ctx)->guards;
     const struct guard *guard = guard_find(guards, id);
     if (guard == NULL || !guard->is_running) {
         return err_set(err, RC_EXISTS, "guard %.20s has already ended", id);
@@ -307,7 +312,12 @@ int guards_cancel(struct guards *guards, const char *id, const char *user, uint6
     char *message = mem_printf("%s ended the guard early. The change stays.", user);
     guard_add_end(guards, guard, "Cancelled", message, NULL, &rows);
     mem_free(message);
-    return guards_write(guards, &rows, ret_token, err);
+    uint64_t token = 0;
+    int rc = guards_write(guards, &rows, &token, err);
+    if (rc == RC_OK) {
+        write_track(guards->control, token, ADMIN_ACK_1, done, arg);
+    }
+    return rc;
 }
 
 void guards_sweep(struct guards *guards, bool deletes)

@@ -248,22 +248,3 @@ int guard_ops_commit(void *ctx, const struct admin_change *changes, size_t count
     row_batch_deinit(&rows);
     return rc;
 }
-
-json_t *guard_ops_list(void *ctx, const char *namespace_, const char *id)
-{
-    const struct control *control = ctx;
-    routing_flush(control->routing); /* so that a rollback which is reported is in effect */
-    return guards_list(control->guards, namespace_, id);
-}
-
-int guard_ops_cancel(void *ctx, const char *id, const char *user, admin_done done, void *arg,
-                     struct err_info *err)
-{
-    struct control *control = ctx;
-    uint64_t token = 0;
-    int rc = guards_cancel(control->guards, id, user, &token, err);
-    if (rc == RC_OK) {
-        write_track(control, token, ADMIN_ACK_1, done, arg);
-    }
-    return rc;
-}

@@ -16,13 +16,6 @@ struct guards;
 struct meter;
 struct routing;
 
-/* See admin_ops.guards. */
-json_t *guards_list(const struct guards *guards, const char *namespace_, const char *id);
-
-/* Ends a guard and keeps its change. RC_EXISTS if it has ended, otherwise as gossip_write. */
-MUST_CHECK int guards_cancel(struct guards *guards, const char *id, const char *user,
-                             uint64_t *ret_token, struct err_info *err);
-
 /* The operations of struct admin_ops; ctx is the struct control. */
 MUST_CHECK int guard_ops_commit(void *ctx, const struct admin_change *changes, size_t count,
                                 struct admin_guard *guard, enum admin_ack ack, admin_done done,

@@ -714,8 +714,9 @@ static bool add_write(json_t *writes, const struct history_entry *entry)
     return true;
 }
 
-json_t *history_list(const struct history *history, const struct admin_history_query *query)
+json_t *history_list(void *ctx, const struct admin_history_query *query)
 {
+    const struct history *history = ((struct control *)ctx)->history;
     json_t *items = json_array();
     if (query->id != NULL) {
         const struct history_object *object = history_find(history, query->kind, query->id);

@@ -24,7 +24,7 @@ MUST_CHECK int history_write(struct history *history, const struct admin_change 
 MUST_CHECK int history_clear(struct history *history, const struct kind *kind, const char *id,
                              uint64_t *ret_token, struct err_info *err);
 
-/* See admin_ops.history. */
-json_t *history_list(const struct history *history, const struct admin_history_query *query);
+/* See admin_ops.history; ctx is the struct control. */
+json_t *history_list(void *ctx, const struct admin_history_query *query);
 
 #endif

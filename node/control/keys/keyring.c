@@ -696,8 +696,9 @@ static const char *state_of(const json_t *item, bool is_newest)
     return is_newest ? "Spreading" : "Accepted";
 }
 
-json_t *keyring_show(struct keyring *keyring)
+json_t *keyring_show(void *ctx)
 {
+    struct keyring *keyring = ((struct control *)ctx)->keyring;
     keyring_refresh(keyring);
     const struct gossip *core = keyring->parts.core;
     const struct key_row *newest = key_row_newest(keyring->rows, keyring->row_count);

@@ -85,8 +85,9 @@ struct oidc_keys;
 /* The keys of auth.oidc's cookies, including those of cluster keys that were retired recently. */
 void keyring_session_keys(const struct keyring *keyring, struct oidc_keys *ret_keys);
 
-/* Which keys there are, who seals with them and who has them; nothing secret. A new reference. */
-json_t *keyring_show(struct keyring *keyring);
+/* Which keys there are, who seals with them and who has them; nothing secret. A new reference.
+ * ctx is the struct control. */
+json_t *keyring_show(void *ctx);
 
 /* Begin to change the key; the old one is accepted for keep_s. RC_CONFLICT: another change is under
  * way, or a node cannot take part; RC_AGAIN, RC_BUSY, RC_CLOCK as gossip_write. */

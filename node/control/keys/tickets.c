@@ -288,8 +288,9 @@ static const char *state_text(enum ticket_state state)
     return "Retiring";
 }
 
-size_t tickets_list(struct tickets *tickets, struct admin_ticket_key *ret_keys, size_t cap)
+size_t tickets_list(void *ctx, struct admin_ticket_key *ret_keys, size_t cap)
 {
+    struct tickets *tickets = ((struct control *)ctx)->tickets;
     size_t count = tickets_core_count(tickets->core);
     for (size_t i = 0; i < MIN(count, cap); i++) {
         struct tickets_shown shown;

@@ -21,8 +21,8 @@ struct tickets;
 /* There is a key, or none is wanted. */
 bool tickets_can_seal(const struct tickets *tickets);
 
-/* As admin.h has them. */
-size_t tickets_list(struct tickets *tickets, struct admin_ticket_key *ret_keys, size_t cap);
+/* As admin.h has them; ctx is the struct control. */
+size_t tickets_list(void *ctx, struct admin_ticket_key *ret_keys, size_t cap);
 MUST_CHECK int tickets_rotate(struct tickets *tickets, bool revoke, uint64_t *ret_write,
                               struct err_info *err);
 
