@@ -76,18 +76,12 @@ static void acme_row_changed(void *self, const struct row *row, const struct row
 
 /* ---- scheduling ---- */
 
-/* The timer only wakes the loop, which then calls acme_turn. */
-static void on_timer(uv_timer_t *timer)
-{
-    (void)timer;
-}
-
 static void start_job(struct acme *acme, const struct acme_target *target)
 {
     for (size_t i = 0; i < ACME_ORDERS_MAX; i++) {
         if (acme->jobs[i] == NULL) {
             acme->jobs[i] = acme_job_new(acme, target);
-            (void)uv_timer_start(&acme->timer, on_timer, JOB_TICK_MS, JOB_TICK_MS);
+            (void)uv_timer_start(&acme->timer, control_on_wakeup, JOB_TICK_MS, JOB_TICK_MS);
             return;
         }
     }
@@ -99,7 +93,7 @@ static void start_renewal_check(struct acme *acme, const struct renewal_queue *q
         time_mono_ms() >= acme->renewal_pause_end_ms) {
         acme->jobs[ACME_RENEWAL_JOB] =
             acme_job_new_renewal_check(acme, renewal_queue_batch(queue, acme));
-        (void)uv_timer_start(&acme->timer, on_timer, JOB_TICK_MS, JOB_TICK_MS);
+        (void)uv_timer_start(&acme->timer, control_on_wakeup, JOB_TICK_MS, JOB_TICK_MS);
     }
 }
 
@@ -109,7 +103,7 @@ static void start_cleanup(struct acme *acme)
         acme->jobs[ACME_CLEANUP_JOB] == NULL ? acme_next_txt_to_remove(acme) : NULL;
     if (txt_id != NULL) {
         acme->jobs[ACME_CLEANUP_JOB] = acme_job_new_cleanup(acme, txt_id);
-        (void)uv_timer_start(&acme->timer, on_timer, JOB_TICK_MS, JOB_TICK_MS);
+        (void)uv_timer_start(&acme->timer, control_on_wakeup, JOB_TICK_MS, JOB_TICK_MS);
     }
 }
 

@@ -30,8 +30,7 @@ enum {
 };
 
 struct conflicts {
-    struct gossip *gossip;
-    struct row_seal *seal;
+    const struct control *control;
     struct conflicts_core *core;
     struct endpoint_lists *lists;
     uint64_t turned_ms;
@@ -62,8 +61,7 @@ static int conflicts_new(struct control *control, struct err_info *err UNUSED)
     struct conflicts *conflicts = mem_new(sizeof(*conflicts));
     conflicts->lists = endpoint_lists_new(
         &(struct list_source){control->objects, find_row, has_write, control->core});
-    conflicts->gossip = control->core;
-    conflicts->seal = control->seal;
+    conflicts->control = control;
     conflicts->swept_ms = time_mono_ms() + CLOCK_JUMP_TRUST_MS; /* a clock may start wrong */
     conflicts->core = conflicts_core_new(gossip_origin(control->core).node);
     control->conflicts = conflicts;
@@ -94,7 +92,7 @@ static struct opened_value open_value(const struct conflicts *conflicts, const s
     }
     const struct seal_row whose = {.kind = row->kind, .id = row->id, .id_len = row->id_len};
     const struct sealed_parts parts = row_seal_split(row->value, row->value_len);
-    return row_seal_read(conflicts->seal, &whose, parts.sealed, parts.sealed_len, NULL);
+    return row_seal_read(conflicts->control->seal, &whose, parts.sealed, parts.sealed_len, NULL);
 }
 
 static bool is_same(const struct conflicts *conflicts, const struct row *a, const struct row *b)
@@ -289,7 +287,7 @@ static uint8_t *make_value(const struct conflicts *conflicts,
     mem_free(conflict.object);
     if ((lost->flags & ROW_SECRET) != 0) {
         const struct seal_row whose = {CONFLICTS_ROW_KIND, waiting->id, CONFLICT_ID_LEN};
-        bytes = row_seal_take(conflicts->seal, &whose, bytes, &len);
+        bytes = row_seal_take(conflicts->control->seal, &whose, bytes, &len);
         change->flags = ROW_SECRET;
     }
     change->value = bytes;
@@ -304,7 +302,7 @@ static int write_batch(const struct conflicts *conflicts, const struct gossip_ch
     struct err_info err = {0};
     uint64_t write;
     uint32_t suppressed = 0;
-    int rc = gossip_write(conflicts->gossip, changes, count, gossip_net_now(), &write, &err);
+    int rc = gossip_write(conflicts->control->core, changes, count, gossip_net_now(), &write, &err);
     if (rc != RC_OK && rc != RC_BUSY && log_limit_pass(&limit, 1, &suppressed)) {
         log_warn("conflicts cannot be recorded", "reason=\"%s\" left_out=%u",
                  err.text[0] != '\0' ? err.text : rc_text(rc), suppressed);
@@ -335,8 +333,8 @@ static void record(struct conflicts *conflicts, size_t rank)
 static void repair_lists(struct conflicts *conflicts, size_t rank)
 {
     struct row_batch batch = {0};
-    endpoint_lists_repair(conflicts->lists, gossip_origin(conflicts->gossip).node, time_mono_ms(),
-                          CONFLICTS_OTHERS_MS + rank * CONFLICTS_RANK_MS, &batch);
+    endpoint_lists_repair(conflicts->lists, gossip_origin(conflicts->control->core).node,
+                          time_mono_ms(), CONFLICTS_OTHERS_MS + rank * CONFLICTS_RANK_MS, &batch);
     if (batch.count > 0) {
         (void)write_batch(conflicts, batch.rows, batch.count); /* otherwise in the next turn */
     }
@@ -366,7 +364,7 @@ static void conflicts_turn(void *self, struct control *control)
         return;
     }
     uint64_t now_ms = time_mono_ms();
-    const struct gossip *core = conflicts->gossip;
+    const struct gossip *core = control->core;
     endpoint_lists_poll(conflicts->lists);
     if (now_ms < conflicts->turned_ms + TURN_MS || !gossip_writable(core)) {
         return;
@@ -378,7 +376,7 @@ static void conflicts_turn(void *self, struct control *control)
     uint64_t wall_ms = time_wall_ms();
     wall_ms -= clock_jump_ms(&conflicts->clock, wall_ms, now_ms);
     if (rank == 0 && now_ms >= conflicts->swept_ms + SWEEP_MS &&
-        !gossip_clock_is_disputed(conflicts->gossip)) {
+        !gossip_clock_is_disputed(control->core)) {
         conflicts->swept_ms = now_ms;
         sweep(conflicts, wall_ms);
     }
@@ -397,13 +395,14 @@ static void tell_version(const struct gossip *core, const struct conflict_versio
 /* The user's write that a Backend's list comes from. Its time is 0 if there is none. */
 static struct conflict_version list_version(const struct conflicts *conflicts, const char *backend)
 {
-    const struct row *list = find_row(conflicts->gossip, LIST_ROW_KIND, backend);
+    const struct row *list = find_row(conflicts->control->core, LIST_ROW_KIND, backend);
     return list != NULL ? list_row_header(list).source : (struct conflict_version){0};
 }
 
 static bool still_stands(const struct conflicts *conflicts, const struct conflict *conflict)
 {
-    const struct row *now = find_row(conflicts->gossip, conflict->kind->number, conflict->object);
+    const struct row *now =
+        find_row(conflicts->control->core, conflict->kind->number, conflict->object);
     if (conflict->endpoints == NULL) {
         return now != NULL && now->hlc == conflict->won.hlc;
     }
@@ -416,7 +415,7 @@ void conflicts_each(void *ctx, bool (*visit)(void *arg, const struct admin_confl
                     void *arg)
 {
     const struct conflicts *conflicts = ((struct control *)ctx)->conflicts;
-    const struct gossip *core = conflicts->gossip;
+    const struct gossip *core = conflicts->control->core;
     size_t count;
     const struct conflict_entry **list = conflicts_core_list(conflicts->core, &count);
     bool more = true;
@@ -442,7 +441,7 @@ static int read_lost_list(const struct conflicts *conflicts, const uint8_t *valu
     Skein__Rows__Snapshot *content = list_row_content(value, len);
     int rc = RC_OK;
     if (content == NULL || content->n_objects == 0 || content->objects[0].len > 0) {
-        lost->version = snapshot_documents(content, conflicts->seal, lost->kind, lost->id);
+        lost->version = snapshot_documents(content, conflicts->control->seal, lost->kind, lost->id);
         if (json_array_size(lost->version) == 0) {
             json_decref(lost->version);
             rc = err_set(err, RC_EXISTS, "the list that lost is damaged, or needs a newer node");
@@ -455,7 +454,7 @@ static int read_lost_list(const struct conflicts *conflicts, const uint8_t *valu
 int conflicts_lost(void *ctx, const char *id, struct admin_lost *ret_lost, struct err_info *err)
 {
     const struct conflicts *conflicts = ((struct control *)ctx)->conflicts;
-    const struct gossip *core = conflicts->gossip;
+    const struct gossip *core = conflicts->control->core;
     const struct row *row = conflicts_core_find(conflicts->core, id) != NULL
                                 ? gossip_find(core, CONFLICTS_ROW_KIND, id, strlen(id))
                                 : NULL;
@@ -496,7 +495,7 @@ static void conflicts_status(const void *self, const struct object *object)
     if (entry != NULL) {
         const struct conflict_version *lost = &entry->conflict.lost;
         char name[GOSSIP_NAME_MAX];
-        status_node_name(conflicts->gossip, lost->dot.origin.node, name, sizeof(name));
+        status_node_name(conflicts->control->core, lost->dot.origin.node, name, sizeof(name));
         status_warn(object, mem_printf("ConcurrentEdit: %s on %s was concurrent with this version "
                                        "and was overridden; see skeinctl conflicts diff %s",
                                        lost->deleted ? "a deletion" : "an edit", name, entry->id));

@@ -46,9 +46,7 @@ struct block_list {
 };
 
 struct crash_guard {
-    struct gossip *core;
-    struct objects *objects;
-    const char *data_dir;
+    const struct control *control;
     struct crash_key keys[KEY_FILE_KEYS_MAX];
     size_t key_count;
     struct crash_history history;
@@ -119,7 +117,7 @@ static char *describe_subject(void *ctx, uint64_t subject)
     if (subject == 0 || subject == QUIC_CRASH_SUBJECT) {
         return mem_strdup(subject == 0 ? "none" : "HTTP/3");
     }
-    each_route(guard->objects, match_subject, &search);
+    each_route(guard->control->objects, match_subject, &search);
     return search.found == NULL ? mem_strdup("a route that no longer exists")
                                 : mem_printf("%s %s%s", search.found->kind->name, search.found->id,
                                              phases[subject & CRASH_PHASE_MASK]);
@@ -167,7 +165,7 @@ static bool on_datagram(void *ctx, const uint8_t *bytes, size_t len)
     if (is_news && log_limit_pass(&guard->peer_log, 10, &suppressed)) {
         char member[GOSSIP_NAME_MAX];
         char *route = describe_subject(guard, crash->subject);
-        status_node_name(guard->core, report.member, member, sizeof(member));
+        status_node_name(guard->control->core, report.member, member, sizeof(member));
         log_error("a member crashed", "member=%s signal=%s route=\"%s\" more=%u", member,
                   crash_signal_name(report.signal), route, suppressed);
         mem_free(route);
@@ -203,8 +201,8 @@ static void set_fact(struct crash_guard *guard, const struct crash *crash, size_
 {
     uint8_t value[CRASH_BYTES];
     crash_encode(crash, value);
-    int rc = gossip_fact_set(guard->core, FACT_CRASHES, value, sizeof(crash->id), value, value_len,
-                             gossip_net_now());
+    int rc = gossip_fact_set(guard->control->core, FACT_CRASHES, value, sizeof(crash->id), value,
+                             value_len, gossip_net_now());
     (void)rc; /* if this node has too many facts, its peers publish the same crash */
 }
 
@@ -309,12 +307,13 @@ static void log_changes(const struct block_list *before, const struct block_list
 static void update_blocks(struct crash_guard *guard)
 {
     struct block_list *before = guard->blocks;
-    const Skein__SettingsSpec *spec = objects_settings(guard->objects);
+    const Skein__SettingsSpec *spec = objects_settings(guard->control->objects);
     bool enabled = spec == NULL || !spec->has_block_crashing_routes || spec->block_crashing_routes;
     guard->blocks = mem_new(sizeof(*guard->blocks));
     if (enabled && guard->history.count >= CRASH_LIMIT) {
-        objects_each(guard->objects, kind_by_name("Settings"), NULL, evaluate_route, guard);
-        each_route(guard->objects, evaluate_route, guard);
+        objects_each(guard->control->objects, kind_by_name("Settings"), NULL, evaluate_route,
+                     guard);
+        each_route(guard->control->objects, evaluate_route, guard);
     }
     enforce_blocks(guard);
     log_changes(before, guard->blocks);
@@ -329,13 +328,14 @@ static void update_blocks(struct crash_guard *guard)
 static void update_context(const struct crash_guard *guard)
 {
     struct crash_context *context = crash_handler_prepare();
-    context->member = gossip_origin(guard->core).node;
+    context->member = gossip_origin(guard->control->core).node;
     context->serving = guard->serving;
     context->key = guard->keys[0];
     context->history = guard->history;
     context->peer_count = 0;
-    for (size_t i = 0; i < MIN(gossip_member_count(guard->core), ARRAY_LEN(context->peers)); i++) {
-        const struct gossip_member *member = gossip_member_at(guard->core, i);
+    for (size_t i = 0;
+         i < MIN(gossip_member_count(guard->control->core), ARRAY_LEN(context->peers)); i++) {
+        const struct gossip_member *member = gossip_member_at(guard->control->core, i);
         if (member->state != MEMBER_LEFT &&
             version_supports(member->version, CAPABILITY_CRASH_REPORTS)) {
             context->peers[context->peer_count++] = member->addr;
@@ -366,7 +366,7 @@ void crash_guard_turn(struct crash_guard *guard, bool serving)
     }
     if (guard->unsaved) {
         guard->unsaved = false;
-        crash_history_save(guard->data_dir, &guard->history);
+        crash_history_save(guard->control->settings->data_dir, &guard->history);
     }
 }
 
@@ -501,14 +501,12 @@ bool crash_guard_is_restart(const struct crash_guard *guard)
 static int crash_guard_new(struct control *control, struct err_info *err UNUSED)
 {
     struct crash_guard *guard = mem_new(sizeof(*guard));
-    guard->core = control->core;
-    guard->objects = control->objects;
+    guard->control = control;
     guard->blocks = mem_new(sizeof(*guard->blocks));
-    guard->data_dir = control->settings->data_dir;
     gossip_net_intercept(control->net, on_datagram, guard);
-    crash_history_load(guard->data_dir, &guard->history, time_wall_ms());
+    crash_history_load(control->settings->data_dir, &guard->history, time_wall_ms());
     guard->blocks_stale = true;
-    crash_files_load(guard->data_dir,
+    crash_files_load(control->settings->data_dir,
                      &(const struct crash_visitor){on_file, describe_subject, guard});
     control->crash_guard = guard;
     return RC_OK;

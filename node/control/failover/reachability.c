@@ -88,11 +88,6 @@ static void on_vote(void *owner, enum check_vote vote, const char *why)
     (void)why;
 }
 
-static void on_timer(uv_timer_t *timer)
-{
-    (void)timer;
-}
-
 /* Returns the latest result for an address, and keeps connecting to it for linger_ms. */
 static enum connect_result poll_address(struct reachability *self, const struct addr *addr,
                                         uint64_t now_ms, uint64_t linger_ms)
@@ -104,7 +99,8 @@ static enum connect_result poll_address(struct reachability *self, const struct 
             return CONNECT_PENDING;
         }
         if (self->targets == NULL) {
-            (void)uv_timer_start(&self->timer, on_timer, TICK_MS, TICK_MS); /* cannot fail */
+            /* This cannot fail. */
+            (void)uv_timer_start(&self->timer, control_on_wakeup, TICK_MS, TICK_MS);
         }
         one = mem_new(sizeof(*one));
         one->addr = *addr;

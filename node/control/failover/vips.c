@@ -317,16 +317,10 @@ static void post_world(struct vips *vips, bool serving, uint64_t now_ms)
     vips->world_cost_ms = time_mono_ms() - now_ms;
 }
 
-/* The work is done in vips_turn. */
-static void on_timer(uv_timer_t *timer)
-{
-    (void)timer;
-}
-
 static void start_timer(struct vips *vips, uint64_t now_ms)
 {
     uint64_t due_ms = MIN(world_due_ms(vips), vips->jobs != NULL ? vips->jobs_due_ms : UINT64_MAX);
-    (void)uv_timer_start(&vips->timer, on_timer, MAX(due_ms, now_ms + 1) - now_ms, 0);
+    (void)uv_timer_start(&vips->timer, control_on_wakeup, MAX(due_ms, now_ms + 1) - now_ms, 0);
 }
 
 /* Whoever asked for a move is told how it went. */

@@ -31,7 +31,7 @@ static const struct row *find_row(const struct guards *guards, const struct guar
 {
     char name[ROW_NAME_SIZE];
     (void)snprintf(name, sizeof(name), "%s%s", guard->id, suffix);
-    return gossip_find(guards->core, GUARD_ROW_KIND, name, strlen(name));
+    return gossip_find(guards->control->core, GUARD_ROW_KIND, name, strlen(name));
 }
 
 const struct row *guard_row(const struct guards *guards, const struct guard *guard,
@@ -294,7 +294,7 @@ int guards_write(const struct guards *guards, struct row_batch *rows, uint64_t *
     uint64_t token = 0;
     int rc = rows->count == 0
                  ? RC_OK
-                 : gossip_write(guards->core, rows->rows, rows->count, gossip_net_now(),
+                 : gossip_write(guards->control->core, rows->rows, rows->count, gossip_net_now(),
                                 ret_token != NULL ? ret_token : &token, err);
     row_batch_deinit(rows);
     return rc;

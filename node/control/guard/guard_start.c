@@ -183,7 +183,7 @@ static int add_rows(const struct guards *guards, Skein__Rows__GuardUndo *undo, j
         name_routes(scope), "routeCount", (json_int_t)json_object_size(value_at(scope, "routes")),
         "objects", name_objects(undo), "objectCount", (json_int_t)undo->n_objects, "startedMs",
         now_ms, "untilMs", now_ms + (json_int_t)request->duration_ms, "members",
-        count_alive(guards->core), "bytes", (json_int_t)len, "isTenant",
+        count_alive(guards->control->core), "bytes", (json_int_t)len, "isTenant",
         request->namespace_[0] != '\0');
     add_undo(guards, id, undo, len, rows);
     guard_add_json(id, summary, 0, rows);

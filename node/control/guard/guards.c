@@ -49,7 +49,7 @@ static void serve_counts(void *ctx, struct rpc_reply reply, const void *body, si
         if (guard == NULL || !guard->is_running) {
             continue;
         }
-        if (reply.caller < gossip_origin(guards->core).node) {
+        if (reply.caller < gossip_origin(guards->control->core).node) {
             guard->polled_ms = time_mono_ms();
         }
         if (guard->counts.next_tick != 0) {
@@ -77,9 +77,9 @@ static void end_guard(const struct guards *guards, const struct guard *guard, co
 
 static struct guard_undo_source source_of(const struct guards *guards, const struct guard *guard)
 {
-    return (struct guard_undo_source){
-        guards->core, guards->control->objects,     guards->control->routing,
-        guard->undo,  guard_row(guards, guard, ""), json_object()};
+    return (struct guard_undo_source){guards->control->core,        guards->control->objects,
+                                      guards->control->routing,     guard->undo,
+                                      guard_row(guards, guard, ""), json_object()};
 }
 
 static int plan_rollback(const struct guards *guards, const struct guard *guard, const char *user,
@@ -376,13 +376,13 @@ static void guards_tick(void *self, struct control *control)
     bool may_decide = control->phase == NODE_SERVING && control_disk_is_writable(control, &disk) &&
                       gossip_writable(control->core) &&
                       gossip_check_writes(control->core, &err) == RC_OK;
-    const struct meter *meter = tier_meter(guards->control->tier);
+    const struct meter *meter = tier_meter(control->tier);
     guard_unrouted_tick(&guards->unrouted, meter, proxy_unrouted(control->proxy));
     guards->may_decide = may_decide;
     if (guards->table == NULL) {
         return;
     }
-    uint64_t rank = MIN(member_rank_of_self(guards->core), (size_t)TAKEOVER_RANKS);
+    uint64_t rank = MIN(member_rank_of_self(control->core), (size_t)TAKEOVER_RANKS);
     json_t *ids = json_array();
     for (struct guard *guard = guards->table; guard != NULL; guard = guard->hh.next) {
         if (!guard->is_running) {
@@ -395,7 +395,7 @@ static void guards_tick(void *self, struct control *control)
             continue;
         }
         guard_meter_tick(&guard->counts, meter, &guards->unrouted, guard->scope);
-        guard_meter_find_waiting(&guard->counts, meter, guards->control->routing);
+        guard_meter_find_waiting(&guard->counts, meter, control->routing);
         if (time_mono_ms() >= guard->polled_ms + rank * TAKEOVER_MS) {
             (void)json_array_append_new(ids, json_string(guard->id));
         }
@@ -417,7 +417,6 @@ static int guards_new(struct control *control, struct err_info *err UNUSED)
 {
     struct guards *guards = mem_new(sizeof(*guards));
     guards->control = control;
-    guards->core = control->core;
     rpc_register(control->net, method, serve_counts, guards);
     control->guards = guards;
     return RC_OK;

@@ -253,7 +253,6 @@ struct guard {
 
 struct guards {
     struct control *control;
-    struct gossip *core;
     struct guard *table;
     struct guard_unrouted unrouted;
     unsigned polls;    /* that have not ended */

@@ -61,9 +61,7 @@ struct history_usage {
 };
 
 struct history {
-    struct gossip *core;
-    struct objects *objects;
-    struct row_seal *seal;
+    const struct control *control;
     struct history_entry *entries;
     struct history_object *by_object;
     struct history_usage usage[HISTORY_CLASSES];
@@ -146,8 +144,8 @@ static char *free_slot(struct history *history)
     const struct row *row = NULL;
     do {
         (void)snprintf(slot, sizeof(slot), "%016" PRIx64 "%" PRIx32,
-                       gossip_origin(history->core).node, history->next_slot++);
-        row = gossip_find(history->core, HISTORY_ROW_KIND, slot, strlen(slot));
+                       gossip_origin(history->control->core).node, history->next_slot++);
+        row = gossip_find(history->control->core, HISTORY_ROW_KIND, slot, strlen(slot));
     } while (row != NULL && row_is_live(row));
     return mem_strdup(slot);
 }
@@ -228,7 +226,7 @@ static void record_object(struct recorder *recorder, const struct kind *kind, co
     static const struct change_set none;
     struct history *history = recorder->history;
     const struct admin_change *change = change_set_find(&recorder->changes, kind, id);
-    const struct object *stored = objects_find(history->objects, kind, id);
+    const struct object *stored = objects_find(history->control->objects, kind, id);
     const struct history_object *object = history_find(history, kind, id);
     size_t len = namespace_len(kind, id);
     /* Of a bulk creation, one record in each namespace stands for the whole write. */
@@ -249,10 +247,12 @@ static void record_object(struct recorder *recorder, const struct kind *kind, co
     record.kind = kind->number;
     record.id = unconst(id);
     record.user = unconst(user);
-    record.node = unconst(gossip_member_at(history->core, 0)->name);
+    record.node = unconst(gossip_member_at(history->control->core, 0)->name);
     record.has_endpoints_only = record.endpoints_only = change == NULL;
-    record.before = snapshot_take(history->objects, history->seal, &none, kind, id);
-    record.after = snapshot_take(history->objects, history->seal, &recorder->changes, kind, id);
+    record.before =
+        snapshot_take(history->control->objects, history->control->seal, &none, kind, id);
+    record.after = snapshot_take(history->control->objects, history->control->seal,
+                                 &recorder->changes, kind, id);
     record.revision = (object != NULL ? object->revision : 0) +
                       (has_gap(history, object, stored, record.before) ? 2 : 1);
     add_row(recorder, object, &record);
@@ -263,7 +263,7 @@ static void record_object(struct recorder *recorder, const struct kind *kind, co
 static bool has_history(const struct recorder *recorder, const struct kind *kind, const char *id)
 {
     const struct admin_change *change = change_set_find(&recorder->changes, kind, id);
-    const struct object *stored = objects_find(recorder->history->objects, kind, id);
+    const struct object *stored = objects_find(recorder->history->control->objects, kind, id);
     return !is_managed(stored != NULL ? stored->message : NULL) ||
            !is_managed(change != NULL ? change->message : NULL);
 }
@@ -324,14 +324,15 @@ int history_write(struct history *history, const struct admin_change *changes, s
     }
     size_t creations = 0;
     for (size_t i = 0; i < count; i++) {
-        creations += !kind_is_endpoint(changes[i].kind) &&
-                     objects_find(history->objects, changes[i].kind, changes[i].id) == NULL;
+        creations +=
+            !kind_is_endpoint(changes[i].kind) &&
+            objects_find(history->control->objects, changes[i].kind, changes[i].id) == NULL;
     }
     recorder.with_creations = creations <= CREATIONS_PER_WRITE;
     uint32_t first_slot = history->next_slot;
     record_all(&recorder);
-    int rc = gossip_write(history->core, recorder.rows, recorder.count, gossip_net_now(), ret_token,
-                          err);
+    int rc = gossip_write(history->control->core, recorder.rows, recorder.count, gossip_net_now(),
+                          ret_token, err);
     if (rc != RC_OK) {
         history->next_slot = first_slot;
     } else if (recorder.skipped > 0) {
@@ -466,10 +467,10 @@ static void history_tick(void *self, struct control *control)
     uint64_t now_ms = time_mono_ms();
     uint64_t wall_ms = time_wall_ms();
     wall_ms -= clock_jump_ms(&history->clock, wall_ms, now_ms);
-    if (!gossip_writable(history->core)) {
+    if (!gossip_writable(control->core)) {
         return;
     }
-    bool sweeps = now_ms >= history->sweep_ms && is_sweeper(history->core);
+    bool sweeps = now_ms >= history->sweep_ms && is_sweeper(control->core);
     struct deletions deletions = {0};
     for (enum history_class i = 0; i < HISTORY_CLASSES; i++) {
         if ((history->has_written || sweeps) && exceeds(history->usage[i], limits[i])) {
@@ -485,13 +486,13 @@ static void history_tick(void *self, struct control *control)
             }
         }
     }
-    if (history->quarantined != gossip_quarantined(history->core)) {
-        gossip_each_resident_row(history->core, add_if_quarantined, &deletions);
-        history->quarantined = deletions.count == 0 ? gossip_quarantined(history->core) : 0;
+    if (history->quarantined != gossip_quarantined(control->core)) {
+        gossip_each_resident_row(control->core, add_if_quarantined, &deletions);
+        history->quarantined = deletions.count == 0 ? gossip_quarantined(control->core) : 0;
     }
     struct err_info err = {0};
     uint64_t token = 0;
-    if (deletions.count > 0 && gossip_write(history->core, deletions.rows, deletions.count,
+    if (deletions.count > 0 && gossip_write(control->core, deletions.rows, deletions.count,
                                             gossip_net_now(), &token, &err) != RC_OK) {
         history->has_written = true;
     }
@@ -509,7 +510,7 @@ int history_clear(struct history *history, const struct kind *kind, const char *
     for (const struct history_entry *at = object->newest; at != NULL; at = at->next) {
         add(&deletions, history_deletion(at));
     }
-    int rc = gossip_write(history->core, deletions.rows, deletions.count, gossip_net_now(),
+    int rc = gossip_write(history->control->core, deletions.rows, deletions.count, gossip_net_now(),
                           ret_token, err);
     mem_free(deletions.rows);
     return rc;
@@ -522,9 +523,7 @@ enum { KEY_SIZE = OBJECT_ID_MAX + 2 };
 static int history_new(struct control *control, struct err_info *err UNUSED)
 {
     struct history *history = mem_new(sizeof(*history));
-    history->core = control->core;
-    history->objects = control->objects;
-    history->seal = control->seal;
+    history->control = control;
     history->sweep_ms = time_mono_ms() + CLOCK_JUMP_TRUST_MS; /* a clock may start wrong */
     control->history = history;
     return RC_OK;
@@ -599,7 +598,7 @@ static void add_entry(struct history *history, const struct row *row,
     }
     struct history_entry *entry = mem_new(sizeof(*entry));
     memcpy(entry->slot, row->id, row->id_len);
-    entry->is_own = row->dot.origin.node == gossip_origin(history->core).node;
+    entry->is_own = row->dot.origin.node == gossip_origin(history->control->core).node;
     entry->class_ = history_class_of(record);
     entry->bytes = row->value_len;
     entry->hlc = row->hlc;
@@ -642,7 +641,8 @@ static void history_apply(void *self, const struct row *row, const struct row *o
 static Skein__Rows__Change *history_read(const struct history *history,
                                          const struct history_entry *entry)
 {
-    return unpack(gossip_find(history->core, HISTORY_ROW_KIND, entry->slot, strlen(entry->slot)));
+    return unpack(
+        gossip_find(history->control->core, HISTORY_ROW_KIND, entry->slot, strlen(entry->slot)));
 }
 
 static int compare_pointers(const void *a, const void *b)
@@ -685,9 +685,11 @@ static void append_item(const struct history *history, const struct history_entr
     }
     if (query->id != NULL) { /* a NULL value sets nothing */
         (void)json_object_set_new(
-            item, "before", snapshot_documents(record->before, history->seal, kind, record->id));
+            item, "before",
+            snapshot_documents(record->before, history->control->seal, kind, record->id));
         (void)json_object_set_new(
-            item, "after", snapshot_documents(record->after, history->seal, kind, record->id));
+            item, "after",
+            snapshot_documents(record->after, history->control->seal, kind, record->id));
     }
     (void)json_array_append_new(items, item);
     message_free(&record->base);

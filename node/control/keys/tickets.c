@@ -34,9 +34,7 @@ enum {
 };
 
 struct tickets {
-    struct gossip *gossip;
-    struct objects *objects;
-    struct row_seal *seal;
+    const struct control *control;
     struct proxy *proxy; /* NULL until attached */
     struct tickets_core *core;
     struct tickets_member *members; /* scratch */
@@ -49,9 +47,7 @@ struct tickets {
 static int tickets_new(struct control *control, struct err_info *err UNUSED)
 {
     struct tickets *tickets = mem_new(sizeof(*tickets));
-    tickets->gossip = control->core;
-    tickets->objects = control->objects;
-    tickets->seal = control->seal;
+    tickets->control = control;
     tickets->core = tickets_core_new(gossip_origin(control->core).node);
     control->tickets = tickets;
     return RC_OK;
@@ -80,7 +76,7 @@ static int open_row(struct tickets *tickets, const struct row *row, struct ticke
                        SEALED_BYTES);
     }
     const struct seal_row of = {TICKETS_ROW_KIND, row->id, row->id_len};
-    int rc = row_seal_open(tickets->seal, &of, row->value, row->value_len, form, err);
+    int rc = row_seal_open(tickets->control->seal, &of, row->value, row->value_len, form, err);
     rc = rc == RC_OK ? tickets_row_decode(form, sizeof(form), ret_key, err) : rc;
     if (rc == RC_OK && memcmp(ret_key->name, name, sizeof(name)) != 0) {
         rc = err_set(err, RC_CORRUPT, "it holds the key of another name");
@@ -132,7 +128,7 @@ static struct tickets_settings read_settings(struct objects *objects)
 
 static void read_world(struct tickets *tickets, bool may_write, struct tickets_world *ret_world)
 {
-    const struct gossip *core = tickets->gossip;
+    const struct gossip *core = tickets->control->core;
     size_t count = gossip_member_count(core);
     if (count > tickets->member_size) {
         tickets->member_size = count;
@@ -162,7 +158,7 @@ static void read_world(struct tickets *tickets, bool may_write, struct tickets_w
 static void publish(struct tickets *tickets)
 {
     struct proxy *proxy = tickets->proxy;
-    struct tickets_settings settings = read_settings(tickets->objects);
+    struct tickets_settings settings = read_settings(tickets->control->objects);
     if (proxy == NULL) {
         return;
     }
@@ -205,7 +201,7 @@ static void batch_make(struct tickets *tickets, struct batch *batch, const struc
     tickets_row_id(key.name, id);
     tickets_row_encode(&key, bytes);
     const struct seal_row of = {TICKETS_ROW_KIND, id, TICKETS_ID_LEN};
-    row_seal_close(tickets->seal, &of, bytes, sizeof(bytes), batch->value);
+    row_seal_close(tickets->control->seal, &of, bytes, sizeof(bytes), batch->value);
     crypto_wipe(&key, sizeof(key));
     crypto_wipe(bytes, sizeof(bytes));
     batch->changes[batch->count++] = (struct gossip_change){.kind = TICKETS_ROW_KIND,
@@ -219,8 +215,8 @@ static void batch_make(struct tickets *tickets, struct batch *batch, const struc
 static int batch_write(struct tickets *tickets, const struct batch *batch, uint64_t *ret_write,
                        struct err_info *err)
 {
-    return gossip_write(tickets->gossip, batch->changes, batch->count, gossip_net_now(), ret_write,
-                        err);
+    return gossip_write(tickets->control->core, batch->changes, batch->count, gossip_net_now(),
+                        ret_write, err);
 }
 
 static void write_todo(struct tickets *tickets, const struct tickets_todo *todo)
@@ -254,7 +250,7 @@ static void tickets_turn(struct tickets *tickets, bool may_write)
         return;
     }
     tickets->turned_ms = MAX(now_ms, (uint64_t)1);
-    struct tickets_settings settings = read_settings(tickets->objects);
+    struct tickets_settings settings = read_settings(tickets->control->objects);
     struct tickets_world world;
     struct tickets_todo todo;
     read_world(tickets, may_write, &world);
@@ -270,7 +266,8 @@ static void tickets_turn(struct tickets *tickets, bool may_write)
 
 bool tickets_can_seal(const struct tickets *tickets)
 {
-    return !read_settings(tickets->objects).enabled || tickets_core_count(tickets->core) > 0;
+    return !read_settings(tickets->control->objects).enabled ||
+           tickets_core_count(tickets->core) > 0;
 }
 
 /* ---- administrators ---- */
@@ -305,7 +302,7 @@ size_t tickets_list(void *ctx, struct admin_ticket_key *ret_keys, size_t cap)
             .expires_ms = shown.expires_ms,
         };
         (void)snprintf(ret_keys[i].name, sizeof(ret_keys[i].name), "%.*s", NAME_SHOWN, id);
-        status_node_name(tickets->gossip, shown.key->creator, ret_keys[i].creator,
+        status_node_name(tickets->control->core, shown.key->creator, ret_keys[i].creator,
                          sizeof(ret_keys[i].creator));
     }
     return count;
@@ -313,12 +310,12 @@ size_t tickets_list(void *ctx, struct admin_ticket_key *ret_keys, size_t cap)
 
 int tickets_rotate(struct tickets *tickets, bool revoke, uint64_t *ret_write, struct err_info *err)
 {
-    struct tickets_settings settings = read_settings(tickets->objects);
+    struct tickets_settings settings = read_settings(tickets->control->objects);
     struct tickets_key form;
     if (!settings.enabled) {
         return err_set(err, RC_CONFLICT, "session tickets are off (Settings tls.tickets.enabled)");
     }
-    if (!gossip_writable(tickets->gossip)) {
+    if (!gossip_writable(tickets->control->core)) {
         return err_set(err, RC_AGAIN, "this node does not accept writes yet; try again");
     }
     if (!tickets_core_rotate(tickets->core, &settings, time_wall_ms(), revoke, &form)) {

@@ -5,15 +5,12 @@
 
 #include "store/writer.h"
 
-static void on_wakeup(uv_timer_t *timer UNUSED)
-{
-}
-
 void control_wake(struct control *control, uint64_t delay_ms)
 {
     uv_timer_t *timer = &control->wakeup;
     if (!uv_is_active((uv_handle_t *)timer) || uv_timer_get_due_in(timer) > delay_ms) {
-        (void)uv_timer_start(timer, on_wakeup, delay_ms, 0); /* fails only once it is closed */
+        /* This fails only once it is closed. */
+        (void)uv_timer_start(timer, control_on_wakeup, delay_ms, 0);
     }
 }
 

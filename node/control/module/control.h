@@ -78,6 +78,11 @@ struct control {
 /* Makes the loop turn within delay_ms. An earlier turn may use up the request. */
 void control_wake(struct control *control, uint64_t delay_ms);
 
+/* The callback of a timer that only ends the loop's wait, so that the `turn` hooks run. */
+static inline void control_on_wakeup(uv_timer_t *timer UNUSED)
+{
+}
+
 struct store_health;
 
 /* Returns false if the disk takes no writes. *ret_disk then has the reason. */

@@ -32,14 +32,9 @@ enum {
 
 struct ownership {
     struct control *control;
-    char *name;
     Skein__Pair **labels;
     size_t label_count;
-    uint32_t capacity;
-    uint32_t join_ms;
-    uint32_t loss_ms;
     struct addr data_addr;
-    uint16_t udp_port;
     uint64_t self;
 
     bool ready;
@@ -121,8 +116,8 @@ struct owner_view *ownership_preview(const struct ownership *ownership,
         candidates[i].labels = spec != NULL ? spec->labels : NULL;
         candidates[i].label_count = spec != NULL ? spec->n_labels : 0;
     }
-    struct owner_view *view =
-        owner_view_new(candidates, count, ownership->self, ownership->loss_ms);
+    struct owner_view *view = owner_view_new(candidates, count, ownership->self,
+                                             ownership->control->settings->owner_loss_ms);
     mem_free(candidates);
     return view;
 }
@@ -132,18 +127,19 @@ struct owner_view *ownership_preview(const struct ownership *ownership,
 static void settle(struct ownership *ownership, const struct owner_candidate *candidates,
                    size_t count)
 {
+    uint32_t join_ms = ownership->control->settings->owner_join_ms;
     uint64_t ready_ms = time_mono_ms() - ownership->ready_ms;
     const struct owner_roll_self self = {
         .id = ownership->self,
-        .is_new = !ownership->draining && (!ownership->ready || ready_ms < ownership->join_ms),
-        .join_ms = ownership->join_ms,
+        .is_new = !ownership->draining && (!ownership->ready || ready_ms < join_ms),
+        .join_ms = join_ms,
         .now_wall_ms = time_wall_ms(),
     };
     owner_roll_observe(&ownership->roll, &self, candidates, count);
     const struct settling settling = {
         .ready_wall_ms = ownership->ready_wall_ms,
         .ready_ms = ready_ms,
-        .join_ms = ownership->join_ms,
+        .join_ms = join_ms,
         .self = ownership->self,
         .relieves = ownership->roll.relieves,
     };
@@ -161,16 +157,17 @@ static uint16_t published_udp_port(const struct ownership *ownership)
         proxy_hop_udp_problem(ownership->proxy) != NULL) {
         return 0;
     }
-    return ownership->udp_port != 0 ? ownership->udp_port : addr_port(&ownership->data_addr);
+    uint16_t port = ownership->control->resolved->hop_udp_port;
+    return port != 0 ? port : addr_port(&ownership->data_addr);
 }
 
 static void say(struct ownership *ownership)
 {
     const struct node_fact self = {
-        .name = ownership->name,
+        .name = ownership->control->settings->node_name,
         .labels = ownership->labels,
         .label_count = ownership->label_count,
-        .capacity = ownership->capacity,
+        .capacity = ownership->control->settings->capacity,
         .data_addr = ownership->data_addr,
         .udp_port = published_udp_port(ownership),
         .ready = ownership->ready && !ownership->draining,
@@ -302,8 +299,8 @@ static void refresh(struct ownership *ownership)
     mem_free(candidates);
     say(ownership); /* our own fact is heard like all others */
     candidates = look(ownership, &count);
-    struct owner_view *view =
-        owner_view_new(candidates, count, ownership->self, ownership->loss_ms);
+    struct owner_view *view = owner_view_new(candidates, count, ownership->self,
+                                             ownership->control->settings->owner_loss_ms);
     probe_members(ownership, candidates, count);
     if (ownership->proxy != NULL && !ownership->stopped) {
         publish_members(ownership, candidates, count);
@@ -408,29 +405,27 @@ static void ownership_turn(void *self, struct control *control)
 {
     struct ownership *ownership = self;
     member_clocks_publish(control->core, control->facts, control->proxy);
-    if (ownership->touched ||
-        ownership->facts_version != facts_version(ownership->control->facts)) {
+    if (ownership->touched || ownership->facts_version != facts_version(control->facts)) {
         refresh(ownership);
     }
     egress_turn(control->routing, control->core, facts_version(control->facts), gossip_net_now());
     routing_flush_early(control->routing);
     tell_view(ownership);
-    if (routing_shards_moving(ownership->control->routing) &&
+    if (routing_shards_moving(control->routing) &&
         !uv_is_active((const uv_handle_t *)&ownership->moves)) {
         (void)uv_timer_start(&ownership->moves, on_move, MOVE_TICK_MS, MOVE_TICK_MS);
     }
 }
 
-static void ownership_tick(void *self, struct control *control UNUSED)
+static void ownership_tick(void *self, struct control *control)
 {
     struct ownership *ownership = self;
     refresh(ownership);
     watch_agreement(ownership);
-    routing_shards_tick(ownership->control->routing);
+    routing_shards_tick(control->routing);
     forward_tick(ownership->forward);
-    load_tick(&ownership->load, ownership->control->routing, ownership->control->core);
-    zone_loads_tick(&ownership->zone_loads, ownership->proxy, ownership->control->core,
-                    ownership->view);
+    load_tick(&ownership->load, control->routing, control->core);
+    zone_loads_tick(&ownership->zone_loads, ownership->proxy, control->core, ownership->view);
 }
 
 const struct owner_view *ownership_view(const struct ownership *ownership)
@@ -523,13 +518,8 @@ static int ownership_new(struct control *control, struct err_info *err)
     }
     struct ownership *ownership = mem_new(sizeof(*ownership));
     ownership->control = control;
-    ownership->name = mem_strdup(control->settings->node_name);
     ownership->labels = labels;
     ownership->label_count = label_count;
-    ownership->capacity = control->settings->capacity;
-    ownership->udp_port = control->resolved->hop_udp_port;
-    ownership->join_ms = control->settings->owner_join_ms;
-    ownership->loss_ms = control->settings->owner_loss_ms;
     ownership->self = gossip_origin(control->core).node;
     (void)uv_timer_init(&control->loop, &ownership->moves); /* cannot fail */
     ownership->moves.data = ownership;
@@ -569,7 +559,6 @@ static void ownership_free(void *self)
     owner_roll_deinit(&ownership->roll);
     zone_loads_deinit(&ownership->zone_loads);
     labels_free(ownership->labels, ownership->label_count);
-    mem_free(ownership->name);
     mem_free(ownership);
 }
 

@@ -7,6 +7,7 @@
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
 #include "node/control/compile/compile_tls.h"
+#include "node/control/module/control.h"
 #include "node/control/routing/cert_expiry.h"
 #include "node/control/routing/routing_int.h"
 #include "proto/compat/unknown.h"
@@ -241,12 +242,6 @@ static void track_validity(struct certs *certs, struct cert *cert, int64_t now_s
     cert->was_valid = cert_is_valid(cert, now_s);
 }
 
-/* The timer only ends the loop's wait. The flush of the next turn does the work. */
-static void on_timer(uv_timer_t *timer)
-{
-    (void)timer;
-}
-
 void certs_observe(struct routing *routing, uv_loop_t *loop)
 {
     routing->certs.timer = mem_new(sizeof(*routing->certs.timer));
@@ -275,7 +270,7 @@ void certs_follow_clock(struct routing *routing)
     /* The loop turns at least once a second, so a timer is needed only for the last stretch. */
     if (certs->timer != NULL && certs->steady.until_s <= now_s + WAKE_AHEAD_S) {
         uv_update_time(certs->timer->loop);
-        (void)uv_timer_start(certs->timer, on_timer,
+        (void)uv_timer_start(certs->timer, control_on_wakeup,
                              (uint64_t)(certs->steady.until_s * 1000 - now_ms), 0);
     }
 }

@@ -302,12 +302,6 @@ void share_pool_changed(struct routing *routing)
 
 /* ---- all of them ---- */
 
-/* Only makes the loop turn: routing_share_turn has the work. */
-static void on_timer(uv_timer_t *timer)
-{
-    (void)timer;
-}
-
 static void place_all(struct share *share)
 {
     struct routing *routing = share->routing;
@@ -367,7 +361,7 @@ void share_refresh(struct share *share, uint64_t now_ms)
     bool runs = uv_is_active((const uv_handle_t *)&share->timer);
     bool wanted = share->observer_count > 1 || now_ms < share->started_ms + SHARE_START_FACTS_MS;
     if (wanted && !runs) {
-        (void)uv_timer_start(&share->timer, on_timer, SHARE_TICK_MS, SHARE_TICK_MS);
+        (void)uv_timer_start(&share->timer, control_on_wakeup, SHARE_TICK_MS, SHARE_TICK_MS);
     } else if (!wanted && runs) {
         (void)uv_timer_stop(&share->timer); /* a second's timer of the node will do */
     }
