@@ -54,14 +54,7 @@ static struct progress progress_of(const struct acme *acme, const struct acme_ta
 
 static Skein__Time *time_or_null(uint64_t wall_ms)
 {
-    if (wall_ms == 0) {
-        return NULL;
-    }
-    Skein__Time *time = mem_new(sizeof(*time));
-    skein__time__init(time);
-    time->has_wall_ms = true;
-    time->wall_ms = wall_ms;
-    return time;
+    return wall_ms != 0 ? status_time_new(wall_ms) : NULL;
 }
 
 static char *text_or_null(const json_t *record, const char *name)

@@ -411,10 +411,7 @@ static void add_block(const struct block *block, char ***problems, size_t *count
     *problems = mem_grow(*problems, *count + 1, sizeof(char *));
     memmove(*problems + 1, *problems, (*count)++ * sizeof(char *));
     (*problems)[0] = describe_block(block);
-    *ret_until = mem_new(sizeof(**ret_until));
-    skein__time__init(*ret_until);
-    (*ret_until)->has_wall_ms = true;
-    (*ret_until)->wall_ms = block->until_ms;
+    *ret_until = status_time_new(block->until_ms);
 }
 
 static void crash_guard_status(const void *self, const struct object *object)

@@ -5,6 +5,7 @@
 #include "node/base/metrics_text.h"
 #include "node/control/cluster/facts.h"
 #include "node/control/failover/vips_int.h"
+#include "node/control/status/status.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -261,10 +262,7 @@ void vips_status(struct vips *vips, const struct object *object)
             }
         }
         if (seen.since_wall_ms != 0) {
-            status->since = mem_new(sizeof(*status->since));
-            skein__time__init(status->since);
-            status->since->has_wall_ms = true;
-            status->since->wall_ms = seen.since_wall_ms;
+            status->since = status_time_new(seen.since_wall_ms);
         }
     }
     status->has_term = seen.term != 0;

@@ -10,6 +10,7 @@
 #include "node/control/keys/keyring.h"
 #include "node/control/module/module.h"
 #include "node/control/routing/routing_egress.h"
+#include "node/control/status/status.h"
 #include "node/control/traffic/reports.h"
 #include "node/control/traffic/tier.h"
 #include "proto/validate/route_oidc.h"
@@ -188,10 +189,9 @@ static void oidc_status(const void *self, const struct object *object)
         if (json_array_size(nodes) > 1) {
             (void)snprintf(others, sizeof(others), " and %zu more", json_array_size(nodes) - 1);
         }
-        status->problems = mem_grow(status->problems, status->n_problems + 1, sizeof(char *));
-        status->problems[status->n_problems++] =
-            mem_printf("auth.oidc: %s (on %s%s)", json_object_iter_key(at),
-                       json_string_value(json_array_get(nodes, 0)), others);
+        status_append(&status->problems, &status->n_problems,
+                      mem_printf("auth.oidc: %s (on %s%s)", json_object_iter_key(at),
+                                 json_string_value(json_array_get(nodes, 0)), others));
     }
     json_decref(reports);
 }

@@ -23,12 +23,21 @@
 #include <stdio.h>
 #include <string.h>
 
-static char **warning(const char *text, size_t *ret_count)
+void status_append(char ***list, size_t *count, char *text)
 {
-    char **list = mem_array(1, sizeof(char *));
-    list[0] = mem_strdup(text);
-    *ret_count = 1;
-    return list;
+    if (text != NULL) {
+        *list = mem_grow(*list, *count + 1, sizeof(**list));
+        (*list)[(*count)++] = text;
+    }
+}
+
+Skein__Time *status_time_new(uint64_t wall_ms)
+{
+    Skein__Time *time = mem_new(sizeof(*time));
+    skein__time__init(time);
+    time->has_wall_ms = true;
+    time->wall_ms = wall_ms;
+    return time;
 }
 
 static char **missing_backends(const bool *missing, Skein__Target *const *targets, size_t count,
@@ -73,15 +82,14 @@ void status_route_admission(const struct routing *routing, const struct route *r
             mem_strdup("this node cannot activate the route and rejects its requests");
     }
     if (view.refusal != NULL) {
-        status->warnings = warning(view.refusal, &status->n_warnings);
+        status_append(&status->warnings, &status->n_warnings, mem_strdup(view.refusal));
     } else if (view.needs_default_certificate && routing_missing_standard(routing) != NULL) {
         char *text = mem_printf("TLS handshakes fail: the host has no usable Certificate, and the "
                                 "default Certificate %s is missing or unusable",
                                 routing_missing_standard(routing));
-        status->warnings = warning(text, &status->n_warnings);
-        mem_free(text);
+        status_append(&status->warnings, &status->n_warnings, text);
     } else if (view.warning != NULL) {
-        status->warnings = warning(view.warning, &status->n_warnings);
+        status_append(&status->warnings, &status->n_warnings, mem_strdup(view.warning));
     }
 }
 
@@ -133,10 +141,7 @@ static Skein__RouteStatus *route_status(const struct routing *routing, const str
     char *const warnings[] = {route_auth_warning(spec), route_rate_limit_warning(spec),
                               route_waf_warning(spec->waf), cache_warning(routing, object)};
     for (size_t i = 0; i < ARRAY_LEN(warnings); i++) {
-        if (warnings[i] != NULL) {
-            status->warnings = mem_grow(status->warnings, status->n_warnings + 1, sizeof(char *));
-            status->warnings[status->n_warnings++] = warnings[i];
-        }
+        status_append(&status->warnings, &status->n_warnings, warnings[i]);
     }
     status_route_place(routing, route, status);
     status_route_listeners(route, status);
@@ -145,9 +150,7 @@ static Skein__RouteStatus *route_status(const struct routing *routing, const str
 
 static void add_warning(Skein__BackendStatus *status, char *text)
 {
-    status->warnings =
-        mem_grow(status->warnings, status->n_warnings + 1, sizeof(*status->warnings));
-    status->warnings[status->n_warnings++] = text;
+    status_append(&status->warnings, &status->n_warnings, text);
 }
 
 static Skein__TcpRouteStatus *tcp_route_status(const struct routing *routing,
@@ -192,16 +195,14 @@ static Skein__TcpRouteStatus *tcp_route_status(const struct routing *routing,
         missing_backends(view.missing, spec->to, view.target_count, &status->n_missing_backends);
     if (view.non_tls_missing && spec->non_tls->backend != NULL) {
         const Skein__BackendReference *to = spec->non_tls;
-        status->missing_backends =
-            mem_grow(status->missing_backends, status->n_missing_backends + 1, sizeof(char *));
-        status->missing_backends[status->n_missing_backends++] =
-            to->namespace_ != NULL ? mem_printf("%s/%s", to->namespace_, to->backend)
-                                   : mem_strdup(to->backend);
+        status_append(&status->missing_backends, &status->n_missing_backends,
+                      to->namespace_ != NULL ? mem_printf("%s/%s", to->namespace_, to->backend)
+                                             : mem_strdup(to->backend));
     }
     if (view.non_tls_bypasses) {
-        status->warnings = warning("nonTls is off: its Backend is also a target, and "
-                                   "Settings.tls.clientAuth requires a client certificate",
-                                   &status->n_warnings);
+        status_append(&status->warnings, &status->n_warnings,
+                      mem_strdup("nonTls is off: its Backend is also a target, and "
+                                 "Settings.tls.clientAuth requires a client certificate"));
     }
     status_tcp_place(routing, object, status);
     return status;
@@ -279,10 +280,7 @@ static void fill_health(const struct routing_health *health, const struct health
         *to->message = mem_strdup(health->message);
     }
     if (health->since_wall_ms != 0) {
-        *to->since = mem_new(sizeof(**to->since));
-        skein__time__init(*to->since);
-        (*to->since)->has_wall_ms = true;
-        (*to->since)->wall_ms = health->since_wall_ms;
+        *to->since = status_time_new(health->since_wall_ms);
     }
 }
 
@@ -369,8 +367,7 @@ void status_warn(const struct object *object, char *text)
     char *status = (char *)message->status;
     size_t *count = (size_t *)(void *)(status + warnings->quantifier_offset);
     char ***list = (char ***)(void *)(status + warnings->offset);
-    *list = mem_grow(*list, *count + 1, sizeof(char *));
-    (*list)[(*count)++] = text;
+    status_append(list, count, text);
 }
 
 /* NULL: no member has this name. */
@@ -408,11 +405,7 @@ static Skein__TokenStatus *token_status(const struct object *object)
 
 static Skein__Time *time_of(int64_t seconds)
 {
-    Skein__Time *time = mem_new(sizeof(*time));
-    skein__time__init(time);
-    time->has_wall_ms = true;
-    time->wall_ms = seconds > 0 ? (uint64_t)seconds * 1000 : 0;
-    return time;
+    return status_time_new(seconds > 0 ? (uint64_t)seconds * 1000 : 0);
 }
 
 static void describe_certificate(const struct object *object, const struct tls_cert_info *info,
@@ -461,7 +454,7 @@ static Skein__CertificateStatus *certificate_status(const struct routing *routin
     if (view.info != NULL) {
         describe_certificate(object, view.info, status);
     } else if (view.fault != NULL) {
-        status->warnings = warning(view.fault, &status->n_warnings);
+        status_append(&status->warnings, &status->n_warnings, mem_strdup(view.fault));
     }
     return status;
 }

@@ -61,4 +61,10 @@ void alias_warnings_finish(const struct alias_warnings *warnings);
 void status_backend_problems(const struct routing *routing, const struct object *route,
                              json_t *cache, json_t *problems);
 
+/* Appends text to a list of a status, which then owns it. NULL adds nothing. */
+void status_append(char ***list, size_t *count, char *text);
+
+/* A new time for a status. */
+Skein__Time *status_time_new(uint64_t wall_ms);
+
 #endif

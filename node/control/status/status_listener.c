@@ -223,8 +223,7 @@ static void report_listener(const struct route *route, const char *name, Skein__
         problem = unreachable_reason(route, name);
     }
     if (status->admitted && problem != NULL) {
-        status->warnings = mem_grow(status->warnings, status->n_warnings + 1, sizeof(char *));
-        status->warnings[status->n_warnings++] = problem;
+        status_append(&status->warnings, &status->n_warnings, problem);
     } else if (status->message == NULL && route_protocols(route) == 0) {
         status->reason = SKEIN__ROUTE_STATUS__REASON__NoListener;
         status->message = problem;

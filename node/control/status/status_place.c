@@ -88,13 +88,6 @@ void status_node_place(const struct routing *routing, uint64_t id, Skein__NodeSt
 
 /* ---- shards ---- */
 
-static void add_problem(Skein__ShardStatus *status, char *text)
-{
-    status->problems =
-        mem_grow(status->problems, status->n_problems + 1, sizeof(*status->problems));
-    status->problems[status->n_problems++] = text;
-}
-
 static void shard_nodes(const struct shard *shard, const struct owner_view *view,
                         Skein__ShardStatus *status)
 {
@@ -123,9 +116,10 @@ Skein__ShardStatus *status_shard(const struct routing *routing, const struct obj
     const struct owner_view *view = routing_owners(routing);
     const struct shard *shard = shards_find(shards, object->id);
     if (shard == NULL || shard->place == NULL) {
-        add_problem(status,
-                    mem_printf("only the oldest %d Shards take effect, and this is not one of them",
-                               SHARDS_MAX));
+        status_append(
+            &status->problems, &status->n_problems,
+            mem_printf("only the oldest %d Shards take effect, and this is not one of them",
+                       SHARDS_MAX));
         return status;
     }
     status->has_routes = status->has_hosts = status->has_owners = true;
@@ -135,7 +129,7 @@ Skein__ShardStatus *status_shard(const struct routing *routing, const struct obj
     shard_nodes(shard, view, status);
     char *problem;
     for (size_t i = 0; (problem = shard_problem(shards, shard, view, i)) != NULL; i++) {
-        add_problem(status, problem);
+        status_append(&status->problems, &status->n_problems, problem);
     }
     return status;
 }
