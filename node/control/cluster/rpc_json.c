@@ -44,12 +44,6 @@ json_t *rpc_json_response(const struct rpc_result *result)
     return result->rc == RC_OK ? json_loadb(result->body, result->len, 0, NULL) : NULL;
 }
 
-const char *rpc_json_text(const json_t *object, const char *name)
-{
-    const char *text = json_string_value(json_object_get(object, name));
-    return text != NULL ? text : "";
-}
-
 uint64_t rpc_json_number(const json_t *object, const char *name)
 {
     json_int_t value = json_integer_value(json_object_get(object, name));

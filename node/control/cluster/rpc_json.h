@@ -5,6 +5,7 @@
 #define SKEIN_NODE_CONTROL_CLUSTER_RPC_JSON_H
 
 #include "gossip/net/rpc.h"
+#include "proto/codec/json_path.h"
 
 #include <jansson.h>
 
@@ -17,9 +18,6 @@ void rpc_json_respond(struct rpc_reply reply, json_t *body);
 
 /* Returns a new reference, or NULL if the member gave no valid response. */
 json_t *rpc_json_response(const struct rpc_result *result);
-
-/* A string member of an object, or "" if there is none. Accepts NULL. */
-const char *rpc_json_text(const json_t *object, const char *name);
 
 /* A non-negative integer member of an object, or 0. Accepts NULL. */
 uint64_t rpc_json_number(const json_t *object, const char *name);

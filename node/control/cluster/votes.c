@@ -4,6 +4,7 @@
 #include "node/control/cluster/votes.h"
 
 #include "gossip/net/gossip_net.h"
+#include "node/base/ascii.h"
 #include "node/base/byte_order.h"
 #include "node/base/hashtable.h"
 #include "node/base/mem.h"
@@ -159,16 +160,6 @@ bool votes_of(const struct votes *votes, uint64_t member, uint64_t key, struct v
 
 /* ---- saying ---- */
 
-/* Texts come from endpoints: nothing but plain characters goes to other nodes. */
-static void plain_text(char *text)
-{
-    for (; *text != '\0'; text++) {
-        if ((unsigned char)*text < 0x20 || (unsigned char)*text > 0x7e) {
-            *text = '?';
-        }
-    }
-}
-
 int votes_say(struct votes *votes, uint64_t key, const struct vote *vote)
 {
     uint8_t bytes[VOTE_KEY_BYTES];
@@ -180,7 +171,7 @@ int votes_say(struct votes *votes, uint64_t key, const struct vote *vote)
         char why[VOTE_WHY_MAX];
         memcpy(why, vote->why, sizeof(why));
         why[sizeof(why) - 1] = '\0';
-        plain_text(why);
+        ascii_make_printable(why); /* it comes from an endpoint and goes to other nodes */
         fact.has_verdict_down = fact.verdict_down = vote->verdict_down;
         fact.has_vote = vote->vote != CHECK_UNKNOWN;
         fact.vote = vote->vote == CHECK_UP ? SKEIN__FACTS__HEALTH_FACT__VOTE__Up

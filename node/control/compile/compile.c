@@ -10,9 +10,7 @@
 
 static void take_ms(const Skein__Duration *duration, uint32_t *ms)
 {
-    if (duration != NULL && duration->has_ms) {
-        *ms = duration->ms < UINT32_MAX ? (uint32_t)duration->ms : UINT32_MAX;
-    }
+    *ms = compile_ms(duration, *ms);
 }
 
 static void lay_timeouts(const Skein__Timeouts *from, struct proxy_timeouts *to)

@@ -16,6 +16,9 @@ struct proxy_defaults compile_defaults(const Skein__SettingsSpec *spec);
 /* Fields that are unset become 0 ("the default"). timeouts may be NULL. */
 struct proxy_timeouts compile_timeouts(const Skein__Timeouts *timeouts);
 
+/* As duration_ms, but at most UINT32_MAX. */
+uint32_t compile_ms(const Skein__Duration *duration, uint32_t fallback);
+
 /* 0..PROXY_WEIGHT_MAX; 100 when unset. */
 uint32_t compile_weight(protobuf_c_boolean has_weight, uint32_t weight);
 

@@ -105,8 +105,7 @@ bool compile_check_tls(const Skein__HealthCheck *check, const Skein__BackendTls 
 
 static uint32_t span_ms(const Skein__Duration *duration, uint32_t fallback)
 {
-    uint64_t ms = duration_ms(duration, fallback);
-    return (uint32_t)MIN(MAX(ms, (uint64_t)1), (uint64_t)UINT32_MAX);
+    return MAX(compile_ms(duration, fallback), 1U);
 }
 
 static struct check_pace compile_pace(const Skein__HealthCheck *check)
@@ -176,7 +175,7 @@ enum {
     QUEUE = 128, /* a short burst waits rather than fails; HAProxy's has no bound */
 };
 
-static uint32_t ms_of(const Skein__Duration *duration, uint32_t fallback)
+uint32_t compile_ms(const Skein__Duration *duration, uint32_t fallback)
 {
     return (uint32_t)MIN(duration_ms(duration, fallback), (uint64_t)UINT32_MAX);
 }
@@ -226,8 +225,8 @@ static void compile_passive(const Skein__PassiveCheck *from, struct proxy_passiv
         return;
     }
     to->failures = from->has_failures ? from->failures : (uint32_t)PASSIVE_FAILURES;
-    to->window_ms = ms_of(from->window, PASSIVE_WINDOW_MS);
-    to->eject_ms = ms_of(from->eject, PASSIVE_EJECT_MS);
+    to->window_ms = compile_ms(from->window, PASSIVE_WINDOW_MS);
+    to->eject_ms = compile_ms(from->eject, PASSIVE_EJECT_MS);
     to->max_ejected_percent =
         from->has_max_ejected_percent ? from->max_ejected_percent : (uint32_t)PASSIVE_PERCENT;
 }
@@ -248,7 +247,7 @@ static void compile_limits(const Skein__BackendLimits *from, struct proxy_backen
     to->shared_limit = from->scope == SKEIN__BACKEND_LIMITS__SCOPE__Cluster &&
                        to->connections_per_endpoint_max != 0;
     to->queue_max = from->has_queue ? from->queue : (uint32_t)QUEUE;
-    to->queue_ms = ms_of(from->queue_timeout, 0);
+    to->queue_ms = compile_ms(from->queue_timeout, 0);
 }
 
 static void compile_pool(const Skein__BackendPool *from, struct proxy_backend *to)
@@ -260,7 +259,7 @@ static void compile_pool(const Skein__BackendPool *from, struct proxy_backend *t
     if (from->has_idle_per_endpoint) {
         to->idle_per_endpoint_max = from->idle_per_endpoint;
     }
-    to->idle_ms = ms_of(from->idle_timeout, 0);
+    to->idle_ms = compile_ms(from->idle_timeout, 0);
     to->requests_per_connection_max =
         from->has_requests_per_connection ? from->requests_per_connection : 0;
 }
@@ -302,7 +301,7 @@ struct proxy_backend compile_backend(const Skein__BackendSpec *spec,
         .close_on_down = check != NULL && check->close_on_down,
         .ordered_backups = spec->ordered_backups,
         .panic_percent = spec->has_panic_percent ? spec->panic_percent : (uint32_t)PANIC_PERCENT,
-        .slow_start_ms = ms_of(spec->slow_start, 0),
+        .slow_start_ms = compile_ms(spec->slow_start, 0),
         .proxy_protocol = compile_version(spec),
         .http2 = spec->protocol == SKEIN__BACKEND_SPEC__PROTOCOL__Http2,
         .proxy_tlvs = compile_tlvs(spec),

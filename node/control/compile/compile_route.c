@@ -78,11 +78,6 @@ void compile_store_free(struct compile_store *store)
 
 /* ---- parts ---- */
 
-static uint32_t ms_of(const Skein__Duration *duration, uint32_t fallback)
-{
-    return (uint32_t)MIN(duration_ms(duration, fallback), (uint64_t)UINT32_MAX);
-}
-
 struct proxy_texts compile_texts(char *const *items, size_t count)
 {
     return (struct proxy_texts){.items = (const char *const *)items, .count = count};
@@ -110,8 +105,8 @@ static struct proxy_retries compile_retries(const Skein__Retries *from)
     for (size_t i = 0; i < count; i++) {
         retries.statuses[retries.status_count++] = (uint16_t)from->statuses[i];
     }
-    retries.per_try_ms = ms_of(from->per_try, 0);
-    retries.backoff_ms = (uint16_t)ms_of(from->backoff, 0);
+    retries.per_try_ms = compile_ms(from->per_try, 0);
+    retries.backoff_ms = (uint16_t)compile_ms(from->backoff, 0);
     retries.on |= retries.backoff_ms != 0 ? PROXY_RETRY_BACKOFF : 0;
     return retries;
 }

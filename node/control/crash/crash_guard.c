@@ -444,10 +444,8 @@ static void crash_guard_status(const void *self, const struct object *object)
 static void crash_guard_explain(const void *self, json_t *explanation)
 {
     const struct crash_guard *guard = self;
-    const struct kind *kind =
-        kind_by_name(route_kind_of_scheme(rpc_json_text(explanation, "scheme")));
-    const struct block *block =
-        find_block(guard->blocks, kind, rpc_json_text(explanation, "route"));
+    const struct kind *kind = kind_by_name(route_kind_of_scheme(text_at(explanation, "scheme")));
+    const struct block *block = find_block(guard->blocks, kind, text_at(explanation, "route"));
     if (block == NULL) {
         return;
     }

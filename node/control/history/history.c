@@ -418,7 +418,7 @@ static void trim_class(const struct history *history, enum history_class class_,
             continue;
         }
         const char *id = object->key + 1;
-        size_t len = object->kind->namespaced ? strcspn(id, "/") : 0;
+        size_t len = namespace_len(object->kind, id);
         size_t cost = MAX(FULL_SHARE / limit.count, FULL_SHARE / limit.bytes * list[i]->bytes);
         json_int_t share = json_integer_value(json_object_getn(shares, id, len)) + (json_int_t)cost;
         (void)json_object_setn_new_nocheck(shares, id, len, json_integer(share));

@@ -92,9 +92,8 @@ static int write_pair(struct default_cert *cert, char *chain, char *key, struct 
     Skein__Metadata metadata = SKEIN__METADATA__INIT;
     Skein__CertificateSpec spec = SKEIN__CERTIFICATE_SPEC__INIT;
     Skein__Certificate certificate = SKEIN__CERTIFICATE__INIT;
-    char *texts[] = {mem_strdup(namespace_name), mem_strdup(certificate_name)};
-    metadata.namespace_ = texts[0];
-    metadata.name = texts[1];
+    metadata.namespace_ = unconst(namespace_name);
+    metadata.name = unconst(certificate_name);
     spec.chain = chain;
     spec.key = key;
     certificate.metadata = &metadata;
@@ -105,8 +104,6 @@ static int write_pair(struct default_cert *cert, char *chain, char *key, struct 
                                         .is_generated = true};
     int rc = cert->control->ops->commit(cert->control, &change, 1, false, on_written, cert, err);
     cert->writing = rc == RC_OK;
-    mem_free(texts[0]);
-    mem_free(texts[1]);
     return rc;
 }
 

@@ -640,11 +640,7 @@ static json_t *entry_of(json_t *items, uint32_t id)
             return item;
         }
     }
-    item = json_object();
-    (void)json_object_set_new(item, "id", json_string(text));
-    (void)json_object_set_new(item, "sealing", json_array());
-    (void)json_object_set_new(item, "having", json_array());
-    (void)json_object_set_new(item, "missing", json_array());
+    item = json_pack("{s:s, s:[], s:[], s:[]}", "id", text, "sealing", "having", "missing");
     (void)json_array_append_new(items, item);
     return item;
 }

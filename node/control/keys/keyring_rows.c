@@ -3,12 +3,12 @@
  */
 #include "node/control/keys/keyring_rows.h"
 
+#include "node/base/ascii.h"
 #include "node/base/byte_order.h"
 #include "node/base/mem.h"
 
 #include <inttypes.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 enum { FORM_VERSION = 1 };
@@ -34,15 +34,12 @@ void key_row_close(struct row_seal *seal, const struct key_row *row,
 /* RC_INVALID: no such id. */
 static int parse_id(const struct row *row, uint32_t *ret_id)
 {
-    char text[KEYS_ID_LEN + 1] = "";
-    char again[KEYS_ID_LEN + 1];
-    if (row->id_len != KEYS_ID_LEN) {
+    uint8_t bytes[KEYS_ID_LEN / 2];
+    if (row->id_len != KEYS_ID_LEN || !hex_decode(row->id, bytes, sizeof(bytes))) {
         return RC_INVALID;
     }
-    memcpy(text, row->id, KEYS_ID_LEN);
-    *ret_id = (uint32_t)strtoul(text, NULL, 16);
-    key_row_id(*ret_id, again);
-    return strcmp(text, again) == 0 ? RC_OK : RC_INVALID;
+    *ret_id = get_be32(bytes);
+    return RC_OK;
 }
 
 void key_row_secret(const struct key_row *row, uint8_t ret_secret[AEAD_KEY_BYTES])

@@ -15,27 +15,11 @@ void tickets_row_id(const uint8_t name[TICKET_NAME_BYTES], char ret_id[TICKETS_I
     *hex_encode(name, TICKET_NAME_BYTES, ret_id) = '\0';
 }
 
-static int digit_of(char c)
-{
-    if (c >= '0' && c <= '9') {
-        return c - '0';
-    }
-    return c >= 'a' && c <= 'f' ? c - 'a' + 10 : -1;
-}
-
 int tickets_row_name(const char *id, size_t len, uint8_t ret_name[TICKET_NAME_BYTES])
 {
     uint8_t name[TICKET_NAME_BYTES];
-    if (len != TICKETS_ID_LEN) {
+    if (len != TICKETS_ID_LEN || !hex_decode(id, name, sizeof(name))) {
         return RC_INVALID;
-    }
-    for (size_t i = 0; i < TICKET_NAME_BYTES; i++) {
-        int high = digit_of(id[2 * i]);
-        int low = digit_of(id[2 * i + 1]);
-        if (high < 0 || low < 0) {
-            return RC_INVALID;
-        }
-        name[i] = (uint8_t)(high << 4 | low);
     }
     memcpy(ret_name, name, TICKET_NAME_BYTES);
     return RC_OK;

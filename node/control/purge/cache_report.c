@@ -11,10 +11,10 @@ enum { TEXT_MAX = 1024 };
 
 void cache_usage_report(struct proxy *proxy, const json_t *params, json_t *response)
 {
-    const char *namespace_ = rpc_json_text(params, "namespace");
+    const char *namespace_ = text_at(params, "namespace");
     /* The cache keeps no figures for a route or a Backend. */
-    if (proxy == NULL || rpc_json_text(params, "route")[0] != '\0' ||
-        rpc_json_text(params, "backend")[0] != '\0') {
+    if (proxy == NULL || text_at(params, "route")[0] != '\0' ||
+        text_at(params, "backend")[0] != '\0') {
         return;
     }
     struct proxy_cache_usage usage =
@@ -31,8 +31,8 @@ json_t *cache_url_report(struct proxy *proxy, const json_t *params)
     struct buf text;
     buf_init(&text, TEXT_MAX);
     if (proxy != NULL) {
-        proxy_cache_describe(proxy, rpc_json_text(params, "namespace"),
-                             rpc_json_text(params, "host"), rpc_json_text(params, "target"), &text);
+        proxy_cache_describe(proxy, text_at(params, "namespace"), text_at(params, "host"),
+                             text_at(params, "target"), &text);
     }
     json_t *report = json_pack("{s:o}", "text",
                                problem_string(text.len != 0 ? text.data : "the cache is empty"));

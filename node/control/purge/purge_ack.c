@@ -54,7 +54,7 @@ static void serve_question(void *ctx, struct rpc_reply reply, const void *body, 
                               rpc_json_number(json, "seq")};
     /* During an upgrade, the old process serves from its own cache until the commit. */
     bool is_done = json != NULL && !acks->control->is_successor &&
-                   purge_queue_is_done(acks->queue, rpc_json_text(json, "scope"), write);
+                   purge_queue_is_done(acks->queue, text_at(json, "scope"), write);
     json_decref(json);
     rpc_json_respond(reply, json_pack("{s:b}", "done", is_done));
 }

@@ -269,7 +269,7 @@ json_t *failures_of(const struct reports *reports, const char *kind, const char 
 static void mark_endpoint(const struct reports *reports, const char *prefix, const json_t *address,
                           json_t *endpoint)
 {
-    const char *state = rpc_json_text(endpoint, "state");
+    const char *state = text_at(endpoint, "state");
     if (strcmp(state, "Ready") != 0 && strcmp(state, "Backup") != 0) {
         return;
     }
@@ -290,8 +290,7 @@ void failures_mark_endpoints(const struct reports *reports, const char *kind, co
         const json_t *backend = json_array_get(backends, i);
         const json_t *endpoints = json_object_get(backend, "endpoints");
         char prefix[FLOW_KEY_MAX];
-        (void)snprintf(prefix, sizeof(prefix), "%s\t%s\t%s", id, kind,
-                       rpc_json_text(backend, "backend"));
+        (void)snprintf(prefix, sizeof(prefix), "%s\t%s\t%s", id, kind, text_at(backend, "backend"));
         for (size_t j = 0; j < json_array_size(endpoints); j++) {
             json_t *endpoint = json_array_get(endpoints, j);
             const json_t *resolved = json_object_get(endpoint, "addresses");

@@ -110,11 +110,11 @@ static void put_cache_usage(json_t *merged, const json_t *usages)
 static void put_list(json_t *merged, size_t list, struct tally **table, const json_t *params)
 {
     uint64_t limit = rpc_json_number(params, "limit");
-    const char *backend = rpc_json_text(params, "backend");
+    const char *backend = text_at(params, "backend");
     bool with_load = list != LIST_ROUTES && backend[0] != '\0' &&
-                     flow_in_namespace(backend, rpc_json_text(params, "namespace"));
+                     flow_in_namespace(backend, text_at(params, "namespace"));
     json_t *rows = json_array();
-    tally_sort(table, rpc_json_text(params, "sort"));
+    tally_sort(table, text_at(params, "sort"));
     for (const struct tally *at = *table; at != NULL; at = at->hh.next) {
         if (json_array_size(rows) == limit) {
             (void)json_object_set_new(merged, "truncated", json_true());
@@ -140,7 +140,7 @@ static void put_list(json_t *merged, size_t list, struct tally **table, const js
 json_t *merge_traffic(const struct tier_responses *from)
 {
     json_t *merged = merged_new(from);
-    const char *backend = rpc_json_text(from->params, "backend");
+    const char *backend = text_at(from->params, "backend");
     struct tally total = {0};
     struct tally *tables[ARRAY_LEN(lists)] = {0};
     json_t *usages = json_array();
@@ -224,7 +224,7 @@ json_t *merge_cache_steps(const struct tier_responses *from)
         const struct rpc_result *result = &from->results[i];
         json_t *response = rpc_json_response(result);
         char *text = response != NULL
-                         ? mem_printf("on %s, %s", result->name, rpc_json_text(response, "text"))
+                         ? mem_printf("on %s, %s", result->name, text_at(response, "text"))
                          : mem_printf("%s did not report what its cache has: %s", result->name,
                                       result->rc != RC_OK ? result->body : "invalid response");
         (void)json_array_append_new(steps, problem_string(text));
@@ -238,7 +238,7 @@ json_t *merge_cache_steps(const struct tier_responses *from)
 
 static const char *time_at(const json_t *records, size_t idx)
 {
-    return rpc_json_text(json_array_get(records, idx), "time");
+    return text_at(json_array_get(records, idx), "time");
 }
 
 struct timed_record {

@@ -91,9 +91,9 @@ struct flow_filter {
 
 static struct flow_filter filter_of(const json_t *params)
 {
-    const char *namespace_ = rpc_json_text(params, "namespace");
-    const char *route = rpc_json_text(params, "route");
-    const char *backend = rpc_json_text(params, "backend");
+    const char *namespace_ = text_at(params, "namespace");
+    const char *route = text_at(params, "route");
+    const char *backend = text_at(params, "backend");
     return (struct flow_filter){namespace_, route, backend,
                                 namespace_[0] == '\0' && route[0] == '\0' && backend[0] == '\0'};
 }
@@ -134,7 +134,7 @@ static void put_rows(json_t *response, const char *name, struct tally **table, c
     uint64_t limit = rpc_json_number(params, "limit");
     json_t *rows = json_object();
     size_t bytes = 0;
-    tally_sort(table, rpc_json_text(params, "sort"));
+    tally_sort(table, text_at(params, "sort"));
     for (const struct tally *row = *table; row != NULL; row = row->hh.next) {
         if (json_object_size(rows) >= limit + EXTRA_ROWS || bytes > LIST_BYTES_MAX) {
             (void)json_object_set_new(response, "truncated", json_true());

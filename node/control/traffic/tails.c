@@ -31,7 +31,7 @@ void tails_deinit(struct tails *tails)
 /* Finds or starts a session. NULL: a limit is reached. */
 static struct tail_session *session_of(struct tails *tails, struct proxy *proxy, json_t *params)
 {
-    const char *namespace_ = rpc_json_text(params, "namespace");
+    const char *namespace_ = text_at(params, "namespace");
     size_t unused = PROXY_TAILS_MAX, scoped = 0, same = 0;
     for (size_t i = 0; i < PROXY_TAILS_MAX; i++) {
         const json_t *other = tails->sessions[i].params;
@@ -39,8 +39,8 @@ static struct tail_session *session_of(struct tails *tails, struct proxy *proxy,
             return &tails->sessions[i];
         }
         unused = other == NULL ? MIN(unused, i) : unused;
-        scoped += rpc_json_text(other, "namespace")[0] != '\0';
-        same += strcmp(rpc_json_text(other, "namespace"), namespace_) == 0;
+        scoped += text_at(other, "namespace")[0] != '\0';
+        same += strcmp(text_at(other, "namespace"), namespace_) == 0;
     }
     if (unused == PROXY_TAILS_MAX ||
         (namespace_[0] != '\0' && (same >= PER_NAMESPACE_MAX || scoped >= ALL_NAMESPACES_MAX))) {
@@ -48,7 +48,7 @@ static struct tail_session *session_of(struct tails *tails, struct proxy *proxy,
     }
     tails->sessions[unused] =
         (struct tail_session){.params = json_incref(params), .items = json_array()};
-    proxy_set_tail(proxy, unused, rpc_json_text(params, "host"), namespace_);
+    proxy_set_tail(proxy, unused, text_at(params, "host"), namespace_);
     return &tails->sessions[unused];
 }
 
@@ -76,7 +76,7 @@ static json_t *public_fields(const json_t *record)
         "route",    "backend", "endpoint", "bytesIn",   "bytesOut",  "totalUs",    "retries",
         "end",      "reason",  "cause",    "requestId", "userAgent", "grpcStatus", "waf",
         "wafRules", "traceId", "spanId",   "cache"};
-    const char *path = rpc_json_text(record, "path");
+    const char *path = text_at(record, "path");
     json_t *item = json_object();
     for (size_t i = 0; i < ARRAY_LEN(names); i++) {
         (void)json_object_set(item, names[i], json_object_get(record, names[i])); /* skips NULL */
@@ -94,9 +94,8 @@ bool tails_add(struct tails *tails, size_t tail, const char *line, size_t len)
     }
     json_t *record = json_loadb(line, len, JSON_ALLOW_NUL, NULL);
     /* A long request may have begun under an earlier session with the same number. */
-    if (strcmp(rpc_json_text(record, "host"), rpc_json_text(session->params, "host")) == 0 &&
-        flow_in_namespace(rpc_json_text(record, "route"),
-                          rpc_json_text(session->params, "namespace"))) {
+    if (strcmp(text_at(record, "host"), text_at(session->params, "host")) == 0 &&
+        flow_in_namespace(text_at(record, "route"), text_at(session->params, "namespace"))) {
         (void)json_array_append_new(session->items, public_fields(record));
         session->bytes += len;
     }

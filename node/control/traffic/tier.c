@@ -56,13 +56,13 @@ static void add_endpoint(void *ctx, const char *address, const struct proxy_load
  * may be NULL. Thread: the control thread. */
 static void endpoint_load_report(const struct proxy *proxy, const json_t *params, json_t *response)
 {
-    const char *backend = rpc_json_text(params, "backend");
+    const char *backend = text_at(params, "backend");
     if (backend[0] == '\0') {
         return;
     }
     struct proxy_load load = {0};
     (void)json_object_set_new(response, "endpointLoads", json_object());
-    if (proxy != NULL && flow_in_namespace(backend, rpc_json_text(params, "namespace"))) {
+    if (proxy != NULL && flow_in_namespace(backend, text_at(params, "namespace"))) {
         load = proxy_backend_load(proxy, backend, add_endpoint, response);
     }
     (void)json_object_set_new(response, "backendLoad", encode(&load));
@@ -182,7 +182,7 @@ static void serve_traffic(void *ctx, struct rpc_reply reply, const void *body, s
     const struct tier *tier = ctx;
     json_t *params = json_loadb(body, len, 0, NULL);
     json_t *response = meter_traffic(tier->meter, params);
-    if (rpc_json_text(params, "namespace")[0] == '\0') {
+    if (text_at(params, "namespace")[0] == '\0') {
         (void)json_object_set_new(response, "load", load_json(tier->control->proxy, response));
     }
     endpoint_load_report(tier->control->proxy, params, response);
@@ -414,8 +414,8 @@ static void tier_status(const void *self, const struct object *object)
 static void tier_explain(const void *self, json_t *explanation)
 {
     const struct tier *tier = self;
-    const char *kind = route_kind_of_scheme(rpc_json_text(explanation, "scheme"));
-    const char *id = rpc_json_text(explanation, "route");
+    const char *kind = route_kind_of_scheme(text_at(explanation, "scheme"));
+    const char *id = text_at(explanation, "route");
     json_t *problems = failures_of(&tier->reports, kind, id);
     if (problems != NULL) {
         failures_mark_endpoints(&tier->reports, kind, id, json_object_get(explanation, "backends"));

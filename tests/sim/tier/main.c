@@ -301,7 +301,7 @@ static void on_results(void *arg, const struct rpc_result *results, size_t count
     bool is_right = json_array_size(nodes) == model.count;
     for (size_t i = 0; i < json_array_size(nodes); i++) {
         const json_t *listed = json_array_get(nodes, i);
-        size_t idx = strtoul(rpc_json_text(listed, "name") + 1, NULL, 10);
+        size_t idx = strtoul(text_at(listed, "name") + 1, NULL, 10);
         const struct model_node *node = &model.nodes[idx];
         bool is_reached = node->is_running && !node->is_stalled && node->side == query->node->side;
         requests += is_reached ? idx + 1 : 0;

@@ -145,7 +145,7 @@ static void expect_first(struct meter *meter, const char *name, const char *valu
 {
     json_t *report =
         query_with(&meter, 1, json_pack("{s:s,s:i,s:i}", name, value, "window", 1, "limit", 1));
-    assert_string_equal(rpc_json_text(json_array_get(json_object_get(report, "routes"), 0), "name"),
+    assert_string_equal(text_at(json_array_get(json_object_get(report, "routes"), 0), "name"),
                         route);
     json_decref(report);
 }
