@@ -120,7 +120,7 @@ static int unpack(const struct objects *objects, const struct kind *kind, const 
     return rc;
 }
 
-bool objects_are_packed(const struct kind *kind)
+static bool objects_are_packed(const struct kind *kind)
 {
     return kind->descriptor == &skein__route__descriptor ||
            kind->descriptor == &skein__backend__descriptor ||

@@ -59,8 +59,6 @@ void objects_scan(struct objects *objects, const struct kind *kind, const char *
 bool objects_next_id(struct objects *objects, const struct kind *kind, bool is_after,
                      char id[OBJECT_ID_MAX + 1]);
 
-bool objects_are_packed(const struct kind *kind);
-
 /* objects_release frees what was decoded since the mark. The end of a turn releases to 0. */
 size_t objects_mark(const struct objects *objects);
 void objects_release(struct objects *objects, size_t mark);

@@ -88,9 +88,6 @@ void vips_set_deinit(struct vips_set *set);
 struct vip_entry *vips_set_find(const struct vips_set *set, uint64_t key);
 struct vip_entry *vips_set_named(const struct vips_set *set, const char *id);
 
-/* The key of an object's address in the Failover mode. Never 0. */
-uint64_t vips_key(const char *id, const struct addr *addr);
-
 /* The modes have different keys, so that a holder's fact never counts as a claim. */
 uint64_t vips_key_of_other_mode(uint64_t key);
 

@@ -19,7 +19,8 @@ enum { BRIDGE_MS = 10000 }; /* for the first owner of an address that was anycas
 /* Fixed: all nodes must agree. */
 static const uint64_t key_seed[2] = {UINT64_C(0x7669727475616c20), UINT64_C(0x6164647265737365)};
 
-uint64_t vips_key(const char *id, const struct addr *addr)
+/* The key of an object's address in the Failover mode. Never 0. */
+static uint64_t vips_key(const char *id, const struct addr *addr)
 {
     char text[OBJECT_ID_MAX + ADDR_TEXT_MAX + 2];
     char ip[ADDR_TEXT_MAX];

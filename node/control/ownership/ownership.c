@@ -433,11 +433,6 @@ const struct owner_view *ownership_view(const struct ownership *ownership)
     return ownership->view;
 }
 
-uint64_t ownership_disagreement_ms(const struct ownership *ownership)
-{
-    return ownership->disagreed_ms != 0 ? time_mono_ms() - ownership->disagreed_ms : 0;
-}
-
 /* ---- states of this node ---- */
 
 static void become_ready(struct ownership *ownership)
@@ -567,9 +562,10 @@ static void ownership_free(void *self)
 static void ownership_metrics(const void *self, struct buf *out)
 {
     const struct ownership *ownership = self;
+    uint64_t for_ms = ownership->disagreed_ms != 0 ? time_mono_ms() - ownership->disagreed_ms : 0;
     text_gauge_real(out, "skein_owner_view_disagreement_seconds",
                     "Time for which a live peer has disagreed with this node about host ownership.",
-                    (double)ownership_disagreement_ms(ownership) / 1000.0);
+                    (double)for_ms / 1000.0);
     text_gauge(out, "skein_owner_members", "Members that count as owners, as this node sees it.",
                ownership->view->counting);
     text_gauge(out, "skein_owner_settled", "1 while this node counts as an owner.",

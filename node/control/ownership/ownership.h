@@ -39,9 +39,6 @@ struct owner_view *ownership_preview(const struct ownership *ownership,
                                      const struct object *(*find)(void *arg, const char *name),
                                      void *arg);
 
-/* How long a live peer has placed from another view than this node, in ms; 0: all agree. */
-uint64_t ownership_disagreement_ms(const struct ownership *ownership);
-
 /* The previous process of this node counted as an owner and still serves at data_addr. Call this
  * before gossip starts, so that no host moves. */
 void ownership_resume(struct ownership *ownership, const struct addr *data_addr);

@@ -28,9 +28,6 @@ enum {
 /* Returns the length. */
 size_t purge_row_id(struct origin writer, unsigned slot, char ret_id[PURGE_ROW_ID_MAX]);
 
-/* Whether the row is in this writer's ring. */
-bool purge_row_is_of(const struct row *row, struct origin writer);
-
 /* The last write to this row by the ring's writer, also for a tombstone. 0 for NULL. */
 uint64_t purge_row_seq(const struct row *row);
 

@@ -121,11 +121,6 @@ enum { PURGES_PER_TURN = 1024 };
 
 _Static_assert((int)PROXY_PURGE_TAGS_MAX <= PURGE_REQUEST_ITEMS_MAX, "a request must fit a batch");
 
-struct purge_method {
-    uv_async_t wake;
-    struct control *control;
-};
-
 static void on_done(void *arg, int rc, uint64_t revision UNUSED, const char *text UNUSED)
 {
     proxy_cache_end_purge(arg, rc);
@@ -162,7 +157,7 @@ static void wake_mt(void *handle)
 
 static void on_wake(uv_async_t *handle)
 {
-    struct control *control = CONTAINER_OF(handle, struct purge_method, wake)->control;
+    struct control *control = handle->data;
     for (size_t count = 0; count < PURGES_PER_TURN;) {
         struct proxy_purge_request *request = proxy_cache_take_purge(control->proxy);
         if (request == NULL) {
@@ -172,37 +167,6 @@ static void on_wake(uv_async_t *handle)
         submit(control, request);
     }
     wake_mt(handle);
-}
-
-/* The data plane has opened. */
-static struct purge_method *purge_method_start(struct control *control)
-{
-    struct purge_method *method = mem_new(sizeof(*method));
-    int rc = uv_async_init(&control->loop, &method->wake, on_wake);
-    ASSERT(rc == 0); /* the loop already has the descriptor for this */
-    method->wake.data = method;
-    method->control = control;
-    proxy_cache_accept_purges(control->proxy, wake_mt, &method->wake);
-    return method;
-}
-
-static void on_closed(uv_handle_t *handle)
-{
-    mem_free(handle->data);
-}
-
-/* Fails the requests that have not been submitted, and frees the object. NULL is accepted. */
-static void purge_method_stop(struct purge_method *method)
-{
-    if (method == NULL) {
-        return;
-    }
-    struct proxy *proxy = method->control->proxy;
-    proxy_cache_accept_purges(proxy, NULL, NULL);
-    for (struct proxy_purge_request *request; (request = proxy_cache_take_purge(proxy)) != NULL;) {
-        proxy_cache_end_purge(request, RC_CLOSED);
-    }
-    uv_close((uv_handle_t *)&method->wake, on_closed);
 }
 
 /* ---- batches ---- */
@@ -242,7 +206,8 @@ struct purges {
     struct purge_queue queue;
     struct purge_ring ring;
     struct purge_acks acks;
-    struct purge_method *method; /* NULL: PURGE requests fail */
+    uv_async_t wake;     /* workers signal their PURGE requests */
+    bool accepts_method; /* `wake` is open; otherwise PURGE requests fail */
     struct purge_sender *senders;
     uint64_t rows;
     uint64_t row_bytes;
@@ -283,7 +248,11 @@ static void purges_attach(void *self, struct control *control)
 {
     struct purges *purges = self;
     purges->queue.proxy = control->proxy;
-    purges->method = purge_method_start(control);
+    int rc = uv_async_init(&control->loop, &purges->wake, on_wake);
+    ASSERT(rc == 0); /* the loop already has the descriptor for this */
+    purges->wake.data = control;
+    purges->accepts_method = true;
+    proxy_cache_accept_purges(control->proxy, wake_mt, &purges->wake);
     objects_each(control->objects, kind_by_name("Namespace"), NULL, set_quota, control->proxy);
 }
 
@@ -302,10 +271,19 @@ static void purges_object_changed(void *self, const struct objects_change *chang
     }
 }
 
+/* Fails the PURGE requests that have not been submitted. */
 static void stop_method(struct purges *purges)
 {
-    purge_method_stop(purges->method);
-    purges->method = NULL;
+    if (!purges->accepts_method) {
+        return;
+    }
+    purges->accepts_method = false;
+    struct proxy *proxy = purges->control->proxy;
+    proxy_cache_accept_purges(proxy, NULL, NULL);
+    for (struct proxy_purge_request *request; (request = proxy_cache_take_purge(proxy)) != NULL;) {
+        proxy_cache_end_purge(request, RC_CLOSED);
+    }
+    uv_close((uv_handle_t *)&purges->wake, NULL);
 }
 
 void purges_retire(struct purges *purges)

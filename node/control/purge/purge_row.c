@@ -17,7 +17,8 @@ size_t purge_row_id(struct origin writer, unsigned slot, char ret_id[PURGE_ROW_I
                             writer.node, writer.generation, (uint8_t)slot);
 }
 
-bool purge_row_is_of(const struct row *row, struct origin writer)
+/* Whether the row is in this writer's ring. */
+static bool purge_row_is_of(const struct row *row, struct origin writer)
 {
     char id[PURGE_ROW_ID_MAX];
     return purge_row_id(writer, 0, id) == row->id_len && memcmp(id, row->id, WRITER_ID_LEN) == 0;

@@ -152,9 +152,6 @@ MUST_CHECK int share_publish(struct share *share, struct watched *watched, const
  */
 bool share_awaits_verdicts(struct routing *routing);
 
-/* This node's own vote as it counts now; CHECK_UNKNOWN: none. */
-enum check_vote share_own_vote(const struct share *share, const struct watched *watched,
-                               uint64_t now_ms);
 /* The checkers of a shared address and what they say; returns how many, at most
  * QUORUM_CHECKERS_MAX. */
 size_t share_checkers(const struct watched *watched, uint64_t ret_ids[QUORUM_CHECKERS_MAX]);

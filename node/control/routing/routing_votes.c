@@ -69,8 +69,9 @@ static enum check_vote vote_to_say(const struct share *share, const struct watch
     return view.vote;
 }
 
-enum check_vote share_own_vote(const struct share *share, const struct watched *watched,
-                               uint64_t now_ms)
+/* This node's own vote as it counts now; CHECK_UNKNOWN: none. */
+static enum check_vote share_own_vote(const struct share *share, const struct watched *watched,
+                                      uint64_t now_ms)
 {
     return share->doubt.on ? CHECK_UNKNOWN : vote_to_say(share, watched, now_ms);
 }

@@ -38,7 +38,8 @@ struct flow_counts counts_decode(const json_t *json)
     return counts;
 }
 
-double counts_percentile_ms(const struct flow_counts *counts, double fraction)
+/* The duration below which `fraction` of the requests lie, interpolated in its bucket. -1: none. */
+static double counts_percentile_ms(const struct flow_counts *counts, double fraction)
 {
     const uint64_t *buckets = &counts->values[FLOW_BUCKET];
     double rank = 0;

@@ -16,9 +16,6 @@ void counts_add(struct flow_counts *sum, const struct flow_counts *part);
 json_t *counts_encode(const struct flow_counts *counts);
 struct flow_counts counts_decode(const json_t *json);
 
-/* The duration below which `fraction` of the requests lie, interpolated in its bucket. -1: none. */
-double counts_percentile_ms(const struct flow_counts *counts, double fraction);
-
 /* A sum of counts. Rates are added separately, because each node measures its own time span. */
 struct tally {
     UT_hash_handle hh;
