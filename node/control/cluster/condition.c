@@ -33,11 +33,8 @@ static disk_t disk_of(int rc)
 /* NULL: nothing that can be read is said. Free it. */
 static fact_t *find(const struct gossip *core, uint64_t member)
 {
-    const void *value;
-    size_t len;
-    return gossip_fact_find(core, member, FACT_CONDITION, "", 0, &value, &len)
-               ? skein__facts__condition_fact__unpack(NULL, len, value)
-               : NULL;
+    return fact_unpack(core, member, FACT_CONDITION, "", 0,
+                       &skein__facts__condition_fact__descriptor);
 }
 
 bool condition_of(const struct gossip *core, uint64_t member, struct condition *ret_condition)

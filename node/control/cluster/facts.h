@@ -37,6 +37,18 @@ enum {
     FACT_AWAITED_MAX = 4,      /* what the NodeFact has room for besides labels */
 };
 
+/* A member's fact as a new message of this type. Returns NULL if it is absent or malformed. */
+static inline void *fact_unpack(const struct gossip *core, uint64_t member, enum fact_topic topic,
+                                const void *key, size_t key_len,
+                                const ProtobufCMessageDescriptor *type)
+{
+    const void *value;
+    size_t len;
+    return gossip_fact_find(core, member, topic, key, key_len, &value, &len)
+               ? protobuf_c_message_unpack(type, NULL, len, value)
+               : NULL;
+}
+
 struct facts;
 
 /* Everything is borrowed from the facts, until they hear more of this member. */

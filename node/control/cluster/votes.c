@@ -203,13 +203,9 @@ int votes_say_self(struct votes *votes, bool degraded, bool unfit)
 static void read_state(const struct votes *votes, uint64_t member, bool *ret_degraded,
                        bool *ret_unfit)
 {
-    const void *value;
-    size_t len;
     *ret_degraded = *ret_unfit = false;
-    if (!gossip_fact_find(votes->core, member, FACT_HEALTH, "", 0, &value, &len)) {
-        return;
-    }
-    Skein__Facts__HealthNodeFact *fact = skein__facts__health_node_fact__unpack(NULL, len, value);
+    Skein__Facts__HealthNodeFact *fact = fact_unpack(votes->core, member, FACT_HEALTH, "", 0,
+                                                     &skein__facts__health_node_fact__descriptor);
     if (fact == NULL) {
         return;
     }

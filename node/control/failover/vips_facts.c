@@ -127,14 +127,9 @@ bool vips_told_read(const struct vips *vips, uint64_t key, uint64_t member,
                     struct vips_told *ret_told)
 {
     uint8_t bytes[VIPS_FACT_KEY_BYTES];
-    const void *value;
-    size_t len;
     vips_fact_key(key, bytes);
-    if (!gossip_fact_find(vips->control->core, member, FACT_VIP, bytes, sizeof(bytes), &value,
-                          &len)) {
-        return false;
-    }
-    Skein__Facts__VipFact *fact = skein__facts__vip_fact__unpack(NULL, len, value);
+    Skein__Facts__VipFact *fact = fact_unpack(vips->control->core, member, FACT_VIP, bytes,
+                                              sizeof(bytes), &skein__facts__vip_fact__descriptor);
     if (fact == NULL) {
         return false;
     }

@@ -37,12 +37,8 @@ static bool is_same_ip(const struct addr *a, const struct addr *b)
 static struct addr heartbeat_address(const struct gossip *core, uint64_t member)
 {
     struct addr address = {0};
-    const void *value;
-    size_t len;
-    if (!gossip_fact_find(core, member, FACT_VIP, "", 0, &value, &len)) {
-        return address;
-    }
-    Skein__Facts__VipNodeFact *fact = skein__facts__vip_node_fact__unpack(NULL, len, value);
+    Skein__Facts__VipNodeFact *fact =
+        fact_unpack(core, member, FACT_VIP, "", 0, &skein__facts__vip_node_fact__descriptor);
     if (fact == NULL) {
         return address;
     }

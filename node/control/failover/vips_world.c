@@ -42,12 +42,8 @@ static uint64_t steady_since(const struct vips_memory *memory, uint64_t id)
 static void read_node_fact(const struct gossip *core, uint64_t id, struct claim_member *member,
                            struct beat_member *route)
 {
-    const void *value;
-    size_t len;
-    if (!gossip_fact_find(core, id, FACT_VIP, "", 0, &value, &len)) {
-        return;
-    }
-    Skein__Facts__VipNodeFact *fact = skein__facts__vip_node_fact__unpack(NULL, len, value);
+    Skein__Facts__VipNodeFact *fact =
+        fact_unpack(core, id, FACT_VIP, "", 0, &skein__facts__vip_node_fact__descriptor);
     if (fact == NULL) {
         return;
     }

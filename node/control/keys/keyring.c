@@ -95,13 +95,9 @@ static void keyring_applied(void *self, const struct row *row UNUSED, const stru
 
 void keyring_hear(const struct gossip *core, uint64_t member, struct keyring_said *ret_said)
 {
-    const void *value;
-    size_t len;
     *ret_said = (struct keyring_said){0};
-    if (!gossip_fact_find(core, member, FACT_KEYS, "", 0, &value, &len)) {
-        return;
-    }
-    Skein__Facts__KeysFact *fact = skein__facts__keys_fact__unpack(NULL, len, value);
+    Skein__Facts__KeysFact *fact =
+        fact_unpack(core, member, FACT_KEYS, "", 0, &skein__facts__keys_fact__descriptor);
     if (fact == NULL) {
         return;
     }

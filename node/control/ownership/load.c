@@ -169,13 +169,9 @@ static bool is_there(const struct gossip *core, uint64_t id)
 static void show_node(json_t *node, const struct gossip *core, uint64_t id, uint64_t shard)
 {
     uint8_t key[SHARD_KEY_BYTES];
-    const void *value;
-    size_t len;
     put_key(shard, key);
     Skein__Facts__LoadFact *fact =
-        gossip_fact_find(core, id, FACT_LOAD, key, sizeof(key), &value, &len)
-            ? skein__facts__load_fact__unpack(NULL, len, value)
-            : NULL;
+        fact_unpack(core, id, FACT_LOAD, key, sizeof(key), &skein__facts__load_fact__descriptor);
     (void)json_object_set_new(node, "requestsPerSecond",
                               json_integer(fact != NULL ? fact->requests : 0));
     (void)json_object_set_new(node, "connectionsPerSecond",
