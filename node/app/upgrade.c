@@ -172,7 +172,7 @@ void health_handoff_receive(struct routing *routing, const struct handoff_messag
 {
     struct pool *pool = NULL;
     struct addr addr = {0};
-    HASH_FIND_STR(routing->pools, message->text, pool);
+    pool = pool_named(routing, message->text);
     if (pool == NULL || addr_parse(message->address, &addr, NULL) != RC_OK) {
         return;
     }

@@ -359,16 +359,15 @@ static size_t draw_owners(const struct place *place, uint64_t key, struct drawn 
                : draw_classes(place, 0, place->class_count, key, place->owners, best);
 }
 
-/* Few owners of many: the members are drawn for. Else all own. */
-static bool draws(const struct place *place)
+bool place_all_own(const struct place *place)
 {
-    return place->owners < place->count;
+    return place->owners >= place->count;
 }
 
 size_t place_owners(const struct place *place, uint64_t key, uint64_t *ret_ids, size_t cap)
 {
     size_t count = MIN(place->owners, cap);
-    if (!draws(place)) {
+    if (place_all_own(place)) {
         memcpy(ret_ids, place->ids, count * sizeof(*ret_ids));
         return count;
     }
@@ -382,7 +381,7 @@ size_t place_owners(const struct place *place, uint64_t key, uint64_t *ret_ids, 
 
 bool place_owns(const struct place *place, uint64_t key, uint64_t id)
 {
-    if (!draws(place)) {
+    if (place_all_own(place)) {
         return place->count > 0 &&
                bsearch(&id, place->ids, place->count, sizeof(id), compare_ids) != NULL;
     }
@@ -398,7 +397,7 @@ bool place_owns(const struct place *place, uint64_t key, uint64_t id)
 
 uint64_t place_print(const struct place *place, uint64_t key)
 {
-    if (!draws(place)) {
+    if (place_all_own(place)) {
         return place->all_print;
     }
     struct drawn best[PLACE_OWNERS_MAX];
@@ -412,7 +411,7 @@ uint64_t place_print(const struct place *place, uint64_t key)
 
 bool place_look(const struct place *place, uint64_t key, uint64_t id, uint64_t *ret_print)
 {
-    if (!draws(place)) {
+    if (place_all_own(place)) {
         *ret_print = place->all_print;
         return place_owns(place, key, id);
     }
@@ -432,7 +431,7 @@ bool place_look(const struct place *place, uint64_t key, uint64_t id, uint64_t *
 static size_t count_missing(const struct place *from, const struct place *in, uint64_t key)
 {
     size_t missing = 0;
-    if (!draws(from)) {
+    if (place_all_own(from)) {
         for (size_t i = 0; i < from->count; i++) {
             missing += !place_owns(in, key, from->ids[i]);
         }

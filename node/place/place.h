@@ -38,6 +38,9 @@ size_t place_member_count(const struct place *place);
 /* How many members own each host: all there are when fewer than asked for. */
 size_t place_owner_count(const struct place *place);
 
+/* Whether every member owns every key. */
+bool place_all_own(const struct place *place);
+
 /* What stands for a host (its canonical name), the same on every node. */
 uint64_t place_key(const char *host, size_t len);
 

@@ -222,11 +222,6 @@ bool shard_selects_member(const struct shard *shard, const struct owner_member *
     return !shard->unsound && selector_matches(shard->nodes, member->labels, member->label_count);
 }
 
-static bool owns_all(const struct place *place)
-{
-    return place_owner_count(place) == place_member_count(place);
-}
-
 static void shard_place(struct shard *shard, const struct owner_view *view)
 {
     const Skein__ShardSpec *spec = shard_spec(shard->object);
@@ -249,7 +244,8 @@ static void shard_place(struct shard *shard, const struct owner_view *view)
     shard->place =
         place_new(members, shard->node_count, spec->has_owners ? spec->owners : PLACE_ALL);
     mem_free(members);
-    shard->all = shard->before != NULL && owns_all(shard->before) && owns_all(shard->place);
+    shard->all =
+        shard->before != NULL && place_all_own(shard->before) && place_all_own(shard->place);
     if (shard->all) {
         uint64_t any = 0;
         struct place_moves moves;

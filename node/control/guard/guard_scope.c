@@ -197,8 +197,7 @@ static void add_affected_routes(struct builder *builder)
     for (void *at = json_object_iter(builder->backends); at != NULL;
          at = json_object_iter_next(builder->backends, at)) {
         const char *name = json_object_iter_key(at);
-        const struct pool *pool = NULL;
-        HASH_FIND_STR(builder->routing->pools, name, pool);
+        const struct pool *pool = pool_named(builder->routing, name);
         if (pool != NULL) {
             pool_routes_each(pool, add_backend_user, builder);
         }

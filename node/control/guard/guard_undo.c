@@ -292,7 +292,7 @@ static void note_routes(struct planner *planner, const struct admin_change *chan
             continue;
         }
         if (kind_is_backend(kind)) {
-            HASH_FIND_STR(routing->pools, id, pool);
+            pool = pool_named(routing, id);
         } else if (kind->descriptor == &skein__certificate__descriptor ||
                    kind->descriptor == &skein__listener__descriptor) {
             put(shared, kind->name, id, strcspn(id, "/"));

@@ -57,16 +57,6 @@ bool routing_place_of(const struct routing *routing, const struct route *route,
     return true;
 }
 
-static uint64_t claims_mask(const struct tcp_claims *claims)
-{
-    uint64_t mask = 0;
-    const struct tcp_route *route;
-    for (route = claims->routes; route != NULL; route = route->next) {
-        mask |= route->mask;
-    }
-    return mask;
-}
-
 bool routing_tcp_place(const struct routing *routing, const struct kind *kind, const char *id,
                        struct routing_place_view *ret_view)
 {
@@ -75,7 +65,7 @@ bool routing_tcp_place(const struct routing *routing, const struct kind *kind, c
     if (route == NULL || routing->sharding.shards.count == 0) {
         return route != NULL;
     }
-    uint64_t mask = route->mask != 0 ? claims_mask(route->claims) : 0;
+    uint64_t mask = route->mask != 0 ? port_mask(route->claims) : 0;
     fill_view(&routing->sharding, route->mask, mask, port_place_key(route->claims->key), ret_view);
     ret_view->active = route->active;
     return true;
@@ -145,7 +135,7 @@ bool routing_each_spot(const struct routing *routing, uint32_t *cursor,
         const struct routing_spot spot = {
             .name = port_place_name(claims->key, name),
             .key = port_place_key(claims->key),
-            .mask = claims_mask(claims),
+            .mask = port_mask(claims),
             .routes = claims->route_count,
         };
         visit(arg, &spot);
@@ -167,7 +157,7 @@ const struct shards *routing_shards(const struct routing *routing)
     }
     const struct tcp_claims *port;
     for (port = routing->tcp.claims; shards->count > 0 && port != NULL; port = port->hh.next) {
-        uint64_t mask = claims_mask(port);
+        uint64_t mask = port_mask(port);
         for (size_t i = 0; i < shards->count; i++) {
             shards->list[i]->host_count += mask >> i & 1;
         }
@@ -298,7 +288,7 @@ static void preview_ports(struct preview *preview)
         for (route = claims->routes; route != NULL; route = route->next) {
             after |= shards_select(preview->after, route->object);
         }
-        compare_spot(preview, claims_mask(claims), after, port_place_key(claims->key),
+        compare_spot(preview, port_mask(claims), after, port_place_key(claims->key),
                      claims->routes != NULL ? claims->routes->object->id : "");
     }
 }

@@ -734,6 +734,6 @@ void routing_attach(struct routing *routing, struct proxy *proxy)
          table = table->hh.next) {
         table->changed = routing->tables.marked = true;
     }
-    routing_tcp_attach(routing);
+    routing_tcp_mark_all(routing);
     routing_flush(routing);
 }

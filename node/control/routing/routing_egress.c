@@ -776,8 +776,7 @@ void egress_warnings(const struct routing *routing, const struct object *object,
             warn_of_pools(route->pools, route->pool_count, object, warn);
         }
     } else if (type == &skein__backend__descriptor) {
-        struct pool *pool = NULL;
-        HASH_FIND_STR(routing->pools, object->id, pool);
+        struct pool *pool = pool_named(routing, object->id);
         warn_of_pools(&pool, pool != NULL ? 1 : 0, object, warn);
     } else if (type == &skein__endpoint__descriptor) {
         char *text = endpoint_warning(routing, object->id);

@@ -99,10 +99,10 @@ static void remove_host(struct routing *routing, struct host *host)
     }
 }
 
-static void use_set(struct routing *routing, struct host *host, struct forward_set *set)
+static void use_set(struct routing *routing, struct forward_set **slot, struct forward_set *set)
 {
-    forward_put(routing->sharding.forward, host->place->set); /* the other one, or the same once */
-    host->place->set = set;
+    forward_put(routing->sharding.forward, *slot); /* the other one, or the same once */
+    *slot = set;
 }
 
 bool host_is_elsewhere(const struct host *host)
@@ -189,7 +189,7 @@ void host_forward(struct routing *routing, struct host *host)
     }
     if (ways == 0 || sharding->forward == NULL) {
         remove_host(routing, host);
-        use_set(routing, host, NULL);
+        use_set(routing, &host->place->set, NULL);
         return;
     }
     struct err_info err = {0};
@@ -201,29 +201,22 @@ void host_forward(struct routing *routing, struct host *host)
         forward_put(sharding->forward, set);
         return;
     }
-    use_set(routing, host, set);
+    use_set(routing, &host->place->set, set);
 }
 
 void host_unforward(struct routing *routing, struct host *host)
 {
     if (host->place != NULL && host->place->set != NULL) {
-        use_set(routing, host, NULL);
+        use_set(routing, &host->place->set, NULL);
     }
 }
 
 /* ---- ports ---- */
 
-static void use_port_set(struct routing *routing, struct tcp_claims *claims,
-                         struct forward_set *set)
-{
-    forward_put(routing->sharding.forward, claims->place->set);
-    claims->place->set = set;
-}
-
 void port_unforward(struct routing *routing, struct tcp_claims *claims)
 {
     if (claims->place != NULL && claims->place->set != NULL) {
-        use_port_set(routing, claims, NULL);
+        use_set(routing, &claims->place->set, NULL);
     }
 }
 
@@ -250,7 +243,7 @@ int port_forward(struct routing *routing, struct tcp_claims *claims, struct prox
         forward_put(sharding->forward, set);
         return rc;
     }
-    use_port_set(routing, claims, set);
+    use_set(routing, &claims->place->set, set);
     *ret_open = true;
     return RC_OK;
 }

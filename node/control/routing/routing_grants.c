@@ -34,8 +34,7 @@ static enum backend_use use_by(const struct object *route)
 static bool may_use(const struct routing *routing, const char *route, const char *id,
                     enum backend_use use)
 {
-    const struct pool *pool = NULL;
-    HASH_FIND_STR(routing->pools, id, pool);
+    const struct pool *pool = pool_named(routing, id);
     if ((pool != NULL && pool->waf_only && use != USE_WAF) ||
         (pool != NULL && pool->is_udp) != (use == USE_UDP)) {
         return false;
@@ -80,8 +79,7 @@ const char *pool_backend_id(const struct pool *pool)
 bool pool_is_only_for_waf(const struct pool *pool, const char *route)
 {
     const char *id = pool_backend_id(pool);
-    const struct pool *real = NULL;
-    HASH_FIND_STR(pool->routing->pools, id, real);
+    const struct pool *real = pool_named(pool->routing, id);
     return id != pool->name && real != NULL && real->waf_only &&
            may_use(pool->routing, route, id, USE_WAF);
 }
@@ -91,7 +89,7 @@ const char *pool_protocol_error(const struct pool *pool, const struct object *ro
     const char *id = pool_backend_id(pool);
     const struct pool *real = NULL;
     if (id != pool->name) {
-        HASH_FIND_STR(pool->routing->pools, id, real);
+        real = pool_named(pool->routing, id);
     }
     if (real == NULL || !real->exists || real->is_udp == kind_is_udp_route(route->kind) ||
         !may_use(pool->routing, route->id, id, real->is_udp ? USE_UDP : USE_TCP)) {
@@ -163,7 +161,7 @@ static bool add_if_outdated(void *arg, const struct route *route)
 static void update_routes(struct routing *routing, const char *pool_name)
 {
     struct outdated_routes outdated = {0};
-    HASH_FIND_STR(routing->pools, pool_name, outdated.pool);
+    outdated.pool = pool_named(routing, pool_name);
     if (outdated.pool == NULL) {
         return;
     }
@@ -182,8 +180,7 @@ static void update_routes(struct routing *routing, const char *pool_name)
 static bool update_backend(struct routing *routing, const char *id)
 {
     struct routing_mark mark = routing_mark(routing);
-    const struct pool *pool = NULL;
-    HASH_FIND_STR(routing->pools, id, pool);
+    const struct pool *pool = pool_named(routing, id);
     bool allows_all = false;
     update_routes(routing, id);
     const Skein__BackendSpec *spec = spec_of(pool != NULL ? pool_object(pool) : NULL);

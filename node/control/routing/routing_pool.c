@@ -221,7 +221,7 @@ void pools_endpoint_change(struct routing *routing, const struct object *now,
     if (pool_name_of(routing, before, name)) {
         struct pool *pool = NULL;
         struct endpoint_node *node = endpoint_find_loaded(routing, before->id);
-        HASH_FIND_STR(routing->pools, name, pool);
+        pool = pool_named(routing, name);
         ASSERT(pool != NULL);
         if (node != NULL && is_same_place(now, before)) {
             node_describe(node, now);
@@ -482,4 +482,11 @@ void pool_routes_each(const struct pool *pool, bool (*visit)(void *arg, const st
     while (member != NULL && visit(arg, member->route)) {
         member = member->hh.next;
     }
+}
+
+struct pool *pool_named(const struct routing *routing, const char *name)
+{
+    struct pool *pool = NULL;
+    HASH_FIND_STR(routing->pools, name, pool);
+    return pool;
 }

@@ -123,6 +123,9 @@ struct pool {
     char name[];        /* namespace/backend */
 };
 
+/* Returns NULL if the index has no such pool. */
+struct pool *pool_named(const struct routing *routing, const char *name);
+
 /* Find or make; one user more, or less. */
 struct pool *pool_use(struct routing *routing, const char *name);
 void pool_release(struct routing *routing, struct pool *pool);

@@ -203,7 +203,7 @@ char *probe_tls_warning(const struct routing *routing, const struct object *obje
     const struct pool *pool = NULL;
     const struct route *route = NULL;
     if (object->kind->descriptor == &skein__backend__descriptor) {
-        HASH_FIND_STR(routing->pools, object->id, pool);
+        pool = pool_named(routing, object->id);
     } else if (object->kind->descriptor == &skein__route__descriptor) {
         HASH_FIND_STR(routing->routes, object->id, route);
     }

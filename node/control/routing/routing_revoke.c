@@ -306,8 +306,7 @@ void revoke_flush(struct routing *routing)
         }
     }
     for (const struct dropped_pool *at = routing->dropped_pools; at != NULL; at = at->next) {
-        const struct pool *pool = NULL;
-        HASH_FIND_STR(routing->pools, at->pool, pool);
+        const struct pool *pool = pool_named(routing, at->pool);
         if (pool != NULL && pool_is_protected(routing, pool)) {
             proxy_revoke_route(routing->proxy, at->route, at->is_udp);
         }

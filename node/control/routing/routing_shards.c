@@ -297,6 +297,16 @@ uint64_t port_place_key(uint32_t port_key)
     return place_key(name, strlen(name));
 }
 
+uint64_t port_mask(const struct tcp_claims *claims)
+{
+    uint64_t mask = 0;
+    const struct tcp_route *route;
+    for (route = claims->routes; route != NULL; route = route->next) {
+        mask |= route->mask;
+    }
+    return mask;
+}
+
 static void decide_port(struct routing *routing, struct tcp_claims *claims)
 {
     struct routing_shards *sharding = &routing->sharding;
@@ -305,10 +315,7 @@ static void decide_port(struct routing *routing, struct tcp_claims *claims)
         claims->place = mem_new(sizeof(*claims->place));
     }
     struct port_place *place = claims->place;
-    place->mask = 0;
-    DL_FOREACH (claims->routes, route) {
-        place->mask |= route->mask;
-    }
+    place->mask = port_mask(claims);
     place->owned =
         sharding->shards.count == 0 ||
         shards_own(&sharding->shards, place->mask, port_place_key(claims->key), sharding->self);
@@ -466,14 +473,6 @@ static void mark_pools(struct routing *routing)
     }
 }
 
-static void mark_ports(struct routing *routing)
-{
-    struct tcp_claims *claims, *next;
-    HASH_ITER (hh, routing->tcp.claims, claims, next) {
-        tcp_claims_mark(routing, claims);
-    }
-}
-
 /* What is served stays so until its turn, whoever selects it. */
 static void begin_place(struct routing *routing, struct host *host)
 {
@@ -505,7 +504,7 @@ static void place_all(struct routing *routing)
         decide_later(routing, host, known, wall_ms);
     }
     shards_forget_before(&sharding->shards);
-    mark_ports(routing);
+    routing_tcp_mark_all(routing);
     if (begins) {
         mark_pools(routing);
     }

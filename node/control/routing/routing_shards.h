@@ -133,6 +133,7 @@ struct host *routing_find_host(const struct routing *routing, const struct route
 
 /* The shards that select any of its routes, and what it is placed by in them. */
 uint64_t host_mask(const struct host *host);
+uint64_t port_mask(const struct tcp_claims *claims);
 uint64_t host_key(const struct host *host);
 
 /* ---- routing_forward.c ---- */

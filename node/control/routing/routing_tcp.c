@@ -411,7 +411,7 @@ void routing_tcp_flush(struct routing *routing)
     }
 }
 
-void routing_tcp_attach(struct routing *routing)
+void routing_tcp_mark_all(struct routing *routing)
 {
     struct tcp_claims *claims, *next;
     HASH_ITER (hh, routing->tcp.claims, claims, next) {

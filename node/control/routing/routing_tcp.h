@@ -127,8 +127,8 @@ void tcp_claims_sort(struct routing *routing);
 /* Hand over what is marked; between the pools that gain and those that lose. */
 void routing_tcp_flush(struct routing *routing);
 
-/* A proxy was attached: everything is marked. */
-void routing_tcp_attach(struct routing *routing);
+/* Marks every port, because a proxy was attached or the owners have changed. */
+void routing_tcp_mark_all(struct routing *routing);
 
 /* Everything; nothing is handed over. */
 void routing_tcp_deinit(struct routing *routing);

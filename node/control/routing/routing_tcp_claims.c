@@ -283,8 +283,7 @@ static void add_use(struct routing *routing, uint64_t table, const char *listene
     }
     char *placeholder = /* as in routing_grants.h */
         mem_printf("/%s/%s", to->namespace_ != NULL ? to->namespace_ : "default", to->backend);
-    struct pool *pool = NULL;
-    HASH_FIND_STR(routing->pools, placeholder + 1, pool);
+    struct pool *pool = pool_named(routing, placeholder + 1);
     pool = pool_use(routing, pool != NULL && pool->is_udp ? placeholder : placeholder + 1);
     mem_free(placeholder);
     pool->route_count++;

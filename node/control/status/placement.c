@@ -82,11 +82,6 @@ static struct member_share *share_of(struct gathering *gathering, uint64_t id)
     return &gathering->shares[gathering->share_count++];
 }
 
-static bool is_owned_by_all(const struct shard *shard)
-{
-    return place_owner_count(shard->place) == place_member_count(shard->place);
-}
-
 static int compare_spots(const void *left, const void *right)
 {
     return strcmp(((const struct spot_copy *)left)->name, ((const struct spot_copy *)right)->name);
@@ -112,7 +107,7 @@ static void gather(void *arg, const struct routing_spot *spot)
     gathering->hosts++;
     gathering->routes += spot->routes;
     uint64_t owners[PLACE_OWNERS_MAX];
-    size_t count = gathering->shard == NULL || is_owned_by_all(gathering->shard)
+    size_t count = gathering->shard == NULL || place_all_own(gathering->shard->place)
                        ? 0
                        : place_owners(gathering->shard->place, spot->key, owners, PLACE_OWNERS_MAX);
     for (size_t i = 0; i < count; i++) {
@@ -214,7 +209,7 @@ static json_t *nodes_json(const struct owner_view *view, const struct shard *sha
     for (size_t i = 0; i < view->count; i++) {
         const struct owner_member *member = view->named[i];
         struct member_share *load = share_of(gathering, member->id);
-        if (is_owned_by_all(shard) && place_owns(shard->place, 0, member->id)) {
+        if (place_all_own(shard->place) && place_owns(shard->place, 0, member->id)) {
             load->hosts = gathering->hosts;
             load->routes = gathering->routes;
         }

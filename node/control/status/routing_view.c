@@ -225,8 +225,7 @@ void routing_endpoint_address(const struct routing *routing, const char *id, siz
 
 bool routing_has_backend(const struct routing *routing, const char *id)
 {
-    struct pool *pool = NULL;
-    HASH_FIND_STR(routing->pools, id, pool);
+    struct pool *pool = pool_named(routing, id);
     return pool != NULL && pool->exists;
 }
 
@@ -259,8 +258,7 @@ static void count_node(const struct endpoint_node *node, struct routing_pool_vie
 bool routing_pool_view(const struct routing *routing, const char *id,
                        struct routing_pool_view *ret_view)
 {
-    struct pool *pool = NULL;
-    HASH_FIND_STR(routing->pools, id, pool);
+    struct pool *pool = pool_named(routing, id);
     if (pool == NULL) {
         return false;
     }

@@ -81,8 +81,7 @@ void status_endpoints(const struct routing *routing, const struct object *object
     const ProtobufCMessageDescriptor *type = object->kind->descriptor;
     const struct endpoint_node *node = NULL;
     if (type == &skein__backend__descriptor) {
-        const struct pool *pool = NULL;
-        HASH_FIND_STR(routing->pools, object->id, pool);
+        const struct pool *pool = pool_named(routing, object->id);
         if (pool != NULL) {
             report_backend(object, pool);
         }

@@ -137,7 +137,7 @@ void status_inputs(const struct status_sources *sources, const struct object *ob
     if (type == &skein__route__descriptor) {
         add_route(sources, object, ret_inputs);
     } else if (type == &skein__backend__descriptor) {
-        HASH_FIND_STR(sources->routing->pools, object->id, pool);
+        pool = pool_named(sources->routing, object->id);
         add_failures(sources, object, ret_inputs);
     } else if (type == &skein__endpoint__descriptor) {
         node = endpoint_find(sources->routing, object->id);
@@ -154,8 +154,7 @@ void status_inputs(const struct status_sources *sources, const struct object *ob
 static bool update_shared(const struct status_sources *sources, struct shared_pool *shared,
                           uint64_t now)
 {
-    const struct pool *pool = NULL;
-    HASH_FIND_STR(sources->routing->pools, shared->name, pool);
+    const struct pool *pool = pool_named(sources->routing, shared->name);
     if (pool == NULL || pool->route_count < SHARED_ROUTES_MIN) {
         change_mark_slot(shared->slot);
         return false;
