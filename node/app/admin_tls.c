@@ -9,6 +9,7 @@
 #include "node/base/log.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
+#include "node/control/cluster/row_seal.h"
 #include "node/tls/crypto.h"
 #include "node/tls/tls_cert.h"
 #include "node/tls/tls_policy.h"
@@ -32,12 +33,9 @@ struct texts {
 
 static void texts_deinit(struct texts *texts)
 {
-    if (texts->key != NULL) {
-        crypto_wipe(texts->key, strlen(texts->key));
-    }
-    MEM_FREE(texts->chain);
-    MEM_FREE(texts->key);
-    MEM_FREE(texts->ca);
+    secret_text_free(texts->key);
+    mem_free(texts->chain);
+    mem_free(texts->ca);
 }
 
 /* ---- files ---- */

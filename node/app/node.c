@@ -574,34 +574,12 @@ static void begin_stop(struct node *node)
 
 /* ---- starting ---- */
 
-static int exit_code_of(int rc)
+static int exit_code_of_error(int rc)
 {
-    switch ((enum rc)rc) {
-    case RC_OK:
-        return NODE_EXIT_OK;
-    case RC_BUSY:
+    if (rc == RC_BUSY) {
         return NODE_EXIT_BUSY;
-    case RC_INVALID:
-        return NODE_EXIT_USAGE;
-    case RC_NOT_FOUND:
-    case RC_EXISTS:
-    case RC_CONFLICT:
-    case RC_FULL:
-    case RC_TOO_BIG:
-    case RC_NO_MEMORY:
-    case RC_NO_SPACE:
-    case RC_IO:
-    case RC_PEER:
-    case RC_AUTH:
-    case RC_TIMEOUT:
-    case RC_CLOSED:
-    case RC_AGAIN:
-    case RC_UNSUPPORTED:
-    case RC_CORRUPT:
-    case RC_CLOCK:
-        break;
     }
-    return NODE_EXIT_SOFTWARE;
+    return rc == RC_INVALID ? NODE_EXIT_USAGE : NODE_EXIT_SOFTWARE;
 }
 
 static void init_handles(struct node *node)
@@ -707,7 +685,7 @@ int node_run(const struct settings *settings, const struct settings_resolved *re
     if (rc != RC_OK) {
         takeover_report_failure(&node, err.text);
         log_error("cannot start", "reason=\"%s\"", err.text);
-        node_stop(&node, node.exit_code != NODE_EXIT_OK ? node.exit_code : exit_code_of(rc));
+        node_stop(&node, node.exit_code != NODE_EXIT_OK ? node.exit_code : exit_code_of_error(rc));
     }
     while (node.control.phase != NODE_STOPPING) {
         (void)uv_run(&node.control.loop,

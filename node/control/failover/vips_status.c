@@ -272,8 +272,7 @@ void vips_status(struct vips *vips, const struct object *object)
     status->problem = problem_of(status, entry->anycast);
     struct vips_census census = vips_census(vips);
     if (vips_is_at_risk(entry, census)) {
-        status->warnings = mem_array(1, sizeof(char *));
-        status->warnings[status->n_warnings++] = vips_risk_text(vips, census);
+        status_append(&status->warnings, &status->n_warnings, vips_risk_text(vips, census));
     }
 }
 
