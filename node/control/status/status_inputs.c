@@ -180,6 +180,7 @@ void status_inputs_update(const struct status_sources *sources)
     HASH_ITER (hh, *sources->shared_pools, shared, next) {
         struct routing_mark mark = routing_mark(sources->routing);
         if (!update_shared(sources, shared, now)) {
+            ASSERT(*sources->shared_pools != NULL);
             HASH_DEL(*sources->shared_pools, shared);
             mem_free(shared);
         }
