@@ -29,8 +29,8 @@ MESSAGE(timeouts,
 )
 MESSAGE(header_action,
     FIELD(action, CORE, "0.1", "Replace all headers of this name, add one, or remove all. Default: `Set`.")
-    FIELD(name, CORE, "0.1", "The header name.")
-    FIELD(value, CORE, "0.1", "Text with variables (in the manual), up to 16 KiB.")
+    FIELD(name, CORE, "0.1", "The header name. Required.")
+    FIELD(value, CORE, "0.1", "Text with variables (in the manual), up to 16 KiB. Required unless `action` is `Delete`.")
     FIELD(always, ADVANCED, "0.3", "Also applies a response edit to Skein's own responses, such as 401 and 503. Default: false.")
     FIELD(omit_empty, IMPORT, "0.3", "Sends no header if the value is empty after its variables are replaced. Default: true.")
     FIELD(statuses, ADVANCED, "0.3", "Statuses or ranges, such as `200-399`, to which a response edit is limited. Default: all. Up to 16 entries.", .count_max = 16)
@@ -50,7 +50,7 @@ MESSAGE(backend_reference,
     FIELD(namespace, ADVANCED, "0.3", "The namespace of the Backend, which must grant access to a route. Default: that of this object, or `default` in a Listener and in Settings.")
 )
 MESSAGE(capture,
-    FIELD(name, ADVANCED, "0.1", "The header or cookie name.")
+    FIELD(name, ADVANCED, "0.1", "The header or cookie name. Required.")
     FIELD(max_length, ADVANCED, "0.1", "The number of bytes to log. Default: 256. Range: 1 to 4,096.", .range_max = 4096, .range_min = 1)
 )
 MESSAGE(captures,
@@ -83,7 +83,7 @@ MESSAGE(hsts,
 )
 MESSAGE(client_auth,
     FIELD(policy, ADVANCED, "0.1", "Whether a client must present a certificate. Required.")
-    FIELD(ca, ADVANCED, "0.1", "The trusted CA certificates as PEM.")
+    FIELD(ca, ADVANCED, "0.1", "The trusted CA certificates as PEM. Required to verify clients.")
     FIELD(crl, ADVANCED, "0.1", "Certificate revocation lists as PEM.")
     FIELD(subjects, ADVANCED, "0.1", "Patterns with `*` for the subject in RFC 2253 form. Default: any subject. Up to 64 entries. Up to 1,024 bytes each.", .count_max = 64, .text_max = 1024)
     FIELD(verify_depth, ADVANCED, "0.3", "The largest number of intermediate certificates in a client's chain. Default: no limit. Range: 0 to 100.", .range_max = 100)
@@ -154,7 +154,7 @@ MESSAGE(namespace,
     FIELD(status, ADVANCED, "0.1", "Set by the node, and ignored in a manifest.")
 )
 MESSAGE(target,
-    FIELD(backend, CORE, "0.1", "The name of a Backend.")
+    FIELD(backend, CORE, "0.1", "The name of a Backend. Required without `respond`.")
     FIELD(weight, CORE, "0.1", "The relative share of traffic. Default: 100. Range: 0 to 256.", .range_max = 256)
     FIELD(namespace, ADVANCED, "0.2", "The namespace of the Backend, which must grant access in `allowNamespaces`. Default: the route's.")
     FIELD(respond, ADVANCED, "0.2", "Gives this share of the requests a fixed response. Use it instead of `backend`.")
@@ -190,8 +190,8 @@ MESSAGE(route_tls,
     FIELD(http3, ADVANCED, "0.3", "Whether clients of this host may use HTTP/3, if Settings.tls.http3 is on. One route with false turns it off for the host. Default: true, unless http2 is false.")
 )
 MESSAGE(replacement,
-    FIELD(match, ADVANCED, "0.2", "A regular expression that must match the whole value.")
-    FIELD(replace, ADVANCED, "0.2", "The new value, which may refer to the groups of `match`. Up to 1,024 bytes.", .text_max = 1024)
+    FIELD(match, ADVANCED, "0.2", "A regular expression that must match the whole value. Required.")
+    FIELD(replace, ADVANCED, "0.2", "The new value, which may refer to the groups of `match`. Required, except in `match.paths`. Up to 1,024 bytes.", .text_max = 1024)
 )
 MESSAGE(rewrite,
     FIELD(replace_prefix, CORE, "0.1", "Replaces the route's `path` at the start of the request path.")
@@ -251,7 +251,7 @@ MESSAGE(sticky,
     FIELD(header, ADVANCED, "0.3", "The header that carries the endpoint's token in responses and requests, instead of a cookie.")
 )
 MESSAGE(value_match,
-    FIELD(name, ADVANCED, "0.2", "The name of the header, query parameter or cookie. Only header names ignore case.")
+    FIELD(name, ADVANCED, "0.2", "The name of the header, query parameter or cookie. Only header names ignore case. Required.")
     FIELD(type, ADVANCED, "0.2", "How the value is compared. `Regex` must match the whole value. Default: `Exact`.")
     FIELD(value, ADVANCED, "0.2", "The text or expression to compare with. Required unless `type` is `Present`. Up to 1,024 bytes.", .text_max = 1024)
     FIELD(ignore_case, ADVANCED, "0.2", "Ignores the case of ASCII letters in the value. Default: false.")
@@ -449,7 +449,7 @@ MESSAGE(route_spec,
     FIELD(path, CORE, "0.1", "A literal path, or the expression for `pathType: Regex`, of up to 1,024 bytes. Default: `/`. `Exact` and `Regex` have no default.", .recheck = RECHECK_MATCH)
     FIELD(path_type, ADVANCED, "0.1", "`Prefix` matches whole segments, `StringPrefix` any path that starts with `path`, and `Regex` the whole path. Default: `Prefix`.", .recheck = RECHECK_MATCH)
     FIELD(tls, CORE, "0.1", "TLS termination. Default: plaintext only.", .recheck = RECHECK_NESTED)
-    FIELD(to, CORE, "0.1", "The Backends. Up to 32 entries.", .count_max = 32)
+    FIELD(to, CORE, "0.1", "The Backends. Required without `redirect` or `respond`. Up to 32 entries.", .count_max = 32)
     FIELD(timeouts, ADVANCED, "0.1", "Timeouts. A route's values override those of Settings.")
     FIELD(forwarded, ADVANCED, "0.1", "How X-Forwarded-* and Forwarded are set: extended, replaced, only if absent, or never. Default: `Append`.")
     FIELD(rewrite, CORE, "0.1", "Changes the path or host that the endpoint receives.")
@@ -690,7 +690,7 @@ MESSAGE(endpoint_check,
     FIELD(fall, ADVANCED, "0.3", "The consecutive probes that mark it down. Default: that of the Backend's `healthCheck`. Range: 1 to 100.", .range_max = 100, .range_min = 1)
 )
 MESSAGE(backend_endpoint,
-    FIELD(address, CORE, "0.1", "`10.1.0.4:8080`, `[2001:db8::1]:8080`, a DNS name with a port, or an SRV name (in the manual).")
+    FIELD(address, CORE, "0.1", "`10.1.0.4:8080`, `[2001:db8::1]:8080`, a DNS name with a port, or an SRV name (in the manual). Required.")
     FIELD(weight, CORE, "0.1", "The relative share of traffic. Default: 100. Range: 0 to 256.", .range_max = 256)
     FIELD(state, ADVANCED, "0.1", "`Disabled` accepts no clients, and `Drain` only those that are bound to the endpoint. Prefer an EndpointDrain to `Drain`. Default: `Active`.")
     FIELD(backup, ADVANCED, "0.2", "The endpoint gets traffic only while no other endpoint is available. Default: false.")
@@ -735,7 +735,7 @@ MESSAGE(backend,
 )
 MESSAGE(endpoint_spec,
     FIELD(backend, ADVANCED, "0.1", "The Backend that the endpoint belongs to.")
-    FIELD(address, ADVANCED, "0.1", "`10.1.0.4:8080`, `[2001:db8::1]:8080`, a DNS name with a port, or an SRV name (in the manual).")
+    FIELD(address, ADVANCED, "0.1", "`10.1.0.4:8080`, `[2001:db8::1]:8080`, a DNS name with a port, or an SRV name (in the manual). Required.")
     FIELD(weight, ADVANCED, "0.1", "The relative share of traffic. Default: 100. Range: 0 to 256.", .range_max = 256)
     FIELD(state, ADVANCED, "0.1", "`Disabled` accepts no clients, and `Drain` only those that are bound to the endpoint. Prefer an EndpointDrain to `Drain`. Default: `Active`.")
     FIELD(backup, ADVANCED, "0.2", "The endpoint gets traffic only while no other endpoint is available. Default: false.")

@@ -91,9 +91,12 @@ bool shards_have_server(const struct shards *shards, uint64_t mask);
  * has a separate route that protects some of its paths. Thread: the control thread.
  */
 
+enum { EXPOSURES_MAX = 1 << 18 };
+
 struct exposure {
     const char *route;         /* its id */
     const struct host *source; /* in the live index */
+    const struct route *cover; /* the live route whose paths pass to `route`, or NULL */
 };
 
 /* The caller frees `items`. */

@@ -160,23 +160,50 @@ static struct network_filter peer_filter_of(const Skein__ListenerSpec *spec)
                         : (struct network_filter){0};
 }
 
-/* Whether a route gains a Listener that allows more peers than each one that it has. */
-static bool gains_peers(const struct preview *after, const Skein__RouteSpec *old,
-                        const Skein__RouteSpec *now)
+/* Reports a Listener that allows more peers than each other one that the stored route has. */
+static void compare_peers(struct loss_list *list, const struct preview *after,
+                          const struct object *route, const char *listener)
 {
-    bool gains = false;
-    for (size_t i = 0; !gains && old->n_listeners > 0 && i < now->n_listeners; i++) {
-        const Skein__ListenerSpec *added = spec_after(after, "Listener", now->listeners[i]);
-        gains =
-            listener_builtin(now->listeners[i]) == 0 && /* rule_listeners reports those */
-            !text_list_has((struct text_list){old->listeners, old->n_listeners}, now->listeners[i]);
-        for (size_t j = 0; gains && j < old->n_listeners; j++) {
-            gains = network_filter_widens(
-                peer_filter_of(table_spec(table_find(after->live, old->listeners[j]))),
-                peer_filter_of(added));
+    const Skein__RouteSpec *old = route_spec(route);
+    const struct network_filter added = peer_filter_of(spec_after(after, "Listener", listener));
+    size_t others = 0;
+    size_t stricter = 0;
+    for (size_t i = 0; i < old->n_listeners; i++) {
+        const Skein__ListenerSpec *spec = table_spec(table_find(after->live, old->listeners[i]));
+        others += spec != NULL || listener_builtin(old->listeners[i]) != 0;
+        stricter += network_filter_widens(peer_filter_of(spec), added);
+    }
+    if (others > 0 && stricter == others) {
+        add(&(struct finding){.list = list, .kind = route->kind, .id = route->id},
+            "protection: spec.listeners would gain a Listener that allows more peers");
+    }
+}
+
+/* A route gains a Listener by naming it, or when one that it names is created. */
+static void check_gained_listeners(struct loss_list *list, const struct preview *after,
+                                   const struct admin_change *change, const struct object *old)
+{
+    if (change->kind->descriptor == &skein__route__descriptor && old != NULL &&
+        change->message != NULL) {
+        const Skein__RouteSpec *spec = (const void *)spec_of(change->message);
+        const struct text_list had = {route_spec(old)->listeners, route_spec(old)->n_listeners};
+        for (size_t i = 0; route_serves_content(spec) && i < spec->n_listeners; i++) {
+            /* rule_listeners reports the node's own listeners. */
+            if (listener_builtin(spec->listeners[i]) == 0 &&
+                !text_list_has(had, spec->listeners[i])) {
+                compare_peers(list, after, old, spec->listeners[i]);
+            }
+        }
+    } else if (change->kind->descriptor == &skein__listener__descriptor && old == NULL) {
+        const struct route_table *table = table_find(after->live, change->id);
+        for (const struct host *host = after->live->hosts; table != NULL && host != NULL;
+             host = host->hh.next) {
+            for (const struct route *at = host->routes; host->table == table && at != NULL;
+                 at = at->next) {
+                compare_peers(list, after, route_object(at), change->id);
+            }
         }
     }
-    return gains;
 }
 
 void losses_from_edits(struct loss_list *list, const struct preview *after)
@@ -190,6 +217,7 @@ void losses_from_edits(struct loss_list *list, const struct preview *after)
         const struct admin_change *change = &after->changes.items[i];
         const ProtobufCMessageDescriptor *type = change->kind->descriptor;
         const struct object *old = objects_find(after->objects, change->kind, change->id);
+        check_gained_listeners(list, after, change, old);
         /* Without these two objects their defaults apply. Other objects take their traffic along.
          */
         bool has_defaults =
@@ -208,11 +236,6 @@ void losses_from_edits(struct loss_list *list, const struct preview *after)
                                  trade_addresses(after, change, old, query);
         protection_compare(&query, old != NULL ? old->message->spec : NULL,
                            spec_of(change->message));
-        if (type == &skein__route__descriptor && old != NULL && route != NULL &&
-            route_serves_content(route->spec) && gains_peers(after, route_spec(old), route->spec)) {
-            add(&finding,
-                "protection: spec.listeners would gain a Listener that allows more peers");
-        }
     }
 }
 

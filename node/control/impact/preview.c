@@ -183,8 +183,7 @@ static void follow_backend(struct preview *preview, const struct object *object)
         add(preview, "Certificate", id);
         mem_free(id);
     }
-    const struct pool *pool = NULL;
-    HASH_FIND_STR(preview->live->pools, object->id, pool);
+    const struct pool *pool = pool_named(preview->live, object->id);
     for (const struct endpoint_node *at = pool != NULL ? pool_endpoints(pool) : NULL; at != NULL;
          at = at->next) {
         (void)add_object(preview, endpoint_object(at));

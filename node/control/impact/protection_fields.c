@@ -642,13 +642,15 @@ static bool uses_node_listeners(struct text_list names)
 const char *rule_client_address(const struct field_change *change)
 {
     const Skein__SettingsSpec *settings = change->query->settings;
-    if (change->before.count != 0 || change->after.count == 0 || settings == NULL) {
+    if (settings == NULL) {
         return rule_nested(change);
     }
     Skein__ClientAddress inherited = SKEIN__CLIENT_ADDRESS__INIT;
     inherited.trusted_proxies = settings->trusted_proxies;
     inherited.n_trusted_proxies = settings->n_trusted_proxies;
-    protection_descend(change, &inherited, field_pointer(&change->after));
+    protection_descend(change,
+                       change->before.count != 0 ? field_pointer(&change->before) : &inherited,
+                       change->after.count != 0 ? field_pointer(&change->after) : &inherited);
     return NULL;
 }
 

@@ -37,8 +37,7 @@ struct losses {
 
 static const struct pool *find_pool(const struct routing *routing, const char *id)
 {
-    const struct pool *pool = NULL;
-    HASH_FIND_STR(routing->pools, id, pool);
+    const struct pool *pool = pool_named(routing, id);
     return pool;
 }
 
@@ -674,6 +673,7 @@ struct scan {
     struct gained_backend *backends;
     struct gained_backend *current; /* of collect_sources */
     json_t *guarded;                /* host_is_guarded, by the address of the host */
+    json_t *uncovered;              /* the names of hosts on which a route gives up paths */
     struct exposure_list found;
 };
 
@@ -794,16 +794,12 @@ static const Skein__RouteSpec *written_route(const struct admin_change *change)
                : NULL;
 }
 
-static void collect_backends(struct scan *scan, const struct admin_change *change)
+static void collect_backend(struct scan *scan, const struct pool *pool)
 {
-    const Skein__RouteSpec *spec = written_route(change);
-    for (size_t i = 0; spec != NULL && i <= spec->n_to; i++) {
-        const struct pool *pool = gained_pool(scan->live, change, i);
-        if (pool != NULL && find_backend(scan, pool->name) == NULL) {
-            struct gained_backend *backend = mem_new(sizeof(*backend));
-            backend->pool = pool;
-            HASH_ADD_KEYPTR(hh, scan->backends, pool->name, (unsigned)strlen(pool->name), backend);
-        }
+    if (pool != NULL && find_backend(scan, pool->name) == NULL) {
+        struct gained_backend *backend = mem_new(sizeof(*backend));
+        backend->pool = pool;
+        HASH_ADD_KEYPTR(hh, scan->backends, pool->name, (unsigned)strlen(pool->name), backend);
     }
 }
 
@@ -811,8 +807,9 @@ static void note_route(struct scan *scan, struct gained_backend *backend, const 
 {
     const Skein__RouteSpec *spec = route_spec(route_object(route));
     if (!host_is_guarded(scan, route->host)) {
-        backend->is_public =
-            route_matches_all(spec) && sends_to(message_of(route), backend->pool->name);
+        backend->is_public = json_object_get(scan->uncovered, route->host->name) == NULL &&
+                             route_matches_all(spec) &&
+                             sends_to(message_of(route), backend->pool->name);
         return;
     }
     size_t i = 0;
@@ -846,27 +843,29 @@ static void collect_sources(struct scan *scan)
     }
 }
 
-static void add(struct exposure_list *list, const char *route, const struct host *source)
+static void add(struct exposure_list *list, struct exposure exposure)
 {
+    if (list->count == EXPOSURES_MAX) {
+        return; /* takeovers_find reports the limit */
+    }
     if ((list->count & (list->count - 1)) == 0) { /* 0 and powers of two: grow */
         list->items = mem_grow(list->items, list->count * 2 + 1, sizeof(*list->items));
     }
-    list->items[list->count++] = (struct exposure){route, source};
+    list->items[list->count++] = exposure;
 }
 
 static void add_own_hosts(struct scan *scan, const struct route *old)
 {
     for (size_t count = 0; old != NULL && count < SOURCES_MAX; old = route_extra(old)->sibling) {
         if (old->admitted && old->host->route_count > 1 && host_is_guarded(scan, old->host)) {
-            add(&scan->found, old->id, old->host);
+            add(&scan->found, (struct exposure){old->id, old->host, NULL});
             count++;
         }
     }
 }
 
 /* The routes that name a Listener gain a host when it is created. */
-static void add_waiting_routes(struct scan *scan, struct preview *after,
-                               const struct admin_change *listener)
+static void add_waiting_routes(struct scan *scan, const struct admin_change *listener)
 {
     const struct route_table *table = table_find(scan->live, listener->id);
     if (table == NULL || table->object != NULL) {
@@ -875,11 +874,7 @@ static void add_waiting_routes(struct scan *scan, struct preview *after,
     for (const struct host *host = scan->live->hosts; host != NULL; host = host->hh.next) {
         for (const struct route *at = host->table == table ? host->routes : NULL; at != NULL;
              at = at->next) {
-            size_t count = scan->found.count;
             add_own_hosts(scan, route_entry(scan->live, at->id, NULL));
-            if (scan->found.count > count) {
-                (void)preview_add(after, route_object(at)->kind, at->id);
-            }
         }
     }
 }
@@ -904,7 +899,51 @@ static void add_exposures(struct scan *scan, const struct admin_change *change)
             if (spec->host == NULL || spec->n_aliases + spec->n_listeners > 0 ||
                 backend->sources[j]->table != NULL ||
                 strcmp(spec->host, backend->sources[j]->name) != 0) {
-                add(&scan->found, change->id, backend->sources[j]);
+                add(&scan->found, (struct exposure){change->id, backend->sources[j], NULL});
+            }
+        }
+    }
+}
+
+/* Runs before collect_sources to name the Backends, and afterwards to add their sources. */
+static void add_successor(struct scan *scan, const struct route *successor,
+                          const struct route *cover)
+{
+    for (size_t i = 0; i < successor->target_count; i++) {
+        const struct pool *pool = successor->pools[i];
+        if (pool == NULL || pool->route_count < 2 || sends_to(message_of(cover), pool->name)) {
+            continue;
+        }
+        (void)json_object_set_new(scan->uncovered, cover->host->name, json_true());
+        collect_backend(scan, pool);
+        const struct gained_backend *backend = find_backend(scan, pool->name);
+        for (size_t j = 0; !backend->is_public && j < backend->source_count; j++) {
+            if (backend->sources[j] != cover->host) {
+                add(&scan->found, (struct exposure){successor->id, backend->sources[j], cover});
+            }
+        }
+    }
+}
+
+/* An open route may have kept its paths from a sibling's Backend. */
+static void add_successors(struct scan *scan, const struct admin_change *change)
+{
+    const Skein__SettingsSpec *settings = settings_spec_of(scan->live);
+    const Skein__RouteSpec *spec = written_route(change);
+    const struct route *cover = change->kind->descriptor == &skein__route__descriptor
+                                    ? route_entry(scan->live, change->id, NULL)
+                                    : NULL;
+    const Skein__RouteSpec *old = cover != NULL ? message_of(cover)->spec : NULL;
+    if (old == NULL || route_restricts_access(old, settings) ||
+        (spec != NULL && specs_select_the_same(old, spec) && spec->n_aliases >= old->n_aliases &&
+         (spec->host == NULL || strcmp(spec->host, cover->host->name) == 0))) {
+        return;
+    }
+    for (; cover != NULL; cover = route_extra(cover)->sibling) {
+        for (const struct route *at = cover->host->routes; at != NULL; at = at->next) {
+            if (at != cover && at->admitted && cover->admitted &&
+                !spec_paths_are_disjoint(old, message_of(at)->spec, settings)) {
+                add_successor(scan, at, cover);
             }
         }
     }
@@ -912,21 +951,27 @@ static void add_exposures(struct scan *scan, const struct admin_change *change)
 
 struct exposure_list exposures_find(struct preview *before, struct preview *after)
 {
-    struct scan scan = {.live = after->live, .guarded = json_object()};
+    struct scan scan = {.live = after->live, .guarded = json_object(), .uncovered = json_object()};
     const struct change_set *changes = &after->changes;
     for (size_t i = 0; i < changes->count; i++) {
-        collect_backends(&scan, &changes->items[i]);
+        const Skein__RouteSpec *spec = written_route(&changes->items[i]);
+        for (size_t j = 0; spec != NULL && j <= spec->n_to; j++) {
+            collect_backend(&scan, gained_pool(scan.live, &changes->items[i], j));
+        }
+        add_successors(&scan, &changes->items[i]);
     }
     collect_sources(&scan);
     for (size_t i = 0; i < changes->count; i++) {
         add_exposures(&scan, &changes->items[i]);
+        add_successors(&scan, &changes->items[i]);
         if (changes->items[i].kind->descriptor == &skein__listener__descriptor) {
-            add_waiting_routes(&scan, after, &changes->items[i]);
+            add_waiting_routes(&scan, &changes->items[i]);
         }
     }
     for (size_t i = 0; i < scan.found.count; i++) {
         const struct object *first = route_object(scan.found.items[i].source->routes);
         (void)preview_add(before, first->kind, first->id); /* the host's other routes follow */
+        (void)preview_add(after, first->kind, scan.found.items[i].route);
     }
     /* Any route of the write may be the one that protects the new host. */
     for (size_t i = 0; scan.found.count > 0 && i < changes->count; i++) {
@@ -938,13 +983,8 @@ struct exposure_list exposures_find(struct preview *before, struct preview *afte
         preview_settle(before);
         (void)preview_add_routes(after, before);
     }
-    struct gained_backend *backend = scan.backends;
-    HASH_CLEAR(hh, scan.backends);
-    while (backend != NULL) {
-        struct gained_backend *next = backend->hh.next;
-        mem_free(backend);
-        backend = next;
-    }
+    HASH_FREE_ALL(scan.backends, mem_free);
     json_decref(scan.guarded);
+    json_decref(scan.uncovered);
     return scan.found;
 }

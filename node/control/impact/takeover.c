@@ -67,6 +67,7 @@ struct finder {
     struct host_view *sides[2];
     struct dry_run *runs[2];
     const struct candidate *pair[2];
+    const struct route *cover; /* of the exposure; only its paths count */
     struct takeover takeover;
     enum takeover_evidence evidence;
 };
@@ -410,6 +411,11 @@ static void pair_with(struct finder *finder, const struct candidate *to,
         if (!spend(finder, from->work + to->work)) {
             return;
         }
+        if (finder->cover != NULL &&
+            spec_paths_are_disjoint(route_spec(route_object(finder->cover)), from->selector.spec,
+                                    from->selector.settings)) {
+            continue;
+        }
         if ((!selectors_are_disjoint(&from->selector, &to->selector) ||
              frees_spellings(from, to)) &&
             strcmp(from->route->id, to->route->id) != 0) {
@@ -499,7 +505,8 @@ static void examine_exposure(struct finder *finder, const struct host *source,
     const struct routing *before = finder->search->before->routing;
     const struct routing *after = finder->search->after->routing;
     const struct route *old = counterpart(before, route, protocol);
-    if (!takes_requests(route, protocol) || (old != NULL && !route_reaches_more(old, route)) ||
+    if (!takes_requests(route, protocol) ||
+        (finder->cover == NULL && old != NULL && !route_reaches_more(old, route)) ||
         find_host(after, source->table, source->name) == route->host) {
         return;
     }
@@ -519,6 +526,7 @@ static void examine_exposures(struct finder *finder)
         const struct exposure *exposure = &search->exposures.items[i];
         const struct host *source =
             find_host(search->before->routing, exposure->source->table, exposure->source->name);
+        finder->cover = exposure->cover;
         const struct route *route = NULL;
         HASH_FIND_STR(search->after->routing->routes, exposure->route, route);
         for (; source != NULL && route != NULL; route = route_extra(route)->sibling) {
@@ -677,5 +685,5 @@ bool takeovers_find(const struct takeover_search *search)
     }
     examine_exposures(&finder);
     free_views(&finder);
-    return finder.left_ms > 0 && !moves.is_truncated;
+    return finder.left_ms > 0 && !moves.is_truncated && search->exposures.count < EXPOSURES_MAX;
 }

@@ -329,6 +329,8 @@ def test_a_further_host_needs_the_routes_that_protect_its_backend(node):
          f"would serve its paths on {HOST} without the same spec.auth"),
         ([site("app", to=to, listeners=["http", "late"]), locked("admin", "/admin", to=to, listeners=["http", "late"])],
          [thing("Listener", "late", port=free_port())], None),
+        *(([app, admin, site("cover", path, www, to=other), site("new", host=www, to=to)],
+           [site("cover", "/elsewhere", www, to=other)], text) for path, text in (("/admin", opens), ("/blog", None))),
         ([app, DENY], [aliased], opens + "respond"),
         ([app, admin], [aliased, locked("admin", "/admin", to=to, aliases=[www])], None),
         ([app, admin], [site("new", host=www, to=to), locked("new-admin", "/admin", www, to=to)], None),
@@ -356,6 +358,9 @@ def test_protection_that_lies_outside_the_routes_own_fields(node):
     for objects, change, text in [
         ([inner, outer, site("r", listeners=["inner"])], site("r", listeners=["inner", "outer"]), "allows more peers"),
         ([inner, outer, site("r", listeners=["outer"])], site("r", listeners=["inner", "outer"]), None),
+        ([inner, site("r", listeners=["inner", "outer"])], outer, "allows more peers"),
+        ([proxies, trusting("10.0.0.0/24")], site("r"), None),
+        ([proxies, trusting("10.0.0.0/25")], site("r"), "would cover more addresses"),
         ([proxies, site("r")], trusting("10.0.0.0/8"), "would cover more addresses"),
         ([proxies, site("r")], trusting("10.0.0.0/25"), None),
         ([site("r")], trusting("0.0.0.0/1", "128.0.0.0/1"), "would cover every address"),

@@ -157,7 +157,7 @@ def test_other_snippets_fail_closed(name, text, message):
 def test_no_spelling_of_a_request_evades_a_refusal(make_cluster, tmp_path):
     snippets = [*(f"if ($http_x_k {test}) {{ return 403; }}"
                   for test in ("", "~* BOT", "= bot", "!= bot", '!= ""', '= ""', '!~ "^(ok|)$"')),
-                "return 410;", "return 503;", "if ($http_x_k) { return 429; }"]
+                "return 302 http://b.test/;", "return 410;", "return 503;", "if ($http_x_k) { return 429; }"]
     plain = [("GET", "/app/x", headers) for headers in ({}, {"X-K": "bot"}, {"X-K": "ok"}, {"X-K": ""})]
     odd = [("GET", "/app/x", {"X-K": "bot", "Connection": "X-K"}), ("GET", "/app/x", {"X-K": "bot", "x-k": "ok"}),
            *(("GET", path, {"X-K": "bot"}) for path in ("//app/x", "/app%2fx"))]

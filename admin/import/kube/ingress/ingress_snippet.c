@@ -276,7 +276,8 @@ static json_t *walk_rule(const struct reader *reader, struct nginx_directive *li
     }
     /* The node refuses other spellings of a path, such as //a, only for 401, 403 and 404. */
     json_int_t status = json_integer_value(value_at(rule, "respond.status"));
-    if (reader->in_location && status >= 400 && status != 401 && status != 403 && status != 404) {
+    if (reader->in_location && ingress_is_local(rule) && status != 401 && status != 403 &&
+        status != 404) {
         kube_set_text(rule, "pathForm", "Decoded");
     }
     bool has_effect = ingress_is_local(rule) || value_at(rule, "rewrite") != NULL;
