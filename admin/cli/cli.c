@@ -19,6 +19,7 @@
 #include <unistd.h>
 
 enum { VERBS_MAX = 8, JOIN_PEERS_MAX = 64 };
+enum { PATH_BYTES_MAX = 16 * 1024 }; /* more than a node accepts, so it refuses a truncated path */
 
 #define OPTIONS_ACK    (OPTION_ACK | OPTION_WAIT)
 #define OPTIONS_WRITE  (OPTION_DRY_RUN | OPTIONS_ACK | OPTION_OUTPUT | OPTION_STRICT | OPTION_YES)
@@ -552,9 +553,34 @@ const char *cli_namespace(const struct cli *cli)
     return name != NULL ? name : "default";
 }
 
-void cli_object_path(const struct cli *cli, const struct kind *kind, const char *namespace_,
-                     const char *name, struct buf *out)
+struct buf cli_path(const char *text)
 {
+    struct buf path;
+    buf_init(&path, PATH_BYTES_MAX);
+    (void)buf_puts(&path, text);
+    return path;
+}
+
+struct buf cli_named_path(const char *before, const char *name, const char *after)
+{
+    struct buf path = cli_path(before);
+    client_escape(name, &path);
+    (void)buf_puts(&path, after);
+    return path;
+}
+
+struct buf cli_list_path(const struct kind *kind, const char *namespace_)
+{
+    struct buf path = kind->namespaced && namespace_ != NULL
+                          ? cli_named_path("/v1/namespaces/", namespace_, "/")
+                          : cli_path("/v1/");
+    (void)buf_puts(&path, kind->plural);
+    return path;
+}
+
+struct buf cli_object_path(const struct cli *cli, const struct kind *kind, const char *name)
+{
+    const char *namespace_ = cli_namespace(cli);
     char split[64];
     const char *slash = strchr(name, '/');
     bool qualified = kind->namespaced && slash != NULL && cli->args.namespace_ == NULL &&
@@ -564,14 +590,10 @@ void cli_object_path(const struct cli *cli, const struct kind *kind, const char 
         namespace_ = split;
         name = slash + 1;
     }
-    (void)buf_puts(out, "/v1/");
-    if (kind->namespaced) {
-        (void)buf_puts(out, "namespaces/");
-        client_escape(namespace_, out);
-        (void)buf_putc(out, '/');
-    }
-    (void)buf_printf(out, "%s/", kind->plural);
-    client_escape(name, out);
+    struct buf path = cli_list_path(kind, namespace_);
+    (void)buf_putc(&path, '/');
+    client_escape(name, &path);
+    return path;
 }
 
 void cli_put_parameter(struct buf *path, const char *name, const char *value)
@@ -585,13 +607,10 @@ void cli_put_parameter(struct buf *path, const char *name, const char *value)
 
 void cli_put_write_query(const struct cli *cli, struct buf *path)
 {
-    char sign = memchr(path->data, '?', path->len) == NULL ? '?' : '&';
     if ((cli->args.given & OPTION_DRY_RUN) != 0) {
-        (void)buf_printf(path, "%cdryRun=true", sign); /* there is nothing to wait for */
-    } else if (cli->args.ack != NULL) {
-        (void)buf_printf(path,
-                         "%cwait=", sign); /* nodes of older versions know "all" under this name */
-        client_escape(cli->args.ack, path);
+        cli_put_parameter(path, "dryRun", "true"); /* there is nothing to wait for */
+    } else {
+        cli_put_parameter(path, "wait", cli->args.ack); /* older nodes know only this name */
     }
     cli_put_parameter(path, "guard", cli->args.guard);
 }

@@ -124,10 +124,16 @@ const struct kind *cli_kind(struct cli *cli, const char *word);
 /* -n, else the namespace of the context, else "default". */
 const char *cli_namespace(const struct cli *cli);
 
+/* These start the path of a request. Release the result with buf_deinit. */
+struct buf cli_path(const char *text);
+struct buf cli_named_path(const char *before, const char *name,
+                          const char *after); /* escapes name */
+struct buf cli_list_path(const struct kind *kind,
+                         const char *namespace_); /* NULL: all namespaces */
+
 /* The path of one object: "/v1/namespaces/shop/routes/checkout". name may be "namespace/name" for
  * kinds in a namespace when no -n was given and the name has no other use for the slash. */
-void cli_object_path(const struct cli *cli, const struct kind *kind, const char *namespace_,
-                     const char *name, struct buf *out);
+struct buf cli_object_path(const struct cli *cli, const struct kind *kind, const char *name);
 
 /* Print a value as JSON or YAML. */
 void cli_print(struct cli *cli, const json_t *value, enum output_form form);

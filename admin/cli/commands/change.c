@@ -55,9 +55,7 @@ static int check_implicit(struct cli *cli, const struct kind *kind, const char *
 
 int change_fetch(struct cli *cli, const struct kind *kind, const char *name, json_t **ret_object)
 {
-    struct buf path;
-    buf_init(&path, CHANGE_PATH_BYTES_MAX);
-    cli_object_path(cli, kind, cli_namespace(cli), name, &path);
+    struct buf path = cli_object_path(cli, kind, name);
     const struct request request = {.method = "GET", .path = path.data};
     bool is_missing = false;
     bool may_be_implicit = is_settings(kind) || kind->descriptor == &skein__node__descriptor ||
@@ -82,9 +80,7 @@ int change_write(struct cli *cli, const json_t *documents, enum change_mode mode
         [CHANGE_CREATE] = "/v1/apply?ifLabels=absent,!absent", /* no stored object matches it */
         [CHANGE_DELETE] = "/v1/apply?delete=true",
     };
-    struct buf path;
-    buf_init(&path, CHANGE_PATH_BYTES_MAX);
-    (void)buf_puts(&path, paths[mode]);
+    struct buf path = cli_path(paths[mode]);
     cli_put_write_query(cli, &path);
     char *body = json_text(documents, 0);
     const struct request request = client_post_json(path.data, body);

@@ -12,7 +12,6 @@
 #include <string.h>
 
 enum {
-    PATH_BYTES_MAX = 16 * 1024,
     REQUEST_BYTES_MAX = 8 << 20, /* the limit of a node */
     PROGRESS_BYTES = 256 * 1024, /* a larger request is announced */
 };
@@ -139,11 +138,9 @@ static int post_apply(struct cli *cli, const char *content_type, const char *tex
     if (cli->can_split && len > PROGRESS_BYTES) {
         fprintf(cli->err, "sending %zu KiB in one request\n", len / 1024);
     }
-    struct buf path;
-    buf_init(&path, PATH_BYTES_MAX);
-    (void)buf_puts(&path, cli_is_deletion(cli) ? "/v1/apply?delete=true" : "/v1/apply");
+    struct buf path = cli_path(cli_is_deletion(cli) ? "/v1/apply?delete=true" : "/v1/apply");
     if (dry_run) {
-        (void)buf_printf(&path, "%cdryRun=true", cli_is_deletion(cli) ? '&' : '?');
+        cli_put_parameter(&path, "dryRun", "true");
         cli_put_parameter(&path, "guard", cli->args.guard);
     } else {
         cli_put_write_query(cli, &path);

@@ -19,7 +19,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-enum { PATH_BYTES_MAX = 16 * 1024, CELL_BYTES_MAX = 256, LINE_BYTES_MAX = 4 << 20 };
+enum { CELL_BYTES_MAX = 256, LINE_BYTES_MAX = 4 << 20 };
 enum { REFRESH_PAUSE_MS = 20, REFRESH_WAIT_MS = 1500 };
 
 /* ---- cluster ---- */
@@ -331,12 +331,7 @@ int cmd_cluster(struct cli *cli)
 
 static int forget_one(struct cli *cli, const char *member)
 {
-    struct buf path;
-    buf_init(&path, PATH_BYTES_MAX);
-    (void)buf_puts(&path, "/v1/cluster/members/");
-    for (const char *at = member; *at != '\0'; at++) {
-        (void)buf_printf(&path, strchr("/%?# ", *at) != NULL ? "%%%02X" : "%c", *at);
-    }
+    struct buf path = cli_named_path("/v1/cluster/members/", member, "");
     json_t *answer;
     struct request request = {.method = "DELETE", .path = path.data};
     int code = cli_call(cli, &request, &answer, NULL);
@@ -377,16 +372,6 @@ static int run_stream(struct cli *cli, const char *path, const char *accept,
     int code = answer.status == 200 ? CLI_OK : cli_print_problem(cli, &answer);
     answer_deinit(&answer);
     return code;
-}
-
-/* "?name=value" or "&name=value"; value NULL adds nothing. */
-static void add_param(struct buf *path, const char *name, const char *value)
-{
-    if (value != NULL) {
-        bool first = strchr(path->data, '?') == NULL;
-        (void)buf_printf(path, "%c%s=", first ? '?' : '&', name);
-        client_escape(value, path);
-    }
 }
 
 /* ---- export ---- */
@@ -439,7 +424,6 @@ static int save_export(struct cli *cli, const struct buf *text)
 
 int cmd_export(struct cli *cli)
 {
-    struct buf path;
     bool json = cli->args.output == OUTPUT_JSON;
     if (cli->args.output == OUTPUT_TABLE) {
         return cli_fail(cli, CLI_USAGE, "--output: export supports yaml or json");
@@ -450,10 +434,9 @@ int cmd_export(struct cli *cli)
     /* Written only when complete: half an export is valid YAML, and would replace a good one. */
     struct buf text;
     buf_init(&text, CLI_MANIFEST_BYTES_MAX);
-    buf_init(&path, PATH_BYTES_MAX);
-    (void)buf_puts(&path, "/v1/export");
-    add_param(&path, "format", json ? "json" : "yaml");
-    add_param(&path, "namespace", cli->args.namespace_);
+    struct buf path = cli_path("/v1/export");
+    cli_put_parameter(&path, "format", json ? "json" : "yaml");
+    cli_put_parameter(&path, "namespace", cli->args.namespace_);
     int code = cli->args.backup != NULL
                    ? export_backup(cli, json, &text)
                    : run_stream(cli, path.data, json ? "application/json" : "application/yaml",
@@ -563,12 +546,10 @@ int cmd_watch(struct cli *cli)
     if (cli->args.word_count > 1 && (kind = cli_kind(cli, cli->args.words[1])) == NULL) {
         return CLI_USAGE;
     }
-    struct buf path;
-    buf_init(&path, PATH_BYTES_MAX);
-    (void)buf_puts(&path, "/v1/watch");
-    add_param(&path, "kind", kind != NULL ? kind->plural : NULL);
-    add_param(&path, "namespace", cli->args.namespace_);
-    add_param(&path, "since", cli->args.since);
+    struct buf path = cli_path("/v1/watch");
+    cli_put_parameter(&path, "kind", kind != NULL ? kind->plural : NULL);
+    cli_put_parameter(&path, "namespace", cli->args.namespace_);
+    cli_put_parameter(&path, "since", cli->args.since);
     buf_init(&watcher.line, LINE_BYTES_MAX);
     int code = run_stream(cli, path.data, "application/x-ndjson", on_watch_bytes, &watcher);
     buf_deinit(&watcher.line);

@@ -14,7 +14,7 @@
 
 #include <string.h>
 
-enum { ASK_MS = 1000, PATH_BYTES_MAX = 4096 };
+enum { ASK_MS = 1000 };
 
 static const struct {
     const char *shell;
@@ -99,18 +99,11 @@ static void offer_names(const struct completion *completion, const char *url, co
 
 static void offer_objects(const struct completion *completion, const struct kind *kind)
 {
-    struct buf path;
     if (kind == NULL) {
         return;
     }
-    buf_init(&path, PATH_BYTES_MAX);
-    (void)buf_puts(&path, "/v1/");
-    if (kind->namespaced) {
-        (void)buf_puts(&path, "namespaces/");
-        client_escape(cli_namespace(completion->cli), &path);
-        (void)buf_putc(&path, '/');
-    }
-    (void)buf_printf(&path, "%s?limit=1000", kind->plural);
+    struct buf path = cli_list_path(kind, cli_namespace(completion->cli));
+    cli_put_parameter(&path, "limit", "1000");
     offer_names(completion, path.data, "items", "metadata.name");
     buf_deinit(&path);
 }

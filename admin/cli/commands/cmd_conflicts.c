@@ -9,8 +9,6 @@
 
 #include <string.h>
 
-enum { PATH_BYTES_MAX = 4096 };
-
 /* "edited on r1" and when. */
 static void add_version(struct table *table, const json_t *version)
 {
@@ -66,15 +64,10 @@ static void print_list(struct cli *cli, const json_t *answer)
 
 static int list(struct cli *cli)
 {
-    struct buf path;
     json_t *answer;
-    buf_init(&path, PATH_BYTES_MAX);
-    (void)buf_puts(&path, "/v1/conflicts?limit=");
-    client_escape(cli->args.limit != NULL ? cli->args.limit : "50", &path);
-    if (cli->args.namespace_ != NULL) {
-        (void)buf_puts(&path, "&namespace=");
-        client_escape(cli->args.namespace_, &path);
-    }
+    struct buf path = cli_path("/v1/conflicts");
+    cli_put_parameter(&path, "limit", cli->args.limit != NULL ? cli->args.limit : "50");
+    cli_put_parameter(&path, "namespace", cli->args.namespace_);
     int code = cli_get(cli, path.data, &answer);
     if (answer != NULL && cli_is_text(cli)) {
         print_list(cli, answer);
@@ -88,12 +81,8 @@ static int list(struct cli *cli)
 
 static int restore(struct cli *cli, const char *id)
 {
-    struct buf path;
     json_t *answer;
-    buf_init(&path, PATH_BYTES_MAX);
-    (void)buf_puts(&path, "/v1/conflicts/");
-    client_escape(id, &path);
-    (void)buf_puts(&path, "/restore");
+    struct buf path = cli_named_path("/v1/conflicts/", id, "/restore");
     cli_put_write_query(cli, &path);
     const struct request request = {.method = "POST", .path = path.data};
     int code = cli_write(cli, &request, (cli->args.given & OPTION_DRY_RUN) != 0, &answer);

@@ -20,7 +20,6 @@ enum {
     BACKEND_NAME_MAX = 63,
     NAME_STEM_MAX = 54,
     PEM_FILE_BYTES_MAX = 1 << 20,
-    URL_BYTES_MAX = 16 * 1024,
 };
 
 #define OPTIONS_AUTH (OPTION_BASIC_AUTH | OPTION_HTPASSWD)
@@ -49,9 +48,7 @@ int create_fetch(struct cli *cli, const char *kind, const char *name, json_t **r
         !isalnum((unsigned char)name[0])) {
         return CLI_OK; /* the write reports it */
     }
-    struct buf path;
-    buf_init(&path, URL_BYTES_MAX);
-    cli_object_path(cli, kind_by_name(kind), cli_namespace(cli), name, &path);
+    struct buf path = cli_object_path(cli, kind_by_name(kind), name);
     int code = get_verbatim(cli, path.data, ret_document);
     buf_deinit(&path);
     if (*ret_document != NULL && json_object_get(*ret_document, "spec") == NULL) {
@@ -181,11 +178,9 @@ static int read_site(struct cli *cli, struct site *site)
 /* Names the only Route of the host and path, whatever created it. */
 static int find_route(struct cli *cli, struct site *site)
 {
-    struct buf url;
     json_t *list = NULL;
     size_t count = 0;
-    buf_init(&url, URL_BYTES_MAX);
-    (void)buf_puts(&url, "/v1/routes?limit=1000");
+    struct buf url = cli_path("/v1/routes?limit=1000");
     cli_put_parameter(&url, "namespace", cli_namespace(cli));
     cli_put_parameter(&url, "search", site->host);
     int code = cli_get(cli, url.data, &list);

@@ -8,8 +8,6 @@
 
 #include <string.h>
 
-enum { PATH_BYTES_MAX = 16 * 1024 };
-
 /* Routes that name a deleted Backend stay, and answer 503; a Route may leave its host to others. */
 static void print_left(struct cli *cli, const struct kind *kind, const json_t *deleted)
 {
@@ -35,21 +33,17 @@ static void print_left(struct cli *cli, const struct kind *kind, const json_t *d
     }
 }
 
-static int delete_one(struct cli *cli, const struct kind *kind, const char *namespace_,
-                      const char *name, json_t *answers)
+static int delete_one(struct cli *cli, const struct kind *kind, const char *name, json_t *answers)
 {
-    struct buf path;
-    buf_init(&path, PATH_BYTES_MAX);
-    cli_object_path(cli, kind, namespace_, name, &path);
+    struct buf path = cli_object_path(cli, kind, name);
     bool dry_run = (cli->args.given & OPTION_DRY_RUN) != 0;
     cli_put_write_query(cli, &path);
     json_t *answer;
     struct request request = {.method = "DELETE", .path = path.data};
     int code = cli_write(cli, &request, dry_run, &answer);
-    const char *shown_namespace = kind->namespaced && strchr(name, '/') == NULL ? namespace_ : "";
-    if (kind_is_named_by_endpoint(kind)) {
-        shown_namespace = namespace_;
-    }
+    bool lacks_namespace =
+        kind->namespaced && (strchr(name, '/') == NULL || kind_is_named_by_endpoint(kind));
+    const char *shown_namespace = lacks_namespace ? cli_namespace(cli) : "";
     if (cli_is_text(cli) && answer != NULL) {
         fprintf(cli->out, "%s %s%s%s deleted%s\n", kind->name, shown_namespace,
                 shown_namespace[0] != '\0' ? "/" : "", name, dry_run ? " (dry run)" : "");
@@ -69,7 +63,7 @@ static int delete_named(struct cli *cli, json_t *answers)
     const struct kind *kind = cli_kind(cli, cli->args.words[1]);
     int worst = kind != NULL ? CLI_OK : CLI_USAGE;
     for (size_t i = 2; i < cli->args.word_count && kind != NULL; i++) {
-        int code = delete_one(cli, kind, cli_namespace(cli), cli->args.words[i], answers);
+        int code = delete_one(cli, kind, cli->args.words[i], answers);
         worst = MAX(worst, code);
         if (code == CLI_NO_CONNECTION || code == CLI_USAGE) {
             break;

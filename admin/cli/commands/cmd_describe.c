@@ -16,7 +16,7 @@
 
 #include <string.h>
 
-enum { PATH_BYTES_MAX = 16 * 1024, LINE_BYTES_MAX = 64 * 1024 };
+enum { LINE_BYTES_MAX = 64 * 1024 };
 
 /* "  name      value", when there is one. */
 static void print_line(struct cli *cli, const json_t *object, const char *name, const char *path)
@@ -64,12 +64,8 @@ static void print_part(struct cli *cli, const json_t *object, const char *name)
 /* All objects of a kind in a namespace: a new reference to the list form, NULL after an error. */
 static json_t *fetch_all(struct cli *cli, const char *namespace_, const char *plural)
 {
-    struct buf path;
+    struct buf path = cli_list_path(kind_by_name(plural), namespace_);
     json_t *list;
-    buf_init(&path, PATH_BYTES_MAX);
-    (void)buf_puts(&path, "/v1/namespaces/");
-    client_escape(namespace_, &path);
-    (void)buf_printf(&path, "/%s", plural);
     (void)cli_get(cli, path.data, &list); /* NULL says it failed */
     buf_deinit(&path);
     return list;

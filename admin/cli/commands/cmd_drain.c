@@ -8,8 +8,6 @@
 
 #include <string.h>
 
-enum { PATH_BYTES_MAX = 4096 };
-
 /* The node of "NAME", "node NAME" or "node/NAME", or NULL if the words have another form. */
 static const char *node_name(const struct args *args)
 {
@@ -29,12 +27,8 @@ static int post(struct cli *cli, const char *what, const char *said)
                         cli->args.words[0]);
     }
     const char *body = (cli->args.given & OPTION_FORCE) != 0 ? "{\"force\": true}" : "{}";
-    struct buf path;
     json_t *answer = NULL;
-    buf_init(&path, PATH_BYTES_MAX);
-    (void)buf_puts(&path, "/v1/nodes/");
-    client_escape(name, &path);
-    (void)buf_puts(&path, what);
+    struct buf path = cli_named_path("/v1/nodes/", name, what);
     cli_put_write_query(cli, &path);
     const struct request request = {
         .method = "POST",
@@ -84,9 +78,7 @@ int cli_drain_endpoint(struct cli *cli, const char *name, bool drain, json_t *re
         return cli_fail(cli, CLI_USAGE, "the reason is not UTF-8");
     }
     char *body = json_text(options, 0);
-    struct buf path;
-    buf_init(&path, PATH_BYTES_MAX);
-    cli_object_path(cli, kind, cli_namespace(cli), name, &path);
+    struct buf path = cli_object_path(cli, kind, name);
     char *object_path = mem_strdup(path.data);
     (void)buf_puts(&path, drain ? "/drain" : "/undrain");
     cli_put_write_query(cli, &path);

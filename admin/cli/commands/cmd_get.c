@@ -13,7 +13,7 @@
 #include <ctype.h>
 #include <string.h>
 
-enum { PATH_BYTES_MAX = 16 * 1024, CELL_BYTES_MAX = 4096 };
+enum { CELL_BYTES_MAX = 4096 };
 
 /* Nodes and namespaces exist without a stored object. A node before 0.3 cannot list those. */
 static int ask_for_implicit(struct cli *cli, const struct kind *kind, struct buf *path)
@@ -38,11 +38,9 @@ static int ask_for_implicit(struct cli *cli, const struct kind *kind, struct buf
 
 int cli_get_named(struct cli *cli, const struct kind *kind, const char *name, json_t **ret_object)
 {
-    struct buf path;
     json_t *list = NULL;
     *ret_object = NULL;
-    buf_init(&path, PATH_BYTES_MAX);
-    (void)buf_printf(&path, "/v1/%s", kind->plural);
+    struct buf path = cli_list_path(kind, NULL);
     int code = ask_for_implicit(cli, kind, &path);
     if (strchr(path.data, '?') != NULL) {
         cli_put_parameter(&path, "search", name);
@@ -58,8 +56,8 @@ int cli_get_named(struct cli *cli, const struct kind *kind, const char *name, js
     }
     json_decref(list);
     if (code == CLI_OK && *ret_object == NULL) {
-        buf_reset(&path);
-        cli_object_path(cli, kind, cli_namespace(cli), name, &path);
+        buf_deinit(&path);
+        path = cli_object_path(cli, kind, name);
         code = cli_get(cli, path.data, ret_object);
     }
     buf_deinit(&path);
@@ -79,15 +77,8 @@ static bool lists_all(const struct cli *cli)
 
 static int fetch_list(struct cli *cli, const struct kind *kind, json_t *items)
 {
-    struct buf path;
-    buf_init(&path, PATH_BYTES_MAX);
-    (void)buf_puts(&path, "/v1/");
-    if (kind->namespaced && (cli->args.given & OPTION_ALL_NAMESPACES) == 0) {
-        (void)buf_puts(&path, "namespaces/");
-        client_escape(cli_namespace(cli), &path);
-        (void)buf_putc(&path, '/');
-    }
-    (void)buf_puts(&path, kind->plural);
+    bool is_everywhere = (cli->args.given & OPTION_ALL_NAMESPACES) != 0;
+    struct buf path = cli_list_path(kind, is_everywhere ? NULL : cli_namespace(cli));
     cli_put_parameter(&path, "selector", cli->args.selector);
     cli_put_parameter(&path, "troubled", wants_troubled(cli) ? "true" : NULL);
     json_t *list = NULL;

@@ -10,23 +10,15 @@
 #include <string.h>
 #include <unistd.h>
 
-enum { PATH_BYTES_MAX = 4096, POLL_US = 500 * 1000, RECONNECT_MS = 30000 };
-
-static void make_path(const char *id, struct buf *path)
-{
-    buf_init(path, PATH_BYTES_MAX);
-    (void)buf_puts(path, "/v1/guards/");
-    client_escape(id, path);
-}
+enum { POLL_US = 500 * 1000, RECONNECT_MS = 30000 };
 
 /* A new reference to the guard, or NULL if the node does not report it now. Prints nothing. */
 static json_t *poll_guard(struct cli *cli, const char *id)
 {
-    struct buf path;
     struct answer answer;
     struct err_info err = {0};
     json_t *guard = NULL;
-    make_path(id, &path);
+    struct buf path = cli_named_path("/v1/guards/", id, "");
     const struct request request = {.method = "GET", .path = path.data};
     if (client_request(cli_client(cli), &request, &answer, &err) == RC_OK) {
         guard = answer.status == 200 && answer.body.data != NULL
@@ -150,10 +142,8 @@ static int list_guards(struct cli *cli)
 {
     static const char *const titles[] = {"ID", "STATE", "STARTED", "UNTIL", "USER", "MESSAGE"};
     static const char *const paths[] = {"id", "state", "started", "until", "user", "message"};
-    struct buf path;
     json_t *response = NULL;
-    buf_init(&path, PATH_BYTES_MAX);
-    (void)buf_puts(&path, "/v1/guards");
+    struct buf path = cli_path("/v1/guards");
     cli_put_parameter(&path, "namespace", cli->args.namespace_);
     int code = cli_get(cli, path.data, &response);
     const json_t *items = value_at(response, "items");
@@ -180,9 +170,8 @@ int cmd_guard(struct cli *cli)
     if (args->word_count != 3 || (!cancels && strcmp(verb, "wait") != 0)) {
         return cli_fail_usage(cli);
     }
-    struct buf path;
     json_t *guard = NULL;
-    make_path(args->words[2], &path);
+    struct buf path = cli_named_path("/v1/guards/", args->words[2], "");
     const struct request request = {.method = cancels ? "DELETE" : "GET", .path = path.data};
     int code = cli_call(cli, &request, &guard, NULL);
     if (text_at_is(guard, "state", "Watching")) {

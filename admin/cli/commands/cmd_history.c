@@ -7,14 +7,11 @@
 
 #include <string.h>
 
-enum { PATH_BYTES_MAX = 16 * 1024 };
-
 /* Initializes `path`, with the kind, namespace and name that the command line gives. */
 static int make_path(struct cli *cli, const char *base, struct buf *path)
 {
     const struct args *args = &cli->args;
-    buf_init(path, PATH_BYTES_MAX);
-    (void)buf_puts(path, base);
+    *path = cli_path(base);
     if (args->word_count > 1) {
         const struct kind *kind = cli_kind(cli, args->words[1]);
         if (kind == NULL) {

@@ -109,9 +109,7 @@ static void print_patched(struct cli *cli, json_t *patch, const json_t *before, 
 /* The node merges the patch, so that concurrent changes of other fields stay. */
 static int send_patch(struct cli *cli, const struct kind *kind, const json_t *before, json_t *patch)
 {
-    struct buf path;
-    buf_init(&path, CHANGE_PATH_BYTES_MAX);
-    cli_object_path(cli, kind, cli_namespace(cli), cli->args.words[2], &path);
+    struct buf path = cli_object_path(cli, kind, cli->args.words[2]);
     cli_put_write_query(cli, &path);
     char *body = json_text(patch, 0);
     const struct request request = {.method = "PATCH",

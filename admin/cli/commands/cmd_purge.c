@@ -6,8 +6,6 @@
 #include "node/base/mem.h"
 #include "proto/codec/json.h"
 
-enum { PATH_BYTES_MAX = 4096 };
-
 /* Returns false if a text is not UTF-8. */
 static bool put_list(json_t *body, const char *name, const char *const *texts, size_t count)
 {
@@ -47,9 +45,7 @@ static const char *purge_namespace(const struct cli *cli)
 
 static int send_purge(struct cli *cli, const json_t *body)
 {
-    struct buf path;
-    buf_init(&path, PATH_BYTES_MAX);
-    (void)buf_puts(&path, "/v1/purge");
+    struct buf path = cli_path("/v1/purge");
     cli_put_write_query(cli, &path);
     cli_put_parameter(&path, "namespace", purge_namespace(cli));
     char *text = json_text(body, 0);

@@ -10,8 +10,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { PATH_BYTES_MAX = 4096 };
-
 static void print_texts(struct cli *cli, const char *title, const json_t *list)
 {
     size_t i;
@@ -24,23 +22,11 @@ static void print_texts(struct cli *cli, const char *title, const json_t *list)
 }
 
 /* One page of /v1/{kinds}/{name}/hosts. */
-static int get_hosts(struct cli *cli, const char *plural, const char *name, json_t **ret_answer)
+static int get_hosts(struct cli *cli, const char *base, const char *name, json_t **ret_answer)
 {
-    struct buf path;
-    buf_init(&path, PATH_BYTES_MAX);
-    (void)buf_printf(&path, "/v1/%s/", plural);
-    client_escape(name, &path);
-    (void)buf_puts(&path, "/hosts");
-    char mark = '?';
-    if (cli->args.limit != NULL) {
-        (void)buf_puts(&path, "?limit=");
-        client_escape(cli->args.limit, &path);
-        mark = '&';
-    }
-    if (cli->args.since != NULL) {
-        (void)buf_printf(&path, "%ccontinue=", mark);
-        client_escape(cli->args.since, &path);
-    }
+    struct buf path = cli_named_path(base, name, "/hosts");
+    cli_put_parameter(&path, "limit", cli->args.limit);
+    cli_put_parameter(&path, "continue", cli->args.since);
     int code = cli_get(cli, path.data, ret_answer);
     buf_deinit(&path);
     return code;
@@ -74,7 +60,7 @@ int cmd_shard(struct cli *cli)
         "name",   "capacity", "hosts", "routes", "requestsPerSecond", "connectionsPerSecond",
         "counts", "reason"};
     json_t *answer = NULL;
-    int code = get_hosts(cli, "shards", cli->args.words[1], &answer);
+    int code = get_hosts(cli, "/v1/shards/", cli->args.words[1], &answer);
     if (answer != NULL && !cli_is_text(cli)) {
         cli_print(cli, answer, cli->args.output);
     } else if (answer != NULL) {
@@ -98,7 +84,7 @@ int cmd_shard(struct cli *cli)
 int cmd_hosts(struct cli *cli)
 {
     json_t *answer = NULL;
-    int code = get_hosts(cli, "nodes", cli->args.words[1], &answer);
+    int code = get_hosts(cli, "/v1/nodes/", cli->args.words[1], &answer);
     if (answer != NULL && !cli_is_text(cli)) {
         cli_print(cli, answer, cli->args.output);
     } else if (answer != NULL) {

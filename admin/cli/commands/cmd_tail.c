@@ -9,7 +9,7 @@
 #include <string.h>
 #include <time.h>
 
-enum { POLL_NS = 250 * 1000 * 1000, PATH_BYTES_MAX = 4096 };
+enum { POLL_NS = 250 * 1000 * 1000 };
 
 size_t cli_warn_missing_nodes(struct cli *cli, const json_t *response, const json_t *previous)
 {
@@ -72,17 +72,11 @@ static void print_request(struct cli *cli, json_t *item)
 
 static int poll_once(struct cli *cli, const json_t *previous, json_t **ret_response)
 {
-    struct buf path;
-    buf_init(&path, PATH_BYTES_MAX);
-    (void)buf_puts(&path, "/v1/tail?host=");
-    client_escape(cli->args.words[1], &path);
-    if (cli->args.namespace_ != NULL) {
-        (void)buf_puts(&path, "&namespace=");
-        client_escape(cli->args.namespace_, &path);
-    }
+    struct buf path = cli_path("/v1/tail");
+    cli_put_parameter(&path, "host", cli->args.words[1]);
+    cli_put_parameter(&path, "namespace", cli->args.namespace_);
     if (previous != NULL) {
-        (void)buf_puts(&path, "&session=");
-        client_escape(text_at_or(previous, "session", "-"), &path);
+        cli_put_parameter(&path, "session", text_at_or(previous, "session", "-"));
     }
     int code = cli_get(cli, path.data, ret_response);
     buf_deinit(&path);

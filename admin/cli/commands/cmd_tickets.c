@@ -5,8 +5,6 @@
 
 #include <string.h>
 
-enum { PATH_BYTES_MAX = 4096 };
-
 static void print_keys(struct cli *cli, const json_t *answer)
 {
     static const char *const titles[] = {"NAME",       "STATE",   "EPOCH",  "CREATED",
@@ -44,9 +42,7 @@ int cmd_tickets(struct cli *cli)
         return show(cli, answer, code);
     }
     const char *body = (args->given & OPTION_REVOKE) != 0 ? "{\"revoke\": true}" : "{}";
-    struct buf path;
-    buf_init(&path, PATH_BYTES_MAX);
-    (void)buf_puts(&path, "/v1/tickets/rotate");
+    struct buf path = cli_path("/v1/tickets/rotate");
     cli_put_write_query(cli, &path);
     struct request request = client_post_json(path.data, body);
     int code = cli_call(cli, &request, &answer, NULL);

@@ -13,8 +13,6 @@
 #include <string.h>
 #include <strings.h>
 
-enum { PATH_BYTES_MAX = 16 * 1024 };
-
 /* ---- token create ---- */
 
 /* "viewer" -> "Viewer". NULL: no role. */
@@ -91,9 +89,7 @@ static int token_create(struct cli *cli, const char *name)
     }
     char *body = json_text(document, 0);
     json_t *answer;
-    struct buf path;
-    buf_init(&path, PATH_BYTES_MAX);
-    (void)buf_puts(&path, "/v1/tokens");
+    struct buf path = cli_path("/v1/tokens");
     cli_put_write_query(cli, &path);
     struct request request = client_post_json(path.data, body);
     code = cli_call(cli, &request, &answer, NULL);
@@ -125,9 +121,7 @@ static int as_get(struct cli *cli)
 
 static int token_revoke(struct cli *cli, const char *name)
 {
-    struct buf path;
-    buf_init(&path, PATH_BYTES_MAX);
-    cli_object_path(cli, kind_by_name("Token"), "", name, &path);
+    struct buf path = cli_object_path(cli, kind_by_name("Token"), name);
     cli_put_write_query(cli, &path);
     struct request request = {.method = "DELETE", .path = path.data};
     json_t *answer;
@@ -238,23 +232,13 @@ static void print_audit(struct cli *cli, const json_t *answer)
     cli_print_table(cli, &table);
 }
 
-static void add_param(struct buf *path, const char *name, const char *value)
-{
-    if (value != NULL) {
-        (void)buf_printf(path, "&%s=", name);
-        client_escape(value, path);
-    }
-}
-
 int cmd_audit(struct cli *cli)
 {
-    struct buf path;
-    buf_init(&path, PATH_BYTES_MAX);
-    (void)buf_puts(&path, "/v1/audit?limit=");
-    client_escape(cli->args.limit != NULL ? cli->args.limit : "50", &path);
-    add_param(&path, "since", cli->args.since);
-    add_param(&path, "user", cli->args.user);
-    add_param(&path, "allNodes", (cli->args.given & OPTION_ALL_NODES) != 0 ? "true" : NULL);
+    struct buf path = cli_path("/v1/audit");
+    cli_put_parameter(&path, "limit", cli->args.limit != NULL ? cli->args.limit : "50");
+    cli_put_parameter(&path, "since", cli->args.since);
+    cli_put_parameter(&path, "user", cli->args.user);
+    cli_put_parameter(&path, "allNodes", (cli->args.given & OPTION_ALL_NODES) != 0 ? "true" : NULL);
     json_t *answer;
     int code = cli_get(cli, path.data, &answer);
     (void)cli_warn_missing_nodes(cli, answer, NULL);

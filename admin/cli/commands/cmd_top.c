@@ -23,7 +23,6 @@ enum {
     LOOKS_PER_LOAD = 5, /* a Shard's nodes are counted anew for each who asks */
     ROUTES_SHOWN = 15,
     ROUTE_MAX = 640,
-    PATH_BYTES_MAX = 4096,
 };
 
 struct source {
@@ -164,11 +163,8 @@ static void look_at_loads(struct top *top)
     json_array_foreach(json_object_get(shards, "items"), i, shard)
     {
         const json_t *metadata = json_object_get(shard, "metadata");
-        struct buf path;
-        buf_init(&path, PATH_BYTES_MAX);
-        (void)buf_puts(&path, "/v1/shards/");
-        client_escape(json_string_value(json_object_get(metadata, "name")), &path);
-        (void)buf_puts(&path, "/hosts?limit=1");
+        struct buf path = cli_named_path(
+            "/v1/shards/", json_string_value(json_object_get(metadata, "name")), "/hosts?limit=1");
         json_t *answer = fetch_json(top, source, path.data);
         json_array_foreach(json_object_get(answer, "nodes"), j, node)
         {

@@ -6,11 +6,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { PATH_BYTES_MAX = 4096 };
-
 static int move(struct cli *cli, const char *name, const char *to)
 {
-    struct buf path;
     json_t *answer = NULL;
     json_t *body = json_pack("{s:s}", "to", to);
     char *text = body != NULL ? json_dumps(body, JSON_COMPACT) : NULL;
@@ -18,10 +15,7 @@ static int move(struct cli *cli, const char *name, const char *to)
     if (text == NULL) {
         return cli_fail(cli, CLI_USAGE, "\"%.64s\" is not a valid node name", to);
     }
-    buf_init(&path, PATH_BYTES_MAX);
-    (void)buf_puts(&path, "/v1/vips/");
-    client_escape(name, &path);
-    (void)buf_puts(&path, "/move");
+    struct buf path = cli_named_path("/v1/vips/", name, "/move");
     const struct request request = client_post_json(path.data, text);
     int code = cli_call(cli, &request, &answer, NULL);
     if (answer != NULL && cli_is_text(cli)) {

@@ -41,7 +41,7 @@ int export_backup(struct cli *cli, bool as_json, struct buf *out);
  * All functions that return int return an exit code, after printing any error. Thread: one.
  */
 
-enum { CHANGE_PATH_BYTES_MAX = 16 * 1024, CHANGE_TEXT_BYTES_MAX = 8 << 20 };
+enum { CHANGE_TEXT_BYTES_MAX = 8 << 20 };
 
 /* The kind in the first word, or NULL after printing why it cannot be changed. Adds the name of
  * the Settings if the command line leaves it out. */

@@ -53,6 +53,18 @@ def test_cluster_table(shared):
     )
 
 
+@pytest.mark.parametrize("command", [("drain",), ("hosts",), ("conflicts", "diff"), ("guard", "cancel")])
+def test_a_long_path_is_refused_and_not_truncated(shared, command):
+    for length in (9000, 20000):
+        result = shared[0].ctl(*command, "a" * length)
+        assert result.returncode == 1 and "(414 " in result.stderr, result.stderr
+
+
+def test_forget_escapes_the_name_like_other_commands(shared):
+    result = shared[0].ctl("forget", "a\tb")
+    assert result.returncode == 1 and "a%09b" in result.stderr, result.stderr
+
+
 def test_cluster_shows_a_dead_node(cluster):
     cluster[2].kill()
     until(lambda: re.search(r"r3\s.*dead", cluster[0].ctl("cluster").stdout), "r3 is shown dead", 30)

@@ -232,10 +232,7 @@ static void test_object_paths(void **state)
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct cli cli = {.args = {.namespace_ = cases[i].namespace_}};
-        struct buf path;
-        buf_init(&path, 1024);
-        cli_object_path(&cli, kind_by_name(cases[i].kind), cli_namespace(&cli), cases[i].name,
-                        &path);
+        struct buf path = cli_object_path(&cli, kind_by_name(cases[i].kind), cases[i].name);
         assert_string_equal(path.data, cases[i].path);
         buf_deinit(&path);
     }
