@@ -9,6 +9,7 @@
 #include "admin/cli/terminal.h"
 #include "node/base/mem.h"
 #include "proto/codec/json.h"
+#include "proto/codec/json_path.h"
 #include "proto/codec/manifest.h"
 #include "proto/codec/near.h"
 #include "proto/compat/lockout.h"
@@ -527,6 +528,25 @@ int cli_get(struct cli *cli, const char *path, json_t **ret_json)
     return cli_call(cli, &request, ret_json, NULL);
 }
 
+int cli_post(struct cli *cli, const char *path, const json_t *body, json_t **ret_json)
+{
+    char *text = json_text(body, 0);
+    const struct request request = client_post_json(path, text);
+    int code = cli_call(cli, &request, ret_json, NULL);
+    mem_free(text);
+    return code;
+}
+
+int cli_get_verbatim(struct cli *cli, const char *path, json_t **ret_json, bool *ret_missing)
+{
+    const struct request request = {.method = "GET", .path = path};
+    enum output_form form = cli->args.output;
+    cli->args.output = OUTPUT_JSON;
+    int code = cli_call(cli, &request, ret_json, ret_missing);
+    cli->args.output = form;
+    return code;
+}
+
 const struct kind *cli_kind(struct cli *cli, const char *word)
 {
     const struct kind *kind = kind_by_name(word);
@@ -674,6 +694,23 @@ void cli_print(struct cli *cli, const json_t *value, enum output_form form)
     }
     cli_puts(cli, &text);
     buf_deinit(&text);
+}
+
+void cli_show(struct cli *cli, const json_t *response,
+              void (*print_text)(struct cli *cli, const json_t *response))
+{
+    if (response != NULL && cli_is_text(cli)) {
+        print_text(cli, response);
+    } else if (response != NULL) {
+        cli_print(cli, response, cli->args.output);
+    }
+}
+
+void cli_print_texts(FILE *out, const char *prefix, const json_t *list)
+{
+    for (size_t i = 0; i < json_array_size(list); i++) {
+        fprintf(out, "%s%s\n", prefix, text_of(json_array_get(list, i)));
+    }
 }
 
 json_t *cli_sorted(json_t *list, int (*compare)(const void *left, const void *right), size_t max)

@@ -104,6 +104,10 @@ int cli_fail_usage(struct cli *cli);
  */
 int cli_call(struct cli *cli, const struct request *request, json_t **ret_json, bool *ret_missing);
 int cli_get(struct cli *cli, const char *path, json_t **ret_json);
+int cli_post(struct cli *cli, const char *path, const json_t *body, json_t **ret_json);
+
+/* As cli_call for GET, but leaves the line breaks in texts, so that they can be written back. */
+int cli_get_verbatim(struct cli *cli, const char *path, json_t **ret_json, bool *ret_missing);
 
 /* As cli_call, for a write of objects: handles --strict, confirmation and impact warnings. */
 int cli_write(struct cli *cli, const struct request *request, bool dry_run, json_t **ret_json);
@@ -137,6 +141,13 @@ struct buf cli_object_path(const struct cli *cli, const struct kind *kind, const
 
 /* Print a value as JSON or YAML. */
 void cli_print(struct cli *cli, const json_t *value, enum output_form form);
+
+/* Prints a response in the form of -o, by default with print_text. NULL prints nothing. */
+void cli_show(struct cli *cli, const json_t *response,
+              void (*print_text)(struct cli *cli, const json_t *response));
+
+/* Prints each string of a list as one line, after the prefix. */
+void cli_print_texts(FILE *out, const char *prefix, const json_t *list);
 
 /* Print text that may hold anything. */
 void cli_puts(struct cli *cli, const struct buf *text);

@@ -343,11 +343,14 @@ static struct curl_slist *add_header(struct curl_slist *list, const char *name, 
     return curl_slist_append(list, line);
 }
 
-static int run(struct client *client, const struct request *request, struct reception *reception,
-               struct err_info *err)
+int client_stream(struct client *client, const struct request *request,
+                  bool (*on_bytes)(void *arg, const char *bytes, size_t len), void *arg,
+                  struct answer *ret_answer, struct err_info *err)
 {
-    *reception->answer = (struct answer){0};
-    buf_init(&reception->answer->body, CLIENT_ANSWER_BYTES_MAX);
+    struct reception reception = {
+        .client = client, .answer = ret_answer, .on_bytes = on_bytes, .arg = arg};
+    *ret_answer = (struct answer){0};
+    buf_init(&ret_answer->body, CLIENT_ANSWER_BYTES_MAX);
     struct curl_slist *headers =
         add_header(NULL, "Accept", request->accept != NULL ? request->accept : "application/json");
     if (request->content_type != NULL) {
@@ -357,18 +360,18 @@ static int run(struct client *client, const struct request *request, struct rece
         headers = curl_slist_append(headers, client->bearer);
     }
     char *url = mem_printf("%s%s", client->base, request->path);
-    set_up(client, request->method, url, headers, reception);
+    set_up(client, request->method, url, headers, &reception);
     if (request->body != NULL) {
         (void)curl_easy_setopt(client->curl, CURLOPT_POSTFIELDS, request->body);
         (void)curl_easy_setopt(client->curl, CURLOPT_POSTFIELDSIZE_LARGE, (curl_off_t)request->len);
     }
-    if (reception->on_bytes == NULL) {
+    if (on_bytes == NULL) {
         long timeout_ms = request->timeout_ms != 0 ? request->timeout_ms : REQUEST_TIMEOUT_MS;
         (void)curl_easy_setopt(client->curl, CURLOPT_TIMEOUT_MS, timeout_ms);
     }
-    int rc = perform(client, reception, err);
+    int rc = perform(client, &reception, err);
     if (rc != RC_OK) {
-        buf_deinit(&reception->answer->body);
+        buf_deinit(&ret_answer->body);
     }
     mem_free(url);
     curl_slist_free_all(headers);
@@ -378,17 +381,7 @@ static int run(struct client *client, const struct request *request, struct rece
 int client_request(struct client *client, const struct request *request, struct answer *ret_answer,
                    struct err_info *err)
 {
-    struct reception reception = {.client = client, .answer = ret_answer};
-    return run(client, request, &reception, err);
-}
-
-int client_stream(struct client *client, const struct request *request,
-                  bool (*on_bytes)(void *arg, const char *bytes, size_t len), void *arg,
-                  struct answer *ret_answer, struct err_info *err)
-{
-    struct reception reception = {
-        .client = client, .answer = ret_answer, .on_bytes = on_bytes, .arg = arg};
-    return run(client, request, &reception, err);
+    return client_stream(client, request, NULL, NULL, ret_answer, err);
 }
 
 void answer_deinit(struct answer *answer)

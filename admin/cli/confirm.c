@@ -13,10 +13,7 @@
 static void print_impact(struct cli *cli, const json_t *warnings)
 {
     (void)fflush(cli->out);
-    for (size_t i = 0; i < json_array_size(warnings); i++) {
-        const char *text = json_string_value(json_array_get(warnings, i));
-        (void)fprintf(cli->err, "warning: %s\n", text != NULL ? text : "");
-    }
+    cli_print_texts(cli->err, "warning: ", warnings);
 }
 
 static int call_with(struct cli *cli, struct request request, const char *flag, json_t **ret_json)

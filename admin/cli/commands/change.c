@@ -56,14 +56,10 @@ static int check_implicit(struct cli *cli, const struct kind *kind, const char *
 int change_fetch(struct cli *cli, const struct kind *kind, const char *name, json_t **ret_object)
 {
     struct buf path = cli_object_path(cli, kind, name);
-    const struct request request = {.method = "GET", .path = path.data};
     bool is_missing = false;
     bool may_be_implicit = is_settings(kind) || kind->descriptor == &skein__node__descriptor ||
                            kind->descriptor == &skein__namespace__descriptor;
-    enum output_form form = cli->args.output;
-    cli->args.output = OUTPUT_JSON; /* for text output, line breaks in values would be escaped */
-    int code = cli_call(cli, &request, ret_object, may_be_implicit ? &is_missing : NULL);
-    cli->args.output = form;
+    int code = cli_get_verbatim(cli, path.data, ret_object, may_be_implicit ? &is_missing : NULL);
     code = is_missing ? check_implicit(cli, kind, name) : code;
     if (is_missing && code == CLI_OK) {
         *ret_object =

@@ -69,11 +69,7 @@ static int list(struct cli *cli)
     cli_put_parameter(&path, "limit", cli->args.limit != NULL ? cli->args.limit : "50");
     cli_put_parameter(&path, "namespace", cli->args.namespace_);
     int code = cli_get(cli, path.data, &answer);
-    if (answer != NULL && cli_is_text(cli)) {
-        print_list(cli, answer);
-    } else if (answer != NULL) {
-        cli_print(cli, answer, cli->args.output);
-    }
+    cli_show(cli, answer, print_list);
     json_decref(answer);
     buf_deinit(&path);
     return code;

@@ -29,18 +29,6 @@ static bool has_option(const struct cli *cli, option_set options)
     return (cli->args.given & options) != 0;
 }
 
-/* As cli_call for GET, but leaves the line breaks in texts, which are written back. */
-static int get_verbatim(struct cli *cli, const char *path, json_t **ret_json)
-{
-    const struct request request = {.method = "GET", .path = path};
-    enum output_form output = cli->args.output;
-    bool is_missing = false;
-    cli->args.output = OUTPUT_JSON;
-    int code = cli_call(cli, &request, ret_json, &is_missing);
-    cli->args.output = output;
-    return code;
-}
-
 int create_fetch(struct cli *cli, const char *kind, const char *name, json_t **ret_document)
 {
     *ret_document = NULL;
@@ -49,7 +37,8 @@ int create_fetch(struct cli *cli, const char *kind, const char *name, json_t **r
         return CLI_OK; /* the write reports it */
     }
     struct buf path = cli_object_path(cli, kind_by_name(kind), name);
-    int code = get_verbatim(cli, path.data, ret_document);
+    bool is_missing = false;
+    int code = cli_get_verbatim(cli, path.data, ret_document, &is_missing);
     buf_deinit(&path);
     if (*ret_document != NULL && json_object_get(*ret_document, "spec") == NULL) {
         (void)json_object_set_new(*ret_document, "spec", json_object());

@@ -16,18 +16,14 @@ static void print_left(struct cli *cli, const struct kind *kind, const json_t *d
     const char *heir = text_at(status, "heir");
     const json_t *predicted =
         json_object_get(json_array_get(json_object_get(deleted, "items"), 0), "warnings");
-    for (size_t i = 0; i < json_array_size(predicted); i++) {
-        (void)fflush(cli->out);
-        fprintf(cli->err, "  warning: %s\n", json_string_value(json_array_get(predicted, i)));
-    }
+    (void)fflush(cli->out);
+    cli_print_texts(cli->err, "  warning: ", predicted);
     if (heir[0] != '\0') {
-        (void)fflush(cli->out);
         fprintf(cli->err,
                 "  warning: the host passes to the namespace of its oldest remaining route: %s\n",
                 heir);
     }
     if (kind->descriptor == &skein__backend__descriptor && routes > 0) {
-        (void)fflush(cli->out);
         fprintf(cli->err, "  warning: routes that still refer to %s: %lld\n",
                 text_at(deleted, "metadata.name"), (long long)routes);
     }
@@ -84,8 +80,7 @@ int cmd_delete(struct cli *cli)
     json_t *answers = json_array();
     int code = delete_named(cli, answers);
     if (cli->args.output == OUTPUT_JSON || cli->args.output == OUTPUT_YAML) {
-        json_t *list = json_object();
-        (void)json_object_set(list, "items", answers);
+        json_t *list = json_pack("{s:O}", "items", answers);
         cli_print(cli, list, cli->args.output);
         json_decref(list);
     }

@@ -30,13 +30,7 @@ static int post(struct cli *cli, const char *what, const char *said)
     json_t *answer = NULL;
     struct buf path = cli_named_path("/v1/nodes/", name, what);
     cli_put_write_query(cli, &path);
-    const struct request request = {
-        .method = "POST",
-        .path = path.data,
-        .content_type = "application/json",
-        .body = body,
-        .len = strlen(body),
-    };
+    const struct request request = client_post_json(path.data, body);
     int code = cli_call(cli, &request, &answer, NULL);
     if (answer != NULL && cli_is_text(cli)) {
         fprintf(cli->out, "%s %s\n", name, said);
@@ -77,18 +71,12 @@ int cli_drain_endpoint(struct cli *cli, const char *name, bool drain, json_t *re
         json_decref(options);
         return cli_fail(cli, CLI_USAGE, "the reason is not UTF-8");
     }
-    char *body = json_text(options, 0);
     struct buf path = cli_object_path(cli, kind, name);
     char *object_path = mem_strdup(path.data);
     (void)buf_puts(&path, drain ? "/drain" : "/undrain");
     cli_put_write_query(cli, &path);
-    const struct request request = {.method = "POST",
-                                    .path = path.data,
-                                    .content_type = "application/json",
-                                    .body = body,
-                                    .len = strlen(body)};
     json_t *answer = NULL;
-    int code = cli_call(cli, &request, &answer, NULL);
+    int code = cli_post(cli, path.data, options, &answer);
     if (answer != NULL && !cli_is_text(cli)) {
         (void)json_array_append(responses, answer);
     } else if (answer != NULL && drain) {
@@ -99,7 +87,6 @@ int cli_drain_endpoint(struct cli *cli, const char *name, bool drain, json_t *re
     code = code != CLI_OK ? code : cli_check_wait(cli, answer);
     json_decref(answer);
     json_decref(options);
-    mem_free(body);
     mem_free(object_path);
     buf_deinit(&path);
     return code;

@@ -147,15 +147,12 @@ static int remove_endpoints(struct selection *selection)
 /* Drains are written one at a time. This refuses them all if together they would stop traffic. */
 static int check_drains(struct cli *cli, const json_t *drains)
 {
-    char *body = json_text(drains, 0);
-    const struct request request = client_post_json("/v1/apply?dryRun=true&strict=true", body);
     json_t *response = NULL;
-    int code = cli_call(cli, &request, &response, NULL);
+    int code = cli_post(cli, "/v1/apply?dryRun=true&strict=true", drains, &response);
     if (integer_at(cli->problem, "status") == 409) {
         fputs("  nothing was drained; --force drains anyway\n", cli->err);
     }
     json_decref(response);
-    mem_free(body);
     return code;
 }
 

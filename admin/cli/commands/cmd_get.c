@@ -479,8 +479,7 @@ int cmd_get(struct cli *cli)
     if (!as_table && args->word_count == 3 && json_array_size(all) == 1) {
         cli_print(cli, json_array_get(all, 0), args->output);
     } else if (!as_table && (code == CLI_OK || json_array_size(all) > 0)) {
-        json_t *document = json_object();
-        (void)json_object_set(document, "items", all);
+        json_t *document = json_pack("{s:O}", "items", all);
         cli_print(cli, document, args->output);
         json_decref(document);
     }

@@ -44,11 +44,7 @@ static void print_start(struct cli *cli, const json_t *guard)
     (void)fprintf(cli->err, " until %s; it goes on without this command\n",
                   text_at(guard, "until"));
     json_t *current = poll_guard(cli, text_at(guard, "id"));
-    const json_t *warnings = value_at(current, "rollbackWarnings");
-    for (size_t i = 0; i < json_array_size(warnings); i++) {
-        (void)fprintf(cli->err, "note: after a rollback, %s\n",
-                      text_of(json_array_get(warnings, i)));
-    }
+    cli_print_texts(cli->err, "note: after a rollback, ", value_at(current, "rollbackWarnings"));
     json_decref(current);
     (void)fflush(cli->err);
 }

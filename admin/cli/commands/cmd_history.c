@@ -49,11 +49,12 @@ static void print_revision(struct cli *cli, json_t *item)
     cli_print_diff(cli, json_object_get(item, "diff"));
 }
 
-static void print_history(struct cli *cli, const json_t *items)
+static void print_history(struct cli *cli, const json_t *response)
 {
     static const char *const titles[] = {"TIME",   "KIND", "NAME", "REVISION",
                                          "ACTION", "USER", "NODE"};
     static const char *const paths[] = {"time", "kind", "id", "revision", "action", "user", "node"};
+    const json_t *items = json_object_get(response, "items");
     if ((cli->args.given & OPTION_CLEAR) != 0) {
         (void)fputs("history cleared\n", cli->out);
     } else if (json_array_size(items) == 0) {
@@ -79,11 +80,7 @@ int cmd_history(struct cli *cli)
     cli_put_parameter(&path, "limit", cli->args.limit);
     const struct request request = {.method = clears ? "DELETE" : "GET", .path = path.data};
     code = code != CLI_OK ? code : cli_call(cli, &request, &response, NULL);
-    if (response != NULL && cli_is_text(cli)) {
-        print_history(cli, json_object_get(response, "items"));
-    } else if (response != NULL) {
-        cli_print(cli, response, cli->args.output);
-    }
+    cli_show(cli, response, print_history);
     json_decref(response);
     buf_deinit(&path);
     return code;

@@ -3,6 +3,7 @@
  */
 #include "admin/cli/cli.h"
 #include "admin/cli/table.h"
+#include "proto/codec/json_path.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -24,8 +25,7 @@ static void print_keys(struct cli *cli, const json_t *answer)
     json_t *items = json_deep_copy(json_object_get(answer, "items"));
     json_array_foreach(items, i, item)
     {
-        const char *state = json_string_value(json_object_get(item, "state"));
-        if (state != NULL && strcmp(state, "Seals") == 0) { /* the API keeps its released value */
+        if (text_at_is(item, "state", "Seals")) { /* the API keeps its released value */
             (void)json_object_set_new(item, "state", json_string("Active"));
         }
     }
@@ -40,16 +40,6 @@ static void print_keys(struct cli *cli, const json_t *answer)
     }
 }
 
-static int show(struct cli *cli, const json_t *answer, int code)
-{
-    if (answer != NULL && cli_is_text(cli)) {
-        print_keys(cli, answer);
-    } else if (answer != NULL) {
-        cli_print(cli, answer, cli->args.output);
-    }
-    return code;
-}
-
 /* A key is on its way to seal, but does not everywhere. */
 static bool is_changing(const json_t *answer)
 {
@@ -57,8 +47,7 @@ static bool is_changing(const json_t *answer)
     json_t *item;
     json_array_foreach(json_object_get(answer, "items"), i, item)
     {
-        const char *state = json_string_value(json_object_get(item, "state"));
-        if (state != NULL && (strcmp(state, "Spreading") == 0 || strcmp(state, "Changing") == 0)) {
+        if (text_at_is(item, "state", "Spreading") || text_at_is(item, "state", "Changing")) {
             return true;
         }
     }
@@ -79,7 +68,7 @@ static int rotate(struct cli *cli)
         answer = NULL;
         code = cli_get(cli, "/v1/keys", &answer);
     }
-    code = show(cli, answer, code);
+    cli_show(cli, answer, print_keys);
     if (code == CLI_OK && is_changing(answer)) {
         code = cli_fail(cli, CLI_REFUSED,
                         "not all nodes use the new key yet; the rotation continues, and \"skeinctl "
@@ -101,7 +90,7 @@ int cmd_key(struct cli *cli)
     }
     json_t *answer = NULL;
     int code = cli_get(cli, "/v1/keys", &answer);
-    code = show(cli, answer, code);
+    cli_show(cli, answer, print_keys);
     json_decref(answer);
     return code;
 }

@@ -100,10 +100,7 @@ static void print_patched(struct cli *cli, json_t *patch, const json_t *before, 
         fprintf(cli->err, "  warning: there is no Backend \"%s\"\n",
                 text_of(json_array_get(missing, i)));
     }
-    const json_t *warnings = value_at(after, "status.warnings");
-    for (size_t i = 0; i < json_array_size(warnings); i++) {
-        fprintf(cli->err, "  warning: %s\n", text_of(json_array_get(warnings, i)));
-    }
+    cli_print_texts(cli->err, "  warning: ", value_at(after, "status.warnings"));
 }
 
 /* The node merges the patch, so that concurrent changes of other fields stay. */

@@ -20,10 +20,7 @@ static bool put_list(json_t *body, const char *name, const char *const *texts, s
 
 static void print_result(struct cli *cli, const json_t *answer)
 {
-    const json_t *warnings = json_object_get(answer, "warnings");
-    for (size_t i = 0; i < json_array_size(warnings); i++) {
-        fprintf(cli->err, "warning: %s\n", json_string_value(json_array_get(warnings, i)));
-    }
+    cli_print_texts(cli->err, "warning: ", json_object_get(answer, "warnings"));
     const char *namespace_ = json_string_value(json_object_get(answer, "namespace"));
     json_int_t count = json_integer_value(json_object_get(answer, "purges"));
     fprintf(cli->out, "%lld %spurge%s written for %s%s\n", count,
@@ -48,18 +45,11 @@ static int send_purge(struct cli *cli, const json_t *body)
     struct buf path = cli_path("/v1/purge");
     cli_put_write_query(cli, &path);
     cli_put_parameter(&path, "namespace", purge_namespace(cli));
-    char *text = json_text(body, 0);
-    const struct request request = client_post_json(path.data, text);
     json_t *answer = NULL;
-    int code = cli_call(cli, &request, &answer, NULL);
-    if (answer != NULL && cli_is_text(cli)) {
-        print_result(cli, answer);
-    } else if (answer != NULL) {
-        cli_print(cli, answer, cli->args.output);
-    }
+    int code = cli_post(cli, path.data, body, &answer);
+    cli_show(cli, answer, print_result);
     code = code != CLI_OK ? code : cli_check_wait(cli, answer);
     json_decref(answer);
-    mem_free(text);
     buf_deinit(&path);
     return code;
 }

@@ -4,7 +4,6 @@
  */
 #include "admin/cli/cli.h"
 
-#include <stdlib.h>
 #include <string.h>
 
 static int show(struct cli *cli, json_t *answer, int code)
@@ -84,16 +83,9 @@ int cmd_quarantine(struct cli *cli)
         return cli_fail_usage(cli);
     }
     json_t *body = agree ? json_object() : body_of(args);
-    char *text = json_dumps(body, JSON_COMPACT);
+    struct buf path = cli_named_path("/v1/quarantine/", args->words[1], "");
+    int code = cli_post(cli, path.data, body, &answer);
+    buf_deinit(&path);
     json_decref(body);
-    if (text == NULL) {
-        return cli_fail_usage(cli);
-    }
-    const struct request request = client_post_json(agree    ? "/v1/quarantine/agree"
-                                                    : accept ? "/v1/quarantine/accept"
-                                                             : "/v1/quarantine/drop",
-                                                    text);
-    int code = cli_call(cli, &request, &answer, NULL);
-    free(text);
     return show(cli, answer, code);
 }

@@ -10,17 +10,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-static void print_texts(struct cli *cli, const char *title, const json_t *list)
-{
-    size_t i;
-    json_t *item;
-    json_array_foreach(list, i, item)
-    {
-        const char *text = json_string_value(item);
-        fprintf(cli->out, "%s%s\n", title, text != NULL ? text : "");
-    }
-}
-
 /* One page of /v1/{kinds}/{name}/hosts. */
 static int get_hosts(struct cli *cli, const char *base, const char *name, json_t **ret_answer)
 {
@@ -71,7 +60,7 @@ int cmd_shard(struct cli *cli)
         fprintf(cli->out, "Moves: %lld by the last change%s%s, %lld in total\n",
                 integer_at(moves, "last"), text_at(moves, "at")[0] != '\0' ? " at " : "",
                 text_at(moves, "at"), integer_at(moves, "total"));
-        print_texts(cli, "Problem: ", json_object_get(answer, "problems"));
+        cli_print_texts(cli->out, "Problem: ", json_object_get(answer, "problems"));
         fputc('\n', cli->out);
         cli_print_list(cli, json_object_get(answer, "nodes"), titles, paths, ARRAY_LEN(titles));
         fputc('\n', cli->out);
@@ -128,14 +117,14 @@ static void print_explanation(struct cli *cli, const json_t *answer)
                                         "state",   "health",  "message", "zone"};
     bool has_zone = false;
     fprintf(cli->out, "As %s: %s\n", text_at(answer, "node"), text_at(answer, "result"));
-    print_texts(cli, "Problem: ", json_object_get(answer, "problems"));
+    cli_print_texts(cli->out, "Problem: ", json_object_get(answer, "problems"));
     if (text_at(answer, "route")[0] != '\0') {
         fprintf(cli->out, "Route:  %s\nAction: %s\n", text_at(answer, "route"),
                 text_at(answer, "action"));
     }
-    print_texts(cli, "Owner:  ", json_object_get(answer, "owners"));
+    cli_print_texts(cli->out, "Owner:  ", json_object_get(answer, "owners"));
     fputs("Why:\n", cli->out);
-    print_texts(cli, "  - ", json_object_get(answer, "steps"));
+    cli_print_texts(cli->out, "  - ", json_object_get(answer, "steps"));
     json_t *rows = json_array();
     size_t i, j;
     json_t *backend, *endpoint;
@@ -209,22 +198,15 @@ int cmd_explain(struct cli *cli)
     }
     json_t *answer = NULL;
     json_t *question = make_question(&cli->args);
-    char *text = question != NULL ? json_dumps(question, JSON_COMPACT) : NULL;
-    json_decref(question);
-    if (text == NULL) {
+    if (question == NULL) {
         return cli_fail(cli, CLI_USAGE, "the URL and the request options must be valid UTF-8");
     }
-    const struct request request = client_post_json("/v1/explain", text);
-    int code = cli_call(cli, &request, &answer, NULL);
-    if (answer != NULL && cli_is_text(cli)) {
-        print_explanation(cli, answer);
-        if (names_a_field(cli->args.words[1])) {
-            fputs("note: explain takes a URL; skeinctl schema describes the fields\n", cli->err);
-        }
-    } else if (answer != NULL) {
-        cli_print(cli, answer, cli->args.output);
+    int code = cli_post(cli, "/v1/explain", question, &answer);
+    cli_show(cli, answer, print_explanation);
+    if (answer != NULL && cli_is_text(cli) && names_a_field(cli->args.words[1])) {
+        fputs("note: explain takes a URL; skeinctl schema describes the fields\n", cli->err);
     }
     json_decref(answer);
-    free(text);
+    json_decref(question);
     return code;
 }

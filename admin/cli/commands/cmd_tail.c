@@ -27,11 +27,6 @@ size_t cli_warn_missing_nodes(struct cli *cli, const json_t *response, const jso
     return responded;
 }
 
-static int write_bytes(const char *bytes, size_t len, void *out)
-{
-    return fwrite(bytes, 1, len, out) == len ? 0 : -1;
-}
-
 /* As in " waf=blocked:942100,949110". */
 static void print_waf(struct cli *cli, const json_t *item)
 {
@@ -48,7 +43,7 @@ static void print_waf(struct cli *cli, const json_t *item)
 static void print_request(struct cli *cli, json_t *item)
 {
     if (!cli_is_text(cli)) {
-        (void)json_dump_callback(item, write_bytes, cli->out, JSON_COMPACT); /* fflush reports */
+        (void)json_dumpf(item, cli->out, JSON_COMPACT); /* fflush reports */
         fputc('\n', cli->out);
         return;
     }

@@ -17,11 +17,7 @@ static void print_keys(struct cli *cli, const json_t *answer)
 static int show(struct cli *cli, json_t *answer, int code)
 {
     const char *unconfirmed = json_string_value(json_object_get(answer, "unconfirmed"));
-    if (answer != NULL && cli_is_text(cli)) {
-        print_keys(cli, answer);
-    } else if (answer != NULL) {
-        cli_print(cli, answer, cli->args.output);
-    }
+    cli_show(cli, answer, print_keys);
     if (unconfirmed != NULL) {
         code = cli_fail(cli, CLI_REFUSED, "%s", unconfirmed);
     }

@@ -87,12 +87,10 @@ static int token_create(struct cli *cli, const char *name)
         json_decref(document);
         return code != CLI_OK ? code : cli_fail(cli, CLI_USAGE, "\"%s\" is not a valid name", name);
     }
-    char *body = json_text(document, 0);
     json_t *answer;
     struct buf path = cli_path("/v1/tokens");
     cli_put_write_query(cli, &path);
-    struct request request = client_post_json(path.data, body);
-    code = cli_call(cli, &request, &answer, NULL);
+    code = cli_post(cli, path.data, document, &answer);
     if (answer != NULL) {
         if (cli_is_text(cli)) {
             print_created(cli, name, answer);
@@ -104,7 +102,6 @@ static int token_create(struct cli *cli, const char *name)
     json_decref(answer);
     json_decref(document);
     buf_deinit(&path);
-    mem_free(body);
     return code;
 }
 
@@ -246,11 +243,7 @@ int cmd_audit(struct cli *cli)
         fputs("warning: older records are missing, because each node sends at most 1 MB\n",
               cli->err);
     }
-    if (answer != NULL && cli_is_text(cli)) {
-        print_audit(cli, answer);
-    } else if (answer != NULL) {
-        cli_print(cli, answer, cli->args.output);
-    }
+    cli_show(cli, answer, print_audit);
     json_decref(answer);
     buf_deinit(&path);
     return code;
@@ -282,11 +275,7 @@ int cmd_admin_cert(struct cli *cli)
     json_t *answer = NULL;
     int code = rotates ? cli_call(cli, &request, &answer, NULL)
                        : cli_get(cli, "/v1/admin-certificate", &answer);
-    if (answer != NULL && cli_is_text(cli)) {
-        print_certificate(cli, answer);
-    } else if (answer != NULL) {
-        cli_print(cli, answer, cli->args.output);
-    }
+    cli_show(cli, answer, print_certificate);
     if (json_object_get(answer, "unconfirmed") != NULL) {
         code = cli_fail(cli, CLI_REFUSED, "%s", text_at(answer, "unconfirmed"));
     }

@@ -2,29 +2,26 @@
  * vip: virtual addresses and who holds them; one handed to another node.
  */
 #include "admin/cli/cli.h"
+#include "proto/codec/json_path.h"
 
-#include <stdlib.h>
 #include <string.h>
 
 static int move(struct cli *cli, const char *name, const char *to)
 {
     json_t *answer = NULL;
     json_t *body = json_pack("{s:s}", "to", to);
-    char *text = body != NULL ? json_dumps(body, JSON_COMPACT) : NULL;
-    json_decref(body);
-    if (text == NULL) {
+    if (body == NULL) {
         return cli_fail(cli, CLI_USAGE, "\"%.64s\" is not a valid node name", to);
     }
     struct buf path = cli_named_path("/v1/vips/", name, "/move");
-    const struct request request = client_post_json(path.data, text);
-    int code = cli_call(cli, &request, &answer, NULL);
+    int code = cli_post(cli, path.data, body, &answer);
     if (answer != NULL && cli_is_text(cli)) {
         fprintf(cli->out, "%s is at %s\n", name, to);
     } else if (answer != NULL) {
         cli_print(cli, answer, cli->args.output);
     }
     json_decref(answer);
-    free(text);
+    json_decref(body);
     buf_deinit(&path);
     return code;
 }
@@ -37,12 +34,10 @@ static int print_warnings(struct cli *cli)
     const json_t *items = json_object_get(list, "items");
     for (size_t i = 0; i < json_array_size(items); i++) {
         const json_t *item = json_array_get(items, i);
-        const json_t *warnings = json_object_get(json_object_get(item, "status"), "warnings");
-        const char *name =
-            json_string_value(json_object_get(json_object_get(item, "metadata"), "name"));
+        const json_t *warnings = value_at(item, "status.warnings");
+        const char *name = text_at_or(item, "metadata.name", NULL);
         for (size_t at = 0; name != NULL && at < json_array_size(warnings); at++) {
-            const char *text = json_string_value(json_array_get(warnings, at));
-            fprintf(cli->out, "Warning: %s: %s.\n", name, text != NULL ? text : "");
+            fprintf(cli->out, "Warning: %s: %s.\n", name, text_of(json_array_get(warnings, at)));
         }
     }
     json_decref(list);
