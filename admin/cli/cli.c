@@ -661,7 +661,6 @@ void cli_print_list(struct cli *cli, const json_t *list, const char *const *titl
                     const char *const *paths, size_t columns)
 {
     struct table table;
-    struct buf text;
     table_init(&table, columns);
     for (size_t i = 0; i < columns; i++) {
         table_add(&table, titles[i]);
@@ -671,10 +670,7 @@ void cli_print_list(struct cli *cli, const json_t *list, const char *const *titl
     json_array_foreach(list, i, item)
     {
         for (size_t column = 0; column < columns; column++) {
-            buf_init(&text, CLI_CELL_BYTES_MAX);
-            cell_from_path(item, paths[column], &text);
-            table_add(&table, text.data != NULL ? text.data : "");
-            buf_deinit(&text);
+            table_add_path(&table, item, paths[column], CLI_CELL_BYTES_MAX);
         }
     }
     cli_print_table(cli, &table);

@@ -184,6 +184,11 @@ int cli_run_operands(struct cli *cli);
 bool cli_is_single_file(const struct cli *cli);
 int cli_read_text(struct cli *cli, struct buf *ret_text);
 
+struct dirent;
+int cli_is_visible(const struct dirent *entry); /* a filter for scandir */
+bool cli_is_folder(const char *path);
+bool cli_is_same_file(const char *left, const char *right);
+
 /* Reads a file, or standard input for "-". Returns an exit code; ret_text always needs buf_deinit.
  */
 int cli_read_file(struct cli *cli, const char *path, size_t max, struct buf *ret_text);

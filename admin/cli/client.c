@@ -43,12 +43,8 @@ struct reception {
 static int set_server(struct client *client, const char *server, struct err_info *err)
 {
     static const char unix_scheme[] = "unix://";
-    static const char http_scheme[] = "http://";
-    static const char https_scheme[] = "https://";
-    size_t scheme_len = strncmp(server, http_scheme, strlen(http_scheme)) == 0 ? strlen(http_scheme)
-                        : strncmp(server, https_scheme, strlen(https_scheme)) == 0
-                            ? strlen(https_scheme)
-                            : 0;
+    const struct url_parts url = url_split(server, strlen(server));
+    size_t scheme_len = url.has_plain_scheme ? (size_t)(url.authority - server) : 0;
     client->server = mem_strdup(server);
     if (strncmp(server, unix_scheme, strlen(unix_scheme)) == 0) {
         const char *path = server + strlen(unix_scheme);

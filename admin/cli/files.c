@@ -24,10 +24,18 @@
 
 enum { FOLDER_FILES_MAX = 10000, FOLDER_DEPTH_MAX = 32 };
 
-static bool is_folder(const char *path)
+bool cli_is_folder(const char *path)
 {
     struct stat info;
     return stat(path, &info) == 0 && S_ISDIR(info.st_mode);
+}
+
+bool cli_is_same_file(const char *left, const char *right)
+{
+    struct stat a;
+    struct stat b;
+    return stat(left, &a) == 0 && stat(right, &b) == 0 && a.st_dev == b.st_dev &&
+           a.st_ino == b.st_ino;
 }
 
 static bool has_namespace_option(const struct cli *cli)
@@ -37,7 +45,7 @@ static bool has_namespace_option(const struct cli *cli)
 
 bool cli_is_single_file(const struct cli *cli)
 {
-    return cli->args.file_count == 1 && !is_folder(cli->args.files[0]) &&
+    return cli->args.file_count == 1 && !cli_is_folder(cli->args.files[0]) &&
            context_namespace(cli) == NULL && !has_namespace_option(cli);
 }
 
@@ -216,7 +224,7 @@ static int wanted(const struct dirent *entry)
     return 0;
 }
 
-static int is_visible(const struct dirent *entry)
+int cli_is_visible(const struct dirent *entry)
 {
     return entry->d_name[0] != '.';
 }
@@ -242,14 +250,14 @@ static int walk_folder(struct cli *cli, const char *path, unsigned depth, size_t
                         FOLDER_DEPTH_MAX);
     }
     struct dirent **entries = NULL;
-    int count = scandir(path, &entries, is_visible, alphasort);
+    int count = scandir(path, &entries, cli_is_visible, alphasort);
     if (count < 0) {
         return cli_fail(cli, CLI_USAGE, "%s: %s", path, strerror(errno));
     }
     int code = CLI_OK;
     for (int i = 0; i < count; i++) {
         char *file = mem_printf("%s/%s", path, entries[i]->d_name);
-        if (code == CLI_OK && is_folder(file)) {
+        if (code == CLI_OK && cli_is_folder(file)) {
             code = (cli->args.given & OPTION_RECURSIVE) != 0
                        ? walk_folder(cli, file, depth + 1, files, documents)
                        : skip_folder(cli, file);
@@ -281,7 +289,8 @@ json_t *cli_read_documents(struct cli *cli, const struct buf *text, int *ret_cod
     int code = text != NULL ? add_text(cli, cli->args.files[0], text, documents) : CLI_OK;
     for (size_t i = 0; text == NULL && i < cli->args.file_count && code == CLI_OK; i++) {
         const char *path = cli->args.files[i];
-        code = is_folder(path) ? add_folder(cli, path, documents) : add_file(cli, path, documents);
+        code =
+            cli_is_folder(path) ? add_folder(cli, path, documents) : add_file(cli, path, documents);
     }
     if (code == CLI_OK && json_array_size(documents) == 0 && !cli->is_export &&
         cli->bad_files == 0) {

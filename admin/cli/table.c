@@ -48,6 +48,15 @@ void table_add(struct table *table, const char *text)
     table->cells[table->cell_count++] = cell;
 }
 
+void table_add_path(struct table *table, const json_t *object, const char *path, size_t bytes_max)
+{
+    struct buf cell;
+    buf_init(&cell, bytes_max);
+    cell_from_path(object, path, &cell);
+    table_add(table, cell.data);
+    buf_deinit(&cell);
+}
+
 /* Code points: good enough for names, which are ASCII, and for the labels that are not. */
 static size_t text_width(const char *text)
 {
@@ -132,17 +141,10 @@ void cell_from_path(const json_t *object, const char *path, struct buf *out)
         return;
     }
     size_t len = strcspn(path, ".");
-    char name[128];
-    if (len >= sizeof(name)) {
-        return;
-    }
-    memcpy(name, path, len);
-    name[len] = '\0';
-    if (len >= 2 && strcmp(name + len - 2, "[]") == 0) {
-        name[len - 2] = '\0'; /* "to[].backend": lists are walked anyway */
-    }
+    /* "to[].backend": lists are walked anyway */
+    size_t name_len = len >= 2 && strncmp(path + len - 2, "[]", 2) == 0 ? len - 2 : len;
     const char *rest = path[len] == '.' ? path + len + 1 : path + len;
-    cell_from_path(json_object_get(object, name), rest, out);
+    cell_from_path(json_object_getn(object, path, name_len), rest, out);
 }
 
 void cell_age(const char *time, uint64_t now_wall_ms, struct buf *out)

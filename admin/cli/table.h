@@ -25,6 +25,9 @@ void table_deinit(struct table *table);
  * object cannot steer the terminal. NULL or "" is shown as "-". */
 void table_add(struct table *table, const char *text);
 
+/* The next cell, from cell_from_path with at most bytes_max bytes. */
+void table_add_path(struct table *table, const json_t *object, const char *path, size_t bytes_max);
+
 /* Two spaces between columns, no trailing space. */
 void table_print(const struct table *table, struct buf *out);
 

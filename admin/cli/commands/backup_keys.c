@@ -80,14 +80,6 @@ struct restore_key {
 
 /* ---- finding the key ---- */
 
-static bool is_same_folder(const char *left, const char *right)
-{
-    struct stat a;
-    struct stat b;
-    return strcmp(left, right) == 0 || (stat(left, &a) == 0 && stat(right, &b) == 0 &&
-                                        a.st_dev == b.st_dev && a.st_ino == b.st_ino);
-}
-
 /* Takes the key file of `skeind FLAG`, if that node would use the folder. `flag` may be NULL. */
 static void try_settings(struct restore_key *key, const char *flag)
 {
@@ -99,7 +91,8 @@ static void try_settings(struct restore_key *key, const char *flag)
     }
     bool is_for_any_folder = getenv("SKEIN_CLUSTER_KEY_FILE") != NULL &&
                              getenv("SKEIN_NODE_DATA_DIR") == NULL && settings.config_path == NULL;
-    if (is_for_any_folder || is_same_folder(settings.data_dir, key->dir)) {
+    if (is_for_any_folder || strcmp(settings.data_dir, key->dir) == 0 ||
+        cli_is_same_file(settings.data_dir, key->dir)) {
         key->path = mem_strdup(settings.cluster_key_file);
     }
     settings_deinit(&settings);

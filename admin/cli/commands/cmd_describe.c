@@ -71,15 +71,6 @@ static json_t *fetch_all(struct cli *cli, const char *namespace_, const char *pl
     return list;
 }
 
-static void add_path(struct table *table, const json_t *object, const char *path)
-{
-    struct buf cell;
-    buf_init(&cell, LINE_BYTES_MAX);
-    cell_from_path(object, path, &cell);
-    table_add(table, cell.data);
-    buf_deinit(&cell);
-}
-
 static void print_indented(struct cli *cli, struct table *table, const char *title)
 {
     struct buf text;
@@ -122,7 +113,7 @@ static void add_endpoint_row(struct table *table, const json_t *endpoint)
             json_is_true(json_object_get(json_object_get(endpoint, "status"), "drained"))) {
             table_add(table, "Drained");
         } else {
-            add_path(table, endpoint, paths[i]);
+            table_add_path(table, endpoint, paths[i], LINE_BYTES_MAX);
         }
     }
 }
@@ -181,7 +172,7 @@ static bool print_routes(struct cli *cli, const char *namespace_, const char *ba
     json_array_foreach(json_object_get(list, "items"), i, route)
     {
         for (size_t j = 0; j < ARRAY_LEN(paths[tcp]) && route_names(route, backend); j++) {
-            add_path(&table, route, paths[tcp][j]);
+            table_add_path(&table, route, paths[tcp][j], LINE_BYTES_MAX);
         }
     }
     if (table.cell_count > ARRAY_LEN(titles[tcp])) {

@@ -159,14 +159,10 @@ static size_t count_columns(const char *at, bool with_namespace)
 
 static void add_cell(struct table *table, const json_t *object, const char *path)
 {
-    struct buf cell;
-    buf_init(&cell, CELL_BYTES_MAX);
     /* An anycast address has holders instead of an owner. */
     bool has_holders =
         strcmp(path, "status.owner") == 0 && value_at(object, "status.holders") != NULL;
-    cell_from_path(object, has_holders ? "status.holders" : path, &cell);
-    table_add(table, cell.data);
-    buf_deinit(&cell);
+    table_add_path(table, object, has_holders ? "status.holders" : path, CELL_BYTES_MAX);
 }
 
 /* The host of a Route and its aliases, of which only `-o wide` lists more than a few. */
@@ -461,9 +457,6 @@ int cmd_get(struct cli *cli)
         return cli_fail(
             cli, CLI_USAGE,
             "names cannot be combined with --all-namespaces or --selector, or with --troubled");
-    }
-    if (args->namespace_ != NULL && (args->given & OPTION_ALL_NAMESPACES) != 0) {
-        return cli_fail(cli, CLI_USAGE, "--namespace and --all-namespaces cannot be combined");
     }
     json_t *all = json_array();
     char *list =

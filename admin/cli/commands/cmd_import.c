@@ -8,12 +8,12 @@
 #include "admin/import/import.h"
 #include "admin/import/kube/kube_model.h"
 #include "admin/import/nginx/nginx.h"
+#include "node/base/ascii.h"
 #include "node/base/file_read.h"
 #include "node/base/mem.h"
 #include "node/base/user_text.h"
 #include "proto/validate/validate.h"
 
-#include <ctype.h>
 #include <dirent.h>
 #include <errno.h>
 #include <glob.h>
@@ -365,31 +365,18 @@ static int read_file(struct import_run *run, const char *path, bool may_skip)
     return code;
 }
 
-static bool is_folder(const char *path)
-{
-    struct stat info;
-    return stat(path, &info) == 0 && S_ISDIR(info.st_mode);
-}
-
 static bool has_extension(const char *name, const char *extensions)
 {
     const char *dot = strrchr(name, '.');
-    char lower[16] = "";
-    for (size_t i = 0; dot != NULL && dot[i] != '\0' && i + 1 < sizeof(lower); i++) {
-        lower[i] = (char)tolower((unsigned char)dot[i]);
-    }
-    return among(lower, extensions);
-}
-
-static int is_visible(const struct dirent *entry)
-{
-    return entry->d_name[0] != '.';
+    char lower[16];
+    (void)snprintf(lower, sizeof(lower), "%s", dot != NULL ? dot : "");
+    return among(ascii_lower(lower, strlen(lower)), extensions);
 }
 
 static int read_folder(struct import_run *run, const char *path)
 {
     struct dirent **entries = NULL;
-    int count = scandir(path, &entries, is_visible, alphasort);
+    int count = scandir(path, &entries, cli_is_visible, alphasort);
     int code = count < 0 ? cli_fail(run->cli, CLI_USAGE, "%s: %s", path, strerror(errno)) : CLI_OK;
     char *real = realpath(path, NULL);
     bool reads_all = real != NULL && same(basename(real), "sites-enabled");
@@ -402,7 +389,7 @@ static int read_folder(struct import_run *run, const char *path)
         const char *name = entries[i]->d_name;
         char *file = mem_printf("%s/%s", path, name);
         bool is_known = reads_all || has_extension(name, ".yaml .yml .json .cfg");
-        if (is_folder(file) || !(is_known || has_extension(name, ".conf .template"))) {
+        if (cli_is_folder(file) || !(is_known || has_extension(name, ".conf .template"))) {
             import_note(&run->import, IMPORT_NOTE, (struct import_place){file, 0},
                         "skipped%s: not a .yaml, .yml, .json, .cfg, .conf or .template file; name "
                         "it with -f",
@@ -449,9 +436,7 @@ static bool parse_files_from(const char *text, char host[ENDPOINT_ADDRESS_MAX],
     if (len >= ENDPOINT_ADDRESS_MAX) {
         return false;
     }
-    for (size_t i = 0; i < len; i++) {
-        host[i] = (char)tolower((unsigned char)start[i]);
-    }
+    (void)ascii_lower(memcpy(host, start, len), len);
     host[len] = '\0';
     char *colon = strchr(host + (*host == '[' ? strcspn(host, "]") : 0), ':');
     long port = secure != NULL ? 443 : plain != NULL ? 80 : 0;
@@ -472,7 +457,7 @@ static int allow_folders(struct import_run *run)
     const struct args *args = &run->cli->args;
     for (size_t i = 0; i < args->allowed_dir_count; i++) {
         const char *path = args->allowed_dirs[i];
-        char *real = is_folder(path) ? realpath(path, NULL) : NULL;
+        char *real = cli_is_folder(path) ? realpath(path, NULL) : NULL;
         if (real == NULL) {
             return cli_fail(run->cli, CLI_USAGE, "--allow-dir: \"%s\" is not a folder", path);
         }
@@ -533,7 +518,7 @@ int cmd_import(struct cli *cli)
     int code = allow_folders(&run);
     for (size_t i = 0; i < cli->args.file_count && code == CLI_OK; i++) {
         const char *path = cli->args.files[i];
-        code = is_folder(path) ? read_folder(&run, path) : read_file(&run, path, false);
+        code = cli_is_folder(path) ? read_folder(&run, path) : read_file(&run, path, false);
     }
     if (run.unreadable) {
         (void)json_array_clear(run.import.objects);

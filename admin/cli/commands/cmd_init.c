@@ -2,7 +2,7 @@
  * init and join: write the settings file and the key file of a production node. Both work offline,
  * never overwrite a file, and remove what they wrote if they fail.
  */
-#include "admin/cli/cli.h"
+#include "admin/cli/commands/commands.h"
 
 #include "node/base/addr.h"
 #include "node/base/atomic_file.h"
@@ -155,15 +155,7 @@ static int read_key(struct node_setup *setup)
         key_generate(setup->ring.keys[0]);
         return CLI_OK;
     }
-    struct buf text;
-    struct err_info err = {0};
-    int code = cli_read_file(setup->cli, path, KEY_FILE_BYTES_MAX, &text);
-    if (code == CLI_OK && key_file_parse(path, text.data, text.len, &setup->ring, &err) != RC_OK) {
-        code = cli_fail(setup->cli, CLI_USAGE, "--key-file: %s", err.text);
-    }
-    text.wipes = true;
-    buf_deinit(&text);
-    return code;
+    return backup_keys_read(setup->cli, path, &setup->ring);
 }
 
 /* ---- files ---- */
@@ -233,10 +225,7 @@ static int write_settings(struct node_setup *setup)
 static bool key_is_in_place(const struct node_setup *setup)
 {
     const char *source = setup->cli->args.key_file;
-    struct stat a;
-    struct stat b;
-    return source != NULL && stat(source, &a) == 0 && stat(setup->key_path, &b) == 0 &&
-           a.st_dev == b.st_dev && a.st_ino == b.st_ino;
+    return source != NULL && cli_is_same_file(source, setup->key_path);
 }
 
 static bool protect_key(const struct node_setup *setup)

@@ -18,7 +18,6 @@
 
 #include <stdlib.h>
 #include <string.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
 enum { NAMESPACE_BYTES_MAX = 63, UNREADABLE_LISTED_MAX = 20 };
@@ -225,19 +224,11 @@ static void render(struct backup_export *job)
     }
 }
 
-static bool is_same_file(const char *left, const char *right)
-{
-    struct stat a;
-    struct stat b;
-    return right != NULL && stat(left, &a) == 0 && stat(right, &b) == 0 && a.st_dev == b.st_dev &&
-           a.st_ino == b.st_ino;
-}
-
 int export_backup(struct cli *cli, bool as_json, struct buf *out)
 {
     struct backup_export job = {.cli = cli, .as_json = as_json, .out = out};
     const char *namespace_ = cli->args.namespace_;
-    if (is_same_file(cli->args.backup, cli->args.out)) {
+    if (cli->args.out != NULL && cli_is_same_file(cli->args.backup, cli->args.out)) {
         return cli_fail(cli, CLI_USAGE, "--out would overwrite the backup");
     }
     if (namespace_ != NULL && strlen(namespace_) > NAMESPACE_BYTES_MAX) {
