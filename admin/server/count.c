@@ -3,15 +3,10 @@
  */
 #include "admin/server/count.h"
 
-#include "node/base/metrics_text.h"
-
 #include <stdio.h>
 #include <string.h>
 
-static const uint64_t bounds_ns[COUNT_BUCKETS] = {1000000,   5000000,    25000000,   100000000,
-                                                  250000000, 1000000000, 5000000000, 30000000000};
-static const char *const bounds_text[COUNT_BUCKETS] = {"0.001", "0.005", "0.025", "0.1",
-                                                       "0.25",  "1",     "5",     "30"};
+static const uint32_t bounds_ms[DURATION_BOUNDS_MAX] = {1, 5, 25, 100, 250, 1000, 5000, 30000};
 
 static const char *known_method(const char *method)
 {
@@ -38,13 +33,7 @@ void count_answer(struct count *count, const char *method, int status, uint64_t 
     if (idx < count->row_count) {
         count->rows[idx].requests++;
     }
-    size_t bucket = 0;
-    while (bucket < COUNT_BUCKETS && duration_ns > bounds_ns[bucket]) {
-        bucket++;
-    }
-    count->buckets[bucket]++;
-    count->total++;
-    count->total_ns += duration_ns;
+    duration_counts_add(&count->durations, bounds_ms, duration_ns);
 }
 
 void count_format(const struct count *count, struct buf *out)
@@ -57,11 +46,9 @@ void count_format(const struct count *count, struct buf *out)
         text_sample(out, "skein_admin_requests_total",
                     TEXT_LABELS("method", row->method, "code", code), row->requests);
     }
-    text_family(out, "skein_admin_request_duration_seconds", "histogram",
-                "Time from the complete request headers to the response.");
-    const struct text_buckets buckets = {bounds_text, COUNT_BUCKETS, count->buckets,
-                                         count->total_ns};
-    text_buckets(out, "skein_admin_request_duration_seconds", NULL, &buckets);
+    text_durations(out, "skein_admin_request_duration_seconds",
+                   "Time from the complete request headers to the response.", bounds_ms,
+                   &count->durations);
     text_counter(out, "skein_admin_connections_total", "Connections accepted by the admin API.",
                  count->connections);
     text_counter(out, "skein_admin_watchers_dropped_total",

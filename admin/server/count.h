@@ -5,9 +5,9 @@
 #ifndef SKEIN_ADMIN_SERVER_COUNT_H
 #define SKEIN_ADMIN_SERVER_COUNT_H
 
-#include "node/base/buf.h"
+#include "node/base/metrics_text.h"
 
-enum { COUNT_ROWS_MAX = 128, COUNT_BUCKETS = 8, COUNT_AUTH_MAX = 4 };
+enum { COUNT_ROWS_MAX = 128, COUNT_AUTH_MAX = 4 };
 
 struct count {
     struct count_row {
@@ -16,9 +16,7 @@ struct count {
         uint64_t requests;
     } rows[COUNT_ROWS_MAX];
     size_t row_count;
-    uint64_t buckets[COUNT_BUCKETS + 1]; /* not cumulative; the last is "+Inf" */
-    uint64_t total;
-    uint64_t total_ns;
+    struct duration_counts durations;
     uint64_t connections; /* accepted so far */
     uint64_t watchers_dropped;
     uint64_t handshakes_failed;

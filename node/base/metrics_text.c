@@ -140,6 +140,33 @@ void text_buckets(struct buf *out, const char *metric, const struct buf *labels,
     put_series(out, metric, "_count", labels, "", total);
 }
 
+void duration_counts_add(struct duration_counts *counts,
+                         const uint32_t bounds_ms[DURATION_BOUNDS_MAX], uint64_t ns)
+{
+    size_t i = 0;
+    while (i < DURATION_BOUNDS_MAX && bounds_ms[i] != 0 && ns > bounds_ms[i] * UINT64_C(1000000)) {
+        i++;
+    }
+    counts->counts[i]++;
+    counts->sum_ns += ns;
+}
+
+void text_durations(struct buf *out, const char *metric, const char *help,
+                    const uint32_t bounds_ms[DURATION_BOUNDS_MAX],
+                    const struct duration_counts *counts)
+{
+    char texts[DURATION_BOUNDS_MAX][NUMBER_MAX];
+    const char *bounds[DURATION_BOUNDS_MAX];
+    size_t i = 0;
+    for (; i < DURATION_BOUNDS_MAX && bounds_ms[i] != 0; i++) {
+        (void)snprintf(texts[i], NUMBER_MAX, "%g", bounds_ms[i] / 1000.0);
+        bounds[i] = texts[i];
+    }
+    text_family(out, metric, "histogram", help);
+    text_buckets(out, metric, NULL,
+                 &(struct text_buckets){bounds, i, counts->counts, counts->sum_ns});
+}
+
 static char *begin_sample(struct buf *out, const char *metric, const char *const *pairs)
 {
     struct buf labels;

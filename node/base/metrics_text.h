@@ -40,4 +40,16 @@ struct text_buckets {
 void text_buckets(struct buf *out, const char *metric, const struct buf *labels,
                   const struct text_buckets *buckets);
 
+/* A histogram of durations for one thread. bounds_ms ascends, and ends early with a 0. */
+enum { DURATION_BOUNDS_MAX = 8 };
+struct duration_counts {
+    uint64_t counts[DURATION_BOUNDS_MAX + 1];
+    uint64_t sum_ns;
+};
+void duration_counts_add(struct duration_counts *counts,
+                         const uint32_t bounds_ms[DURATION_BOUNDS_MAX], uint64_t ns);
+void text_durations(struct buf *out, const char *metric, const char *help,
+                    const uint32_t bounds_ms[DURATION_BOUNDS_MAX],
+                    const struct duration_counts *counts);
+
 #endif

@@ -4,12 +4,8 @@
 #include "node/net/turns.h"
 
 #include "node/base/check.h"
-#include "node/base/metrics_text.h"
 
-static const uint64_t bounds_ns[TURNS_BUCKETS] = {1000000,   5000000,   20000000,  50000000,
-                                                  100000000, 250000000, 1000000000};
-static const char *const bounds_text[TURNS_BUCKETS] = {"0.001", "0.005", "0.02", "0.05",
-                                                       "0.1",   "0.25",  "1"};
+static const uint32_t bounds_ms[DURATION_BOUNDS_MAX] = {1, 5, 20, 50, 100, 250, 1000};
 
 void turns_init(struct turns *turns, uv_loop_t *loop)
 {
@@ -20,12 +16,7 @@ void turns_init(struct turns *turns, uv_loop_t *loop)
 
 void turns_count(struct turns *turns, uint64_t held_ns)
 {
-    size_t bucket = 0;
-    while (bucket < TURNS_BUCKETS && held_ns > bounds_ns[bucket]) {
-        bucket++;
-    }
-    turns->buckets[bucket]++;
-    turns->total_ns += held_ns;
+    duration_counts_add(&turns->held, bounds_ms, held_ns);
 }
 
 void turns_end(struct turns *turns, const uv_loop_t *loop)
@@ -41,8 +32,5 @@ void turns_end(struct turns *turns, const uv_loop_t *loop)
 
 void turns_format(const struct turns *turns, const char *name, const char *help, struct buf *out)
 {
-    const struct text_buckets buckets = {bounds_text, TURNS_BUCKETS, turns->buckets,
-                                         turns->total_ns};
-    text_family(out, name, "histogram", help);
-    text_buckets(out, name, NULL, &buckets);
+    text_durations(out, name, help, bounds_ms, &turns->held);
 }

@@ -6,18 +6,15 @@
 #ifndef SKEIN_NODE_NET_TURNS_H
 #define SKEIN_NODE_NET_TURNS_H
 
-#include "node/base/buf.h"
+#include "node/base/metrics_text.h"
 
 #include <uv.h>
-
-enum { TURNS_BUCKETS = 7 };
 
 struct turns {
     /* private */
     uint64_t end_ns;  /* of the last turn */
     uint64_t idle_ns; /* that the loop had waited by then */
-    uint64_t buckets[TURNS_BUCKETS + 1];
-    uint64_t total_ns;
+    struct duration_counts held;
 };
 
 /* Once, before the loop runs. */

@@ -39,7 +39,7 @@ static void test_labels_are_bounded(void **state)
         count_answer(&count, "GET", status, 1000);
     }
     assert_int_equal(count.row_count, COUNT_ROWS_MAX);
-    assert_int_equal(count.total, 1002);
+    assert_true(has(&count, "skein_admin_request_duration_seconds_count 1002\n"));
 }
 
 static void test_buckets_are_cumulative(void **state)

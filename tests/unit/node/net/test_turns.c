@@ -59,7 +59,7 @@ static void test_waiting_is_not_holding(void **state)
     loop_run(&loop);
     uint64_t passed_ns = uv_hrtime() - begin_ns;
     assert_true(uv_metrics_idle_time(&loop) > 0);
-    assert_true(spell.turns.total_ns + uv_metrics_idle_time(&loop) <= passed_ns);
+    assert_true(spell.turns.held.sum_ns + uv_metrics_idle_time(&loop) <= passed_ns);
     loop_close_clean(&loop);
 }
 
