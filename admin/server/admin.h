@@ -60,14 +60,8 @@ struct admin_ops {
     /* NULL when there is none. Valid until control returns to the loop. status is up to date. */
     const struct object *(*find)(void *ctx, const struct kind *kind, const char *id);
 
-    /* By id, until visit returns false. Only an Endpoint, without its status, outlives visit. */
-    void (*each)(void *ctx, const struct kind *kind,
-                 bool (*visit)(void *arg, const struct object *object), void *arg);
-
-    /*
-     * As each, from the first id that is not below `from` on. NULL is accepted (each is used and
-     * what comes before is skipped), but costs O(objects) per page and per Backend shown.
-     */
+    /* By id, from the first that is not below `from`, until visit returns false. Only an Endpoint,
+     * without its status, outlives visit. */
     void (*each_from)(void *ctx, const struct kind *kind, const char *from,
                       bool (*visit)(void *arg, const struct object *object), void *arg);
 

@@ -59,7 +59,7 @@ void plan_drains(const struct view *view, struct plan *plan)
     const struct kind *drains = kind_by_name("EndpointDrain");
     json_t *changed = changed_drains(plan, drains);
     bool any = json_object_size(changed) > 0;
-    view->ops->each(view->ctx, drains, stop_at_first, &any);
+    view_each(view, drains, "", stop_at_first, &any);
     for (size_t i = 0, count = any ? plan->change_count : 0; i < count; i++) {
         struct admin_change *change = &plan->changes[i];
         if (!kind_is_endpoint(change->kind)) {

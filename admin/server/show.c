@@ -39,29 +39,10 @@ const struct object *view_find(const struct view *view, const struct kind *kind,
     return view->ops->find(view->ctx, kind, id);
 }
 
-struct skip {
-    const char *from;
-    bool (*visit)(void *arg, const struct object *object);
-    void *arg;
-};
-
-static bool skip_visit(void *arg, const struct object *object)
-{
-    struct skip *skip = arg;
-    return strcmp(object->id, skip->from) < 0 ? true : skip->visit(skip->arg, object);
-}
-
 void view_each(const struct view *view, const struct kind *kind, const char *from,
                bool (*visit)(void *arg, const struct object *object), void *arg)
 {
-    if (from == NULL || from[0] == '\0') {
-        view->ops->each(view->ctx, kind, visit, arg);
-    } else if (view->ops->each_from != NULL) {
-        view->ops->each_from(view->ctx, kind, from, visit, arg);
-    } else {
-        struct skip skip = {.from = from, .visit = visit, .arg = arg};
-        view->ops->each(view->ctx, kind, skip_visit, &skip);
-    }
+    view->ops->each_from(view->ctx, kind, from != NULL ? from : "", visit, arg);
 }
 
 struct prefix {

@@ -91,12 +91,6 @@ static void op_each_from(void *ctx, const struct kind *kind, const char *from,
     }
 }
 
-static void op_each(void *ctx, const struct kind *kind,
-                    bool (*visit)(void *arg, const struct object *object), void *arg)
-{
-    op_each_from(ctx, kind, NULL, visit, arg);
-}
-
 static void op_each_stored(void *ctx, const struct kind *kind, const char *from,
                            bool (*visit)(void *arg, const struct object *object), void *arg)
 {
@@ -371,7 +365,6 @@ static int op_explain(void *ctx, const json_t *question, const char *scope, json
 
 const struct admin_ops node_admin_ops = {
     .find = op_find,
-    .each = op_each,
     .each_from = op_each_from,
     .each_stored = op_each_stored,
     .count = op_count,

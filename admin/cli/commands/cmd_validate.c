@@ -19,11 +19,12 @@ static const struct object *find_nothing(void *ctx, const struct kind *kind, con
     return NULL;
 }
 
-static void visit_nothing(void *ctx, const struct kind *kind,
+static void visit_nothing(void *ctx, const struct kind *kind, const char *from,
                           bool (*visit)(void *arg, const struct object *object), void *arg)
 {
     (void)ctx;
     (void)kind;
+    (void)from;
     (void)visit;
     (void)arg;
 }
@@ -111,8 +112,10 @@ static size_t report_duplicates(struct cli *cli, struct plan_requests *requests)
 
 static size_t check_documents(struct cli *cli, const json_t *documents, size_t *without_secrets)
 {
-    static const struct admin_ops empty_cluster = {
-        .find = find_nothing, .each = visit_nothing, .members = no_members, .check = check_offline};
+    static const struct admin_ops empty_cluster = {.find = find_nothing,
+                                                   .each_from = visit_nothing,
+                                                   .members = no_members,
+                                                   .check = check_offline};
     struct plan_requests requests = {0};
     struct problem problem = {0};
     size_t errors = 0;

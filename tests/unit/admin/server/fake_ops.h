@@ -2,7 +2,7 @@
  * A node for tests: objects in a sorted array behind struct admin_ops.
  *
  * Commits end when the loop turns (fake->loop), or at fake_finish when there is none. What the next
- * commit says, and whether each_from is offered, can be chosen.
+ * commit says can be chosen.
  */
 #ifndef SKEIN_TESTS_UNIT_ADMIN_SERVER_FAKE_OPS_H
 #define SKEIN_TESTS_UNIT_ADMIN_SERVER_FAKE_OPS_H
@@ -131,12 +131,6 @@ static inline void fake_each_from(void *ctx, const struct kind *kind, const char
             return;
         }
     }
-}
-
-static inline void fake_each(void *ctx, const struct kind *kind,
-                             bool (*visit)(void *arg, const struct object *object), void *arg)
-{
-    fake_each_from(ctx, kind, "", visit, arg);
 }
 
 /* End the oldest commit. */
@@ -465,7 +459,6 @@ static inline void fake_metrics(void *ctx, struct buf *out)
 
 static const struct admin_ops fake_ops UNUSED = {
     .find = fake_find,
-    .each = fake_each,
     .each_from = fake_each_from,
     .commit = fake_commit,
     .settled = fake_settled,
@@ -485,28 +478,6 @@ static const struct admin_ops fake_ops UNUSED = {
     .node_hosts = fake_hosts,
     .preview = fake_preview,
     .explain = fake_explain,
-    .ready = fake_ready,
-    .revision = fake_revision,
-    .node_name = fake_node_name,
-    .metrics = fake_metrics,
-};
-
-/* The same without each_from: what it costs is not what it gives. */
-static const struct admin_ops fake_ops_each_only UNUSED = {
-    .find = fake_find,
-    .each = fake_each,
-    .commit = fake_commit,
-    .settled = fake_settled,
-    .members = fake_members,
-    .forget = fake_forget,
-    .conflicts = fake_conflicts,
-    .conflict_lost = fake_conflict_lost,
-    .ticket_keys = fake_ticket_keys,
-    .rotate_tickets = fake_rotate_tickets,
-    .quarantine = fake_quarantine,
-    .settle = fake_settle,
-    .let_go = fake_let_go,
-    .move_vip = fake_move_vip,
     .ready = fake_ready,
     .revision = fake_revision,
     .node_name = fake_node_name,

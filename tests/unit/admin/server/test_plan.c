@@ -380,7 +380,7 @@ static void test_answers_can_be_sent_back(void **state)
 static void test_shown_backends_have_tags_that_cover_their_endpoints(void **state)
 {
     (void)state;
-    char before[SHOW_ETAG_MAX], after[SHOW_ETAG_MAX], without[SHOW_ETAG_MAX];
+    char before[SHOW_ETAG_MAX], after[SHOW_ETAG_MAX];
     make(WEB);
     carry_out();
     const struct object *backend = fake_find(&fake, kind_by_name("Backend"), "shop/web");
@@ -390,10 +390,7 @@ static void test_shown_backends_have_tags_that_cover_their_endpoints(void **stat
                     "\"10.0.0.9:80\"}}");
     show_etag(&view, backend, after);
     assert_string_not_equal(before, after);
-    /* The way that the objects are found makes no difference. */
-    struct view each_only = {.ops = &fake_ops_each_only, .ctx = &fake};
-    assert_string_equal(show_etag(&each_only, backend, without), after);
-    json_t *shown = show_object(&each_only, backend);
+    json_t *shown = show_object(&view, backend);
     json_t *endpoints = json_object_get(json_object_get(shown, "spec"), "endpoints");
     assert_int_equal(json_array_size(endpoints), 3);
     assert_string_equal(json_string_value(json_object_get(json_array_get(endpoints, 2), "address")),
