@@ -201,8 +201,7 @@ static void plan_endpoints(struct planner *planner, const struct plan_request *r
 
 static json_t *stored_form(const struct kind *kind, const struct object_message *message)
 {
-    json_t *form = object_to_json(kind, &message->base);
-    show_strip(form);
+    json_t *form = show_stored(kind, message);
     show_hide(kind, form);
     return form;
 }
@@ -234,11 +233,7 @@ complete(struct planner *planner, const struct plan_request *request, const stru
     if (request->unknown != NULL) {
         object_keep_unknown(copy, stored, request->unknown, &faults);
     }
-    if (faults_any(&faults)) {
-        json_t *members = plan_request_members(request);
-        problem_add_faults(planner->problem, request->label, members, &faults);
-        json_decref(members);
-    }
+    plan_report_faults(request, &faults, planner->problem);
     faults_deinit(&faults);
     plan_own(planner->plan, NULL, copy);
     return (const struct object_message *)(const void *)copy;
@@ -251,34 +246,10 @@ static void add_secret_change(const struct kind *kind, const struct object_messa
     if (kind->secrets == NULL) {
         return;
     }
-    json_t *old = object_to_json(kind, &before->base);
-    json_t *new = object_to_json(kind, &after->base);
-    show_strip(old);
-    show_strip(new);
-    /* The claims are hidden too, but the server decides them. */
-    (void)json_object_del(json_object_get(old, "metadata"), "claims");
-    (void)json_object_del(json_object_get(new, "metadata"), "claims");
+    json_t *old = show_stored(kind, before);
+    json_t *new = show_stored(kind, after);
     json_t *full = object_diff(old, new);
-    size_t i;
-    json_t *entry;
-    json_t *shown = json_object();
-    json_array_foreach(diff, i, entry)
-    {
-        (void)json_object_set_new(shown, json_string_value(json_object_get(entry, "path")),
-                                  json_true());
-    }
-    json_array_foreach(full, i, entry)
-    {
-        if (json_object_get(shown, json_string_value(json_object_get(entry, "path"))) != NULL) {
-            continue;
-        }
-        json_t *bare = json_object();
-        (void)json_object_set(bare, "path", json_object_get(entry, "path"));
-        const char *side = json_object_get(entry, "new") != NULL ? "new" : "old";
-        (void)json_object_set_new(bare, side, json_string("(hidden)"));
-        (void)json_array_append_new(diff, bare);
-    }
-    json_decref(shown);
+    diff_add_hidden(diff, full);
     json_decref(full);
     json_decref(old);
     json_decref(new);
@@ -301,11 +272,7 @@ static void check_message(struct planner *planner, const struct plan_request *re
     }
     bool known = ops->check(planner->view->ctx, request->kind, &message->base, &faults);
     planner->plan->waits |= !known;
-    if (faults_any(&faults)) {
-        json_t *members = plan_request_members(request);
-        problem_add_faults(planner->problem, request->label, members, &faults);
-        json_decref(members);
-    }
+    plan_report_faults(request, &faults, planner->problem);
     faults_deinit(&faults);
 }
 
@@ -555,9 +522,7 @@ static void check_features(struct planner *planner, const struct plan_request *r
                               &faults);
         faults_leave(&faults, mark);
     }
-    json_t *members = plan_request_members(request);
-    problem_add_faults(planner->problem, request->label, members, &faults);
-    json_decref(members);
+    plan_report_faults(request, &faults, planner->problem);
     faults_deinit(&faults);
 }
 

@@ -140,6 +140,8 @@ bool plan_read_name(const json_t *document, const struct plan_place *place,
 
 /* Members for a fault of the request as a whole; NULL when it has no place. A new reference. */
 json_t *plan_request_members(const struct plan_request *request);
+void plan_report_faults(const struct plan_request *request, const struct faults *faults,
+                        struct problem *problem);
 
 /* Append a message as it is to be stored, which is taken (NULL: a deletion). */
 void plan_put_request(const struct kind *kind, const char *id, struct object_message *message,

@@ -58,8 +58,6 @@ void plan_check_overrides(const struct view *view, const struct plan_requests *r
         check.backend = spec;
         view_endpoints(view, request->id, check_stored_endpoint, &check);
     }
-    json_t *members = plan_request_members(request);
-    problem_add_faults(problem, request->label, members, &check.faults);
-    json_decref(members);
+    plan_report_faults(request, &check.faults, problem);
     faults_deinit(&check.faults);
 }

@@ -220,20 +220,21 @@ static void read_request(const json_t *document, const struct kind *expected, co
     }
 }
 
-/* Where in a document of many objects a fault is: a new reference. */
-static json_t *place_members(size_t idx, size_t line)
-{
-    json_t *members = json_object();
-    (void)json_object_set_new(members, "index", json_integer((json_int_t)idx));
-    if (line != 0) {
-        (void)json_object_set_new(members, "line", json_integer((json_int_t)line));
-    }
-    return members;
-}
-
 json_t *plan_request_members(const struct plan_request *request)
 {
-    return request->label != NULL ? place_members(request->idx, request->line) : NULL;
+    if (request->label == NULL) {
+        return NULL;
+    }
+    json_t *line = request->line != 0 ? json_integer((json_int_t)request->line) : NULL;
+    return json_pack("{s:I, s:o*}", "index", (json_int_t)request->idx, "line", line);
+}
+
+void plan_report_faults(const struct plan_request *request, const struct faults *faults,
+                        struct problem *problem)
+{
+    json_t *members = faults_any(faults) ? plan_request_members(request) : NULL;
+    problem_add_faults(problem, request->label, members, faults);
+    json_decref(members);
 }
 
 bool plan_read(const json_t *document, const struct kind *expected, const char *id,
@@ -261,9 +262,7 @@ bool plan_read(const json_t *document, const struct kind *expected, const char *
     if (good) {
         append_request(requests, &request);
     } else {
-        json_t *members = place != NULL ? place_members(place->idx, place->line) : NULL;
-        problem_add_faults(problem, request.label, members, &faults);
-        json_decref(members);
+        plan_report_faults(&request, &faults, problem);
         request_deinit(&request);
     }
     faults_deinit(&faults);
@@ -273,12 +272,8 @@ bool plan_read(const json_t *document, const struct kind *expected, const char *
 /* These members of an object alone, as a new one. */
 static json_t *pick(const json_t *object, const char *first, const char *second)
 {
-    const char *const names[] = {first, second};
-    json_t *picked = json_object();
-    for (size_t i = 0; i < ARRAY_LEN(names); i++) {
-        (void)json_object_set(picked, names[i], json_object_get(object, names[i])); /* or nothing */
-    }
-    return picked;
+    return json_pack("{s:O*, s:O*}", first, json_object_get(object, first), second,
+                     json_object_get(object, second));
 }
 
 /* The id that the document would be written under, which may be spelt in another way, or follow
@@ -327,9 +322,7 @@ bool plan_read_name(const json_t *document, const struct plan_place *place,
         if (!faults_any(&faults)) {
             fault_add(&faults, "does not identify an object; expected kind and metadata.name");
         }
-        json_t *members = place_members(place->idx, place->line);
-        problem_add_faults(problem, request.label, members, &faults);
-        json_decref(members);
+        plan_report_faults(&request, &faults, problem);
         request_deinit(&request);
     }
     faults_deinit(&faults);

@@ -5,6 +5,7 @@
 
 #include "admin/server/endpoint_order.h"
 #include "node/base/hash.h"
+#include "node/base/mem.h"
 #include "node/base/timesrc.h"
 #include "proto/codec/json.h"
 
@@ -66,6 +67,19 @@ void view_endpoints(const struct view *view, const char *backend_id,
     int len = snprintf(text, sizeof(text), "%s/", backend_id);
     struct prefix prefix = {.text = text, .len = (size_t)len, .visit = visit, .arg = arg};
     view_each(view, kind_by_name("Endpoint"), text, prefix_visit, &prefix);
+}
+
+struct admin_member *view_members(const struct view *view, size_t *ret_count)
+{
+    *ret_count = view->ops->members(view->ctx, NULL, 0);
+    struct admin_member *members = mem_array(*ret_count + 1, sizeof(*members));
+    (void)view->ops->members(view->ctx, members, *ret_count);
+    return members;
+}
+
+bool admin_member_is_running(const struct admin_member *member)
+{
+    return strcmp(member->state, "alive") == 0 || strcmp(member->state, "suspect") == 0;
 }
 
 uint64_t view_revision(const struct view *view)
@@ -179,6 +193,15 @@ json_t *show_bare(const struct view *view, const struct object *object)
     json_t *shown = show_object(view, object);
     show_strip(shown);
     return shown;
+}
+
+json_t *show_stored(const struct kind *kind, const struct object_message *message)
+{
+    json_t *document = object_to_json(kind, &message->base);
+    show_strip(document);
+    (void)json_object_del(json_object_get(document, "metadata"),
+                          "claims"); /* the server sets them */
+    return document;
 }
 
 json_t *show_concerns(const struct object *object)

@@ -39,6 +39,10 @@ void view_each(const struct view *view, const struct kind *kind, const char *fro
 void view_endpoints(const struct view *view, const char *backend_id,
                     bool (*visit)(void *arg, const struct object *object), void *arg);
 
+/* All members, with this node first. Release the array with mem_free. */
+struct admin_member *view_members(const struct view *view, size_t *ret_count);
+bool admin_member_is_running(const struct admin_member *member);
+
 /* The configuration revision of this node, which compares with those of other members. */
 uint64_t view_revision(const struct view *view);
 
@@ -47,6 +51,9 @@ json_t *show_object(const struct view *view, const struct object *object);
 
 /* Without status and server-set metadata: what export gives and apply takes. A new reference. */
 json_t *show_bare(const struct view *view, const struct object *object);
+
+/* What is stored of a message, with its secrets and without its claims. A new reference. */
+json_t *show_stored(const struct kind *kind, const struct object_message *message);
 
 /* Take out what is never shown: the secrets of the kind. */
 void show_hide(const struct kind *kind, json_t *shown);

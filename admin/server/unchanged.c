@@ -17,10 +17,8 @@ struct member_counts {
 
 static struct member_counts count_members(const struct admin *admin)
 {
-    const struct view *view = &admin->view;
-    size_t count = view->ops->members(view->ctx, NULL, 0);
-    struct admin_member *members = mem_array(count + 1, sizeof(*members));
-    (void)view->ops->members(view->ctx, members, count);
+    size_t count = 0;
+    struct admin_member *members = view_members(&admin->view, &count);
     struct member_counts counts = {.is_behind = members[0].lag > 0};
     for (size_t i = 0; i < count; i++) {
         counts.members += strcmp(members[i].state, "left") != 0 ? 1 : 0;

@@ -21,14 +21,8 @@ static void compare(struct differ *differ, const json_t *before, const json_t *a
 
 static void add_entry(struct differ *differ, const json_t *before, const json_t *after)
 {
-    json_t *entry = json_object();
-    (void)json_object_set_new(entry, "path", json_string(differ->where.path));
-    if (before != NULL) {
-        (void)json_object_set(entry, "old", unconst(before));
-    }
-    if (after != NULL) {
-        (void)json_object_set(entry, "new", unconst(after));
-    }
+    json_t *entry = json_pack("{s:o*, s:O*, s:O*}", "path", json_string(differ->where.path), "old",
+                              before, "new", after);
     (void)json_array_append_new(differ->entries, entry);
 }
 
@@ -63,29 +57,7 @@ static void compare_by_position(struct differ *differ, const json_t *before, con
     }
 }
 
-/* The field by which all elements of both lists have different names, or NULL. */
-static const char *naming_field(const json_t *list)
-{
-    static const char *const fields[] = {"backend", "address", "name"};
-    for (size_t f = 0; f < ARRAY_LEN(fields); f++) {
-        json_t *seen = json_object();
-        size_t i = 0;
-        while (i < json_array_size(list)) {
-            const json_t *name = json_object_get(json_array_get(list, i), fields[f]);
-            if (!json_is_string(name) || json_object_get(seen, json_string_value(name)) != NULL) {
-                break;
-            }
-            (void)json_object_set_new(seen, json_string_value(name), json_true());
-            i++;
-        }
-        json_decref(seen);
-        if (i != 0 && i == json_array_size(list)) {
-            return fields[f];
-        }
-    }
-    return NULL;
-}
-
+/* Maps the texts in that field to positions. An element without such a text is left out. */
 static json_t *index_by(const json_t *list, const char *field)
 {
     json_t *index = json_object();
@@ -94,6 +66,21 @@ static json_t *index_by(const json_t *list, const char *field)
         (void)json_object_set_new(index, json_string_value(name), json_integer((json_int_t)i));
     }
     return index;
+}
+
+/* The field by which all elements of both lists have different names, or NULL. */
+static const char *naming_field(const json_t *list)
+{
+    static const char *const fields[] = {"backend", "address", "name"};
+    for (size_t f = 0; f < ARRAY_LEN(fields); f++) {
+        json_t *index = index_by(list, fields[f]);
+        size_t names = json_object_size(index);
+        json_decref(index);
+        if (names != 0 && names == json_array_size(list)) {
+            return fields[f];
+        }
+    }
+    return NULL;
 }
 
 /* Paths carry positions of the new list; those of the old one for what was removed. */
@@ -178,6 +165,21 @@ json_t *object_diff(const json_t *old_object, const json_t *new_object)
     json_decref(before);
     json_decref(after);
     return differ.entries;
+}
+
+void diff_add_hidden(json_t *diff, const json_t *full)
+{
+    json_t *shown = index_by(diff, "path");
+    for (size_t i = 0; i < json_array_size(full); i++) {
+        const json_t *entry = json_array_get(full, i);
+        const char *path = json_string_value(json_object_get(entry, "path"));
+        if (json_object_get(shown, path) == NULL) {
+            const char *side = json_object_get(entry, "new") != NULL ? "new" : "old";
+            (void)json_array_append_new(diff,
+                                        json_pack("{s:s*, s:s}", "path", path, side, "(hidden)"));
+        }
+    }
+    json_decref(shown);
 }
 
 /* ---- JSON merge patch ---- */

@@ -21,6 +21,9 @@
  */
 json_t *object_diff(const json_t *old_object, const json_t *new_object);
 
+/* Appends the entries of `full` whose paths `diff` lacks, with "(hidden)" as their value. */
+void diff_add_hidden(json_t *diff, const json_t *full);
+
 /* ---- JSON merge patch (RFC 7396) ---- */
 
 /* What target becomes under patch; both are borrowed and unchanged. target NULL: nothing there yet.

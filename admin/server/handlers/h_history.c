@@ -127,21 +127,7 @@ static json_t *public_diff(const struct kind *kind, const json_t *before, const 
     show_hide(kind, old);
     show_hide(kind, next);
     json_t *diff = object_diff(old, next);
-    json_t *shown = json_object();
-    for (size_t i = 0; full != NULL && i < json_array_size(diff); i++) {
-        const json_t *path = json_object_get(json_array_get(diff, i), "path");
-        (void)json_object_set_new(shown, json_string_value(path), json_true());
-    }
-    for (size_t i = 0; i < json_array_size(full); i++) {
-        const char *path = json_string_value(json_object_get(json_array_get(full, i), "path"));
-        if (json_object_get(shown, path) == NULL) {
-            const char *side =
-                json_object_get(json_array_get(full, i), "new") != NULL ? "new" : "old";
-            (void)json_array_append_new(diff,
-                                        json_pack("{s:s, s:s}", "path", path, side, "(hidden)"));
-        }
-    }
-    json_decref(shown);
+    diff_add_hidden(diff, full);
     json_decref(full);
     json_decref(old);
     json_decref(next);
@@ -216,21 +202,12 @@ void handle_history_clear(struct call *call)
 
 /* ---- rollback ---- */
 
-/* An object in the form that a version has. */
-static json_t *stored_document(const struct object *object)
-{
-    json_t *document = object_to_json(object->kind, &object->message->base);
-    show_strip(document);
-    (void)json_object_del(json_object_get(document, "metadata"), "claims");
-    return document;
-}
-
 static bool is_current(const struct object *object, const json_t *version)
 {
     if (object == NULL || version == NULL) {
         return object == NULL && version == NULL;
     }
-    json_t *document = stored_document(object);
+    json_t *document = show_stored(object->kind, object->message);
     bool same = json_array_size(version) == 0 || json_equal(document, json_array_get(version, 0));
     json_decref(document);
     return same;
@@ -272,7 +249,7 @@ static bool was_altered(const struct undo *undo, const json_t *endpoint)
 static bool keep_if_unaltered(void *arg, const struct object *object)
 {
     struct undo *undo = arg;
-    json_t *endpoint = stored_document(object);
+    json_t *endpoint = show_stored(object->kind, object->message);
     if (!was_altered(undo, endpoint)) {
         (void)json_array_append(undo->version, endpoint);
     }

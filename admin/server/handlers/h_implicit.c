@@ -47,14 +47,12 @@ static json_t *member_status(const struct admin_member *member)
 
 static void add_members(const struct view *view, json_t *all)
 {
-    size_t room = view->ops->members(view->ctx, NULL, 0);
-    struct admin_member *members = mem_array(room + 1, sizeof(*members));
-    size_t count = view->ops->members(view->ctx, members, room);
-    for (size_t i = 0; i < MIN(count, room); i++) {
+    size_t count = 0;
+    struct admin_member *members = view_members(view, &count);
+    for (size_t i = 0; i < count; i++) {
         /* A node that came back without its disk is a second member with the same name. */
-        const char *state = members[i].state;
-        bool is_running = strcmp(state, "alive") == 0 || strcmp(state, "suspect") == 0;
-        if (is_running || json_object_size(json_object_get(all, members[i].name)) == 0) {
+        if (admin_member_is_running(&members[i]) ||
+            json_object_size(json_object_get(all, members[i].name)) == 0) {
             (void)json_object_set_new(all, members[i].name, member_status(&members[i]));
         }
     }

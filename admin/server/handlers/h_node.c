@@ -9,7 +9,7 @@
 #include <stdio.h>
 #include <string.h>
 
-enum { MEMBERS_MAX = 4096, REASON_MAX = 512, METRICS_BYTES_MAX = ADMIN_ANSWER_BYTES_MAX };
+enum { REASON_MAX = 512, METRICS_BYTES_MAX = ADMIN_ANSWER_BYTES_MAX };
 
 static void put_disk(const struct admin_member *member, json_t *json)
 {
@@ -58,19 +58,10 @@ static json_t *member_json(const struct admin_member *member)
     return json;
 }
 
-/* mem_free. */
-static struct admin_member *list_members(const struct view *view, size_t *ret_count)
-{
-    size_t count = MIN(view->ops->members(view->ctx, NULL, 0), (size_t)MEMBERS_MAX);
-    struct admin_member *members = mem_array(count + 1, sizeof(*members));
-    *ret_count = MIN(view->ops->members(view->ctx, members, count), count);
-    return members;
-}
-
 json_t *member_find_json(const struct view *view, const char *id)
 {
     size_t count = 0;
-    struct admin_member *members = list_members(view, &count);
+    struct admin_member *members = view_members(view, &count);
     json_t *json = NULL;
     for (size_t i = 0; i < count && json == NULL; i++) {
         bool found = strncmp(members[i].id, id, strcspn(id, "/")) == 0;
@@ -90,14 +81,12 @@ void handle_cluster(struct call *call)
         return;
     }
     size_t count = 0;
-    struct admin_member *members = list_members(view, &count);
+    struct admin_member *members = view_members(view, &count);
     json_t *list = json_array();
     bool in_step = true;
     for (size_t i = 0; i < count; i++) {
         (void)json_array_append_new(list, member_json(&members[i]));
-        bool counts =
-            strcmp(members[i].state, "alive") == 0 || strcmp(members[i].state, "suspect") == 0;
-        in_step = in_step && (!counts || members[i].in_step);
+        in_step = in_step && (!admin_member_is_running(&members[i]) || members[i].in_step);
     }
     mem_free(members);
     char reason[REASON_MAX] = "";
