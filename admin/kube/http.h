@@ -20,15 +20,6 @@ static inline void value_replace(json_t **slot, json_t *value)
     *slot = value;
 }
 
-/* The member that is an object, created if it is absent. */
-static inline json_t *value_child(json_t *parent, const char *key)
-{
-    if (!json_is_object(json_object_get(parent, key))) {
-        json_object_set_new(parent, key, json_object());
-    }
-    return json_object_get(parent, key);
-}
-
 /* ---- plugin.c ---- */
 
 /*

@@ -27,10 +27,7 @@ void auth_secret_new(char out[AUTH_SECRET_LEN + 1], uint8_t ret_hash[TOKEN_HASH_
 {
     uint8_t bytes[32];
     rng_secret(bytes, sizeof(bytes));
-    char *text = base64_encode(bytes, sizeof(bytes)); /* 43 characters and one '=' */
-    for (char *at = text; *at != '\0'; at++) {
-        *at = *at == '+' ? '-' : *at == '/' ? '_' : *at;
-    }
+    char *text = base64url_encode(bytes, sizeof(bytes));               /* 43 characters */
     (void)snprintf(out, AUTH_SECRET_LEN + 1, "%s%.43s", prefix, text); /* fits */
     crypto_sha256(out, AUTH_SECRET_LEN, ret_hash);
     crypto_wipe(text, strlen(text));

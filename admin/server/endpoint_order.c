@@ -4,6 +4,7 @@
 #include "admin/server/endpoint_order.h"
 
 #include "node/base/mem.h"
+#include "proto/codec/json_path.h"
 
 static void append(Skein__BackendSpec *spec, const char *address)
 {
@@ -59,11 +60,7 @@ static json_t *sorted(json_t *endpoints, const json_t *order)
 
 void endpoint_order_show(json_t *document, json_t *endpoints)
 {
-    json_t *spec = json_object_get(document, "spec");
-    if (!json_is_object(spec)) {
-        spec = json_object();
-        (void)json_object_set_new(document, "spec", spec);
-    }
+    json_t *spec = value_child(document, "spec");
     const json_t *order = json_object_get(spec, "endpointOrder");
     (void)json_object_set_new(spec, "endpoints",
                               order != NULL ? sorted(endpoints, order) : endpoints);

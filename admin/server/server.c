@@ -66,18 +66,16 @@ void admin_kick(struct admin *admin)
 
 /* ---- the end ---- */
 
-static void on_handle_closed(uv_handle_t *handle)
-{
-    struct admin *admin = handle->data;
-    admin->handles--;
-    admin_check_closed(admin);
-}
-
 static void on_part_closed(void *owner)
 {
     struct admin *admin = owner;
     admin->handles--;
     admin_check_closed(admin);
+}
+
+static void on_handle_closed(uv_handle_t *handle)
+{
+    on_part_closed(handle->data);
 }
 
 void admin_check_closed(struct admin *admin)

@@ -8,6 +8,7 @@
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
 #include "proto/codec/json.h"
+#include "proto/codec/json_path.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -105,17 +106,6 @@ static bool append_endpoint(void *arg, const struct object *object)
     return true;
 }
 
-/* The member of a JSON object that is an object itself, made when it is not there. Borrowed. */
-static json_t *member(json_t *object, const char *name)
-{
-    json_t *value = json_object_get(object, name);
-    if (!json_is_object(value)) {
-        value = json_object();
-        (void)json_object_set_new(object, name, value);
-    }
-    return value;
-}
-
 static void set_time(json_t *metadata, const char *name, uint64_t hlc)
 {
     char text[TIME_TEXT_MAX];
@@ -125,17 +115,15 @@ static void set_time(json_t *metadata, const char *name, uint64_t hlc)
 /* path: "spec.key", "spec.also[].key". */
 static void hide_path(json_t *object, const char *path, size_t len)
 {
-    enum { NAME_SIZE = 64 };
-    char name[NAME_SIZE];
     const char *dot = memchr(path, '.', len);
     size_t step = dot != NULL ? (size_t)(dot - path) : len;
     bool is_list = step > 2 && memcmp(path + step - 2, "[]", 2) == 0;
-    (void)snprintf(name, sizeof(name), "%.*s", (int)(is_list ? step - 2 : step), path);
+    size_t name_len = is_list ? step - 2 : step;
     if (dot == NULL) {
-        (void)json_object_del(object, name); /* absent is fine */
+        (void)json_object_deln(object, path, name_len); /* absent is fine */
         return;
     }
-    json_t *next = json_object_get(object, name);
+    json_t *next = json_object_getn(object, path, name_len);
     if (!is_list) {
         hide_path(next, dot + 1, len - step - 1);
         return;
@@ -163,7 +151,7 @@ json_t *show_object(const struct view *view, const struct object *object)
 {
     json_t *shown = object_to_json(object->kind, &object->message->base);
     show_hide(object->kind, shown);
-    json_t *metadata = member(shown, "metadata");
+    json_t *metadata = value_child(shown, "metadata");
     char etag[SHOW_ETAG_MAX];
     (void)json_object_set_new(metadata, "resourceVersion",
                               json_string(show_etag(view, object, etag)));
@@ -212,9 +200,8 @@ json_t *show_concerns(const struct object *object)
     }
     json_t *shown = message_to_json(status);
     json_t *lines = json_array();
-    const char *reason = json_string_value(json_object_get(shown, "reason"));
     /* A port opens a moment after the write. */
-    bool opens = reason != NULL && strcmp(reason, "PortNotAvailable") == 0;
+    bool opens = text_at_is(shown, "reason", "PortNotAvailable");
     if (json_is_false(json_object_get(shown, "admitted")) && !opens) {
         (void)json_array_append(lines, json_object_get(shown, "message"));
     }

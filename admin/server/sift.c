@@ -3,10 +3,10 @@
  */
 #include "admin/server/sift.h"
 
+#include "node/base/ascii.h"
 #include "node/base/mem.h"
 #include "proto/selector.h"
 
-#include <ctype.h>
 #include <string.h>
 
 /* The value of a field; NULL: the message has none of this name, or it is not set. */
@@ -172,11 +172,9 @@ static bool is_troubled(const ProtobufCMessage *status)
 int sift_read(const struct query *query, struct sift *ret_sift, struct err_info *err)
 {
     const char *search = query_find(query, "search");
-    *ret_sift = (struct sift){.search = search != NULL ? mem_strdup(search) : NULL,
-                              .backends = query_find(query, "backend")};
-    for (char *at = ret_sift->search; at != NULL && *at != '\0'; at++) {
-        *at = (char)tolower((unsigned char)*at);
-    }
+    *ret_sift = (struct sift){
+        .search = search != NULL ? ascii_lower(mem_strdup(search), strlen(search)) : NULL,
+        .backends = query_find(query, "backend")};
     if (ret_sift->backends != NULL && strchr(ret_sift->backends, '/') == NULL) {
         return err_set(err, RC_INVALID, "backend: expected NAMESPACE/NAME, or several with commas");
     }

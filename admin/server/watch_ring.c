@@ -5,6 +5,7 @@
 
 #include "node/base/check.h"
 #include "node/base/mem.h"
+#include "proto/codec/scalar.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -115,15 +116,11 @@ int watch_token_parse(const char *text, const char *node, uint64_t *ret_revision
     const char *colon = strrchr(text, ':');
     const char *number = colon != NULL ? colon + 1 : text;
     uint64_t revision = 0;
-    size_t digits = strspn(number, "0123456789");
-    if (digits == 0 || digits > 18 || number[digits] != '\0') {
+    if (strlen(number) > 18 || !u64_parse(number, strlen(number), &revision)) {
         return err_set(
             err, RC_INVALID,
             "since: \"%.80s\" is invalid; expected NODE:NUMBER from a list or watch on this node",
             text);
-    }
-    for (size_t i = 0; i < digits; i++) {
-        revision = revision * 10 + (uint64_t)(number[i] - '0');
     }
     size_t name_len = colon != NULL ? (size_t)(colon - text) : 0;
     if (colon != NULL && (name_len != strlen(node) || memcmp(text, node, name_len) != 0)) {

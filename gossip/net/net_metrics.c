@@ -105,9 +105,8 @@ static void put_streams(const struct gossip_net *net, struct buf *out)
     text_counter(out, "skein_gossip_streams_refused_total",
                  "Gossip connections refused at the connection limit.",
                  counters->channels_in_refused);
-    text_family(out, "skein_gossip_streams", "gauge",
-                "Gossip connections that are open or closing.");
-    text_sample(out, "skein_gossip_streams", NULL, (unsigned)HASH_COUNT(net->links));
+    text_gauge(out, "skein_gossip_streams", "Gossip connections that are open or closing.",
+               (unsigned)HASH_COUNT(net->links));
 }
 
 void gossip_net_metrics(const struct gossip_net *net, struct buf *out)

@@ -5,6 +5,7 @@
 
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
+#include "node/base/url.h"
 #include "node/base/user_text.h"
 
 #include <errno.h>
@@ -26,8 +27,6 @@ enum {
     UNIX_PATH_MAX_LEN = sizeof(((struct sockaddr_un *)NULL)->sun_path) - 1,
 };
 
-#define NAME_BYTES "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789.-_"
-
 /* ---- parsing ---- */
 
 static bool has_scheme(const char *text, const char *scheme)
@@ -46,14 +45,14 @@ bool log_target_is_socket(const char *text)
     }
     return has_scheme(text, "syslog") || has_scheme(text, "journald") ||
            strcmp(text, "/dev/log") == 0 ||
-           strncmp(text + strspn(text, NAME_BYTES), "://", strlen("://")) == 0;
+           strncmp(text + strspn(text, URL_NAME_CHARS), "://", strlen("://")) == 0;
 }
 
 static int parse_host(const char *text, struct log_target *target, struct err_info *err)
 {
     bool is_ipv6 = text[0] == '[';
     const char *host = text + is_ipv6;
-    size_t len = strspn(host, is_ipv6 ? NAME_BYTES ":%" : NAME_BYTES);
+    size_t len = strspn(host, is_ipv6 ? URL_NAME_CHARS ":%" : URL_NAME_CHARS);
     bool good = len > 0 && len <= LOG_SERVER_MAX && (!is_ipv6 || host[len] == ']');
     const char *rest = good ? host + len + is_ipv6 : "";
     unsigned long port = SYSLOG_PORT;
@@ -127,7 +126,7 @@ static int parse_option(char *text, bool is_first, struct log_target *target, st
                        "tag=NAME, separated by commas",
                        name);
     }
-    size_t len = strspn(value, NAME_BYTES);
+    size_t len = strspn(value, URL_NAME_CHARS);
     if (len == 0 || len > LOG_TAG_MAX || value[len] != '\0') {
         return err_set(err, RC_INVALID,
                        "tag: expected 1 to %d letters, digits, dots, dashes or underscores",

@@ -18,6 +18,7 @@
 
 #include <ctype.h>
 #include <float.h>
+#include <inttypes.h>
 #include <malloc.h>
 #include <math.h>
 #include <stdio.h>
@@ -64,20 +65,6 @@ static json_t *string_to_json(const char *text)
     return value != NULL ? value : json_string("(not UTF-8)");
 }
 
-static json_t *u64_to_json(uint64_t number)
-{
-    char text[24];
-    (void)snprintf(text, sizeof text, "%llu", (unsigned long long)number);
-    return json_string(text);
-}
-
-static json_t *i64_to_json(int64_t number)
-{
-    char text[24];
-    (void)snprintf(text, sizeof text, "%lld", (long long)number);
-    return json_string(text);
-}
-
 static json_t *real_to_json(double number)
 {
     if (isnan(number)) {
@@ -118,10 +105,10 @@ static json_t *value_to_json(const ProtobufCFieldDescriptor *field, const void *
     case PROTOBUF_C_TYPE_INT64:
     case PROTOBUF_C_TYPE_SINT64:
     case PROTOBUF_C_TYPE_SFIXED64:
-        return i64_to_json(*(const int64_t *)at);
+        return json_sprintf("%" PRId64, *(const int64_t *)at);
     case PROTOBUF_C_TYPE_UINT64:
     case PROTOBUF_C_TYPE_FIXED64:
-        return u64_to_json(*(const uint64_t *)at);
+        return json_sprintf("%" PRIu64, *(const uint64_t *)at);
     case PROTOBUF_C_TYPE_FLOAT:
         return real_to_json((double)*(const float *)at);
     case PROTOBUF_C_TYPE_DOUBLE:
@@ -210,11 +197,8 @@ json_t *message_to_json(const ProtobufCMessage *message)
 
 json_t *object_to_json(const struct kind *kind, const ProtobufCMessage *message)
 {
-    json_t *object = json_object();
-    (void)json_object_set_new(object, "kind", json_string(kind->name));
-    json_t *fields = message_to_json(message);
-    (void)json_object_update(object, fields);
-    json_decref(fields);
+    json_t *object = json_pack("{s:s}", "kind", kind->name);
+    (void)json_object_update_new(object, message_to_json(message));
     object_mark_document(message, object);
     return object;
 }
@@ -295,8 +279,7 @@ struct object_message *object_from_json(const json_t *document, const struct kin
         return NULL;
     }
     /* "kind" is no field of the message. The copy is shallow. */
-    json_t *fields = json_object();
-    (void)json_object_update(fields, unconst(document)); /* only grows in memory: cannot fail */
+    json_t *fields = json_copy(unconst(document));
     (void)json_object_del(fields, "kind");
     ProtobufCMessage *message = message_from_json(kind->descriptor, fields, faults);
     json_decref(fields);

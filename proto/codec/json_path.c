@@ -38,3 +38,11 @@ json_int_t integer_at(const json_t *value, const char *path)
 {
     return json_integer_value(value_at(value, path));
 }
+
+json_t *value_child(json_t *parent, const char *key)
+{
+    if (!json_is_object(json_object_get(parent, key))) {
+        (void)json_object_set_new(parent, key, json_object());
+    }
+    return json_object_get(parent, key);
+}

@@ -29,4 +29,7 @@ bool text_at_is(const json_t *value, const char *path, const char *text);
 /* Returns 0 if there is no integer. */
 json_int_t integer_at(const json_t *value, const char *path);
 
+/* Returns the object under one key, which is no path. Creates it if there is no object. */
+json_t *value_child(json_t *parent, const char *key);
+
 #endif

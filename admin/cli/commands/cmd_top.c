@@ -10,6 +10,7 @@
 
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
+#include "proto/codec/json_path.h"
 #include "proto/codec/scalar.h"
 
 #include <stdlib.h>
@@ -124,10 +125,7 @@ static void count_line(json_t *counters, const char *line)
             const char *name = line + len + strlen(begin);
             (void)snprintf(route, sizeof(route), "%.*s", (int)strcspn(name, "\""), name);
         }
-        if (json_object_get(counters, route) == NULL) {
-            (void)json_object_set_new(counters, route, json_object());
-        }
-        add(json_object_get(counters, route), counted[i].name, strtod(value, NULL));
+        add(value_child(counters, route), counted[i].name, strtod(value, NULL));
     }
 }
 
@@ -292,10 +290,8 @@ static json_t *nodes_of(const struct top *top)
         if (text == NULL || has_id(nodes, id)) {
             continue;
         }
-        json_t *row = json_object();
-        (void)json_object_set(row, "id", json_object_get(member, "id"));
-        (void)json_object_set(row, "name", json_object_get(member, "name"));
-        (void)json_object_set(row, "state", json_object_get(member, "state"));
+        json_t *row = json_pack("{s:s, s:O*, s:O*}", "id", text, "name", value_at(member, "name"),
+                                "state", value_at(member, "state"));
         if (json_object_get(top->loads, text) != NULL) {
             put(row, "requestsPerSecond", number_of(top->loads, text));
         }

@@ -1,7 +1,7 @@
 /*
  * The audit thread and its two queues; see the header.
  *
- * The lock protects jobs, last_job and ending, and is a leaf. What the file needs (fd, size, dirty)
+ * The lock protects jobs and ending, and is a leaf. What the file needs (fd, size, dirty)
  * belongs to the audit thread once it runs.
  */
 #include "admin/server/audit/audit.h"
@@ -20,13 +20,14 @@
 #include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
+#include <utlist.h>
 
 enum { SYNC_S = 1, FILE_MODE = 0600 };
 
 struct job {
-    struct mail mail; /* on the way back */
-    struct job *next; /* on the way there */
-    char *line;       /* NULL: read */
+    struct mail mail;        /* on the way back */
+    struct job *prev, *next; /* on the way there */
+    char *line;              /* NULL: read */
     size_t len;
     struct audit_query query;
     int rc;
@@ -42,7 +43,6 @@ struct audit {
     pthread_mutex_t lock;
     pthread_cond_t more;
     struct job *jobs;
-    struct job *last_job;
     bool ending;
 
     char *path;
@@ -156,7 +156,7 @@ static struct job *next_job(struct audit *audit, bool *ret_ending)
     }
     struct job *job = audit->jobs;
     if (job != NULL) {
-        audit->jobs = job->next;
+        DL_DELETE(audit->jobs, job);
     }
     *ret_ending = audit->ending && job == NULL;
     ASSERT(pthread_mutex_unlock(&audit->lock) == 0);
@@ -254,12 +254,7 @@ void audit_close(struct audit *audit, void (*closed)(void *arg), void *arg)
 static void submit(struct audit *audit, struct job *job)
 {
     ASSERT(pthread_mutex_lock(&audit->lock) == 0);
-    if (audit->jobs == NULL) {
-        audit->jobs = job;
-    } else {
-        audit->last_job->next = job;
-    }
-    audit->last_job = job;
+    DL_APPEND(audit->jobs, job);
     ASSERT(pthread_cond_signal(&audit->more) == 0);
     ASSERT(pthread_mutex_unlock(&audit->lock) == 0);
 }

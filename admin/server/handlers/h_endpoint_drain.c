@@ -89,12 +89,8 @@ static json_t *read_options(const struct call *call)
     if (call->body.len == 0) {
         return json_object();
     }
-    if (json_parse(call->body.data, call->body.len, &options, &err) != RC_OK) {
-        return NULL;
-    }
-    size_t known = (size_t)json_is_boolean(json_object_get(options, "force")) +
-                   (size_t)json_is_string(json_object_get(options, "reason"));
-    if (!json_is_object(options) || json_object_size(options) != known) {
+    if (json_parse(call->body.data, call->body.len, &options, &err) != RC_OK ||
+        json_unpack_ex(options, NULL, JSON_VALIDATE_ONLY, "{s?b, s?s !}", "force", "reason") != 0) {
         json_decref(options);
         return NULL;
     }

@@ -5,6 +5,7 @@
 
 #include "admin/server/problem.h"
 #include "node/base/mem.h"
+#include "proto/codec/json_path.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -122,10 +123,7 @@ json_t *implicit_show(const struct view *view, const json_t *all, const struct o
                         ? show_object(view, object)
                         : json_pack("{s:s,s:{s:s},s:{}}", "kind", object->kind->name, "metadata",
                                     "name", object->id, "spec");
-    if (json_object_get(shown, "status") == NULL) {
-        (void)json_object_set_new(shown, "status", json_object());
-    }
-    (void)json_object_update_missing(json_object_get(shown, "status"),
+    (void)json_object_update_missing(value_child(shown, "status"),
                                      json_object_get(all, object->id));
     return shown;
 }

@@ -7,13 +7,14 @@
  */
 #include "admin/server/schema/object_schema.h"
 #include "admin/server/server.h"
+#include "node/base/ascii.h"
 #include "node/base/check.h"
 #include "node/base/mem.h"
 #include "proto/api.pb-c.h"
 #include "proto/codec/json.h"
+#include "proto/codec/json_path.h"
 #include "proto/codec/manifest.h"
 
-#include <ctype.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -22,11 +23,6 @@ enum { PATH_MAX_LEN = 256 };
 static const char source_yaml[] = {
 #include "admin/server/openapi_yaml.h"
 };
-
-static void set_text(json_t *object, const char *name, const char *text)
-{
-    (void)json_object_set_new(object, name, json_string(text));
-}
 
 /* ---- operations ---- */
 
@@ -121,11 +117,10 @@ static json_t *responses_of(const json_t *source, const struct route *route, con
 static json_t *operation(const json_t *source, const struct route *route, const char *path,
                          const struct kind *kind)
 {
-    json_t *json = json_object();
     json_t *bodies = bodies_of(source, route, kind);
-    set_text(json, "summary", route->doc);
-    set_text(json, "x-role", access_name(route->least));
-    (void)json_object_set_new(json, "parameters", parameters_of(source, route, path));
+    json_t *json =
+        json_pack("{s:s, s:s, s:o}", "summary", route->doc, "x-role", access_name(route->least),
+                  "parameters", parameters_of(source, route, path));
     const char *request = json_string_value(json_object_get(bodies, "request"));
     if (request != NULL) {
         bool required = !json_is_true(json_object_get(bodies, "optional"));
@@ -144,18 +139,10 @@ static json_t *operation(const json_t *source, const struct route *route, const 
 static void add_operation(const json_t *source, json_t *paths, const struct route *route,
                           const char *path, const struct kind *kind)
 {
-    json_t *item = json_object_get(paths, path);
-    if (item == NULL) {
-        item = json_object();
-        (void)json_object_set_new(paths, path, item);
-    }
     char method[16];
-    size_t len = 0;
-    for (; route->method[len] != '\0' && len + 1 < sizeof(method); len++) {
-        method[len] = (char)tolower((unsigned char)route->method[len]);
-    }
-    method[len] = '\0';
-    (void)json_object_set_new(item, method, operation(source, route, path, kind));
+    (void)snprintf(method, sizeof(method), "%s", route->method);
+    (void)json_object_set_new(value_child(paths, path), ascii_lower(method, strlen(method)),
+                              operation(source, route, path, kind));
 }
 
 /* One row for all kinds becomes one path for each that fits its shape. */

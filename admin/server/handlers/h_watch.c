@@ -15,6 +15,7 @@
  */
 #include "admin/server/server.h"
 
+#include "admin/server/write.h"
 #include "node/base/mem.h"
 #include "proto/codec/json.h"
 
@@ -65,17 +66,9 @@ static void put_line(const struct watch *watch, const char *type, uint64_t resum
 
 static json_t *deleted_object(const struct watch_event *event)
 {
-    const char *slash = event->kind->namespaced ? strchr(event->id, '/') : NULL;
     json_t *metadata = json_object();
-    if (slash != NULL) {
-        (void)json_object_set_new(metadata, "namespace",
-                                  json_stringn(event->id, (size_t)(slash - event->id)));
-    }
-    (void)json_object_set_new(metadata, "name", json_string(slash != NULL ? slash + 1 : event->id));
-    json_t *object = json_object();
-    (void)json_object_set_new(object, "kind", json_string(event->kind->name));
-    (void)json_object_set_new(object, "metadata", metadata);
-    return object;
+    write_put_id(event->kind, event->id, metadata);
+    return json_pack("{s:s, s:o}", "kind", event->kind->name, "metadata", metadata);
 }
 
 /* Members are shown to who watches everything, or Nodes. */

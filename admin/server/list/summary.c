@@ -3,10 +3,10 @@
  */
 #include "admin/server/list/summary.h"
 
+#include "node/base/ascii.h"
 #include "node/base/buf.h"
 #include "node/base/mem.h"
 
-#include <ctype.h>
 #include <string.h>
 
 enum { KEY_PART_MAX = 253, TEXTS_BYTES_MAX = 16 * OBJECT_PACKED_MAX };
@@ -64,9 +64,7 @@ static bool put_search_text(void *arg, const char *text)
     size_t start = out->len;
     (void)buf_puts(out, text);
     (void)buf_putc(out, '\n');
-    for (size_t i = start; i < out->len; i++) {
-        out->data[i] = (char)tolower((unsigned char)out->data[i]);
-    }
+    (void)ascii_lower(out->data + start, out->len - start);
     return false;
 }
 

@@ -4,10 +4,10 @@
  */
 #include "node/net/dns/resolver_int.h"
 
+#include "node/base/ascii.h"
 #include "node/base/byte_order.h"
 #include "node/base/mem.h"
 
-#include <ctype.h>
 #include <resolv.h>
 #include <stdlib.h>
 #include <string.h>
@@ -67,10 +67,8 @@ static bool add_service(struct dns_records *records, const ns_msg *message, cons
     record.priority = get_be16(rr->rdata);
     record.weight = get_be16(rr->rdata + 2);
     record.port = get_be16(rr->rdata + 4);
-    size_t len = 0;
-    for (; record.target[len] != '\0'; len++) {
-        record.target[len] = (char)tolower((unsigned char)record.target[len]);
-    }
+    size_t len = strlen(record.target);
+    (void)ascii_lower(record.target, len);
     /* Targets appear in logs and in the Host header of probes. */
     bool is_host =
         len > 0 && strspn(record.target, "abcdefghijklmnopqrstuvwxyz0123456789-_.") == len;

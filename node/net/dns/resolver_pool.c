@@ -14,15 +14,11 @@
 #include <signal.h>
 #include <stdlib.h>
 #include <string.h>
+#include <utlist.h>
 
 enum {
     STACK_BYTES = 512 * 1024, /* name services are modules with ways of their own */
     FOUND_MAX = 1024,         /* addresses of one answer, before duplicates go */
-};
-
-struct queue {
-    struct resolver_job *head;
-    struct resolver_job **tail;
 };
 
 struct resolver_pool {
@@ -36,9 +32,9 @@ struct resolver_pool {
 
     pthread_mutex_t lock;
     pthread_cond_t wake;
-    struct queue steady;
-    struct queue failing;
-    struct queue ended;
+    struct resolver_job *steady;
+    struct resolver_job *failing;
+    struct resolver_job *ended;
     unsigned refs;
     unsigned threads;
     unsigned idle;
@@ -47,32 +43,16 @@ struct resolver_pool {
     bool stopped;
 };
 
-static void queue_init(struct queue *queue)
+static struct resolver_job *queue_take(struct resolver_job **queue)
 {
-    queue->head = NULL;
-    queue->tail = &queue->head;
-}
-
-static void queue_put(struct queue *queue, struct resolver_job *job)
-{
-    job->next = NULL;
-    *queue->tail = job;
-    queue->tail = &job->next;
-}
-
-static struct resolver_job *queue_take(struct queue *queue)
-{
-    struct resolver_job *job = queue->head;
+    struct resolver_job *job = *queue;
     if (job != NULL) {
-        queue->head = job->next;
-        if (queue->head == NULL) {
-            queue->tail = &queue->head;
-        }
+        DL_DELETE(*queue, job);
     }
     return job;
 }
 
-static void queue_drop(struct queue *queue)
+static void queue_drop(struct resolver_job **queue)
 {
     struct resolver_job *job;
     while ((job = queue_take(queue)) != NULL) {
@@ -165,7 +145,7 @@ static void *thread_main(void *arg)
         if (pool->stopped) {
             resolver_job_free(job);
         } else {
-            queue_put(&pool->ended, job);
+            DL_APPEND(pool->ended, job);
             (void)uv_async_send(&pool->async); /* the handle is open: stopped says so */
         }
     }
@@ -201,8 +181,8 @@ static void on_async(uv_async_t *async)
 {
     struct resolver_pool *pool = async->data;
     ASSERT(pthread_mutex_lock(&pool->lock) == 0);
-    struct resolver_job *job = pool->ended.head;
-    queue_init(&pool->ended);
+    struct resolver_job *job = pool->ended;
+    pool->ended = NULL;
     ASSERT(pthread_mutex_unlock(&pool->lock) == 0);
     while (job != NULL) {
         struct resolver_job *next = job->next;
@@ -221,9 +201,6 @@ struct resolver_pool *resolver_pool_new(uv_loop_t *loop, const struct resolver_o
     pool->done = done;
     pool->arg = arg;
     pool->refs = 1;
-    queue_init(&pool->steady);
-    queue_init(&pool->failing);
-    queue_init(&pool->ended);
     ASSERT(pthread_mutex_init(&pool->lock, NULL) == 0);
     ASSERT(pthread_cond_init(&pool->wake, NULL) == 0);
     ASSERT(uv_async_init(loop, &pool->async, on_async) == 0);
@@ -237,7 +214,7 @@ static void refuse_locked(struct resolver_pool *pool)
     struct resolver_job *job;
     while ((job = next_locked(pool)) != NULL) {
         job->rc = err_set(&job->err, RC_NO_MEMORY, "cannot start a thread for name lookups");
-        queue_put(&pool->ended, job);
+        DL_APPEND(pool->ended, job);
     }
     (void)uv_async_send(&pool->async); /* the handle is open */
 }
@@ -245,7 +222,8 @@ static void refuse_locked(struct resolver_pool *pool)
 void resolver_pool_start(struct resolver_pool *pool, struct resolver_job *job)
 {
     ASSERT(pthread_mutex_lock(&pool->lock) == 0);
-    queue_put(job->failing ? &pool->failing : &pool->steady, job);
+    struct resolver_job **queue = job->failing ? &pool->failing : &pool->steady;
+    DL_APPEND(*queue, job);
     pool->queued++;
     if (pool->queued > pool->idle && pool->threads < RESOLVER_THREADS_MAX &&
         !add_thread_locked(pool) && pool->threads == 0) {

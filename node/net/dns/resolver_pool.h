@@ -13,7 +13,7 @@
 struct resolver_name;
 
 struct resolver_job {
-    struct resolver_job *next;
+    struct resolver_job *prev, *next;
     struct resolver_name *name; /* the loop's thread alone; NULL: nobody waits for it any more */
     bool failing;               /* counts against the half for failing names */
     char *host;
