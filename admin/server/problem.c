@@ -43,9 +43,8 @@ static void add_entry(struct problem *problem, const char *path, json_t *members
     if (problem->errors == NULL) {
         problem->errors = json_array();
     }
-    json_t *entry = json_object();
-    (void)json_object_set_new(entry, "path", problem_string(path));
-    (void)json_object_set_new(entry, "message", problem_string(text));
+    json_t *entry =
+        json_pack("{s:o, s:o}", "path", problem_string(path), "message", problem_string(text));
     if (members != NULL) {
         (void)json_object_update_missing(entry, members);
     }
@@ -110,11 +109,9 @@ json_t *problem_to_json(struct problem *problem, int status, const char *detail)
                        problem->total == 1 ? "" : "s");
         detail = problem->total > 0 ? text : status_reason(status);
     }
-    json_t *document = json_object();
-    (void)json_object_set_new(document, "type", json_string("about:blank"));
-    (void)json_object_set_new(document, "title", json_string(status_reason(status)));
-    (void)json_object_set_new(document, "status", json_integer(status));
-    (void)json_object_set_new(document, "detail", problem_string(detail));
+    json_t *document =
+        json_pack("{s:s, s:s, s:i, s:o}", "type", "about:blank", "title", status_reason(status),
+                  "status", status, "detail", problem_string(detail));
     if (problem->errors != NULL) {
         (void)json_object_set_new(document, "errors", problem->errors);
         problem->errors = NULL;

@@ -202,9 +202,8 @@ static void put_warnings(const struct write *write, const struct plan_result *re
 
 static json_t *result_json(const struct plan_result *result, bool with_diff)
 {
-    json_t *item = json_object();
-    (void)json_object_set_new(item, "action", json_string(plan_action_name(result->action)));
-    (void)json_object_set_new(item, "kind", json_string(result->kind->name));
+    json_t *item = json_pack("{s:s, s:s}", "action", plan_action_name(result->action), "kind",
+                             result->kind->name);
     write_put_id(result->kind, result->id, item);
     if (kind_is_backend(result->kind)) {
         (void)json_object_set_new(item, "endpoints", endpoint_counts(result));
@@ -229,12 +228,9 @@ static void put_wait(const struct write *write, json_t *json, const char *unconf
     if (write->ack == ADMIN_ACK_1 || write->dry_run) {
         return;
     }
-    json_t *wait = json_object();
-    (void)json_object_set_new(wait, "confirmed", json_boolean(unconfirmed == NULL));
-    if (unconfirmed != NULL) {
-        (void)json_object_set_new(wait, "detail", problem_string(unconfirmed));
-    }
-    (void)json_object_set_new(json, "wait", wait);
+    json_t *detail = unconfirmed != NULL ? problem_string(unconfirmed) : NULL;
+    (void)json_object_set_new(
+        json, "wait", json_pack("{s:b, s:o*}", "confirmed", unconfirmed == NULL, "detail", detail));
 }
 
 static void put_impact(const struct write *write, json_t *json)
@@ -318,10 +314,8 @@ static json_t *audit_changes(const struct plan *plan)
         if (result->action == PLAN_UNCHANGED || result->action == PLAN_SKIPPED) {
             continue;
         }
-        json_t *change = json_object();
-        (void)json_object_set_new(change, "action", json_string(plan_action_name(result->action)));
-        (void)json_object_set_new(change, "kind", json_string(result->kind->name));
-        (void)json_object_set_new(change, "id", problem_string(result->id));
+        json_t *change = json_pack("{s:s, s:s, s:o}", "action", plan_action_name(result->action),
+                                   "kind", result->kind->name, "id", problem_string(result->id));
         if (result->action == PLAN_CONFIGURED) {
             (void)json_object_set_new(change, "fields", changed_fields(result, &room));
         }

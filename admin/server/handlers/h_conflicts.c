@@ -13,11 +13,9 @@ enum { LIMIT_DEFAULT = 100, LIMIT_MAX = 20000 };
 static json_t *version_json(const struct admin_version *version)
 {
     char time[TIME_TEXT_MAX];
-    json_t *json = json_object();
-    (void)json_object_set_new(json, "node", problem_string(version->node));
-    (void)json_object_set_new(json, "time", json_string(time_format_wall(version->wall_ms, time)));
-    (void)json_object_set_new(json, "action", json_string(version->deleted ? "deleted" : "edited"));
-    return json;
+    return json_pack("{s:o, s:s, s:s}", "node", problem_string(version->node), "time",
+                     time_format_wall(version->wall_ms, time), "action",
+                     version->deleted ? "deleted" : "edited");
 }
 
 struct listing {
@@ -30,9 +28,8 @@ struct listing {
 static bool add_conflict(void *arg, const struct admin_conflict *conflict)
 {
     struct listing *listing = arg;
-    json_t *item = json_object();
-    (void)json_object_set_new(item, "id", json_string(conflict->id));
-    (void)json_object_set_new(item, "kind", json_string(conflict->kind->name));
+    json_t *item =
+        json_pack("{s:o*, s:s}", "id", json_string(conflict->id), "kind", conflict->kind->name);
     write_put_id(conflict->kind, conflict->object, item);
     const char *namespace_ = json_string_value(json_object_get(item, "namespace"));
     if (listing->namespace_ != NULL &&
@@ -73,9 +70,8 @@ void handle_conflicts(struct call *call)
     }
     listing.items = json_array();
     view->ops->conflicts(view->ctx, add_conflict, &listing);
-    json_t *json = json_object();
-    (void)json_object_set_new(json, "items", listing.items);
-    (void)json_object_set_new(json, "total", json_integer((json_int_t)listing.total));
+    json_t *json =
+        json_pack("{s:o, s:I}", "items", listing.items, "total", (json_int_t)listing.total);
     call_answer_json(call, 200, NULL, json);
 }
 

@@ -91,11 +91,9 @@ void handle_cluster(struct call *call)
     mem_free(members);
     char reason[REASON_MAX] = "";
     bool ready = view->ops->ready(view->ctx, reason, sizeof(reason));
-    json_t *json = json_object();
-    (void)json_object_set_new(json, "node", problem_string(view->ops->node_name(view->ctx)));
-    (void)json_object_set_new(json, "version", json_string(SKEIN_VERSION));
-    (void)json_object_set_new(json, "revision", json_integer((json_int_t)view_revision(view)));
-    (void)json_object_set_new(json, "ready", json_boolean(ready));
+    json_t *json = json_pack(
+        "{s:o, s:s, s:I, s:b}", "node", problem_string(view->ops->node_name(view->ctx)), "version",
+        SKEIN_VERSION, "revision", (json_int_t)view_revision(view), "ready", ready);
     if (!ready) {
         (void)json_object_set_new(json, "reason", problem_string(reason));
     }
@@ -119,8 +117,7 @@ void handle_forget(struct call *call)
         call_answer_problem(call, status, NULL, NULL, err.text);
         return;
     }
-    json_t *json = json_object();
-    (void)json_object_set_new(json, "forgotten", problem_string(call->match.id));
+    json_t *json = json_pack("{s:o}", "forgotten", problem_string(call->match.id));
     call_answer_json(call, 200, NULL, json);
 }
 
@@ -171,29 +168,20 @@ void handle_index(struct call *call)
 {
     json_t *list = json_array();
     for (const struct route *route = routes; route->method != NULL; route++) {
-        json_t *row = json_object();
-        (void)json_object_set_new(row, "method", json_string(route->method));
-        (void)json_object_set_new(row, "path", json_string(route->path));
-        (void)json_object_set_new(row, "parameters", json_string(route->params));
-        (void)json_object_set_new(row, "doc", json_string(route->doc));
-        (void)json_object_set_new(row, "role", json_string(access_name(route->least)));
+        json_t *row = json_pack("{s:s, s:s, s:s, s:s, s:s}", "method", route->method, "path",
+                                route->path, "parameters", route->params, "doc", route->doc, "role",
+                                access_name(route->least));
         (void)json_array_append_new(list, row);
     }
     json_t *kind_list = json_array();
     for (const struct kind *kind = kinds; kind->name != NULL; kind++) {
-        json_t *row = json_object();
-        (void)json_object_set_new(row, "kind", json_string(kind->name));
-        (void)json_object_set_new(row, "path", json_string(kind->plural));
-        (void)json_object_set_new(row, "namespaced", json_boolean(kind->namespaced));
+        json_t *row = json_pack("{s:s, s:s, s:b}", "kind", kind->name, "path", kind->plural,
+                                "namespaced", kind->namespaced);
         (void)json_array_append_new(kind_list, row);
     }
-    json_t *json = json_object();
-    (void)json_object_set_new(json, "version", json_string(SKEIN_VERSION));
-    (void)json_object_set_new(json, "endpoints", list);
-    (void)json_object_set_new(json, "kinds", kind_list);
-    (void)json_object_set_new(json, "user",
-                              json_pack("{s:o, s:s, s:s}", "name", problem_string(call->who.name),
-                                        "role", access_name(call->who.role), "namespace",
-                                        call->who.namespace_));
+    json_t *user = json_pack("{s:o, s:s, s:s}", "name", problem_string(call->who.name), "role",
+                             access_name(call->who.role), "namespace", call->who.namespace_);
+    json_t *json = json_pack("{s:s, s:o, s:o, s:o}", "version", SKEIN_VERSION, "endpoints", list,
+                             "kinds", kind_list, "user", user);
     call_answer_json(call, 200, NULL, json);
 }

@@ -18,10 +18,8 @@ static void put_time(json_t *json, const char *name, uint64_t ms)
 
 static json_t *key_json(const struct admin_ticket_key *key)
 {
-    json_t *json = json_object();
-    (void)json_object_set_new(json, "name", problem_string(key->name));
-    (void)json_object_set_new(json, "state", json_string(key->state));
-    (void)json_object_set_new(json, "epoch", json_integer((json_int_t)key->epoch));
+    json_t *json = json_pack("{s:o, s:s, s:I}", "name", problem_string(key->name), "state",
+                             key->state, "epoch", (json_int_t)key->epoch);
     put_time(json, "created", key->created_ms);
     put_time(json, "notBefore", key->not_before_ms);
     put_time(json, "expires", key->expires_ms);
@@ -38,9 +36,7 @@ static json_t *keys_json(const struct call *call)
     for (size_t i = 0; i < count; i++) {
         (void)json_array_append_new(items, key_json(&keys[i]));
     }
-    json_t *json = json_object();
-    (void)json_object_set_new(json, "items", items);
-    return json;
+    return json_pack("{s:o}", "items", items);
 }
 
 void handle_tickets(struct call *call)

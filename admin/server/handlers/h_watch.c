@@ -45,11 +45,8 @@ static void put_line(const struct watch *watch, const char *type, uint64_t resum
     const struct view *view = &watch->admin->view;
     const char *node = view->ops->node_name(view->ctx);
     char token[WATCH_TOKEN_MAX];
-    json_t *line = json_object();
-    (void)json_object_set_new(line, "type", json_string(type));
-    (void)json_object_set_new(line, "node", problem_string(node));
-    (void)json_object_set_new(line, "since",
-                              problem_string(watch_token_format(node, resume, token)));
+    json_t *line = json_pack("{s:s, s:o, s:o}", "type", type, "node", problem_string(node), "since",
+                             problem_string(watch_token_format(node, resume, token)));
     if (about != NULL && watch_ring_find(&watch->admin->ring, watch->next_seq)->moved) {
         (void)json_object_set_new(line, "moved", json_true());
     }
@@ -85,11 +82,8 @@ static bool is_wanted(const struct watch *watch, const struct watch_event *event
 static json_t *forgotten_member(const struct watch_event *event)
 {
     size_t id_len = strcspn(event->id, "/");
-    json_t *member = json_object();
-    (void)json_object_set_new(member, "id", json_stringn(event->id, id_len));
-    (void)json_object_set_new(member, "name", problem_string(event->id + id_len + 1));
-    (void)json_object_set_new(member, "state", json_string("forgotten"));
-    return member;
+    return json_pack("{s:o, s:o, s:s}", "id", json_stringn(event->id, id_len), "name",
+                     problem_string(event->id + id_len + 1), "state", "forgotten");
 }
 
 static void put_event(const struct watch *watch, const struct watch_event *event, struct buf *out)

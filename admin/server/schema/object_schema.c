@@ -172,10 +172,8 @@ static json_t *message_reference(const ProtobufCMessageDescriptor *descriptor,
 {
     for (size_t i = 0; i < ARRAY_LEN(scalars); i++) {
         if (scalars[i].descriptor == descriptor) {
-            json_t *schema = schema_of_type("string");
-            set_text(schema, "format", scalars[i].format);
-            set_text(schema, "example", scalars[i].example);
-            return schema;
+            return json_pack("{s:s, s:s, s:s}", "type", "string", "format", scalars[i].format,
+                             "example", scalars[i].example);
         }
     }
     const char *name = schema_name(descriptor);
@@ -188,18 +186,15 @@ static json_t *message_reference(const ProtobufCMessageDescriptor *descriptor,
 
 static json_t *enum_schema(const ProtobufCEnumDescriptor *descriptor)
 {
-    json_t *schema = schema_of_type("string");
     json_t *values = json_array();
     for (unsigned i = 0; i < descriptor->n_value_names; i++) {
         (void)json_array_append_new(values, json_string(descriptor->values_by_name[i].name));
     }
-    (void)json_object_set_new(schema, "enum", values);
-    return schema;
+    return json_pack("{s:s, s:o}", "type", "string", "enum", values);
 }
 
 static json_t *value_schema(const ProtobufCFieldDescriptor *field, const struct schema_set *set)
 {
-    json_t *schema;
     switch (field->type) {
     case PROTOBUF_C_TYPE_MESSAGE:
         return message_reference(field->descriptor, set);
@@ -211,9 +206,7 @@ static json_t *value_schema(const ProtobufCFieldDescriptor *field, const struct 
     case PROTOBUF_C_TYPE_DOUBLE:
         return schema_of_type("number");
     case PROTOBUF_C_TYPE_BYTES:
-        schema = schema_of_type("string");
-        set_text(schema, "contentEncoding", "base64");
-        return schema;
+        return json_pack("{s:s, s:s}", "type", "string", "contentEncoding", "base64");
     case PROTOBUF_C_TYPE_STRING:
         return schema_of_type("string");
     case PROTOBUF_C_TYPE_INT64:
@@ -221,9 +214,8 @@ static json_t *value_schema(const ProtobufCFieldDescriptor *field, const struct 
     case PROTOBUF_C_TYPE_SFIXED64:
     case PROTOBUF_C_TYPE_UINT64:
     case PROTOBUF_C_TYPE_FIXED64:
-        schema = schema_of_type("string"); /* numbers of 64 bits are text in JSON */
-        set_text(schema, "pattern", "^-?[0-9]+$");
-        return schema;
+        /* Numbers of 64 bits are text in JSON. */
+        return json_pack("{s:s, s:s}", "type", "string", "pattern", "^-?[0-9]+$");
     case PROTOBUF_C_TYPE_INT32:
     case PROTOBUF_C_TYPE_SINT32:
     case PROTOBUF_C_TYPE_SFIXED32:
