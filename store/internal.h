@@ -106,12 +106,11 @@ MUST_CHECK int database_set_aside(const char *dir, const char *why, uint64_t wal
 
 /*
  * Open store->dir's database with all checks and bring it to our version. *ret_fresh: it was empty,
- * and *ret_stored is not set. database_close also after a failure. The two halves of it: a
- * connection, and whether what it leads to is sound.
+ * and *ret_stored is not set. database_close also after a failure. database_check is its second
+ * half, for a connection that is open.
  */
 MUST_CHECK int database_open(struct store *store, struct store_identity *ret_stored,
                              bool *ret_fresh, struct err_info *err);
-MUST_CHECK int database_connect(struct store *store, struct err_info *err);
 MUST_CHECK int database_check(struct store *store, struct store_identity *ret_stored,
                               bool *ret_fresh, struct err_info *err);
 void database_close(struct store *store);

@@ -120,7 +120,7 @@ static int load_identity(struct store *store, struct store_identity *ret_stored,
                : rc;
 }
 
-int database_connect(struct store *store, struct err_info *err)
+static int database_connect(struct store *store, struct err_info *err)
 {
     char path[STORE_PATH_MAX];
     bool empty = false;

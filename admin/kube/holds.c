@@ -47,7 +47,7 @@ static const char *source_key(const struct entry *route, enum footprint_side sid
     return host_key(route, route->order.host ^ route->footprints[side].source, out);
 }
 
-bool holds_is_in_place(const struct entry *route)
+static bool holds_is_in_place(const struct entry *route)
 {
     return route->assumed != 0 &&
            route->footprints[WANTED].requests == route->footprints[STORED].requests;

@@ -70,8 +70,6 @@ void holds_begin_plan(struct ledger *ledger, struct entry **plan, size_t count);
 /* Sets is_waiting on the entries of a batch. The earlier batches of the plan must have ended. */
 void holds_check_batch(struct ledger *ledger, struct entry **batch, size_t count);
 
-bool holds_is_in_place(const struct entry *route);
-
 /* Tells the model which Backends the previous versions of unwritten routes still need. */
 void holds_publish_retained(struct ledger *ledger, struct kube *model);
 

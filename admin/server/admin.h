@@ -266,7 +266,6 @@ struct admin_config {
     const struct addr *monitoring; /* NULL: none; see monitoring.c */
     const struct admin_tls *tls;   /* NULL: plain TCP, where whoever reaches it is an admin */
     const char *audit_path;        /* of the audit trail; NULL or "": none is kept */
-    size_t audit_bytes_max;        /* of its file, before it is rotated; 0: 16 MiB */
     size_t body_bytes_max;         /* 0: 8 MiB; above it 413 */
 };
 

@@ -202,7 +202,7 @@ int admin_start(uv_loop_t *loop, const struct admin_config *config, const struct
     throttle_init(&admin->throttle);
     start_timers(admin);
     if (config->audit_path != NULL && config->audit_path[0] != '\0') {
-        admin->audit = audit_open(loop, config->audit_path, config->audit_bytes_max);
+        admin->audit = audit_open(loop, config->audit_path, AUDIT_FILE_BYTES);
         admin->handles++;
     }
     int rc = config->tls != NULL ? wire_set_tls(admin, config->tls, err) : RC_OK;

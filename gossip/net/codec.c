@@ -5,16 +5,135 @@
  * lets protobuf-c unpack into the arena, whose cap is what bounds a hostile message. The schema has
  * no recursion, so depth is bounded by construction.
  */
-#include "gossip/net/codec_impl.h"
+#include "gossip/net/codec.h"
 #include "node/base/check.h"
 #include "node/base/mem.h"
+#include "proto/gossip.pb-c.h"
 
 #include <string.h>
 
-/*
- * PART_FACTS to protobuf and back. A delta's versions rise and lie within its bounds,
- * else the whole message is refused.
- */
+enum {
+    BLOCK_SIZE = 32 << 10,
+    KEEP_BYTES = 256 << 10,  /* memory that stays with a scratch between messages */
+    DECODE_BASE = 96 << 10,  /* cap of a decode: this ... */
+    DECODE_PER_BYTE = 32,    /* ... and this per byte of input (empty submessages cost most) */
+    ENCODE_CAP = 256 << 20,  /* our own messages: no real limit */
+    MSG_LEN_MAX = 256 << 20, /* protobuf-c's lengths are unsigned ints in places */
+};
+
+struct codec_block {
+    struct codec_block *next;
+    size_t size;
+    size_t used;
+    _Alignas(16) uint8_t bytes[];
+};
+
+/* ---- arena ---- */
+
+void codec_scratch_init(struct codec_scratch *scratch)
+{
+    *scratch = (struct codec_scratch){0};
+}
+
+/* Keep the oldest blocks up to KEEP_BYTES: a rare huge message must not hold its memory. */
+static void scratch_reset(struct codec_scratch *scratch, size_t keep_bytes)
+{
+    size_t kept = 0;
+    struct codec_block **link = &scratch->blocks;
+    while (*link != NULL) {
+        struct codec_block *block = *link;
+        if (kept + block->size > keep_bytes) {
+            *link = block->next;
+            mem_free(block);
+        } else {
+            kept += block->size;
+            block->used = 0;
+            link = &block->next;
+        }
+    }
+    scratch->used_bytes = 0;
+}
+
+void codec_scratch_deinit(struct codec_scratch *scratch)
+{
+    scratch_reset(scratch, 0);
+}
+
+/* Zeroed, or NULL at the cap. */
+static void *scratch_alloc(struct codec_scratch *scratch, size_t count, size_t size)
+{
+    size_t len = 0;
+    if (__builtin_mul_overflow(count, size, &len) || len > scratch->cap_bytes) {
+        return NULL;
+    }
+    len = (MAX(len, (size_t)1) + 15) & ~(size_t)15;
+    if (len > scratch->cap_bytes - scratch->used_bytes) {
+        return NULL;
+    }
+    struct codec_block *block = scratch->blocks;
+    while (block != NULL && len > block->size - block->used) {
+        block = block->next;
+    }
+    if (block == NULL) {
+        size_t block_size = MAX(len, (size_t)BLOCK_SIZE);
+        block = try_mem(sizeof(*block) + block_size);
+        if (block == NULL) {
+            return NULL;
+        }
+        block->size = block_size;
+        block->next = scratch->blocks;
+        scratch->blocks = block;
+    }
+    void *at = block->bytes + block->used;
+    block->used += len;
+    scratch->used_bytes += len;
+    return memset(at, 0, len);
+}
+
+static void *unpack_alloc(void *arg, size_t size)
+{
+    return scratch_alloc(arg, 1, size);
+}
+
+static void unpack_free(void *arg, void *ptr)
+{
+    (void)arg; /* the arena goes as a whole */
+    (void)ptr;
+}
+
+/* ---- encode ---- */
+
+/* Encoding's allocations cannot fail but for the machine's memory, which ends the process. */
+static void *scratch_need(struct codec_scratch *scratch, size_t count, size_t size)
+{
+    void *at = scratch_alloc(scratch, count, size);
+    ASSERT(at != NULL);
+    return at;
+}
+
+#define NEW(scratch, Type, init)                                                                   \
+    Type *message = scratch_need(scratch, 1, sizeof(Type));                                        \
+    init(message)
+
+#define SET(field, val)                                                                            \
+    do {                                                                                           \
+        message->has_##field = 1;                                                                  \
+        message->field = (val);                                                                    \
+    } while (0)
+
+/* Zero is the default of every optional field: not sent. */
+#define SET_NONZERO(field, val)                                                                    \
+    do {                                                                                           \
+        message->field = (val);                                                                    \
+        message->has_##field = message->field != 0;                                                \
+    } while (0)
+
+#define SET_BYTES(field, ptr, length)                                                              \
+    do {                                                                                           \
+        message->has_##field = (length) != 0;                                                      \
+        message->field.len = (length);                                                             \
+        message->field.data = unconst(ptr);                                                        \
+    } while (0)
 
 static Skein__Gossip__FactDelta *put_delta(struct codec_scratch *scratch,
                                            const struct fact_delta *delta)
@@ -74,180 +193,6 @@ static Skein__Gossip__FactPart *codec_put_facts(struct codec_scratch *scratch,
     }
     SET_NONZERO(more, part->more);
     return message;
-}
-
-static int get_delta(struct codec_scratch *scratch, const Skein__Gossip__FactDelta *wire,
-                     struct fact_delta *delta)
-{
-    if (wire->member == 0 || wire->generation == 0 || wire->epoch == 0 ||
-        wire->after > wire->upto || wire->known < wire->upto ||
-        (wire->floor != 0 && wire->after != 0) || wire->n_facts > MSG_FACTS_MAX) {
-        return RC_PEER;
-    }
-    struct gossip_fact *facts = scratch_alloc(scratch, wire->n_facts, sizeof(*facts));
-    const struct gossip_fact **list = scratch_alloc(scratch, wire->n_facts, sizeof(*list));
-    if (facts == NULL || list == NULL) {
-        return RC_PEER;
-    }
-    uint64_t last = wire->after;
-    for (size_t i = 0; i < wire->n_facts; i++) {
-        const Skein__Gossip__GossipFact *from = wire->facts[i];
-        if (from->version <= last || from->version > wire->upto || from->topic == 0 ||
-            from->topic > FACT_TOPIC_MAX || from->key.len > FACT_KEY_MAX ||
-            from->value.len > FACT_VALUE_MAX) {
-            return RC_PEER;
-        }
-        last = from->version;
-        facts[i] = (struct gossip_fact){
-            .version = from->version,
-            .topic = (uint16_t)from->topic,
-            .key_len = (uint16_t)from->key.len,
-            .value_len = (uint32_t)from->value.len,
-            .key = from->key.data,
-            .value = from->value.len != 0 ? from->value.data : NULL,
-        };
-        list[i] = &facts[i];
-    }
-    *delta = (struct fact_delta){
-        .member = wire->member,
-        .generation = wire->generation,
-        .epoch = wire->epoch,
-        .after = wire->after,
-        .upto = wire->upto,
-        .floor = wire->floor,
-        .known = wire->known,
-        .facts = list,
-        .fact_count = wire->n_facts,
-    };
-    return RC_OK;
-}
-
-static int codec_get_facts(struct codec_scratch *scratch, const Skein__Gossip__FactPart *wire,
-                           struct gossip_part *part)
-{
-    if (wire == NULL || wire->n_marks > GOSSIP_MEMBERS_MAX || wire->n_deltas > GOSSIP_MEMBERS_MAX) {
-        return RC_PEER;
-    }
-    struct fact_mark *marks = scratch_alloc(scratch, wire->n_marks, sizeof(*marks));
-    struct fact_delta *deltas = scratch_alloc(scratch, wire->n_deltas, sizeof(*deltas));
-    if (marks == NULL || deltas == NULL) {
-        return RC_PEER;
-    }
-    for (size_t i = 0; i < wire->n_marks; i++) {
-        const Skein__Gossip__FactMark *from = wire->marks[i];
-        marks[i] = (struct fact_mark){from->member, from->generation, from->epoch, from->version,
-                                      from->floor};
-    }
-    for (size_t i = 0; i < wire->n_deltas; i++) {
-        if (get_delta(scratch, wire->deltas[i], &deltas[i]) != RC_OK) {
-            return RC_PEER;
-        }
-    }
-    part->marks = marks;
-    part->mark_count = wire->n_marks;
-    part->deltas = deltas;
-    part->delta_count = wire->n_deltas;
-    part->more = wire->more != 0;
-    return RC_OK;
-}
-
-/* ---- messages ---- */
-
-enum {
-    BLOCK_SIZE = 32 << 10,
-    KEEP_BYTES = 256 << 10,  /* memory that stays with a scratch between messages */
-    DECODE_BASE = 96 << 10,  /* cap of a decode: this ... */
-    DECODE_PER_BYTE = 32,    /* ... and this per byte of input (empty submessages cost most) */
-    ENCODE_CAP = 256 << 20,  /* our own messages: no real limit */
-    MSG_LEN_MAX = 256 << 20, /* protobuf-c's lengths are unsigned ints in places */
-};
-
-struct codec_block {
-    struct codec_block *next;
-    size_t size;
-    size_t used;
-    _Alignas(16) uint8_t bytes[];
-};
-
-/* ---- arena ---- */
-
-void codec_scratch_init(struct codec_scratch *scratch)
-{
-    *scratch = (struct codec_scratch){0};
-}
-
-/* Keep the oldest blocks up to KEEP_BYTES: a rare huge message must not hold its memory. */
-static void scratch_reset(struct codec_scratch *scratch, size_t keep_bytes)
-{
-    size_t kept = 0;
-    struct codec_block **link = &scratch->blocks;
-    while (*link != NULL) {
-        struct codec_block *block = *link;
-        if (kept + block->size > keep_bytes) {
-            *link = block->next;
-            mem_free(block);
-        } else {
-            kept += block->size;
-            block->used = 0;
-            link = &block->next;
-        }
-    }
-    scratch->used_bytes = 0;
-}
-
-void codec_scratch_deinit(struct codec_scratch *scratch)
-{
-    scratch_reset(scratch, 0);
-}
-
-void *scratch_alloc(struct codec_scratch *scratch, size_t count, size_t size)
-{
-    size_t len = 0;
-    if (__builtin_mul_overflow(count, size, &len) || len > scratch->cap_bytes) {
-        return NULL;
-    }
-    len = (MAX(len, (size_t)1) + 15) & ~(size_t)15;
-    if (len > scratch->cap_bytes - scratch->used_bytes) {
-        return NULL;
-    }
-    struct codec_block *block = scratch->blocks;
-    while (block != NULL && len > block->size - block->used) {
-        block = block->next;
-    }
-    if (block == NULL) {
-        size_t block_size = MAX(len, (size_t)BLOCK_SIZE);
-        block = try_mem(sizeof(*block) + block_size);
-        if (block == NULL) {
-            return NULL;
-        }
-        block->size = block_size;
-        block->next = scratch->blocks;
-        scratch->blocks = block;
-    }
-    void *at = block->bytes + block->used;
-    block->used += len;
-    scratch->used_bytes += len;
-    return memset(at, 0, len);
-}
-
-static void *unpack_alloc(void *arg, size_t size)
-{
-    return scratch_alloc(arg, 1, size);
-}
-
-static void unpack_free(void *arg, void *ptr)
-{
-    (void)arg; /* the arena goes as a whole */
-    (void)ptr;
-}
-
-/* ---- encode ---- */
-
-void *scratch_need(struct codec_scratch *scratch, size_t count, size_t size)
-{
-    void *at = scratch_alloc(scratch, count, size);
-    ASSERT(at != NULL);
-    return at;
 }
 
 static Skein__Gossip__Address *put_address(struct codec_scratch *scratch, const struct addr *addr)
@@ -526,6 +471,82 @@ int codec_encode(const struct gossip_msg *msg, struct buf *out)
 }
 
 /* ---- decode ---- */
+
+/* A delta's versions rise and lie within its bounds, else the whole message is refused. */
+static int get_delta(struct codec_scratch *scratch, const Skein__Gossip__FactDelta *wire,
+                     struct fact_delta *delta)
+{
+    if (wire->member == 0 || wire->generation == 0 || wire->epoch == 0 ||
+        wire->after > wire->upto || wire->known < wire->upto ||
+        (wire->floor != 0 && wire->after != 0) || wire->n_facts > MSG_FACTS_MAX) {
+        return RC_PEER;
+    }
+    struct gossip_fact *facts = scratch_alloc(scratch, wire->n_facts, sizeof(*facts));
+    const struct gossip_fact **list = scratch_alloc(scratch, wire->n_facts, sizeof(*list));
+    if (facts == NULL || list == NULL) {
+        return RC_PEER;
+    }
+    uint64_t last = wire->after;
+    for (size_t i = 0; i < wire->n_facts; i++) {
+        const Skein__Gossip__GossipFact *from = wire->facts[i];
+        if (from->version <= last || from->version > wire->upto || from->topic == 0 ||
+            from->topic > FACT_TOPIC_MAX || from->key.len > FACT_KEY_MAX ||
+            from->value.len > FACT_VALUE_MAX) {
+            return RC_PEER;
+        }
+        last = from->version;
+        facts[i] = (struct gossip_fact){
+            .version = from->version,
+            .topic = (uint16_t)from->topic,
+            .key_len = (uint16_t)from->key.len,
+            .value_len = (uint32_t)from->value.len,
+            .key = from->key.data,
+            .value = from->value.len != 0 ? from->value.data : NULL,
+        };
+        list[i] = &facts[i];
+    }
+    *delta = (struct fact_delta){
+        .member = wire->member,
+        .generation = wire->generation,
+        .epoch = wire->epoch,
+        .after = wire->after,
+        .upto = wire->upto,
+        .floor = wire->floor,
+        .known = wire->known,
+        .facts = list,
+        .fact_count = wire->n_facts,
+    };
+    return RC_OK;
+}
+
+static int codec_get_facts(struct codec_scratch *scratch, const Skein__Gossip__FactPart *wire,
+                           struct gossip_part *part)
+{
+    if (wire == NULL || wire->n_marks > GOSSIP_MEMBERS_MAX || wire->n_deltas > GOSSIP_MEMBERS_MAX) {
+        return RC_PEER;
+    }
+    struct fact_mark *marks = scratch_alloc(scratch, wire->n_marks, sizeof(*marks));
+    struct fact_delta *deltas = scratch_alloc(scratch, wire->n_deltas, sizeof(*deltas));
+    if (marks == NULL || deltas == NULL) {
+        return RC_PEER;
+    }
+    for (size_t i = 0; i < wire->n_marks; i++) {
+        const Skein__Gossip__FactMark *from = wire->marks[i];
+        marks[i] = (struct fact_mark){from->member, from->generation, from->epoch, from->version,
+                                      from->floor};
+    }
+    for (size_t i = 0; i < wire->n_deltas; i++) {
+        if (get_delta(scratch, wire->deltas[i], &deltas[i]) != RC_OK) {
+            return RC_PEER;
+        }
+    }
+    part->marks = marks;
+    part->mark_count = wire->n_marks;
+    part->deltas = deltas;
+    part->delta_count = wire->n_deltas;
+    part->more = wire->more != 0;
+    return RC_OK;
+}
 
 static int get_address(const Skein__Gossip__Address *wire, struct addr *ret_addr)
 {

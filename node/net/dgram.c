@@ -58,11 +58,7 @@ static void on_received(uv_udp_t *handle, ssize_t nread, const uv_buf_t *buf,
                         const struct sockaddr *from, unsigned flags)
 {
     struct dgram *dgram = handle->data;
-    if (dgram->closing || (nread == 0 && from == NULL)) {
-        return;
-    }
-    if (nread < 0) {
-        dgram->counters.receive_errors++;
+    if (dgram->closing || nread < 0 || (nread == 0 && from == NULL)) {
         return;
     }
     struct addr addr;

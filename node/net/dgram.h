@@ -27,7 +27,6 @@ struct dgram_config {
 struct dgram_counters {
     uint64_t received;
     uint64_t received_too_big; /* dropped: longer than bytes_max */
-    uint64_t receive_errors;
     uint64_t sent;
     uint64_t send_dropped; /* queue full or refused by the kernel */
 };

@@ -59,11 +59,6 @@ static void release(struct inherited_socket *item)
     mem_free(item->path);
 }
 
-struct inherited *inherited_new(void)
-{
-    return mem_new(sizeof(struct inherited));
-}
-
 void inherited_add(struct inherited *inherited, int fd, const char *name)
 {
     struct inherited_socket item = {.fd = fd, .name = mem_strdup(name)};
@@ -85,7 +80,7 @@ void inherited_add(struct inherited *inherited, int fd, const char *name)
 
 struct inherited *inherited_read(void)
 {
-    struct inherited *inherited = inherited_new();
+    struct inherited *inherited = mem_new(sizeof(*inherited));
     char **names = NULL;
     int count = sd_listen_fds_with_names(1, &names);
     if (count < 0) {

@@ -23,8 +23,6 @@ struct inherited_socket {
     uint32_t taken;
 };
 
-struct inherited *inherited_new(void);
-
 /* The sockets of sd_listen_fds(3), whose variables leave the environment. Never NULL. */
 struct inherited *inherited_read(void);
 

@@ -137,8 +137,8 @@ static int next_event(struct yaml_reader *reader, yaml_event_t *event, struct er
     return error_at(RC_INVALID, error.mark, err, error.cause);
 }
 
-/* JSON's grammar of numbers, and whether it is a whole one. */
-static bool is_number(const char *text, bool *ret_whole)
+/* JSON's grammar of numbers. */
+static bool is_number(const char *text)
 {
     const char *at = text + (*text == '-');
     size_t digits = strspn(at, "0123456789");
@@ -146,7 +146,6 @@ static bool is_number(const char *text, bool *ret_whole)
         return false;
     }
     at += digits;
-    *ret_whole = *at == '\0';
     if (*at == '.') {
         digits = strspn(at + 1, "0123456789");
         if (digits == 0) {
@@ -168,14 +167,13 @@ static bool is_number(const char *text, bool *ret_whole)
 
 static json_t *plain_to_json(const char *text)
 {
-    bool whole = false;
     if (*text == '\0' || strcmp(text, "~") == 0 || strcmp(text, "null") == 0) {
         return json_null();
     }
     if (strcmp(text, "true") == 0 || strcmp(text, "false") == 0) {
         return json_boolean(*text == 't');
     }
-    if (is_number(text, &whole)) {
+    if (is_number(text)) {
         json_t *number = json_loads(text, JSON_DECODE_ANY, NULL);
         /* What 63 bits do not hold stays text: 64-bit fields read it. */
         return number != NULL ? number : json_string(text);
