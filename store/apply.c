@@ -188,6 +188,16 @@ static int put_member(struct store *store, const struct gossip_member *member, s
     return sql_run(store, STMT_PUT_MEMBER, err);
 }
 
+int identity_put(struct store *store, const struct store_identity *identity, struct err_info *err)
+{
+    sqlite3_stmt *stmt = store->stmts[STMT_PUT_IDENTITY];
+    bind_u64(stmt, 1, identity->node);
+    bind_u64(stmt, 2, identity->generation);
+    bind_u64(stmt, 3, identity->incarnation_limit);
+    bind_u64(stmt, 4, identity_sum(identity));
+    return sql_run(store, STMT_PUT_IDENTITY, err);
+}
+
 static int put_identity(struct store *store, const struct gossip_batch *batch, struct err_info *err)
 {
     struct store_identity *pending = &store->pending;
@@ -204,12 +214,7 @@ static int put_identity(struct store *store, const struct gossip_batch *batch, s
             return rc;
         }
     }
-    sqlite3_stmt *stmt = store->stmts[STMT_PUT_IDENTITY];
-    bind_u64(stmt, 1, pending->node);
-    bind_u64(stmt, 2, pending->generation);
-    bind_u64(stmt, 3, pending->incarnation_limit);
-    bind_u64(stmt, 4, identity_sum(pending));
-    return sql_run(store, STMT_PUT_IDENTITY, err);
+    return identity_put(store, pending, err);
 }
 
 static int check_batch(const struct gossip_batch *batch, struct err_info *err)

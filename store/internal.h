@@ -120,6 +120,9 @@ MUST_CHECK int identity_settle(struct store *store, const struct store_identity 
                                struct store_opened *opened, struct err_info *err);
 /* What store->identity says, to the marker and then to the database. */
 MUST_CHECK int identity_write(struct store *store, struct err_info *err);
+/* Writes the row within the open transaction (apply.c). */
+MUST_CHECK int identity_put(struct store *store, const struct store_identity *identity,
+                            struct err_info *err);
 
 /* ---- unwritable.c: a disk that can be read and takes no writes ---- */
 

@@ -237,12 +237,7 @@ int identity_write(struct store *store, struct err_info *err)
     if (rc != RC_OK) {
         return rc;
     }
-    sqlite3_stmt *stmt = store->stmts[STMT_PUT_IDENTITY];
-    (void)sqlite3_bind_int64(stmt, 1, (int64_t)store->identity.node);
-    (void)sqlite3_bind_int64(stmt, 2, store->identity.generation);
-    (void)sqlite3_bind_int64(stmt, 3, (int64_t)store->identity.incarnation_limit);
-    (void)sqlite3_bind_int64(stmt, 4, (int64_t)identity_sum(&store->identity));
-    rc = sql_run(store, STMT_PUT_IDENTITY, err);
+    rc = identity_put(store, &store->identity, err);
     if (rc == RC_OK) {
         rc = checksum_commit(store, err);
     }

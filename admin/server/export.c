@@ -6,6 +6,8 @@
 #include "admin/server/plan.h"
 #include "node/tls/tls_cert.h"
 #include "proto/claims.h"
+#include "proto/codec/json.h"
+#include "proto/codec/manifest.h"
 #include "proto/compat/unknown.h"
 #include "proto/validate/acme.h"
 
@@ -84,4 +86,18 @@ json_t *export_document(const struct view *view, const struct object *object)
         mem_free(claims);
     }
     return json;
+}
+
+void export_put(json_t *document, bool as_yaml, size_t indent, bool is_first, struct buf *out)
+{
+    if (as_yaml) {
+        (void)buf_puts(out, "---\n");
+        yaml_emit(document, out);
+    } else {
+        char *text = json_text(document, indent);
+        (void)buf_puts(out, is_first ? "\n" : ",\n");
+        (void)buf_puts(out, text);
+        mem_free(text);
+    }
+    json_decref(document);
 }

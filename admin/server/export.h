@@ -5,6 +5,7 @@
 #define SKEIN_ADMIN_SERVER_EXPORT_H
 
 #include "admin/server/show.h"
+#include "node/base/buf.h"
 
 /* Starts zeroed, and lasts for one export. */
 struct export_filter {
@@ -20,5 +21,8 @@ bool export_includes(const struct view *view, struct export_filter *filter,
 
 /* The object without its secrets, in the form that apply accepts. A new reference. */
 json_t *export_document(const struct view *view, const struct object *object);
+
+/* Appends one document of an export or a list, and takes its reference. indent is for JSON. */
+void export_put(json_t *document, bool as_yaml, size_t indent, bool is_first, struct buf *out);
 
 #endif

@@ -5,6 +5,7 @@
 
 #include "admin/server/endpoint_order.h"
 #include "node/base/mem.h"
+#include "proto/codec/diff.h"
 #include "proto/codec/json.h"
 #include "proto/codec/json_path.h"
 #include "proto/compat/offered.h"
@@ -179,7 +180,7 @@ static void append_request(struct plan_requests *requests, const struct plan_req
 static json_t *strip_answer(const json_t *document)
 {
     json_t *bare = json_deep_copy(document); /* jansson's only const-correct way to own it */
-    show_strip(bare);
+    object_strip_computed(bare);
     (void)json_object_del(bare, "revision");
     (void)json_object_del(bare, "wait");
     (void)json_object_del(bare, "guard");

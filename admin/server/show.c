@@ -7,6 +7,7 @@
 #include "node/base/hash.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
+#include "proto/codec/diff.h"
 #include "proto/codec/json.h"
 #include "proto/codec/json_path.h"
 
@@ -166,27 +167,17 @@ json_t *show_object(const struct view *view, const struct object *object)
     return shown;
 }
 
-void show_strip(json_t *shown)
-{
-    static const char *const server_set[] = {"resourceVersion", "created", "modified", "origin"};
-    (void)json_object_del(shown, "status");
-    json_t *metadata = json_object_get(shown, "metadata");
-    for (size_t i = 0; i < ARRAY_LEN(server_set) && metadata != NULL; i++) {
-        (void)json_object_del(metadata, server_set[i]);
-    }
-}
-
 json_t *show_bare(const struct view *view, const struct object *object)
 {
     json_t *shown = show_object(view, object);
-    show_strip(shown);
+    object_strip_computed(shown);
     return shown;
 }
 
 json_t *show_stored(const struct kind *kind, const struct object_message *message)
 {
     json_t *document = object_to_json(kind, &message->base);
-    show_strip(document);
+    object_strip_computed(document);
     (void)json_object_del(json_object_get(document, "metadata"),
                           "claims"); /* the server sets them */
     return document;

@@ -58,9 +58,6 @@ json_t *show_stored(const struct kind *kind, const struct object_message *messag
 /* Take out what is never shown: the secrets of the kind. */
 void show_hide(const struct kind *kind, json_t *shown);
 
-/* Take status and server-set metadata out of a shown object. */
-void show_strip(json_t *shown);
-
 /* What keeps a route that is stored from serving, as lines of text: a new reference; NULL: nothing
  * that is known by now. For other kinds, the warnings of the status. */
 json_t *show_concerns(const struct object *object);

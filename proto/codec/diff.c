@@ -138,19 +138,22 @@ static void compare(struct differ *differ, const json_t *before, const json_t *a
     }
 }
 
+void object_strip_computed(json_t *shown)
+{
+    static const char *const server_set[] = {"resourceVersion", "created", "modified", "origin"};
+    (void)json_object_del(shown, "status");
+    json_t *metadata = json_object_get(shown, "metadata");
+    for (size_t i = 0; i < ARRAY_LEN(server_set) && metadata != NULL; i++) {
+        (void)json_object_del(metadata, server_set[i]);
+    }
+}
+
 /* Shallow copies without what the server computes. */
 static json_t *without_computed(const json_t *object)
 {
-    static const char *const server_set[] = {"resourceVersion", "created", "modified", "origin"};
     json_t *bare = json_copy(unconst(object));
-    (void)json_object_del(bare, "status");
-    json_t *metadata = json_copy(json_object_get(bare, "metadata"));
-    for (size_t i = 0; i < ARRAY_LEN(server_set); i++) {
-        (void)json_object_del(metadata, server_set[i]); /* NULL, or not there: nothing to do */
-    }
-    if (metadata != NULL) {
-        (void)json_object_set_new(bare, "metadata", metadata);
-    }
+    (void)json_object_set_new(bare, "metadata", json_copy(json_object_get(bare, "metadata")));
+    object_strip_computed(bare);
     return bare;
 }
 

@@ -21,6 +21,9 @@
  */
 json_t *object_diff(const json_t *old_object, const json_t *new_object);
 
+/* Removes the status and the metadata that the server sets. */
+void object_strip_computed(json_t *shown);
+
 /* Appends the entries of `full` whose paths `diff` lacks, with "(hidden)" as their value. */
 void diff_add_hidden(json_t *diff, const json_t *full);
 

@@ -11,6 +11,7 @@
 #include "node/base/atomic_file.h"
 #include "node/base/mem.h"
 #include "node/base/user_text.h"
+#include "proto/codec/diff.h"
 #include "proto/codec/json_path.h"
 #include "proto/codec/manifest.h"
 
@@ -192,7 +193,7 @@ struct edit {
 static json_t *editable_form(const json_t *object)
 {
     json_t *form = json_deep_copy(object);
-    show_strip(form);
+    object_strip_computed(form);
     return form;
 }
 

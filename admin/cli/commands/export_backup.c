@@ -12,8 +12,6 @@
 #include "node/control/conflicts/endpoint_lists.h"
 #include "node/control/keys/keyring_rows.h"
 #include "proto/codec/export_header.h"
-#include "proto/codec/json.h"
-#include "proto/codec/manifest.h"
 #include "store/store.h"
 
 #include <stdlib.h>
@@ -196,17 +194,7 @@ static bool put_object(void *arg, const struct object *object)
     if (!export_includes(&job->view, &job->filter, object)) {
         return true;
     }
-    json_t *json = export_document(&job->view, object);
-    if (job->as_json) {
-        char *text = json_text(json, 0);
-        (void)buf_puts(job->out, job->count > 0 ? ",\n" : "\n");
-        (void)buf_puts(job->out, text);
-        mem_free(text);
-    } else {
-        (void)buf_puts(job->out, "---\n");
-        yaml_emit(json, job->out);
-    }
-    json_decref(json);
+    export_put(export_document(&job->view, object), !job->as_json, 0, job->count == 0, job->out);
     job->count++;
     return !job->out->full;
 }

@@ -67,16 +67,8 @@ static void put_object(struct listing *listing, const struct object *object)
     json_t *json = listing->export             ? export_document(view, object)
                    : listing->implicit != NULL ? implicit_show(view, listing->implicit, object)
                                                : show_object(view, object);
-    if (listing->yaml) {
-        (void)buf_puts(listing->out, "---\n");
-        yaml_emit(json, listing->out);
-    } else {
-        char *text = json_text(json, listing->call->pretty ? 2 : 0);
-        (void)buf_printf(listing->out, "%s\n", listing->count > 0 ? "," : "");
-        (void)buf_puts(listing->out, text);
-        mem_free(text);
-    }
-    json_decref(json);
+    export_put(json, listing->yaml, listing->call->pretty ? 2 : 0, listing->count == 0,
+               listing->out);
     listing->count++;
 }
 
