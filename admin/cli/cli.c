@@ -537,16 +537,6 @@ int cli_post(struct cli *cli, const char *path, const json_t *body, json_t **ret
     return code;
 }
 
-int cli_get_verbatim(struct cli *cli, const char *path, json_t **ret_json, bool *ret_missing)
-{
-    const struct request request = {.method = "GET", .path = path};
-    enum output_form form = cli->args.output;
-    cli->args.output = OUTPUT_JSON;
-    int code = cli_call(cli, &request, ret_json, ret_missing);
-    cli->args.output = form;
-    return code;
-}
-
 const struct kind *cli_kind(struct cli *cli, const char *word)
 {
     const struct kind *kind = kind_by_name(word);

@@ -106,9 +106,6 @@ int cli_call(struct cli *cli, const struct request *request, json_t **ret_json, 
 int cli_get(struct cli *cli, const char *path, json_t **ret_json);
 int cli_post(struct cli *cli, const char *path, const json_t *body, json_t **ret_json);
 
-/* As cli_call for GET, but leaves the line breaks in texts, so that they can be written back. */
-int cli_get_verbatim(struct cli *cli, const char *path, json_t **ret_json, bool *ret_missing);
-
 /* As cli_call, for a write of objects: handles --strict, confirmation and impact warnings. */
 int cli_write(struct cli *cli, const struct request *request, bool dry_run, json_t **ret_json);
 
@@ -128,12 +125,11 @@ const struct kind *cli_kind(struct cli *cli, const char *word);
 /* -n, else the namespace of the context, else "default". */
 const char *cli_namespace(const struct cli *cli);
 
-/* These start the path of a request. Release the result with buf_deinit. */
+/* These start the path of a request. Release the result with buf_deinit. They escape `name` and
+ * `namespace_`, and a NULL namespace means all. */
 struct buf cli_path(const char *text);
-struct buf cli_named_path(const char *before, const char *name,
-                          const char *after); /* escapes name */
-struct buf cli_list_path(const struct kind *kind,
-                         const char *namespace_); /* NULL: all namespaces */
+struct buf cli_named_path(const char *before, const char *name, const char *after);
+struct buf cli_list_path(const struct kind *kind, const char *namespace_);
 
 /* The path of one object: "/v1/namespaces/shop/routes/checkout". name may be "namespace/name" for
  * kinds in a namespace when no -n was given and the name has no other use for the slash. */
@@ -187,7 +183,6 @@ int cli_read_text(struct cli *cli, struct buf *ret_text);
 struct dirent;
 int cli_is_visible(const struct dirent *entry); /* a filter for scandir */
 bool cli_is_folder(const char *path);
-bool cli_is_same_file(const char *left, const char *right);
 
 /* Reads a file, or standard input for "-". Returns an exit code; ret_text always needs buf_deinit.
  */

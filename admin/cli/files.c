@@ -30,14 +30,6 @@ bool cli_is_folder(const char *path)
     return stat(path, &info) == 0 && S_ISDIR(info.st_mode);
 }
 
-bool cli_is_same_file(const char *left, const char *right)
-{
-    struct stat a;
-    struct stat b;
-    return stat(left, &a) == 0 && stat(right, &b) == 0 && a.st_dev == b.st_dev &&
-           a.st_ino == b.st_ino;
-}
-
 static bool has_namespace_option(const struct cli *cli)
 {
     return (cli->args.given & OPTION_NAMESPACE) != 0;

@@ -178,8 +178,7 @@ json_t *show_stored(const struct kind *kind, const struct object_message *messag
 {
     json_t *document = object_to_json(kind, &message->base);
     object_strip_computed(document);
-    (void)json_object_del(json_object_get(document, "metadata"),
-                          "claims"); /* the server sets them */
+    (void)json_object_del(json_object_get(document, "metadata"), "claims");
     return document;
 }
 

@@ -80,6 +80,14 @@ struct restore_key {
 
 /* ---- finding the key ---- */
 
+bool cli_is_same_file(const char *left, const char *right)
+{
+    struct stat a;
+    struct stat b;
+    return stat(left, &a) == 0 && stat(right, &b) == 0 && a.st_dev == b.st_dev &&
+           a.st_ino == b.st_ino;
+}
+
 /* Takes the key file of `skeind FLAG`, if that node would use the folder. `flag` may be NULL. */
 static void try_settings(struct restore_key *key, const char *flag)
 {

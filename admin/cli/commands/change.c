@@ -53,6 +53,16 @@ static int check_implicit(struct cli *cli, const struct kind *kind, const char *
                : cli_fail(cli, CLI_REFUSED, "there is no %s \"%s\"", kind->name, name);
 }
 
+int cli_get_verbatim(struct cli *cli, const char *path, json_t **ret_json, bool *ret_missing)
+{
+    const struct request request = {.method = "GET", .path = path};
+    enum output_form form = cli->args.output;
+    cli->args.output = OUTPUT_JSON;
+    int code = cli_call(cli, &request, ret_json, ret_missing);
+    cli->args.output = form;
+    return code;
+}
+
 int change_fetch(struct cli *cli, const struct kind *kind, const char *name, json_t **ret_object)
 {
     struct buf path = cli_object_path(cli, kind, name);

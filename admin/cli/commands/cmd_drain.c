@@ -4,7 +4,6 @@
 #include "admin/cli/cli.h"
 
 #include "node/base/mem.h"
-#include "proto/codec/json.h"
 
 #include <string.h>
 

@@ -7,7 +7,6 @@
 #include "admin/server/problem.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
-#include "proto/codec/json.h"
 #include "proto/codec/json_path.h"
 #include "proto/codec/scalar.h"
 #include "proto/validate/validate.h"

@@ -3,8 +3,6 @@
  */
 #include "admin/cli/cli.h"
 #include "admin/cli/context.h"
-#include "node/base/mem.h"
-#include "proto/codec/json.h"
 
 /* Returns false if a text is not UTF-8. */
 static bool put_list(json_t *body, const char *name, const char *const *texts, size_t count)

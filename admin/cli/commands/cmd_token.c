@@ -4,9 +4,7 @@
 #include "admin/cli/cli.h"
 
 #include "admin/cli/table.h"
-#include "node/base/mem.h"
 #include "node/base/timesrc.h"
-#include "proto/codec/json.h"
 #include "proto/codec/json_path.h"
 #include "proto/codec/scalar.h"
 

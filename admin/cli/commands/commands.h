@@ -8,6 +8,8 @@
 #include "node/control/cluster/row_seal.h"
 #include "store/store.h"
 
+bool cli_is_same_file(const char *left, const char *right);
+
 /* ---- Opens the sealed rows of a backup without a node ---- */
 
 struct row;
@@ -46,6 +48,9 @@ enum { CHANGE_TEXT_BYTES_MAX = 8 << 20 };
 /* The kind in the first word, or NULL after printing why it cannot be changed. Adds the name of
  * the Settings if the command line leaves it out. */
 const struct kind *change_kind(struct cli *cli);
+
+/* As cli_call for GET, but leaves the line breaks in texts, so that they can be written back. */
+int cli_get_verbatim(struct cli *cli, const char *path, json_t **ret_json, bool *ret_missing);
 
 /* Reads an object with its text unescaped. The Settings, a member or a namespace in use that has
  * no stored object is returned empty and without a resourceVersion. */

@@ -4,7 +4,6 @@
 #include "admin/server/server.h"
 
 #include "proto/codec/json_path.h"
-#include "proto/codec/manifest.h"
 
 enum { NODE_NAME_MAX = 64 };
 
