@@ -21,6 +21,7 @@
 #include "node/control/config/peers.h"
 #include "node/control/crash/crash_handler.h"
 #include "node/control/failover/drain.h"
+#include "node/control/failover/hangs.h"
 #include "node/control/purge/purge_ops.h"
 #include "node/control/routing/routing_egress.h"
 #include "node/control/routing/routing_share.h"
@@ -285,6 +286,7 @@ static void stop_clone(struct node *node)
 static void on_before_poll(uv_prepare_t *handle)
 {
     struct node *node = handle->data;
+    hangs_respond();
     if (node->control.phase == NODE_STOPPING) {
         return;
     }
@@ -681,7 +683,7 @@ int node_run(const struct settings *settings, const struct settings_resolved *re
     (void)signal(SIGPIPE, SIG_IGN); /* a write to a closed peer is an error code, not an end */
     log_info("starting", "version=%s folder=%s", SKEIN_VERSION, settings->data_dir);
     struct err_info err = {0};
-    int rc = start_all(&node, &err);
+    int rc = hangs_start() ? start_all(&node, &err) : err_set(&err, RC_IO, "cannot start a thread");
     if (rc != RC_OK) {
         takeover_report_failure(&node, err.text);
         log_error("cannot start", "reason=\"%s\"", err.text);
@@ -692,8 +694,10 @@ int node_run(const struct settings *settings, const struct settings_resolved *re
                      UV_RUN_ONCE); /* the return value tells of handles, not of errors */
     }
     takeover_exit_if_external(&node, node.exit_code);
+    hangs_prepare(&(struct fitness_input){.is_stopping = true}, NULL);
     begin_stop(&node);
     loop_run(&node.control.loop);
+    hangs_stop();
     cleanup(&node);
     bool is_supervised = node.notify.enabled;
     notify_close(&node.notify);

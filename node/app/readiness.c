@@ -8,13 +8,12 @@
 #include "node/base/log.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
+#include "node/control/failover/hangs.h"
 #include "node/control/status/status.h"
 
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
-
-enum { MISSED_PINGS_MAX = 3 };
 
 /* Only a start removes the marker, because only then is the data known to be on the disk. */
 void readiness_load(struct node *node)
@@ -93,7 +92,7 @@ static const char *find_problem(const struct node *node)
     if (node->cloned.problem != NULL) {
         return node->cloned.problem;
     }
-    if (node->readiness.missed_pings >= MISSED_PINGS_MAX) {
+    if (hangs_faults(node->control.core) != 0) {
         return "a worker thread is not responding";
     }
     if (are_certificates_unreadable(node)) {
@@ -126,11 +125,11 @@ void readiness_turn(struct node *node)
 
 void readiness_tick(struct node *node)
 {
-    if (node->control.phase == NODE_JOINING || proxy_is_alive(node->control.proxy)) {
-        node->readiness.missed_pings = 0;
+    if (node->control.phase != NODE_JOINING) {
+        proxy_ping(node->control.proxy);
+    }
+    if (hangs_faults(node->control.core) == 0) {
         notify_is_well(&node->notify, time_mono_ms());
-    } else {
-        node->readiness.missed_pings++;
     }
     readiness_update(node);
 }

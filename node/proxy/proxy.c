@@ -147,7 +147,7 @@ static int listen_all(struct proxy *proxy, const struct proxy_config *config, si
             }
         }
         for (size_t j = 0; j < workers; j++) {
-            int rc = proxy_listen(proxy, &addr, IO_BIND_LOCAL, &fds[j * count + i], err);
+            int rc = proxy_listen(proxy, &addr, IO_BIND_LOCAL, &fds[i * workers + j], err);
             if (rc != RC_OK) {
                 return rc;
             }
@@ -194,7 +194,8 @@ static void worker_make(struct proxy *proxy, size_t idx, uint64_t idle_max, cons
     worker->acceptor_count = proxy->listen_count;
     worker->acceptors = mem_array(proxy->listen_count, sizeof(struct acceptor));
     for (size_t i = 0; i < proxy->listen_count; i++) {
-        worker->acceptors[i].fd = fds[idx * proxy->listen_count + i];
+        worker->acceptors[i].group_fds = &fds[i * proxy->catalog.qsbr.reader_count];
+        worker->acceptors[i].fd = worker->acceptors[i].group_fds[idx];
         worker->acceptors[i].port = addr_port(&proxy->listen_addrs[i]);
         worker->acceptors[i].hop = proxy->hop_keys != NULL && i + 1 == proxy->listen_count;
         worker->acceptors[i].tls = i >= proxy->http_count && !worker->acceptors[i].hop;
@@ -306,6 +307,7 @@ static void proxy_discard(struct proxy *proxy)
     span_exporter_free(proxy->spans);
     mem_free(proxy->workers);
     mem_free(proxy->listen_addrs);
+    mem_free(proxy->listen_fds);
     mem_free(proxy->node_name);
     mem_free(proxy);
 }
@@ -396,7 +398,7 @@ int proxy_start(const struct proxy_config *config, struct proxy **ret_proxy, str
     }
 
     size_t fd_count = workers * proxy->listen_count;
-    int *fds = mem_array(fd_count, sizeof(*fds));
+    int *fds = proxy->listen_fds = mem_array(fd_count, sizeof(*fds));
     memset(fds, -1, fd_count * sizeof(*fds));
     if (config->proxy_trusted.count != 0) {
         rc = cidr_set_new(config->proxy_trusted.items, config->proxy_trusted.count,
@@ -425,7 +427,6 @@ int proxy_start(const struct proxy_config *config, struct proxy **ret_proxy, str
     }
     datagrams_init(proxy);
 out:
-    mem_free(fds);
     if (rc != RC_OK) {
         proxy_discard(proxy);
         return rc;
@@ -608,14 +609,13 @@ void proxy_tcp_remove(struct proxy *proxy, uint16_t port)
     proxy_reclaim(proxy);
 }
 
-bool proxy_is_alive(struct proxy *proxy)
+void proxy_ping(struct proxy *proxy)
 {
-    if (atomic_load_explicit(&proxy->unanswered, memory_order_relaxed) != 0) {
-        return false;
+    for (size_t i = 0; i < proxy->worker_count; i++) {
+        struct worker *worker = proxy->workers[i];
+        worker->is_late = atomic_exchange(&worker->stall.is_awaited, true);
     }
-    atomic_store_explicit(&proxy->unanswered, proxy->worker_count, memory_order_relaxed);
     post_to_all(proxy, WORKER_MAIL_PING, NULL);
-    return true;
 }
 
 void proxy_wind_down(struct proxy *proxy, bool on)

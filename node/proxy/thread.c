@@ -213,7 +213,8 @@ static void on_mail(struct worker *worker, struct mail *mail)
         listener_slots_release(worker);
         shrink_pools(worker);
         streams_survey(worker);
-        atomic_fetch_sub_explicit(&worker->proxy->unanswered, 1, memory_order_relaxed);
+        acceptor_relieve_late_workers(worker);
+        stall_respond(&worker->stall);
         break;
     case WORKER_MAIL_PLACE: /* the remaining kinds are embedded in larger objects */
         place_mail(message);
@@ -344,7 +345,9 @@ static void thread_main(void *arg)
     char name[16];
     (void)snprintf(name, sizeof(name), "worker-%u", (unsigned)(uint16_t)worker->io.idx);
     (void)pthread_setname_np(pthread_self(), name); /* for top -H and profilers */
+    stall_watch_begin(&worker->stall, false);
     io_loop_run(&worker->io);
+    stall_watch_end(&worker->stall);
     qsbr_offline(worker->reader);
 }
 

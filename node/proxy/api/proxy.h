@@ -256,9 +256,9 @@ MUST_CHECK int proxy_rule_check(struct proxy *proxy, const struct proxy_rule *ru
 MUST_CHECK int proxy_defaults_check(struct proxy *proxy, const struct proxy_defaults *defaults,
                                     struct err_info *err);
 
-/* Have all workers answered since this was last true? They are asked anew, then. False for long:
- * one of them is stuck. */
-bool proxy_is_alive(struct proxy *proxy);
+/* Call once a second. Asks the workers to respond to the monitor (node/base/stall.h). New
+ * connections of a worker that has missed the last call go to the others. */
+void proxy_ping(struct proxy *proxy);
 
 /* Clients that come are served, but each connection ends with its next response; off: as always. */
 void proxy_wind_down(struct proxy *proxy, bool on);
@@ -272,7 +272,7 @@ void proxy_wind_down(struct proxy *proxy, bool on);
 enum { PROXY_SILENT_MS = 1100 };
 
 /* True if a tunnel, TCP connection or streamed response that began by since_ms was still open at
- * the last proxy_is_alive. Only while winding down. */
+ * the last proxy_ping. Only while winding down. */
 bool proxy_has_stream_since(const struct proxy *proxy, uint64_t since_ms);
 
 /* Stops reading the UDP sockets, because the next process reads them. Workers can still send on

@@ -13,7 +13,7 @@ enum worker_mail_kind {
     WORKER_MAIL_ENDPOINT_DOWN,     /* the same; see thread.h */
     WORKER_MAIL_DRAIN,
     WORKER_MAIL_STOP,
-    WORKER_MAIL_PING, /* proxy_is_alive */
+    WORKER_MAIL_PING, /* proxy_ping */
     WORKER_MAIL_SHED, /* another worker needs a connection slot */
     WORKER_MAIL_WIND_DOWN,
     WORKER_MAIL_WIND_UP,

@@ -148,13 +148,15 @@ static struct listener_port *port_new(struct proxy *proxy, enum listener_port_ki
     port->kind = kind;
     port->config = *config;
     port->holders = proxy->worker_count;
+    port->fds = mem_array(proxy->worker_count, sizeof(*port->fds));
     for (size_t i = 0; i < proxy->worker_count; i++) {
         struct listener_slot *slot = &port->slots[i];
         struct acceptor *acceptor = &slot->acceptor;
         slot->port = port;
         slot->open.kind = WORKER_MAIL_LISTENER_OPEN;
         slot->close.kind = WORKER_MAIL_LISTENER_CLOSE;
-        slot->fd = acceptor->fd = -1;
+        port->fds[i] = acceptor->fd = -1;
+        acceptor->group_fds = port->fds;
         acceptor->worker = proxy->workers[i];
         acceptor->table = config->table;
         acceptor->tls = config->tls;
@@ -173,6 +175,7 @@ static void port_free(struct listener_port *port)
         mem_free(port->slots[i].acceptor.shakes);
     }
     peer_filter_free(port->peers);
+    mem_free(port->fds);
     mem_free(port);
 }
 
@@ -181,16 +184,16 @@ void listener_port_start(struct listener_port *port)
     struct proxy *proxy = port->proxy;
     for (size_t i = 0; listener_port_has_socket(port) && i < proxy->worker_count; i++) {
         if (!worker_send_mt(proxy->workers[i], &port->slots[i].open)) {
-            (void)close(port->slots[i].fd); /* the worker has stopped */
-            port->slots[i].fd = -1;
+            (void)close(port->fds[i]); /* the worker has stopped */
+            port->fds[i] = -1;
         }
     }
 }
 
 void listener_port_discard(struct listener_port *port)
 {
-    for (size_t i = 0; i < port->proxy->worker_count && port->slots[i].fd >= 0; i++) {
-        (void)close(port->slots[i].fd); /* no worker has it yet */
+    for (size_t i = 0; i < port->proxy->worker_count && port->fds[i] >= 0; i++) {
+        (void)close(port->fds[i]); /* no worker has it yet */
         proxy_forget_addr(port->proxy, &port->config.addr);
     }
     port_free(port);
@@ -225,8 +228,8 @@ static int open_sockets(struct listener_port *port, enum io_bind where, bool sha
     int rc =
         shared || inherited_has(proxy->inherited, addr) ? RC_OK : io_listen_probe(addr, where, err);
     for (size_t i = 0; rc == RC_OK && i < proxy->worker_count; i++) {
-        rc = proxy_listen(proxy, addr, where, &port->slots[i].fd, err);
-        port->slots[i].acceptor.fd = port->slots[i].fd;
+        rc = proxy_listen(proxy, addr, where, &port->fds[i], err);
+        port->slots[i].acceptor.fd = port->fds[i];
     }
     if (rc != RC_OK) {
         listener_port_discard(port);
@@ -359,7 +362,7 @@ void proxy_listener_close(struct listener_port *port)
     /* Draining workers close their sockets themselves, and the next process may be using them. */
     if (listener_port_has_socket(port) && !proxy->draining) {
         for (size_t i = 0; !port->accepts_queued && i < proxy->worker_count; i++) {
-            io_listen_shutdown(port->slots[i].fd);
+            io_listen_shutdown(port->fds[i]);
         }
         proxy_forget_addr(proxy, &port->config.addr);
     }

@@ -28,7 +28,6 @@ struct listener_slot {
     struct worker_mail close;
     struct listener_port *port;
     struct listener_slot *next; /* in worker->closed_slots */
-    int fd;                     /* the control thread's copy of acceptor.fd */
 };
 
 struct listener_port {
@@ -42,6 +41,7 @@ struct listener_port {
     _Atomic(struct listener_certs *) certs;
     _Atomic(struct peer_filter *) peers; /* of a Listener; NULL: all peers may connect */
     _Atomic size_t holders;              /* workers that may still use the port */
+    int *fds;                            /* each slot's acceptor.fd, as it was opened */
     struct listener_slot slots[];
 };
 

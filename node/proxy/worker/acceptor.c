@@ -4,17 +4,28 @@
 #include "node/proxy/worker/acceptor.h"
 
 #include "node/base/log.h"
+#include "node/base/mem.h"
 #include "node/proxy/io/listen.h"
+#include "node/proxy/io/socket.h"
 #include "node/proxy/worker/proxy_int.h"
 #include "node/proxy/worker/worker.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <unistd.h>
 #include <utlist.h>
 
 enum {
     ACCEPTS_PER_EVENT = 4,
     PATIENCE = 16, /* an accept in vain costs as much as several events */
+};
+
+/* A copy of another worker's listening socket. */
+struct borrowed_socket {
+    struct poller_item item;
+    struct acceptor *acceptor;
+    struct borrowed_socket *next;
+    int fd;
 };
 
 int proxy_listen(struct proxy *proxy, struct addr *addr, enum io_bind where, int *ret_fd,
@@ -72,7 +83,7 @@ bool acceptor_make_room(struct worker *worker, const struct addr *peer)
 }
 
 /* One connection; false: none waits, or accepting was paused. */
-static bool accept_one(struct acceptor *acceptor)
+static bool accept_one(struct acceptor *acceptor, int listener)
 {
     struct worker *worker = acceptor->worker;
     if (acceptor->tls && worker->acceptor_ops->at_handshake_limit(worker) &&
@@ -82,7 +93,7 @@ static bool accept_one(struct acceptor *acceptor)
         return false;
     }
     struct addr peer;
-    int fd = io_accept(acceptor->fd, &peer);
+    int fd = io_accept(listener, &peer);
     if (fd < 0) {
         if (errno == EMFILE || errno == ENFILE || errno == ENOBUFS || errno == ENOMEM) {
             static _Thread_local struct log_limit limit;
@@ -105,12 +116,21 @@ static bool accept_one(struct acceptor *acceptor)
     return true;
 }
 
+static void unwatch(struct acceptor *acceptor)
+{
+    struct poller *poller = &acceptor->worker->io.poller;
+    poller_remove(poller, acceptor->fd, &acceptor->item);
+    for (struct borrowed_socket *at = acceptor->borrowed; at != NULL; at = at->next) {
+        poller_remove(poller, at->fd, &at->item);
+    }
+}
+
 /* A level-triggered listener would keep the worker busy, which starves the handshake thread. */
 static void hold(struct acceptor *acceptor)
 {
     acceptor->held = true;
     LL_PREPEND2(acceptor->worker->held, acceptor, next_held);
-    poller_remove(&acceptor->worker->io.poller, acceptor->fd, &acceptor->item);
+    unwatch(acceptor);
 }
 
 uint32_t acceptor_tls_budget(const struct worker *worker)
@@ -119,10 +139,8 @@ uint32_t acceptor_tls_budget(const struct worker *worker)
     return 1 + (uint32_t)(other_events * ACCEPTS_PER_EVENT / POLLER_BATCH_MAX);
 }
 
-static void on_events(struct poller_item *item, uint32_t events)
+static void accept_some(struct acceptor *acceptor, int listener)
 {
-    (void)events; /* an error shows in accept */
-    struct acceptor *acceptor = CONTAINER_OF(item, struct acceptor, item);
     struct worker *worker = acceptor->worker;
     bool follows = acceptor->last_turn + 1 >= worker->io.turn;
     if (acceptor->patience != 0) {
@@ -148,7 +166,7 @@ static void on_events(struct poller_item *item, uint32_t events)
         acceptor_pause(acceptor);
     }
     for (uint32_t i = 0; i < acceptor->budget && !acceptor->paused && !acceptor->closed; i++) {
-        if (!accept_one(acceptor)) {
+        if (!accept_one(acceptor, listener)) {
             acceptor->budget = 1;
             acceptor->patience = PATIENCE;
             break;
@@ -160,11 +178,82 @@ static void on_events(struct poller_item *item, uint32_t events)
     worker_settle(worker);
 }
 
+static void on_events(struct poller_item *item, uint32_t events)
+{
+    (void)events; /* an error shows in accept */
+    struct acceptor *acceptor = CONTAINER_OF(item, struct acceptor, item);
+    accept_some(acceptor, acceptor->fd);
+}
+
+static void on_borrowed_events(struct poller_item *item, uint32_t events UNUSED)
+{
+    const struct borrowed_socket *borrowed = CONTAINER_OF(item, struct borrowed_socket, item);
+    accept_some(borrowed->acceptor, borrowed->fd);
+}
+
 /* Without memory for it the next tick tries again. */
 static void acceptor_watch(struct acceptor *acceptor)
 {
-    if (!poller_listen(&acceptor->worker->io.poller, acceptor->fd, &acceptor->item)) {
+    struct poller *poller = &acceptor->worker->io.poller;
+    bool is_watched = poller_listen(poller, acceptor->fd, &acceptor->item);
+    for (struct borrowed_socket *at = acceptor->borrowed; at != NULL; at = at->next) {
+        is_watched = is_watched && poller_listen(poller, at->fd, &at->item);
+    }
+    if (!is_watched) {
         acceptor_pause(acceptor);
+    }
+}
+
+static void return_borrowed(struct acceptor *acceptor)
+{
+    while (acceptor->borrowed != NULL) {
+        struct borrowed_socket *borrowed = acceptor->borrowed;
+        acceptor->borrowed = borrowed->next;
+        poller_remove(&acceptor->worker->io.poller, borrowed->fd, &borrowed->item);
+        (void)close(borrowed->fd);
+        mem_free(borrowed);
+    }
+}
+
+/* The other worker may have closed its socket, and the number may be in use for something else. */
+static bool listens_like(int fd, const struct acceptor *acceptor)
+{
+    int listens = 0;
+    socklen_t len = sizeof(listens);
+    struct addr own, other;
+    return getsockopt(fd, SOL_SOCKET, SO_ACCEPTCONN, &listens, &len) == 0 && listens != 0 &&
+           io_local_addr(fd, &other) && io_local_addr(acceptor->fd, &own) &&
+           addr_compare(&own, &other) == 0;
+}
+
+static void borrow(struct acceptor *acceptor, int original)
+{
+    /* The first check keeps this from closing a copy of the database, which would drop its lock. */
+    int fd = listens_like(original, acceptor) ? fcntl(original, F_DUPFD_CLOEXEC, 0) : -1;
+    if (fd < 0) {
+        return;
+    }
+    struct borrowed_socket *borrowed = mem_new(sizeof(*borrowed));
+    *borrowed = (struct borrowed_socket){{on_borrowed_events}, acceptor, acceptor->borrowed, fd};
+    acceptor->borrowed = borrowed;
+    if (!listens_like(fd, acceptor) ||
+        (!acceptor->paused && !acceptor->held &&
+         !poller_listen(&acceptor->worker->io.poller, fd, &borrowed->item))) {
+        return_borrowed(acceptor); /* the next ping tries again */
+    }
+}
+
+void acceptor_relieve_late_workers(struct worker *worker)
+{
+    const struct proxy *proxy = worker->proxy;
+    for (struct acceptor *acceptor = worker->listening; acceptor != NULL;
+         acceptor = acceptor->next) {
+        return_borrowed(acceptor);
+        size_t idx = (worker->io.idx + 1) % proxy->worker_count;
+        for (; idx != worker->io.idx && proxy->workers[idx]->is_late;
+             idx = (idx + 1) % proxy->worker_count) {
+            borrow(acceptor, acceptor->group_fds[idx]);
+        }
     }
 }
 
@@ -191,7 +280,7 @@ void acceptor_pause(struct acceptor *acceptor)
         acceptor->paused = true;
         counter_add(&acceptor->paused_count, 1);
         acceptor->worker->accepting_paused = true;
-        poller_remove(&acceptor->worker->io.poller, acceptor->fd, &acceptor->item);
+        unwatch(acceptor);
         io_loop_start_ticker(&acceptor->worker->io); /* which resumes it */
     }
 }
@@ -230,7 +319,8 @@ void acceptor_abandon(struct acceptor *acceptor)
     if (acceptor->held) {
         LL_DELETE2(acceptor->worker->held, acceptor, next_held);
     }
-    poller_remove(&acceptor->worker->io.poller, acceptor->fd, &acceptor->item);
+    unwatch(acceptor);
+    return_borrowed(acceptor);
     /* At once: what is queued from here on would be reset by the close. */
     (void)close(acceptor->fd); /* a listening socket has nothing to tell */
     acceptor->fd = -1;
@@ -240,7 +330,7 @@ void acceptor_close(struct acceptor *acceptor)
 {
     struct worker *worker = acceptor->worker;
     /* What the kernel already queued would be reset (tcp_migrate_req is off by default). */
-    while (!acceptor->closed && acceptor_reserve(worker) && accept_one(acceptor)) {
+    while (!acceptor->closed && acceptor_reserve(worker) && accept_one(acceptor, acceptor->fd)) {
     }
     acceptor_abandon(acceptor);
 }

@@ -30,6 +30,8 @@ struct acceptor {
     uint64_t table;       /* the route table of its connections */
     enum proxy_greeting greeting;
     int fd;
+    const int *group_fds; /* each worker's socket for this address, as it was opened */
+    struct borrowed_socket *borrowed;
     bool tls; /* clients speak TLS */
     bool hop; /* other nodes come by it (tcp_int.h) */
     uint16_t port;
@@ -75,6 +77,10 @@ uint32_t acceptor_tls_budget(const struct worker *worker);
 
 /* Call at the end of a turn while worker->held is not empty. */
 void acceptor_release_held(struct worker *worker);
+
+/* The kernel keeps assigning connections to the sockets of a hung worker. This makes the worker
+ * accept from those of the late workers that follow it, until a later call finds them on time. */
+void acceptor_relieve_late_workers(struct worker *worker);
 
 /* Accept what is queued already (up to the limit), then close. Idempotent. */
 void acceptor_close(struct acceptor *acceptor);

@@ -53,7 +53,6 @@ struct proxy {
     _Atomic(struct tls_settings *) tls;  /* NULL: nobody has said yet; TLS clients are refused */
     _Atomic(struct tls_ring *) tickets;  /* NULL: none */
     _Atomic uint32_t handshakes;         /* with clients, under way, of all workers */
-    _Atomic size_t unanswered;           /* workers that owe an answer (proxy_is_alive) */
     _Atomic size_t workers_draining;     /* workers that have closed their listeners */
     uint16_t https_port;                 /* of the first TLS listener; 0: none */
     int key_log;                         /* descriptor; -1: none */
@@ -62,6 +61,7 @@ struct proxy {
     struct worker **workers;
     size_t worker_count;
     struct addr *listen_addrs;
+    int *listen_fds;             /* by address, then by worker; see acceptor.group_fds */
     size_t listen_count;         /* of HTTP, then of HTTPS, then of the hop */
     size_t http_count;           /* of them: in clear */
     struct inherited *inherited; /* as proxy_config says */

@@ -34,7 +34,7 @@ static struct worker *least_loaded(struct worker *worker)
     for (size_t i = 1; i < proxy->worker_count && best_load != 0; i++) {
         struct worker *other = proxy->workers[(worker->io.idx + i) % proxy->worker_count];
         uint64_t load = load_of(other);
-        if (load < best_load) {
+        if (load < best_load && !other->stall.is_awaited) {
             best = other;
             best_load = load;
         }

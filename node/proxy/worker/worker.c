@@ -72,9 +72,6 @@ void worker_post_mt(struct worker *worker, enum worker_mail_kind kind, struct en
         endpoint_ref(endpoint);
     }
     if (!worker_send_mt(worker, message)) {
-        if (kind == WORKER_MAIL_PING) {
-            atomic_fetch_sub_explicit(&worker->proxy->unanswered, 1, memory_order_relaxed);
-        }
         endpoint_unref(endpoint);
         mem_free(message);
     }

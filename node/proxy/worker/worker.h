@@ -14,6 +14,7 @@
 #include "node/base/log.h"
 #include "node/base/regex.h"
 #include "node/base/rng.h"
+#include "node/base/stall.h"
 #include "node/http/h1_head.h"
 #include "node/http/h2_block.h"
 #include "node/http/status.h"
@@ -142,6 +143,8 @@ struct worker {
     struct datagram_hop *datagram_hop;
     struct datagram_worker *datagrams; /* datagram_group.h */
     struct udp_worker *udp;            /* flows of UdpRoutes */
+    struct stall_watch stall;
+    atomic_bool is_late; /* it has not responded to the last ping within a second */
 };
 
 _Static_assert(offsetof(struct worker, io) == 0, "io_loop_of relies on it");
