@@ -236,6 +236,8 @@ struct admin_ops {
 
     /* False: reason (one line) says what is missing. True: what is wrong all the same, or "". */
     bool (*ready)(void *ctx, char *reason, size_t size);
+    /* Why the process should be restarted, or NULL. Optional. */
+    const char *(*restart_reason)(void *ctx);
     /* A new array of sentences. refresh also asks the members for their state. May be NULL. */
     json_t *(*cluster_warnings)(void *ctx, bool refresh);
 

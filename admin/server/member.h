@@ -37,6 +37,7 @@ struct admin_member {
                               told */
     char disk_reason[200]; /* what is wrong with it, or "" */
     uint64_t disk_since_wall_ms; /* by that node's clock */
+    char reason[256];            /* why it is not ready, or which fault it serves with; or "" */
 };
 
 #endif

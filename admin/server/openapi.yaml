@@ -381,6 +381,7 @@ schemas:
       localHealth: {type: [integer, "null"],
         description: "The member's local health score, where 0 is best. null if unknown."}
       disk: {type: [string, "null"], description: "The state of the member's disk, or null if unknown."}
+      reason: {type: string, description: "Why the member is not ready, or which fault it serves with."}
       diskReason: {type: string, description: Why the member cannot write to its disk.}
       diskSince: {type: string, format: date-time, description: When the disk problem began.}
   ForgetResult:

@@ -112,19 +112,8 @@ bool gossip_clock_is_wrong(const struct gossip *core)
 
 bool gossip_clock_is_unfit(const struct gossip *core)
 {
-    struct clock_middle middle = find_middle(core);
     bool is_settling = core->self->pub.ready && core->now.mono_ms < core->clock_settled_ms;
-    if (is_settling || !is_wrong(core, core->self, middle)) {
-        return false;
-    }
-    for (size_t i = 1; i < core->member_count; i++) {
-        const struct member *member = core->members[i];
-        if (member->pub.state == MEMBER_ALIVE && member->pub.ready &&
-            !is_wrong(core, member, middle)) {
-            return true;
-        }
-    }
-    return false;
+    return !is_settling && gossip_clock_is_wrong(core);
 }
 
 bool gossip_clock_is_disputed(const struct gossip *core)

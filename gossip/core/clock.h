@@ -11,7 +11,7 @@
 
 bool gossip_clock_is_wrong(const struct gossip *core);
 
-/* Whether this node's clock is wrong and a ready member with a correct one can take its traffic. */
+/* Whether this node's clock is wrong, after a serving node has let the measurements settle. */
 bool gossip_clock_is_unfit(const struct gossip *core);
 
 /* Whether most peers disagree with this node's clock. In an even split, that holds on all nodes. */

@@ -408,6 +408,7 @@ const struct admin_ops node_admin_ops = {
     .explain = op_explain,
     .tier = tier_query,
     .ready = op_ready,
+    .restart_reason = node_restart_reason,
     .revision = op_revision,
     .node_name = op_node_name,
     .metrics = node_metrics,

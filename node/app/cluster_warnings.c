@@ -40,7 +40,8 @@ static unsigned finding_of(const struct gossip *core, const struct gossip_member
     case FINDING_BEHIND:
         break;
     }
-    return member->state == MEMBER_ALIVE && gossip_catchup_state(member) == CATCHUP_BEHIND;
+    return member->state == MEMBER_ALIVE && !member->ready &&
+           gossip_catchup_state(member) == CATCHUP_BEHIND;
 }
 
 /* Appends "r1 (10.0.0.1:7946), r2 (10.0.0.2:7946) and 3 more". Returns the number of members. */

@@ -63,6 +63,7 @@ static void fill_condition(const struct gossip *core, uint64_t id, struct admin_
     }
     member->local_health = (int)MIN(condition.local_health, 8U);
     member->disk = condition.disk;
+    (void)snprintf(member->reason, sizeof(member->reason), "%s", condition.fitness.reason);
     member->disk_since_wall_ms = condition.since_wall_ms;
     (void)snprintf(member->disk_reason, sizeof(member->disk_reason), "%s", condition.reason);
 }

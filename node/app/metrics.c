@@ -168,7 +168,11 @@ void node_metrics(void *ctx, struct buf *out)
         routing_unsupported_metrics(node->control.routing, out);
         text_gauge(out, "skein_endpoints_unreachable",
                    "1 while this node is drained because it cannot reach endpoints that peers can.",
-                   node->drain.is_cut_off);
+                   node->drain.drained &&
+                       (node->readiness.reported.faults & FITNESS_ENDPOINTS) != 0);
+        text_gauge(out, "skein_node_faulty",
+                   "1 while this node has a fault, even if it stays in traffic.",
+                   node->readiness.reported.faults != 0);
         MODULES_CALL(&node->control, metrics, self, out);
         routing_certs_metrics(node->control.routing, out);
     }

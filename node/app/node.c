@@ -22,6 +22,7 @@
 #include "node/control/crash/crash_handler.h"
 #include "node/control/failover/drain.h"
 #include "node/control/failover/hangs.h"
+#include "node/control/failover/name_survey.h"
 #include "node/control/purge/purge_ops.h"
 #include "node/control/routing/routing_egress.h"
 #include "node/control/routing/routing_share.h"
@@ -198,7 +199,9 @@ static void serve(struct node *node, const char *why)
     struct err_info err = {0};
     int rc = takeover_is_active(node) ? start_admin(node, &err) : RC_OK;
     rc = rc != RC_OK || node->control.proxy != NULL ? rc : open_data_plane(node, &err);
-    if (rc == RC_OK && !takeover_is_active(node) && share_awaits_verdicts(node->control.routing)) {
+    if (rc == RC_OK && !takeover_is_active(node) &&
+        (name_survey_delays_start(node->control.name_survey) ||
+         share_awaits_verdicts(node->control.routing))) {
         node->serve_reason = why;
         (void)snprintf(node->startup.reason, sizeof(node->startup.reason),
                        "joining: waiting for the health of the endpoints");
@@ -215,7 +218,7 @@ static void serve(struct node *node, const char *why)
     node->control.is_successor = false;
     node->control.phase = NODE_SERVING;
     readiness_update(node);
-    drain_turn(&node->drain, node->readiness.problem);
+    readiness_turn(node);
     gossip_set_ready(node->control.core, !node->drain.drained, gossip_net_now());
     size_t plain = node->control.settings->listen_http.count;
     uint16_t first_port = 0;
@@ -292,6 +295,7 @@ static void on_before_poll(uv_prepare_t *handle)
     }
     crash_guard_turn(node->control.crash_guard, node->control.phase == NODE_SERVING);
     if (node->upgrade.stage == UPGRADE_RETIRED) {
+        (void)hangs_faults(node->control.core); /* ends a refusal of requests after a hang */
         routing_flush(node->control.routing);
         routing_share_turn(node->control.routing);
         unload(node);
@@ -323,7 +327,6 @@ static void on_before_poll(uv_prepare_t *handle)
     bool may_write = (serving && node->readiness.problem == NULL) || node->startup.may_write;
     if (serving) {
         readiness_turn(node);
-        drain_turn(&node->drain, node->readiness.problem);
     }
     node->control.may_generate = may_write;
     node->control.is_ready = serving && node->readiness.problem == NULL;
@@ -359,9 +362,6 @@ static void on_second(uv_timer_t *timer)
     bool is_retired =
         node->control.phase == NODE_STOPPING || node->upgrade.stage == UPGRADE_RETIRED;
     if (!is_retired) {
-        struct store_health disk;
-        (void)control_disk_is_writable(&node->control, &disk);
-        condition_say(node->control.core, &disk, gossip_net_now());
         readiness_tick(node);
         startup_tick(node);
         cluster_warnings_tick(node);

@@ -105,17 +105,20 @@ void join_list_record(struct node *node);
 void join_list_problems(const struct node *node, bool with_members, json_t *problems);
 
 /*
- * Detects conditions under which a running node cannot serve its cluster's traffic.
- *
- * A joining node that lacks the configuration keeps its listeners closed. A serving node with a
- * problem is taken out of traffic like a drained one, and returns when the problem ends.
- * Thread: the control thread.
+ * Collects this node's faults, obtains the fitness verdict and reports it. A joining node that
+ * lacks the configuration keeps its listeners closed instead. Thread: the control thread.
  */
 
 struct readiness {
-    const char *problem;   /* static text; NULL: none */
-    unsigned missed_pings; /* consecutive seconds in which a worker did not respond */
-    bool was_behind;
+    const char
+        *problem; /* the worst fault of the node itself, as opposed to its network; or NULL */
+    const char *config_problem; /* static text, updated once a second */
+    bool has_wrong_clock;       /* the same */
+    struct condition_fitness reported;
+    bool is_drained; /* by an operator */
+    bool needs_restart;
+    uint64_t due_ms; /* of the next verdict, unless a fault begins or ends; 0: the first one */
+    uint64_t began_ms[32]; /* of each fault, by its bit */
 };
 
 /* Call once the database is loaded. Carries has_forgotten over restarts until data is back. */
@@ -124,13 +127,13 @@ void readiness_load(struct node *node);
 /* Why the node has no configuration to serve, or NULL. */
 const char *readiness_missing_config(const struct node *node);
 
-/* Evaluates `problem` again and logs a change. */
+/* Evaluates `problem` again. */
 void readiness_update(struct node *node);
 
-/* Every loop turn: follows the gossip core's verdict on staying behind without delay. */
+/* Call in every turn while the node serves. Renews the verdict if needed, and carries it out. */
 void readiness_turn(struct node *node);
 
-/* Once a second: pings the workers, feeds the watchdog and updates. */
+/* Once a second: pings the workers, feeds the watchdog and informs the peers. */
 void readiness_tick(struct node *node);
 
 /*
@@ -310,6 +313,9 @@ extern const struct admin_ops node_admin_ops;
 
 /* reason says why not; when it is, what is wrong all the same, or "". */
 bool node_is_ready(const struct node *node, char *reason, size_t size);
+
+/* As admin_ops.restart_reason; ctx is the node. */
+const char *node_restart_reason(void *ctx);
 
 /* ---- metrics.c ---- */
 

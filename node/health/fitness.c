@@ -16,8 +16,7 @@ bool fitness_has_substitute(const struct fitness_input *input, const struct fitn
 {
     bool is_address = duty != NULL && duty->kind == DUTY_ADDRESS;
     uint32_t faults = input->faults & ~input->unconfirmed;
-    uint64_t own =
-        severity(duty, faults, is_address && duty->is_cut && (faults & FITNESS_LINK) != 0);
+    uint64_t own = severity(duty, faults, is_address && duty->is_cut);
     for (size_t i = 0; own != 0 && i < input->peer_count; i++) {
         const struct fitness_peer *peer = &input->peers[i];
         bool is_cut = is_address && fitness_set_has(&duty->cut_peers, i);
@@ -39,6 +38,14 @@ static size_t find_uncovered(const struct fitness_input *input, enum fitness_dut
         }
     }
     return SIZE_MAX;
+}
+
+static bool is_best_of_a_shard(const struct fitness_input *input)
+{
+    struct fitness_input slightly_worse = *input;
+    slightly_worse.faults++;
+    slightly_worse.unconfirmed = 0;
+    return find_uncovered(&slightly_worse, DUTY_ADDRESS) != SIZE_MAX;
 }
 
 /* Only a restart ends a hang. Nodes that still carry traffic ask for it one after another. */
@@ -65,6 +72,7 @@ struct fitness_verdict fitness_decide(const struct fitness_input *input)
                                                              : SIZE_MAX};
     verdict.is_reserve = can_serve && has_better && verdict.kept_for == SIZE_MAX;
     verdict.is_ready = can_serve && !verdict.is_reserve;
+    verdict.is_needed = verdict.is_ready && is_best_of_a_shard(input);
     verdict.is_live = !needs_restart(input, verdict.is_ready);
     /* Gossip declares such a node dead, so its peers serve its Forward Shards in any case. */
     verdict.refuses_traffic =

@@ -28,7 +28,7 @@ enum fitness_fault {
 enum {
     FITNESS_PEERS_MAX = 1024,
     FITNESS_CONFIRM_MS =
-        1000, /* lets peers report the same fault before this node relies on them */
+        1500, /* lets peers report the same fault before this node relies on them */
     FITNESS_RESTART_STEP_MS = 30000,
 };
 
@@ -65,7 +65,7 @@ struct fitness_duty {
     enum fitness_duty_kind kind;
     struct fitness_set peers;
     struct fitness_set cut_peers; /* of an address: those whose link for it is silent */
-    bool is_cut;                  /* the same for this node */
+    bool is_cut;                  /* the same for this node, for FITNESS_CONFIRM_MS */
 };
 
 struct fitness_input {
@@ -84,6 +84,7 @@ struct fitness_input {
 
 struct fitness_verdict {
     bool is_ready;        /* passes /readyz, and owns hosts */
+    bool is_needed;       /* a Shard has no owner as good, so the node skips cluster.ownerJoin */
     bool is_reserve;      /* not ready, but holds addresses that no better node can hold */
     bool is_live;         /* passes /healthz, and feeds the watchdog */
     bool refuses_traffic; /* its configuration may be stale, and every duty has a better node */

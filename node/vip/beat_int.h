@@ -7,6 +7,7 @@
 #ifndef SKEIN_NODE_VIP_BEAT_INT_H
 #define SKEIN_NODE_VIP_BEAT_INT_H
 
+#include "node/base/stall.h"
 #include "node/vip/beat_thread.h"
 #include "node/vip/service.h"
 #include "node/vip/steer.h"
@@ -100,6 +101,10 @@ struct beat_thread {
     struct beat_quiet quiets[BEAT_QUIET_MAX];
     size_t quiet_count;
     struct steers steers;
+    struct gateway_watches gateways;
+    enum stall_order order;          /* the one that was followed last */
+    struct anycast_request *anycast; /* of the latest world */
+    size_t anycast_count;
     uint64_t refused;
     uint64_t send_errors;
 };

@@ -28,6 +28,9 @@ static uint64_t key_of(const struct beat_thread *thread, const struct addr *addr
 static void on_probe_done(void *ctx, uint64_t id, const uint8_t *mac)
 {
     struct beat_thread *thread = ctx;
+    if (gateway_watch_probed(&thread->gateways, id, mac != NULL)) {
+        return;
+    }
     if ((id & 1) != 0) {
         claim_reached(thread->core, id, mac != NULL ? CLAIM_REACH_YES : CLAIM_REACH_NO,
                       thread->now_ms);
@@ -40,6 +43,12 @@ static void on_serves(void *ctx, uint64_t id)
 {
     struct beat_thread *thread = ctx;
     claim_served(thread->core, id, thread->now_ms);
+}
+
+static void on_connected(void *ctx, uint64_t id, bool responded)
+{
+    struct beat_thread *thread = ctx;
+    claim_connected(thread->core, id, responded, thread->now_ms);
 }
 
 static void on_foreign(void *ctx, const struct addr *address, const uint8_t mac[VIP_MAC_LEN])
@@ -83,6 +92,7 @@ static void on_anycast_changed(void *ctx)
 void beat_links_open(struct beat_thread *thread)
 {
     service_init(&thread->service, on_serves, thread);
+    thread->service.connected = on_connected;
     if (!thread->config.act) {
         return;
     }
@@ -103,6 +113,7 @@ void beat_links_open(struct beat_thread *thread)
 void beat_links_close(struct beat_thread *thread)
 {
     service_deinit(&thread->service);
+    gateway_watch_prune(&thread->gateways, 0);
     steer_end_all(&thread->steers);
     vip_net_close(thread->net);
     thread->net = NULL;
@@ -252,12 +263,24 @@ void beat_links_probe(void *ctx, uint64_t key, uint64_t check)
     }
 }
 
+/* ARP passes a firewall. Pings that ended together with the members' messages reveal one. */
+static bool is_behind_firewall(const struct beat_thread *thread, int ifindex)
+{
+    enum { TOGETHER_MS = 3000 };
+    const struct gateway_watch *watch = gateway_watch_find(&thread->gateways, ifindex);
+    uint64_t heard_ms = thread->heard_ms;
+    return watch != NULL && watch->state == GATEWAY_NO_PINGS &&
+           watch->pinged_ms + TOGETHER_MS > heard_ms && heard_ms + TOGETHER_MS > watch->pinged_ms;
+}
+
 void beat_links_reach(void *ctx, uint64_t key, uint64_t check)
 {
     struct beat_thread *thread = ctx;
     const struct beat_place *place = beat_place_find(thread, key);
     int rc = RC_NOT_FOUND;
-    if (place != NULL && thread->net != NULL) {
+    if (place != NULL && is_behind_firewall(thread, place->at.ifindex)) {
+        rc = RC_IO;
+    } else if (place != NULL && thread->net != NULL) {
         /* The gateway of the other family says as much of the link. */
         const bool v6 = place->at.addr.sa.sa_family == AF_INET6;
         const struct addr other = {.sa = {.sa_family = v6 ? AF_INET : AF_INET6}};

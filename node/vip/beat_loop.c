@@ -266,13 +266,27 @@ static void save_claims(struct beat_thread *thread, struct beat_legacy *legacy)
     }
 }
 
+static void apply_anycast(struct beat_thread *thread)
+{
+    struct anycast_request *requests = mem_array(thread->anycast_count + 1, sizeof(*requests));
+    for (size_t i = 0; i < thread->anycast_count; i++) {
+        requests[i] = thread->anycast[i];
+        requests[i].hold = requests[i].hold && thread->order != STALL_REFUSE_TRAFFIC;
+    }
+    anycast_set(thread->net, requests, thread->anycast_count, thread->now_ms);
+    mem_free(requests);
+}
+
 static void take_world(struct beat_thread *thread, struct beat_world *world)
 {
     size_t count = world->claim.vip_count;
     struct beat_place *places = mem_array(count + 1, sizeof(*places));
     for (size_t i = 0; i < count; i++) {
         places[i] = (struct beat_place){world->claim.vips[i].key, world->addresses[i]};
+        gateway_watch_want(&thread->gateways, places[i].at.ifindex, places[i].at.addr.sa.sa_family,
+                           thread->now_ms);
     }
+    gateway_watch_prune(&thread->gateways, thread->now_ms);
     qsort(places, count, sizeof(*places), compare_places);
     take_routes(thread, world);
     thread->old_places = thread->places;
@@ -286,7 +300,11 @@ static void take_world(struct beat_thread *thread, struct beat_world *world)
         if (thread->config.legacy != NULL) {
             anycast_adopt(thread->net, &thread->config.legacy->anycast, thread->now_ms);
         }
-        anycast_set(thread->net, world->anycast, world->anycast_count, thread->now_ms);
+        mem_free(thread->anycast);
+        thread->anycast = world->anycast;
+        thread->anycast_count = world->anycast_count;
+        world->anycast = NULL;
+        apply_anycast(thread);
     }
     claim_set_world(thread->core, &world->claim, thread->now_ms);
     resume_claims(thread);
@@ -327,8 +345,12 @@ static bool take_mail(struct beat_thread *thread)
             thread->dirty = true; /* who asked watches the views */
         }
     }
-    if (drain_changed) {
-        claim_drain(thread->core, drain, thread->now_ms);
+    if (drain_changed || thread->order != stall_current_order) {
+        thread->order = stall_current_order;
+        claim_drain(thread->core, drain || thread->order != STALL_CONTINUE, thread->now_ms);
+        if (thread->anycast != NULL) {
+            apply_anycast(thread);
+        }
     }
     return !stop;
 }
@@ -351,6 +373,7 @@ static void fill_report(struct beat_thread *thread, struct beat_report *report)
     report->realtime = thread->realtime;
     report->locked = thread->locked;
     report->problem = thread->problem;
+    report->gateways = thread->gateways;
     report->counters = *claim_counters(thread->core);
     if (thread->net != NULL) {
         vip_net_stats(thread->net, &report->net);
@@ -439,6 +462,7 @@ static bool turn(struct beat_thread *thread)
     receive(thread);
     if (thread->net != NULL) {
         vip_net_run(thread->net, thread->now_ms);
+        thread->dirty |= gateway_watch_run(&thread->gateways, thread->net, thread->now_ms);
     }
     service_run(&thread->service, thread->now_ms);
     beat_links_turn(thread);
@@ -477,5 +501,6 @@ void *beat_loop_run(void *arg)
     claim_free(thread->core);
     mem_free(thread->routes);
     mem_free(thread->places);
+    mem_free(thread->anycast);
     return NULL;
 }

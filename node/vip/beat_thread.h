@@ -13,6 +13,7 @@
 #include "node/vip/anycast.h"
 #include "node/vip/beat_seal.h"
 #include "node/vip/claim.h"
+#include "node/vip/gateway_watch.h"
 #include "node/vip/vip_net.h"
 
 enum {
@@ -118,6 +119,7 @@ struct beat_report {
     struct err_info problem; /* why it cannot act, or what the kernel said last; "" when unset */
     struct claim_counters counters;
     struct vip_net_stats net;
+    struct gateway_watches gateways;
     uint64_t datagrams_refused; /* not authentic, repeated, or of unknown starts */
     uint64_t send_errors;
 };

@@ -281,6 +281,15 @@ void claim_served(struct claim_core *core, uint64_t check, uint64_t now_ms)
     }
 }
 
+void claim_connected(struct claim_core *core, uint64_t check, bool responded, uint64_t now_ms)
+{
+    const struct vip *vip = vip_of_check(core, check);
+    struct peer *owner = vip != NULL ? peer_find(core, vip->check.subject) : NULL;
+    if (owner != NULL) {
+        owner->connect_ms[responded] = now_ms;
+    }
+}
+
 void claim_reached(struct claim_core *core, uint64_t check, enum claim_reach reach, uint64_t now_ms)
 {
     struct vip *vip = vip_of_check(core, check);
@@ -291,11 +300,34 @@ void claim_reached(struct claim_core *core, uint64_t check, enum claim_reach rea
     }
 }
 
+/* Whether this node has lost contact with half of the members since it took the address. */
+static bool has_lost_majority(const struct claim_core *core, const struct vip *vip, uint64_t now_ms)
+{
+    uint64_t silence_ms = CLAIM_RANK2_MS + core->peer_count / ROUND_PEERS * CLAIM_BEAT_MS;
+    size_t members = 1, silent = 0;
+    bool is_since_taken = false;
+    for (size_t i = 0; i < core->peer_count; i++) {
+        const struct peer *peer = &core->peers[i];
+        bool is_silent = peer->is.counts && now_ms - peer->heard_ms >= silence_ms;
+        members += peer->is.counts;
+        silent += is_silent;
+        is_since_taken |= is_silent && peer->heard_ms > vip->taken_ms;
+    }
+    return is_since_taken && 2 * silent >= members;
+}
+
 void claim_foreign(struct claim_core *core, uint64_t key, uint64_t now_ms)
 {
     struct vip *vip = vip_find(core, key);
     if (vip == NULL || !vip->holds || vip->hand_to != 0) {
         return; /* whom we hand it to announces it before we are told */
+    }
+    /* A member has probably taken it, and a firewall keeps its claim from arriving. */
+    if (!vip->is_routed && now_ms - vip->taken_ms >= FRESH_MS &&
+        has_lost_majority(core, vip, now_ms)) {
+        know_let_go(core, vip, CLAIM_IN_USE, CLAIM_RANK_NONE, now_ms);
+        claim_flush(core);
+        return;
     }
     core->ops->announce(core->ctx, key);
     if (now_ms - vip->taken_ms < FRESH_MS) {

@@ -177,6 +177,7 @@ enum claim_problem {
     CLAIM_OTHER_FAMILY, /* nodes know each other by the other family: nothing is handed on */
     CLAIM_NO_RULE,      /* the kernel refused the rule that hands on */
     CLAIM_COOKIES,      /* SYN cookies are being sent, and nothing is handed on */
+    CLAIM_FILTERED,     /* the holder responds to ARP, but no IP traffic reaches it */
     CLAIM_PROBLEM_COUNT,
 };
 
@@ -224,6 +225,8 @@ void claim_message(struct claim_core *core, uint64_t from, const struct claim_ms
 void claim_probed(struct claim_core *core, uint64_t check, bool answered, uint64_t now_ms);
 /* It answered as a service. */
 void claim_served(struct claim_core *core, uint64_t check, uint64_t now_ms);
+/* A TCP connection to the address was accepted or refused, or else got no response. */
+void claim_connected(struct claim_core *core, uint64_t check, bool responded, uint64_t now_ms);
 
 enum claim_reach {
     CLAIM_REACH_UNKNOWN = 0, /* there is no gateway to ask */

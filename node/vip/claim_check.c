@@ -7,6 +7,7 @@
  *   too few answers for a majority, where wanted       none taken: NO_MAJORITY
  *   nobody answers, the gateway neither                none taken: CUT_OFF
  *   the address answers and serves                     none taken: STILL_SERVES (alarm)
+ *   it answers ARP, but not TCP                        none taken: FILTERED (alarm)
  *   it answers, and nobody of us ever had it           none taken: IN_USE
  *   it answers without service, moved too often        none taken: DAMPED
  *   it answers without service                         asked again for 250 ms, then taken
@@ -159,6 +160,14 @@ static void refuse(struct claim_core *core, struct vip *vip, enum claim_problem 
     }
 }
 
+/* The kernel of a dead or frozen process would accept or refuse a connection. */
+static bool is_filtered(const struct claim_core *core, const struct check *check)
+{
+    const struct peer *owner = peer_find(core, check->subject);
+    return owner != NULL && owner->connect_ms[false] >= check->since_ms &&
+           owner->connect_ms[true] < check->since_ms;
+}
+
 static void decide(struct claim_core *core, struct vip *vip, uint64_t now_ms)
 {
     const struct check *check = &vip->check;
@@ -172,6 +181,8 @@ static void decide(struct claim_core *core, struct vip *vip, uint64_t now_ms)
         refuse(core, vip, CLAIM_CUT_OFF, retry_ms, now_ms);
     } else if (!check->fast && check->answered && check->serves && check->subject != 0) {
         refuse(core, vip, CLAIM_STILL_SERVES, SERVES_MS, now_ms);
+    } else if (!check->fast && check->answered && is_filtered(core, check)) {
+        refuse(core, vip, CLAIM_FILTERED, REFUSED_MS, now_ms);
     } else if (!check->fast && check->answered && check->subject == 0) {
         refuse(core, vip, CLAIM_IN_USE, IN_USE_MS, now_ms);
     } else if (!check->fast && check->answered && check->why == CHECK_MISSED &&

@@ -26,10 +26,11 @@ enum {
 
 struct peer {
     struct claim_member is;
-    uint64_t heard_ms;  /* any message of it; 0: never */
-    uint64_t kernel_ms; /* it last responded to a probe of one of its addresses; 0: never */
-    uint64_t echoed_ms; /* our last echo to it */
-    bool beaten;        /* beats of this turn went to it */
+    uint64_t heard_ms;      /* any message of it; 0: never */
+    uint64_t kernel_ms;     /* it last responded to a probe of one of its addresses; 0: never */
+    uint64_t connect_ms[2]; /* the last claim_connected about it, by `responded` */
+    uint64_t echoed_ms;     /* our last echo to it */
+    bool beaten;            /* beats of this turn went to it */
 };
 
 enum check_why {

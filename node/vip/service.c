@@ -77,6 +77,7 @@ static bool go_on(struct service *service, struct service_ask *ask)
     if (!ask->sent) {
         ssize_t sent = send(ask->fd, request, sizeof(request) - 1, MSG_NOSIGNAL);
         if (sent < 0) {
+            ask->refused = errno == ECONNREFUSED;
             return errno == EAGAIN || errno == ENOTCONN || errno == EINPROGRESS;
         }
         ask->sent = true;
@@ -95,6 +96,9 @@ void service_run(struct service *service, uint64_t now_ms)
     for (size_t i = 0; i < SERVICE_ASKS_MAX; i++) {
         struct service_ask *ask = &service->asks[i];
         if (ask->id != 0 && (!go_on(service, ask) || now_ms >= ask->until_ms)) {
+            if (service->connected != NULL) {
+                service->connected(service->ctx, ask->id, ask->sent || ask->refused);
+            }
             end(ask);
         }
     }

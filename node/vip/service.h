@@ -19,6 +19,7 @@ struct service_ask {
     uint64_t id; /* 0: free */
     int fd;
     bool sent;
+    bool refused;
     uint64_t until_ms;
 };
 
@@ -26,6 +27,8 @@ struct service {
     struct service_ask asks[SERVICE_ASKS_MAX];
     /* id serves. Not called for those that do not in time. */
     void (*serves)(void *ctx, uint64_t id);
+    /* Runs when a request ends. `responded`: a kernel accepted or refused it. May be NULL. */
+    void (*connected)(void *ctx, uint64_t id, bool responded);
     void *ctx;
 };
 

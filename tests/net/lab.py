@@ -125,11 +125,12 @@ class Node:
         except subprocess.TimeoutExpired as error:
             raise LabError(f"{self.name} does not end") from error
 
-    def call(self, method, path, body=None, timeout=5.0):
+    def call(self, method, path, body=None, timeout=5.0, token=None):
         """(status, parsed body); (0, None) if there is no answer."""
         connection = _UnixConnection(self.socket, timeout)
         try:
             headers = {"Content-Type": "application/json"} if body is not None else {}
+            headers |= {"Authorization": f"Bearer {token}"} if token else {}
             connection.request(method, path, json.dumps(body) if body is not None else None, headers)
             answer = connection.getresponse()
             text = answer.read()

@@ -11,6 +11,7 @@ from pathlib import Path
 from support.wait import SLOW, until
 
 PTRACE_DETACH, PTRACE_SEIZE, PTRACE_INTERRUPT, WAIT_ALL = 17, 0x4206, 0x4207, 0x40000000
+EPOLL_WAITS = {"232", "281", "22", "441"}  # system call numbers of x86-64 and arm64
 
 
 def _is_busy(task):
@@ -48,16 +49,29 @@ def stopped(process):
         process.send_signal(signal.SIGCONT)
 
 
-@contextlib.contextmanager
 def frozen_worker(node):
     """Stops one worker: a thread, other than the main one, that waits in epoll."""
     tasks = Path(f"/proc/{node.process.pid}/task")
     thread = until(lambda: [int(task.name) for task in tasks.iterdir() if int(task.name) != node.process.pid
                             and re.search("ep_poll|epoll", (task / "wchan").read_text())], "a worker runs")[0]
+    return frozen_thread(thread)
+
+
+@contextlib.contextmanager
+def frozen_thread(thread):
+    """Stops one thread while it waits, so that it holds no lock. The control thread has the id of the process."""
     libc = ctypes.CDLL(None, use_errno=True)
-    for request in (PTRACE_SEIZE, PTRACE_INTERRUPT):
-        assert libc.ptrace(request, thread, None, None) == 0, os.strerror(ctypes.get_errno())
-    os.waitpid(thread, WAIT_ALL)
+
+    def stop():
+        for request in (PTRACE_SEIZE, PTRACE_INTERRUPT):
+            assert libc.ptrace(request, thread, None, None) == 0, os.strerror(ctypes.get_errno())
+        os.waitpid(thread, WAIT_ALL)
+        if Path(f"/proc/{thread}/syscall").read_text().split()[0] in EPOLL_WAITS:
+            return True
+        libc.ptrace(PTRACE_DETACH, thread, None, None)
+        return False
+
+    until(stop, "the thread waits for events")
     try:
         yield
     finally:

@@ -168,6 +168,11 @@ static void print_troubles(struct cli *cli, const json_t *members)
         if (json_is_true(json_object_get(member, "drained"))) {
             fprintf(cli->out, "%s is drained; skeinctl undrain %s brings it back into traffic.\n",
                     text_at(member, "name"), handle(member));
+        } else if (json_object_get(member, "reason") != NULL) {
+            fprintf(cli->out, "%s %s: %s.\n", text_at(member, "name"),
+                    json_is_true(json_object_get(member, "ready")) ? "has a fault"
+                                                                   : "is out of traffic",
+                    text_at(member, "reason"));
         }
         if (reason != NULL) {
             fprintf(cli->out, "%s has been read-only since %s: %s.\n", text_at(member, "name"),

@@ -54,6 +54,9 @@ static json_t *member_json(const struct admin_member *member)
     (void)json_object_set_new(json, "localHealth",
                               member->local_health >= 0 ? json_integer(member->local_health)
                                                         : json_null());
+    if (member->reason[0] != '\0' && strcmp(member->state, "alive") == 0) {
+        (void)json_object_set_new(json, "reason", problem_string(member->reason));
+    }
     put_disk(member, json);
     return json;
 }
@@ -147,6 +150,13 @@ void handle_metrics(struct call *call)
 void handle_healthz(struct call *call)
 {
     static const char text[] = "ok\n";
+    const struct view *view = &call->admin->view;
+    const char *reason =
+        view->ops->restart_reason != NULL ? view->ops->restart_reason(view->ctx) : NULL;
+    if (reason != NULL) {
+        call_answer_problem(call, 503, "Retry-After: 1\r\n", NULL, reason);
+        return;
+    }
     call_answer(call, 200, "text/plain; charset=utf-8", NULL, text, sizeof(text) - 1);
 }
 

@@ -25,6 +25,7 @@ const CHANGES_MARKED = 200;
 function memberTroubles(member) {
   const off = member.clockOffsetMs / 1000;
   return [
+    !member.drained && member.reason,
     member.diskReason && `read-only since ${date(member.diskSince)}: ${member.diskReason}`,
     member.clockFlagged && `its clock is ${Math.abs(off)} s ${off < 0 ? "behind" : "ahead"}`,
   ].filter(Boolean);

@@ -48,14 +48,20 @@ bool condition_of(const struct gossip *core, uint64_t member, struct condition *
         .disk = disk_name(disk),
         .since_wall_ms = fact->has_disk_since_wall_ms ? fact->disk_since_wall_ms : 0,
         .local_health = fact->has_local_health ? fact->local_health : 0,
+        .fitness = {.is_known = fact->has_faults,
+                    .is_reserve = fact->reserve,
+                    .faults = fact->faults},
     };
+    (void)snprintf(ret_condition->fitness.reason, sizeof(ret_condition->fitness.reason), "%s",
+                   fact->fitness != NULL ? fact->fitness : "");
     (void)snprintf(ret_condition->reason, sizeof(ret_condition->reason), "%s",
                    fact->disk_reason != NULL ? fact->disk_reason : ""); /* cut is fine */
     skein__facts__condition_fact__free_unpacked(fact, NULL);
     return true;
 }
 
-void condition_say(struct gossip *core, const struct store_health *disk, struct gossip_now now)
+void condition_say(struct gossip *core, const struct store_health *disk,
+                   const struct condition_fitness *fitness, struct gossip_now now)
 {
     uint64_t self = gossip_origin(core).node;
     fact_t *before = find(core, self);
@@ -63,6 +69,10 @@ void condition_say(struct gossip *core, const struct store_health *disk, struct 
     fact.has_disk = fact.has_local_health = true;
     fact.disk = disk_of(disk->rc);
     fact.local_health = gossip_local_health(core);
+    fact.has_faults = true;
+    fact.faults = fitness->faults;
+    fact.has_reserve = fact.reserve = fitness->is_reserve;
+    fact.fitness = fitness->reason[0] != '\0' ? unconst(fitness->reason) : NULL;
     if (disk->rc != RC_OK) {
         /* Two clocks do not run alike: what was said once stays. */
         bool known = before != NULL && before->disk == fact.disk && before->has_disk_since_wall_ms;
@@ -80,4 +90,12 @@ void condition_say(struct gossip *core, const struct store_health *disk, struct 
     if (before != NULL) {
         skein__facts__condition_fact__free_unpacked(before, NULL);
     }
+}
+
+bool condition_can_serve(const struct gossip *core, const struct gossip_member *member)
+{
+    struct condition condition;
+    return member->state == MEMBER_ALIVE &&
+           (member->ready ||
+            (condition_of(core, member->id, &condition) && condition.fitness.is_reserve));
 }

@@ -9,17 +9,30 @@
 #include "gossip/core/gossip.h"
 #include "store/writer.h"
 
+/* A node's faults and verdict (node/health/fitness.h). */
+struct condition_fitness {
+    bool is_known; /* false for versions before 0.4 */
+    bool is_reserve;
+    uint32_t faults;
+    char reason[256]; /* "": it is ready and has no fault */
+};
+
 struct condition {
     const char *disk;       /* "Ok", "Stalled", "Full", "Failing"; static */
     char reason[200];       /* what is wrong with the disk, or "" */
     uint64_t since_wall_ms; /* the disk is not Ok, by that node's clock; 0: it is */
     uint32_t local_health;  /* gossip_local_health of that node */
+    struct condition_fitness fitness;
 };
 
 /* Say this of ourselves; nothing is sent when it was said before. */
-void condition_say(struct gossip *core, const struct store_health *disk, struct gossip_now now);
+void condition_say(struct gossip *core, const struct store_health *disk,
+                   const struct condition_fitness *fitness, struct gossip_now now);
 
 /* False: that member says nothing of it. */
 bool condition_of(const struct gossip *core, uint64_t member, struct condition *ret_condition);
+
+/* Whether the member is alive, and is either ready or would return if it were needed. */
+bool condition_can_serve(const struct gossip *core, const struct gossip_member *member);
 
 #endif

@@ -38,18 +38,28 @@ bool drain_is_wanted(const struct drain *drain, const struct gossip_member *memb
     return is_said(drain, member->name) || is_said(drain, status_member_id(member->id, id));
 }
 
-void drain_begin(struct drain *drain)
+static void leave_traffic(struct drain *drain)
 {
     ownership_drain(drain->control->ownership);
     gossip_set_ready(drain->control->core, false, gossip_net_now());
     if (drain->control->proxy != NULL) {
         proxy_wind_down(drain->control->proxy, true);
     }
+}
+
+static void withdraw(struct drain *drain)
+{
     vips_withdraw(drain->control->vips, time_mono_ms() + WIND_DOWN_MS, false);
     uint64_t wait_ms =
         MAX((uint64_t)WIND_DOWN_MS, (uint64_t)drain->control->settings->drain_delay_ms);
     drain->hand_over_ms = time_mono_ms() + (vips_held(drain->control->vips) > 0 ? wait_ms : 0);
     drain_hand_over(drain);
+}
+
+void drain_begin(struct drain *drain)
+{
+    leave_traffic(drain);
+    withdraw(drain);
 }
 
 void drain_hand_over(struct drain *drain)
@@ -63,41 +73,50 @@ static void come_back(struct drain *drain)
 {
     proxy_wind_down(drain->control->proxy, false);
     ownership_undrain(drain->control->ownership);
-    vips_undrain(drain->control->vips);
     gossip_set_ready(drain->control->core, true, gossip_net_now());
 }
 
-void drain_turn(struct drain *drain, const char *problem)
+static void follow_with_addresses(struct drain *drain, const struct fitness_input *input,
+                                  const struct fitness_verdict *verdict)
 {
-    const struct gossip_member *self = gossip_member_at(drain->control->core, 0);
-    if (drain->drained) {
-        drain_hand_over(drain);
-        /* A problem that all nodes share must not take an anycast address off the network. */
-        vips_withdraw(drain->control->vips, time_mono_ms(), !drain_is_wanted(drain, self));
-    }
-    const char *cut_off = reachability_turn(drain->control->reachability, drain->control->proxy);
-    drain->is_cut_off = cut_off != NULL;
-    drain->reason = problem != NULL                ? problem
-                    : drain_is_wanted(drain, self) ? "spec.drain of its Node object"
-                                                   : cut_off;
-    if (drain->is_cut_off && drain->drained) {
-        routing_shards_keep(drain->control->routing,
-                            false); /* remaining clients go to the new owners */
-    }
-    if ((drain->reason != NULL) == drain->drained) {
+    struct vips *vips = drain->control->vips;
+    bool was_withdrawn = drain->is_withdrawn;
+    drain->is_withdrawn = !verdict->is_ready && !verdict->is_reserve;
+    vips_follow_fitness(vips, input, verdict->is_reserve);
+    if (!drain->is_withdrawn) {
+        vips_undrain(vips);
         return;
     }
-    drain->drained = !drain->drained;
-    if (drain->drained) {
-        log_info("drained", "node=%s reason=\"%s\"", drain->control->settings->node_name,
-                 drain->reason);
+    if (!was_withdrawn) {
+        withdraw(drain);
+    }
+    drain_hand_over(drain);
+    /* A fault that all nodes share must not take an anycast address off the network. */
+    vips_withdraw(vips, time_mono_ms(), !input->is_drained);
+}
+
+void drain_follow(struct drain *drain, const struct fitness_input *input,
+                  const struct fitness_verdict *verdict, const char *reason)
+{
+    const char *name = drain->control->settings->node_name;
+    if (!verdict->is_ready && !drain->drained) {
+        log_info("drained", "node=%s reason=\"%s\"", name, reason);
         notify_say(drain->notify, "STATUS=drained");
-        drain_begin(drain);
-    } else {
-        log_info("back in traffic", "node=%s", drain->control->settings->node_name);
+        leave_traffic(drain);
+    } else if (verdict->is_ready && drain->drained) {
+        log_info("back in traffic", "node=%s", name);
         notify_say(drain->notify, "STATUS=serving");
         come_back(drain);
     }
+    drain->drained = !verdict->is_ready;
+    if (verdict->is_needed && gossip_has_peer_facts(drain->control->core)) {
+        ownership_join_now(drain->control->ownership);
+    }
+    if (drain->drained && (input->faults & (FITNESS_ENDPOINTS | FITNESS_NAMES)) != 0) {
+        /* The remaining clients go to the new owners. */
+        routing_shards_keep(drain->control->routing, false);
+    }
+    follow_with_addresses(drain, input, verdict);
 }
 
 /* ---- may it be? ---- */

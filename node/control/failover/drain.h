@@ -1,6 +1,5 @@
 /*
- * A node that is taken out of traffic: because its Node object says so, because it has a problem or
- * cannot reach the endpoints (reachability.h), or because it stops.
+ * Takes a node out of traffic and back, as its fitness verdict says or because it stops.
  *
  * `spec.drain` of the Node object with its name holds until it is taken back, over restarts too,
  * and may be written on any node. The node is not ready any more (outside balancers and peers see
@@ -15,7 +14,8 @@
 #include "admin/server/admin.h"
 #include "gossip/core/gossip.h"
 #include "node/control/config/settings.h"
-#include "node/control/failover/reachability.h"
+#include "node/control/module/control.h"
+#include "node/health/fitness.h"
 
 /* The owner sets the pointers, which are borrowed, and zeroes the rest. */
 struct drain {
@@ -23,14 +23,13 @@ struct drain {
     const struct notify *notify;
 
     uint64_t hand_over_ms; /* when virtual addresses go to other nodes */
-    const char *reason;    /* why it is drained, as of the last drain_turn; NULL: it is not */
-    bool drained;
-    bool is_cut_off; /* it cannot reach endpoints that its peers reach */
+    bool drained;          /* it is not ready, and owns no hosts */
+    bool is_withdrawn;     /* it also holds no virtual addresses */
 };
 
-/* Follow the own Node object; a problem (NULL: none) drains the node too. Each turn of the loop
- * while the node serves. */
-void drain_turn(struct drain *drain, const char *problem);
+/* Call with each verdict while the node serves. `reason` is for the log. */
+void drain_follow(struct drain *drain, const struct fitness_input *input,
+                  const struct fitness_verdict *verdict, const char *reason);
 
 /* The first step of a stop: as if the object said so. */
 void drain_begin(struct drain *drain);

@@ -8,13 +8,16 @@
 #include "node/control/compile/admission.h"
 #include "node/control/routing/routing_egress.h"
 #include "node/control/routing/routing_int.h"
+#include "node/control/routing/routing_srv.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 enum {
     POOL_LOADS_MAX = 2000, /* idle pools that are searched for one sample */
     PER_NAMESPACE_MAX = 16,
+    NAMES_PER_NAMESPACE = 3,
     FAILURE_MS = 10000, /* how long a failure is evidence */
     SUCCESS_MS = 3000,
 };
@@ -31,7 +34,7 @@ size_t endpoints_in_index(const struct routing *routing)
 
 /* ---- Shards ---- */
 
-static uint64_t selecting_shards(const struct routing *routing, const struct owner_member *member)
+uint64_t endpoint_sample_shards(const struct routing *routing, const struct owner_member *member)
 {
     const struct shards *shards = &routing->sharding.shards;
     uint64_t mask = shards->count == 0;
@@ -39,12 +42,6 @@ static uint64_t selecting_shards(const struct routing *routing, const struct own
         mask |= (uint64_t)shard_selects_member(shards->list[i], member) << i;
     }
     return mask;
-}
-
-uint64_t endpoint_sample_shards(const struct routing *routing, const struct owner_member *member)
-{
-    bool can_own = member->counts || routing->sharding.shards.count == 0;
-    return can_own ? selecting_shards(routing, member) : 0;
 }
 
 static uint64_t mark_pools(struct pool *const *pools, size_t count, uint64_t shards)
@@ -56,7 +53,7 @@ static uint64_t mark_pools(struct pool *const *pools, size_t count, uint64_t sha
 }
 
 /* Sets sampled_shards in each pool. Returns those of `selecting` that have routes. */
-static uint64_t mark_shards(struct routing *routing, uint64_t selecting)
+static uint64_t mark_shards(struct routing *routing, uint64_t selecting, bool with_udp)
 {
     uint64_t unsharded = routing->sharding.shards.count == 0;
     uint64_t used = 0;
@@ -73,7 +70,7 @@ static uint64_t mark_shards(struct routing *routing, uint64_t selecting)
     }
     for (const struct tcp_route *route = routing->tcp.routes; route != NULL;
          route = route->hh.next) {
-        if (route->admitted && !route->claims->is_udp) { /* the sample is probed over TCP */
+        if (route->admitted && (with_udp || !route->claims->is_udp)) {
             uint64_t shards = (route->mask | unsharded) & selecting;
             used |= mark_pools(route->pools, route->pool_count, shards);
         }
@@ -194,7 +191,8 @@ void endpoint_sample_take(struct routing *routing, const struct owner_member *se
 {
     struct reach_sample *sample = &ret_sample->reach;
     memset(ret_sample, 0, sizeof(*ret_sample));
-    sample->own_shards = mark_shards(routing, selecting_shards(routing, self));
+    /* The sample is probed over TCP. */
+    sample->own_shards = mark_shards(routing, endpoint_sample_shards(routing, self), false);
     struct sampled_namespace *spaces = mem_array(REACH_NAMESPACES_MAX, sizeof(*spaces));
     size_t space_count = 0, pool_count = 0, loads = 0;
     const struct pool **pools = marked_pools(routing, &pool_count);
@@ -222,6 +220,73 @@ void endpoint_sample_take(struct routing *routing, const struct owner_member *se
         }
     }
     mem_free((void *)pools);
+    mem_free(spaces);
+}
+
+/* ---- names ---- */
+
+static bool lacks_address(const struct endpoint_node *node)
+{
+    struct addr addr;
+    return node->watch != NULL && node->name_failing && node_name_addresses(node, &addr, 1) == 0;
+}
+
+bool names_lack_addresses(const struct routing *routing)
+{
+    if (resolver_names(routing->resolver) == 0) {
+        return false;
+    }
+    for (const struct pool *pool = routing->pools; pool != NULL; pool = pool->hh.next) {
+        const struct endpoint_node *node = pool->name_count > 0 ? pool->nodes : NULL;
+        for (; node != NULL; node = node->next) {
+            if (lacks_address(node)) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
+/* `taken` counts the namespace's names with and without addresses, so that it gets some of both. */
+static void offer_names(const struct pool *pool, uint32_t space, size_t taken[2],
+                        struct name_sample *sample)
+{
+    const struct endpoint_node *node = pool_endpoints(pool);
+    for (; pool->name_count > 0 && node != NULL && sample->count < NAME_SAMPLE_MAX;
+         node = node->next) {
+        if (node->host != NULL && !node->is_disabled && !node->is_unsupported &&
+            taken[lacks_address(node)]++ < NAMES_PER_NAMESPACE) {
+            struct sampled_name *name = &sample->names[sample->count++];
+            (void)snprintf(name->host, sizeof(name->host), "%s", node->host);
+            name->is_srv = node_is_srv(node);
+            name->space = space;
+        }
+    }
+}
+
+void name_sample_take(struct routing *routing, const struct owner_member *self,
+                      struct name_sample *ret_sample)
+{
+    struct sampled_namespace *spaces = mem_array(NAME_SAMPLE_MAX, sizeof(*spaces));
+    size_t taken[NAME_SAMPLE_MAX][2] = {{0}};
+    size_t loads = 0;
+    ret_sample->count = ret_sample->namespaces = 0;
+    (void)mark_shards(routing, endpoint_sample_shards(routing, self), true);
+    for (const struct pool *pool = routing->pools; pool != NULL; pool = pool->hh.next) {
+        if (pool->sampled_shards == 0 || !pool_serves(pool)) {
+            continue;
+        }
+        /* Further namespaces share the last place. */
+        size_t idx =
+            MIN(find_namespace(spaces, ret_sample->namespaces, pool), (size_t)NAME_SAMPLE_MAX - 1);
+        spaces[idx].name = pool->name;
+        ret_sample->namespaces += idx == ret_sample->namespaces;
+        if (pool->is_loaded || loads++ < POOL_LOADS_MAX) {
+            struct routing_mark mark = routing_mark(routing);
+            offer_names(pool, UINT32_C(1) << idx, taken[idx], ret_sample);
+            routing_release(routing, mark);
+        }
+    }
     mem_free(spaces);
 }
 

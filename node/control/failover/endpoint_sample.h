@@ -25,7 +25,7 @@ void endpoint_sample_take(struct routing *routing, const struct owner_member *se
                           const struct endpoint_sample *previous,
                           struct endpoint_sample *ret_sample);
 
-/* The Shards in which a member owns hosts, in the form of struct reach_member. */
+/* The Shards that select a member, in the form of struct reach_member. */
 uint64_t endpoint_sample_shards(const struct routing *routing, const struct owner_member *member);
 
 /* What this node's health checks can show. */
@@ -42,5 +42,24 @@ void endpoint_probe_coverage(const struct routing *routing, uint64_t now_ms,
 bool endpoints_mostly_fail(const struct routing *routing, uint64_t now_ms);
 
 size_t endpoints_in_index(const struct routing *routing);
+
+enum { NAME_SAMPLE_MAX = 32 };
+
+struct name_sample {
+    struct sampled_name {
+        char host[256];
+        bool is_srv;
+        uint32_t space; /* one bit, which identifies its namespace in the sample */
+    } names[NAME_SAMPLE_MAX];
+    size_t count;
+    size_t namespaces; /* with or without names; the count stops at 32 */
+};
+
+/* Samples the DNS names of all routes that this node may own. O(Backends). */
+void name_sample_take(struct routing *routing, const struct owner_member *self,
+                      struct name_sample *ret_sample);
+
+/* Whether a name in use has failed to resolve and has no address. O(Backends). */
+bool names_lack_addresses(const struct routing *routing);
 
 #endif

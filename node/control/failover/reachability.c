@@ -11,6 +11,7 @@
 #include "node/base/hashtable.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
+#include "node/control/cluster/condition.h"
 #include "node/control/cluster/rpc_json.h"
 #include "node/control/failover/endpoint_sample.h"
 #include "node/control/module/module.h"
@@ -142,7 +143,8 @@ static void drop_unused_targets(struct reachability *self, uint64_t now_ms)
 static void on_request(void *ctx, struct rpc_reply reply, const void *body, size_t len)
 {
     struct reachability *self = ctx;
-    bool serves = gossip_member_at(gossip_net_core(self->control->net), 0)->ready;
+    bool serves =
+        condition_can_serve(self->control->core, gossip_member_at(self->control->core, 0));
     json_t *request = json_loadb(body, len, 0, NULL);
     const json_t *addresses = json_object_get(request, "addresses");
     json_t *reached = json_array();
@@ -214,7 +216,7 @@ static void update_members(struct reachability *self)
             gossip_member_at(core, 1 + (self->first_peer + i) % others);
         const struct owner_member *owner =
             owner_view_find(ownership_view(self->control->ownership), member->id);
-        if (member->state == MEMBER_ALIVE && member->ready && owner != NULL && owner->usable) {
+        if (owner != NULL && condition_can_serve(core, member)) {
             members[count++] = (struct reach_member){
                 .id = member->id, .shards = endpoint_sample_shards(self->control->routing, owner)};
         }

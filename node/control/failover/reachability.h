@@ -17,7 +17,7 @@
 
 struct reachability;
 
-/* Each turn of the loop while the node serves. Returns why it has to drain, or NULL. The text is
+/* Each turn of the loop while the node serves. Returns the fault, or NULL. The text is
  * valid until the next call. */
 const char *reachability_turn(struct reachability *self, const struct proxy *proxy);
 

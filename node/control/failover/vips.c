@@ -421,7 +421,7 @@ size_t vips_held(const struct vips *vips)
 static void why_not(struct vips *vips, const struct vip_entry *entry,
                     const struct gossip_member *member, char out[VIPS_PROBLEM_MAX])
 {
-    struct vips_told told;
+    struct vips_told told = {.yields = entry->state.yields};
     out[0] = '\0';
     if (member->id == vips->self) {
         (void)snprintf(out, VIPS_PROBLEM_MAX, "%s", entry->able ? "" : entry->problem);
@@ -433,6 +433,9 @@ static void why_not(struct vips *vips, const struct vip_entry *entry,
     if (out[0] == '\0' && member->id != vips->self &&
         (member->state > MEMBER_SUSPECT || !member->ready)) {
         (void)snprintf(out, VIPS_PROBLEM_MAX, "it does not serve");
+    } else if (out[0] == '\0' && told.yields) {
+        (void)snprintf(out, VIPS_PROBLEM_MAX,
+                       "it has a fault, and a better node can hold the address");
     }
 }
 

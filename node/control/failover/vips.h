@@ -13,6 +13,7 @@
 #include "node/base/buf.h"
 #include "node/control/config/settings.h"
 #include "node/control/module/control.h"
+#include "node/health/fitness.h"
 #include "node/net/handoff.h"
 #include "node/tls/key_file.h"
 #include "proto/object.h"
@@ -92,5 +93,16 @@ void vips_send_claims(struct vips *vips, struct handoff *channel, bool with_anyc
  * address has changed. */
 MUST_CHECK int vips_receive(struct vips *vips, struct handoff_message *message,
                             struct err_info *err);
+
+/* ---- fitness ---- */
+
+/* Returns the interface of an address whose gateway is silent, or NULL. */
+const char *vips_silent_link(const struct vips *vips);
+
+/* Appends a duty for each address that this node is able to hold. Peers are member indexes. */
+void vips_add_duties(const struct vips *vips, struct fitness_duty **duties, size_t *count);
+
+/* Leaves each address to a fitter node if one can hold it. */
+void vips_follow_fitness(struct vips *vips, const struct fitness_input *input, bool is_reserve);
 
 #endif

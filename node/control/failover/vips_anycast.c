@@ -39,7 +39,7 @@ static bool should_hold(const struct vips *vips, const struct vip_entry *entry, 
     if (!entry->anycast) {
         return vips_is_bridging(vips, entry, now_ms);
     }
-    return entry->able &&
+    return entry->able && !(entry->state.yields && entry->state.has_other_holder) &&
            (vips->withdraw_ms == 0 || (entry->view.holds && now_ms < vips->withdraw_ms) ||
             vips_is_last_holder(vips, entry));
 }

@@ -43,6 +43,7 @@ static void publish_node(struct vips *vips)
     fact.start = vips->start;
     fact.port = vips->port;
     fact.has_draining = fact.draining = vips->draining;
+    fact.has_reserve = fact.reserve = vips->is_reserve;
     set_fact(vips, "", 0, bytes, skein__facts__vip_node_fact__pack(&fact, bytes));
 }
 
@@ -54,6 +55,8 @@ static void publish_entry(struct vips *vips, const struct vip_entry *entry)
     uint64_t standbys[2];
     Skein__Facts__VipFact fact = SKEIN__FACTS__VIP_FACT__INIT;
     fact.has_able = fact.able = entry->able;
+    fact.has_yields = fact.yields = entry->state.yields;
+    fact.has_cut = fact.cut = entry->state.gateway != GATEWAY_FINE;
     fact.has_preferred = fact.preferred = entry->preferred;
     fact.has_holds = fact.holds = entry->view.holds;
     fact.has_term = entry->view.term != 0;
@@ -135,6 +138,8 @@ bool vips_told_read(const struct vips *vips, uint64_t key, uint64_t member,
     }
     *ret_told = (struct vips_told){
         .able = fact->able,
+        .yields = fact->yields,
+        .cut = fact->cut,
         .holds = fact->holds,
         .term = fact->term,
         .since_wall_ms = fact->since_wall_ms,
@@ -246,6 +251,19 @@ static void take_ability(struct vips *vips, const struct beat_report *report)
     }
 }
 
+static void take_gateway(struct vips *vips, struct vip_entry *entry,
+                         const struct gateway_watch *watch)
+{
+    enum gateway_state state = watch != NULL && entry->able ? watch->state : GATEWAY_FINE;
+    if (state != GATEWAY_FINE && entry->state.gateway == GATEWAY_FINE) {
+        entry->state.cut_ms = time_mono_ms();
+        log_warn("the gateway of a virtual address does not respond", "name=%s interface=%s",
+                 entry->id, entry->link);
+    }
+    vips->facts_changed |= state != entry->state.gateway;
+    entry->state.gateway = state;
+}
+
 void vips_take_report(struct vips *vips, struct beat_report *report)
 {
     take_ability(vips, report);
@@ -263,6 +281,7 @@ void vips_take_report(struct vips *vips, struct beat_report *report)
         }
         entry->since_wall_ms = view->holds ? entry->since_wall_ms : 0;
         entry->view = *view;
+        take_gateway(vips, entry, gateway_watch_find(&report->gateways, entry->ifindex));
     }
     for (size_t i = 0; i < report->event_count; i++) {
         log_event(vips, &report->events[i]);

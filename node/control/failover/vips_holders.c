@@ -4,6 +4,8 @@
 #include "gossip/net/gossip_net.h"
 #include "node/base/log.h"
 #include "node/base/mem.h"
+#include "node/base/timesrc.h"
+#include "node/control/cluster/condition.h"
 #include "node/control/cluster/membership.h"
 #include "node/control/failover/vips_int.h"
 #include "node/control/status/status.h"
@@ -20,6 +22,7 @@ static uint64_t survey(const struct vips *vips, struct vip_entry *entry)
     uint64_t term = entry->view.term;
     entry->state.has_other_holder = false;
     entry->state.other_gains = 0;
+    entry->state.duty.peers = entry->state.duty.cut_peers = (struct fitness_set){0};
     for (size_t i = 0; i < gossip_member_count(core); i++) {
         const struct gossip_member *member = gossip_member_at(core, i);
         struct vips_told told;
@@ -27,12 +30,19 @@ static uint64_t survey(const struct vips *vips, struct vip_entry *entry)
             continue;
         }
         entry->state.other_gains += told.gains;
+        if (told.able && (told.holds || told.yields || !entry->anycast)) {
+            fitness_set_add(&entry->state.duty.peers, i);
+        }
+        if (told.cut) {
+            fitness_set_add(&entry->state.duty.cut_peers, i);
+        }
         if (!told.holds || member->state > MEMBER_SUSPECT) {
             continue;
         }
         if (entry->anycast) {
             holders += claim_score(0, member->id);
-            entry->state.has_other_holder = entry->state.has_other_holder || member->ready;
+            entry->state.has_other_holder =
+                entry->state.has_other_holder || condition_can_serve(core, member);
         } else if (!entry->view.holds && told.term >= term) {
             term = told.term;
             holders = claim_score(term, member->id);
@@ -219,4 +229,51 @@ void vips_watch_majority(struct vips *vips, bool serving)
         log_risk(vips);
     }
     gossip_forget_dead(vips->control->core, after_ms, &vips->peak, now);
+}
+
+/* ---- fitness ---- */
+
+const char *vips_silent_link(const struct vips *vips)
+{
+    for (size_t i = 0; i < vips->set.count; i++) {
+        const struct vip_entry *entry = &vips->set.entries[i];
+        if (entry->able && entry->state.gateway == GATEWAY_SILENT) {
+            return entry->link;
+        }
+    }
+    return NULL;
+}
+
+static struct fitness_duty duty_of(const struct vip_entry *entry)
+{
+    struct fitness_duty duty = entry->state.duty;
+    duty.kind = DUTY_ADDRESS;
+    duty.is_cut = entry->state.gateway != GATEWAY_FINE &&
+                  time_mono_ms() >= entry->state.cut_ms + FITNESS_CONFIRM_MS;
+    return duty;
+}
+
+void vips_add_duties(const struct vips *vips, struct fitness_duty **duties, size_t *count)
+{
+    *duties = mem_grow(*duties, *count + vips->set.count + 1, sizeof(**duties));
+    for (size_t i = 0; i < vips->set.count; i++) {
+        if (vips->set.entries[i].able) {
+            (*duties)[(*count)++] = duty_of(&vips->set.entries[i]);
+        }
+    }
+}
+
+void vips_follow_fitness(struct vips *vips, const struct fitness_input *input, bool is_reserve)
+{
+    bool has_changed = vips->is_reserve != is_reserve;
+    vips->is_reserve = is_reserve;
+    for (size_t i = 0; i < vips->set.count; i++) {
+        struct vip_entry *entry = &vips->set.entries[i];
+        struct fitness_duty duty = duty_of(entry);
+        bool yields = entry->able && fitness_has_substitute(input, &duty);
+        has_changed |= yields != entry->state.yields;
+        entry->state.yields = yields;
+    }
+    vips->facts_changed |= has_changed;
+    vips->world_changed |= has_changed;
 }

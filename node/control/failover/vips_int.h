@@ -33,6 +33,10 @@ struct vip_entry_state {
     uint64_t other_gains;     /* how many gain commands have ended on other members */
     bool has_other_holder;    /* another member that is ready holds this anycast address */
     uint64_t bridge_until_ms; /* its mode was Anycast; it stays on `lo` until then; 0: it was not */
+    struct fitness_duty duty; /* its peers are the other able members, as of the last survey */
+    bool yields;              /* a fitter node can hold it */
+    enum gateway_state gateway;
+    uint64_t cut_ms; /* when `gateway` stopped being GATEWAY_FINE */
     char anycast_problem[ANYCAST_PROBLEM_MAX];
 };
 
@@ -149,6 +153,7 @@ struct vips {
     char cannot[VIPS_PROBLEM_MAX]; /* why this node can hold nothing; "": it can */
     bool can_known;                /* the thread told whether it can act */
     bool draining;
+    bool is_reserve; /* see struct fitness_verdict */
 
     struct vips_set set;
     struct vips_memory memory;
@@ -189,6 +194,8 @@ void vips_unpublish(struct vips *vips);
 /* What a member says of an address; false: nothing. */
 struct vips_told {
     bool able;
+    bool yields;
+    bool cut;
     bool holds;
     uint64_t term;
     uint64_t since_wall_ms;

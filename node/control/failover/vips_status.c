@@ -24,6 +24,9 @@ static const char *claim_problem_text(enum claim_problem problem)
     case CLAIM_STILL_SERVES:
         return "the owner sends no heartbeats but the address responds: traffic between nodes is "
                "interrupted, so the address is not moved";
+    case CLAIM_FILTERED:
+        return "the owner responds to ARP but not to IP traffic from the other nodes, so the "
+               "address is not moved; check the firewall between them";
     case CLAIM_NO_MAJORITY:
         return "no majority of the members is reachable, so the address is not claimed; restore "
                "members, forget those that are permanently gone, or set spec.quorum: None";
@@ -69,6 +72,11 @@ const char *vips_problem_text(const struct vips *vips, const struct vip_entry *e
         (void)snprintf(out, VIPS_PROBLEM_MAX,
                        "%s is not ready, but keeps the address because no ready node holds it",
                        vips->control->settings->node_name);
+    } else if (entry->state.gateway != GATEWAY_FINE && entry->view.problem != CLAIM_CUT_OFF) {
+        (void)snprintf(out, VIPS_PROBLEM_MAX, "the gateway of %.63s on %s %s",
+                       vips->control->settings->node_name, entry->link,
+                       entry->state.gateway == GATEWAY_SILENT ? "does not respond"
+                                                              : "has stopped responding to pings");
     } else if (text != NULL) {
         (void)snprintf(out, VIPS_PROBLEM_MAX, "%s%s%s", text, more[0] != '\0' ? ": " : "", more);
     }

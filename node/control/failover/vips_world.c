@@ -51,7 +51,7 @@ static void read_node_fact(const struct gossip *core, uint64_t id, struct claim_
         member->start = fact->start;
         route->port = (uint16_t)(fact->port <= UINT16_MAX ? fact->port : 0);
     }
-    member->ready = member->ready && !fact->draining;
+    member->ready = (member->ready || fact->reserve) && !fact->draining;
     skein__facts__vip_node_fact__free_unpacked(fact, NULL);
 }
 
@@ -128,8 +128,9 @@ static bool visit_fact(void *arg, uint64_t member, const void *key, size_t key_l
     }
     Skein__Facts__VipFact *fact = skein__facts__vip_fact__unpack(NULL, value_len, value);
     if (fact != NULL) {
-        hear(hearing, &(struct heard){(size_t)(entry - hearing->set->entries), member, fact->able,
-                                      fact->preferred, fact->holds, fact->term});
+        hear(hearing, &(struct heard){(size_t)(entry - hearing->set->entries), member,
+                                      fact->able && !fact->yields, fact->preferred, fact->holds,
+                                      fact->term});
         skein__facts__vip_fact__free_unpacked(fact, NULL);
     }
     return true;
@@ -199,7 +200,7 @@ struct beat_world *vips_world_new(const struct gossip *core, const struct vips_s
     add_members(core, world, memory, now_ms);
     for (size_t i = 0; i < set->count; i++) {
         const struct vip_entry *own = &set->entries[i];
-        if (own->able && !own->anycast) {
+        if (own->able && !own->anycast && !own->state.yields) {
             hear(&hearing, &(struct heard){i, hearing.self, true, own->preferred, false, 0});
         }
     }

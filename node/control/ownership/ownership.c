@@ -458,6 +458,14 @@ void ownership_undrain(struct ownership *ownership)
     become_ready(ownership);
 }
 
+void ownership_join_now(struct ownership *ownership)
+{
+    if (!ownership->settled) {
+        ownership->settled = ownership->touched = true;
+        log_info("this node counts as an owner", "reason=\"%s\"", "a Shard has no owner as fit");
+    }
+}
+
 struct forward *ownership_forward(struct ownership *ownership)
 {
     return ownership->forward;

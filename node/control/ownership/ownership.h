@@ -28,6 +28,9 @@ void ownership_drain(struct ownership *ownership);
 /* Back from draining: as a joiner. */
 void ownership_undrain(struct ownership *ownership);
 
+/* Ends the wait of cluster.ownerJoin for a ready node. */
+void ownership_join_now(struct ownership *ownership);
+
 /* What hands on the traffic of others; its own. */
 struct forward *ownership_forward(struct ownership *ownership);
 

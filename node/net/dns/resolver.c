@@ -71,7 +71,8 @@ struct resolver_name {
     size_t ipv6_count; /* the last ones of addrs */
     char *error;       /* of the last look-up; NULL: it succeeded */
     uint32_t failures;
-    bool is_partial;                /* the last look-up succeeded, except for the held family */
+    bool is_partial; /* the last look-up succeeded, except for the held family */
+    bool is_denied;
     bool is_held[DNS_FAMILIES];     /* the last look-up did not confirm these addresses */
     uint64_t good_ms[DNS_FAMILIES]; /* when they were found */
     uint64_t look_up_ms;            /* the next one */
@@ -452,6 +453,7 @@ static bool take_result(struct resolver_name *name, struct resolver_job *job, ui
         }
     }
     name->is_partial = job->rc == RC_OK && error != NULL;
+    name->is_denied = job->rc == RC_NOT_FOUND && name->dns_failure == NULL;
     if (job->rc != RC_OK) {
         error = name->dns_failure != NULL ? name->dns_failure : job->err.text;
     } else if (!is_srv(name)) {
@@ -713,6 +715,7 @@ void resolver_view(const struct resolver_watch *watch, struct resolver_view *ret
         .count = name->count - skipped - (watch->expired[1] ? count_of(name, 1) : 0),
         .error = name->error,
         .is_partial = name->is_partial,
+        .is_denied = name->is_denied,
     };
     if (watch->srv != NULL) {
         srv_set_view(watch->srv, ret_view);

@@ -87,6 +87,7 @@ struct resolver_view {
     size_t count;
     const char *error; /* why the last look-up failed; NULL: it did not; borrowed */
     bool is_partial;   /* the error concerns only IPv4 or only IPv6 */
+    bool is_denied;    /* the error is a response that the name has no address */
     /* SRV only: the record of each address. addrs then have ports and are sorted by priority. */
     const struct resolver_target *targets;
 };

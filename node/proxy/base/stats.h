@@ -245,6 +245,7 @@ enum stat_id {
     X(REASON_LOOP, 508, "loop", "The request passed through this router too many times")           \
     X(REASON_ROUTE_FULL, 503, "route_full", "This route is at its limit of concurrent requests")   \
     X(REASON_ROUTE_BLOCKED, 503, "route_blocked", "This route is temporarily blocked")             \
+    X(REASON_NODE_STALE, 503, "node_stale", "This node cannot follow its configuration now")       \
     X(REASON_AUTH_UNAVAILABLE, 503, "auth_unavailable", "The credentials cannot be checked now")   \
     X(REASON_WAF_UNAVAILABLE, 503, "waf_unavailable",                                              \
       "The web application firewall cannot inspect the request now")                               \

@@ -162,6 +162,7 @@ void exchange_stop_forwarding(struct exchange *exchange)
 {
     struct upstream_side *upstream = exchange->upstream;
     spans_interrupt(exchange);
+    exchange->may_decline = false; /* what was sent is no longer known, so it cannot be declined */
     suspension_end(exchange);
     place_cancel(&exchange->waiter);
     exchange_protocol(exchange)->cancel(exchange);
@@ -214,6 +215,19 @@ static __attribute__((noinline)) void close_client(struct exchange *exchange,
     }
 }
 
+/* The result borrows `fields`, which this function initializes. */
+static struct exchange_answer with_declined_notice(struct exchange_answer answer,
+                                                   struct buf *fields)
+{
+    buf_init(fields, answer.fields.len + WORKER_LINES_MAX);
+    if (answer.fields.len != 0) {
+        (void)buf_put(fields, answer.fields.data, answer.fields.len);
+    }
+    http_fields_add(fields, "Keep-Alive", EXCHANGE_DECLINED);
+    answer.fields = http_fields_of(fields);
+    return answer;
+}
+
 void exchange_answer_with(struct exchange *exchange, const struct exchange_answer *answer)
 {
     struct client_side *client = exchange->client;
@@ -237,6 +251,11 @@ void exchange_answer_with(struct exchange *exchange, const struct exchange_answe
         counter_add(&exchange->worker->stats.answered[reason], !exchange->is_subrequest);
         answer = shape_answer(exchange, answer, &shaped);
     }
+    struct buf fields = {0};
+    if (!cut && exchange_may_decline(exchange, reason)) {
+        shaped = with_declined_notice(*answer, &fields);
+        answer = &shaped;
+    }
     bool grpc = cut ? exchange->grpc_trailers : exchange->grpc;
     enum grpc_status grpc_status = exchange_grpc_status(exchange);
     /* The host owns the body, and the exchange may hold its last reference. */
@@ -253,6 +272,7 @@ void exchange_answer_with(struct exchange *exchange, const struct exchange_answe
         client->ops->answer(client, answer);
     }
     host_unref(host);
+    buf_deinit(&fields);
 }
 
 static __attribute__((noinline)) void retain_body(struct exchange *exchange, const char *bytes,
@@ -407,6 +427,9 @@ void exchange_response_head(struct exchange *exchange, struct http_message *resp
     if (head->status >= 500 && !exchange->has_source) {
         worker_online(exchange->worker);
         backend_failed(exchange->backend, exchange->endpoint, worker_now(exchange->worker));
+        if (exchange->forwarded && exchange_retry_declined(exchange, response)) {
+            return;
+        }
     }
     if (UNLIKELY((exchange->attempt.retry_on & PROXY_RETRY_STATUS) != 0) && !exchange->has_source &&
         exchange_retry_status(exchange, (uint16_t)head->status)) {

@@ -186,6 +186,8 @@ struct exchange {
     bool half_sent : 1;     /* some of it left for a connection that was lost */
     bool wishes : 1;        /* waits to be served here (exchange_forward.h) */
     bool retold : 1;        /* after that */
+    bool may_decline : 1;   /* another node forwarded it, and reads the response */
+    bool was_declined : 1;  /* an owner could not serve it; see EXCHANGE_DECLINED */
     bool authenticates : 1; /* the request has connection-bound credentials */
     /* An older node forwarded these credentials. It shares hop connections between clients and does
      * not report when a client closes, so the binding ends with the authentication handshake. */
@@ -311,6 +313,9 @@ void exchange_race_won(struct exchange *exchange, struct upstream_side *upstream
                        struct endpoint *endpoint);
 /* A response head has come: true: it is dropped, and another endpoint is asked. */
 bool exchange_retry_status(struct exchange *exchange, uint16_t status);
+
+/* Sends a request that its owner has declined to one other owner. Returns false if it cannot. */
+bool exchange_retry_declined(struct exchange *exchange, const struct http_message *response);
 void exchange_answer(struct exchange *exchange, enum reason reason);
 /* The same with lines, status or body of its own, as exchange_route has them. */
 void exchange_answer_with(struct exchange *exchange, const struct exchange_answer *answer);

@@ -34,6 +34,7 @@ void exchange_arrived(struct exchange *exchange, const struct exchange_request *
     const struct hop_note *note = request->note;
     note_in_log(exchange, "received");
     if (note != NULL) {
+        exchange->may_decline = true;
         exchange->secure = note->secure;
         exchange->request_id_len = (uint8_t)note->id_len; /* HOP_NOTE_ID_MAX at most */
         memcpy(exchange->request_id, note->id, note->id_len);
@@ -184,13 +185,32 @@ enum reason exchange_prepare_forward(struct exchange *exchange,
     return EXCHANGE_FORWARDED;
 }
 
+static bool has_notice(const struct http_message *response, const char *notice)
+{
+    const struct h1_field *field = h1_find(response->head, H1_KEEP_ALIVE);
+    return field != NULL &&
+           ascii_equals(response->bytes + field->value.off, field->value.len, notice);
+}
+
 bool exchange_owner_closes(const struct http_message *response)
 {
-    const struct h1_field *field = response->head->status == reason_row(REASON_CLOSED)->status
-                                       ? h1_find(response->head, H1_KEEP_ALIVE)
-                                       : NULL;
-    return field != NULL && ascii_equals(response->bytes + field->value.off, field->value.len,
-                                         EXCHANGE_CLOSE_CLIENT);
+    return response->head->status == reason_row(REASON_CLOSED)->status &&
+           has_notice(response, EXCHANGE_CLOSE_CLIENT);
+}
+
+bool exchange_owner_declines(const struct http_message *response)
+{
+    return has_notice(response, EXCHANGE_DECLINED);
+}
+
+bool exchange_may_decline(const struct exchange *exchange, enum reason reason)
+{
+    bool is_unsent = reason == REASON_NO_ENDPOINT || reason == REASON_CONNECT_FAILED ||
+                     reason == REASON_CONNECT_TIMEOUT || reason == REASON_NODE_STALE ||
+                     (reason == REASON_OVERLOAD && exchange->upstream == NULL &&
+                      exchange->attempt.failure == REASON_OVERLOAD);
+    /* A mirror watches the request, and would get a second copy. */
+    return exchange->may_decline && is_unsent && !exchange->half_sent && !exchange->request_watched;
 }
 
 /* ---- served here ---- */

@@ -27,6 +27,13 @@
 /* Returns whether the owner's response asks for that. */
 bool exchange_owner_closes(const struct http_message *response);
 
+/* The Keep-Alive value of an owner's error response if no endpoint has seen the request, and the
+ * cause may be the owner's own. */
+#define EXCHANGE_DECLINED "declined"
+
+bool exchange_may_decline(const struct exchange *exchange, enum reason reason);
+bool exchange_owner_declines(const struct http_message *response);
+
 /* A request that came from another node: what its note says. Before it is routed. */
 void exchange_arrived(struct exchange *exchange, const struct exchange_request *request);
 

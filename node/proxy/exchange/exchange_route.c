@@ -166,6 +166,9 @@ static enum reason find_rule(struct exchange *exchange, const struct exchange_re
     if (crash_is_blocked(exchange->crash_subject) && rule->forward == NULL) {
         return REASON_ROUTE_BLOCKED;
     }
+    if (stall_refuses_traffic() && rule->forward == NULL) {
+        return REASON_NODE_STALE;
+    }
     if (UNLIKELY(choice.undecided)) {
         return choice.bad_path     ? REASON_BAD_PATH
                : choice.bad_client ? REASON_DENIED

@@ -33,7 +33,7 @@ void exchange_keep_for_replay(struct exchange *exchange, const char *bytes, size
     /* An HTTP/2 endpoint can refuse a request of any method. Back-pressure bounds the unsent part.
      */
     bool keep = exchange->http2 ? sent <= EXCHANGE_REPLAY_HTTP2_BYTES
-                                : sent == 0 || (exchange->idempotent &&
+                                : sent == 0 || ((exchange->idempotent || exchange->forwarded) &&
                                                 exchange->body.len + len <= EXCHANGE_REPLAY_BYTES);
     if (keep) {
         chunkq_put(&exchange->worker->io.chunks, &exchange->body, bytes, len);
@@ -381,6 +381,7 @@ static bool wants_status(const struct exchange *exchange, uint16_t status)
 
 void exchange_drop_response(struct exchange *exchange, uint16_t status)
 {
+    exchange->may_decline = false; /* an endpoint has seen the request, so it cannot be declined */
     struct upstream_side *upstream = exchange->upstream;
     struct endpoint *endpoint = exchange->endpoint;
     counter_add(
@@ -390,10 +391,9 @@ void exchange_drop_response(struct exchange *exchange, uint16_t status)
     upstream->ops->abandon(upstream);
 }
 
-bool exchange_retry_status(struct exchange *exchange, uint16_t status)
+static bool retry_response(struct exchange *exchange, uint16_t status)
 {
-    if (!wants_status(exchange, status) || !exchange->replayable || !exchange->idempotent ||
-        exchange->interim_sent || !attempt_can_retry(&exchange->attempt)) {
+    if (!exchange->replayable || exchange->interim_sent || !attempt_can_retry(&exchange->attempt)) {
         return false;
     }
     struct endpoint *endpoint = exchange->endpoint;
@@ -407,6 +407,21 @@ bool exchange_retry_status(struct exchange *exchange, uint16_t status)
     exchange_drop_response(exchange, status);
     try_another(exchange);
     return true;
+}
+
+bool exchange_retry_status(struct exchange *exchange, uint16_t status)
+{
+    return wants_status(exchange, status) && exchange->idempotent &&
+           retry_response(exchange, status);
+}
+
+bool exchange_retry_declined(struct exchange *exchange, const struct http_message *response)
+{
+    if (exchange->was_declined || !exchange_owner_declines(response)) {
+        return false;
+    }
+    exchange->was_declined = true;
+    return retry_response(exchange, (uint16_t)response->head->status);
 }
 
 /* ---- response sources ---- */

@@ -95,6 +95,10 @@ static void serve(struct tcp *tcp, const struct tls_accept *accept)
         tcp->crash_subject = 0; /* only the owner knows the route */
     }
     crash_attribute(tcp->crash_subject);
+    if (stall_refuses_traffic()) {
+        tcp_fail(tcp, REASON_NODE_STALE);
+        return;
+    }
     if (crash_is_blocked(tcp->crash_subject)) {
         tcp_fail(tcp, REASON_ROUTE_BLOCKED);
         return;

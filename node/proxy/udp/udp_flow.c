@@ -147,7 +147,7 @@ static enum stat_id admit(struct udp_worker *udp, const struct udp_rule *rule,
                           const struct addr *peer, struct limiter_place **ret_slot)
 {
     const struct policy *policy = tcp_rule_of(rule->base)->policy;
-    if (crash_is_blocked(rule->crash_subject)) {
+    if (crash_is_blocked(rule->crash_subject) || stall_refuses_traffic()) {
         return STAT_UDP_UNAVAILABLE;
     }
     if (!policy_allows(policy, peer)) {

@@ -64,8 +64,6 @@ static void only_a_majority_makes_a_clock_wrong(void **state)
         }
         assert_int_equal(gossip_check_writes(rig->core, NULL),
                          cases[i].is_wrong ? RC_CLOCK : RC_OK);
-        assert_false(gossip_clock_is_unfit(rig->core)); /* no other node serves */
-        member_find(rig->core, 1)->pub.ready = true;
         assert_int_equal(gossip_clock_is_unfit(rig->core), cases[i].is_wrong);
         rig_free(rig);
     }

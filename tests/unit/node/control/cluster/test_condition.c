@@ -50,7 +50,7 @@ static void say(int rc, uint64_t since_ms, const char *text, uint64_t now_ms)
     struct store_health disk = {.rc = rc, .since_ms = since_ms};
     struct gossip_now now = {.mono_ms = now_ms, .wall_ms = 1000000 + now_ms + now_ms % 7};
     snprintf(disk.text, sizeof(disk.text), "%s", text);
-    condition_say(NULL, &disk, now);
+    condition_say(NULL, &disk, &(struct condition_fitness){0}, now);
 }
 
 static void what_is_said_is_read(void **state)

@@ -1,0 +1,51 @@
+/*
+ * Finds the interfaces of virtual addresses that are up but pass no traffic.
+ *
+ * It pings the gateway of each interface once a second, and uses ARP or neighbor discovery while
+ * pings get no response. Thread: the heartbeat thread.
+ */
+#ifndef SKEIN_NODE_VIP_GATEWAY_WATCH_H
+#define SKEIN_NODE_VIP_GATEWAY_WATCH_H
+
+#include "node/vip/vip_net.h"
+
+enum { GATEWAY_WATCHES_MAX = 16 };
+
+enum gateway_state {
+    GATEWAY_FINE = 0, /* it responds, or the interface has none */
+    GATEWAY_NO_PINGS, /* it used to respond to pings, and now only responds to ARP */
+    GATEWAY_SILENT,
+};
+
+struct gateway_watch {
+    int ifindex; /* 0: unused */
+    int family;  /* the preferred one */
+    enum gateway_state state;
+    uint64_t wanted_ms;
+    struct addr gateway, source;
+    int fd; /* for pings; -1: none */
+    uint64_t sent_ms;
+    uint64_t pinged_ms; /* the last response to a ping; 0: never */
+    uint64_t failed_ms; /* when the state was last confirmed, unless it is GATEWAY_FINE */
+    unsigned pings_missed, probes_missed;
+};
+
+/* Starts zeroed. */
+struct gateway_watches {
+    struct gateway_watch items[GATEWAY_WATCHES_MAX];
+};
+
+/* Call `want` for each interface in use, then `prune` with the same time. */
+void gateway_watch_want(struct gateway_watches *watches, int ifindex, int family, uint64_t now_ms);
+void gateway_watch_prune(struct gateway_watches *watches, uint64_t now_ms);
+
+/* Call about ten times a second. Returns whether a state has changed. */
+bool gateway_watch_run(struct gateway_watches *watches, struct vip_net *net, uint64_t now_ms);
+
+/* Takes a result of vip_net_ops.probe_done. Returns false if the probe was not one of its own. */
+bool gateway_watch_probed(struct gateway_watches *watches, uint64_t id, bool responded);
+
+/* Returns NULL if the interface is not watched. */
+const struct gateway_watch *gateway_watch_find(const struct gateway_watches *watches, int ifindex);
+
+#endif
