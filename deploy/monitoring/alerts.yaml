@@ -14,6 +14,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The node is not ready or is drained. GET /readyz gives the reason.
+      - alert: SkeinNodeFaulty
+        expr: skein_node_faulty == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: The node has a fault, and may still carry traffic. GET /readyz gives the reason.
       - alert: SkeinCrashed
         expr: time() - (skein_last_crash_timestamp_seconds > 0) < 3600
         labels: {severity: warning}

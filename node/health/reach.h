@@ -1,5 +1,5 @@
 /*
- * Decides whether a node drains because it cannot connect to endpoints that its peers can reach.
+ * Detects the fault (fitness.h) that a node cannot connect to endpoints that its peers can reach.
  *
  * The node and some peers connect to the same sample of addresses. A peer is a witness in a Shard
  * if it reaches every address of that Shard that the node reaches. The node is worse off if each of

@@ -209,8 +209,11 @@ bool exchange_may_decline(const struct exchange *exchange, enum reason reason)
                      reason == REASON_CONNECT_TIMEOUT || reason == REASON_NODE_STALE ||
                      (reason == REASON_OVERLOAD && exchange->upstream == NULL &&
                       exchange->attempt.failure == REASON_OVERLOAD);
+    bool may_repeat =
+        !exchange->half_sent ||
+        (exchange->idempotent && (exchange->attempt.retry_on & PROXY_RETRY_RESET) != 0);
     /* A mirror watches the request, and would get a second copy. */
-    return exchange->may_decline && is_unsent && !exchange->half_sent && !exchange->request_watched;
+    return exchange->may_decline && is_unsent && may_repeat && !exchange->request_watched;
 }
 
 /* ---- served here ---- */

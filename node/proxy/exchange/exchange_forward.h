@@ -27,7 +27,7 @@
 /* Returns whether the owner's response asks for that. */
 bool exchange_owner_closes(const struct http_message *response);
 
-/* The Keep-Alive value of an owner's error response if no endpoint has seen the request, and the
+/* The Keep-Alive value of an owner's error response if the request may be sent again, and the
  * cause may be the owner's own. */
 #define EXCHANGE_DECLINED "declined"
 

@@ -6,6 +6,7 @@
 #include "node/proxy/io/socket.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <netinet/tcp.h>
 #include <string.h>
 #include <unistd.h>
@@ -97,6 +98,27 @@ int io_listen(const struct addr *addr, enum io_bind where, int *ret_fd, struct a
     inherited_mark_created(fd);
     *ret_fd = fd;
     return RC_OK;
+}
+
+static bool listens_like(int fd, int model)
+{
+    int listens = 0;
+    socklen_t len = sizeof(listens);
+    struct addr addr, wanted;
+    return getsockopt(fd, SOL_SOCKET, SO_ACCEPTCONN, &listens, &len) == 0 && listens != 0 &&
+           io_local_addr(fd, &addr) && io_local_addr(model, &wanted) &&
+           addr_compare(&addr, &wanted) == 0;
+}
+
+int io_listen_copy(int fd, int model)
+{
+    /* The first check keeps this from closing a copy of the database, which would drop its lock. */
+    int copy = listens_like(fd, model) ? fcntl(fd, F_DUPFD_CLOEXEC, 0) : -1;
+    if (copy >= 0 && !listens_like(copy, model)) {
+        (void)close(copy);
+        return -1;
+    }
+    return copy;
 }
 
 void io_listen_defer(int fd, bool on)

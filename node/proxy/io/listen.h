@@ -32,4 +32,8 @@ void io_listen_shutdown(int fd);
 /* Returns a non-blocking descriptor, or -1 with errno set. */
 int io_accept(int listener, struct addr *ret_peer);
 
+/* Duplicates a descriptor that another thread may have closed. Returns -1 unless it listens on the
+ * address of `model`. */
+int io_listen_copy(int fd, int model);
+
 #endif

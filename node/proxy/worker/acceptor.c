@@ -6,12 +6,10 @@
 #include "node/base/log.h"
 #include "node/base/mem.h"
 #include "node/proxy/io/listen.h"
-#include "node/proxy/io/socket.h"
 #include "node/proxy/worker/proxy_int.h"
 #include "node/proxy/worker/worker.h"
 
 #include <errno.h>
-#include <fcntl.h>
 #include <unistd.h>
 #include <utlist.h>
 
@@ -215,30 +213,17 @@ static void return_borrowed(struct acceptor *acceptor)
     }
 }
 
-/* The other worker may have closed its socket, and the number may be in use for something else. */
-static bool listens_like(int fd, const struct acceptor *acceptor)
-{
-    int listens = 0;
-    socklen_t len = sizeof(listens);
-    struct addr own, other;
-    return getsockopt(fd, SOL_SOCKET, SO_ACCEPTCONN, &listens, &len) == 0 && listens != 0 &&
-           io_local_addr(fd, &other) && io_local_addr(acceptor->fd, &own) &&
-           addr_compare(&own, &other) == 0;
-}
-
 static void borrow(struct acceptor *acceptor, int original)
 {
-    /* The first check keeps this from closing a copy of the database, which would drop its lock. */
-    int fd = listens_like(original, acceptor) ? fcntl(original, F_DUPFD_CLOEXEC, 0) : -1;
+    int fd = io_listen_copy(original, acceptor->fd);
     if (fd < 0) {
         return;
     }
     struct borrowed_socket *borrowed = mem_new(sizeof(*borrowed));
     *borrowed = (struct borrowed_socket){{on_borrowed_events}, acceptor, acceptor->borrowed, fd};
     acceptor->borrowed = borrowed;
-    if (!listens_like(fd, acceptor) ||
-        (!acceptor->paused && !acceptor->held &&
-         !poller_listen(&acceptor->worker->io.poller, fd, &borrowed->item))) {
+    if (!acceptor->paused && !acceptor->held &&
+        !poller_listen(&acceptor->worker->io.poller, fd, &borrowed->item)) {
         return_borrowed(acceptor); /* the next ping tries again */
     }
 }

@@ -160,9 +160,10 @@ def test_a_local_failure_of_an_owner_is_retried_on_another(start):
                                                  route("web", f"{name}.test", "web", namespace=name))]
     lab, _, _ = start(3, cluster_wide("Shard", "all", nodeSelector="name!=n1"), *others)
     front, first, second = lab.nodes
-    until(lambda: statuses(lab, front.public) == {200} and metric(first, "skein_requests_total"), "it forwards", 20)
-    refusal = f"ip daddr {ORIGIN} tcp dport 8000 reject with tcp reset"
+    ip(f"{lab.prefix}-or", "address add 10.78.0.253/24 dev eth1")  # no node has a connection to it yet
+    refusal = "ip daddr 10.78.0.253 reject with tcp reset"
     with filtered(first, refusal):
+        apply(front, backend("web", "10.78.0.253:8000", namespace="shop"))
         until(lambda: lab.get(first.public, HOST) >= 500, "the owner fails")
         assert statuses(lab, front.public) == statuses(lab, front.public, body=b"x" * 2000) == {200}
         with filtered(second, refusal):
