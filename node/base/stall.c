@@ -134,6 +134,7 @@ static struct stall_sample sample_all(void)
     for (struct stall_watch *watch = monitor.watches; watch != NULL; watch = watch->next) {
         sample_watch(watch);
         bool is_hung = watch->stalled_ms >= HUNG_MS || watch->subject_ms >= SUBJECT_MS;
+        watch->is_hung = is_hung;
         is_attributed[watch->is_control] |= watch->subject_ms >= SUBJECT_MS;
         sample.is_control_hung |= watch->is_control && is_hung;
         sample.hung_workers += !watch->is_control && is_hung;

@@ -16,6 +16,7 @@
 struct stall_watch {
     atomic_bool is_awaited; /* the thread owes a stall_respond */
     atomic_bool has_responded;
+    atomic_bool is_hung;
 
     /* The monitor's lock protects the rest. */
     struct stall_watch *next;

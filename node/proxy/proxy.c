@@ -41,6 +41,7 @@ enum {
     FILES_PER_WORKER = 10,     /* its event loop and HTTP listeners */
     FILES_WANTED = 1 << 20,
     FILES_MIN = 40,
+    HUNG_PINGS_MAX = 2,
 };
 
 /* Descriptors for traffic. Raises the limit to what the system allows. */
@@ -611,9 +612,20 @@ void proxy_tcp_remove(struct proxy *proxy, uint16_t port)
 
 void proxy_ping(struct proxy *proxy)
 {
+    bool has_running_worker = false;
     for (size_t i = 0; i < proxy->worker_count; i++) {
         struct worker *worker = proxy->workers[i];
         worker->is_late = atomic_exchange(&worker->stall.is_awaited, true);
+        has_running_worker |= !worker->is_late;
+    }
+    /* Clients and peers would keep sending requests into the connections of a hung worker. */
+    for (size_t i = 0; has_running_worker && i < proxy->worker_count; i++) {
+        struct worker *worker = proxy->workers[i];
+        worker->hung_pings = worker->is_late && worker->stall.is_hung ? worker->hung_pings + 1 : 0;
+        if (worker->hung_pings == HUNG_PINGS_MAX) {
+            size_t count = poller_reset_connections_mt(&worker->io.poller);
+            log_warn("a worker thread hangs", "worker=%zu connections_reset=%zu", i, count);
+        }
     }
     post_to_all(proxy, WORKER_MAIL_PING, NULL);
 }

@@ -9,8 +9,14 @@
 #include "node/proxy/base/prefetch.h"
 
 #include <errno.h>
+#include <netinet/in.h>
+#include <netinet/tcp.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
 #include <sys/epoll.h>
 #include <sys/prctl.h>
+#include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -172,4 +178,38 @@ void poller_remove(struct poller *poll, int fd, struct poller_item *item)
             event->data.ptr = NULL;
         }
     }
+}
+
+/* The inode shows that the number still belongs to the watched socket. A shutdown would make an
+ * incomplete body look complete, so this disconnects instead. */
+static bool reset_connection(int fd, uint64_t inode)
+{
+    const struct sockaddr nowhere = {.sa_family = AF_UNSPEC};
+    struct tcp_info info;
+    socklen_t len = sizeof(info);
+    struct stat status;
+    return getsockopt(fd, IPPROTO_TCP, TCP_INFO, &info, &len) == 0 &&
+           info.tcpi_state != TCP_LISTEN && fstat(fd, &status) == 0 && status.st_ino == inode &&
+           connect(fd, &nowhere, sizeof(nowhere)) == 0;
+}
+
+/* The worker's own lists may be inconsistent, so the kernel's list is used. */
+size_t poller_reset_connections_mt(const struct poller *poll)
+{
+    char line[256];
+    (void)snprintf(line, sizeof(line), "/proc/self/fdinfo/%d", poll->fd);
+    FILE *file = fopen(line, "re");
+    if (file == NULL) {
+        return 0;
+    }
+    size_t count = 0;
+    while (fgets(line, sizeof(line), file) != NULL) {
+        const char *inode = strstr(line, " ino:");
+        if (strncmp(line, "tfd:", strlen("tfd:")) == 0 && inode != NULL) {
+            count += reset_connection((int)strtol(line + strlen("tfd:"), NULL, 10),
+                                      strtoull(inode + strlen(" ino:"), NULL, 16));
+        }
+    }
+    (void)fclose(file);
+    return count;
 }

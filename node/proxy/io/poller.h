@@ -94,4 +94,8 @@ MUST_CHECK bool poller_listen(struct poller *poll, int fd, struct poller_item *i
 /* Stops watching, and drops the item's events from the current batch, so the item can be freed. */
 void poller_remove(struct poller *poll, int fd, struct poller_item *item);
 
+/* Resets all watched TCP connections while the worker hangs, and returns their number. If the
+ * worker continues, it sees each as reset by its peer. Thread: any. */
+size_t poller_reset_connections_mt(const struct poller *poll);
+
 #endif

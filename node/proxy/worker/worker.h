@@ -145,6 +145,7 @@ struct worker {
     struct udp_worker *udp;            /* flows of UdpRoutes */
     struct stall_watch stall;
     atomic_bool is_late; /* it has not responded to the last ping within a second */
+    unsigned hung_pings; /* sent since the monitor found it hung; the control thread owns this */
 };
 
 _Static_assert(offsetof(struct worker, io) == 0, "io_loop_of relies on it");

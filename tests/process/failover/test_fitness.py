@@ -1,6 +1,7 @@
 """Traffic leaves a node that cannot serve it while a better one exists, and never leaves the last node that can."""
 
 import contextlib
+import socket
 
 import pytest
 
@@ -72,6 +73,25 @@ def test_a_worker_hangs_on_every_node(start):
             node.process.kill()
         wait_readiness(holder, 200, "no better node")
     until(lambda: holder.call("GET", "/healthz")[0] == 200, "the node needs no restart")
+
+
+def test_the_connections_of_a_hung_worker_are_reset(make_cluster):
+    node, = make_cluster(1).start()
+    with contextlib.ExitStack() as stack:
+        clients = [stack.enter_context(socket.create_connection(("127.0.0.1", node.http_port), 20 * SLOW))
+                   for _ in range(30)]
+
+        def is_served(client):
+            with contextlib.suppress(ConnectionResetError):
+                client.sendall(b"HEAD / HTTP/1.1\r\nHost: a.test\r\n\r\n")
+                assert client.recv(4096).startswith(b"HTTP/1.1 404")
+                return True
+            return False
+
+        assert all(map(is_served, clients))
+        with frozen_worker(node):
+            assert set(map(is_served, clients)) == {True, False}
+    until(lambda: node.api.call("GET", "/readyz").text == "ready\n", "the worker continues")
 
 
 def test_a_shard_keeps_its_nodes_when_all_are_behind(start):
