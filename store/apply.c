@@ -29,6 +29,9 @@ int store_begin(struct store *store, struct err_info *err)
     ASSERT(!store_is_open_transaction(store));
     unwritable_finish_migration(store);
     store->pending = store->identity;
+    if (store->reserve.is_in_use) {
+        reserve_lend(store);
+    }
     return store->refusal == RC_OK ? checksum_begin(store, err)
                                    : err_set(err, store->refusal, "%s", store->why.text);
 }
@@ -44,7 +47,8 @@ void store_rollback(struct store *store)
 int store_commit(struct store *store, struct err_info *err)
 {
     ASSERT(store_is_open_transaction(store));
-    int rc = checksum_commit(store, err);
+    int rc = reserve_allocate(store, err);
+    rc = rc != RC_OK ? rc : checksum_commit(store, err);
     if (rc != RC_OK) {
         store_rollback(store);
         return rc;
@@ -96,6 +100,12 @@ static void bind_bytes(sqlite3_stmt *stmt, int idx, const void *bytes, size_t le
     (void)sqlite3_bind_blob64(stmt, idx, len > 0 ? bytes : "", len, SQLITE_STATIC);
 }
 
+bool row_removes_key(const struct row *row)
+{
+    return row->value_len > 0 &&
+           memmem(row->value, row->value_len, PEM_KEY_EXPOSED, strlen(PEM_KEY_EXPOSED)) != NULL;
+}
+
 static int put_entry(struct store *store, const struct row *row, struct err_info *err)
 {
     uint8_t stamp[ROW_STAMP_LEN];
@@ -103,8 +113,7 @@ static int put_entry(struct store *store, const struct row *row, struct err_info
     size_t vector_len = (size_t)row->vector_len * STORE_DOT_LEN;
     row_stamp(row, stamp);
     vector_encode(row->vector, row->vector_len, vector);
-    store->key_removed |= row->value_len > 0 && memmem(row->value, row->value_len, PEM_KEY_EXPOSED,
-                                                       strlen(PEM_KEY_EXPOSED)) != NULL;
+    store->key_removed |= row_removes_key(row);
 
     sqlite3_stmt *stmt = store->stmts[STMT_PUT_ENTRY];
     (void)sqlite3_bind_int(stmt, 1, row->kind);
@@ -228,7 +237,8 @@ static int check_batch(const struct gossip_batch *batch, struct err_info *err)
 
 static int apply_parts(struct store *store, const struct gossip_batch *batch, struct err_info *err)
 {
-    int rc = put_identity(store, batch, err);
+    int rc = store->reserve.is_in_use ? reserve_classify(store, batch, err) : RC_OK;
+    rc = rc != RC_OK ? rc : put_identity(store, batch, err);
     for (size_t i = 0; rc == RC_OK && i < batch->row_count; i++) {
         bool gone = (batch->rows[i]->flags & ROW_GONE) != 0;
         rc = gone ? drop_entry(store, batch->rows[i], err) : put_entry(store, batch->rows[i], err);

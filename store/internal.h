@@ -49,6 +49,16 @@ enum store_stmt {
     STMT_COUNT,
 };
 
+struct store_reserve {
+    bool is_in_use;   /* the disk is nearly full, so transactions borrow the reserve */
+    uint64_t full_ms; /* when a write last failed for lack of space */
+    int64_t bytes;    /* in the file */
+    int64_t bytes_max;
+    int64_t database_bytes;
+    int64_t room; /* free bytes when the open transaction began, including the reserve */
+    int64_t kept; /* the part of `room` into which that transaction must not grow the database */
+};
+
 struct store {
     char *dir;
     int lock_fd;
@@ -68,6 +78,7 @@ struct store {
     int refusal;            /* the disk takes no writes, db is a copy in memory: the code */
     struct err_info why;    /* and the reason; RC_OK: db is the one on the disk */
     bool migration_pending; /* the refusal only keeps the file in its older format */
+    struct store_reserve reserve;
     void (*progress)(void *arg);
     void *progress_arg;
 };
@@ -247,6 +258,19 @@ void held_committed(struct store *store);
 
 /* What `from` remembers holds for `to`, another connection to the same content. */
 void held_move(struct store *from, struct store *to);
+
+/* ---- reserve.c: see store_keep_reserve ---- */
+
+/* Frees the space of the reserve, until store_keep_reserve takes it back. */
+void reserve_lend(struct store *store);
+/* Decides how much of the lent reserve the batch's transaction may use up. */
+MUST_CHECK int reserve_classify(struct store *store, const struct gossip_batch *batch,
+                                struct err_info *err);
+/* Extends the database file before a commit, so that the checkpoint cannot run out of space. */
+MUST_CHECK int reserve_allocate(struct store *store, struct err_info *err);
+
+/* Whether the row replaces one that had a private key in a public field (apply.c). */
+bool row_removes_key(const struct row *row);
 
 /* ---- checksum.c ---- */
 

@@ -353,6 +353,11 @@ int store_open(const char *dir, struct store **ret_store, struct store_opened *r
         struct err_info reason = {0};
         store->isolated = store_is_isolated(dir);
         rc = open_any(store, NULL, ret_opened, &reason);
+        if (rc == RC_NO_SPACE) {
+            database_close(store);
+            reserve_lend(store);
+            rc = open_any(store, NULL, ret_opened, &reason);
+        }
         if (rc == RC_IO || rc == RC_NO_SPACE) {
             rc = unwritable_open(store, rc, ret_opened, &reason);
         }

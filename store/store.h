@@ -11,6 +11,7 @@
  *   identity                    start marker: node id and generation, outside the database
  *   lock                        held with flock(2) while a process uses the folder; says whose it
  *                               is and where it lies, so that a copy of the folder is noticed
+ *   reserve                     empty space that is kept for deletions on a full disk
  *   isolated                    present: the node must not talk to any cluster
  *   skein.db.damaged-<time>...  a database that failed its check, kept for people to look at
  *   skein.db.replaced-<time>... what store_restore found there
@@ -142,6 +143,13 @@ MUST_CHECK int store_try(struct store *store, struct err_info *err);
  */
 void store_note_failed(struct store *store, const struct gossip_batch *batch);
 bool store_is_frontier_held(const struct store *store);
+
+/*
+ * Refills the space that is kept for deletions. Call it after each transaction, with its result.
+ * Returns true while the disk is nearly full. Each batch then needs a transaction of its own, and
+ * one that failed with RC_NO_SPACE before may succeed.
+ */
+bool store_keep_reserve(struct store *store, int rc);
 
 /* ---- a copy of everything, while the store is in use ---- */
 

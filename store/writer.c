@@ -201,10 +201,28 @@ static void disk_works(struct store_writer *writer)
     set_health(writer, RC_OK, "");
 }
 
+/* While the reserve is in use, the timer of the trials also finds out when that can end. */
+static void keep_reserve(struct store_writer *writer, int rc)
+{
+    moved(writer);
+    bool is_in_use = !writer->damaged && store_keep_reserve(writer->store, rc);
+    atomic_store_explicit(&writer->moved_ms, 0, memory_order_relaxed);
+    pthread_mutex_lock(&writer->lock);
+    writer->health.uses_reserve = is_in_use;
+    pthread_mutex_unlock(&writer->lock);
+    if (writer->health.rc == RC_OK) {
+        writer->trial_ms = is_in_use ? time_mono_ms() + TRIAL_MS : 0;
+    }
+}
+
 static void try_disk(struct store_writer *writer)
 {
     if (writer->trial_ms == 0 || writer->damaged || time_mono_ms() < writer->trial_ms ||
         writer->copy != NULL) { /* which reads from what a trial may replace */
+        return;
+    }
+    if (writer->health.rc == RC_OK) {
+        keep_reserve(writer, RC_OK);
         return;
     }
     struct err_info err = {0};
@@ -216,6 +234,7 @@ static void try_disk(struct store_writer *writer)
     } else {
         disk_failed(writer, rc, &err);
     }
+    keep_reserve(writer, rc);
 }
 
 /* ---- a copy ---- */
@@ -376,7 +395,7 @@ static void process_jobs(struct store_writer *writer, struct job *jobs)
                 disk_failed(writer, rc, &err);
             }
         }
-        atomic_store_explicit(&writer->moved_ms, 0, memory_order_relaxed);
+        keep_reserve(writer, rc);
         for (struct job *job = jobs; rc != RC_OK && job != NULL; job = job->next) {
             job->rc = job->rc == RC_OK ? rc : job->rc;
         }
@@ -453,10 +472,10 @@ static bool is_alone(const struct job *job)
 
 /* Cut off what goes into one transaction: all up to a restart or a part, which are alone. The rest.
  */
-static struct job *cut_jobs(struct job *jobs)
+static struct job *cut_jobs(struct job *jobs, bool may_group)
 {
     struct job *last = jobs;
-    while (!is_alone(jobs) && last->next != NULL && !is_alone(last->next)) {
+    while (may_group && !is_alone(jobs) && last->next != NULL && !is_alone(last->next)) {
         last = last->next;
     }
     struct job *rest = last->next;
@@ -471,7 +490,7 @@ static void *writer_main(void *arg)
     while (!ending) {
         struct job *jobs = take_jobs(writer, &ending);
         while (jobs != NULL) {
-            struct job *rest = cut_jobs(jobs);
+            struct job *rest = cut_jobs(jobs, !writer->health.uses_reserve);
             if (jobs->restart) {
                 restart_store(writer, jobs);
             } else {

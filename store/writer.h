@@ -70,6 +70,7 @@ struct store_health {
     int rc;            /* RC_OK; RC_NO_SPACE; RC_TIMEOUT: no answer; else what the last write met */
     uint64_t since_ms; /* monotonic; not with RC_OK */
     char text[200];    /* for people; "" with RC_OK */
+    bool uses_reserve; /* the disk is nearly full; see store_keep_reserve */
 };
 
 /* Never waits for the disk. Any thread. */
