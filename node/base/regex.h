@@ -19,7 +19,20 @@ enum match_result {
     MATCH_UNDECIDED, /* a limit was reached */
 };
 
-/* Returns NULL if the pattern is invalid. err may be NULL. */
+/*
+ * Estimates the memory of the compiled pattern in bytes, which also bounds the time to compile it.
+ * The estimate reads only the text, so it is the same on every node and cannot crash in PCRE2.
+ */
+uint64_t regex_cost(const char *pattern);
+
+/* Whether the pattern compiles to no more than regex_cost assumes. New patterns must. */
+bool regex_fits_cost(const char *pattern);
+
+/* Validates a pattern faster than regex_new does. Returns the number of its groups, or UINT32_MAX
+ * if it is invalid. err may be NULL. */
+uint32_t regex_check(const char *pattern, bool ignore_case, struct err_info *err);
+
+/* Returns NULL if the pattern is invalid. err may be NULL. Equal patterns share their code. */
 struct regex *regex_new(const char *pattern, bool ignore_case, struct err_info *err);
 /* The same for a pattern that may match any part of the subject. Limits cover all positions. */
 struct regex *regex_new_unanchored(const char *pattern, struct err_info *err);
@@ -27,7 +40,8 @@ void regex_free(struct regex *regex); /* accepts NULL */
 
 uint32_t regex_group_count(const struct regex *regex);
 
-/* *scratch starts as NULL and is allocated on first use. A NULL regex is MATCH_UNDECIDED. */
+/* *scratch starts as NULL and is allocated on first use. A NULL regex is MATCH_UNDECIDED.
+ * A node must call this within a match_budget.h measurement, which alone limits its time. */
 enum match_result regex_match(const struct regex *regex, const char *subject, size_t len,
                               struct regex_scratch **scratch);
 void regex_scratch_free(struct regex_scratch *scratch); /* accepts NULL */

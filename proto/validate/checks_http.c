@@ -412,13 +412,11 @@ static void check_health_body(struct faults *faults, const Skein__HealthCheck *h
 
 static void check_search_pattern(struct faults *faults, const char *field, const char *pattern)
 {
-    struct err_info err;
-    struct regex *regex = pattern != NULL ? regex_new(pattern, false, &err) : NULL;
-    if (pattern != NULL && (regex == NULL || pattern[0] == '\0')) {
-        fault_field(faults, field, "%s",
-                    regex == NULL ? err.text : "is empty; expected a regular expression");
+    if (pattern != NULL && pattern[0] == '\0') {
+        fault_field(faults, field, "is empty; expected a regular expression");
+    } else if (pattern != NULL) {
+        (void)check_regex(faults, field, pattern, false);
     }
-    regex_free(regex);
 }
 
 /* Refuses a path or pattern that a check of this type and method cannot use. */

@@ -15,13 +15,10 @@ uint32_t check_regex(struct faults *faults, const char *field, const char *patte
                      bool ignore_case)
 {
     struct err_info err;
-    struct regex *regex = regex_new(pattern, ignore_case, &err);
-    if (regex == NULL) {
+    uint32_t groups = regex_check(pattern, ignore_case, &err);
+    if (groups == UINT32_MAX) {
         fault_field(faults, field, "%s", err.text);
-        return UINT32_MAX;
     }
-    uint32_t groups = regex_group_count(regex);
-    regex_free(regex);
     return groups;
 }
 
@@ -140,9 +137,7 @@ static const char *find_error(const Skein__RequestMatch *match, size_t index, si
     if ((template_variables(condition->name) & TEMPLATE_BIT(TEMPLATE_PATH)) != 0) {
         return "that condition reads %{path}; use match.paths and $1 to $9";
     }
-    struct regex *regex = regex_new(condition->value, false, NULL);
-    bool has_group = regex == NULL || group <= regex_group_count(regex);
-    regex_free(regex);
+    bool has_group = group <= regex_check(condition->value, condition->ignore_case, NULL);
     return has_group ? NULL : "that expression has no such group";
 }
 

@@ -72,10 +72,7 @@ void check_path_steps(struct faults *faults, const Skein__RequestMatch *match)
 static uint32_t last_step_groups(const Skein__RequestMatch *match)
 {
     const char *pattern = match->paths[match->n_paths - 1]->match;
-    struct regex *regex = pattern != NULL ? regex_new(pattern, false, NULL) : NULL;
-    uint32_t groups = regex != NULL ? regex_group_count(regex) : UINT32_MAX;
-    regex_free(regex);
-    return groups;
+    return pattern != NULL ? regex_check(pattern, false, NULL) : UINT32_MAX;
 }
 
 static const char *groups_source(const Skein__RouteSpec *spec)

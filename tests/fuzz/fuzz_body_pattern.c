@@ -21,6 +21,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         return 0;
     }
     char *pattern = mem_strndup(text, (size_t)(body - text));
+    ASSERT(regex_cost(pattern) > 0);
+    regex_free(regex_new(pattern, false, NULL));
     int64_t budget_ns = BUDGET_NS;
     (void)regex_search(pattern, body + 1, size - (size_t)(body + 1 - text), &budget_ns);
     ASSERT(budget_ns > -OVERRUN_NS);

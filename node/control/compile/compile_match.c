@@ -123,14 +123,6 @@ struct proxy_match *compile_match(const Skein__RouteSpec *spec, struct compile_s
     return match;
 }
 
-static bool compiles(const char *pattern, bool ignore_case)
-{
-    struct regex *regex = regex_new(pattern, ignore_case, NULL);
-    bool is_valid = regex != NULL;
-    regex_free(regex);
-    return is_valid;
-}
-
 static bool has_known_path(const Skein__RouteSpec *spec)
 {
     char path[PATH_MAX_BYTES + 1];
@@ -144,7 +136,7 @@ static bool has_known_path(const Skein__RouteSpec *spec)
         return true;
     }
     if (compile_path_type(spec) == PATH_REGEX) {
-        return compiles(spec->path, false);
+        return regex_check(spec->path, false, NULL) != UINT32_MAX;
     }
     return route_path_canonical(spec, path, NULL) == RC_OK;
 }

@@ -4,6 +4,7 @@
  */
 #include "node/control/impact/impact_int.h"
 
+#include "node/base/match_budget.h"
 #include "node/base/mem.h"
 #include "node/base/regex.h"
 #include "node/control/impact/protection_rules.h"
@@ -297,10 +298,12 @@ static bool misses_exact_path(struct finder *finder, const struct matcher *expre
                               const struct rule *exact)
 {
     struct regex_scratch *scratch = NULL;
+    match_budget_begin(expression->route, 0);
     bool misses = expression->path != NULL && exact->path_type == PATH_EXACT &&
                   expression->rule->path_form == exact->path_form &&
                   spend(finder, WORK_PER_CHECK) &&
                   regex_match(expression->path, exact->path, exact->path_len, &scratch) == MATCH_NO;
+    (void)match_budget_end();
     regex_scratch_free(scratch);
     return misses;
 }

@@ -156,7 +156,8 @@ struct exchange {
     struct in_flight_mark awaited;
     uint64_t bytes_in;
     uint64_t bytes_out;
-    uint16_t status; /* 0: none was sent */
+    uint16_t status;   /* 0: none was sent */
+    uint16_t match_us; /* spent so far; see match_budget.h */
     enum reason reason;
     enum exchange_end end; /* NONE with a reason: by the reason's status */
     struct chunk *log;     /* draft of its record in the access log; NULL: none is wanted */
@@ -190,6 +191,7 @@ struct exchange {
     /* An older node forwarded these credentials. It shares hop connections between clients and does
      * not report when a client closes, so the binding ends with the authentication handshake. */
     bool shared_hop : 1;
+    bool lacks_group : 1; /* the match for a %{match.I.N} was undecided */
 
     bool http2;               /* to the endpoint; `head` is encoded accordingly */
     bool grpc;                /* the request is a gRPC call (exchange_grpc.h) */

@@ -70,8 +70,8 @@ bool exchange_passes_mtls(const struct exchange *exchange, const struct exchange
     if (rule->client_cert == NULL || request->tls == NULL || rule->misdirected) {
         return without_certificate(rule) == REASON_NONE;
     }
-    return exchange->trace != NULL ||
-           tls_client_is_allowed(exchange->worker, request->tls, rule->client_cert);
+    return exchange->trace != NULL || tls_client_is_allowed(exchange->worker, request->tls,
+                                                            rule->client_cert, rule->route->name);
 }
 
 static const struct tls_policy *host_policy(const struct exchange *exchange)
@@ -158,8 +158,8 @@ enum reason exchange_check_scheme(struct exchange *exchange, const struct exchan
         (UNLIKELY(rule->in_connection_group) && is_in_other_group(exchange, request))) {
         return REASON_MISDIRECTED;
     }
-    return rule->client_cert == NULL ||
-                   tls_client_is_allowed(exchange->worker, request->tls, rule->client_cert)
+    return rule->client_cert == NULL || tls_client_is_allowed(exchange->worker, request->tls,
+                                                              rule->client_cert, rule->route->name)
                ? REASON_NONE
                : REASON_CLIENT_CERTIFICATE;
 }

@@ -128,6 +128,15 @@ static enum reason run_phase(enum filter_phase phase, struct exchange *exchange,
                      ? spans_run_filter(chain->table[row], filter)
                      : chain->table[row]->on[phase](filter);
     }
+    /* A request must not go on with an empty text in place of a group. */
+    if ((phase == FILTER_REQUEST || phase == FILTER_FORWARD) && UNLIKELY(exchange->lacks_group) &&
+        reason < REASON_COUNT) {
+        buf_reset(filter->added);
+        if (filter->answer != NULL) {
+            *filter->answer = (struct exchange_answer){0};
+        }
+        return REASON_MATCH_LIMIT;
+    }
     return reason;
 }
 

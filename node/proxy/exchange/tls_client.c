@@ -3,6 +3,7 @@
  */
 #include "node/proxy/exchange/tls_client.h"
 
+#include "node/base/match_budget.h"
 #include "node/base/mem.h"
 #include "node/base/regex.h"
 #include "node/proxy/route/rules.h"
@@ -66,7 +67,7 @@ void tls_client_failed(struct worker *worker, struct acceptor *acceptor, const s
 }
 
 bool tls_client_is_allowed(struct worker *worker, const struct client_tls *tls,
-                           const struct client_cert *wanted)
+                           const struct client_cert *wanted, const char *route)
 {
     char *subject = tls_engine_peer_name(tls->engine, TLS_PEER_SUBJECT);
     if (subject == NULL) {
@@ -77,8 +78,10 @@ bool tls_client_is_allowed(struct worker *worker, const struct client_tls *tls,
         allowed = tls_subject_matches(wanted->subjects[i], subject);
     }
     if (allowed && wanted->has_pattern) {
+        match_budget_begin(route, 0);
         allowed =
             regex_match(wanted->pattern, subject, strlen(subject), &worker->regex) == MATCH_YES;
+        (void)match_budget_end();
     }
     mem_free(subject);
     return allowed;

@@ -23,7 +23,7 @@ void tls_client_failed(struct worker *worker, struct acceptor *acceptor, const s
 
 /* Whether the client's certificate, or its lack of one, satisfies a rule. */
 bool tls_client_is_allowed(struct worker *worker, const struct client_tls *tls,
-                           const struct client_cert *wanted);
+                           const struct client_cert *wanted, const char *route);
 
 /* The TLVs that a backend asks for. The result points into the arguments. `tls` may be NULL. */
 struct proxy_header_told tls_client_tlvs(const struct client_tls *tls, unsigned tlvs,

@@ -296,11 +296,13 @@ static bool merges_into_other_route(const struct filter *filter)
     ASSERT(rc == RC_OK); /* the buffer holds a whole head */
     const struct uri_path merged = {.at = text->data,
                                     .len = uri_merge_slashes(text->data, text->len)};
-    const struct rule *other = rules->matcher_count != 0
-                                   ? exchange_match(exchange, filter->request, rules, &merged).rule
-                                   : rules_match(rules, merged.at, merged.len);
+    struct rule_choice choice =
+        rules->matcher_count != 0
+            ? exchange_match(exchange, filter->request, rules, &merged)
+            : (struct rule_choice){.rule = rules_match(rules, merged.at, merged.len)};
+    const struct rule *other = choice.rule;
     crash_attribute(exchange->crash_subject);
-    if (other == NULL || other == exchange->rule) {
+    if (other == NULL || (other == exchange->rule && !choice.undecided)) {
         return false;
     }
     FILTER_CAUSE(exchange,

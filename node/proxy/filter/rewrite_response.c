@@ -4,6 +4,7 @@
  * header in two bytes, that header, and the request values that `location` uses.
  */
 #include "node/base/ascii.h"
+#include "node/base/match_budget.h"
 #include "node/base/mem.h"
 #include "node/base/regex.h"
 #include "node/base/url.h"
@@ -491,7 +492,9 @@ static enum reason on_response(struct filter *filter)
             continue;
         }
         size_t mark = http_fields_open(filter->added, is_cookie ? "Set-Cookie" : "Location");
+        match_budget_begin(filter->exchange->rule->route->name, filter->exchange->match_us);
         bool decided = is_cookie ? put_cookie(filter, value) : put_location(filter, value);
+        filter->exchange->match_us = match_budget_end();
         http_fields_close(filter->added, mark);
         field->drop = true;
         if (!decided) {

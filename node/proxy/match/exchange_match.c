@@ -4,6 +4,7 @@
  */
 #include "node/proxy/match/exchange_match.h"
 
+#include "node/base/match_budget.h"
 #include "node/http/cookie.h"
 #include "node/http/query_edit.h"
 #include "node/proxy/api/proxy_explain.h"
@@ -16,9 +17,8 @@
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
-#include <time.h>
 
-enum { BUDGET_MS = 50, WORK_PER_CHECK = 16 };
+enum { WORK_PER_CHECK = 16, LONG_VALUE_BYTES = 256 };
 
 /* Each reader puts the value into `out` and returns whether the request has the name. */
 
@@ -96,6 +96,9 @@ static enum match_result compare(struct worker *worker, const struct match_condi
                                  const char *text, size_t len)
 {
     size_t wanted = condition->value_len;
+    if (len > LONG_VALUE_BYTES && match_budget_is_spent()) {
+        return MATCH_UNDECIDED;
+    }
     switch (condition->spec.comparison) {
     case PROXY_EQUALS:
         return result_of(len == wanted && value_is_at(condition, text));
@@ -120,19 +123,6 @@ static enum match_result compare(struct worker *worker, const struct match_condi
     return MATCH_UNDECIDED;
 }
 
-/* Each expression has a limit, but a host can have thousands. The first call starts the budget.
- * It counts CPU time, so that a busy machine fails no request. */
-static bool is_over_budget(int64_t *deadline_ms)
-{
-    struct timespec used = {0};
-    (void)clock_gettime(CLOCK_THREAD_CPUTIME_ID, &used);
-    int64_t used_ms = (int64_t)used.tv_sec * 1000 + used.tv_nsec / 1000000;
-    if (*deadline_ms == 0) {
-        *deadline_ms = used_ms + BUDGET_MS;
-    }
-    return used_ms > *deadline_ms;
-}
-
 /* An expression needs its subject in a buffer. */
 static enum match_result compare_copy(struct worker *worker,
                                       const struct match_condition *condition,
@@ -147,7 +137,7 @@ static enum match_result compare_copy(struct worker *worker,
 
 static enum match_result compare_cookies(struct worker *worker,
                                          const struct match_condition *condition,
-                                         struct template_value line, int64_t *deadline_ms)
+                                         struct template_value line)
 {
     struct foreign_cookie_cursor cursor = {0};
     for (;;) {
@@ -157,9 +147,6 @@ static enum match_result compare_cookies(struct worker *worker,
             value.at != NULL ? compare_copy(worker, condition, value) : MATCH_NO;
         if (value.at == NULL || result != MATCH_NO) {
             return result;
-        }
-        if (condition->regex != NULL && is_over_budget(deadline_ms)) {
-            return MATCH_UNDECIDED;
         }
     }
 }
@@ -172,7 +159,6 @@ static enum match_result compare_each(struct worker *worker, const struct http_m
     bool is_cookie = part->var == TEMPLATE_REQUEST_COOKIE;
     const char *name = is_cookie ? "cookie" : part->text;
     size_t len = strlen(name);
-    int64_t deadline_ms = 0;
     enum match_result result = MATCH_NO;
     for (uint32_t i = 0; i < request->head->field_count && result == MATCH_NO; i++) {
         const struct h1_field *field = &request->head->fields[i];
@@ -180,11 +166,8 @@ static enum match_result compare_each(struct worker *worker, const struct http_m
             continue;
         }
         struct template_value line = {request->bytes + field->value.off, field->value.len};
-        result = is_cookie ? compare_cookies(worker, condition, line, &deadline_ms)
+        result = is_cookie ? compare_cookies(worker, condition, line)
                            : compare_copy(worker, condition, line);
-        if (result == MATCH_NO && condition->regex != NULL && is_over_budget(&deadline_ms)) {
-            result = MATCH_UNDECIDED;
-        }
     }
     return result;
 }
@@ -284,10 +267,11 @@ static struct rule_choice choose_rule(struct exchange *exchange,
                                      rules_match(rules, path->normalized.at, path->normalized.len)};
     uint64_t rank_needed = choice.rule != NULL ? matchers_rank(choice.rule, NULL) : 0;
     const struct matchers *matchers = rules_matchers(rules);
-    int64_t deadline_ms = 0;
-    size_t work = 0; /* routes and steps since the last check of the budget */
+    size_t work = 0; /* routes and conditions since the last check of the budget */
+    match_budget_begin(matchers->items[0].route, exchange->match_us);
     for (size_t i = 0; i < matchers->count && matchers->items[i].rank >= rank_needed; i++) {
         const struct matcher *matcher = &matchers->items[i];
+        match_budget_switch(matcher->route);
         if (matcher->reads_client && matchers->has_client_source) {
             client_address_set(exchange, request, matcher->client_source);
         }
@@ -304,7 +288,7 @@ static struct rule_choice choose_rule(struct exchange *exchange,
                    path_match(exchange, matcher, path, &(struct uri_path){0}) != MATCH_NO) {
             explain_other_client(exchange, matcher);
         }
-        work += 1U + matcher->step_count;
+        work += 1U + matcher->condition_count;
         if (result != MATCH_NO) {
             bool undecided = result == MATCH_UNDECIDED;
             choice = (struct rule_choice){.rule = matcher->rule,
@@ -316,12 +300,13 @@ static struct rule_choice choose_rule(struct exchange *exchange,
             rank_needed = rank + 1; /* a later route may have a narrower network of the client */
         } else if (work >= WORK_PER_CHECK) {
             work = 0;
-            if (is_over_budget(&deadline_ms)) {
+            if (match_budget_is_spent()) {
                 choice = (struct rule_choice){.rule = matcher->rule, .undecided = true};
                 break;
             }
         }
     }
+    exchange->match_us = match_budget_end();
     if (UNLIKELY(exchange->trace != NULL)) {
         exchange->trace->undecided = choice.undecided;
     }

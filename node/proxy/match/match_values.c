@@ -5,6 +5,7 @@
 #include "node/proxy/match/match_values.h"
 
 #include "node/base/cidr.h"
+#include "node/base/match_budget.h"
 #include "node/http/cookie.h"
 #include "node/http/query_edit.h"
 #include "node/http/uri.h"
@@ -281,7 +282,7 @@ void match_values_put_group(const struct exchange *exchange, const struct exchan
 {
     size_t index = 0;
     size_t group = 0;
-    if (exchange->rule == NULL || !exchange->rule->has_matcher ||
+    if (exchange->rule == NULL || !exchange->rule->has_matcher || exchange->lacks_group ||
         !template_match_group(part->text, part->len, &index, &group)) {
         return;
     }
@@ -296,9 +297,14 @@ void match_values_put_group(const struct exchange *exchange, const struct exchan
         struct buf subject = {.data = text, .size = sizeof(text), .cap_bytes = sizeof(text) - 1};
         const char reference[] = {'$', (char)('0' + group), '\0'};
         struct regex_scratch **scratch = &exchange->worker->value_regex;
+        struct exchange *metered = unconst(exchange);
+        match_budget_begin(matcher->route, exchange->match_us);
         match_values_render(exchange, request, condition->text, NULL, &subject);
-        if (!subject.full &&
-            regex_match(condition->regex, text, subject.len, scratch) == MATCH_YES) {
+        enum match_result result =
+            subject.full ? MATCH_NO : regex_match(condition->regex, text, subject.len, scratch);
+        metered->match_us = match_budget_end();
+        metered->lacks_group = result == MATCH_UNDECIDED;
+        if (result == MATCH_YES) {
             regex_expand(*scratch, text, reference, out);
         }
         return;

@@ -176,7 +176,8 @@ static bool is_exception_to(struct exchange *exchange, const struct exchange_req
         return true;
     }
     for (unsigned subset = steps; subset != 0; subset = (subset - 1) & steps) {
-        if (match_reading(exchange, request, &own, subset).rule == other) {
+        struct rule_choice choice = match_reading(exchange, request, &own, subset);
+        if (choice.rule == other && !choice.undecided) {
             return true;
         }
     }
@@ -226,7 +227,8 @@ bool path_evades_guard(struct exchange *exchange, const struct exchange_request 
             continue;
         }
         struct rule_choice other = match_reading(exchange, request, path, steps);
-        if (other.rule != NULL && other.rule != chosen &&
+        bool is_unfinished = other.undecided && !other.bad_path; /* any later route may match */
+        if (other.rule != NULL && (other.rule != chosen || is_unfinished) &&
             (other.undecided || (is_stricter(exchange, request, other.rule) &&
                                  !is_exception_to(exchange, request, other.rule, steps)))) {
             struct buf *text = &exchange->worker->head_out;

@@ -3,6 +3,7 @@
  */
 #include "node/proxy/match/path_match.h"
 
+#include "node/base/match_budget.h"
 #include "node/base/mem.h"
 #include "node/http/uri_decoded.h"
 #include "node/proxy/worker/proxy_int.h"
@@ -159,8 +160,10 @@ enum reason path_subject(const struct filter *filter, struct uri_path *ret_subje
     struct path_forms forms = path_forms_of(filter->request, filter->path);
     if (rule->has_groups) {
         const struct matcher *matcher = matchers_find(rules_matchers(&exchange->host->rules), rule);
-        return path_match(exchange, matcher, &forms, ret_subject) == MATCH_YES ? REASON_NONE
-                                                                               : REASON_MATCH_LIMIT;
+        match_budget_begin(matcher->route, exchange->match_us);
+        enum match_result result = path_match(exchange, matcher, &forms, ret_subject);
+        exchange->match_us = match_budget_end();
+        return result == MATCH_YES ? REASON_NONE : REASON_MATCH_LIMIT;
     }
     const struct uri_path *path = form_for(exchange->worker, rule, &forms);
     if (path == NULL) {

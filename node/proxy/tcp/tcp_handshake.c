@@ -105,7 +105,8 @@ static void finish(struct tcp *tcp)
 {
     const struct client_cert *wanted = tcp_rule_of(tcp->rule)->client_cert;
     tls_client_opened(tcp->worker, acceptor_of(tcp), tcp->client_tls);
-    if (wanted != NULL && !tls_client_is_allowed(tcp->worker, tcp->client_tls, wanted)) {
+    if (wanted != NULL &&
+        !tls_client_is_allowed(tcp->worker, tcp->client_tls, wanted, tcp->rule->route->name)) {
         stat_add(&tcp->worker->stats, STAT_TCP_DENIED, 1);
         tcp->failure = REASON_CLIENT_CERTIFICATE;
         tcp_end(tcp, EXCHANGE_END_PROXY);
