@@ -62,6 +62,7 @@ struct write {
     bool strict;
     bool prunes;
     bool is_compared;
+    bool found_disk_full;
     struct admin_comparison comparison;
     bool repeats;   /* unchanged objects are written */
     json_t *impact; /* warnings about traffic that stops; may be NULL */

@@ -14,6 +14,7 @@
 #include "proto/codec/utf8.h"
 #include "proto/compat/unknown.h"
 #include "proto/fault.h"
+#include "proto/validate/patterns.h"
 #include "proto/validate/validate.h"
 
 #include <ctype.h>
@@ -260,6 +261,27 @@ static const struct kind *kind_of_document(const json_t *document, const struct 
 struct object_message *object_from_json(const json_t *document, const struct kind *expected,
                                         const struct kind **ret_kind, struct faults *faults)
 {
+    return object_from_json_within(document, expected, ret_kind, NULL, faults);
+}
+
+static bool affords_patterns(const ProtobufCMessage *message, uint64_t *sum, struct faults *faults)
+{
+    uint64_t cost = patterns_cost((const void *)message);
+    *sum += cost;
+    if (cost == 0 || *sum <= (uint64_t)PATTERNS_REQUEST_MIB << 20) {
+        return true;
+    }
+    fault_add(faults,
+              "the regular expressions of this request need more than %d MiB when compiled; "
+              "simplify them, or split the manifest",
+              PATTERNS_REQUEST_MIB);
+    return false;
+}
+
+struct object_message *object_from_json_within(const json_t *document, const struct kind *expected,
+                                               const struct kind **ret_kind, uint64_t *pattern_cost,
+                                               struct faults *faults)
+{
     size_t before = faults->total;
     if (!json_is_object(document)) {
         fault_add(faults, "expected an object with kind, metadata and spec, not %s",
@@ -286,7 +308,9 @@ struct object_message *object_from_json(const json_t *document, const struct kin
 
     faults_shadow(faults);
     object_normalise(kind, message);
-    object_validate(kind, message, faults);
+    if (pattern_cost == NULL || affords_patterns(message, pattern_cost, faults)) {
+        object_validate(kind, message, faults);
+    }
     if (faults->total != before) {
         message_free(message);
         return NULL;

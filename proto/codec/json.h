@@ -49,6 +49,12 @@ json_t *object_to_json(const struct kind *kind, const ProtobufCMessage *message)
 struct object_message *object_from_json(const json_t *document, const struct kind *expected,
                                         const struct kind **ret_kind, struct faults *faults);
 
+/* The same, but adds to *pattern_cost (may be NULL). Above PATTERNS_REQUEST_MIB, it refuses the
+ * document before any pattern is compiled. */
+struct object_message *object_from_json_within(const json_t *document, const struct kind *expected,
+                                               const struct kind **ret_kind, uint64_t *pattern_cost,
+                                               struct faults *faults);
+
 /* The JSON name of a field ("path_type" is "pathType"). Returns out. */
 const char *json_field_name(const ProtobufCFieldDescriptor *field, char out[JSON_NAME_MAX]);
 /* Finds a field by the first `len` bytes of `name`, its JSON name. Returns NULL if there is none.

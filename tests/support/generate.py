@@ -53,6 +53,8 @@ class Generator:
             return [{}, {"tier": "gold"}]
         if schema.get("format") == "skein-duration":
             return DURATIONS
+        if re.search(r"[qQ]uota\.\w+$", path):
+            return [2**32 - 1, 2**40]  # a small quota would refuse all later objects
         for pattern, values in self.hints.items():
             if re.search(f"(?:{pattern})$", path):
                 return values

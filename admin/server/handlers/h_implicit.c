@@ -125,6 +125,10 @@ json_t *implicit_show(const struct view *view, const json_t *all, const struct o
                                     "name", object->id, "spec");
     (void)json_object_update_missing(value_child(shown, "status"),
                                      json_object_get(all, object->id));
+    if (object->kind->descriptor == &skein__namespace__descriptor && view->ops->quota != NULL) {
+        (void)json_object_update_missing_new(value_child(shown, "status"),
+                                             view->ops->quota(view->ctx, object->id));
+    }
     return shown;
 }
 

@@ -7,7 +7,7 @@
 export const SPEC_ORDER = {
   Certificate: ["chain", "key", "ocsp", "also"],
   Token: ["role", "namespace", "expires", "hash", "description"],
-  Namespace: ["description", "endpointPolicy", "cacheBytes"],
+  Namespace: ["quota", "description", "endpointPolicy", "cacheBytes"],
   Route: ["host", "path", "tls", "to", "rewrite", "redirect", "headers", "auth", "aliases", "pathType", "match", "priority", "mirrors", "upgrades", "sticky", "retries", "hsts", "allowFrom", "denyFrom", "shareHost", "clientAddress", "waf", "forwarded", "cors", "compression", "timeouts", "rateLimit", "limits", "rateLimits", "errorPages", "respond", "fallback", "interceptErrors", "errorBackend", "cache", "listeners", "accessLog", "captures", "tracing", "pathForm", "dropUnusualHeaders"],
   Listener: ["port", "protocol", "addresses", "namespaces", "defaultCertificate", "certificates", "proxyProtocol", "nonTls", "strictSni", "allowPeers", "denyPeers"],
   TcpRoute: ["port", "to", "timeouts", "allowFrom", "denyFrom", "rateLimit", "limits", "retries", "accessLog", "addresses", "tls", "rateLimits", "nonTls", "proxyProtocol", "allowPeers", "denyPeers"],
@@ -15,7 +15,7 @@ export const SPEC_ORDER = {
   Backend: ["balance", "healthCheck", "endpoints", "protocol", "tls", "hash", "passiveCheck", "limits", "slowStart", "proxyProtocol", "pool", "panicPercent", "resolveInterval", "resolveHold", "proxyTlvs", "allowNamespaces", "orderedBackups", "endpointOrder", "denyLocalAddresses", "preferZone", "wafOnly"],
   Endpoint: ["backend", "address", "weight", "state", "backup", "healthCheck", "zone"],
   EndpointDrain: ["reason"],
-  Settings: ["dotSegments", "mergeSlashes", "retries", "balance", "healthCheck", "tls", "hsts", "requiredHsts", "acme", "trustedProxies", "admission", "endpointPolicy", "forwarded", "headers", "uniqueId", "headerNameCase", "compression", "timeouts", "limits", "errorPages", "cache", "accessLog", "captures", "tracing", "emptyRequests", "closedClient", "encryptForwarding", "blockCrashingRoutes", "forgetDeadMembersAfter"],
+  Settings: ["dotSegments", "mergeSlashes", "retries", "balance", "healthCheck", "tls", "hsts", "requiredHsts", "acme", "trustedProxies", "admission", "endpointPolicy", "forwarded", "headers", "uniqueId", "headerNameCase", "compression", "timeouts", "limits", "namespaceQuota", "errorPages", "cache", "accessLog", "captures", "tracing", "emptyRequests", "closedClient", "encryptForwarding", "blockCrashingRoutes", "forgetDeadMembersAfter"],
   Shard: ["routeSelector", "namespaceSelector", "nodeSelector", "owners", "domain", "mode", "description"],
   Node: ["labels", "drain"],
   VirtualAddress: ["address", "interface", "shard", "nodeSelector", "prefer", "quorum", "mode", "detectionTime"],

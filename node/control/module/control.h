@@ -30,6 +30,8 @@
     X(history)                                                                                     \
     X(crash_guard)                                                                                 \
     X(reachability)                                                                                \
+    X(census)                                                                                      \
+    X(quotas)                                                                                      \
     X(cert_checks)                                                                                 \
     X(writes) /* responds to writers once the rows above have applied their writes */              \
     X(purges) /* continues with the writes that have just ended */

@@ -12,6 +12,7 @@
 #include "node/control/routing/routing_claims.h"
 #include "node/control/routing/routing_tcp.h"
 #include "node/control/status/placement.h"
+#include "node/control/writes/quotas.h"
 #include "node/control/writes/writes.h"
 #include "proto/compat/lockout.h"
 #include "store/writer.h"
@@ -127,6 +128,7 @@ static int check_write(struct control *control, const struct admin_change *chang
     bool is_mixed = oldest_member(control->ops, control, &oldest);
     rc = routing_check_limits(control->routing, control->objects, changes, count,
                               is_mixed ? &oldest : NULL, err);
+    rc = rc != RC_OK ? rc : quotas_check(control->quotas, changes, count, err);
     rc = rc != RC_OK ? rc : vips_check_changes(control->vips, changes, count, err);
     return rc != RC_OK ? rc : placement_check(control->routing, changes, count, err);
 }
@@ -177,6 +179,15 @@ static void add_lists(const struct control *control, const struct admin_change *
     mem_free(backends);
 }
 
+/* The history of a deletion would take as much space as the deletion frees. */
+static bool must_free_space(const struct control *control, const struct admin_change *changes,
+                            size_t count)
+{
+    struct store_health disk;
+    (void)control_disk_is_writable(control, &disk);
+    return disk.uses_reserve && admin_changes_only_delete(changes, count);
+}
+
 int write_changes(struct control *control, const struct admin_change *changes, size_t count,
                   const struct row_batch *further, uint64_t *ret_token, struct err_info *err)
 {
@@ -205,8 +216,12 @@ int write_changes(struct control *control, const struct admin_change *changes, s
         for (size_t i = 0; further != NULL && i < further->count; i++) {
             row_batch_add(&batch, &further->rows[i]);
         }
-        rc = history_write(control->history, changes, changed, batch.rows, batch.count, ret_token,
+        size_t recorded = must_free_space(control, changes, changed) ? 0 : changed;
+        rc = history_write(control->history, changes, recorded, batch.rows, batch.count, ret_token,
                            err);
+        if (rc == RC_OK) {
+            quotas_hold(control->quotas, *ret_token);
+        }
     }
     row_batch_deinit(&batch);
     return rc;

@@ -214,7 +214,7 @@ class Subject:
             if status["admitted"] and attached:
                 is_merged = "Settings.mergeSlashes changes" in str(explained["steps"])
                 assert chosen is item or is_merged or may_yield(spec, chosen), f"{item} {explained}"
-            else:
+            elif explained.get("matchedHost") not in spec.get("aliases", []):  # an alias is admitted separately
                 assert chosen is not item, f"{item} {explained}"
             tls = chosen["spec"].get("tls", {}) if chosen else {}
             expected = {explained.get("status", ORIGIN_STATUS)}
