@@ -94,6 +94,8 @@ struct admin_ops {
     /* The number of objects in a namespace ("": in all), and the namespaces that have any. */
     size_t (*count)(void *ctx, const struct kind *kind, const char *namespace_);
     void (*namespaces)(void *ctx, bool (*visit)(void *arg, const char *name), void *arg);
+    /* The usage and quota of any namespace, as in its status. A new reference. Optional. */
+    json_t *(*quota)(void *ctx, const char *namespace_);
 
     /* For list/summary_cache.h, and optional. A time precedes all later changes. */
     uint64_t (*status_time)(void *ctx, bool begins_scan);

@@ -34,6 +34,13 @@ enum admin_role {
     ADMIN_LIST,   /* marks a Backend whose whole list of endpoints the write states */
 };
 
+/* The quotas that apply to a change. */
+enum admin_quota {
+    ADMIN_QUOTA_NONE = 0,   /* a node's own write, such as a renewal or a guard's rollback */
+    ADMIN_QUOTA_CONFIGURED, /* those in the Namespace and in Settings */
+    ADMIN_QUOTA_ALL,        /* also the built-in defaults */
+};
+
 /* One object to write or delete, as planned. */
 struct admin_change {
     const struct kind *kind;
@@ -42,11 +49,20 @@ struct admin_change {
     const char *user;                /* for the history; NULL: the change is not recorded */
     size_t position;                 /* in the write; set only in sorted copies */
     enum admin_role role;
+    enum admin_quota quota;
     bool is_drained;   /* an Endpoint that has an EndpointDrain after the write */
     bool is_previewed; /* admin_ops.preview decides whether this Shard may be deleted */
     bool is_generated; /* by the node itself: it loses to concurrent writes */
     bool is_backdated; /* it loses to every write that came after the version that it replaces */
 };
+
+static inline bool admin_changes_only_delete(const struct admin_change *changes, size_t count)
+{
+    while (count > 0 && changes[count - 1].message == NULL) {
+        count--;
+    }
+    return count == 0;
+}
 
 /* The guard that a write asks for. */
 struct admin_guard {

@@ -11,6 +11,7 @@
 #include "proto/codec/json.h"
 #include "proto/compat/unknown.h"
 #include "proto/fault.h"
+#include "proto/validate/patterns.h"
 #include "proto/validate/port_route.h"
 #include "proto/validate/route_auth.h"
 
@@ -507,19 +508,28 @@ static int plan_delete(struct planner *planner, const struct plan_request *reque
 }
 
 /* Checks the changes from `first` on, which include the Endpoints of a Backend. */
-static void check_features(struct planner *planner, const struct plan_request *request,
-                           size_t first)
+static void check_changes(struct planner *planner, const struct plan_request *request, size_t first)
 {
     struct faults faults;
     faults_init(&faults);
     for (size_t i = first; i < planner->plan->change_count; i++) {
         const struct admin_change *change = &planner->plan->changes[i];
+        const struct object_message *message = (const void *)change->message;
+        bool has_patterns = message != NULL && patterns_cost(message) != 0;
+        if (!has_patterns && !planner->is_mixed) {
+            continue;
+        }
         const struct object *stored = view_find(planner->view, change->kind, change->id);
         size_t mark =
             faults_enter(&faults, change->kind == request->kind ? "spec" : "spec.endpoints");
-        object_check_features(change->kind, change->message,
-                              stored != NULL ? &stored->message->base : NULL, &planner->oldest,
-                              &faults);
+        if (has_patterns) {
+            patterns_check_new(message, stored != NULL ? stored->message : NULL, &faults);
+        }
+        if (planner->is_mixed) {
+            object_check_features(change->kind, change->message,
+                                  stored != NULL ? &stored->message->base : NULL, &planner->oldest,
+                                  &faults);
+        }
         faults_leave(&faults, mark);
     }
     plan_report_faults(request, &faults, planner->problem);
@@ -546,9 +556,7 @@ int plan_make(const struct view *view, const struct plan_requests *requests, str
             if (requests->pruned > 0) {
                 note_moved(&planner, request);
             }
-            if (planner.is_mixed) {
-                check_features(&planner, request, first);
-            }
+            check_changes(&planner, request, first);
         } else {
             rc = plan_delete(&planner, request, result, err);
         }

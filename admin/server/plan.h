@@ -74,6 +74,8 @@ struct plan_requests {
     bool makes_tokens;           /* Token objects are accepted: with a hash that the server sets */
     bool is_export;              /* the manifest has the header of an export */
     bool has_shard_domain;       /* one of them is a Shard that gives hosts to routes */
+    bool limits_patterns;        /* the user has a namespace token */
+    uint64_t pattern_cost;       /* with limits_patterns: of all documents so far */
 };
 
 struct plan_result {

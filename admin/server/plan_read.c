@@ -161,6 +161,7 @@ void plan_requests_deinit(struct plan_requests *requests)
     }
     MEM_FREE(requests->items);
     requests->count = requests->pruned = 0;
+    requests->pattern_cost = 0;
 }
 
 static void append_request(struct plan_requests *requests, const struct plan_request *request)
@@ -189,7 +190,8 @@ static json_t *strip_answer(const json_t *document)
 }
 
 static void read_request(const json_t *document, const struct kind *expected, const char *id,
-                         struct plan_request *request, struct faults *faults)
+                         uint64_t *pattern_cost, struct plan_request *request,
+                         struct faults *faults)
 {
     json_t *bare = strip_answer(document);
     request->unknown = json_incref(json_object_get(bare, UNKNOWN_FIELDS_KEY));
@@ -197,7 +199,8 @@ static void read_request(const json_t *document, const struct kind *expected, co
     if (expected != NULL) {
         fill_identity(bare, expected, id, faults);
     }
-    request->message = object_from_json(bare, expected, &request->kind, faults);
+    request->message =
+        object_from_json_within(bare, expected, &request->kind, pattern_cost, faults);
     const json_t *endpoints = json_object_get(json_object_get(bare, "spec"), "endpoints");
     request->sets_endpoints = endpoints != NULL && !json_is_null(endpoints);
     json_decref(bare);
@@ -251,7 +254,8 @@ bool plan_read(const json_t *document, const struct kind *expected, const char *
         fault_add(&faults,
                   "this is not an object; accepted: a mapping with kind, metadata and spec");
     } else {
-        read_request(document, expected, id, &request, &faults);
+        read_request(document, expected, id,
+                     requests->limits_patterns ? &requests->pattern_cost : NULL, &request, &faults);
     }
     if (request.message != NULL && kind_is_token(request.kind) && !requests->makes_tokens) {
         fault_add(&faults, "a Token is made by POST /v1/tokens (skeinctl token create) and cannot "

@@ -25,6 +25,7 @@ enum {
 static void read_body(void *arg);
 static void write_try(struct write *write);
 static void begin_plan(struct write *write);
+static bool try_again(struct write *write);
 
 struct write *write_new(struct call *call,
                         int (*prepare)(struct write *write, struct problem *problem,
@@ -33,6 +34,7 @@ struct write *write_new(struct call *call,
     struct write *write = mem_new(sizeof(*write));
     write->call = call;
     write->prepare = prepare;
+    write->requests.limits_patterns = call->who.namespace_[0] != '\0';
     call_hold(call);
     return write;
 }
@@ -435,6 +437,10 @@ static void on_done(void *arg, int rc, uint64_t revision, const char *text)
         /* It is durable and will spread: an error would invite the client to undo or repeat it. */
         respond(write, 202, revision,
                 text != NULL && text[0] != '\0' ? text : "too few nodes confirmed it in time");
+    } else if (rc == RC_NO_SPACE && !write->found_disk_full && write->plan.change_count > 0 &&
+               admin_changes_only_delete(write->plan.changes, write->plan.change_count) &&
+               try_again(write)) {
+        write->found_disk_full = true; /* the store uses its reserve from now on */
     } else {
         (void)err_set(&write->err, rc, "%s", text != NULL ? text : "");
         refuse(write, rc);
@@ -565,6 +571,8 @@ static void on_planned(struct write *write, int rc)
     }
     for (size_t i = 0; i < write->plan.change_count; i++) {
         write->plan.changes[i].is_previewed = view->ops->preview != NULL;
+        write->plan.changes[i].quota =
+            write->call->who.namespace_[0] != '\0' ? ADMIN_QUOTA_ALL : ADMIN_QUOTA_CONFIGURED;
     }
     if (rc == RC_OK && write->dry_run && write->plan.change_count > 0 &&
         view->ops->check_changes != NULL) {

@@ -15,10 +15,12 @@
 #include "node/control/ownership/load.h"
 #include "node/control/purge/purge_ops.h"
 #include "node/control/routing/tls_watch.h"
+#include "node/control/status/census.h"
 #include "node/control/status/placement.h"
 #include "node/control/status/status.h"
 #include "node/control/status/status_inputs.h"
 #include "node/control/traffic/reports.h"
+#include "node/control/writes/quotas.h"
 #include "node/control/writes/writes.h"
 #include "node/proxy/trace/proxy_tracing.h"
 
@@ -101,14 +103,14 @@ static void op_each_stored(void *ctx, const struct kind *kind, const char *from,
 static size_t op_count(void *ctx, const struct kind *kind, const char *namespace_)
 {
     const struct node *node = ctx;
-    return namespace_[0] != '\0' ? census_count(node->census, kind, namespace_)
+    return namespace_[0] != '\0' ? census_count(node->control.census, kind, namespace_)
                                  : objects_count(node->control.objects, kind);
 }
 
 static void op_namespaces(void *ctx, bool (*visit)(void *arg, const char *name), void *arg)
 {
     const struct node *node = ctx;
-    census_each(node->census, visit, arg);
+    census_each(node->control.census, visit, arg);
 }
 
 static struct status_sources sources_of(struct node *node)
@@ -269,7 +271,8 @@ static int op_check_changes(void *ctx, const struct admin_change *changes, size_
 {
     int rc = write_changes(ctx, changes, count, NULL, NULL, err);
     struct store_health disk;
-    if (rc == RC_OK && !control_disk_is_writable(ctx, &disk)) {
+    if (rc == RC_OK && !control_disk_is_writable(ctx, &disk) &&
+        (disk.rc != RC_NO_SPACE || !admin_changes_only_delete(changes, count))) {
         return err_set(err, disk.rc, "nothing was changed: %s", disk.text);
     }
     return rc;
@@ -369,6 +372,7 @@ const struct admin_ops node_admin_ops = {
     .each_stored = op_each_stored,
     .count = op_count,
     .namespaces = op_namespaces,
+    .quota = quotas_show,
     .status_time = op_status_time,
     .status_inputs = op_status_inputs,
     .status_changed = change_marked_since,

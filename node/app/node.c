@@ -648,7 +648,6 @@ static void cleanup(struct node *node)
     json_decref(node->warnings);
     MEM_FREE(node->sockets.items);
     objects_free(node->control.objects);
-    census_clear(&node->census);
     shared_pools_clear(&node->shared_pools);
     facts_free(node->control.facts);
     row_seal_free(node->control.seal);

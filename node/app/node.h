@@ -38,7 +38,6 @@
 #include "node/control/module/module.h"
 #include "node/control/ownership/ownership.h"
 #include "node/control/routing/routing.h"
-#include "node/control/status/census.h"
 #include "node/control/traffic/tier.h"
 #include "node/control/writes/writes.h"
 #include "node/net/handoff.h"
@@ -234,7 +233,6 @@ struct node {
     bool has_forgotten;    /* it ran before, and its database is gone with all whom it knew */
 
     bool net_started;
-    struct census *census;
     struct shared_pool *shared_pools; /* status_inputs.h */
     struct peers *peers;              /* names in cluster.join; NULL: none */
     struct key_ring hop_keys;         /* for connections between nodes */

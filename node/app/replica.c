@@ -46,7 +46,6 @@ static void serve_object(void *ctx, const struct row *row)
     objects_apply(node->control.objects, row, &change);
     if (change.now != NULL || change.before != NULL) {
         routing_change(node->control.routing, change.now, change.before);
-        census_change(&node->census, change.now, change.before);
         MODULES_CALL(&node->control, object_changed, self, &change);
         node->control.change_count++;
         if (node->control.admin != NULL) {

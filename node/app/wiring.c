@@ -79,7 +79,6 @@ static int start_replica(struct node *node, const struct key_ring *keys, struct 
     node->control.routing = routing_new();
     routing_observe(node->control.routing, &node->control.loop, &resolver_system, NULL);
     objects_free(node->control.objects);
-    census_clear(&node->census);
     node->control.objects = objects_new();
     objects_use_seal(node->control.objects, node->control.seal);
     routing_use_objects(node->control.routing, node->control.objects);

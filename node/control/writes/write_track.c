@@ -17,6 +17,7 @@
 #include "node/control/config/settings.h"
 #include "node/control/module/module.h"
 #include "node/control/status/status.h"
+#include "node/control/writes/quotas.h"
 #include "store/writer.h"
 
 #include <stdio.h>
@@ -96,6 +97,7 @@ void write_track_ended(void *ctx, uint64_t token, int rc, uint64_t seq)
 {
     struct control *control = ctx;
     struct node_write *write = NULL;
+    quotas_release(control->quotas, token);
     DL_SEARCH_SCALAR(control->writes->writing, write, token, token);
     if (write == NULL) {
         return;
