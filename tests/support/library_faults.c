@@ -5,6 +5,11 @@
  * unmapped memory, and "FATAL-stack" overflows the stack. The input is a response that is being
  * compressed, the subject of a regular expression, a password, or an HTTP/3 header. A TLS handshake
  * with the server name fatal.test aborts, and so does a connect to the port in SKEIN_FATAL_PORT.
+ * "FATAL-hang" blocks the thread forever.
+ *
+ * A pattern with one of these markers has the same effect when it is compiled, and so has a PEM
+ * text when it is read. With SKEIN_FATAL_SKIP=N, a process survives the first N of those. With
+ * SKEIN_FATAL_ANONYMOUS, they fail on a new thread, so that the node cannot attribute the crash.
  */
 #define PCRE2_CODE_UNIT_WIDTH 8
 
@@ -12,9 +17,11 @@
 #include <netinet/in.h>
 #include <openssl/ssl.h>
 #include <pcre2.h>
+#include <pthread.h>
 #include <stddef.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 #include <zlib.h>
 
 /* The next definition of a function, which is the library's own. */
@@ -48,6 +55,45 @@ static void crash_on_marker(const void *bytes, size_t len)
     if (memmem(bytes, len, "FATAL-stack", 11) != NULL) {
         (void)overflow_stack("x");
     }
+    while (memmem(bytes, len, "FATAL-hang", 10) != NULL) {
+        (void)pause();
+    }
+}
+
+static void *abort_anonymously(void *unused)
+{
+    abort_in_openssl();
+    return unused;
+}
+
+static void crash_on_config(const void *bytes, size_t len)
+{
+    static _Atomic long seen;
+    const char *skip = getenv("SKEIN_FATAL_SKIP"); /* NOLINT(concurrency-mt-unsafe) */
+    if (memmem(bytes, len, "FATAL-", 6) == NULL ||
+        (skip != NULL && seen++ < strtol(skip, NULL, 10))) {
+        return;
+    }
+    pthread_t thread;
+    if (getenv("SKEIN_FATAL_ANONYMOUS") != NULL && /* NOLINT(concurrency-mt-unsafe) */
+        pthread_create(&thread, NULL, abort_anonymously, NULL) == 0) {
+        (void)pthread_join(thread, NULL);
+    }
+    crash_on_marker(bytes, len);
+}
+
+pcre2_code *pcre2_compile(PCRE2_SPTR pattern, PCRE2_SIZE length, uint32_t options, int *error,
+                          PCRE2_SIZE *offset, pcre2_compile_context *context)
+{
+    crash_on_config(pattern,
+                    length == PCRE2_ZERO_TERMINATED ? strlen((const char *)pattern) : length);
+    return REAL(pcre2_compile_8)(pattern, length, options, error, offset, context);
+}
+
+BIO *BIO_new_mem_buf(const void *buf, int len)
+{
+    crash_on_config(buf, len < 0 ? strlen(buf) : (size_t)len);
+    return REAL(BIO_new_mem_buf)(buf, len);
 }
 
 int deflate(z_streamp strm, int flush)
