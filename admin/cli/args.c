@@ -56,6 +56,8 @@ static const struct option_row {
      "Do not ask before a change that stops traffic or removes protection."},
     {OPTION_GUARD, 0, "--guard", "DURATION", AT(guard),
      "Let the cluster roll the change back if errors rise within this time, such as 2m."},
+    {OPTION_REFUSALS, 0, "--allow-refusals", NULL, 0,
+     "Tell the guard that the change is meant to refuse traffic."},
     {OPTION_DETACH, 0, "--detach", NULL, 0, "Do not wait for the end of the guard."},
     {OPTION_TO, 0, "--to", "REVISION", AT(to),
      "The revision to restore. Default: the previous one."},

@@ -45,6 +45,7 @@ __extension__ typedef unsigned __int128 option_set;
 #define OPTION_HTPASSWD   OPTION_BIT(94)
 #define OPTION_GUARD      OPTION_BIT(80)
 #define OPTION_DETACH     OPTION_BIT(81)
+#define OPTION_REFUSALS   OPTION_BIT(119)
 
 #define OPTION_HELP           OPTION_BIT(0)
 #define OPTION_SERVER         OPTION_BIT(1)

@@ -24,7 +24,7 @@ enum { PATH_BYTES_MAX = 16 * 1024 }; /* more than a node accepts, so it refuses 
 
 #define OPTIONS_ACK    (OPTION_ACK | OPTION_WAIT)
 #define OPTIONS_WRITE  (OPTION_DRY_RUN | OPTIONS_ACK | OPTION_OUTPUT | OPTION_STRICT | OPTION_YES)
-#define OPTIONS_GUARD  (OPTION_GUARD | OPTION_DETACH)
+#define OPTIONS_GUARD  (OPTION_GUARD | OPTION_DETACH | OPTION_REFUSALS)
 #define OPTIONS_FILES  (OPTION_FILE | OPTION_IN_PARTS | OPTION_RECURSIVE | OPTION_CHECK_VERSIONS)
 #define OPTIONS_PRUNE  (OPTION_PRUNE | OPTION_SELECTOR | OPTION_NAMESPACE)
 #define OPTIONS_CREATE (OPTIONS_WRITE | OPTION_NAMESPACE | OPTION_FORCE)
@@ -623,6 +623,8 @@ void cli_put_write_query(const struct cli *cli, struct buf *path)
         cli_put_parameter(path, "wait", cli->args.ack); /* older nodes know only this name */
     }
     cli_put_parameter(path, "guard", cli->args.guard);
+    cli_put_parameter(path, "allowRefusals",
+                      (cli->args.given & OPTION_REFUSALS) != 0 ? "true" : NULL);
 }
 
 void cli_puts(struct cli *cli, const struct buf *text)

@@ -67,6 +67,7 @@ static inline bool admin_changes_only_delete(const struct admin_change *changes,
 /* The guard that a write asks for. */
 struct admin_guard {
     uint64_t duration_ms; /* 0: none */
+    bool allows_refusals;
     const char *user;
     const char *namespace_; /* of the user's token, or "" */
     json_t *result;         /* set by the node: the guard as the API shows it; json_decref */
@@ -161,5 +162,8 @@ struct admin_history_query {
     uint64_t limit;
     bool by_write; /* lists only one record of each write */
 };
+
+/* The beginning of the reason why a node with node.apiOnly is not ready. */
+#define ADMIN_API_ONLY "api-only:"
 
 #endif

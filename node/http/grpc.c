@@ -87,3 +87,10 @@ enum grpc_status grpc_status_from_reset(uint32_t error)
         return GRPC_INTERNAL;
     }
 }
+
+bool grpc_is_server_error(unsigned status)
+{
+    return status == GRPC_UNKNOWN || status == GRPC_DEADLINE_EXCEEDED ||
+           status == GRPC_UNIMPLEMENTED || status == GRPC_INTERNAL || status == GRPC_UNAVAILABLE ||
+           status == GRPC_DATA_LOSS;
+}

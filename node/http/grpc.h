@@ -18,6 +18,7 @@ enum grpc_status {
     GRPC_UNIMPLEMENTED = 12,
     GRPC_INTERNAL = 13,
     GRPC_UNAVAILABLE = 14,
+    GRPC_DATA_LOSS = 15,
     GRPC_UNAUTHENTICATED = 16,
     GRPC_STATUS_COUNT = 17,
 };
@@ -36,5 +37,8 @@ enum grpc_status grpc_status_from_http(unsigned status);
 
 /* The status that a client derives from the error code of RST_STREAM. */
 enum grpc_status grpc_status_from_reset(uint32_t error);
+
+/* The other errors blame the client, like 4xx. */
+bool grpc_is_server_error(unsigned status);
 
 #endif

@@ -51,12 +51,21 @@ static void visit_tail(const struct recorder_table *table, size_t tail, const ch
 
 uint64_t proxy_unrouted(const struct proxy *proxy)
 {
+    static const enum reason reasons[] = {
+        REASON_NO_ROUTE, REASON_WRONG_NODE,   REASON_MISDIRECTED,    REASON_BAD_REQUEST,
+        REASON_BAD_PATH, REASON_URI_TOO_LONG, REASON_HEADERS_TOO_BIG};
+    static const enum stat_id refusals[] = {STAT_TLS_FAILED,         STAT_TLS_NAME_UNKNOWN,
+                                            STAT_TLS_HELLO_HTTP,     STAT_PEER_DENIED,
+                                            STAT_PROXY_HEADER_FAULT, STAT_CLIENT_LIMITED};
     uint64_t sum = 0;
     for (size_t i = 0; i < proxy->worker_count; i++) {
         const struct stats *stats = &proxy->workers[i]->stats;
-        sum += counter_read(&stats->answered[REASON_NO_ROUTE]) +
-               counter_read(&stats->values[STAT_TLS_FAILED]) +
-               counter_read(&stats->values[STAT_TLS_NAME_UNKNOWN]);
+        for (size_t j = 0; j < ARRAY_LEN(reasons); j++) {
+            sum += counter_read(&stats->answered[reasons[j]]);
+        }
+        for (size_t j = 0; j < ARRAY_LEN(refusals); j++) {
+            sum += counter_read(&stats->values[refusals[j]]);
+        }
     }
     return sum;
 }

@@ -142,6 +142,8 @@ static int post_apply(struct cli *cli, const char *content_type, const char *tex
     if (dry_run) {
         cli_put_parameter(&path, "dryRun", "true");
         cli_put_parameter(&path, "guard", cli->args.guard);
+        cli_put_parameter(&path, "allowRefusals",
+                          (cli->args.given & OPTION_REFUSALS) != 0 ? "true" : NULL);
     } else {
         cli_put_write_query(cli, &path);
     }
@@ -243,6 +245,9 @@ static int need_file(struct cli *cli, const char *command)
     if ((given & OPTION_PRUNE) != 0 &&
         (given & (OPTION_SELECTOR | OPTION_IN_PARTS)) != OPTION_SELECTOR) {
         return cli_fail(cli, CLI_USAGE, "--prune needs -l SELECTOR, and excludes --in-parts");
+    }
+    if ((given & (OPTION_GUARD | OPTION_REFUSALS)) == OPTION_REFUSALS) {
+        return cli_fail(cli, CLI_USAGE, "--allow-refusals needs --guard");
     }
     if ((given & OPTION_GUARD) != 0 ? (given & OPTION_IN_PARTS) != 0
                                     : (given & OPTION_DETACH) != 0) {

@@ -21,7 +21,10 @@ int write_read_guard(struct write *write)
         return err_set(&write->err, RC_INVALID,
                        "guard: expected a duration from 5s to 24h, such as 2m");
     }
-    return RC_OK;
+    int rc = query_bool(&write->call->query, "allowRefusals", &guard->allows_refusals, &write->err);
+    return rc == RC_OK && guard->allows_refusals && text == NULL
+               ? err_set(&write->err, RC_INVALID, "allowRefusals: needs the parameter guard")
+               : rc;
 }
 
 int write_commit_guarded(struct write *write, admin_done done)

@@ -9,11 +9,11 @@
 #include "proto/codec/json_path.h"
 
 /*
- * Tables of guard counts. Between nodes, a row is [expected, waiting, cause, WINDOW...], and a
- * window is [requests, SIGNAL...].
+ * Tables of guard counts. Between nodes, a row is [expected, waiting, cause, WINDOW...,
+ * expected_good], and a window is [requests, SIGNAL...].
  */
 
-enum { ROW_EXPECTED, ROW_WAITING, ROW_CAUSE, ROW_WINDOWS };
+enum { ROW_EXPECTED, ROW_WAITING, ROW_CAUSE, ROW_WINDOWS, ROW_GOOD = ROW_WINDOWS + GUARD_WINDOWS };
 
 struct guard_counts *guard_counts_get(struct guard_counts **table, const char *key, size_t len)
 {
@@ -40,6 +40,13 @@ void guard_counts_free(struct guard_counts **table)
     }
 }
 
+double guard_sample_good(const struct guard_sample *sample)
+{
+    return MAX(sample->requests - sample->bad[GUARD_ERRORS] - sample->bad[GUARD_REJECTED] -
+                   sample->bad[GUARD_DENIED],
+               0.0);
+}
+
 void guard_sample_add(struct guard_sample *sum, const struct guard_sample *part)
 {
     sum->requests += part->requests;
@@ -54,6 +61,7 @@ void guard_counts_add(struct guard_counts *sum, const struct guard_counts *part)
         guard_sample_add(&sum->windows[i], &part->windows[i]);
     }
     sum->expected += part->expected;
+    sum->expected_good += part->expected_good;
     sum->waiting += part->waiting;
     sum->cause = sum->cause != NULL ? sum->cause : part->cause;
 }
@@ -90,6 +98,7 @@ json_t *guard_counts_encode(struct guard_counts **table, size_t bytes)
                                                         rounded(sample->bad[GUARD_REJECTED]),
                                                         rounded(sample->bad[GUARD_DENIED])));
         }
+        (void)json_array_append_new(item, json_integer(rounded(row->expected_good)));
         used += strlen(row->key) + 6 + json_dumpb(item, NULL, 0, JSON_COMPACT);
         if (used > bytes) {
             json_decref(item);
@@ -125,6 +134,7 @@ void guard_counts_merge(struct guard_counts **table, json_t *rows, enum guard_wi
         }
         const char *cause = text_of(json_array_get(item, ROW_CAUSE));
         row->expected += count_at(item, ROW_EXPECTED);
+        row->expected_good += count_at(item, ROW_GOOD);
         row->waiting += count_at(item, ROW_WAITING);
         if (row->cause == NULL && cause[0] != '\0') {
             row->cause = mem_strdup(cause);
@@ -142,8 +152,6 @@ enum {
     WAITING_TICKS = 35,
 };
 
-static const double recent_decay = 0.9;
-
 void guard_unrouted_tick(struct guard_unrouted *unrouted, const struct meter *meter, uint64_t total)
 {
     unrouted->seconds[(meter->tick - 1) % METER_SECONDS] = (double)(total - unrouted->total);
@@ -151,7 +159,8 @@ void guard_unrouted_tick(struct guard_unrouted *unrouted, const struct meter *me
 }
 
 /* The flow's requests in the ticks from `first` to before `end`. */
-static struct guard_sample sample_of(const struct series *flow, uint64_t first, uint64_t end)
+static struct guard_sample sample_of(const struct series *flow, const json_t *scope, uint64_t first,
+                                     uint64_t end)
 {
     struct flow_counts sum = meter_sum_recent(flow->slots, first, end);
     size_t len = flow_key_prefix(flow->key, 3);
@@ -160,11 +169,21 @@ static struct guard_sample sample_of(const struct series *flow, uint64_t first, 
     double aborted = MAX(errors - (double)sum.values[FLOW_CLASS + 5], 0.0);
     double abandoned = MAX((double)sum.values[FLOW_CLASS] - aborted, 0.0);
     double client_errors = (double)sum.values[FLOW_CLASS + 4];
-    double rejected = has_endpoint ? client_errors : (double)sum.values[FLOW_UNSERVED];
-    return (struct guard_sample){(double)sum.values[FLOW_REQUESTS],
-                                 {[GUARD_ERRORS] = errors,
-                                  [GUARD_REJECTED] = abandoned + rejected,
-                                  [GUARD_DENIED] = client_errors - rejected}};
+    double unserved =
+        json_is_true(value_at(scope, "refusals")) ? 0 : (double)sum.values[FLOW_UNSERVED];
+    double rejected = has_endpoint ? client_errors : unserved;
+    double dropped = (double)sum.values[FLOW_DROPPED];
+    /* Connections have no class. One that ends without a Backend or an error was refused. */
+    bool has_backend = len > flow_key_prefix(flow->key, 2) + 1;
+    double closed = has_backend ? 0 : (double)sum.values[FLOW_REQUESTS] - errors;
+    for (size_t i = 0; i < FLOW_CLASSES; i++) {
+        closed -= (double)sum.values[FLOW_CLASS + i];
+    }
+    return (struct guard_sample){
+        (double)sum.values[FLOW_REQUESTS] + dropped,
+        {[GUARD_ERRORS] = errors + (double)sum.values[FLOW_GRPC_FAILED],
+         [GUARD_REJECTED] = abandoned + rejected + (double)sum.values[FLOW_GRPC_REJECTED],
+         [GUARD_DENIED] = client_errors - rejected + MAX(closed, 0.0) + dropped}};
 }
 
 /* NULL: the table has no room for the flow's target. */
@@ -190,14 +209,16 @@ static void take_baseline(struct guard_meter *counts, const struct meter *meter,
         if (row == NULL) {
             continue;
         }
-        struct guard_sample minute = sample_of(flow, first, end);
-        struct guard_sample latest = sample_of(flow, end - JUST_BEFORE_TICKS, end);
+        struct guard_sample minute = sample_of(flow, scope, first, end);
+        struct guard_sample latest = sample_of(flow, scope, end - JUST_BEFORE_TICKS, end);
         /* An outage that is over must not hide the next one. */
         bool has_recovered = guard_is_clearly_above(&minute, &latest, GUARD_ERRORS) &&
                              minute.bad[GUARD_ERRORS] > minute.requests / 4;
         guard_sample_add(&row->windows[GUARD_BEFORE], has_recovered ? &latest : &minute);
         for (uint64_t i = 0; i < GUARD_STEADY_S; i++) {
-            row->steady[i] += sample_of(flow, end - i - 1, end - i).requests;
+            const struct guard_sample second = sample_of(flow, scope, end - i - 1, end - i);
+            row->steady[i] += second.requests;
+            row->steady_good[i] += guard_sample_good(&second);
         }
     }
     struct guard_counts *row = guard_counts_get(&counts->table, "", 0);
@@ -210,9 +231,10 @@ static void take_baseline(struct guard_meter *counts, const struct meter *meter,
     }
 }
 
-static void count_flow(struct guard_counts *row, const struct series *flow, uint64_t tick)
+static void count_flow(struct guard_counts *row, const struct series *flow, const json_t *scope,
+                       uint64_t tick)
 {
-    struct guard_sample sample = sample_of(flow, tick, tick + 1);
+    struct guard_sample sample = sample_of(flow, scope, tick, tick + 1);
     for (size_t i = GUARD_AFTER; i < GUARD_WINDOWS; i++) {
         guard_sample_add(&row->windows[i], &sample);
     }
@@ -226,23 +248,33 @@ static void count_flow(struct guard_counts *row, const struct series *flow, uint
     }
 }
 
+/* A cautious estimate. Sparse traffic has seconds without a request, so it takes the minute. */
+static double usual_per_second(const double steady[GUARD_STEADY_S], double minute)
+{
+    double lowest = steady[0];
+    double mean = 0;
+    for (size_t i = 0; i < GUARD_STEADY_S; i++) {
+        lowest = MIN(lowest, steady[i]);
+        mean += steady[i] / GUARD_STEADY_S;
+    }
+    return MAX(lowest, 0.7 * MIN(mean, minute / BASELINE_TICKS));
+}
+
 static void begin_second(struct guard_counts *row)
 {
     struct guard_sample *recent = &row->windows[GUARD_RECENT];
-    recent->requests *= recent_decay;
+    recent->requests *= GUARD_RECENT_DECAY;
     for (size_t i = 0; i < GUARD_SIGNALS; i++) {
-        recent->bad[i] *= recent_decay;
+        recent->bad[i] *= GUARD_RECENT_DECAY;
     }
     row->windows[GUARD_LAST_SECOND] = (struct guard_sample){0};
-    /* A cautious estimate. Sparse traffic has seconds without a request, so it takes the minute. */
-    double lowest = row->steady[0];
-    double mean = 0;
-    for (size_t i = 0; i < GUARD_STEADY_S; i++) {
-        lowest = MIN(lowest, row->steady[i]);
-        mean += row->steady[i] / GUARD_STEADY_S;
-    }
-    row->expected +=
-        MAX(lowest, 0.7 * MIN(mean, row->windows[GUARD_BEFORE].requests / BASELINE_TICKS));
+    const struct guard_sample *before = &row->windows[GUARD_BEFORE];
+    row->expected += usual_per_second(row->steady, before->requests);
+    /* Refused clients show that the traffic goes on, so a pause before the change does not matter.
+     */
+    double good = guard_sample_good(before);
+    row->expected_good +=
+        MAX(usual_per_second(row->steady_good, good), MIN(0.7 * good / BASELINE_TICKS, 1.0));
 }
 
 void guard_meter_tick(struct guard_meter *counts, const struct meter *meter,
@@ -263,7 +295,7 @@ void guard_meter_tick(struct guard_meter *counts, const struct meter *meter,
             bool counts_here = flow->used_tick >= tick && guard_scope_covers(scope, flow->key);
             struct guard_counts *row = counts_here ? row_of(counts, flow) : NULL;
             if (row != NULL && tick >= row->first_tick) {
-                count_flow(row, flow, tick);
+                count_flow(row, flow, scope, tick);
             }
         }
         guard_counts_get(&counts->table, "", 0)->windows[GUARD_AFTER].requests +=
@@ -281,6 +313,7 @@ void guard_meter_restart(struct guard_meter *counts, const struct meter *meter, 
             row->windows[i] = (struct guard_sample){0};
         }
         row->expected = 0;
+        row->expected_good = 0;
         row->first_tick = meter->tick + 1;
     }
 }

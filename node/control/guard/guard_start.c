@@ -209,6 +209,7 @@ static MUST_CHECK int guards_start(struct guards *guards, const struct admin_cha
     if (rc == RC_OK && undo->n_objects > 0) {
         json_t *scope = guard_scope_make(guards->control->routing, guards->control->objects,
                                          changes, count, request->namespace_);
+        (void)json_object_set_new(scope, "refusals", json_boolean(request->allows_refusals));
         rc = add_rows(guards, undo, scope, request, rows, err);
         json_decref(scope);
     }

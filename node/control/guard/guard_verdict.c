@@ -18,7 +18,8 @@ enum {
     BASELINE_MIN = 200, /* requests; a thinner baseline is filled up at an assumed rate */
     MISSING_MIN = 10,   /* requests */
     SILENCE_MIN_S = 5,
-    SILENCE_MAX_S = 30, /* later, a drop in traffic says nothing about the change */
+    SILENCE_MAX_S = 30,  /* later, a drop in traffic says nothing about the change */
+    LOCKOUT_MAX_S = 120, /* later, only a route without any success counts as locked out */
 };
 
 static const struct {
@@ -37,7 +38,9 @@ struct evaluation {
     double significant; /* grows with the number of routes */
     double unrouted;    /* requests that reached no route, beyond the usual ones */
     double gained;      /* requests that watched routes have beyond their usual ones */
-    const char *route;  /* the key of the route that is being examined */
+    double gained_good; /* successes of routes that had none, and may have taken them over */
+    bool allows_refusals;
+    const char *route; /* the key of the route that is being examined */
     struct guard_verdict *verdict;
 };
 
@@ -169,17 +172,50 @@ static void check_silence(struct evaluation *evaluation, const char *subject,
 {
     double finished = route->windows[GUARD_AFTER].requests;
     double missing = route->expected - finished - evaluation->gained;
-    bool is_unrouted = missing >= MAX(route->expected / 5, (double)MISSING_MIN) &&
+    bool is_unrouted = !evaluation->allows_refusals &&
+                       missing >= MAX(route->expected / 5, (double)MISSING_MIN) &&
                        evaluation->unrouted >= missing / 2;
     bool hangs = finished < route->expected / 5 && route->waiting > 0;
     if (evaluation->seconds >= SILENCE_MIN_S && evaluation->seconds <= SILENCE_MAX_S &&
         route->expected >= MISSING_MIN && (is_unrouted || hangs) && report(evaluation, true)) {
         evaluation->verdict->is_silence = true;
-        (void)snprintf(evaluation->verdict->evidence, GUARD_EVIDENCE_MAX,
-                       "%s: %.0f requests finished where at least %.0f were expected, while %s.",
-                       subject, finished, route->expected,
-                       hangs ? "requests wait for endpoints that do not respond"
-                             : "more requests than before match no route or fail the handshake");
+        (void)snprintf(
+            evaluation->verdict->evidence, GUARD_EVIDENCE_MAX,
+            "%s: %.0f requests finished where at least %.0f were expected, while %s.", subject,
+            finished, route->expected,
+            hangs ? "requests wait for endpoints that do not respond"
+                  : "more requests than before match no route or are refused before routing");
+    }
+}
+
+/* Any client can cause denials, so their share says nothing. They count only if nine tenths of the
+ * usual successes are gone, and further denials have taken their place. */
+static void check_lockout(struct evaluation *evaluation, const char *subject,
+                          const struct guard_counts *route)
+{
+    double seconds = MAX((double)evaluation->seconds, 1.0);
+    const double shares[] = {[GUARD_AFTER] = 1,
+                             [GUARD_RECENT] = (1 - pow(GUARD_RECENT_DECAY, seconds)) /
+                                              (1 - GUARD_RECENT_DECAY) / seconds};
+    if (evaluation->allows_refusals ||
+        (seconds > LOCKOUT_MAX_S && guard_sample_good(&route->windows[GUARD_AFTER]) > 0)) {
+        return;
+    }
+    for (enum guard_window window = GUARD_AFTER; window <= GUARD_RECENT; window++) {
+        const struct guard_sample *sample = &route->windows[window];
+        double expected = (route->expected_good - evaluation->gained_good) * shares[window];
+        double usual_bad = MAX(route->expected - route->expected_good, 0.0) * shares[window];
+        double good = guard_sample_good(sample);
+        if (expected >= BAD_MIN && good <= MIN(expected, sample->requests) / 10 &&
+            sample->bad[GUARD_DENIED] - usual_bad >= MAX(expected / 10, (double)BAD_MIN) &&
+            report(evaluation, true)) {
+            evaluation->verdict->is_silence = true;
+            (void)snprintf(evaluation->verdict->evidence, GUARD_EVIDENCE_MAX,
+                           "%s: Skein refused %.0f of %.0f requests or connections, and %.0f "
+                           "succeeded where at least %.0f were expected. If that is intended, "
+                           "repeat the write with --allow-refusals (API: allowRefusals=true).",
+                           subject, sample->bad[GUARD_DENIED], sample->requests, good, expected);
+        }
     }
 }
 
@@ -286,6 +322,7 @@ void guard_evaluate(struct guard_counts **table, const json_t *scope, uint64_t s
         .seconds = seconds,
         .significant = SIGNIFICANT + log(HASH_COUNT(*table)),
         .unrouted = unrouted->windows[GUARD_AFTER].requests - unrouted->expected,
+        .allows_refusals = json_is_true(json_object_get(scope, "refusals")),
         .verdict = ret_verdict,
     };
     struct guard_counts all = {0};
@@ -294,6 +331,8 @@ void guard_evaluate(struct guard_counts **table, const json_t *scope, uint64_t s
     for (const struct guard_counts *row = unrouted->hh.next; row != NULL;) {
         const struct guard_counts route = sum_route(&row);
         evaluation.gained += MAX(route.windows[GUARD_AFTER].requests - 1.5 * route.expected, 0.0);
+        evaluation.gained_good +=
+            route.expected_good == 0 ? guard_sample_good(&route.windows[GUARD_AFTER]) : 0;
     }
     for (const struct guard_counts *row = unrouted->hh.next; row != NULL;) {
         const struct guard_counts *first = row;
@@ -308,6 +347,7 @@ void guard_evaluate(struct guard_counts **table, const json_t *scope, uint64_t s
         check_targets(&evaluation, subject, first);
         compare_with_baseline(&evaluation, subject, &route, baseline);
         check_misses(&evaluation, subject, first, &route);
+        check_lockout(&evaluation, subject, &route);
         check_silence(&evaluation, subject, &route);
         guard_counts_add(&all, &route);
         for (enum guard_signal i = 0; i < GUARD_SIGNALS; i++) {
@@ -322,6 +362,7 @@ void guard_evaluate(struct guard_counts **table, const json_t *scope, uint64_t s
     }
     evaluation.route = "";
     compare_with_baseline(&evaluation, "All watched routes", &all, usual);
+    check_lockout(&evaluation, "All watched routes", &all);
 }
 
 bool guard_confirm(const struct guard_verdict *verdict, struct guard_suspicion *suspicion)

@@ -24,6 +24,7 @@
  */
 
 enum { GUARD_CAUSE_MAX = 160, GUARD_STEADY_S = 3 };
+#define GUARD_RECENT_DECAY 0.9
 
 /* Nodes exchange both enums by position, so new values go at the end. */
 enum guard_window {
@@ -35,9 +36,10 @@ enum guard_window {
 };
 
 enum guard_signal {
-    GUARD_ERRORS,   /* as FLOW_ERRORS */
+    GUARD_ERRORS,   /* FLOW_ERRORS and FLOW_GRPC_FAILED */
     GUARD_REJECTED, /* 4xx responses that are not denials, and requests that clients abandoned */
-    GUARD_DENIED,   /* by access rules, limits and spec.respond; these never cause a rollback */
+    GUARD_DENIED,   /* by access rules, limits and spec.respond; these count only if nearly nothing
+                       succeeds */
     GUARD_SIGNALS,
 };
 
@@ -52,8 +54,10 @@ struct guard_counts {
     double expected;               /* requests since the change, had the earlier rate continued */
     double waiting;                /* requests in flight at Backends that have stopped responding */
     double steady[GUARD_STEADY_S]; /* requests in each second before the change; not exchanged */
-    uint64_t first_tick;           /* that counts, after a restart; not exchanged */
-    char *cause;                   /* of the latest error, or NULL */
+    double expected_good;          /* as `expected`, of the requests without any signal */
+    double steady_good[GUARD_STEADY_S];
+    uint64_t first_tick; /* that counts, after a restart; not exchanged */
+    char *cause;         /* of the latest error, or NULL */
     char *key;
     UT_hash_handle hh;
 };
@@ -62,6 +66,8 @@ struct guard_counts {
 struct guard_counts *guard_counts_get(struct guard_counts **table, const char *key, size_t len);
 void guard_counts_free(struct guard_counts **table);
 
+/* The requests without any signal. */
+double guard_sample_good(const struct guard_sample *sample);
 void guard_sample_add(struct guard_sample *sum, const struct guard_sample *part);
 /* Adds everything but the key. `sum` borrows the cause if it has none. */
 void guard_counts_add(struct guard_counts *sum, const struct guard_counts *part);
@@ -80,6 +86,7 @@ void guard_counts_merge(struct guard_counts **table, json_t *rows, enum guard_wi
  *   targets     "ID\tKIND\tBACKEND" -> enum guard_target, for routes with several targets
  *   namespaces  NAME -> true, for namespaces whose routes are all watched
  *   all         true if every route is watched
+ *   refusals    true if the writer intends Skein to refuse traffic
  */
 
 struct objects;

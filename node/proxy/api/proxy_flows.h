@@ -28,6 +28,11 @@ enum flow_field {
     /* The hit ratio of a route is the second of these over the first. */
     FLOW_CACHE_LOOKUPS,
     FLOW_CACHE_HITS,
+    /* gRPC calls with a 2xx response whose status blames the server, and those with another error.
+     */
+    FLOW_GRPC_FAILED,
+    FLOW_GRPC_REJECTED,
+    FLOW_DROPPED, /* datagrams that access rules or limits kept from opening a flow; not requests */
     FLOW_FIELDS,
 };
 
@@ -60,7 +65,8 @@ struct proxy_flow_visitor {
 /* Takes time in proportion to the active flows, however many routes exist. Never blocks. */
 void proxy_collect_flows(struct proxy *proxy, const struct proxy_flow_visitor *visitor);
 
-/* Requests that matched no route, and failed TLS handshakes, since the start. */
+/* Requests, handshakes and connections that were refused before they had a route, since the start.
+ */
 uint64_t proxy_unrouted(const struct proxy *proxy);
 
 /* The requests and connections that the backend's endpoints have now. */

@@ -114,6 +114,20 @@ static inline void record_flow(const struct exchange *exchange, size_t klass, si
     recorder_close(recorder, table);
 }
 
+/* The HTTP status of other responses has already counted them. */
+static __attribute__((noinline)) void record_grpc_error(const struct exchange *exchange)
+{
+    enum grpc_status status = exchange_grpc_status(exchange);
+    if (status == GRPC_OK || exchange->status / 100 != 2 || exchange->endpoint == NULL ||
+        exchange->is_subrequest || exchange->forwarded) {
+        return;
+    }
+    struct recorder_table *table = recorder_open(&exchange->worker->recorder);
+    enum flow_field field = grpc_is_server_error(status) ? FLOW_GRPC_FAILED : FLOW_GRPC_REJECTED;
+    select_flow(exchange, table)->counts.values[field]++;
+    recorder_close(&exchange->worker->recorder, table);
+}
+
 void exchange_account(struct exchange *exchange)
 {
     struct worker *worker = exchange->worker;
@@ -173,6 +187,7 @@ void exchange_account(struct exchange *exchange)
     }
     if (UNLIKELY(exchange->grpc)) {
         exchange_grpc_account(exchange);
+        record_grpc_error(exchange);
     }
     if (exchange->log != NULL) {
         access_end(exchange, end_ns);

@@ -21,7 +21,6 @@ enum {
     STATUS_ERROR = 2,
     FLAG_KNOWS_REMOTE = 0x100,
     FLAG_PARENT_IS_REMOTE = 0x200,
-    GRPC_DATA_LOSS = 15,
 };
 
 typedef ProtobufCBinaryData span_bytes;
@@ -288,14 +287,6 @@ static void describe_client(struct span_builder *builder)
 
 /* ---- the outcome ---- */
 
-/* The other statuses blame the client, like 4xx. */
-static bool is_grpc_server_error(unsigned status)
-{
-    return status == GRPC_UNKNOWN || status == GRPC_DEADLINE_EXCEEDED ||
-           status == GRPC_UNIMPLEMENTED || status == GRPC_INTERNAL || status == GRPC_UNAVAILABLE ||
-           status == GRPC_DATA_LOSS;
-}
-
 /* Returns the value of error.type, or NULL if the span has not failed. */
 static const char *error_type(struct span_builder *builder)
 {
@@ -310,7 +301,7 @@ static const char *error_type(struct span_builder *builder)
         return builder->status_text;
     }
     if (record->is_grpc && !record->is_cancelled &&
-        (is_server ? is_grpc_server_error(record->grpc_status) : record->grpc_status != GRPC_OK)) {
+        (is_server ? grpc_is_server_error(record->grpc_status) : record->grpc_status != GRPC_OK)) {
         return grpc_status_name((enum grpc_status)record->grpc_status);
     }
     return NULL;

@@ -64,7 +64,7 @@ def test_each_kind_of_breakage_is_rolled_back_and_harmless_changes_are_not(clust
         warm(*[stack.enter_context(Load([server.http_port], f"{name}.test", "/api", clients=1, pause=0.04))
                for name in [*broken, *harmless]])
         guards = {name: guarded(writer, objects, "10m") for name, (objects, _) in broken.items()}
-        guards |= {name: guarded(writer, objects, "6s") for name, objects in harmless.items()}
+        guards |= {name: guarded(writer, objects, "6s", "&allowRefusals=true") for name, objects in harmless.items()}
         results = {name: ended(server, guard) for name, guard in guards.items()}
         stuck.released.set()
     assert {name: result["state"] for name, result in results.items()} == {

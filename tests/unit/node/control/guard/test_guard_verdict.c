@@ -106,6 +106,31 @@ static void test_harmless_changes_stay(void **state)
     }
 }
 
+/* A 4xx response of the third target, which has no Backend, is a denial. */
+static void test_denials_count_only_in_place_of_successes(void **state)
+{
+    (void)state;
+    static const struct change lockouts[] = {
+        {.before = {{50, 0, 0}}, .after = {{0}, {0}, {50, 0, 1}}},
+        {.before = {{1, 0, 0}}, .after = {{0}, {0}, {1, 0, 1}}},
+        {.before = {{50, 0, 0}}, .after = {{2, 0, 0}, {0}, {48, 0, 1}}},
+        {.before = {{10, 0, 0}, {0}, {500, 0, 1}}, .after = {{0}, {0}, {510, 0, 1}}},
+    };
+    static const struct change harmless[] = {
+        {.before = {{1, 0, 0}}, .after = {{1, 0, 0}, {0}, {500, 0, 1}}},  /* a stranger joins */
+        {.before = {{50, 0, 0}}, .after = {{25, 0, 0}, {0}, {25, 0, 1}}}, /* a limit */
+        {.before = {{50, 0, 0}, {0}, {50, 0, 1}},
+         .after = {{0}, {0}, {50, 0, 1}}}, /* clients leave */
+        {.after = {{0}, {0}, {50, 0, 1}}}, /* a new route */
+    };
+    for (size_t i = 0; i < ARRAY_LEN(lockouts); i++) {
+        assert_in_range(rollback_second(&lockouts[i]), 1, 10);
+    }
+    for (size_t i = 0; i < ARRAY_LEN(harmless); i++) {
+        assert_int_equal(rollback_second(&harmless[i]), 0);
+    }
+}
+
 static void test_cache_hits_neither_hide_nor_feign_a_failure(void **state)
 {
     (void)state;
@@ -180,6 +205,7 @@ int main(void)
 {
     rng_init(&rng, 1);
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_denials_count_only_in_place_of_successes),
         cmocka_unit_test(test_harmless_changes_stay),
         cmocka_unit_test(test_harmful_changes_are_rolled_back_in_time),
         cmocka_unit_test(test_cache_hits_neither_hide_nor_feign_a_failure),
