@@ -5,6 +5,7 @@
 
 #include "admin/server/endpoint_order.h"
 #include "admin/server/oldest_member.h"
+#include "node/base/crash_config.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
 #include "proto/codec/diff.h"
@@ -330,6 +331,7 @@ static bool lacks_private_key(const struct kind *kind, const struct object_messa
 static void plan_put(struct planner *planner, const struct plan_request *request,
                      struct plan_result *result)
 {
+    CRASH_SCOPE(request->crash_subject);
     const struct object *present = view_find(planner->view, request->kind, request->id);
     const struct object_message *message = complete(planner, request, present);
     provenance_keep(planner->plan->writer, message, present != NULL ? present->message : NULL);

@@ -53,6 +53,7 @@ struct plan_request {
     size_t line;
     char *version;   /* the document's metadata.resourceVersion; owned; may be NULL */
     json_t *unknown; /* the document's unknownFields, which are to be kept; owned; may be NULL */
+    uint64_t crash_subject; /* of the document; 0: the request has none */
 
     /* A Backend whose document has spec.endpoints: these, in ascending order of id. */
     bool sets_endpoints;
@@ -70,6 +71,7 @@ struct plan_requests {
     size_t count;
     size_t pruned;               /* the last so many are deletions that prune added */
     struct plan_request *by_key; /* from plan_check_duplicates on */
+    uint64_t tenant;             /* crash_tenant of the namespace that the writer is limited to */
     bool deletes;                /* what plan_read_name gave: absence is no fault */
     bool makes_tokens;           /* Token objects are accepted: with a hash that the server sets */
     bool is_export;              /* the manifest has the header of an export */
@@ -219,5 +221,14 @@ void provenance_keep(Skein__Metadata__WrittenBy writer, const struct object_mess
 
 /* Marks a message that is about to be written. NULL is accepted. */
 void provenance_mark(Skein__Metadata__WrittenBy writer, const struct object_message *message);
+
+/* The crash subjects of one document, whatever its name, and of all documents together. A write
+ * that only deletes has none. */
+uint64_t plan_document_subject(const struct plan_requests *requests, const json_t *document,
+                               const struct kind *expected);
+uint64_t plan_write_subject(const struct plan_requests *requests);
+
+/* Returns why content with this subject must not be processed, or NULL. */
+const char *plan_crash_refusal(uint64_t subject);
 
 #endif

@@ -4,7 +4,9 @@
 #include "admin/server/plan.h"
 
 #include "admin/server/endpoint_order.h"
+#include "node/base/crash_config.h"
 #include "node/base/mem.h"
+#include "node/base/stall.h"
 #include "proto/codec/diff.h"
 #include "proto/codec/json.h"
 #include "proto/codec/json_path.h"
@@ -250,12 +252,20 @@ bool plan_read(const json_t *document, const struct kind *expected, const char *
     struct plan_request request = {.kind = expected,
                                    .idx = place != NULL ? place->idx : 0,
                                    .line = place != NULL ? place->line : 0};
+    request.crash_subject = plan_document_subject(requests, document, expected);
+    CRASH_SCOPE(request.crash_subject);
+    const char *refusal = plan_crash_refusal(request.crash_subject);
     if (!json_is_object(document)) {
         fault_add(&faults,
                   "this is not an object; accepted: a mapping with kind, metadata and spec");
+    } else if (refusal != NULL) {
+        fault_add(&faults, "%s", refusal);
     } else {
+        struct stall_watch watch = {0};
+        stall_watch_begin(&watch, true); /* the thread pool reads large requests */
         read_request(document, expected, id,
                      requests->limits_patterns ? &requests->pattern_cost : NULL, &request, &faults);
+        stall_watch_end(&watch);
     }
     if (request.message != NULL && kind_is_token(request.kind) && !requests->makes_tokens) {
         fault_add(&faults, "a Token is made by POST /v1/tokens (skeinctl token create) and cannot "

@@ -26,7 +26,7 @@ groups:
         annotations:
           summary: The node crashed within the last hour. Its log has the route and a backtrace.
       - alert: SkeinRouteBlocked
-        expr: skein_blocked_routes > 0
+        expr: skein_blocked_routes > 0 or skein_blocked_objects > 0
         labels: {severity: critical}
         annotations:
           summary: A route is blocked because it crashed nodes. The dashboard and the log name it.

@@ -185,6 +185,7 @@ json_t *cluster_warnings_op(void *ctx, bool refresh)
         gossip_poll_members(node->control.core, gossip_net_now());
     }
     json_t *warnings = cluster_warnings(node);
+    crash_guard_warnings(node->control.crash_guard, warnings);
     char *majority =
         vips_majority_warning(node->control.vips); /* has its own log line and metric */
     if (majority != NULL) {

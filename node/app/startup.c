@@ -29,6 +29,9 @@ enum {
     PROBLEMS_NAMED_MAX = 3,
 };
 
+static const char api_only_reason[] =
+    ADMIN_API_ONLY " this node serves no traffic until it starts without node.apiOnly";
+
 /* ---- the marker ---- */
 
 static char *marker_path(const struct node *node)
@@ -120,6 +123,11 @@ uint32_t startup_begin(struct node *node)
     if (is_forced(node)) {
         log_warn("cluster.forceBootstrap is set", "effect=\"%s\"",
                  "with an empty data folder, this node serves no routes if its peers are down");
+    }
+    if (settings_api_only(node->control.settings)) {
+        log_warn("only the API runs", "reason=\"%s\"", api_only_reason);
+        notify_say(&node->notify,
+                   "READY=1\nSTATUS=only the API runs"); /* ends systemd's start timeout */
     }
     return join_wait_ms(node);
 }
@@ -290,6 +298,10 @@ static enum catchup_verdict ask_core(struct node *node)
 
 static enum catchup_verdict ask_in_takeover(struct node *node)
 {
+    if (settings_api_only(node->control.settings)) {
+        takeover_abort(node, "node.apiOnly: it needs a restart, not an upgrade in place");
+        return CATCHUP_WAIT_PEER;
+    }
     if (readiness_missing_config(node) != NULL) {
         takeover_abort(node, readiness_missing_config(node));
         return CATCHUP_WAIT_PEER;
@@ -316,6 +328,10 @@ const char *startup_decide(struct node *node)
     }
     keyring_refresh(
         node->control.keyring); /* earlier keys open what was sealed before a rotation */
+    if (settings_api_only(node->control.settings)) {
+        (void)snprintf(node->startup.reason, sizeof(node->startup.reason), "%s", api_only_reason);
+        return NULL;
+    }
     if (verdict < CATCHUP_DONE_SYNCED || waits_for_crash_history(node) || waits_for_keys(node) ||
         waits_for_names(node)) {
         return NULL;
@@ -340,7 +356,7 @@ void startup_tick(struct node *node)
     struct startup *startup = &node->startup;
     uint64_t hash = hash_sip64(0, 0, startup->reason, strlen(startup->reason));
     if (node->control.phase == NODE_JOINING && startup->reason[0] != '\0' &&
-        hash != startup->logged_hash) {
+        !settings_api_only(node->control.settings) && hash != startup->logged_hash) {
         startup->logged_hash = hash;
         log_warn("waiting for the cluster", "reason=\"%s\"", startup->reason);
     }

@@ -124,6 +124,7 @@ static int start_modules(struct node *node, const struct key_ring *keys, struct 
     if (rc != RC_OK) {
         return rc;
     }
+    crash_guard_loaded(control->crash_guard, node_gossip_ops.applied, node);
     use_keys(node, keys);
     peer_check_serve(node);
     node->admin_tls.shared = control->resolved->admin_tls_shared ? control->admin_cert : NULL;

@@ -22,6 +22,7 @@ enum capability {
     CAPABILITY_RATE_RELAYS,
     CAPABILITY_UNADMITTED_FILTER,
     CAPABILITY_ZONES,
+    CAPABILITY_CONFIG_CRASHES,
 };
 
 /* The version of a member is empty until gossip reports it. Both functions then return false. */

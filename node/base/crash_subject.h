@@ -17,6 +17,7 @@ enum crash_phase {
     CRASH_SERVING = 0,   /* a request or connection that the route has matched */
     CRASH_MATCHING = 1,  /* the route's path pattern and conditions */
     CRASH_HANDSHAKE = 2, /* a client's TLS handshake for the route's host */
+    CRASH_CONFIG = 3,    /* not a route's traffic, but an object or a document: crash_config.h */
     CRASH_PHASE_MASK = 3,
 };
 

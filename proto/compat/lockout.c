@@ -12,7 +12,7 @@
 #include <string.h>
 
 /* Field numbers in the message of every kind. */
-enum { STAMP_FIELD = 13, ORIGINAL_FIELD = 14 };
+enum { STAMP_FIELD = LOCKOUT_STAMP_FIELD, ORIGINAL_FIELD = 14 };
 enum { FIELD_HEADER_MAX = 11, VARINT_MORE = 0x80, VARINT_BITS = 7 };
 
 /* ---- the entry for version 0.1 ---- */

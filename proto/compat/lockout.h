@@ -8,7 +8,7 @@
 #include "proto/compat/features.h"
 #include "proto/object.h"
 
-enum { LOCKOUT_VERSION_MAX = 32 };
+enum { LOCKOUT_STAMP_FIELD = 13, LOCKOUT_VERSION_MAX = 32 };
 
 /* Returns the stored form (mem_free) of an object that has no status. */
 ProtobufCBinaryData lockout_pack(const struct kind *kind, const struct object_message *object,

@@ -15,14 +15,14 @@ enum {
     UNREADABLE_WRITER = 99,
 };
 
-/* A valid CA that has issued nothing and whose key was discarded. */
-static const char unused_ca[] = "-----BEGIN CERTIFICATE-----\n"
-                                "MIHrMIGeoAMCAQICAQEwBQYDK2VwMBQxEjAQBgNVBAMMCW5vLWNsaWVudDAgFw0y\n"
-                                "NjEyMjYyMDQ0NTdaGA8yMTI2MTIwMjIwNDQ1N1owFDESMBAGA1UEAwwJbm8tY2xp\n"
-                                "ZW50MCowBQYDK2VwAyEAiqJYxuSycryoT65Gz5AqytOw5BuLmjvWTtGGAzeuZs6j\n"
-                                "EzARMA8GA1UdEwEB/wQFMAMBAf8wBQYDK2VwA0EA9wM3Eko8WbUgEJTV/xm+kmVe\n"
-                                "9FrNBbfY51GU5M4U0AXd9rwtbKt55gSykzteKKqY40ufM2HZEaKyMe8EGDO/BA==\n"
-                                "-----END CERTIFICATE-----\n";
+const char placeholder_unused_ca[] =
+    "-----BEGIN CERTIFICATE-----\n"
+    "MIHrMIGeoAMCAQICAQEwBQYDK2VwMBQxEjAQBgNVBAMMCW5vLWNsaWVudDAgFw0y\n"
+    "NjEyMjYyMDQ0NTdaGA8yMTI2MTIwMjIwNDQ1N1owFDESMBAGA1UEAwwJbm8tY2xp\n"
+    "ZW50MCowBQYDK2VwAyEAiqJYxuSycryoT65Gz5AqytOw5BuLmjvWTtGGAzeuZs6j\n"
+    "EzARMA8GA1UdEwEB/wQFMAMBAf8wBQYDK2VwA0EA9wM3Eko8WbUgEJTV/xm+kmVe\n"
+    "9FrNBbfY51GU5M4U0AXd9rwtbKt55gSykzteKKqY40ufM2HZEaKyMe8EGDO/BA==\n"
+    "-----END CERTIFICATE-----\n";
 
 /* A valid object keeps its claims everywhere. This makes only a PATCH or an apply of it fail. */
 static void stay_valid(struct placeholder *self)
@@ -88,7 +88,7 @@ static void restrict_handshake(struct placeholder *self, Skein__RouteSpec *spec)
     if (from->policy == SKEIN__CLIENT_AUTH__POLICY__Unverified) {
         auth->policy = SKEIN__CLIENT_AUTH__POLICY__Optional;
     } else if (from->has_verify_depth) {
-        auth->ca = unconst(unused_ca);
+        auth->ca = unconst(placeholder_unused_ca);
         auth->crl = NULL;
     }
     self->tls = *spec->tls;

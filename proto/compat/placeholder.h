@@ -43,4 +43,7 @@ struct placeholder {
 bool placeholder_init(struct placeholder *placeholder, const struct kind *kind,
                       const struct object_message *original, const struct requirement *requirement);
 
+/* A valid CA that has issued nothing and whose key was discarded. */
+extern const char placeholder_unused_ca[];
+
 #endif

@@ -8,6 +8,7 @@
 #include "node/base/mem.h"
 #include "proto/codec/json.h"
 #include "proto/compat/lockout.h"
+#include "proto/compat/stand_in.h"
 #include "proto/fault.h"
 
 #include <string.h>
@@ -113,6 +114,9 @@ static json_t *list_unknown(const ProtobufCMessage *object)
 
 char *object_support_text(const ProtobufCMessage *object)
 {
+    if (object_is_stand_in(object)) {
+        return mem_strdup(STAND_IN_TEXT);
+    }
     enum object_support support = object_support(object);
     char version[LOCKOUT_VERSION_MAX];
     if (support == SUPPORT_FULL) {
@@ -148,6 +152,11 @@ void object_mark_document(const ProtobufCMessage *object, json_t *document)
 
 char *object_loss_warning(const struct object *stored, const ProtobufCMessage *next)
 {
+    if (object_is_stand_in(&stored->message->base)) {
+        return mem_printf(
+            "%s %s is blocked, so the write was not compared with it and may remove protection",
+            stored->kind->name, stored->id);
+    }
     const ProtobufCMessage *before = &stored->message->base;
     bool loses = object_support(before) == SUPPORT_TOO_OLD
                      ? object_support(next) != SUPPORT_TOO_OLD

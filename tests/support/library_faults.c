@@ -7,9 +7,10 @@
  * with the server name fatal.test aborts, and so does a connect to the port in SKEIN_FATAL_PORT.
  * "FATAL-hang" blocks the thread forever.
  *
- * A pattern with one of these markers has the same effect when it is compiled, and so has a PEM
- * text when it is read. With SKEIN_FATAL_SKIP=N, a process survives the first N of those. With
- * SKEIN_FATAL_ANONYMOUS, they fail on a new thread, so that the node cannot attribute the crash.
+ * A pattern with one of these markers has the same effect when it is compiled, and so has a
+ * certificate with one in its subject. With SKEIN_FATAL_SKIP=N, a process survives the first N of
+ * those. With SKEIN_FATAL_ANONYMOUS, they fail on a new thread, so that the node cannot attribute
+ * the crash.
  */
 #define PCRE2_CODE_UNIT_WIDTH 8
 
@@ -90,10 +91,25 @@ pcre2_code *pcre2_compile(PCRE2_SPTR pattern, PCRE2_SIZE length, uint32_t option
     return REAL(pcre2_compile_8)(pattern, length, options, error, offset, context);
 }
 
-BIO *BIO_new_mem_buf(const void *buf, int len)
+int PEM_read_bio_ex(BIO *bp, char **name, char **header, unsigned char **data, long *len,
+                    unsigned int flags)
 {
-    crash_on_config(buf, len < 0 ? strlen(buf) : (size_t)len);
-    return REAL(BIO_new_mem_buf)(buf, len);
+    int rc = REAL(PEM_read_bio_ex)(bp, name, header, data, len, flags);
+    if (rc == 1) {
+        crash_on_config(*data, (size_t)*len);
+    }
+    return rc;
+}
+
+X509 *PEM_read_bio_X509(BIO *out, X509 **x, pem_password_cb *cb, void *u)
+{
+    char name[256];
+    X509 *cert = REAL(PEM_read_bio_X509)(out, x, cb, u);
+    if (cert != NULL &&
+        REAL(X509_NAME_oneline)(REAL(X509_get_subject_name)(cert), name, sizeof(name)) != NULL) {
+        crash_on_config(name, strlen(name));
+    }
+    return cert;
 }
 
 int deflate(z_streamp strm, int flush)

@@ -230,6 +230,9 @@ static void elect(struct acme *acme)
 
 static void acme_turn(void *self, struct control *control)
 {
+    if (settings_api_only(control->settings)) {
+        return; /* without the routes, every certificate would seem unused */
+    }
     struct acme *acme = self;
     if (acme->records.proxy != control->proxy) {
         acme->records.proxy = control->proxy;
@@ -260,6 +263,7 @@ static void acme_turn(void *self, struct control *control)
 
 static bool add_loaded(void *acme, const struct object *object)
 {
+    CRASH_SCOPE(object_crash_subject(object));
     acme_object_changed(acme, &(const struct objects_change){.now = object});
     return true;
 }
@@ -274,8 +278,10 @@ static int acme_new(struct control *control, struct err_info *err UNUSED)
     acme->wildcards = wildcard_index_new(&acme->records);
     (void)uv_timer_init(&control->loop, &acme->timer);
     acme->timer.data = acme;
-    objects_each(control->objects, kind_by_name("Settings"), NULL, add_loaded, acme);
-    objects_scan(control->objects, kind_by_name("Route"), NULL, add_loaded, acme);
+    if (!settings_api_only(control->settings)) {
+        objects_each(control->objects, kind_by_name("Settings"), NULL, add_loaded, acme);
+        objects_scan(control->objects, kind_by_name("Route"), NULL, add_loaded, acme);
+    }
     control->acme = acme;
     return RC_OK;
 }

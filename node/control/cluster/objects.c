@@ -10,6 +10,7 @@
 #include "node/base/mem.h"
 #include "node/base/packed_map.h"
 #include "node/control/cluster/row_seal.h"
+#include "proto/compat/stand_in.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -23,7 +24,8 @@ enum {
 struct entry {
     struct object object; /* first: entries are handed out as objects */
     UT_hash_handle hh;
-    size_t position; /* in objects->loaded, counted from 1; 0: not there */
+    struct object *stored; /* NULL unless `object` is a stand-in */
+    size_t position;       /* in objects->loaded, counted from 1; 0: not there */
     uint32_t pins;
     bool is_resident; /* it cannot be decoded again, and its message is compact */
     bool is_replaced; /* it is the `before` of a change */
@@ -71,6 +73,11 @@ static void entry_free(struct entry *entry)
     message_free(message->status); /* not part of a compact copy */
     message->status = NULL;
     (entry->is_resident ? message_compact_free : message_free)(&message->base);
+    if (entry->stored != NULL) {
+        entry->stored->message->status = NULL; /* borrowed */
+        message_free(&entry->stored->message->base);
+        mem_free(entry->stored);
+    }
     mem_free(entry);
 }
 
@@ -223,7 +230,12 @@ static struct entry *entry_store(struct objects *objects, const struct kind *kin
     uint8_t *bytes = NULL;
     /* The key that opens a secret row may be gone when the object is next needed. */
     entry->is_resident = !objects_are_packed(kind) || is_sealed(objects, kind, row);
-    if (entry->is_resident) {
+    if (crash_config_is_blocked(object_crash_subject(&entry->object))) {
+        entry->is_resident = true;
+        entry->stored = mem_new(sizeof(*entry->stored));
+        *entry->stored = entry->object;
+        entry->object.message = stand_in_new(kind, message);
+    } else if (entry->is_resident) {
         entry->object.message = (void *)message_compact(&message->base);
         message_free(&message->base);
     } else {
@@ -244,6 +256,16 @@ static struct entry *entry_store(struct objects *objects, const struct kind *kin
 static struct entry *entry_of(const struct object *object)
 {
     return CONTAINER_OF(unconst(object), struct entry, object);
+}
+
+const struct object *objects_stored(const struct object *object)
+{
+    struct object *stored = object != NULL ? entry_of(object)->stored : NULL;
+    if (stored == NULL) {
+        return object;
+    }
+    stored->message->status = object->message->status;
+    return stored;
 }
 
 void objects_hold_status(struct objects *objects, const struct object *object)
@@ -273,6 +295,7 @@ void objects_drop_status(struct objects *objects, const struct object *object)
     entry_of(object)->shown = false;
     message_free(object->message->status);
     object->message->status = NULL;
+    (void)objects_stored(object); /* ends its loan of the status */
 }
 
 void objects_drop_statuses(struct objects *objects)
@@ -433,4 +456,50 @@ const Skein__SettingsSpec *objects_settings(const struct objects *objects)
 {
     const struct object *settings = objects_find(objects, kind_by_name("Settings"), "default");
     return settings != NULL ? (const Skein__SettingsSpec *)settings->message->spec : NULL;
+}
+
+/* ---- crash subjects ---- */
+
+uint64_t object_crash_subject(const struct object *object)
+{
+    if (object == NULL || object->writer == 0) {
+        return 0;
+    }
+    const ProtobufCMessageDescriptor *type = object->kind->descriptor;
+    bool places_routes = type == &skein__shard__descriptor ||
+                         type == &skein__namespace__descriptor ||
+                         type == &skein__listener__descriptor;
+    return crash_object_subject(object->kind->number, object->id, strlen(object->id),
+                                object->modified_hlc) |
+           (places_routes ? CRASH_BULK_BIT : 0);
+}
+
+static uint64_t subject_at(struct objects *objects, const struct kind *kind, const char *id)
+{
+    struct packed_record record;
+    struct record_head head;
+    if (!packed_map_get(&objects->kinds[kind->number].records, id, strlen(id), &record) ||
+        record.value_len == 0) {
+        return object_crash_subject(objects_find(objects, kind, id));
+    }
+    memcpy(&head, record.value, sizeof(head));
+    return crash_object_subject(kind->number, id, strlen(id), head.modified_hlc);
+}
+
+const struct object *objects_find_subject(struct objects *objects, uint64_t subject)
+{
+    for (const struct kind *kind = kinds; kind->name != NULL; kind++) {
+        char id[OBJECT_ID_MAX + 1] = "";
+        while (objects_next_id(objects, kind, true, id)) {
+            char *slash = strchr(id, '/');
+            if (slash != NULL &&
+                crash_tenant(id, (size_t)(slash - id)) != crash_tenant_of(subject)) {
+                slash[0] = '/' + 1; /* sorts after the ids of this namespace */
+                slash[1] = '\0';
+            } else if (subject_at(objects, kind, id) == subject) {
+                return objects_find(objects, kind, id);
+            }
+        }
+    }
+    return NULL;
 }

@@ -13,6 +13,7 @@
 #define SKEIN_NODE_CONTROL_CLUSTER_OBJECTS_H
 
 #include "gossip/core/row.h"
+#include "node/base/crash_config.h"
 #include "proto/object.h"
 
 struct objects;
@@ -41,6 +42,16 @@ void objects_change_done(struct objects_change *change);
 
 const struct object *objects_find(const struct objects *objects, const struct kind *kind,
                                   const char *id);
+
+/* The table holds a stand-in (proto/compat/stand_in.h) for an object that is blocked because it
+ * crashed nodes. This returns the object as it is stored, with the status of `object`, for code
+ * that only shows or copies it. `object` is from the table, or NULL. */
+const struct object *objects_stored(const struct object *object);
+
+/* Returns 0 for NULL and for an object that is not stored yet. */
+uint64_t object_crash_subject(const struct object *object);
+/* The reverse, or NULL. It searches the subject's namespace and decodes only the result. */
+const struct object *objects_find_subject(struct objects *objects, uint64_t subject);
 
 /* Returns NULL if the cluster has no Settings. */
 const Skein__SettingsSpec *objects_settings(const struct objects *objects);

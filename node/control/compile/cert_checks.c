@@ -11,9 +11,11 @@
  */
 #include "node/control/compile/cert_checks.h"
 
+#include "node/base/crash_config.h"
 #include "node/base/hashtable.h"
 #include "node/base/mem.h"
 #include "node/base/metrics_text.h"
+#include "node/base/stall.h"
 #include "node/control/compile/compile_tls.h"
 #include "node/control/module/module.h"
 #include "node/tls/crypto.h"
@@ -30,6 +32,7 @@ struct check {
     uint8_t digest[SHA256_BYTES];
     enum state state;
     Skein__CertificateSpec *spec; /* a copy; NULL when DONE */
+    uint64_t crash_subject;       /* of the document that has the certificate */
     bool good;
     struct tls_cert_place place;
     struct err_info err;
@@ -108,7 +111,11 @@ static void on_work(uv_work_t *work)
     const struct cert_checks *checks = work->data;
     struct check *check;
     for (check = checks->running; check != NULL; check = check->next) {
+        CRASH_SCOPE(check->crash_subject);
+        struct stall_watch watch = {0};
+        stall_watch_begin(&watch, true);
         look(check->spec, check);
+        stall_watch_end(&watch);
     }
     tls_err_leave_thread(); /* the pool's threads end when OpenSSL has gone */
 }
@@ -214,6 +221,7 @@ static struct check *remember(struct cert_checks *checks, const Skein__Certifica
         return check;
     }
     check->spec = (Skein__CertificateSpec *)message_copy(&spec->base);
+    check->crash_subject = crash_thread_subject;
     DL_APPEND(checks->queued, check);
     if (checks->running == NULL) {
         checks->busy_since_ms = uv_now(checks->loop);

@@ -7,6 +7,7 @@
 #include "node/base/mem.h"
 #include "node/base/metrics_text.h"
 #include "proto/compat/offered.h"
+#include "proto/compat/stand_in.h"
 #include "proto/compat/unknown.h"
 #include "proto/fault.h"
 #include "proto/validate/listener.h"
@@ -205,7 +206,8 @@ bool unsupported_change(struct unsupported *set, const struct object *now,
     }
     const struct unsupported_entry *entry = now != NULL ? add_entry(set, now) : NULL;
     uint32_t suppressed = 0;
-    if (entry != NULL && logs && log_limit_pass(&set->log, LOG_BURST, &suppressed)) {
+    if (entry != NULL && logs && !object_is_stand_in(&now->message->base) &&
+        log_limit_pass(&set->log, LOG_BURST, &suppressed)) {
         log_warn("an object needs a newer version", "kind=%s id=%s reason=\"%s\" more=%u",
                  now->kind->name, now->id, entry->note, suppressed);
     }

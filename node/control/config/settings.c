@@ -306,7 +306,7 @@ static int load_flags(int argc, char **argv, struct settings *settings, struct e
             return err_set(err, RC_INVALID, "\"%.80s\" is not a flag; skeind --help lists them",
                            flag);
         }
-        flag += 2;
+        flag = strcmp(flag, "--api-only") == 0 ? "node.apiOnly=true" : flag + 2;
         size_t len = strcspn(flag, "=");
         if (strcmp(flag, "check") == 0) {
             settings->check_only = true;
@@ -472,4 +472,9 @@ bool settings_diff(const struct settings *one, const struct settings *other, str
         }
     }
     return differs;
+}
+
+bool settings_api_only(const struct settings *settings)
+{
+    return settings->api_only != NULL && strcmp(settings->api_only, "true") == 0;
 }

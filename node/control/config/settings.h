@@ -55,6 +55,7 @@ struct settings {
     char *cluster_advertise; /* "": as bound */
     struct text_list cluster_join;
     char *cluster_bootstrap_node;  /* "": any node may start a new cluster */
+    char *api_only;                /* "true" or "false" */
     char *cluster_force_bootstrap; /* "true" or "false" */
     char *cluster_key_file;
     char *cluster_profile; /* of gossip_profile */
@@ -137,5 +138,7 @@ char *settings_help(enum reference_format format);
 
 /* Whether the data folder has a database, which means that the node has run before. */
 bool settings_has_database(const struct settings *settings);
+
+bool settings_api_only(const struct settings *settings);
 
 #endif

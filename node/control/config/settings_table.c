@@ -34,6 +34,8 @@ const struct setting settings_table[] = {
     {"node.joinWait", SETTING_DURATION, FIELD(join_wait_ms), "10s", NULL,
      "How long a starting node waits for a peer before it serves its stored configuration. A "
      "node without one keeps waiting."},
+    {"node.apiOnly", SETTING_SWITCH, FIELD(api_only), "false", NULL,
+     "Run only the admin API and replication, to delete an object that keeps nodes from starting."},
     {"node.capacity", SETTING_COUNT, FIELD(capacity), "1", NULL,
      "Weight of this node when Shards place hosts, from 1 to 1000."},
     {"listen.http", SETTING_LIST, FIELD(listen_http), "0.0.0.0:80", "127.0.0.1:8080",
@@ -159,6 +161,7 @@ static void put_options(struct reference *doc)
     reference_item(doc, "--dev",
                    "Run one unprivileged node on loopback, with no files to prepare. Other "
                    "settings still apply.");
+    reference_item(doc, "--api-only", "Short for `--node.apiOnly true`.");
     reference_item(doc, "--check", "Check the settings, files and addresses, then exit.");
     reference_item(doc, "--reference SYNTAX", "Print the full reference as `man` or `markdown`.");
     reference_item(doc, "--version", "Print the version.");

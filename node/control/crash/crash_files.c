@@ -55,7 +55,9 @@ static void log_crash(const char *text, const struct crash_report *report, const
     char time[TIME_TEXT_MAX];
     const char *version = after(text, CRASH_FILE_VERSION);
     const char *thread = after(text, CRASH_FILE_THREAD);
-    log_error("this node crashed", "at=%s signal=%s route=\"%s\" thread=%.*s version=%.*s file=%s",
+    log_error(report->signal == CRASH_CAUSE_HANG ? "a thread of this node hung"
+                                                 : "this node crashed",
+              "at=%s signal=%s route=\"%s\" thread=%.*s version=%.*s file=%s",
               time_format_wall(report->crashes[0].wall_ms, time), crash_signal_name(report->signal),
               route, line_length(thread), thread, line_length(version), version, path);
     const char *frame = after(text, CRASH_FILE_BACKTRACE "\n");
@@ -90,8 +92,10 @@ static void load_file(struct crash_file *file, const struct crash_visitor *visit
     (void)file_read_start(file->path, 0, text, CRASH_FILE_BYTES_MAX);
     bool is_new = strcmp(strrchr(file->path, '.'), CRASH_SUFFIX_NEW) == 0;
     if (crash_file_parse(text, &report)) {
-        visitor->on_report(visitor->ctx, &report, is_new);
-        if (is_new) {
+        if (visitor->on_report != NULL) {
+            visitor->on_report(visitor->ctx, &report, is_new);
+        }
+        if (is_new && visitor->describe != NULL) {
             report_new(file, text, &report, visitor);
         }
     } else if (is_new) {

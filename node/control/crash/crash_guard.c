@@ -25,12 +25,17 @@
 #include "node/proxy/udp/proxy_udp.h"
 #include "node/tls/crypto.h"
 #include "node/tls/key_derive.h"
+#include "proto/compat/stand_in.h"
 #include "proto/validate/port_route.h"
 
 #include <stdio.h>
 #include <string.h>
 
-enum { BLOCKS_MAX = CRASH_HISTORY_MAX / CRASH_LIMIT, RESTART_AGE_MS = 10 * 1000 };
+enum {
+    BLOCKS_MAX = CRASH_HISTORY_MAX / CRASH_LIMIT,
+    RESTART_AGE_MS = 10 * 1000,
+    START_LOOP_MS = 20 * 60 * 1000, /* covers three starts at the longest backoff of Kubernetes */
+};
 
 struct block {
     const struct kind *kind;
@@ -52,6 +57,10 @@ struct crash_guard {
     struct crash_history history;
     struct crash_history published;
     struct block_list *blocks;
+    json_t *stand_ins; /* its keys are "KIND ID" */
+    void (*apply)(void *ctx, const struct row *row, const struct row *old);
+    void *apply_ctx;
+    unsigned unexplained;  /* this node's recent crashes that no block may end */
     uint64_t own_crash_ms; /* the latest one; 0: none */
     uint64_t checked_s;    /* when expiry was last checked */
     bool is_restart;
@@ -117,6 +126,15 @@ static char *describe_subject(void *ctx, uint64_t subject)
     if (subject == 0 || subject == QUIC_CRASH_SUBJECT) {
         return mem_strdup(subject == 0 ? "none" : "HTTP/3");
     }
+    if (crash_is_object(subject)) {
+        const struct object *object = objects_find_subject(guard->control->objects, subject);
+        return object == NULL
+                   ? mem_strdup("an object that this node does not have in that version")
+                   : mem_printf("%s %s, while compiling", object->kind->name, object->id);
+    }
+    if (crash_is_config(subject)) {
+        return mem_strdup("a write that was not stored");
+    }
     each_route(guard->control->objects, match_subject, &search);
     return search.found == NULL ? mem_strdup("a route that no longer exists")
                                 : mem_printf("%s %s%s", search.found->kind->name, search.found->id,
@@ -140,6 +158,11 @@ static void on_file(void *ctx, const struct crash_report *report, bool is_new)
     for (size_t i = 0; i < CRASH_LIMIT; i++) {
         (void)add_crash(guard, &report->crashes[i]);
     }
+    if (report->signal == CRASH_CAUSE_HANG) {
+        return;
+    }
+    guard->unexplained += (report->crashes[0].subject == 0 || !report->was_serving) &&
+                          time_wall_ms() - crash_ms < START_LOOP_MS;
     guard->own_crash_ms = MAX(guard->own_crash_ms, crash_ms);
     guard->is_restart |=
         is_new && report->was_serving && time_wall_ms() - crash_ms < RESTART_AGE_MS;
@@ -166,7 +189,9 @@ static bool on_datagram(void *ctx, const uint8_t *bytes, size_t len)
         char member[GOSSIP_NAME_MAX];
         char *route = describe_subject(guard, crash->subject);
         status_node_name(guard->control->core, report.member, member, sizeof(member));
-        log_error("a member crashed", "member=%s signal=%s route=\"%s\" more=%u", member,
+        log_error(report.signal == CRASH_CAUSE_HANG ? "a thread of a member hangs"
+                                                    : "a member crashed",
+                  "member=%s signal=%s route=\"%s\" more=%u", member,
                   crash_signal_name(report.signal), route, suppressed);
         mem_free(route);
     }
@@ -309,8 +334,12 @@ static void update_blocks(struct crash_guard *guard)
     struct block_list *before = guard->blocks;
     const Skein__SettingsSpec *spec = objects_settings(guard->control->objects);
     bool enabled = spec == NULL || !spec->has_block_crashing_routes || spec->block_crashing_routes;
+    size_t of_routes = 0;
+    for (size_t i = 0; i < guard->history.count; i++) {
+        of_routes += !crash_is_config(guard->history.items[i].subject);
+    }
     guard->blocks = mem_new(sizeof(*guard->blocks));
-    if (enabled && guard->history.count >= CRASH_LIMIT) {
+    if (enabled && of_routes >= CRASH_LIMIT) {
         objects_each(guard->control->objects, kind_by_name("Settings"), NULL, evaluate_route,
                      guard);
         each_route(guard->control->objects, evaluate_route, guard);
@@ -321,6 +350,44 @@ static void update_blocks(struct crash_guard *guard)
         change_mark_all();
     }
     mem_free(before);
+}
+
+static void update_config_blocks(const struct crash_guard *guard)
+{
+    uint64_t subjects[2 * CRASH_HISTORY_MAX];
+    bool is_new[ARRAY_LEN(subjects)];
+    size_t count = crash_blocked_config(&guard->history, time_wall_ms(), subjects);
+    for (size_t i = 0; i < count; i++) {
+        is_new[i] = crash_is_object(subjects[i]) && !crash_config_is_blocked(subjects[i]);
+    }
+    crash_config_set_blocked(subjects, count);
+    for (size_t i = 0; i < count && guard->apply != NULL; i++) {
+        const struct object *object =
+            is_new[i] ? objects_find_subject(guard->control->objects, subjects[i]) : NULL;
+        const struct row *row = object != NULL
+                                    ? gossip_find(guard->control->core, object->kind->number,
+                                                  object->id, strlen(object->id))
+                                    : NULL;
+        if (row != NULL) {
+            guard->apply(guard->apply_ctx, row, NULL);
+        }
+    }
+}
+
+static void track_stand_in(struct crash_guard *guard, const struct object *object, bool exists)
+{
+    if (object == NULL || !object_is_stand_in(&object->message->base)) {
+        return;
+    }
+    char *name = mem_printf("%s %s", object->kind->name, object->id);
+    if (exists) {
+        (void)json_object_set_new(guard->stand_ins, name, json_true());
+        log_error("an object is blocked because it made nodes crash or hang",
+                  "object=\"%s\" hint=\"correct or delete it\"", name);
+    } else {
+        (void)json_object_del(guard->stand_ins, name);
+    }
+    mem_free(name);
 }
 
 /* Older versions would log the datagram as an attack. The node's own address is included, because
@@ -338,6 +405,8 @@ static void update_context(const struct crash_guard *guard)
         const struct gossip_member *member = gossip_member_at(guard->control->core, i);
         if (member->state != MEMBER_LEFT &&
             version_supports(member->version, CAPABILITY_CRASH_REPORTS)) {
+            context->knows_config[context->peer_count] =
+                version_supports(member->version, CAPABILITY_CONFIG_CRASHES);
             context->peers[context->peer_count++] = member->addr;
         }
     }
@@ -347,7 +416,8 @@ static void update_context(const struct crash_guard *guard)
 void crash_guard_turn(struct crash_guard *guard, bool serving)
 {
     uint64_t now_ms = guard->history.count != 0 ? time_wall_ms() : 0;
-    if (now_ms / 1000 != guard->checked_s) {
+    bool is_due = now_ms / 1000 != guard->checked_s;
+    if (is_due) {
         guard->checked_s = now_ms / 1000;
         guard->blocks_stale |= crash_history_expire(&guard->history, now_ms);
         for (size_t i = 0; i < guard->blocks->count; i++) {
@@ -358,6 +428,9 @@ void crash_guard_turn(struct crash_guard *guard, bool serving)
         guard->serving = serving;
         guard->context_stale = false;
         update_context(guard);
+    }
+    if (guard->blocks_stale || is_due) {
+        update_config_blocks(guard);
     }
     if (guard->blocks_stale) {
         guard->blocks_stale = false;
@@ -374,6 +447,8 @@ static void crash_guard_object_changed(void *self, const struct objects_change *
 {
     struct crash_guard *guard = self;
     const struct object *object = change->now != NULL ? change->now : change->before;
+    track_stand_in(guard, change->before, false);
+    track_stand_in(guard, change->now, true);
     struct crash latest;
     if (guard->history.count != 0) {
         guard->blocks_stale |=
@@ -408,36 +483,52 @@ static char *describe_block(const struct block *block)
 static void add_block(const struct block *block, char ***problems, size_t *count,
                       Skein__Time **ret_until)
 {
+    if (block == NULL) {
+        return; /* the status of a stand-in already has the cause */
+    }
     *problems = mem_grow(*problems, *count + 1, sizeof(char *));
     memmove(*problems + 1, *problems, (*count)++ * sizeof(char *));
     (*problems)[0] = describe_block(block);
     *ret_until = status_time_new(block->until_ms);
 }
 
+void crash_guard_warnings(const struct crash_guard *guard, json_t *warnings)
+{
+    json_t *names = guard->stand_ins;
+    for (void *at = json_object_iter(names); at != NULL; at = json_object_iter_next(names, at)) {
+        (void)json_array_append_new(warnings,
+                                    json_sprintf("%s " STAND_IN_TEXT, json_object_iter_key(at)));
+    }
+}
+
 static void crash_guard_status(const void *self, const struct object *object)
 {
     const struct crash_guard *guard = self;
     const struct block *block = find_block(guard->blocks, object->kind, object->id);
+    bool is_blocked =
+        block != NULL || (is_route(object->kind) && object_is_stand_in(&object->message->base));
     if (block != NULL && is_http3(object->kind)) {
         char until[TIME_TEXT_MAX];
         status_warn(object, mem_printf("HTTP/3 is blocked until %s or until Settings are edited, "
                                        "because it crashed nodes three times in five minutes; "
                                        "clients use TCP",
                                        time_format_wall(block->until_ms, until)));
-    } else if (block != NULL && object->kind->descriptor == &skein__route__descriptor) {
+    } else if (is_blocked && object->kind->descriptor == &skein__route__descriptor) {
         Skein__RouteStatus *status = (Skein__RouteStatus *)object->message->status;
         add_block(block, &status->problems, &status->n_problems, &status->blocked_until);
-        status->reason = status->admitted ? SKEIN__ROUTE_STATUS__REASON__Blocked : status->reason;
+        status->reason = status->admitted || block == NULL ? SKEIN__ROUTE_STATUS__REASON__Blocked
+                                                           : status->reason;
         for (size_t i = 0; i < status->n_aliases; i++) {
             if (status->aliases[i]->admitted) {
                 status->aliases[i]->reason = SKEIN__ROUTE_STATUS__REASON__Blocked;
             }
         }
-    } else if (block != NULL) {
+    } else if (is_blocked) {
         Skein__TcpRouteStatus *status = (Skein__TcpRouteStatus *)object->message->status;
         add_block(block, &status->problems, &status->n_problems, &status->blocked_until);
-        status->reason =
-            status->admitted ? SKEIN__TCP_ROUTE_STATUS__REASON__Blocked : status->reason;
+        status->reason = status->admitted || block == NULL
+                             ? SKEIN__TCP_ROUTE_STATUS__REASON__Blocked
+                             : status->reason;
     }
 }
 
@@ -470,6 +561,9 @@ static void crash_guard_metrics(const void *self, struct buf *out)
                "Unix time of this node's latest crash, or 0.", guard->own_crash_ms / 1000);
     text_gauge(out, "skein_blocked_routes", "Routes that are blocked because they crashed nodes.",
                guard->blocks->count - http3);
+    text_gauge(out, "skein_blocked_objects",
+               "Objects that are blocked because compiling them crashed nodes.",
+               json_object_size(guard->stand_ins));
     text_gauge(out, "skein_http3_blocked", "1 while HTTP/3 is blocked because it crashed nodes.",
                http3);
 }
@@ -502,21 +596,43 @@ static int crash_guard_new(struct control *control, struct err_info *err UNUSED)
     crash_history_load(control->settings->data_dir, &guard->history, time_wall_ms());
     guard->blocks_stale = true;
     crash_files_load(control->settings->data_dir,
-                     &(const struct crash_visitor){on_file, describe_subject, guard});
+                     &(const struct crash_visitor){on_file, NULL, guard});
+    guard->stand_ins = json_object();
+    update_config_blocks(guard);
+    if (guard->history.count != 0) { /* loading may crash again, and old crash files are deleted */
+        crash_history_save(control->settings->data_dir, &guard->history);
+    }
+    if (guard->unexplained >= CRASH_LIMIT && !settings_api_only(control->settings)) {
+        log_error("this node keeps crashing", "files=%s/" CRASH_FOLDER " hint=\"%s\"",
+                  control->settings->data_dir,
+                  "if an object is the cause, start skeind with --api-only and delete it");
+    }
     control->crash_guard = guard;
     return RC_OK;
+}
+
+void crash_guard_loaded(struct crash_guard *guard,
+                        void (*apply)(void *ctx, const struct row *row, const struct row *old),
+                        void *ctx)
+{
+    guard->apply = apply;
+    guard->apply_ctx = ctx;
+    crash_files_load(guard->control->settings->data_dir,
+                     &(const struct crash_visitor){NULL, describe_subject, guard});
 }
 
 static void crash_guard_free(void *self)
 {
     struct crash_guard *guard = self;
     crypto_wipe(guard->keys, sizeof(guard->keys));
+    json_decref(guard->stand_ins);
     mem_free(guard->blocks);
     mem_free(guard);
 }
 
 MODULE(crash_guard) = {
     .start = crash_guard_new,
+    .stage = MODULE_BEFORE_LOAD,
     .object_changed = crash_guard_object_changed,
     .fact_changed = crash_guard_heard,
     .fact_topic = FACT_CRASHES,

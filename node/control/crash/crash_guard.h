@@ -12,6 +12,16 @@
 
 struct crash_guard;
 
+/* Logs the crashes of earlier processes, whose objects now have names. From now on, the guard
+ * passes the row of an object that becomes blocked to `apply`, so that a stand-in replaces the
+ * object. */
+void crash_guard_loaded(struct crash_guard *guard,
+                        void (*apply)(void *ctx, const struct row *row, const struct row *old),
+                        void *ctx);
+
+/* Appends a sentence for each blocked object to the array. */
+void crash_guard_warnings(const struct crash_guard *guard, json_t *warnings);
+
 void crash_guard_use_keys(struct crash_guard *guard, const struct key_ring *ring);
 
 /* Whether the previous process crashed a moment ago while it served. Its database is then as

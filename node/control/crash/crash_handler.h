@@ -1,7 +1,7 @@
 /*
  * The handler of fatal signals. It sends a crash report to the other nodes and writes it, with a
  * backtrace, to a file (crash_report.h). The process then dies of the signal as it would without
- * it.
+ * it. Hangs that the monitor thread finds (node/base/stall.h) are reported in the same way.
  *
  * Thread: the control thread calls these functions, and the handler runs on any thread.
  */
@@ -19,6 +19,7 @@ struct crash_context {
     struct crash_history history;
     size_t peer_count;
     struct addr peers[GOSSIP_MEMBERS_MAX];
+    bool knows_config[GOSSIP_MEMBERS_MAX]; /* the peer understands subjects with CRASH_CONFIG */
 };
 
 /* Call once per process. Until the first crash_handler_commit, the handler only writes the file. */

@@ -83,16 +83,54 @@ bool crash_datagram_open(const struct crash_key *keys, size_t key_count, const u
 
 const char *crash_signal_name(unsigned number)
 {
+    if (number == CRASH_CAUSE_HANG) {
+        return "hang";
+    }
     static const char *const names[] = {
         [SIGABRT] = "SIGABRT", [SIGSEGV] = "SIGSEGV", [SIGBUS] = "SIGBUS",
         [SIGFPE] = "SIGFPE",   [SIGILL] = "SIGILL",   [SIGTRAP] = "SIGTRAP"};
     return number < ARRAY_LEN(names) && names[number] != NULL ? names[number] : "unknown";
 }
 
+/* A stored object would crash the node again at any later start. */
+static bool is_lasting(const struct crash *crash)
+{
+    return crash_is_object(crash->subject);
+}
+
+static size_t count_lasting(const struct crash_history *history, uint64_t subject)
+{
+    size_t count = 0;
+    for (size_t i = 0; i < history->count; i++) {
+        count += history->items[i].subject == subject && is_lasting(&history->items[i]);
+    }
+    return count;
+}
+
+static bool is_within(const struct crash *crash, uint64_t span_ms, uint64_t now_ms)
+{
+    return crash->wall_ms <= now_ms + CRASH_CLOCK_SLACK_MS && crash->wall_ms + span_ms > now_ms;
+}
+
 bool crash_is_recent(const struct crash *crash, uint64_t now_ms)
 {
-    return crash->wall_ms <= now_ms + CRASH_CLOCK_SLACK_MS &&
-           crash->wall_ms + CRASH_WINDOW_MS + CRASH_BLOCK_MS > now_ms;
+    if (!crash_is_config(crash->subject)) {
+        return is_within(crash, CRASH_WINDOW_MS + CRASH_BLOCK_MS, now_ms);
+    }
+    return is_lasting(crash) || is_within(crash, CRASH_DOCUMENT_MS, now_ms);
+}
+
+/* The position of the crash that a full history drops. */
+static size_t find_displaced(const struct crash_history *history)
+{
+    size_t lasting = 0;
+    size_t oldest = 0;
+    for (size_t i = 0; i < history->count; i++) {
+        if (!is_lasting(&history->items[i]) || ++lasting > CRASH_OBJECTS_KEPT) {
+            oldest = i;
+        }
+    }
+    return oldest;
 }
 
 bool crash_history_add(struct crash_history *history, const struct crash *crash, uint64_t now_ms)
@@ -104,13 +142,13 @@ bool crash_history_add(struct crash_history *history, const struct crash *crash,
         }
         at += history->items[i].wall_ms >= crash->wall_ms;
     }
+    size_t end = history->count < CRASH_HISTORY_MAX ? history->count : find_displaced(history);
     if (crash->id == 0 || crash_same_route(crash->subject, 0) || !crash_is_recent(crash, now_ms) ||
-        at == CRASH_HISTORY_MAX) {
+        at > end || count_lasting(history, crash->subject) >= CRASH_OBJECT_LIMIT) {
         return false;
     }
     history->count = MIN(history->count + 1, (size_t)CRASH_HISTORY_MAX);
-    memmove(history->items + at + 1, history->items + at,
-            (history->count - 1 - at) * sizeof(*crash));
+    memmove(history->items + at + 1, history->items + at, (end - at) * sizeof(*crash));
     history->items[at] = *crash;
     return true;
 }
@@ -153,4 +191,33 @@ uint64_t crash_blocked_until(const struct crash_history *history, uint64_t subje
         }
     }
     return 0;
+}
+
+size_t crash_blocked_config(const struct crash_history *history, uint64_t now_ms,
+                            uint64_t ret_subjects[2 * CRASH_HISTORY_MAX])
+{
+    size_t count = 0;
+    for (size_t i = 0; i < history->count; i++) {
+        uint64_t subject = history->items[i].subject;
+        uint64_t tenant = crash_tenant_of(subject);
+        if (!crash_is_config(subject)) {
+            continue;
+        }
+        bool is_repeat = false;
+        bool has_other = false;
+        for (size_t newer = 0; newer < i; newer++) {
+            uint64_t other = history->items[newer].subject;
+            is_repeat |= other == subject;
+            has_other |=
+                other != subject && crash_is_config(other) && crash_tenant_of(other) == tenant;
+        }
+        if (!is_repeat &&
+            (!crash_is_object(subject) || count_lasting(history, subject) >= CRASH_OBJECT_LIMIT)) {
+            ret_subjects[count++] = subject;
+        }
+        if (has_other && tenant != 0 && is_within(&history->items[i], CRASH_TENANT_MS, now_ms)) {
+            ret_subjects[count++] = tenant;
+        }
+    }
+    return count;
 }

@@ -6,7 +6,7 @@
 #ifndef SKEIN_NODE_CONTROL_CRASH_CRASH_REPORT_H
 #define SKEIN_NODE_CONTROL_CRASH_CRASH_REPORT_H
 
-#include "node/base/crash_subject.h"
+#include "node/base/crash_config.h"
 
 enum {
     CRASH_LIMIT = 3,                 /* so many crashes of a route ... */
@@ -15,13 +15,19 @@ enum {
     CRASH_CLOCK_SLACK_MS = 60 * 1000,
     CRASH_HISTORY_MAX = CRASH_BLOCKED_MAX,
 
+    CRASH_OBJECT_LIMIT = 2, /* so many crashes block a version of an object for good */
+    CRASH_OBJECTS_KEPT = CRASH_HISTORY_MAX * 3 / 4, /* such crashes that no other crash displaces */
+    CRASH_DOCUMENT_MS = 60 * 60 * 1000,             /* one crash blocks a document for this long */
+    CRASH_TENANT_MS = 10 * 60 * 1000, /* two subjects within this time block their tenant */
+    CRASH_CAUSE_HANG = 255,           /* in place of a signal */
+
     CRASH_BYTES = 24,
     CRASH_REPORT_BYTES = 14 + CRASH_LIMIT * CRASH_BYTES,
     CRASH_DATAGRAM_BYTES = CRASH_REPORT_BYTES + 16,
 };
 
 struct crash {
-    uint64_t id; /* random, one per process; 0: this entry is unused */
+    uint64_t id; /* random, one per process or hang; 0: this entry is unused */
     uint64_t wall_ms;
     uint64_t subject;
 };
@@ -36,7 +42,7 @@ struct crash_report {
     struct crash crashes[CRASH_LIMIT];
 };
 
-/* The recent crashes that are attributed to a route, newest first. */
+/* The recent crashes that have a subject, newest first. */
 struct crash_history {
     size_t count;
     struct crash items[CRASH_HISTORY_MAX];
@@ -71,7 +77,7 @@ static inline bool crash_same_route(uint64_t subject, uint64_t other)
 bool crash_is_recent(const struct crash *crash, uint64_t now_ms);
 
 /* Returns false if the crash is known, not recent or without a route. A full history drops its
- * oldest crash. */
+ * oldest crash, except for CRASH_OBJECTS_KEPT. */
 bool crash_history_add(struct crash_history *history, const struct crash *crash, uint64_t now_ms);
 /* Drops the crashes that are no longer recent. Returns whether there were any. */
 bool crash_history_expire(struct crash_history *history, uint64_t now_ms);
@@ -84,6 +90,10 @@ size_t crash_history_latest(const struct crash_history *history, uint64_t subjec
  * block, but earlier crashes still count, so one further crash restores it. */
 uint64_t crash_blocked_until(const struct crash_history *history, uint64_t subject,
                              uint64_t edited_ms, uint64_t now_ms);
+
+/* Lists the objects, documents and tenants that are blocked, and returns their number. */
+size_t crash_blocked_config(const struct crash_history *history, uint64_t now_ms,
+                            uint64_t ret_subjects[2 * CRASH_HISTORY_MAX]);
 
 /*
  * The crash files in the data folder. The signal handler writes ID.new; the next start logs it,
@@ -102,9 +112,10 @@ uint64_t crash_blocked_until(const struct crash_history *history, uint64_t subje
 enum { CRASH_FILES_KEPT = 20, CRASH_FILE_BYTES_MAX = 32 * 1024 };
 
 struct crash_visitor {
-    /* Runs for every file. is_new: no earlier start has reported it. */
+    /* Runs for every file, unless it is NULL. is_new: no earlier start has reported it. */
     void (*on_report)(void *ctx, const struct crash_report *report, bool is_new);
-    /* Names a subject's route for the log. The caller frees the result. */
+    /* Names a subject's route for the log. The caller frees the result. With NULL, new files are
+     * not logged and stay new. */
     char *(*describe)(void *ctx, uint64_t subject);
     void *ctx;
 };

@@ -14,6 +14,7 @@
 #include "node/control/routing/routing_int.h"
 #include "node/control/routing/routing_pool.h"
 #include "proto/claims.h"
+#include "proto/compat/stand_in.h"
 #include "proto/compat/unknown.h"
 
 #include <stdio.h>
@@ -43,7 +44,7 @@ static uint64_t hash_of(const struct kind *kind, const void *message)
 
 static uint64_t stored_hash(const struct objects *objects, const struct kind *kind, const char *id)
 {
-    const struct object *stored = objects_find(objects, kind, id);
+    const struct object *stored = objects_stored(objects_find(objects, kind, id));
     return hash_of(kind, stored != NULL ? stored->message : NULL);
 }
 
@@ -94,6 +95,12 @@ static uint64_t group_hash(struct objects *objects, json_t *cache, const char *i
 /* With the ages of its claims, a restored route gets back a host that the write gave away. */
 static int pack_stored(const struct object *stored, ProtobufCBinaryData *out, struct err_info *err)
 {
+    if (object_is_stand_in(&stored->message->base)) {
+        return err_set(
+            err, RC_INVALID,
+            "guard: a rollback would restore %s %s, which crashed nodes; write without a guard",
+            stored->kind->name, stored->id);
+    }
     if (object_is_unsupported(&stored->message->base)) {
         return err_set(
             err, RC_INVALID,

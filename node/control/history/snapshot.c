@@ -62,7 +62,7 @@ static bool merge_endpoint(void *arg, const struct object *object)
         return false;
     }
     if (!merge_changes(builder, object->id)) {
-        append(builder, object->kind, object->message);
+        append(builder, object->kind, objects_stored(object)->message);
     }
     return builder->bytes <= ROW_VALUE_MAX;
 }
@@ -83,7 +83,7 @@ Skein__Rows__Snapshot *snapshot_take(struct objects *objects, struct row_seal *s
                                      const char *id)
 {
     const struct admin_change *change = change_set_find(changes, kind, id);
-    const struct object *stored = objects_find(objects, kind, id);
+    const struct object *stored = objects_stored(objects_find(objects, kind, id));
     const ProtobufCMessage *message = stored != NULL ? &stored->message->base : NULL;
     message = change != NULL ? change->message : message;
     if (message == NULL) {

@@ -370,6 +370,7 @@ static void route_add(struct routing *routing, const struct object *object)
 
 void routing_change(struct routing *routing, const struct object *now, const struct object *before)
 {
+    CRASH_SCOPE(object_crash_subject(now != NULL ? now : before));
     const struct kind *kind = now != NULL ? now->kind : before->kind;
     struct route_reach had = revoke_prepare(routing, before);
     routing->objects_changed = true;

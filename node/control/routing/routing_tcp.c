@@ -5,6 +5,7 @@
 
 #include "node/base/check.h"
 #include "node/base/mem.h"
+#include "node/control/cluster/objects.h"
 #include "node/control/compile/compile.h"
 #include "node/control/compile/compile_route.h"
 #include "node/control/routing/routing_grants.h"
@@ -237,6 +238,7 @@ struct compiled_tcp {
 static void compile_tcp_route(const struct routing *routing, struct compile_store *store,
                               struct compiled_tcp *out)
 {
+    CRASH_SCOPE(object_crash_subject(out->route->object));
     const struct tcp_route *route = out->route;
     const Skein__TcpRouteSpec *spec = tcp_spec(route->object);
     struct proxy_tcp_result *result = &out->result;
@@ -337,6 +339,7 @@ static void close_port(struct routing *routing, struct tcp_claims *claims)
 static void publish_port(struct routing *routing, struct tcp_claims *claims,
                          struct compiled_tcp *list, size_t count)
 {
+    CRASH_SCOPE(object_crash_subject(count == 1 ? list->route->object : NULL));
     const char *first = NULL;
     for (size_t i = count; i-- > 0;) {
         list[i].tcp.next = i + 1 < count ? &list[i + 1].tcp : NULL;

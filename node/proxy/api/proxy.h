@@ -123,6 +123,7 @@ struct proxy_rule {
     bool forward_refuse; /* clients are told that this is the wrong node */
     /* With forward: the owners' identity headers and credentials, which the access log omits. */
     struct proxy_names forward_identity;
+    uint64_t crash_subject; /* for a crash while the rule is compiled; 0: that of the caller */
 };
 
 enum { PROXY_TOKEN_BYTES = 12 };

@@ -3,6 +3,7 @@
  */
 #include "node/proxy/route/matchers.h"
 
+#include "node/base/crash_config.h"
 #include "node/base/mem.h"
 
 #include <stdlib.h>
@@ -140,6 +141,7 @@ static void client_source_free(struct fwd_source *source)
 static void matcher_init(struct matcher *matcher, const struct rule *rule,
                          const struct proxy_rule *from)
 {
+    CRASH_SCOPE(from->crash_subject);
     const struct proxy_match *match = from->match;
     *matcher = (struct matcher){
         .rule = rule,

@@ -3,6 +3,7 @@
  */
 #include "node/proxy/route/rules.h"
 
+#include "node/base/crash_config.h"
 #include "node/base/mem.h"
 #include "node/base/regex.h"
 #include "node/proxy/route/catalog.h"
@@ -436,6 +437,7 @@ int rules_init(struct rules *rules, struct catalog *catalog, const struct proxy_
 {
     ASSERT(count != 0);
     for (size_t i = 0; i < count; i++) {
+        CRASH_SCOPE(from[i].crash_subject);
         int rc = check_rule(&from[i], err);
         if (rc != RC_OK) {
             return rc;
@@ -444,6 +446,7 @@ int rules_init(struct rules *rules, struct catalog *catalog, const struct proxy_
     struct room room;
     *rules = (struct rules){.rules = block_new(from, count, &room)};
     for (size_t i = 0; i < count; i++) {
+        CRASH_SCOPE(from[i].crash_subject);
         struct policy *policy = NULL;
         int rc = policy_new(catalog, from[i].route, from[i].policy, &policy, err);
         if (rc != RC_OK) {

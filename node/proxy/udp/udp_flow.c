@@ -170,6 +170,14 @@ static enum stat_id admit(struct udp_worker *udp, const struct udp_rule *rule,
     return udp_table_reserve(udp, rule) ? STAT_COUNT : STAT_UDP_FULL;
 }
 
+static void record_drop(struct worker *worker, const struct udp_rule *rule)
+{
+    const struct flow_source source = {.route = rule->base->route, .udp_route = true};
+    struct recorder_table *table = recorder_open(&worker->recorder);
+    recorder_flow(table, &source)->counts.values[FLOW_DROPPED]++;
+    recorder_close(&worker->recorder, table);
+}
+
 static struct udp_flow *flow_new(struct worker *worker, struct udp_rule *rule,
                                  const struct datagram_path *path)
 {
@@ -202,6 +210,7 @@ void udp_flow_open(struct udp_worker *udp, struct udp_rule *rule, const struct d
     if (refusal != STAT_COUNT) {
         limiter_leave(slot);
         stat_add(&worker->stats, refusal, 1);
+        record_drop(worker, rule);
         return;
     }
     struct udp_flow *flow = flow_new(worker, rule, &datagram->path);

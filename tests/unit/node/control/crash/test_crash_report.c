@@ -99,9 +99,48 @@ static void a_datagram_needs_one_of_the_keys(void **state)
     assert_memory_equal(got.crashes, sent.crashes, sizeof(sent.crashes));
 }
 
+static bool blocks(uint64_t subject, uint64_t now_ms)
+{
+    uint64_t subjects[2 * CRASH_HISTORY_MAX];
+    (void)crash_history_expire(&history, now_ms);
+    crash_config_set_blocked(subjects, crash_blocked_config(&history, now_ms, subjects));
+    return crash_config_is_blocked(subject);
+}
+
+static void the_block_of_an_object_outlasts_time_and_other_crashes(void **state)
+{
+    (void)state;
+    uint64_t object = crash_object_subject(1, "a/b", 3, 7);
+    assert_true(add(object, START));
+    assert_false(blocks(object, START));
+    assert_true(add(object, 2 * START));
+    assert_false(blocks(crash_tenant("a", 1), 2 * START));
+    for (uint64_t i = 0; i <= CRASH_HISTORY_MAX; i++) {
+        assert_true(add(ROUTE, 3 * START + i));
+    }
+    assert_true(blocks(object, 1000 * START));
+    assert_false(blocks(crash_object_subject(1, "a/b", 3, 8), 1000 * START));
+}
+
+static void the_blocks_of_documents_and_tenants_expire(void **state)
+{
+    (void)state;
+    uint64_t tenant = crash_tenant("a", 1);
+    uint64_t document = crash_document_subject(tenant, 1);
+    assert_true(add(document, START));
+    assert_false(blocks(tenant, START));
+    assert_true(add(crash_object_subject(1, "a/b", 3, 7), START + MINUTE));
+    assert_true(blocks(tenant, START + 9 * MINUTE));
+    assert_false(blocks(tenant, START + 10 * MINUTE));
+    assert_true(blocks(document, START + 59 * MINUTE));
+    assert_false(blocks(document, START + 60 * MINUTE));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup(the_block_of_an_object_outlasts_time_and_other_crashes, reset),
+        cmocka_unit_test_setup(the_blocks_of_documents_and_tenants_expire, reset),
         cmocka_unit_test_setup(three_crashes_in_five_minutes_block_for_five, reset),
         cmocka_unit_test_setup(slower_crashes_never_block, reset),
         cmocka_unit_test_setup(a_late_crash_does_not_end_a_block, reset),
