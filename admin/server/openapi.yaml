@@ -72,6 +72,9 @@ parameters:
   guard:
     description: Watch the affected routes for this long, from 5s to 24h, and roll back if errors rise.
     schema: {type: string}
+  allowRefusals:
+    description: With guard, keep the change even if it makes Skein refuse the traffic of a route.
+    schema: {type: boolean}
   prune:
     description: Also delete the objects that match selector and are not in the manifest.
     schema: {type: boolean}

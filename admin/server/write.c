@@ -5,6 +5,7 @@
 
 #include "admin/server/plan.h"
 #include "admin/server/problem.h"
+#include "node/base/crash_config.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
 #include "node/tls/crypto.h"
@@ -35,6 +36,7 @@ struct write *write_new(struct call *call,
     write->call = call;
     write->prepare = prepare;
     write->requests.limits_patterns = call->who.namespace_[0] != '\0';
+    write->requests.tenant = crash_tenant(call->who.namespace_, strlen(call->who.namespace_));
     call_hold(call);
     return write;
 }
@@ -430,6 +432,7 @@ static void respond_done(struct write *write, uint64_t revision)
 
 static void on_done(void *arg, int rc, uint64_t revision, const char *text)
 {
+    crash_pending_write = 0;
     struct write *write = arg;
     if (rc == RC_OK) {
         respond_done(write, revision);
@@ -487,10 +490,14 @@ static void commit(struct write *write)
 {
     const struct view *view = &write->call->admin->view;
     mark_for_history(write);
+    uint64_t subject = plan_write_subject(&write->requests);
     int rc = write->guard.duration_ms != 0
                  ? write_commit_guarded(write, on_done)
                  : view->ops->commit(view->ctx, write->plan.changes, write->plan.commit_count,
                                      write->ack, on_done, write, &write->err);
+    if (rc == RC_OK) {
+        crash_pending_write = subject;
+    }
     if (rc == RC_OK || (rc == RC_BUSY && try_again(write))) {
         return;
     }
@@ -513,6 +520,7 @@ static void on_impact_turn(void *arg);
 
 static void assess(struct write *write)
 {
+    CRASH_SCOPE(plan_write_subject(&write->requests));
     const struct view *view = &write->call->admin->view;
     int rc = write_impact_slice(write);
     if (rc == RC_AGAIN) {
@@ -563,6 +571,7 @@ static void on_compared(void *arg, struct admin_comparison result)
 
 static void on_planned(struct write *write, int rc)
 {
+    CRASH_SCOPE(plan_write_subject(&write->requests));
     const struct view *view = &write->call->admin->view;
     if (rc == RC_OK && unchanged_needs_comparison(write)) {
         write->is_compared = true;
@@ -743,6 +752,21 @@ static int check_privileged_fields(struct write *write)
     return RC_OK;
 }
 
+/* A node with only the API has no index against which it could check a tenant's claims. */
+static int check_crashes(struct write *write)
+{
+    const struct view *view = &write->call->admin->view;
+    uint64_t subject = plan_write_subject(&write->requests);
+    const char *refusal = plan_crash_refusal(subject);
+    char reason[sizeof(ADMIN_API_ONLY)] = "";
+    if (crash_tenant_of(subject) != 0 && !view->ops->ready(view->ctx, reason, sizeof(reason)) &&
+        strcmp(reason, ADMIN_API_ONLY) == 0) {
+        refusal = "this node runs only the API, where a namespace token can only delete; use "
+                  "another node";
+    }
+    return refusal != NULL ? err_set(&write->err, RC_INVALID, "%s", refusal) : RC_OK;
+}
+
 static void write_try(struct write *write)
 {
     write->attempts++;
@@ -751,6 +775,7 @@ static void write_try(struct write *write)
     write->call->unrecorded = write->dry_run;
     int rc = write->prepare(write, &write->problem, &write->err);
     rc = rc == RC_OK ? check_privileged_fields(write) : rc;
+    rc = rc == RC_OK ? check_crashes(write) : rc;
     bool reads = rc == RC_AGAIN && write->read != NULL;
     if (reads && write->attempts < ATTEMPTS_MAX) {
         run_aside(write, read_body, on_read);

@@ -34,6 +34,10 @@ enum { RELEASED_MAX = 16 }; /* decoded objects after one visit of a list */
 
 static void fill_status(struct node *node, const struct object *object)
 {
+    if (settings_api_only(node->control.settings)) {
+        return;
+    }
+    CRASH_SCOPE(object_crash_subject(object));
     if (object->message->status == NULL) {
         objects_hold_status(node->control.objects, object);
     }
@@ -57,7 +61,7 @@ static const struct object *op_find(void *ctx, const struct kind *kind, const ch
     if (object != NULL) {
         fill_status(node, object);
     }
-    return object;
+    return objects_stored(object);
 }
 
 static bool visit_with_status(struct node *node, const struct object *object, object_visit visit,
@@ -65,7 +69,7 @@ static bool visit_with_status(struct node *node, const struct object *object, ob
 {
     bool is_asked_for = object->message->status != NULL; /* by op_find, in this turn */
     fill_status(node, object);
-    bool goes_on = visit(arg, object);
+    bool goes_on = visit(arg, objects_stored(object));
     if (!is_asked_for) {
         objects_drop_status(node->control.objects, object);
     }
@@ -93,11 +97,23 @@ static void op_each_from(void *ctx, const struct kind *kind, const char *from,
     }
 }
 
+struct stored_visit {
+    object_visit visit;
+    void *arg;
+};
+
+static bool visit_stored(void *arg, const struct object *object)
+{
+    const struct stored_visit *outer = arg;
+    return outer->visit(outer->arg, objects_stored(object));
+}
+
 static void op_each_stored(void *ctx, const struct kind *kind, const char *from,
                            bool (*visit)(void *arg, const struct object *object), void *arg)
 {
     struct node *node = ctx;
-    objects_scan(node->control.objects, kind, from, visit, arg);
+    objects_scan(node->control.objects, kind, from, visit_stored,
+                 &(struct stored_visit){visit, arg});
 }
 
 static size_t op_count(void *ctx, const struct kind *kind, const char *namespace_)
@@ -281,6 +297,10 @@ static int op_check_changes(void *ctx, const struct admin_change *changes, size_
 static json_t *op_predict(void *ctx, const struct admin_prediction *request)
 {
     struct node *node = ctx;
+    if (settings_api_only(node->control.settings)) {
+        return json_pack("[s]", "this node runs only the API, so it has not checked whether the "
+                                "write stops traffic or removes protection");
+    }
     const struct impact_parts parts = {node->control.routing, node->control.objects,
                                        node->control.ownership, node->control.core};
     routing_flush(node->control.routing);
@@ -351,6 +371,9 @@ static int op_explain(void *ctx, const json_t *question, const char *scope, json
                       struct err_info *err)
 {
     struct node *node = ctx;
+    if (settings_api_only(node->control.settings)) {
+        return err_set(err, RC_AGAIN, "this node runs only the API; ask a node that serves");
+    }
     const struct gossip *core = node->control.core;
     const struct gossip_member *asked = gossip_member_at(core, 0); /* this node */
     const char *name = json_string_value(json_object_get(question, "node"));

@@ -45,12 +45,16 @@ static void serve_object(void *ctx, const struct row *row)
     default_cert_applied(node->control.default_cert, row);
     objects_apply(node->control.objects, row, &change);
     if (change.now != NULL || change.before != NULL) {
-        routing_change(node->control.routing, change.now, change.before);
-        MODULES_CALL(&node->control, object_changed, self, &change);
+        const struct object *object = change.now != NULL ? change.now : change.before;
+        CRASH_SCOPE(object_crash_subject(object));
+        if (!settings_api_only(node->control.settings)) {
+            routing_change(node->control.routing, change.now, change.before);
+            MODULES_CALL(&node->control, object_changed, self, &change);
+        }
         node->control.change_count++;
         if (node->control.admin != NULL) {
-            admin_notify(node->control.admin, change.now != NULL ? change.now : change.before,
-                         change.now == NULL, node->control.change_count);
+            admin_notify(node->control.admin, objects_stored(object), change.now == NULL,
+                         node->control.change_count);
         }
     }
     objects_change_done(&change);

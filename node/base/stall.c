@@ -3,7 +3,7 @@
  */
 #include "node/base/stall.h"
 
-#include "node/base/crash_subject.h"
+#include "node/base/crash_config.h"
 #include "node/base/file_read.h"
 
 #include <poll.h>
@@ -115,7 +115,7 @@ static void sample_watch(struct stall_watch *watch)
     watch->stalled_ms += own_ms - busy_ms + busy_ms / CONTROL_CPU_DIVISOR;
 
     uint64_t subject = read_subject(watch);
-    if (subject == 0 || subject != watch->subject) {
+    if (subject == 0 || crash_is_bulk(subject) || subject != watch->subject) {
         watch->subject = subject;
         watch->subject_ms = 0;
     } else if (watch->subject_ms < SUBJECT_MS && !is_stopped_from_outside(watch->thread)) {

@@ -7,6 +7,7 @@
 #include "node/base/log.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
+#include "node/control/cluster/objects.h"
 #include "node/control/compile/admission.h"
 #include "node/control/compile/compile.h"
 #include "node/control/compile/compile_match.h"
@@ -57,6 +58,7 @@ static void pool_make_target(struct routing *routing, struct pool *pool)
     if (!pool->has_tls && !pool_is_extended(pool)) {
         return;
     }
+    CRASH_SCOPE(object_crash_subject(pool_object(pool)));
     const Skein__BackendSpec *spec = pool_spec(pool);
     tls_target_unref(pool->extra->target);
     pool_extend(pool)->target = NULL;
@@ -88,6 +90,7 @@ static void pool_make_target(struct routing *routing, struct pool *pool)
 
 static void pool_compile(struct routing *routing, struct pool *pool)
 {
+    CRASH_SCOPE(object_crash_subject(pool_object(pool)));
     (void)pool_backend(pool); /* checks_sync reports to it */
     pool_make_target(routing, pool);
     struct pool_expansion expansion;
@@ -203,6 +206,7 @@ static size_t host_admit(struct routing *routing, struct host *host, struct clai
     const char *wildcard = wildcard_reserving(routing, host);
     const struct host_denial *denial = host_policy_denial(settings_spec_of(routing), host->name);
     DL_FOREACH (host->routes, route) {
+        CRASH_SCOPE(object_crash_subject(route_object(route)));
         forget_loss(route->extra);
         unsigned protocols = route_protocols(route);
         route->refused = route_refusal(routing, route) != NULL;
@@ -287,6 +291,7 @@ struct proxy_rule route_selector_rule(const struct routing *routing, const struc
         match->claim_hlc = route_claim_ages(routing, route).hlc[CLAIM_ON_PATH];
     }
     struct proxy_rule rule = {.route = route->id,
+                              .crash_subject = object_crash_subject(route_object(route)),
                               .path = spec->path != NULL ? spec->path : "/",
                               .path_type = compile_path_type(spec),
                               .match = match};
@@ -301,6 +306,7 @@ static void compile_rule(const struct routing *routing, const struct route *rout
                          struct proxy_rule *ret_rule, struct proxy_target *targets,
                          struct compile_store *store)
 {
+    CRASH_SCOPE(object_crash_subject(route_object(route)));
     const Skein__RouteSpec *spec = route_spec(route_object(route));
     size_t count = route->refused ? 0 : route->target_count;
     for (size_t i = 0; i < count; i++) {
@@ -316,6 +322,7 @@ static void compile_rule(const struct routing *routing, const struct route *rout
     const struct proxy_rule selector = route_selector_rule(routing, route, store);
     *ret_rule = (struct proxy_rule){
         .route = route->id,
+        .crash_subject = selector.crash_subject,
         .path = selector.path,
         .path_type = selector.path_type,
         .match = selector.match,
@@ -647,6 +654,7 @@ static void flush(struct routing *routing)
     grants_flush(routing);
     flush_ownership(routing); /* also before there is a proxy: who lost a host is told then */
     if (routing->settings_marked && routing->proxy != NULL) {
+        CRASH_SCOPE(object_crash_subject(routing->settings));
         const Skein__SettingsSpec *spec = settings_spec_of(routing);
         struct proxy_defaults defaults = compile_defaults(spec);
         compile_settings(spec, &defaults);

@@ -5,6 +5,7 @@
 
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
+#include "node/control/cluster/objects.h"
 #include "node/control/compile/compile.h"
 #include "node/control/compile/compile_tls.h"
 #include "node/proxy/quic/proxy_http3.h"
@@ -266,6 +267,7 @@ static bool needs_own_policy(const struct routing *routing, const struct route *
 static bool policy_differs(const struct routing *routing, const struct route *route,
                            const struct tls_policy *policy)
 {
+    CRASH_SCOPE(object_crash_subject(route_object(route)));
     struct tls_policy *own = NULL;
     struct err_info err = {0};
     const uint8_t *digest = policy_digest(policy != NULL ? policy : routing->tls_policy);
@@ -297,6 +299,7 @@ bool route_loses_tls(const struct routing *routing, const struct route *route,
     if (!needs_own_policy(routing, route, decider)) {
         return false;
     }
+    CRASH_SCOPE(object_crash_subject(route_object(decider)));
     const Skein__RouteTls *tls = route_spec(route_object(decider))->tls;
     struct tls_policy *policy = NULL;
     struct err_info err = {0};
@@ -484,6 +487,7 @@ void host_tls_plan(struct routing *routing, struct host *host, struct host_tls_p
         host_end_tls(routing, host);
         return;
     }
+    CRASH_SCOPE(object_crash_subject(route_object(decider)));
     forget_plan(host);
     if (host->tls == NULL) {
         host->tls = mem_new(sizeof(*host->tls));
@@ -564,6 +568,7 @@ static void log_http3_warning(struct routing *routing, const Skein__SettingsTls 
 
 void routing_tls_flush(struct routing *routing)
 {
+    CRASH_SCOPE(object_crash_subject(routing->settings));
     const Skein__SettingsSpec *spec = settings_spec_of(routing);
     const Skein__SettingsTls *tls = spec != NULL ? spec->tls : NULL;
     routing->tls_marked = false;
