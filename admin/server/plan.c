@@ -512,6 +512,7 @@ static int plan_delete(struct planner *planner, const struct plan_request *reque
 /* Checks the changes from `first` on, which include the Endpoints of a Backend. */
 static void check_changes(struct planner *planner, const struct plan_request *request, size_t first)
 {
+    CRASH_SCOPE(request->crash_subject);
     struct faults faults;
     faults_init(&faults);
     for (size_t i = first; i < planner->plan->change_count; i++) {

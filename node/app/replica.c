@@ -50,6 +50,8 @@ static void serve_object(void *ctx, const struct row *row)
         if (!settings_api_only(node->control.settings)) {
             routing_change(node->control.routing, change.now, change.before);
             MODULES_CALL(&node->control, object_changed, self, &change);
+        } else {
+            module_table[MODULE_census]->object_changed(node->control.census, &change);
         }
         node->control.change_count++;
         if (node->control.admin != NULL) {

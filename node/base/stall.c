@@ -112,7 +112,8 @@ static void sample_watch(struct stall_watch *watch)
     uint64_t own_ms = SAMPLE_MS - take_elapsed(&watch->queued_ms, queued_ms);
     uint64_t busy_ms = take_elapsed(&watch->cpu_ms, cpu_ms);
     busy_ms = watch->is_control ? MIN(busy_ms, own_ms) : 0;
-    watch->stalled_ms += own_ms - busy_ms + busy_ms / CONTROL_CPU_DIVISOR;
+    own_ms -= busy_ms - busy_ms / CONTROL_CPU_DIVISOR;
+    watch->stalled_ms += own_ms;
 
     uint64_t subject = read_subject(watch);
     if (subject == 0 || crash_is_bulk(subject) || subject != watch->subject) {
