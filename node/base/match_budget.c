@@ -4,11 +4,10 @@
  */
 #include "node/base/match_budget.h"
 
-#include "node/base/hash.h"
+#include "node/base/tenant.h"
 #include "node/base/timesrc.h"
 
 #include <stdatomic.h>
-#include <string.h>
 #include <time.h>
 
 enum {
@@ -47,7 +46,7 @@ int64_t thread_cpu_ns(void)
 /* A new namespace takes over the account with the least debt, and that debt. */
 static struct match_account *current_account(void)
 {
-    uint64_t hash = hash_sip64(0, 0, meter.route, strcspn(meter.route, "/"));
+    uint64_t hash = tenant_of(meter.route);
     struct match_account *least = accounts;
     for (struct match_account *at = accounts; at < accounts + ACCOUNTS; at++) {
         if (at->namespace_hash == hash) {

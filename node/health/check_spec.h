@@ -94,6 +94,7 @@ struct check_spec {
     char *body_pattern; /* NULL: none */
     struct check_step *steps;
     size_t step_count;
+    uint64_t tenant;        /* set by the owner; it pays for slow patterns */
     uint64_t digest;        /* set by the owner; equal on all nodes that run the same check */
     struct tls_target *tls; /* a reference; NULL: in clear */
 };

@@ -50,7 +50,8 @@ static enum look_result malformed(enum h1_fault fault, char why[LOOK_TEXT_MAX])
 enum look_result judge_content_end(const struct judge *judge, char why[LOOK_TEXT_MAX])
 {
     if (judge->spec->body == NULL || judge->has_text) {
-        return body_pattern_search(judge->spec->body_pattern, &judge->text, time_mono_ms(), why);
+        return body_pattern_search(judge->spec->tenant, judge->spec->body_pattern, &judge->text,
+                                   time_mono_ms(), why);
     }
     (void)snprintf(why, LOOK_TEXT_MAX, "body does not contain \"%.60s\"%s", judge->spec->body,
                    judge->text.len == CHECK_BODY_SEARCH_BYTES ? " in its first 64 kB" : "");

@@ -9,7 +9,7 @@
 
 #include <stdio.h>
 
-/* ---- The CPU budget of searches for a body pattern, as a token bucket ---- */
+/* ---- The CPU budget of searches for a body pattern, as a token bucket for each tenant ---- */
 
 enum {
     NS_PER_MS = 1000000,
@@ -17,31 +17,68 @@ enum {
     SLOW_NS = SLOW_MS * NS_PER_MS,
     BUCKET_NS = 5 * SLOW_NS,
     REFILL_NS_PER_MS = NS_PER_MS / 10,
+    DEBTORS_MAX = 64,
 };
 
 static _Thread_local struct {
-    int64_t used_ns;
+    struct search_debt {
+        uint64_t tenant;
+        int64_t used_ns;
+    } debts[DEBTORS_MAX];
+    int64_t count;
     uint64_t refilled_ms;
-} bucket;
+} budget;
 
-enum look_result body_pattern_search(const char *pattern, const struct buf *body, uint64_t now_ms,
-                                     char why[LOOK_TEXT_MAX])
+/* Divides the refill equally among the tenants that are in debt. */
+static void refill(uint64_t now_ms)
 {
-    int64_t free_ns = BODY_PATTERN_FREE_NS;
-    return body_pattern_search_within(pattern, body, now_ms, &free_ns, why);
+    int64_t left_ns = (int64_t)(now_ms - budget.refilled_ms) * REFILL_NS_PER_MS;
+    budget.refilled_ms = now_ms;
+    for (int64_t i = budget.count; i > 0; i--) {
+        struct search_debt *debt = &budget.debts[i - 1];
+        int64_t repaid_ns = MIN(debt->used_ns, left_ns / i);
+        left_ns -= repaid_ns;
+        debt->used_ns -= repaid_ns;
+        if (debt->used_ns == 0) {
+            *debt = budget.debts[--budget.count];
+        }
+    }
 }
 
-enum look_result body_pattern_search_within(const char *pattern, const struct buf *body,
-                                            uint64_t now_ms, int64_t *free_ns,
-                                            char why[LOOK_TEXT_MAX])
+/* In a full table, a new tenant shares the smallest debt. */
+static struct search_debt *debt_of(uint64_t tenant)
 {
-    bucket.used_ns -=
-        MIN(bucket.used_ns, (int64_t)(now_ms - bucket.refilled_ms) * REFILL_NS_PER_MS);
-    bucket.refilled_ms = now_ms;
-    int64_t granted_ns = bucket.used_ns + SLOW_NS <= BUCKET_NS ? SLOW_NS : 0;
+    struct search_debt *debt = budget.debts;
+    for (struct search_debt *at = budget.debts; at < budget.debts + budget.count; at++) {
+        if (at->tenant == tenant) {
+            return at;
+        }
+        debt = at->used_ns < debt->used_ns ? at : debt;
+    }
+    if (budget.count < DEBTORS_MAX) {
+        debt = &budget.debts[budget.count++];
+        *debt = (struct search_debt){.tenant = tenant};
+    }
+    return debt;
+}
+
+enum look_result body_pattern_search(uint64_t tenant, const char *pattern, const struct buf *body,
+                                     uint64_t now_ms, char why[LOOK_TEXT_MAX])
+{
+    int64_t free_ns = BODY_PATTERN_FREE_NS;
+    return body_pattern_search_within(tenant, pattern, body, now_ms, &free_ns, why);
+}
+
+enum look_result body_pattern_search_within(uint64_t tenant, const char *pattern,
+                                            const struct buf *body, uint64_t now_ms,
+                                            int64_t *free_ns, char why[LOOK_TEXT_MAX])
+{
+    refill(now_ms);
+    struct search_debt *debt = debt_of(tenant);
+    int64_t granted_ns = debt->used_ns * budget.count + SLOW_NS <= BUCKET_NS ? SLOW_NS : 0;
     int64_t left_ns = *free_ns + granted_ns;
     enum match_result match = regex_search(pattern, body->data, body->len, &left_ns);
-    bucket.used_ns += granted_ns > 0 ? MAX(granted_ns - left_ns, (int64_t)0) : 0;
+    debt->used_ns += granted_ns > 0 ? MAX(granted_ns - left_ns, (int64_t)0) : 0;
     *free_ns = MAX(left_ns - granted_ns, (int64_t)0);
     if (match == MATCH_YES) {
         why[0] = '\0';
@@ -54,7 +91,7 @@ enum look_result body_pattern_search_within(const char *pattern, const struct bu
     }
     if (granted_ns == 0) {
         (void)snprintf(why, LOOK_TEXT_MAX,
-                       "slow body patterns have used up this node's CPU budget");
+                       "slow body patterns have used up this namespace's CPU budget");
         return LOOK_LOCAL;
     }
     (void)snprintf(why, LOOK_TEXT_MAX, "bodyPattern needs more than %d ms or too much memory",
@@ -104,8 +141,8 @@ static enum look_result search(struct probe_steps *probe, const char *pattern,
     if (probe->received.len == 0) {
         return LOOK_PENDING;
     }
-    enum look_result result =
-        body_pattern_search_within(pattern, &probe->received, time_mono_ms(), &probe->free_ns, why);
+    enum look_result result = body_pattern_search_within(
+        probe->spec->tenant, pattern, &probe->received, time_mono_ms(), &probe->free_ns, why);
     if (result != LOOK_BODY) {
         return result;
     }

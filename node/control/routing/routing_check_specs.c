@@ -4,6 +4,7 @@
 #include "node/control/routing/routing_check_specs.h"
 
 #include "node/base/mem.h"
+#include "node/base/tenant.h"
 #include "node/control/compile/compile.h"
 #include "node/control/routing/routing_probe_tls.h"
 
@@ -90,6 +91,7 @@ static struct check_spec *refresh(struct pool_checks *checks, const Skein__Healt
         return NULL;
     }
     spec->digest = digest;
+    spec->tenant = tenant_of(checks->pool->name);
     return spec;
 }
 

@@ -7,6 +7,7 @@
 enum { MINUTE_MS = 60000 };
 
 static uint64_t now_ms;
+static uint64_t tenant;
 
 static enum look_result search(const char *pattern, const char *text, size_t repeat)
 {
@@ -16,7 +17,7 @@ static enum look_result search(const char *pattern, const char *text, size_t rep
     for (size_t i = 0; i < repeat; i++) {
         assert_int_equal(buf_puts(&body, text), RC_OK);
     }
-    enum look_result result = body_pattern_search(pattern, &body, now_ms, why);
+    enum look_result result = body_pattern_search(tenant, pattern, &body, now_ms, why);
     assert_true((result == LOOK_GOOD) == (why[0] == '\0'));
     buf_deinit(&body);
     return result;
@@ -56,11 +57,30 @@ static void test_slow_patterns_share_a_budget(void **state)
     }
 }
 
+static bool is_granted(uint64_t to)
+{
+    tenant = to;
+    return search("a*+[bc]", "a", CHECK_BODY_SEARCH_BYTES) != LOOK_LOCAL;
+}
+
+static void test_a_tenant_uses_up_only_its_own_share(void **state)
+{
+    (void)state;
+    now_ms += MINUTE_MS;
+    for (size_t round = 0; round < 4; round++, now_ms += 1000) {
+        for (size_t granted = 0; is_granted(1); granted++) {
+            assert_in_range(granted, 0, 20);
+        }
+        assert_true(is_granted(2));
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_the_pattern_may_match_anywhere),
         cmocka_unit_test(test_slow_patterns_share_a_budget),
+        cmocka_unit_test(test_a_tenant_uses_up_only_its_own_share),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
