@@ -61,6 +61,7 @@ static void call_free(struct call *call)
     if (call->release != NULL) {
         call->release(call->state);
     }
+    shares_leave_call(call);
     query_deinit(&call->query);
     buf_deinit(&call->body);
     buf_deinit(&call->held);

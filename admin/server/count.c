@@ -68,5 +68,6 @@ void count_format(const struct count *count, struct buf *out)
     text_counter(out, "skein_admin_handshakes_failed_total",
                  "TLS handshakes that failed or took too long.", count->handshakes_failed);
     text_counter(out, "skein_admin_displaced_total",
-                 "Unauthenticated connections closed to make room for new ones.", count->displaced);
+                 "Unauthenticated or tenant connections closed to make room for new ones.",
+                 count->displaced);
 }

@@ -213,6 +213,7 @@ bool guard_refuses(struct call *call, const struct h1_head *head, const char *by
         return true;
     }
     call->conn->known = true;
+    shares_join(call);
     if (route == NULL || access_check(&call->who, &call->match, &err) == RC_OK) {
         return false;
     }

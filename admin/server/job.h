@@ -19,7 +19,8 @@ struct job {
     void (*run)(void *arg);  /* in a thread of the pool; unused by job_turn */
     void (*done)(void *arg); /* on the loop, exactly once, never from within; may free the job */
     void *arg;
-    bool ends; /* what was begun before */
+    struct share *share; /* of the namespace that it works for, or NULL */
+    bool ends;           /* what was begun before */
 
     /* private */
     struct job *prev, *next;

@@ -808,6 +808,8 @@ schemas:
       objects: {type: object, additionalProperties: {type: integer},
         description: "The number of objects by kind, such as routes."}
       namespaces: {type: array, items: {type: string}, description: The namespaces that have objects.}
+      used: {type: object, additionalProperties: {type: string}, description: "For one namespace, its status.used."}
+      quota: {type: object, additionalProperties: {type: string}, description: "For one namespace, its status.quota."}
       truncated: {type: boolean, description: Whether a limit left something out.}
   TrafficHistory:
     type: object

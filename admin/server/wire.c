@@ -83,6 +83,15 @@ void wire_make_room(struct admin *admin, bool is_monitoring)
     }
 }
 
+static bool is_api_port_crowded(const struct admin *admin)
+{
+    size_t total = 0;
+    for (const struct conn *conn = admin->conns; conn != NULL; conn = conn->next) {
+        total += !conn->is_monitoring && !stream_is_unix(conn->stream);
+    }
+    return total + ROOM_MIN >= ADMIN_CONNECTIONS_MAX;
+}
+
 bool wire_open(struct conn *conn)
 {
     struct admin *admin = conn->admin;
@@ -90,6 +99,9 @@ bool wire_open(struct conn *conn)
     if (conn->is_monitoring) {
         wire_make_room(admin, true);
         return true;
+    }
+    if (!stream_is_unix(conn->stream) && is_api_port_crowded(admin)) {
+        shares_displace_conn(admin);
     }
     if (stream_is_unix(conn->stream) || admin->tls_lib == NULL) {
         return true;

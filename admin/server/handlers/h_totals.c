@@ -39,7 +39,10 @@ void handle_totals(struct call *call)
         (void)add_namespace(names, call->who.namespace_);
     }
     bool is_truncated = json_array_remove(names, NAMESPACES_MAX) == 0;
-    call_answer_json(call, 200, NULL,
-                     json_pack("{s:o, s:o, s:b}", "objects", counts, "namespaces", names,
-                               "truncated", is_truncated));
+    json_t *totals = json_pack("{s:o, s:o, s:b}", "objects", counts, "namespaces", names,
+                               "truncated", is_truncated);
+    if (name != NULL && view->ops->quota != NULL) {
+        (void)json_object_update_new(totals, view->ops->quota(view->ctx, name));
+    }
+    call_answer_json(call, 200, NULL, totals);
 }

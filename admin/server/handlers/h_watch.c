@@ -184,7 +184,7 @@ void handle_watch(struct call *call)
 {
     struct admin *admin = call->admin;
     struct err_info err = {0};
-    if (admin->watchers >= ADMIN_WATCHERS_MAX) {
+    if (admin->watchers >= ADMIN_WATCHERS_MAX && !shares_displace_watch(call)) {
         call_answer_problem(call, 503, "Retry-After: 5\r\n", NULL, "too many concurrent watches");
         return;
     }

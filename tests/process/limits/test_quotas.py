@@ -56,6 +56,8 @@ def test_a_quota_refuses_only_growth(node, field):
     for query, user in (("", tenant), ("?dryRun=true", tenant), ("?guard=1m", tenant), ("", None)):
         assert f"spec.quota.{field}" in apply(node, second, third, query=query, headers=user, expect=422).text
     assert used(node, space)[field] == one
+    totals = node.api.call("GET", "/v1/totals", headers=tenant).json()
+    assert (int(totals["used"][field]), int(totals["quota"][field])) == (one, 2 * one)
     apply(node, second, headers=tenant)
     node.api.put("namespaces", space, {}, headers=tenant, expect=403)
 
