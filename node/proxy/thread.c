@@ -4,6 +4,7 @@
 #include "node/proxy/thread.h"
 
 #include "node/base/mem.h"
+#include "node/base/tenant.h"
 #include "node/proxy/base/ops_check.h"
 #include "node/proxy/client/client.h"
 #include "node/proxy/client/h2_int.h"
@@ -273,11 +274,14 @@ static void list_holders(struct overload *overload, enum overload_resource resou
                          struct holder_list *list)
 {
     struct worker *worker = CONTAINER_OF(overload, struct worker, overload);
+    overload->is_shared = atomic_load(&worker->catalog->tenant_count) > 1 ||
+                          atomic_load(&worker->catalog->forward_count) > 0;
     client_conns_list_holders(worker, resource, list);
     for (struct tcp *tcp = worker->tcps; tcp != NULL; tcp = tcp->next) {
         bool silent = tcp->state == TCP_HANDSHAKE;
         const struct holder holder = {.shed = shed_tcp,
                                       .owner = tcp,
+                                      .tenant = silent ? 0 : tenant_of(tcp->rule->route->name),
                                       .state = silent ? HOLDER_SILENT : HOLDER_ACTIVE,
                                       .since_ms = tcp->accepted_ms};
         if (resource != OVERLOAD_HANDSHAKES || (silent && tcp->client_tls != NULL)) {

@@ -3,6 +3,7 @@
  */
 #include "node/auth/password.h"
 #include "node/base/mem.h"
+#include "node/base/tenant.h"
 #include "node/proxy/auth/auth.h"
 #include "node/proxy/auth/auth_int.h"
 #include "node/proxy/exchange/client_address.h"
@@ -35,7 +36,9 @@ struct password_check {
 
     /* private */
     uint8_t digest[SHA256_BYTES];
-    uint64_t rank; /* the lowest runs first */
+    uint64_t tenant;
+    uint64_t served_ns; /* the hashing time of its tenant; the lowest runs first */
+    uint64_t rank;      /* decides among checks with the same served_ns */
     struct password_check *prev, *next;
 };
 
@@ -44,6 +47,8 @@ enum { WAITING_MAX = 1024, WAITING_PER_CLIENT_MAX = 256, CACHE_SLOTS = 4096 };
 struct password_queue {
     struct worker *worker;
     struct password_check *waiting;
+    struct tenant_tally *tally; /* of `waiting` */
+    uint64_t started_ns;
     uint8_t key[SHA256_BYTES];
     uint8_t accepted[CACHE_SLOTS][SHA256_BYTES];
 
@@ -75,6 +80,7 @@ static void hash_password(void *arg)
 static bool start_thread(struct password_queue *queue, const struct password_check *check)
 {
     queue->running = *check;
+    queue->started_ns = uv_hrtime();
     queue->crash_subject = check->exchange->crash_subject;
     queue->busy = uv_thread_create(&queue->thread, hash_password, queue) == 0;
     return queue->busy;
@@ -85,6 +91,7 @@ static void dequeue(struct password_queue *queue, struct password_check *check,
 {
     ASSERT(check != queue->waiting || check->prev == check || check->next != NULL);
     DL_DELETE(queue->waiting, check);
+    tenant_tally_remove(&queue->tally, check->tenant);
     check->result = result;
 }
 
@@ -93,7 +100,10 @@ static void start_next(struct password_queue *queue)
     while (queue->waiting != NULL && !queue->busy) {
         struct password_check *first = queue->waiting;
         for (struct password_check *check = first; check != NULL; check = check->next) {
-            first = check->rank < first->rank ? check : first;
+            bool is_earlier = check->served_ns != first->served_ns
+                                  ? check->served_ns < first->served_ns
+                                  : check->rank < first->rank;
+            first = is_earlier ? check : first;
         }
         if (!start_thread(queue, first)) {
             dequeue(queue, first, PASSWORD_OVERLOAD);
@@ -102,22 +112,48 @@ static void start_next(struct password_queue *queue)
     }
 }
 
-/* Clients take turns, so that one that guesses passwords mostly delays itself. */
+/* Refuses the last check of the tenant that has the most, if that makes the shares more equal. */
+static bool make_room(struct password_queue *queue, uint64_t tenant)
+{
+    uint64_t heaviest = 0;
+    if (tenant_tally_most(queue->tally, &heaviest) < tenant_tally_count(queue->tally, tenant) + 2) {
+        return false;
+    }
+    struct password_check *last = queue->waiting->prev;
+    while (last->tenant != heaviest) {
+        last = last->prev;
+    }
+    dequeue(queue, last, PASSWORD_OVERLOAD);
+    filter_resume(last->exchange);
+    return true;
+}
+
+/* Tenants get equal time, and the clients of a tenant take turns, so that one that guesses
+ * passwords mostly delays itself. */
 static enum password_result enqueue(struct password_queue *queue, struct password_check *check)
 {
     uint64_t client = affinity_client_key(client_address_of_settings(check->exchange));
     size_t total = 0;
     size_t own = 0;
+    uint64_t first_rank = UINT64_MAX;
+    check->tenant = exchange_tenant(check->exchange);
+    check->served_ns = queue->running.served_ns;
     for (const struct password_check *other = queue->waiting; other != NULL; other = other->next) {
         total++;
         own += affinity_client_key(client_address_of_settings(other->exchange)) == client;
+        if (other->tenant == check->tenant) {
+            check->served_ns = other->served_ns;
+            first_rank = MIN(first_rank, other->rank);
+        }
     }
-    check->rank = queue->running.rank + own + 1;
-    if (total >= WAITING_MAX || own >= WAITING_PER_CLIENT_MAX ||
+    check->rank = (first_rank != UINT64_MAX ? first_rank : queue->running.rank) + own + 1;
+    if (own >= WAITING_PER_CLIENT_MAX ||
+        (total >= WAITING_MAX && !make_room(queue, check->tenant)) ||
         (!queue->busy && !start_thread(queue, check))) {
         return PASSWORD_OVERLOAD;
     }
     DL_APPEND(queue->waiting, check);
+    tenant_tally_add(&queue->tally, check->tenant);
     return PASSWORD_PENDING;
 }
 
@@ -155,8 +191,10 @@ static void on_hashed(struct worker_mail *mail)
     if (done->result == PASSWORD_CORRECT) {
         memcpy(cache_slot(queue, done->digest), done->digest, SHA256_BYTES);
     }
+    uint64_t used_ns = uv_hrtime() - queue->started_ns;
     struct password_check *check, *next;
     DL_FOREACH_SAFE (queue->waiting, check, next) {
+        check->served_ns += check->tenant == done->tenant ? used_ns : 0;
         if (crypto_equal(check->digest, done->digest, SHA256_BYTES)) {
             dequeue(queue, check, done->result);
             filter_resume(check->exchange);

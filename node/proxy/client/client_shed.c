@@ -75,10 +75,24 @@ static void list_streams(struct client_mux *mux, struct holder_list *list)
                                           .owner = mux,
                                           .stream_id = (int32_t)at->id,
                                           .state = stream_state(at),
+                                          .tenant = exchange_tenant(at->side.exchange),
                                           .since_ms = at->start_ns / NS_PER_MS};
             holder_list_add(list, client_address_of_settings(at->side.exchange), &holder);
         }
     }
+}
+
+static uint64_t sole_tenant(const struct client_mux *mux)
+{
+    uint64_t sole = 0;
+    for (const struct client_stream *at = mux->streams; at != NULL; at = at->next) {
+        uint64_t tenant = at->side.exchange != NULL ? exchange_tenant(at->side.exchange) : 0;
+        if (sole != 0 && tenant != 0 && tenant != sole) {
+            return 0;
+        }
+        sole |= tenant;
+    }
+    return sole;
 }
 
 void client_mux_list_holders(struct client_mux *mux, enum overload_resource resource,
@@ -91,6 +105,7 @@ void client_mux_list_holders(struct client_mux *mux, enum overload_resource reso
     }
     if (mux->streams != NULL) {
         holder.state = HOLDER_IDLE;
+        holder.tenant = sole_tenant(mux);
         holder.since_ms = mux->streams->start_ns / NS_PER_MS;
     }
     for (const struct client_stream *at = mux->streams; at != NULL; at = at->next) {
@@ -112,6 +127,7 @@ void client_list_holders(struct client_conn *conn, enum overload_resource resour
         .shed = shed_connection, .owner = client, .since_ms = client->start_ns / NS_PER_MS};
     if (exchange != NULL) {
         holder.state = exchange_state(exchange, client->held);
+        holder.tenant = exchange_tenant(exchange);
     } else if (sock_waiting(&client->sock) != 0) {
         holder.state = HOLDER_ACTIVE;
     } else if (client->state == CLIENT_HEAD) {

@@ -287,6 +287,10 @@ void exchange_continue(struct exchange *exchange, const struct exchange_request 
  * logged. */
 void exchange_refused(struct worker *worker, const struct exchange_refusal *refusal);
 
+/* The tenant_of its route, or 0 if it has none. The namespace of a host that another node owns is
+ * unknown, so each such host counts as a tenant. */
+uint64_t exchange_tenant(const struct exchange *exchange);
+
 /* Its rule is known: limits begin, and an endpoint is asked. May end it. */
 void exchange_begin_tries(struct exchange *exchange);
 

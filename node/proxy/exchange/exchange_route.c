@@ -2,6 +2,8 @@
  * The first step of an exchange: which rule covers the request, and what it is allowed. Everything
  * that can be refused without an endpoint is refused here.
  */
+#include "node/base/hash.h"
+#include "node/base/tenant.h"
 #include "node/http/uri.h"
 #include "node/proxy/exchange/exchange_forward.h"
 #include "node/proxy/exchange/exchange_tls.h"
@@ -265,4 +267,13 @@ __attribute__((noinline)) bool exchange_reroute(struct exchange *exchange)
     exchange->client->ops->hold(exchange->client, false);
     exchange_try(exchange);
     return true;
+}
+
+uint64_t exchange_tenant(const struct exchange *exchange)
+{
+    if (exchange->rule == NULL) {
+        return 0;
+    }
+    return exchange->rule->forward != NULL ? hash_mix64((uintptr_t)exchange->host)
+                                           : tenant_of(exchange->rule->route->name);
 }

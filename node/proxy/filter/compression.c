@@ -7,6 +7,7 @@
 #include "node/proxy/filter/compression.h"
 #include "node/base/ascii.h"
 #include "node/base/mem.h"
+#include "node/base/tenant.h"
 #include "node/proxy/cache/cache_request.h"
 #include "node/proxy/exchange/filter.h"
 #include "node/proxy/exchange/filter_table.h"
@@ -299,9 +300,18 @@ bool encoder_write(struct encoder *encoder, const char *bytes, size_t len, enum 
 
 /* ---- the filter ---- */
 
-enum { ENCODERS_MAX = 256, MEDIA_TYPE_MAX = 256 };
+enum { ENCODERS_MAX = 256, SPARE_ENCODERS = 64, MEDIA_TYPE_MAX = 256 };
 
 static _Thread_local unsigned encoders_in_use; /* by this worker */
+static _Thread_local struct tenant_tally *encoder_tally;
+
+/* A response cannot give up its encoder, so there are spare ones for tenants that hold few. */
+static bool has_encoder_for(uint64_t tenant)
+{
+    return encoders_in_use < ENCODERS_MAX ||
+           encoders_in_use + tenant_tally_count(encoder_tally, tenant) <
+               ENCODERS_MAX + SPARE_ENCODERS;
+}
 
 struct compression_config {
     enum proxy_coding codings[PROXY_CODINGS];
@@ -315,6 +325,7 @@ struct compression_config {
 struct compression_stream {
     struct exchange *exchange;
     struct encoder *encoder; /* NULL: the exchange has ended */
+    uint64_t tenant;
     struct task flush;
     bool flush_queued;
 };
@@ -402,18 +413,20 @@ static bool start_stream(struct filter *filter, struct compression_state *state)
         return true;
     }
     uint64_t size = head->length_announced ? head->content_length : 0;
-    struct encoder *encoder = encoders_in_use < ENCODERS_MAX
-                                  ? encoder_new(state->coding, size, send_output, exchange)
-                                  : NULL;
+    uint64_t tenant = exchange_tenant(exchange);
+    struct encoder *encoder =
+        has_encoder_for(tenant) ? encoder_new(state->coding, size, send_output, exchange) : NULL;
     if (encoder == NULL) {
         stat_add(&exchange->worker->stats, STAT_COMPRESSION_SKIPPED, 1);
         return false;
     }
     encoders_in_use++;
+    tenant_tally_add(&encoder_tally, tenant);
     cache_begin_encoded(exchange, state->coding);
     stat_add(&exchange->worker->stats, counters[state->coding], 1);
     state->stream = mem_new(sizeof(*state->stream));
-    *state->stream = (struct compression_stream){.exchange = exchange, .encoder = encoder};
+    *state->stream =
+        (struct compression_stream){.exchange = exchange, .encoder = encoder, .tenant = tenant};
     filter_take_body(filter);
     return true;
 }
@@ -457,6 +470,7 @@ static void on_close(void *state)
     encoder_free(stream->encoder);
     stream->encoder = NULL;
     encoders_in_use--;
+    tenant_tally_remove(&encoder_tally, stream->tenant);
     if (!stream->flush_queued) {
         mem_free(stream);
     }

@@ -88,6 +88,8 @@ struct catalog {
     struct backend *changed_backends;   /* with a set to publish; each holds a reference */
     bool in_transaction;                /* see api/proxy_transaction.h */
     struct route *routes;               /* uthash by name */
+    struct tenant_tally *tenants;       /* of routes */
+    _Atomic size_t tenant_count;        /* their number, for workers */
     struct proxy_forward *forwards;     /* utlist, in order of making */
     struct limiter *limiter;            /* NULL until a policy asks for limits */
     struct set_zones *zoned_sets;       /* utlist; see balance.h */

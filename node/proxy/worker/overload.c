@@ -5,6 +5,7 @@
 
 #include "node/base/log.h"
 #include "node/base/mem.h"
+#include "node/base/tenant.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -84,6 +85,7 @@ static void take_survey(struct overload_survey *survey, struct holder_list *list
     qsort(list->at, list->count, sizeof(*list->at), by_source);
     survey->source_count = 0;
     survey->heaviest = 0;
+    survey->tenant_heaviest = 0;
     for (size_t begin = 0, end = 0; begin < list->count; begin = end) {
         uint64_t source = list->at[begin].source;
         while (end < list->count && list->at[end].source == source) {
@@ -106,6 +108,29 @@ static void take_survey(struct overload_survey *survey, struct holder_list *list
             }
         }
     }
+}
+
+/* Short requests make room by themselves, so a tenant gives way only if most holders last. */
+static void survey_tenants(struct overload_survey *survey, const struct holder_list *list,
+                           bool is_promised, uint64_t now_ms)
+{
+    struct tenant_tally *tally = NULL;
+    size_t lasting = 0;
+    for (const struct holder *at = list->at; at != list->at + list->count; at++) {
+        if (at->tenant != 0 && at->since_ms + HEAVY_GRACE_MS <= now_ms) {
+            tenant_tally_add(&tally, at->tenant);
+            lasting++;
+        }
+    }
+    if ((is_promised || lasting * 2 > list->count) &&
+        is_heavy(tenant_tally_most(tally, &survey->tenant), list->count)) {
+        for (const struct holder *at = list->at; at != list->at + list->count; at++) {
+            if (at->tenant == survey->tenant) {
+                survey->tenant_heaviest = MAX(survey->tenant_heaviest, at->source_count);
+            }
+        }
+    }
+    tenant_tally_clear(&tally);
 }
 
 /* A heavy source with more holders than this must yield even active ones to the newcomer. */
@@ -141,6 +166,29 @@ static void keep_candidates(struct holder_list *list, size_t fair, bool hogged, 
     }
 }
 
+/* No holder gives way to a newcomer whose source has more than its own. */
+static bool tenant_gives_way(const struct overload_survey *survey, size_t fair)
+{
+    return survey->tenant_heaviest != 0 && survey->tenant_heaviest >= fair / 2;
+}
+
+static int newest_first(const void *a, const void *b)
+{
+    return compare(((const struct holder *)b)->since_ms, ((const struct holder *)a)->since_ms);
+}
+
+/* The newcomer's route is not known yet. The newest holders go first, so further clients of the
+ * same tenant displace each other instead of its established connections. */
+static void keep_tenant(struct holder_list *list, size_t total, uint64_t tenant, size_t fair)
+{
+    for (size_t i = 0; i < total; i++) {
+        if (list->at[i].tenant == tenant && list->at[i].source_count >= fair / 2) {
+            list->at[list->count++] = list->at[i];
+        }
+    }
+    qsort(list->at, list->count, sizeof(*list->at), newest_first);
+}
+
 static void log_shedding(enum overload_resource resource, const struct holder *worst)
 {
     static const char *const names[] = {"connections", "descriptors", "handshakes"};
@@ -161,20 +209,35 @@ static void log_shedding(enum overload_resource resource, const struct holder *w
              addr_format_ip(&addr, text), worst->source_count);
 }
 
+static bool has_hogging_source(const struct overload_survey *survey, uint64_t now_ms)
+{
+    return survey->heaviest != 0 && now_ms < survey->hogged_until_ms;
+}
+
 size_t overload_shed(struct overload *overload, enum overload_resource resource,
                      const struct addr *newcomer, uint64_t now_ms)
 {
     struct overload_survey *survey = &overload->surveys[resource];
-    if (now_ms < survey->futile_until_ms && survey->heaviest <= fair_count(survey, newcomer)) {
+    size_t fair = fair_count(survey, newcomer);
+    if (now_ms < survey->futile_until_ms && survey->heaviest <= fair &&
+        !tenant_gives_way(survey, fair)) {
         return 0;
     }
     struct holder_list list = {.at = mem_array(LIST_FIRST, sizeof(*list.at)), .size = LIST_FIRST};
     overload->list(overload, resource, &list);
     size_t total = list.count;
+    /* The worker may have accepted the newcomer because of the previous survey. */
+    bool is_promised = now_ms < survey->futile_until_ms && survey->tenant_heaviest != 0;
     take_survey(survey, &list, now_ms);
-    keep_candidates(&list, fair_count(survey, newcomer),
-                    overload_is_hogged(overload, resource, now_ms), now_ms);
+    if (overload->is_shared) {
+        survey_tenants(survey, &list, is_promised, now_ms);
+    }
+    fair = fair_count(survey, newcomer);
+    keep_candidates(&list, fair, has_hogging_source(survey, now_ms), now_ms);
     qsort(list.at, list.count, sizeof(*list.at), worst_first);
+    if (list.count == 0 && tenant_gives_way(survey, fair)) {
+        keep_tenant(&list, total, survey->tenant, fair);
+    }
     size_t batch = 1 + total / BATCH_SHARE;
     size_t count = MIN(list.count, batch);
     if (count < batch) {
@@ -194,5 +257,5 @@ bool overload_is_hogged(const struct overload *overload, enum overload_resource 
                         uint64_t now_ms)
 {
     const struct overload_survey *survey = &overload->surveys[resource];
-    return survey->heaviest != 0 && now_ms < survey->hogged_until_ms;
+    return has_hogging_source(survey, now_ms) || survey->tenant_heaviest != 0;
 }

@@ -31,6 +31,7 @@ struct holder {
     int32_t stream_id;
     enum holder_state state;
     uint64_t since_ms;
+    uint64_t tenant; /* of its route; 0: none, or several */
 
     uint64_t source; /* this and the next field are set by overload.c */
     size_t source_count;
@@ -48,6 +49,8 @@ struct overload_survey {
     size_t heaviest;          /* holders of the heaviest source; 0: no source is heavy */
     uint64_t futile_until_ms; /* until then another scan would find nothing to shed */
     uint64_t hogged_until_ms;
+    uint64_t tenant;        /* the one that has to give way */
+    size_t tenant_heaviest; /* the highest source_count of its holders; 0: no tenant has to */
 };
 
 struct holder_list;
@@ -56,6 +59,7 @@ struct overload {
     /* Calls holder_list_add for each holder of the resource. */
     void (*list)(struct overload *overload, enum overload_resource resource,
                  struct holder_list *list);
+    bool is_shared; /* set by `list`: the node may serve several tenants */
     struct overload_survey surveys[OVERLOAD_RESOURCES];
 };
 
@@ -67,7 +71,7 @@ void holder_list_add(struct holder_list *list, const struct addr *client,
 size_t overload_shed(struct overload *overload, enum overload_resource resource,
                      const struct addr *newcomer, uint64_t now_ms);
 
-/* True if, as of the last overload_shed, one source keeps a large share without releasing it. */
+/* True if, as of the last overload_shed, one source or tenant keeps a large share for long. */
 bool overload_is_hogged(const struct overload *overload, enum overload_resource resource,
                         uint64_t now_ms);
 
