@@ -195,19 +195,29 @@ static void conn_process(struct conn *conn)
     }
     conn->processing = true;
     bool more = true;
-    while (more && stream_is_open(conn->stream)) {
+    while (more && stream_is_open(conn->stream) && !shares_defer(conn)) {
+        uint64_t start_ns = uv_hrtime();
         if (conn->state == CONN_HEAD) {
             more = !stream_is_congested(conn->stream) && process_head(conn);
         } else {
             more = conn->state == CONN_BODY && process_body(conn);
         }
+        shares_charge(conn, uv_hrtime() - start_ns);
     }
     conn->processing = false;
-    if (conn->ended && (conn->state == CONN_HEAD || conn->state == CONN_BODY)) {
+    if (conn->ended && conn->ticket == 0 &&
+        (conn->state == CONN_HEAD || conn->state == CONN_BODY)) {
         /* Nothing more can come: what stands there is incomplete. */
         enter(conn, CONN_CLOSING);
         wire_finish(conn, ADMIN_LINGER_MS);
     }
+}
+
+void conn_resume(struct conn *conn)
+{
+    conn->since_ms = now_ms(conn);
+    stream_resume(conn->stream);
+    conn_process(conn);
 }
 
 void conn_data(struct conn *conn, const uint8_t *bytes, size_t len)
@@ -266,6 +276,7 @@ static void on_closed(void *owner, enum stream_reason reason, const char *text)
     }
     buf_deinit(&conn->in);
     wire_close(conn);
+    shares_leave_conn(conn);
     DL_DELETE(admin->conns, conn);
     admin->conn_count--;
     mem_free(conn);
@@ -402,6 +413,8 @@ void conn_tick(struct conn *conn, uint64_t now)
     } else if (queued > 0 && now - conn->queued_ms > ADMIN_STALL_MS) {
         conn->admin->count.watchers_dropped += conn->call != NULL && conn->call->is_watch;
         stream_close(conn->stream, STREAM_DEADLINE, NULL);
+    } else if (conn->ticket != 0) {
+        admin_kick(conn->admin); /* the client is not late, so no timeout applies */
     } else if (conn->state == CONN_HEAD && conn->in.len == 0 && waited > ADMIN_IDLE_MS) {
         stream_close(conn->stream, STREAM_DEADLINE, NULL);
     } else if (conn->state == CONN_HEAD && conn->in.len > 0 && waited > ADMIN_HEAD_MS &&

@@ -53,6 +53,7 @@ static void on_kick(uv_idle_t *idle)
     if (more || left > 0) {
         admin_kick(admin);
     }
+    shares_turn(admin);
 }
 
 void admin_kick(struct admin *admin)

@@ -26,6 +26,7 @@
 #include "admin/server/problem.h"
 #include "admin/server/query.h"
 #include "admin/server/route.h"
+#include "admin/server/shares.h"
 #include "admin/server/show.h"
 #include "admin/server/throttle.h"
 #include "admin/server/watch_ring.h"
@@ -77,6 +78,9 @@ struct conn {
     struct h1_body body;
     struct call *call; /* in BODY, ANSWER and STREAM */
 
+    struct share *share; /* of its last user; NULL: not limited to a namespace */
+    uint64_t ticket;     /* not 0: it waits for shares_turn */
+
     bool is_monitoring;     /* accepted on the monitoring port */
     bool tls;               /* then a credential is asked for */
     bool begun;             /* a byte has come */
@@ -110,6 +114,8 @@ struct call {
     bool keep_alive;
     bool http10;
     bool body_unread; /* answered before the body came */
+    bool has_large_body;
+    struct share *share;
     bool pretty;
     uint64_t started_ns;
     unsigned pending; /* operations of the node that will call back with this call */
@@ -169,6 +175,7 @@ struct admin {
     struct http_date date;
     uv_timer_t tick;
     struct jobs jobs;
+    struct shares shares;
     uint64_t turn_ns; /* that a part of what takes long may have of a turn: ADMIN_TURN_NS */
     uv_idle_t kick;   /* runs in the next turn of the loop: somebody has more to do */
     unsigned handles;
@@ -232,6 +239,7 @@ void conn_accept(void *owner, struct stream *stream); /* owner: struct admin */
 void conn_accept_monitoring(void *owner, struct stream *stream);
 void conn_tick(struct conn *conn, uint64_t now_ms);
 void conn_pump(struct conn *conn); /* more of a streamed answer */
+void conn_resume(struct conn *conn);
 void conn_close_when_idle(struct conn *conn);
 
 /* The answer to conn->call was written whole, or its last part was. */

@@ -45,6 +45,7 @@ struct write *write_new(struct call *call,
 static void run_aside(struct write *write, void (*run)(void *arg), void (*done)(void *arg))
 {
     write->job = (struct job){.run = run, .done = done, .arg = write, .ends = run != read_body};
+    write->job.share = write->call->share;
     if (write->call->body.len > SMALL_BYTES) {
         job_pool(&write->call->admin->jobs, &write->job);
         return;
@@ -56,7 +57,7 @@ static void run_aside(struct write *write, void (*run)(void *arg), void (*done)(
 /* Go on when the loop has turned. */
 static void run_later(struct write *write, void (*done)(void *arg))
 {
-    write->job = (struct job){.done = done, .arg = write};
+    write->job = (struct job){.done = done, .arg = write, .share = write->call->share};
     job_turn(&write->call->admin->jobs, &write->job);
     admin_kick(write->call->admin);
 }

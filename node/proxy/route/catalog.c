@@ -4,6 +4,7 @@
 #include "node/proxy/route/catalog.h"
 
 #include "node/base/mem.h"
+#include "node/base/tenant.h"
 #include "node/proxy/base/stats.h"
 #include "node/proxy/limits/limiter.h"
 #include "node/proxy/limits/shared_slots.h"
@@ -101,6 +102,8 @@ struct route *catalog_route(struct catalog *catalog, const char *name)
         route->identity = proxy_route_identity(name, false);
         atomic_init(&route->share, catalog_metrics_claim(&catalog->route_series));
         HASH_ADD_KEYPTR(hh, catalog->routes, route->name, strlen(route->name), route);
+        tenant_tally_add(&catalog->tenants, tenant_of(name));
+        atomic_store(&catalog->tenant_count, tenant_tally_size(catalog->tenants));
         if (atomic_load(&route->share) == SERIES_ALL) {
             catalog_count_route(route);
         }
@@ -116,6 +119,8 @@ void catalog_route_put(struct catalog *catalog, struct route *route)
         return;
     }
     HASH_DEL(catalog->routes, route);
+    tenant_tally_remove(&catalog->tenants, tenant_of(route->name));
+    atomic_store(&catalog->tenant_count, tenant_tally_size(catalog->tenants));
     unsigned share = atomic_load(&route->share);
     if (share == SERIES_ALL || share == SERIES_COUNTERS) {
         uncount_route(&catalog->counted_routes, route);
