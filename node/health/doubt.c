@@ -7,7 +7,8 @@ enum { TURNED_MIN = 2 }; /* a single endpoint may well be all that there is */
 
 bool doubt_look(struct doubt *doubt, const struct doubt_sight *sight, uint64_t now_ms)
 {
-    bool many = sight->turned >= TURNED_MIN && sight->turned * 2 > sight->targets;
+    size_t least = sight->is_part ? 1 : TURNED_MIN;
+    bool many = sight->turned >= least && sight->turned * 2 > sight->targets;
     if (!doubt->on) {
         if (many) {
             doubt->on = true;
@@ -19,7 +20,7 @@ bool doubt_look(struct doubt *doubt, const struct doubt_sight *sight, uint64_t n
     if (now_ms < doubt->until_ms) {
         return false;
     }
-    bool failing = sight->failing >= TURNED_MIN && sight->failing * 2 > sight->targets;
+    bool failing = sight->failing >= least && sight->failing * 2 > sight->targets;
     if (failing && sight->contradicted * 2 > sight->failing) {
         doubt->until_ms = now_ms + sight->interval_ms;
         return false;

@@ -24,6 +24,7 @@ struct doubt_sight {
     size_t turned;        /* of those: which began to fail within the last interval */
     size_t contradicted;  /* of the failing: which another observer, not in doubt, sees up */
     uint32_t interval_ms; /* the longest one of those that turned, or of all that fail */
+    bool is_part;         /* there are further targets, so one failure is enough here */
 };
 
 /* All zero is calm. */

@@ -1,13 +1,12 @@
 /*
  * The schedule: three agendas behind one timer.
  *
- *   state    | agenda                     | look
- *   waiting  | steady or failing, by turn | NULL
- *   looking  | limits                     | running
+ *   state    | agenda  | in the fair queue
+ *   waiting  | waiting | no
+ *   due      | overdue | waits for a slot
+ *   looking  | limits  | runs
  *
- * A target is failing when its last look was not good. The timer stands at the earliest moment at
- * which something can be done: with all places taken only a time limit or the end of a look can
- * free one.
+ * A target is failing when its last look was not good, and the queue then treats it as a retry.
  */
 #include "node/health/prober.h"
 
@@ -18,7 +17,7 @@
 #include "node/base/rng.h"
 #include "node/base/timesrc.h"
 #include "node/health/look.h"
-#include "node/net/agenda.h"
+#include "node/net/fair_queue.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -26,6 +25,8 @@
 
 struct prober_target {
     struct agenda_entry moment;
+    struct fair_job job;
+    uint64_t tenant;
     struct prober *prober;
     struct look *look; /* NULL: waiting */
     struct check_spec *spec;
@@ -49,10 +50,10 @@ struct prober {
     uv_loop_t *loop;
     const struct prober_ops *ops;
     struct tls_lib *tls; /* NULL: no check wanted it yet */
-    struct agenda steady;
-    struct agenda failing;
+    struct agenda waiting;
+    struct agenda overdue;
     struct agenda limits;
-    size_t looking_failing; /* of those in flight: failing ones */
+    struct fair_queue queue;
     size_t count;
     uint64_t slice; /* the slice of time in which `starts` were made */
     uint32_t starts;
@@ -62,10 +63,9 @@ struct prober {
 
 /* ---- the timer ---- */
 
-static bool has_place(const struct prober *prober, bool failing)
+static struct fair_job *next_job(const struct prober *prober, struct fair_job **ret_displaced)
 {
-    return prober->limits.count < PROBER_IN_FLIGHT_MAX &&
-           (!failing || prober->looking_failing < PROBER_IN_FLIGHT_MAX / 2);
+    return fair_next(&prober->queue, PROBER_IN_FLIGHT_MAX, PROBER_SPARE_SLOTS, ret_displaced);
 }
 
 static void on_timer(uv_timer_t *timer);
@@ -80,13 +80,9 @@ static void earlier(const struct agenda *agenda, uint64_t *due)
 
 static void arm_after(struct prober *prober, uint64_t least_ms)
 {
-    uint64_t start_due = UINT64_MAX;
-    if (has_place(prober, false)) {
-        earlier(&prober->steady, &start_due);
-    }
-    if (has_place(prober, true)) {
-        earlier(&prober->failing, &start_due);
-    }
+    struct fair_job *displaced = NULL;
+    uint64_t start_due = next_job(prober, &displaced) != NULL ? 0 : UINT64_MAX;
+    earlier(&prober->waiting, &start_due);
     uint64_t now = time_mono_ms();
     if (start_due <= now && prober->slice == now / PROBER_SLICE_MS &&
         prober->starts >= PROBER_STARTS_PER_SLICE) {
@@ -109,19 +105,28 @@ static void arm(struct prober *prober)
 
 /* ---- results ---- */
 
-static void wait_until(struct prober *prober, struct prober_target *target, uint64_t due)
-{
-    agenda_set(target->failing ? &prober->failing : &prober->steady, &target->moment, due);
-}
-
-/* The look is over: out of flight, nothing decided. */
+/* Takes the target out of its agenda and the queue. Its probe, if any, has ended. */
 static void leave(struct prober *prober, struct prober_target *target)
 {
+    struct agenda *idle = target->job.account != NULL ? &prober->overdue : &prober->waiting;
+    agenda_clear(target->job.is_running ? &prober->limits : idle, &target->moment);
+    fair_remove(&prober->queue, &target->job);
     target->look = NULL;
-    agenda_clear(&prober->limits, &target->moment);
-    if (target->failing) {
-        prober->looking_failing--;
+}
+
+static void stop_looking(struct prober *prober, struct prober_target *target)
+{
+    if (target->look != NULL) {
+        look_cancel(target->look);
     }
+    leave(prober, target);
+}
+
+/* Cancels a running probe without a result. */
+static void wait_until(struct prober *prober, struct prober_target *target, uint64_t due)
+{
+    stop_looking(prober, target);
+    agenda_set(&prober->waiting, &target->moment, due);
 }
 
 /* What made it down stays until it is up again. */
@@ -206,7 +211,8 @@ static void begin(struct prober *prober, struct prober_target *target, uint64_t 
     char text[ADDR_TEXT_MAX];
     char why[LOOK_TEXT_MAX] = "";
     const char *host = target->host != NULL ? target->host : addr_format(&target->addr, text);
-    agenda_clear(target->failing ? &prober->failing : &prober->steady, &target->moment);
+    agenda_clear(&prober->overdue, &target->moment);
+    fair_start(&prober->queue, &target->job);
     target->started_ms = now;
     const struct look_ask ask = {
         .loop = prober->loop,
@@ -226,27 +232,18 @@ static void begin(struct prober *prober, struct prober_target *target, uint64_t 
         return;
     }
     agenda_set(&prober->limits, &target->moment, now + target->spec->pace.timeout_ms);
-    if (target->failing) {
-        prober->looking_failing++;
-    }
 }
 
-/* Who may start now and has waited longest; NULL: nobody. */
-static struct prober_target *next_due(struct prober *prober, uint64_t now)
+static void queue_due(struct prober *prober, uint64_t now)
 {
-    struct agenda_entry *steady = NULL;
-    struct agenda_entry *failing = NULL;
-    if (has_place(prober, false)) {
-        steady = agenda_due(&prober->steady, now);
+    struct agenda_entry *entry;
+    while ((entry = agenda_due(&prober->waiting, now)) != NULL) {
+        struct prober_target *target = CONTAINER_OF(entry, struct prober_target, moment);
+        uint64_t due = entry->due;
+        agenda_clear(&prober->waiting, entry);
+        agenda_set(&prober->overdue, entry, due);
+        fair_add(&prober->queue, &target->job, target->tenant, target->failing);
     }
-    if (has_place(prober, true)) {
-        failing = agenda_due(&prober->failing, now);
-    }
-    struct agenda_entry *entry = steady;
-    if (entry == NULL || (failing != NULL && failing->due < entry->due)) {
-        entry = failing;
-    }
-    return entry != NULL ? CONTAINER_OF(entry, struct prober_target, moment) : NULL;
 }
 
 static void start_due(struct prober *prober, uint64_t now)
@@ -256,10 +253,15 @@ static void start_due(struct prober *prober, uint64_t now)
         prober->starts = 0;
     }
     while (prober->starts < PROBER_STARTS_PER_SLICE) {
-        struct prober_target *target = next_due(prober, now);
-        if (target == NULL) {
+        struct fair_job *displaced = NULL;
+        struct fair_job *job = next_job(prober, &displaced);
+        if (job == NULL) {
             return;
         }
+        if (displaced != NULL) {
+            wait_until(prober, CONTAINER_OF(displaced, struct prober_target, job), now);
+        }
+        struct prober_target *target = CONTAINER_OF(job, struct prober_target, job);
         prober->starts += target->spec->tls != NULL ? TLS_STARTS : 1;
         begin(prober, target, now);
         /* connect() takes milliseconds when few source ports to the address are free. */
@@ -277,6 +279,7 @@ static void on_timer(uv_timer_t *timer)
     while ((entry = agenda_due(&prober->limits, now)) != NULL) {
         time_out(prober, CONTAINER_OF(entry, struct prober_target, moment));
     }
+    queue_due(prober, now);
     start_due(prober, now);
     /* libuv 1.44 would run a timer of 0 ms again at once, without polling for I/O. */
     arm_after(prober, 1);
@@ -289,8 +292,8 @@ struct prober *prober_new(uv_loop_t *loop, const struct prober_ops *ops)
     struct prober *prober = mem_new(sizeof(*prober));
     prober->loop = loop;
     prober->ops = ops;
-    agenda_init(&prober->steady);
-    agenda_init(&prober->failing);
+    agenda_init(&prober->waiting);
+    agenda_init(&prober->overdue);
     agenda_init(&prober->limits);
     rng_init(&prober->rng, rng_secret_u64());
     (void)uv_timer_init(loop, &prober->timer); /* cannot fail */
@@ -309,8 +312,8 @@ void prober_free(struct prober *prober)
         return;
     }
     ASSERT(prober->count == 0);
-    agenda_deinit(&prober->steady);
-    agenda_deinit(&prober->failing);
+    agenda_deinit(&prober->waiting);
+    agenda_deinit(&prober->overdue);
     agenda_deinit(&prober->limits);
     tls_lib_free(prober->tls); /* looks that are still closing have no engine any more */
     uv_close((uv_handle_t *)&prober->timer, on_timer_closed);
@@ -331,6 +334,11 @@ struct prober_target *prober_add(struct prober *prober, const struct addr *addr,
     return target;
 }
 
+void prober_set_tenant(struct prober_target *target, uint64_t tenant)
+{
+    target->tenant = tenant;
+}
+
 void prober_seed(struct prober *prober, struct prober_target *target, enum check_vote vote,
                  uint64_t delay_ms, uint32_t floor_ms)
 {
@@ -340,17 +348,6 @@ void prober_seed(struct prober *prober, struct prober_target *target, enum check
     target->floor_ms = floor_ms;
     wait_until(prober, target, time_mono_ms() + delay_ms);
     arm(prober);
-}
-
-/* In flight or not, it waits in no agenda afterwards. */
-static void stop_looking(struct prober *prober, struct prober_target *target)
-{
-    if (target->look != NULL) {
-        look_cancel(target->look);
-        leave(prober, target);
-    } else {
-        agenda_clear(target->failing ? &prober->failing : &prober->steady, &target->moment);
-    }
 }
 
 void prober_change(struct prober *prober, struct prober_target *target, struct check_spec *spec)
@@ -398,8 +395,8 @@ void prober_view(const struct prober_target *target, struct prober_view *ret_vie
 static uint64_t late_ms(const struct prober *prober)
 {
     uint64_t due = UINT64_MAX;
-    earlier(&prober->steady, &due);
-    earlier(&prober->failing, &due);
+    earlier(&prober->waiting, &due);
+    earlier(&prober->overdue, &due);
     uint64_t now = time_mono_ms();
     return due < now ? now - due : 0;
 }

@@ -3,9 +3,8 @@
  *
  * Every target waits for one moment: its next look, or the time limit of the look that is under
  * way. Looks in flight are bounded, and so are starts per moment, so that a hundred thousand
- * targets make checks late, never the loop; those that wait longest go first. Targets whose last
- * look failed have at most half of the places, so that a black hole that takes all its time limit
- * does not keep others from being looked at.
+ * targets make checks late, never the loop; namespaces share both by the rules of fair_queue.h.
+ * The probes of targets that failed last time count as retries there.
  *
  * Thread: the loop's. Blocks: never.
  */
@@ -21,6 +20,7 @@
 
 enum {
     PROBER_IN_FLIGHT_MAX = 512,
+    PROBER_SPARE_SLOTS = 512,     /* used only if hundreds of namespaces hold one slot each */
     PROBER_STARTS_PER_SLICE = 32, /* 6400 a second: about a third of one core */
     PROBER_SLICE_MS = 5,          /* about 1.5 ms of it are starts and ends of looks */
 };
@@ -58,6 +58,9 @@ void prober_free(struct prober *prober);
  */
 struct prober_target *prober_add(struct prober *prober, const struct addr *addr, const char *host,
                                  struct check_spec *spec, void *owner);
+
+/* Charges the probes of a target that was just added to a fair_tenant, instead of the node. */
+void prober_set_tenant(struct prober_target *target, uint64_t tenant);
 
 /* Of a target that was just added: what is believed of it until observations change it, and how
  * long to wait before the first look; not more often than every floor_ms (0: as its spec says). */

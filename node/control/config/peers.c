@@ -221,7 +221,7 @@ struct peers *peers_new(uv_loop_t *loop, const struct text_list *texts,
             peers->resolver = resolver_new(loop, ops, ops_ctx);
         }
         peer->watch =
-            resolver_watch(peers->resolver, host, LOOK_UP_MS, UINT64_MAX, on_changed, peer);
+            resolver_watch(peers->resolver, 0, host, LOOK_UP_MS, UINT64_MAX, on_changed, peer);
     }
     if (peers->resolver == NULL) {
         MEM_FREE(peers);

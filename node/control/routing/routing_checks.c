@@ -19,6 +19,7 @@
 #include "node/control/cluster/change_marks.h"
 #include "node/control/routing/routing_check_specs.h"
 #include "node/control/routing/routing_srv.h"
+#include "node/net/fair_queue.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -157,6 +158,7 @@ void watched_look(struct watched *watched, enum check_vote vote, uint64_t delay_
     struct prober *prober = pool->routing->prober;
     ASSERT(watched->target == NULL);
     watched->target = prober_add(prober, &watched->addr, watched->host, watched->check, watched);
+    prober_set_tenant(watched->target, fair_tenant(pool->name));
     if (vote != CHECK_UNKNOWN || delay_ms != 0 || floor_ms != 0) {
         prober_seed(prober, watched->target, vote, delay_ms, floor_ms);
     }

@@ -365,7 +365,8 @@ void share_refresh(struct share *share, uint64_t now_ms)
     } else if (!wanted && runs) {
         (void)uv_timer_stop(&share->timer); /* a second's timer of the node will do */
     }
-    if (share->routing->sharding.sharded && now_ms - share->placed_ms >= SHARE_SIGHT_MS) {
+    if (share->routing->sharding.sharded && !share->routing->sharding.is_placing &&
+        now_ms - share->placed_ms >= SHARE_SIGHT_MS) {
         uint64_t hash = routing_owners_hash(share->routing);
         share->places_stale = share->places_stale || hash != share->owners_hash;
         share->owners_hash = hash;
@@ -439,6 +440,7 @@ void routing_share_stop(struct routing *routing)
         }
         pool->extra->share.place = NULL;
     }
+    share_forget_namespaces(share);
     routing->share = NULL;
     uv_close((uv_handle_t *)&share->timer, on_closed);
 }

@@ -93,7 +93,9 @@ struct share {
     struct share_place *places;
     struct share_watch *keys; /* shared addresses by key */
     struct watched *open;     /* whose verdict is to be looked at */
-    struct doubt doubt;
+    struct doubt doubt;       /* over the targets of all namespaces */
+    struct namespace_doubt *namespace_doubts;
+    bool is_degraded;     /* the doubt applies to every namespace, and peers ignore this node */
     bool unfit;           /* late or overloaded: others are to look */
     uint64_t strained_ms; /* since when; 0: it is not */
     struct rng rng;
@@ -138,6 +140,7 @@ const struct observer *share_observer(const struct share *share, uint64_t id);
 
 /* Look at its verdict by the next turn. */
 void share_touch(struct watched *watched);
+void share_forget_namespaces(struct share *share);
 void share_close(struct share *share, struct watched *watched);
 /* The verdict from now on, of a shared one; *ret_wait: time alone may change it. */
 enum proxy_health share_decide(struct watched *watched, uint64_t now_ms, bool *ret_wait);

@@ -41,7 +41,7 @@ static void own_observer(const struct share *share, const struct watched *watche
         view.vote == CHECK_DOWN && watched->share.is_checker && watched->share.said != CHECK_DOWN;
     (void)snprintf(health->message, sizeof(health->message), "%s%s", view.why,
                    withheld ? " (not reported yet: other endpoints may fail as well)" : "");
-    observer->degraded = share->doubt.on;
+    observer->degraded = share->is_degraded;
 }
 
 static void observer_of(const struct share *share, const struct watched *watched, uint64_t id,
@@ -186,7 +186,7 @@ void share_metrics(const struct share *share, struct buf *out)
     text_sample(out, "skein_health_observers", TEXT_LABELS("state", "degraded"), degraded);
     text_gauge(out, "skein_health_degraded",
                "1 while this node's votes are ignored because most of its probes failed together.",
-               share->doubt.on);
+               share->is_degraded);
     text_gauge(out, "skein_health_unfit",
                "1 while this node leaves health checks to others because its probes run late.",
                share->unfit);

@@ -13,6 +13,7 @@
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
 #include "node/control/routing/routing_int.h"
+#include "node/net/fair_queue.h"
 
 #include <stdio.h>
 
@@ -37,6 +38,30 @@ void share_close(struct share *share, struct watched *watched)
 }
 
 /* ---- this node's vote ---- */
+
+/* One namespace can have most targets and make them fail at will. Suspected isolation therefore
+ * applies only to the namespaces whose own targets also suggest it. */
+struct namespace_doubt {
+    uint64_t tenant;
+    struct doubt doubt;
+    struct doubt_sight sight; /* zero outside take_sight */
+    uint32_t failing_interval_ms;
+    UT_hash_handle hh;
+};
+
+static struct namespace_doubt *find_doubt(const struct share *share, const struct pool *pool)
+{
+    uint64_t tenant = fair_tenant(pool->name);
+    struct namespace_doubt *found = NULL;
+    HASH_FIND(hh, share->namespace_doubts, &tenant, sizeof(tenant), found);
+    return found;
+}
+
+static bool is_doubted(const struct share *share, const struct watched *watched)
+{
+    const struct namespace_doubt *own = share->doubt.on ? find_doubt(share, watched->pool) : NULL;
+    return share->is_degraded || (own != NULL && own->doubt.on);
+}
 
 /* It is down since less than what lets us see whether everything is. */
 static bool is_held(const struct prober_view *view, uint64_t now_ms)
@@ -63,17 +88,18 @@ static enum check_vote vote_to_say(const struct share *share, const struct watch
     if (!own_view(watched, now_ms, &view)) {
         return CHECK_UNKNOWN;
     }
-    if (view.vote == CHECK_DOWN && (share->doubt.on || is_held(&view, now_ms))) {
+    if (view.vote == CHECK_DOWN && (share->is_degraded || is_held(&view, now_ms))) {
         return watched->share.said;
     }
-    return view.vote;
+    /* Peers still count the votes of this node, so the old one must not stay. */
+    return view.vote == CHECK_DOWN && is_doubted(share, watched) ? CHECK_UNKNOWN : view.vote;
 }
 
 /* This node's own vote as it counts now; CHECK_UNKNOWN: none. */
 static enum check_vote share_own_vote(const struct share *share, const struct watched *watched,
                                       uint64_t now_ms)
 {
-    return share->doubt.on ? CHECK_UNKNOWN : vote_to_say(share, watched, now_ms);
+    return is_doubted(share, watched) ? CHECK_UNKNOWN : vote_to_say(share, watched, now_ms);
 }
 
 static bool is_published(const struct share_watch *own)
@@ -220,7 +246,8 @@ static enum check_vote first_verdict(const struct share *share, struct watched *
     if (hint != VOTES_HINT_NONE) {
         return hint == VOTES_HINT_UP ? CHECK_UP : CHECK_DOWN;
     }
-    return !share->doubt.on && own_view(watched, now_ms, &view) ? view.vote : CHECK_UNKNOWN;
+    return !is_doubted(share, watched) && own_view(watched, now_ms, &view) ? view.vote
+                                                                           : CHECK_UNKNOWN;
 }
 
 enum proxy_health share_decide(struct watched *watched, uint64_t now_ms, bool *ret_wait)
@@ -289,16 +316,16 @@ static void see(struct share *share, struct watched *watched, uint64_t now_ms,
 
 static void say_self(struct share *share)
 {
-    if (votes_say_self(share->votes, share->doubt.on, share->unfit) != RC_OK) {
+    if (votes_say_self(share->votes, share->is_degraded, share->unfit) != RC_OK) {
         log_error("cannot report suspected isolation to peers", "degraded=%d unfit=%d",
-                  share->doubt.on, share->unfit);
+                  share->is_degraded, share->unfit);
     }
     share->observers_stale = true;
 }
 
 static void say_doubt(struct share *share, const struct doubt_sight *sight)
 {
-    if (share->doubt.on) {
+    if (share->is_degraded) {
         log_warn("this node does not trust its health checks for now: most endpoints that it "
                  "probes failed at the same time",
                  "failing=%zu targets=%zu", sight->failing, sight->targets);
@@ -333,15 +360,61 @@ static void watch_strain(struct share *share, uint64_t now_ms)
     say_self(share);
 }
 
+static struct namespace_doubt *use_doubt(struct share *share, const struct pool *pool)
+{
+    struct namespace_doubt *own = find_doubt(share, pool);
+    if (own == NULL) {
+        own = mem_new(sizeof(*own));
+        own->tenant = fair_tenant(pool->name);
+        HASH_ADD(hh, share->namespace_doubts, tenant, sizeof(own->tenant), own);
+    }
+    return own;
+}
+
+/* Adds the counts of each namespace to `total`. Returns whether all namespaces are in doubt. */
+static bool evaluate_namespaces(struct share *share, uint64_t now_ms, struct doubt_sight *total)
+{
+    bool all = true;
+    uint32_t failing_interval_ms = 0;
+    struct namespace_doubt *own, *next;
+    HASH_ITER (hh, share->namespace_doubts, own, next) {
+        struct doubt_sight *sight = &own->sight;
+        if (sight->targets == 0) {
+            HASH_DEL(share->namespace_doubts, own);
+            mem_free(own);
+            continue;
+        }
+        total->targets += sight->targets;
+        total->failing += sight->failing;
+        total->turned += sight->turned;
+        total->contradicted += sight->contradicted;
+        total->interval_ms = MAX(total->interval_ms, sight->interval_ms);
+        failing_interval_ms = MAX(failing_interval_ms, own->failing_interval_ms);
+        sight->interval_ms = sight->turned != 0 ? sight->interval_ms : own->failing_interval_ms;
+        sight->is_part = true;
+        (void)doubt_look(&own->doubt, sight, now_ms);
+        all = all && own->doubt.on;
+        *sight = (struct doubt_sight){0};
+        own->failing_interval_ms = 0;
+    }
+    total->interval_ms = total->turned != 0 ? total->interval_ms : failing_interval_ms;
+    return all && total->targets != 0;
+}
+
+void share_forget_namespaces(struct share *share)
+{
+    (void)evaluate_namespaces(share, 0, &(struct doubt_sight){0}); /* none has counted a target */
+}
+
 /* Go over all that this node looks at: is it cut off, is it late? */
 static void take_sight(struct share *share, uint64_t now_ms)
 {
     struct doubt_sight sight = {0};
-    uint32_t failing_interval_ms = 0;
     struct pool *pool;
     share->sighted_ms = now_ms;
     share->lacking = 0;
     for (pool = share->routing->checked_pools; pool != NULL; pool = pool->extra->checked_next) {
+        struct namespace_doubt *own = NULL;
         struct watched *watched, *next;
         HASH_ITER (hh, pool->extra->watched, watched, next) {
             if (!watched->share.is_shared) {
@@ -349,17 +422,18 @@ static void take_sight(struct share *share, uint64_t now_ms)
             }
             share->lacking += watched->share.quorum.lacking_ms != 0;
             if (watched->target != NULL) {
-                see(share, watched, now_ms, &sight, &failing_interval_ms);
+                own = own != NULL ? own : use_doubt(share, pool);
+                see(share, watched, now_ms, &own->sight, &own->failing_interval_ms);
                 if (vote_to_say(share, watched, now_ms) != watched->share.said) {
                     share_touch(watched); /* it has become stale */
                 }
             }
         }
     }
-    if (sight.interval_ms == 0) {
-        sight.interval_ms = failing_interval_ms;
-    }
-    if (doubt_look(&share->doubt, &sight, now_ms)) {
+    bool concerns_all = evaluate_namespaces(share, now_ms, &sight);
+    (void)doubt_look(&share->doubt, &sight, now_ms);
+    if (share->is_degraded != (share->doubt.on && concerns_all)) {
+        share->is_degraded = !share->is_degraded;
         say_doubt(share, &sight);
     }
 }
@@ -431,6 +505,9 @@ bool share_awaits_verdicts(struct routing *routing)
 {
     struct share *share = routing->share;
     uint64_t now_ms = time_mono_ms();
+    if (routing_is_flushing(routing)) {
+        return true; /* the checks have not all begun */
+    }
     if (share->started_ms == 0) {
         share->started_ms = now_ms;
     }

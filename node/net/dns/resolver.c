@@ -38,6 +38,7 @@ static const char srv_prefix[] = "SRV ";
 
 struct resolver_watch {
     struct resolver_name *name;
+    uint64_t tenant;
     struct srv_set *srv; /* NULL: not an SRV name */
     uint64_t interval_ms;
     uint64_t hold_ms;
@@ -296,6 +297,10 @@ static void look_up(struct resolver_name *name)
     job->name = name;
     job->host = mem_strndup(name->host, len);
     job->failing = name->error != NULL;
+    /* A name of several tenants waits in a queue of that group, which no single one can fill. */
+    for (const struct resolver_watch *watch = name->watches; watch != NULL; watch = watch->next) {
+        job->tenant |= watch->tenant;
+    }
     name->job = job;
     name->source = source;
     memset(name->outcomes, 0, sizeof(name->outcomes));
@@ -315,6 +320,7 @@ static void look_up(struct resolver_name *name)
             .search = &resolver->sources.search,
             .origin = has_origin ? name->origin : NULL,
             .is_srv = is_srv(name),
+            .tenant = job->tenant,
             .is_retry = job->failing,
             .family = resolver->sources.family,
             .done = on_answer,
@@ -630,7 +636,7 @@ void resolver_free(struct resolver *resolver)
     uv_close((uv_handle_t *)&resolver->timer, on_timer_closed);
 }
 
-struct resolver_watch *resolver_watch(struct resolver *resolver, const char *host,
+struct resolver_watch *resolver_watch(struct resolver *resolver, uint64_t tenant, const char *host,
                                       uint64_t interval_ms, uint64_t hold_ms,
                                       void (*changed)(void *arg), void *arg)
 {
@@ -646,6 +652,7 @@ struct resolver_watch *resolver_watch(struct resolver *resolver, const char *hos
     }
     bool idle = name->watches == NULL;
     watch->name = name;
+    watch->tenant = tenant;
     watch->changed = changed;
     watch->arg = arg;
     DL_APPEND(name->watches, watch);
@@ -657,15 +664,15 @@ struct resolver_watch *resolver_watch(struct resolver *resolver, const char *hos
     return watch;
 }
 
-struct resolver_watch *resolver_watch_srv(struct resolver *resolver, const char *host,
-                                          uint64_t interval_ms, uint64_t hold_ms,
+struct resolver_watch *resolver_watch_srv(struct resolver *resolver, uint64_t tenant,
+                                          const char *host, uint64_t interval_ms, uint64_t hold_ms,
                                           void (*changed)(void *arg), void *arg)
 {
     char *key = mem_printf("%s%s", srv_prefix, host);
     struct resolver_watch *watch =
-        resolver_watch(resolver, key, interval_ms, hold_ms, changed, arg);
+        resolver_watch(resolver, tenant, key, interval_ms, hold_ms, changed, arg);
     mem_free(key);
-    watch->srv = srv_set_new(resolver, changed, arg);
+    watch->srv = srv_set_new(resolver, tenant, changed, arg);
     update_targets(watch);
     return watch;
 }

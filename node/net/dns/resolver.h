@@ -28,6 +28,7 @@
 enum {
     RESOLVER_ADDRS_MAX = 64, /* of one name; the lowest ones count */
     RESOLVER_THREADS_MAX = 8,
+    RESOLVER_SPARE_THREADS = 56, /* for namespaces that have none of the others */
     RESOLVER_RETRY_MS = 1000,
 };
 
@@ -56,17 +57,17 @@ struct resolver *resolver_new(uv_loop_t *loop, const struct resolver_ops *ops, v
 void resolver_free(struct resolver *resolver);
 
 /*
- * Watch a name. interval_ms > 0. hold_ms: how long old addresses are good for when look-ups fail
- * (UINT64_MAX: for ever). changed is called from the loop, never from within a call, when what
- * resolver_view says has changed; it may open and close watches.
+ * Watch a name for a tenant (fair_queue.h). interval_ms > 0. hold_ms: how long old addresses are
+ * good for when look-ups fail (UINT64_MAX: for ever). changed is called from the loop, never from
+ * within a call, when what resolver_view says has changed; it may open and close watches.
  */
-struct resolver_watch *resolver_watch(struct resolver *resolver, const char *host,
+struct resolver_watch *resolver_watch(struct resolver *resolver, uint64_t tenant, const char *host,
                                       uint64_t interval_ms, uint64_t hold_ms,
                                       void (*changed)(void *arg), void *arg);
 
 /* The same for the SRV records of a name and the addresses of their targets. */
-struct resolver_watch *resolver_watch_srv(struct resolver *resolver, const char *host,
-                                          uint64_t interval_ms, uint64_t hold_ms,
+struct resolver_watch *resolver_watch_srv(struct resolver *resolver, uint64_t tenant,
+                                          const char *host, uint64_t interval_ms, uint64_t hold_ms,
                                           void (*changed)(void *arg), void *arg);
 
 /* Other times, as in resolver_watch. Nothing is looked up at once because of it. */

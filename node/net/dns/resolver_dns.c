@@ -54,9 +54,8 @@ struct dns_query {
     ares_channel channel;
     uv_timer_t timer;
     struct dns_socket *sockets;
-    bool is_running;
     bool is_answered;
-    struct dns_query *prev, *next; /* while it waits */
+    struct fair_job job;
 };
 
 /* ---- lookups ---- */
@@ -297,17 +296,13 @@ static void on_timer(uv_timer_t *timer)
 
 static void run_next(struct dns_client *client)
 {
-    bool is_retry = client->waiting[false] == NULL;
-    struct dns_query *query = client->waiting[is_retry];
-    if (query == NULL || client->running[false] + client->running[true] == DNS_RUNNING_MAX ||
-        (is_retry && client->running[true] == DNS_RUNNING_MAX / 2)) {
-        return;
+    struct fair_job *job;
+    while ((job = fair_next(&client->queue, DNS_RUNNING_MAX, DNS_SPARE_SLOTS, NULL)) != NULL) {
+        struct dns_query *query = CONTAINER_OF(job, struct dns_query, job);
+        fair_start(&client->queue, job);
+        /* With a delay of 0, queries that fail at once would all run in one turn of the loop. */
+        (void)uv_timer_start(&query->timer, on_timer, 1, 0);
     }
-    DL_DELETE(client->waiting[is_retry], query);
-    client->running[is_retry]++;
-    query->is_running = true;
-    /* With a delay of 0, queries that fail at once would all run in one turn of the loop. */
-    (void)uv_timer_start(&query->timer, on_timer, 1, 0);
 }
 
 struct dns_query *dns_query_start(struct dns_client *client, const struct dns_question *question)
@@ -323,7 +318,7 @@ struct dns_query *dns_query_start(struct dns_client *client, const struct dns_qu
     }
     (void)uv_timer_init(client->loop, &query->timer); /* cannot fail */
     query->timer.data = query;
-    DL_APPEND(client->waiting[question->is_retry], query);
+    fair_add(&client->queue, &query->job, question->tenant, question->is_retry);
     run_next(client);
     return query;
 }
@@ -347,11 +342,7 @@ void dns_query_close(struct dns_query *query)
     if (query->channel != NULL) {
         ares_destroy(query->channel); /* calls on_socket_state for each socket */
     }
-    if (query->is_running) {
-        client->running[query->question.is_retry]--;
-        run_next(client);
-    } else {
-        DL_DELETE(client->waiting[query->question.is_retry], query);
-    }
+    fair_remove(&client->queue, &query->job);
+    run_next(client);
     uv_close((uv_handle_t *)&query->timer, on_query_closed);
 }

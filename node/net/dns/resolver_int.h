@@ -7,6 +7,7 @@
 #include "node/base/addr.h"
 #include "node/base/defs.h"
 #include "node/net/dns/resolver.h"
+#include "node/net/fair_queue.h"
 
 #include <arpa/nameser.h>
 #include <stdio.h>
@@ -114,8 +115,9 @@ void name_sources_deinit(struct name_sources *sources);
  */
 
 enum {
-    DNS_RUNNING_MAX = 64, /* further queries wait; retries get at most half */
-    DNS_FAMILIES = 2,     /* arrays by family have IPv4 or SRV first, then IPv6 */
+    DNS_RUNNING_MAX = 64,  /* further queries wait; retries get at most half */
+    DNS_SPARE_SLOTS = 192, /* for namespaces that have no running query */
+    DNS_FAMILIES = 2,      /* arrays by family have IPv4 or SRV first, then IPv6 */
 };
 
 struct dns_query;
@@ -123,8 +125,7 @@ struct dns_query;
 /* Starts zeroed, except for loop. It holds no memory once all queries have ended. */
 struct dns_client {
     uv_loop_t *loop;
-    struct dns_query *waiting[2]; /* indexed by is_retry */
-    unsigned running[2];
+    struct fair_queue queue;
     const char *servers; /* "ADDRESS:PORT,..."; NULL: those of resolv.conf */
 };
 
@@ -144,6 +145,7 @@ struct dns_question {
     /* The origin of the records in use, or NULL. If its query fails, the search ends there, so that
      * a later search domain cannot replace these records. */
     const char *origin;
+    uint64_t tenant;
     bool is_srv;
     bool is_retry;
     int family; /* of the addresses, or AF_UNSPEC */
@@ -165,7 +167,8 @@ void dns_query_close(struct dns_query *query);
 struct srv_set;
 
 /* changed is called from the loop when a target has changed. */
-struct srv_set *srv_set_new(struct resolver *resolver, void (*changed)(void *arg), void *arg);
+struct srv_set *srv_set_new(struct resolver *resolver, uint64_t tenant, void (*changed)(void *arg),
+                            void *arg);
 void srv_set_free(struct srv_set *set); /* NULL is accepted */
 
 /* Replace the records, which are sorted by priority, and the times of their targets. */

@@ -1,5 +1,5 @@
 /*
- * Detached threads, made when there is work for them, at most RESOLVER_THREADS_MAX.
+ * Detached threads, made when there is work for them. A fair queue bounds their number.
  *
  * The lock protects everything but `async`, `done` and `arg`, which belong to the loop's thread;
  * it is a leaf, and nobody calls back under it. refs counts the threads and, until the handle is
@@ -32,14 +32,11 @@ struct resolver_pool {
 
     pthread_mutex_t lock;
     pthread_cond_t wake;
-    struct resolver_job *steady;
-    struct resolver_job *failing;
+    struct fair_queue queue;
+    struct resolver_job *admitted; /* these have a slot, and the next idle thread takes them */
     struct resolver_job *ended;
     unsigned refs;
     unsigned threads;
-    unsigned idle;
-    size_t queued; /* jobs in steady and failing */
-    unsigned running_failing;
     bool stopped;
 };
 
@@ -52,10 +49,11 @@ static struct resolver_job *queue_take(struct resolver_job **queue)
     return job;
 }
 
-static void queue_drop(struct resolver_job **queue)
+static void queue_drop(struct resolver_pool *pool, struct resolver_job **queue)
 {
     struct resolver_job *job;
     while ((job = queue_take(queue)) != NULL) {
+        fair_remove(&pool->queue, &job->slot);
         resolver_job_free(job);
     }
 }
@@ -115,38 +113,28 @@ static void run(const struct resolver_pool *pool, struct resolver_job *job)
     mem_free(found);
 }
 
-static struct resolver_job *next_locked(struct resolver_pool *pool)
-{
-    struct resolver_job *job = queue_take(&pool->steady);
-    if (job == NULL && pool->running_failing < RESOLVER_THREADS_MAX / 2) {
-        job = queue_take(&pool->failing);
-    }
-    pool->queued -= job != NULL;
-    return job;
-}
+static void admit_locked(struct resolver_pool *pool);
 
 static void *thread_main(void *arg)
 {
     struct resolver_pool *pool = arg;
     ASSERT(pthread_mutex_lock(&pool->lock) == 0);
     while (!pool->stopped) {
-        struct resolver_job *job = next_locked(pool);
+        struct resolver_job *job = queue_take(&pool->admitted);
         if (job == NULL) {
-            pool->idle++;
             ASSERT(pthread_cond_wait(&pool->wake, &pool->lock) == 0);
-            pool->idle--;
             continue;
         }
-        pool->running_failing += job->failing;
         ASSERT(pthread_mutex_unlock(&pool->lock) == 0);
         run(pool, job);
         ASSERT(pthread_mutex_lock(&pool->lock) == 0);
-        pool->running_failing -= job->failing;
+        fair_remove(&pool->queue, &job->slot);
         if (pool->stopped) {
             resolver_job_free(job);
         } else {
             DL_APPEND(pool->ended, job);
             (void)uv_async_send(&pool->async); /* the handle is open: stopped says so */
+            admit_locked(pool);
         }
     }
     pool_unref_locked(pool);
@@ -173,6 +161,26 @@ static bool add_thread_locked(struct resolver_pool *pool)
         pool->refs++;
     }
     return made;
+}
+
+static void admit_locked(struct resolver_pool *pool)
+{
+    struct fair_queue *queue = &pool->queue;
+    struct fair_job *slot;
+    while ((slot = fair_next(queue, RESOLVER_THREADS_MAX, RESOLVER_SPARE_THREADS, NULL)) != NULL) {
+        struct resolver_job *job = CONTAINER_OF(slot, struct resolver_job, slot);
+        if (pool->threads <= queue->running[false] + queue->running[true] &&
+            !add_thread_locked(pool) && pool->threads == 0) {
+            fair_remove(queue, slot);
+            job->rc = err_set(&job->err, RC_NO_MEMORY, "cannot start a thread for name lookups");
+            DL_APPEND(pool->ended, job);
+            (void)uv_async_send(&pool->async); /* the handle is open */
+            continue;
+        }
+        fair_start(queue, slot);
+        DL_APPEND(pool->admitted, job);
+        ASSERT(pthread_cond_signal(&pool->wake) == 0);
+    }
 }
 
 /* ---- the loop's side ---- */
@@ -208,28 +216,11 @@ struct resolver_pool *resolver_pool_new(uv_loop_t *loop, const struct resolver_o
     return pool;
 }
 
-/* There is no thread at all: what is queued fails. */
-static void refuse_locked(struct resolver_pool *pool)
-{
-    struct resolver_job *job;
-    while ((job = next_locked(pool)) != NULL) {
-        job->rc = err_set(&job->err, RC_NO_MEMORY, "cannot start a thread for name lookups");
-        DL_APPEND(pool->ended, job);
-    }
-    (void)uv_async_send(&pool->async); /* the handle is open */
-}
-
 void resolver_pool_start(struct resolver_pool *pool, struct resolver_job *job)
 {
     ASSERT(pthread_mutex_lock(&pool->lock) == 0);
-    struct resolver_job **queue = job->failing ? &pool->failing : &pool->steady;
-    DL_APPEND(*queue, job);
-    pool->queued++;
-    if (pool->queued > pool->idle && pool->threads < RESOLVER_THREADS_MAX &&
-        !add_thread_locked(pool) && pool->threads == 0) {
-        refuse_locked(pool);
-    }
-    ASSERT(pthread_cond_signal(&pool->wake) == 0);
+    fair_add(&pool->queue, &job->slot, job->tenant, job->failing);
+    admit_locked(pool);
     ASSERT(pthread_mutex_unlock(&pool->lock) == 0);
 }
 
@@ -249,9 +240,13 @@ void resolver_pool_stop(struct resolver_pool *pool, void (*closed)(void *arg), v
     pool->closed_arg = arg;
     ASSERT(pthread_mutex_lock(&pool->lock) == 0);
     pool->stopped = true;
-    queue_drop(&pool->steady);
-    queue_drop(&pool->failing);
-    queue_drop(&pool->ended);
+    struct fair_job *slot;
+    while ((slot = fair_next(&pool->queue, UINT32_MAX, 0, NULL)) != NULL) {
+        fair_remove(&pool->queue, slot);
+        resolver_job_free(CONTAINER_OF(slot, struct resolver_job, slot));
+    }
+    queue_drop(pool, &pool->admitted);
+    queue_drop(pool, &pool->ended);
     ASSERT(pthread_cond_broadcast(&pool->wake) == 0);
     ASSERT(pthread_mutex_unlock(&pool->lock) == 0);
     uv_close((uv_handle_t *)&pool->async, on_async_closed);

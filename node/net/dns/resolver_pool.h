@@ -9,11 +9,14 @@
 #define SKEIN_NODE_NET_DNS_RESOLVER_POOL_H
 
 #include "node/net/dns/resolver.h"
+#include "node/net/fair_queue.h"
 
 struct resolver_name;
 
 struct resolver_job {
     struct resolver_job *prev, *next;
+    struct fair_job slot;
+    uint64_t tenant;
     struct resolver_name *name; /* the loop's thread alone; NULL: nobody waits for it any more */
     bool failing;               /* counts against the half for failing names */
     char *host;

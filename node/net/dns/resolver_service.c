@@ -15,6 +15,7 @@ struct srv_member {
 
 struct srv_set {
     struct resolver *resolver;
+    uint64_t tenant;
     void (*changed)(void *arg);
     void *arg;
     struct srv_member *members;
@@ -112,10 +113,12 @@ static void on_target_changed(void *arg)
     set->changed(set->arg);
 }
 
-struct srv_set *srv_set_new(struct resolver *resolver, void (*changed)(void *arg), void *arg)
+struct srv_set *srv_set_new(struct resolver *resolver, uint64_t tenant, void (*changed)(void *arg),
+                            void *arg)
 {
     struct srv_set *set = mem_new(sizeof(*set));
     set->resolver = resolver;
+    set->tenant = tenant;
     set->changed = changed;
     set->arg = arg;
     return set;
@@ -161,8 +164,8 @@ void srv_set_update(struct srv_set *set, const struct dns_srv *records, size_t c
         if (watch != NULL) {
             resolver_watch_times(watch, interval_ms, hold_ms);
         } else {
-            watch = resolver_watch(set->resolver, records[i].target, interval_ms, hold_ms,
-                                   on_target_changed, set);
+            watch = resolver_watch(set->resolver, set->tenant, records[i].target, interval_ms,
+                                   hold_ms, on_target_changed, set);
         }
         members[i] = (struct srv_member){records[i], watch};
     }

@@ -23,7 +23,7 @@
 #define SNAPSHOT_MIN_NS (10 * PERIOD_NS)    /* a smaller backlog disappears by itself */
 #define DURATION_MAX    (UINT64_C(1) << 61) /* 73 years; sums cannot overflow */
 
-enum { WAYS = 8, WORD_BITS = 64, BUSY_REQUESTS = 8, REPORTS_PER_DOUBLING = 4 };
+enum { WAYS = RATE_SET_WAYS, WORD_BITS = 64, BUSY_REQUESTS = 8, REPORTS_PER_DOUBLING = 4 };
 enum priority { PRIORITY_URGENT, PRIORITY_BUSY, PRIORITY_REPEATED, PRIORITY_NEW, PRIORITY_COUNT };
 
 /* An entry of a report consists of these 64-bit big-endian numbers. */
@@ -45,6 +45,9 @@ struct cluster_rates {
     uint64_t secret;
     size_t slots;
     struct bucket *buckets;
+    /* For each slot. Reports name no tenant, so it is 0 until this node has a request for the key.
+     */
+    _Atomic uint8_t *tenants;
     atomic_bool *is_used; /* for each WORD_BITS slots, so that snapshots skip empty ones */
     _Atomic uint64_t *unreported[PRIORITY_COUNT]; /* one bit per slot */
     size_t cursors[PRIORITY_COUNT];               /* the word at which the next report continues */
@@ -58,6 +61,7 @@ struct cluster_rates *cluster_rates_new(size_t slots, uint64_t secret)
     rates->secret = secret;
     rates->slots = slots;
     rates->buckets = mem_array(slots, sizeof(*rates->buckets));
+    rates->tenants = mem_array(slots, sizeof(*rates->tenants));
     rates->is_used = mem_array(slots / WORD_BITS, sizeof(*rates->is_used));
     for (size_t i = 0; i < PRIORITY_COUNT; i++) {
         rates->unreported[i] = mem_array(slots / WORD_BITS, sizeof(uint64_t));
@@ -72,6 +76,7 @@ void cluster_rates_free(struct cluster_rates *rates)
             mem_free(rates->unreported[i]);
         }
         mem_free(rates->is_used);
+        mem_free(rates->tenants);
         mem_free(rates->buckets);
         mem_free(rates);
     }
@@ -105,26 +110,51 @@ static struct bucket *existing_bucket(struct cluster_rates *rates, uint64_t key)
     return NULL;
 }
 
-static struct bucket *find_bucket(struct cluster_rates *rates, uint64_t key)
+size_t rate_set_victim(const uint8_t tenants[RATE_SET_WAYS], const uint64_t full_ns[RATE_SET_WAYS],
+                       uint8_t tenant)
+{
+    size_t victim = 0;
+    unsigned most = 0;
+    for (size_t i = 0; i < WAYS; i++) {
+        unsigned held = tenants[i] == tenant;
+        for (size_t j = 0; j < WAYS; j++) {
+            held += tenants[j] == tenants[i];
+        }
+        if (held > most || (held == most && full_ns[i] < full_ns[victim])) {
+            victim = i;
+            most = held;
+        }
+    }
+    return victim;
+}
+
+static struct bucket *find_bucket(struct cluster_rates *rates, uint64_t key, uint8_t tenant,
+                                  uint64_t now_ns)
 {
     struct bucket *set = set_of(rates, key);
+    _Atomic uint8_t *set_tenants = rates->tenants + (set - rates->buckets);
     for (;;) {
-        struct bucket *victim = set;
-        uint64_t victim_key = 0;
-        uint64_t victim_ns = UINT64_MAX;
+        uint64_t keys[WAYS];
+        uint64_t full_ns[WAYS];
+        uint8_t tenants[WAYS];
+        size_t way = 0;
         for (size_t i = 0; i < WAYS; i++) {
-            uint64_t full_ns = set[i].full_ns;
-            uint64_t owner = set[i].key;
-            if (owner == key) {
+            full_ns[i] = set[i].full_ns;
+            keys[i] = set[i].key;
+            tenants[i] = set_tenants[i];
+            if (keys[i] == key) {
+                if (tenant != 0 && tenants[i] != tenant) {
+                    set_tenants[i] = tenant;
+                }
                 return &set[i];
             }
-            if (full_ns < victim_ns) {
-                victim = &set[i];
-                victim_key = owner;
-                victim_ns = full_ns;
-            }
+            way = full_ns[i] < full_ns[way] ? i : way;
         }
+        way = full_ns[way] <= now_ns ? way : rate_set_victim(tenants, full_ns, tenant);
+        struct bucket *victim = &set[way];
+        uint64_t victim_key = keys[way];
         if (atomic_compare_exchange_strong(&victim->key, &victim_key, key)) {
+            set_tenants[way] = tenant;
             if (victim_key != 0) {
                 victim->full_ns = victim->shared_until_ns = victim->epoch = 0;
                 victim->spent_ns = 0;
@@ -192,7 +222,7 @@ static void check_for_flood(struct cluster_rates *rates, const struct bucket *bu
 bool cluster_rates_take(struct cluster_rates *rates, const struct limit *limit, uint64_t key,
                         uint64_t now_ns, uint64_t *ret_wait_ns)
 {
-    struct bucket *bucket = find_bucket(rates, key);
+    struct bucket *bucket = find_bucket(rates, key, limit->tenant, now_ns);
     uint64_t depth_ns = MIN(limit->slack_ns + limit->interval_ns, DURATION_MAX);
     bool shared = now_ns < bucket->shared_until_ns;
     uint64_t allowed_ns = depth_ns - limit->interval_ns + (shared ? EPOCH_NS : 0);
@@ -354,7 +384,7 @@ bool cluster_rates_merge(struct cluster_rates *rates, uint64_t now_ns, const voi
     for (size_t at = 0; at < len; at += CLUSTER_RATE_ENTRY_BYTES) {
         uint64_t entry[FIELD_COUNT];
         get_entry(report, at, entry);
-        merge_entry(find_bucket(rates, entry[FIELD_KEY]), entry, now_ns);
+        merge_entry(find_bucket(rates, entry[FIELD_KEY], 0, now_ns), entry, now_ns);
     }
     return true;
 }
@@ -431,7 +461,7 @@ bool cluster_rates_catch_up(struct cluster_rates *rates, uint64_t now_ns, uint64
         if (backlog_ns == 0) {
             continue;
         }
-        struct bucket *bucket = find_bucket(rates, entry[FIELD_KEY]);
+        struct bucket *bucket = find_bucket(rates, entry[FIELD_KEY], 0, now_ns);
         uint64_t seen = bucket->full_ns;
         while (!atomic_compare_exchange_weak(&bucket->full_ns, &seen,
                                              MAX(seen, now_ns + backlog_ns))) {

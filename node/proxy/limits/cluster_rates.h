@@ -29,7 +29,14 @@ enum {
     CLUSTER_RATE_ENTRY_BYTES = 40, /* per key in a report */
 };
 
-/* `slots` is a multiple of 64. The table never grows; it evicts the bucket that is full soonest. */
+enum { RATE_SET_WAYS = 8 };
+
+/* Selects the bucket that a new key of `tenant` replaces in a set whose buckets are all in use. The
+ * tenant with the most buckets, counting the new one, loses the one that is full soonest. */
+size_t rate_set_victim(const uint8_t tenants[RATE_SET_WAYS], const uint64_t full_ns[RATE_SET_WAYS],
+                       uint8_t tenant);
+
+/* `slots` is a multiple of 64. The table never grows; it evicts by rate_set_victim. */
 struct cluster_rates *cluster_rates_new(size_t slots, uint64_t secret);
 void cluster_rates_free(struct cluster_rates *rates); /* accepts NULL */
 

@@ -2,7 +2,7 @@
  * Two tables of atomic words; see limiter.h.
  *
  * A key is 64 bits of a keyed hash and never 0. Its low bits choose the set; all of it (rates) or
- * its upper 40 bits (counts) tell it from the others of the set. Bits 16 to 23 are the tenant,
+ * its upper 32 bits (counts) tell it from the others of the set. Bits 16 to 23 are the tenant,
  * except in keys that nodes share.
  *
  * Rate slot: {key, full_ns}. A slot is taken over by moving full_ns first and writing the key
@@ -10,7 +10,8 @@
  * therefore never believed beyond what its own limit can reach, which bounds the error to one
  * burst of one key.
  *
- * Count word: tag << 24 | number; 0 is free. One compare-and-swap claims, raises, lowers and frees.
+ * Count word: tag << 24 | number; 0 is free. The top byte of a tag is the tenant.
+ * One compare-and-swap claims, raises, lowers and frees.
  */
 #include "node/proxy/limits/limiter.h"
 
@@ -23,8 +24,10 @@
 
 enum {
     RATE_SLOTS = 1 << 19,
-    COUNT_SLOTS = 1 << 18,
-    WAYS = 8,
+    COUNT_SLOTS = 1 << 19,
+    WAYS = RATE_SET_WAYS,
+    COUNT_WAYS = 16,
+    COUNT_TENANT_SHIFT = 56,
     NUMBER_BITS = 24,
     TENANT_SHIFT = 16,
     CLAIMS_MAX = 4, /* attempts to settle who is first of several with a new key */
@@ -107,6 +110,11 @@ uint64_t limit_id(const struct limiter *limiter, const char *bytes, size_t len)
     return hash_sip64(limiter->secret[0], limiter->secret[1], bytes, len);
 }
 
+uint8_t limit_tenant(const struct limiter *limiter, const char *id)
+{
+    return (uint8_t)(limit_id(limiter, id, strcspn(id, "/")) % UINT8_MAX + 1);
+}
+
 uint64_t limiter_key_bytes(const struct limiter *limiter, const struct limit *limit,
                            const char *bytes, size_t len)
 {
@@ -158,31 +166,17 @@ static struct rate_slot *rate_slot(struct limiter *limiter, uint64_t key, bool *
     return stalest;
 }
 
-/* For a new key whose set has only buckets in use. The tenant with the most of them loses one, so a
- * tenant's flood of keys displaces its own buckets. */
 static struct rate_slot *rate_victim(struct limiter *limiter, uint64_t key)
 {
     struct rate_slot *set = limiter->rates + (key % (RATE_SLOTS / WAYS)) * WAYS;
-    uint64_t tenants[WAYS];
+    uint8_t tenants[WAYS];
+    uint64_t full_ns[WAYS];
     for (size_t i = 0; i < WAYS; i++) {
-        tenants[i] = atomic_load_explicit(&set[i].key, memory_order_relaxed) & tenant_mask;
+        tenants[i] =
+            (uint8_t)(atomic_load_explicit(&set[i].key, memory_order_relaxed) >> TENANT_SHIFT);
+        full_ns[i] = atomic_load_explicit(&set[i].full_ns, memory_order_relaxed);
     }
-    struct rate_slot *victim = set;
-    uint64_t victim_ns = UINT64_MAX;
-    unsigned most = 0;
-    for (size_t i = 0; i < WAYS; i++) {
-        uint64_t full_ns = atomic_load_explicit(&set[i].full_ns, memory_order_relaxed);
-        unsigned held = tenants[i] == (key & tenant_mask);
-        for (size_t j = 0; j < WAYS; j++) {
-            held += tenants[j] == tenants[i];
-        }
-        if (held > most || (held == most && full_ns < victim_ns)) {
-            victim = &set[i];
-            victim_ns = full_ns;
-            most = held;
-        }
-    }
-    return victim;
+    return &set[rate_set_victim(tenants, full_ns, (uint8_t)(key >> TENANT_SHIFT))];
 }
 
 static struct rate_slot *slot_to_charge(struct limiter *limiter, uint64_t key, uint64_t now_ns,
@@ -273,7 +267,7 @@ struct limit_level limiter_level(struct limiter *limiter, const struct limit *li
 static struct limiter_place *count_find(struct limiter_place *set, uint64_t tag,
                                         const struct limiter_place *but)
 {
-    for (size_t i = 0; i < WAYS; i++) {
+    for (size_t i = 0; i < COUNT_WAYS; i++) {
         uint64_t word = atomic_load_explicit(&set[i].word, memory_order_acquire);
         if (&set[i] != but && word != 0 && word >> NUMBER_BITS == tag) {
             return &set[i];
@@ -282,10 +276,23 @@ static struct limiter_place *count_find(struct limiter_place *set, uint64_t tag,
     return NULL;
 }
 
+/* A count cannot be evicted, so each tenant leaves room for the others. */
+static bool count_has_room(struct limiter_place *set, uint8_t tenant)
+{
+    unsigned held = 0;
+    unsigned unused = 0;
+    for (size_t i = 0; i < COUNT_WAYS; i++) {
+        uint64_t word = atomic_load_explicit(&set[i].word, memory_order_relaxed);
+        unused += word == 0;
+        held += word != 0 && word >> COUNT_TENANT_SHIFT == tenant;
+    }
+    return held < unused;
+}
+
 /* True: *ret_place is one that has the tag and was claimed here with the number 1. */
 static bool count_claim(struct limiter_place *set, uint64_t tag, struct limiter_place **ret_place)
 {
-    for (size_t i = 0; i < WAYS; i++) {
+    for (size_t i = 0; i < COUNT_WAYS; i++) {
         uint64_t free_word = 0;
         if (atomic_compare_exchange_strong_explicit(&set[i].word, &free_word,
                                                     tag << NUMBER_BITS | 1, memory_order_acq_rel,
@@ -320,8 +327,8 @@ struct limiter_place *limiter_enter(struct limiter *limiter, const struct limit 
     if (limit->cluster) {
         key = limit_id(limiter, (const char *)&key, sizeof(key));
     }
-    struct limiter_place *set = limiter->counts + (key % (COUNT_SLOTS / WAYS)) * WAYS;
-    uint64_t tag = key >> NUMBER_BITS;
+    struct limiter_place *set = limiter->counts + (key % (COUNT_SLOTS / COUNT_WAYS)) * COUNT_WAYS;
+    uint64_t tag = ((uint64_t)limit->tenant << COUNT_TENANT_SHIFT | key >> 8) >> NUMBER_BITS;
     for (unsigned attempt = 0;; attempt++) {
         struct limiter_place *place = count_find(set, tag, NULL);
         if (place != NULL) {
@@ -334,7 +341,7 @@ struct limiter_place *limiter_enter(struct limiter *limiter, const struct limit 
                 continue;
             }
         }
-        if (!count_claim(set, tag, &place)) {
+        if (!count_has_room(set, limit->tenant) || !count_claim(set, tag, &place)) {
             return NULL;
         }
         /* Another worker may have claimed a second one for the same key in this moment. */

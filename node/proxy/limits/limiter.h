@@ -7,7 +7,7 @@
  * secret, so a look-up costs the same whatever the number of keys (RATE_SLOTS and COUNT_SLOTS of
  * them); when all places of a key's set are taken, the tenant with the most of them loses the
  * rate that is full soonest, while a count is never forgotten: who finds no place for it is
- * refused.
+ * refused. A tenant gets a further count in a set only while it has fewer there than are free.
  *
  * What a limit knows is found by its id alone, so that it survives every change that keeps the id.
  * Rates that count over all nodes are kept in a third table (cluster_rates.h).
@@ -28,7 +28,7 @@ struct limit {
     uint64_t interval_ns; /* between two at the steady rate; 0: no limit on the rate */
     uint64_t slack_ns;    /* how far ahead of the steady rate a burst may be */
     uint32_t at_once;     /* 0: no limit on the number */
-    uint8_t tenant;       /* a hash of the namespace, which the caller may set */
+    uint8_t tenant;       /* from limit_tenant; 0: the node itself */
     bool cluster;         /* see limit_share */
 };
 
@@ -38,6 +38,9 @@ void limit_init(struct limit *limit, uint64_t id, uint32_t requests, uint32_t wi
 
 /* The same for the same bytes on this node and in this run. */
 uint64_t limit_id(const struct limiter *limiter, const char *bytes, size_t len);
+
+/* A hash of the namespace of "namespace/name". It is never 0. */
+uint8_t limit_tenant(const struct limiter *limiter, const char *id);
 
 /* Makes the rate count over all nodes that use the same name. at_once still counts per node. */
 void limit_share(struct limiter *limiter, struct limit *limit, const char *name);

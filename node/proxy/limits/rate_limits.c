@@ -16,12 +16,6 @@ static const char *without_kind(const char *route)
                                                                                 : route;
 }
 
-static uint8_t tenant_of(const struct limiter *limiter, const char *route)
-{
-    const char *name = without_kind(route);
-    return (uint8_t)limit_id(limiter, name, strcspn(name, "/"));
-}
-
 /* Names the route or group that has the buckets. No route's name contains "//". */
 static char *owner_of(const char *route, const char *group)
 {
@@ -58,7 +52,7 @@ static int add_rule(struct rate_limits *limits, const char *route, const Skein__
                           from->burst, from->connections, (int)from->key, name != NULL ? name : "");
     limit_init(&rule->limit, limit_id(limits->limiter, id, strlen(id)), from->requests, window_ms,
                from->burst, from->connections);
-    rule->limit.tenant = tenant_of(limits->limiter, route);
+    rule->limit.tenant = limit_tenant(limits->limiter, without_kind(route));
     if (rate_limit_is_cluster_wide(from)) {
         limit_share(limits->limiter, &rule->limit, id);
     }
@@ -75,6 +69,7 @@ static void add_route_total(struct rate_limits *limits, const char *route, uint3
         .key = SKEIN__RATE_LIMIT__KEY__Route, .status = 503, .is_route_total = true};
     char *id = mem_printf("route %s", route);
     limit_init(&rule->limit, limit_id(limits->limiter, id, strlen(id)), 0, 0, 0, connections);
+    rule->limit.tenant = limit_tenant(limits->limiter, without_kind(route));
     mem_free(id);
 }
 

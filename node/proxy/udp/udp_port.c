@@ -156,6 +156,7 @@ static int rule_new(struct proxy *proxy, uint16_t number, const struct proxy_tcp
         char *id = mem_printf("flows %s", from->route);
         limit_init(&rule->per_client, limit_id(rule->limiter, id, strlen(id)), 0, 0, 0,
                    from->udp.flows_per_client);
+        rule->per_client.tenant = limit_tenant(rule->limiter, from->route);
         mem_free(id);
     }
     *ret_rule = rule;

@@ -172,7 +172,7 @@ static void watch(struct world *world, struct watcher *watcher, const char *host
                   uint64_t interval_ms, uint64_t hold_ms)
 {
     watcher->watch =
-        resolver_watch(world->resolver, host, interval_ms, hold_ms, on_changed, watcher);
+        resolver_watch(world->resolver, 0, host, interval_ms, hold_ms, on_changed, watcher);
 }
 
 /* "10.0.0.1 [::1]" or "error", of the watch as it stands. */
@@ -355,6 +355,27 @@ static void test_dead_names_do_not_block_others(void **state)
     }
 }
 
+static void test_slow_names_do_not_block_another_tenant(void **state)
+{
+    struct world *world = *state;
+    struct watcher slow[12] = {0};
+    for (size_t i = 0; i < ARRAY_LEN(slow); i++) {
+        char host[16];
+        (void)snprintf(host, sizeof(host), "slow%zu", i);
+        serve(host, NULL, true);
+        slow[i].watch = resolver_watch(world->resolver, 1, host, NEVER_MS, 0, on_changed, &slow[i]);
+    }
+    while (held() < RESOLVER_THREADS_MAX) {
+        (void)uv_run(&world->loop, UV_RUN_NOWAIT);
+    }
+    serve("alive", "10.0.0.1:0", false);
+    watch(world, &world->a, "alive", NEVER_MS, UINT64_MAX);
+    await(world, &world->a, "ok 10.0.0.1");
+    for (size_t i = 0; i < ARRAY_LEN(slow); i++) {
+        resolver_unwatch(slow[i].watch);
+    }
+}
+
 static void test_end_does_not_wait(void **state)
 {
     struct world *world = *state;
@@ -452,6 +473,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(test_hold_runs_out_by_watcher, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_failing_from_the_start, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_dead_names_do_not_block_others, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(test_slow_names_do_not_block_another_tenant, set_up,
+                                        tear_down),
         cmocka_unit_test_setup_teardown(test_end_does_not_wait, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_unwatch_within_a_call, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_many_addresses_are_cut, set_up, tear_down),

@@ -245,10 +245,9 @@ static void levels_and_refunds(void **state)
     }
 }
 
-static void a_flood_evicts_only_its_own_tenant(void **state)
+static void flood(bool is_cluster_wide)
 {
-    (void)state;
-    enum { KEYS = 2000, FLOOD = 1000000 };
+    enum { KEYS = 500, FLOOD = 1000000 };
     const uint64_t now = UINT64_C(1) << 63; /* the buckets of other tests are full again */
     struct limit quiet;
     struct limit flooded;
@@ -256,12 +255,34 @@ static void a_flood_evicts_only_its_own_tenant(void **state)
     limit_init(&flooded, limit_id(limiter, "flooded", 7), 1, 86400000, 0, 0);
     quiet.tenant = 1;
     flooded.tenant = 2;
+    if (is_cluster_wide) {
+        limit_share(limiter, &quiet, "quiet");
+        limit_share(limiter, &flooded, "flooded");
+    }
     for (uint32_t i = 0; i < KEYS + FLOOD; i++) {
         const struct limit *limit = i < KEYS ? &quiet : &flooded;
         assert_true(take(limit, limiter_key_bytes(limiter, limit, (const char *)&i, 4), now));
     }
     for (uint32_t i = 0; i < KEYS; i++) {
         assert_false(take(&quiet, limiter_key_bytes(limiter, &quiet, (const char *)&i, 4), now));
+    }
+}
+
+static void a_flood_evicts_only_its_own_tenant(void **state UNUSED)
+{
+    flood(false);
+    flood(true);
+}
+
+static void a_flood_of_counts_leaves_room_for_other_tenants(void **state UNUSED)
+{
+    enum { KEYS = 500, FLOOD = 1000000 };
+    struct limit limit;
+    limit_init(&limit, limit_id(limiter, "counts", 6), 0, 0, 0, 1);
+    for (uint32_t i = 0; i < FLOOD + KEYS; i++) {
+        limit.tenant = i < FLOOD ? 1 : 2;
+        uint64_t key = limiter_key_bytes(limiter, &limit, (const char *)&i, 4);
+        assert_true(limiter_enter(limiter, &limit, key) != NULL || i < FLOOD);
     }
 }
 
@@ -284,6 +305,7 @@ int main(void)
         cmocka_unit_test(threads_share_one_limit),
         cmocka_unit_test(levels_and_refunds),
         cmocka_unit_test(a_flood_evicts_only_its_own_tenant),
+        cmocka_unit_test(a_flood_of_counts_leaves_room_for_other_tenants),
     };
     return cmocka_run_group_tests(tests, set_up, tear_down);
 }
