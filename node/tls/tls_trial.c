@@ -49,6 +49,11 @@ static int run(const struct trial *trial, struct err_info *err)
     SSL_CTX *ctx = SSL_CTX_new(TLS_method());
     ASSERT(ctx != NULL);
     bool good = tls_make_common(ctx, trial->policy);
+    if (trial->policy == NULL && trial->max_version == TLS1_3_VERSION) {
+        /* The group is independent of the certificate here, and the system may prefer a slow one.
+         */
+        good = good && SSL_CTX_set1_groups_list(ctx, unconst("P-256")) == 1;
+    }
     SSL *client = SSL_new(ctx);
     SSL *server = SSL_new(ctx);
     ASSERT(client != NULL && server != NULL);
