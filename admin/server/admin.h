@@ -134,6 +134,10 @@ struct admin_ops {
      * and the checks that are under way. */
     void (*settled)(void *ctx, void (*callback)(void *arg), void *arg);
 
+    /* Whether the node needs further turns to compile its changes. Reading an object would do all
+     * of that work immediately, so calls wait. May be NULL. */
+    bool (*is_compiling)(void *ctx);
+
     /* Self first. Fills at most cap, returns how many there are. */
     size_t (*members)(void *ctx, struct admin_member *ret_members, size_t cap);
 

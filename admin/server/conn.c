@@ -75,13 +75,32 @@ static bool refuse_by_head(struct conn *conn, const struct h1_head *head, const 
     return !call_check_query(call, bytes + head->query.off, head->query.len);
 }
 
+static void on_postponed(void *arg)
+{
+    struct call *call = arg;
+    if (call->conn != NULL && !call_refuse_stopping(call)) {
+        call->match.route->handler(call);
+    }
+    call_release(call);
+}
+
+static bool reads_objects(const struct route *route)
+{
+    return strncmp(route->path, "/v1/", strlen("/v1/")) == 0 && route->handler != handle_cluster;
+}
+
 static void dispatch(struct conn *conn)
 {
     struct call *call = conn->call;
     call->body_unread = false;
     enter(conn, CONN_ANSWER);
     stream_pause(conn->stream);
-    if (!call_refuse_stopping(call)) {
+    if (reads_objects(call->match.route) && admin_must_wait(call->admin)) {
+        call_hold(call);
+        call->postponed = (struct job){.done = on_postponed, .arg = call};
+        job_turn(&call->admin->jobs, &call->postponed);
+        admin_kick(call->admin);
+    } else if (!call_refuse_stopping(call)) {
         call->match.route->handler(call);
     }
 }
@@ -341,6 +360,10 @@ void conn_pump(struct conn *conn)
     struct buf part;
     if (stream_is_congested(conn->stream)) {
         return; /* on_drained goes on */
+    }
+    if (reads_objects(call->match.route) && admin_must_wait(conn->admin)) {
+        admin_kick(conn->admin);
+        return;
     }
     buf_init(&part, ADMIN_ANSWER_BYTES_MAX);
     enum part what = call->produce(call, &part);

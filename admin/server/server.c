@@ -32,6 +32,13 @@ static void on_tick(uv_timer_t *timer)
     }
 }
 
+bool admin_must_wait(const struct admin *admin)
+{
+    const struct view *view = &admin->view;
+    return !admin->stopping && view->ops->is_compiling != NULL &&
+           view->ops->is_compiling(view->ctx);
+}
+
 static void on_kick(uv_idle_t *idle)
 {
     struct admin *admin = idle->data;
@@ -49,7 +56,7 @@ static void on_kick(uv_idle_t *idle)
         late = uv_hrtime() >= end_ns;
     }
     admin->count.slices += admin->jobs.turned != NULL;
-    bool more = jobs_turn(&admin->jobs);
+    bool more = (admin->jobs.turned != NULL && admin_must_wait(admin)) || jobs_turn(&admin->jobs);
     if (more || left > 0) {
         admin_kick(admin);
     }

@@ -114,6 +114,7 @@ struct call {
     uint64_t started_ns;
     unsigned pending; /* operations of the node that will call back with this call */
 
+    struct job postponed; /* see admin_must_wait */
     struct who who;
     char *path;          /* as it came, cut to ADMIN_PATH_SHOWN */
     bool bad_credential; /* one was shown that is not known, or has expired */
@@ -179,6 +180,9 @@ struct admin {
 };
 
 /* ---- server.c ---- */
+
+/* Whether work that reads objects has to wait for a later turn. */
+bool admin_must_wait(const struct admin *admin);
 
 /* Let every stream, and the jobs that wait for it, go on in the next turn of the loop. */
 void admin_kick(struct admin *admin);

@@ -19,6 +19,7 @@ enum {
     ATTEMPTS_MAX = 200,            /* each waits for another write to end */
     AUDIT_FIELD_BYTES = 64 * 1024, /* paths of changed fields in one record */
     AUDIT_DIFF_MAX = 64,           /* objects of a request whose fields are compared for it */
+    LARGE_CHANGES = 256,           /* see takes_separate_turns */
     SMALL_BYTES = 16 * 1024,       /* of a body that is read here: some milliseconds */
 };
 
@@ -505,6 +506,28 @@ static void keep_last(struct write *write)
 
 static void on_impact_turn(void *arg);
 
+/* A change between two turns outdates the plan, so only the first attempt pauses. */
+static bool takes_separate_turns(const struct write *write)
+{
+    return !write->is_single && write->plan.change_count >= LARGE_CHANGES &&
+           write->turn_ns == write->call->admin->turn_ns;
+}
+
+static void on_commit_turn(void *arg)
+{
+    struct write *write = arg;
+    const struct view *view = &write->call->admin->view;
+    if (is_over(write)) {
+        return;
+    }
+    if (view->ops->revision(view->ctx) == write->revision) {
+        commit(write);
+    } else {
+        write->turn_ns *= 2;
+        begin_plan(write);
+    }
+}
+
 static void assess(struct write *write)
 {
     const struct view *view = &write->call->admin->view;
@@ -514,6 +537,7 @@ static void assess(struct write *write)
         return;
     }
     if (!write->dry_run && view->ops->revision(view->ctx) != write->revision) {
+        write->turn_ns *= takes_separate_turns(write) ? 2 : 1;
         begin_plan(write); /* the results of the slices stay */
         return;
     }
@@ -522,6 +546,8 @@ static void assess(struct write *write)
         refuse(write, rc);
     } else if (write->dry_run || write->plan.commit_count == 0) {
         respond_done(write, view_revision(view));
+    } else if (takes_separate_turns(write)) {
+        run_later(write, on_commit_turn);
     } else {
         if (write->is_single && write->plan.results[0].action == PLAN_DELETED) {
             keep_last(write);
@@ -572,7 +598,9 @@ static void on_planned(struct write *write, int rc)
                                       &write->err);
         rc = rc == RC_OK && write->guard.duration_ms != 0 ? write_commit_guarded(write, NULL) : rc;
     }
-    if (rc == RC_OK) {
+    if (rc == RC_OK && takes_separate_turns(write)) {
+        run_later(write, on_impact_turn);
+    } else if (rc == RC_OK) {
         assess(write);
     } else if (rc != RC_BUSY || !try_again(write)) {
         refuse(write, rc);
@@ -652,6 +680,10 @@ static void on_read(void *arg)
     struct write *write = arg;
     struct call *call = write->call;
     if (is_over(write)) {
+        return;
+    }
+    if (admin_must_wait(call->admin)) {
+        run_later(write, on_read);
         return;
     }
     if (write->status == 0) {

@@ -47,10 +47,27 @@ static void fill_status(struct node *node, const struct object *object)
     MODULES_CALL(&node->control, status, self, object);
 }
 
+static bool op_is_compiling(void *ctx)
+{
+    struct control *control = ctx;
+    if (!routing_is_flushing(control->routing)) {
+        routing_flush_slice(control->routing);
+    }
+    return routing_is_flushing(control->routing);
+}
+
+/* Authentication reads the Tokens before its call waits for op_is_compiling. */
+static void flush_for_status(struct node *node, const struct kind *kind)
+{
+    if (kind->descriptor != &skein__token__descriptor) {
+        routing_flush(node->control.routing);
+    }
+}
+
 static const struct object *op_find(void *ctx, const struct kind *kind, const char *id)
 {
     struct node *node = ctx;
-    routing_flush(node->control.routing);
+    flush_for_status(node, kind);
     const struct object *object = objects_find(node->control.objects, kind, id);
     if (object != NULL) {
         fill_status(node, object);
@@ -74,7 +91,7 @@ static void op_each_from(void *ctx, const struct kind *kind, const char *from,
                          bool (*visit)(void *arg, const struct object *object), void *arg)
 {
     struct node *node = ctx;
-    routing_flush(node->control.routing);
+    flush_for_status(node, kind);
     char id[OBJECT_ID_MAX + 1];
     bool is_after = snprintf(id, sizeof(id), "%s", from != NULL ? from : "") >= (int)sizeof(id);
     for (; objects_next_id(node->control.objects, kind, is_after, id); is_after = true) {
@@ -364,6 +381,7 @@ static int op_explain(void *ctx, const json_t *question, const char *scope, json
 }
 
 const struct admin_ops node_admin_ops = {
+    .is_compiling = op_is_compiling,
     .find = op_find,
     .each_from = op_each_from,
     .each_stored = op_each_stored,

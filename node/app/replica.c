@@ -272,7 +272,14 @@ static void on_persisted(void *owner, struct mail *mail)
     } else if (node->control.phase != NODE_STOPPING && node->control.writer != NULL) {
         /* This call can acknowledge a write that arrived in the same turn of the loop, and its
          * author then expects this node to serve it. */
-        routing_flush_early(node->control.routing);
+        if (!routing_is_flushing(node->control.routing)) {
+            routing_flush_early(node->control.routing);
+        }
+        if (routing_is_flushing(node->control.routing)) {
+            int posted = mailbox_post_mt(&node->persisted, mail); /* for the next turn */
+            ASSERT(posted == RC_OK);
+            return;
+        }
         gossip_persisted(node->control.core, answer->token, answer->rc, gossip_net_now());
         if (answer->rc == RC_CORRUPT && !node->store_restarting) {
             begin_anew(node);

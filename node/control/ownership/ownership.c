@@ -410,6 +410,10 @@ static void ownership_turn(void *self, struct control *control)
     }
     egress_turn(control->routing, control->core, facts_version(control->facts), gossip_net_now());
     routing_flush_early(control->routing);
+    if (routing_is_flushing(control->routing)) {
+        control_wake(control, 0);
+        return;
+    }
     tell_view(ownership);
     if (routing_shards_moving(control->routing) &&
         !uv_is_active((const uv_handle_t *)&ownership->moves)) {
@@ -473,7 +477,7 @@ static void ownership_attach(void *self, struct control *control)
     zone_loads_assume(control->proxy, ownership->view);
     become_ready(ownership); /* what is its own when a cluster starts is there from the start */
     refresh(ownership);
-    routing_attach(control->routing, control->proxy);
+    routing_begin_attach(control->routing, control->proxy);
 }
 
 void ownership_resume(struct ownership *ownership, const struct addr *data_addr)

@@ -67,6 +67,8 @@ bool routing_is_resolving(const struct routing *routing);
 
 /* Compile everything into this proxy and follow it from now on. Borrowed until routing_free. */
 void routing_attach(struct routing *routing, struct proxy *proxy);
+/* The same, but it compiles only the first slice. */
+void routing_begin_attach(struct routing *routing, struct proxy *proxy);
 
 /* `before` is what the table held (NULL: nothing), `now` what it holds; borrowed until they change.
  */
@@ -74,9 +76,13 @@ void routing_change(struct routing *routing, const struct object *now, const str
 
 /* Compile what is marked. Cheap when nothing is. */
 void routing_flush(struct routing *routing);
-/* The same for a caller that reads no status. Until the first routing_flush, it only begins to
- * resolve names, because routing_attach compiles everything anyway. */
+/* Compiles for one slice of time. Until routing_is_flushing is false, the workers keep the previous
+ * state, the status of routes is incomplete, and no write may be acknowledged. */
+void routing_flush_slice(struct routing *routing);
+/* The same for a caller that reads no status. Until the first call of the two above, it only begins
+ * to resolve names, because routing_attach compiles everything anyway. */
 void routing_flush_early(struct routing *routing);
+bool routing_is_flushing(const struct routing *routing);
 
 /* ---- owners, with Shards (routing_shards.h) ---- */
 

@@ -11,7 +11,6 @@
 #include "node/control/routing/cert_expiry.h"
 #include "node/control/routing/routing_int.h"
 #include "proto/compat/unknown.h"
-#include "proto/validate/route_tls.h"
 #include "proto/validate/validate.h"
 
 #include <inttypes.h>
@@ -366,8 +365,8 @@ bool routing_cert_view(const struct routing *routing, const char *id,
     for (shown = cert->shown; shown != NULL; shown = shown->next) {
         const struct route *route;
         for (route = shown->host->routes; route != NULL; route = route->next) {
-            bool ended = route_tls_terminates(route_spec(route_object(route))->tls);
-            ret_view->routes += route->admitted && ended && is_last_served_with(route, cert);
+            ret_view->routes +=
+                route->admitted && route->terminates_tls && is_last_served_with(route, cert);
         }
     }
     return true;

@@ -7,6 +7,7 @@
 #include "node/base/log.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
+#include "node/control/cluster/change_marks.h"
 #include "node/control/compile/admission.h"
 #include "node/control/compile/compile.h"
 #include "node/control/compile/compile_match.h"
@@ -465,7 +466,32 @@ static void host_hand_on(struct routing *routing, struct host *host)
 
 /* ---- flushing ---- */
 
-enum { HOST_WAIT_MS = 2000 };
+enum { HOST_WAIT_MS = 2000, SLICE_MS = 20, SLICE_ITEMS_MIN = 16 };
+
+static bool slice_is_over(const struct flush_progress *progress)
+{
+    return progress->compiled >= progress->pause_count && time_mono_ms() >= progress->pause_ms;
+}
+
+bool flush_takes_item(struct routing *routing)
+{
+    bool takes = !slice_is_over(&routing->flush);
+    routing->flush.compiled += takes;
+    return takes;
+}
+
+static void restore_skipped(struct routing *routing)
+{
+    struct flush_progress *progress = &routing->flush;
+    if (progress->skipped_hosts != NULL) { /* appending walks all marks */
+        LL_CONCAT2(routing->marked_hosts, progress->skipped_hosts, marked_next);
+    }
+    if (progress->skipped_pools != NULL) {
+        LL_CONCAT2(routing->marked_pools, progress->skipped_pools, marked_next);
+    }
+    progress->skipped_hosts = NULL;
+    progress->skipped_pools = NULL;
+}
 
 /*
  * A host that serves keeps its rules for a moment when new ones lead to a backend whose names are
@@ -493,24 +519,24 @@ static bool host_waits(const struct routing *routing, struct host *host)
     return now_ms < host->wait_deadline_ms;
 }
 
-static void flush_hosts(struct routing *routing)
+/* Returns false if the slice ended first. */
+static bool flush_hosts(struct routing *routing)
 {
-    struct host *host = routing->marked_hosts;
-    routing->marked_hosts = NULL;
-    routing->hosts_wait = false;
-    while (host != NULL) {
-        struct host *next = host->marked_next;
+    while (routing->marked_hosts != NULL && !slice_is_over(&routing->flush)) {
+        struct host *host = routing->marked_hosts;
         struct routing_mark mark = routing_mark(routing);
-        host->marked = false;
+        routing->marked_hosts = host->marked_next;
         if (host_waits(routing, host)) {
             struct claim *claims = mem_array(host->route_count, sizeof(*claims));
             (void)host_admit(routing, host, claims); /* for those who ask meanwhile */
             mem_free(claims);
-            mark_host(routing, host);
+            change_mark(host->name);
+            LL_PREPEND2(routing->flush.skipped_hosts, host, marked_next);
             routing->hosts_wait = true;
-            host = next;
             continue;
         }
+        host->marked = false;
+        routing->flush.compiled++;
         if (routing->is_deferring && host->route_count != 0) {
             routing->has_deferred = true;
         } else if (host_is_elsewhere(host)) {
@@ -525,8 +551,8 @@ static void flush_hosts(struct routing *routing)
             host_free(routing, host);
         }
         routing_release(routing, mark);
-        host = next;
     }
+    return routing->marked_hosts == NULL;
 }
 
 static void flush_pool(struct routing *routing, struct pool *pool)
@@ -549,16 +575,17 @@ static void flush_pool(struct routing *routing, struct pool *pool)
 }
 
 /* The marked pools that have endpoints to serve, or those that have none. The others stay marked.
- */
-static void flush_pools(struct routing *routing, bool serving)
+ * Returns false if the slice ended first. */
+static bool flush_pools(struct routing *routing, bool serving)
 {
     struct pool *pool = routing->marked_pools;
-    routing->marked_pools = NULL;
-    while (pool != NULL) {
+    routing->marked_pools = routing->flush.skipped_pools;
+    while (pool != NULL && !slice_is_over(&routing->flush)) {
         struct pool *next = pool->marked_next;
         pool->marked = false;
         bool serves = pool->users > 0 && pool->exists && pool->endpoint_count > 0 &&
                       pool_is_active(routing, pool);
+        routing->flush.compiled += serves == serving;
         if (serves != serving) {
             mark_pool(routing, pool);
         } else if (pool->users == 0) {
@@ -570,6 +597,9 @@ static void flush_pools(struct routing *routing, bool serving)
         }
         pool = next;
     }
+    routing->flush.skipped_pools = routing->marked_pools;
+    routing->marked_pools = pool;
+    return pool == NULL;
 }
 
 /* Settings that backends are compiled with have changed: all of them are marked. */
@@ -637,8 +667,10 @@ static void flush_blockers(struct routing *routing)
     }
 }
 
-static void flush(struct routing *routing)
+/* Opens the transaction, and marks everything that the changes affect. */
+static void flush_prepare(struct routing *routing)
 {
+    restore_skipped(routing);
     if (routing->proxy != NULL) {
         proxy_begin(routing->proxy);
     }
@@ -664,15 +696,25 @@ static void flush(struct routing *routing)
         routing_tls_flush(routing);
     }
     tables_flush(routing);
+    routing->flush.stage = FLUSH_PLACEMENT;
+}
+
+static void review_marks(struct routing *routing)
+{
+    uint64_t began_ms = time_mono_ms();
     routing_shards_flush(routing);
     if (wildcards_flush(routing)) {
         routing_shards_flush(routing); /* for the hosts that were just marked */
     }
     revoke_flush(routing);
-    /* What gains comes before the hosts that will use it, what loses after the hosts that used it,
-     * so that a change of both at once leaves no moment without endpoints. */
-    flush_pools(routing, true);
-    flush_hosts(routing);
+    routing->hosts_wait = false;
+    if (routing->flush.has_paused) { /* constant changes must leave time for compiling */
+        routing->flush.pause_ms += 2 * (time_mono_ms() - began_ms);
+    }
+}
+
+static void flush_commit(struct routing *routing)
+{
     if (routing->proxy != NULL) { /* hosts that only move to other owners change one by one */
         (routing->objects_changed ? proxy_commit : proxy_commit_independent)(routing->proxy);
     }
@@ -684,18 +726,81 @@ static void flush(struct routing *routing)
     if (routing->proxy != NULL && routing->live == NULL) {
         proxy_update_datagram_ports(routing->proxy);
     }
-    if (egress_flush(routing)) {
-        flush_pools(routing, true);
-    }
-    if (!routing->hosts_wait) { /* else they still use what loses */
+}
+
+/* Returns the next stage, or the same one if the slice ended first. */
+static enum flush_stage flush_step(struct routing *routing, enum flush_stage stage)
+{
+    switch (stage) {
+    case FLUSH_PLACEMENT:
+        if (!routing_shards_place(routing)) {
+            return stage;
+        }
+        review_marks(routing);
+        return FLUSH_GAINING_POOLS;
+    case FLUSH_GAINING_POOLS:
+        return flush_pools(routing, true) ? FLUSH_HOSTS : stage;
+    case FLUSH_HOSTS:
+        return flush_hosts(routing) ? FLUSH_COMMIT : stage;
+    case FLUSH_COMMIT:
+        flush_commit(routing);
+        return FLUSH_DENIED_POOLS;
+    case FLUSH_DENIED_POOLS:
+        if (!egress_flush(routing) || !flush_pools(routing, true)) {
+            return stage;
+        }
+        if (routing->hosts_wait) {
+            return FLUSH_END; /* these hosts still use the pools that lose */
+        }
         routing_release_finished_pools(routing);
-        flush_pools(routing, true);
-        flush_pools(routing, false);
+        return FLUSH_FINISHED_POOLS;
+    case FLUSH_FINISHED_POOLS:
+        return flush_pools(routing, true) ? FLUSH_LOSING_POOLS : stage;
+    case FLUSH_LOSING_POOLS:
+        return flush_pools(routing, false) ? FLUSH_END : stage;
+    case FLUSH_END:
+    case FLUSH_IDLE:
+        break;
     }
     if (routing->proxy != NULL) {
         proxy_end_generation(routing->proxy);
     }
+    routing->flush.stage = FLUSH_IDLE; /* the call below confirms on-demand activations */
     routing_shards_flushed(routing);
+    return FLUSH_IDLE;
+}
+
+/* Changes that arrive during a pause join the open transaction. */
+static void flush(struct routing *routing, bool may_pause)
+{
+    struct flush_progress *progress = &routing->flush;
+    bool resumes = routing_is_flushing(routing);
+    progress->has_paused = resumes;
+    progress->pause_ms = time_mono_ms() + SLICE_MS;
+    progress->compiled = resumes ? progress->compiled : 0;
+    if (!resumes || progress->has_news || !may_pause) {
+        flush_prepare(routing);
+    }
+    /* Constant changes must not prevent the commit. */
+    size_t all = (size_t)HASH_COUNT(routing->routes) + HASH_COUNT(routing->hosts) +
+                 HASH_COUNT(routing->pools);
+    bool is_overtaken = resumes && progress->compiled > 3 * all;
+    progress->pause_count =
+        may_pause && !is_overtaken ? progress->compiled + SLICE_ITEMS_MIN : SIZE_MAX;
+    while (progress->stage != FLUSH_IDLE) {
+        enum flush_stage next = flush_step(routing, progress->stage);
+        if (next == progress->stage) {
+            break;
+        }
+        restore_skipped(routing);
+        progress->stage = next;
+    }
+    progress->has_news = false;
+}
+
+bool routing_is_flushing(const struct routing *routing)
+{
+    return routing->flush.stage != FLUSH_IDLE;
 }
 
 static void mark_all(struct routing *routing)
@@ -709,25 +814,37 @@ static void mark_all(struct routing *routing)
     }
 }
 
-void routing_flush(struct routing *routing)
+static void flush_for_reader(struct routing *routing, bool may_pause)
 {
     routing->is_read = true;
     if (routing->has_deferred) {
         mark_all(routing);
     }
-    flush(routing);
+    flush(routing, may_pause);
+}
+
+void routing_flush(struct routing *routing)
+{
+    flush_for_reader(routing, false);
+}
+
+void routing_flush_slice(struct routing *routing)
+{
+    flush_for_reader(routing, true);
 }
 
 void routing_flush_early(struct routing *routing)
 {
     routing->is_deferring = !routing->is_read;
-    flush(routing);
+    flush(routing, routing->is_read);
     routing->is_deferring = false;
 }
 
-void routing_attach(struct routing *routing, struct proxy *proxy)
+void routing_begin_attach(struct routing *routing, struct proxy *proxy)
 {
     routing->proxy = proxy;
+    routing->flush.compiled = 0;
+    routing->flush.has_news = true;
     routing->settings_marked = true;
     mark_all(routing);
     for (struct route_table *table = routing->tables.by_name; table != NULL;
@@ -735,5 +852,11 @@ void routing_attach(struct routing *routing, struct proxy *proxy)
         table->changed = routing->tables.marked = true;
     }
     routing_tcp_mark_all(routing);
+    routing_flush_slice(routing);
+}
+
+void routing_attach(struct routing *routing, struct proxy *proxy)
+{
+    routing_begin_attach(routing, proxy);
     routing_flush(routing);
 }

@@ -57,8 +57,9 @@ struct egress {
     struct addr *virtual_addrs;
     size_t virtual_count;
     struct pool_egress *pools;
-    bool all_stale;   /* any pool's decisions may have changed */
-    bool links_stale; /* those of `pools` may have */
+    struct pool *next_stale; /* only a later stage of the flush frees pools */
+    bool all_stale;          /* any pool's decisions may have changed */
+    bool links_stale;        /* those of `pools` may have */
     bool is_listening;
     uint64_t refresh_ms;
     uint64_t facts_version;
@@ -686,7 +687,7 @@ void egress_pool_sync(struct pool *pool)
     (void)pool_refresh(egress_of(pool->routing), pool);
 }
 
-static bool mark_if_changed(struct egress *egress, struct pool *pool)
+static void mark_if_changed(struct egress *egress, struct pool *pool)
 {
     struct routing_mark mark = routing_mark(pool->routing);
     bool changed = pool->is_loaded && pool_refresh(egress, pool);
@@ -694,28 +695,29 @@ static bool mark_if_changed(struct egress *egress, struct pool *pool)
     if (changed) {
         mark_pool(pool->routing, pool);
     }
-    return changed;
 }
 
 bool egress_flush(struct routing *routing)
 {
     struct egress *egress = egress_of(routing);
-    bool marked = false;
     egress->links_stale |= routing->tcp.ports_changed;
     routing->tcp.ports_changed = false;
-    for (struct pool *pool = routing->pools; egress->all_stale && pool != NULL;
-         pool = pool->hh.next) {
-        marked |= mark_if_changed(egress, pool);
-    }
+    egress->next_stale = egress->all_stale ? routing->pools : egress->next_stale;
     egress->all_stale = false;
+    for (; egress->next_stale != NULL; egress->next_stale = egress->next_stale->hh.next) {
+        if (!flush_takes_item(routing)) {
+            return false;
+        }
+        mark_if_changed(egress, egress->next_stale);
+    }
     /* Links do not depend on decisions, so this runs at most twice. */
     while (egress->links_stale) {
         egress->links_stale = false;
         for (const struct pool_egress *state = egress->pools; state != NULL; state = state->next) {
-            marked |= mark_if_changed(egress, state->pool);
+            mark_if_changed(egress, state->pool);
         }
     }
-    return marked;
+    return true;
 }
 
 void egress_free(struct routing *routing)

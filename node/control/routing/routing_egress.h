@@ -48,7 +48,7 @@ bool egress_restricts_provider(struct routing *routing, const char *namespace_, 
 /* Takes every change; only Settings, Namespaces and VirtualAddresses matter. */
 void egress_change(struct routing *routing, const struct object *now, const struct object *before);
 
-/* Marks the pools whose decisions have changed, and returns whether there are any. */
+/* Marks the pools whose decisions have changed. Returns false if the slice ended first. */
 bool egress_flush(struct routing *routing);
 
 /* The pool is about to be compiled. */

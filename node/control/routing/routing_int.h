@@ -43,6 +43,7 @@ struct route {
     UT_hash_handle hh;         /* by object id */
     bool is_packed : 1;
     bool admitted : 1;
+    bool terminates_tls : 1;
     bool refused : 1; /* this version cannot carry out the route or an object that it depends on */
     bool is_foreign : 1;         /* the host belongs to another namespace, and the log says so */
     bool active : 1;             /* its pools count it as compiled here; while there are Shards */
@@ -97,6 +98,32 @@ struct host_tls {
     struct host *family_prev, *family_next;
 };
 
+/* Pools that gain endpoints come before the hosts that will use them, and those that lose come
+ * after the hosts that used them, so that a change of both leaves no moment without endpoints. */
+enum flush_stage {
+    FLUSH_IDLE = 0,
+    FLUSH_PLACEMENT,
+    FLUSH_GAINING_POOLS,
+    FLUSH_HOSTS,
+    FLUSH_COMMIT,
+    FLUSH_DENIED_POOLS,
+    FLUSH_FINISHED_POOLS,
+    FLUSH_LOSING_POOLS,
+    FLUSH_END,
+};
+
+/* A flush that may pause between two hosts or pools. */
+struct flush_progress {
+    enum flush_stage stage;
+    bool has_paused;
+    bool has_news; /* something was marked during the pause, so the stages begin again */
+    struct host *skipped_hosts; /* these stay marked, and return to the marks after the stage */
+    struct pool *skipped_pools;
+    size_t compiled;    /* routes, hosts and pools, in all slices */
+    size_t pause_count; /* the slice ends once `compiled` and the clock have reached these */
+    uint64_t pause_ms;
+};
+
 struct routing {
     const struct routing *live; /* in a preview (impact/preview.c): the real index */
     struct proxy *proxy;
@@ -115,6 +142,7 @@ struct routing {
     struct routing_shards sharding;
     struct host *marked_hosts;
     struct pool *marked_pools;
+    struct flush_progress flush;
     const struct object *settings;
     struct unsupported unsupported;
     struct changed_grant *changed_grants; /* routing_grants.c */
@@ -187,6 +215,11 @@ const struct route_extra *route_extra(const struct route *route);
 struct route_extra *route_extend(struct route *route);
 /* Why the route is not served; the text is the route's from now on. */
 void route_refuse(struct route *route, char *refusal);
+
+/* ---- routing_compile.c ---- */
+
+/* Counts one item of the current flush, or returns false if the slice is over. */
+bool flush_takes_item(struct routing *routing);
 
 /* ---- routing_revoke.c: changes that may refuse requests in progress ---- */
 

@@ -141,13 +141,13 @@ void tables_change(struct routing *routing, const struct object *now, const stru
 /* The route's other listeners may redirect to the one that has changed. */
 static void mark_in_all_tables(struct routing *routing, const struct route *route)
 {
-    const char *names[ROUTE_LISTENERS_MAX];
-    size_t count = route_table_names(route_spec(route_object(route)), names);
-    for (size_t i = 0; i < count; i++) {
-        struct host *host = host_find(routing, table_find(routing, names[i]), route->host->name);
-        if (host != NULL) {
-            mark_host(routing, host);
-        }
+    const struct route *entry = NULL;
+    if (route_extra(route)->is_repeat) {
+        HASH_FIND_STR(routing->routes, route->id, entry);
+    }
+    for (entry = entry != NULL ? entry : route; entry != NULL;
+         entry = route_extra(entry)->sibling) {
+        mark_host(routing, entry->host);
     }
 }
 
@@ -160,7 +160,10 @@ void tables_flush(struct routing *routing)
         }
         table->changed = false;
         for (struct route *route = table->routes; route != NULL; route = route->extra->table_next) {
-            mark_in_all_tables(routing, route);
+            const struct route *next = route->extra->table_next;
+            if (next == NULL || strcmp(next->id, route->id) != 0) { /* once for all its aliases */
+                mark_in_all_tables(routing, route);
+            }
         }
         if (routing->proxy != NULL) {
             publish_certs(routing, table);

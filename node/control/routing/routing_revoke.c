@@ -258,7 +258,9 @@ static void flush_host(const struct routing *routing, struct host *host)
         }
         route->is_new_restriction = false;
     }
-    if (host->has_new_restriction && (!host->served || host->is_split)) {
+    /* In a paused flush, the workers may not have a served host yet. */
+    if (host->has_new_restriction &&
+        (!host->served || routing->flush.has_paused || host->is_split)) {
         revoke_covering(routing, host);
     }
     host->has_new_restriction = false;

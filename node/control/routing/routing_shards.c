@@ -348,6 +348,9 @@ void tcp_route_shards_add(struct routing *routing, struct tcp_route *route)
 
 void route_shards_remove(struct routing *routing, struct route *route)
 {
+    if (routing->sharding.next_route == route) {
+        routing->sharding.next_route = route->hh.next;
+    }
     if (!route_extra(route)->is_repeat) {
         shard_counts_move(routing->sharding.route_counts, route->mask, 0);
     }
@@ -376,6 +379,9 @@ bool route_host(struct routing *routing, const struct object *object, char *out)
 
 static void hostless_free(struct routing_shards *sharding, struct hostless *hostless)
 {
+    if (sharding->next_hostless == hostless) {
+        sharding->next_hostless = hostless->hh.next;
+    }
     HASH_DEL(sharding->hostless, hostless);
     mem_free(hostless->host);
     mem_free(hostless);
@@ -395,9 +401,8 @@ void route_host_forget(struct routing *routing, const char *id)
 /* Routes that get their host from a domain, after Shards changed. */
 static void rehome(struct routing *routing)
 {
-    struct hostless *next = routing->sharding.hostless;
-    for (size_t left = HASH_COUNT(next); left != 0; left--) { /* one that moves goes to the end */
-        const struct hostless *hostless = next;
+    while (routing->sharding.next_hostless != NULL && flush_takes_item(routing)) {
+        const struct hostless *hostless = routing->sharding.next_hostless;
         struct routing_mark mark = routing_mark(routing);
         const struct object *object =
             hostless->held != NULL
@@ -407,7 +412,7 @@ static void rehome(struct routing *routing)
         bool has = shards_host(&routing->sharding.shards, object, host);
         bool same = has ? hostless->host != NULL && strcmp(hostless->host, host) == 0
                         : hostless->host == NULL;
-        next = hostless->hh.next;
+        routing->sharding.next_hostless = hostless->hh.next; /* one that moves goes to the end */
         if (!same) {
             routing_change(routing, object, object);
         }
@@ -443,9 +448,9 @@ uint64_t route_select(const struct routing *routing, const struct shards *shards
 static void classify(struct routing *routing)
 {
     struct routing_shards *sharding = &routing->sharding;
-    struct route *route, *next;
-    sharding->classified = true;
-    HASH_ITER (hh, routing->routes, route, next) {
+    while (sharding->next_route != NULL && flush_takes_item(routing)) {
+        struct route *route = sharding->next_route;
+        sharding->next_route = route->hh.next;
         uint64_t mask = route_select(routing, &sharding->shards, route);
         if (mask != route->mask && route->host->place != NULL) {
             route->host->place->stale = true;
@@ -454,10 +459,6 @@ static void classify(struct routing *routing)
             shard_counts_move(sharding->route_counts, route->mask, mask);
         }
         route->mask = mask;
-    }
-    struct tcp_route *tcp_route, *next_tcp;
-    HASH_ITER (hh, routing->tcp.routes, tcp_route, next_tcp) {
-        tcp_route->mask = select_route(sharding, tcp_route->object);
     }
 }
 
@@ -483,32 +484,43 @@ static void begin_place(struct routing *routing, struct host *host)
     }
 }
 
+static void begin_placing(struct routing *routing)
+{
+    struct routing_shards *sharding = &routing->sharding;
+    for (size_t i = 0; i < sharding->shards.count; i++) {
+        sharding->shards.list[i]->moved = 0;
+    }
+    shards_place(&sharding->shards, sharding->view);
+    sharding->next_host = routing->hosts; /* only a later stage of the flush frees hosts */
+    if (!sharding->is_placing) {
+        sharding->is_placing = true;
+        sharding->leaving_before = sharding->leaving_count;
+    }
+}
+
 static void place_all(struct routing *routing)
 {
     struct routing_shards *sharding = &routing->sharding;
     bool begins = !sharding->sharded;
     bool known = !sharding->classified && !begins;
     uint64_t wall_ms = time_wall_ms();
-    sharding->view_marked = sharding->classified = false;
-    sharding->sharded = true;
-    for (size_t i = 0; i < sharding->shards.count; i++) {
-        sharding->shards.list[i]->moved = 0;
-    }
-    shards_place(&sharding->shards, sharding->view);
-    size_t leaving = sharding->leaving_count;
-    struct host *host, *next;
-    HASH_ITER (hh, routing->hosts, host, next) {
-        if (begins) {
-            begin_place(routing, host);
+    for (; sharding->next_host != NULL; sharding->next_host = sharding->next_host->hh.next) {
+        if (!flush_takes_item(routing)) {
+            return;
         }
-        decide_later(routing, host, known, wall_ms);
+        if (begins) {
+            begin_place(routing, sharding->next_host);
+        }
+        decide_later(routing, sharding->next_host, known, wall_ms);
     }
+    sharding->is_placing = sharding->classified = false;
+    sharding->sharded = true;
     shards_forget_before(&sharding->shards);
     routing_tcp_mark_all(routing);
     if (begins) {
         mark_pools(routing);
     }
-    if (sharding->leaving_count > leaving) {
+    if (sharding->leaving_count > sharding->leaving_before) {
         sharding->leave_from_ms =
             time_mono_ms() + (sharding->leave_ms != 0 ? sharding->leave_ms : SHARD_LEAVE_MS);
     }
@@ -548,22 +560,39 @@ static bool is_over(const struct routing_shards *sharding)
     return sharding->shards.count == 0 && sharding->entering == NULL && sharding->leaving == NULL;
 }
 
-void routing_shards_flush(struct routing *routing)
+bool routing_shards_place(struct routing *routing)
 {
     struct routing_shards *sharding = &routing->sharding;
     if (sharding->objects_marked) {
         sharding->objects_marked = false;
         shards_rebuild(&sharding->shards);
-        rehome(routing);
-        classify(routing);
-        sharding->view_marked = true;
+        sharding->next_hostless = sharding->hostless;
+        sharding->next_route = routing->routes;
+        for (struct tcp_route *route = routing->tcp.routes; route != NULL; route = route->hh.next) {
+            route->mask = select_route(sharding, route->object);
+        }
+        sharding->view_marked = sharding->classified = true;
     }
-    if (sharding->shards.count == 0 && !sharding->sharded) {
-        sharding->view_marked = false;
-        return;
+    if (sharding->view_marked &&
+        (sharding->shards.count > 0 || sharding->sharded || sharding->is_placing)) {
+        begin_placing(routing);
     }
-    if (sharding->view_marked) {
+    sharding->view_marked = false;
+    rehome(routing);
+    classify(routing);
+    if (sharding->next_hostless != NULL || sharding->next_route != NULL) {
+        return false;
+    }
+    if (sharding->is_placing) {
         place_all(routing);
+    }
+    return !sharding->is_placing;
+}
+
+void routing_shards_flush(struct routing *routing)
+{
+    if (!routing->sharding.sharded) {
+        return;
     }
     for (struct host *host = routing->marked_hosts; host != NULL; host = host->marked_next) {
         decide_now(routing, host);
@@ -598,6 +627,7 @@ void routing_set_owners(struct routing *routing, const struct owner_view *view)
 {
     routing->sharding.view = view;
     routing->sharding.self = view->self;
+    routing->flush.has_news = true;
     routing->sharding.view_marked = true;
 }
 
@@ -652,7 +682,7 @@ bool routing_shards_turn(struct routing *routing, uint64_t now_ms)
     struct routing_shards *sharding = &routing->sharding;
     uint64_t passed_ms = MIN(now_ms - sharding->turned_ms, (uint64_t)TURN_MS_MAX);
     sharding->turned_ms = now_ms;
-    sharding->credit = passed_ms * SHARD_RATE;
+    sharding->credit = routing_is_flushing(routing) ? 0 : passed_ms * SHARD_RATE;
     while (sharding->entering != NULL && sharding->credit > 0) {
         turn(routing, sharding->entering);
     }
@@ -741,7 +771,7 @@ static int demand_host(struct routing *routing, struct host *host)
     if (!allows_demand(sharding, place->mask, place->owned)) {
         return RC_NOT_FOUND;
     }
-    bool was_active = place->active && !host->marked;
+    bool was_active = place->active && !host->marked && !routing_is_flushing(routing);
     sharding->demanded_total += place->demand_ms == 0;
     place->demand_ms = time_mono_ms() + SHARD_DEMAND_MS;
     if (was_active) {
@@ -782,6 +812,7 @@ int routing_demand_tcp(struct routing *routing, uint32_t port_key)
     sharding->demanded_total += place->demand_ms == 0;
     place->demand_ms = time_mono_ms() + SHARD_DEMAND_MS;
     tcp_claims_mark(routing, claims);
+    routing->flush.has_news = true;
     sharding->demand_marked = true;
     return RC_AGAIN;
 }

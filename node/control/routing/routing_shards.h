@@ -74,6 +74,12 @@ struct routing_shards {
     uint32_t route_counts[SHARDS_MAX]; /* Routes, by bit of their masks */
     uint32_t host_counts[SHARDS_MAX];
     struct hostless *hostless;
+    /* Where routing_shards_place continues. */
+    struct hostless *next_hostless;
+    struct route *next_route;
+    struct host *next_host;
+    bool is_placing;
+    size_t leaving_before;   /* leaving_count when is_placing was set */
     struct pool **finishing; /* active until their last requests end; each counts as a user */
     size_t finishing_count;
     struct host *entering;
@@ -102,6 +108,8 @@ void tcp_route_shards_remove(struct routing *routing, struct tcp_route *route);
 bool route_host(struct routing *routing, const struct object *object, char *out);
 void route_host_forget(struct routing *routing, const char *id);
 
+/* Follows a change of Shards or members. Returns false if the slice of the flush ended first. */
+bool routing_shards_place(struct routing *routing);
 /* Before marks are worked off: decide where what is marked belongs. */
 void routing_shards_flush(struct routing *routing);
 /* After it: who waits for what was demanded is told. */

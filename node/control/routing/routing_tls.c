@@ -55,6 +55,7 @@ void route_tls_add(struct routing *routing, struct route *route)
     if (tls == NULL) {
         return;
     }
+    route->terminates_tls = route_tls_terminates(tls);
     if (tls->certificate != NULL) {
         char id[OBJECT_ID_MAX + 1];
         (void)snprintf(id, sizeof(id), "%s/%s", route_object(route)->message->metadata->namespace_,

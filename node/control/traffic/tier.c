@@ -124,14 +124,15 @@ struct reports *tier_reports(struct tier *tier)
     return &tier->reports;
 }
 
-static void tier_tick(void *self, struct control *control UNUSED)
+static void tier_tick(void *self, struct control *control)
 {
     struct tier *tier = self;
     if (tier->control->proxy != NULL) {
         collect(tier);
         tails_tick(&tier->tails, tier->control->proxy);
-        routing_flush(tier->control->routing);
-        owner_health_tick(tier->health);
+        if (!control->ops->is_compiling(control)) {
+            owner_health_tick(tier->health);
+        }
     }
     meter_tick(tier->meter, read_clocks());
     failures_tick(&tier->failing, tier->meter, &tier->reports);

@@ -238,6 +238,9 @@ static void call_settled(struct control *control)
 
 static void deliver(void *self UNUSED, struct control *control)
 {
+    if (routing_is_flushing(control->routing)) {
+        return; /* an author expects this node to serve the write */
+    }
     check_writing(control);
     check_confirming(control);
     bool ended = control->writes->finished != NULL || control->writes->writing == NULL;

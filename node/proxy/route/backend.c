@@ -533,6 +533,17 @@ void backends_publish(struct catalog *catalog)
     }
 }
 
+void backends_discard(struct catalog *catalog)
+{
+    while (catalog->changed_backends != NULL) {
+        struct backend *backend = catalog->changed_backends;
+        catalog->changed_backends = backend->next_changed;
+        set_release(&backend->other_set->retired);
+        backend->other_set = NULL;
+        backend_put(backend);
+    }
+}
+
 void backends_retire(struct catalog *catalog)
 {
     retire_sets(catalog, true);

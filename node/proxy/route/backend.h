@@ -138,6 +138,8 @@ MUST_CHECK int backend_replace(struct backend *backend, const struct proxy_backe
 /* The two steps that end a transaction. The first only stores pointers. Control thread. */
 void backends_publish(struct catalog *catalog);
 void backends_retire(struct catalog *catalog);
+/* Drops the prepared sets of a transaction that is still open when the proxy stops. */
+void backends_discard(struct catalog *catalog);
 
 /* A set for balancing only, with some entries of `set` and its policy. Control thread. */
 struct endpoint_set *set_subset(const struct endpoint_set *set, const struct set_entry *entries,

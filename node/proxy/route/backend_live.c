@@ -185,6 +185,12 @@ void backend_set_health(struct backend *backend, const struct addr *addr, enum p
 {
     const struct set_entry *entry = set_find_addr(backend_endpoints(backend), addr);
     bool down = health == PROXY_HEALTH_DOWN || health == PROXY_HEALTH_PENDING;
+    const struct set_entry *prepared = entry == NULL && backend->other_set != NULL
+                                           ? set_find_addr(backend->other_set, addr)
+                                           : NULL;
+    if (prepared != NULL) { /* no worker has seen it, and the commit counts it */
+        atomic_store(&prepared->endpoint->flags, down ? ENDPOINT_DOWN : 0);
+    }
     if (entry == NULL || down == ((endpoint_flags(entry->endpoint) & ENDPOINT_DOWN) != 0)) {
         return;
     }

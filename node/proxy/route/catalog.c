@@ -32,6 +32,7 @@ void catalog_init(struct catalog *catalog, size_t slot_count)
 
 void catalog_deinit(struct catalog *catalog)
 {
+    backends_discard(catalog);
     hosts_deinit(&catalog->hosts);
     qsbr_flush(&catalog->qsbr);
     /* Those that their owner still refers to: nobody can do that any more. */

@@ -299,6 +299,11 @@ void hosts_deinit(struct hosts *hosts)
         host_unref(atomic_load_explicit(&table->slots[i].host, memory_order_relaxed));
     }
     mem_free(table);
+    for (size_t i = 0; i < hosts->change_count; i++) { /* of a transaction that is still open */
+        host_unref(hosts->changes[i].host);
+        mem_free(hosts->changes[i].removed);
+    }
+    mem_free(hosts->changes);
 }
 
 /* Wildcards hash under another key, so that "*.x" needs no text of its own. 0 means "no entry". */

@@ -58,6 +58,16 @@ def test_new_endpoints_are_not_reached_through_the_previous_rules(nodes, make_or
         until(lambda: all(node.get("app.test").status == 403 for node in nodes), "the route is protected", 40)
 
 
+def test_a_write_that_compiles_in_slices_is_served_when_it_is_acknowledged(make_cluster, make_origin):
+    pair = make_cluster(2, workers=1).start()
+    routes = [route(f"r{i}", f"h{i}.test", "web", aliases=[f"a{j}.h{i}.test" for j in range(30)]) for i in range(200)]
+    pair[0].api.apply(documents(backend("web", make_origin("web").address), *routes))
+    for ack, denied, status in (("all", "test", 404), ("1", "example", 200)):
+        pair[0].api.put("settings", "default", {"admission": {"deniedDomains": [denied]}}, ack=ack)
+        node = pair[1 if ack == "all" else 0]
+        assert [node.get(host).status for host in ("h0.test", "h199.test")] == [status] * 2
+
+
 def test_a_writer_that_dies_during_the_transfer_leaves_nothing_behind(nodes):
     writer, *peers = nodes
     before = [peer.api.metric("skein_gossip_rows_received_total") for peer in peers]

@@ -73,7 +73,7 @@ static struct {
     struct fake_host hosts[64];
     struct fake_port ports[16];
     size_t backend_count;
-    size_t backend_calls, host_calls, tcp_calls, tcp_removals;
+    size_t backend_calls, host_calls, tcp_calls, tcp_removals, commits;
     struct tls_cert *default_cert;
     bool strict_sni;
 
@@ -351,6 +351,7 @@ void proxy_update_datagram_ports(struct proxy *proxy UNUSED)
 
 void proxy_commit(struct proxy *proxy UNUSED)
 {
+    fake.commits++;
 }
 
 void proxy_commit_independent(struct proxy *proxy UNUSED)

@@ -264,6 +264,52 @@ static void test_hosts_are_shared_when_settings_say_so(void **state)
     assert_string_equal(status_of(world, "shop/all")->heir, "other/pay");
 }
 
+enum { SLOW_HOSTS = 40 };
+
+static void on_slow_host(const struct fake_host *host UNUSED)
+{
+    uv_sleep(2);
+}
+
+static void put_slow_hosts(struct world *world, const char *path)
+{
+    fake.on_host = on_slow_host;
+    for (int i = 0; i < SLOW_HOSTS; i++) {
+        char name[16];
+        (void)snprintf(name, sizeof(name), "h%d", i);
+        put_route(world, name, name, path, "b1");
+    }
+}
+
+static void test_a_sliced_flush_commits_once(void **state)
+{
+    struct world *world = *state;
+    routing_attach(world->routing, fake_proxy());
+    put_slow_hosts(world, "/first");
+    routing_flush_slice(world->routing);
+    assert_in_range(fake.host_calls, 1, SLOW_HOSTS - 1);
+    put_slow_hosts(world, "/second");
+    while (routing_is_flushing(world->routing)) {
+        assert_int_equal(fake.commits, 0);
+        routing_flush_slice(world->routing);
+    }
+    assert_int_equal(fake.commits, 1);
+    for (size_t i = 0; i < SLOW_HOSTS; i++) {
+        assert_string_equal(fake.hosts[i].rules[0].path, "/second");
+    }
+}
+
+static void test_constant_changes_do_not_prevent_the_commit(void **state)
+{
+    struct world *world = *state;
+    routing_attach(world->routing, fake_proxy());
+    for (int slices = 0; fake.commits == 0; slices++) {
+        assert_true(slices < 30);
+        put_slow_hosts(world, "/");
+        routing_flush_slice(world->routing);
+    }
+}
+
 static void test_missing_backend(void **state)
 {
     struct world *world = *state;
@@ -600,6 +646,9 @@ int main(void)
                                         tear_down),
         cmocka_unit_test_setup_teardown(test_cost_is_local, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_no_gap, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(test_a_sliced_flush_commits_once, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(test_constant_changes_do_not_prevent_the_commit, set_up,
+                                        tear_down),
         cmocka_unit_test_setup_teardown(test_attach_late, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_names_are_expanded, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_no_gap_for_names, set_up, tear_down),

@@ -178,9 +178,24 @@ static void test_tokens_find_their_endpoints(void **state)
     assert_null(set_find_token(set, token));
 }
 
+static void a_verdict_during_a_transaction_is_kept(void **state UNUSED)
+{
+    struct addr added;
+    assert_int_equal(addr_parse("[2001:db8::1]:3", &added, NULL), RC_OK);
+    configure(2);
+    catalog.in_transaction = true;
+    configure(3);
+    backend_set_health(backend, &added, PROXY_HEALTH_DOWN, NOW_MS);
+    backends_publish(&catalog);
+    backends_retire(&catalog);
+    assert_int_equal(backend->available, 2);
+    configure(4); /* the teardown frees the open transaction */
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup_teardown(a_verdict_during_a_transaction_is_kept, setup, teardown),
         cmocka_unit_test_setup_teardown(test_failures_within_the_window_eject, setup, teardown),
         cmocka_unit_test_setup_teardown(test_each_time_takes_longer, setup, teardown),
         cmocka_unit_test_setup_teardown(test_some_always_stay, setup, teardown),

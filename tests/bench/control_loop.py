@@ -1,0 +1,173 @@
+#!/usr/bin/python3
+"""Measures how long writes and a restart hold the control loop. Each route has TLS, a Backend and two endpoints.
+
+    tests/bench/control_loop.py                                       # 50,000 routes on two nodes
+    tests/bench/control_loop.py --routes 500000 --bare --only start
+
+Each row has the client's latency with ack=all, and the longest turn on the node that got the write and on its peer,
+until both have settled. A turn is given as CPU time of the control thread, and as elapsed time.
+"""
+
+import argparse
+import os
+import re
+import sys
+import tempfile
+import time
+from collections.abc import Callable
+from typing import Any
+
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
+
+import machine  # noqa: E402
+from many_certs import Authority  # noqa: E402
+from support.api import backend, documents, route  # noqa: E402
+from support.cluster import BIN, Cluster, Node  # noqa: E402
+from support.ports import free_port  # noqa: E402
+from support.wait import until  # noqa: E402
+
+BATCH = 2000
+PRELOAD = {"LD_PRELOAD": os.path.join(BIN, "bench/libturn_times.so")}
+Object = dict[str, Any]
+
+
+def sites(numbers: range, namespace: str = "default", **spec: Any) -> list[Object]:
+    objects = []
+    for i in numbers:
+        network = f"127.{1 + i // 250 % 250}.{i % 250}"
+        objects += [route(f"r{i}", f"h{i}.{namespace}.test", f"b{i}", "common", namespace=namespace,
+                          tls={"termination": "Edge"}, **spec),
+                    backend(f"b{i}", f"{network}.1:9", f"{network}.2:9", namespace=namespace)]
+    for item in objects:
+        item["metadata"]["labels"] = {"app": namespace}
+    return objects
+
+
+def named(kind: str, name: str, labels: dict[str, str] | None = None, /, **spec: Any) -> Object:
+    return {"kind": kind, "metadata": {"name": name, "labels": labels or {}}, "spec": spec}
+
+
+def longest_turn(node: Node, since_s: float) -> str:
+    turns = [(float(cpu), float(elapsed)) for end, cpu, elapsed in re.findall(r"\nturn (\S+) (\S+) (\S+)", node.log())
+             if float(end) > since_s * 1000]
+    return " / ".join(f"{max(column):.0f}" for column in zip((2, 2), *turns))
+
+
+class Bench:
+    def __init__(self, cluster: Cluster) -> None:
+        self.cluster, self.authority = cluster, Authority("ec")
+
+    def send(self, body: str, query: str = "") -> None:
+        self.cluster[0].api.call("POST", f"/v1/apply?ack=all{query}", body, timeout=600, expect=(200, 202))
+
+    def settle(self) -> None:
+        def is_settled() -> bool:
+            pids = [node.process.pid for node in self.cluster]
+            before = machine.cpu_ns(pids)
+            time.sleep(0.25)
+            return machine.cpu_ns(pids) - before < 8e6 and not any(
+                node.api.metric("skein_owner_hosts_waiting") for node in self.cluster)
+
+        until(is_settled, "the nodes are idle", 600)
+
+    def measure(self, name: str, action: Callable[[], object]) -> None:
+        began = time.monotonic()
+        action()
+        latency_ms = (time.monotonic() - began) * 1000
+        self.settle()
+        print(f"| {name} | {latency_ms:.0f} |", *(f"{longest_turn(node, began)} |" for node in self.cluster), flush=True)
+
+    def write(self, name: str, *objects: Object, query: str = "") -> None:
+        body = documents(*objects)
+        self.measure(name, lambda: self.send(body, query))
+
+    def delete(self, item: Object) -> None:
+        self.write(f"Delete the {item['kind']}", item, query="&delete=true")
+
+    def shared(self) -> None:
+        self.write("Edit the Backend of all routes", backend("common", "127.0.0.2:9"))
+        self.delete(backend("common"))
+        self.write("Create that Backend", backend("common", "127.0.0.1:9"))
+        wildcard = self.authority.certificate("all", "*.default.test", 1)
+        self.write("Renew the Certificate of all routes", wildcard)
+        self.delete(wildcard)
+        self.write("Create that Certificate", wildcard)
+        self.write("Settings: balance", named("Settings", "default", balance="Random"))
+        self.write("Settings: TLS and admission",
+                   named("Settings", "default", tls={"profile": "Modern"}, admission={"ownership": "Shared"}))
+        self.delete(named("Settings", "default"))
+        self.write("Namespace: endpoint policy", named("Namespace", "default", endpointPolicy={"deny": ["10.0.0.0/8"]}))
+        self.write("Namespace: no policy", named("Namespace", "default"))
+        listener = named("Listener", "extra", port=free_port(), protocol="Https")
+        self.write("Create a Listener", listener)
+        self.delete(listener)
+
+    def shards(self) -> None:
+        self.write("First Shard", named("Shard", "all", owners=1))
+        self.write("Namespace: labels", named("Namespace", "default", {"tier": "a"}))
+        self.write("Node: labels", named("Node", "r1", labels={"tier": "a"}))
+        self.write("Shard: route selector", named("Shard", "all", owners=1, routeSelector="app!=none"))
+        self.delete(named("Shard", "all"))
+
+    def bulk(self) -> None:
+        for count in (500, 5000):
+            self.write(f"Create {count} routes", *sites(range(count), "bulk"))
+            self.write(f"Edit {count} routes", *sites(range(count), "bulk", path="/new"))
+            self.write(f"Prune {count} routes", *sites(range(1), "bulk"), query="&prune=true&selector=app=bulk")
+
+    def certificates(self) -> None:
+        routes = [route(f"c{i}", f"c{i}.own.test", "common", tls={"termination": "Edge"}) for i in range(2000)]
+        for verb in ("Create", "Renew"):
+            self.write(f"{verb} 2000 Certificates with routes", *routes,
+                       *(self.authority.certificate(f"c{i}", f"c{i}.own.test", i) for i in range(2000)))
+
+    def start(self) -> None:
+        node, peer = self.cluster
+        node.kill()
+        until(lambda: any(one["state"] == "dead" for one in peer.api.cluster()["members"]), "the peer notices", 60)
+        states = ["dead"]
+
+        def is_ready() -> bool:
+            member = next(one for one in peer.api.cluster()["members"] if one["name"] == node.name)
+            if member["state"] != states[-1]:
+                states.append(member["state"])
+            return states[-1] == "alive" and node.log().count("ready: why=") == 2
+
+        self.cluster.restart(node, env=PRELOAD)
+        self.measure("Restart", lambda: until(is_ready, "the node is ready", 600, pause=0.1))
+        print("\nThe peer saw the restarted node as:", ", ".join(states[1:]))
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--routes", type=int, default=50000)
+    parser.add_argument("--bare", action="store_true", help="all routes share one Backend, and load sooner")
+    parts = ["shared", "shards", "bulk", "certificates", "start"]
+    parser.add_argument("--only", nargs="+", choices=parts, default=parts)
+    options = parser.parse_args()
+    assert os.path.exists(PRELOAD["LD_PRELOAD"]), "build the target turn_times first"
+    with tempfile.TemporaryDirectory() as folder:
+        cluster = Cluster(folder, 2, workers=1)
+        try:
+            cluster[0].start(env=PRELOAD)
+            cluster.restart(cluster[1], env=PRELOAD)
+            bench = Bench(cluster.wait_ready())
+            bench.send(documents(backend("common", "127.0.0.1:9"),
+                                 bench.authority.certificate("all", "*.default.test", 0)))
+            for first in range(0, options.routes, BATCH):
+                namespace = "default" if first < 50000 else f"n{first // 50000}"
+                objects = sites(range(first, min(first + BATCH, options.routes)), namespace)
+                if options.bare:
+                    objects = [{**one, "spec": {**one["spec"], "to": [{"backend": "common"}]}} for one in objects[::2]]
+                bench.send(documents(backend("common", "127.0.0.1:9", namespace=namespace), *objects))
+            bench.settle()
+            print(f"{machine.describe()}; {options.routes} routes; times in ms\n")
+            print("| Write | Latency | Turn, CPU / elapsed | Turn on the peer |\n| --- | --- | --- | --- |", flush=True)
+            for part in options.only:
+                getattr(bench, part)()
+        finally:
+            cluster.stop()
+
+
+if __name__ == "__main__":
+    main()
