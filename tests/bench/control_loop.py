@@ -75,7 +75,8 @@ class Bench:
         action()
         latency_ms = (time.monotonic() - began) * 1000
         self.settle()
-        print(f"| {name} | {latency_ms:.0f} |", *(f"{longest_turn(node, began)} |" for node in self.cluster), flush=True)
+        turns = " | ".join(longest_turn(node, began) for node in self.cluster)
+        print(f"| {name} | {latency_ms:.0f} | {turns} |", flush=True)
 
     def write(self, name: str, *objects: Object, query: str = "") -> None:
         body = documents(*objects)

@@ -477,7 +477,9 @@ static void ownership_attach(void *self, struct control *control)
     zone_loads_assume(control->proxy, ownership->view);
     become_ready(ownership); /* what is its own when a cluster starts is there from the start */
     refresh(ownership);
-    routing_begin_attach(control->routing, control->proxy);
+    /* A successor serves in this turn. Otherwise share_awaits_verdicts waits for the slices. */
+    (control->is_successor ? routing_attach : routing_begin_attach)(control->routing,
+                                                                    control->proxy);
 }
 
 void ownership_resume(struct ownership *ownership, const struct addr *data_addr)

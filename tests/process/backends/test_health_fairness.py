@@ -43,6 +43,6 @@ def test_mass_failures_do_not_suspend_the_verdicts_of_another_namespace(make_clu
         node.start(join=[] if node is nodes[0] else [nodes[0].gossip_address], extra=("--cluster.ownerJoin", "300ms"))
     nodes.wait_ready()
     closed = [f"127.0.0.1:{free_port()}" for _ in range(4)]
-    nodes[0].api.apply(documents(*(item for i in range(3) for item in checked(f"n{i}", "web", *closed, interval="10m"))))
+    nodes[0].api.apply(documents(*(one for i in range(3) for one in checked(f"n{i}", "web", *closed, interval="10m"))))
     until(lambda: any(node.api.metric("skein_health_degraded") for node in nodes), "a node suspects isolation", 20)
     assert_failure_is_detected(nodes)
