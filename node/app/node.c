@@ -185,7 +185,6 @@ static int open_data_plane(struct node *node, struct err_info *err)
     proxy_set_hop_udp_port(node->control.proxy, node->control.resolved->hop_udp_port);
     own_ports(node);
     MODULES_CALL(&node->control, attach, self, &node->control);
-    routing_flush(node->control.routing); /* opens the ports of TcpRoutes */
     takeover_report_readiness(node);
     crash_guard_turn(node->control.crash_guard, true); /* the first request may be fatal */
     return takeover_step(node, HANDOFF_SYNCED, err);

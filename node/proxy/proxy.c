@@ -465,7 +465,9 @@ void proxy_set_defaults(struct proxy *proxy, const struct proxy_defaults *defaul
     }
     span_exporter_set(proxy->spans, defaults->spec != NULL ? defaults->spec->tracing : NULL);
     proxy_cache_set_size(proxy, defaults->spec);
-    proxy_publish_settings(proxy); /* a transaction holds one change of them */
+    if (proxy->next_settings != NULL) {
+        settings_release(&proxy->next_settings->retired); /* no worker has seen them */
+    }
     proxy->next_settings = settings;
     if (!proxy->catalog.in_transaction) {
         proxy_publish_settings(proxy);
@@ -676,6 +678,7 @@ void proxy_free(struct proxy *proxy)
     for (size_t i = 0; proxy->running && i < proxy->worker_count; i++) {
         thread_join(proxy->workers[i]);
     }
+    proxy_publish_settings(proxy); /* those of an open transaction, to free them */
     proxy_discard(proxy);
 }
 

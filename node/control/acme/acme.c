@@ -235,6 +235,9 @@ static void acme_turn(void *self, struct control *control)
         acme->records.proxy = control->proxy;
         records_publish(&acme->records);
     }
+    if (routing_is_flushing(control->routing)) {
+        return; /* orders depend on the admission of routes */
+    }
     wildcard_index_turn(acme->wildcards);
     size_t records = json_object_size(acme->records.by_id);
     if ((acme->config != NULL || records > 0) && time_mono_ms() >= acme->next_scan_ms) {

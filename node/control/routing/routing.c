@@ -40,6 +40,7 @@ void routing_use_objects(struct routing *routing, struct objects *objects)
 
 void mark_host(struct routing *routing, struct host *host)
 {
+    routing->flush.has_news = true;
     if (!host->marked) {
         host->marked = true;
         host->marked_next = routing->marked_hosts;
@@ -55,6 +56,7 @@ void mark_pool(struct routing *routing, struct pool *pool)
     if (routing->live == NULL) {
         change_mark(pool->name);
     }
+    routing->flush.has_news = true;
     if (!pool->marked) {
         pool->marked = true;
         pool->marked_next = routing->marked_pools;
@@ -372,6 +374,7 @@ void routing_change(struct routing *routing, const struct object *now, const str
 {
     const struct kind *kind = now != NULL ? now->kind : before->kind;
     struct route_reach had = revoke_prepare(routing, before);
+    routing->flush.has_news = true;
     routing->objects_changed = true;
     routing->blockers_changed |=
         unsupported_change(&routing->unsupported, now, before, routing->live == NULL);
