@@ -97,7 +97,7 @@ static void dispatch(struct conn *conn)
     stream_pause(conn->stream);
     if (reads_objects(call->match.route) && admin_must_wait(call->admin)) {
         call_hold(call);
-        call->postponed = (struct job){.done = on_postponed, .arg = call};
+        call->postponed = (struct job){.done = on_postponed, .arg = call, .share = call->share};
         job_turn(&call->admin->jobs, &call->postponed);
         admin_kick(call->admin);
     } else if (!call_refuse_stopping(call)) {

@@ -289,6 +289,7 @@ static void on_before_poll(uv_prepare_t *handle)
 {
     struct node *node = handle->data;
     hangs_respond();
+    replica_deliver(node);
     if (node->control.phase == NODE_STOPPING) {
         return;
     }
@@ -555,6 +556,7 @@ static void begin_stop(struct node *node)
         node->control.admin = NULL;
     }
     replica_copy_abort(node);
+    replica_deliver(node); /* only frees them now */
     write_track_abort(&node->control);
     modules_stop(&node->control);
     peers_free(node->peers);

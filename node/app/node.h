@@ -228,8 +228,9 @@ struct node {
     int exit_code;
 
     struct store *store;
-    struct mailbox persisted; /* struct persisted_mail from the store thread */
-    admin_copied copied;      /* of the backup that is being made; NULL: none */
+    struct mailbox persisted;           /* struct persisted_mail from the store thread */
+    struct persisted_mail *undelivered; /* in their order, while routing is being compiled */
+    admin_copied copied;                /* of the backup that is being made; NULL: none */
     void *copied_arg;
     bool mailbox_open;
     bool store_restarting; /* its database was damaged: an empty one is on its way */
@@ -298,6 +299,8 @@ MUST_CHECK int replica_load(struct node *node, struct err_info *err);
 /* Read secret rows that are in no table: what opens them has come. Not from within the core. */
 void replica_reread(void *ctx);
 void replica_start(struct node *node);
+/* Passes the store's waiting results to the gossip core. Call it in every turn. */
+void replica_deliver(struct node *node);
 /* For admin_ops.backup; and no answer to who asked for one, but that there will be none. */
 int replica_copy(void *ctx, admin_copied done, void *arg);
 void replica_copy_abort(struct node *node);

@@ -16,11 +16,13 @@
 
 #include <stdio.h>
 #include <string.h>
+#include <utlist.h>
 
 enum { RESTART_TOKEN = 0 /* the core counts from 1 */ };
 
 struct persisted_mail {
     struct mail mail;
+    struct persisted_mail *prev, *next;
     uint64_t token;
     int rc;
     bool is_copy; /* no batch: a backup */
@@ -257,11 +259,14 @@ static void begin_anew(struct node *node)
     gossip_disk_lost(node->control.core, gossip_net_now());
 }
 
-static void on_persisted(void *owner, struct mail *mail)
+static bool is_storing(const struct node *node)
+{
+    return node->control.phase != NODE_STOPPING && node->control.writer != NULL;
+}
+
+static void deliver_persisted(struct node *node, struct persisted_mail *answer)
 {
     static struct log_limit limit;
-    struct node *node = owner;
-    struct persisted_mail *answer = CONTAINER_OF(mail, struct persisted_mail, mail);
     uint32_t suppressed = 0;
     if (answer->is_copy) {
         end_copy(node, answer->rc, answer->copy, answer->text);
@@ -274,23 +279,38 @@ static void on_persisted(void *owner, struct mail *mail)
     }
     if (answer->token == RESTART_TOKEN) {
         node->store_restarting = false; /* if it failed, the next batch says so */
-    } else if (node->control.phase != NODE_STOPPING && node->control.writer != NULL) {
-        /* This call can acknowledge a write that arrived in the same turn of the loop, and its
-         * author then expects this node to serve it. */
-        if (!routing_is_flushing(node->control.routing)) {
-            routing_flush_early(node->control.routing);
-        }
-        if (routing_is_flushing(node->control.routing)) {
-            int posted = mailbox_post_mt(&node->persisted, mail); /* for the next turn */
-            ASSERT(posted == RC_OK);
-            return;
-        }
+    } else if (is_storing(node)) {
         gossip_persisted(node->control.core, answer->token, answer->rc, gossip_net_now());
         if (answer->rc == RC_CORRUPT && !node->store_restarting) {
             begin_anew(node);
         }
     }
     mem_free(answer);
+}
+
+/* A result can acknowledge a write, whose author then expects this node to serve it. */
+void replica_deliver(struct node *node)
+{
+    while (node->undelivered != NULL) {
+        if (is_storing(node) && !routing_is_flushing(node->control.routing)) {
+            routing_flush_early(node->control.routing);
+        }
+        if (is_storing(node) && routing_is_flushing(node->control.routing)) {
+            control_wake(&node->control, 0);
+            return;
+        }
+        struct persisted_mail *answer = node->undelivered;
+        DL_DELETE(node->undelivered, answer);
+        deliver_persisted(node, answer);
+    }
+}
+
+static void on_persisted(void *owner, struct mail *mail)
+{
+    struct node *node = owner;
+    struct persisted_mail *answer = CONTAINER_OF(mail, struct persisted_mail, mail);
+    DL_APPEND(node->undelivered, answer);
+    replica_deliver(node);
 }
 
 /* ---- loading ---- */

@@ -59,7 +59,7 @@ void prober_free(struct prober *prober);
 struct prober_target *prober_add(struct prober *prober, const struct addr *addr, const char *host,
                                  struct check_spec *spec, void *owner);
 
-/* Charges the probes of a target that was just added to a fair_tenant, instead of the node. */
+/* Charges the probes of a target that was just added to a tenant_of, instead of the node. */
 void prober_set_tenant(struct prober_target *target, uint64_t tenant);
 
 /* Of a target that was just added: what is believed of it until observations change it, and how

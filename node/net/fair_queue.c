@@ -20,11 +20,6 @@ struct fair_account {
     UT_hash_handle hh;
 };
 
-uint64_t fair_tenant(const char *id)
-{
-    return hash_sip64(0, 0, id, strcspn(id, "/"));
-}
-
 static void rank_account(struct fair_queue *queue, struct fair_account *account)
 {
     const uint64_t keys[FAIR_ORDERS] = {

@@ -11,6 +11,7 @@
 #ifndef SKEIN_NODE_NET_FAIR_QUEUE_H
 #define SKEIN_NODE_NET_FAIR_QUEUE_H
 
+#include "node/base/tenant.h"
 #include "node/net/agenda.h"
 
 /* The owner embeds it, zeroed. */
@@ -30,9 +31,7 @@ struct fair_queue {
     uint64_t turn;
 };
 
-/* The tenant of an object whose id is "namespace/name". The node's own jobs use 0. */
-uint64_t fair_tenant(const char *id);
-
+/* `tenant` is from tenant_of, or 0 for the node's own jobs. */
 void fair_add(struct fair_queue *queue, struct fair_job *job, uint64_t tenant, bool is_retry);
 
 /* Returns the job that may start now, or NULL. The caller must first remove *ret_displaced, unless

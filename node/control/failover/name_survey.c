@@ -8,6 +8,7 @@
 
 #include "node/base/hashtable.h"
 #include "node/base/mem.h"
+#include "node/base/tenant.h"
 #include "node/base/timesrc.h"
 #include "node/control/cluster/condition.h"
 #include "node/control/cluster/membership.h"
@@ -82,8 +83,10 @@ static struct resolver_view poll_name(struct name_survey *self, const char *host
         name = mem_new(sizeof(*name));
         name->host = mem_strdup(host);
         name->began_ms = now_ms;
-        name->watch = (is_srv ? resolver_watch_srv : resolver_watch)(
-            self->control->routing->resolver, host, LOOKUP_MS, UINT64_MAX, on_name_changed, NULL);
+        /* Each name counts as a tenant, so that a slow one delays no other. */
+        name->watch = (is_srv ? resolver_watch_srv
+                              : resolver_watch)(self->control->routing->resolver, tenant_of(host),
+                                                host, LOOKUP_MS, UINT64_MAX, on_name_changed, NULL);
         HASH_ADD_KEYPTR(hh, self->lookups, name->host, strlen(host), name);
     }
     if (name != NULL) {
@@ -233,7 +236,8 @@ static void sample_if_needed(struct name_survey *self, uint64_t now_ms)
 const char *name_survey_turn(struct name_survey *self)
 {
     uint64_t now_ms = time_mono_ms();
-    if (!self->is_calling && now_ms >= self->sample_due_ms + (self->lacking != 0 ? PAUSE_MS : 0)) {
+    if (!self->is_calling && !routing_is_flushing(self->control->routing) &&
+        now_ms >= self->sample_due_ms + (self->lacking != 0 ? PAUSE_MS : 0)) {
         self->lacking = 0;
         sample_if_needed(self, now_ms);
     }

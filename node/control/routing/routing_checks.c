@@ -158,7 +158,7 @@ void watched_look(struct watched *watched, enum check_vote vote, uint64_t delay_
     struct prober *prober = pool->routing->prober;
     ASSERT(watched->target == NULL);
     watched->target = prober_add(prober, &watched->addr, watched->host, watched->check, watched);
-    prober_set_tenant(watched->target, fair_tenant(pool->name));
+    prober_set_tenant(watched->target, tenant_of(pool->name));
     if (vote != CHECK_UNKNOWN || delay_ms != 0 || floor_ms != 0) {
         prober_seed(prober, watched->target, vote, delay_ms, floor_ms);
     }

@@ -158,10 +158,10 @@ static void name_sync(struct routing *routing, struct endpoint_node *node, uint6
         resolver_unwatch(node->watch);
         node->watch = NULL;
     } else if (node->watch == NULL && node_is_srv(node)) {
-        node->watch = resolver_watch_srv(routing->resolver, fair_tenant(node->pool->name),
-                                         node->host, interval_ms, hold_ms, on_name_changed, node);
+        node->watch = resolver_watch_srv(routing->resolver, tenant_of(node->pool->name), node->host,
+                                         interval_ms, hold_ms, on_name_changed, node);
     } else if (node->watch == NULL) {
-        node->watch = resolver_watch(routing->resolver, fair_tenant(node->pool->name), node->host,
+        node->watch = resolver_watch(routing->resolver, tenant_of(node->pool->name), node->host,
                                      interval_ms, hold_ms, on_name_changed, node);
     } else {
         resolver_watch_times(node->watch, interval_ms, hold_ms);

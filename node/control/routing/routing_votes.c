@@ -51,7 +51,7 @@ struct namespace_doubt {
 
 static struct namespace_doubt *find_doubt(const struct share *share, const struct pool *pool)
 {
-    uint64_t tenant = fair_tenant(pool->name);
+    uint64_t tenant = tenant_of(pool->name);
     struct namespace_doubt *found = NULL;
     HASH_FIND(hh, share->namespace_doubts, &tenant, sizeof(tenant), found);
     return found;
@@ -365,7 +365,7 @@ static struct namespace_doubt *use_doubt(struct share *share, const struct pool 
     struct namespace_doubt *own = find_doubt(share, pool);
     if (own == NULL) {
         own = mem_new(sizeof(*own));
-        own->tenant = fair_tenant(pool->name);
+        own->tenant = tenant_of(pool->name);
         HASH_ADD(hh, share->namespace_doubts, tenant, sizeof(own->tenant), own);
     }
     return own;
