@@ -185,6 +185,7 @@ static int open_data_plane(struct node *node, struct err_info *err)
         return rc;
     }
     proxy_set_hop_udp_port(node->control.proxy, node->control.resolved->hop_udp_port);
+    takeover_report_names(node); /* before attach begins further lookups */
     own_ports(node);
     MODULES_CALL(&node->control, attach, self, &node->control);
     takeover_report_readiness(node);

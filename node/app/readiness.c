@@ -195,6 +195,7 @@ static void decide(struct node *node, struct found_faults found, uint64_t now_ms
     const struct condition_fitness before = readiness->reported;
     struct fitness_input input = {.faults = found.set, .is_drained = readiness->is_drained};
     const char *shards[SHARDS_MAX];
+    input.is_stranded = reachability_is_stranded(node->control.reachability);
     time_faults(readiness, &input, now_ms);
     duties_collect(&node->control, &input, shards);
     struct fitness_verdict verdict = fitness_decide(&input);

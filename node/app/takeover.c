@@ -6,6 +6,7 @@
 #include "node/base/log.h"
 #include "node/base/log_output.h"
 #include "node/base/timesrc.h"
+#include "node/control/failover/endpoint_sample.h"
 #include "node/control/failover/vips.h"
 #include "node/control/limits/lease_sync.h"
 #include "node/net/handoff_socket.h"
@@ -186,6 +187,18 @@ int takeover_begin(struct node *node, struct err_info *err)
         keyring_free(keyring);
     }
     return takeover_step(node, HANDOFF_STARTED, err);
+}
+
+static void send_unresolved(void *node, const char *endpoint)
+{
+    send_text(node, HANDOFF_UNRESOLVED, endpoint);
+}
+
+void takeover_report_names(struct node *node)
+{
+    if (takeover_is_active(node)) {
+        names_each_unresolved(node->control.routing, send_unresolved, node);
+    }
 }
 
 void takeover_report_readiness(struct node *node)

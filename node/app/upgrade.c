@@ -6,6 +6,7 @@
 #include "node/app/node.h"
 #include "node/base/log.h"
 #include "node/base/timesrc.h"
+#include "node/control/failover/endpoint_sample.h"
 #include "node/control/failover/vips.h"
 #include "node/control/limits/lease_sync.h"
 #include "node/control/purge/purge_ops.h"
@@ -139,6 +140,13 @@ static MUST_CHECK int upgrade_check(const struct node *node, const struct handof
         return check_keys(node, message->text, err);
     case HANDOFF_BUSY_ADDRESS:
         return check_address(node, message, err);
+    case HANDOFF_UNRESOLVED:
+        return name_has_address(node->control.routing, message->text)
+                   ? err_set(err, RC_CONFLICT,
+                             "DNS fails for Endpoint %.200s, so the new process would lose its "
+                             "addresses; repair DNS, or restart the node",
+                             message->text)
+                   : RC_OK;
     case HANDOFF_NOT_READY:
         return node->readiness.problem != NULL
                    ? RC_OK

@@ -100,6 +100,8 @@ MUST_CHECK int takeover_begin(struct node *node, struct err_info *err);
 
 /* Announces a readiness problem, if there is one. Does nothing unless active. */
 void takeover_report_readiness(struct node *node);
+/* Lets the old process refuse the upgrade if it has addresses that DNS does not supply now. */
+void takeover_report_names(struct node *node);
 
 /* Stops this process instead of waiting while the old one is paused. Does nothing unless active. */
 void takeover_abort(struct node *node, const char *reason);

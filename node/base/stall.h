@@ -60,6 +60,7 @@ void stall_set_reporter(void (*report)(uint64_t subject));
 /* What the other threads do while the control thread cannot instruct them. */
 enum stall_order {
     STALL_CONTINUE = 0,
+    STALL_KEEP_SERVING,    /* the same, because no peer is better */
     STALL_OFFER_ADDRESSES, /* each virtual address goes to a node that takes it */
     STALL_REFUSE_TRAFFIC,  /* workers also refuse requests, and anycast addresses are withdrawn */
 };

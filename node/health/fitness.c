@@ -4,25 +4,29 @@
 #include "node/health/fitness.h"
 
 /* A silent link outweighs every fault for the addresses on it, and does not affect the others. */
-static uint64_t severity(const struct fitness_duty *duty, uint32_t faults, bool is_cut)
+static uint64_t severity(const struct fitness_duty *duty, uint32_t faults, unsigned cut)
 {
     if (duty == NULL || duty->kind != DUTY_ADDRESS) {
         return faults;
     }
-    return (uint64_t)is_cut << 32 | (faults & ~(uint32_t)FITNESS_LINK);
+    return (uint64_t)cut << 32 | (faults & ~(uint32_t)FITNESS_LINK);
 }
 
 bool fitness_has_substitute(const struct fitness_input *input, const struct fitness_duty *duty)
 {
     bool is_address = duty != NULL && duty->kind == DUTY_ADDRESS;
     uint32_t faults = input->faults & ~input->unconfirmed;
-    uint64_t own = severity(duty, faults, is_address && duty->is_cut);
+    uint64_t own = severity(duty, faults, is_address ? duty->cut : 0);
     for (size_t i = 0; own != 0 && i < input->peer_count; i++) {
         const struct fitness_peer *peer = &input->peers[i];
-        bool is_cut = is_address && fitness_set_has(&duty->cut_peers, i);
+        unsigned cut = 0;
+        while (is_address && cut < ARRAY_LEN(duty->cut_peers) &&
+               fitness_set_has(&duty->cut_peers[cut], i)) {
+            cut++;
+        }
         if ((peer->is_ready || (is_address && peer->is_reserve)) &&
             (duty == NULL || fitness_set_has(&duty->peers, i)) &&
-            severity(duty, peer->faults, is_cut) < own) {
+            severity(duty, peer->faults, cut) < own) {
             return true;
         }
     }
@@ -77,6 +81,7 @@ struct fitness_verdict fitness_decide(const struct fitness_input *input)
     /* Gossip declares such a node dead, so its peers serve its Forward Shards in any case. */
     verdict.refuses_traffic =
         is_control_hung && has_better && find_uncovered(input, DUTY_FORWARD_SHARD) == SIZE_MAX;
+    verdict.offers_addresses = is_control_hung ? has_better : input->is_stranded;
     bool is_useless = is_control_hung || (input->faults & FITNESS_ALL_WORKERS) != 0;
     bool blocks_stop =
         input->is_stopping && is_control_hung && (input->faults & FITNESS_WORKER) != 0;

@@ -64,8 +64,10 @@ enum fitness_duty_kind {
 struct fitness_duty {
     enum fitness_duty_kind kind;
     struct fitness_set peers;
-    struct fitness_set cut_peers; /* of an address: those whose link for it is silent */
-    bool is_cut;                  /* the same for this node, for FITNESS_CONFIRM_MS */
+    /* Of an address: how badly its link fails on this node, from 0 to 2, and for each of these two
+     * levels the peers that have reached it. */
+    unsigned cut;
+    struct fitness_set cut_peers[2];
 };
 
 struct fitness_input {
@@ -74,7 +76,8 @@ struct fitness_input {
     uint32_t unconfirmed; /* those that began less than FITNESS_CONFIRM_MS ago */
     uint64_t worker_hung_ms;
     bool is_hang_attributed; /* to a route or object, which crash containment then blocks */
-    bool is_drained;         /* by an operator */
+    bool is_stranded; /* it reaches neither its endpoints nor all peers, so it may lack a witness */
+    bool is_drained;  /* by an operator */
     bool is_stopping;
     const struct fitness_peer *peers;
     size_t peer_count;
@@ -83,13 +86,14 @@ struct fitness_input {
 };
 
 struct fitness_verdict {
-    bool is_ready;        /* passes /readyz, and owns hosts */
-    bool is_needed;       /* a Shard has no owner as good, so the node skips cluster.ownerJoin */
-    bool is_reserve;      /* not ready, but holds addresses that no better node can hold */
-    bool is_live;         /* passes /healthz, and feeds the watchdog */
-    bool refuses_traffic; /* its configuration may be stale, and every duty has a better node */
-    bool must_abort;      /* waiting for a supervisor would gain nothing */
-    size_t kept_for;      /* the duty that keeps a faulty node ready; SIZE_MAX: the cluster */
+    bool is_ready;         /* passes /readyz, and owns hosts */
+    bool is_needed;        /* a Shard has no owner as good, so the node skips cluster.ownerJoin */
+    bool is_reserve;       /* not ready, but holds addresses that no better node can hold */
+    bool is_live;          /* passes /healthz, and feeds the watchdog */
+    bool refuses_traffic;  /* its configuration may be stale, and every duty has a better node */
+    bool offers_addresses; /* to any standby, because it cannot compare the candidates */
+    bool must_abort;       /* waiting for a supervisor would gain nothing */
+    size_t kept_for;       /* the duty that keeps a faulty node ready; SIZE_MAX: the cluster */
 };
 
 struct fitness_verdict fitness_decide(const struct fitness_input *input);

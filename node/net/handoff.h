@@ -27,6 +27,7 @@ enum handoff_type {
     HANDOFF_BUSY_ADDRESS = 11,   /* address: one that it needs and cannot bind; text: the setting */
     HANDOFF_NOT_READY = 12,      /* text: why it would fail /readyz */
     HANDOFF_ADOPTS_ANYCAST = 13, /* it understands HANDOFF_VIP_ANYCAST */
+    HANDOFF_UNRESOLVED = 14,     /* text: an Endpoint whose name it cannot resolve */
     /* From the old process, in response. */
     HANDOFF_END = 20,         /* ends each response */
     HANDOFF_LOCK = 21,        /* fd: the data folder's lock */

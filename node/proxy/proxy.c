@@ -632,6 +632,11 @@ void proxy_ping(struct proxy *proxy)
     post_to_all(proxy, WORKER_MAIL_PING, NULL);
 }
 
+void proxy_refuse_standby_probes(struct proxy *proxy, bool on)
+{
+    proxy->refuses_standby_probes = on;
+}
+
 void proxy_wind_down(struct proxy *proxy, bool on)
 {
     post_to_all(proxy, on ? WORKER_MAIL_WIND_DOWN : WORKER_MAIL_WIND_UP, NULL);

@@ -82,6 +82,7 @@ static void follow_with_addresses(struct drain *drain, const struct fitness_inpu
     struct vips *vips = drain->control->vips;
     bool was_withdrawn = drain->is_withdrawn;
     drain->is_withdrawn = !verdict->is_ready && !verdict->is_reserve;
+    proxy_refuse_standby_probes(drain->control->proxy, verdict->offers_addresses);
     vips_follow_fitness(vips, input, verdict->is_reserve);
     if (!drain->is_withdrawn) {
         vips_undrain(vips);

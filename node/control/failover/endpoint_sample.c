@@ -247,6 +247,45 @@ bool names_lack_addresses(const struct routing *routing)
     return false;
 }
 
+/* Returns whether any name has an address. */
+static bool visit_unresolved(const struct routing *routing, bool pending,
+                             void (*visit)(void *arg, const char *id), void *arg)
+{
+    bool has_resolved = false;
+    size_t visits = 0;
+    for (const struct pool *pool = routing->pools; pool != NULL; pool = pool->hh.next) {
+        const struct endpoint_node *node = pool->name_count > 0 ? pool->nodes : NULL;
+        for (; node != NULL; node = node->next) {
+            struct resolver_view view = {.is_denied = true};
+            if (node->watch != NULL) {
+                resolver_view(node->watch, &view);
+            }
+            has_resolved |= view.count > 0;
+            if (view.count == 0 && !view.is_denied && view.pending == pending &&
+                visits++ < NAME_SAMPLE_MAX) {
+                visit(arg, node->id);
+            }
+        }
+    }
+    return has_resolved;
+}
+
+/* Among very many names, some are always pending. They count only if no name has resolved. */
+void names_each_unresolved(const struct routing *routing, void (*visit)(void *arg, const char *id),
+                           void *arg)
+{
+    if (!visit_unresolved(routing, false, visit, arg)) {
+        (void)visit_unresolved(routing, true, visit, arg);
+    }
+}
+
+bool name_has_address(const struct routing *routing, const char *endpoint_id)
+{
+    const struct endpoint_node *node = endpoint_find(routing, endpoint_id);
+    struct addr addr;
+    return node != NULL && node_name_addresses(node, &addr, 1) > 0;
+}
+
 /* `taken` counts the namespace's names with and without addresses, so that it gets some of both. */
 static void offer_names(const struct pool *pool, uint32_t space, size_t taken[2],
                         struct name_sample *sample)

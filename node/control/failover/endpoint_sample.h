@@ -62,4 +62,9 @@ void name_sample_take(struct routing *routing, const struct owner_member *self,
 /* Whether a name in use has failed to resolve and has no address. O(Backends). */
 bool names_lack_addresses(const struct routing *routing);
 
+/* Visits the ids of some Endpoints that have no address because DNS fails. */
+void names_each_unresolved(const struct routing *routing, void (*visit)(void *arg, const char *id),
+                           void *arg);
+bool name_has_address(const struct routing *routing, const char *endpoint_id);
+
 #endif

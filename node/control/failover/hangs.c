@@ -148,11 +148,12 @@ static void on_sample(void *arg UNUSED, const struct stall_sample *sample)
         probe_peers(hangs.hung_ms);
     }
     struct fitness_verdict verdict = fitness_decide(&input);
+    enum stall_order order = verdict.offers_addresses ? STALL_OFFER_ADDRESSES : STALL_KEEP_SERVING;
     pthread_mutex_unlock(&hangs.lock);
     if (verdict.must_abort) {
         abort();
     }
-    enum stall_order order = verdict.refuses_traffic ? STALL_REFUSE_TRAFFIC : STALL_OFFER_ADDRESSES;
+    order = verdict.refuses_traffic ? STALL_REFUSE_TRAFFIC : order;
     if (sample->is_control_hung && input.peer_count > 0 &&
         atomic_exchange(&stall_current_order, order) != order) {
         log_warn("the control thread is not responding", "effect=\"%s\"",

@@ -351,6 +351,18 @@ const char *reachability_turn(struct reachability *self, const struct proxy *pro
     return self->reach.state == REACH_DRAINED ? self->reason : NULL;
 }
 
+bool reachability_is_stranded(const struct reachability *self)
+{
+    const struct gossip *core = self->control->core;
+    for (size_t i = 1; self->reach.needs_peers && i < gossip_member_count(core); i++) {
+        enum member_state state = gossip_member_at(core, i)->state;
+        if (state == MEMBER_SUSPECT || state == MEMBER_DEAD) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* ---- life ---- */
 
 static int reachability_new(struct control *control, struct err_info *err UNUSED)

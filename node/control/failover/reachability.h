@@ -21,4 +21,7 @@ struct reachability;
  * valid until the next call. */
 const char *reachability_turn(struct reachability *self, const struct proxy *proxy);
 
+/* Whether the sampled endpoints are unreachable while a member is not alive. */
+bool reachability_is_stranded(const struct reachability *self);
+
 #endif

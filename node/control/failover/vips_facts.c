@@ -56,7 +56,8 @@ static void publish_entry(struct vips *vips, const struct vip_entry *entry)
     Skein__Facts__VipFact fact = SKEIN__FACTS__VIP_FACT__INIT;
     fact.has_able = fact.able = entry->able;
     fact.has_yields = fact.yields = entry->state.yields;
-    fact.has_cut = fact.cut = entry->state.gateway != GATEWAY_FINE;
+    fact.has_gateway = entry->state.gateway != GATEWAY_FINE;
+    fact.gateway = entry->state.gateway;
     fact.has_preferred = fact.preferred = entry->preferred;
     fact.has_holds = fact.holds = entry->view.holds;
     fact.has_term = entry->view.term != 0;
@@ -139,7 +140,7 @@ bool vips_told_read(const struct vips *vips, uint64_t key, uint64_t member,
     *ret_told = (struct vips_told){
         .able = fact->able,
         .yields = fact->yields,
-        .cut = fact->cut,
+        .gateway = fact->gateway,
         .holds = fact->holds,
         .term = fact->term,
         .since_wall_ms = fact->since_wall_ms,
@@ -255,7 +256,7 @@ static void take_gateway(struct vips *vips, struct vip_entry *entry,
                          const struct gateway_watch *watch)
 {
     enum gateway_state state = watch != NULL && entry->able ? watch->state : GATEWAY_FINE;
-    if (state != GATEWAY_FINE && entry->state.gateway == GATEWAY_FINE) {
+    if (state > entry->state.gateway) {
         entry->state.cut_ms = time_mono_ms();
         log_warn("the gateway of a virtual address does not respond", "name=%s interface=%s",
                  entry->id, entry->link);

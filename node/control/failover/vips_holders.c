@@ -22,7 +22,7 @@ static uint64_t survey(const struct vips *vips, struct vip_entry *entry)
     uint64_t term = entry->view.term;
     entry->state.has_other_holder = false;
     entry->state.other_gains = 0;
-    entry->state.duty.peers = entry->state.duty.cut_peers = (struct fitness_set){0};
+    entry->state.duty = (struct fitness_duty){0};
     for (size_t i = 0; i < gossip_member_count(core); i++) {
         const struct gossip_member *member = gossip_member_at(core, i);
         struct vips_told told;
@@ -33,8 +33,8 @@ static uint64_t survey(const struct vips *vips, struct vip_entry *entry)
         if (told.able && (told.holds || told.yields || !entry->anycast)) {
             fitness_set_add(&entry->state.duty.peers, i);
         }
-        if (told.cut) {
-            fitness_set_add(&entry->state.duty.cut_peers, i);
+        for (size_t level = 0; level < MIN(told.gateway, (uint32_t)GATEWAY_SILENT); level++) {
+            fitness_set_add(&entry->state.duty.cut_peers[level], i);
         }
         if (!told.holds || member->state > MEMBER_SUSPECT) {
             continue;
@@ -248,8 +248,8 @@ static struct fitness_duty duty_of(const struct vip_entry *entry)
 {
     struct fitness_duty duty = entry->state.duty;
     duty.kind = DUTY_ADDRESS;
-    duty.is_cut = entry->state.gateway != GATEWAY_FINE &&
-                  time_mono_ms() >= entry->state.cut_ms + FITNESS_CONFIRM_MS;
+    bool is_confirmed = time_mono_ms() >= entry->state.cut_ms + FITNESS_CONFIRM_MS;
+    duty.cut = is_confirmed ? entry->state.gateway : GATEWAY_FINE;
     return duty;
 }
 

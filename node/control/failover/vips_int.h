@@ -36,7 +36,7 @@ struct vip_entry_state {
     struct fitness_duty duty; /* its peers are the other able members, as of the last survey */
     bool yields;              /* a fitter node can hold it */
     enum gateway_state gateway;
-    uint64_t cut_ms; /* when `gateway` stopped being GATEWAY_FINE */
+    uint64_t cut_ms; /* when `gateway` last became worse */
     char anycast_problem[ANYCAST_PROBLEM_MAX];
 };
 
@@ -195,7 +195,7 @@ void vips_unpublish(struct vips *vips);
 struct vips_told {
     bool able;
     bool yields;
-    bool cut;
+    uint32_t gateway;
     bool holds;
     uint64_t term;
     uint64_t since_wall_ms;

@@ -261,6 +261,9 @@ MUST_CHECK int proxy_defaults_check(struct proxy *proxy, const struct proxy_defa
  * connections of a worker that has missed the last call go to the others. */
 void proxy_ping(struct proxy *proxy);
 
+/* Leaves the request of node/vip/service.h without a response, so that a standby takes over. */
+void proxy_refuse_standby_probes(struct proxy *proxy, bool on);
+
 /* Clients that come are served, but each connection ends with its next response; off: as always. */
 void proxy_wind_down(struct proxy *proxy, bool on);
 

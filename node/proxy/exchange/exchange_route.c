@@ -2,6 +2,7 @@
  * The first step of an exchange: which rule covers the request, and what it is allowed. Everything
  * that can be refused without an endpoint is refused here.
  */
+#include "node/base/ascii.h"
 #include "node/base/hash.h"
 #include "node/base/tenant.h"
 #include "node/http/uri.h"
@@ -141,6 +142,10 @@ static enum reason find_rule(struct exchange *exchange, const struct exchange_re
     const struct challenges *challenges = worker_challenges(worker);
     if (UNLIKELY(challenges != NULL) && respond_to_challenge(challenges, request, answer)) {
         return REASON_ACME_CHALLENGE;
+    }
+    if (UNLIKELY(worker->proxy->refuses_standby_probes) &&
+        ascii_equals(head->host_name, head->host_name_len, "skein.invalid")) {
+        return REASON_CLOSED;
     }
     struct host *host = hosts_find_in(&worker->catalog->hosts, request->table, request->tls != NULL,
                                       head->host_name, head->host_name_len);

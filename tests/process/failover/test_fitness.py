@@ -1,6 +1,7 @@
 """Traffic leaves a node that cannot serve it while a better one exists, and never leaves the last node that can."""
 
 import contextlib
+import signal
 import socket
 
 import pytest
@@ -128,11 +129,38 @@ def test_a_port_passes_nothing(start, pings):
     lab, holder, (other,) = start(2)
     if not pings:
         lab.run(f"{lab.prefix}-or", ["sysctl", "net.ipv4.icmp_echo_ignore_all=1"])
+        until(lambda: all("pings" in str(status(node)) for node in lab.nodes), "the nodes notice")
+        (holder,) = lab.owners()
+        (other,) = set(lab.nodes) - {holder}
     with dead_port(holder):
         wait_readiness(holder, 503, "the gateway on eth0 does not respond")
         wait_moved(lab, holder)
         assert "gateway" in status(other)["problem"]
     wait_readiness(holder, 200, "ready")
+
+
+def test_the_holder_loses_its_peers_and_endpoints(start):
+    lab, holder, _ = start(2)
+    ip(f"{lab.prefix}-br", f"link set in-{holder.name} down")
+    until(lambda: lab.get(VIP, HOST, timeout=6) == 200, "the address serves again", 30)
+    wait_moved(lab, holder)
+
+
+def test_the_last_node_takes_the_address_although_its_control_thread_hangs(start):
+    lab, holder, (other,) = start(2)
+    with frozen_thread(holder.process.pid):
+        wait_moved(lab, holder)
+        other.process.kill()
+        wait_moved(lab, other)
+
+
+@pytest.mark.parametrize("action, shards", [("drop", []), ("reject", [cluster_wide("Shard", "all")])])
+def test_an_upgrade_without_dns_is_refused(start, action, shards):
+    lab, node, _ = start(1, *shards)
+    with filtered(node, f"udp dport 53 {action}"):
+        node.signal(signal.SIGUSR2)
+        until(lambda: "would lose its addresses" in log_of(node), "the upgrade fails")
+        assert statuses(lab, VIP) == {200}
 
 
 def test_the_gateway_fails(start):

@@ -57,12 +57,14 @@ static void addresses(void **state UNUSED)
     struct fitness_input input = cluster(FITNESS_LINK, FITNESS_ENDPOINTS, 0, DUTY_ADDRESS);
     assert_true(fitness_decide(&input).is_reserve);
     assert_false(fitness_has_substitute(&input, &duty)); /* another link is silent */
-    duty.is_cut = true;
+    duty.cut = 2;
     peers[0].is_ready = false;
     assert_false(fitness_has_substitute(&input, &duty));
     peers[0].is_reserve = true;
     assert_true(fitness_has_substitute(&input, &duty));
-    fitness_set_add(&duty.cut_peers, 0);
+    fitness_set_add(&duty.cut_peers[0], 0);
+    assert_true(fitness_has_substitute(&input, &duty));
+    fitness_set_add(&duty.cut_peers[1], 0);
     assert_false(fitness_has_substitute(&input, &duty));
 }
 
