@@ -209,6 +209,7 @@ static void keep_reserve(struct store_writer *writer, int rc)
     atomic_store_explicit(&writer->moved_ms, 0, memory_order_relaxed);
     pthread_mutex_lock(&writer->lock);
     writer->health.uses_reserve = is_in_use;
+    writer->health.lacks_rows = is_in_use && store_is_frontier_held(writer->store);
     pthread_mutex_unlock(&writer->lock);
     if (writer->health.rc == RC_OK) {
         writer->trial_ms = is_in_use ? time_mono_ms() + TRIAL_MS : 0;

@@ -71,6 +71,7 @@ struct store_health {
     uint64_t since_ms; /* monotonic; not with RC_OK */
     char text[200];    /* for people; "" with RC_OK */
     bool uses_reserve; /* the disk is nearly full; see store_keep_reserve */
+    bool lacks_rows;   /* it is, and rows of peers are only in memory */
 };
 
 /* Never waits for the disk. Any thread. */

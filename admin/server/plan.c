@@ -518,7 +518,8 @@ static void check_changes(struct planner *planner, const struct plan_request *re
     for (size_t i = first; i < planner->plan->change_count; i++) {
         const struct admin_change *change = &planner->plan->changes[i];
         const struct object_message *message = (const void *)change->message;
-        bool has_patterns = message != NULL && patterns_cost(message) != 0;
+        bool has_patterns =
+            planner->requests->limits_patterns && message != NULL && patterns_cost(message) != 0;
         if (!has_patterns && !planner->is_mixed) {
             continue;
         }

@@ -166,7 +166,12 @@ static void publish(struct node *node)
         fitness.is_reserve = false;
         (void)node_is_ready(node, fitness.reason, sizeof(fitness.reason));
     }
-    (void)control_disk_is_writable(&node->control, &disk);
+    /* The reserve lets small writes succeed on a disk that has no room for those of the peers. */
+    if (control_disk_is_writable(&node->control, &disk) && disk.lacks_rows) {
+        disk = (struct store_health){.rc = RC_NO_SPACE,
+                                     .since_ms = time_mono_ms(),
+                                     .text = "the disk has no room for the writes of its peers"};
+    }
     condition_say(node->control.core, &disk, &fitness, gossip_net_now());
 }
 

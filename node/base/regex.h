@@ -25,7 +25,7 @@ enum match_result {
  */
 uint64_t regex_cost(const char *pattern);
 
-/* Whether the pattern compiles to no more than regex_cost assumes. New patterns must. */
+/* Whether the pattern compiles to no more than regex_cost assumes. A tenant's new patterns must. */
 bool regex_fits_cost(const char *pattern);
 
 /* Validates a pattern faster than regex_new does. Returns the number of its groups, or UINT32_MAX

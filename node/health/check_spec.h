@@ -95,6 +95,7 @@ struct check_spec {
     struct check_step *steps;
     size_t step_count;
     uint64_t tenant;        /* set by the owner; it pays for slow patterns */
+    uint64_t crash_subject; /* set by the owner */
     uint64_t digest;        /* set by the owner; equal on all nodes that run the same check */
     struct tls_target *tls; /* a reference; NULL: in clear */
 };

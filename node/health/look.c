@@ -5,6 +5,7 @@
  */
 #include "node/health/look.h"
 
+#include "node/base/crash_config.h"
 #include "node/base/mem.h"
 #include "node/health/probe_steps.h"
 #include "node/net/proxy_header.h"
@@ -237,6 +238,7 @@ static int begin_tls(struct look *look, struct tls_lib *lib)
 static void on_data(void *owner, const uint8_t *bytes, size_t len)
 {
     struct look *look = owner;
+    CRASH_SCOPE(look->spec->crash_subject);
     if (look->io.engine == NULL) {
         /* The parsers check their input limits once per piece. */
         for (size_t at = 0; at < len && !look->closing; at += LOOK_READ_BYTES) {
@@ -260,7 +262,9 @@ static void on_data(void *owner, const uint8_t *bytes, size_t len)
 
 static void on_eof(void *owner)
 {
-    end_response(owner, false);
+    struct look *look = owner;
+    CRASH_SCOPE(look->spec->crash_subject);
+    end_response(look, false);
 }
 
 /* The node itself is the client of a probe. Returns the result of stream_write. */
@@ -281,6 +285,7 @@ static int send_proxy_header(struct look *look)
 static void on_open(void *owner)
 {
     struct look *look = owner;
+    CRASH_SCOPE(look->spec->crash_subject);
     look->connected = true;
     int rc = send_proxy_header(look);
     if (rc != RC_OK) {
@@ -299,6 +304,7 @@ static void on_open(void *owner)
 static void on_closed(void *owner, enum stream_reason reason, const char *text)
 {
     struct look *look = owner;
+    CRASH_SCOPE(look->spec->crash_subject);
     (void)text;
     if (reason == STREAM_CONNECT || reason == STREAM_REFUSED) {
         char why[LOOK_TEXT_MAX];

@@ -95,3 +95,14 @@ void patterns_check_new(const struct object_message *object, const struct object
                   pattern);
     }
 }
+
+static bool compile_once(void *arg UNUSED, const char *pattern)
+{
+    regex_free(regex_new_unanchored(pattern, NULL));
+    return false;
+}
+
+void patterns_try(const ProtobufCMessage *spec)
+{
+    (void)find_pattern(spec, compile_once, NULL);
+}

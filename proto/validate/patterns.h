@@ -17,4 +17,7 @@ uint64_t patterns_cost(const struct object_message *object);
 void patterns_check_new(const struct object_message *object, const struct object_message *stored,
                         struct faults *faults);
 
+/* Compiles and discards each pattern, so that a crash is attributed before others inherit it. */
+void patterns_try(const ProtobufCMessage *spec);
+
 #endif

@@ -5,6 +5,7 @@
 
 #include "node/base/mem.h"
 #include "node/base/tenant.h"
+#include "node/control/cluster/objects.h"
 #include "node/control/compile/compile.h"
 #include "node/control/routing/routing_probe_tls.h"
 
@@ -83,6 +84,7 @@ static struct check_spec *refresh(struct pool_checks *checks, const Skein__Healt
     }
     uint64_t digest = digest_of(check, &config);
     if (current != NULL && current->digest == digest) {
+        current->crash_subject = object_crash_subject(pool_object(checks->pool));
         return check_spec_ref(current);
     }
     struct check_spec *spec = NULL;
@@ -91,6 +93,7 @@ static struct check_spec *refresh(struct pool_checks *checks, const Skein__Healt
         return NULL;
     }
     spec->digest = digest;
+    spec->crash_subject = object_crash_subject(pool_object(checks->pool));
     spec->tenant = tenant_of(checks->pool->name);
     return spec;
 }

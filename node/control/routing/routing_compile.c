@@ -22,6 +22,7 @@
 #include "node/proxy/api/proxy_datagrams.h"
 #include "node/proxy/api/proxy_transaction.h"
 #include "proto/compat/unknown.h"
+#include "proto/validate/patterns.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -688,6 +689,7 @@ static void flush_prepare(struct routing *routing)
     if (routing->settings_marked && routing->proxy != NULL) {
         CRASH_SCOPE(object_crash_subject(routing->settings));
         const Skein__SettingsSpec *spec = settings_spec_of(routing);
+        patterns_try((const void *)spec);
         struct proxy_defaults defaults = compile_defaults(spec);
         compile_settings(spec, &defaults);
         struct err_info err = {0};

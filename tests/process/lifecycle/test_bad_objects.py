@@ -72,6 +72,26 @@ def test_a_stored_route_is_closed_until_it_is_corrected(make_cluster, origin, ma
     assert status_of(node.http_port, "buggy.test", "/secret") == 200 and not blocked(node)
 
 
+def test_a_crash_in_a_health_check_blocks_its_backend(make_cluster, make_origin, origin):
+    cluster, check = make_cluster(1), {"type": "Http", "path": "/", "bodyPattern": "A.*t", "interval": "100ms"}
+    store(cluster, [*objects(origin), backend("bad", make_origin("FATAL-abort").address, healthCheck=check),
+                    route("user", "user.test", "bad")])
+    for _ in range(2):
+        start_faulty(cluster[0])
+        assert cluster[0].wait_exit() != 0
+    assert crashes_until_ready(cluster[0]) == 0 and blocked(cluster[0]) == ["Backend default/bad"]
+    assert status_of(cluster[0].http_port, "good.test") == 200
+
+
+def test_a_route_is_not_blamed_for_a_pattern_of_settings(make_cluster, origin, tmp_path):
+    cluster, pem = make_cluster(1), Path(Pki(tmp_path).leaf("ca.test").cert).read_text()
+    auth = {"policy": "Required", "ca": pem, "subjectPattern": "FATAL-abort"}
+    store(cluster, [*objects(origin), route("edge", "edge.test", "echo", tls={"termination": "Edge"}),
+                    {"kind": "Settings", "spec": {"tls": {"clientAuth": auth}}}])
+    assert crashes_until_ready(cluster[0], SKEIN_FATAL_SKIP="0") == 2
+    assert [name.split()[0] for name in blocked(cluster[0])] == ["Settings"]
+
+
 def test_objects_of_other_kinds_are_blocked_and_can_be_deleted(make_cluster, origin, tmp_path):
     cluster, leaf = make_cluster(1), Pki(tmp_path).leaf("FATAL-abort.test")
     pem, key = Path(leaf.cert).read_text(), Path(leaf.key).read_text()

@@ -107,8 +107,11 @@ def test_built_in_limits_apply_only_to_namespace_tokens(node):
     backend("a", healthCheck={"type": "Http"},
             endpoints=[{"address": "127.0.0.1:1", "healthCheck": {"bodyPattern": LARGE}}]),
 ])
-def test_a_large_expression_is_refused(node, item):
-    assert "too large when compiled" in apply(node, item, expect=422).text
+def test_a_large_expression_is_refused_for_tenants(node, item):
+    space = f"large{free_port()}"
+    item = {**item, "metadata": {"name": "a", "namespace": space}}
+    assert "too large when compiled" in apply(node, item, expect=422, headers=tenant_headers(node, space)).text
+    apply(node, item, query="?dryRun=true")
 
 
 def test_a_stored_large_expression_keeps_serving_and_can_be_edited(make_cluster):
@@ -116,15 +119,17 @@ def test_a_stored_large_expression_keeps_serving_and_can_be_edited(make_cluster)
     node = future.seed(make_cluster(1)[0], [page("old", "a", path="/x", pathType="Regex")],
                        [("Route", "old/a", future.field(future.SPEC, 2, value=f"{path}|/x+".encode()))])
     assert node.get("a.old.test", "/xxx").text == "a"
-    node.api.write("PATCH", node.api.path("routes", "a", "old"), {"spec": {"respond": {"body": "edited"}}})
+    headers = tenant_headers(node, "old")
+    node.api.write("PATCH", node.api.path("routes", "a", "old"), {"spec": {"respond": {"body": "edited"}}}, headers)
     assert node.get("a.old.test", "/xxx").text == "edited"
-    apply(node, page("old", "a", path=path, pathType="Regex"), expect=422)
+    apply(node, page("old", "a", path=path, pathType="Regex"), expect=422, headers=headers)
 
 
 def test_common_expressions_are_accepted(node):
     paths = [r"/([a-z0-9-]{1,63}\.){1,127}x", r"/\d{1,3}(\.\d{1,3}){3}", "/" + "[ab]" * 255, "/" + "()" * 500,
              "/" + "|".join(f"word{i}" for i in range(130)), r"/(\((?:[^()]|(?1))*\))", "/(?<name>a)[a-z]{1,60000}"]
-    apply(node, *(page("common", f"r{i}", path=path, pathType="Regex") for i, path in enumerate(paths)))
+    apply(node, *(page("common", f"r{i}", path=path, pathType="Regex") for i, path in enumerate(paths)),
+          headers=tenant_headers(node, "common"))
 
 
 @pytest.mark.parametrize("space, slow", [("jit", QUADRATIC), ("interpreter", "(*NO_JIT)" + QUADRATIC),
