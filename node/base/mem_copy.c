@@ -32,15 +32,21 @@ void *mem_dup(const void *bytes, size_t len)
 
 char *mem_printf(const char *fmt, ...)
 {
+    char first[128]; /* most texts fit, and are formatted only once */
     va_list args;
     va_start(args, fmt);
-    int len = vsnprintf(NULL, 0, fmt, args);
+    int len = vsnprintf(first, sizeof(first), fmt, args);
     va_end(args);
     ASSERT(len >= 0);
     char *text = mem_new((size_t)len + 1);
-    va_start(args, fmt);
-    (void)vsnprintf(text, (size_t)len + 1, fmt, args); /* it fits */
-    va_end(args);
+    if ((size_t)len < sizeof(first)) {
+        memcpy(text, first, (size_t)len + 1);
+    } else {
+        va_start(args, fmt);
+        (void)vsnprintf(text, (size_t)len + 1, fmt, args); /* it fits */
+        va_end(args);
+    }
+    mem_wipe(first, sizeof(first));
     return text;
 }
 

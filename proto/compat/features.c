@@ -285,15 +285,32 @@ static bool is_set_at(const ProtobufCMessage *message, const char *path)
     return is_set_at(*(ProtobufCMessage *const *)values, path + len + 1);
 }
 
+static void require_field(const struct kind *kind, const ProtobufCMessage *spec,
+                          const ProtobufCFieldDescriptor *field, struct requirement *need)
+{
+    char name[JSON_NAME_MAX];
+    size_t len = strlen(json_field_name(field, name));
+    for (size_t i = 0; i < ARRAY_LEN(features); i++) {
+        const struct feature *feature = &features[i];
+        if (feature->path[0] == name[0] && strncmp(feature->path, name, len) == 0 &&
+            strcmp(feature->kind, kind->name) == 0 && version_is_older(BASELINE, feature->since) &&
+            (feature->with == NULL || is_set_at(spec, feature->with))) {
+            require_uses(feature, spec, feature->path, need);
+        }
+    }
+}
+
+/* An object sets few of its fields, so most features need no closer look. */
 struct requirement object_requirement(const struct kind *kind, const ProtobufCMessage *message)
 {
     const ProtobufCMessage *spec = ((const struct object_message *)(const void *)message)->spec;
     struct requirement need = {0};
-    for (size_t i = 0; spec != NULL && i < ARRAY_LEN(features); i++) {
-        const struct feature *feature = &features[i];
-        if (strcmp(feature->kind, kind->name) == 0 && version_is_older(BASELINE, feature->since) &&
-            (feature->with == NULL || is_set_at(spec, feature->with))) {
-            require_uses(feature, spec, feature->path, &need);
+    for (unsigned i = 0; spec != NULL && i < spec->descriptor->n_fields; i++) {
+        const ProtobufCFieldDescriptor *field = &spec->descriptor->fields[i];
+        size_t count = 0;
+        (void)message_field_values(spec, field, &count);
+        if (count != 0) {
+            require_field(kind, spec, field, &need);
         }
     }
     return need;

@@ -14,6 +14,11 @@ static void test_copies(void **state)
     char *text = mem_strndup("abcdef", 3);
     assert_string_equal(text, "abc");
     mem_free(text);
+    for (int width = 1; width < 300; width++) {
+        text = mem_printf("%*s", width, "x");
+        assert_string_equal(text + width - 1, "x");
+        mem_free(text);
+    }
     text = mem_printf("%d-%s", 7, "x");
     assert_string_equal(text, "7-x");
     MEM_FREE(text);
