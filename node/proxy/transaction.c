@@ -7,6 +7,8 @@
 #include "node/proxy/route/backend.h"
 #include "node/proxy/worker/proxy_int.h"
 
+#include <string.h>
+
 void proxy_begin(struct proxy *proxy)
 {
     proxy->catalog.in_transaction = true;
@@ -54,6 +56,17 @@ void proxy_revoke_route(struct proxy *proxy, const char *route, bool is_udp)
     mem_free(name);
     if (!is_udp) {
         revoke_name(&proxy->catalog, route);
+    }
+}
+
+void proxy_revoke_host_routes(struct proxy *proxy)
+{
+    uint64_t generation = catalog_next_generation(&proxy->catalog);
+    for (struct route *route = proxy->catalog.routes; route != NULL; route = route->hh.next) {
+        if (memchr(route->hh.key, ' ', route->hh.keylen) ==
+            NULL) { /* not the name of a port rule */
+            atomic_store(&route->revoked_in, generation);
+        }
     }
 }
 

@@ -684,6 +684,10 @@ static void flush_prepare(struct routing *routing)
     flush_blockers(routing);
     certs_follow_clock(routing);
     grants_flush(routing);
+    while (routing->outdated_routes != NULL && !slice_is_over(&routing->flush)) {
+        grants_update_next(routing);
+        routing->flush.compiled++;
+    }
     flush_ownership(routing); /* also before there is a proxy: who lost a host is told then */
     if (routing->settings_marked && routing->proxy != NULL) {
         CRASH_SCOPE(object_crash_subject(routing->settings));
@@ -786,15 +790,19 @@ static void flush(struct routing *routing, bool may_pause)
     progress->has_paused = resumes;
     progress->pause_ms = time_mono_ms() + SLICE_MS;
     progress->compiled = resumes ? progress->compiled : 0;
-    if (!resumes || progress->has_news || !may_pause) {
-        flush_prepare(routing);
-    }
     /* Constant changes must not prevent the commit. */
     size_t all = (size_t)HASH_COUNT(routing->routes) + HASH_COUNT(routing->hosts) +
                  HASH_COUNT(routing->pools);
     bool is_overtaken = resumes && progress->compiled > 3 * all;
     progress->pause_count =
         may_pause && !is_overtaken ? progress->compiled + SLICE_ITEMS_MIN : SIZE_MAX;
+    if (!resumes || progress->has_news || !may_pause) {
+        flush_prepare(routing);
+    }
+    if (routing->outdated_routes != NULL) {
+        progress->has_news = true; /* the next slice continues to prepare */
+        return;
+    }
     while (progress->stage != FLUSH_IDLE) {
         enum flush_stage next = flush_step(routing, progress->stage);
         if (next == progress->stage) {

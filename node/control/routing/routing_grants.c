@@ -141,39 +141,52 @@ static bool is_outdated(const struct routing *routing, const char *route, const 
            may_use(routing, route, id, use) != (id == pool->name);
 }
 
-struct outdated_routes {
-    const struct pool *pool;
-    const struct route **items;
-    size_t count;
+/* The queue holds ids, because a Route may be replaced or deleted while a flush pauses. */
+struct outdated_route {
+    UT_hash_handle hh;
+    char id[];
 };
 
 static bool add_if_outdated(void *arg, const struct route *route)
 {
-    struct outdated_routes *outdated = arg;
-    if (!route_extra(route)->is_repeat &&
-        is_outdated(outdated->pool->routing, route->id, outdated->pool, USE_TCP)) {
-        outdated->items[outdated->count++] = route;
+    const struct pool *pool = arg;
+    struct routing *routing = pool->routing;
+    if (route_extra(route)->is_repeat || !is_outdated(routing, route->id, pool, USE_TCP)) {
+        return true;
+    }
+    struct outdated_route *outdated = NULL;
+    HASH_FIND_STR(routing->outdated_routes, route->id, outdated);
+    if (outdated == NULL) {
+        size_t len = strlen(route->id);
+        outdated = mem_new(sizeof(*outdated) + len + 1);
+        memcpy(outdated->id, route->id, len + 1);
+        HASH_ADD_KEYPTR(hh, routing->outdated_routes, outdated->id, (unsigned)len, outdated);
     }
     return true;
 }
 
-/* Indexes the Routes of a pool again if they have gained or lost access to its Backend. */
+/* Queues the Routes of a pool that have gained or lost access to its Backend. */
 static void update_routes(struct routing *routing, const char *pool_name)
 {
-    struct outdated_routes outdated = {0};
-    outdated.pool = pool_named(routing, pool_name);
-    if (outdated.pool == NULL) {
-        return;
+    const struct pool *pool = pool_named(routing, pool_name);
+    if (pool != NULL) {
+        pool_routes_each(pool, add_if_outdated, unconst(pool));
     }
-    outdated.items = mem_array((size_t)outdated.pool->route_count + 1, sizeof(void *));
-    pool_routes_each(outdated.pool, add_if_outdated, &outdated);
-    for (size_t i = 0; i < outdated.count; i++) {
+}
+
+void grants_update_next(struct routing *routing)
+{
+    struct outdated_route *outdated = routing->outdated_routes;
+    const struct route *route = NULL;
+    HASH_FIND_STR(routing->routes, outdated->id, route);
+    HASH_DEL(routing->outdated_routes, outdated);
+    mem_free(outdated);
+    if (route != NULL) {
         struct routing_mark mark = routing_mark(routing);
-        const struct object *object = route_object(outdated.items[i]);
+        const struct object *object = route_object(route);
         routing_change(routing, object, object);
         routing_release(routing, mark);
     }
-    mem_free((void *)outdated.items);
 }
 
 /* Returns true if the Backend allows every namespace, so that any placeholder may stand for it. */
@@ -223,7 +236,6 @@ void grants_flush(struct routing *routing)
     for (const struct changed_grant *at = routing->changed_grants; at != NULL; at = at->hh.next) {
         allows_all |= update_backend(routing, at->id) || at->by_use;
     }
-    /* Indexing a route appends pools, but frees none. */
     for (const struct pool *pool = allows_all ? routing->pools : NULL; pool != NULL;
          pool = pool->hh.next) {
         const char *id = pool_backend_id(pool);
@@ -232,10 +244,11 @@ void grants_flush(struct routing *routing)
         }
     }
     update_tcp_routes(routing);
-    grants_clear(routing);
+    HASH_FREE_ALL(routing->changed_grants, mem_free);
 }
 
 void grants_clear(struct routing *routing)
 {
     HASH_FREE_ALL(routing->changed_grants, mem_free);
+    HASH_FREE_ALL(routing->outdated_routes, mem_free);
 }

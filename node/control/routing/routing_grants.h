@@ -29,8 +29,11 @@ const char *pool_protocol_error(const struct pool *pool, const struct object *ro
 /* Reports a change of a Backend. Either object may be NULL. */
 void grants_change(struct routing *routing, const struct object *now, const struct object *before);
 
-/* Indexes the routes again that gained or lost a grant. Costs O(routes) if any grant changed. */
+/* Queues the Routes that gained or lost a grant, and indexes such port routes again. Costs
+ * O(routes) if any grant changed. */
 void grants_flush(struct routing *routing);
+/* Indexes one queued Route again. The queue must be empty before a flush compiles anything. */
+void grants_update_next(struct routing *routing);
 
 void grants_clear(struct routing *routing);
 

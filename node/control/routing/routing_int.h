@@ -145,8 +145,9 @@ struct routing {
     struct flush_progress flush;
     const struct object *settings;
     struct unsupported unsupported;
-    struct changed_grant *changed_grants; /* routing_grants.c */
-    struct dropped_pool *dropped_pools;   /* routing_revoke.c */
+    struct changed_grant *changed_grants;   /* routing_grants.c */
+    struct outdated_route *outdated_routes; /* see grants_update_next */
+    struct dropped_pool *dropped_pools;     /* routing_revoke.c */
     bool blockers_changed;    /* an unsupported object may have opened or closed any route */
     bool objects_changed;     /* since the last flush */
     bool is_deferring;        /* in routing_flush_early */

@@ -186,8 +186,11 @@ static void change_route(struct routing *routing, const struct object *now,
 /* table: NULL for Settings, which apply to all Routes and to the TcpRoutes with TLS. */
 static void revoke_all(const struct routing *routing, const struct route_table *table)
 {
-    for (const struct route *at = table != NULL ? table->routes : routing->routes; at != NULL;
-         at = table != NULL ? at->extra->table_next : at->hh.next) {
+    if (table == NULL) {
+        proxy_revoke_host_routes(routing->proxy);
+    }
+    for (const struct route *at = table != NULL ? table->routes : NULL; at != NULL;
+         at = at->extra->table_next) {
         proxy_revoke_route(routing->proxy, at->id, false);
     }
     for (const struct tcp_route *at = routing->tcp.routes; table == NULL && at != NULL;

@@ -29,6 +29,8 @@ void proxy_commit_independent(struct proxy *proxy);
  * A Route and a TcpRoute with the same "namespace/name" are revoked together.
  */
 void proxy_revoke_route(struct proxy *proxy, const char *route, bool is_udp);
+/* Revokes every Route, but no TcpRoute or UdpRoute. */
+void proxy_revoke_host_routes(struct proxy *proxy);
 void proxy_end_generation(struct proxy *proxy);
 
 #endif

@@ -5,6 +5,9 @@
 
 #include "node/base/mem.h"
 
+/* A change of all hosts retires too much for one turn. Later calls release the rest. */
+enum { RELEASES_PER_CALL = 16384 };
+
 void qsbr_init(struct qsbr *qsbr, size_t reader_count)
 {
     *qsbr = (struct qsbr){.reader_count = reader_count};
@@ -67,7 +70,7 @@ static size_t qsbr_release_posted(struct qsbr *qsbr)
 static size_t qsbr_release_before(struct qsbr *qsbr, uint64_t horizon)
 {
     size_t count = 0;
-    while (qsbr->head != NULL && qsbr->head->epoch <= horizon) {
+    while (qsbr->head != NULL && qsbr->head->epoch <= horizon && count < RELEASES_PER_CALL) {
         struct qsbr_node *node = qsbr->head;
         qsbr->head = node->next;
         if (qsbr->head == NULL) {

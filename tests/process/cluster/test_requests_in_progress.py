@@ -93,6 +93,14 @@ def test_a_queued_request(app, change):
     assert (request.result().status, app.new.count) == (status, int(status == 200))
 
 
+def test_stricter_settings(app):
+    request = app.queue(app.route())
+    app.replace({"kind": "Settings", "metadata": {"name": "default"}, "spec": {"admission": {"deniedDomains": ["x"]}}})
+    status = request.result().status
+    app.site.api.delete("settings", "default")
+    assert (status, app.new.count) == (503, 0)
+
+
 def test_a_harmless_edit_of_a_protected_route(app):
     request = app.queue(app.route(allowFrom=["127.0.0.0/8"]))
     app.replace(app.route(allowFrom=["127.0.0.0/8"], aliases=[f"b.{app.host}"], accessLog=False))

@@ -88,6 +88,7 @@ static struct {
     void (*on_backend)(const struct backend *backend);
     void (*on_host)(const struct fake_host *host);
     void (*on_defaults)(const struct proxy_defaults *defaults);
+    void (*on_revoke)(void);
 } fake;
 
 /* The handle to pass to routing_attach. */
@@ -358,8 +359,15 @@ void proxy_commit_independent(struct proxy *proxy UNUSED)
 {
 }
 
+void proxy_revoke_host_routes(struct proxy *proxy UNUSED)
+{
+}
+
 void proxy_revoke_route(struct proxy *proxy UNUSED, const char *route UNUSED, bool is_udp UNUSED)
 {
+    if (fake.on_revoke != NULL) {
+        fake.on_revoke();
+    }
 }
 
 void proxy_end_generation(struct proxy *proxy UNUSED)

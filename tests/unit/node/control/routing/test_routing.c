@@ -310,6 +310,44 @@ static void test_constant_changes_do_not_prevent_the_commit(void **state)
     }
 }
 
+static void on_slow_revoke(void)
+{
+    uv_sleep(2);
+}
+
+static void test_a_grant_may_change_again_between_slices(void **state)
+{
+    struct world *world = *state;
+    put_backend(world, "b1");
+    put_endpoint(world, "b1", "127.0.0.1:8080");
+    put_slow_hosts(world, "/");
+    routing_attach(world->routing, fake_proxy());
+    Skein__Backend *closed = (void *)message_copy(
+        &objects_find(world->objects, kind_by_name("Backend"), "shop/b1")->message->base);
+    closed->spec->has_waf_only = closed->spec->waf_only = true;
+    fake.on_revoke = on_slow_revoke;
+    for (int reopens = 1; reopens >= 0; reopens--) {
+        fake.commits = fake.host_calls = 0;
+        put(world, "Backend", "shop/b1", &closed->base);
+        routing_flush_slice(world->routing);
+        assert_int_equal(fake.host_calls, 0);
+        if (reopens) {
+            put(world, "Route", "shop/h39", NULL);
+            put_backend(world, "b1");
+        }
+        while (routing_is_flushing(world->routing)) {
+            routing_flush_slice(world->routing);
+        }
+        assert_int_equal(fake.commits, 1);
+        size_t served = 0;
+        for (size_t i = 0; i < SLOW_HOSTS; i++) {
+            served += fake.hosts[i].count != 0 && fake.hosts[i].rules[0].target->endpoints != 0;
+        }
+        assert_int_equal(served, reopens ? SLOW_HOSTS - 1 : 0);
+    }
+    message_free(&closed->base);
+}
+
 static void test_missing_backend(void **state)
 {
     struct world *world = *state;
@@ -646,6 +684,8 @@ int main(void)
                                         tear_down),
         cmocka_unit_test_setup_teardown(test_cost_is_local, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_no_gap, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(test_a_grant_may_change_again_between_slices, set_up,
+                                        tear_down),
         cmocka_unit_test_setup_teardown(test_a_sliced_flush_commits_once, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_constant_changes_do_not_prevent_the_commit, set_up,
                                         tear_down),

@@ -63,6 +63,20 @@ static void test_order_and_partial(void **state)
     qsbr_deinit(&qsbr);
 }
 
+static void test_one_call_releases_a_bounded_number(void **state UNUSED)
+{
+    enum { COUNT = 50000 };
+    struct qsbr qsbr;
+    qsbr_init(&qsbr, 1);
+    released = 0;
+    for (int i = 0; i < COUNT; i++) {
+        qsbr_defer(&qsbr, &thing_new(i)->node, release);
+    }
+    assert_in_range(qsbr_reclaim(&qsbr), 1, COUNT / 2);
+    qsbr_deinit(&qsbr);
+    assert_int_equal(released, COUNT);
+}
+
 static struct qsbr *nested_qsbr;
 
 static void release_and_defer(struct qsbr_node *node)
@@ -192,6 +206,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_waits_for_readers_that_were_online),
         cmocka_unit_test(test_order_and_partial),
+        cmocka_unit_test(test_one_call_releases_a_bounded_number),
         cmocka_unit_test(test_what_a_release_defers_waits_for_its_own_turn),
         cmocka_unit_test(test_concurrent_readers),
         cmocka_unit_test(test_posts_from_threads_all_arrive),
