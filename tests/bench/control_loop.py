@@ -24,6 +24,7 @@ from many_certs import Authority  # noqa: E402
 from support.api import backend, documents, route  # noqa: E402
 from support.cluster import BIN, Cluster, Node  # noqa: E402
 from support.ports import free_port  # noqa: E402
+from support.tenants import tenant_headers  # noqa: E402
 from support.wait import until  # noqa: E402
 
 BATCH = 2000
@@ -122,6 +123,21 @@ class Bench:
             self.write(f"{verb} 2000 Certificates with routes", *routes,
                        *(self.authority.certificate(f"c{i}", f"c{i}.own.test", i) for i in range(2000)))
 
+    def grants(self) -> None:
+        self.write("Grant the Backend of all routes", backend("common", "127.0.0.1:9", allowNamespaces=["*"]))
+        self.write("Withdraw it from all routes", backend("common", "127.0.0.1:9", wafOnly=True))
+        self.write("Return it to all routes", backend("common", "127.0.0.1:9"))
+
+    def patterns(self) -> None:
+        api = self.cluster[0].api
+        headers = tenant_headers(self.cluster[0], "tenant")
+        for verb, hosts, version in (("Create", 7000, 1), ("Edit", 7000, 2), ("Move to one host", 1, 3)):
+            body = documents(backend("web", "127.0.0.1:9", namespace="tenant"), *(
+                route(f"p{i}", f"p{i % hosts}.tenant.test", "web", namespace="tenant", pathType="Regex",
+                      path=f"/{version}/{i}/[a-z]+") for i in range(7000)))
+            self.measure(f"{verb}: 7000 regex routes of a tenant", lambda: api.call(
+                "POST", "/v1/apply?ack=all", body, headers=headers, timeout=600, expect=(200, 202)))
+
     def start(self) -> None:
         node, peer = self.cluster
         node.kill()
@@ -136,14 +152,14 @@ class Bench:
 
         self.cluster.restart(node, env=PRELOAD)
         self.measure("Restart", lambda: until(is_ready, "the node is ready", 600, pause=0.1))
-        print("\nThe peer saw the restarted node as:", ", ".join(states[1:]))
+        print(f"| The peer saw the restarted node as: {', '.join(states[1:])} | | | |")
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--routes", type=int, default=50000)
     parser.add_argument("--bare", action="store_true", help="all routes share one Backend, and load sooner")
-    parts = ["shared", "shards", "bulk", "certificates", "start"]
+    parts = ["shared", "grants", "shards", "bulk", "certificates", "start", "patterns"]
     parser.add_argument("--only", nargs="+", choices=parts, default=parts)
     options = parser.parse_args()
     assert os.path.exists(PRELOAD["LD_PRELOAD"]), "build the target turn_times first"
