@@ -114,6 +114,7 @@ def round_trip(sock, data):
         return read_all(sock) == data
 
 
+@pytest.mark.alone  # after a handshake of more than 1 s, the node serves the host itself
 def test_switching_and_key_rotation_lose_no_request(site):
     host = site.serve(site.web.address, protocol="Http1")
     with Server(echo_at_end) as echo:
