@@ -20,3 +20,10 @@ add_executable(proxy_driver ../support/proxy_driver.c ../support/driver_target.c
   ../support/driver_listen.c)
 target_link_libraries(proxy_driver PRIVATE node_quic_abort)
 skein_link_hot(proxy_driver)
+
+# The link with delay, loss and a rate limit of tests/support/link.py.
+add_executable(link_relay ../support/link_relay.c)
+target_link_libraries(link_relay PRIVATE skein_flags)
+target_compile_options(link_relay PRIVATE -fno-sanitize=all -O2)
+target_link_options(link_relay PRIVATE -fno-sanitize=all)
+set_target_properties(link_relay PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/unit)

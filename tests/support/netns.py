@@ -32,11 +32,18 @@ def private_network():
 
 
 @contextlib.contextmanager
-def named_network(name):
-    """Moves the calling thread to a namespace of `ip netns`. Sockets that it opens there stay there."""
-    with open("/proc/thread-self/ns/net", "rb") as original, open(f"/run/netns/{name}", "rb") as target:
+def entered_network(target):
+    """Moves the calling thread to the namespace of an open file. Sockets that it opens there stay there."""
+    with open("/proc/thread-self/ns/net", "rb") as original:
         _check(_libc.setns(target.fileno(), _CLONE_NEWNET))
         try:
             yield
         finally:
             _check(_libc.setns(original.fileno(), _CLONE_NEWNET))
+
+
+@contextlib.contextmanager
+def named_network(name):
+    """Moves the calling thread to a namespace of `ip netns`."""
+    with open(f"/run/netns/{name}", "rb") as target, entered_network(target):
+        yield
