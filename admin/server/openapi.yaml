@@ -711,6 +711,7 @@ schemas:
       status: {type: integer, description: The status of the response.}
       changes: {type: array, items: {$ref: "#/components/schemas/AuditChange"},
         description: The objects that the request changed.}
+      namespace: {type: string, description: The namespace to which the token is limited.}
       refusedLeftOut: {type: integer, description: The number of earlier refused requests that have no record.}
   AuditChange:
     type: object

@@ -138,11 +138,11 @@ struct call {
 };
 
 /* Records of what was refused or failed: so many a second, so that nobody can push the others out
- * of the trail. */
+ * of the trail. Namespace tokens use all gates but the first, by a hash of their namespace. */
+enum { AUDIT_GATES = 64 };
 struct audit_gate {
     uint64_t second;
     uint32_t count;
-    uint32_t left_out;
 };
 
 struct admin {
@@ -158,7 +158,8 @@ struct admin {
     struct audit *audit;     /* NULL: none */
     bool audit_late;         /* an answer went without its record; no other waits for its own */
     struct throttle throttle;
-    struct audit_gate gate;
+    struct audit_gate gates[AUDIT_GATES];
+    uint32_t refused_left_out; /* by all gates, since the last record */
     struct addr listen_addr;
     struct addr monitoring_addr;
     struct buf metrics; /* the monitoring port reuses this text until metrics_until_ns */

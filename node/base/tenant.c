@@ -32,13 +32,18 @@ static struct tenant_tally *find(struct tenant_tally *tally, uint64_t tenant)
 
 void tenant_tally_add(struct tenant_tally **tally, uint64_t tenant)
 {
+    tenant_tally_add_many(tally, tenant, 1);
+}
+
+void tenant_tally_add_many(struct tenant_tally **tally, uint64_t tenant, size_t count)
+{
     struct tenant_tally *entry = find(*tally, tenant);
     if (entry == NULL) {
         entry = mem_new(sizeof(*entry));
         entry->tenant = tenant;
         HASH_ADD_BYHASHVALUE(hh, *tally, tenant, sizeof(tenant), (unsigned)tenant, entry);
     }
-    entry->count++;
+    entry->count += count;
 }
 
 void tenant_tally_remove(struct tenant_tally **tally, uint64_t tenant)

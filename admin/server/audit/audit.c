@@ -22,7 +22,7 @@
 #include <unistd.h>
 #include <utlist.h>
 
-enum { SYNC_S = 1, FILE_MODE = 0600 };
+enum { SYNC_S = 1 };
 
 struct job {
     struct mail mail;        /* on the way back */
@@ -61,7 +61,7 @@ struct audit {
 static int open_file(struct audit *audit)
 {
     struct stat facts;
-    audit->fd = open(audit->path, O_RDWR | O_CREAT | O_APPEND | O_CLOEXEC, FILE_MODE);
+    audit->fd = open(audit->path, O_RDWR | O_CREAT | O_APPEND | O_CLOEXEC, AUDIT_FILE_MODE);
     if (audit->fd < 0 || fstat(audit->fd, &facts) != 0) {
         return RC_IO;
     }
@@ -77,6 +77,11 @@ static int open_file(struct audit *audit)
 static int rotate(struct audit *audit)
 {
     char *older = mem_printf("%s.1", audit->path);
+    char *kept = mem_printf("%s.kept", audit->path);
+    if (audit_keep(kept, older, audit->file_max / 4) != RC_OK) {
+        log_warn("the oldest records of the audit log cannot be kept", "file=%s", kept);
+    }
+    mem_free(kept);
     bool good = fdatasync(audit->fd) == 0 && rename(audit->path, older) == 0;
     mem_free(older);
     if (!good) {

@@ -5,7 +5,8 @@
  * back), so that no crash of the process loses the record of a write that was acknowledged; only a
  * disk that does not answer is not waited for. The
  * file is brought to the disk once a second: a loss of power may take the last second's records,
- * never the writes. At file_max bytes PATH is renamed to PATH.1, the one before is dropped.
+ * never the writes. At file_max bytes PATH is renamed to PATH.1. A fair share of the records of the
+ * previous PATH.1 moves to PATH.kept, and the rest is dropped.
  *
  *   control thread --jobs--> audit thread: write(2), rotation, reading --mail--> control thread
  *
@@ -23,6 +24,7 @@ struct audit;
 
 enum {
     AUDIT_FILE_BYTES = 16 << 20,
+    AUDIT_FILE_MODE = 0600,
     AUDIT_LIMIT_DEFAULT = 100,
     AUDIT_LIMIT_MAX = 10000,
     AUDIT_ANSWER_BYTES_MAX = 8 << 20, /* of one audit_read; older records are left out above it */
@@ -52,7 +54,11 @@ void audit_read(struct audit *audit, const struct audit_query *query,
 /* Records that could not be written since the start. */
 uint64_t audit_lost(const struct audit *audit);
 
-/* For audit.c: the last records of both files that fit the query; blocks. A new text. */
+/* For audit.c: the last records of the three files that fit the query; blocks. A new text. */
 char *audit_select(const char *path, const struct audit_query *query);
+
+/* For audit.c: merges the records of dropped_path into kept_path, up to bytes_max, and removes
+ * dropped_path. Blocks. RC_IO: both files are unchanged. */
+MUST_CHECK int audit_keep(const char *kept_path, const char *dropped_path, size_t bytes_max);
 
 #endif

@@ -15,6 +15,7 @@
 #include "admin/server/server.h"
 #include "node/base/buf.h"
 #include "node/base/mem.h"
+#include "node/base/tenant.h"
 #include "node/base/timesrc.h"
 #include "proto/codec/json.h"
 #include "proto/codec/json_path.h"
@@ -45,7 +46,6 @@ static bool gate_passes(struct audit_gate *gate, uint64_t now_s)
         gate->count = 0;
     }
     if (gate->count >= REFUSED_PER_SECOND) {
-        gate->left_out++;
         return false;
     }
     gate->count++;
@@ -55,8 +55,14 @@ static bool gate_passes(struct audit_gate *gate, uint64_t now_s)
 char *audit_record(struct call *call, int status)
 {
     struct admin *admin = call->admin;
-    if (!is_of_interest(call, status) ||
-        (status >= 400 && !gate_passes(&admin->gate, time_mono_ms() / 1000))) {
+    const char *limited_to = call->who.namespace_;
+    struct audit_gate *gate =
+        &admin->gates[limited_to[0] != '\0' ? 1 + tenant_of(limited_to) % (AUDIT_GATES - 1) : 0];
+    if (!is_of_interest(call, status)) {
+        return NULL;
+    }
+    if (status >= 400 && !gate_passes(gate, time_mono_ms() / 1000)) {
+        admin->refused_left_out++;
         return NULL;
     }
     char time[TIME_TEXT_MAX];
@@ -65,6 +71,9 @@ char *audit_record(struct call *call, int status)
     (void)json_object_set_new(record, "node",
                               problem_string(admin->view.ops->node_name(admin->view.ctx)));
     (void)json_object_set_new(record, "user", problem_string(call->who.name));
+    if (limited_to[0] != '\0') {
+        (void)json_object_set_new(record, "namespace", problem_string(limited_to));
+    }
     (void)json_object_set_new(record, "via", json_string(who_via_name(call->who.via)));
     (void)json_object_set_new(record, "from", problem_string(call->who.from));
     (void)json_object_set_new(record, "method", problem_string(call->method));
@@ -73,9 +82,9 @@ char *audit_record(struct call *call, int status)
     if (call->changes != NULL) {
         (void)json_object_set(record, "changes", call->changes);
     }
-    if (admin->gate.left_out > 0) {
-        (void)json_object_set_new(record, "refusedLeftOut", json_integer(admin->gate.left_out));
-        admin->gate.left_out = 0;
+    if (admin->refused_left_out > 0) {
+        (void)json_object_set_new(record, "refusedLeftOut", json_integer(admin->refused_left_out));
+        admin->refused_left_out = 0;
     }
     char *text = json_text(record, 0);
     json_decref(record);
@@ -83,7 +92,7 @@ char *audit_record(struct call *call, int status)
 }
 
 /*
- * Reading the trail: both files from the older on, keeping the last lines that fit.
+ * Reading the trail: all files from the oldest on, keeping the last lines that fit.
  *
  * A line that is no JSON object (the rest of one that a loss of power cut) is left out. Called on
  * the audit thread; blocks.
@@ -152,6 +161,9 @@ char *audit_select(const char *path, const struct audit_query *query)
     struct selection selection = {.query = query};
     selection.lines = mem_array(query->limit, sizeof(*selection.lines));
     char *older = mem_printf("%s.1", path);
+    char *kept = mem_printf("%s.kept", path);
+    read_file(&selection, kept);
+    mem_free(kept);
     read_file(&selection, older);
     read_file(&selection, path);
     mem_free(older);

@@ -15,7 +15,7 @@ enum { WAIT_MS = 20000 };
 
 static uv_loop_t loop;
 static char folder[] = "/tmp/skein-audit-XXXXXX";
-static char path[64], older[64];
+static char path[64], older[64], kept[64];
 static unsigned answered;
 static int last_rc;
 static char *last_text;
@@ -27,6 +27,7 @@ static int set_up(void **state)
     assert_non_null(mkdtemp(folder));
     snprintf(path, sizeof(path), "%s/audit.log", folder);
     snprintf(older, sizeof(older), "%s/audit.log.1", folder);
+    snprintf(kept, sizeof(kept), "%s/audit.log.kept", folder);
     loop_init(&loop);
     answered = 0;
     return 0;
@@ -39,6 +40,7 @@ static int tear_down(void **state)
     last_text = NULL;
     (void)unlink(path);
     (void)unlink(older);
+    (void)unlink(kept);
     assert_int_equal(rmdir(folder), 0);
     loop_close_clean(&loop);
     return 0;
@@ -164,6 +166,41 @@ static void test_rotation_keeps_two_files(void **state)
     close_audit(audit);
 }
 
+static void append_of_tenant(struct audit *audit, const char *name, int number)
+{
+    audit_append(audit,
+                 mem_printf("{\"time\":\"2026\",\"user\":\"%s-%d\",\"namespace\":\"%s\"}", name,
+                            number, name),
+                 on_done, NULL);
+}
+
+static void test_a_tenant_cannot_push_others_out(void **state)
+{
+    (void)state;
+    struct audit *audit = open_audit(4000);
+    append(audit, 1, "admin");
+    append_of_tenant(audit, "other", 0);
+    for (int i = 0; i < 1000; i++) {
+        append_of_tenant(audit, "hog", i);
+    }
+    wait_for(1002);
+    struct stat facts;
+    assert_int_equal(stat(kept, &facts), 0);
+    assert_in_range(facts.st_size, 900, 1000);
+    const char *text = read_all(audit, "", "", 1000);
+    assert_non_null(strstr(text, "\"admin\""));
+    assert_true(strstr(text, "\"admin\"") < strstr(text, "\"other-0\""));
+    assert_null(strstr(text, "\"hog-0\""));
+    long expected = -1; /* the newest records of the tenant are there once, without a gap */
+    for (const char *at = text; (at = strstr(at, "hog-")) != NULL; at++) {
+        long number = strtol(at + strlen("hog-"), NULL, 10);
+        assert_true(expected < 0 || number == expected);
+        expected = number + 1;
+    }
+    assert_int_equal(expected, 1000);
+    close_audit(audit);
+}
+
 static void test_a_cut_record(void **state)
 {
     (void)state;
@@ -217,6 +254,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(test_records_and_selection, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_rotation_keeps_two_files, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(test_a_tenant_cannot_push_others_out, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_a_cut_record, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_what_is_queued_is_written_at_the_end, set_up,
                                         tear_down),
