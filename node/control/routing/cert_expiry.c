@@ -5,6 +5,7 @@
 
 #include "node/base/mem.h"
 #include "node/base/metrics_text.h"
+#include "node/base/series_limit.h"
 #include "node/base/timesrc.h"
 #include "node/control/routing/routing_int.h"
 #include "proto/validate/acme.h"
@@ -107,15 +108,19 @@ static size_t state_of(const struct object *object, const struct tls_cert_info *
 
 static void put_ends(const struct cert_end *ends, size_t count, struct buf *out)
 {
-    size_t shown = MIN(count, (size_t)CERT_SERIES_MAX);
+    struct series_limit limit = {.max = CERT_SERIES_MAX};
     text_family(out, "skein_certificate_not_after_seconds", "gauge",
                 "Expiry as Unix time, for the 1000 Certificates that expire first.");
-    for (size_t i = 0; i < shown; i++) {
-        text_sample_real(out, "skein_certificate_not_after_seconds",
-                         TEXT_LABELS("certificate", ends[i].id), (double)ends[i].not_after_s);
+    for (size_t i = 0; i < count; i++) {
+        if (series_limit_take(&limit, ends[i].id, 1)) {
+            text_sample_real(out, "skein_certificate_not_after_seconds",
+                             TEXT_LABELS("certificate", ends[i].id), (double)ends[i].not_after_s);
+        }
     }
+    tenant_tally_clear(&limit.held);
     text_gauge(out, "skein_certificates_folded",
-               "Certificates omitted from skein_certificate_not_after_seconds.", count - shown);
+               "Certificates omitted from skein_certificate_not_after_seconds.",
+               count - limit.used - limit.reserved);
 }
 
 void routing_certs_metrics(const struct routing *routing, struct buf *out)

@@ -2,6 +2,7 @@
  * The control plane's access to cluster-wide rate limits and shared slots.
  */
 #include "node/base/metrics_text.h"
+#include "node/base/series_limit.h"
 #include "node/proxy/limits/cluster_rates.h"
 #include "node/proxy/limits/proxy_rates.h"
 #include "node/proxy/limits/shared_slots.h"
@@ -100,17 +101,17 @@ void proxy_slots_metrics(const struct proxy *proxy, struct buf *out)
     text_family(out, metric, "gauge",
                 "This node's part of an endpoint's limit, with limits.scope: Cluster.");
     const struct shared_slots *slots = proxy->catalog.shared_slots;
-    size_t count = 0;
-    for (const struct shared_entry *entry = slots != NULL ? slots->entries : NULL;
-         entry != NULL && count < LEASE_SERIES_MAX; entry = entry->hh.next) {
-        if (entry->endpoint != NULL) {
-            count++;
+    struct series_limit limit = {.max = LEASE_SERIES_MAX};
+    for (const struct shared_entry *entry = slots != NULL ? slots->entries : NULL; entry != NULL;
+         entry = entry->hh.next) {
+        if (entry->endpoint != NULL && series_limit_take(&limit, entry->backend->name, 1)) {
             text_sample(
                 out, metric,
                 TEXT_LABELS("backend", entry->backend->name, "endpoint", entry->endpoint->text),
                 entry->allowed);
         }
     }
+    tenant_tally_clear(&limit.held);
 }
 
 struct proxy_slots_total backend_slots_total(const struct backend *backend)

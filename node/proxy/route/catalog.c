@@ -101,9 +101,10 @@ struct route *catalog_route(struct catalog *catalog, const char *name)
         route->name = mem_strdup(name);
         route->catalog = catalog;
         route->identity = proxy_route_identity(name, false);
-        atomic_init(&route->share, catalog_metrics_claim(&catalog->route_series));
+        route->tenant = tenant_of(name);
+        atomic_init(&route->share, catalog_metrics_claim(&catalog->route_series, route->tenant));
         HASH_ADD_KEYPTR(hh, catalog->routes, route->name, strlen(route->name), route);
-        tenant_tally_add(&catalog->tenants, tenant_of(name));
+        tenant_tally_add(&catalog->tenants, route->tenant);
         atomic_store(&catalog->tenant_count, tenant_tally_size(catalog->tenants));
         if (atomic_load(&route->share) == SERIES_ALL) {
             catalog_count_route(route);
@@ -120,7 +121,7 @@ void catalog_route_put(struct catalog *catalog, struct route *route)
         return;
     }
     HASH_DEL(catalog->routes, route);
-    tenant_tally_remove(&catalog->tenants, tenant_of(route->name));
+    tenant_tally_remove(&catalog->tenants, route->tenant);
     atomic_store(&catalog->tenant_count, tenant_tally_size(catalog->tenants));
     unsigned share = atomic_load(&route->share);
     if (share == SERIES_ALL || share == SERIES_COUNTERS) {

@@ -38,6 +38,7 @@ struct route {
     _Atomic unsigned share; /* enum series_share; decided by whoever has the first request */
     uint32_t taken_connections;
     uint64_t identity;                    /* a hash of the name */
+    uint64_t tenant;                      /* the tenant_of the name */
     _Atomic uint64_t revoked_in;          /* the generation of the last proxy_revoke_route */
     _Atomic(struct route_slot *) slots[]; /* NULL: that worker has seen no request for it */
 };
@@ -54,11 +55,13 @@ struct catalog_sum {
 /* How many series there may be of one kind of thing. */
 struct series_budget {
     size_t max;
-    _Atomic size_t used;         /* by things that are SERIES_ALL or SERIES_COUNTERS */
-    _Atomic size_t folded;       /* things that are SERIES_NONE, */
-    _Atomic size_t folded_times; /* SERIES_COUNTERS, */
-    _Atomic size_t left_out;     /* and SERIES_LEFT_OUT */
-    _Atomic bool overflowed;     /* there is an "(other)" */
+    _Atomic size_t used;          /* by things that are SERIES_ALL or SERIES_COUNTERS */
+    _Atomic size_t folded;        /* things that are SERIES_NONE, */
+    _Atomic size_t folded_times;  /* SERIES_COUNTERS, */
+    _Atomic size_t left_out;      /* and SERIES_LEFT_OUT */
+    _Atomic bool overflowed;      /* there is an "(other)" */
+    size_t reserved;              /* further series, beyond `max`; see series_limit.h */
+    struct tenant_tally *tenants; /* of the things that are SERIES_ALL; control thread */
     /* What folded things that are gone had counted, so that "(other)" never falls. */
     struct catalog_sum gone;
 };
@@ -119,6 +122,13 @@ static inline uint64_t catalog_next_generation(const struct catalog *catalog)
     return atomic_load_explicit(&catalog->qsbr.generation, memory_order_relaxed) + 1;
 }
 
+/* Whether the node may serve several tenants. Any thread. */
+static inline bool catalog_is_shared(const struct catalog *catalog)
+{
+    return atomic_load_explicit(&catalog->tenant_count, memory_order_relaxed) > 1 ||
+           atomic_load_explicit(&catalog->forward_count, memory_order_relaxed) > 0;
+}
+
 /* Find or make; one use more. Control thread. */
 struct route *catalog_route(struct catalog *catalog, const char *name);
 void catalog_route_put(struct catalog *catalog, struct route *route);
@@ -148,7 +158,7 @@ void catalog_metrics(struct catalog *catalog, struct buf *out);
 void catalog_metrics_state(const struct backend *const *backends, size_t count, struct buf *out);
 
 /* Does it get series as soon as it is there, and if not, once it has a request (any thread)? */
-enum series_share catalog_metrics_claim(struct series_budget *budget);
+enum series_share catalog_metrics_claim(struct series_budget *budget, uint64_t tenant);
 enum series_share catalog_metrics_decide(struct route *route);
 /* It goes away: what it had counted stays where it was shown. Control thread. */
 void catalog_metrics_forget_route(struct catalog *catalog, const struct route *route);

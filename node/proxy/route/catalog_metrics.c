@@ -8,11 +8,13 @@
  * stays in "(other)" when they go, so that no counter ever falls. Routes beyond the budget count
  * into one slot of the worker, so they cost neither memory nor time here. Backends have their
  * counters anyway and are added up, SERIES_FOLDED_MAX of them; more are left out. Endpoints beyond
- * their budget have no series: their backend counts the same.
+ * their budget have no series: their backend counts the same. Each budget has a reserve for the
+ * namespaces that have few series.
  *
  * One pass sums up, then each family is written in one run, as the format wants it.
  */
 #include "node/base/mem.h"
+#include "node/base/series_limit.h"
 #include "node/proxy/base/stats.h"
 #include "node/proxy/route/catalog.h"
 
@@ -144,15 +146,32 @@ static size_t times_cost(const struct kind_row *kind)
     return kind->times_count * HISTOGRAM_SERIES;
 }
 
-/* All series, when half of the budget has room for them. */
-static bool claim_all(struct series_budget *budget, const struct kind_row *kind)
+/* All series, when half of the budget or the reserve has room for them. */
+static bool claim_all(struct series_budget *budget, const struct kind_row *kind, uint64_t tenant)
 {
     size_t cost = kind->reserve + times_cost(kind);
-    if (atomic_load(&budget->used) + cost > budget->max / 2) {
+    if (atomic_load(&budget->used) + cost <= budget->max / 2) {
+        (void)atomic_fetch_add(&budget->used, cost); /* others take what is beyond the half */
+    } else if (series_reserve_admits((tenant_tally_count(budget->tenants, tenant) + 1) * cost,
+                                     series_reserve_of(budget->max) - budget->reserved)) {
+        budget->reserved += cost;
+    } else {
         return false;
     }
-    (void)atomic_fetch_add(&budget->used, cost); /* others take what is beyond the half */
+    tenant_tally_add(&budget->tenants, tenant);
     return true;
+}
+
+/* The reserve is refilled first, whichever thing had taken from it. */
+static void release_all(struct series_budget *budget, const struct kind_row *kind, uint64_t tenant)
+{
+    size_t cost = kind->reserve + times_cost(kind);
+    if (budget->reserved != 0) {
+        budget->reserved -= cost;
+    } else {
+        (void)atomic_fetch_sub(&budget->used, cost);
+    }
+    tenant_tally_remove(&budget->tenants, tenant);
 }
 
 /* Counters, when there is room for them. */
@@ -172,13 +191,13 @@ static enum series_share claim_counters(struct series_budget *budget, const stru
 
 /* It has none any more. */
 static void give_back(struct series_budget *budget, const struct kind_row *kind,
-                      enum series_share share)
+                      enum series_share share, uint64_t tenant)
 {
     switch (share) {
     case SERIES_UNDECIDED:
         return;
     case SERIES_ALL:
-        (void)atomic_fetch_sub(&budget->used, kind->reserve + times_cost(kind));
+        release_all(budget, kind, tenant);
         return;
     case SERIES_COUNTERS:
         (void)atomic_fetch_sub(&budget->used, kind->reserve);
@@ -193,9 +212,9 @@ static void give_back(struct series_budget *budget, const struct kind_row *kind,
     }
 }
 
-enum series_share catalog_metrics_claim(struct series_budget *budget)
+enum series_share catalog_metrics_claim(struct series_budget *budget, uint64_t tenant)
 {
-    return claim_all(budget, &route_kind) ? SERIES_ALL : SERIES_UNDECIDED;
+    return claim_all(budget, &route_kind, tenant) ? SERIES_ALL : SERIES_UNDECIDED;
 }
 
 enum series_share catalog_metrics_decide(struct route *route)
@@ -212,13 +231,13 @@ enum series_share catalog_metrics_decide(struct route *route)
         }
         return ours;
     }
-    give_back(budget, &route_kind, ours); /* another worker was faster */
+    give_back(budget, &route_kind, ours, route->tenant); /* another worker was faster */
     return (enum series_share)share;
 }
 
-static enum series_share decide_backend(struct series_budget *budget, bool active)
+static enum series_share decide_backend(struct series_budget *budget, const char *name, bool active)
 {
-    if (claim_all(budget, &backend_kind)) {
+    if (claim_all(budget, &backend_kind, tenant_of(name))) {
         return SERIES_ALL;
     }
     if (!active) {
@@ -295,7 +314,7 @@ void catalog_metrics_forget_route(struct catalog *catalog, const struct route *r
         sum_route(catalog, route, &sum);
         merge_times(&catalog->route_series.gone, &sum);
     }
-    give_back(&catalog->route_series, &route_kind, share);
+    give_back(&catalog->route_series, &route_kind, share, route->tenant);
 }
 
 void catalog_metrics_forget_backend(struct catalog *catalog, const struct backend *backend)
@@ -310,7 +329,7 @@ void catalog_metrics_forget_backend(struct catalog *catalog, const struct backen
     if (share == SERIES_NONE || share == SERIES_COUNTERS) {
         merge_times(&budget->gone, &sum);
     }
-    give_back(budget, &backend_kind, share);
+    give_back(budget, &backend_kind, share, tenant_of(backend->name));
 }
 
 /* ---- writing ---- */
@@ -437,21 +456,21 @@ static void format_backends(struct catalog *catalog, struct buf *out)
 {
     struct series_budget *budget = &catalog->backend_series;
     struct sheet sheet = {.other = budget->gone};
-    const struct backend **shown =
-        mem_array(budget->max / backend_kind.reserve + 1, sizeof(void *));
+    const struct backend **shown = mem_array(
+        (budget->max + series_reserve_of(budget->max)) / backend_kind.reserve + 1, sizeof(void *));
     size_t count = 0;
-    bool has_room = true; /* for a backend without traffic */
     struct backend *backend;
     DL_FOREACH (catalog->backends, backend) {
         bool touched = atomic_load_explicit(&backend->touched, memory_order_relaxed);
-        if ((backend->series_share == SERIES_UNDECIDED && !touched && !has_room) ||
-            backend->series_share == SERIES_LEFT_OUT || is_of_nodes(backend) ||
+        if (backend->series_share == SERIES_LEFT_OUT || is_of_nodes(backend) ||
             is_unnamed(backend)) {
             continue;
         }
         if (backend->series_share == SERIES_UNDECIDED) {
-            backend->series_share = decide_backend(budget, touched);
-            has_room = backend->series_share == SERIES_ALL;
+            backend->series_share = decide_backend(budget, backend->name, touched);
+        }
+        if (backend->series_share == SERIES_UNDECIDED) {
+            continue;
         }
         if (backend->series_share == SERIES_ALL || backend->series_share == SERIES_COUNTERS) {
             shown[count++] = backend;
@@ -544,25 +563,26 @@ static size_t format_endpoints(const struct catalog *catalog, struct buf *out)
     };
     struct buf label;
     buf_init(&label, 8192);
-    /* Those in front, as far as the budget goes. */
-    const struct backend *end = catalog->backends;
-    size_t used = 0;
-    for (; end != NULL; end = end->next) {
-        used += endpoint_count(end) * ENDPOINT_SERIES;
-        if (used > catalog->endpoint_series_max) {
-            break;
+    struct series_limit limit = {.max = catalog->endpoint_series_max};
+    const struct backend **shown =
+        mem_array((limit.max + series_reserve_of(limit.max)) / ENDPOINT_SERIES + 1, sizeof(void *));
+    size_t count = 0, folded = 0;
+    for (const struct backend *at = catalog->backends; at != NULL; at = at->next) {
+        size_t endpoints = endpoint_count(at);
+        if (endpoints != 0 && series_limit_take(&limit, at->name, endpoints * ENDPOINT_SERIES)) {
+            shown[count++] = at;
+        } else {
+            folded += endpoints;
         }
     }
     for (size_t part = 0; part < ENDPOINT_PARTS; part++) {
         text_family(out, parts[part].metric, parts[part].type, parts[part].help);
-        for (const struct backend *at = catalog->backends; at != end; at = at->next) {
-            put_endpoints(at, (enum endpoint_part)part, parts[part].metric, &label, out);
+        for (size_t i = 0; i < count; i++) {
+            put_endpoints(shown[i], (enum endpoint_part)part, parts[part].metric, &label, out);
         }
     }
-    size_t folded = 0;
-    for (const struct backend *at = end; at != NULL; at = at->next) {
-        folded += endpoint_count(at);
-    }
+    tenant_tally_clear(&limit.held);
+    mem_free((void *)shown);
     buf_deinit(&label);
     return folded;
 }

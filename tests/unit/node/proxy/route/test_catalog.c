@@ -260,12 +260,61 @@ static void test_endpoints_beyond_the_budget_are_left_out(void **state)
     qsbr_flush(&catalog.qsbr);
 }
 
+static struct backend *backend_of(const char *name, size_t endpoint_count)
+{
+    struct backend *backend = backend_make(&catalog, name);
+    struct proxy_endpoint endpoints[5] = {0};
+    struct err_info err;
+    for (size_t i = 0; i < endpoint_count; i++) {
+        char text[32];
+        (void)snprintf(text, sizeof(text), "10.0.0.%zu:80", i + 1);
+        assert_int_equal(addr_parse(text, &endpoints[i].addr, &err), RC_OK);
+        endpoints[i].weight = 1;
+    }
+    const struct proxy_backend policy = {0};
+    assert_int_equal(backend_replace(backend, &policy, endpoints, endpoint_count, &err), RC_OK);
+    backend_touch(backend);
+    return backend;
+}
+
+static void test_a_namespace_cannot_take_all_series(void **state)
+{
+    (void)state;
+    enum { MANY = 500 };
+    struct route *routes[MANY + 1];
+    struct backend *backends[MANY + 1];
+    catalog.route_series.max = catalog.backend_series.max = catalog.endpoint_series_max = 2000;
+    for (unsigned i = 0; i <= MANY; i++) {
+        char name[32];
+        (void)snprintf(name, sizeof(name), "%s/r%u", i < MANY ? "ns" : "other", i);
+        routes[i] = catalog_route(&catalog, name);
+        request(routes[i], 0, 1000000);
+        backends[i] = backend_of(name, 5);
+    }
+    (void)render();
+    assert_int_equal(route_value(MANY - 1), -1);
+    assert_int_equal(value("skein_backend_retries_total{backend=\"ns/r499\"}"), -1);
+    assert_int_equal(value("skein_metrics_folded{kind=\"endpoint\"}"), 5 * MANY - 2000 / 8);
+    assert_int_equal(value("skein_route_duration_seconds_count{route=\"other/r500\"}"), 1);
+    assert_int_equal(value("skein_backend_retries_total{backend=\"other/r500\"}"), 0);
+    assert_int_equal(value("skein_endpoint_up{backend=\"other/r500\",endpoint=\"10.0.0.5:80\"}"),
+                     1);
+    for (unsigned i = 0; i <= MANY; i++) {
+        catalog_route_put(&catalog, routes[i]);
+        backend_put(backends[i]);
+    }
+    qsbr_flush(&catalog.qsbr);
+    assert_int_equal(catalog.route_series.used + catalog.route_series.reserved, 0);
+    assert_int_equal(catalog.backend_series.used + catalog.backend_series.reserved, 0);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(test_routes_and_workers_add_up, setup, teardown),
         cmocka_unit_test_setup_teardown(test_traffic_is_told_once, setup, teardown),
         cmocka_unit_test_setup_teardown(test_what_is_over_the_budget_is_summed_up, setup, teardown),
+        cmocka_unit_test_setup_teardown(test_a_namespace_cannot_take_all_series, setup, teardown),
         cmocka_unit_test_setup_teardown(test_backends_fold_as_well, setup, teardown),
         cmocka_unit_test_setup_teardown(test_endpoints_beyond_the_budget_are_left_out, setup,
                                         teardown),
