@@ -104,12 +104,17 @@ struct fair_job *fair_next(const struct fair_queue *queue, uint32_t slots, uint3
 
 void fair_start(struct fair_queue *queue, struct fair_job *job)
 {
+    fair_start_costly(queue, job, 1);
+}
+
+void fair_start_costly(struct fair_queue *queue, struct fair_job *job, uint32_t cost)
+{
     struct fair_account *account = job->account;
     DL_DELETE(account->waiting, job);
     DL_PREPEND(account->running, job);
     job->is_running = true;
     account->held++;
-    account->turn = ++queue->turn;
+    account->turn = ++queue->turn + cost - 1;
     queue->running[account->is_retry]++;
     rank_account(queue, account);
 }

@@ -39,6 +39,8 @@ void fair_add(struct fair_queue *queue, struct fair_job *job, uint64_t tenant, b
 struct fair_job *fair_next(const struct fair_queue *queue, uint32_t slots, uint32_t spare_slots,
                            struct fair_job **ret_displaced);
 void fair_start(struct fair_queue *queue, struct fair_job *job);
+/* The same for a job that uses `cost` turns: so many jobs of others may start before the next. */
+void fair_start_costly(struct fair_queue *queue, struct fair_job *job, uint32_t cost);
 
 /* Accepts a job that waits, runs or is not in the queue. */
 void fair_remove(struct fair_queue *queue, struct fair_job *job);

@@ -4,7 +4,6 @@
 #include "node/proxy/thread.h"
 
 #include "node/base/mem.h"
-#include "node/base/tenant.h"
 #include "node/proxy/base/ops_check.h"
 #include "node/proxy/client/client.h"
 #include "node/proxy/client/h2_int.h"
@@ -211,6 +210,7 @@ static void on_mail(struct worker *worker, struct mail *mail)
         (void)worker_shed(worker, OVERLOAD_CONNECTIONS, NULL); /* the sender retries */
         break;
     case WORKER_MAIL_PING:
+        worker->io.is_shared = catalog_is_shared(worker->catalog);
         listener_slots_release(worker);
         shrink_pools(worker);
         streams_survey(worker);
@@ -274,14 +274,13 @@ static void list_holders(struct overload *overload, enum overload_resource resou
                          struct holder_list *list)
 {
     struct worker *worker = CONTAINER_OF(overload, struct worker, overload);
-    overload->is_shared = atomic_load(&worker->catalog->tenant_count) > 1 ||
-                          atomic_load(&worker->catalog->forward_count) > 0;
+    overload->is_shared = catalog_is_shared(worker->catalog);
     client_conns_list_holders(worker, resource, list);
     for (struct tcp *tcp = worker->tcps; tcp != NULL; tcp = tcp->next) {
         bool silent = tcp->state == TCP_HANDSHAKE;
         const struct holder holder = {.shed = shed_tcp,
                                       .owner = tcp,
-                                      .tenant = silent ? 0 : tenant_of(tcp->rule->route->name),
+                                      .tenant = silent ? 0 : tcp->rule->route->tenant,
                                       .state = silent ? HOLDER_SILENT : HOLDER_ACTIVE,
                                       .since_ms = tcp->accepted_ms};
         if (resource != OVERLOAD_HANDSHAKES || (silent && tcp->client_tls != NULL)) {

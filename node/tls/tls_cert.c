@@ -148,6 +148,24 @@ int tls_cert_load(const struct tls_cert_source *pairs, size_t count, struct tls_
 
 /* ---- several as one ---- */
 
+/* The encoded length shows the size of a key without parsing it. */
+uint32_t tls_cert_signing_cost(const struct tls_cert *cert)
+{
+    enum { RSA_BYTES_PER_1024_BITS = 570, RSA_KILOBITS_MAX = 8, P256_BYTES_MAX = 150 };
+    enum { LARGER_CURVE_COST = 4 };
+    size_t cost = 1;
+    for (size_t i = 0; i < cert->pair_count; i++) {
+        const struct tls_pair *pair = &cert->pairs[i];
+        if (pair->type == TLS_KEY_RSA) {
+            size_t size = MIN(pair->key_len / RSA_BYTES_PER_1024_BITS, (size_t)RSA_KILOBITS_MAX);
+            cost = MAX(cost, size * size * size / 4);
+        } else if (pair->key_len > P256_BYTES_MAX) {
+            cost = MAX(cost, (size_t)LARGER_CURVE_COST);
+        }
+    }
+    return (uint32_t)cost;
+}
+
 unsigned tls_cert_kinds(const struct tls_cert *cert)
 {
     unsigned kinds = 0;

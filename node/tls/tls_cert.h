@@ -92,6 +92,8 @@ MUST_CHECK int tls_cert_load(const struct tls_cert_source *pairs, size_t count,
 struct tls_cert *tls_cert_join(struct tls_cert *const *certs, size_t count);
 /* A set of bits, 1 << enum tls_key_type. */
 unsigned tls_cert_kinds(const struct tls_cert *cert);
+/* Estimates the CPU time of a handshake with its slowest key, in handshakes with ECDSA P-256. */
+uint32_t tls_cert_signing_cost(const struct tls_cert *cert);
 
 /* A self-signed one (ECDSA P-256, ten years) for a node without any: as PEM texts, to be freed with
  * mem_free. names: SANs, DNS names or IP addresses. RC_UNSUPPORTED. */

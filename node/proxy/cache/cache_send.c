@@ -393,7 +393,7 @@ static void run(struct task *task)
         release(request);
         return;
     }
-    crash_attribute(request->exchange->crash_subject);
+    exchange_attribute(request->exchange);
     if (request->step == CACHE_STEP_REFUSE) {
         exchange_answer(request->exchange, REASON_NOT_CACHED);
     } else if (request->step == CACHE_STEP_REFETCH) {

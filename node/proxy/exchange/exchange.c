@@ -234,7 +234,7 @@ void exchange_answer_with(struct exchange *exchange, const struct exchange_answe
     enum reason reason = answer->reason;
     bool cut = exchange->response_begun;
     struct exchange_answer shaped;
-    crash_attribute(exchange->crash_subject);
+    exchange_attribute(exchange);
     if (reason == REASON_CLOSED) {
         close_client(exchange, answer);
         return;
@@ -297,7 +297,7 @@ static __attribute__((noinline)) void end_while_waiting(struct exchange *exchang
 void exchange_request_data(struct exchange *exchange, const char *bytes, size_t len)
 {
     struct upstream_side *upstream = exchange->upstream;
-    crash_attribute(exchange->crash_subject);
+    exchange_attribute(exchange);
     in_flight_begin(&exchange->worker->io.poller.in_flight, &exchange->awaited);
     exchange->bytes_in += len;
     if (UNLIKELY(exchange->bytes_in > exchange->body_bytes_max) && exchange->body_bytes_max != 0 &&
@@ -348,7 +348,7 @@ static __attribute__((noinline)) void end_with_trailers(struct exchange *exchang
 
 void exchange_request_end(struct exchange *exchange, struct http_fields trailers)
 {
-    crash_attribute(exchange->crash_subject);
+    exchange_attribute(exchange);
     if (UNLIKELY(trailers.len != 0)) {
         end_with_trailers(exchange, trailers);
     } else {
@@ -418,7 +418,7 @@ static __attribute__((noinline)) bool filter_response(struct exchange *exchange,
 void exchange_response_head(struct exchange *exchange, struct http_message *response)
 {
     struct h1_head *head = response->head;
-    crash_attribute(exchange->crash_subject);
+    exchange_attribute(exchange);
     if (UNLIKELY(exchange->upgrade) && exchange->client->ops->check_upgrade != NULL &&
         !exchange->client->ops->check_upgrade(exchange->client, response)) {
         exchange_answer(exchange, REASON_BAD_RESPONSE);
@@ -472,7 +472,7 @@ void exchange_response_data(struct exchange *exchange, const char *bytes, size_t
 {
     in_flight_respond(&exchange->worker->io.poller.in_flight, &exchange->awaited, len);
     if (UNLIKELY(exchange->body_filters != 0)) {
-        crash_attribute(exchange->crash_subject);
+        exchange_attribute(exchange);
         filters_on_body(exchange, bytes, len);
         return;
     }
@@ -482,7 +482,7 @@ void exchange_response_data(struct exchange *exchange, const char *bytes, size_t
 
 void exchange_response_end(struct exchange *exchange, struct http_fields trailers)
 {
-    crash_attribute(exchange->crash_subject);
+    exchange_attribute(exchange);
     if (UNLIKELY(exchange->body_filters != 0) && !filters_on_body_end(exchange)) {
         exchange_answer(exchange, REASON_OVERLOAD);
         return;

@@ -123,6 +123,7 @@ struct exchange {
     const struct rule *rule;   /* of host */
     uint64_t generation;       /* in which rule was matched; see struct place_ask */
     uint64_t crash_subject;    /* of rule; 0 while there is none, or another node serves it */
+    uint64_t tenant;           /* see exchange_tenant */
     struct backend *backend;   /* of rule */
     struct endpoint *endpoint; /* its in-flight count; kept by the upstream connection */
 
@@ -289,7 +290,17 @@ void exchange_refused(struct worker *worker, const struct exchange_refusal *refu
 
 /* The tenant_of its route, or 0 if it has none. The namespace of a host that another node owns is
  * unknown, so each such host counts as a tenant. */
-uint64_t exchange_tenant(const struct exchange *exchange);
+static inline uint64_t exchange_tenant(const struct exchange *exchange)
+{
+    return exchange->tenant;
+}
+
+/* Attributes a crash, and the time of the current event, to the exchange. */
+static inline void exchange_attribute(const struct exchange *exchange)
+{
+    crash_attribute(exchange->crash_subject);
+    exchange->worker->io.poller.shares.tenant = exchange->tenant;
+}
 
 /* Its rule is known: limits begin, and an endpoint is asked. May end it. */
 void exchange_begin_tries(struct exchange *exchange);

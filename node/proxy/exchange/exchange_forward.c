@@ -7,6 +7,7 @@
 #include "node/proxy/exchange/exchange_forward.h"
 
 #include "node/base/ascii.h"
+#include "node/base/hash.h"
 #include "node/base/mem.h"
 #include "node/proxy/base/hop_note.h"
 #include "node/proxy/exchange/exchange_int.h"
@@ -150,7 +151,8 @@ enum reason exchange_prepare_forward(struct exchange *exchange,
     struct worker *worker = exchange->worker;
     const struct rule *rule = exchange->rule;
     exchange->crash_subject = 0;
-    crash_attribute(0);
+    exchange->tenant = hash_mix64((uintptr_t)exchange->host);
+    exchange_attribute(exchange);
     if (exchange->retold) {
         return REASON_NO_ENDPOINT; /* it was to be served here, and is not */
     }

@@ -3,8 +3,6 @@
  * that can be refused without an endpoint is refused here.
  */
 #include "node/base/ascii.h"
-#include "node/base/hash.h"
-#include "node/base/tenant.h"
 #include "node/http/uri.h"
 #include "node/proxy/exchange/exchange_forward.h"
 #include "node/proxy/exchange/exchange_tls.h"
@@ -169,7 +167,8 @@ static enum reason find_rule(struct exchange *exchange, const struct exchange_re
     exchange->rule = rule;
     exchange->generation = worker->reader->generation;
     exchange->crash_subject = crash_subject(rule->route->identity, CRASH_SERVING);
-    crash_attribute(exchange->crash_subject);
+    exchange->tenant = rule->route->tenant;
+    exchange_attribute(exchange);
     if (crash_is_blocked(exchange->crash_subject) && rule->forward == NULL) {
         return REASON_ROUTE_BLOCKED;
     }
@@ -272,13 +271,4 @@ __attribute__((noinline)) bool exchange_reroute(struct exchange *exchange)
     exchange->client->ops->hold(exchange->client, false);
     exchange_try(exchange);
     return true;
-}
-
-uint64_t exchange_tenant(const struct exchange *exchange)
-{
-    if (exchange->rule == NULL) {
-        return 0;
-    }
-    return exchange->rule->forward != NULL ? hash_mix64((uintptr_t)exchange->host)
-                                           : tenant_of(exchange->rule->route->name);
 }

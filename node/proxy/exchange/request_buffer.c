@@ -5,7 +5,6 @@
 
 #include "node/base/hash.h"
 #include "node/base/mem.h"
-#include "node/base/tenant.h"
 #include "node/proxy/exchange/client_address.h"
 #include "node/proxy/exchange/suspension.h"
 
@@ -29,7 +28,7 @@ bool request_buffer_init(struct request_buffer *buffer, const struct filter *fil
     const struct exchange *exchange = filter->exchange;
     const struct route *route = exchange->rule->route;
     const struct cidr client = cidr_around(client_address_of_settings(exchange), 32, 64);
-    const uint64_t keys[] = {tenant_of(route->name), route->identity,
+    const uint64_t keys[] = {route->tenant, route->identity,
                              hash_sip64(0, 0, client.addr, client.len)};
     *buffer = (struct request_buffer){.worker = exchange->worker,
                                       .claim = worker_claim_of(exchange->worker, keys)};

@@ -193,6 +193,7 @@ static struct subrequest *make(const struct exchange *parent, struct backend *ba
         .rule = &subrequest->rule,
         .generation = UINT64_MAX, /* a revocation must not make a check fail open */
         .crash_subject = parent->crash_subject,
+        .tenant = parent->tenant,
         .backend = backend,
         .is_subrequest = true,
         .client_addr = *client_address_for_backend(parent, backend),

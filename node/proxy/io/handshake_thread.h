@@ -81,6 +81,12 @@ static inline bool handshake_thread_has_jobs(const struct handshake_thread *thre
     return (thread->pending[0] | thread->pending[1]) != 0;
 }
 
+/* While this is true, further handshakes should wait in a queue that is fair to tenants. */
+static inline bool handshake_thread_has_enough(const struct handshake_thread *thread)
+{
+    return thread->pending[0] + thread->pending[1] >= HANDSHAKE_DIRECT_ENOUGH;
+}
+
 /* While this is true, new connections of that kind should wait in the kernel's accept queue. */
 static inline bool handshake_thread_is_full(const struct handshake_thread *thread, bool forwarded)
 {

@@ -5,10 +5,15 @@
 
 #include "node/base/check.h"
 #include "node/base/crash_subject.h"
+#include "node/base/timesrc.h"
 #include "node/net/loop.h"
 #include "node/proxy/io/sock_tls.h"
 
-enum { MAILS_MAX = 65536 };
+enum {
+    MAILS_MAX = 65536,
+    BEHIND_MS = 10, /* a worker is behind if a turn takes this long, or so many batches are full */
+    BEHIND_BATCHES = 4,
+};
 
 static struct worker *owner_of(struct io_loop *io)
 {
@@ -137,12 +142,39 @@ static void on_mail(void *owner, struct mail *mail)
 
 /* ---- turns ---- */
 
+static void finish_share(void *ctx)
+{
+    io_loop_flush(ctx);
+    run_last(ctx);
+}
+
+static __attribute__((noinline)) void share_time(struct io_loop *io)
+{
+    struct time_shares *shares = &io->poller.shares;
+    if (shares->is_on) {
+        time_shares_run(shares, finish_share, io);
+    }
+    if (io->is_shared &&
+        (io->poller.full_batches >= BEHIND_BATCHES || time_mono_ms() >= io->now_ms + BEHIND_MS)) {
+        time_shares_engage(shares);
+    }
+}
+
+static bool has_work_left(const struct io_loop *io)
+{
+    return io->ready != NULL || io->has_work || io->poller.shares.waiting != NULL;
+}
+
 static void end_turn(struct io_loop *io)
 {
     io_loop_flush(io);
+    if (UNLIKELY(io->is_shared || io->poller.shares.is_on)) {
+        share_time(io);
+    }
     io->turn++;
+    io->has_work = false;
     io->ops->on_turn_end(owner_of(io));
-    if (io->ready == NULL) {
+    if (!has_work_left(io)) {
         poller_rest(&io->poller);
     }
 }
@@ -177,7 +209,7 @@ static void on_before_poll(uv_prepare_t *handle)
 {
     struct io_loop *io = CONTAINER_OF(handle, struct io_loop, before_poll);
     end_turn(io);
-    if (io->ready != NULL) {
+    if (has_work_left(io)) {
         (void)uv_idle_start(&io->busy, on_busy); /* fails only without a callback */
     }
 }

@@ -46,6 +46,8 @@ struct io_loop {
     uint64_t now_ms; /* uv_now at the start of the current batch or callback */
     bool ticking;
     bool stopping;
+    bool is_shared;          /* by several tenants; the owner keeps this current */
+    bool has_work;           /* the owner sets this to get another turn without an event */
     struct sock *late;       /* utlist: watched from the next tick on */
     struct sock *fresh;      /* utlist: read for the first time at the end of this turn */
     struct sock *ready;      /* utlist: have more input, read at the end of this turn */
@@ -57,7 +59,7 @@ struct io_loop {
     uv_poll_t sockets; /* readable while the poller has events */
     uv_prepare_t before_poll;
     uv_check_t after_poll;
-    uv_idle_t busy; /* active while `ready` is not empty, so that libuv does not block */
+    uv_idle_t busy; /* active while work is left, so that libuv does not block */
     uv_timer_t ticker;
     struct mailbox box;
     atomic_bool has_mail; /* only a hint to return to libuv early */

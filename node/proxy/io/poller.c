@@ -41,7 +41,7 @@ static int control(struct poller *poll, int how, int fd, struct poller_item *ite
 
 void poller_init(struct poller *poll)
 {
-    *poll = (struct poller){0};
+    *poll = (struct poller){.shares.clock_ns = time_mono_ns};
     poll->fd = epoll_create1(EPOLL_CLOEXEC);
     ASSERT(poll->fd >= 0); /* at start, with descriptors set aside */
 }
@@ -53,6 +53,7 @@ void poller_begin(void)
 
 void poller_deinit(struct poller *poll)
 {
+    time_shares_deinit(&poll->shares);
     (void)close(poll->fd);
     poll->fd = -1;
 }
@@ -121,13 +122,45 @@ void poller_moved(struct poller *poll, size_t bytes)
     poll->bulk += bytes >= BULK_BYTES ? 1 : 0;
 }
 
+/* Queueing an event is cheap, so this takes many batches. Otherwise the events of other tenants
+ * would wait in the kernel behind those of the busiest one. */
+static __attribute__((noinline)) bool dispatch_shared(struct poller *poll, struct epoll_event *list)
+{
+    uint64_t until_ns = time_mono_ns() + TIME_SHARE_NS;
+    bool had_events = false;
+    int count = 0;
+    do {
+        count = epoll_wait(poll->fd, list, POLLER_BATCH_MAX, 0);
+        if (count <= 0) {
+            break;
+        }
+        had_events = true;
+        note_batch(poll, (unsigned)count);
+        poll->batch = poll->next = list;
+        poll->end = list + count;
+        while (poll->next != poll->end) {
+            const struct epoll_event *event = poll->next++;
+            if (event->data.ptr != NULL) {
+                time_shares_submit(&poll->shares, event->data.ptr, event->events);
+            }
+        }
+        poll->batch = poll->next = poll->end = NULL;
+    } while (count == POLLER_BATCH_MAX && time_mono_ns() < until_ns);
+    poll->full_batches = count == POLLER_BATCH_MAX ? poll->full_batches + 1 : 0;
+    return had_events;
+}
+
 bool poller_dispatch(struct poller *poll)
 {
     struct epoll_event list[POLLER_BATCH_MAX];
+    if (UNLIKELY(poll->shares.is_on)) {
+        return dispatch_shared(poll, list);
+    }
     int count = epoll_wait(poll->fd, list, POLLER_BATCH_MAX, 0);
     while (count == 0 && poll->spins && time_mono_ns() < poll->spin_until_ns) {
         count = epoll_wait(poll->fd, list, POLLER_BATCH_MAX, 0);
     }
+    poll->full_batches = count == POLLER_BATCH_MAX ? poll->full_batches + 1 : 0;
     if (count <= 0) {
         return false;
     }
@@ -173,6 +206,9 @@ bool poller_listen(struct poller *poll, int fd, struct poller_item *item)
 void poller_remove(struct poller *poll, int fd, struct poller_item *item)
 {
     (void)epoll_ctl(poll->fd, EPOLL_CTL_DEL, fd, NULL); /* fails only if it is not watched */
+    if (UNLIKELY(poll->shares.is_on)) {
+        time_shares_forget(&poll->shares, item);
+    }
     for (struct epoll_event *event = poll->next; event != poll->end; event++) {
         if (event->data.ptr == item) {
             event->data.ptr = NULL;

@@ -18,6 +18,7 @@
 
 #include "node/base/defs.h"
 #include "node/proxy/io/in_flight.h"
+#include "node/proxy/io/time_shares.h"
 
 #include <sys/epoll.h>
 
@@ -51,8 +52,10 @@ struct poller {
     uint64_t spin_until_ns; /* poller_dispatch retries an empty poll until then */
     uint64_t worked_ns;     /* since counted_ns; measured only with may_spin */
     struct in_flight in_flight;
-    bool may_spin;    /* events are dense, and the worker does not rest */
-    bool times_batch; /* the last batch is not in worked_ns yet */
+    struct time_shares shares;
+    uint32_t full_batches; /* in a row */
+    bool may_spin;         /* events are dense, and the worker does not rest */
+    bool times_batch;      /* the last batch is not in worked_ns yet */
     bool spins;
 };
 
@@ -76,6 +79,13 @@ void poller_choose_pace(struct poller *poll, uint64_t period_ns);
 static inline size_t poller_batch_size(const struct poller *poll)
 {
     return (size_t)(poll->end - poll->batch);
+}
+
+/* For the handler of one client's socket: its current event works for this tenant. */
+static inline void poller_attribute(struct poller *poll, uint64_t tenant)
+{
+    poll->shares.tenant = tenant;
+    poll->shares.is_connection = true;
 }
 
 /* The event of now took so many bytes from one socket to another. */

@@ -213,6 +213,7 @@ static void on_events(struct poller_item *item, uint32_t events)
 {
     struct sock *sock = CONTAINER_OF(item, struct sock, item);
     struct io_loop *io = io_loop_of(sock->worker);
+    io->poller.shares.is_connection = true; /* its exchange reports the tenant */
     if (UNLIKELY(sock->writing) && (events & (EPOLLOUT | EPOLLERR | EPOLLHUP)) != 0) {
         sock->writing = false;
         sock_mark_dirty(sock);
@@ -249,6 +250,10 @@ void sock_read_ready(struct io_loop *io)
     for (; count != 0 && io->ready != NULL; count--) {
         sock = io->ready;
         sock_unlist(sock);
+        if (UNLIKELY(io->poller.shares.is_on) && sock->watched && sock_tls_is_open(sock)) {
+            time_shares_submit(&io->poller.shares, &sock->item, IO_READABLE);
+            continue;
+        }
         sock_read(sock);
         io_loop_flush(io);
     }

@@ -3,6 +3,7 @@
  * the head is there, the rest follows when the exchange is over. The draft is a chunk of the
  * worker's pool, taken only while the log is on; see access_log.h.
  */
+#include "node/base/tenant.h"
 #include "node/http/cookie.h"
 #include "node/http/h1_salvage.h"
 #include "node/proxy/exchange/exchange.h"
@@ -475,7 +476,7 @@ void access_end(struct exchange *exchange, uint64_t end_ns)
         put_tail(exchange, &record, &items);
     }
     if (!exchange->tail_only) {
-        access_log_put(exchange->worker, &record, &items);
+        access_log_put(exchange->worker, exchange_tenant(exchange), &record, &items);
     }
     draft_free(exchange);
 }
@@ -558,7 +559,7 @@ void access_refused(struct worker *worker, const struct exchange_refusal *refusa
     }
     record.version = put_refused_head(&items, refusal);
     access_redact(&items, NULL);
-    access_log_put(worker, &record, &items);
+    access_log_put(worker, 0, &record, &items);
 }
 
 void access_log_tcp(struct worker *worker, const struct tcp_record *from)
@@ -603,5 +604,5 @@ void access_log_tcp(struct worker *worker, const struct tcp_record *from)
     if (from->tls != NULL) {
         access_tls_items(&items, from->tls);
     }
-    access_log_put(worker, &record, &items);
+    access_log_put(worker, from->route != NULL ? tenant_of(from->route) : 0, &record, &items);
 }

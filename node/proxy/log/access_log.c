@@ -71,13 +71,13 @@ static struct ring *ring_of(struct access_ring *wants)
     return CONTAINER_OF(wants, struct ring, wants);
 }
 
-void access_log_put(struct worker *worker, struct access_record *record,
+void access_log_put(struct worker *worker, uint64_t tenant, struct access_record *record,
                     const struct access_items *items)
 {
     struct ring *ring = ring_of(worker->access);
     ASSERT(sizeof(*record) + items->len <= ACCESS_RECORD_MAX);
     size_t size = record_ring_round(sizeof(*record) + items->len);
-    char *at = record_ring_reserve(&ring->records, size);
+    char *at = record_ring_reserve(&ring->records, size, tenant);
     if (at == NULL) {
         return;
     }

@@ -65,7 +65,7 @@ static inline bool access_log_wants(const struct worker *worker)
 }
 
 /* Put the record and its items into the ring, or count it as dropped; size and wall_ms are set. */
-void access_log_put(struct worker *worker, struct access_record *record,
+void access_log_put(struct worker *worker, uint64_t tenant, struct access_record *record,
                     const struct access_items *items);
 
 /* ---- access_draft.c: records of exchanges; all but the first want exchange->log ---- */

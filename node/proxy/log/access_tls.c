@@ -56,5 +56,5 @@ void access_tls_failed(struct worker *worker, const struct shake_end *end, enum 
     if (end->why != NULL) {
         access_item_put(&items, ACCESS_ITEM_CAUSE, end->why, strlen(end->why), ACCESS_CAUSE_MAX);
     }
-    access_log_put(worker, &record, &items);
+    access_log_put(worker, 0, &record, &items);
 }

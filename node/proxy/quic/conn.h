@@ -49,10 +49,9 @@ struct quic_held {
 /* What a connection needs only until it is open. */
 struct quic_opening {
     struct quic_conn *conn;
-    struct quic_opening *prev; /* utlist: quic_worker.queue; NULL: it is not in it */
-    struct quic_opening *next;
-    ngtcp2_cid first_cid; /* to which the client sent */
-    struct buf hello;     /* a TLS record header, then the client's Initial CRYPTO data */
+    struct handshake_ticket ticket; /* for quic_worker.queue */
+    ngtcp2_cid first_cid;           /* to which the client sent */
+    struct buf hello;               /* a TLS record header, then the client's Initial CRYPTO data */
     /* While `may_relay` is set, nothing has been sent, and these are all datagrams so far. */
     struct quic_held *held;
     uint64_t hold_until_ns;
@@ -106,9 +105,9 @@ struct quic_worker {
     size_t unvalidated; /* those of them that came without a Retry token */
     size_t abandoned;   /* unvalidated handshakes that failed recently */
     uint64_t abandoned_ms;
-    size_t excess_bytes;        /* of all connections */
-    size_t unacknowledged;      /* response bytes of all connections */
-    struct quic_opening *queue; /* utlist: their handshakes begin one per turn of the loop */
+    size_t excess_bytes;          /* of all connections */
+    size_t unacknowledged;        /* response bytes of all connections */
+    struct handshake_queue queue; /* its handshakes begin one per turn of the loop */
     uv_idle_t queue_runner;
     uint64_t handshake_turn; /* 1 + the turn in which the last one began */
     struct tls_quic_key *retry_key;
@@ -170,6 +169,8 @@ bool quic_hello_append(struct quic_conn *conn, const uint8_t *bytes, size_t len)
 void quic_hello_advance(struct quic_conn *conn, const struct datagram *datagram);
 /* Stops withholding packets: the connection stays on this node. */
 void quic_hello_commit(struct quic_conn *conn);
+/* The worker's part of limits.handshakes. */
+size_t quic_handshakes_per_worker(struct worker *worker);
 /* Removes it from the queue of handshakes, if it is there. */
 void quic_hello_dequeue(struct quic_conn *conn);
 /* Counts and logs a connection that ends before TLS has begun. */

@@ -53,7 +53,7 @@ static void send_retry(struct worker *worker, const struct quic_datagram *in,
 
 /* ---- limits ---- */
 
-static size_t handshakes_per_worker(struct worker *worker)
+size_t quic_handshakes_per_worker(struct worker *worker)
 {
     return MAX(worker_tls(worker)->handshakes_max / worker->proxy->worker_count, (size_t)1);
 }
@@ -71,7 +71,7 @@ static size_t recently_abandoned(struct quic_worker *quic, size_t max)
 /* Forged addresses can occupy a quarter of the handshakes or connections, and cause no shedding. */
 static bool needs_retry(struct worker *worker)
 {
-    size_t share = MIN(handshakes_per_worker(worker), (size_t)worker->files_max / 2);
+    size_t share = MIN(quic_handshakes_per_worker(worker), (size_t)worker->files_max / 2);
     if (worker->slots.limit->max != 0) {
         share = MIN(share, (size_t)worker->slots.limit->equal_share);
     }
@@ -84,7 +84,8 @@ static bool needs_retry(struct worker *worker)
 
 static bool make_room(struct worker *worker, const struct addr *peer)
 {
-    bool is_full = hello_is_full(worker) || worker->quic->opening >= handshakes_per_worker(worker);
+    bool is_full =
+        hello_is_full(worker) || worker->quic->opening >= quic_handshakes_per_worker(worker);
     return (!is_full || worker_shed(worker, OVERLOAD_HANDSHAKES, peer)) &&
            acceptor_make_room(worker, peer);
 }

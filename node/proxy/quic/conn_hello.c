@@ -11,8 +11,6 @@
 #include "node/proxy/tcp/tcp_rule.h"
 #include "node/proxy/worker/proxy_int.h"
 
-#include <utlist.h>
-
 enum {
     ALERT_DECODE_ERROR = 50,
     ALERT_INTERNAL_ERROR = 80,
@@ -33,6 +31,9 @@ static const struct hello_refusal unserved = {SHAKE_INTERNAL, STAT_TLS_FAILED, A
                                               "no node that owns this host could be reached"};
 static const struct hello_refusal blocked = {SHAKE_INTERNAL, STAT_TLS_FAILED, ALERT_INTERNAL_ERROR,
                                              "handshakes for this host crashed nodes"};
+
+static const struct hello_refusal over_share = {
+    SHAKE_LIMIT, STAT_TLS_FAILED, 0, "too many handshakes of this host's namespace are waiting"};
 
 static void report(struct quic_conn *conn, const struct hello_refusal *refusal, const char *name)
 {
@@ -87,20 +88,18 @@ static void decide(struct quic_conn *conn);
 
 void quic_hello_dequeue(struct quic_conn *conn)
 {
-    if (conn->opening->prev != NULL) {
-        DL_DELETE(conn->mux.worker->quic->queue, conn->opening);
-        conn->opening->prev = NULL;
-    }
+    handshake_queue_remove(&conn->mux.worker->quic->queue, &conn->opening->ticket);
 }
 
 static void run_queue(uv_idle_t *handle)
 {
     struct quic_worker *quic = CONTAINER_OF(handle, struct quic_worker, queue_runner);
-    if (quic->queue == NULL) {
+    struct handshake_ticket *first = handshake_queue_peek(&quic->queue);
+    if (first == NULL) {
         (void)uv_idle_stop(handle); /* cannot fail */
         return;
     }
-    struct quic_conn *conn = quic->queue->conn;
+    struct quic_conn *conn = CONTAINER_OF(first, struct quic_opening, ticket)->conn;
     if (conn->error.kind == QUIC_ERROR_NONE) {
         decide(conn);
     }
@@ -108,20 +107,27 @@ static void run_queue(uv_idle_t *handle)
 }
 
 /* Signatures are slow, and the packets of open connections wait in the same socket. So a turn of
- * the loop begins only one handshake. Returns false if this one has to wait. */
-static bool take_turn(struct quic_conn *conn)
+ * the loop begins only one handshake. Returns false if this one has to wait or was refused. */
+static bool take_turn(struct quic_conn *conn, const struct hello_plan *plan, const char *name)
 {
     struct worker *worker = conn->mux.worker;
     struct quic_worker *quic = worker->quic;
-    bool is_first = quic->queue == conn->opening;
-    if (is_first || (quic->queue == NULL && quic->handshake_turn != worker->io.turn + 1)) {
+    struct handshake_ticket *ticket = &conn->opening->ticket;
+    bool is_first = handshake_queue_peek(&quic->queue) == ticket;
+    if (is_first || (quic->queue.count == 0 && quic->handshake_turn != worker->io.turn + 1)) {
         quic->handshake_turn = worker->io.turn + 1;
-        quic_hello_dequeue(conn);
+        (void)handshake_queue_take(&quic->queue);
         return true;
+    }
+    uint64_t tenant = plan->host != NULL ? plan->host->tls->tenant : 0;
+    if (worker->io.is_shared &&
+        !handshake_queue_has_room(&quic->queue, tenant, quic_handshakes_per_worker(worker))) {
+        refuse(conn, &over_share, name);
+        return false;
     }
     quic_hello_commit(conn);
     conn->state = QUIC_WAITING;
-    DL_APPEND(quic->queue, conn->opening);
+    handshake_queue_add(&quic->queue, ticket, tenant, tls_cert_signing_cost(plan->cert));
     (void)uv_idle_start(&quic->queue_runner, run_queue); /* fails only without a callback */
     return false;
 }
@@ -223,7 +229,7 @@ static void decide(struct quic_conn *conn)
         refuse(conn, plan.refusal, name);
     } else if (plan.host != NULL && crash_is_blocked(plan.host->tls->crash_subject)) {
         refuse(conn, &blocked, name);
-    } else if (take_turn(conn)) {
+    } else if (take_turn(conn, &plan, name)) {
         terminate(conn, &plan, name);
     }
 }

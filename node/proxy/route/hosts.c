@@ -6,6 +6,7 @@
 #include "node/base/crash_subject.h"
 #include "node/base/hash.h"
 #include "node/base/mem.h"
+#include "node/base/tenant.h"
 #include "node/http/uri.h"
 #include "node/proxy/route/catalog.h"
 #include "node/proxy/route/matchers.h"
@@ -171,6 +172,7 @@ static int tls_make(struct host *host, const struct proxy_rule *rules, size_t co
     }
     struct host_tls *tls = mem_new(sizeof(*tls));
     tls->crash_subject = crash_subject(proxy_route_identity(first->route, false), CRASH_HANDSHAKE);
+    tls->tenant = tenant_of(first->route);
     int rc = through != NULL ? passthrough_new(host, through, &tls->passthrough, err) : RC_OK;
     tls->is_stream = through != NULL && through->tls.is_stream;
     tls->passthroughs = by_client ? mem_array(count, sizeof(struct tcp_rule *)) : NULL;

@@ -26,6 +26,7 @@ struct host_tls {
     struct tls_cert *cert;     /* a reference; NULL: the default one */
     struct tls_policy *policy; /* a reference; NULL: the default one */
     uint64_t crash_subject;    /* of handshakes, which count for the first route with TLS */
+    uint64_t tenant;           /* of that route */
     uint32_t group_set;        /* keyed hashes of the connection group's two parts; 0: no group */
     uint32_t group_name;
     bool is_stream; /* the node terminates TLS before it relays */

@@ -4,6 +4,7 @@
 #include "node/proxy/tcp/hello.h"
 
 #include "node/base/mem.h"
+#include "node/base/timesrc.h"
 #include "node/proxy/client/client.h"
 #include "node/proxy/io/socket.h"
 #include "node/proxy/route/forwarding.h"
@@ -18,6 +19,11 @@
 #include <utlist.h>
 
 enum { ALERT_INTERNAL = 80, ALERT_UNRECOGNIZED = 112 };
+enum { QUEUE_TIMEOUT_MS = 60000, HANDSHAKES_NS_PER_TURN = 500000 };
+
+static const struct hello_refusal over_share = {
+    SHAKE_LIMIT, STAT_TLS_FAILED, ALERT_INTERNAL,
+    "too many handshakes of this host's namespace are waiting"};
 
 static const char plain_answer[] =
     "HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain; charset=utf-8\r\n"
@@ -46,6 +52,7 @@ static int hello_end(struct hello *hello)
     int fd = hello->fd;
     hello->fd = -1;
     DL_DELETE(worker->hellos, hello);
+    handshake_queue_remove(&worker->tls_hellos, &hello->ticket);
     wheel_clear(&worker->io.wheel, &hello->timer);
     if (hello->watched) {
         poller_remove(&worker->io.poller, fd, &hello->item);
@@ -332,12 +339,12 @@ static void hello_gone(struct hello *hello, bool late)
 {
     struct worker *worker = hello->worker;
     struct addr peer, local;
-    bool empty = hello->in.len == 0;
+    bool empty = hello->in.len == 0, was_queued = handshake_is_queued(&hello->ticket);
     struct arrival arrival = arrive(hello, &peer, &local);
     if (empty) {
         end_empty(worker, &arrival, late ? STAT_TLS_HELLO_LATE : STAT_TLS_HELLO_NONE);
     } else {
-        refuse(worker, &arrival, hello_refusal_incomplete(late));
+        refuse(worker, &arrival, was_queued ? &over_share : hello_refusal_incomplete(late));
     }
 }
 
@@ -362,6 +369,102 @@ static bool relay_non_tls(struct hello *hello, const char *bytes, size_t len)
     return false;
 }
 
+/* ---- the queue of handshakes ---- */
+
+/* Established connections have priority, so a turn has only a short time for new handshakes. */
+static bool may_begin_handshake(struct worker *worker)
+{
+    if (handshake_thread_has_enough(&worker->io.handshakes)) {
+        return false;
+    }
+    uint64_t now_ns = time_mono_ns();
+    if (worker->hello_turn != worker->io.turn + 1) {
+        worker->hello_turn = worker->io.turn + 1;
+        worker->hello_turn_end_ns = now_ns + HANDSHAKES_NS_PER_TURN;
+    }
+    return now_ns < worker->hello_turn_end_ns;
+}
+
+/* Returns false if the connection can go on now. Otherwise it waits in the queue or was refused. */
+static bool wait_for_turn(struct hello *hello, const struct tls_hello *seen, const char *bytes,
+                          size_t len)
+{
+    struct worker *worker = hello->worker;
+    if (!worker->io.is_shared || (worker->tls_hellos.count == 0 && may_begin_handshake(worker))) {
+        return false;
+    }
+    struct hello_plan plan;
+    (void)hello_find_plan(worker, hello->acceptor->table, seen->server_name, &plan);
+    if (plan.refusal != NULL || plan.cert == NULL) {
+        return false;
+    }
+    /* A flood of direct clients must not delay those of other nodes, and the reverse. */
+    uint64_t tenant = (plan.host != NULL ? plan.host->tls->tenant : 0) ^ hello->acceptor->hop;
+    if (!handshake_queue_has_room(&worker->tls_hellos, tenant, acceptor_hellos_max(worker))) {
+        struct addr peer, local;
+        struct arrival arrival = arrive(hello, &peer, &local);
+        arrival.server_name = seen->server_name;
+        refuse(worker, &arrival, &over_share);
+        return true;
+    }
+    if (hello->in.len == 0) {
+        chunkq_put(&worker->io.chunks, &hello->in, bytes, len);
+    }
+    handshake_queue_add(&worker->tls_hellos, &hello->ticket, tenant,
+                        tls_cert_signing_cost(plan.cert));
+    wheel_clear(&worker->io.wheel, &hello->timer);
+    worker_deadline(worker, &hello->timer, QUEUE_TIMEOUT_MS);
+    return true;
+}
+
+/* Copies what was gathered to the scratch buffer, and returns its length. */
+static size_t copy_gathered(struct hello *hello)
+{
+    struct io_loop *io = &hello->worker->io;
+    size_t len = MIN(hello->in.len, sizeof(io->scratch)); /* bounded by WIRE_MAX twice */
+    memcpy(io->scratch, chunkq_pull(&io->chunks, &hello->in, len), len);
+    return len;
+}
+
+/* The ClientHello is whole or invalid. `bytes` are not in hello->in. */
+static void hello_finish(struct hello *hello, enum tls_hello_result result,
+                         const struct tls_hello *seen, const char *bytes, size_t len)
+{
+    struct worker *worker = hello->worker;
+    struct addr peer, local;
+    struct arrival arrival = arrive(hello, &peer, &local);
+    arrival.bytes = bytes;
+    arrival.len = len;
+    if (result != TLS_HELLO_OK) {
+        refuse(worker, &arrival, hello_refusal_of(result));
+        return;
+    }
+    arrival.server_name = seen->server_name;
+    if (UNLIKELY(seen->offers_acme) && respond_to_challenge(worker, &arrival)) {
+        return;
+    }
+    decide(worker, &arrival);
+}
+
+/* The routes may have changed during the wait, so the decision is made now. */
+static void begin_queued(struct worker *worker)
+{
+    while (worker->tls_hellos.count != 0 && may_begin_handshake(worker)) {
+        struct hello *hello =
+            CONTAINER_OF(handshake_queue_take(&worker->tls_hellos), struct hello, ticket);
+        struct tls_hello seen;
+        size_t len = copy_gathered(hello);
+        const char *bytes = worker->io.scratch;
+        hello_finish(hello, tls_hello_read((const uint8_t *)bytes, len, &seen), &seen, bytes, len);
+        worker_settle(worker);
+    }
+    if (worker->tls_hellos.count != 0 && !handshake_thread_has_enough(&worker->io.handshakes)) {
+        worker->io.has_work = true; /* otherwise the thread causes the next turn */
+    }
+}
+
+/* ---- reading ---- */
+
 /* What has come, once. The bytes are in the scratch, or with what came before in the queue. */
 static void hello_read(struct hello *hello)
 {
@@ -378,8 +481,7 @@ static void hello_read(struct hello *hello)
     size_t len = (size_t)n;
     if (hello->in.len != 0) {
         chunkq_put(&worker->io.chunks, &hello->in, worker->io.scratch, (size_t)n);
-        len = MIN(hello->in.len, sizeof(worker->io.scratch)); /* bounded by WIRE_MAX twice */
-        memcpy(worker->io.scratch, chunkq_pull(&worker->io.chunks, &hello->in, len), len);
+        len = copy_gathered(hello);
     }
     if (UNLIKELY(hello_is_foreign(bytes, len)) && relay_non_tls(hello, bytes, len)) {
         return;
@@ -392,29 +494,29 @@ static void hello_read(struct hello *hello)
         }
         return;
     }
-    struct addr peer, local;
-    struct arrival arrival = arrive(hello, &peer, &local);
-    arrival.bytes = bytes;
-    arrival.len = len;
-    if (result != TLS_HELLO_OK) {
-        refuse(worker, &arrival, hello_refusal_of(result));
-        return;
+    if (result != TLS_HELLO_OK || !wait_for_turn(hello, &seen, bytes, len)) {
+        hello_finish(hello, result, &seen, bytes, len);
     }
-    arrival.server_name = seen.server_name;
-    if (UNLIKELY(seen.offers_acme) && respond_to_challenge(worker, &arrival)) {
-        return;
-    }
-    decide(worker, &arrival);
 }
 
 static void on_events(struct poller_item *item, uint32_t events)
 {
     struct hello *hello = CONTAINER_OF(item, struct hello, item);
-    if (hello->fd >= 0) {
+    if (hello->fd >= 0 && !handshake_is_queued(&hello->ticket)) {
         hello_read(hello);
     }
-    if (hello->fd >= 0 && (events & (IO_PEER_CLOSED | IO_HANGUP | IO_ERROR)) != 0) {
+    if (hello->fd < 0 || (events & (IO_PEER_CLOSED | IO_HANGUP | IO_ERROR)) == 0) {
+        return;
+    }
+    if (!handshake_is_queued(&hello->ticket)) {
         hello_read(hello); /* the end behind it, which is told once */
+    }
+    if (hello->fd >= 0 && handshake_is_queued(&hello->ticket)) {
+        static const struct hello_refusal left = {SHAKE_CLOSED, STAT_TLS_FAILED, 0,
+                                                  "the client left while its handshake waited"};
+        struct addr peer, local;
+        struct arrival arrival = arrive(hello, &peer, &local);
+        refuse(hello->worker, &arrival, &left);
     }
 }
 
@@ -476,6 +578,7 @@ void hello_read_fresh(struct worker *worker)
         }
         worker_settle(worker);
     }
+    begin_queued(worker);
 }
 
 void hello_cut(struct worker *worker)

@@ -26,6 +26,7 @@
 #include "node/proxy/io/poller.h"
 #include "node/proxy/io/sock.h"
 #include "node/proxy/io/wheel.h"
+#include "node/proxy/worker/handshake_queue.h"
 
 struct acceptor;
 struct hello_plan;
@@ -45,6 +46,7 @@ struct hello {
     struct addr local; /* where it went to, as its PROXY header says */
     uint64_t start_ns; /* it was accepted; uv_hrtime */
     struct chunkq in;
+    struct handshake_ticket ticket; /* for worker->tls_hellos; `in` then has the whole hello */
     struct wheel_entry timer;
     struct task end; /* frees it */
 };
@@ -70,7 +72,8 @@ const struct host *hello_find_plan(struct worker *worker, uint64_t table, const 
 /* Writes the TLS_DIGEST_BYTES within which the plan's sessions resume. */
 void hello_ticket_domain(const struct hello_plan *plan, uint64_t table, uint8_t *ret_domain);
 
-/* Before the next poll: look at those that were accepted in this turn. */
+/* Before the next poll: reads those that were accepted in this turn, and begins queued handshakes.
+ */
 void hello_read_fresh(struct worker *worker);
 
 /* So many handshakes are under way that no more are taken. */

@@ -307,10 +307,18 @@ static void acknowledge_handshake(struct tcp *tcp)
     }
 }
 
+static void attribute_event(const struct tcp *tcp)
+{
+    crash_attribute(tcp->crash_subject);
+    if (tcp->state == TCP_OPEN) { /* handshakes have their own queue */
+        poller_attribute(&tcp->worker->io.poller, tcp->rule->route->tenant);
+    }
+}
+
 static void on_client_events(struct poller_item *item, uint32_t events)
 {
     struct tcp *tcp = CONTAINER_OF(item, struct tcp, client.item);
-    crash_attribute(tcp->crash_subject);
+    attribute_event(tcp);
     side_note(&tcp->client, events);
     if (UNLIKELY((events & IO_ERROR) != 0) && tcp->state == TCP_OPEN && tcp->down.done) {
         /* It has the whole answer and was closed. That is how most TLS connections end, and what
@@ -350,7 +358,7 @@ static bool go_on_shaking(struct tcp *tcp)
 static void on_upstream_events(struct poller_item *item, uint32_t events)
 {
     struct tcp *tcp = CONTAINER_OF(item, struct tcp, upstream.item);
-    crash_attribute(tcp->crash_subject);
+    attribute_event(tcp);
     if (UNLIKELY(tcp->state == TCP_CONNECTING) && tcp->tls != NULL) {
         if (!go_on_shaking(tcp)) {
             return;

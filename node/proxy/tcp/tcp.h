@@ -32,6 +32,7 @@
 #include "node/proxy/io/splice.h"
 #include "node/proxy/route/queue.h"
 #include "node/proxy/tcp/tcp_port.h"
+#include "node/proxy/worker/handshake_queue.h"
 
 struct client_tls;
 struct limiter_place;
@@ -118,9 +119,8 @@ struct tcp {
     enum reason failure;   /* of the last try */
     enum exchange_end why; /* it ended */
     struct waiter waiter;
-    struct tcp *prev_hello; /* utlist: worker->tcp_hellos; NULL outside of it */
-    struct tcp *next_hello;
-    uint64_t hash; /* BALANCE_HASH: of the client */
+    struct handshake_ticket ticket; /* for worker->tcp_hellos */
+    uint64_t hash;                  /* BALANCE_HASH: of the client */
 
     char *server_name; /* owned; NULL: none, or nobody wants it */
     struct addr peer;  /* the client, or what its PROXY header says */

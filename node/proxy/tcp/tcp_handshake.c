@@ -10,8 +10,6 @@
 #include "node/proxy/tcp/hello_plan.h"
 #include "node/proxy/worker/proxy_int.h"
 
-#include <utlist.h>
-
 enum { ALERT_INTERNAL = 80, READS_PER_EVENT = 4 };
 
 static struct acceptor *acceptor_of(const struct tcp *tcp)
@@ -21,29 +19,35 @@ static struct acceptor *acceptor_of(const struct tcp *tcp)
 
 /* ---- the queue of ClientHellos ---- */
 
+static struct tcp *first_hello(const struct worker *worker)
+{
+    struct handshake_ticket *ticket = handshake_queue_peek(&worker->tcp_hellos);
+    return ticket != NULL ? CONTAINER_OF(ticket, struct tcp, ticket) : NULL;
+}
+
 /* Nothing was sent to the client yet, so watching for room causes an event in the next turn. */
 static void wake_first_hello(struct worker *worker)
 {
-    struct tcp *first = worker->tcp_hellos;
+    struct tcp *first = first_hello(worker);
     if (first != NULL) {
         first->client.waits_for_room = true;
         poller_change(&worker->io.poller, first->client.fd, &first->client.item, true);
     }
 }
 
-static void enqueue(struct tcp *tcp)
+static void enqueue(struct tcp *tcp, const struct tls_cert *cert)
 {
-    DL_APPEND2(tcp->worker->tcp_hellos, tcp, prev_hello, next_hello);
-    if (tcp->worker->tcp_hellos == tcp) {
+    handshake_queue_add(&tcp->worker->tcp_hellos, &tcp->ticket, tcp->rule->route->tenant,
+                        tls_cert_signing_cost(cert));
+    if (first_hello(tcp->worker) == tcp) {
         wake_first_hello(tcp->worker);
     }
 }
 
 static void dequeue(struct tcp *tcp)
 {
-    bool was_first = tcp->worker->tcp_hellos == tcp;
-    DL_DELETE2(tcp->worker->tcp_hellos, tcp, prev_hello, next_hello);
-    tcp->prev_hello = NULL;
+    bool was_first = first_hello(tcp->worker) == tcp;
+    handshake_queue_remove(&tcp->worker->tcp_hellos, &tcp->ticket);
     if (was_first) {
         wake_first_hello(tcp->worker);
     }
@@ -74,7 +78,7 @@ static void refuse(struct tcp *tcp, const struct hello_refusal *refusal)
 void tcp_handshake_abort(struct tcp *tcp)
 {
     struct client_tls *tls = tcp->client_tls;
-    if (tcp->prev_hello != NULL) {
+    if (handshake_is_queued(&tcp->ticket)) {
         dequeue(tcp);
     }
     if (tls == NULL || !tls->counted) {
@@ -154,7 +158,7 @@ static void start_engine(struct tcp *tcp, const struct tls_accept *accept)
                                      tcp->server_name != NULL ? tcp->server_name : "");
     wheel_clear(&worker->io.wheel, &tcp->timer);
     worker_deadline(worker, &tcp->timer, worker_defaults(worker)->timeouts.client_header_ms);
-    enqueue(tcp);
+    enqueue(tcp, accept->cert);
 }
 
 static void accept_hello(struct tcp *tcp, const struct tls_hello *hello)
@@ -217,7 +221,8 @@ static void exchange_bytes(struct tcp *tcp)
     if (tcp_flow_move(tcp, &tcp->down) != TCP_MOVED) { /* the rest of a large flight */
         tcp_end(tcp, EXCHANGE_END_CLIENT);
     }
-    for (int i = 0; tcp->state == TCP_HANDSHAKE && client->readable && tcp->prev_hello == NULL;
+    for (int i = 0;
+         tcp->state == TCP_HANDSHAKE && client->readable && !handshake_is_queued(&tcp->ticket);
          i++) {
         size_t len = 0;
         if (i == READS_PER_EVENT) {
@@ -236,10 +241,11 @@ static void exchange_bytes(struct tcp *tcp)
 
 static void answer_hellos(struct worker *worker)
 {
-    for (uint32_t left = acceptor_tls_budget(worker); left != 0 && worker->tcp_hellos != NULL;
+    for (uint32_t left = acceptor_tls_budget(worker); left != 0 && worker->tcp_hellos.count != 0;
          left--) {
-        struct tcp *tcp = worker->tcp_hellos;
-        dequeue(tcp);
+        struct tcp *tcp =
+            CONTAINER_OF(handshake_queue_take(&worker->tcp_hellos), struct tcp, ticket);
+        wake_first_hello(worker);
         crash_attribute(tcp->crash_subject);
         if (tcp->client.fin || tcp->client.failed) {
             tcp_end(tcp, EXCHANGE_END_CLIENT); /* it cannot send Finished any more */
@@ -256,9 +262,9 @@ void tcp_handshake_run(struct tcp *tcp, uint32_t events)
 {
     struct worker *worker = tcp->worker;
     worker_online(worker);
-    if (tcp->prev_hello == NULL) {
+    if (!handshake_is_queued(&tcp->ticket)) {
         exchange_bytes(tcp);
-    } else if (tcp == worker->tcp_hellos && (events & IO_WRITABLE) != 0) {
+    } else if (tcp == first_hello(worker) && (events & IO_WRITABLE) != 0) {
         answer_hellos(worker);
     }
 }

@@ -423,14 +423,15 @@ static void free_spec(Skein__Tracing *spec)
 
 /* ---- workers ---- */
 
-struct span_record *span_reserve(struct span_exporter *exporter, size_t worker, size_t texts_len)
+struct span_record *span_reserve(struct span_exporter *exporter, size_t worker, uint64_t tenant,
+                                 size_t texts_len)
 {
     if (!atomic_load_explicit(&exporter->is_on, memory_order_acquire)) {
         atomic_fetch_add_explicit(&exporter->late, 1, memory_order_relaxed);
         return NULL;
     }
     return record_ring_reserve(&exporter->rings[worker],
-                               record_ring_round(sizeof(struct span_record) + texts_len));
+                               record_ring_round(sizeof(struct span_record) + texts_len), tenant);
 }
 
 void span_commit(struct span_exporter *exporter, size_t worker, struct span_record *record,

@@ -26,7 +26,8 @@ void span_exporter_metrics(const struct span_exporter *exporter, struct buf *out
 
 /* Thread: that worker. Returns room for a record with so many bytes of text, or NULL if the span
  * is dropped. The worker fills it in and commits it, with texts that may have become shorter. */
-struct span_record *span_reserve(struct span_exporter *exporter, size_t worker, size_t texts_len);
+struct span_record *span_reserve(struct span_exporter *exporter, size_t worker, uint64_t tenant,
+                                 size_t texts_len);
 void span_commit(struct span_exporter *exporter, size_t worker, struct span_record *record,
                  size_t texts_len);
 

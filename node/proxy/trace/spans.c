@@ -69,8 +69,8 @@ static void export_span(const struct exchange *exchange, const struct span_recor
 {
     struct worker *worker = exchange->worker;
     const struct span_draft *draft = draft_of(exchange);
-    struct span_record *record =
-        span_reserve(worker->proxy->spans, worker->io.idx, total_len(texts));
+    struct span_record *record = span_reserve(worker->proxy->spans, worker->io.idx,
+                                              exchange_tenant(exchange), total_len(texts));
     if (record == NULL) {
         return;
     }

@@ -473,6 +473,7 @@ static void on_events(struct poller_item *item, uint32_t events)
     struct worker *worker = flow->worker;
     struct datagram_batch *batch = datagram_worker_batch(worker);
     crash_attribute(flow->rule->crash_subject);
+    poller_attribute(&worker->io.poller, flow->rule->base->route->tenant);
     worker_online(worker);
     int error = datagram_batch_read(batch, flow->fd, 0);
     if (error == 0 && (events & IO_ERROR) != 0) {

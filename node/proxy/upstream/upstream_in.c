@@ -65,6 +65,7 @@ bool upstream_splice(struct upstream *up)
     if (to == NULL || up->state != UPSTREAM_BUSY) {
         return true; /* one of both is about to end */
     }
+    exchange_attribute(exchange);
     upstream_touch(up);
     if (sock_waiting(to) != 0) {
         wait_for_client(up, to);

@@ -15,6 +15,9 @@
 
 enum {
     ACCEPTS_PER_EVENT = 4,
+    ACCEPTS_INTO_QUEUE = 32, /* faster than handshakes end, so that the kernel's queue empties */
+    HELLOS_WAITING_MAX = 4096,
+    HELLOS_WAITING_MIN = 8,
     PATIENCE = 16, /* an accept in vain costs as much as several events */
 };
 
@@ -131,9 +134,30 @@ static void hold(struct acceptor *acceptor)
     unwatch(acceptor);
 }
 
+size_t acceptor_hellos_max(const struct worker *worker)
+{
+    uint64_t connections = worker->files_max / 2;
+    if (worker->slots.limit->max != 0) {
+        connections = MIN(connections, worker->slots.limit->equal_share);
+    }
+    return (size_t)MAX(MIN(connections / 4, (uint64_t)HELLOS_WAITING_MAX),
+                       (uint64_t)HELLOS_WAITING_MIN);
+}
+
+/* The kernel's queue serves in the order of arrival, so a node with several tenants has its own. */
+static bool waits_for_handshakes(const struct acceptor *acceptor)
+{
+    struct worker *worker = acceptor->worker;
+    if (worker->io.is_shared) {
+        return handshake_queue_pauses_accepting(&worker->tls_hellos, acceptor_hellos_max(worker),
+                                                worker_now(worker));
+    }
+    return handshake_thread_is_full(&worker->io.handshakes, acceptor->hop);
+}
+
 uint32_t acceptor_tls_budget(const struct worker *worker)
 {
-    size_t other_events = poller_batch_size(&worker->io.poller) - 1;
+    size_t other_events = MAX(poller_batch_size(&worker->io.poller), (size_t)1) - 1;
     return 1 + (uint32_t)(other_events * ACCEPTS_PER_EVENT / POLLER_BATCH_MAX);
 }
 
@@ -145,14 +169,18 @@ static void accept_some(struct acceptor *acceptor, int listener)
         acceptor->patience--;
         follows = false;
     }
-    acceptor->budget = follows ? MIN(acceptor->budget * 2, (uint32_t)ACCEPTS_PER_EVENT) : 1;
+    bool has_handshakes = acceptor->tls || acceptor->hop;
+    bool is_queued = has_handshakes && worker->io.is_shared;
+    uint32_t budget_max = is_queued ? ACCEPTS_INTO_QUEUE : ACCEPTS_PER_EVENT;
+    acceptor->budget = follows ? MIN(acceptor->budget * 2, budget_max) : 1;
     acceptor->last_turn = worker->io.turn;
-    if ((acceptor->tls || acceptor->hop) &&
-        handshake_thread_is_full(&worker->io.handshakes, acceptor->hop)) {
+    if (has_handshakes && waits_for_handshakes(acceptor)) {
         hold(acceptor);
         return;
     }
-    if (acceptor->tls || worker->tcp_hellos != NULL) {
+    if (is_queued) { /* one batch must not reach the length at which a tenant is refused */
+        acceptor->budget = (uint32_t)MIN(acceptor->budget, acceptor_hellos_max(worker) / 8);
+    } else if (acceptor->tls || worker->tcp_hellos.count != 0) {
         acceptor->budget = MIN(acceptor->budget, acceptor_tls_budget(worker));
     }
     if (UNLIKELY(!acceptor_reserve(worker)) && !may_accept_when_full(worker)) {
@@ -282,7 +310,7 @@ void acceptor_release_held(struct worker *worker)
 {
     for (struct acceptor **link = &worker->held; *link != NULL;) {
         struct acceptor *acceptor = *link;
-        if (handshake_thread_is_full(&worker->io.handshakes, acceptor->hop)) {
+        if (waits_for_handshakes(acceptor)) {
             link = &acceptor->next_held;
         } else {
             *link = acceptor->next_held;

@@ -75,6 +75,9 @@ bool acceptor_make_room(struct worker *worker, const struct addr *peer);
  * requests, so the result is one, and more only in proportion to the other events of the batch. */
 uint32_t acceptor_tls_budget(const struct worker *worker);
 
+/* The capacity of worker->tls_hellos: a quarter of the worker's connections, within bounds. */
+size_t acceptor_hellos_max(const struct worker *worker);
+
 /* Call at the end of a turn while worker->held is not empty. */
 void acceptor_release_held(struct worker *worker);
 

@@ -28,6 +28,7 @@
 #include "node/proxy/route/filter_chain.h"
 #include "node/proxy/worker/acceptor.h"
 #include "node/proxy/worker/conn_limit.h"
+#include "node/proxy/worker/handshake_queue.h"
 #include "node/proxy/worker/overload.h"
 #include "node/proxy/worker/recorder.h"
 #include "node/proxy/worker/spread.h"
@@ -84,21 +85,24 @@ struct worker {
     struct acceptor *acceptors; /* for HTTP */
     size_t acceptor_count;
     struct listener_slot *closed_slots;
-    struct acceptor *listening;  /* utlist: all that accept, those of TCP ports too */
-    struct acceptor *held;       /* utlist: those that wait for the handshake thread */
-    bool accepting_paused;       /* some of them are paused */
-    struct client_conn *clients; /* utlist: all that are open */
-    struct upstream *upstreams;  /* utlist: all that are open */
-    struct tcp *tcps;            /* utlist: all that are open */
-    struct tcp *tcp_hellos;      /* utlist: whose ClientHello waits for its turn */
-    struct greet *greets;        /* utlist: all that are open */
-    struct hello *hellos;        /* utlist: all that are open */
-    struct parked *parked;       /* utlist: that wait to be served here (park.h) */
-    struct wish_group *wishes;   /* uthash: what is wished for */
-    size_t wish_count;           /* who wait for it */
-    struct exchange *connecting; /* utlist: that may be raced (race.h) */
-    struct race *races;          /* utlist: second connects under way */
-    uv_timer_t race_timer;       /* runs while something is connecting */
+    struct acceptor *listening;        /* utlist: all that accept, those of TCP ports too */
+    struct acceptor *held;             /* utlist: those that wait for the handshake thread */
+    bool accepting_paused;             /* some of them are paused */
+    struct client_conn *clients;       /* utlist: all that are open */
+    struct upstream *upstreams;        /* utlist: all that are open */
+    struct tcp *tcps;                  /* utlist: all that are open */
+    struct greet *greets;              /* utlist: all that are open */
+    struct hello *hellos;              /* utlist: all that are open */
+    struct parked *parked;             /* utlist: that wait to be served here (park.h) */
+    struct wish_group *wishes;         /* uthash: what is wished for */
+    size_t wish_count;                 /* who wait for it */
+    struct exchange *connecting;       /* utlist: that may be raced (race.h) */
+    struct race *races;                /* utlist: second connects under way */
+    struct handshake_queue tcp_hellos; /* of TcpRoutes and Stream routes */
+    struct handshake_queue tls_hellos; /* of TLS listeners; used if tenants share the node */
+    uint64_t hello_turn;               /* 1 + the last turn that began one of their handshakes */
+    uint64_t hello_turn_end_ns;        /* that turn begins none after this time */
+    uv_timer_t race_timer;             /* runs while something is connecting */
     struct splice_pool pipes;
     uint64_t client_count;    /* of all kinds */
     _Atomic bool has_clients; /* see worker_note_empty */
