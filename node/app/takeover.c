@@ -10,6 +10,7 @@
 #include "node/control/failover/vips.h"
 #include "node/control/limits/lease_sync.h"
 #include "node/net/handoff_socket.h"
+#include "node/proxy/udp/proxy_udp.h"
 
 #include <signal.h>
 #include <stdio.h>
@@ -104,6 +105,11 @@ static int apply(struct node *node, struct handoff_message *message, struct err_
         rate_sync_take_over(node->control.rate_sync, message);
     } else if (message->type == HANDOFF_LEASES) {
         lease_sync_take_over(node->control.lease_sync, message);
+    } else if (message->type == HANDOFF_UDP_FLOWS_FOLLOW ||
+               message->type == HANDOFF_UDP_FLOWS_END) {
+        proxy_pause_datagrams(node->control.proxy, message->type == HANDOFF_UDP_FLOWS_FOLLOW);
+    } else if (message->type == HANDOFF_UDP_FLOW) {
+        flow_handoff_receive(node->control.proxy, message);
     } else if (node->control.vips != NULL) {
         return vips_receive(node->control.vips, message, err);
     }
@@ -143,6 +149,7 @@ void takeover_commit(struct node *node)
             takeover_exit_if_external(node, NODE_EXIT_BUSY);
         }
         log_warn("taking over without confirmation", "reason=\"%s\"", err.text);
+        proxy_pause_datagrams(node->control.proxy, false);
     }
     handoff_close(&node->takeover.channel);
     (void)store_writer_pause(node->control.writer, false);
@@ -175,6 +182,7 @@ int takeover_begin(struct node *node, struct err_info *err)
     handoff_send(&node->takeover.channel, &folder, -1);
     send_text(node, HANDOFF_NAME, settings->node_name);
     handoff_send_value(&node->takeover.channel, HANDOFF_ADOPTS_ANYCAST, 0, -1);
+    handoff_send_value(&node->takeover.channel, HANDOFF_ADOPTS_UDP_FLOWS, 0, -1);
 
     const struct keyring_home home = {settings->cluster_key_file, settings->data_dir};
     struct keyring *keyring = NULL;

@@ -238,7 +238,7 @@ static void fail(struct node *node, const char *reason)
         }
     }
     upgrade->successor = 0;
-    upgrade->passes_anycast = false;
+    upgrade->passes_anycast = upgrade->passes_udp_flows = false;
     if (upgrade->channel.is_external) {
         struct handoff_message message = {.type = HANDOFF_FAILED};
         (void)snprintf(message.text, sizeof(message.text), "%s", reason);
@@ -377,6 +377,9 @@ static void commit(struct node *node)
 {
     struct upgrade *upgrade = &node->upgrade;
     proxy_hand_over(node->control.proxy);
+    if (upgrade->passes_udp_flows) {
+        flow_handoff_send(node->control.proxy, &upgrade->channel);
+    }
     if (!upgrade->channel.is_external) {
         sockets_unstore_datagram(node);
         char line[32];
@@ -438,6 +441,8 @@ static void on_message(struct node *node, const struct handoff_message *message)
         upgrade->successor = (pid_t)message->values[0];
     } else if (message->type == HANDOFF_ADOPTS_ANYCAST) {
         upgrade->passes_anycast = true;
+    } else if (message->type == HANDOFF_ADOPTS_UDP_FLOWS) {
+        upgrade->passes_udp_flows = true;
     } else if (message->type == HANDOFF_FAILED) {
         fail(node, message->text);
     } else if (message->type == HANDOFF_CHECKED && upgrade->stage == UPGRADE_STARTING) {
@@ -449,6 +454,9 @@ static void on_message(struct node *node, const struct handoff_message *message)
     } else if (message->type == HANDOFF_SYNCED && upgrade->stage == UPGRADE_JOINING) {
         health_handoff_send(node->control.routing, &upgrade->channel);
         rate_sync_hand_over(node->control.rate_sync, &upgrade->channel);
+        if (upgrade->passes_udp_flows) {
+            handoff_send_value(&upgrade->channel, HANDOFF_UDP_FLOWS_FOLLOW, 0, -1);
+        }
         handoff_send_value(&upgrade->channel, HANDOFF_END, 0, -1);
     } else if (message->type == HANDOFF_SERVING && upgrade->stage == UPGRADE_JOINING) {
         commit(node);

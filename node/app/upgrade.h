@@ -50,9 +50,10 @@ struct upgrade {
     uint64_t stage_ms;
     uint64_t deadline_ms;
     uint64_t failures;
-    bool passes_anycast; /* the new process can adopt anycast addresses; 0.2 cannot */
-    int socket_fd;       /* the listener of node.upgradeSocket; -1: none */
-    uv_timer_t tick;     /* the node initialises and closes it */
+    bool passes_anycast;   /* the new process can adopt anycast addresses; 0.2 cannot */
+    bool passes_udp_flows; /* the new process adopts them */
+    int socket_fd;         /* the listener of node.upgradeSocket; -1: none */
+    uv_timer_t tick;       /* the node initialises and closes it */
 };
 
 struct takeover {
@@ -132,5 +133,11 @@ void takeover_report_failure(struct node *node, const char *reason);
 
 /* Gives the endpoint that state until its first verdict. After routing_attach. */
 void health_handoff_receive(struct routing *routing, const struct handoff_message *message);
+
+struct proxy;
+
+/* Sends the flows of UdpRoutes, after proxy_hand_over. */
+void flow_handoff_send(struct proxy *proxy, struct handoff *channel);
+void flow_handoff_receive(struct proxy *proxy, struct handoff_message *message);
 
 #endif

@@ -215,6 +215,7 @@ static void on_mail(struct worker *worker, struct mail *mail)
         shrink_pools(worker);
         streams_survey(worker);
         acceptor_relieve_late_workers(worker);
+        datagram_relieve_hung_workers(worker);
         stall_respond(&worker->stall);
         break;
     case WORKER_MAIL_PLACE: /* the remaining kinds are embedded in larger objects */

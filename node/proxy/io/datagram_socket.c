@@ -11,7 +11,7 @@
 #include <string.h>
 #include <unistd.h>
 
-enum { BUFFER_BYTES = 4 << 20, ERRORS_PER_CALL = 32 };
+enum { BUFFER_BYTES = 4 << 20, FLOW_BUFFER_BYTES = 1 << 20, ERRORS_PER_CALL = 32 };
 
 static bool set_option(int fd, int level, int name, int value)
 {
@@ -96,6 +96,19 @@ static void set_fragmentation(int fd, bool dont_fragment)
     (void)set_option(fd, IPPROTO_IPV6, IPV6_DONTFRAG, dont_fragment);
 }
 
+/* Without CAP_NET_ADMIN, net.core.rmem_max limits the size, as wmem_max does for sending. */
+static void set_receive_buffer(int fd, int bytes)
+{
+    if (!set_option(fd, SOL_SOCKET, SO_RCVBUFFORCE, bytes)) {
+        (void)set_option(fd, SOL_SOCKET, SO_RCVBUF, bytes);
+    }
+}
+
+void datagram_expect_bursts(int fd)
+{
+    set_receive_buffer(fd, FLOW_BUFFER_BYTES);
+}
+
 struct datagram_socket datagram_configure(int fd, bool dont_fragment)
 {
     request_local_address(fd);
@@ -103,10 +116,7 @@ struct datagram_socket datagram_configure(int fd, bool dont_fragment)
     /* IPv6 otherwise refuses to send from an address that is local only by a route. */
     (void)set_option(fd, IPPROTO_IP, IP_FREEBIND, 1);
     (void)set_option(fd, IPPROTO_UDP, UDP_GRO, 1);
-    /* Without CAP_NET_ADMIN, net.core.rmem_max and wmem_max limit the sizes. */
-    if (!set_option(fd, SOL_SOCKET, SO_RCVBUFFORCE, BUFFER_BYTES)) {
-        (void)set_option(fd, SOL_SOCKET, SO_RCVBUF, BUFFER_BYTES);
-    }
+    set_receive_buffer(fd, BUFFER_BYTES);
     if (!set_option(fd, SOL_SOCKET, SO_SNDBUFFORCE, BUFFER_BYTES)) {
         (void)set_option(fd, SOL_SOCKET, SO_SNDBUF, BUFFER_BYTES);
     }

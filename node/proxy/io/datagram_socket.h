@@ -30,6 +30,9 @@ struct datagram_socket datagram_configure(int fd, bool dont_fragment);
 /* Opens a socket that is connected to an endpoint. Returns 0 or an errno. The socket reports every
  * ICMP error, and IO_ERROR until datagram_clear_errors. */
 MUST_CHECK int datagram_dial(const struct addr *addr, int *ret_fd);
+
+/* Enlarges the receive buffer of such a socket. It takes memory only while datagrams wait. */
+void datagram_expect_bursts(int fd);
 void datagram_clear_errors(int fd);
 
 /* ---- receiving ---- */

@@ -382,11 +382,16 @@ static void on_pong(struct worker *worker, const struct envelope *pong)
 }
 
 /* The kernel gives everything from one node to the same socket, so it cannot spread the clients. */
-static size_t worker_of_peer(const struct proxy *proxy, const struct addr *peer)
+size_t datagram_hop_worker_of(const struct proxy *proxy, const struct addr *peer)
 {
     uint8_t bytes[HOP_ADDR_BYTES];
     hop_addr_put(bytes, peer);
-    return hash_fold64(proxy->hub->hash_key, bytes, sizeof(bytes)) % proxy->worker_count;
+    size_t idx = hash_fold64(proxy->hub->hash_key, bytes, sizeof(bytes)) % proxy->worker_count;
+    for (size_t i = 1; i < proxy->worker_count && UNLIKELY(proxy->workers[idx]->stall.is_hung);
+         i++) {
+        idx = (idx + 1) % proxy->worker_count;
+    }
+    return idx;
 }
 
 void datagram_hop_receive(struct worker *worker, UNUSED void *ctx, const struct datagram *datagram)
@@ -411,8 +416,8 @@ void datagram_hop_receive(struct worker *worker, UNUSED void *ctx, const struct 
     }
     hub_count(worker, HUB_RECEIVED);
     bool is_for_owner = envelope.kind == ENVELOPE_QUIC_OPEN || envelope.kind == ENVELOPE_UDP;
-    size_t idx =
-        is_for_owner ? worker_of_peer(worker->proxy, &envelope.datagram.path.peer) : worker->io.idx;
+    size_t idx = is_for_owner ? datagram_hop_worker_of(worker->proxy, &envelope.datagram.path.peer)
+                              : worker->io.idx;
     if (envelope.kind == ENVELOPE_PING) {
         on_ping(worker, &envelope);
     } else if (envelope.kind == ENVELOPE_PONG) {

@@ -14,6 +14,7 @@
 #include "node/proxy/udp/datagram_nodes.h"
 #include "node/proxy/udp/envelope.h"
 
+struct proxy;
 struct worker;
 
 typedef void (*datagram_handler)(struct worker *worker, void *ctx, const struct datagram *datagram);
@@ -49,6 +50,9 @@ enum datagram_node_state {
 /* Looks up the member with this tag. Sets its UDP address if it is reachable. */
 enum datagram_node_state datagram_hop_locate(struct worker *worker, uint32_t tag,
                                              struct addr *ret_addr);
+
+/* The worker that serves a client whom another node relays. Any thread. */
+size_t datagram_hop_worker_of(const struct proxy *proxy, const struct addr *peer);
 
 /* The handler of the UDP port between nodes. */
 void datagram_hop_receive(struct worker *worker, void *ctx, const struct datagram *datagram);

@@ -4,6 +4,7 @@
 #ifndef SKEIN_NODE_PROXY_UDP_PROXY_UDP_H
 #define SKEIN_NODE_PROXY_UDP_PROXY_UDP_H
 
+#include "node/base/addr.h"
 #include "node/base/errors.h"
 
 struct proxy;
@@ -32,6 +33,32 @@ MUST_CHECK int proxy_udp_set(struct proxy *proxy, uint16_t port, const struct pr
 
 /* Closes the port and ends its flows, if it is open. */
 void proxy_udp_remove(struct proxy *proxy, uint16_t port);
+
+/* ---- upgrades in place ---- */
+
+/* A flow on its way from one process to the next. */
+struct proxy_udp_flow {
+    struct addr peer, local, endpoint;
+    struct addr via; /* the node that relays the client, or unset */
+    uint64_t rule_key;
+    uint64_t socket_id; /* on which the client's datagrams arrive */
+    bool is_established;
+    bool has_response;
+    int fd;            /* connected to the endpoint */
+    char backend[320]; /* "namespace/name" */
+};
+
+typedef void proxy_udp_flow_visit(void *ctx, const struct proxy_udp_flow *flow);
+
+/* Ends the flows that another process can continue, visits each, and returns their number. Call it
+ * after proxy_hand_over. It blocks until the workers have responded, for at most a second. */
+size_t proxy_udp_export(struct proxy *proxy, proxy_udp_flow_visit *visit, void *ctx);
+
+/* Takes the descriptor, and continues the flow if the current routes allow it. */
+void proxy_udp_adopt(struct proxy *proxy, const struct proxy_udp_flow *flow);
+
+/* While paused, datagrams for UdpRoutes, HTTP/3 and other nodes wait in their sockets. */
+void proxy_pause_datagrams(struct proxy *proxy, bool is_paused);
 
 /* The identity that crash subjects use for a UdpRoute, from that of a Route with its name. */
 static inline uint64_t udp_route_identity(uint64_t route_identity)

@@ -9,7 +9,10 @@
 #include "node/proxy/log/access_log.h"
 #include "node/proxy/tcp/tcp_account.h"
 #include "node/proxy/udp/udp.h"
+#include "node/proxy/worker/datagram_group.h"
 #include "node/proxy/worker/proxy_int.h"
+
+#include <unistd.h>
 
 enum {
     RESPONSE_WAIT_MS = 5000, /* the timeout of the C library's DNS resolver */
@@ -144,7 +147,7 @@ void udp_flow_retire(struct udp_flow *flow)
 /* Returns the counter of the refusal, or STAT_COUNT. The limit of Settings on the connections of a
  * client does not apply, because forged datagrams could use it to lock that client out of HTTP. */
 static enum stat_id admit(struct udp_worker *udp, const struct udp_rule *rule,
-                          const struct addr *peer, struct limiter_place **ret_slot)
+                          const struct addr *peer, bool is_new, struct limiter_place **ret_slot)
 {
     const struct policy *policy = tcp_rule_of(rule->base)->policy;
     if (crash_is_blocked(rule->crash_subject) || stall_refuses_traffic()) {
@@ -160,7 +163,7 @@ static enum stat_id admit(struct udp_worker *udp, const struct udp_rule *rule,
             return STAT_UDP_LIMITED;
         }
     }
-    if (policy != NULL && policy->limits != NULL) {
+    if (is_new && policy != NULL && policy->limits != NULL) {
         struct rate_usage usage = {0};
         if (!rate_limits_admit_connection(policy->limits, peer, &usage, uv_hrtime())) {
             return STAT_UDP_LIMITED;
@@ -188,6 +191,7 @@ static struct udp_flow *flow_new(struct worker *worker, struct udp_rule *rule,
     flow->generation = worker->reader->generation;
     flow->fd = -1;
     flow->via = path->via;
+    flow->socket_id = datagram_worker_socket_id(worker);
     flow->opened_ms = flow->active_ms = flow->request_ms = worker_now(worker);
     flow->timer = (struct wheel_timer){{.kind = WHEEL_CALLBACK}, on_timer};
     flow->can_retry = true;
@@ -206,7 +210,7 @@ void udp_flow_open(struct udp_worker *udp, struct udp_rule *rule, const struct d
     struct worker *worker = udp->worker;
     struct limiter_place *slot = NULL;
     crash_attribute(rule->crash_subject);
-    enum stat_id refusal = admit(udp, rule, &datagram->path.peer, &slot);
+    enum stat_id refusal = admit(udp, rule, &datagram->path.peer, true, &slot);
     if (refusal != STAT_COUNT) {
         limiter_leave(slot);
         stat_add(&worker->stats, refusal, 1);
@@ -228,6 +232,34 @@ void udp_flow_open(struct udp_worker *udp, struct udp_rule *rule, const struct d
     }
     if (flow->is_ended || !udp_upstream_open(flow) || !udp_upstream_send(flow, datagram)) {
         stat_add(&worker->stats, STAT_UDP_UNAVAILABLE, 1);
+    }
+}
+
+void udp_flow_adopt(struct udp_worker *udp, struct udp_rule *rule, struct backend *backend,
+                    struct endpoint *endpoint, const struct proxy_udp_flow *from)
+{
+    const struct datagram_path path = {.peer = from->peer, .local = from->local, .via = from->via};
+    struct limiter_place *slot = NULL;
+    if (udp_table_find(udp, &path) != NULL ||
+        admit(udp, rule, &from->peer, false, &slot) != STAT_COUNT) {
+        limiter_leave(slot);
+        (void)close(from->fd);
+        return;
+    }
+    struct udp_flow *flow = flow_new(udp->worker, rule, &path);
+    flow->client_slot = slot;
+    flow->socket_id = from->socket_id;
+    flow->can_retry = false;
+    flow->response_ms = from->has_response ? flow->opened_ms : 0;
+    flow->backend = backend;
+    flow->endpoint = endpoint;
+    endpoint_begin(endpoint);
+    endpoint_ref(endpoint);
+    if (udp_upstream_attach(flow, from->fd) != 0) {
+        udp_flow_end(flow, EXCHANGE_END_RESOURCE, REASON_NONE);
+    } else if (from->is_established) {
+        flow->opened_ms -= MIN(flow->opened_ms, (uint64_t)UDP_CHECK_MS); /* it is proven */
+        udp_table_touch(flow);
     }
 }
 

@@ -89,6 +89,7 @@ struct udp_flow {
     UT_hash_handle hh;
     struct datagram_path key; /* see udp_table_find */
     struct addr via;          /* the node that relayed the latest datagram, or unset */
+    uint64_t socket_id;       /* see datagram_worker_socket_id */
     struct poller_item item;
     int fd; /* -1: none */
     uint16_t source_port;
@@ -149,7 +150,8 @@ struct udp_worker {
     struct wheel_timer parked_timer;
     bool is_parked_timer_set;
     size_t parked_bytes;
-    uint64_t drain_ms; /* when the drain began */
+    struct exported_flow *exported; /* scratch of udp_handover.c */
+    uint64_t drain_ms;              /* when the drain began */
     struct wheel_timer drain_timer;
     struct udp_tenant tenants[UDP_TENANTS];
 };
@@ -184,6 +186,10 @@ void udp_table_each(struct udp_worker *udp, uint16_t port, void (*visit)(struct 
 void udp_flow_open(struct udp_worker *udp, struct udp_rule *rule, const struct datagram *datagram,
                    struct endpoint *avoid, bool is_on_demand);
 
+/* Continues a flow of the previous process, and takes its descriptor. Rate limits do not apply. */
+void udp_flow_adopt(struct udp_worker *udp, struct udp_rule *rule, struct backend *backend,
+                    struct endpoint *endpoint, const struct proxy_udp_flow *from);
+
 /* Lets the flow wait for its last responses, or ends it if it expects none. */
 void udp_flow_retire(struct udp_flow *flow);
 
@@ -198,6 +204,8 @@ void udp_flows_review(struct worker *worker, uint16_t port);
 /* Opens the socket to an endpoint of flow->backend or, if none of them works, of another target.
  * Returns false if it has ended the flow. */
 MUST_CHECK bool udp_upstream_open(struct udp_flow *flow);
+/* Takes a socket that is connected to flow->endpoint, also on failure. Returns 0 or an errno. */
+MUST_CHECK int udp_upstream_attach(struct udp_flow *flow, int fd);
 void udp_upstream_close(struct udp_flow *flow);
 
 /* Returns false if the endpoint's error has ended the flow, and the datagram was not sent. */

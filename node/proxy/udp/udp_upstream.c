@@ -101,6 +101,7 @@ static enum udp_silence udp_silence_check(const struct udp_flow *flow,
 enum {
     HELD_BYTES_MAX = 4096,
     TRUSTED_MS = 10000,  /* after a response, only a closed port ends the flow */
+    FEW_RESPONSES = 2,   /* of any size fit into the default buffer of a socket */
     CANDIDATES_MAX = 16, /* endpoints of one Backend that a new flow considers */
 };
 
@@ -221,18 +222,12 @@ static bool has_other_endpoint(const struct udp_flow *flow)
     return is_there;
 }
 
-/* Returns 0 or an errno. */
-static int dial(struct udp_flow *flow)
+int udp_upstream_attach(struct udp_flow *flow, int fd)
 {
-    int fd = -1;
-    int error = datagram_dial(&flow->endpoint->addr, &fd);
-    if (error != 0) {
-        return error;
-    }
     struct addr source;
     flow->item.on_events = on_events;
     if (!io_local_addr(fd, &source) || !poller_listen(&flow->worker->io.poller, fd, &flow->item)) {
-        error = errno;
+        int error = errno;
         (void)close(fd);
         return error;
     }
@@ -240,6 +235,21 @@ static int dial(struct udp_flow *flow)
     flow->source_port = addr_port(&source);
     set_source_tag(flow, source_tag(&source));
     return 0;
+}
+
+/* Returns 0 or an errno. */
+static int dial(struct udp_flow *flow)
+{
+    const struct proxy_udp *config = &flow->rule->config;
+    int fd = -1;
+    int error = datagram_dial(&flow->endpoint->addr, &fd);
+    if (error != 0) {
+        return error;
+    }
+    if (!config->has_responses || config->responses > FEW_RESPONSES) {
+        datagram_expect_bursts(fd);
+    }
+    return udp_upstream_attach(flow, fd);
 }
 
 void udp_upstream_close(struct udp_flow *flow)

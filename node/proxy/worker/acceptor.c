@@ -170,6 +170,7 @@ static void accept_some(struct acceptor *acceptor, int listener)
         follows = false;
     }
     bool has_handshakes = acceptor->tls || acceptor->hop;
+    worker->io.is_shared = catalog_is_shared(worker->catalog);
     bool is_queued = has_handshakes && worker->io.is_shared;
     uint32_t budget_max = is_queued ? ACCEPTS_INTO_QUEUE : ACCEPTS_PER_EVENT;
     acceptor->budget = follows ? MIN(acceptor->budget * 2, budget_max) : 1;

@@ -8,9 +8,11 @@
 
 #include "node/base/log.h"
 #include "node/base/mem.h"
+#include "node/proxy/udp/proxy_udp.h"
 #include "node/proxy/worker/proxy_int.h"
 
 #include <errno.h>
+#include <sys/stat.h>
 #include <unistd.h>
 #include <utlist.h>
 
@@ -21,8 +23,10 @@ struct datagram_reader {
     struct poller_item item;
     struct datagram_socket sock;
     struct datagram_group *group;
-    struct worker *worker;        /* NULL: the socket is not watched */
-    struct datagram_reader *prev; /* utlist: those that the worker watches */
+    uint64_t id;           /* the inode */
+    struct worker *worker; /* NULL: it is in no worker's list */
+    bool is_watched;
+    struct datagram_reader *prev; /* utlist: the worker's own, or its borrowed ones */
     struct datagram_reader *next;
 };
 
@@ -46,6 +50,9 @@ struct datagram_worker {
     struct datagram_batch *batch;
     struct datagram_queue *queue;
     struct datagram_reader *readers;
+    struct datagram_reader *borrowed; /* copies of the readers of hung workers */
+    uint64_t socket_id;               /* of the last read */
+    bool is_paused;
     struct task flush;
     bool is_flush_due;
 };
@@ -96,6 +103,18 @@ const struct datagram_group_config *datagram_group_find(struct worker *worker,
     return group != NULL ? &group->config : NULL;
 }
 
+size_t datagram_group_reader_of(const struct proxy *proxy, const struct addr *local,
+                                uint64_t socket_id)
+{
+    const struct datagram_group *group = find_group(proxy, local);
+    for (size_t i = 0; group != NULL && i < group->count; i++) {
+        if (group->readers[i].id == socket_id) {
+            return i % proxy->worker_count;
+        }
+    }
+    return 0;
+}
+
 /* ---- a worker's buffers ---- */
 
 static struct datagram_worker *state_of(struct worker *worker)
@@ -117,9 +136,19 @@ struct datagram_batch *datagram_worker_batch(struct worker *worker)
     return state->batch;
 }
 
+uint64_t datagram_worker_socket_id(struct worker *worker)
+{
+    return state_of(worker)->socket_id;
+}
+
 void datagram_worker_deinit(struct worker *worker)
 {
     if (worker->datagrams != NULL) {
+        for (struct datagram_reader *at = worker->datagrams->borrowed, *next; at != NULL;
+             at = next) {
+            next = at->next;
+            mem_free(at);
+        }
         datagram_batch_free(worker->datagrams->batch);
         datagram_queue_free(worker->datagrams->queue);
         MEM_FREE(worker->datagrams);
@@ -164,6 +193,7 @@ static void on_readable(struct poller_item *item, UNUSED uint32_t events)
     const struct datagram_group_config *config = &reader->group->config;
     struct worker *worker = reader->worker;
     struct datagram_batch *batch = datagram_worker_batch(worker);
+    worker->datagrams->socket_id = reader->id;
     /* A socket that is not connected has no lasting errors. */
     (void)datagram_batch_read(batch, reader->sock.fd, addr_port(&config->addr));
     worker_online(worker);
@@ -175,20 +205,32 @@ static void on_readable(struct poller_item *item, UNUSED uint32_t events)
 
 /* ---- messages to the workers ---- */
 
+static void watch(struct datagram_reader *reader, bool is_watched)
+{
+    struct poller *poller = &reader->worker->io.poller;
+    if (reader->is_watched == is_watched) {
+        return;
+    }
+    if (!is_watched) {
+        poller_remove(poller, reader->sock.fd, &reader->item);
+    } else if (!poller_listen(poller, reader->sock.fd, &reader->item)) {
+        char text[ADDR_TEXT_MAX];
+        log_error("cannot watch a UDP socket", "reason=\"%s\" address=%s", strerror(errno),
+                  addr_format(&reader->group->config.addr, text));
+        return;
+    }
+    reader->is_watched = is_watched;
+}
+
 static void on_open_mail(struct worker *worker, const void *arg)
 {
     struct datagram_group *group = *(struct datagram_group *const *)arg;
     for (size_t i = worker->io.idx; i < group->count; i += worker->proxy->worker_count) {
         struct datagram_reader *reader = &group->readers[i];
-        if (!poller_listen(&worker->io.poller, reader->sock.fd, &reader->item)) {
-            char text[ADDR_TEXT_MAX];
-            log_error("cannot watch a UDP socket", "reason=\"%s\" address=%s", strerror(errno),
-                      addr_format(&group->config.addr, text));
-            continue;
-        }
         reader->worker = worker;
         worker->tcp_listeners++;
         DL_APPEND(state_of(worker)->readers, reader);
+        watch(reader, !worker->datagrams->is_paused);
     }
 }
 
@@ -196,25 +238,88 @@ static void stop_reading(struct datagram_reader *reader)
 {
     struct worker *worker = reader->worker;
     if (worker != NULL) {
-        poller_remove(&worker->io.poller, reader->sock.fd, &reader->item);
+        watch(reader, false);
         DL_DELETE(worker->datagrams->readers, reader);
         worker->tcp_listeners--;
         reader->worker = NULL;
     }
 }
 
-static void on_hand_over_mail(struct worker *worker, UNUSED const void *arg)
+static void return_borrowed(struct datagram_worker *state)
 {
-    struct datagram_worker *state = worker->datagrams;
-    while (state != NULL && state->readers != NULL) {
-        stop_reading(state->readers);
+    while (state->borrowed != NULL) {
+        struct datagram_reader *reader = state->borrowed;
+        watch(reader, false);
+        DL_DELETE(state->borrowed, reader);
+        mem_free(reader);
     }
+}
+
+static void on_pause_mail(struct worker *worker, const void *arg)
+{
+    struct datagram_worker *state = state_of(worker);
+    state->is_paused = *(const bool *)arg;
+    return_borrowed(state);
+    for (struct datagram_reader *reader = state->readers; reader != NULL; reader = reader->next) {
+        watch(reader, !state->is_paused);
+    }
+}
+
+void proxy_pause_datagrams(struct proxy *proxy, bool is_paused)
+{
+    workers_call_mt(proxy, on_pause_mail, &is_paused, sizeof(is_paused));
 }
 
 void proxy_hand_over(struct proxy *proxy)
 {
     proxy->is_handed_over = true;
-    workers_call_mt(proxy, on_hand_over_mail, NULL, 0);
+    proxy_pause_datagrams(proxy, true);
+}
+
+/* ---- hung workers ---- */
+
+static void borrow_from_group(struct worker *worker, struct datagram_group *group, size_t owner)
+{
+    for (size_t i = owner; i < group->count; i += worker->proxy->worker_count) {
+        struct datagram_reader *copy = mem_new(sizeof(*copy));
+        *copy = (struct datagram_reader){.item = {on_readable},
+                                         .sock = group->readers[i].sock,
+                                         .group = group,
+                                         .id = group->readers[i].id,
+                                         .worker = worker};
+        DL_APPEND(state_of(worker)->borrowed, copy);
+        watch(copy, true);
+    }
+}
+
+static void borrow_from(struct worker *worker, size_t owner)
+{
+    struct datagram_ports *ports = worker->proxy->datagram_ports;
+    for (size_t i = 0; ports != NULL && i < ARRAY_LEN(ports->pages); i++) {
+        _Atomic(struct datagram_group *) *page = ports->pages[i];
+        for (size_t j = 0; page != NULL && j < PORTS_PER_PAGE; j++) {
+            for (struct datagram_group *group = page[j]; group != NULL; group = group->next) {
+                borrow_from_group(worker, group, owner);
+            }
+        }
+    }
+}
+
+/* Flows change their source port when they move, so a worker that is only slow keeps them. */
+void datagram_relieve_hung_workers(struct worker *worker)
+{
+    const struct proxy *proxy = worker->proxy;
+    if (worker->datagrams != NULL) {
+        return_borrowed(worker->datagrams);
+        if (worker->datagrams->is_paused) {
+            return;
+        }
+    }
+    for (size_t idx = (worker->io.idx + 1) % proxy->worker_count;
+         idx != worker->io.idx && proxy->workers[idx]->stall.is_hung;
+         idx = (idx + 1) % proxy->worker_count) {
+        borrow_from(worker, idx);
+    }
 }
 
 /* ---- closing ---- */
@@ -249,6 +354,7 @@ static void on_close_mail(struct worker *worker, const void *arg)
     for (size_t i = worker->io.idx; i < group->count; i += worker->proxy->worker_count) {
         stop_reading(&group->readers[i]);
     }
+    return_borrowed(state_of(worker)); /* until the next ping */
     flush_queue(state_of(worker));
     group_release(group);
 }
@@ -333,7 +439,10 @@ static int add_socket(struct datagram_group *group, struct err_info *err)
     } else if ((fd = inherited_take_datagram(group->proxy->inherited, &config->addr)) < 0) {
         return err_set(err, RC_IO, "cannot take an inherited UDP socket: %s", strerror(errno));
     }
+    struct stat info = {0};
+    (void)fstat(fd, &info); /* without it, flows may change their source port in an upgrade */
     group->readers[group->count++] = (struct datagram_reader){
+        .id = info.st_ino,
         .item = {on_readable},
         .sock = datagram_configure(fd, config->dont_fragment),
         .group = group,

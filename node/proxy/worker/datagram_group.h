@@ -42,6 +42,10 @@ void datagram_group_close(struct datagram_group *group);
 /* The address, with the real port. */
 const struct addr *datagram_group_addr(const struct datagram_group *group);
 
+/* The worker that reads this socket of the address, or worker 0 if it has no such socket. */
+size_t datagram_group_reader_of(const struct proxy *proxy, const struct addr *local,
+                                uint64_t socket_id);
+
 /* Call this after the workers have stopped. */
 void datagram_groups_deinit(struct proxy *proxy);
 
@@ -63,6 +67,12 @@ const struct datagram_group_config *datagram_group_find(struct worker *worker,
 
 /* The worker's buffers for reading a socket. Only a handler of the poller may use them. */
 struct datagram_batch *datagram_worker_batch(struct worker *worker);
+
+/* Identifies the socket that the worker has read last, in all processes that share it. */
+uint64_t datagram_worker_socket_id(struct worker *worker);
+
+/* Reads the sockets of the workers that hang, until the next call. */
+void datagram_relieve_hung_workers(struct worker *worker);
 
 void datagram_worker_deinit(struct worker *worker);
 

@@ -1,6 +1,7 @@
 """UdpRoutes in upgrades, restarts and drains, and through nodes that do not own them."""
 
 import contextlib
+import itertools
 import os
 import re
 import signal
@@ -11,14 +12,18 @@ import pytest
 
 from support import gossip_filter, releases
 from support.api import apply, documents, udp_route
+from support.cluster import SKEIND
 from support.netns import private_network
 from support.non_owner import start_sharded
 from support.ports import free_port
 from support.service_manager import Manager
+from support.threads import frozen_worker, stopped
 from support.udp import DNS_ANSWER, DNS_NAME, Client, DnsLoad, Server, dig, dnsmasq, dropped, udp_backend
-from support.upgrade import Generations, install, start_installed
+from support.upgrade import Generations, Process, install, start_installed
 from support.upgrade_faults import STAGES, expect_failure, install_faulty
 from support.wait import SLOW, until
+
+SO_RCVBUFFORCE = 33
 
 
 @pytest.fixture(name="stack")
@@ -76,7 +81,7 @@ def test_upgrades_lose_no_query(make_cluster, stack, tmp_path):
 def test_the_old_process_delivers_outstanding_responses(make_cluster, stack, server):
     node = start_installed(make_cluster(1)[0])
     processes = stack.enter_context(contextlib.closing(Generations(node.data)))
-    port, removed = (add_route(node, name, server.address) for name in ("kept", "removed"))
+    port, removed = (add_route(node, name, server.address, responses=1) for name in ("kept", "removed"))
     client = stack.enter_context(Client(node.tcp_host, port))
     old = processes[0]
 
@@ -334,3 +339,89 @@ def test_version_0_2_takes_over_from_a_process_with_udp_sockets(make_cluster, st
     install(node)
     processes.upgrade()
     assert serves_all_sockets(node, port)
+
+
+@pytest.mark.parametrize("entry", ["owner", "non-owner"])
+def test_flows_keep_their_source_port_through_upgrades(make_cluster, stack, server, entry):
+    owner, front = start_sharded(make_cluster(2, workers=3))
+    port = add_route(front, "echo", server.address)
+    host = (owner if entry == "owner" else front).tcp_host
+    clients = {b"%d" % i: stack.enter_context(Client(host, port)) for i in range(24)}
+    for name, client in clients.items():
+        client.ask_until(name, name)
+    generations = [stack.enter_context(contextlib.closing(Generations(node.data))) for node in (owner, front)]
+    for processes in [*generations, generations[0]]:
+        for client in clients.values():
+            client.take()
+        previous = processes[-1]
+        previous.send_signal(signal.SIGUSR2)
+        counter = itertools.count()
+
+        def exchange():
+            for name, client in clients.items():
+                data = b"%s %d" % (name, next(counter))
+                client.send(data)
+                while (response := client.recv(99)) == name:  # to a repeated first request
+                    pass
+                assert response == data
+            return processes.current_pid() != previous.pid
+
+        until(exchange, "a new process takes over", 30, pause=0)
+        processes.append(Process(processes.current_pid()))
+        assert previous.exits()
+        for name, client in clients.items():  # the endpoint speaks first
+            server.sock.sendto(b"push", server.source_of(name))
+            assert client.recv(99) == b"push"
+        exchange()
+    assert len({(data.split()[0], source) for data, source in server.received}) == len(clients)
+    assert owner.api.metric("skein_udp_flows") == len(clients)
+
+
+@pytest.mark.parametrize("entry", ["owner", "non-owner"])
+def test_a_burst_of_the_endpoint_arrives_whole(make_cluster, stack, server, entry):
+    owner, front = start_sharded(make_cluster(2))
+    port = add_route(front, "echo", server.address)
+    client = stack.enter_context(Client((owner if entry == "owner" else front).tcp_host, port))
+    client.setsockopt(socket.SOL_SOCKET, SO_RCVBUFFORCE, 4 << 20)
+    client.ask_until(b"x", b"x")
+    burst = [b"%1200d" % i for i in range(400)]
+    with stopped(owner.process):
+        for data in burst:
+            server.sock.sendto(data, server.source_of(b"x"))
+    received = []
+    until(lambda: received.extend(data for data in client.take(0.1) if data != b"x") or len(received) >= len(burst),
+          "the burst arrives")
+    assert received == burst
+
+
+@pytest.mark.parametrize("entry", ["owner", "non-owner"])
+def test_other_workers_read_for_a_hung_one(make_cluster, stack, server, entry):
+    cluster = owner, front = start_sharded(make_cluster(2, workers=3))
+    port = add_route(front, "echo", server.address)
+    clients = [stack.enter_context(Client((owner if entry == "owner" else front).tcp_host, port)) for _ in range(24)]
+
+    def all_are_served(data):
+        for client in clients:
+            client.ask_until(data, data)
+
+    all_are_served(b"before")
+    with frozen_worker(owner), frozen_worker(front):  # neither node is better, so both keep their traffic
+        all_are_served(b"during")
+    until(lambda: all(node.api.call("GET", "/readyz").text == "ready\n" for node in cluster), "the workers continue")
+    all_are_served(b"after")
+
+
+@pytest.mark.old_release
+def test_upgrades_from_and_to_0_3_lose_no_query(make_cluster, stack):
+    old_program = releases.skeind_of("0.3.0")
+    node = start_installed(make_cluster(1)[0], old_program)
+    processes = stack.enter_context(contextlib.closing(Generations(node.data)))
+    port = add_route(node, "dns", stack.enter_context(dnsmasq()))
+    with DnsLoad(node.tcp_host, port) as load:
+        for program in (SKEIND, old_program):
+            load.wait_for_more()
+            install(node, program)
+            processes.upgrade()
+            assert processes[-2].exits()
+        load.wait_for_more()
+    assert load.lost == []
