@@ -109,8 +109,9 @@ def firewall(node, action="drop"):
 
 
 @contextlib.contextmanager
-def restart_without_dns(node, action="drop"):
-    with filtered(node, f"meta l4proto {{ tcp, udp }} th dport 53 {action}"):
+def restart_without_dns(node, action="drop", port="dport"):
+    """With "sport", the responses are filtered, so that lookups time out instead of failing immediately."""
+    with filtered(node, f"meta l4proto {{ tcp, udp }} th {port} 53 {action}"):
         node.process.kill()
         node.reap()
         node.start()

@@ -86,8 +86,10 @@ static void take_member(struct owner_member *member, const struct owner_candidat
     member->is_running = from->state <= MEMBER_SUSPECT;
     member->why_not = why_not(from, loss_ms);
     member->counts = member->why_not == NULL;
+    /* A starting node reports its hosts before it serves. It may then find that it cannot. */
+    bool serves = from->serves || member->is_self;
     member->usable = from->state <= MEMBER_SUSPECT &&
-                     (from->fact == NULL || (from->fact->ready && !from->fact->draining));
+                     (from->fact == NULL || (from->fact->ready && !from->fact->draining && serves));
     if (from->fact != NULL) {
         member->data_addr = from->fact->data_addr;
     }

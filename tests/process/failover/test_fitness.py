@@ -202,6 +202,24 @@ def test_a_node_restarts_without_dns(start, action, shards):
     until(lambda: statuses(lab, node.public) == {200}, "the node serves")
 
 
+def test_a_node_that_restarts_without_dns_gets_no_connections_from_its_peers(start):
+    """A TcpRoute is relayed unread, so no node could retry what that owner has accepted."""
+    lab, _, _ = start(3, cluster_wide("Shard", "all", nodeSelector="name!=n1"),
+                      tcp_route("raw", 9000, "web", namespace="shop"))
+    front, owner, _ = lab.nodes
+    address = f"{front.public}:9000"
+    until(lambda: statuses(lab, address) == {200}, "the port is served")
+    seen = []
+
+    def is_out_of_traffic():
+        seen.append(lab.get(address, HOST, timeout=5 * SLOW))
+        return "DNS fails on this node" in readiness(owner)
+
+    with restart_without_dns(owner, port="sport"):
+        until(is_out_of_traffic, "the owner reports its fault", 30, pause=0)
+        assert set(seen) | statuses(lab, address) == {200}
+
+
 def test_a_local_failure_of_an_owner_is_retried_on_another(start):
     """Two more namespaces reach their endpoint, so the owner stays in traffic."""
     others = [item for name in "ab" for item in (backend("web", "10.77.0.254:8000", namespace=name),

@@ -40,8 +40,25 @@ static struct node_fact settled_fact(void)
 static struct owner_candidate member_of(uint64_t id, enum member_state state, uint64_t state_ms,
                                         const struct node_fact *fact)
 {
-    return (struct owner_candidate){
-        .id = id, .name = "r", .state = state, .state_ms = state_ms, .fact = fact};
+    return (struct owner_candidate){.id = id,
+                                    .name = "r",
+                                    .state = state,
+                                    .state_ms = state_ms,
+                                    .fact = fact,
+                                    .serves = fact != NULL};
+}
+
+static void a_starting_node_gets_no_traffic(void **state)
+{
+    (void)state;
+    struct node_fact fact = settled_fact();
+    struct owner_candidate two[] = {member_of(1, MEMBER_ALIVE, 0, &fact),
+                                    member_of(2, MEMBER_ALIVE, 0, &fact)};
+    two[1].serves = false;
+    struct owner_view *view = owner_view_new(two, ARRAY_LEN(two), 1, LOSS_MS);
+    assert_true(owner_view_find(view, 2)->counts);
+    assert_false(owner_view_find(view, 2)->usable);
+    owner_view_free(view);
 }
 
 static void who_counts(void **state)
@@ -160,6 +177,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(who_counts),
+        cmocka_unit_test(a_starting_node_gets_no_traffic),
         cmocka_unit_test(labels_of_the_object_win),
         cmocka_unit_test(hash_is_of_those_that_count),
         cmocka_unit_test(joiners_wait),

@@ -120,8 +120,11 @@ static void set_members(struct world *world, size_t count, unsigned gone)
                                       .settled = (gone >> i & 1) == 0,
                                       .labels = &lists[i],
                                       .label_count = 1};
-        candidates[i] = (struct owner_candidate){
-            .id = i + 1, .name = names[i], .state = MEMBER_ALIVE, .fact = &facts[i]};
+        candidates[i] = (struct owner_candidate){.serves = true,
+                                                 .id = i + 1,
+                                                 .name = names[i],
+                                                 .state = MEMBER_ALIVE,
+                                                 .fact = &facts[i]};
     }
     struct owner_view *old = world->view;
     world->view = owner_view_new(candidates, count, 1, 30000);
