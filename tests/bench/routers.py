@@ -41,6 +41,7 @@ class Plan:
     bulk: bool = False  # large objects: buffers as each does best with them
     tls: object = None  # TlsFiles; None: no TLS modes
     tls_endpoint: str = ""  # behind passthrough and re-encrypt
+    workers: int = 1
 
     def reencrypted(self):
         """[(number, host)]: as many as there are plain ones."""
@@ -111,7 +112,7 @@ class Skein(Router):
     def __init__(self, plan):
         super().__init__(plan)
         key = make_key(os.path.join(self.folder, "cluster.key"))
-        self.node = Node(self.folder, "n1", key, workers=1)
+        self.node = Node(self.folder, "n1", key, workers=plan.workers)
         self.api = self.node.api
 
     @classmethod
@@ -227,7 +228,7 @@ class Haproxy(Router):
     def config(self):
         lines = [
             "global",
-            "  nbthread 1", "  maxconn 9000", "  maxpipes 500", "  hard-stop-after 60s",
+            f"  nbthread {self.plan.workers}", "  maxconn 9000", "  maxpipes 500", "  hard-stop-after 60s",
             f"  stats socket {self.folder}/sock level admin expose-fd listeners",
             # 16 kB buffers serve small messages best, larger ones bulk.
             "  tune.bufsize 65536" if self.plan.bulk else "",
@@ -313,7 +314,7 @@ class Nginx(Router):
         loads_stream = self.program == NGINX and (self.plan.tcp or self.plan.tls)  # other builds link it in
         lines = [
             f"load_module {STREAM_MODULE};" if loads_stream else "", user_line(),
-            "daemon off;", "worker_processes 1;", "worker_rlimit_nofile 20000;",
+            "daemon off;", f"worker_processes {self.plan.workers};", "worker_rlimit_nofile 20000;",
             "pid nginx.pid;", "error_log /dev/null crit;", "worker_shutdown_timeout 60s;",
             "events { worker_connections 19000; accept_mutex off; }",
             "http {", "access_log off;", "server_names_hash_max_size 4096;",
@@ -331,7 +332,8 @@ class Nginx(Router):
             lines += [f"upstream u{number} {{", *(f"server {a};" for a in endpoints),
                       "keepalive 1024; keepalive_requests 1000000000; keepalive_timeout 1h; }",
                       f"server {{ listen 127.0.0.1:{self.ports['plain']}"
-                      f"{' backlog=4096' if number == 0 else ''};",
+                      f"{' backlog=4096' if number == 0 else ''}"
+                      f"{' reuseport' if number == 0 and self.plan.workers > 1 else ''};",
                       f"server_name {host}; location / {{ proxy_pass http://u{number}; }} }}"]
             if self.plan.tls:
                 lines.append(self.tls_server(number, host, f"proxy_pass http://u{number};"))
