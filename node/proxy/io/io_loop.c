@@ -142,6 +142,12 @@ static void on_mail(void *owner, struct mail *mail)
 
 /* ---- turns ---- */
 
+bool io_loop_is_behind(const struct io_loop *io)
+{
+    return io->is_shared &&
+           (io->poller.full_batches >= BEHIND_BATCHES || time_mono_ms() >= io->now_ms + BEHIND_MS);
+}
+
 static void finish_share(void *ctx)
 {
     io_loop_flush(ctx);
@@ -154,8 +160,7 @@ static __attribute__((noinline)) void share_time(struct io_loop *io)
     if (shares->is_on) {
         time_shares_run(shares, finish_share, io);
     }
-    if (io->is_shared &&
-        (io->poller.full_batches >= BEHIND_BATCHES || time_mono_ms() >= io->now_ms + BEHIND_MS)) {
+    if (io_loop_is_behind(io)) {
         time_shares_engage(shares);
     }
 }

@@ -93,6 +93,9 @@ void io_loop_defer(struct io_loop *io, struct task *task, void (*run)(struct tas
 /* Runs the task at the end of the turn. */
 void io_loop_defer_last(struct io_loop *io, struct task *task, void (*run)(struct task *task));
 
+/* Whether several tenants share the worker, and it does not keep up with its events. */
+bool io_loop_is_behind(const struct io_loop *io);
+
 void io_loop_start_ticker(struct io_loop *io);
 void io_loop_set_deadline(struct io_loop *io, struct wheel_entry *entry, uint64_t deadline_ms);
 

@@ -194,7 +194,7 @@ static void sock_read(struct sock *sock)
         if (LIKELY(!wants_reading(sock))) {
             return;
         }
-        if (by_owner) {
+        if (by_owner || io->poller.shares.is_on || io_loop_is_behind(io)) {
             break; /* that was a fair share already */
         }
         io->reading = sock;
