@@ -128,6 +128,18 @@ struct admin_ops {
     int (*cancel_guard)(void *ctx, const char *id, const char *user, admin_done done, void *arg,
                         struct err_info *err);
 
+    /*
+     * Lets a write keep `paused`, its work for predict or stage, until a later turn; call it before
+     * each pause. False: other writes come first; call it again in a later turn. Until
+     * unreserve, other writes wait, and the node resets `paused` before anything outdates it.
+     * These three may be NULL together.
+     */
+    bool (*reserve)(void *ctx, struct admin_slices *paused);
+    void (*unreserve)(void *ctx, struct admin_slices *paused);
+    /* Does a slice of the work of commit or check_changes in advance. Returns true after the last.
+     * These two use the result if it is reserved, and report its errors. */
+    bool (*stage)(void *ctx, const struct admin_staging *request);
+
     /* For dry runs: the error that commit would return for these changes. May be NULL. */
     int (*check_changes)(void *ctx, const struct admin_change *changes, size_t count,
                          struct err_info *err);

@@ -152,6 +152,16 @@ struct admin_prediction {
     size_t subject_count;
     struct admin_slices *slices;  /* NULL: all slices run in one call */
     const json_t *changed_routes; /* ids of Routes that changed since the last slice, or NULL */
+    struct admin_slices *paused;  /* see admin_ops.reserve; NULL: a slice never pauses */
+    uint64_t end_ns;              /* of time_mono_ns: when the slice pauses */
+};
+
+struct admin_staging {
+    const struct admin_change *changes;
+    size_t count;
+    bool is_dry_run;
+    struct admin_slices *paused;
+    uint64_t end_ns;
 };
 
 /* A NULL member matches everything. An id needs a kind. */

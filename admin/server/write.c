@@ -21,6 +21,7 @@ enum {
     AUDIT_FIELD_BYTES = 64 * 1024, /* paths of changed fields in one record */
     AUDIT_DIFF_MAX = 64,           /* objects of a request whose fields are compared for it */
     LARGE_CHANGES = 256,           /* see takes_separate_turns */
+    PAUSE_TURNS = 4,               /* a preview or staging pauses after so many times turn_ns */
     SMALL_BYTES = 16 * 1024,       /* of a body that is read here: some milliseconds */
 };
 
@@ -65,6 +66,21 @@ static void run_later(struct write *write, void (*done)(void *arg))
     admin_kick(write->call->admin);
 }
 
+static void unreserve(struct write *write)
+{
+    const struct view *view = &write->call->admin->view;
+    admin_slices_reset(&write->paused);
+    if (write->is_reserved) {
+        view->ops->unreserve(view->ctx, &write->paused);
+    }
+    write->is_reserved = write->has_paused = false;
+}
+
+uint64_t write_pause_ns(const struct write *write)
+{
+    return time_mono_ns() + MAX(write->turn_ns, PAUSE_TURNS * write->call->admin->turn_ns);
+}
+
 /* What large requests have become is so much that it goes there, too. */
 static void free_parts(void *arg)
 {
@@ -83,6 +99,7 @@ static void on_freed(void *arg)
     json_decref(write->input);
     json_decref(write->impact);
     json_decref(write->moves);
+    json_decref(write->changed_routes);
     admin_slices_reset(&write->prune_slices);
     write_impact_reset(write);
     json_decref(write->guard.result);
@@ -95,6 +112,7 @@ static void on_freed(void *arg)
 
 void write_free(struct write *write)
 {
+    unreserve(write);
     run_aside(write, free_parts, on_freed);
 }
 
@@ -389,6 +407,7 @@ static void respond_many(struct write *write, int status, uint64_t revision,
 static void respond(struct write *write, int status, uint64_t revision, const char *unconfirmed)
 {
     struct call *call = write->call;
+    unreserve(write);
     call->unrecorded = write->dry_run;
     json_decref(call->changes);
     call->changes = write->dry_run ? NULL : audit_changes(&write->plan);
@@ -464,6 +483,7 @@ static void on_settled(void *arg)
 static bool try_again(struct write *write)
 {
     const struct view *view = &write->call->admin->view;
+    unreserve(write);
     if (write->attempts >= ATTEMPTS_MAX) {
         return false;
     }
@@ -491,12 +511,16 @@ static void mark_for_history(struct write *write)
 static void commit(struct write *write)
 {
     const struct view *view = &write->call->admin->view;
-    mark_for_history(write);
+    if (write->paused.state == NULL) {
+        mark_for_history(write);
+        unreserve(write);
+    }
     uint64_t subject = plan_write_subject(&write->requests);
     int rc = write->guard.duration_ms != 0
                  ? write_commit_guarded(write, on_done)
                  : view->ops->commit(view->ctx, write->plan.changes, write->plan.commit_count,
                                      write->ack, on_done, write, &write->err);
+    unreserve(write);
     if (rc == RC_OK) {
         crash_pending_write = subject;
     }
@@ -519,27 +543,119 @@ static void keep_last(struct write *write)
 /* ---- plan ---- */
 
 static void on_impact_turn(void *arg);
+static void begin_impact(struct write *write);
 
-/* A change between two turns outdates the plan, so only the first attempt pauses. */
+/* A change between two turns outdates the plan, so only the first attempts pause. */
 static bool takes_separate_turns(const struct write *write)
 {
+    uint64_t first_ns = write->call->admin->turn_ns;
     return !write->is_single && write->plan.change_count >= LARGE_CHANGES &&
-           write->turn_ns == write->call->admin->turn_ns;
+           write->turn_ns <= (write->is_reserved ? 2 * first_ns * PAUSE_TURNS : first_ns);
+}
+
+static void on_begin_turn(void *arg);
+static void on_waiting_turn(void *arg);
+
+/* Continues in a later turn, and makes other writes wait. If the node cannot be reserved yet, the
+ * write is planned again once it can. */
+static void run_reserved(struct write *write, void (*done)(void *arg))
+{
+    const struct view *view = &write->call->admin->view;
+    write->is_reserved =
+        view->ops->reserve != NULL && view->ops->reserve(view->ctx, &write->paused);
+    if (!write->is_reserved && view->ops->reserve != NULL) {
+        admin_slices_reset(&write->paused);
+        done = on_waiting_turn;
+    }
+    write->has_paused = write->paused.state != NULL;
+    run_later(write, done);
+}
+
+static void on_waiting_turn(void *arg)
+{
+    if (!is_over(arg)) {
+        run_reserved(arg, on_begin_turn);
+    }
+}
+
+static void plan_again(struct write *write)
+{
+    admin_slices_reset(&write->paused);
+    write->turn_ns *= 2; /* so that it ends, however often objects change */
+    run_reserved(write, on_begin_turn);
+}
+
+/* Returns true if the node has dropped the paused work, and the write has begun again. */
+static bool was_outdated(struct write *write)
+{
+    bool is_outdated = write->has_paused && write->paused.state == NULL;
+    write->has_paused = false;
+    if (is_outdated) {
+        plan_again(write);
+    }
+    return is_outdated;
+}
+
+static void check_dry_run(struct write *write)
+{
+    const struct view *view = &write->call->admin->view;
+    int rc = view->ops->check_changes(view->ctx, write->plan.changes, write->plan.change_count,
+                                      &write->err);
+    admin_slices_reset(&write->paused);
+    rc = rc == RC_OK && write->guard.duration_ms != 0 ? write_commit_guarded(write, NULL) : rc;
+    if (rc == RC_OK) {
+        begin_impact(write);
+    } else if (rc != RC_BUSY || !try_again(write)) {
+        refuse(write, rc);
+    }
+}
+
+static bool is_current(const struct write *write)
+{
+    const struct view *view = &write->call->admin->view;
+    return write->dry_run || view->ops->revision(view->ctx) == write->revision;
 }
 
 static void on_commit_turn(void *arg)
 {
     struct write *write = arg;
-    const struct view *view = &write->call->admin->view;
-    if (is_over(write)) {
+    CRASH_SCOPE(plan_write_subject(&write->requests));
+    if (is_over(write) || was_outdated(write)) {
         return;
     }
-    if (view->ops->revision(view->ctx) == write->revision) {
-        commit(write);
+    if (!is_current(write)) {
+        plan_again(write);
+    } else if (write->dry_run) {
+        check_dry_run(write);
     } else {
-        write->turn_ns *= 2;
-        begin_plan(write);
+        commit(write);
     }
+}
+
+/* Prepares the rows of a large write, which the commit or the dry run then uses. */
+static void on_stage_turn(void *arg)
+{
+    struct write *write = arg;
+    const struct view *view = &write->call->admin->view;
+    CRASH_SCOPE(plan_write_subject(&write->requests));
+    if (view->ops->stage == NULL || write->guard.duration_ms != 0 || !is_current(write)) {
+        on_commit_turn(write);
+        return;
+    }
+    if (is_over(write) || was_outdated(write)) {
+        return;
+    }
+    if (write->paused.state == NULL) {
+        mark_for_history(write);
+    }
+    const struct admin_staging request = {
+        .changes = write->plan.changes,
+        .count = write->dry_run ? write->plan.change_count : write->plan.commit_count,
+        .is_dry_run = write->dry_run,
+        .paused = &write->paused,
+        .end_ns = write_pause_ns(write),
+    };
+    run_reserved(write, view->ops->stage(view->ctx, &request) ? on_commit_turn : on_stage_turn);
 }
 
 static void assess(struct write *write)
@@ -547,13 +663,19 @@ static void assess(struct write *write)
     CRASH_SCOPE(plan_write_subject(&write->requests));
     const struct view *view = &write->call->admin->view;
     int rc = write_impact_slice(write);
+    if (rc == RC_AGAIN && write->paused.state != NULL) {
+        run_reserved(write, on_impact_turn);
+        return;
+    }
     if (rc == RC_AGAIN) {
+        if (!takes_separate_turns(write)) {
+            unreserve(write); /* the slices of a sweep allow for changes */
+        }
         run_later(write, on_impact_turn);
         return;
     }
-    if (!write->dry_run && view->ops->revision(view->ctx) != write->revision) {
-        write->turn_ns *= takes_separate_turns(write) ? 2 : 1;
-        begin_plan(write); /* the results of the slices stay */
+    if (!is_current(write)) { /* the results of the slices stay */
+        (takes_separate_turns(write) ? plan_again : begin_plan)(write);
         return;
     }
     rc = rc != RC_OK ? rc : write_check_strict(write);
@@ -562,7 +684,7 @@ static void assess(struct write *write)
     } else if (write->dry_run || write->plan.commit_count == 0) {
         respond_done(write, view_revision(view));
     } else if (takes_separate_turns(write)) {
-        run_later(write, on_commit_turn);
+        run_reserved(write, on_stage_turn);
     } else {
         if (write->is_single && write->plan.results[0].action == PLAN_DELETED) {
             keep_last(write);
@@ -573,8 +695,17 @@ static void assess(struct write *write)
 
 static void on_impact_turn(void *arg)
 {
-    if (!is_over(arg)) {
+    if (!is_over(arg) && !was_outdated(arg)) {
         assess(arg);
+    }
+}
+
+static void begin_impact(struct write *write)
+{
+    if (takes_separate_turns(write)) {
+        run_reserved(write, on_impact_turn);
+    } else {
+        assess(write);
     }
 }
 
@@ -602,6 +733,7 @@ static void on_planned(struct write *write, int rc)
     const struct view *view = &write->call->admin->view;
     if (rc == RC_OK && unchanged_needs_comparison(write)) {
         write->is_compared = true;
+        unreserve(write); /* the node may have to catch up */
         view->ops->compare(view->ctx, write->ack, on_compared, write);
         return;
     }
@@ -610,16 +742,14 @@ static void on_planned(struct write *write, int rc)
         write->plan.changes[i].quota =
             write->call->who.namespace_[0] != '\0' ? ADMIN_QUOTA_ALL : ADMIN_QUOTA_CONFIGURED;
     }
-    if (rc == RC_OK && write->dry_run && write->plan.change_count > 0 &&
-        view->ops->check_changes != NULL) {
-        rc = view->ops->check_changes(view->ctx, write->plan.changes, write->plan.change_count,
-                                      &write->err);
-        rc = rc == RC_OK && write->guard.duration_ms != 0 ? write_commit_guarded(write, NULL) : rc;
-    }
-    if (rc == RC_OK && takes_separate_turns(write)) {
-        run_later(write, on_impact_turn);
+    bool is_checked =
+        write->dry_run && write->plan.change_count > 0 && view->ops->check_changes != NULL;
+    if (rc == RC_OK && is_checked && takes_separate_turns(write)) {
+        run_reserved(write, on_stage_turn);
+    } else if (rc == RC_OK && is_checked) {
+        check_dry_run(write);
     } else if (rc == RC_OK) {
-        assess(write);
+        begin_impact(write);
     } else if (rc != RC_BUSY || !try_again(write)) {
         refuse(write, rc);
     }
@@ -633,8 +763,7 @@ static void plan_part(struct write *write)
     write->plan.end_ns = time_mono_ns() + write->turn_ns;
     int rc = plan_make(view, &write->requests, &write->plan, &write->problem, &write->err);
     if (!write->dry_run && view->ops->revision(view->ctx) != write->revision) {
-        write->turn_ns *= 2; /* so that it ends, however often objects change */
-        begin_plan(write);
+        plan_again(write);
     } else if (rc == RC_AGAIN) {
         run_later(write, on_plan_turn);
     } else {
@@ -660,6 +789,8 @@ static void on_begin_turn(void *arg)
 static void begin_plan(struct write *write)
 {
     const struct view *view = &write->call->admin->view;
+    admin_slices_reset(&write->paused); /* it borrows from the plan */
+    write->has_paused = false;
     plan_deinit(&write->plan);
     problem_deinit(&write->problem);
     int rc = write->before_plan != NULL ? write->before_plan(write, &write->problem, &write->err)

@@ -14,9 +14,10 @@
  *   done --> 200, 201; with ?ack= and fewer nodes that confirmed in time: 202
  *
  * What was checked and planned still holds at the commit: either control has not returned to the
- * loop, or no object has changed. Large bodies are read, and their answers written, in the thread
- * pool (job.h). A write holds its call: what it is about outlives its client.
- * Thread: the control thread, but for read.
+ * loop, or no object has changed. A write whose preview or rows take several turns reserves the
+ * node (admin_ops.reserve), so that other writes do not make it begin again. Large bodies are read,
+ * and their answers written, in the thread pool (job.h). A write holds its call: what it is about
+ * outlives its client. Thread: the control thread, but for read.
  */
 #ifndef SKEIN_ADMIN_SERVER_WRITE_H
 #define SKEIN_ADMIN_SERVER_WRITE_H
@@ -72,6 +73,10 @@ struct write {
     struct admin_slices impact_slices;
     uint64_t impact_seq; /* the first event of the watch ring that those two have not seen */
     unsigned impact_restarts;
+    json_t *changed_routes;     /* of the slice that is not complete; may be NULL */
+    struct admin_slices paused; /* see admin_ops.reserve */
+    bool is_reserved;
+    bool has_paused; /* `paused` had a state at the end of the last turn */
     struct admin_guard guard;
     json_t *last; /* a deleted object as it was */
     unsigned attempts;
@@ -114,6 +119,9 @@ MUST_CHECK int write_commit_guarded(struct write *write, admin_done done);
 MUST_CHECK int write_impact_slice(struct write *write);
 MUST_CHECK int write_check_strict(struct write *write);
 void write_impact_reset(struct write *write);
+
+/* When a preview or the staging of rows pauses, if it starts or continues now. */
+uint64_t write_pause_ns(const struct write *write);
 
 /* Its "namespace", when the kind has one, and its "name". */
 void write_put_id(const struct kind *kind, const char *id, json_t *item);

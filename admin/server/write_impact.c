@@ -10,6 +10,7 @@ enum { RESTARTS_MAX = 3, CHANGED_PER_SLICE = 128 };
 
 void write_impact_reset(struct write *write)
 {
+    admin_slices_reset(&write->paused); /* it borrows from the slices */
     admin_slices_reset(&write->move_slices);
     admin_slices_reset(&write->impact_slices);
 }
@@ -23,11 +24,10 @@ static bool invalidates(const struct write *write, const struct watch_event *eve
             plan_requests_find(&write->requests, event->kind, event->id) != NULL);
 }
 
-/* Returns the ids of some Routes that have changed since the last slice, as a new array. */
-static json_t *take_changed_routes(struct write *write)
+/* Adds the ids of some Routes that have changed since the last slice. */
+static void take_changed_routes(struct write *write, json_t *ids)
 {
     const struct watch_ring *ring = &write->call->admin->ring;
-    json_t *ids = json_array();
     bool has_begun = write->move_slices.state != NULL || write->impact_slices.state != NULL;
     bool is_lost = has_begun && watch_ring_is_gone(ring, write->impact_seq);
     const struct watch_event *event = NULL;
@@ -45,7 +45,6 @@ static json_t *take_changed_routes(struct write *write)
     if (is_lost || !has_begun) {
         write->impact_seq = ring->next_seq;
     }
-    return ids;
 }
 
 /* Finds what a change of Shards would move, and refuses to delete one that routes need. */
@@ -82,6 +81,8 @@ static int predict(struct write *write, const json_t *changed_routes)
         .subject_count = write->dry_run ? plan->result_count : 0,
         .slices = &write->impact_slices,
         .changed_routes = changed_routes,
+        .paused = view->ops->reserve != NULL ? &write->paused : NULL,
+        .end_ns = write_pause_ns(write),
     };
     request.subjects = mem_array(request.subject_count + 1, sizeof(*request.subjects));
     for (size_t i = 0; i < request.subject_count; i++) {
@@ -101,12 +102,19 @@ static int predict(struct write *write, const json_t *changed_routes)
 int write_impact_slice(struct write *write)
 {
     const struct admin *admin = write->call->admin;
-    json_t *changed_routes = take_changed_routes(write);
-    int rc = preview_moves(write, changed_routes);
-    if (rc == RC_OK && admin->view.ops->predict != NULL) {
-        rc = predict(write, changed_routes);
+    int rc = RC_OK;
+    if (write->paused.state == NULL) {
+        write->changed_routes =
+            write->changed_routes != NULL ? write->changed_routes : json_array();
+        take_changed_routes(write, write->changed_routes);
+        rc = preview_moves(write, write->changed_routes);
     }
-    json_decref(changed_routes);
+    if (rc == RC_OK && admin->view.ops->predict != NULL) {
+        rc = predict(write, write->changed_routes);
+    }
+    if (write->paused.state == NULL) {
+        (void)json_array_clear(write->changed_routes);
+    }
     return rc == RC_OK && write->impact_seq != admin->ring.next_seq ? RC_AGAIN : rc;
 }
 

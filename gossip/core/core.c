@@ -455,6 +455,7 @@ void gossip_persisted(struct gossip *core, uint64_t token, int rc, struct gossip
 {
     core->now = now;
     clock_event(core);
+    commit_complete(core);
     bool known = write_persisted(core, token, rc) || persist_done(core, token, rc) ||
                  generation_persisted(core, token, rc);
     ASSERT(known);

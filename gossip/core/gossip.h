@@ -147,6 +147,10 @@ struct gossip_ops {
 
     /* The earliest time (monotonic ms) at which gossip_tick has work; called when it changes. */
     void (*schedule)(void *ctx, uint64_t deadline_ms);
+
+    /* Runs between the rows of a large change, with the time at which the event began. True: the
+     * core applies the rest in later ticks (gossip_is_paused). NULL: it never pauses. */
+    bool (*must_pause)(void *ctx, uint64_t began_ms);
 };
 
 struct gossip_self {
@@ -252,6 +256,16 @@ struct gossip_change {
 MUST_CHECK int gossip_write(struct gossip *core, const struct gossip_change *changes, size_t count,
                             struct gossip_now now, uint64_t *ret_write, struct err_info *err);
 
+/* gossip_write in parts. The draft borrows the changes, and claims the key of each staged row. */
+struct gossip_draft *gossip_draft_new(struct gossip *core, const struct gossip_change *changes,
+                                      size_t count);
+/* Stages one row in advance. Returns false if there is nothing to do now. */
+bool gossip_draft_stage(struct gossip_draft *draft, struct gossip_now now);
+/* Call it at most once. */
+MUST_CHECK int gossip_draft_write(struct gossip_draft *draft, struct gossip_now now,
+                                  uint64_t *ret_write, struct err_info *err);
+void gossip_draft_free(struct gossip_draft *draft); /* accepts NULL */
+
 /*
  * False for up to some seconds after a start with a past, while peers are asked which of this
  * node's writes they know, and while a new generation (GOSSIP_EVENT_GENERATION) is on its way to
@@ -263,6 +277,14 @@ bool gossip_writable(const struct gossip *core);
  * ticks (commit.h). Meanwhile gossip_is_applying is true, and the table is incomplete. */
 void gossip_allow_slices(struct gossip *core, bool allowed);
 bool gossip_is_applying(const struct gossip *core);
+
+/* Whether the core is applying because of ops.must_pause. gossip_complete applies all the rest. */
+bool gossip_is_paused(const struct gossip *core);
+void gossip_complete(struct gossip *core, struct gossip_now now);
+
+/* While the core defers, it holds rumors back and begins no session, so that the table rarely
+ * changes. The writes of other nodes arrive afterwards. */
+void gossip_defer(struct gossip *core, bool defers, struct gossip_now now);
 
 /* Call about once a second. Returns true if it wrote the marker of collect.h, as gossip_write. */
 bool gossip_mark_collection(struct gossip *core, struct gossip_now now);

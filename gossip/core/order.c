@@ -47,7 +47,8 @@ static bool is_due(const struct gossip *core, const struct gossip_part *part)
             return false;
         }
     }
-    return !gossip_is_applying(core) && (follows_on(core, part) || MUTANT(MUTANT_RUMOUR_SKIPS));
+    return !gossip_is_applying(core) && !core->defers &&
+           (follows_on(core, part) || MUTANT(MUTANT_RUMOUR_SKIPS));
 }
 
 void order_note_implied(struct gossip *core, const struct gossip_part *part)

@@ -145,7 +145,7 @@ void persist_flush(struct gossip *core)
     bool work = is_table_dirty(core) || core->kv.floor_dirty || core->dirty_members != NULL ||
                 core->limit_dirty || core->forgets_dirty_count != 0 || transaction->is_open ||
                 core->kv.evidence.dirty || core->damage.verified_dirty;
-    if (!work || core->batch_token != 0 || !core->started ||
+    if (!work || core->batch_token != 0 || !core->started || gossip_is_paused(core) ||
         (gossip_is_applying(core) && core->kv.dirty_count < persist_part_rows(core))) {
         return;
     }

@@ -291,6 +291,7 @@ struct gossip {
     size_t syncs_out;
     struct staging staging;
     struct commit commit;
+    bool defers;       /* see gossip_defer */
     size_t slice_rows; /* SLICE_ROWS; the simulator lowers it, too */
     size_t chunk_rows; /* MSG_CHUNK_ROWS; the simulator lowers it for its small tables */
 
@@ -312,7 +313,8 @@ struct gossip {
     /* writing */
     uint64_t last_seq; /* assigned in this generation */
     struct write *writes;
-    struct write *waiting_write; /* the first one that the disk has not been given; NULL: none */
+    struct write *waiting_write;  /* the first one that the disk has not been given; NULL: none */
+    struct write *applying_write; /* the first one, while it is durable and paused (commit.h) */
     size_t write_count;
     size_t write_bytes;
     struct pending_key *pending_keys;

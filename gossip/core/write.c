@@ -18,6 +18,8 @@
 #include <string.h>
 #include <utlist.h>
 
+enum { FRONTIER_STRIDE = 256 };
+
 static unsigned key_len(const struct gossip_change *change)
 {
     return (unsigned)change->id_len + 2;
@@ -162,25 +164,22 @@ static int check_state(const struct gossip *core, size_t bytes, struct err_info 
     return RC_OK;
 }
 
-/* Claim every key or none. */
-static int claim_keys(struct gossip *core, struct write *write, const struct gossip_change *changes,
-                      struct err_info *err)
+static int claim_key(struct gossip *core, struct write *write, size_t index,
+                     const struct gossip_change *change, struct err_info *err)
 {
-    for (size_t i = 0; i < write->row_count; i++) {
-        struct pending_key *key = key_new(&changes[i], write->token);
-        struct pending_key *other = NULL;
-        HASH_FIND(hh, core->pending_keys, key->key, key_len(&changes[i]), other);
-        if (other != NULL) {
-            mem_free(key);
-            bool own = other->token == write->token;
-            return err_set(err, own ? RC_INVALID : RC_BUSY,
-                           own ? "\"%.*s\" is written twice in one write"
-                               : "a write of \"%.*s\" is not durable yet; try again",
-                           (int)changes[i].id_len, changes[i].id);
-        }
-        HASH_ADD_KEYPTR(hh, core->pending_keys, key->key, key_len(&changes[i]), key);
-        write->keys[i] = key;
+    struct pending_key *key = key_new(change, write->token);
+    struct pending_key *other = NULL;
+    HASH_FIND(hh, core->pending_keys, key->key, key_len(change), other);
+    if (other != NULL) {
+        mem_free(key);
+        bool own = other->token == write->token;
+        return err_set(err, own ? RC_INVALID : RC_BUSY,
+                       own ? "\"%.*s\" is written twice in one write"
+                           : "a write of \"%.*s\" is not durable yet; try again",
+                       (int)change->id_len, change->id);
     }
+    HASH_ADD_KEYPTR(hh, core->pending_keys, key->key, key_len(change), key);
+    write->keys[index] = key;
     return RC_OK;
 }
 
@@ -243,38 +242,132 @@ static uint64_t highest_own(const struct gossip *core)
     return highest < UINT64_MAX / 2 ? highest : 0; /* no honest node counts so far */
 }
 
+struct gossip_draft {
+    struct gossip *core;
+    const struct gossip_change *changes;
+    size_t count;
+    size_t bytes;
+    struct write *write; /* NULL until a row is staged; its last_seq is that of the last one */
+    size_t staged;
+    uint64_t wall_ms; /* all rows get this time, so that they win or lose together */
+    int rc;
+    struct err_info err;
+};
+
+struct gossip_draft *gossip_draft_new(struct gossip *core, const struct gossip_change *changes,
+                                      size_t count)
+{
+    struct gossip_draft *draft = mem_new(sizeof(*draft));
+    draft->core = core;
+    draft->changes = changes;
+    draft->count = count;
+    draft->rc = check_size(changes, count, &draft->bytes, &draft->err);
+    return draft;
+}
+
+static void draft_clear(struct gossip_draft *draft)
+{
+    if (draft->write != NULL) {
+        write_free(draft->core, draft->write);
+    }
+    draft->write = NULL;
+    draft->staged = 0;
+}
+
+void gossip_draft_free(struct gossip_draft *draft)
+{
+    if (draft != NULL) {
+        draft_clear(draft);
+        mem_free(draft);
+    }
+}
+
+static uint64_t last_own_seq(const struct gossip *core)
+{
+    return MAX(core->last_seq, highest_own(core));
+}
+
+static bool stage_next(struct gossip_draft *draft)
+{
+    struct gossip *core = draft->core;
+    if (draft->rc != RC_OK || draft->staged == draft->count) {
+        return false;
+    }
+    if (draft->write == NULL) {
+        draft->wall_ms = core->now.wall_ms;
+        draft->write = mem_new(sizeof(*draft->write));
+        *draft->write = (struct write){
+            .token = ++core->last_token,
+            .origin = core_origin(core),
+            .last_seq = last_own_seq(core),
+            .rows = mem_array(draft->count, sizeof(struct row *)),
+            .row_count = draft->count,
+            .bytes = draft->bytes,
+            .keys = mem_array(draft->count, sizeof(struct pending_key *)),
+        };
+    }
+    const struct gossip_change *change = &draft->changes[draft->staged];
+    draft->rc = claim_key(core, draft->write, draft->staged, change, &draft->err);
+    if (draft->rc == RC_OK) {
+        uint64_t wall_ms = core->now.wall_ms;
+        core->now.wall_ms = draft->wall_ms;
+        draft->write->rows[draft->staged++] = stage_row(core, change, ++draft->write->last_seq);
+        core->now.wall_ms = wall_ms;
+    }
+    return true;
+}
+
+bool gossip_draft_stage(struct gossip_draft *draft, struct gossip_now now)
+{
+    struct gossip *core = draft->core;
+    if (draft->write == NULL) {
+        core->now = now;
+        clock_event(core);
+        if (check_state(core, draft->bytes, NULL) != RC_OK) {
+            return false; /* a wrong clock must not get into a row */
+        }
+    }
+    return stage_next(draft);
+}
+
 int gossip_write(struct gossip *core, const struct gossip_change *changes, size_t count,
                  struct gossip_now now, uint64_t *ret_write, struct err_info *err)
 {
+    struct gossip_draft *draft = gossip_draft_new(core, changes, count);
+    int rc = gossip_draft_write(draft, now, ret_write, err);
+    gossip_draft_free(draft);
+    return rc;
+}
+
+/* Rows that were staged earlier are as good as those of a write that waits for a slow disk, unless
+ * another write has taken their numbers. */
+static int stage_rest(struct gossip_draft *draft, struct err_info *err)
+{
+    const struct write *write = draft->write;
+    if (write != NULL && (origin_compare(write->origin, core_origin(draft->core)) != 0 ||
+                          write->last_seq - draft->staged != last_own_seq(draft->core))) {
+        draft_clear(draft);
+    }
+    int rc = draft->rc == RC_OK ? check_state(draft->core, draft->bytes, err) : RC_OK;
+    while (rc == RC_OK && stage_next(draft)) {
+    }
+    return draft->rc != RC_OK ? err_set(err, draft->rc, "%s", draft->err.text) : rc;
+}
+
+int gossip_draft_write(struct gossip_draft *draft, struct gossip_now now, uint64_t *ret_write,
+                       struct err_info *err)
+{
+    struct gossip *core = draft->core;
     core->now = now;
     clock_event(core);
-    size_t bytes = 0;
-    int rc = check_size(changes, count, &bytes, err);
-    if (rc == RC_OK) {
-        rc = check_state(core, bytes, err);
-    }
+    int rc = stage_rest(draft, err);
     if (rc != RC_OK) {
         core_count(core, COUNT_writes_refused);
         return rc;
     }
-    struct write *write = mem_new(sizeof(*write));
-    write->token = ++core->last_token;
-    write->row_count = count;
-    write->bytes = bytes;
-    write->rows = mem_array(count, sizeof(*write->rows));
-    write->keys = mem_array(count, sizeof(*write->keys));
-    rc = claim_keys(core, write, changes, err);
-    if (rc != RC_OK) {
-        core_count(core, COUNT_writes_refused);
-        write_free(core, write);
-        return rc;
-    }
-    write->origin = core_origin(core);
-    core->last_seq = MAX(core->last_seq, highest_own(core));
-    for (size_t i = 0; i < count; i++) {
-        write->rows[i] = stage_row(core, &changes[i], ++core->last_seq);
-    }
-    write->last_seq = core->last_seq;
+    struct write *write = draft->write;
+    draft->write = NULL;
+    core->last_seq = write->last_seq;
     write->dependencies = order_dependencies(core, &write->dependency_count);
     write->after_batch = persist_needed_batch(core);
     DL_APPEND(core->writes, write);
@@ -282,7 +375,7 @@ int gossip_write(struct gossip *core, const struct gossip_change *changes, size_
         core->waiting_write = write;
     }
     core->write_count++;
-    core->write_bytes += bytes;
+    core->write_bytes += write->bytes;
     core_count(core, COUNT_writes_accepted);
     *ret_write = write->token;
     core_finish(core);
@@ -291,20 +384,37 @@ int gossip_write(struct gossip *core, const struct gossip_change *changes, size_
 
 /* ---- durable ---- */
 
-static void write_apply(struct gossip *core, const struct write *write)
+/* Returns false if it has paused. */
+static bool write_apply(struct gossip *core, struct write *write, bool may_pause)
 {
-    for (size_t i = 0; i < write->row_count; i++) {
+    while (write->applied_count < write->row_count) {
+        size_t i = write->applied_count++;
         bool changed = false;
         (void)apply_to_table(core, write->rows[i], false, &changed); /* if not, the disk has it */
+        HASH_DEL(core->pending_keys, write->keys[i]);
+        MEM_FREE(write->keys[i]);
+        if (may_pause && core->ops->must_pause(core->ctx, core->now.mono_ms)) {
+            return false;
+        }
     }
+    /* Advancing the frontier visits each row that it passes. The disk has it from the batch. */
+    while (write->passed_count < write->row_count) {
+        write->passed_count = MIN(write->passed_count + FRONTIER_STRIDE, write->row_count);
+        (void)kv_advance(&core->kv, write->origin, write->rows[write->passed_count - 1]->dot.seq,
+                         false);
+        if (may_pause && core->ops->must_pause(core->ctx, core->now.mono_ms)) {
+            return false;
+        }
+    }
+    return true;
 }
 
-static void write_spread(struct gossip *core, const struct write *write, uint64_t first_seq)
+static void write_spread(struct gossip *core, const struct write *write)
 {
     struct gossip_part part = {
         .kind = PART_CHANGE_SET,
         .origin = write->origin,
-        .first_seq = first_seq,
+        .first_seq = write->first_seq,
         .last_seq = write->last_seq,
         .rows = (const struct row *const *)write->rows,
         .row_count = write->row_count,
@@ -336,6 +446,28 @@ void write_fail_waiting(struct gossip *core, int rc)
     }
 }
 
+static void end_applied(struct gossip *core, struct write *write)
+{
+    struct kv_origin *own = kv_find_origin(&core->kv, write->origin);
+    if (own != NULL) {
+        own->stored = write->last_seq;
+    }
+    write_spread(core, write);
+    write_end(core, write, RC_OK);
+}
+
+void write_continue(struct gossip *core, bool may_pause)
+{
+    struct write *write = core->applying_write;
+    if (!write_apply(core, write, may_pause)) {
+        core_wake(core, core->now.mono_ms + 1);
+        return;
+    }
+    core->applying_write = NULL;
+    end_applied(core, write);
+    commit_resume_others(core);
+}
+
 bool write_persisted(struct gossip *core, uint64_t token, int rc)
 {
     struct write *write = NULL;
@@ -344,16 +476,15 @@ bool write_persisted(struct gossip *core, uint64_t token, int rc)
         return false;
     }
     ASSERT(write == core->writes); /* answers come in order */
-    if (rc == RC_OK) {
-        write_apply(core, write);
-        uint64_t first_seq = kv_frontier(&core->kv, write->origin) + 1;
-        (void)kv_advance(&core->kv, write->origin, write->last_seq, false); /* in the batch */
-        struct kv_origin *own = kv_find_origin(&core->kv, write->origin);
-        if (own != NULL) {
-            own->stored = write->last_seq;
-        }
-        write_spread(core, write, first_seq);
+    write->first_seq = kv_frontier(&core->kv, write->origin) + 1;
+    bool may_pause = !gossip_is_applying(core) && commit_may_pause(core, write->row_count);
+    if (rc != RC_OK) {
+        write_end(core, write, rc);
+    } else if (write_apply(core, write, may_pause)) {
+        end_applied(core, write);
+    } else {
+        core->applying_write = write;
+        core_wake(core, core->now.mono_ms + 1);
     }
-    write_end(core, write, rc);
     return true;
 }

@@ -22,9 +22,12 @@ struct write {
     uint64_t token;
     uint64_t after_batch; /* the batch with the remote writes that it depends on (persist.c) */
     struct origin origin;
+    uint64_t first_seq; /* of its change-set, once it is durable */
     uint64_t last_seq;
     struct row **rows; /* owned */
     size_t row_count;
+    size_t applied_count;
+    size_t passed_count; /* the rows that the frontier has passed */
     size_t bytes;
     struct dot *dependencies; /* owned */
     size_t dependency_count;
@@ -56,6 +59,8 @@ void write_submit(struct gossip *core);
 void write_fail_waiting(struct gossip *core, int rc);
 /* True when the token was a write's. */
 bool write_persisted(struct gossip *core, uint64_t token, int rc);
+/* Applies further rows of core->applying_write, and ends it after the last one. */
+void write_continue(struct gossip *core, bool may_pause);
 void write_deinit(struct gossip *core);
 
 /* ---- push.c ---- */

@@ -152,9 +152,10 @@ static void arm(struct gossip_net *net)
         return;
     }
     uint64_t now_ms = time_mono_ms();
+    /* Without a delay, libuv would run the next slice before it polls. */
+    uint64_t due_ms = MAX(net->deadline_ms, now_ms + (gossip_is_applying(net->core) ? 1 : 0));
     uv_update_time(net->loop);
-    ASSERT(uv_timer_start(&net->timer, on_timer,
-                          net->deadline_ms > now_ms ? net->deadline_ms - now_ms : 0, 0) == 0);
+    ASSERT(uv_timer_start(&net->timer, on_timer, due_ms - now_ms, 0) == 0);
 }
 
 static void op_schedule(void *ctx, uint64_t deadline_ms)
@@ -222,7 +223,14 @@ static void op_event(void *ctx, enum gossip_event event, const struct gossip_mem
     net->app_ops->event(net->app_ctx, event, member, text);
 }
 
+static bool on_must_pause(void *ctx, uint64_t began_ms)
+{
+    const struct gossip_net *net = ctx;
+    return net->app_ops->must_pause != NULL && net->app_ops->must_pause(net->app_ctx, began_ms);
+}
+
 static const struct gossip_ops driver_ops = {
+    .must_pause = on_must_pause,
     .send = op_send,
     .stream_open = link_op_open,
     .stream_send = link_op_send,

@@ -21,6 +21,7 @@
 #include "node/control/status/status_inputs.h"
 #include "node/control/traffic/reports.h"
 #include "node/control/writes/quotas.h"
+#include "node/control/writes/reservation.h"
 #include "node/control/writes/writes.h"
 #include "node/proxy/trace/proxy_tracing.h"
 
@@ -418,6 +419,9 @@ const struct admin_ops node_admin_ops = {
     .status_inputs = op_status_inputs,
     .status_changed = change_marked_since,
     .commit = op_commit,
+    .reserve = reservation_take,
+    .unreserve = reservation_end,
+    .stage = write_stage,
     .commit_guarded = guard_ops_commit,
     .guards = guard_ops_list,
     .cancel_guard = guard_ops_cancel,

@@ -28,6 +28,7 @@
 #include "node/control/routing/routing_share.h"
 #include "node/control/status/status.h"
 #include "node/control/status/status_inputs.h"
+#include "node/control/writes/reservation.h"
 #include "node/net/loop.h"
 #include "node/proxy/api/proxy_datagrams.h"
 #include "node/proxy/cache/proxy_cache.h"
@@ -259,13 +260,29 @@ static void update_admin_cert(struct node *node, bool may_write)
     }
 }
 
-/* Frees what was decoded in this turn of the loop. */
+static size_t release_target(size_t count, size_t kept, size_t limit)
+{
+    return count > kept + limit ? count - limit : kept;
+}
+
+/* Frees what was decoded in this turn of the loop. After a large write, that takes several turns.
+ */
 static void unload(struct node *node)
 {
-    routing_release(node->control.routing, (struct routing_mark){0});
+    enum { OBJECTS_MAX = 4096, POOLS_MAX = 1024 };
+    struct routing_mark kept = {node->control.reservation.kept_objects,
+                                node->control.reservation.kept_pools};
+    struct routing_mark now = routing_mark(node->control.routing);
+    struct routing_mark target = {release_target(now.objects, kept.objects, OBJECTS_MAX),
+                                  release_target(now.pools, kept.pools, POOLS_MAX)};
+    routing_release(node->control.routing, target);
+    if (target.objects != kept.objects || target.pools != kept.pools) {
+        control_wake(&node->control, 0);
+    }
     gossip_unload_rows(node->control.core);
 }
 
+static void on_second(uv_timer_t *timer);
 static void on_drain(uv_timer_t *timer);
 
 static void begin_draining(struct node *node)
@@ -306,9 +323,9 @@ static void on_before_poll(uv_prepare_t *handle)
     if (cloned_turn(node)) {
         stop_clone(node);
     }
+    reservation_turn(&node->control);
     if (gossip_is_applying(core)) {
-        routing_flush_early(
-            node->control.routing); /* spreads the work; there is no data plane to publish to */
+        routing_flush_early(node->control.routing); /* spreads the work of a node that starts */
         objects_drop_statuses(node->control.objects);
         unload(node);
         turns_end(&node->turns, &node->control.loop);
@@ -337,6 +354,9 @@ static void on_before_poll(uv_prepare_t *handle)
     if (node->control.admin != NULL && (node->members_touched || node->members_seen == NULL)) {
         members_turn(node);
     }
+    if (node->is_tick_due && !routing_is_flushing(node->control.routing)) {
+        on_second(&node->second);
+    }
     objects_drop_statuses(node->control.objects);
     unload(node);
     turns_end(&node->turns, &node->control.loop);
@@ -354,6 +374,10 @@ static void report_log_drops(struct node *node)
 static void on_second(uv_timer_t *timer)
 {
     struct node *node = timer->data;
+    node->is_tick_due = gossip_is_paused(node->control.core);
+    if (node->is_tick_due) {
+        return;
+    }
     report_log_drops(node);
     takeover_tick(node);
     if (node->control.admin != NULL && node->control.resolved->admin_tls &&
@@ -563,6 +587,7 @@ static void begin_stop(struct node *node)
     peers_free(node->peers);
     node->peers = NULL;
     routing_share_stop(node->control.routing);
+    reservation_outdate(&node->control);
     routing_free(node->control.routing);
     node->control.routing = NULL;
     ownership_stop_forward(node->control.ownership);

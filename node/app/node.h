@@ -243,6 +243,7 @@ struct node {
     struct member_seen *members_seen; /* members.c */
     size_t members_seen_count;
     uint64_t heap_trim_due_ms;
+    bool is_tick_due;                 /* it was put off for a paused write */
     bool key_purge_due;               /* a row holds an unsealed private key */
     bool members_touched;             /* one of them may have changed */
     struct admin_tls_watch admin_tls; /* with resolved->admin_tls */

@@ -13,12 +13,13 @@
 #include "node/base/timesrc.h"
 #include "node/control/keys/default_cert.h"
 #include "node/control/status/status.h"
+#include "node/control/writes/reservation.h"
 
 #include <stdio.h>
 #include <string.h>
 #include <utlist.h>
 
-enum { RESTART_TOKEN = 0 /* the core counts from 1 */ };
+enum { RESTART_TOKEN = 0 /* the core counts from 1 */, SLICE_MS = 20 };
 
 struct persisted_mail {
     struct mail mail;
@@ -44,6 +45,7 @@ static void serve_object(void *ctx, const struct row *row)
 {
     struct node *node = ctx;
     struct objects_change change;
+    reservation_outdate(&node->control);
     default_cert_applied(node->control.default_cert, row);
     objects_apply(node->control.objects, row, &change);
     if (change.now != NULL || change.before != NULL) {
@@ -67,6 +69,9 @@ static void serve_object(void *ctx, const struct row *row)
 static void on_applied(void *ctx, const struct row *row, const struct row *old)
 {
     struct node *node = ctx;
+    if (row->kind == HISTORY_ROW_KIND || row->kind == LIST_ROW_KIND || row->kind == KEYS_ROW_KIND) {
+        reservation_outdate(&node->control); /* staged rows depend on these */
+    }
     node->key_purge_due |= key_purge_is_needed(row);
     if ((row->flags & ROW_SECRET) != 0 && row_kind_has(row->kind, ROWS_NEED_KEYS) &&
         !keyring_is_loaded(node->control.keyring)) {
@@ -173,7 +178,27 @@ static void on_event(void *ctx, enum gossip_event event, const struct gossip_mem
     }
 }
 
+static bool must_pause(void *ctx, uint64_t began_ms)
+{
+    const struct node *node = ctx;
+    return node->control.phase == NODE_SERVING && node->upgrade.stage == UPGRADE_NONE &&
+           time_mono_ms() >= began_ms + SLICE_MS;
+}
+
+static bool is_paused(void *ctx)
+{
+    const struct node *node = ctx;
+    return node->control.core != NULL && gossip_is_paused(node->control.core);
+}
+
+static void complete(void *ctx)
+{
+    const struct node *node = ctx;
+    gossip_complete(node->control.core, gossip_net_now());
+}
+
 const struct gossip_ops node_gossip_ops = {
+    .must_pause = must_pause,
     .persist = on_persist,
     .written = write_track_ended,
     .applied = on_applied,
@@ -424,6 +449,7 @@ void replica_start(struct node *node)
 {
     mailbox_open(&node->persisted, &node->control.loop, SIZE_MAX, on_persisted, node);
     node->mailbox_open = true;
+    routing_use_source(node->control.routing, (struct routing_source){is_paused, complete, node});
     bool paused = takeover_defers_writes(node);
     node->control.writer = store_writer_start(node->store, 0, on_persisted_mt, node);
     (void)store_writer_pause(node->control.writer, paused);

@@ -55,8 +55,8 @@ def longest_turn(node: Node, since_s: float) -> str:
 
 
 class Bench:
-    def __init__(self, cluster: Cluster) -> None:
-        self.cluster, self.authority = cluster, Authority("ec")
+    def __init__(self, cluster: Cluster, bulk_sizes: list[int]) -> None:
+        self.cluster, self.authority, self.bulk_sizes = cluster, Authority("ec"), bulk_sizes
 
     def send(self, body: str, query: str = "") -> None:
         self.cluster[0].api.call("POST", f"/v1/apply?ack=all{query}", body, timeout=600, expect=(200, 202))
@@ -112,7 +112,7 @@ class Bench:
         self.delete(named("Shard", "all"))
 
     def bulk(self) -> None:
-        for count in (500, 5000):
+        for count in self.bulk_sizes:
             self.write(f"Create {count} routes", *sites(range(count), "bulk"))
             self.write(f"Edit {count} routes", *sites(range(count), "bulk", path="/new"))
             self.write(f"Prune {count} routes", *sites(range(1), "bulk"), query="&prune=true&selector=app=bulk")
@@ -137,6 +137,7 @@ class Bench:
                       path=f"/{version}/{i}/[a-z]+") for i in range(7000)))
             self.measure(f"{verb}: 7000 regex routes of a tenant", lambda: api.call(
                 "POST", "/v1/apply?ack=all", body, headers=headers, timeout=600, expect=(200, 202)))
+        self.write("Settings: TLS, with that host", named("Settings", "default", tls={"profile": "Modern"}))
 
     def start(self) -> None:
         node, peer = self.cluster
@@ -159,6 +160,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--routes", type=int, default=50000)
     parser.add_argument("--bare", action="store_true", help="all routes share one Backend, and load sooner")
+    parser.add_argument("--bulk", type=int, nargs="+", default=[500, 5000], help="routes in one apply; at most 25,000")
     parts = ["shared", "grants", "shards", "bulk", "certificates", "start", "patterns"]
     parser.add_argument("--only", nargs="+", choices=parts, default=parts)
     options = parser.parse_args()
@@ -168,7 +170,7 @@ def main() -> None:
         try:
             cluster[0].start(env=PRELOAD)
             cluster.restart(cluster[1], env=PRELOAD)
-            bench = Bench(cluster.wait_ready())
+            bench = Bench(cluster.wait_ready(), options.bulk)
             bench.send(documents(backend("common", "127.0.0.1:9"),
                                  bench.authority.certificate("all", "*.default.test", 0)))
             for first in range(0, options.routes, BATCH):

@@ -215,7 +215,17 @@ static void on_schedule(void *ctx, uint64_t deadline_ms)
     event->epoch = node->epoch;
 }
 
+/* The other half of the runs with small chunks pause after every second step. */
+static bool must_pause(void *ctx, uint64_t began_ms)
+{
+    struct node *node = ctx;
+    (void)began_ms;
+    return node->world->chunk_rows != MSG_CHUNK_ROWS && node->world->options.seed % 4 == 3 &&
+           node->pause_checks++ % 2 == 0;
+}
+
 static const struct gossip_ops ops = {
+    .must_pause = must_pause,
     .send = net_send,
     .stream_open = net_stream_open,
     .stream_send = net_stream_send,

@@ -199,6 +199,7 @@ struct node {
     uint64_t disk_free_at;
     uint64_t disk_slow_until;
     uint64_t disk_full_until;
+    unsigned pause_checks;
     bool agreed;        /* its operator, to rows that vanish */
     size_t lost;        /* rows, on a peer's word ... */
     uint64_t lost_at;   /* ... at that time */

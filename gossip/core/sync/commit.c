@@ -3,10 +3,12 @@
  */
 #include "gossip/core/sync/commit.h"
 
+#include "gossip/core/clock.h"
 #include "gossip/core/core.h"
 
 enum {
     STEPS_PER_ROW = 4, /* applying a row costs about as much as looking at this many */
+    PAUSE_DIVISOR = 8, /* a change of less than this part of a slice never pauses */
     MARK_STRIDE = 256,
     UNLOAD_STEPS = 1024,
     DISK_WAIT_MS = 1000,
@@ -74,7 +76,8 @@ static size_t step_marks(struct gossip *core, struct commit *commit)
     return is_far ? MARK_STRIDE : 1;
 }
 
-/* Works until the commit is complete or the budget is used. False: the table has no room. */
+/* Works until the commit is complete, pauses or has used the budget. False: the table has no room.
+ */
 static bool run(struct gossip *core, size_t budget)
 {
     struct commit *commit = &core->commit;
@@ -87,6 +90,9 @@ static bool run(struct gossip *core, size_t budget)
         }
         if ((used + cost) / UNLOAD_STEPS != used / UNLOAD_STEPS) {
             row_table_unload(&core->kv.rows);
+        }
+        if (commit->may_pause && core->ops->must_pause(core->ctx, core->now.mono_ms)) {
+            break;
         }
     }
     commit->slice_ms = core->now.mono_ms;
@@ -144,6 +150,7 @@ bool commit_begin(struct gossip *core, struct stream *stream, uint64_t floor)
         .floor = floor,
         .keepalive_ms = core->now.mono_ms + KEEPALIVE_MS,
         .may_slice = commit->may_slice,
+        .may_pause = commit_may_pause(core, stage->row_count),
     };
     if (!stream->has_evidence) {
         absence_unrecorded(core, floor, false, false);
@@ -155,16 +162,31 @@ bool commit_begin(struct gossip *core, struct stream *stream, uint64_t floor)
     if (!applied || commit->phase == COMMIT_IDLE) {
         finish(core, stream, applied);
     } else {
-        end_other_sessions(core, stream);
+        if (!commit->may_pause) {
+            end_other_sessions(core, stream);
+        }
         core_wake(core, core->now.mono_ms + 1);
     }
     return applied;
+}
+
+static void end_sliced(struct gossip *core, bool applied)
+{
+    struct stream *stream = stream_find(core, core->commit.stream);
+    finish(core, stream, applied);
+    if (stream != NULL) {
+        sync_committed(core, stream, applied);
+    }
+    commit_resume_others(core);
 }
 
 void commit_tick(struct gossip *core)
 {
     struct commit *commit = &core->commit;
     uint64_t now = core->now.mono_ms;
+    if (core->applying_write != NULL) {
+        write_continue(core, true);
+    }
     if (commit->phase == COMMIT_IDLE) {
         return;
     }
@@ -175,17 +197,40 @@ void commit_tick(struct gossip *core)
         stream->owed++;
     }
     /* Rows are not compressed while they wait for the disk. A failing disk is not waited for. */
-    bool is_disk_behind = core->kv.dirty_count >= persist_part_rows(core) &&
+    bool is_disk_behind = !commit->may_pause && core->kv.dirty_count >= persist_part_rows(core) &&
                           core->batch_token != 0 && now < core->batch_ms + DISK_WAIT_MS;
-    bool applied =
-        is_disk_behind || now == commit->slice_ms || run(core, core->slice_rows * STEPS_PER_ROW);
+    bool applied = is_disk_behind || now == commit->slice_ms ||
+                   run(core, commit->may_pause ? SIZE_MAX : core->slice_rows * STEPS_PER_ROW);
     if (applied && commit->phase != COMMIT_IDLE) {
         core_wake(core, now + 1);
         return;
     }
-    finish(core, stream, applied);
-    if (stream != NULL) {
-        sync_committed(core, stream, applied);
+    end_sliced(core, applied);
+}
+
+bool commit_may_pause(const struct gossip *core, size_t row_count)
+{
+    return core->ops->must_pause != NULL && !core->commit.may_slice &&
+           row_count > core->slice_rows / PAUSE_DIVISOR;
+}
+
+void commit_complete(struct gossip *core)
+{
+    if (core->applying_write != NULL) {
+        write_continue(core, false);
+    } else if (gossip_is_paused(core)) {
+        core->commit.may_pause = false;
+        end_sliced(core, run(core, SIZE_MAX));
+    }
+}
+
+void commit_resume_others(struct gossip *core)
+{
+    order_release(core);
+    struct stream *stream = NULL;
+    struct stream *next = NULL;
+    HASH_ITER (hh, core->streams, stream, next) {
+        sync_pump(core, stream);
     }
 }
 
@@ -203,5 +248,30 @@ void gossip_allow_slices(struct gossip *core, bool allowed)
 
 bool gossip_is_applying(const struct gossip *core)
 {
-    return core->commit.phase != COMMIT_IDLE;
+    return core->commit.phase != COMMIT_IDLE || core->applying_write != NULL;
+}
+
+bool gossip_is_paused(const struct gossip *core)
+{
+    return core->applying_write != NULL ||
+           (core->commit.phase != COMMIT_IDLE && core->commit.may_pause);
+}
+
+void gossip_complete(struct gossip *core, struct gossip_now now)
+{
+    core->now = now;
+    clock_event(core);
+    commit_complete(core);
+    core_finish(core);
+}
+
+void gossip_defer(struct gossip *core, bool defers, struct gossip_now now)
+{
+    if (core->defers != defers) {
+        core->now = now;
+        clock_event(core);
+        core->defers = defers;
+        order_release(core);
+        core_finish(core);
+    }
 }

@@ -5,7 +5,12 @@
  * takes a slice in each tick instead, so that the node keeps answering probes and the disk keeps
  * up. The table is not a state that anyone wrote until the last slice. Until then no session sends
  * or starts, rumors are held, writes are refused, no deletion is forgotten, and the disk's
- * transaction stays open. Private to gossip/core.
+ * transaction stays open.
+ *
+ * While the driver serves from the table, it can pause a large commit or a large local write
+ * (ops.must_pause). The same rules apply, except that the disk gets nothing until the end, and that
+ * other sessions wait instead of ending. An event that needs the whole table completes the change.
+ * Private to gossip/core.
  */
 #ifndef SKEIN_GOSSIP_CORE_SYNC_COMMIT_H
 #define SKEIN_GOSSIP_CORE_SYNC_COMMIT_H
@@ -32,6 +37,7 @@ struct commit {
     uint64_t keepalive_ms;
     bool changed;
     bool may_slice;
+    bool may_pause;
 };
 
 /* Several batches that the disk stores together; see persist.c. */
@@ -48,5 +54,12 @@ struct transaction {
 bool commit_begin(struct gossip *core, struct stream *stream, uint64_t floor);
 void commit_tick(struct gossip *core);
 void commit_deinit(struct gossip *core);
+
+/* Whether a change of so many rows is large enough for ops.must_pause. */
+bool commit_may_pause(const struct gossip *core, size_t row_count);
+/* Applies the rest of a paused commit or write, if there is one. */
+void commit_complete(struct gossip *core);
+/* Continues the rumors and sessions that have waited for a paused change. */
+void commit_resume_others(struct gossip *core);
 
 #endif

@@ -210,12 +210,31 @@ static void on_part(struct gossip *core, struct stream *stream, struct member *f
     }
 }
 
+/* Whether a message of another session than the paused one may read or change the table. */
+static bool needs_whole_table(const struct gossip *core, const struct stream *stream,
+                              const struct gossip_msg *msg)
+{
+    bool is_other = stream->opened && (stream->use == STREAM_SYNC || stream->use == STREAM_AUDIT) &&
+                    (core->applying_write != NULL || stream->no != core->commit.stream);
+    for (size_t i = 0; is_other && i < msg->part_count; i++) {
+        if (msg->parts[i].kind != PART_CREDIT) {
+            return true;
+        }
+    }
+    return false;
+}
+
 void gossip_stream_msg(struct gossip *core, uint64_t no, const struct gossip_msg *msg,
                        struct gossip_now now)
 {
     core->now = now;
     clock_event(core);
     struct stream *stream = stream_find(core, no);
+    if (stream != NULL && gossip_is_paused(core) && needs_whole_table(core, stream, msg)) {
+        commit_complete(core);
+        core_finish(core);
+        stream = stream_find(core, no);
+    }
     if (stream == NULL) {
         return; /* closed by us, and this was on its way */
     }

@@ -67,7 +67,7 @@ bool sync_start(struct gossip *core, struct member *member, enum stream_use use)
 {
     if (core->syncs_out >= SYNCS_OUT_MAX || member->sync_stream != 0 || !member_is_up(member) ||
         core->now.mono_ms < member->sync_after_ms || core->leaving ||
-        stage_is_taken(core, member) || gossip_is_applying(core) ||
+        stage_is_taken(core, member) || gossip_is_applying(core) || core->defers ||
         (use == STREAM_AUDIT && absence_is_guarded(core))) {
         return false;
     }
@@ -134,7 +134,7 @@ static void on_open(struct gossip *core, struct stream *stream, const struct gos
         return;
     }
     struct member *from = member_find(core, stream->peer);
-    if (gossip_is_applying(core) || !stage_admit(core, stream, open)) {
+    if (gossip_is_applying(core) || core->defers || !stage_admit(core, stream, open)) {
         bool pulled = stream->pulled;
         core_count(core, COUNT_syncs_refused);
         stream_end(core, stream, true);

@@ -42,6 +42,7 @@ struct record_head {
 
 struct kind_table {
     struct entry *by_id;
+    struct entry *recent; /* the last one found, since callers often ask for it again */
     struct packed_map records;
 };
 
@@ -172,6 +173,13 @@ static void entry_add(struct objects *objects, struct entry *entry)
     }
 }
 
+static void entry_remove(struct objects *objects, struct entry *entry)
+{
+    struct kind_table *table = &objects->kinds[entry->object.kind->number];
+    HASH_DEL(table->by_id, entry);
+    table->recent = NULL;
+}
+
 static struct entry *entry_load(struct objects *objects, const struct kind *kind,
                                 const struct packed_record *record)
 {
@@ -190,9 +198,12 @@ static struct entry *entry_find(struct objects *objects, const struct kind *kind
                                 size_t len)
 {
     struct kind_table *table = &objects->kinds[kind->number];
-    struct entry *entry = NULL;
+    struct entry *entry = table->recent;
     struct packed_record record;
-    HASH_FIND(hh, table->by_id, id, len, entry);
+    if (entry == NULL || entry->hh.keylen != len || memcmp(entry->id, id, len) != 0) {
+        HASH_FIND(hh, table->by_id, id, len, entry);
+        table->recent = entry;
+    }
     if (entry != NULL && entry->position == 0 && !entry->is_resident) {
         push_loaded(objects, entry); /* the caller keeps it even if its last pin goes */
     }
@@ -320,7 +331,7 @@ void objects_release(struct objects *objects, size_t mark)
             entry->position = 0;
         } else if (entry != NULL) {
             objects_drop_status(objects, &entry->object);
-            HASH_DEL(objects->kinds[entry->object.kind->number].by_id, entry);
+            entry_remove(objects, entry);
             entry_free(entry);
         }
     }
@@ -364,7 +375,7 @@ void objects_apply(struct objects *objects, const struct row *row,
     struct entry *before = entry_find(objects, kind, row->id, row->id_len);
     if (before != NULL) {
         objects_drop_status(objects, &before->object);
-        HASH_DEL(table->by_id, before);
+        entry_remove(objects, before);
         before->is_replaced = true;
         if (before->position != 0) {
             objects->loaded[before->position - 1] = NULL;

@@ -435,12 +435,6 @@ void endpoint_lists_poll(struct endpoint_lists *lists)
 
 /* ---- writing ---- */
 
-/* Shallow copies of the Backend and Endpoint rows of a batch, in ascending order of id. */
-struct list_changes {
-    struct gossip_change *rows;
-    size_t count;
-};
-
 static int compare_changes(const void *a, const void *b)
 {
     return strcmp(((const struct gossip_change *)a)->id, ((const struct gossip_change *)b)->id);
@@ -557,23 +551,24 @@ static bool add_list(const struct endpoint_lists *lists, const char *backend,
     return fits;
 }
 
-size_t endpoint_lists_write(const struct endpoint_lists *lists, const char *const *backends,
-                            size_t count, struct row_batch *batch)
+struct list_changes endpoint_lists_changes(const struct endpoint_lists *lists,
+                                           const struct row_batch *batch)
 {
     struct list_changes changes = {mem_array(batch->count + 1, sizeof(*changes.rows)), 0};
-    for (size_t i = 0; count > 0 && i < batch->count; i++) {
+    for (size_t i = 0; i < batch->count; i++) {
         uint16_t kind = batch->rows[i].kind;
         if (kind == lists->backend->number || kind == lists->endpoint->number) {
             changes.rows[changes.count++] = batch->rows[i];
         }
     }
     qsort(changes.rows, changes.count, sizeof(*changes.rows), compare_changes);
-    size_t left_out = 0;
-    for (size_t i = 0; i < count; i++) {
-        left_out += add_list(lists, backends[i], &changes, 0, batch) ? 0 : 1;
-    }
-    mem_free(changes.rows);
-    return left_out;
+    return changes;
+}
+
+bool endpoint_lists_write(const struct endpoint_lists *lists, const char *backend,
+                          const struct list_changes *changes, struct row_batch *batch)
+{
+    return add_list(lists, backend, changes, 0, batch);
 }
 
 /* ---- repairing ---- */

@@ -70,10 +70,19 @@ struct gossip_change endpoint_lists_served(const struct endpoint_lists *lists, u
 bool endpoint_lists_cover(const struct endpoint_lists *lists, const struct row *row,
                           const struct dot *dot);
 
-/* Appends the list rows of these Backends to a batch that has all other changes of the write.
- * Returns the number of lists that are left out because they do not fit. */
-size_t endpoint_lists_write(const struct endpoint_lists *lists, const char *const *backends,
-                            size_t count, struct row_batch *batch);
+/* Shallow copies of the Backend and Endpoint rows of a batch, in ascending order of id. */
+struct list_changes {
+    struct gossip_change *rows;
+    size_t count;
+};
+
+/* The batch has all changes of a write except its lists. The caller frees `rows`. */
+struct list_changes endpoint_lists_changes(const struct endpoint_lists *lists,
+                                           const struct row_batch *batch);
+
+/* Appends the list row of a Backend to that batch. False: it does not fit, and is left out. */
+bool endpoint_lists_write(const struct endpoint_lists *lists, const char *backend,
+                          const struct list_changes *changes, struct row_batch *batch);
 
 /* Adds repairs to an empty batch: immediately for the lists that node `self` wrote, and for others
  * that have been contested for `wait_ms`. */

@@ -16,6 +16,7 @@
 #include "node/control/cluster/membership.h"
 #include "node/control/history/snapshot.h"
 #include "node/control/module/module.h"
+#include "node/control/writes/reservation.h"
 #include "proto/rows.pb-c.h"
 #include "proto/selector.h"
 
@@ -96,12 +97,17 @@ struct recorder {
     struct history *history;
     struct change_set changes;
     struct gossip_change *rows; /* those that it adds own their id and value */
+    struct gossip_draft *draft; /* of the rows, after the last record */
+    size_t borrowed;
     size_t count;
     size_t capacity;
+    size_t position;                 /* in two passes over the changes: to count, and to record */
+    char backend[OBJECT_ID_MAX + 1]; /* of the previous Endpoint */
+    uint32_t first_slot;             /* to give back unless the rows are written */
     size_t bytes;
     size_t records;
     size_t skipped;
-    bool with_creations;
+    size_t creations;
     uint64_t write_id;
     uint32_t objects;   /* that the write changes */
     json_t *namespaces; /* the same number for each namespace */
@@ -230,7 +236,7 @@ static void record_object(struct recorder *recorder, const struct kind *kind, co
     const struct history_object *object = history_find(history, kind, id);
     size_t len = namespace_len(kind, id);
     /* Of a bulk creation, one record in each namespace stands for the whole write. */
-    if (stored == NULL && object == NULL && !recorder->with_creations &&
+    if (stored == NULL && object == NULL && recorder->creations > CREATIONS_PER_WRITE &&
         (json_object_getn(recorder->recorded, id, len) != NULL ||
          json_object_size(recorder->recorded) >= CREATIONS_PER_WRITE)) {
         return;
@@ -268,83 +274,106 @@ static bool has_history(const struct recorder *recorder, const struct kind *kind
            !is_managed(change != NULL ? change->message : NULL);
 }
 
-/* Visits the changed objects that have a history. Endpoints count as their Backend. */
-static void each_object(struct recorder *recorder,
-                        void (*visit)(struct recorder *recorder, const struct kind *kind,
-                                      const char *id, const char *user))
+/* Visits the object of a change if it has a history. Endpoints count as their Backend. */
+static void visit_change(struct recorder *recorder, const struct admin_change *change,
+                         void (*visit)(struct recorder *recorder, const struct kind *kind,
+                                       const char *id, const char *user))
 {
     const struct kind *backend = kind_by_name("Backend");
-    char previous[OBJECT_ID_MAX + 1] = "";
-    for (size_t i = 0; i < recorder->changes.count; i++) {
-        const struct admin_change *change = &recorder->changes.items[i];
-        char id[OBJECT_ID_MAX + 1];
-        if (change->user == NULL || kind_is_token(change->kind)) {
-            continue;
+    char id[OBJECT_ID_MAX + 1];
+    if (change->user == NULL || kind_is_token(change->kind)) {
+        return;
+    }
+    if (!kind_is_endpoint(change->kind)) {
+        if (has_history(recorder, change->kind, change->id)) {
+            visit(recorder, change->kind, change->id, change->user);
         }
-        if (!kind_is_endpoint(change->kind)) {
-            if (has_history(recorder, change->kind, change->id)) {
-                visit(recorder, change->kind, change->id, change->user);
-            }
-        } else if (strcmp(endpoint_backend_id(change->id, id), previous) != 0 &&
-                   change_set_find(&recorder->changes, backend, id) == NULL) {
-            if (has_history(recorder, backend, id)) {
-                visit(recorder, backend, id, change->user);
-            }
-            memcpy(previous, id, strlen(id) + 1);
+    } else if (strcmp(endpoint_backend_id(change->id, id), recorder->backend) != 0 &&
+               change_set_find(&recorder->changes, backend, id) == NULL) {
+        if (has_history(recorder, backend, id)) {
+            visit(recorder, backend, id, change->user);
         }
+        memcpy(recorder->backend, id, strlen(id) + 1);
     }
 }
 
-static void record_all(struct recorder *recorder)
+struct recorder *history_recorder_new(struct history *history, const struct admin_change *changes,
+                                      size_t count, const struct gossip_change *rows,
+                                      size_t row_count)
 {
-    recorder->namespaces = json_object();
-    recorder->recorded = json_object();
-    each_object(recorder, count_object);
-    recorder->write_id = recorder->objects > 1 ? rng_secret_u64() : 0;
-    each_object(recorder, record_object);
-    json_decref(recorder->namespaces);
-    json_decref(recorder->recorded);
-}
-
-int history_write(struct history *history, const struct admin_change *changes, size_t count,
-                  const struct gossip_change *rows, size_t row_count, uint64_t *ret_token,
-                  struct err_info *err)
-{
-    struct recorder recorder = {
+    struct recorder *recorder = mem_new(sizeof(*recorder));
+    *recorder = (struct recorder){
         .history = history,
         .changes = change_set_sort(changes, count),
+        .borrowed = row_count,
         .count = row_count,
         .capacity = MAX(row_count, MIN(row_count + 2 * count + HISTORY_PER_OBJECT,
                                        (size_t)CHANGE_SET_ROWS_MAX)),
+        .first_slot = history->next_slot,
+        .namespaces = json_object(),
+        .recorded = json_object(),
     };
-    recorder.rows = mem_array(recorder.capacity, sizeof(*recorder.rows));
+    recorder->rows = mem_array(recorder->capacity, sizeof(*recorder->rows));
     for (size_t i = 0; i < row_count; i++) {
-        recorder.rows[i] = rows[i];
-        recorder.bytes += rows[i].value_len;
+        recorder->rows[i] = rows[i];
+        recorder->bytes += rows[i].value_len;
     }
-    size_t creations = 0;
-    for (size_t i = 0; i < count; i++) {
-        creations +=
-            !kind_is_endpoint(changes[i].kind) &&
-            objects_find(history->control->objects, changes[i].kind, changes[i].id) == NULL;
+    return recorder;
+}
+
+bool history_record_next(struct recorder *recorder)
+{
+    size_t count = recorder->changes.count;
+    if (recorder->position == 2 * count) {
+        if (recorder->draft == NULL) {
+            recorder->draft =
+                gossip_draft_new(recorder->history->control->core, recorder->rows, recorder->count);
+        }
+        return gossip_draft_stage(recorder->draft, gossip_net_now());
     }
-    recorder.with_creations = creations <= CREATIONS_PER_WRITE;
-    uint32_t first_slot = history->next_slot;
-    record_all(&recorder);
-    int rc = gossip_write(history->control->core, recorder.rows, recorder.count, gossip_net_now(),
-                          ret_token, err);
+    if (recorder->position == count) {
+        recorder->write_id = recorder->objects > 1 ? rng_secret_u64() : 0;
+        recorder->backend[0] = '\0';
+    }
+    bool is_counting = recorder->position < count;
+    const struct admin_change *change = &recorder->changes.items[recorder->position++ % count];
+    recorder->creations +=
+        is_counting && !kind_is_endpoint(change->kind) &&
+        objects_find(recorder->history->control->objects, change->kind, change->id) == NULL;
+    visit_change(recorder, change, is_counting ? count_object : record_object);
+    return true;
+}
+
+int history_write(struct recorder *recorder, uint64_t *ret_token, struct err_info *err)
+{
+    int rc = gossip_draft_write(recorder->draft, gossip_net_now(), ret_token, err);
     if (rc != RC_OK) {
-        history->next_slot = first_slot;
-    } else if (recorder.skipped > 0) {
-        log_warn("a write is too large for a complete history", "unrecorded=%zu", recorder.skipped);
+        return rc;
     }
-    for (size_t i = row_count; i < recorder.count; i++) {
-        mem_free(unconst(recorder.rows[i].id));
-        mem_free(unconst(recorder.rows[i].value));
+    recorder->first_slot = UINT32_MAX;
+    if (recorder->skipped > 0) {
+        log_warn("a write is too large for a complete history", "unrecorded=%zu",
+                 recorder->skipped);
     }
-    mem_free(recorder.rows);
-    mem_free(recorder.changes.items);
-    return rc;
+    return RC_OK;
+}
+
+void history_recorder_free(struct recorder *recorder)
+{
+    if (recorder == NULL) {
+        return;
+    }
+    recorder->history->next_slot = MIN(recorder->history->next_slot, recorder->first_slot);
+    gossip_draft_free(recorder->draft);
+    for (size_t i = recorder->borrowed; i < recorder->count; i++) {
+        mem_free(unconst(recorder->rows[i].id));
+        mem_free(unconst(recorder->rows[i].value));
+    }
+    json_decref(recorder->namespaces);
+    json_decref(recorder->recorded);
+    mem_free(recorder->rows);
+    mem_free(recorder->changes.items);
+    mem_free(recorder);
 }
 
 /*
@@ -467,7 +496,7 @@ static void history_tick(void *self, struct control *control)
     uint64_t now_ms = time_mono_ms();
     uint64_t wall_ms = time_wall_ms();
     wall_ms -= clock_jump_ms(&history->clock, wall_ms, now_ms);
-    if (!gossip_writable(control->core)) {
+    if (!gossip_writable(control->core) || reservation_blocks(control)) {
         return;
     }
     bool sweeps = now_ms >= history->sweep_ms && is_sweeper(control->core);

@@ -15,10 +15,16 @@
 
 struct history;
 
-/* As gossip_write of `rows`, together with the history records of `changes`. */
-MUST_CHECK int history_write(struct history *history, const struct admin_change *changes,
-                             size_t count, const struct gossip_change *rows, size_t row_count,
-                             uint64_t *ret_token, struct err_info *err);
+/* Adds the history records of `changes` to the rows of a write. It borrows both. No object and no
+ * history row may change until history_recorder_free. */
+struct recorder *history_recorder_new(struct history *history, const struct admin_change *changes,
+                                      size_t count, const struct gossip_change *rows,
+                                      size_t row_count);
+/* Does the work for one change or row. Returns false if none was left. */
+bool history_record_next(struct recorder *recorder);
+/* After the last record: as gossip_write of all rows. */
+MUST_CHECK int history_write(struct recorder *recorder, uint64_t *ret_token, struct err_info *err);
+void history_recorder_free(struct recorder *recorder); /* accepts NULL */
 
 /* Deletes the records of an object. Returns RC_NOT_FOUND if it has none, else as gossip_write. */
 MUST_CHECK int history_clear(struct history *history, const struct kind *kind, const char *id,

@@ -52,14 +52,29 @@ struct impact_progress {
     bool has_timed_out;
 };
 
+/* One slice of the sweep. It previews the whole write, which may take several turns. */
 struct assessment {
+    struct impact_parts parts;
+    const struct admin_prediction *request; /* of the current turn */
+    struct impact_cursor cursor;
+    size_t step;
+    size_t route_step;
     struct impact_progress *progress;
+    bool owns_progress; /* until the first slice is complete */
+    struct suspect_sweep sweep;
     struct preview before;
     struct preview after;
+    struct owner_view *owners; /* NULL unless a Node changes */
     const char *namespace_;
     json_t *causes; /* the text of a cause, to route names, to what may be shown of each or null */
     struct loss_list losses;
-    struct exposure_list exposures;
+    struct suspect_search *suspects;
+    struct takeover_search takeovers;
+    bool has_suspects;
+    bool has_stored_routes;
+    size_t lost_fields; /* the objects that lose some */
+    json_t *warnings;
+    json_t *statuses; /* the warnings of each subject, or null */
 };
 
 /* ---- one route ---- */
@@ -368,16 +383,17 @@ static bool host_is_served(const struct routing *after, const struct route *old)
     return is_served;
 }
 
-static void compare_routes(struct assessment *assessment)
+static void compare_routes(void *state)
 {
-    preview_settle(&assessment->after);
-    if (!preview_add_routes(&assessment->before, &assessment->after)) {
+    struct assessment *assessment = state;
+    struct impact_cursor *cursor = &assessment->cursor;
+    if (!assessment->has_stored_routes || !preview_settle_slice(&assessment->before)) {
         return;
     }
-    preview_settle(&assessment->before);
     const struct routing *before = assessment->before.routing;
     const struct routing *after = assessment->after.routing;
-    for (const struct route *old = before->routes; old != NULL; old = old->hh.next) {
+    struct route *old = cursor->at != NULL ? cursor->at : before->routes;
+    for (; old != NULL && cursor_continues(cursor); old = old->hh.next) {
         const struct object *object =
             preview_find(&assessment->after, route_object(old)->kind, old->id);
         bool is_alias = route_extra(old)->host_number != 0;
@@ -393,11 +409,13 @@ static void compare_routes(struct assessment *assessment)
             note(assessment, object, name, regression(judge_route(before, old), dropped));
         }
     }
-    for (const struct tcp_route *old = before->tcp.routes; old != NULL; old = old->hh.next) {
-        const struct tcp_route *route = tcp_route_find(after, old->object->kind, old->object->id);
+    cursor->at = old;
+    for (const struct tcp_route *at = before->tcp.routes; old == NULL && at != NULL;
+         at = at->hh.next) {
+        const struct tcp_route *route = tcp_route_find(after, at->object->kind, at->object->id);
         if (route != NULL) {
             note(assessment, route->object, NULL,
-                 regression(judge_tcp_route(before, old), judge_tcp_route(after, route)));
+                 regression(judge_tcp_route(before, at), judge_tcp_route(after, route)));
         }
     }
 }
@@ -450,22 +468,26 @@ static void on_takeover(void *context, const struct takeover *takeover)
     }
 }
 
-/* Returns false if the search reached a limit. */
-static bool assess_takeovers(struct assessment *assessment, bool is_first_slice)
+static void add_deletions(void *state)
 {
+    struct assessment *assessment = state;
+    suspects_add_deletions(&assessment->before, &assessment->after);
+}
+
+static void assess_takeovers(void *state)
+{
+    struct assessment *assessment = state;
     struct preview *before = &assessment->before;
     struct preview *after = &assessment->after;
-    suspects_add_deletions(before, after);
-    preview_settle(after);
-    if (before->items == NULL && after->routing->routes == NULL &&
-        after->routing->tables.by_name == NULL && after->live->tables.by_name == NULL) {
-        return true;
+    if (assessment->takeovers.finder == NULL) {
+        if ((before->items == NULL && after->routing->routes == NULL &&
+             after->routing->tables.by_name == NULL && after->live->tables.by_name == NULL) ||
+            !preview_settle_slice(before)) {
+            return;
+        }
+        losses_from_ports(&assessment->losses, before, after);
     }
-    preview_settle(before);
-    losses_from_ports(&assessment->losses, before, after);
-    return takeovers_find(&(struct takeover_search){before, after, is_troubled, on_takeover,
-                                                    assessment, assessment->exposures,
-                                                    &assessment->losses, is_first_slice});
+    assessment->progress->has_timed_out |= !takeovers_find(&assessment->takeovers);
 }
 
 static json_t *describe(const char *cause, json_t *routes, bool is_complete)
@@ -507,21 +529,35 @@ static void forget_routes(json_t *causes, const json_t *ids)
     }
 }
 
-static void assess_slice(struct assessment *assessment, const json_t *changed_routes)
+static void settle_after(void *state)
 {
-    struct impact_progress *progress = assessment->progress;
-    preview_settle(&assessment->after);
-    bool is_first = progress->sweep.from[0] == '\0';
-    suspects_add_routes(&assessment->after, &progress->sweep, changed_routes);
-    compare_routes(assessment);
-    progress->has_timed_out |= !assess_takeovers(assessment, is_first);
+    struct assessment *assessment = state;
+    (void)preview_settle_slice(&assessment->after);
+}
+
+static void add_suspect_routes(void *state)
+{
+    struct assessment *assessment = state;
+    suspects_add_routes(assessment->suspects, &assessment->sweep,
+                        assessment->request->changed_routes);
+}
+
+static void add_stored_routes(void *state)
+{
+    struct assessment *assessment = state;
+    assessment->has_stored_routes |=
+        preview_add_routes_slice(&assessment->before, &assessment->after);
+}
+
+static void limit_sweep(struct assessment *assessment)
+{
     size_t affected = 0;
     for (void *at = json_object_iter(assessment->causes); at != NULL;
          at = json_object_iter_next(assessment->causes, at)) {
         affected += json_object_size(json_object_iter_value(at));
     }
-    if (!progress->sweep.is_complete && affected >= COUNTED_MAX) {
-        progress->sweep.is_complete = progress->is_truncated = true;
+    if (!assessment->sweep.is_complete && affected >= COUNTED_MAX) {
+        assessment->sweep.is_complete = assessment->progress->is_truncated = true;
     }
 }
 
@@ -640,24 +676,25 @@ static void assess_drains(const struct preview *after, const struct owner_view *
     }
 }
 
-static void assess_lost_fields(const struct preview *after, json_t *warnings)
+static void assess_lost_fields(void *state)
 {
-    size_t count = 0;
-    for (size_t i = 0; i < after->changes.count; i++) {
-        const struct admin_change *change = &after->changes.items[i];
+    struct assessment *assessment = state;
+    const struct preview *after = &assessment->after;
+    for (const struct admin_change *change; (change = preview_next_change(after)) != NULL;) {
         const struct object *old = objects_find(after->objects, change->kind, change->id);
         char *text = old != NULL && change->message != NULL
                          ? object_loss_warning(old, change->message)
                          : NULL;
-        if (text != NULL && count++ < CAUSES_MAX) {
-            (void)json_array_append_new(warnings, problem_string(text));
+        if (text != NULL && assessment->lost_fields++ < CAUSES_MAX) {
+            (void)json_array_append_new(assessment->warnings, problem_string(text));
         }
         mem_free(text);
     }
-    if (count > CAUSES_MAX) {
+    if (!assessment->cursor.is_paused && assessment->lost_fields > CAUSES_MAX) {
         (void)json_array_append_new(
-            warnings, json_sprintf("further objects that lose settings of a newer version: %zu",
-                                   count - CAUSES_MAX));
+            assessment->warnings,
+            json_sprintf("further objects that lose settings of a newer version: %zu",
+                         assessment->lost_fields - CAUSES_MAX));
     }
 }
 
@@ -696,25 +733,55 @@ static void predict_acme(const struct preview *after, const struct object *objec
     }
 }
 
-static void predict_statuses(struct preview *after, const struct gossip *core,
-                             const struct admin_prediction *request)
+/* Only the last slice predicts statuses. */
+static const struct admin_subject *next_subject(struct assessment *assessment)
 {
-    for (size_t i = 0; i < request->subject_count; i++) {
-        (void)preview_add(after, request->subjects[i].kind, request->subjects[i].id);
+    struct impact_cursor *cursor = &assessment->cursor;
+    return assessment->sweep.is_complete && cursor->position < assessment->request->subject_count &&
+                   cursor_continues(cursor)
+               ? &assessment->request->subjects[cursor->position++]
+               : NULL;
+}
+
+static void add_subjects(void *state)
+{
+    struct assessment *assessment = state;
+    for (const struct admin_subject *subject; (subject = next_subject(assessment)) != NULL;) {
+        (void)preview_add(&assessment->after, subject->kind, subject->id);
     }
-    preview_settle(after);
-    for (size_t i = 0; i < request->subject_count; i++) {
-        struct admin_subject *subject = &request->subjects[i];
+}
+
+static void predict_statuses(void *state)
+{
+    struct assessment *assessment = state;
+    struct preview *after = &assessment->after;
+    if (!assessment->sweep.is_complete || assessment->request->subject_count == 0 ||
+        (assessment->cursor.position == 0 && !preview_settle_slice(after))) {
+        return;
+    }
+    for (const struct admin_subject *subject; (subject = next_subject(assessment)) != NULL;) {
         const struct object *object = preview_find(after, subject->kind, subject->id);
+        json_t *concerns = NULL;
         if (object != NULL) {
-            status_fill(after->routing, core, object);
+            status_fill(after->routing, assessment->parts.core, object);
             tls_watch_change(after->routing, object, NULL);
             tls_watch_status(after->routing, object, status_warn);
             predict_acme(after, object);
-            subject->warnings = show_concerns(object);
+            concerns = show_concerns(object);
             message_free(object->message->status);
             object->message->status = NULL;
         }
+        (void)json_array_append_new(assessment->statuses,
+                                    concerns != NULL ? concerns : json_null());
+    }
+}
+
+static void collect_claims(void *state)
+{
+    struct assessment *assessment = state;
+    struct preview *after = &assessment->after;
+    while (preview_next_change(after) != NULL) { /* claims use the order of the request */
+        claim_write_add(&after->claims, after->live, assessment->cursor.position - 1);
     }
 }
 
@@ -723,60 +790,73 @@ static const struct object *find_node(void *preview, const char *name)
     return preview_add(preview, kind_by_name("Node"), name);
 }
 
-/* Each slice previews the write anew, so nothing points to objects between slices. */
-static json_t *predict_slice(const struct impact_parts *parts,
-                             const struct admin_prediction *request,
-                             struct impact_progress *progress)
+static void preview_owners(void *state)
 {
-    const struct preview base = {.live = parts->routing,
-                                 .objects = parts->objects,
-                                 .owners = ownership_view(parts->ownership)};
-    struct assessment assessment = {.progress = progress,
-                                    .before = base,
-                                    .after = base,
-                                    .namespace_ = request->namespace_,
-                                    .causes = progress->causes,
-                                    .losses = {request->namespace_, progress->losses}};
-    struct preview *after = &assessment.after;
-    after->changes = change_set_sort(request->changes, request->count);
-    after->claims = claim_write_make(parts->routing, request->changes, request->count);
-    struct owner_view *owners = NULL;
-    for (size_t i = 0; owners == NULL && i < request->count; i++) {
-        if (request->changes[i].kind->descriptor == &skein__node__descriptor) {
-            after->owners = owners = ownership_preview(parts->ownership, find_node, after);
+    struct assessment *assessment = state;
+    struct preview *after = &assessment->after;
+    for (size_t i = 0; assessment->owners == NULL && i < after->changes.count; i++) {
+        if (after->changes.items[i].kind->descriptor == &skein__node__descriptor) {
+            after->owners = assessment->owners =
+                ownership_preview(assessment->parts.ownership, find_node, after);
         }
     }
-    json_t *warnings = json_array();
-    assess_lost_fields(after, warnings);
-    losses_from_edits(&assessment.losses, after);
-    bool has_suspects = suspects_add_changes(after);
-    assessment.exposures = exposures_find(&assessment.before, after);
-    if (owners != NULL) {
-        assess_drains(after, ownership_view(parts->ownership), warnings);
-    }
-    if (has_suspects || assessment.exposures.count > 0) {
-        assess_slice(&assessment, request->changed_routes);
-        describe_routes(&assessment, warnings);
-        assess_heirs(after, warnings);
-        assess_addresses(after, warnings);
+}
+
+static void assess_edits(void *state)
+{
+    struct assessment *assessment = state;
+    losses_from_edits(&assessment->losses, &assessment->after);
+}
+
+static void add_changes(void *state)
+{
+    struct assessment *assessment = state;
+    assessment->has_suspects = suspects_add_changes(assessment->suspects);
+}
+
+static void add_exposures(void *state)
+{
+    struct assessment *assessment = state;
+    assessment->takeovers.exposures = exposures_find(assessment->suspects);
+    assessment->has_suspects |= assessment->takeovers.exposures.count > 0;
+}
+
+static void assess_routes(void *state)
+{
+    static const impact_step steps[] = {settle_after,      add_suspect_routes, settle_after,
+                                        add_stored_routes, compare_routes,     add_deletions,
+                                        settle_after,      assess_takeovers,   NULL};
+    struct assessment *assessment = state;
+    if (assessment->has_suspects) {
+        (void)cursor_run(&assessment->cursor, steps, &assessment->route_step, assessment);
     } else {
-        progress->sweep.is_complete = true;
+        assessment->sweep.is_complete = true;
     }
-    impact_assess_holders(&assessment.before, after, warnings);
-    losses_describe(&assessment.losses, warnings);
-    if (!progress->sweep.is_complete) {
-        json_decref(warnings);
-        warnings = NULL;
-    } else if (request->subject_count > 0) {
-        predict_statuses(after, parts->core, request);
+}
+
+static void describe_all(void *state)
+{
+    struct assessment *assessment = state;
+    struct preview *after = &assessment->after;
+    if (assessment->owners != NULL) {
+        assess_drains(after, assessment->before.owners, assessment->warnings);
     }
-    preview_deinit(&assessment.before);
-    preview_deinit(after);
-    owner_view_free(owners);
-    claim_write_deinit(&after->claims);
-    mem_free(after->changes.items);
-    mem_free(assessment.exposures.items);
-    return warnings;
+    if (assessment->has_suspects) {
+        limit_sweep(assessment);
+        describe_routes(assessment, assessment->warnings);
+        assess_heirs(after, assessment->warnings);
+        assess_addresses(after, assessment->warnings);
+    }
+    impact_assess_holders(&assessment->before, after, assessment->warnings);
+    losses_describe(&assessment->losses, assessment->warnings);
+}
+
+static void free_previews(void *state)
+{
+    struct assessment *assessment = state;
+    takeovers_deinit(&assessment->takeovers);
+    preview_deinit(&assessment->before);
+    preview_deinit(&assessment->after);
 }
 
 static void progress_free(void *state)
@@ -787,24 +867,107 @@ static void progress_free(void *state)
     mem_free(progress);
 }
 
-json_t *impact_predict(const struct impact_parts *parts, const struct admin_prediction *request)
+static void assessment_free(void *state)
 {
-    struct impact_progress *progress = request->slices != NULL ? request->slices->state : NULL;
-    bool is_first = progress == NULL;
-    if (is_first) {
+    struct assessment *assessment = state;
+    assessment->cursor = (struct impact_cursor){0};
+    free_previews(assessment);
+    suspects_free(assessment->suspects);
+    owner_view_free(assessment->owners);
+    claim_write_deinit(&assessment->after.claims);
+    mem_free(assessment->after.changes.items);
+    json_decref(assessment->warnings);
+    json_decref(assessment->statuses);
+    if (assessment->owns_progress) {
+        progress_free(assessment->progress);
+    }
+    mem_free(assessment);
+}
+
+/* Each slice previews the write anew, so nothing points to objects between slices. */
+static struct assessment *assessment_new(const struct impact_parts *parts,
+                                         const struct admin_prediction *request,
+                                         struct impact_progress *progress)
+{
+    struct assessment *assessment = mem_new(sizeof(*assessment));
+    assessment->owns_progress = progress == NULL;
+    if (progress == NULL) {
         progress = mem_new(sizeof(*progress));
         progress->causes = json_object();
         progress->losses = json_object();
     }
     forget_routes(progress->causes, request->changed_routes);
-    json_t *warnings = predict_slice(parts, request, progress);
-    while (warnings == NULL && request->slices == NULL) {
-        warnings = predict_slice(parts, request, progress);
+    assessment->parts = *parts;
+    assessment->progress = progress;
+    assessment->sweep = progress->sweep;
+    assessment->namespace_ = request->namespace_;
+    assessment->causes = progress->causes;
+    assessment->losses = (struct loss_list){request->namespace_, progress->losses};
+    assessment->warnings = json_array();
+    assessment->statuses = json_array();
+    assessment->before = assessment->after =
+        (struct preview){.cursor = &assessment->cursor,
+                         .live = parts->routing,
+                         .objects = parts->objects,
+                         .owners = ownership_view(parts->ownership)};
+    assessment->after.changes = change_set_sort(request->changes, request->count);
+    assessment->after.claims = claim_write_make(parts->routing, request->changes, 0);
+    assessment->suspects = suspects_new(&assessment->before, &assessment->after);
+    assessment->takeovers =
+        (struct takeover_search){.before = &assessment->before,
+                                 .after = &assessment->after,
+                                 .is_troubled = is_troubled,
+                                 .visit = on_takeover,
+                                 .context = assessment,
+                                 .losses = &assessment->losses,
+                                 .checks_addresses = progress->sweep.from[0] == '\0'};
+    return assessment;
+}
+
+static json_t *predict_slice(const struct impact_parts *parts,
+                             const struct admin_prediction *request, struct admin_slices *slices)
+{
+    static const impact_step steps[] = {collect_claims,   preview_owners, assess_lost_fields,
+                                        assess_edits,     add_changes,    add_exposures,
+                                        assess_routes,    describe_all,   add_subjects,
+                                        predict_statuses, free_previews,  NULL};
+    struct admin_slices *paused =
+        request->paused != NULL ? request->paused : &(struct admin_slices){0};
+    if (paused->state == NULL) {
+        *paused =
+            (struct admin_slices){assessment_new(parts, request, slices->state), assessment_free};
     }
-    if (is_first && warnings != NULL) {
-        progress_free(progress);
-    } else {
-        *request->slices = (struct admin_slices){progress, progress_free};
+    struct assessment *assessment = paused->state;
+    assessment->request = request;
+    assessment->cursor.end_ns = request->paused != NULL ? request->end_ns : 0;
+    assessment->cursor.is_paused = false;
+    if (!cursor_run(&assessment->cursor, steps, &assessment->step, assessment)) {
+        return NULL;
     }
+    for (size_t i = 0; i < json_array_size(assessment->statuses); i++) {
+        json_t *concerns = json_array_get(assessment->statuses, i);
+        request->subjects[i].warnings = json_is_null(concerns) ? NULL : json_incref(concerns);
+    }
+    json_t *warnings = assessment->sweep.is_complete ? json_incref(assessment->warnings) : NULL;
+    assessment->progress->sweep = assessment->sweep;
+    if (warnings == NULL) {
+        *slices = (struct admin_slices){assessment->progress, progress_free};
+        assessment->owns_progress = false;
+    }
+    admin_slices_reset(paused);
+    return warnings;
+}
+
+json_t *impact_predict(const struct impact_parts *parts, const struct admin_prediction *request)
+{
+    if (request->slices != NULL) {
+        return predict_slice(parts, request, request->slices);
+    }
+    struct admin_slices slices = {0};
+    json_t *warnings = NULL;
+    while (warnings == NULL) {
+        warnings = predict_slice(parts, request, &slices);
+    }
+    admin_slices_reset(&slices);
     return warnings;
 }

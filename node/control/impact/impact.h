@@ -33,15 +33,21 @@ json_t *impact_predict(const struct impact_parts *parts, const struct admin_pred
  */
 
 struct admin_change;
+struct limited_set;
 struct member_version;
 struct objects;
 struct routing;
 
 enum { HOST_ROUTES_MAX = 32768 };
 
+/* Counts one change in *sets, which starts as NULL. RC_INVALID: it breaks Settings.requiredHsts. */
+MUST_CHECK int routing_limits_add(struct limited_set **sets, const struct routing *routing,
+                                  const struct objects *objects, const struct admin_change *change,
+                                  struct err_info *err);
+
 /* RC_INVALID: the changes would grow a set past its limit, or that of `oldest` (may be NULL). */
-MUST_CHECK int routing_check_limits(const struct routing *routing, const struct objects *objects,
-                                    const struct admin_change *changes, size_t count,
+MUST_CHECK int routing_limits_check(const struct limited_set *sets,
                                     const struct member_version *oldest, struct err_info *err);
+void routing_limits_free(struct limited_set *sets);
 
 #endif

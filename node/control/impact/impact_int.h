@@ -1,5 +1,6 @@
 /*
- * What the files of a prediction share. Thread: the control thread, within one turn of the loop.
+ * What the files of a prediction share. Thread: the control thread. A prediction may pause, but no
+ * object changes until it continues (writes/reservation.h).
  */
 #ifndef SKEIN_NODE_CONTROL_IMPACT_IMPACT_INT_H
 #define SKEIN_NODE_CONTROL_IMPACT_IMPACT_INT_H
@@ -19,11 +20,29 @@
 /*
  * A temporary routing index without a data plane. It holds some objects as they would be after a
  * write, and whatever their status depends on, so predictions use the code that routes traffic.
- * Thread: the control thread, within one turn of the loop.
+ * Thread: the control thread.
  */
+
+/* The position of a prediction. Its work is a list of steps, each with at most one long loop. */
+struct impact_cursor {
+    uint64_t end_ns; /* when to pause; 0: never */
+    size_t work;
+    bool is_paused;
+    size_t position; /* these two belong to the current step, and start as 0 and NULL */
+    void *at;
+};
+
+typedef void (*impact_step)(void *state);
+
+/* Counts one item of work. If this returns false, the step must return, and is called again. */
+bool cursor_continues(struct impact_cursor *cursor);
+
+/* Runs the steps from *next on, up to a NULL. Returns false if it has paused. A step may use it. */
+bool cursor_run(struct impact_cursor *cursor, const impact_step *steps, size_t *next, void *state);
 
 struct preview {
     /* Set by the caller: */
+    struct impact_cursor *cursor;
     const struct routing *live; /* flushed */
     struct objects *objects;
     struct change_set changes;
@@ -44,12 +63,21 @@ const struct object *preview_find(const struct preview *preview, const struct ki
 
 /* Adds the Routes and TcpRoutes that `from` has. Returns whether any of them exists here. */
 bool preview_add_routes(struct preview *preview, const struct preview *from);
+/* The same as a step, for the routes that it adds in this slice. */
+bool preview_add_routes_slice(struct preview *preview, const struct preview *from);
 
 /* Adds the routes and Listeners that claim a port. The port 0 stands for all Listeners. */
 void preview_add_port_rivals(struct preview *preview, uint32_t port);
 
 /* Adds the dependencies of the added objects, and decides admission. More may be added later. */
 void preview_settle(struct preview *preview);
+/* The same for a step. Returns false if it has paused. */
+bool preview_settle_slice(struct preview *preview);
+
+/* For the loop of a step: returns the next change, or NULL at the end and at a pause. */
+const struct admin_change *preview_next_change(const struct preview *after);
+
+/* A step. It can be called again after the end. */
 void preview_deinit(struct preview *preview);
 
 /* Whether the configuration lets the endpoint take new requests. Health does not count. */
@@ -57,8 +85,13 @@ bool endpoint_is_usable(const struct endpoint_node *node);
 
 /* ---- suspects.c: the routes that a write could break; the others need no preview ---- */
 
-/* Adds the changed objects that can affect traffic. Returns false if there are none. */
-bool suspects_add_changes(struct preview *after);
+/* The state of the three steps that take it. */
+struct suspect_search;
+struct suspect_search *suspects_new(struct preview *before, struct preview *after);
+void suspects_free(struct suspect_search *search);
+
+/* Adds the changed objects that can affect traffic. Returns false if there are none so far. */
+bool suspects_add_changes(struct suspect_search *search);
 
 /* The position of a search for suspects between its slices. It starts zeroed. */
 struct suspect_sweep {
@@ -71,10 +104,11 @@ struct suspect_sweep {
  * are scanned only if it takes away more than Backends with few routes. `changed` is an array with
  * the ids of Routes to examine again, or NULL.
  */
-void suspects_add_routes(struct preview *after, struct suspect_sweep *sweep, const json_t *changed);
+void suspects_add_routes(struct suspect_search *search, struct suspect_sweep *sweep,
+                         const json_t *changed);
 
-/* Adds the deleted routes that restrict access to `before`, and rivals for their ports to `after`.
- */
+/* A step. Adds the deleted routes that restrict access to `before`, and rivals for their ports to
+ * `after`. */
 void suspects_add_deletions(struct preview *before, struct preview *after);
 
 /* Whether an endpoint can take new requests. With `live`, those that are down there cannot. */
@@ -99,14 +133,13 @@ struct exposure {
     const struct route *cover; /* the live route whose paths pass to `route`, or NULL */
 };
 
-/* The caller frees `items`. */
 struct exposure_list {
     struct exposure *items;
     size_t count;
 };
 
-/* Adds the routes of both hosts of each result to the previews. */
-struct exposure_list exposures_find(struct preview *before, struct preview *after);
+/* Adds the routes of both hosts of each result to the previews. The search owns the list. */
+struct exposure_list exposures_find(struct suspect_search *search);
 
 /* Whether a target of the first route is also one of the second. The indexes may differ. */
 bool routes_share_backend(const struct route *a, const struct route *b);
@@ -218,10 +251,13 @@ struct takeover_search {
     struct exposure_list exposures;
     struct loss_list *losses;
     bool checks_addresses; /* one slice of a prediction is enough for that */
+    struct finder *finder; /* private; starts as NULL */
 };
 
-/* Adds the routes that it needs to both previews. Returns false if it reached a limit. */
-bool takeovers_find(const struct takeover_search *search);
+/* A step. Adds the routes that it needs to both previews. Returns false if it reached a limit. */
+bool takeovers_find(struct takeover_search *search);
+/* A step. Call it before preview_deinit. */
+void takeovers_deinit(struct takeover_search *search);
 
 /* During the visit of TAKEOVER_REQUESTS: whether any request moves. This is the costly part, so the
  * visitor calls it only if a move would lose something. */
@@ -237,7 +273,7 @@ struct loss_list {
 /* Whether the user may learn anything from this route. */
 bool losses_can_show(const struct loss_list *list, const struct object *route);
 
-/* Compares each changed object with its stored version. */
+/* A step. Compares each changed object with its stored version. */
 void losses_from_edits(struct loss_list *list, const struct preview *after);
 
 void losses_from_takeover(struct loss_list *list, const struct preview *after,

@@ -213,8 +213,7 @@ void losses_from_edits(struct loss_list *list, const struct preview *after)
                                      .report = on_loss,
                                      .context = &finding};
     bool has_routes = after->live->routes != NULL || after->live->tcp.routes != NULL;
-    for (size_t i = 0; i < after->changes.count; i++) {
-        const struct admin_change *change = &after->changes.items[i];
+    for (const struct admin_change *change; (change = preview_next_change(after)) != NULL;) {
         const ProtobufCMessageDescriptor *type = change->kind->descriptor;
         const struct object *old = objects_find(after->objects, change->kind, change->id);
         check_gained_listeners(list, after, change, old);

@@ -4,9 +4,12 @@
 #include "node/control/impact/impact_int.h"
 
 #include "node/base/mem.h"
+#include "node/base/regex.h"
+#include "node/base/timesrc.h"
 #include "node/control/routing/routing_claims.h"
 #include "node/control/routing/routing_egress.h"
 #include "node/control/routing/routing_grants.h"
+#include "node/control/routing/routing_rules.h"
 #include "node/control/routing/routing_tls.h"
 #include "proto/validate/validate.h"
 
@@ -18,9 +21,38 @@ struct preview_item {
     struct object object;
     struct object_message message; /* borrows metadata and spec, and owns the status */
     ProtobufCMessage *stamped;
+    struct regex *path; /* see route_precompile */
     bool is_indexed;
     UT_hash_handle hh;
 };
+
+bool cursor_continues(struct impact_cursor *cursor)
+{
+    enum { WORK_MIN = 512 }; /* a small prediction never pauses, however busy the machine is */
+    cursor->is_paused |=
+        ++cursor->work > WORK_MIN && cursor->end_ns != 0 && time_mono_ns() >= cursor->end_ns;
+    return !cursor->is_paused;
+}
+
+bool cursor_run(struct impact_cursor *cursor, const impact_step *steps, size_t *next, void *state)
+{
+    while (steps[*next] != NULL && cursor_continues(cursor)) {
+        steps[*next](state);
+        if (!cursor->is_paused) {
+            ++*next;
+            cursor->position = 0;
+            cursor->at = NULL;
+        }
+    }
+    return !cursor->is_paused;
+}
+
+const struct admin_change *preview_next_change(const struct preview *after)
+{
+    return after->cursor->position < after->changes.count && cursor_continues(after->cursor)
+               ? &after->changes.items[after->cursor->position++]
+               : NULL;
+}
 
 bool endpoint_is_usable(const struct endpoint_node *node)
 {
@@ -74,16 +106,29 @@ const struct object *preview_add(struct preview *preview, const struct kind *kin
     return &item->object;
 }
 
-bool preview_add_routes(struct preview *preview, const struct preview *from)
+static bool add_routes(struct preview *preview, const struct preview *from,
+                       struct impact_cursor *cursor)
 {
     bool any = false;
-    for (const struct preview_item *item = from->items; item != NULL; item = item->hh.next) {
+    struct preview_item *item = cursor->at != NULL ? cursor->at : from->items;
+    for (; item != NULL && cursor_continues(cursor); item = item->hh.next) {
         const struct kind *kind = item->object.kind;
         if (kind->descriptor == &skein__route__descriptor || kind_is_port_route(kind)) {
             any |= preview_add(preview, kind, item->object.id) != NULL;
         }
     }
+    cursor->at = item;
     return any;
+}
+
+bool preview_add_routes(struct preview *preview, const struct preview *from)
+{
+    return add_routes(preview, from, &(struct impact_cursor){0});
+}
+
+bool preview_add_routes_slice(struct preview *preview, const struct preview *from)
+{
+    return add_routes(preview, from, preview->cursor);
 }
 
 static void add(struct preview *preview, const char *kind, const char *id)
@@ -147,10 +192,12 @@ static void add_backends(struct preview *preview, struct pool *const *pools, siz
 
 static void follow_route(struct preview *preview, const struct object *object)
 {
+    struct preview_item *item = CONTAINER_OF(unconst(object), struct preview_item, object);
     const struct route *route = NULL;
     HASH_FIND_STR(preview->routing->routes, object->id, route);
     for (; route != NULL; route = route_extra(route)->sibling) {
         const struct host *host = route->host;
+        item->path = item->path != NULL ? item->path : route_precompile(route);
         char wildcard[NAME_LONG_MAX_BYTES + 2];
         (void)snprintf(wildcard, sizeof(wildcard), "*%s", host->name + strcspn(host->name, "."));
         if (host->routes == route) {
@@ -285,7 +332,7 @@ static void begin(struct preview *preview)
     routing_flush(routing);
 }
 
-void preview_settle(struct preview *preview)
+static void settle(struct preview *preview, struct impact_cursor *cursor)
 {
     const struct kind *namespaces = kind_by_name("Namespace");
     log_mute(true);
@@ -294,7 +341,7 @@ void preview_settle(struct preview *preview)
     }
     struct preview_item *item =
         preview->settled != NULL ? preview->settled->hh.next : preview->items;
-    for (; item != NULL; item = item->hh.next) {
+    for (; item != NULL && cursor_continues(cursor); item = item->hh.next) {
         const struct object *namespace_ =
             item->object.kind->namespaced
                 ? preview_add(preview, namespaces, item->message.metadata->namespace_)
@@ -306,20 +353,41 @@ void preview_settle(struct preview *preview)
         follow(preview, &item->object);
         preview->settled = item;
     }
-    routing_flush(preview->routing);
+    if (cursor->end_ns == 0) {
+        routing_flush(preview->routing);
+    }
+    for (bool is_due = cursor->end_ns != 0; is_due && cursor_continues(cursor);) {
+        routing_flush_slice(preview->routing);
+        is_due = routing_is_flushing(preview->routing);
+    }
     log_mute(false);
+}
+
+void preview_settle(struct preview *preview)
+{
+    settle(preview, &(struct impact_cursor){0});
+}
+
+bool preview_settle_slice(struct preview *preview)
+{
+    settle(preview, preview->cursor);
+    return !preview->cursor->is_paused;
 }
 
 void preview_deinit(struct preview *preview)
 {
-    routing_free(preview->routing);
-    struct preview_item *item = preview->items;
-    HASH_CLEAR(hh, preview->items);
-    while (item != NULL) {
-        struct preview_item *next = item->hh.next;
+    while (preview->routing != NULL && cursor_continues(preview->cursor)) {
+        if (!routing_free_next(preview->routing)) {
+            routing_free(preview->routing);
+            preview->routing = NULL;
+        }
+    }
+    while (preview->items != NULL && cursor_continues(preview->cursor)) {
+        struct preview_item *item = preview->items;
+        HASH_DEL(preview->items, item);
         message_free(item->message.status);
         message_free(item->stamped);
+        regex_free(item->path);
         mem_free(item);
-        item = next;
     }
 }

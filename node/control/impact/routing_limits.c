@@ -166,34 +166,40 @@ static int check_required_hsts(const struct routing *routing, const struct objec
                        : RC_OK;
 }
 
-int routing_check_limits(const struct routing *routing, const struct objects *objects,
-                         const struct admin_change *changes, size_t count,
-                         const struct member_version *oldest, struct err_info *err)
+int routing_limits_add(struct limited_set **sets, const struct routing *routing,
+                       const struct objects *objects, const struct admin_change *change,
+                       struct err_info *err)
 {
-    struct limited_set *sets = NULL;
-    int rc = RC_OK;
-    for (size_t i = 0; i < count && rc == RC_OK; i++) {
-        const struct object next = {
-            .kind = changes[i].kind, .id = changes[i].id, .message = unconst(changes[i].message)};
-        const struct object *stored = objects_find(objects, next.kind, next.id);
-        if (stored != NULL) {
-            count_object(routing, objects, stored, -1, &sets);
-        }
-        if (next.message != NULL) {
-            count_object(routing, objects, &next, 1, &sets);
-            rc = check_required_hsts(routing, &next, err);
-        }
+    const struct object next = {
+        .kind = change->kind, .id = change->id, .message = unconst(change->message)};
+    const struct object *stored = objects_find(objects, next.kind, next.id);
+    if (stored != NULL) {
+        count_object(routing, objects, stored, -1, sets);
     }
-    struct limited_set *set = sets;
-    HASH_CLEAR(hh, sets);
-    while (set != NULL) {
-        struct limited_set *next = set->hh.next;
-        if (rc == RC_OK && set->growth > 0) {
-            rc = check_set(set, oldest, err);
-        }
-        mem_free(set->name);
-        mem_free(set);
-        set = next;
+    if (next.message == NULL) {
+        return RC_OK;
+    }
+    count_object(routing, objects, &next, 1, sets);
+    return check_required_hsts(routing, &next, err);
+}
+
+int routing_limits_check(const struct limited_set *sets, const struct member_version *oldest,
+                         struct err_info *err)
+{
+    int rc = RC_OK;
+    for (const struct limited_set *set = sets; rc == RC_OK && set != NULL; set = set->hh.next) {
+        rc = set->growth > 0 ? check_set(set, oldest, err) : RC_OK;
     }
     return rc;
+}
+
+static void set_free(struct limited_set *set)
+{
+    mem_free(set->name);
+    mem_free(set);
+}
+
+void routing_limits_free(struct limited_set *sets)
+{
+    HASH_FREE_ALL(sets, set_free);
 }

@@ -35,6 +35,38 @@ struct losses {
     bool tls; /* Settings.tls or Settings.acme */
 };
 
+struct scan {
+    const struct routing *live;
+    struct gained_backend *backends;
+    struct gained_backend *current; /* of collect_sources */
+    json_t *guarded;                /* host_is_guarded, by the address of the host */
+    json_t *uncovered;              /* the names of hosts on which a route gives up paths */
+    struct exposure_list found;
+};
+
+struct suspect_search {
+    struct preview *before;
+    struct preview *after;
+
+    size_t change_step;
+    bool has_suspects;
+    json_t *hosts;                   /* whose routes are added */
+    char backend[OBJECT_ID_MAX + 1]; /* of the previous Endpoint */
+    json_t *scans;                   /* see rivalry_in_table */
+    const struct admin_change **rivals;
+    size_t rival_count;
+
+    size_t route_step;
+    struct losses losses;
+    struct suspect_sweep *sweep;
+    bool is_wide;
+    size_t examined; /* by the sweep */
+    size_t found;
+
+    size_t exposure_step;
+    struct scan scan;
+};
+
 static const struct pool *find_pool(const struct routing *routing, const char *id)
 {
     const struct pool *pool = pool_named(routing, id);
@@ -224,35 +256,37 @@ static enum rivalry rivalry_of(const struct preview *after, const struct admin_c
     return worst;
 }
 
-/* Adds the new routes that take requests, if one of them may hurt or `is_needed`. A preview without
- * the safe ones would give their requests to other routes. */
-static bool add_new_rivals(struct preview *after, bool is_needed)
+static void find_new_rivals(void *state)
 {
-    const struct admin_change **rivals = mem_array(after->changes.count + 1, sizeof(void *));
-    json_t *scans = json_object();
-    size_t count = 0;
-    for (size_t i = 0; i < after->changes.count; i++) {
-        const struct admin_change *change = &after->changes.items[i];
+    struct suspect_search *search = state;
+    struct preview *after = search->after;
+    for (const struct admin_change *change; (change = preview_next_change(after)) != NULL;) {
         if (change->kind->descriptor == &skein__route__descriptor && change->message != NULL &&
             objects_find(after->objects, change->kind, change->id) == NULL) {
-            enum rivalry rivalry = rivalry_of(after, change, scans);
-            rivals[count] = change;
-            count += rivalry != TAKES_NOTHING;
-            is_needed |= rivalry == MAY_HURT;
+            enum rivalry rivalry = rivalry_of(after, change, search->scans);
+            search->rivals[search->rival_count] = change;
+            search->rival_count += rivalry != TAKES_NOTHING;
+            search->has_suspects |= rivalry == MAY_HURT;
         }
     }
-    for (size_t i = 0; is_needed && i < count; i++) {
-        (void)preview_add(after, rivals[i]->kind, rivals[i]->id);
+}
+
+/* Adds the new routes that take requests, if there is any suspect. A preview without the safe ones
+ * would give their requests to other routes. */
+static void add_new_rivals(void *state)
+{
+    struct suspect_search *search = state;
+    struct impact_cursor *cursor = search->after->cursor;
+    while (search->has_suspects && cursor->position < search->rival_count &&
+           cursor_continues(cursor)) {
+        const struct admin_change *rival = search->rivals[cursor->position++];
+        (void)preview_add(search->after, rival->kind, rival->id);
     }
-    json_decref(scans);
-    mem_free(rivals);
-    return is_needed;
 }
 
 void suspects_add_deletions(struct preview *before, struct preview *after)
 {
-    for (size_t i = 0; i < after->changes.count; i++) {
-        const struct admin_change *change = &after->changes.items[i];
+    for (const struct admin_change *change; (change = preview_next_change(after)) != NULL;) {
         const struct object *old = objects_find(after->objects, change->kind, change->id);
         const struct tcp_route *tcp = NULL;
         if (old != NULL && kind_is_port_route(change->kind)) {
@@ -319,13 +353,13 @@ static void add_dependent_backends(struct preview *after, const struct admin_cha
     }
 }
 
-bool suspects_add_changes(struct preview *after)
+static void add_changes(void *state)
 {
-    json_t *hosts = json_object();
-    char previous[OBJECT_ID_MAX + 1] = "";
+    struct suspect_search *search = state;
+    struct preview *after = search->after;
+    char *previous = search->backend;
     bool any = false;
-    for (size_t i = 0; i < after->changes.count; i++) {
-        const struct admin_change *change = &after->changes.items[i];
+    for (const struct admin_change *change; (change = preview_next_change(after)) != NULL;) {
         const struct object *stored = objects_find(after->objects, change->kind, change->id);
         const ProtobufCMessageDescriptor *type = change->kind->descriptor;
         char id[OBJECT_ID_MAX + 1];
@@ -337,7 +371,7 @@ bool suspects_add_changes(struct preview *after)
             memcpy(previous, id, strlen(id) + 1);
         } else if (type == &skein__route__descriptor) {
             if (!is_harmless_route(after, change)) {
-                add_neighbours(after, change->id, hosts);
+                add_neighbours(after, change->id, search->hosts);
                 (void)preview_add(after, change->kind, change->id);
                 any = true;
             }
@@ -347,8 +381,14 @@ bool suspects_add_changes(struct preview *after)
             any |= stored != NULL || type != &skein__certificate__descriptor;
         }
     }
-    json_decref(hosts);
-    return add_new_rivals(after, any);
+    search->has_suspects |= any;
+}
+
+bool suspects_add_changes(struct suspect_search *search)
+{
+    static const impact_step steps[] = {add_changes, find_new_rivals, add_new_rivals, NULL};
+    (void)cursor_run(search->after->cursor, steps, &search->change_step, search);
+    return search->has_suspects;
 }
 
 /* ---- what is lost ---- */
@@ -420,15 +460,23 @@ static void compare_policy(struct losses *losses, const struct admin_change *cha
     }
 }
 
-static void find_losses(struct losses *losses)
+static void find_lost_backends(void *state)
+{
+    struct suspect_search *search = state;
+    struct impact_cursor *cursor = search->after->cursor;
+    struct pool *pool = cursor->at != NULL ? cursor->at : search->after->routing->pools;
+    for (; pool != NULL && cursor_continues(cursor); pool = pool->hh.next) {
+        compare_backend(&search->losses, pool->name);
+    }
+    cursor->at = pool;
+}
+
+static void find_losses(void *state)
 {
     static const Skein__SettingsSpec defaults = SKEIN__SETTINGS_SPEC__INIT;
+    struct losses *losses = &((struct suspect_search *)state)->losses;
     struct preview *after = losses->after;
-    for (const struct pool *pool = after->routing->pools; pool != NULL; pool = pool->hh.next) {
-        compare_backend(losses, pool->name);
-    }
-    for (size_t i = 0; i < after->changes.count; i++) {
-        const struct admin_change *change = &after->changes.items[i];
+    for (const struct admin_change *change; (change = preview_next_change(after)) != NULL;) {
         const ProtobufCMessageDescriptor *type = change->kind->descriptor;
         if (type == &skein__backend__descriptor && change->message == NULL) {
             compare_backend(losses, change->id);
@@ -552,20 +600,51 @@ static bool add_if_suspect(const struct losses *losses, const struct object *obj
     return route != NULL && add_route(losses->after, route);
 }
 
-/* Returns false, and adds nothing, if the lost Backends have more than `limit` routes. */
-static bool add_routes_of_backends(const struct losses *losses, size_t limit)
+static size_t growth_of(const struct preview *after)
 {
-    const struct routing *live = losses->after->live;
+    return SLICE_GROWTH * after->changes.count;
+}
+
+static bool backends_have_many_routes(const struct losses *losses)
+{
     json_t *ids = losses->backends;
     size_t count = 0;
     for (void *at = json_object_iter(ids); at != NULL; at = json_object_iter_next(ids, at)) {
-        count += find_pool(live, json_object_iter_key(at))->route_count;
+        size_t own = find_pool(losses->after->live, json_object_iter_key(at))->route_count;
+        if (own > SLICE_ROUTES) {
+            return true;
+        }
+        count += own;
     }
-    for (void *at = json_object_iter(ids); at != NULL && count <= limit;
+    return count > SLICE_SUSPECTS + growth_of(losses->after);
+}
+
+static void choose_search(void *state)
+{
+    struct suspect_search *search = state;
+    const struct losses *losses = &search->losses;
+    bool is_wide = losses->admission || losses->tls || json_object_size(losses->names) > 0 ||
+                   json_object_size(losses->listeners) > 0 ||
+                   json_object_size(losses->policies) > 0;
+    if ((is_wide || losses->selection || json_object_size(losses->backends) > 0) &&
+        (search->sweep->from[0] == '\0' || search->sweep->is_complete)) {
+        add_tcp_suspects(losses);
+    }
+    search->is_wide = is_wide || backends_have_many_routes(losses);
+    search->sweep->is_complete |= !search->is_wide && !losses->selection;
+}
+
+static void add_routes_of_backends(void *state)
+{
+    struct suspect_search *search = state;
+    struct preview *after = search->after;
+    json_t *ids = search->losses.backends;
+    void *at = after->cursor->at != NULL ? after->cursor->at : json_object_iter(ids);
+    for (; !search->is_wide && at != NULL && cursor_continues(after->cursor);
          at = json_object_iter_next(ids, at)) {
-        pool_routes_each(find_pool(live, json_object_iter_key(at)), add_route, losses->after);
+        pool_routes_each(find_pool(after->live, json_object_iter_key(at)), add_route, after);
     }
-    return count <= limit;
+    after->cursor->at = at;
 }
 
 /* The Routes that one slice examines, and the first one of the next slice. */
@@ -589,12 +668,13 @@ static bool add_to_batch(void *arg, const struct object *route)
 }
 
 /* `namespace_` is "" unless the losses concern only that one. */
-static void sweep_slice(const struct losses *losses, const char *namespace_,
-                        struct suspect_sweep *sweep)
+static void sweep_batch(struct suspect_search *search, const char *namespace_)
 {
-    struct preview *after = losses->after;
-    size_t growth = SLICE_GROWTH * after->changes.count;
-    struct route_batch batch = {.losses = losses, .size = SLICE_ROUTES + growth + 1};
+    struct preview *after = search->after;
+    struct suspect_sweep *sweep = search->sweep;
+    size_t left = SLICE_ROUTES + growth_of(after) - search->examined;
+    struct route_batch batch = {.losses = &search->losses,
+                                .size = MIN(left, (size_t)SLICE_ROUTES) + 1};
     if (namespace_[0] != '\0') {
         (void)snprintf(batch.prefix, sizeof(batch.prefix), "%s/", namespace_);
     }
@@ -603,10 +683,11 @@ static void sweep_slice(const struct losses *losses, const char *namespace_,
                  sweep->from[0] != '\0' ? sweep->from : batch.prefix, add_to_batch, &batch);
     preview_settle(after);
     size_t done = 0;
-    for (size_t found = 0;
-         done < MIN(batch.count, batch.size - 1) && found < SLICE_SUSPECTS + growth; done++) {
-        found += add_if_suspect(losses, batch.routes[done]);
+    while (done < MIN(batch.count, batch.size - 1) &&
+           search->found < SLICE_SUSPECTS + growth_of(after)) {
+        search->found += add_if_suspect(&search->losses, batch.routes[done++]);
     }
+    search->examined += done;
     sweep->is_complete = done == batch.count;
     if (!sweep->is_complete) {
         (void)snprintf(sweep->from, sizeof(sweep->from), "%s", batch.routes[done]->id);
@@ -614,40 +695,29 @@ static void sweep_slice(const struct losses *losses, const char *namespace_,
     mem_free((void *)batch.routes);
 }
 
-void suspects_add_routes(struct preview *after, struct suspect_sweep *sweep, const json_t *changed)
+static void sweep_routes(void *state)
 {
-    struct losses losses = {.after = after,
-                            .backends = json_object(),
-                            .listeners = json_object(),
-                            .names = json_object(),
-                            .policies = json_object(),
-                            .selections = json_object()};
-    find_losses(&losses);
-    bool is_wide = losses.admission || losses.tls || json_object_size(losses.names) > 0 ||
-                   json_object_size(losses.listeners) > 0 || json_object_size(losses.policies) > 0;
-    if ((is_wide || losses.selection || json_object_size(losses.backends) > 0) &&
-        (sweep->from[0] == '\0' || sweep->is_complete)) {
-        add_tcp_suspects(&losses);
+    struct suspect_search *search = state;
+    json_t *selections = search->losses.selections;
+    bool is_local = !search->is_wide && json_object_size(selections) == 1;
+    size_t growth = growth_of(search->after);
+    while (!search->sweep->is_complete && search->examined < SLICE_ROUTES + growth &&
+           search->found < SLICE_SUSPECTS + growth && preview_settle_slice(search->after)) {
+        sweep_batch(search, is_local ? json_object_iter_key(json_object_iter(selections)) : "");
     }
-    is_wide = is_wide || !add_routes_of_backends(&losses, SLICE_SUSPECTS +
-                                                              SLICE_GROWTH * after->changes.count);
-    if (!is_wide && !losses.selection) {
-        sweep->is_complete = true;
-    } else if (!sweep->is_complete) {
-        bool is_local = !is_wide && json_object_size(losses.selections) == 1;
-        sweep_slice(&losses,
-                    is_local ? json_object_iter_key(json_object_iter(losses.selections)) : "",
-                    sweep);
-    }
-    for (size_t i = 0; i < json_array_size(changed); i++) {
-        (void)preview_add(after, kind_by_name("Route"),
+}
+
+void suspects_add_routes(struct suspect_search *search, struct suspect_sweep *sweep,
+                         const json_t *changed)
+{
+    static const impact_step steps[] = {find_lost_backends,     find_losses,  choose_search,
+                                        add_routes_of_backends, sweep_routes, NULL};
+    search->sweep = sweep;
+    bool is_done = cursor_run(search->after->cursor, steps, &search->route_step, search);
+    for (size_t i = 0; is_done && i < json_array_size(changed); i++) {
+        (void)preview_add(search->after, kind_by_name("Route"),
                           json_string_value(json_array_get(changed, i)));
     }
-    json_decref(losses.backends);
-    json_decref(losses.listeners);
-    json_decref(losses.names);
-    json_decref(losses.policies);
-    json_decref(losses.selections);
 }
 
 /* ---- Backends that gain a host ---- */
@@ -666,15 +736,6 @@ struct gained_backend {
     size_t source_count;
     bool is_public;
     UT_hash_handle hh; /* by pool->name */
-};
-
-struct scan {
-    const struct routing *live;
-    struct gained_backend *backends;
-    struct gained_backend *current; /* of collect_sources */
-    json_t *guarded;                /* host_is_guarded, by the address of the host */
-    json_t *uncovered;              /* the names of hosts on which a route gives up paths */
-    struct exposure_list found;
 };
 
 static const Skein__Route *message_of(const struct route *route)
@@ -835,9 +896,12 @@ static bool visit_route(void *arg, const struct route *route)
     return !scan->current->is_public;
 }
 
-static void collect_sources(struct scan *scan)
+static void collect_sources(void *state)
 {
-    for (scan->current = scan->backends; scan->current != NULL;
+    struct suspect_search *search = state;
+    struct scan *scan = &search->scan;
+    scan->current = scan->current != NULL ? scan->current : scan->backends;
+    for (; scan->current != NULL && cursor_continues(search->after->cursor);
          scan->current = scan->current->hh.next) {
         pool_routes_each(scan->current->pool, visit_route, scan);
     }
@@ -949,42 +1013,111 @@ static void add_successors(struct scan *scan, const struct admin_change *change)
     }
 }
 
-struct exposure_list exposures_find(struct preview *before, struct preview *after)
+static void collect_backends(void *state)
 {
-    struct scan scan = {.live = after->live, .guarded = json_object(), .uncovered = json_object()};
-    const struct change_set *changes = &after->changes;
-    for (size_t i = 0; i < changes->count; i++) {
-        const Skein__RouteSpec *spec = written_route(&changes->items[i]);
-        for (size_t j = 0; spec != NULL && j <= spec->n_to; j++) {
-            collect_backend(&scan, gained_pool(scan.live, &changes->items[i], j));
+    struct suspect_search *search = state;
+    struct scan *scan = &search->scan;
+    for (const struct admin_change *change;
+         (change = preview_next_change(search->after)) != NULL;) {
+        const Skein__RouteSpec *spec = written_route(change);
+        for (size_t i = 0; spec != NULL && i <= spec->n_to; i++) {
+            collect_backend(scan, gained_pool(scan->live, change, i));
         }
-        add_successors(&scan, &changes->items[i]);
+        add_successors(scan, change);
     }
-    collect_sources(&scan);
-    for (size_t i = 0; i < changes->count; i++) {
-        add_exposures(&scan, &changes->items[i]);
-        add_successors(&scan, &changes->items[i]);
-        if (changes->items[i].kind->descriptor == &skein__listener__descriptor) {
-            add_waiting_routes(&scan, &changes->items[i]);
-        }
-    }
-    for (size_t i = 0; i < scan.found.count; i++) {
-        const struct object *first = route_object(scan.found.items[i].source->routes);
-        (void)preview_add(before, first->kind, first->id); /* the host's other routes follow */
-        (void)preview_add(after, first->kind, scan.found.items[i].route);
-    }
-    /* Any route of the write may be the one that protects the new host. */
-    for (size_t i = 0; scan.found.count > 0 && i < changes->count; i++) {
-        if (written_route(&changes->items[i]) != NULL) {
-            (void)preview_add(after, changes->items[i].kind, changes->items[i].id);
+}
+
+static void collect_exposures(void *state)
+{
+    struct suspect_search *search = state;
+    for (const struct admin_change *change;
+         (change = preview_next_change(search->after)) != NULL;) {
+        add_exposures(&search->scan, change);
+        add_successors(&search->scan, change);
+        if (change->kind->descriptor == &skein__listener__descriptor) {
+            add_waiting_routes(&search->scan, change);
         }
     }
-    if (scan.found.count > 0) {
-        preview_settle(before);
-        (void)preview_add_routes(after, before);
+}
+
+static void add_exposed_routes(void *state)
+{
+    struct suspect_search *search = state;
+    struct impact_cursor *cursor = search->after->cursor;
+    while (cursor->position < search->scan.found.count && cursor_continues(cursor)) {
+        const struct exposure *exposure = &search->scan.found.items[cursor->position++];
+        const struct object *first = route_object(exposure->source->routes);
+        (void)preview_add(search->before, first->kind, first->id); /* its neighbors follow */
+        (void)preview_add(search->after, first->kind, exposure->route);
     }
-    HASH_FREE_ALL(scan.backends, mem_free);
-    json_decref(scan.guarded);
-    json_decref(scan.uncovered);
-    return scan.found;
+}
+
+/* Any route of the write may be the one that protects the new host. */
+static void add_written_routes(void *state)
+{
+    struct suspect_search *search = state;
+    const struct admin_change *change = NULL;
+    while (search->scan.found.count > 0 && (change = preview_next_change(search->after)) != NULL) {
+        if (written_route(change) != NULL) {
+            (void)preview_add(search->after, change->kind, change->id);
+        }
+    }
+}
+
+static void add_source_routes(void *state)
+{
+    struct suspect_search *search = state;
+    if (search->scan.found.count > 0 && preview_settle_slice(search->before)) {
+        (void)preview_add_routes_slice(search->after, search->before);
+    }
+}
+
+struct exposure_list exposures_find(struct suspect_search *search)
+{
+    static const impact_step steps[] = {collect_backends,
+                                        collect_sources,
+                                        collect_exposures,
+                                        add_exposed_routes,
+                                        add_written_routes,
+                                        add_source_routes,
+                                        NULL};
+    (void)cursor_run(search->after->cursor, steps, &search->exposure_step, search);
+    return search->scan.found;
+}
+
+struct suspect_search *suspects_new(struct preview *before, struct preview *after)
+{
+    struct suspect_search *search = mem_new(sizeof(*search));
+    *search = (struct suspect_search){
+        .before = before,
+        .after = after,
+        .hosts = json_object(),
+        .scans = json_object(),
+        .rivals = mem_array(after->changes.count + 1, sizeof(void *)),
+        .losses = {.after = after,
+                   .backends = json_object(),
+                   .listeners = json_object(),
+                   .names = json_object(),
+                   .policies = json_object(),
+                   .selections = json_object()},
+        .scan = {.live = after->live, .guarded = json_object(), .uncovered = json_object()},
+    };
+    return search;
+}
+
+void suspects_free(struct suspect_search *search)
+{
+    json_decref(search->hosts);
+    json_decref(search->scans);
+    mem_free((void *)search->rivals);
+    json_decref(search->losses.backends);
+    json_decref(search->losses.listeners);
+    json_decref(search->losses.names);
+    json_decref(search->losses.policies);
+    json_decref(search->losses.selections);
+    HASH_FREE_ALL(search->scan.backends, mem_free);
+    json_decref(search->scan.guarded);
+    json_decref(search->scan.uncovered);
+    mem_free(search->scan.found.items);
+    mem_free(search);
 }

@@ -57,8 +57,22 @@ struct host_view {
     UT_hash_handle hh;
 };
 
+struct address_moves {
+    struct address_move {
+        struct address_listener from; /* in the live index */
+        struct address_listener to;   /* in the second preview */
+    } items[64];
+    size_t count;
+    bool is_truncated;
+};
+
 struct finder {
     const struct takeover_search *search;
+    struct impact_cursor *cursor;
+    size_t step;
+    size_t side; /* of the host at the cursor */
+    struct address_moves moves;
+    json_t *wider_hosts; /* whose routes are added */
     struct host_view *views;
     struct compile_store store;
     int64_t deadline_ms;
@@ -71,6 +85,10 @@ struct finder {
     const struct route *cover; /* of the exposure; only its paths count */
     struct takeover takeover;
     enum takeover_evidence evidence;
+    /* Where compare_sides has paused; `guards` is NULL if it has not: */
+    const struct candidate **guards;
+    size_t guard_count;
+    size_t next[2];
 };
 
 static int64_t thread_cpu_ms(void)
@@ -252,20 +270,6 @@ static void compile_view(struct finder *finder, struct host_view *view)
     mem_free(from);
 }
 
-static void free_views(struct finder *finder)
-{
-    struct host_view *view = finder->views;
-    HASH_CLEAR(hh, finder->views);
-    while (view != NULL) {
-        struct host_view *next = view->hh.next;
-        matchers_deinit(&view->matchers);
-        mem_free(view->candidates);
-        mem_free(view);
-        view = next;
-    }
-    compile_store_free(&finder->store);
-}
-
 /* ---- one pair of routes ---- */
 
 /* A restricting route also refuses other spellings of its paths, whichever route matches those. */
@@ -432,26 +436,43 @@ static void pair_with(struct finder *finder, const struct candidate *to,
     }
 }
 
-/* Compares finder->sides, of which the second may be NULL. `only` limits it to one route. */
+static void end_comparison(struct finder *finder)
+{
+    mem_free((void *)finder->guards);
+    finder->guards = NULL;
+    finder->guard_count = 0;
+    for (size_t i = 0; i < 2; i++) {
+        dry_run_free(finder->runs[i]);
+        finder->runs[i] = NULL;
+        finder->next[i] = 0;
+    }
+}
+
+/* Compares finder->sides, of which the second may be NULL. `only` limits it to one route. Without
+ * `only` it may pause, and the same call continues it. */
 static void compare_sides(struct finder *finder, bool is_same_host, const struct route *only)
 {
+    struct impact_cursor *cursor = only == NULL ? finder->cursor : &(struct impact_cursor){0};
     struct host_view *before = finder->sides[0];
     struct host_view *after = finder->sides[1];
     bool has_new_handshake = changes_handshake(finder);
-    if ((is_same_host && before->mover_count + after->mover_count == 0 && !has_new_handshake) ||
-        !spend(finder, VISIT_WORK + before->count)) {
-        return;
+    if (finder->guards == NULL) {
+        if ((is_same_host && before->mover_count + after->mover_count == 0 && !has_new_handshake) ||
+            !spend(finder, VISIT_WORK + before->count)) {
+            return;
+        }
+        finder->guards = mem_array(before->count + 1, sizeof(void *));
     }
-    compile_view(finder, before);
-    compile_view(finder, after);
-    const struct candidate **guards = mem_array(before->count + 1, sizeof(void *));
-    for (size_t i = 0, count = 0; i < before->count; i++) {
-        struct candidate *from = &before->candidates[i];
+    for (size_t i = 0; i < 2 && cursor_continues(cursor); i++) {
+        compile_view(finder, finder->sides[i]);
+    }
+    while (finder->next[0] < before->count && cursor_continues(cursor)) {
+        struct candidate *from = &before->candidates[finder->next[0]++];
         from->is_dropped = from->restricts && !diverts(from->selector.spec) && only == NULL &&
                            !(is_same_host && from->stays) &&
                            !view_covers(finder, after, from, diverts);
         if (from->restricts) {
-            guards[count++] = from;
+            finder->guards[finder->guard_count++] = from;
         }
         bool is_displaced = finder->takeover.listener != NULL
                                 ? from->counterpart != NULL
@@ -460,21 +481,20 @@ static void compare_sides(struct finder *finder, bool is_same_host, const struct
             visit(finder, TAKEOVER_UNROUTED, from, NULL);
         }
     }
-    for (size_t i = 0; after != NULL && i < after->count && spend(finder, 1); i++) {
-        const struct candidate *to = &after->candidates[i];
+    while (after != NULL && finder->next[1] < after->count && spend(finder, 1) &&
+           cursor_continues(cursor)) {
+        const struct candidate *to = &after->candidates[finder->next[1]++];
         if (only != NULL && to->route != only) {
             continue;
         }
-        pair_with(finder, to, guards, is_same_host && to->stays);
+        pair_with(finder, to, finder->guards, is_same_host && to->stays);
         if (has_new_handshake) {
             visit(finder, TAKEOVER_HANDSHAKE, &(struct candidate){.route = before->tls_decider},
                   to);
         }
     }
-    mem_free((void *)guards);
-    for (size_t i = 0; i < 2; i++) {
-        dry_run_free(finder->runs[i]);
-        finder->runs[i] = NULL;
+    if (!cursor->is_paused) {
+        end_comparison(finder);
     }
 }
 
@@ -485,7 +505,7 @@ static void examine(struct finder *finder, const char *host, struct address_list
 {
     const struct host_view *before = finder->sides[0] =
         serving_view(finder, finder->search->before->routing, from, host);
-    if (before == NULL) {
+    if (before == NULL || !cursor_continues(finder->cursor)) {
         return;
     }
     const struct host_view *after = finder->sides[1] =
@@ -522,11 +542,12 @@ static void examine_exposure(struct finder *finder, const struct host *source,
     }
 }
 
-static void examine_exposures(struct finder *finder)
+static void examine_exposures(void *state)
 {
+    struct finder *finder = state;
     const struct takeover_search *search = finder->search;
-    for (size_t i = 0; i < search->exposures.count; i++) {
-        const struct exposure *exposure = &search->exposures.items[i];
+    while (finder->cursor->position < search->exposures.count && cursor_continues(finder->cursor)) {
+        const struct exposure *exposure = &search->exposures.items[finder->cursor->position++];
         const struct host *source =
             find_host(search->before->routing, exposure->source->table, exposure->source->name);
         finder->cover = exposure->cover;
@@ -540,15 +561,6 @@ static void examine_exposures(struct finder *finder)
 }
 
 /* ---- addresses that pass to another listener ---- */
-
-struct address_moves {
-    struct address_move {
-        struct address_listener from; /* in the live index */
-        struct address_listener to;   /* in the second preview */
-    } items[64];
-    size_t count;
-    bool is_truncated;
-};
 
 static void add_to_both(const struct takeover_search *search, const struct route *route)
 {
@@ -583,9 +595,15 @@ static void add_address_moves(const struct preview *after, const struct route_ta
 }
 
 /* Also adds the routes of those listeners to the previews. */
-static void find_address_moves(const struct takeover_search *search, struct address_moves *moves)
+static void find_address_moves(void *state)
 {
+    struct finder *finder = state;
+    const struct takeover_search *search = finder->search;
+    struct address_moves *moves = &finder->moves;
     struct preview *after = search->after;
+    if (!search->checks_addresses) {
+        return;
+    }
     const struct change_set *changes = &after->changes;
     for (size_t i = 0; i < changes->count; i++) {
         if (changes->items[i].kind->descriptor == &skein__listener__descriptor) {
@@ -611,10 +629,21 @@ static void find_address_moves(const struct takeover_search *search, struct addr
     for (size_t i = 0; moves->count > 0 && i < changes->count; i++) {
         (void)preview_add(after, changes->items[i].kind, changes->items[i].id);
     }
-    if (moves->count > 0) {
-        preview_settle(after);
-        (void)preview_add_routes(search->before, after);
-        preview_settle(search->before);
+}
+
+static void settle_previews(void *state)
+{
+    const struct finder *finder = state;
+    if (preview_settle_slice(finder->search->before)) {
+        (void)preview_settle_slice(finder->search->after);
+    }
+}
+
+static void add_moved_routes(void *state)
+{
+    const struct finder *finder = state;
+    if (finder->moves.count > 0) {
+        (void)preview_add_routes_slice(finder->search->before, finder->search->after);
     }
 }
 
@@ -645,48 +674,130 @@ static void add_wider_hosts(const struct takeover_search *search, const struct h
     }
 }
 
-bool takeovers_find(const struct takeover_search *search)
+static const struct routing *side_of(const struct finder *finder, size_t side)
 {
-    const struct routing *sides[] = {search->before->routing, search->after->routing};
-    struct address_moves moves = {0};
-    if (search->checks_addresses) {
-        find_address_moves(search, &moves);
-    }
-    json_t *seen = json_object();
-    for (size_t i = 0; i < ARRAY_LEN(sides); i++) {
-        for (const struct host *host = sides[i]->hosts; host != NULL; host = host->hh.next) {
-            if (opens_or_closes(host, sides[1 - i])) {
-                add_wider_hosts(search, host, seen);
+    return (side == 0 ? finder->search->before : finder->search->after)->routing;
+}
+
+/* Visits the hosts of both previews. A visit that pauses is repeated. */
+static void each_host(struct finder *finder,
+                      void (*visit_host)(struct finder *finder, const struct host *host))
+{
+    struct impact_cursor *cursor = finder->cursor;
+    for (; finder->side < 2; finder->side++) {
+        struct host *host = cursor->at != NULL ? cursor->at : side_of(finder, finder->side)->hosts;
+        for (; host != NULL; host = host->hh.next, cursor->position = 0) {
+            cursor->at = host;
+            if (cursor_continues(cursor)) {
+                visit_host(finder, host);
+            }
+            if (cursor->is_paused) {
+                return;
             }
         }
+        cursor->at = NULL;
     }
-    json_decref(seen);
-    preview_settle(search->before);
-    preview_settle(search->after);
-    struct finder finder = {.search = search,
-                            .left_ms =
-                                BUDGET_MS + (int64_t)search->after->changes.count / CHANGES_PER_MS};
-    finder.deadline_ms = thread_cpu_ms() + finder.left_ms;
-    for (size_t i = 0; i < ARRAY_LEN(sides); i++) {
-        for (const struct host *host = sides[i]->hosts; host != NULL; host = host->hh.next) {
-            const struct address_listener plain = {NULL, host->table, BUILTIN_HTTP};
-            const struct address_listener tls = {NULL, host->table, BUILTIN_HTTPS};
-            if (i == 0 || find_host(sides[0], host->table, host->name) == NULL) {
-                examine(&finder, host->name, plain, plain);
-                examine(&finder, host->name, tls, tls);
-            }
-            for (const struct address_move *at = moves.items; at < moves.items + moves.count;
-                 at++) {
-                if (is_on_listener(host, i == 0 ? at->from : at->to)) {
-                    examine(&finder, host->name, at->from, at->to);
-                }
-            }
+    finder->side = 0;
+}
+
+static void widen_host(struct finder *finder, const struct host *host)
+{
+    if (opens_or_closes(host, side_of(finder, 1 - finder->side))) {
+        add_wider_hosts(finder->search, host, finder->wider_hosts);
+    }
+}
+
+static void widen_hosts(void *finder)
+{
+    each_host(finder, widen_host);
+}
+
+/* The position counts the two protocols, and then the address moves. */
+static void examine_host(struct finder *finder, const struct host *host)
+{
+    struct impact_cursor *cursor = finder->cursor;
+    bool is_first =
+        finder->side == 0 || find_host(side_of(finder, 0), host->table, host->name) == NULL;
+    for (size_t i = cursor->position; i < 2 + finder->moves.count && !cursor->is_paused; i++) {
+        cursor->position = i;
+        const struct address_move *move = i >= 2 ? &finder->moves.items[i - 2] : NULL;
+        const struct address_listener own = {NULL, host->table,
+                                             i == 0 ? BUILTIN_HTTP : BUILTIN_HTTPS};
+        if (move == NULL && is_first) {
+            examine(finder, host->name, own, own);
+        } else if (move != NULL &&
+                   is_on_listener(host, finder->side == 0 ? move->from : move->to)) {
+            examine(finder, host->name, move->from, move->to);
         }
     }
-    for (size_t i = 0; i < moves.count; i++) {
-        losses_from_listeners(search->losses, moves.items[i].from.table, moves.items[i].to.table);
+}
+
+static void examine_hosts(void *finder)
+{
+    each_host(finder, examine_host);
+}
+
+static void start_budget(void *state)
+{
+    struct finder *finder = state;
+    finder->left_ms = BUDGET_MS + (int64_t)finder->search->after->changes.count / CHANGES_PER_MS;
+    finder->deadline_ms = thread_cpu_ms() + finder->left_ms;
+}
+
+static void compare_listeners(void *state)
+{
+    const struct finder *finder = state;
+    for (size_t i = 0; i < finder->moves.count; i++) {
+        const struct address_move *move = &finder->moves.items[i];
+        losses_from_listeners(finder->search->losses, move->from.table, move->to.table);
     }
-    examine_exposures(&finder);
-    free_views(&finder);
-    return finder.left_ms > 0 && !moves.is_truncated && search->exposures.count < EXPOSURES_MAX;
+}
+
+bool takeovers_find(struct takeover_search *search)
+{
+    static const impact_step steps[] = {find_address_moves,
+                                        settle_previews,
+                                        add_moved_routes,
+                                        settle_previews,
+                                        widen_hosts,
+                                        settle_previews,
+                                        start_budget,
+                                        examine_hosts,
+                                        compare_listeners,
+                                        examine_exposures,
+                                        NULL};
+    if (search->finder == NULL) {
+        search->finder = mem_new(sizeof(*search->finder));
+        *search->finder = (struct finder){
+            .search = search, .cursor = search->after->cursor, .wider_hosts = json_object()};
+    }
+    struct finder *finder = search->finder;
+    finder->deadline_ms = thread_cpu_ms() + finder->left_ms; /* a pause does not count */
+    if (!cursor_run(finder->cursor, steps, &finder->step, finder)) {
+        finder->left_ms = finder->deadline_ms - thread_cpu_ms();
+        return true;
+    }
+    return finder->left_ms > 0 && !finder->moves.is_truncated &&
+           search->exposures.count < EXPOSURES_MAX;
+}
+
+void takeovers_deinit(struct takeover_search *search)
+{
+    struct finder *finder = search->finder;
+    if (finder == NULL) {
+        return;
+    }
+    end_comparison(finder);
+    while (finder->views != NULL && cursor_continues(finder->cursor)) {
+        struct host_view *view = finder->views;
+        HASH_DEL(finder->views, view);
+        matchers_deinit(&view->matchers);
+        mem_free(view->candidates);
+        mem_free(view);
+    }
+    if (finder->views == NULL) {
+        compile_store_free(&finder->store);
+        json_decref(finder->wider_hosts);
+        MEM_FREE(search->finder);
+    }
 }

@@ -48,6 +48,15 @@ enum node_phase {
     NODE_STOPPING, /* handles are being closed */
 };
 
+/* See writes/reservation.h. */
+struct reservation {
+    struct admin_slices *paused;     /* of the write that has the reservation, or NULL */
+    size_t kept_objects, kept_pools; /* the routing_mark of what that write has decoded */
+    uint64_t began_ms;
+    uint64_t next_ms; /* no further reservation begins earlier */
+    bool has_waiters; /* local writes that were blocked have not had their turn yet */
+};
+
 /* The node owns this. Pointers are NULL until their object exists. */
 struct control {
     const struct settings *settings;
@@ -65,6 +74,7 @@ struct control {
     struct proxy *proxy;
     struct admin *admin;
     uint64_t change_count; /* counts applied changes; starts at a value no earlier run had */
+    struct reservation reservation;
 
     enum node_phase phase;
     bool is_successor; /* the previous process of an upgrade still serves */

@@ -18,6 +18,7 @@
 #include "node/control/ownership/zone_load.h"
 #include "node/control/routing/routing_egress.h"
 #include "node/control/routing/routing_share.h"
+#include "node/control/writes/reservation.h"
 #include "node/proxy/api/proxy_clocks.h"
 #include "node/proxy/api/proxy_datagrams.h"
 
@@ -311,6 +312,7 @@ static void refresh(struct ownership *ownership)
     if (owner_view_equal(view, ownership->view)) {
         owner_view_free(view);
     } else {
+        reservation_outdate(ownership->control); /* a preview borrows the view */
         take_view(ownership, view);
     }
 }

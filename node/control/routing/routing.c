@@ -234,6 +234,9 @@ const char *tcp_route_refusal(const struct routing *routing, const struct tcp_ro
 
 static void route_leave_table(struct routing *routing, struct route *route)
 {
+    if (routing->flush.preparation.host == route->host) {
+        host_preparation_end(routing);
+    }
     if (route->host->table != NULL) {
         DL_DELETE2(route->host->table->routes, route, extra->table_prev, extra->table_next);
     }
@@ -422,19 +425,24 @@ void routing_unsupported_metrics(const struct routing *routing, struct buf *out)
 
 /* ---- end ---- */
 
+bool routing_free_next(struct routing *routing)
+{
+    if (routing->routes != NULL) {
+        route_remove(routing, routing->routes->id);
+    } else if (routing->hosts != NULL) {
+        host_free(routing, routing->hosts);
+    }
+    return routing->hosts != NULL;
+}
+
 void routing_free(struct routing *routing)
 {
     if (routing == NULL) {
         return;
     }
-    while (routing->routes != NULL) {
-        route_remove(routing, routing->routes->id);
+    while (routing_free_next(routing)) {
     }
     routing_tcp_deinit(routing);
-    struct host *host, *next_host;
-    HASH_ITER (hh, routing->hosts, host, next_host) {
-        host_free(routing, host);
-    }
     pools_deinit(routing);
     routing_shards_deinit(routing);
     tables_sweep(routing, true);

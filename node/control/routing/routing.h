@@ -84,6 +84,15 @@ void routing_flush_slice(struct routing *routing);
 void routing_flush_early(struct routing *routing);
 bool routing_is_flushing(const struct routing *routing);
 
+/* The source of the objects, which may pause in the middle of a write. The index then counts as
+ * flushing and publishes nothing, and routing_flush calls `complete` first. */
+struct routing_source {
+    bool (*is_paused)(void *ctx);
+    void (*complete)(void *ctx);
+    void *ctx;
+};
+void routing_use_source(struct routing *routing, struct routing_source source);
+
 /* ---- owners, with Shards (routing_shards.h) ---- */
 
 struct forward;

@@ -77,20 +77,25 @@ static void add_hosts(struct claim_write *write, const struct routing *routing,
     }
 }
 
+void claim_write_add(struct claim_write *write, const struct routing *routing, size_t index)
+{
+    const struct admin_change *change = &write->changes[index];
+    const ProtobufCMessageDescriptor *type = change->kind->descriptor;
+    char key[KEY_SIZE];
+    if (type == &skein__route__descriptor) {
+        add_hosts(write, routing, change);
+    } else if (kind_is_port_route(change->kind) || type == &skein__listener__descriptor) {
+        (void)json_object_set_new_nocheck(write->ports, port_key(change->kind, change->id, key),
+                                          json_integer((json_int_t)index));
+    }
+}
+
 struct claim_write claim_write_make(const struct routing *routing,
                                     const struct admin_change *changes, size_t count)
 {
     struct claim_write write = {changes, json_object(), json_object()};
     for (size_t i = 0; i < count; i++) {
-        const ProtobufCMessageDescriptor *type = changes[i].kind->descriptor;
-        char key[KEY_SIZE];
-        if (type == &skein__route__descriptor) {
-            add_hosts(&write, routing, &changes[i]);
-        } else if (kind_is_port_route(changes[i].kind) || type == &skein__listener__descriptor) {
-            (void)json_object_set_new_nocheck(write.ports,
-                                              port_key(changes[i].kind, changes[i].id, key),
-                                              json_integer((json_int_t)i));
-        }
+        claim_write_add(&write, routing, i);
     }
     return write;
 }

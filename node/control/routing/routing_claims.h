@@ -27,6 +27,8 @@ struct claim_write {
 
 struct claim_write claim_write_make(const struct routing *routing,
                                     const struct admin_change *changes, size_t count);
+/* Extends a write by the change at `index`, for a caller that made it with the count 0. */
+void claim_write_add(struct claim_write *write, const struct routing *routing, size_t index);
 void claim_write_deinit(struct claim_write *write);
 
 /* The change to a TcpRoute or Listener, or NULL if the write leaves it alone. */

@@ -6,6 +6,7 @@
 
 #include "node/base/log.h"
 #include "node/base/mem.h"
+#include "node/base/regex.h"
 #include "node/base/timesrc.h"
 #include "node/control/cluster/change_marks.h"
 #include "node/control/cluster/objects.h"
@@ -126,6 +127,8 @@ static void pool_compile(struct routing *routing, struct pool *pool)
 }
 
 /* ---- hosts ---- */
+
+enum { LARGE_HOST_ROUTES = 128 };
 
 /* They may have served until a moment ago, or under an earlier version. One line tells of all. */
 static void log_foreign(struct routing *routing)
@@ -301,6 +304,18 @@ struct proxy_rule route_selector_rule(const struct routing *routing, const struc
         compile_widen_rule(spec, route->extent, &rule, store);
     }
     return rule;
+}
+
+struct regex *route_precompile(const struct route *route)
+{
+    if (route->host->route_count < LARGE_HOST_ROUTES || route->refused) {
+        return NULL;
+    }
+    CRASH_SCOPE(object_crash_subject(route_object(route)));
+    const Skein__RouteSpec *spec = route_spec(route_object(route));
+    return spec->path != NULL && compile_path_type(spec) == PATH_REGEX
+               ? regex_new(spec->path, false, NULL)
+               : NULL;
 }
 
 /* What is refused is handed over without targets rather than left out: it shadows shorter paths. */
@@ -527,10 +542,54 @@ static bool host_waits(const struct routing *routing, struct host *host)
     return now_ms < host->wait_deadline_ms;
 }
 
+struct prepared_route {
+    const struct object *object;
+    struct regex *path;
+};
+
+void host_preparation_end(struct routing *routing)
+{
+    struct host_preparation *preparation = &routing->flush.preparation;
+    for (size_t i = 0; i < preparation->count; i++) {
+        objects_unpin(routing->objects, preparation->routes[i].object);
+        regex_free(preparation->routes[i].path);
+    }
+    mem_free(preparation->routes);
+    *preparation = (struct host_preparation){0};
+}
+
+/* A slice cannot end inside a host, so this does some of the work for a large one in advance.
+ * Returns false if the slice ended first. */
+static bool host_prepare(struct routing *routing, const struct host *host)
+{
+    struct host_preparation *preparation = &routing->flush.preparation;
+    if (host->route_count < LARGE_HOST_ROUTES || routing->proxy == NULL ||
+        routing->objects == NULL) {
+        return true;
+    }
+    if (preparation->host != host) {
+        host_preparation_end(routing);
+        *preparation = (struct host_preparation){
+            .host = host,
+            .next = host->routes,
+            .routes = mem_array(host->route_count, sizeof(*preparation->routes)),
+            .size = host->route_count};
+    }
+    while (preparation->count < preparation->size && flush_takes_item(routing)) {
+        const struct route *route = preparation->next;
+        preparation->next = route->next;
+        preparation->routes[preparation->count++] = (struct prepared_route){
+            route_object(route), host_is_elsewhere(host) ? NULL : route_precompile(route)};
+        objects_pin(route_object(route));
+    }
+    return preparation->count == preparation->size;
+}
+
 /* Returns false if the slice ended first. */
 static bool flush_hosts(struct routing *routing)
 {
-    while (routing->marked_hosts != NULL && !slice_is_over(&routing->flush)) {
+    while (routing->marked_hosts != NULL && !slice_is_over(&routing->flush) &&
+           host_prepare(routing, routing->marked_hosts)) {
         struct host *host = routing->marked_hosts;
         struct routing_mark mark = routing_mark(routing);
         routing->marked_hosts = host->marked_next;
@@ -757,6 +816,7 @@ static enum flush_stage flush_step(struct routing *routing, enum flush_stage sta
     case FLUSH_HOSTS:
         return flush_hosts(routing) ? FLUSH_COMMIT : stage;
     case FLUSH_COMMIT:
+        host_preparation_end(routing);
         flush_commit(routing);
         return FLUSH_DENIED_POOLS;
     case FLUSH_DENIED_POOLS:
@@ -784,9 +844,22 @@ static enum flush_stage flush_step(struct routing *routing, enum flush_stage sta
     return FLUSH_IDLE;
 }
 
+void routing_use_source(struct routing *routing, struct routing_source source)
+{
+    routing->source = source;
+}
+
+static bool source_is_paused(const struct routing *routing)
+{
+    return routing->source.is_paused != NULL && routing->source.is_paused(routing->source.ctx);
+}
+
 /* Changes that arrive during a pause join the open transaction. */
 static void flush(struct routing *routing, bool may_pause)
 {
+    if (source_is_paused(routing)) {
+        return;
+    }
     struct flush_progress *progress = &routing->flush;
     bool resumes = routing_is_flushing(routing);
     progress->has_paused = resumes;
@@ -818,7 +891,7 @@ static void flush(struct routing *routing, bool may_pause)
 
 bool routing_is_flushing(const struct routing *routing)
 {
-    return routing->flush.stage != FLUSH_IDLE;
+    return routing->flush.stage != FLUSH_IDLE || source_is_paused(routing);
 }
 
 static void mark_all(struct routing *routing)
@@ -843,6 +916,9 @@ static void flush_for_reader(struct routing *routing, bool may_pause)
 
 void routing_flush(struct routing *routing)
 {
+    if (source_is_paused(routing)) {
+        routing->source.complete(routing->source.ctx);
+    }
     flush_for_reader(routing, false);
 }
 

@@ -113,6 +113,15 @@ enum flush_stage {
 };
 
 /* A flush that may pause between two hosts or pools. */
+/* The routes of a large host, decoded and pinned in the slices before it is compiled. */
+struct host_preparation {
+    const struct host *host; /* NULL: none */
+    const struct route *next;
+    struct prepared_route *routes;
+    size_t count;
+    size_t size;
+};
+
 struct flush_progress {
     enum flush_stage stage;
     bool has_paused;
@@ -122,10 +131,12 @@ struct flush_progress {
     size_t compiled;    /* routes, hosts and pools, in all slices */
     size_t pause_count; /* the slice ends once `compiled` and the clock have reached these */
     uint64_t pause_ms;
+    struct host_preparation preparation;
 };
 
 struct routing {
     const struct routing *live; /* in a preview (impact/preview.c): the real index */
+    struct routing_source source;
     struct proxy *proxy;
     struct route *routes;
     struct host *hosts;
@@ -208,6 +219,13 @@ const char *route_refusal(const struct routing *routing, const struct route *rou
 const char *tcp_route_refusal(const struct routing *routing, const struct tcp_route *route);
 /* A route that no Shard selects keeps its claims while an unsupported Shard may select it. */
 bool route_may_be_selected(const struct routing *routing, uint64_t mask);
+/* Frees one route or host in advance of routing_free, which alone may follow. Returns
+ * false if none is left. */
+bool routing_free_next(struct routing *routing);
+
+/* Must run before a route leaves the prepared host. */
+void host_preparation_end(struct routing *routing);
+
 void mark_host(struct routing *routing, struct host *host);
 
 /* To read; all zero when there is nothing. */

@@ -16,4 +16,8 @@ const struct proxy_rule *routing_host_rules(const struct routing *routing, const
 struct proxy_rule route_selector_rule(const struct routing *routing, const struct route *route,
                                       struct compile_store *store);
 
+/* Compiles the Regex path of a route whose host has many routes. While the caller keeps the result
+ * (regex_free), compiling the host finds that work done. Returns NULL for other routes. */
+struct regex *route_precompile(const struct route *route);
+
 #endif

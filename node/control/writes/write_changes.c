@@ -4,6 +4,7 @@
 #include "admin/server/oldest_member.h"
 #include "node/base/log.h"
 #include "node/base/mem.h"
+#include "node/base/timesrc.h"
 #include "node/control/cluster/row_seal.h"
 #include "node/control/conflicts/conflicts.h"
 #include "node/control/failover/vips.h"
@@ -13,6 +14,7 @@
 #include "node/control/routing/routing_tcp.h"
 #include "node/control/status/placement.h"
 #include "node/control/writes/quotas.h"
+#include "node/control/writes/reservation.h"
 #include "node/control/writes/writes.h"
 #include "proto/compat/lockout.h"
 #include "store/writer.h"
@@ -94,9 +96,8 @@ static int pack_change(const struct control *control, const struct claim_write *
     return rc;
 }
 
-/* The reasons to refuse a write, shared by the write and its dry run. */
-static int check_write(struct control *control, const struct admin_change *changes, size_t count,
-                       struct err_info *err)
+/* The reasons to refuse any write of this size, shared by the write and its dry run. */
+static int check_node(struct control *control, size_t count, struct err_info *err)
 {
     if (count > CHANGE_SET_ROWS_MAX) {
         return err_set(err, RC_TOO_BIG,
@@ -112,7 +113,7 @@ static int check_write(struct control *control, const struct admin_change *chang
     if (rc != RC_OK) {
         return rc;
     }
-    if (write_track_must_wait(control)) {
+    if (gossip_is_paused(control->core) || write_track_must_wait(control)) {
         return RC_BUSY;
     }
     if (!gossip_writable(control->core) && disk.rc != RC_OK) {
@@ -123,14 +124,7 @@ static int check_write(struct control *control, const struct admin_change *chang
                        "this node does not accept writes yet: it cannot determine from its peers "
                        "or its disk whether any of its writes were lost");
     }
-    routing_flush(control->routing);
-    struct member_version oldest;
-    bool is_mixed = oldest_member(control->ops, control, &oldest);
-    rc = routing_check_limits(control->routing, control->objects, changes, count,
-                              is_mixed ? &oldest : NULL, err);
-    rc = rc != RC_OK ? rc : quotas_check(control->quotas, changes, count, err);
-    rc = rc != RC_OK ? rc : vips_check_changes(control->vips, changes, count, err);
-    return rc != RC_OK ? rc : placement_check(control->routing, changes, count, err);
+    return RC_OK;
 }
 
 static int add_row(const struct control *control, const struct claim_write *write,
@@ -160,25 +154,6 @@ static int add_row(const struct control *control, const struct claim_write *writ
     return rc;
 }
 
-static void add_lists(const struct control *control, const struct admin_change *changes,
-                      size_t count, struct row_batch *batch)
-{
-    const char **backends = mem_array(count + 1, sizeof(*backends));
-    size_t backend_count = 0;
-    for (size_t i = 0; i < count; i++) {
-        if (changes[i].role == ADMIN_LIST) {
-            backends[backend_count++] = changes[i].id;
-        }
-    }
-    size_t left_out =
-        endpoint_lists_write(conflicts_lists(control->conflicts), backends, backend_count, batch);
-    if (left_out > 0) {
-        log_warn("endpoint lists are too large to win whole against concurrent writes",
-                 "backends=%zu", left_out);
-    }
-    mem_free(backends);
-}
-
 /* The history of a deletion would take as much space as the deletion frees. */
 static bool must_free_space(const struct control *control, const struct admin_change *changes,
                             size_t count)
@@ -188,41 +163,212 @@ static bool must_free_space(const struct control *control, const struct admin_ch
     return disk.uses_reserve && admin_changes_only_delete(changes, count);
 }
 
-int write_changes(struct control *control, const struct admin_change *changes, size_t count,
-                  const struct row_batch *further, uint64_t *ret_token, struct err_info *err)
+/* ---- staging: the work that depends only on objects, so that it can take several turns ---- */
+
+enum staging_phase { STAGE_LIMITS, STAGE_ROWS, STAGE_LISTS, STAGE_HISTORY, STAGE_DONE };
+
+struct staging_state {
+    struct control *control;
+    const struct admin_change *changes;
+    size_t count;
+    size_t changed; /* the first ones, with ADMIN_WRITE */
+    const struct row_batch *further;
+    bool is_dry_run;
+    enum staging_phase phase;
+    size_t position;
+    int rc; /* an error ends the staging in its phase */
+    struct err_info err;
+    struct limited_set *sets;
+    struct claim_write claims;
+    struct row_batch batch;
+    struct list_changes lists;
+    size_t lists_left_out;
+    struct recorder *recorder;
+};
+
+static size_t count_written(const struct admin_change *changes, size_t count)
 {
     size_t changed = 0;
     while (changed < count && changes[changed].role == ADMIN_WRITE) {
         changed++;
     }
-    struct row_batch batch = {0};
-    int rc = check_write(control, changes, changed, err);
+    return changed;
+}
+
+static void staging_free(void *state)
+{
+    struct staging_state *staging = state;
+    history_recorder_free(staging->recorder);
+    mem_free(staging->lists.rows);
+    row_batch_deinit(&staging->batch);
+    claim_write_deinit(&staging->claims);
+    routing_limits_free(staging->sets);
+    mem_free(staging);
+}
+
+static struct admin_slices staging_new(struct control *control, const struct admin_change *changes,
+                                       size_t count, bool is_dry_run)
+{
+    struct staging_state *staging = mem_new(sizeof(*staging));
+    staging->control = control;
+    staging->changes = changes;
+    staging->count = count;
+    staging->changed = count_written(changes, count);
+    staging->is_dry_run = is_dry_run;
+    staging->claims = claim_write_make(control->routing, changes, 0);
+    return (struct admin_slices){staging, staging_free};
+}
+
+static int stage_change(struct staging_state *staging, size_t index)
+{
+    const struct control *control = staging->control;
+    const struct admin_change *change = &staging->changes[index];
+    if (staging->phase == STAGE_LIMITS && index < staging->changed) {
+        claim_write_add(&staging->claims, control->routing, index);
+        return routing_limits_add(&staging->sets, control->routing, control->objects, change,
+                                  &staging->err);
+    }
+    if (staging->phase == STAGE_ROWS && change->role != ADMIN_LIST) {
+        return add_row(control, &staging->claims, change, &staging->batch, &staging->err);
+    }
+    if (staging->phase == STAGE_LISTS && change->role == ADMIN_LIST) {
+        const struct endpoint_lists *lists = conflicts_lists(control->conflicts);
+        if (staging->lists.rows == NULL) {
+            staging->lists = endpoint_lists_changes(lists, &staging->batch);
+        }
+        staging->lists_left_out +=
+            !endpoint_lists_write(lists, change->id, &staging->lists, &staging->batch);
+    }
+    return RC_OK;
+}
+
+static void end_phase(struct staging_state *staging)
+{
+    struct control *control = staging->control;
+    struct row_batch *batch = &staging->batch;
+    if (staging->phase == STAGE_LIMITS) {
+        struct member_version oldest;
+        bool is_mixed = oldest_member(control->ops, control, &oldest);
+        staging->rc = routing_limits_check(staging->sets, is_mixed ? &oldest : NULL, &staging->err);
+    } else if (staging->phase == STAGE_ROWS && batch->bytes > CHANGE_SET_BYTES_MAX) {
+        staging->rc =
+            err_set(&staging->err, RC_TOO_BIG,
+                    "%zu bytes change at once; at most %d are accepted: split the manifest",
+                    batch->bytes, CHANGE_SET_BYTES_MAX);
+    } else if (staging->phase == STAGE_LISTS) {
+        for (size_t i = 0; staging->further != NULL && i < staging->further->count; i++) {
+            row_batch_add(batch, &staging->further->rows[i]);
+        }
+        bool is_recorded = !must_free_space(control, staging->changes, staging->changed);
+        staging->recorder =
+            history_recorder_new(control->history, staging->changes,
+                                 is_recorded ? staging->changed : 0, batch->rows, batch->count);
+    }
+    if (staging->rc == RC_OK) {
+        bool ends = staging->is_dry_run && staging->phase == STAGE_ROWS;
+        staging->phase = ends ? STAGE_DONE : staging->phase + 1;
+        staging->position = 0;
+    }
+}
+
+/* Works up to the start of the phase `until`. Returns false if end_ns (0: never) came first. */
+static bool staging_run(struct staging_state *staging, enum staging_phase until, uint64_t end_ns)
+{
+    while (staging->rc == RC_OK && staging->phase < until) {
+        if (staging->phase == STAGE_HISTORY) {
+            staging->phase = history_record_next(staging->recorder) ? STAGE_HISTORY : STAGE_DONE;
+        } else if (staging->position < staging->count) {
+            staging->rc = stage_change(staging, staging->position++);
+        } else {
+            end_phase(staging);
+        }
+        if (end_ns != 0 && time_mono_ns() >= end_ns) {
+            return false;
+        }
+    }
+    return true;
+}
+
+bool write_stage(void *ctx, const struct admin_staging *request)
+{
+    struct control *control = ctx;
+    if (count_written(request->changes, request->count) > CHANGE_SET_ROWS_MAX) {
+        return true; /* check_node refuses it */
+    }
+    routing_flush(control->routing);
+    if (request->paused->state == NULL) {
+        *request->paused =
+            staging_new(control, request->changes, request->count, request->is_dry_run);
+    }
+    return staging_run(request->paused->state, STAGE_DONE, request->end_ns);
+}
+
+/* ---- committing ---- */
+
+/* Returns what write_stage has done for these changes, or NULL. */
+static struct admin_slices *find_staged(const struct control *control,
+                                        const struct admin_change *changes)
+{
+    struct admin_slices *paused = control->reservation.paused;
+    const struct staging_state *staging =
+        paused != NULL && paused->release == staging_free ? paused->state : NULL;
+    return staging != NULL && staging->changes == changes ? paused : NULL;
+}
+
+/* These checks depend on more than the objects, so they run in the turn of the commit. */
+static int commit_staged(struct staging_state *staging, uint64_t *ret_token, struct err_info *err)
+{
+    struct control *control = staging->control;
+    const struct admin_change *changes = staging->changes;
+    int rc = RC_OK;
+    (void)staging_run(staging, STAGE_ROWS, 0);
+    if (staging->phase != STAGE_LIMITS) {
+        rc = quotas_check(control->quotas, changes, staging->changed, err);
+        rc = rc != RC_OK ? rc : vips_check_changes(control->vips, changes, staging->changed, err);
+        rc = rc != RC_OK ? rc : placement_check(control->routing, changes, staging->changed, err);
+    }
     if (rc != RC_OK) {
         return rc;
     }
-    struct claim_write write = claim_write_make(control->routing, changes, changed);
-    for (size_t i = 0; rc == RC_OK && i < count; i++) {
-        rc = changes[i].role != ADMIN_LIST ? add_row(control, &write, &changes[i], &batch, err)
-                                           : RC_OK;
+    (void)staging_run(staging, STAGE_DONE, 0);
+    if (staging->rc != RC_OK) {
+        return err_set(err, staging->rc, "%s", staging->err.text);
     }
-    claim_write_deinit(&write);
-    if (rc == RC_OK && batch.bytes > CHANGE_SET_BYTES_MAX) {
-        rc = err_set(err, RC_TOO_BIG,
-                     "%zu bytes change at once; at most %d are accepted: split the manifest",
-                     batch.bytes, CHANGE_SET_BYTES_MAX);
+    if (ret_token == NULL) {
+        return RC_OK;
     }
-    if (rc == RC_OK && ret_token != NULL) {
-        add_lists(control, changes, count, &batch);
-        for (size_t i = 0; further != NULL && i < further->count; i++) {
-            row_batch_add(&batch, &further->rows[i]);
-        }
-        size_t recorded = must_free_space(control, changes, changed) ? 0 : changed;
-        rc = history_write(control->history, changes, recorded, batch.rows, batch.count, ret_token,
-                           err);
-        if (rc == RC_OK) {
-            quotas_hold(control->quotas, *ret_token);
-        }
+    if (staging->lists_left_out > 0) {
+        log_warn("endpoint lists are too large to win whole against concurrent writes",
+                 "backends=%zu", staging->lists_left_out);
     }
-    row_batch_deinit(&batch);
+    rc = history_write(staging->recorder, ret_token, err);
+    if (rc == RC_OK) {
+        quotas_hold(control->quotas, *ret_token);
+    }
+    return rc;
+}
+
+int write_changes(struct control *control, const struct admin_change *changes, size_t count,
+                  const struct row_batch *further, uint64_t *ret_token, struct err_info *err)
+{
+    int rc = check_node(control, count_written(changes, count), err);
+    if (rc != RC_OK) {
+        return rc;
+    }
+    routing_flush(control->routing);
+    const struct admin_slices *staged = further == NULL ? find_staged(control, changes) : NULL;
+    if (staged != NULL) {
+        return commit_staged(staged->state, ret_token, err);
+    }
+    if (ret_token != NULL && reservation_blocks(control)) {
+        return RC_BUSY;
+    }
+    if (ret_token != NULL) {
+        reservation_outdate(control); /* staged rows may have the history slots of this write */
+    }
+    struct admin_slices own = staging_new(control, changes, count, ret_token == NULL);
+    ((struct staging_state *)own.state)->further = further;
+    rc = commit_staged(own.state, ret_token, err);
+    admin_slices_reset(&own);
     return rc;
 }

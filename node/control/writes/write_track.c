@@ -18,6 +18,7 @@
 #include "node/control/module/module.h"
 #include "node/control/status/status.h"
 #include "node/control/writes/quotas.h"
+#include "node/control/writes/reservation.h"
 #include "store/writer.h"
 
 #include <stdio.h>
@@ -230,6 +231,7 @@ static void call_settled(struct control *control)
 {
     struct node_settled *settled = control->writes->settled;
     control->writes->settled = NULL;
+    control->reservation.has_waiters = false;
     while (settled != NULL) {
         struct node_settled *next = settled->next;
         settled->callback(settled->arg);
@@ -246,7 +248,9 @@ static void deliver(void *self UNUSED, struct control *control)
     check_writing(control);
     check_confirming(control);
     bool ended = control->writes->finished != NULL || control->writes->writing == NULL;
-    bool later = control->writes->settled != NULL && write_track_must_wait(control);
+    bool later = control->writes->settled != NULL &&
+                 (write_track_must_wait(control) || reservation_blocks(control));
+    control->reservation.has_waiters |= later && reservation_blocks(control);
     while (control->writes->finished != NULL) {
         struct node_write *write = control->writes->finished;
         DL_DELETE(control->writes->finished, write);

@@ -16,6 +16,9 @@ MUST_CHECK int write_changes(struct control *control, const struct admin_change 
                              size_t count, const struct row_batch *further, uint64_t *ret_token,
                              struct err_info *err);
 
+/* See admin_ops.stage; ctx is the struct control. */
+bool write_stage(void *ctx, const struct admin_staging *request);
+
 /* Calls `done` when a write that gossip_write has accepted ends. */
 void write_track(struct control *control, uint64_t token, enum admin_ack ack, admin_done done,
                  void *arg);

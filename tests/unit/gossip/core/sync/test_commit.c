@@ -125,6 +125,103 @@ static void a_failed_part_repeats_the_whole_transaction(void **state)
     rig_free(rig);
 }
 
+static bool always(void *ctx, uint64_t began_ms)
+{
+    (void)ctx;
+    (void)began_ms;
+    return true;
+}
+
+static struct rig *rig_that_pauses(void)
+{
+    static struct gossip_ops ops;
+    struct rig *rig = rig_with_peers(2);
+    ops = rig_ops;
+    ops.must_pause = always;
+    rig->core->ops = &ops;
+    rig->core->gate = GATE_OPEN;
+    rig->core->slice_rows = SLICE;
+    return rig;
+}
+
+static void a_paused_commit_stores_and_confirms_nothing_before_its_end(void **state)
+{
+    (void)state;
+    struct rig *rig = rig_that_pauses();
+    peer_sends_all(rig);
+    rig_rumor(rig, 2, 1, "rumor", NULL);
+    assert_true(gossip_is_paused(rig->core));
+    while (gossip_is_paused(rig->core)) {
+        assert_false(gossip_writable(rig->core));
+        assert_null(rig_find(rig, "rumor"));
+        assert_int_equal(rig_count(rig, PART_DONE), 0);
+        assert_int_equal(rig->core->kv.dirty_count, rig->applied);
+        rig_pass(rig, 1);
+    }
+    assert_int_equal(rig->applied, ROWS + 1);
+    assert_int_equal(rig_count(rig, PART_DONE), 1);
+    assert_int_equal(kv_find_origin(&rig->core->kv, (struct origin){WRITER, 1})->stored, ROWS);
+    rig_free(rig);
+}
+
+static const struct gossip_change three[] = {{.kind = 1, .id = "a", .id_len = 1, .value = ""},
+                                             {.kind = 1, .id = "b", .id_len = 1, .value = ""},
+                                             {.kind = 1, .id = "c", .id_len = 1, .value = ""}};
+
+static void another_session_completes_a_paused_write_first(void **state)
+{
+    (void)state;
+    struct rig *rig = rig_that_pauses();
+    uint64_t token = 0;
+    rig_peer_opens(rig, 2, 1, 7);
+    assert_int_equal(gossip_write(rig->core, three, 3, rig->now, &token, NULL), RC_OK);
+    rig_disk(rig, RC_OK);
+    assert_true(gossip_is_paused(rig->core));
+    assert_null(rig_find(rig, "c"));
+    assert_int_equal(rig_count(rig, PART_CHANGE_SET), 0);
+
+    rig_peer_sends_row(rig, 2, "remote", WRITER, 1);
+    assert_false(gossip_is_paused(rig->core));
+    assert_non_null(rig_find(rig, "c"));
+    assert_int_equal(rig->core->write_count, 0);
+    assert_non_null(stream_find(rig->core, 2));
+    rig_free(rig);
+}
+
+static void a_draft_takes_new_numbers_after_another_write(void **state)
+{
+    (void)state;
+    struct rig *rig = rig_with_peers(0);
+    uint64_t token = 0;
+    struct gossip_draft *draft = gossip_draft_new(rig->core, three, 3);
+    assert_true(gossip_draft_stage(draft, rig->now));
+    assert_int_equal(rig_write(rig, "a", "claimed", NULL), RC_BUSY);
+    assert_int_equal(rig_write(rig, "other", "first", NULL), RC_OK);
+    assert_int_equal(gossip_draft_write(draft, rig->now, &token, NULL), RC_OK);
+    gossip_draft_free(draft);
+    rig_disk(rig, RC_OK);
+    assert_int_equal(rig_find(rig, "a")->dot.seq, rig_find(rig, "other")->dot.seq + 1);
+
+    draft = gossip_draft_new(rig->core, three, 3);
+    assert_true(gossip_draft_stage(draft, rig->now));
+    gossip_draft_free(draft);
+    assert_int_equal(rig_write(rig, "a", "free again", NULL), RC_OK);
+    rig_free(rig);
+}
+
+static void a_deferred_rumor_is_applied_afterwards(void **state)
+{
+    (void)state;
+    struct rig *rig = rig_with_peers(1);
+    gossip_defer(rig->core, true, rig->now);
+    rig_rumor(rig, 1, 1, "rumor", NULL);
+    assert_null(rig_find(rig, "rumor"));
+    assert_false(sync_start(rig->core, member_find(rig->core, 1), STREAM_SYNC));
+    gossip_defer(rig->core, false, rig->now);
+    assert_non_null(rig_find(rig, "rumor"));
+    rig_free(rig);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -132,6 +229,10 @@ int main(void)
         cmocka_unit_test(a_row_with_six_writers_is_sent_once),
         cmocka_unit_test(a_sliced_commit_shows_nothing_before_its_end),
         cmocka_unit_test(a_failed_part_repeats_the_whole_transaction),
+        cmocka_unit_test(a_paused_commit_stores_and_confirms_nothing_before_its_end),
+        cmocka_unit_test(another_session_completes_a_paused_write_first),
+        cmocka_unit_test(a_draft_takes_new_numbers_after_another_write),
+        cmocka_unit_test(a_deferred_rumor_is_applied_afterwards),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

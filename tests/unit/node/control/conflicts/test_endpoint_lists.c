@@ -217,7 +217,9 @@ static struct list_state write_list(struct test_node *node)
         }
     }
     const char *backends[] = {backend_id};
-    assert_int_equal(endpoint_lists_write(node->lists, backends, 1, &batch), 0);
+    struct list_changes sorted = endpoint_lists_changes(node->lists, &batch);
+    assert_true(endpoint_lists_write(node->lists, backends[0], &sorted, &batch));
+    mem_free(sorted.rows);
     commit(node, &batch);
     return state;
 }
