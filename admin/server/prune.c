@@ -4,12 +4,13 @@
 #include "admin/server/write.h"
 
 #include "node/base/mem.h"
+#include "node/base/timesrc.h"
 #include "proto/selector.h"
 
 #include <stdio.h>
 #include <string.h>
 
-enum { SLICE_OBJECTS = 2000, FOUND_MAX = 100000, RESTARTS_MAX = 3 };
+enum { SLICE_OBJECTS = 2000, FOUND_MAX = 100000, RESTARTS_MAX = 3, CHECK_STRIDE = 256 };
 
 struct pruning {
     const struct write *write;
@@ -24,12 +25,19 @@ struct pruning {
     unsigned restarts;
 };
 
-static int check_preconditions(const struct write *write, bool versions, struct problem *problem)
+/* A check that has failed does not pause, because its errors last for one turn. */
+static bool check_pauses(const struct problem *problem, size_t count, uint64_t end_ns)
+{
+    return count % CHECK_STRIDE == 0 && problem->total == 0 && time_mono_ns() >= end_ns;
+}
+
+static int check_preconditions(struct write *write, bool versions, struct problem *problem)
 {
     const struct call *call = write->call;
+    uint64_t end_ns = write_pause_ns(write);
     bool any = versions || call->if_match != NULL || call->if_none_match != NULL;
-    for (size_t i = 0; any && i < write->requests.count; i++) {
-        const struct plan_request *request = &write->requests.items[i];
+    while (any && write->checked[0] < write->requests.count) {
+        const struct plan_request *request = &write->requests.items[write->checked[0]++];
         const struct object *object = view_find(&call->admin->view, request->kind, request->id);
         struct err_info why = {0};
         char etag[SHOW_ETAG_MAX];
@@ -42,11 +50,14 @@ static int check_preconditions(const struct write *write, bool versions, struct 
                         "metadata.resourceVersion: the object was %s after it was read",
                         object == NULL ? "deleted" : "changed");
         }
+        if (check_pauses(problem, write->checked[0], end_ns)) {
+            return RC_AGAIN;
+        }
     }
     return problem->total > 0 ? RC_CONFLICT : RC_OK;
 }
 
-static int check_labels(const struct write *write, struct problem *problem, struct err_info *err)
+static int check_labels(struct write *write, struct problem *problem, struct err_info *err)
 {
     const char *text = query_find(&write->call->query, "ifLabels");
     if (text == NULL) {
@@ -54,8 +65,9 @@ static int check_labels(const struct write *write, struct problem *problem, stru
     }
     struct selector *selector = NULL;
     int rc = selector_parse(text, &selector, err);
-    for (size_t i = 0; rc == RC_OK && i < write->requests.count; i++) {
-        const struct plan_request *request = &write->requests.items[i];
+    uint64_t end_ns = write_pause_ns(write);
+    while (rc == RC_OK && write->checked[1] < write->requests.count) {
+        const struct plan_request *request = &write->requests.items[write->checked[1]++];
         const struct object *object =
             view_find(&write->call->admin->view, request->kind, request->id);
         const Skein__Metadata *stored = object != NULL ? object->message->metadata : NULL;
@@ -63,6 +75,7 @@ static int check_labels(const struct write *write, struct problem *problem, stru
             problem_add(problem, request->label, plan_request_members(request),
                         "ifLabels: the object exists, and its labels do not match");
         }
+        rc = check_pauses(problem, write->checked[1], end_ns) ? RC_AGAIN : RC_OK;
     }
     selector_free(selector);
     return rc == RC_OK && problem->total > 0 ? RC_CONFLICT : rc;

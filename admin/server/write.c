@@ -50,7 +50,7 @@ static void run_aside(struct write *write, void (*run)(void *arg), void (*done)(
 {
     write->job = (struct job){.run = run, .done = done, .arg = write, .ends = run != read_body};
     write->job.share = write->call->share;
-    if (write->call->body.len > SMALL_BYTES) {
+    if (write->call->body.len > SMALL_BYTES || write->requests.pruned >= LARGE_CHANGES) {
         job_pool(&write->call->admin->jobs, &write->job);
         return;
     }
@@ -793,8 +793,19 @@ static void begin_plan(struct write *write)
     write->has_paused = false;
     plan_deinit(&write->plan);
     problem_deinit(&write->problem);
+    if (write->checked[0] + write->checked[1] > 0 &&
+        view->ops->revision(view->ctx) != write->revision) {
+        write->checked[0] = write->checked[1] = 0;
+        write->turn_ns *= 2;
+    }
+    write->revision = view->ops->revision(view->ctx);
     int rc = write->before_plan != NULL ? write->before_plan(write, &write->problem, &write->err)
                                         : RC_OK;
+    if (rc == RC_AGAIN && write->checked[0] + write->checked[1] > 0) {
+        run_reserved(write, on_begin_turn);
+        return;
+    }
+    write->checked[0] = write->checked[1] = 0;
     if (rc == RC_AGAIN) {
         run_later(write, on_begin_turn);
         return;

@@ -65,9 +65,10 @@ struct write {
     bool is_compared;
     bool found_disk_full;
     struct admin_comparison comparison;
-    bool repeats;   /* unchanged objects are written */
-    json_t *impact; /* warnings about traffic that stops; may be NULL */
-    json_t *moves;  /* of hosts, if Shards change; may be NULL */
+    bool repeats;      /* unchanged objects are written */
+    json_t *impact;    /* warnings about traffic that stops; may be NULL */
+    json_t *moves;     /* of hosts, if Shards change; may be NULL */
+    size_t checked[2]; /* requests whose preconditions and labels hold at `revision` */
     struct admin_slices prune_slices;
     struct admin_slices move_slices;
     struct admin_slices impact_slices;
@@ -120,7 +121,7 @@ MUST_CHECK int write_impact_slice(struct write *write);
 MUST_CHECK int write_check_strict(struct write *write);
 void write_impact_reset(struct write *write);
 
-/* When a preview or the staging of rows pauses, if it starts or continues now. */
+/* When a check, a preview or the staging of rows pauses, if it starts or continues now. */
 uint64_t write_pause_ns(const struct write *write);
 
 /* Its "namespace", when the kind has one, and its "name". */

@@ -115,6 +115,11 @@ int write_impact_slice(struct write *write)
     if (write->paused.state == NULL) {
         (void)json_array_clear(write->changed_routes);
     }
+    const struct watch_event *event = NULL;
+    while ((event = watch_ring_find(&admin->ring, write->impact_seq)) != NULL &&
+           event->kind == NULL) {
+        write->impact_seq++; /* an event about a member is no reason to repeat a long slice */
+    }
     return rc == RC_OK && write->impact_seq != admin->ring.next_seq ? RC_AGAIN : rc;
 }
 

@@ -14,6 +14,7 @@
 #include "node/control/impact/impact.h"
 #include "node/control/ownership/load.h"
 #include "node/control/purge/purge_ops.h"
+#include "node/control/routing/reservation.h"
 #include "node/control/routing/tls_watch.h"
 #include "node/control/status/census.h"
 #include "node/control/status/placement.h"
@@ -21,7 +22,6 @@
 #include "node/control/status/status_inputs.h"
 #include "node/control/traffic/reports.h"
 #include "node/control/writes/quotas.h"
-#include "node/control/writes/reservation.h"
 #include "node/control/writes/writes.h"
 #include "node/proxy/trace/proxy_tracing.h"
 

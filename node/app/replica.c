@@ -12,8 +12,8 @@
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
 #include "node/control/keys/default_cert.h"
+#include "node/control/routing/reservation.h"
 #include "node/control/status/status.h"
-#include "node/control/writes/reservation.h"
 
 #include <stdio.h>
 #include <string.h>

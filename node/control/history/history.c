@@ -16,7 +16,7 @@
 #include "node/control/cluster/membership.h"
 #include "node/control/history/snapshot.h"
 #include "node/control/module/module.h"
-#include "node/control/writes/reservation.h"
+#include "node/control/routing/reservation.h"
 #include "proto/rows.pb-c.h"
 #include "proto/selector.h"
 

@@ -545,8 +545,7 @@ static void add_suspect_routes(void *state)
 static void add_stored_routes(void *state)
 {
     struct assessment *assessment = state;
-    assessment->has_stored_routes |=
-        preview_add_routes_slice(&assessment->before, &assessment->after);
+    assessment->has_stored_routes |= preview_add_routes(&assessment->before, &assessment->after);
 }
 
 static void limit_sweep(struct assessment *assessment)

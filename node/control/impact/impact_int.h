@@ -1,6 +1,6 @@
 /*
  * What the files of a prediction share. Thread: the control thread. A prediction may pause, but no
- * object changes until it continues (writes/reservation.h).
+ * object changes until it continues (routing/reservation.h).
  */
 #ifndef SKEIN_NODE_CONTROL_IMPACT_IMPACT_INT_H
 #define SKEIN_NODE_CONTROL_IMPACT_IMPACT_INT_H
@@ -61,10 +61,9 @@ const struct object *preview_add(struct preview *preview, const struct kind *kin
 const struct object *preview_find(const struct preview *preview, const struct kind *kind,
                                   const char *id);
 
-/* Adds the Routes and TcpRoutes that `from` has. Returns whether any of them exists here. */
+/* A step. Adds the Routes and TcpRoutes that `from` has. Returns whether any of those in this call
+ * exists here. */
 bool preview_add_routes(struct preview *preview, const struct preview *from);
-/* The same as a step, for the routes that it adds in this slice. */
-bool preview_add_routes_slice(struct preview *preview, const struct preview *from);
 
 /* Adds the routes and Listeners that claim a port. The port 0 stands for all Listeners. */
 void preview_add_port_rivals(struct preview *preview, uint32_t port);

@@ -106,9 +106,9 @@ const struct object *preview_add(struct preview *preview, const struct kind *kin
     return &item->object;
 }
 
-static bool add_routes(struct preview *preview, const struct preview *from,
-                       struct impact_cursor *cursor)
+bool preview_add_routes(struct preview *preview, const struct preview *from)
 {
+    struct impact_cursor *cursor = preview->cursor;
     bool any = false;
     struct preview_item *item = cursor->at != NULL ? cursor->at : from->items;
     for (; item != NULL && cursor_continues(cursor); item = item->hh.next) {
@@ -119,16 +119,6 @@ static bool add_routes(struct preview *preview, const struct preview *from,
     }
     cursor->at = item;
     return any;
-}
-
-bool preview_add_routes(struct preview *preview, const struct preview *from)
-{
-    return add_routes(preview, from, &(struct impact_cursor){0});
-}
-
-bool preview_add_routes_slice(struct preview *preview, const struct preview *from)
-{
-    return add_routes(preview, from, preview->cursor);
 }
 
 static void add(struct preview *preview, const char *kind, const char *id)

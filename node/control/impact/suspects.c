@@ -1068,7 +1068,7 @@ static void add_source_routes(void *state)
 {
     struct suspect_search *search = state;
     if (search->scan.found.count > 0 && preview_settle_slice(search->before)) {
-        (void)preview_add_routes_slice(search->after, search->before);
+        (void)preview_add_routes(search->after, search->before);
     }
 }
 

@@ -643,7 +643,7 @@ static void add_moved_routes(void *state)
 {
     const struct finder *finder = state;
     if (finder->moves.count > 0) {
-        (void)preview_add_routes_slice(finder->search->before, finder->search->after);
+        (void)preview_add_routes(finder->search->before, finder->search->after);
     }
 }
 

@@ -16,9 +16,9 @@
 #include "node/control/ownership/load.h"
 #include "node/control/ownership/routing_place.h"
 #include "node/control/ownership/zone_load.h"
+#include "node/control/routing/reservation.h"
 #include "node/control/routing/routing_egress.h"
 #include "node/control/routing/routing_share.h"
-#include "node/control/writes/reservation.h"
 #include "node/proxy/api/proxy_clocks.h"
 #include "node/proxy/api/proxy_datagrams.h"
 

@@ -16,9 +16,9 @@
 #include "node/control/compile/cert_checks.h"
 #include "node/control/config/settings.h"
 #include "node/control/module/module.h"
+#include "node/control/routing/reservation.h"
 #include "node/control/status/status.h"
 #include "node/control/writes/quotas.h"
-#include "node/control/writes/reservation.h"
 #include "store/writer.h"
 
 #include <stdio.h>

@@ -132,6 +132,16 @@ def test_strict_mode_holds_at_the_commit(pair, part):
     assert stored(node, version) == (COUNT if response.status == 200 else 0)
 
 
+def test_a_precondition_holds_at_the_commit(pair):
+    """The other write takes the first route out of the selector, so the large one may only precede it."""
+    node, version = pair[0], next(VERSIONS)
+    with under_way(node, "?ifLabels=version", sites(version), 0.05) as connection:
+        node.api.apply(documents(route("r0", "h0.test", "web", path="/adopted")))
+        status = connection.getresponse().status
+    assert (status, stored(node, version)) in ((412, 0), (200, COUNT - 1))
+    assert node.api.get("routes", "r0")["spec"]["path"] == "/adopted"
+
+
 def test_a_client_that_disconnects_leaves_all_or_nothing(pair):
     node, version = pair[0], next(VERSIONS)
     with under_way(node, "", sites(version), 0.5):

@@ -1,7 +1,7 @@
 /*
  * The reservation of a node for one write; see the header.
  */
-#include "node/control/writes/reservation.h"
+#include "node/control/routing/reservation.h"
 
 #include "admin/server/change.h"
 #include "gossip/net/gossip_net.h"

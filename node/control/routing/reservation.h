@@ -5,8 +5,8 @@
  * begins again. Between two reservations, the writes that have waited get their turn.
  * Thread: the control thread.
  */
-#ifndef SKEIN_NODE_CONTROL_WRITES_RESERVATION_H
-#define SKEIN_NODE_CONTROL_WRITES_RESERVATION_H
+#ifndef SKEIN_NODE_CONTROL_ROUTING_RESERVATION_H
+#define SKEIN_NODE_CONTROL_ROUTING_RESERVATION_H
 
 #include "node/control/module/control.h"
 
