@@ -14,6 +14,7 @@
 #include "node/control/impact/impact.h"
 #include "node/control/ownership/load.h"
 #include "node/control/purge/purge_ops.h"
+#include "node/control/routing/reservation.h"
 #include "node/control/routing/tls_watch.h"
 #include "node/control/status/census.h"
 #include "node/control/status/placement.h"
@@ -418,6 +419,9 @@ const struct admin_ops node_admin_ops = {
     .status_inputs = op_status_inputs,
     .status_changed = change_marked_since,
     .commit = op_commit,
+    .reserve = reservation_take,
+    .unreserve = reservation_end,
+    .stage = write_stage,
     .commit_guarded = guard_ops_commit,
     .guards = guard_ops_list,
     .cancel_guard = guard_ops_cancel,
