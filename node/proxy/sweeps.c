@@ -65,7 +65,7 @@ void endpoint_down_abort(struct worker *worker, struct endpoint *endpoint)
         next = tcp->next;
         if (tcp->endpoint == endpoint && tcp->state == TCP_CONNECTING) {
             tcp_connect_failed(tcp, LOST_CONNECT, ECONNABORTED);
-        } else if (tcp->endpoint == endpoint) {
+        } else if (tcp->endpoint == endpoint && tcp->state != TCP_DELIVERING) {
             tcp->reset = true;
             tcp_end(tcp, EXCHANGE_END_PROXY);
         }
@@ -114,7 +114,7 @@ static void abort_tcp(struct tcp *tcp, const struct lost_node_mail *lost)
         addr_compare(&tcp->endpoint->addr, &lost->addr) == 0) {
         if (tcp->state == TCP_CONNECTING) {
             tcp_connect_failed(tcp, LOST_CONNECT, ETIMEDOUT);
-        } else {
+        } else if (tcp->state != TCP_DELIVERING) {
             tcp->reset = true;
             tcp_end(tcp, EXCHANGE_END_ENDPOINT);
         }

@@ -105,10 +105,69 @@ static uint32_t limit_ms(const struct client *client)
     return client->state == CLIENT_TUNNEL ? client->tunnel_ms : client->client_ms;
 }
 
+/* The same, but shorter for a request whose client has half-closed. */
+static uint32_t silence_limit_ms(const struct client *client)
+{
+    if (client->state == CLIENT_BUSY && client->eof &&
+        !worker_defaults(worker_of(client))->continue_closed) {
+        return MIN(client->client_ms, half_closed_request_ms(&client->side.exchange->timeouts));
+    }
+    return limit_ms(client);
+}
+
 void client_arm(struct client *client)
 {
     client_touch(client);
     worker_deadline(worker_of(client), &client->timer, limit_ms(client));
+}
+
+struct delivery client_delivery(struct client *client)
+{
+    const struct delivery delivery = sock_delivery(&client->sock);
+    client->progress_ms = MAX(client->progress_ms, delivery.progress_ms);
+    if (client->state == CLIENT_H2) {
+        h2_note_delivery(client, &delivery);
+    }
+    return delivery;
+}
+
+/* The buffers of a forwarding node hide its client's progress, so that node applies the timeout. */
+static uint64_t delivery_wait_left_ms(const struct client *client)
+{
+    uint32_t stall_ms = MAX(client->client_ms, client->noted ? client->tunnel_ms : 0);
+    return delivery_wait_ms(client->progress_ms, stall_ms, worker_now(worker_of(client)));
+}
+
+bool client_is_receiving(struct client *client)
+{
+    return client->start_ns != 0 && client_delivery(client).undelivered != 0 &&
+           delivery_wait_left_ms(client) != 0;
+}
+
+bool client_await_delivery(struct client *client)
+{
+    uint64_t wait_ms = delivery_wait_left_ms(client);
+    if (wait_ms != 0) {
+        worker_deadline(worker_of(client), &client->timer, wait_ms);
+    }
+    return wait_ms != 0;
+}
+
+bool client_must_deliver(struct client *client)
+{
+    return (client->sock.sent > DELIVERY_SMALL_BYTES || worker_of(client)->parting) &&
+           client_delivery(client).undelivered != 0;
+}
+
+/* Sets the timer to delay_ms after the last progress. False: that time has passed. */
+static bool wait_from_progress(struct client *client, uint32_t delay_ms)
+{
+    uint64_t now_ms = worker_now(worker_of(client));
+    uint64_t due_ms = client->progress_ms + delay_ms;
+    if (due_ms > now_ms) {
+        worker_deadline(worker_of(client), &client->timer, due_ms - now_ms);
+    }
+    return due_ms > now_ms;
 }
 
 static struct client_work *client_begin_work(struct client *client)
@@ -577,11 +636,8 @@ static void after_eof(struct client *client)
             client_lost(client);
             return;
         }
-        if (!worker_defaults(worker_of(client))->continue_closed) {
-            client->client_ms =
-                MIN(client->client_ms, half_closed_request_ms(&client->side.exchange->timeouts));
-        }
-        client_arm(client);
+        client_touch(client);
+        worker_deadline(worker_of(client), &client->timer, silence_limit_ms(client));
         return;
     case CLIENT_TUNNEL:
         client->tunnel_ms =
@@ -590,8 +646,9 @@ static void after_eof(struct client *client)
         exchange_client_finished(client->side.exchange);
         return;
     case CLIENT_LINGER:
-        if (!client->closing_soon) {
-            client_close(client); /* it has read what was sent last */
+        if (!client->closing_soon &&
+            !(client_must_deliver(client) && client_await_delivery(client))) {
+            client_close(client);
         }
         return;
     case CLIENT_H2:
@@ -670,16 +727,27 @@ static void client_close_idle(struct client *client)
     }
 }
 
+/* BUSY and TUNNEL: sets the timer again if either side has made progress since it was set. */
+static bool client_went_on(struct client *client)
+{
+    if (client->state != CLIENT_BUSY && client->state != CLIENT_TUNNEL) {
+        return false;
+    }
+    if (wait_from_progress(client, silence_limit_ms(client))) {
+        return true;
+    }
+    bool is_pending = client_delivery(client).undelivered != 0;
+    uint64_t upstream_ms = exchange_tunnel_progress_ms(client->side.exchange);
+    client->progress_ms = MAX(client->progress_ms, upstream_ms);
+    return wait_from_progress(client, silence_limit_ms(client)) ||
+           (is_pending && client->state == CLIENT_BUSY && client_await_delivery(client));
+}
+
 /* BUSY: who is it that does not go on? */
 static void busy_timeout(struct client *client)
 {
-    if (sock_waiting(&client->sock) != 0) {
-        if (sock_progressed(&client->sock)) {
-            client_arm(client);
-        } else {
-            client_lost(client);
-        }
-    } else if (client->eof && !worker_defaults(worker_of(client))->continue_closed) {
+    if (sock_waiting(&client->sock) != 0 ||
+        (client->eof && !worker_defaults(worker_of(client))->continue_closed)) {
         client_lost(client);
     } else if (!client->request_done && !client->held) {
         exchange_request_fault(client->side.exchange, REASON_CLIENT_TIMEOUT);
@@ -688,18 +756,29 @@ static void busy_timeout(struct client *client)
     }
 }
 
-/* It went on since the entry was put there: put it where it would be now. */
-static bool client_went_on(struct client *client)
+/* The connection has served a request. It is idle once the client has that response. */
+static void keepalive_timeout(struct client *client)
 {
-    if (client->state != CLIENT_BUSY && client->state != CLIENT_TUNNEL) {
-        return false;
+    bool is_ending = worker_of(client)->draining || !client->keep;
+    if (client_delivery(client).undelivered != 0) {
+        if (!client_await_delivery(client)) {
+            client_close(client);
+        }
+    } else if (!wait_from_progress(client,
+                                   is_ending ? CLIENT_DRAIN_GRACE_MS : client->keepalive_ms)) {
+        client_close_idle(client);
     }
-    uint64_t now_ms = worker_now(worker_of(client));
-    uint64_t due_ms = client->progress_ms + limit_ms(client);
-    if (due_ms > now_ms) {
-        worker_deadline(worker_of(client), &client->timer, due_ms - now_ms);
+}
+
+/* After the delivery, a client that may still send gets time to read the output and close. */
+static void linger_timeout(struct client *client)
+{
+    uint32_t linger_ms = client->eof ? 0 : MIN(client->client_ms, (uint32_t)CLIENT_LINGER_MS);
+    bool waits = client_delivery(client).undelivered != 0 ? client_await_delivery(client)
+                                                          : wait_from_progress(client, linger_ms);
+    if (!waits) {
+        client_close(client);
     }
-    return due_ms > now_ms;
 }
 
 void client_timeout(struct client *client)
@@ -722,7 +801,9 @@ void client_timeout(struct client *client)
         h2_timeout(client);
         return;
     case CLIENT_IDLE:
-        if (client_is_unused(client)) {
+        if (client->start_ns != 0) {
+            keepalive_timeout(client);
+        } else if (client_is_unused(client)) {
             client_end_unused(client, REASON_CLIENT_TIMEOUT);
         } else {
             client_close_idle(client);
@@ -738,11 +819,7 @@ void client_timeout(struct client *client)
         client_lost(client);
         return;
     case CLIENT_LINGER:
-        if (client->closing_soon && sock_progressed(&client->sock)) {
-            client_arm(client);
-        } else {
-            client_close(client);
-        }
+        linger_timeout(client);
         return;
     }
 }
@@ -830,8 +907,11 @@ static void conn_drain(struct client_conn *conn, bool listener_closed)
         return; /* it waits for this node, and keeps its timeout */
     } else if (!listener_closed && client->start_ns == 0) {
         worker_deadline(worker, &client->timer, CLIENT_LINGER_MS); /* it is about to ask */
-    } else if (!listener_closed &&
-               client->progress_ms + CLIENT_DRAIN_GRACE_MS > worker_now(worker)) {
+    } else if (listener_closed && client->in.len == 0 && client_is_receiving(client)) {
+        client_close_soon(client, true);
+    } else if (client_is_receiving(client) ||
+               (!listener_closed &&
+                client->progress_ms + CLIENT_DRAIN_GRACE_MS > worker_now(worker))) {
         worker_deadline(worker, &client->timer, CLIENT_DRAIN_GRACE_MS);
     } else {
         client_close_idle(client);
@@ -846,9 +926,14 @@ static void conn_abort(struct client_conn *conn)
 
 static uint64_t conn_oldest_response_ms(const struct client_conn *conn)
 {
-    const struct client *client = client_of_conn(conn);
-    return client->state == CLIENT_H2 ? client_mux_oldest_response_ms(&client->h2->mux)
-                                      : exchange_response_since_ms(client->side.exchange);
+    struct client *client = client_of_conn(conn);
+    uint64_t since_ms = client->state == CLIENT_H2
+                            ? client_mux_oldest_response_ms(&client->h2->mux)
+                            : exchange_response_since_ms(client->side.exchange);
+    if (since_ms == UINT64_MAX && client->side.exchange == NULL && client_is_receiving(client)) {
+        return client->start_ns / 1000000;
+    }
+    return since_ms;
 }
 
 static const struct client_conn_ops conn_ops = {conn_drain, conn_abort, client_list_holders,

@@ -12,12 +12,13 @@
  *   BUSY     101                                     TUNNEL
  *   BUSY     client gone; response cannot complete   CLOSED
  *   TUNNEL   exchange over                           CLOSED
- *   LINGER   end, timeout                            CLOSED
+ *   LINGER   output delivered and end; timeout       CLOSED
  *   H2       see h2.h                                LINGER, CLOSED
  *
  * One request is served at a time: what is pipelined behind it waits in `in`, bounded, and is taken
  * up when the response is complete. LINGER reads and discards after the sending side was shut, so
- * that an answer is not lost to a reset (RFC 9112 9.6).
+ * that an answer is not lost to a reset (RFC 9112 9.6). IDLE and LINGER begin when the response is
+ * written, but their timeouts run from its delivery (io/delivery.h).
  * Thread: the worker's.
  */
 #ifndef SKEIN_NODE_PROXY_CLIENT_CLIENT_H

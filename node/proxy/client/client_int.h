@@ -29,6 +29,16 @@ static inline void client_touch(struct client *client)
 /* The same, and the entry is put where the limit says: when what it is doing changes. */
 void client_arm(struct client *client);
 
+/* Measures the delivery of the output, and counts acknowledgements as progress. */
+struct delivery client_delivery(struct client *client);
+/* Measures whether a response is undelivered, and the client has not stalled. */
+bool client_is_receiving(struct client *client);
+/* For undelivered output: sets the timer for the next measurement. False: the client has stalled.
+ */
+bool client_await_delivery(struct client *client);
+/* Whether a close should wait. Short output is measured only during a shutdown. */
+bool client_must_deliver(struct client *client);
+
 /* It is idle: no work is under way. */
 void client_end_work(struct client *client);
 /* Idempotent; there is no exchange any more. */

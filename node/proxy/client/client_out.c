@@ -61,12 +61,17 @@ void client_all_sent(struct client *client)
         sock_start(&client->sock);
     }
     sock_finish(&client->sock); /* sends the corked segment, which a reset would discard */
+    client_touch(client);
     if (!client->linger || client->eof) {
-        client_close(client);
+        if (LIKELY(!client_must_deliver(client))) {
+            client_close(client);
+        } else {
+            sock_start(&client->sock);
+            (void)client_await_delivery(client); /* it has just made progress */
+        }
         return;
     }
     /* Unread input would make the kernel reset the connection, and the answer be lost. */
-    client_touch(client);
     if (client->h2 == NULL && !client->request_done) {
         wait_for_rest(client);
     } else {
@@ -75,15 +80,18 @@ void client_all_sent(struct client *client)
 }
 
 /* Many clients read the response only after they have sent the whole request, so the limits for
- * HTTP/1 are times and not sizes. An HTTP/2 session has no request left when it ends. */
+ * HTTP/1 are times and not sizes. An HTTP/2 session has no request left when it ends, but its
+ * client sends WINDOW_UPDATE frames while it reads. */
 void client_discard(struct client *client, size_t len)
 {
     if (client->h2 != NULL) {
         client->discarded += (uint32_t)MIN(len, (size_t)H2_LINGER_BYTES);
         if (client->discarded > H2_LINGER_BYTES) {
             client_close(client);
+            return;
         }
-    } else if (!client->closing_soon) {
+    }
+    if (!client->closing_soon) {
         wait_for_rest(client);
     }
 }
@@ -343,6 +351,14 @@ static void side_cut(struct client_side *side)
         return;
     }
     sock_push(&client->sock);
+    if (client->state == CLIENT_TUNNEL && client_delivery(client).undelivered != 0) {
+        /* An endpoint may close after its last message without reading the client's replies. */
+        if (!client->want_finish) {
+            sock_mark_truncated(&client->sock);
+        }
+        client_close_soon(client, false);
+        return;
+    }
     if (client->until_close && client->state == CLIENT_BUSY) {
         /* A FIN would look like a complete body. */
         io_reset_on_close(client->sock.fd);

@@ -128,7 +128,7 @@ void client_list_holders(struct client_conn *conn, enum overload_resource resour
     if (exchange != NULL) {
         holder.state = exchange_state(exchange, client->held);
         holder.tenant = exchange_tenant(exchange);
-    } else if (sock_waiting(&client->sock) != 0) {
+    } else if (client_is_receiving(client)) {
         holder.state = HOLDER_ACTIVE;
     } else if (client->state == CLIENT_HEAD) {
         holder.state = HOLDER_STALLED;

@@ -493,9 +493,12 @@ void client_stream_report_backlog(struct client_stream *stream, size_t waiting)
 void client_stream_timeout(struct client_stream *stream, bool is_blocked)
 {
     struct exchange *exchange = stream->side.exchange;
+    uint64_t upstream_ms = exchange != NULL ? exchange_tunnel_progress_ms(exchange) : 0;
     client_stream_touch(stream);
     if (stream->discarding) {
         stream->mux->ops->reset(stream, STREAM_NO_ERROR);
+    } else if (upstream_ms != 0 && upstream_ms + stream->client_ms > stream->progress_ms) {
+        stream->progress_ms = upstream_ms;
     } else if (stream->tunnel || is_blocked) {
         client_stream_abort(stream, STREAM_STALLED);
     } else if (exchange != NULL && !stream->request_done && !stream->held &&

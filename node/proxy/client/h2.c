@@ -500,6 +500,7 @@ void h2_part(struct client *client)
     if (!h2->parting) {
         h2->parting = true;
         h2->mux.since_ms = now_of(client);
+        h2->notice_end = h2_output_position(client) + 1;
         (void)nghttp2_submit_shutdown_notice(h2->session);
         (void)nghttp2_submit_ping(h2->session, NGHTTP2_FLAG_NONE, NULL);
         worker_deadline(worker_of(client), &client->timer, MUX_GOAWAY_MS);
@@ -543,12 +544,37 @@ void h2_idle(struct client *client)
     }
 }
 
-/* The client takes nothing of what is there for it. */
-static bool is_stuck(struct client *client)
+/* Acknowledgements count only up to the position `end`. Later ones may be for PING responses or for
+ * other streams, which must not keep a stalled stream open. */
+static void credit_progress(const struct delivery *delivery, uint64_t *end, uint64_t *progress_ms)
 {
-    uint64_t idle_ms = now_of(client) - client->h2->mux.moved_ms;
-    return sock_waiting(&client->sock) != 0 ? !sock_progressed(&client->sock)
-                                            : idle_ms >= client->client_ms;
+    if (*end != 0) {
+        *progress_ms = MAX(*progress_ms, delivery->progress_ms);
+        *end = delivery->undelivered != 0 && delivery->delivered < *end ? *end : 0;
+    }
+}
+
+void h2_note_delivery(struct client *client, const struct delivery *delivery)
+{
+    struct h2 *h2 = client->h2;
+    struct client_stream *stream;
+    credit_progress(delivery, &h2->data_end, &h2->mux.moved_ms);
+    credit_progress(delivery, &h2->notice_end, &h2->mux.since_ms);
+    client->progress_ms = MAX(client->progress_ms, h2->mux.moved_ms);
+    DL_FOREACH (h2->mux.streams, stream) {
+        if (stream->discarding) {
+            h2_stream_of(stream)->data_end = 0;
+        }
+        credit_progress(delivery, &h2_stream_of(stream)->data_end, &stream->progress_ms);
+    }
+}
+
+/* Output waits for the socket, and the client has acknowledged none for the stream's timeout. */
+static bool has_stopped_reading(const struct client *client, const struct client_stream *stream)
+{
+    uint32_t limit_ms =
+        stream->heading || stream->discarding ? client->client_ms : stream->client_ms;
+    return sock_waiting(&client->sock) != 0 && now_of(client) - client->progress_ms >= limit_ms;
 }
 
 /* Each stream has its own limit; the entry in the wheel stands for the first that is due. May end
@@ -557,15 +583,14 @@ static void time_streams(struct client *client)
 {
     struct client_stream *stream, *next;
     uint64_t now_ms = now_of(client);
-    bool asked = false, stuck = false;
+    bool stuck =
+        sock_waiting(&client->sock) == 0 && now_ms - client->h2->mux.moved_ms >= client->client_ms;
     DL_FOREACH_SAFE (client->h2->mux.streams, stream, next) {
         bool is_due = client_stream_due_ms(stream) <= now_ms;
         if (is_due && stream->delays_end) {
             h2_stream_send_delayed_end(h2_stream_of(stream));
         } else if (is_due) {
-            stuck = asked ? stuck : is_stuck(client);
-            asked = true;
-            if (stuck && sock_waiting(&client->sock) != 0) {
+            if (has_stopped_reading(client, stream)) {
                 client_lost(client); /* it would not hear of it either */
                 return;
             }
@@ -574,6 +599,9 @@ static void time_streams(struct client *client)
     }
     DL_FOREACH (client->h2->mux.streams, stream) {
         client_stream_arm(stream);
+        if (h2_stream_of(stream)->data_end != 0) {
+            arm(client, h2_stream_measure_ms(stream));
+        }
     }
 }
 
@@ -581,15 +609,22 @@ void h2_timeout(struct client *client)
 {
     struct h2 *h2 = client->h2;
     uint64_t now_ms = now_of(client);
-    if (h2->parting && !h2->parted && now_ms - h2->mux.since_ms >= MUX_GOAWAY_MS) {
+    bool is_receiving = client_delivery(client).undelivered != 0 &&
+                        now_ms - client->progress_ms < client->client_ms;
+    bool is_overdue = h2->parting && now_ms - h2->mux.since_ms >= MUX_GOAWAY_MS;
+    if (is_overdue && !h2->parted && !(is_receiving && h2->notice_end != 0)) {
         say_last(client); /* it does not answer */
         h2->mux.since_ms = now_ms;
-    } else if (h2->mux.streams == NULL && h2->parted &&
-               now_ms - h2->mux.since_ms >= MUX_GOAWAY_MS) {
+    } else if (is_overdue && h2->parted && h2->mux.streams == NULL &&
+               (!is_receiving || h2->flooded)) {
         client_lost(client); /* nor does it take what is said */
         return;
     } else if (h2->mux.streams == NULL && !h2->parting) {
-        h2_part(client);
+        if (is_receiving && h2->data_end != 0) {
+            arm(client, now_ms + MIN(client->keepalive_ms, client->client_ms));
+        } else {
+            h2_part(client);
+        }
         return;
     }
     if (h2->mux.streams != NULL) {

@@ -30,6 +30,8 @@ void h2_input(struct client *client, const char *bytes, size_t len);
 void h2_part(struct client *client);
 /* The client is gone: cancel what is under way. */
 void h2_cancel(struct client *client);
+/* Counts acknowledgements as progress of the streams whose data was undelivered. */
+void h2_note_delivery(struct client *client, const struct delivery *delivery);
 void h2_timeout(struct client *client);
 /* With the client's memory. */
 void h2_free(struct client *client);

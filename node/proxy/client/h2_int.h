@@ -17,6 +17,10 @@ struct h2 {
     nghttp2_session *session;
     struct h2_block head; /* the header block that is coming in */
     struct h2_frames frames;
+    struct unsent_limit unsent;
+    /* Positions in the socket's output; 0 once they are delivered. */
+    uint64_t data_end;     /* of the latest DATA frame */
+    uint64_t notice_end;   /* of the first GOAWAY */
     int32_t last_accepted; /* stream; nghttp2's own number includes refused ones */
     size_t head_size;      /* of the incoming header block so far, written as HTTP/1.1 */
     bool in_block : 1;     /* `head` is incomplete */
@@ -35,6 +39,7 @@ struct h2_stream {
     struct client *client;
     const char *lent; /* what comes behind `out`, borrowed for one call; lent_len bytes */
     size_t lent_len;
+    uint64_t data_end;      /* as in struct h2 */
     struct chunkq out;      /* of the response's body */
     struct chunk *trailers; /* whole lines; NULL: none */
 
@@ -47,6 +52,19 @@ struct h2_stream {
 static inline struct h2_stream *h2_stream_of(struct client_stream *base)
 {
     return CONTAINER_OF(base, struct h2_stream, base);
+}
+
+/* Where the next frame begins in the socket's output, not counting pending TLS overhead. */
+static inline uint64_t h2_output_position(const struct client *client)
+{
+    return client->sock.sent + sock_waiting(&client->sock);
+}
+
+/* When to measure the delivery of a stream's data. A measurement does not show which stream an
+ * acknowledgement was for, so a stalled stream can exceed its timeout by this interval. */
+static inline uint64_t h2_stream_measure_ms(const struct client_stream *stream)
+{
+    return worker_now(stream->mux->worker) + stream->client_ms / 4;
 }
 
 /* Send when the events that came together are over: many responses go out as one record. */

@@ -218,8 +218,13 @@ static ssize_t on_read(nghttp2_session *session, int32_t id, uint8_t *room, size
         return NGHTTP2_ERR_DEFERRED;
     }
     h2->mux.moved_ms = worker_now(worker_of(stream));
+    h2->data_end = h2_output_position(stream->client) + worker_of(stream)->head_out.len + n;
     if (LIKELY(!stream->base.discarding)) { /* a delayed end does not extend the upload's limits */
         stream->base.progress_ms = h2->mux.moved_ms;
+        if (stream->data_end == 0 && !is_complete) {
+            h2_arm(&h2->mux, h2_stream_measure_ms(&stream->base));
+        }
+        stream->data_end = h2->data_end;
     }
     return (ssize_t)n;
 }

@@ -391,6 +391,12 @@ void exchange_client_full(struct exchange *exchange, bool full)
     }
 }
 
+uint64_t exchange_tunnel_progress_ms(const struct exchange *exchange)
+{
+    struct sock *sock = exchange->upstream != NULL ? exchange->upstream->tunnel : NULL;
+    return sock != NULL ? sock_delivery(sock).progress_ms : 0;
+}
+
 void exchange_upstream_full(struct exchange *exchange, bool full)
 {
     exchange->client->ops->hold(exchange->client, full);

@@ -346,6 +346,8 @@ void exchange_request_end(struct exchange *exchange, struct http_fields trailers
 void exchange_request_fault(struct exchange *exchange, enum reason reason);
 void exchange_client_gone(struct exchange *exchange);
 void exchange_client_full(struct exchange *exchange, bool full);
+/* When a tunnel's endpoint last acknowledged data; 0 if it has not since the previous call. */
+uint64_t exchange_tunnel_progress_ms(const struct exchange *exchange);
 void exchange_client_finished(struct exchange *exchange); /* tunnel: end of input */
 
 /* From the upstream's codec. */

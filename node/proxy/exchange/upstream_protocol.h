@@ -15,6 +15,7 @@ struct upstream_side {
     const struct upstream_ops *ops;
     struct exchange *exchange;
     struct binding *binding; /* NULL: any client may use the connection */
+    struct sock *tunnel;     /* the connection after a 101, otherwise NULL */
     bool reused;             /* the connection was established before this request */
 };
 

@@ -33,7 +33,7 @@ void sock_init(struct sock *sock, struct worker *worker, const struct sock_ops *
     sock->out = (struct chunkq){0};
     sock->sent = 0;
     sock->failed = 0;
-    sock->stall_mark = 0;
+    sock->delivery_mark = 0;
     sock->watched = sock->readable = sock->wary = sock->paused = false;
     sock->eof = sock->dirty = false;
     sock->late = sock->fresh = sock->ready = sock->start = sock->unread = false;
@@ -664,11 +664,17 @@ void sock_end(struct sock *sock)
     }
 }
 
-bool sock_progressed(struct sock *sock)
+void sock_mark_truncated(struct sock *sock)
 {
-    bool moved = (uint32_t)sock->sent != sock->stall_mark || sock_waiting(sock) == 0;
-    sock->stall_mark = (uint32_t)sock->sent;
-    return moved;
+    if (sock->tls != NULL) {
+        sock->tls->ended = true;
+    }
+}
+
+struct delivery sock_delivery(struct sock *sock)
+{
+    return delivery_measure(sock->fd, sock->sent, sock_waiting(sock), &sock->delivery_mark,
+                            io_loop_of(sock->worker)->now_ms);
 }
 
 bool sock_is_quiet(const struct sock *sock)

@@ -18,6 +18,7 @@
 
 #include "node/base/addr.h"
 #include "node/proxy/base/chunk.h"
+#include "node/proxy/io/delivery.h"
 #include "node/proxy/io/poller.h"
 
 struct io_loop;
@@ -67,9 +68,9 @@ struct sock {
     struct worker *worker;
     struct sock_tls *tls; /* NULL: it speaks in clear (sock_tls.h) */
     struct sock *next_dirty;
-    struct chunkq out;   /* staged or waiting; with TLS, of what is encrypted already */
-    uint64_t sent;       /* bytes that the kernel took, ever */
-    uint32_t stall_mark; /* see sock_progressed */
+    struct chunkq out; /* staged or waiting; with TLS, of what is encrypted already */
+    uint64_t sent;     /* bytes that the kernel took, ever */
+    uint32_t delivery_mark;
     int fd;
     int failed; /* errno of a direct write, told by the next settle */
     bool watched : 1;
@@ -180,6 +181,9 @@ void sock_finish(struct sock *sock);
 /* With TLS: nothing is written any more; say so in the record behind what is staged. */
 void sock_end(struct sock *sock);
 
+/* With TLS: the output is incomplete, so sock_end and sock_finish send no close_notify. */
+void sock_mark_truncated(struct sock *sock);
+
 /* Bytes that are staged or wait. */
 size_t sock_tls_waiting(const struct sock *sock);
 static inline size_t sock_waiting(const struct sock *sock)
@@ -200,8 +204,9 @@ static inline uint64_t sock_sent(const struct sock *sock)
     return LIKELY(sock->tls == NULL) ? sock->sent : sock_tls_sent(sock);
 }
 
-/* True when bytes left since the last call of this function, or nothing waits. */
-bool sock_progressed(struct sock *sock);
+/* Asks the kernel, unless all output was delivered at the previous call. Each call reports only
+ * new progress, so the caller must keep it. */
+struct delivery sock_delivery(struct sock *sock);
 
 /* True when the peer has neither sent nor closed: an idle connection that can be used. */
 bool sock_is_quiet(const struct sock *sock);

@@ -224,7 +224,7 @@ static bool tcp_move(struct tcp *tcp, struct tcp_flow *flow)
     }
     const struct tcp_side *lost = moved == TCP_FROM_RESET ? flow->from : flow->to;
     tcp->reset = true;
-    tcp_end(tcp, lost == &tcp->client ? EXCHANGE_END_CLIENT : EXCHANGE_END_ENDPOINT);
+    tcp_finish(tcp, lost == &tcp->client ? EXCHANGE_END_CLIENT : EXCHANGE_END_ENDPOINT);
     return false;
 }
 
@@ -246,7 +246,7 @@ static void tcp_moved(struct tcp *tcp, const struct tcp_flow *flow)
         return;
     }
     if (tcp->up.done && tcp->down.done && !tcp_tls_awaits_hop(tcp)) {
-        tcp_end(tcp, EXCHANGE_END_NONE);
+        tcp_finish(tcp, EXCHANGE_END_NONE);
         return;
     }
     if (!flow->to->shut) {
@@ -283,7 +283,7 @@ static void side_run(struct tcp *tcp, struct tcp_side *side, uint32_t events)
     struct tcp_flow *to = side == &tcp->client ? &tcp->down : &tcp->up;
     struct tcp_flow *from = side == &tcp->client ? &tcp->up : &tcp->down;
     if (UNLIKELY((events & IO_ERROR) != 0) && from->done) { /* no read will report the error */
-        tcp_end(tcp, side == &tcp->client ? EXCHANGE_END_CLIENT : EXCHANGE_END_NONE);
+        tcp_finish(tcp, side == &tcp->client ? EXCHANGE_END_CLIENT : EXCHANGE_END_NONE);
         return;
     }
     if ((events & IO_WRITABLE) != 0 && to->full) {
@@ -325,6 +325,8 @@ static void on_client_events(struct poller_item *item, uint32_t events)
         }
     } else if (tcp->state == TCP_HANDSHAKE) {
         tcp_handshake_run(tcp, events);
+    } else if (tcp->state == TCP_DELIVERING) {
+        tcp_deliver(tcp);
     } else if (tcp->state != TCP_GONE && (events & IO_ERROR) != 0) {
         tcp_end(tcp, EXCHANGE_END_CLIENT); /* it will not be there when the endpoint is */
     }
@@ -399,7 +401,11 @@ void tcp_timeout(struct tcp *tcp)
         if (!tcp->settled) {
             settle(tcp);
         }
+        (void)tcp_flow_undelivered(tcp, &tcp->up);
+        (void)tcp_flow_undelivered(tcp, &tcp->down);
         tcp_set_limit(tcp);
+    } else if (tcp->state == TCP_DELIVERING) {
+        tcp_deliver(tcp);
     }
 }
 

@@ -8,6 +8,8 @@
  *   CONNECTING connected                                        OPEN
  *   CONNECTING refused, late: another endpoint may be tried     WAITING, else GONE
  *   OPEN       both directions ended; reset; silence too long   GONE
+ *   OPEN       the first two, with undelivered output           DELIVERING
+ *   DELIVERING output delivered, or its receiver stalls         GONE
  *
  * The endpoint is connected to at once, so a server may speak first; what the client sends before
  * that stays in the kernel but for a few kilobytes that are held, so a connect that fails is
@@ -46,6 +48,7 @@ enum tcp_state {
     TCP_WAITING,
     TCP_CONNECTING,
     TCP_OPEN,
+    TCP_DELIVERING,
 };
 
 /* One of the two sockets. */
@@ -71,17 +74,20 @@ struct tcp_flow {
     uint64_t bytes;           /* that the sink took */
     uint64_t counted;         /* of them, in the counters */
     uint64_t extra;           /* what TLS adds to those that are to be sent: not counted */
-    uint32_t streak;          /* bytes moved in large pieces without a small one between */
-    bool full : 1;            /* the sink takes nothing now */
-    bool ended : 1;           /* nothing more comes from the source */
-    bool done : 1;            /* and that was passed on, or the sink is of no use */
+    uint64_t extra_sent;      /* the same, of those that the sink took */
+    uint32_t delivery_mark;
+    uint32_t streak; /* bytes moved in large pieces without a small one between */
+    bool full : 1;   /* the sink takes nothing now */
+    bool ended : 1;  /* nothing more comes from the source */
+    bool done : 1;   /* and that was passed on, or the sink is of no use */
 };
 
 struct tcp {
     struct tcp_side client;
     struct tcp_side upstream;
-    struct tcp_flow up;   /* client to endpoint */
-    struct tcp_flow down; /* endpoint to client */
+    struct tcp_flow up;         /* client to endpoint */
+    struct tcp_flow down;       /* endpoint to client */
+    struct unsent_limit unsent; /* toward the client of a forwarded connection */
     struct worker *worker;
     struct tcp *prev; /* utlist: the worker's */
     struct tcp *next;
@@ -179,6 +185,13 @@ void tcp_fail(struct tcp *tcp, enum reason reason);
 /* Idempotent. */
 void tcp_end(struct tcp *tcp, enum exchange_end why);
 
+/* ---- tcp_deliver.c ---- */
+
+/* Ends an open connection once its output is delivered. */
+void tcp_finish(struct tcp *tcp, enum exchange_end why);
+/* For TCP_DELIVERING, after the timer or an event of the client. May end the connection. */
+void tcp_deliver(struct tcp *tcp);
+
 /* ---- tcp_accept.c ---- */
 
 /* Sends the connection to this backend, or with NULL to one of its rule. May end it. */
@@ -220,6 +233,10 @@ enum tcp_moved tcp_flow_move(struct tcp *tcp, struct tcp_flow *flow);
 void tcp_flow_keep(struct tcp *tcp, const char *bytes, size_t len);
 /* Send, behind what is held; what does not go is held. False: the sink failed. */
 MUST_CHECK bool tcp_flow_put(struct tcp *tcp, struct tcp_flow *flow, const char *bytes, size_t len);
+/* Sends what is held, as far as the sink takes it. False: the sink failed. */
+MUST_CHECK bool tcp_flow_flush(struct tcp *tcp, struct tcp_flow *flow);
+/* Returns the flow's undelivered bytes, and counts acknowledgements in active_ms. */
+uint64_t tcp_flow_undelivered(struct tcp *tcp, struct tcp_flow *flow);
 /* Give back chunk and pipe. */
 void tcp_flow_drop(struct tcp *tcp, struct tcp_flow *flow);
 

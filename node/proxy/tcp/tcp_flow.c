@@ -46,6 +46,7 @@ static ssize_t flow_send(struct tcp_flow *flow, const char *bytes, size_t len)
     }
     uint64_t extra = MIN((uint64_t)n, flow->extra);
     flow->extra -= extra;
+    flow->extra_sent += extra;
     flow->bytes += (uint64_t)n - extra;
     return n;
 }
@@ -80,6 +81,23 @@ static bool flow_flush(struct tcp *tcp, struct tcp_flow *flow, enum tcp_moved *r
     chunk_put(&tcp->worker->io.chunks, held);
     flow->held = NULL;
     return true;
+}
+
+bool tcp_flow_flush(struct tcp *tcp, struct tcp_flow *flow)
+{
+    enum tcp_moved moved = TCP_MOVED;
+    return flow->held == NULL || flow_flush(tcp, flow, &moved) || moved == TCP_MOVED;
+}
+
+uint64_t tcp_flow_undelivered(struct tcp *tcp, struct tcp_flow *flow)
+{
+    uint64_t queued = flow->held != NULL ? flow->held->end - flow->held->start : 0;
+    queued += flow->pipe != NULL ? flow->pipe->held : 0;
+    const struct delivery delivery =
+        delivery_measure(flow->to->fd, flow->bytes + flow->extra_sent, queued, &flow->delivery_mark,
+                         worker_now(tcp->worker));
+    tcp->active_ms = MAX(tcp->active_ms, delivery.progress_ms);
+    return delivery.undelivered;
 }
 
 /* Appends to what is held. */
@@ -172,7 +190,9 @@ static void flow_end_splice(struct tcp *tcp, struct tcp_flow *flow)
 
 static enum tcp_moved flow_splice(struct tcp *tcp, struct tcp_flow *flow)
 {
-    uint64_t left = UINT64_MAX;
+    bool is_paced =
+        flow == &tcp->down && tcp->unsent.bytes != 0 && tcp->unsent.bytes < UNSENT_BYTES_MAX;
+    uint64_t left = is_paced ? tcp->unsent.bytes : UINT64_MAX;
     size_t moved = 0;
     enum splice_result result =
         splice_move(flow->pipe, flow->from->fd, flow->to->fd, &left, &moved);
@@ -181,7 +201,7 @@ static enum tcp_moved flow_splice(struct tcp *tcp, struct tcp_flow *flow)
     poller_moved(&tcp->worker->io.poller, moved);
     switch (result) {
     case SPLICE_MOVED:
-    case SPLICE_DONE: /* there is no end to what was asked for */
+    case SPLICE_DONE:
         return TCP_MOVED_MORE;
     case SPLICE_FULL:
         flow_block(tcp, flow);
@@ -242,6 +262,10 @@ enum tcp_moved tcp_flow_move(struct tcp *tcp, struct tcp_flow *flow)
 {
     if (flow->done || flow->full) {
         return TCP_MOVED;
+    }
+    if (UNLIKELY(tcp->forwarded) && flow == &tcp->down) {
+        /* The owner applies the client's timeout, and sees only the progress of this node. */
+        unsent_limit_update(&tcp->unsent, tcp->client.fd, flow->bytes, worker_now(tcp->worker));
     }
     enum tcp_moved moved = flow_move(tcp, flow);
     if (flow->ended && UNLIKELY(tcp_has_tls(tcp)) && flow->held == NULL) {

@@ -326,7 +326,9 @@ static void on_eof(struct sock *sock)
         upstream_close(up);
         return;
     case UPSTREAM_TUNNEL:
-        if (up->side.exchange != NULL) {
+        if (up->write_told) {
+            upstream_lose(up, LOST_CLOSED); /* the failed write has consumed the reset */
+        } else if (up->side.exchange != NULL) {
             exchange_upstream_finished(up->side.exchange);
         }
         return;
@@ -366,6 +368,12 @@ static void on_error(struct sock *sock, int error)
         lose(up, upstream_lost_by(up, up->side.exchange), error);
         return;
     case UPSTREAM_TUNNEL:
+        if (up->side.exchange != NULL && up->sock.write_dead && !up->sock.eof && !up->write_told &&
+            error != EPROTO) {
+            up->write_told = true; /* what the endpoint sent before its reset is still unread */
+            exchange_upstream_full(up->side.exchange, false);
+            return;
+        }
         upstream_lose(up, LOST_CLOSED);
         return;
     case UPSTREAM_CLOSED:
@@ -433,11 +441,33 @@ const struct sock_ops upstream_sock_ops = {
 };
 CHECK_OPS_BEFORE(upstream_sock_ops, on_connected);
 
-/* An owner may spend the whole timeout on each of its attempts. */
+/* An owner may spend the whole timeout on each of its attempts. Its buffers also hide the progress
+ * of an endpoint that reads the request slowly, so the size of the request earns more time. */
 static bool extend_for_owner(struct upstream *up)
 {
-    return up->side.exchange->forwarded && !up->head_done && !endpoint_is_gone(up->endpoint) &&
-           ++up->timeouts < ATTEMPTS_MAX;
+    enum { BUFFERED_BYTES_MAX = 16 << 20, SLOW_BYTES_PER_MS = 8 };
+    const struct exchange *exchange = up->side.exchange;
+    uint64_t reading_ms =
+        MIN(side_sent(&up->side), (uint64_t)BUFFERED_BYTES_MAX) / SLOW_BYTES_PER_MS;
+    return exchange->forwarded && !up->head_done && !endpoint_is_gone(up->endpoint) &&
+           ++up->timeouts < ATTEMPTS_MAX + reading_ms / exchange->timeouts.server_ms;
+}
+
+/* Restarts the timeout from the endpoint's last acknowledgement, if that is recent enough. */
+static bool extend_for_progress(struct upstream *up, uint32_t limit_ms)
+{
+    uint64_t now_ms = worker_now(worker_of(up));
+    uint64_t progress_ms = sock_delivery(&up->sock).progress_ms;
+    uint64_t due_ms = progress_ms + limit_ms;
+    if (progress_ms == 0 || due_ms <= now_ms) {
+        return false;
+    }
+    if (up->try_until_ms > now_ms && !up->head_done) {
+        due_ms = MIN(due_ms, up->try_until_ms);
+    }
+    up->timeouts = 0;
+    worker_deadline(worker_of(up), &up->timer, due_ms - now_ms);
+    return true;
 }
 
 void upstream_timeout(struct upstream *up)
@@ -452,7 +482,9 @@ void upstream_timeout(struct upstream *up)
         return;
     }
     if (up->side.exchange == NULL) {
-        upstream_close(up); /* a tunnel that could not flush */
+        if (!extend_for_progress(up, UPSTREAM_FLUSH_MS)) {
+            upstream_close(up); /* a tunnel that could not flush */
+        }
         return;
     }
     if (up->state != UPSTREAM_BUSY) {
@@ -469,8 +501,10 @@ void upstream_timeout(struct upstream *up)
     }
     bool waits_for_client =
         up->held || (!up->request_done && !up->head_done && sock_waiting(&up->sock) == 0);
-    if (waits_for_client || (sock_waiting(&up->sock) != 0 && sock_progressed(&up->sock)) ||
-        extend_for_owner(up)) {
+    if (!waits_for_client && extend_for_progress(up, up->side.exchange->timeouts.server_ms)) {
+        return;
+    }
+    if (waits_for_client || extend_for_owner(up)) {
         upstream_touch(up);
         return;
     }

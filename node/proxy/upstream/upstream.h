@@ -33,7 +33,7 @@ enum {
     UPSTREAM_HEAD_BYTES_MAX = 65535,
     UPSTREAM_INTERIMS_MAX = 64,
     UPSTREAM_SPLICE_READ = 16384, /* a read of this size tells of a body worth splicing */
-    UPSTREAM_FLUSH_MS = 5000,     /* a tunnel that ended: for its last bytes */
+    UPSTREAM_FLUSH_MS = 5000,     /* a tunnel that ended: for progress with its last bytes */
 };
 
 struct utls;

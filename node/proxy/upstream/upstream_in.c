@@ -211,6 +211,7 @@ static size_t take_head(struct upstream *up, const char *bytes, size_t len)
     h1_body_init(&up->body, head->framing, head->content_length, &body_limits, &up->trailers);
     if (head->status == 101) {
         up->state = UPSTREAM_TUNNEL;
+        up->side.tunnel = &up->sock;
         up->keep = false;
         wheel_relax(&up->timer);
         sock_keepalive(up->sock.fd, SOCK_KEEPALIVE_S);

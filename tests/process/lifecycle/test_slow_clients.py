@@ -1,0 +1,33 @@
+"""Upgrades, drains and timeouts cut no download over a slow link, in any TCP protocol, directly or forwarded."""
+
+import pytest
+
+from support.proxy_driver import quiet_for
+from support.slow_site import SlowSite
+
+
+@pytest.mark.parametrize("event", ["upgrade", "drain"])
+def test_a_process_ends_only_when_its_clients_have_everything(make_site, event):
+    site = make_site(SlowSite, start=False, round_trip_ms=40, rate_bits=1_000_000)
+    site.start(extra=("--node.drainTimeout", "5m"))
+    downloads = site.start_downloads(200_000)
+    processes = getattr(site, event)()
+    assert downloads.unfinished()
+    site.link.configure(round_trip_ms=40, rate_bits=4_000_000)
+    assert all(process.exits(60) for process in processes)
+    site.link.configure(loss=1)  # as when a container's network ends with its process
+    assert downloads.failures() == {}
+    assert site.connections_cut() == [0, 0]
+    assert [node.wait_exit() for node in site] == [0, 0]
+
+
+def test_steady_readers_outlast_every_timeout(make_site):
+    """Each client gets about 150 kB/s, so its socket reports room only every seven seconds."""
+    site = make_site(SlowSite, round_trip_ms=20, rate_bits=22_000_000, queue_bytes=500_000)
+    site.link.sysctl("ipv4/tcp_wmem", "4096 3000000 3000000")
+    timeouts = {"client": "3s", "server": "3s", "tunnel": "3s", "keepAlive": "1s"}
+    site.apply({"kind": "Settings", "metadata": {"name": "default"}, "spec": {"timeouts": timeouts}})
+    downloads = site.start_downloads(4_000_000, chatter=False)
+    quiet_for(7)
+    site.link.configure(round_trip_ms=4)
+    assert downloads.failures() == {}
