@@ -13,6 +13,7 @@ import asyncio
 import base64
 import contextlib
 import fcntl
+import functools
 import hashlib
 import random
 import re
@@ -52,6 +53,7 @@ for message in grpc.insecure_channel(address, options).unary_stream("/t/Download
 """
 
 
+@functools.cache
 def content(size):
     return random.Random(size).randbytes(size)
 
@@ -93,6 +95,9 @@ class SlowSite(Site):
         super().__init__(folder, size, workers)
         self.link = self.enter_context(slow_link(**link))
         self.requested, self.processes, self.tcp_port = set(), {}, free_port()
+        self.responding = threading.Event()  # while it is clear, the endpoints wait
+        self.responding.set()
+        self.callback(self.responding.set)
         for number, node in enumerate(self.nodes, 1):
             node.far_host = node.tcp_host = f"198.18.1.{number}"
             subprocess.run(["ip", "address", "add", node.far_host, "dev", "lo"], check=True)
@@ -126,6 +131,11 @@ class SlowSite(Site):
             node.terminate()
         return [processes[-1] for processes in self.processes.values()]
 
+    def limit_windows(self, buffer_bytes):
+        """Gives far sockets a fixed receive buffer, so that they share the link evenly and do not overflow its queue."""
+        with self.link.far():
+            self.link.sysctl("ipv4/tcp_rmem", f"4096 {buffer_bytes} {buffer_bytes}")
+
     def connections_cut(self):
         """What each process that has ended has logged."""
         return [int(count) for node in self for count in re.findall(r"connections_cut=(\d+)", node.log())]
@@ -150,6 +160,7 @@ class SlowSite(Site):
     def _body(self, path):
         _, size, name = path.split("/")
         self.requested.add(name)
+        self.responding.wait()
         return content(int(size))
 
     def _serve_grpc(self, request, _):
@@ -226,7 +237,8 @@ def _send_last(wire, data):
 
 async def _websocket(host, port, path, chatter_s, tls):
     sock = socket.create_connection((host, port), TIMEOUT)
-    peer = await websockets.connect(f"{'wss' if tls else 'ws'}://{HOST}{path}", sock=sock, ssl=tls, max_size=None,
+    options = {"ssl": tls, "server_hostname": HOST} if tls else {}
+    peer = await websockets.connect(f"{'wss' if tls else 'ws'}://{HOST}{path}", sock=sock, max_size=None, **options,
                                     ping_interval=None, open_timeout=TIMEOUT)
     message = asyncio.ensure_future(peer.recv())
     try:

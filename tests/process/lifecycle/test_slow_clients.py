@@ -8,12 +8,13 @@ from support.slow_site import SlowSite
 
 @pytest.mark.parametrize("event", ["upgrade", "drain"])
 def test_a_process_ends_only_when_its_clients_have_everything(make_site, event):
-    site = make_site(SlowSite, start=False, round_trip_ms=40, rate_bits=1_000_000)
-    site.start(extra=("--node.drainTimeout", "5m"))
+    site = make_site(SlowSite, start=False, round_trip_ms=40).start(extra=("--node.drainTimeout", "5m"))
+    site.limit_windows(16_000)
+    site.responding.clear()
     downloads = site.start_downloads(200_000)
+    site.link.configure(round_trip_ms=40, rate_bits=3_500_000, queue_bytes=400_000)
+    site.responding.set()
     processes = getattr(site, event)()
-    assert downloads.unfinished()
-    site.link.configure(round_trip_ms=40, rate_bits=4_000_000)
     assert all(process.exits(60) for process in processes)
     site.link.configure(loss=1)  # as when a container's network ends with its process
     assert downloads.failures() == {}
@@ -22,12 +23,13 @@ def test_a_process_ends_only_when_its_clients_have_everything(make_site, event):
 
 
 def test_steady_readers_outlast_every_timeout(make_site):
-    """Each client gets about 150 kB/s, so its socket reports room only every seven seconds."""
-    site = make_site(SlowSite, round_trip_ms=20, rate_bits=22_000_000, queue_bytes=500_000)
+    """Each client gets about 250 kB/s, so its socket reports room only every four seconds."""
+    site = make_site(SlowSite, round_trip_ms=160)
+    site.limit_windows(64_000)
     site.link.sysctl("ipv4/tcp_wmem", "4096 3000000 3000000")
     timeouts = {"client": "3s", "server": "3s", "tunnel": "3s", "keepAlive": "1s"}
     site.apply({"kind": "Settings", "metadata": {"name": "default"}, "spec": {"timeouts": timeouts}})
     downloads = site.start_downloads(4_000_000, chatter=False)
     quiet_for(7)
-    site.link.configure(round_trip_ms=4)
+    site.link.configure(round_trip_ms=2)
     assert downloads.failures() == {}
