@@ -4,8 +4,8 @@
 #include "node/http/h2_frames.h"
 
 #include "node/base/byte_order.h"
+#include "node/http/h2_block.h"
 
-#include <nghttp2/nghttp2.h>
 #include <string.h>
 
 enum { TYPE = 3, FLAGS = 4, STREAM = 5, HEADER_BYTES = 9, PRIORITY_BYTES = 5, TRACKED = 64 };
@@ -20,7 +20,7 @@ static uint32_t read_id(const uint8_t *at)
     return get_be32(at) & INT32_MAX;
 }
 
-/* The header, and the payload up to the end of the stream dependency if there is one. */
+/* The header, and the payload up to the end of the stream dependency or priority, if any. */
 static size_t prefix_size(const struct h2_frames *frames)
 {
     const uint8_t *frame = frames->prefix;
@@ -30,6 +30,8 @@ static size_t prefix_size(const struct h2_frames *frames)
     }
     if (frame[TYPE] == NGHTTP2_PRIORITY) {
         more = 4;
+    } else if (frame[TYPE] == NGHTTP2_PRIORITY_UPDATE) {
+        more = MIN((size_t)get_be(frame, 3), sizeof(frames->prefix) - HEADER_BYTES);
     } else if (frame[TYPE] == NGHTTP2_HEADERS && (frame[FLAGS] & NGHTTP2_FLAG_PRIORITY) != 0) {
         more = (frame[FLAGS] & NGHTTP2_FLAG_PADDED) != 0 ? 5 : 4;
     }
@@ -71,10 +73,30 @@ static struct h2_frame_error check_state(struct h2_frames *frames, uint8_t type,
     return (struct h2_frame_error){0};
 }
 
+static struct h2_frame_error read_priority_update(struct h2_frames *frames)
+{
+    const uint8_t *payload = frames->prefix + HEADER_BYTES;
+    size_t len = (size_t)get_be(frames->prefix, 3);
+    if (len < 4) {
+        return (struct h2_frame_error){.code = NGHTTP2_FRAME_SIZE_ERROR};
+    }
+    if (read_id(frames->prefix + STREAM) != 0 || read_id(payload) % 2 == 0) {
+        return (struct h2_frame_error){.code = NGHTTP2_PROTOCOL_ERROR}; /* we push no streams */
+    }
+    if (len - 4 <= H2_PRIORITY_VALUE_MAX) {
+        frames->update.stream_id = (int32_t)read_id(payload);
+        frames->update.priority = h2_parse_priority((const char *)payload + 4, len - 4);
+    }
+    return (struct h2_frame_error){0};
+}
+
 static struct h2_frame_error check_frame(struct h2_frames *frames)
 {
     const uint8_t *frame = frames->prefix;
     uint8_t type = frame[TYPE];
+    if (type == NGHTTP2_PRIORITY_UPDATE) {
+        return read_priority_update(frames);
+    }
     uint32_t id = read_id(frame + STREAM);
     bool depends_on_itself =
         frames->prefix_len > HEADER_BYTES && read_id(frame + frames->prefix_len - 4) == id;
@@ -95,7 +117,8 @@ size_t h2_frames_scan(struct h2_frames *frames, const uint8_t *bytes, size_t len
 {
     size_t at = 0;
     *ret_error = (struct h2_frame_error){0};
-    while (at < len && ret_error->code == 0) {
+    frames->update.stream_id = 0;
+    while (at < len && ret_error->code == 0 && frames->update.stream_id == 0) {
         size_t count = MIN(len - at, (size_t)frames->skip);
         frames->skip -= (uint32_t)count;
         at += count;

@@ -12,7 +12,8 @@
 #include <utlist.h>
 
 /* client_stream.h describes the flood budget. PING, SETTINGS, empty DATA, WINDOW_UPDATE and
- * PRIORITY draw on it. nghttp2 handles floods of CONTINUATION frames, and streams beyond the limit.
+ * priorities draw on it. nghttp2 handles floods of CONTINUATION frames, and streams beyond the
+ * limit.
  */
 enum {
     H2_PATIENCE_BYTES = 1024, /* of a response: some clients acknowledge each 4 KiB, twice */
@@ -58,22 +59,42 @@ static void charge_reset(struct h2 *h2)
     }
 }
 
+static void charge_frame(struct client *client, int32_t units)
+{
+    struct h2 *h2 = client->h2;
+    h2->mux.flood_budget -= units;
+    if (h2->mux.flood_budget < 0 && !h2->flooded) {
+        h2->flooded = true;
+        stat_add(&worker_of(client)->stats, STAT_H2_FLOOD, 1);
+        h2_refuse_streams(client);
+    }
+}
+
 static int on_begin_frame(nghttp2_session *session, const nghttp2_frame_hd *hd, void *arg)
 {
     struct client *client = arg;
     (void)session;
     bool is_data =
         hd->type == NGHTTP2_DATA && (hd->length != 0 || (hd->flags & NGHTTP2_FLAG_END_STREAM) != 0);
-    struct h2 *h2 = client->h2;
-    if (!is_data && (hd->type != NGHTTP2_HEADERS || h2->flooded)) {
-        h2->mux.flood_budget--;
-    }
-    if (h2->mux.flood_budget < 0 && !h2->flooded) {
-        h2->flooded = true;
-        stat_add(&worker_of(client)->stats, STAT_H2_FLOOD, 1);
-        h2_refuse_streams(client);
-    }
+    charge_frame(client, !is_data && (hd->type != NGHTTP2_HEADERS || client->h2->flooded));
     return 0;
+}
+
+/* A stream that has closed needs no priority, so the result does not matter. */
+static void set_priority(struct h2 *h2, int32_t id, nghttp2_extpri priority)
+{
+    (void)nghttp2_session_change_extpri_stream_priority(h2->session, id, &priority, 0);
+}
+
+static void update_priority(struct client *client, struct h2_priority_update update)
+{
+    struct h2 *h2 = client->h2;
+    charge_frame(client, 1);
+    if (update.stream_id > h2->last_accepted) {
+        h2->early_update = update;
+    } else {
+        set_priority(h2, update.stream_id, update.priority);
+    }
 }
 
 static int on_begin_headers(nghttp2_session *session, const nghttp2_frame *frame, void *arg)
@@ -97,8 +118,7 @@ static int on_begin_headers(nghttp2_session *session, const nghttp2_frame *frame
         /* Unless the client says otherwise (RFC 9218), responses take turns: a large one is not to
          * keep others waiting. */
         const nghttp2_extpri turns = {.urgency = NGHTTP2_EXTPRI_DEFAULT_URGENCY, .inc = 1};
-        (void)nghttp2_session_change_extpri_stream_priority(session, frame->hd.stream_id, &turns,
-                                                            0);
+        set_priority(client->h2, frame->hd.stream_id, turns);
     }
     return 0;
 }
@@ -119,10 +139,10 @@ static void take_headers(struct client *client, const nghttp2_frame *frame,
 {
     struct h2 *h2 = client->h2;
     if (frame->headers.cat == NGHTTP2_HCAT_REQUEST) {
-        if (h2->head.priority.len != 0) {
-            const nghttp2_extpri priority = h2_block_priority(&h2->head);
-            (void)nghttp2_session_change_extpri_stream_priority(h2->session, frame->hd.stream_id,
-                                                                &priority, 0);
+        if (UNLIKELY(h2->early_update.stream_id == frame->hd.stream_id)) {
+            set_priority(h2, frame->hd.stream_id, h2->early_update.priority);
+        } else if (h2->head.priority.len != 0) {
+            set_priority(h2, frame->hd.stream_id, h2_block_priority(&h2->head));
         }
         client->start_ns = stream->base.start_ns;
         client_stream_request(&stream->base, &h2->head, h2->head_size,
@@ -258,7 +278,8 @@ static void end_session(struct client *client)
     client_end_h2(client);
 }
 
-/* Frames go into the socket while it takes them, many at once. */
+/* Frames go into the socket while it takes them, many at once. An urgent response cannot overtake
+ * what is written, so the socket takes little more than it can send. */
 static void pump(struct client *client)
 {
     struct h2 *h2 = client->h2;
@@ -268,6 +289,7 @@ static void pump(struct client *client)
     h2->mux.inside = true;
     while (n > 0 && sock_waiting(sock) <= SOCK_FULL_BYTES) {
         const uint8_t *bytes;
+        unsent_limit_update(&h2->unsent, sock->fd, sock->sent, now_of(client));
         buf_reset(out);
         while (out->len < H2_WRITE_BYTES &&
                (n = nghttp2_session_mem_send(h2->session, &bytes)) > 0) {
@@ -330,8 +352,9 @@ void h2_flush_soon(struct client *client)
 }
 
 /* Passes input to nghttp2 and reports the errors that it ignores. Negative: nghttp2's error. */
-static ssize_t receive(struct h2 *h2, const uint8_t *bytes, size_t len)
+static ssize_t receive(struct client *client, const uint8_t *bytes, size_t len)
 {
+    struct h2 *h2 = client->h2;
     while (len != 0) {
         struct h2_frame_error error;
         size_t used = h2_frames_scan(&h2->frames, bytes, len, &error);
@@ -344,6 +367,8 @@ static ssize_t receive(struct h2 *h2, const uint8_t *bytes, size_t len)
                                             error.code);
         } else if (error.code != 0) {
             return nghttp2_session_terminate_session2(h2->session, h2->last_accepted, error.code);
+        } else if (h2->frames.update.stream_id != 0) {
+            update_priority(client, h2->frames.update);
         }
         bytes += used;
         len -= used;
@@ -356,7 +381,7 @@ void h2_input(struct client *client, const char *bytes, size_t len)
     struct h2 *h2 = client->h2;
     client_mux_refill(&h2->mux);
     h2->mux.inside = true;
-    ssize_t n = receive(h2, (const uint8_t *)bytes, len);
+    ssize_t n = receive(client, (const uint8_t *)bytes, len);
     h2->mux.inside = false;
     if (!h2->in_block) { /* a connection holds memory only for an incomplete header block */
         h2_block_move_memory(&worker_of(client)->spare_block, &h2->head);

@@ -17,6 +17,7 @@ struct h2 {
     nghttp2_session *session;
     struct h2_block head; /* the header block that is coming in */
     struct h2_frames frames;
+    struct h2_priority_update early_update; /* the latest one that preceded its request */
     struct unsent_limit unsent;
     /* Positions in the socket's output; 0 once they are delivered. */
     uint64_t data_end;     /* of the latest DATA frame */

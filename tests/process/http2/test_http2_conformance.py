@@ -94,6 +94,26 @@ def test_priority_header_orders_responses(edge):
         assert sum(stream.ended for stream in streams) == count
 
 
+def test_priority_updates_override_the_header(edge):
+    def update(number, value):
+        peer.send(h2.frame(h2.PRIORITY_UPDATE, payload=number.to_bytes(4, "big") + value))
+
+    peer = h2.Peer(edge.connect(), window=0)
+    update(5, b"u=0")  # before its request
+    streams = [peer.open(host="none.test", fields=[("priority", value)]) for value in ("u=3", "u=4", "u=5")]
+    update(3, b"u=1")
+    update(1, b"u=0, " + b"x" * 100)  # too long
+    peer.until(lambda: all(stream.pairs for stream in streams))
+    for stream in streams:
+        stream.credit = h2.WINDOW
+    peer.send(h2.settings({h2.INITIAL_WINDOW: h2.WINDOW}))
+    for count, stream in enumerate(reversed(streams), 1):
+        peer.answer(stream)
+        assert sum(stream.ended for stream in streams) == count
+    update(0, b"u=1")
+    assert peer.end() == h2.PROTOCOL_ERROR
+
+
 @pytest.mark.parametrize("limit", [2, 150])
 def test_stream_limit(edge, limit):
     def announced():

@@ -12,6 +12,7 @@
 #define DATA(id)           "\0\0\2\0\0\0\0\0" id "xy"
 #define RESET(id)          "\0\0\4\3\0\0\0\0" id "\0\0\0\0"
 #define PADDED(id, parent) "\0\0\6\1\x2c\0\0\0" id "\0\x80\0\0" parent "w"
+#define UPDATE(on, id)     "\0\0\7\x10\0\0\0\0" on "\0\0\0" id "u=1"
 #define INPUT(frames)      NGHTTP2_CLIENT_MAGIC frames, sizeof(NGHTTP2_CLIENT_MAGIC frames) - 1
 
 static void errors_are_found_at_any_split(void **state)
@@ -28,6 +29,11 @@ static void errors_are_found_at_any_split(void **state)
         {INPUT(GET("\5") GET("\1")), {NGHTTP2_PROTOCOL_ERROR, 0}},
         {INPUT(GET("\1") GET("\x7f") GET("\1")), {NGHTTP2_STREAM_CLOSED, 0}},
         {INPUT(OPEN("\3") RESET("\3") DATA("\3")), {NGHTTP2_STREAM_CLOSED, 3}},
+        {INPUT(UPDATE("\0", "\1") OPEN("\1") UPDATE("\0", "\1") DATA("\1")), {0, 0}},
+        {INPUT(UPDATE("\1", "\1")), {NGHTTP2_PROTOCOL_ERROR, 0}},
+        {INPUT(UPDATE("\0", "\0")), {NGHTTP2_PROTOCOL_ERROR, 0}},
+        {INPUT(UPDATE("\0", "\2")), {NGHTTP2_PROTOCOL_ERROR, 0}},
+        {INPUT("\0\0\3\x10\0\0\0\0\0xyz"), {NGHTTP2_FRAME_SIZE_ERROR, 0}},
     };
     (void)state;
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
