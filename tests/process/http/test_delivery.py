@@ -1,0 +1,147 @@
+"""Closes and timeouts follow what the peer has acknowledged, and a peer that reads nothing is still cut."""
+
+import contextlib
+import socket
+import threading
+
+import pytest
+
+from support import h2
+from support.non_owner import ForwardedDriver
+from support.proxy_driver import OK, Script, Wire, dial, quiet_for
+from support.wait import until
+
+BODY = bytes(range(256)) * 120  # the kernel takes it in one write, and a narrow client does not
+REQUEST = b"GET / HTTP/1.1\r\nHost: a.test\r\n"
+UPGRADE = b"Connection: upgrade\r\nUpgrade: websocket\r\n\r\n"
+KINDS = ("keep-alive", "close", "half-close", "http2", "tunnel", "tcp")
+
+
+def response(body):
+    return b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n" % len(body) + body
+
+
+def narrow(port):
+    """Its kernel acknowledges only a few kilobytes more than the test has read."""
+    sock = socket.socket()
+    sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 2048)
+    sock.connect(("127.0.0.1", port))
+    return sock
+
+
+def respond_and_close(wire, _):
+    if "upgrade" in wire.head()[1]:
+        wire.send(b"HTTP/1.1 101 Switching Protocols\r\n" + UPGRADE + BODY)
+    else:
+        wire.send(response(BODY).replace(b"\r\n", b"\r\nConnection: close\r\n", 1))
+
+
+def begin(driver, origin, kind):
+    """Sends a request, and returns the client when the endpoint has responded and closed."""
+    if kind == "http2":
+        client = h2.Peer(narrow(driver.port), greet=False)
+        client.unsent = client.greeting
+        client.open()
+    else:
+        client = Wire(narrow(driver.open_port("b") if kind == "tcp" else driver.port))
+        client.send(REQUEST + {"close": b"Connection: close\r\n\r\n", "tunnel": UPGRADE}.get(kind, b"\r\n"))
+    until(lambda: origin.accepted and not origin.open, "the endpoint has closed")
+    if kind == "half-close":
+        client.sock.shutdown(socket.SHUT_WR)
+    if kind in ("tunnel", "tcp"):
+        for _ in range(2):  # the first write draws the endpoint's reset, and the second one meets it
+            client.send(b".")
+            driver.connections()
+    return client
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_late_input_does_not_destroy_undelivered_output(world, kind):
+    driver, origin = world(respond_and_close, keepalive_ms=50, client_ms=600000)
+    client = begin(driver, origin, kind)
+    quiet_for(0.3)
+    assert driver.connections() == 1
+    if kind == "http2":
+        client.send(h2.window_update(0, 1))
+        client.credit += 1
+        assert client.answer(client.streams[1])[2] == BODY
+    else:
+        if kind != "half-close":
+            client.send(b"\r\n")
+        client.head()
+        assert client.exactly(len(BODY)) == BODY
+    client.close()
+    until(lambda: driver.connections() == 0, "the connection ends")
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_a_client_that_reads_nothing_is_cut(world, kind):
+    driver, origin = world(respond_and_close, keepalive_ms=50, client_ms=500)
+    with contextlib.closing(begin(driver, origin, kind)):
+        until(lambda: driver.connections() == 0, "the connection ends")
+
+
+def test_the_owner_lets_go_of_a_forwarded_client_that_reads_nothing():
+    with contextlib.closing(Script(answer=response(bytes(30 << 20)))) as origin, \
+            contextlib.closing(ForwardedDriver(client_ms=300)) as driver, narrow(driver.port) as sock:
+        driver.serve(origin)
+        sock.sendall(REQUEST + b"\r\n")
+        until(lambda: origin.accepted and not origin.open, "the endpoint is released")
+
+
+def test_pings_do_not_keep_a_stalled_stream_open(world):
+    driver, _ = world(answer=response(BODY), client_ms=300)
+    peer = h2.dial(driver.port, window=1000)
+    stream = peer.open()
+    stream.held = True
+    assert until(lambda: peer.ping() or stream.reset, "the stream is reset") == h2.CANCEL
+
+
+@pytest.mark.parametrize("upgrade", [False, True])
+def test_an_endpoint_that_reads_steadily_outlasts_the_timeout(world, upgrade):
+    def read_slowly(wire, _):
+        wire.head()
+        if upgrade:
+            wire.send(b"HTTP/1.1 101 Switching Protocols\r\n" + UPGRADE)
+        count = len(wire.data)
+        while count < len(BODY):
+            quiet_for(0.1)
+            count += len(wire.sock.recv(1024))
+        wire.send(OK)
+
+    origin = Script(read_slowly)
+    origin.listener.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 2048)
+    driver, _ = world(origin=origin, server_ms=2000, tunnel_ms=2000)
+    wire = dial(driver.port)
+    wire.send(REQUEST + (UPGRADE if upgrade else b"Content-Length: %d\r\n\r\n" % len(BODY)))
+    if upgrade:
+        wire.head()
+    wire.send(BODY)
+    assert wire.response()[0] == 200
+
+
+def test_an_endpoint_that_stops_reading_times_out(world):
+    ended = threading.Event()
+    origin = Script(lambda *_: ended.wait())
+    origin.listener.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 2048)
+    driver, _ = world(origin=origin, server_ms=300)
+    wire = dial(driver.port)
+    try:
+        wire.send(REQUEST + b"Content-Length: %d\r\n\r\n" % len(BODY) + BODY)
+        assert wire.response()[0] == 504
+    finally:
+        ended.set()
+
+
+def test_little_is_written_ahead_of_an_urgent_response(world):
+    driver, _ = world(answer=response(bytes(8 << 20)))
+    peer = h2.Peer(narrow(driver.port), window=1 << 30)
+    peer.send(h2.window_update(0, 1 << 30))
+    peer.credit += 1 << 30
+    large = peer.open(fields=[("priority", "u=5")])
+    peer.until(lambda: large.body)
+    quiet_for(0.2)
+    urgent = peer.open(host="none.test", fields=[("priority", "u=0")])
+    until(lambda: driver.metrics()["skein_requests_total"] == 2, "the node has the request")
+    assert peer.answer(urgent)[0] == 404
+    assert len(large.body) < 300_000
