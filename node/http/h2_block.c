@@ -402,7 +402,7 @@ enum h1_fault h2_block_response_trailers(struct h2_block *block, struct http_fie
     return finish_trailers(block, true, ret_trailers);
 }
 
-nghttp2_extpri h2_parse_priority(const char *list, size_t len)
+nghttp2_extpri h2_priority_parse(const char *list, size_t len)
 {
     nghttp2_extpri priority = {.urgency = NGHTTP2_EXTPRI_DEFAULT_URGENCY};
     struct h1_span item;
@@ -419,7 +419,7 @@ nghttp2_extpri h2_parse_priority(const char *list, size_t len)
 
 nghttp2_extpri h2_block_priority(const struct h2_block *block)
 {
-    return h2_parse_priority(block->text.data + block->priority.off, block->priority.len);
+    return h2_priority_parse(block->text.data + block->priority.off, block->priority.len);
 }
 
 void h2_block_salvage(const struct h2_block *block, struct h1_salvage *ret)

@@ -85,7 +85,7 @@ static struct h2_frame_error read_priority_update(struct h2_frames *frames)
     }
     if (len - 4 <= H2_PRIORITY_VALUE_MAX) {
         frames->update.stream_id = (int32_t)read_id(payload);
-        frames->update.priority = h2_parse_priority((const char *)payload + 4, len - 4);
+        frames->update.priority = h2_priority_parse((const char *)payload + 4, len - 4);
     }
     return (struct h2_frame_error){0};
 }

@@ -19,6 +19,7 @@ enum {
     H2_PATIENCE_BYTES = 1024, /* of a response: some clients acknowledge each 4 KiB, twice */
     H2_OUTBOUND_MAX = 10000,  /* frames that wait because the client does not read */
     H2_WRITE_BYTES = 49152,   /* written at once, and one frame more */
+    H2_UNSENT_BYTES_MAX = 4 << 20,
     /* Reopened on receipt, also for a paused stream, when half of it is used. */
     H2_CONNECTION_WINDOW = 2 * RECEIVE_CHARGE_MAX,
 };
@@ -287,12 +288,13 @@ static void pump(struct client *client)
     struct buf *out = &worker_of(client)->head_out;
     ssize_t n = 1;
     h2->mux.inside = true;
-    while (n > 0 && sock_waiting(sock) <= SOCK_FULL_BYTES) {
+    while (n > 0 && sock_waiting(sock) < SOCK_FULL_BYTES) {
         const uint8_t *bytes;
-        unsent_limit_update(&h2->unsent, sock->fd, sock->sent, now_of(client));
+        unsent_limit_update(&h2->unsent, sock->fd, sock->sent, H2_UNSENT_BYTES_MAX, now_of(client));
+        sock->paced = sock->told_room && h2->unsent.bytes < H2_WRITE_BYTES;
+        size_t batch = sock->paced ? (size_t)H2_FRAME_BYTES : (size_t)H2_WRITE_BYTES;
         buf_reset(out);
-        while (out->len < H2_WRITE_BYTES &&
-               (n = nghttp2_session_mem_send(h2->session, &bytes)) > 0) {
+        while (out->len < batch && (n = nghttp2_session_mem_send(h2->session, &bytes)) > 0) {
             (void)buf_put(out, bytes, (size_t)n); /* there is room for the largest frame */
         }
         sock_write(sock, out->data, out->len);

@@ -45,6 +45,7 @@ struct h2_stream {
     struct chunk *trailers; /* whole lines; NULL: none */
 
     bool aborted : 1; /* a reset is queued */
+    bool broken : 1;  /* a tunnel that is reset once `out` is sent */
     bool sealed : 1;  /* the end was given to nghttp2 */
     bool waits : 1;   /* nghttp2 is to be told when there is more */
     bool closed : 1;  /* nghttp2 knows it no more */

@@ -92,6 +92,10 @@ static void mux_reset(struct client_stream *base, enum stream_error error)
         [STREAM_INTERNAL] = NGHTTP2_INTERNAL_ERROR,
         [STREAM_STALLED] = NGHTTP2_CANCEL,
     };
+    if (error == STREAM_INTERNAL && base->tunnel && h2_stream_of(base)->out.len != 0) {
+        h2_stream_of(base)->broken = true; /* the endpoint's last message may be complete */
+        return;
+    }
     if (error == STREAM_INTERNAL) {
         h2_push(h2_stream_of(base)->client); /* what there is of the response */
     }
@@ -208,7 +212,12 @@ static ssize_t on_read(nghttp2_session *session, int32_t id, uint8_t *room, size
     (void)arg;
     size_t n = take_out(stream, room, MIN(len, (size_t)H2_FRAME_BYTES));
     h2->stirred = h2->stirred || (stream->base.full && stream->out.len <= MUX_LOW_BYTES);
-    bool is_complete = stream->out.len + stream->lent_len == 0 && stream->base.ended;
+    if (UNLIKELY(n == 0 && stream->broken)) {
+        stream->aborted = true;
+        return NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE; /* nghttp2 sends INTERNAL_ERROR */
+    }
+    bool is_complete =
+        stream->out.len + stream->lent_len == 0 && stream->base.ended && !stream->broken;
     if (is_complete && must_delay_end(&stream->base)) {
         stream->base.delays_end = true;
         client_stream_sent(&stream->base);

@@ -61,21 +61,22 @@ uint64_t delivery_wait_ms(uint64_t progress_ms, uint32_t limit_ms, uint64_t now_
     return MIN(MIN(silent_ms + POLL_MIN_MS, (uint64_t)POLL_MAX_MS), limit_ms - silent_ms);
 }
 
-void unsent_limit_update(struct unsent_limit *limit, int fd, uint64_t written, uint64_t now_ms)
+void unsent_limit_update(struct unsent_limit *limit, int fd, uint64_t written, uint32_t bytes_max,
+                         uint64_t now_ms)
 {
     if (written < UNSENT_BYTES_MIN) {
         return;
     }
     uint64_t elapsed_ms = now_ms - limit->since_ms;
     uint64_t wanted = (written - limit->written) * UNSENT_MS / MAX(elapsed_ms, (uint64_t)SAMPLE_MS);
-    uint32_t bytes = limit->bytes; /* it falls only at the end of a sample */
+    /* The limit rises immediately, and falls by at most half per sample. */
+    uint32_t bytes = limit->bytes >> MIN(elapsed_ms / SAMPLE_MS, (uint64_t)31);
     if (elapsed_ms >= SAMPLE_MS) {
         limit->since_ms = now_ms;
         limit->written = written;
-        bytes = 0;
     }
     bytes = MAX(bytes, (uint32_t)UNSENT_BYTES_MIN);
-    while (bytes < UNSENT_BYTES_MAX && bytes < wanted) {
+    while (bytes < bytes_max && bytes < wanted) {
         bytes *= 2;
     }
     if (bytes != limit->bytes) {

@@ -14,8 +14,7 @@
 enum {
     /* So little output leaves in the first flight, and is not worth measuring before a close. */
     DELIVERY_SMALL_BYTES = 16384,
-    UNSENT_BYTES_MIN = 32 << 10,
-    UNSENT_BYTES_MAX = 512 << 10,
+    UNSENT_BYTES_MIN = 16 << 10,
 };
 
 struct delivery {
@@ -41,7 +40,9 @@ struct unsent_limit {
     uint32_t bytes;
 };
 
-/* Call between writes. It makes a system call only when the limit changes. */
-void unsent_limit_update(struct unsent_limit *limit, int fd, uint64_t written, uint64_t now_ms);
+/* Call between writes. It makes a system call only when the limit changes. bytes_max is a
+ * power of two. */
+void unsent_limit_update(struct unsent_limit *limit, int fd, uint64_t written, uint32_t bytes_max,
+                         uint64_t now_ms);
 
 #endif

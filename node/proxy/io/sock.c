@@ -38,7 +38,7 @@ void sock_init(struct sock *sock, struct worker *worker, const struct sock_ops *
     sock->eof = sock->dirty = false;
     sock->late = sock->fresh = sock->ready = sock->start = sock->unread = false;
     sock->connecting = sock->writing = sock->told_room = sock->full = sock->want_drain = false;
-    sock->finished = sock->corked = sock->write_dead = sock->closing = false;
+    sock->finished = sock->corked = sock->paced = sock->write_dead = sock->closing = false;
 }
 
 /* EADDRNOTAVAIL means either that no port is free or that the node has no source address for this
@@ -341,10 +341,10 @@ static __attribute__((noinline)) ssize_t send_all(struct sock *sock, const char 
 
 /* Send the queue and the piece behind it, once. Returns what the kernel took, or -1 and errno. */
 static inline __attribute__((always_inline)) ssize_t sock_send(struct sock *sock, const char *bytes,
-                                                               size_t len)
+                                                               size_t len, int flags)
 {
     const struct chunk *head = sock->out.head;
-    int flags = MSG_NOSIGNAL | (sock->corked ? MSG_MORE : 0);
+    flags |= MSG_NOSIGNAL | (sock->corked ? MSG_MORE : 0);
     if (head != NULL && head->next == NULL && len == 0) {
         return direct_send(sock->fd, head->bytes + head->start, head->end - head->start, flags);
     }
@@ -365,7 +365,7 @@ size_t sock_send_wire(struct sock *sock, const char *bytes, size_t len)
 {
     size_t taken = 0;
     if (!sock->writing) {
-        ssize_t n = sock_send(sock, bytes, len);
+        ssize_t n = sock_send(sock, bytes, len, sock->paced ? MSG_EOR : 0);
         if (n < 0 && errno != EAGAIN && errno != EINTR) {
             sock->failed = errno;
             sock->write_dead = true;
@@ -411,7 +411,7 @@ void sock_write(struct sock *sock, const char *bytes, size_t len)
         return;
     }
     if (len >= SOCK_DIRECT_BYTES && !sock->writing && !sock->connecting) {
-        ssize_t n = sock_send(sock, bytes, len);
+        ssize_t n = sock_send(sock, bytes, len, sock->paced ? MSG_EOR : 0);
         if (n < 0 && errno != EAGAIN && errno != EINTR) {
             sock->failed = errno;
             sock->write_dead = true;
@@ -441,7 +441,7 @@ size_t sock_send_file(struct sock *sock, int file, uint64_t offset, size_t len)
     if (sock->out.len != 0) {
         bool corked = sock->corked;
         sock->corked = true; /* the head leaves with the body */
-        n = sock_send(sock, NULL, 0);
+        n = sock_send(sock, NULL, 0, 0);
         sock->corked = corked;
         (void)sock_taken(sock, (size_t)MAX(n, 0));
     }
@@ -513,7 +513,7 @@ void sock_push(struct sock *sock)
     if (sock->out.len == 0) {
         return;
     }
-    ssize_t n = sock_send(sock, NULL, 0);
+    ssize_t n = sock_send(sock, NULL, 0, 0);
     if (n > 0) {
         (void)sock_taken(sock, (size_t)n);
     }
@@ -598,7 +598,7 @@ static ssize_t settle_once(struct sock *sock)
     if (sock->out.len == 0) {
         return 0;
     }
-    ssize_t n = sock_send(sock, NULL, 0);
+    ssize_t n = sock_send(sock, NULL, 0, 0);
     if (n < 0 && errno != EAGAIN && errno != EINTR) {
         tell_failure(sock, errno);
         return -1;

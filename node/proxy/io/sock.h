@@ -90,6 +90,8 @@ struct sock {
     bool want_drain : 1;
     bool finished : 1; /* the sending direction was shut */
     bool corked : 1;   /* sock_finish follows, so the last segment waits to carry the FIN */
+    /* The kernel must not merge large writes, because it checks unsent_limit only between them. */
+    bool paced : 1;
     bool write_dead : 1;
     bool closing : 1;
     bool unread : 1; /* the owner reads by itself: on_readable */

@@ -191,7 +191,7 @@ static void flow_end_splice(struct tcp *tcp, struct tcp_flow *flow)
 static enum tcp_moved flow_splice(struct tcp *tcp, struct tcp_flow *flow)
 {
     bool is_paced =
-        flow == &tcp->down && tcp->unsent.bytes != 0 && tcp->unsent.bytes < UNSENT_BYTES_MAX;
+        flow == &tcp->down && tcp->unsent.bytes != 0 && tcp->unsent.bytes < SPLICE_PIPE_BYTES;
     uint64_t left = is_paced ? tcp->unsent.bytes : UINT64_MAX;
     size_t moved = 0;
     enum splice_result result =
@@ -265,7 +265,8 @@ enum tcp_moved tcp_flow_move(struct tcp *tcp, struct tcp_flow *flow)
     }
     if (UNLIKELY(tcp->forwarded) && flow == &tcp->down) {
         /* The owner applies the client's timeout, and sees only the progress of this node. */
-        unsent_limit_update(&tcp->unsent, tcp->client.fd, flow->bytes, worker_now(tcp->worker));
+        unsent_limit_update(&tcp->unsent, tcp->client.fd, flow->bytes, SPLICE_PIPE_BYTES,
+                            worker_now(tcp->worker));
     }
     enum tcp_moved moved = flow_move(tcp, flow);
     if (flow->ended && UNLIKELY(tcp_has_tls(tcp)) && flow->held == NULL) {

@@ -1,6 +1,8 @@
 """Closes and timeouts follow what the peer has acknowledged, and a peer that reads nothing is still cut."""
 
+import base64
 import contextlib
+import hashlib
 import socket
 import threading
 
@@ -87,6 +89,26 @@ def test_the_owner_lets_go_of_a_forwarded_client_that_reads_nothing():
         driver.serve(origin)
         sock.sendall(REQUEST + b"\r\n")
         until(lambda: origin.accepted and not origin.open, "the endpoint is released")
+
+
+def test_an_http2_websocket_gets_the_data_that_preceded_a_reset(world):
+    def serve(wire, _):
+        key = wire.head()[1]["sec-websocket-key"] + "258EAFA5-E914-47DA-95CA-C5AB0DC85B11"
+        accept = base64.b64encode(hashlib.sha1(key.encode()).digest())
+        wire.send(b"HTTP/1.1 101 OK\r\nSec-WebSocket-Accept: " + accept + b"\r\n" + UPGRADE + BODY[:5000])
+        wire.exactly(1)
+        wire.reset()
+
+    driver, _ = world(serve)
+    peer = h2.dial(driver.port, window=1000)
+    stream = peer.open(method="CONNECT", fields=[(":protocol", "websocket")], end=False)
+    stream.held = True
+    peer.until(lambda: stream.body)
+    peer.write(stream, b".", end=False)
+    until(lambda: driver.metrics()["skein_responses_cut_total"] == 1, "the node sees the reset")
+    peer.allow(stream, 10000)
+    assert peer.until(lambda: stream.reset) == h2.INTERNAL_ERROR
+    assert stream.body == BODY[:5000]
 
 
 def test_pings_do_not_keep_a_stalled_stream_open(world):

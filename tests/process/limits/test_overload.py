@@ -1,6 +1,7 @@
 """One client cannot take all connections, descriptors or handshakes of a node."""
 
 import contextlib
+import socket
 import ssl
 
 import pytest
@@ -52,6 +53,21 @@ def test_client_behind_the_offenders_address_is_served(tmp_path):
             slow[-1].send(UPLOAD)
         assert get(edge.http1(HOG))[0] == 200
         assert slow[0].response()[0] == 503
+
+
+def test_a_client_that_is_still_receiving_is_not_shed_as_idle(tmp_path):
+    with Edge(tmp_path, "--listen.maxConnections", "6") as edge:
+        edge.handlers["/large"] = lambda wire, _: wire.send(
+            b"HTTP/1.1 200 OK\r\nContent-Length: 12000\r\n\r\n" + bytes(12000))
+        reader = Wire(edge.enter_context(socket.socket()))
+        reader.sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 2048)
+        reader.sock.bind((HOG, 0))
+        reader.sock.connect(("127.0.0.1", edge.node.http_port))
+        reader.send(HANG.replace("/hang", "/large"))
+        edge.logged("/large")
+        for _ in range(7):  # the last two must replace idle ones, and the reader is the oldest
+            assert get(edge.http1(HOG))[0] == 200
+        assert len(reader.response()[2]) == 12000 and get(reader)[0] == 200
 
 
 def test_http2_streams_cannot_use_all_descriptors(tmp_path):
