@@ -132,7 +132,7 @@ class SlowSite(Site):
         return [processes[-1] for processes in self.processes.values()]
 
     def limit_windows(self, buffer_bytes):
-        """Gives far sockets a fixed receive buffer, so that they share the link evenly and do not overflow its queue."""
+        """Gives far sockets a fixed receive buffer, so that they share the link evenly and without loss."""
         with self.link.far():
             self.link.sysctl("ipv4/tcp_rmem", f"4096 {buffer_bytes} {buffer_bytes}")
 

@@ -13,7 +13,8 @@ enum {
     POLL_MIN_MS = 100,
     POLL_MAX_MS = 2000,
     SAMPLE_MS = 40,
-    UNSENT_MS = 10,
+    UNSENT_MS = 10, /* at most a quarter of a sample, or filling the queue would raise its limit */
+    FAST_BYTES = 64 << 10,
 };
 
 /* The kernel counts a FIN as one byte. */
@@ -69,6 +70,9 @@ void unsent_limit_update(struct unsent_limit *limit, int fd, uint64_t written, u
     }
     uint64_t elapsed_ms = now_ms - limit->since_ms;
     uint64_t wanted = (written - limit->written) * UNSENT_MS / MAX(elapsed_ms, (uint64_t)SAMPLE_MS);
+    if (wanted > FAST_BYTES) {
+        wanted *= 2; /* saves wake-ups; the path itself holds much more at this rate */
+    }
     /* The limit rises immediately, and falls by at most half per sample. */
     uint32_t bytes = limit->bytes >> MIN(elapsed_ms / SAMPLE_MS, (uint64_t)31);
     if (elapsed_ms >= SAMPLE_MS) {

@@ -32,8 +32,8 @@ struct delivery delivery_measure(int fd, uint64_t written, uint64_t queued, uint
  * until its next measurement, or 0 if the peer has made no progress for limit_ms. */
 uint64_t delivery_wait_ms(uint64_t progress_ms, uint32_t limit_ms, uint64_t now_ms);
 
-/* Limits the bytes that the kernel holds but has not sent yet to 10 ms at the current rate, so that
- * a writer follows the peer's pace. All zero is no limit. */
+/* Limits the bytes that the kernel holds but has not sent yet to 10 or 20 ms at the current rate,
+ * so that a writer follows the peer's pace. All zero is no limit. */
 struct unsent_limit {
     uint64_t since_ms; /* the current sample of the rate began */
     uint64_t written;  /* by then */

@@ -11,11 +11,13 @@ enum {
     FORWARDED_LINGER_MS = 2000,
 };
 
-/* An endpoint that is about to be reset needs no more data. */
+/* An endpoint that is about to be reset needs no more data, and a short upload is not worth holding
+ * its connection slot for. */
 static bool has_undelivered(struct tcp *tcp)
 {
     return tcp_flow_undelivered(tcp, &tcp->down) != 0 ||
-           (!tcp->reset && tcp_flow_undelivered(tcp, &tcp->up) != 0);
+           (!tcp->reset && tcp->up.bytes > DELIVERY_SMALL_BYTES &&
+            tcp_flow_undelivered(tcp, &tcp->up) != 0);
 }
 
 /* The last bytes of a flow wait in the kernel for the FIN. A FIN before a reset would make
