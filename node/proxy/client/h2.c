@@ -12,12 +12,16 @@
 #include <utlist.h>
 
 /* client_stream.h describes the flood budget. PING, SETTINGS, empty DATA, WINDOW_UPDATE and
- * PRIORITY draw on it. nghttp2 handles floods of CONTINUATION frames, and streams beyond the limit.
+ * priorities draw on it. nghttp2 handles floods of CONTINUATION frames, and streams beyond the
+ * limit.
  */
 enum {
     H2_PATIENCE_BYTES = 1024, /* of a response: some clients acknowledge each 4 KiB, twice */
     H2_OUTBOUND_MAX = 10000,  /* frames that wait because the client does not read */
     H2_WRITE_BYTES = 49152,   /* written at once, and one frame more */
+    H2_UNSENT_BYTES_MAX = 4 << 20,
+    /* Reopened on receipt, also for a paused stream, when half of it is used. */
+    H2_CONNECTION_WINDOW = 2 * RECEIVE_CHARGE_MAX,
 };
 
 static struct worker *worker_of(const struct client *client)
@@ -56,22 +60,42 @@ static void charge_reset(struct h2 *h2)
     }
 }
 
+static void charge_frame(struct client *client, int32_t units)
+{
+    struct h2 *h2 = client->h2;
+    h2->mux.flood_budget -= units;
+    if (h2->mux.flood_budget < 0 && !h2->flooded) {
+        h2->flooded = true;
+        stat_add(&worker_of(client)->stats, STAT_H2_FLOOD, 1);
+        h2_refuse_streams(client);
+    }
+}
+
 static int on_begin_frame(nghttp2_session *session, const nghttp2_frame_hd *hd, void *arg)
 {
     struct client *client = arg;
     (void)session;
     bool is_data =
         hd->type == NGHTTP2_DATA && (hd->length != 0 || (hd->flags & NGHTTP2_FLAG_END_STREAM) != 0);
-    struct h2 *h2 = client->h2;
-    if (!is_data && (hd->type != NGHTTP2_HEADERS || h2->flooded)) {
-        h2->mux.flood_budget--;
-    }
-    if (h2->mux.flood_budget < 0 && !h2->flooded) {
-        h2->flooded = true;
-        stat_add(&worker_of(client)->stats, STAT_H2_FLOOD, 1);
-        h2_refuse_streams(client);
-    }
+    charge_frame(client, !is_data && (hd->type != NGHTTP2_HEADERS || client->h2->flooded));
     return 0;
+}
+
+/* A stream that has closed needs no priority, so the result does not matter. */
+static void set_priority(struct h2 *h2, int32_t id, nghttp2_extpri priority)
+{
+    (void)nghttp2_session_change_extpri_stream_priority(h2->session, id, &priority, 0);
+}
+
+static void update_priority(struct client *client, struct h2_priority_update update)
+{
+    struct h2 *h2 = client->h2;
+    charge_frame(client, 1);
+    if (update.stream_id > h2->last_accepted) {
+        h2->early_update = update;
+    } else {
+        set_priority(h2, update.stream_id, update.priority);
+    }
 }
 
 static int on_begin_headers(nghttp2_session *session, const nghttp2_frame *frame, void *arg)
@@ -95,8 +119,7 @@ static int on_begin_headers(nghttp2_session *session, const nghttp2_frame *frame
         /* Unless the client says otherwise (RFC 9218), responses take turns: a large one is not to
          * keep others waiting. */
         const nghttp2_extpri turns = {.urgency = NGHTTP2_EXTPRI_DEFAULT_URGENCY, .inc = 1};
-        (void)nghttp2_session_change_extpri_stream_priority(session, frame->hd.stream_id, &turns,
-                                                            0);
+        set_priority(client->h2, frame->hd.stream_id, turns);
     }
     return 0;
 }
@@ -117,10 +140,10 @@ static void take_headers(struct client *client, const nghttp2_frame *frame,
 {
     struct h2 *h2 = client->h2;
     if (frame->headers.cat == NGHTTP2_HCAT_REQUEST) {
-        if (h2->head.priority.len != 0) {
-            const nghttp2_extpri priority = h2_block_priority(&h2->head);
-            (void)nghttp2_session_change_extpri_stream_priority(h2->session, frame->hd.stream_id,
-                                                                &priority, 0);
+        if (UNLIKELY(h2->early_update.stream_id == frame->hd.stream_id)) {
+            set_priority(h2, frame->hd.stream_id, h2->early_update.priority);
+        } else if (h2->head.priority.len != 0) {
+            set_priority(h2, frame->hd.stream_id, h2_block_priority(&h2->head));
         }
         client->start_ns = stream->base.start_ns;
         client_stream_request(&stream->base, &h2->head, h2->head_size,
@@ -256,7 +279,8 @@ static void end_session(struct client *client)
     client_end_h2(client);
 }
 
-/* Frames go into the socket while it takes them, many at once. */
+/* Frames go into the socket while it takes them, many at once. An urgent response cannot overtake
+ * what is written, so the socket takes little more than it can send. */
 static void pump(struct client *client)
 {
     struct h2 *h2 = client->h2;
@@ -264,11 +288,13 @@ static void pump(struct client *client)
     struct buf *out = &worker_of(client)->head_out;
     ssize_t n = 1;
     h2->mux.inside = true;
-    while (n > 0 && sock_waiting(sock) <= SOCK_FULL_BYTES) {
+    while (n > 0 && sock_waiting(sock) < SOCK_FULL_BYTES) {
         const uint8_t *bytes;
+        unsent_limit_update(&h2->unsent, sock->fd, sock->sent, H2_UNSENT_BYTES_MAX, now_of(client));
+        sock->paced = sock->told_room && h2->unsent.bytes < H2_WRITE_BYTES;
+        size_t batch = sock->paced ? (size_t)H2_FRAME_BYTES : (size_t)H2_WRITE_BYTES;
         buf_reset(out);
-        while (out->len < H2_WRITE_BYTES &&
-               (n = nghttp2_session_mem_send(h2->session, &bytes)) > 0) {
+        while (out->len < batch && (n = nghttp2_session_mem_send(h2->session, &bytes)) > 0) {
             (void)buf_put(out, bytes, (size_t)n); /* there is room for the largest frame */
         }
         sock_write(sock, out->data, out->len);
@@ -328,8 +354,9 @@ void h2_flush_soon(struct client *client)
 }
 
 /* Passes input to nghttp2 and reports the errors that it ignores. Negative: nghttp2's error. */
-static ssize_t receive(struct h2 *h2, const uint8_t *bytes, size_t len)
+static ssize_t receive(struct client *client, const uint8_t *bytes, size_t len)
 {
+    struct h2 *h2 = client->h2;
     while (len != 0) {
         struct h2_frame_error error;
         size_t used = h2_frames_scan(&h2->frames, bytes, len, &error);
@@ -342,6 +369,8 @@ static ssize_t receive(struct h2 *h2, const uint8_t *bytes, size_t len)
                                             error.code);
         } else if (error.code != 0) {
             return nghttp2_session_terminate_session2(h2->session, h2->last_accepted, error.code);
+        } else if (h2->frames.update.stream_id != 0) {
+            update_priority(client, h2->frames.update);
         }
         bytes += used;
         len -= used;
@@ -354,7 +383,7 @@ void h2_input(struct client *client, const char *bytes, size_t len)
     struct h2 *h2 = client->h2;
     client_mux_refill(&h2->mux);
     h2->mux.inside = true;
-    ssize_t n = receive(h2, (const uint8_t *)bytes, len);
+    ssize_t n = receive(client, (const uint8_t *)bytes, len);
     h2->mux.inside = false;
     if (!h2->in_block) { /* a connection holds memory only for an incomplete header block */
         h2_block_move_memory(&worker_of(client)->spare_block, &h2->head);
@@ -466,7 +495,7 @@ void h2_begin(struct client *client)
     int rc = nghttp2_submit_settings(h2->session, NGHTTP2_FLAG_NONE, settings, ARRAY_LEN(settings));
     ASSERT(rc == 0);
     rc = nghttp2_session_set_local_window_size(h2->session, NGHTTP2_FLAG_NONE, 0,
-                                               MUX_CONNECTION_WINDOW);
+                                               H2_CONNECTION_WINDOW);
     ASSERT(rc == 0);
     stat_add(&worker->stats, STAT_H2_CONNECTIONS, 1);
     counter_add(&worker->stats.h2_clients, 1);
@@ -500,6 +529,7 @@ void h2_part(struct client *client)
     if (!h2->parting) {
         h2->parting = true;
         h2->mux.since_ms = now_of(client);
+        h2->notice_end = h2_output_position(client) + 1;
         (void)nghttp2_submit_shutdown_notice(h2->session);
         (void)nghttp2_submit_ping(h2->session, NGHTTP2_FLAG_NONE, NULL);
         worker_deadline(worker_of(client), &client->timer, MUX_GOAWAY_MS);
@@ -543,12 +573,37 @@ void h2_idle(struct client *client)
     }
 }
 
-/* The client takes nothing of what is there for it. */
-static bool is_stuck(struct client *client)
+/* Acknowledgements count only up to the position `end`. Later ones may be for PING responses or for
+ * other streams, which must not keep a stalled stream open. */
+static void credit_progress(const struct delivery *delivery, uint64_t *end, uint64_t *progress_ms)
 {
-    uint64_t idle_ms = now_of(client) - client->h2->mux.moved_ms;
-    return sock_waiting(&client->sock) != 0 ? !sock_progressed(&client->sock)
-                                            : idle_ms >= client->client_ms;
+    if (*end != 0) {
+        *progress_ms = MAX(*progress_ms, delivery->progress_ms);
+        *end = delivery->undelivered != 0 && delivery->delivered < *end ? *end : 0;
+    }
+}
+
+void h2_note_delivery(struct client *client, const struct delivery *delivery)
+{
+    struct h2 *h2 = client->h2;
+    struct client_stream *stream;
+    credit_progress(delivery, &h2->data_end, &h2->mux.moved_ms);
+    credit_progress(delivery, &h2->notice_end, &h2->mux.since_ms);
+    client->progress_ms = MAX(client->progress_ms, h2->mux.moved_ms);
+    DL_FOREACH (h2->mux.streams, stream) {
+        if (stream->discarding) {
+            h2_stream_of(stream)->data_end = 0;
+        }
+        credit_progress(delivery, &h2_stream_of(stream)->data_end, &stream->progress_ms);
+    }
+}
+
+/* Output waits for the socket, and the client has acknowledged none for the stream's timeout. */
+static bool has_stopped_reading(const struct client *client, const struct client_stream *stream)
+{
+    uint32_t limit_ms =
+        stream->heading || stream->discarding ? client->client_ms : stream->client_ms;
+    return sock_waiting(&client->sock) != 0 && now_of(client) - client->progress_ms >= limit_ms;
 }
 
 /* Each stream has its own limit; the entry in the wheel stands for the first that is due. May end
@@ -557,15 +612,14 @@ static void time_streams(struct client *client)
 {
     struct client_stream *stream, *next;
     uint64_t now_ms = now_of(client);
-    bool asked = false, stuck = false;
+    bool stuck =
+        sock_waiting(&client->sock) == 0 && now_ms - client->h2->mux.moved_ms >= client->client_ms;
     DL_FOREACH_SAFE (client->h2->mux.streams, stream, next) {
         bool is_due = client_stream_due_ms(stream) <= now_ms;
         if (is_due && stream->delays_end) {
             h2_stream_send_delayed_end(h2_stream_of(stream));
         } else if (is_due) {
-            stuck = asked ? stuck : is_stuck(client);
-            asked = true;
-            if (stuck && sock_waiting(&client->sock) != 0) {
+            if (has_stopped_reading(client, stream)) {
                 client_lost(client); /* it would not hear of it either */
                 return;
             }
@@ -574,6 +628,9 @@ static void time_streams(struct client *client)
     }
     DL_FOREACH (client->h2->mux.streams, stream) {
         client_stream_arm(stream);
+        if (h2_stream_of(stream)->data_end != 0) {
+            arm(client, h2_stream_measure_ms(stream));
+        }
     }
 }
 
@@ -581,15 +638,22 @@ void h2_timeout(struct client *client)
 {
     struct h2 *h2 = client->h2;
     uint64_t now_ms = now_of(client);
-    if (h2->parting && !h2->parted && now_ms - h2->mux.since_ms >= MUX_GOAWAY_MS) {
+    bool is_receiving = client_delivery(client).undelivered != 0 &&
+                        now_ms - client->progress_ms < client->client_ms;
+    bool is_overdue = h2->parting && now_ms - h2->mux.since_ms >= MUX_GOAWAY_MS;
+    if (is_overdue && !h2->parted && !(is_receiving && h2->notice_end != 0)) {
         say_last(client); /* it does not answer */
         h2->mux.since_ms = now_ms;
-    } else if (h2->mux.streams == NULL && h2->parted &&
-               now_ms - h2->mux.since_ms >= MUX_GOAWAY_MS) {
+    } else if (is_overdue && h2->parted && h2->mux.streams == NULL &&
+               (!is_receiving || h2->flooded)) {
         client_lost(client); /* nor does it take what is said */
         return;
     } else if (h2->mux.streams == NULL && !h2->parting) {
-        h2_part(client);
+        if (is_receiving && h2->data_end != 0) {
+            arm(client, now_ms + MIN(client->keepalive_ms, client->client_ms));
+        } else {
+            h2_part(client);
+        }
         return;
     }
     if (h2->mux.streams != NULL) {

@@ -4,6 +4,7 @@
 #include "node/base/mem.h"
 #include "node/proxy/base/ops_check.h"
 #include "node/proxy/client/h2_int.h"
+#include "node/proxy/io/round_trip.h"
 #include "node/proxy/io/socket.h"
 #include "node/proxy/worker/proxy_int.h"
 
@@ -91,6 +92,10 @@ static void mux_reset(struct client_stream *base, enum stream_error error)
         [STREAM_INTERNAL] = NGHTTP2_INTERNAL_ERROR,
         [STREAM_STALLED] = NGHTTP2_CANCEL,
     };
+    if (error == STREAM_INTERNAL && base->tunnel && h2_stream_of(base)->out.len != 0) {
+        h2_stream_of(base)->broken = true; /* the endpoint's last message may be complete */
+        return;
+    }
     if (error == STREAM_INTERNAL) {
         h2_push(h2_stream_of(base)->client); /* what there is of the response */
     }
@@ -134,15 +139,21 @@ static void open_window(struct client_stream *base, size_t len)
 {
     struct h2_stream *stream = h2_stream_of(base);
     /* This fails for lack of memory only. */
-    (void)nghttp2_session_consume_stream(session_of(stream), id_of(stream), len);
+    (void)nghttp2_submit_window_update(session_of(stream), NGHTTP2_FLAG_NONE, id_of(stream),
+                                       (int32_t)len);
     h2_flush_soon(stream->client);
 }
 
-static void widen_window(struct client_stream *base)
+static size_t credit(struct client_stream *base)
 {
     const struct h2_stream *stream = h2_stream_of(base);
-    (void)nghttp2_session_set_local_window_size(session_of(stream), NGHTTP2_FLAG_NONE,
-                                                id_of(stream), MUX_WIDE_WINDOW);
+    int32_t size = nghttp2_session_get_stream_local_window_size(session_of(stream), id_of(stream));
+    return size > 0 ? (size_t)size : 0;
+}
+
+static uint32_t round_trip_us(const struct client_mux *mux)
+{
+    return io_round_trip_us(client_of_conn(mux->conn)->sock.fd);
 }
 
 void h2_stream_end(struct h2_stream *stream, bool has_trailers)
@@ -201,7 +212,12 @@ static ssize_t on_read(nghttp2_session *session, int32_t id, uint8_t *room, size
     (void)arg;
     size_t n = take_out(stream, room, MIN(len, (size_t)H2_FRAME_BYTES));
     h2->stirred = h2->stirred || (stream->base.full && stream->out.len <= MUX_LOW_BYTES);
-    bool is_complete = stream->out.len + stream->lent_len == 0 && stream->base.ended;
+    if (UNLIKELY(n == 0 && stream->broken)) {
+        stream->aborted = true;
+        return NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE; /* nghttp2 sends INTERNAL_ERROR */
+    }
+    bool is_complete =
+        stream->out.len + stream->lent_len == 0 && stream->base.ended && !stream->broken;
     if (is_complete && must_delay_end(&stream->base)) {
         stream->base.delays_end = true;
         client_stream_sent(&stream->base);
@@ -218,8 +234,13 @@ static ssize_t on_read(nghttp2_session *session, int32_t id, uint8_t *room, size
         return NGHTTP2_ERR_DEFERRED;
     }
     h2->mux.moved_ms = worker_now(worker_of(stream));
+    h2->data_end = h2_output_position(stream->client) + worker_of(stream)->head_out.len + n;
     if (LIKELY(!stream->base.discarding)) { /* a delayed end does not extend the upload's limits */
         stream->base.progress_ms = h2->mux.moved_ms;
+        if (stream->data_end == 0 && !is_complete) {
+            h2_arm(&h2->mux, h2_stream_measure_ms(&stream->base));
+        }
+        stream->data_end = h2->data_end;
     }
     return (ssize_t)n;
 }
@@ -304,7 +325,8 @@ const struct client_mux_ops h2_mux_ops = {
     .send_end = send_end,
     .reset = mux_reset,
     .open_window = open_window,
-    .widen_window = widen_window,
+    .credit = credit,
+    .round_trip_us = round_trip_us,
     .on_early_success = open_windows,
     .arm = h2_arm,
     .local = mux_local,

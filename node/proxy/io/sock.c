@@ -33,12 +33,12 @@ void sock_init(struct sock *sock, struct worker *worker, const struct sock_ops *
     sock->out = (struct chunkq){0};
     sock->sent = 0;
     sock->failed = 0;
-    sock->stall_mark = 0;
+    sock->delivery_mark = 0;
     sock->watched = sock->readable = sock->wary = sock->paused = false;
     sock->eof = sock->dirty = false;
     sock->late = sock->fresh = sock->ready = sock->start = sock->unread = false;
     sock->connecting = sock->writing = sock->told_room = sock->full = sock->want_drain = false;
-    sock->finished = sock->corked = sock->write_dead = sock->closing = false;
+    sock->finished = sock->corked = sock->paced = sock->write_dead = sock->closing = false;
 }
 
 /* EADDRNOTAVAIL means either that no port is free or that the node has no source address for this
@@ -346,10 +346,10 @@ static __attribute__((noinline)) ssize_t send_all(struct sock *sock, const char 
 
 /* Send the queue and the piece behind it, once. Returns what the kernel took, or -1 and errno. */
 static inline __attribute__((always_inline)) ssize_t sock_send(struct sock *sock, const char *bytes,
-                                                               size_t len)
+                                                               size_t len, int flags)
 {
     const struct chunk *head = sock->out.head;
-    int flags = MSG_NOSIGNAL | (sock->corked ? MSG_MORE : 0);
+    flags |= MSG_NOSIGNAL | (sock->corked ? MSG_MORE : 0);
     if (head != NULL && head->next == NULL && len == 0) {
         return direct_send(sock->fd, head->bytes + head->start, head->end - head->start, flags);
     }
@@ -370,7 +370,7 @@ size_t sock_send_wire(struct sock *sock, const char *bytes, size_t len)
 {
     size_t taken = 0;
     if (!sock->writing) {
-        ssize_t n = sock_send(sock, bytes, len);
+        ssize_t n = sock_send(sock, bytes, len, sock->paced ? MSG_EOR : 0);
         if (n < 0 && errno != EAGAIN && errno != EINTR) {
             sock->failed = errno;
             sock->write_dead = true;
@@ -416,7 +416,7 @@ void sock_write(struct sock *sock, const char *bytes, size_t len)
         return;
     }
     if (len >= SOCK_DIRECT_BYTES && !sock->writing && !sock->connecting) {
-        ssize_t n = sock_send(sock, bytes, len);
+        ssize_t n = sock_send(sock, bytes, len, sock->paced ? MSG_EOR : 0);
         if (n < 0 && errno != EAGAIN && errno != EINTR) {
             sock->failed = errno;
             sock->write_dead = true;
@@ -446,7 +446,7 @@ size_t sock_send_file(struct sock *sock, int file, uint64_t offset, size_t len)
     if (sock->out.len != 0) {
         bool corked = sock->corked;
         sock->corked = true; /* the head leaves with the body */
-        n = sock_send(sock, NULL, 0);
+        n = sock_send(sock, NULL, 0, 0);
         sock->corked = corked;
         (void)sock_taken(sock, (size_t)MAX(n, 0));
     }
@@ -518,7 +518,7 @@ void sock_push(struct sock *sock)
     if (sock->out.len == 0) {
         return;
     }
-    ssize_t n = sock_send(sock, NULL, 0);
+    ssize_t n = sock_send(sock, NULL, 0, 0);
     if (n > 0) {
         (void)sock_taken(sock, (size_t)n);
     }
@@ -603,7 +603,7 @@ static ssize_t settle_once(struct sock *sock)
     if (sock->out.len == 0) {
         return 0;
     }
-    ssize_t n = sock_send(sock, NULL, 0);
+    ssize_t n = sock_send(sock, NULL, 0, 0);
     if (n < 0 && errno != EAGAIN && errno != EINTR) {
         tell_failure(sock, errno);
         return -1;
@@ -669,11 +669,17 @@ void sock_end(struct sock *sock)
     }
 }
 
-bool sock_progressed(struct sock *sock)
+void sock_mark_truncated(struct sock *sock)
 {
-    bool moved = (uint32_t)sock->sent != sock->stall_mark || sock_waiting(sock) == 0;
-    sock->stall_mark = (uint32_t)sock->sent;
-    return moved;
+    if (sock->tls != NULL) {
+        sock->tls->ended = true;
+    }
+}
+
+struct delivery sock_delivery(struct sock *sock)
+{
+    return delivery_measure(sock->fd, sock->sent, sock_waiting(sock), &sock->delivery_mark,
+                            io_loop_of(sock->worker)->now_ms);
 }
 
 bool sock_is_quiet(const struct sock *sock)
