@@ -21,6 +21,7 @@
 #include "node/proxy/base/body_budget.h"
 #include "node/proxy/base/local_refs.h"
 #include "node/proxy/base/pool.h"
+#include "node/proxy/base/receive_window.h"
 #include "node/proxy/io/io_loop.h"
 #include "node/proxy/io/splice.h"
 #include "node/proxy/io/worker_mail.h"
@@ -138,6 +139,7 @@ struct worker {
     struct stats stats;
     void *filter_states[FILTERS_MAX]; /* by row; NULL until it is first needed */
     struct body_budget body_budget;
+    struct receive_budget receive_budget;
     struct quic_worker *quic;       /* HTTP/3 connections; allocated on first use */
     struct quic_steering *steering; /* quic/quic_steer.h */
     struct datagram_hop *datagram_hop;
