@@ -23,6 +23,12 @@ static struct client_stream *of_side(const struct client_side *side)
 
 /* ---- the connection ---- */
 
+static uint32_t measure_round_trip_us(struct receive_account *account)
+{
+    const struct client_mux *mux = CONTAINER_OF(account, struct client_mux, windows);
+    return mux->ops->round_trip_us(mux);
+}
+
 void client_mux_init(struct client_mux *mux, const struct client_mux_ops *ops,
                      struct worker *worker, struct client_conn *conn, enum http_version version)
 {
@@ -33,6 +39,10 @@ void client_mux_init(struct client_mux *mux, const struct client_mux_ops *ops,
                                .since_ms = now_ms,
                                .moved_ms = now_ms,
                                .refilled_ms = now_ms,
+                               .windows = {.budget = &worker->receive_budget,
+                                           .measure_round_trip_us = measure_round_trip_us,
+                                           .initial = MUX_STREAM_WINDOW,
+                                           .wide_left = MUX_WIDE_STREAMS_MAX},
                                .flood_budget = FLOOD_BUDGET_MAX,
                                .version = (uint8_t)version};
 }
@@ -76,9 +86,17 @@ void client_stream_open(struct client_stream *stream, struct client_mux *mux, in
 /* Reopens the stream's window for what was forwarded or discarded. */
 static void pay_owed(struct client_stream *stream)
 {
-    if (stream->owed != 0) {
-        stream->mux->ops->open_window(stream, stream->owed);
+    struct client_mux *mux = stream->mux;
+    if (stream->request_done) {
+        receive_window_release(&stream->window, &mux->windows);
+    } else if (stream->owed != 0) {
+        size_t forwarded = stream->side.exchange != NULL ? stream->owed : 0;
+        size_t added = receive_window_refill(&stream->window, &mux->windows, forwarded,
+                                             mux->ops->credit(stream), worker_turn_ns(mux->worker));
         stream->owed = 0;
+        if (added != 0) {
+            mux->ops->open_window(stream, added);
+        }
     }
 }
 
@@ -109,7 +127,7 @@ void client_stream_close(struct client_stream *stream)
         exchange_client_gone(stream->side.exchange);
     }
     discharge(stream);
-    stream->mux->wide_streams -= stream->wide;
+    receive_window_release(&stream->window, &stream->mux->windows);
     if (UNLIKELY(stream->websocket != NULL)) {
         stream_websocket_free(stream);
     }
@@ -271,16 +289,9 @@ void client_stream_data(struct client_stream *stream, const char *bytes, size_t 
         uint64_t latest_ms = stream->discard_until_ms - stream->client_ms;
         stream->progress_ms = MIN(worker_now(mux->worker), latest_ms);
     }
-    if (stream->held && stream->side.exchange != NULL) {
-        return;
+    if (!stream->held || stream->side.exchange == NULL) {
+        pay_owed(stream);
     }
-    if (stream->taken >= MUX_STREAM_WINDOW && !stream->wide && !stream->ended &&
-        mux->wide_streams < MUX_WIDE_STREAMS_MAX) {
-        stream->wide = true; /* over a long distance a small window is slow */
-        mux->wide_streams++;
-        mux->ops->widen_window(stream);
-    }
-    pay_owed(stream);
 }
 
 void client_stream_end(struct client_stream *stream, struct h2_block *trailers)
@@ -288,6 +299,9 @@ void client_stream_end(struct client_stream *stream, struct h2_block *trailers)
     struct exchange *exchange = stream->side.exchange;
     stream->request_done = true;
     client_stream_touch(stream);
+    if (!stream->held) {
+        pay_owed(stream);
+    }
     if (exchange == NULL) {
         return;
     }

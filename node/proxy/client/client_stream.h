@@ -16,9 +16,7 @@ enum {
     MUX_STREAMS_DEFAULT = 100,
     MUX_FIELDS_MAX = WORKER_FIELDS_MAX + 256, /* of a response, with what policies add */
     MUX_STREAM_WINDOW = 65535,                /* of a request body at first */
-    MUX_WIDE_WINDOW = 1 << 19,                /* of a large one, whose speed it limits */
-    MUX_WIDE_STREAMS_MAX = 4,                 /* bounds the request bytes that a client buffers */
-    MUX_CONNECTION_WINDOW = 1 << 22,          /* reopened on receipt, also for a paused stream */
+    MUX_WIDE_STREAMS_MAX = 4,                 /* see receive_account.wide_left */
     MUX_LOW_BYTES = SOCK_FULL_BYTES / 2,      /* of a response: the endpoint is resumed */
     MUX_GOAWAY_MS = 1000,                     /* between the two GOAWAY frames */
 };
@@ -52,11 +50,11 @@ struct client_mux {
     uint64_t since_ms;             /* it has no stream, or it sent GOAWAY */
     uint64_t moved_ms;             /* response data last made progress */
     uint64_t refilled_ms;
+    struct receive_account windows;
     int32_t flood_budget;
     uint16_t exchanges; /* streams with `charged` */
-    uint16_t wide_streams;
-    uint8_t version; /* enum http_version */
-    bool inside;     /* the protocol's library is calling, so the connection must stay */
+    uint8_t version;    /* enum http_version */
+    bool inside;        /* the protocol's library is calling, so the connection must stay */
 };
 
 struct client_stream {
@@ -72,7 +70,8 @@ struct client_stream {
     uint64_t taken;     /* bytes of the request body so far */
     uint64_t announced; /* the request's Content-Length; UINT64_MAX: none */
     uint64_t left;      /* bytes of the response body to come; without a length: very many */
-    size_t owed;        /* request bytes for which the window has not been reopened */
+    size_t owed;        /* request bytes that `window` has not counted yet */
+    struct receive_window window;
     struct stream_websocket *websocket; /* NULL: an ordinary request */
     uint32_t client_ms;
 
@@ -82,7 +81,6 @@ struct client_stream {
     bool tunnel : 1;     /* the WebSocket is open */
     bool declined : 1;   /* the response has a status of 300 or above */
     bool held : 1;       /* the exchange has paused the request body */
-    bool wide : 1;       /* its window is that of large bodies */
     bool ended : 1;      /* the whole response has been given to the protocol */
     bool full : 1;       /* the exchange has been told to pause the response */
     bool charged : 1;    /* counts in the descriptor budget */
@@ -104,8 +102,10 @@ struct client_mux_ops {
     void (*reset)(struct client_stream *stream, enum stream_error error);
     /* The client may send `len` more bytes of the request body. */
     void (*open_window)(struct client_stream *stream, size_t len);
-    /* The stream's window grows to MUX_WIDE_WINDOW. */
-    void (*widen_window)(struct client_stream *stream);
+    /* How many bytes of the request body the client may still send. */
+    size_t (*credit)(struct client_stream *stream);
+    /* As in receive_account. */
+    uint32_t (*round_trip_us)(const struct client_mux *mux);
     /* The connection's timer must fire no later than this. */
     void (*arm)(struct client_mux *mux, uint64_t due_ms);
     /* As in client_ops. */

@@ -18,6 +18,8 @@ enum {
     H2_PATIENCE_BYTES = 1024, /* of a response: some clients acknowledge each 4 KiB, twice */
     H2_OUTBOUND_MAX = 10000,  /* frames that wait because the client does not read */
     H2_WRITE_BYTES = 49152,   /* written at once, and one frame more */
+    /* Reopened on receipt, also for a paused stream, when half of it is used. */
+    H2_CONNECTION_WINDOW = 2 * RECEIVE_CHARGE_MAX,
 };
 
 static struct worker *worker_of(const struct client *client)
@@ -466,7 +468,7 @@ void h2_begin(struct client *client)
     int rc = nghttp2_submit_settings(h2->session, NGHTTP2_FLAG_NONE, settings, ARRAY_LEN(settings));
     ASSERT(rc == 0);
     rc = nghttp2_session_set_local_window_size(h2->session, NGHTTP2_FLAG_NONE, 0,
-                                               MUX_CONNECTION_WINDOW);
+                                               H2_CONNECTION_WINDOW);
     ASSERT(rc == 0);
     stat_add(&worker->stats, STAT_H2_CONNECTIONS, 1);
     counter_add(&worker->stats.h2_clients, 1);

@@ -4,6 +4,7 @@
 #include "node/base/mem.h"
 #include "node/proxy/base/ops_check.h"
 #include "node/proxy/client/h2_int.h"
+#include "node/proxy/io/round_trip.h"
 #include "node/proxy/io/socket.h"
 #include "node/proxy/worker/proxy_int.h"
 
@@ -134,15 +135,21 @@ static void open_window(struct client_stream *base, size_t len)
 {
     struct h2_stream *stream = h2_stream_of(base);
     /* This fails for lack of memory only. */
-    (void)nghttp2_session_consume_stream(session_of(stream), id_of(stream), len);
+    (void)nghttp2_submit_window_update(session_of(stream), NGHTTP2_FLAG_NONE, id_of(stream),
+                                       (int32_t)len);
     h2_flush_soon(stream->client);
 }
 
-static void widen_window(struct client_stream *base)
+static size_t credit(struct client_stream *base)
 {
     const struct h2_stream *stream = h2_stream_of(base);
-    (void)nghttp2_session_set_local_window_size(session_of(stream), NGHTTP2_FLAG_NONE,
-                                                id_of(stream), MUX_WIDE_WINDOW);
+    int32_t size = nghttp2_session_get_stream_local_window_size(session_of(stream), id_of(stream));
+    return size > 0 ? (size_t)size : 0;
+}
+
+static uint32_t round_trip_us(const struct client_mux *mux)
+{
+    return io_round_trip_us(client_of_conn(mux->conn)->sock.fd);
 }
 
 void h2_stream_end(struct h2_stream *stream, bool has_trailers)
@@ -304,7 +311,8 @@ const struct client_mux_ops h2_mux_ops = {
     .send_end = send_end,
     .reset = mux_reset,
     .open_window = open_window,
-    .widen_window = widen_window,
+    .credit = credit,
+    .round_trip_us = round_trip_us,
     .on_early_success = open_windows,
     .arm = h2_arm,
     .local = mux_local,

@@ -84,6 +84,7 @@ struct quic_conn {
     uint64_t paced_ns;      /* `credit` was last refilled */
     int64_t credit;         /* bytes that pacing allows now */
     size_t excess_bytes;    /* of memory, beyond what every connection may have */
+    uint32_t round_trip_us; /* the shortest, as of the last flush that sent; 0: unknown */
     struct quic_error error;
     enum quic_state state;
     enum tls_quic_suite suite;

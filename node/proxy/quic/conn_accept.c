@@ -103,7 +103,7 @@ static void set_parameters(struct quic_conn *conn, const struct first_packet *fi
     params->initial_max_streams_uni = H3_UNI_STREAMS_MAX;
     params->initial_max_stream_data_bidi_remote = MUX_STREAM_WINDOW;
     params->initial_max_stream_data_uni = MUX_STREAM_WINDOW;
-    params->initial_max_data = MUX_CONNECTION_WINDOW;
+    params->initial_max_data = H3_CONNECTION_WINDOW;
     params->max_idle_timeout = MAX(idle_ms, (uint64_t)IDLE_MIN_MS) * NGTCP2_MILLISECONDS;
     params->active_connection_id_limit = 4;
     params->stateless_reset_token_present = 1;

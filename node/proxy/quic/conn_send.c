@@ -80,6 +80,7 @@ static double refill(struct quic_conn *conn, uint64_t now_ns)
 {
     ngtcp2_conn_info info;
     ngtcp2_conn_get_conn_info(conn->lib, &info);
+    conn->round_trip_us = info.min_rtt <= UINT32_MAX ? (uint32_t)(info.min_rtt / 1000) : 0;
     double rate = PACING_GAIN * (double)info.cwnd / (double)MAX(info.smoothed_rtt, (uint64_t)1);
     double burst = MIN(MAX(rate * BURST_MS * QUIC_NS_PER_MS, (double)BURST_MIN), (double)BURST_MAX);
     double credit = (double)conn->credit + rate * (double)(now_ns - conn->paced_ns);

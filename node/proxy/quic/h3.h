@@ -49,6 +49,7 @@ enum {
     H3_VARINT_MAX = 8,
     H3_CONTROL_MAX = 48, /* the stream type, SETTINGS and two GOAWAY frames */
     H3_OFFER_PIECES = 2,
+    H3_CONNECTION_WINDOW = 1 << 22, /* reopened on receipt, also for a paused stream */
 };
 
 /* ---- h3_control.c ---- */
@@ -113,6 +114,7 @@ struct h3_stream {
     struct h3_frame frame;
     struct buf section; /* a field section that is incomplete, or waits for what follows it */
     uint64_t window;    /* bytes by which the client's window is to be opened */
+    uint64_t granted;   /* bytes of the body that the client may send beyond the initial window */
 
     struct chunkq out;    /* frames that are not acknowledged yet, sent or not */
     struct chunk *cursor; /* has the first unsent byte, if there is one */

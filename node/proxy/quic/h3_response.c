@@ -281,13 +281,19 @@ static void open_window(struct client_stream *base, size_t len)
 {
     struct h3_stream *stream = of_base(base);
     stream->window += len;
+    stream->granted += len;
     h3_stream_changed(stream);
     quic_flush_soon(conn_of(stream));
 }
 
-static void widen_window(struct client_stream *base)
+static size_t credit(struct client_stream *base)
 {
-    open_window(base, MUX_WIDE_WINDOW - MUX_STREAM_WINDOW);
+    return (size_t)(MUX_STREAM_WINDOW + of_base(base)->granted - base->taken);
+}
+
+static uint32_t round_trip_us(const struct client_mux *mux)
+{
+    return quic_conn_of(mux)->round_trip_us;
 }
 
 static void local_address(const struct client_mux *mux, struct addr *ret_local)
@@ -308,7 +314,8 @@ const struct client_mux_ops h3_mux_ops = {
     .send_end = send_end,
     .reset = reset,
     .open_window = open_window,
-    .widen_window = widen_window,
+    .credit = credit,
+    .round_trip_us = round_trip_us,
     .arm = h3_arm,
     .local = local_address,
     .peer = peer_address,
