@@ -93,3 +93,14 @@ void receive_window_release(struct receive_window *window, struct receive_accoun
         *window = (struct receive_window){0};
     }
 }
+
+struct receive_window receive_window_detach(struct receive_window *window,
+                                            struct receive_account *account,
+                                            struct receive_account *ret_account)
+{
+    struct receive_window detached = {.sample_ns = window->sample_ns};
+    *ret_account = (struct receive_account){.budget = account->budget};
+    set_charge(&detached, ret_account, window->charged);
+    receive_window_release(window, account);
+    return detached;
+}

@@ -60,4 +60,10 @@ size_t receive_window_refill(struct receive_window *window, struct receive_accou
 /* Returns the stream's charge. Call when no more bytes can arrive and none wait. Idempotent. */
 void receive_window_release(struct receive_window *window, struct receive_account *account);
 
+/* Moves the charge to a window and an account that may outlive the connection, for bytes that still
+ * wait. These two are good only for receive_window_release. */
+struct receive_window receive_window_detach(struct receive_window *window,
+                                            struct receive_account *account,
+                                            struct receive_account *ret_account);
+
 #endif

@@ -15,7 +15,7 @@
 
 enum {
     MUX_STREAMS_MAX = 100,          /* per connection, unless the endpoint allows fewer */
-    MUX_STREAM_WINDOW = 256 * 1024, /* response bytes that may arrive for a paused client */
+    MUX_STREAM_WINDOW = 256 * 1024, /* of a response at first */
 };
 
 /* The size of a request body that is still arriving without Content-Length. */
@@ -32,6 +32,7 @@ struct mux {
     UT_hash_handle hh;  /* the endpoint slot's grpc_muxes, while `hashed` */
     struct addr client; /* the key */
     struct task flush;
+    struct receive_account windows;
     uint64_t unanswered_ms; /* when a request was sent that no input has followed; 0: none */
     uint32_t stream_count;
     uint32_t open_count; /* streams that have an id */
@@ -67,10 +68,11 @@ struct mux_stream {
     struct chunk *head; /* the encoded request, until it is submitted */
     struct chunkq body; /* request bytes that wait for a window */
     struct buf trailers;
+    struct receive_window window;
     uint64_t sent;
     uint64_t attempt_until_ms; /* deadline for the response head; 0: none */
     uint64_t left;             /* of a response body with `has_length` */
-    size_t uncredited;         /* response bytes for which the window has not been reopened */
+    size_t uncredited;         /* response bytes that `window` has not counted yet */
     int32_t id;                /* 0: not submitted yet */
     uint32_t error;            /* with `closed` */
     uint32_t promised; /* unsent body bytes for which the connection's window is set aside */
@@ -139,5 +141,10 @@ void mux_stream_data(struct mux_stream *stream, const char *bytes, size_t len);
 void mux_stream_end(struct mux_stream *stream, struct http_fields trailers);
 /* Reports the failure to the exchange. `cause` is for the access log and may be NULL. */
 void mux_stream_lose(struct mux_stream *stream, enum lost lost, int error, const char *cause);
+
+/* ---- mux_tail.c ---- */
+
+/* Frees a stream whose response is complete. The exchange ends when its client resumes. */
+void mux_tail_replace(struct mux_stream *stream, struct http_fields trailers);
 
 #endif

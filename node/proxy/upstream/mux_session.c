@@ -3,6 +3,7 @@
  */
 #include "node/base/mem.h"
 #include "node/proxy/base/ops_check.h"
+#include "node/proxy/io/round_trip.h"
 #include "node/proxy/io/sock_tls.h"
 #include "node/proxy/upstream/mux.h"
 
@@ -372,11 +373,19 @@ static void start_session(struct mux *mux)
     ASSERT(rc == 0);
 }
 
+static uint32_t measure_round_trip_us(struct receive_account *account)
+{
+    return io_round_trip_us(CONTAINER_OF(account, struct mux, windows)->up->sock.fd);
+}
+
 struct mux *mux_new(struct upstream *up)
 {
     struct mux *mux = mem_new(sizeof(*mux));
     uint32_t learned = endpoint_slot(up->endpoint, up->sock.worker->io.idx)->mux_streams_max;
     mux->up = up;
+    mux->windows = (struct receive_account){.budget = &up->sock.worker->receive_budget,
+                                            .measure_round_trip_us = measure_round_trip_us,
+                                            .initial = MUX_STREAM_WINDOW};
     mux->streams_max = learned != 0 ? learned : MUX_STREAMS_MAX;
     up->mux = mux;
     up->sock.ops = &mux_sock_ops;

@@ -79,6 +79,7 @@ static void stream_free(struct upstream_side *side)
     wheel_clear(&worker->io.wheel, &stream->continue_timer.entry);
     chunkq_clear(&worker->io.chunks, &stream->body);
     buf_deinit(&stream->trailers);
+    receive_window_release(&stream->window, &mux->windows);
     mux_detach(stream);
     mem_free(stream);
 }
@@ -383,10 +384,20 @@ static void side_end(struct upstream_side *side, struct http_fields trailers)
 
 static void reopen_window(struct mux_stream *stream)
 {
-    if (!stream->held && stream->uncredited != 0) {
-        (void)nghttp2_session_consume_stream(stream->mux->session, stream->id, stream->uncredited);
-        stream->uncredited = 0;
-        mux_flush_soon(stream->mux);
+    struct mux *mux = stream->mux;
+    if (stream->held || stream->uncredited == 0) {
+        return;
+    }
+    int32_t credit = nghttp2_session_get_stream_local_window_size(mux->session, stream->id);
+    size_t added = credit < 0
+                       ? 0 /* the stream is closed */
+                       : receive_window_refill(&stream->window, &mux->windows, stream->uncredited,
+                                               (size_t)credit, worker_turn_ns(mux_worker(mux)));
+    stream->uncredited = 0;
+    if (added != 0) { /* this fails only without memory */
+        (void)nghttp2_submit_window_update(mux->session, NGHTTP2_FLAG_NONE, stream->id,
+                                           (int32_t)added);
+        mux_flush_soon(mux);
     }
 }
 
@@ -424,6 +435,10 @@ void mux_stream_end(struct mux_stream *stream, struct http_fields trailers)
     int32_t id = stream->id;
     if (!stream->head_done || stream->left != 0) {
         lose_response(stream, LOST_GARBLED, "the stream ended early");
+        return;
+    }
+    if (UNLIKELY(stream->window.charged != 0) && stream->held) {
+        mux_tail_replace(stream, trailers);
         return;
     }
     if (stream->has_last_byte) {
