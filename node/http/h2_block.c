@@ -402,12 +402,11 @@ enum h1_fault h2_block_response_trailers(struct h2_block *block, struct http_fie
     return finish_trailers(block, true, ret_trailers);
 }
 
-nghttp2_extpri h2_block_priority(const struct h2_block *block)
+nghttp2_extpri h2_parse_priority(const char *list, size_t len)
 {
     nghttp2_extpri priority = {.urgency = NGHTTP2_EXTPRI_DEFAULT_URGENCY};
-    const char *list = block->text.data + block->priority.off;
     struct h1_span item;
-    for (size_t cursor = 0; h1_list_next(list, block->priority.len, &cursor, &item);) {
+    for (size_t cursor = 0; h1_list_next(list, len, &cursor, &item);) {
         const char *at = list + item.off;
         if (item.len == 3 && at[0] == 'u' && at[1] == '=' && at[2] >= '0' && at[2] <= '7') {
             priority.urgency = (uint32_t)(at[2] - '0');
@@ -416,6 +415,11 @@ nghttp2_extpri h2_block_priority(const struct h2_block *block)
         }
     }
     return priority;
+}
+
+nghttp2_extpri h2_block_priority(const struct h2_block *block)
+{
+    return h2_parse_priority(block->text.data + block->priority.off, block->priority.len);
 }
 
 void h2_block_salvage(const struct h2_block *block, struct h1_salvage *ret)

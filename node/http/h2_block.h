@@ -76,6 +76,8 @@ static inline size_t h2_block_count(const struct h2_block *block)
     return block->index.len / sizeof(struct h1_field);
 }
 
+/* Reads a Priority field value (RFC 9218). What is absent or invalid gets its default. */
+nghttp2_extpri h2_parse_priority(const char *list, size_t len);
 /* The priority that a request asks for (RFC 9218). Its Priority header must not be empty. */
 nghttp2_extpri h2_block_priority(const struct h2_block *block);
 
