@@ -78,6 +78,7 @@ size_t receive_window_refill(struct receive_window *window, struct receive_accou
     size_t free_size = window->is_wide ? RECEIVE_WIDE_BYTES : account->initial;
     size_t size = MAX(free_size, (size_t)window->wanted);
     size = MIN(size, free_size + charge_limit(window, account));
+    size = account->size_max != 0 ? MIN(size, (size_t)account->size_max) : size;
     /* Each update costs a frame. A window that limits the rate is worth more of them. */
     size_t step = window->wanted > free_size / 2 ? size / 8 : size / 2;
     size_t added = credit + step <= size ? size - credit : 0;

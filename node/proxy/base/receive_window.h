@@ -23,7 +23,7 @@ struct receive_budget {
     uint32_t charged;
 };
 
-/* One per connection. The owner sets the first four members, and zeroes the others. */
+/* One per connection. The owner sets the first five members, and zeroes the others. */
 struct receive_account {
     struct receive_budget *budget;
     /* Returns the connection's shortest round trip, or 0 if it is unknown. It is called at most
@@ -33,6 +33,7 @@ struct receive_account {
     /* So many more streams get RECEIVE_WIDE_BYTES free of charge, whatever their rate. They stay
      * fast when the budget is used up, or when a TCP proxy hides the real round trip. */
     uint32_t wide_left;
+    uint32_t size_max; /* of a window, if the protocol needs a lower limit; 0: none */
     uint32_t charged;
     uint32_t round_trip_us;
     uint64_t measure_at_ns;

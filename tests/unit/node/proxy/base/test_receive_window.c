@@ -165,6 +165,25 @@ static void wide_windows_need_neither_budget_nor_a_round_trip(void **state)
     assert_int_equal(budget.charged, RECEIVE_BUDGET_BYTES);
 }
 
+static void a_detached_charge_outlives_its_connection(void **state)
+{
+    (void)state;
+    struct receive_budget budget = {0};
+    struct connection connection = connection_of(&budget, FAR_US);
+    connection.account.size_max = 2 * MIB;
+    struct stream stream = stream_of(&connection);
+    run(&stream, SIZE_MAX, 8);
+    uint32_t charged = budget.charged;
+    assert_in_range(charged, MIB, 2 * MIB);
+    struct receive_account account;
+    struct receive_window window =
+        receive_window_detach(&stream.window, &connection.account, &account);
+    assert_int_equal(connection.account.charged, 0);
+    assert_int_equal(budget.charged, charged);
+    receive_window_release(&window, &account);
+    assert_int_equal(budget.charged, 0);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -173,6 +192,7 @@ int main(void)
         cmocka_unit_test(a_stream_that_slows_down_or_ends_returns_its_charge),
         cmocka_unit_test(idle_streams_leave_room_and_a_connection_gets_less_than_half),
         cmocka_unit_test(busy_streams_converge_to_equal_shares),
+        cmocka_unit_test(a_detached_charge_outlives_its_connection),
         cmocka_unit_test(wide_windows_need_neither_budget_nor_a_round_trip),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
