@@ -169,17 +169,17 @@ static int write_output(struct quic_conn *conn, UNUSED void *arg)
     bool has_expired = conn->expiry_ns <= now_ns;
     int rv = has_expired ? ngtcp2_conn_handle_expiry(conn->lib, now_ns) : 0;
     rv = rv != 0 ? rv : h3_open_windows(conn);
-    if (rv == 0 && (has_expired || (conn->resume_ns <= now_ns &&
-                                    (conn->resume_ns != 0 || !quic_send_can_wait(conn))))) {
+    if (rv == 0 && (has_expired || !quic_send_can_wait(conn))) {
         rv = quic_send_packets(conn);
     }
     if (rv == 0 && UNLIKELY(conn->h3.has_resets)) { /* they follow what there is of a response */
         rv = h3_send_resets(conn);
         rv = rv != 0 ? rv : quic_send_packets(conn);
     }
-    if (rv == 0 && conn->keeps_alive != (conn->mux.streams != NULL)) {
+    if (rv == 0 && conn->keeps_alive != h3_is_busy(conn)) {
         set_keep_alive(conn, !conn->keeps_alive);
     }
+    conn->h3.is_blocked = ngtcp2_conn_get_max_data_left(conn->lib) == 0;
     conn->expiry_ns = rv == 0 ? ngtcp2_conn_get_expiry(conn->lib) : 0;
     return rv;
 }
@@ -208,8 +208,7 @@ static void flush(struct quic_conn *conn)
         quic_conn_close(conn, QUIC_ERROR_HTTP3, h3_closing_code(conn));
         return;
     }
-    uint64_t due_ns =
-        conn->resume_ns != 0 ? MIN(conn->resume_ns, conn->expiry_ns) : conn->expiry_ns;
+    uint64_t due_ns = conn->expiry_ns;
     if (conn->mux.streams == NULL) {
         due_ns = MIN(due_ns, now_ns + (uint64_t)PACK_AFTER_MS * QUIC_NS_PER_MS);
     }
@@ -259,7 +258,7 @@ void quic_flush_early(struct quic_conn *conn)
 
 void quic_conn_timeout(struct quic_conn *conn, uint64_t now_ns)
 {
-    if (conn->expiry_ns <= now_ns || conn->resume_ns != 0 || conn->is_queued) {
+    if (conn->expiry_ns <= now_ns || conn->is_queued) {
         quic_flush_soon(conn);
         return;
     }
@@ -461,12 +460,15 @@ static void conn_list_holders(struct client_conn *client, enum overload_resource
     /* All unvalidated addresses count as one source, or a forged one would harm its real owner. */
     static const struct addr unknown = {.sa = {.sa_family = AF_INET}};
     struct quic_conn *conn = of_client(client);
-    const struct holder holder = {
+    struct holder holder = {
         .shed = shed,
         .owner = conn,
         .state = conn->h3.streams_opened == 0 ? HOLDER_SILENT : HOLDER_IDLE,
         .since_ms = conn->mux.since_ms,
     };
+    if (conn->mux.streams == NULL && h3_is_busy(conn)) {
+        holder.state = HOLDER_ACTIVE;
+    }
     if (conn->state != QUIC_OPEN) {
         holder_list_add(list, conn->opening->is_validated ? &client->addr : &unknown, &holder);
     } else if (resource != OVERLOAD_HANDSHAKES) {
@@ -476,7 +478,7 @@ static void conn_list_holders(struct client_conn *client, enum overload_resource
 
 static uint64_t conn_oldest_response_ms(const struct client_conn *client)
 {
-    return client_mux_oldest_response_ms(&of_client(client)->mux);
+    return h3_oldest_response_ms(of_client(client));
 }
 
 void quic_drain_all(struct worker *worker)
@@ -501,6 +503,7 @@ struct quic_conn *quic_conn_new(struct worker *worker, const struct quic_datagra
     set_client(conn, &conn->path.peer);
     client_conn_open(worker, &conn->client);
     client_mux_init(&conn->mux, &h3_mux_ops, worker, &conn->client, HTTP_3);
+    conn->mux.windows.size_max = H3_STREAM_WINDOW_MAX;
     quic_memory_init(&conn->memory, &worker->quic->pages);
     conn->expiry_ns = UINT64_MAX;
     conn->http_timer =

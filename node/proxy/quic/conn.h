@@ -80,10 +80,10 @@ struct quic_conn {
     struct task task;       /* flushes it, or frees it */
     struct task early_task; /* flushes it at the end of the event */
     uint64_t expiry_ns;     /* of ngtcp2's next timer */
-    uint64_t resume_ns;     /* pacing lets it send again; 0: it does not wait for that */
-    uint64_t paced_ns;      /* `credit` was last refilled */
-    int64_t credit;         /* bytes that pacing allows now */
     size_t excess_bytes;    /* of memory, beyond what every connection may have */
+    uint32_t unpaced;       /* bytes sent since ngtcp2 last set the time of the next burst */
+    uint32_t burst_bytes;   /* the limit of the last burst */
+    uint32_t probe_timeout_ms;
     uint32_t round_trip_us; /* the shortest, as of the last flush that sent; 0: unknown */
     struct quic_error error;
     enum quic_state state;

@@ -132,6 +132,7 @@ static int create(struct quic_conn *conn, void *arg)
     quic_set_callbacks(&callbacks);
     set_parameters(conn, first, &params);
     ngtcp2_settings_default(&settings);
+    settings.cc_algo = NGTCP2_CC_ALGO_BBR; /* CUBIC takes every random loss for congestion */
     settings.initial_ts = conn->opening->start_ns;
     settings.handshake_timeout = UINT64_MAX; /* http_timer has it */
     settings.max_tx_udp_payload_size = QUIC_DATAGRAM_MAX;

@@ -1,17 +1,16 @@
 /*
  * Writes a connection's packets, paces them, and sends them in batches for GSO.
  *
- * Pacing is a token bucket here, because that of ngtcp2 asks for a timer after every packet and
- * needs finer timers than the event loop has.
+ * ngtcp2 sets the time between bursts, and this file their size. The loop's timers count
+ * milliseconds, so a burst lasts longer than that.
  */
 #include "node/proxy/quic/conn.h"
 
 enum {
     BATCH_DATAGRAMS_MAX = 45,
     BLACK_HOLE_MS = 1000,
-    PACING_GAIN = 2,       /* congestion windows per round trip */
-    BURST_MS = 2,          /* timers fire up to a millisecond late */
-    BURST_MIN = 32768,     /* bytes */
+    BURST_US = 1000,       /* of a congestion window per round trip, which is twice BBR's rate */
+    BURST_MIN = 12000,     /* bytes; so much also leaves without pacing, in any number of parts */
     BURST_MAX = 512 << 10, /* also the share of one connection in a turn of the loop */
 };
 
@@ -70,23 +69,22 @@ static void detect_black_hole(struct quic_conn *conn)
 {
     uint64_t silent_ms = worker_now(conn->mux.worker) - conn->mux.moved_ms;
     if (conn->h3.unacknowledged != 0 && silent_ms >= BLACK_HOLE_MS &&
-        silent_ms >= 3 * ngtcp2_conn_get_pto(conn->lib) / NGTCP2_MILLISECONDS) {
+        silent_ms >= 3 * (uint64_t)conn->probe_timeout_ms) {
         conn->has_black_hole = true;
     }
 }
 
-/* Returns the rate in bytes per nanosecond. */
-static double refill(struct quic_conn *conn, uint64_t now_ns)
+static void measure_path(struct quic_conn *conn)
 {
     ngtcp2_conn_info info;
     ngtcp2_conn_get_conn_info(conn->lib, &info);
-    conn->round_trip_us = info.min_rtt <= UINT32_MAX ? (uint32_t)(info.min_rtt / 1000) : 0;
-    double rate = PACING_GAIN * (double)info.cwnd / (double)MAX(info.smoothed_rtt, (uint64_t)1);
-    double burst = MIN(MAX(rate * BURST_MS * QUIC_NS_PER_MS, (double)BURST_MIN), (double)BURST_MAX);
-    double credit = (double)conn->credit + rate * (double)(now_ns - conn->paced_ns);
-    conn->credit = (int64_t)MIN(credit, burst);
-    conn->paced_ns = now_ns;
-    return rate;
+    uint64_t trip_us = MAX(info.smoothed_rtt / NGTCP2_MICROSECONDS, (uint64_t)1);
+    uint64_t burst = MIN(info.cwnd, (uint64_t)UINT32_MAX) * BURST_US / trip_us;
+    conn->burst_bytes = (uint32_t)MIN(MAX(burst, (uint64_t)BURST_MIN), (uint64_t)BURST_MAX);
+    conn->probe_timeout_ms =
+        (uint32_t)MIN(ngtcp2_conn_get_pto(conn->lib) / NGTCP2_MILLISECONDS, (uint64_t)UINT32_MAX);
+    conn->round_trip_us =
+        info.min_rtt <= UINT32_MAX ? (uint32_t)(info.min_rtt / NGTCP2_MICROSECONDS) : 0;
 }
 
 /* Fills one datagram from the streams in order. Returns its length, 0 or an error. */
@@ -94,7 +92,7 @@ static ngtcp2_ssize write_datagram(struct quic_conn *conn, ngtcp2_path *path, ui
                                    uint64_t now_ns)
 {
     size_t size = datagram_max(conn);
-    bool may_add = conn->credit > 0 && conn->state == QUIC_OPEN;
+    bool may_add = conn->state == QUIC_OPEN;
     for (;;) {
         struct h3_offer offer = {.stream_id = -1};
         ngtcp2_ssize taken = -1;
@@ -135,22 +133,24 @@ int quic_send_packets(struct quic_conn *conn)
     struct worker *worker = conn->mux.worker;
     struct batch batch = {.conn = conn, .start = worker->quic->out};
     uint64_t now_ns = worker_turn_ns(worker);
-    double rate = refill(conn, now_ns);
     size_t path_max = ngtcp2_conn_get_path_max_tx_udp_payload_size(conn->lib);
     ngtcp2_path_storage path;
     ngtcp2_path_storage_zero(&path);
+    measure_path(conn);
     detect_black_hole(conn);
     ngtcp2_ssize len;
     do {
         len = write_datagram(conn, &path.path, batch.start + batch.len, now_ns);
         if (len > 0) {
-            conn->credit -= len;
+            conn->unpaced += (uint32_t)len;
             add_datagram(&batch, &path.path.remote, (size_t)len, (size_t)len > path_max);
         }
-    } while (len > 0 && conn->credit > 0);
+    } while (len > 0 && conn->unpaced < conn->burst_bytes);
     send_batch(&batch);
-    conn->resume_ns =
-        conn->credit > 0 ? 0 : now_ns + 1 + (uint64_t)((double)(1 - conn->credit) / rate);
+    if (len >= 0 && conn->unpaced >= BURST_MIN) { /* this also sets the timer that resumes */
+        conn->unpaced = 0;
+        ngtcp2_conn_update_pkt_tx_time(conn->lib, now_ns);
+    }
     return len < 0 ? (int)len : 0;
 }
 

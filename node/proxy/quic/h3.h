@@ -42,6 +42,8 @@ enum h3_frame_type {
     H3_PUSH_PROMISE = 0x5,
     H3_GOAWAY = 0x7,
     H3_MAX_PUSH_ID = 0xd,
+    H3_PRIORITY_UPDATE = 0xf0700,
+    H3_PUSH_PRIORITY_UPDATE = 0xf0701,
 };
 
 enum {
@@ -49,7 +51,12 @@ enum {
     H3_VARINT_MAX = 8,
     H3_CONTROL_MAX = 48, /* the stream type, SETTINGS and two GOAWAY frames */
     H3_OFFER_PIECES = 2,
+    H3_PAYLOAD_KEPT = 48,           /* bytes of a control frame; a longer priority is ignored */
+    H3_EARLY_PRIORITIES = 8,        /* updates that are kept for streams that have not arrived */
     H3_CONNECTION_WINDOW = 1 << 22, /* reopened on receipt, also for a paused stream */
+    /* Several versions of ngtcp2 close the connection at 1,000 gaps in a stream. A window must stay
+     * below that even if every other datagram is lost. */
+    H3_STREAM_WINDOW_MAX = 1 << 21,
 };
 
 /* ---- h3_control.c ---- */
@@ -120,12 +127,15 @@ struct h3_stream {
     struct chunk *cursor; /* has the first unsent byte, if there is one */
     size_t cursor_at;
     size_t unsent;
+    uint64_t send_limit; /* the client's last MAX_STREAM_DATA; 0: none */
+    uint32_t reading_ms; /* that the client needs to read one window, if it is the slow side */
     uint32_t turn_bytes; /* sent since it last gave way to another stream */
     uint16_t reset_code; /* enum h3_error; 0: it has not been reset */
     uint8_t urgency;
 
     bool takes_turns : 1;
-    bool has_section : 1; /* `section` is complete */
+    bool has_priority_update : 1; /* which overrides the Priority header */
+    bool has_section : 1;         /* `section` is complete */
     bool is_oversized : 1;
     bool has_trailers : 1;
     bool has_one_frame : 1; /* one DATA frame covers the whole response body */
@@ -151,26 +161,41 @@ struct h3_uni_stream {
     } kind;
 };
 
+struct h3_early_priority {
+    uint64_t stream_number : 60; /* the ID / 4 + 1; 0: unused */
+    uint64_t urgency : 3;
+    uint64_t takes_turns : 1;
+};
+
 struct h3_session {
     struct h3_stream *ready;   /* have something to send; the most urgent first */
     struct h3_stream *changed; /* the next flush must look at them */
     uint64_t streams_opened;
-    uint64_t streams_granted; /* the limit that the client knows */
-    uint64_t streams_owed;    /* have closed since that was last raised */
-    int64_t next_id;          /* above all requests so far; the final GOAWAY names it */
-    uint64_t window;          /* bytes by which the connection's window is to be opened */
-    size_t unacknowledged;    /* bytes of responses */
-    size_t section_bytes;     /* in the `section` of all streams */
+    uint64_t streams_granted;  /* the limit that the client knows */
+    uint64_t streams_owed;     /* have closed since that was last raised */
+    int64_t next_id;           /* above all requests so far; the final GOAWAY names it */
+    uint64_t window;           /* bytes by which the connection's window is to be opened */
+    size_t unacknowledged;     /* bytes of responses */
+    size_t section_bytes;      /* in the `section` of all streams */
+    uint64_t reading_until_ms; /* the client is probably still reading a complete response */
     uint32_t keepalive_ms;
+    uint32_t client_stream_window; /* as the client announced them, at most CLIENT_WINDOW_MAX */
+    uint32_t client_connection_window;
 
     struct h3_uni_stream uni[H3_UNI_STREAMS_MAX];
     struct h3_frame control_frame;
-    uint64_t setting_id;    /* whose value is being read, + 1; 0: none */
-    uint64_t settings_seen; /* a bit for each identifier below 64 */
-    int64_t control_id;     /* of the server's control stream */
+    uint64_t setting_id;       /* whose value is being read, + 1; 0: none */
+    uint64_t settings_seen;    /* a bit for each identifier below 64 */
+    uint64_t push_ids_allowed; /* by MAX_PUSH_ID */
+    uint64_t goaway_limit;     /* the ID in the client's last GOAWAY + 1; 0: none */
+    struct h3_early_priority early_priorities[H3_EARLY_PRIORITIES];
+    uint8_t payload[H3_PAYLOAD_KEPT]; /* of control_frame */
+    uint8_t payload_len;              /* above H3_PAYLOAD_KEPT: the frame is longer */
+    int64_t control_id;               /* of the server's control stream */
     uint8_t control[H3_CONTROL_MAX];
     uint8_t control_len;
     uint8_t control_sent;
+    uint8_t control_acknowledged;
 
     enum h3_shutdown { H3_SERVING = 0, H3_NOTIFIED, H3_REFUSING, H3_FINISHED } shutdown;
     bool wants_goaway;
@@ -178,6 +203,7 @@ struct h3_session {
     bool has_resets;
     bool is_flooded;
     bool is_control_blocked;
+    bool is_blocked; /* by the connection's flow control, as of the last flush */
 };
 
 /* ---- h3_session.c ---- */
@@ -201,11 +227,15 @@ int h3_open_windows(struct quic_conn *conn);
 int h3_send_resets(struct quic_conn *conn);
 void h3_after_send(struct quic_conn *conn);
 bool h3_has_finished(const struct quic_conn *conn);
+/* Whether the client has requests open, or is probably still reading a response. */
+bool h3_is_busy(const struct quic_conn *conn);
 enum h3_error h3_closing_code(const struct quic_conn *conn);
 
 /* Sends a GOAWAY that refuses nothing, and a second later the final one. Both are idempotent. */
 void h3_shut_down(struct quic_conn *conn);
 void h3_refuse_streams(struct quic_conn *conn);
+/* For client_conn_ops. A response counts until the client has acknowledged all of it. */
+uint64_t h3_oldest_response_ms(const struct quic_conn *conn);
 void h3_timeout(struct quic_conn *conn);
 void h3_close_streams(struct quic_conn *conn);
 
@@ -213,6 +243,8 @@ void h3_close_streams(struct quic_conn *conn);
 
 int h3_uni_input(struct quic_conn *conn, int64_t id, struct h3_input in);
 int h3_uni_ended(struct quic_conn *conn, int64_t id);
+/* Applies a PRIORITY_UPDATE that has overtaken the new stream. */
+void h3_apply_early_priority(struct h3_stream *stream);
 int h3_request_input(struct h3_stream *stream, struct h3_input in, bool is_end);
 void h3_drop_section(struct h3_stream *stream);
 
@@ -233,5 +265,6 @@ void h3_declined(struct quic_conn *conn, const struct h3_offer *offer, bool is_b
 void h3_acknowledged(struct h3_stream *stream, size_t len);
 /* Adds the stream to h3_session.ready or removes it, as its state requires. */
 void h3_schedule(struct h3_stream *stream);
+void h3_set_priority(struct h3_stream *stream, nghttp2_extpri priority);
 
 #endif

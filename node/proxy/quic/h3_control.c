@@ -1,6 +1,6 @@
 /*
- * The unidirectional streams of an HTTP/3 client: its control stream and those of QPACK. Nothing on
- * them changes how it is served, so they are only validated.
+ * The unidirectional streams of an HTTP/3 client: its control stream and those of QPACK. Only
+ * PRIORITY_UPDATE changes how it is served, and the rest is validated.
  */
 #include "node/base/byte_order.h"
 #include "node/proxy/quic/conn.h"
@@ -99,7 +99,60 @@ static int begin_stream(struct quic_conn *conn, struct h3_uni_stream *stream, ui
     return is_second || type == TYPE_PUSH ? h3_fail(conn, H3_STREAM_CREATION_ERROR) : 0;
 }
 
+/* ---- priorities (RFC 9218 7) ---- */
+
+static struct h3_early_priority *early_priority_of(struct h3_session *h3, uint64_t id)
+{
+    return &h3->early_priorities[id / 4 % H3_EARLY_PRIORITIES];
+}
+
+void h3_apply_early_priority(struct h3_stream *stream)
+{
+    uint64_t id = (uint64_t)stream->base.id;
+    const struct h3_early_priority *early =
+        early_priority_of(&quic_conn_of(stream->base.mux)->h3, id);
+    if (early->stream_number == id / 4 + 1) {
+        stream->has_priority_update = true;
+        h3_set_priority(stream, (nghttp2_extpri){early->urgency, early->takes_turns});
+    }
+}
+
+static int update_priority(struct quic_conn *conn, uint64_t id, struct h3_input value)
+{
+    if (id % 4 != 0 || id / 4 >= conn->h3.streams_granted) {
+        return h3_fail(conn, H3_ID_ERROR);
+    }
+    if (conn->h3.payload_len > H3_PAYLOAD_KEPT) {
+        return 0;
+    }
+    nghttp2_extpri priority = h2_parse_priority((const char *)value.bytes, value.len);
+    for (struct client_stream *base = conn->mux.streams; base != NULL; base = base->next) {
+        if ((uint64_t)base->id == id) {
+            struct h3_stream *stream = CONTAINER_OF(base, struct h3_stream, base);
+            stream->has_priority_update = true;
+            h3_set_priority(stream, priority);
+            return 0;
+        }
+    }
+    struct h3_early_priority *early = early_priority_of(&conn->h3, id);
+    if (early->stream_number <= id / 4 + 1) { /* an older stream may be closed already */
+        *early = (struct h3_early_priority){id / 4 + 1, priority.urgency, priority.inc != 0};
+    }
+    return 0;
+}
+
 /* ---- the control stream ---- */
+
+static bool begins_with_id(uint64_t type)
+{
+    return type == H3_CANCEL_PUSH || type == H3_GOAWAY || type == H3_MAX_PUSH_ID ||
+           type == H3_PRIORITY_UPDATE || type == H3_PUSH_PRIORITY_UPDATE;
+}
+
+static bool has_only_id(uint64_t type)
+{
+    return begins_with_id(type) && type < H3_PRIORITY_UPDATE;
+}
 
 static int begin_frame(struct quic_conn *conn, const struct h3_frame *frame)
 {
@@ -111,14 +164,11 @@ static int begin_frame(struct quic_conn *conn, const struct h3_frame *frame)
         (frame->type == H3_SETTINGS && h3->has_settings)) {
         return h3_fail(conn, H3_FRAME_UNEXPECTED);
     }
-    if (frame->type == H3_CANCEL_PUSH) {
-        return h3_fail(conn, H3_ID_ERROR); /* nothing is ever pushed */
-    }
-    if ((frame->type == H3_GOAWAY || frame->type == H3_MAX_PUSH_ID) &&
-        (frame->left == 0 || frame->left > H3_VARINT_MAX)) {
+    if (has_only_id(frame->type) && frame->left > H3_VARINT_MAX) {
         return h3_fail(conn, H3_FRAME_ERROR);
     }
     h3->has_settings = true;
+    h3->payload_len = 0;
     return h3_charge(conn, 1);
 }
 
@@ -139,6 +189,40 @@ static int read_settings(struct quic_conn *conn, struct h3_varint *varint, struc
     return is_cut ? h3_fail(conn, H3_FRAME_ERROR) : 0;
 }
 
+static int end_frame_with_id(struct quic_conn *conn, uint64_t type)
+{
+    struct h3_session *h3 = &conn->h3;
+    struct h3_input rest = {h3->payload, MIN((size_t)h3->payload_len, sizeof(h3->payload))};
+    struct h3_varint id = {0};
+    if (!h3_read_varint(&id, &rest) || (has_only_id(type) && rest.len != 0)) {
+        return h3_fail(conn, H3_FRAME_ERROR);
+    }
+    if (type == H3_PRIORITY_UPDATE) {
+        return update_priority(conn, id.value, rest);
+    }
+    if (type == H3_GOAWAY && (h3->goaway_limit == 0 || id.value < h3->goaway_limit)) {
+        h3->goaway_limit = id.value + 1;
+        return 0;
+    }
+    if (type == H3_MAX_PUSH_ID && id.value + 1 >= h3->push_ids_allowed) {
+        h3->push_ids_allowed = id.value + 1;
+        return 0;
+    }
+    /* GOAWAY has risen, MAX_PUSH_ID has fallen, or the frame names a push, and there is none. */
+    return h3_fail(conn, H3_ID_ERROR);
+}
+
+static int read_frame_with_id(struct quic_conn *conn, struct h3_input piece)
+{
+    struct h3_session *h3 = &conn->h3;
+    if (h3->payload_len < H3_PAYLOAD_KEPT) {
+        memcpy(h3->payload + h3->payload_len, piece.bytes,
+               MIN(piece.len, sizeof(h3->payload) - h3->payload_len));
+    }
+    h3->payload_len = (uint8_t)MIN(h3->payload_len + piece.len, sizeof(h3->payload) + 1);
+    return h3->control_frame.left == 0 ? end_frame_with_id(conn, h3->control_frame.type) : 0;
+}
+
 static int read_control(struct quic_conn *conn, struct h3_uni_stream *stream, struct h3_input in)
 {
     struct h3_frame *frame = &conn->h3.control_frame;
@@ -153,6 +237,8 @@ static int read_control(struct quic_conn *conn, struct h3_uni_stream *stream, st
         const struct h3_input payload = h3_read_payload(frame, &in);
         if (rv == 0 && frame->type == H3_SETTINGS) {
             rv = read_settings(conn, &stream->varint, payload);
+        } else if (rv == 0 && begins_with_id(frame->type)) {
+            rv = read_frame_with_id(conn, payload);
         }
     }
     return rv;

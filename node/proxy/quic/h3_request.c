@@ -72,8 +72,9 @@ static void begin_request(struct h3_stream *stream, bool has_body)
     if (qpack->block.priority.len != 0) {
         priority = h2_block_priority(&qpack->block);
     }
-    stream->urgency = (uint8_t)priority.urgency;
-    stream->takes_turns = priority.inc != 0;
+    if (!stream->has_priority_update) {
+        h3_set_priority(stream, priority);
+    }
     h3_drop_section(stream);
     client_stream_request(&stream->base, &qpack->block, qpack->block_size, has_body);
     if (worker->parting || !worker_defaults(worker)->http3) {
@@ -139,7 +140,8 @@ static int begin_frame(struct h3_stream *stream)
     uint64_t type = stream->frame.type;
     if (type != H3_DATA && type != H3_HEADERS) {
         bool is_unexpected = h3_frame_is_forbidden(type) || type == H3_CANCEL_PUSH ||
-                             type == H3_SETTINGS || type == H3_GOAWAY || type == H3_MAX_PUSH_ID;
+                             type == H3_SETTINGS || type == H3_GOAWAY || type == H3_MAX_PUSH_ID ||
+                             type == H3_PRIORITY_UPDATE || type == H3_PUSH_PRIORITY_UPDATE;
         return is_unexpected ? h3_fail(conn, H3_FRAME_UNEXPECTED) : h3_charge(conn, 1);
     }
     int rv = stream->has_section ? begin_kept_request(stream, true) : 0;

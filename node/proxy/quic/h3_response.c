@@ -63,6 +63,16 @@ void h3_schedule(struct h3_stream *stream)
     DL_APPEND_ELEM2(h3->ready, after, stream, ready_prev, ready_next);
 }
 
+void h3_set_priority(struct h3_stream *stream, nghttp2_extpri priority)
+{
+    stream->urgency = (uint8_t)priority.urgency;
+    stream->takes_turns = priority.inc != 0;
+    if (stream->ready_prev != NULL) {
+        unschedule(&conn_of(stream)->h3, stream);
+        h3_schedule(stream);
+    }
+}
+
 static bool may_send_more(struct quic_conn *conn)
 {
     bool is_scarce = conn->mux.worker->quic->unacknowledged >= WORKER_UNACKNOWLEDGED_MAX;
@@ -154,6 +164,9 @@ void h3_acknowledged(struct h3_stream *stream, size_t len)
     mux->moved_ms = worker_now(mux->worker);
     if (len != 0) {
         client_stream_touch(&stream->base);
+    }
+    if (UNLIKELY(!stream->base.request_done) && stream->is_fin_sent) {
+        h3_stream_changed(stream);
     }
 }
 

@@ -11,6 +11,13 @@ enum {
     SETTING_CONNECT_PROTOCOL = 0x8,
     FIELD_OVERHEAD = 32, /* RFC 9114 4.2.2 */
     GRANT_SHARE = 8,     /* closed streams are granted again in batches, which saves packets */
+    /* A client reports its reading only when much of its window is free. It therefore gets one
+     * timeouts.client for each so many bytes of that window: 15 kB/s by default. */
+    READ_BYTES_PER_TIMEOUT = 450000,
+    READING_MARGIN = 2, /* times the estimate, for which a connection stays after a response */
+    READ_AHEAD_MAX = 128 << 10,
+    CLIENT_WINDOW_MAX = 32 << 20,
+    GOAWAY_LOST_MS_MAX = 10000, /* a client can make its probe timeout as long as it likes */
 };
 
 static struct h3_stream *of_base(struct client_stream *base)
@@ -63,6 +70,11 @@ bool h3_begin(struct quic_conn *conn)
         SETTING_CONNECT_PROTOCOL,
         1,
     };
+    const ngtcp2_transport_params *client = ngtcp2_conn_get_remote_transport_params(conn->lib);
+    conn->h3.client_connection_window =
+        (uint32_t)MIN(client->initial_max_data, (uint64_t)CLIENT_WINDOW_MAX);
+    conn->h3.client_stream_window =
+        (uint32_t)MIN(client->initial_max_stream_data_bidi_local, (uint64_t)CLIENT_WINDOW_MAX);
     conn->h3.keepalive_ms = defaults->timeouts.keepalive_ms;
     conn->h3.control_len = 1; /* the stream type is 0 */
     put_control(conn, H3_SETTINGS, settings, ARRAY_LEN(settings));
@@ -91,19 +103,43 @@ void h3_refuse_streams(struct quic_conn *conn)
     }
 }
 
+/* CONNECTION_CLOSE makes some clients discard what they have acknowledged but not read. */
+static bool is_reading(const struct quic_conn *conn)
+{
+    return conn->h3.reading_until_ms > now_of(conn);
+}
+
+bool h3_is_busy(const struct quic_conn *conn)
+{
+    return conn->mux.streams != NULL || is_reading(conn);
+}
+
 /* A request below the final GOAWAY may still be on its way, so a gap is waited for once. */
 bool h3_has_finished(const struct quic_conn *conn)
 {
     const struct h3_session *h3 = &conn->h3;
+    if (h3->shutdown < H3_REFUSING || (is_reading(conn) && !h3->is_flooded)) {
+        return false;
+    }
     if (h3->shutdown != H3_FINISHED) {
-        return h3->shutdown == H3_REFUSING && conn->mux.streams == NULL &&
-               h3->streams_opened >= (uint64_t)h3->next_id / 4;
+        return conn->mux.streams == NULL && h3->streams_opened >= (uint64_t)h3->next_id / 4;
     }
     struct client_stream *base = conn->mux.streams;
     while (base != NULL && of_base(base)->is_abandoned) {
         base = base->next;
     }
     return base == NULL;
+}
+
+uint64_t h3_oldest_response_ms(const struct quic_conn *conn)
+{
+    uint64_t oldest_ms = client_mux_oldest_response_ms(&conn->mux);
+    for (struct client_stream *base = conn->mux.streams; base != NULL; base = base->next) {
+        if (of_base(base)->out.len != 0) {
+            oldest_ms = MIN(oldest_ms, base->start_ns / QUIC_NS_PER_MS);
+        }
+    }
+    return oldest_ms;
 }
 
 enum h3_error h3_closing_code(const struct quic_conn *conn)
@@ -227,6 +263,7 @@ static int on_stream_open(ngtcp2_conn *lib, int64_t id, void *arg)
     memset(stream, 0, sizeof(*stream));
     client_stream_open(&stream->base, &conn->mux, id);
     counter_add(&worker->stats.h3_streams, 1);
+    h3_apply_early_priority(stream);
     if (UNLIKELY(conn->h3.shutdown >= H3_REFUSING) && id >= conn->h3.next_id) {
         h3_stream_reset(stream, H3_REQUEST_REJECTED);
     } else {
@@ -298,20 +335,46 @@ static int on_stream_close(UNUSED ngtcp2_conn *lib, UNUSED uint32_t flags, int64
     return 0;
 }
 
-static int on_acknowledged(UNUSED ngtcp2_conn *lib, UNUSED int64_t id, UNUSED uint64_t offset,
-                           uint64_t len, UNUSED void *arg, void *stream)
+static int on_acknowledged(UNUSED ngtcp2_conn *lib, int64_t id, UNUSED uint64_t offset,
+                           uint64_t len, void *arg, void *stream)
 {
+    struct quic_conn *conn = arg;
     if (stream != NULL) {
         h3_acknowledged(stream, (size_t)len);
+    } else if (id == conn->h3.control_id) {
+        conn->h3.control_acknowledged += (uint8_t)len;
     }
     return 0;
 }
 
-static int on_window_opened(UNUSED ngtcp2_conn *lib, UNUSED int64_t id, UNUSED uint64_t max_data,
-                            UNUSED void *arg, void *stream_arg)
+/* The longest silence that is allowed while the client reads a full window of this size. */
+static uint64_t reading_limit_ms(const struct h3_stream *stream, uint32_t window)
+{
+    uint64_t bytes = stream->base.tunnel ? 0 : window;
+    return stream->base.client_ms * MAX(bytes, (uint64_t)READ_BYTES_PER_TIMEOUT) /
+           READ_BYTES_PER_TIMEOUT;
+}
+
+/* A client that kept the stream waiting has read about as much meanwhile as it now allows. */
+static void measure_reading(struct quic_conn *conn, struct h3_stream *stream, uint64_t limit)
+{
+    uint64_t window = conn->h3.client_stream_window;
+    uint64_t before = stream->send_limit != 0 ? stream->send_limit : window;
+    stream->send_limit = limit;
+    if (stream->is_blocked && limit > before) {
+        uint64_t waited_ms = now_of(conn) - stream->base.progress_ms;
+        uint64_t needed_ms =
+            MIN(waited_ms * window / (limit - before), reading_limit_ms(stream, (uint32_t)window));
+        stream->reading_ms = (uint32_t)MIN(needed_ms, (uint64_t)UINT32_MAX);
+    }
+}
+
+static int on_window_opened(UNUSED ngtcp2_conn *lib, UNUSED int64_t id, uint64_t max_data,
+                            void *arg, void *stream_arg)
 {
     struct h3_stream *stream = stream_arg;
     if (stream != NULL) {
+        measure_reading(arg, stream, max_data);
         stream->is_blocked = false;
         h3_schedule(stream);
     }
@@ -330,6 +393,15 @@ void h3_set_callbacks(ngtcp2_callbacks *callbacks)
 
 /* ---- flushing ---- */
 
+/* The client has acknowledged the whole response, and may have a window of it left to read. */
+static void note_unread(struct quic_conn *conn, const struct h3_stream *stream)
+{
+    if (UNLIKELY(stream->reading_ms != 0)) {
+        uint64_t until_ms = now_of(conn) + (uint64_t)READING_MARGIN * stream->reading_ms;
+        conn->h3.reading_until_ms = MAX(conn->h3.reading_until_ms, until_ms);
+    }
+}
+
 void h3_release_streams(struct quic_conn *conn)
 {
     struct h3_stream *list = conn->h3.changed;
@@ -343,6 +415,7 @@ void h3_release_streams(struct quic_conn *conn)
         }
         if (stream->is_fin_sent && stream->out.len == 0) {
             client_mux_earn(&conn->mux, FLOOD_COST_RESET);
+            note_unread(conn, stream);
         } else if (stream->reset_code == 0) { /* the client has sent STOP_SENDING */
             (void)charge_reset(conn, STAT_H3_RESET_CLIENT);
         }
@@ -351,7 +424,11 @@ void h3_release_streams(struct quic_conn *conn)
     }
     if (had_streams && conn->mux.streams == NULL && conn->h3.shutdown == H3_SERVING) {
         conn->mux.since_ms = now_of(conn);
-        worker_deadline(conn->mux.worker, &conn->http_timer.entry, conn->h3.keepalive_ms);
+        worker_deadline_set(conn->mux.worker, &conn->http_timer.entry,
+                            MAX(conn->mux.since_ms, conn->h3.reading_until_ms) +
+                                conn->h3.keepalive_ms);
+    } else if (had_streams && conn->mux.streams == NULL && is_reading(conn)) {
+        h3_arm(&conn->mux, conn->h3.reading_until_ms);
     }
 }
 
@@ -398,6 +475,15 @@ int h3_send_resets(struct quic_conn *conn)
     return rv;
 }
 
+/* The next two bursts are no backlog. BBR takes a queue that runs empty for a slow application, and
+ * would then never leave its start-up phase, in which it overloads the link. */
+static size_t backlog_of(const struct quic_conn *conn, const struct h3_stream *stream)
+{
+    size_t ahead = MIN(2 * (size_t)conn->burst_bytes, (size_t)READ_AHEAD_MAX);
+    ahead = stream->is_blocked ? 0 : ahead / MAX(conn->mux.exchanges, (uint16_t)1);
+    return stream->unsent - MIN(stream->unsent, ahead);
+}
+
 void h3_after_send(struct quic_conn *conn)
 {
     struct h3_stream *list = conn->h3.changed;
@@ -410,16 +496,45 @@ void h3_after_send(struct quic_conn *conn)
             h3_stream_changed(stream);
         } else if (stream->is_dead) {
             (void)cancel(stream);
-        } else if (stream->is_fin_sent && !stream->base.discarding) {
+        } else if (stream->is_fin_sent && stream->out.len == 0 && !stream->base.discarding) {
             client_stream_sent(&stream->base);
         } else {
-            client_stream_report_backlog(&stream->base, stream->unsent);
+            client_stream_report_backlog(&stream->base, backlog_of(conn, stream));
         }
     }
     conn->mux.inside = false;
 }
 
 /* ---- timeouts ---- */
+
+/* Postpones the timeout of a stream that waits for a client which may still be reading. */
+static bool allow_reading(struct quic_conn *conn, struct h3_stream *stream)
+{
+    const struct h3_session *h3 = &conn->h3;
+    uint64_t due_ms = 0;
+    if (stream->is_blocked && stream->out.len == stream->unsent) {
+        due_ms = stream->base.progress_ms + reading_limit_ms(stream, h3->client_stream_window);
+    } else if (h3->is_blocked && h3->unacknowledged == 0 && stream->unsent != 0) {
+        due_ms = conn->mux.moved_ms + reading_limit_ms(stream, h3->client_connection_window);
+    }
+    if (due_ms <= now_of(conn) || stream->reset_code != 0) {
+        return false;
+    }
+    h3_arm(&conn->mux, MIN(due_ms, now_of(conn) + stream->base.client_ms));
+    return true;
+}
+
+/* A GOAWAY may be lost, or wait behind responses on a slow link. The client's requests are on their
+ * way until it has the frame. */
+static bool has_goaway_waited(const struct quic_conn *conn)
+{
+    const struct h3_session *h3 = &conn->h3;
+    uint64_t lost_ms = MIN(3 * (uint64_t)conn->probe_timeout_ms, (uint64_t)GOAWAY_LOST_MS_MAX);
+    uint64_t heard_ms = MAX(conn->mux.since_ms, conn->mux.moved_ms);
+    return now_of(conn) - conn->mux.since_ms >= MUX_GOAWAY_MS &&
+           (h3->control_acknowledged == h3->control_len || h3->is_flooded ||
+            now_of(conn) - heard_ms >= lost_ms);
+}
 
 static void time_out_stream(struct quic_conn *conn, struct h3_stream *stream)
 {
@@ -443,19 +558,26 @@ void h3_timeout(struct quic_conn *conn)
     struct h3_session *h3 = &conn->h3;
     struct client_mux *mux = &conn->mux;
     uint64_t now_ms = now_of(conn);
-    bool has_waited = now_ms - mux->since_ms >= MUX_GOAWAY_MS;
+    bool has_waited = has_goaway_waited(conn);
     if (h3->shutdown == H3_SERVING && mux->streams == NULL) {
         h3_shut_down(conn);
     } else if (h3->shutdown == H3_NOTIFIED && has_waited) {
         h3_refuse_streams(conn);
     } else if (h3->shutdown == H3_REFUSING && has_waited) {
         h3->shutdown = H3_FINISHED;
-        quic_flush_soon(conn);
     } else if (h3->shutdown == H3_NOTIFIED || h3->shutdown == H3_REFUSING) {
-        h3_arm(mux, mux->since_ms + MUX_GOAWAY_MS);
+        h3_arm(mux, MAX(mux->since_ms + MUX_GOAWAY_MS, now_ms + WHEEL_TICK_MS));
+    }
+    if (h3->shutdown == H3_FINISHED && is_reading(conn)) {
+        h3_arm(mux, h3->reading_until_ms);
+    } else if (h3->shutdown == H3_FINISHED) {
+        quic_flush_soon(conn);
     }
     for (struct client_stream *base = mux->streams; base != NULL; base = base->next) {
         if (client_stream_due_ms(base) <= now_ms) {
+            if (allow_reading(conn, of_base(base))) {
+                continue;
+            }
             time_out_stream(conn, of_base(base));
         }
         client_stream_arm(base);

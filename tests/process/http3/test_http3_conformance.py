@@ -139,7 +139,15 @@ CONTROL = {
     "push-promise": (frame(h3.PUSH_PROMISE, b"\0\0\0"), h3.FRAME_UNEXPECTED),
     **{f"http2-frame-{kind}": (frame(kind, bytes(4)), h3.FRAME_UNEXPECTED) for kind in (2, 6, 8, 9)},
     "cancel-push": (frame(h3.CANCEL_PUSH, b"\0"), h3.ID_ERROR),
-    "empty-goaway": (frame(h3.GOAWAY), h3.FRAME_ERROR),
+    **{f"{name}-{kind}": (frame(kind, payload), h3.FRAME_ERROR)
+       for kind in (h3.CANCEL_PUSH, h3.GOAWAY, h3.MAX_PUSH_ID)
+       for name, payload in {"empty": b"", "cut-id": b"\x40", "after-id": b"\0\0", "long": bytes(9)}.items()},
+    "rising-goaway": (frame(h3.GOAWAY, b"\1") + frame(h3.GOAWAY, b"\2"), h3.ID_ERROR),
+    "falling-max-push-id": (frame(h3.MAX_PUSH_ID, b"\1") + frame(h3.MAX_PUSH_ID, b"\0"), h3.ID_ERROR),
+    "empty-priority": (frame(h3.PRIORITY_UPDATE), h3.FRAME_ERROR),
+    **{f"priority-of-stream-{number}": (frame(h3.PRIORITY_UPDATE, varint(number) + b"u=1"), h3.ID_ERROR)
+       for number in (1, 2, 3, 400)},
+    "priority-of-a-push": (frame(h3.PUSH_PRIORITY_UPDATE, b"\0u=1"), h3.ID_ERROR),
 }
 
 
@@ -201,7 +209,8 @@ REQUESTS = {
     "data-after-trailers": (HEAD + TRAILERS + frame(h3.DATA, b"x"), h3.FRAME_UNEXPECTED),
     "two-trailers": (HEAD + TRAILERS * 2, h3.FRAME_UNEXPECTED),
     **{f"frame-{kind}": (HEAD + frame(kind, b"\0\0"), h3.FRAME_UNEXPECTED)
-       for kind in (h3.CANCEL_PUSH, h3.SETTINGS, h3.PUSH_PROMISE, h3.GOAWAY, h3.MAX_PUSH_ID, 2, 6, 8, 9)},
+       for kind in (h3.CANCEL_PUSH, h3.SETTINGS, h3.PUSH_PROMISE, h3.GOAWAY, h3.MAX_PUSH_ID, 2, 6, 8, 9,
+                    h3.PRIORITY_UPDATE, h3.PUSH_PRIORITY_UPDATE)},
     "cut-data": (HEAD + frame(h3.DATA, b"x", length=2), h3.FRAME_ERROR),
     "cut-headers": (HEAD[:-1], h3.FRAME_ERROR),
     "cut-type": (HEAD + b"\x40", h3.FRAME_ERROR),
@@ -226,6 +235,41 @@ def test_a_stream_that_ends_without_a_request(driver):
             stream = peer.send(None, data, end=True)
             assert peer.until(lambda: stream.reset) == h3.REQUEST_INCOMPLETE
         assert peer.ask()[0] == 200
+
+
+def test_valid_control_frames_in_pieces(driver):
+    frames = [frame(h3.MAX_PUSH_ID, b"\x40\5"), frame(h3.MAX_PUSH_ID, b"\5"), frame(h3.GOAWAY, b"\5"),
+              frame(h3.GOAWAY, b"\5"), frame(h3.GOAWAY, b"\0"), frame(h3.PRIORITY_UPDATE, varint(396)),
+              frame(h3.PRIORITY_UPDATE, b"\0\xff,=")]
+    with h3.connect(driver) as peer:
+        for byte in b"".join(frames):
+            peer.send(peer.control, bytes([byte]))
+            until(lambda: not peer.unsent(peer.control), "the byte is sent", pause=0.001)
+        peer.send(peer.control, frame(h3.PRIORITY_UPDATE, b"\0" + b"x, " * 1000))
+        peer.ping()
+        assert peer.ask()[0] == 200
+
+
+@pytest.mark.parametrize("update, order", [(None, [1, 2, 0]), ("before", [0, 1, 2]), ("after", [0, 1, 2])])
+def test_priorities_order_responses(driver, update, order):
+    with h3.connect(driver, window=1) as peer:
+        def send_update(when):
+            if update == when:
+                peer.send(peer.control, frame(h3.PRIORITY_UPDATE, b"\0u=0"))
+                peer.ping()
+
+        send_update("before")
+        streams = [peer.open(host="none.test", fields=[("priority", value)]) for value in ("u=5", "i, u=1", "u=9")]
+        for stream in streams:
+            stream.held = True
+        peer.until(lambda: all(stream.unread for stream in streams))
+        send_update("after")
+        with peer.link.acting() as state:  # in one packet
+            for stream in streams:
+                state._streams[stream.number].max_stream_data_local = h3.WINDOW
+        for count, position in enumerate(order, 1):
+            peer.answer(streams[position])
+            assert sum(stream.ended for stream in streams) == count
 
 
 def test_extensions_are_ignored(driver):
