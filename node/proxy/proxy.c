@@ -656,7 +656,8 @@ bool proxy_is_drained(const struct proxy *proxy)
     bool drained = atomic_load(&proxy->workers_draining) == proxy->worker_count &&
                    spread_is_settled(proxy) && udp_is_drained(proxy);
     for (size_t i = 0; drained && i < proxy->worker_count; i++) {
-        drained = !atomic_load(&proxy->workers[i]->has_clients);
+        drained = !atomic_load(&proxy->workers[i]->has_clients) &&
+                  atomic_load(&proxy->workers[i]->quic_relaying_until_ms) <= time_mono_ms();
     }
     return drained;
 }

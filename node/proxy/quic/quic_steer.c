@@ -150,6 +150,15 @@ static bool send_reset(struct worker *worker, const struct steered *steered, enu
 
 /* ---- steering; each function returns what quic_steer returns ---- */
 
+/* A node keeps no state for the connections that it relays. Only silence tells a drain that their
+ * transfers are over. */
+static void note_relaying(struct worker *worker)
+{
+    enum { SILENCE_MS = 3000 };
+    atomic_store_explicit(&worker->quic_relaying_until_ms, worker_now(worker) + SILENCE_MS,
+                          memory_order_relaxed);
+}
+
 static bool steer_to_node(struct worker *worker, const struct steered *steered)
 {
     const struct datagram *datagram = &steered->envelope.datagram;
@@ -162,6 +171,7 @@ static bool steer_to_node(struct worker *worker, const struct steered *steered)
     case DATAGRAM_NODE_REACHABLE:
         datagram_hop_send(worker, &to, &steered->envelope);
         quic_port_note_use(worker, &datagram->path.local);
+        note_relaying(worker);
         hub_count(worker, HUB_TO_NODE);
         return true;
     case DATAGRAM_NODE_GONE:

@@ -140,8 +140,9 @@ struct worker {
     void *filter_states[FILTERS_MAX]; /* by row; NULL until it is first needed */
     struct body_budget body_budget;
     struct receive_budget receive_budget;
-    struct quic_worker *quic;       /* HTTP/3 connections; allocated on first use */
-    struct quic_steering *steering; /* quic/quic_steer.h */
+    struct quic_worker *quic;                /* HTTP/3 connections; allocated on first use */
+    struct quic_steering *steering;          /* quic/quic_steer.h */
+    _Atomic uint64_t quic_relaying_until_ms; /* a drain lasts that long; see quic_steer.c */
     struct datagram_hop *datagram_hop;
     struct datagram_worker *datagrams; /* datagram_group.h */
     struct udp_worker *udp;            /* flows of UdpRoutes */
