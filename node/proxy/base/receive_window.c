@@ -78,6 +78,7 @@ size_t receive_window_refill(struct receive_window *window, struct receive_accou
     size_t free_size = window->is_wide ? RECEIVE_WIDE_BYTES : account->initial;
     size_t size = MAX(free_size, (size_t)window->wanted);
     size = MIN(size, free_size + charge_limit(window, account));
+    size = account->size_max != 0 ? MIN(size, (size_t)account->size_max) : size;
     /* Each update costs a frame. A window that limits the rate is worth more of them. */
     size_t step = window->wanted > free_size / 2 ? size / 8 : size / 2;
     size_t added = credit + step <= size ? size - credit : 0;
@@ -92,4 +93,15 @@ void receive_window_release(struct receive_window *window, struct receive_accoun
         account->wide_left += window->is_wide;
         *window = (struct receive_window){0};
     }
+}
+
+struct receive_window receive_window_detach(struct receive_window *window,
+                                            struct receive_account *account,
+                                            struct receive_account *ret_account)
+{
+    struct receive_window detached = {.sample_ns = window->sample_ns};
+    *ret_account = (struct receive_account){.budget = account->budget};
+    set_charge(&detached, ret_account, window->charged);
+    receive_window_release(window, account);
+    return detached;
 }
