@@ -393,7 +393,7 @@ static bool changes_handshake(const struct finder *finder)
 {
     const Skein__ClientAuth *auth[2] = {0};
     for (size_t i = 0; i < 2; i++) {
-        if (finder->sides[i] != NULL && finder->sides[i]->tls_decider != NULL) {
+        if ((i == 0 || finder->sides[1] != NULL) && finder->sides[i]->tls_decider != NULL) {
             auth[i] = route_spec(route_object(finder->sides[i]->tls_decider))->tls->client_auth;
         }
     }
