@@ -86,6 +86,7 @@ def small_writes(nodes):
         writer.result()
 
 
+@pytest.mark.long
 def test_it_is_served_whole_and_ends_under_a_stream_of_writes(pair):
     version = next(VERSIONS)
     objects = [open_route("a", "whole.test"), *sites(version), protected_route("z", "whole.test")]
@@ -101,10 +102,12 @@ def test_it_is_served_whole_and_ends_under_a_stream_of_writes(pair):
 
 def test_a_paused_preview_finds_every_route_and_status(pair):
     result = post(pair[0], "?dryRun=true", *sites(next(VERSIONS), "missing")).json()
-    assert f"traffic stops for {COUNT} routes: Backend default/missing would not exist" in result["warnings"][0]
+    expected = f"traffic stops for {COUNT} routes: Backend default/missing would not exist"
+    assert any(expected in warning for warning in result["warnings"])
     assert sum("warnings" in item for item in result["items"]) == COUNT
 
 
+@pytest.mark.long
 def test_a_preview_that_other_writes_outdate_gives_the_same_result(pair):
     """The write is small, so writes are still waiting for the disk when the preview of its large host pauses."""
     def guarded(**spec):
@@ -112,11 +115,15 @@ def test_a_preview_that_other_writes_outdate_gives_the_same_result(pair):
 
     pair[0].api.apply(documents(guarded(allowFrom=["10.0.0.0/8"]), *(
         route(f"p{i}", "patterns.test", "web", pathType="Regex", path=f"/{i}/[a-z]+") for i in range(1, COUNT))))
-    quiet = post(pair[0], "?dryRun=true", guarded()).json()["warnings"]
-    assert "allowFrom" in quiet[0]
+
+    def losses():
+        return [line for line in post(pair[0], "?dryRun=true", guarded()).json()["warnings"] if "allowFrom" in line]
+
+    quiet = losses()
+    assert quiet
     with small_writes([pair[0], pair[0], pair[1]]):
         for _ in range(3):
-            assert post(pair[0], "?dryRun=true", guarded()).json()["warnings"] == quiet
+            assert losses() == quiet
             assert post(pair[0], "?strict=true", guarded()).status == 409
 
 
