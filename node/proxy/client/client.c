@@ -135,7 +135,8 @@ struct delivery client_delivery(struct client *client)
 static uint64_t delivery_wait_left_ms(const struct client *client)
 {
     enum { NODE_STALL_MS = 10 * 60 * 1000 };
-    uint32_t stall_ms = MAX(client->client_ms, client->noted ? (uint32_t)NODE_STALL_MS : 0);
+    uint32_t stall_ms = MAX(client_stall_ms(client, client->client_ms),
+                            client->noted ? (uint32_t)NODE_STALL_MS : 0);
     return delivery_wait_ms(client->progress_ms, stall_ms, worker_now(worker_of(client)));
 }
 
@@ -740,7 +741,7 @@ static bool client_went_on(struct client *client)
     bool is_pending = client_delivery(client).undelivered != 0;
     uint64_t upstream_ms = exchange_tunnel_progress_ms(client->side.exchange);
     client->progress_ms = MAX(client->progress_ms, upstream_ms);
-    bool may_wait = is_pending && (client->state == CLIENT_BUSY || client->noted);
+    bool may_wait = is_pending && (client->state == CLIENT_BUSY || client->over);
     return wait_from_progress(client, silence_limit_ms(client)) ||
            (may_wait && client_await_delivery(client));
 }

@@ -29,6 +29,13 @@ static inline void client_touch(struct client *client)
 /* The same, and the entry is put where the limit says: when what it is doing changes. */
 void client_arm(struct client *client);
 
+/* How long undelivered output may make no progress. A relaying node acknowledges in steps of up to
+ * half a megabyte, so its clients get twice their timeout, which is below 2^31. */
+static inline uint32_t client_stall_ms(const struct client *client, uint32_t timeout_ms)
+{
+    return client->over ? 2 * timeout_ms : timeout_ms;
+}
+
 /* Measures the delivery of the output, and counts acknowledgements as progress. */
 struct delivery client_delivery(struct client *client);
 /* Measures whether a response is undelivered, and the client has not stalled. */

@@ -603,7 +603,8 @@ static bool has_stopped_reading(const struct client *client, const struct client
 {
     uint32_t limit_ms =
         stream->heading || stream->discarding ? client->client_ms : stream->client_ms;
-    return sock_waiting(&client->sock) != 0 && now_of(client) - client->progress_ms >= limit_ms;
+    return sock_waiting(&client->sock) != 0 &&
+           now_of(client) - client->progress_ms >= client_stall_ms(client, limit_ms);
 }
 
 /* Each stream has its own limit; the entry in the wheel stands for the first that is due. May end
@@ -639,7 +640,7 @@ void h2_timeout(struct client *client)
     struct h2 *h2 = client->h2;
     uint64_t now_ms = now_of(client);
     bool is_receiving = client_delivery(client).undelivered != 0 &&
-                        now_ms - client->progress_ms < client->client_ms;
+                        now_ms - client->progress_ms < client_stall_ms(client, client->client_ms);
     bool is_overdue = h2->parting && now_ms - h2->mux.since_ms >= MUX_GOAWAY_MS;
     if (is_overdue && !h2->parted && !(is_receiving && h2->notice_end != 0)) {
         say_last(client); /* it does not answer */

@@ -40,6 +40,7 @@ def test_steady_readers_outlast_every_timeout(make_site):
     site = make_site(SlowSite, round_trip_ms=200)
     site.limit_windows(32_000)
     site.link.sysctl("ipv4/tcp_wmem", "4096 3000000 3000000")
+    site.link.sysctl("ipv4/tcp_rmem", "4096 131072 131072")  # scales the steps between the nodes to the timeouts
     timeouts = {"client": "3s", "server": "3s", "tunnel": "3s", "keepAlive": "1s"}
     site.apply({"kind": "Settings", "metadata": {"name": "default"}, "spec": {"timeouts": timeouts}})
     downloads = site.start_downloads(4_000_000, chatter=False)
