@@ -749,7 +749,7 @@ static bool client_went_on(struct client *client)
 /* BUSY: who is it that does not go on? */
 static void busy_timeout(struct client *client)
 {
-    if (sock_waiting(&client->sock) != 0 ||
+    if (client->sock.writing ||
         (client->eof && !worker_defaults(worker_of(client))->continue_closed)) {
         client_lost(client);
     } else if (!client->request_done && !client->held) {

@@ -603,7 +603,7 @@ static bool has_stopped_reading(const struct client *client, const struct client
 {
     uint32_t limit_ms =
         stream->heading || stream->discarding ? client->client_ms : stream->client_ms;
-    return sock_waiting(&client->sock) != 0 &&
+    return client->sock.writing &&
            now_of(client) - client->progress_ms >= client_stall_ms(client, limit_ms);
 }
 
@@ -613,8 +613,7 @@ static void time_streams(struct client *client)
 {
     struct client_stream *stream, *next;
     uint64_t now_ms = now_of(client);
-    bool stuck =
-        sock_waiting(&client->sock) == 0 && now_ms - client->h2->mux.moved_ms >= client->client_ms;
+    bool stuck = !client->sock.writing && now_ms - client->h2->mux.moved_ms >= client->client_ms;
     DL_FOREACH_SAFE (client->h2->mux.streams, stream, next) {
         bool is_due = client_stream_due_ms(stream) <= now_ms;
         if (is_due && stream->delays_end) {

@@ -4,11 +4,13 @@ import base64
 import contextlib
 import hashlib
 import socket
+import ssl
 import threading
 
 import pytest
 
 from support import h2
+from support.edge import Edge
 from support.non_owner import ForwardedDriver
 from support.proxy_driver import OK, Script, Wire, dial, quiet_for
 from support.wait import until
@@ -109,6 +111,22 @@ def test_an_http2_websocket_gets_the_data_that_preceded_a_reset(world):
     peer.allow(stream, 10000)
     assert peer.until(lambda: stream.reset) == h2.INTERNAL_ERROR
     assert stream.body == BODY[:5000]
+
+
+def test_a_session_ticket_that_the_timer_sends_is_no_stalled_output(tmp_path):
+    """The node holds the ticket back if the request arrives together with the client's Finished."""
+    with Edge(tmp_path) as edge:
+        edge.handlers["/"] = lambda wire, _: (quiet_for(0.6), wire.send(OK))
+        edge.serve("b.test", timeouts={"client": "200ms"})
+        sock = edge.connect(address=("127.0.0.1", edge.https_port))
+        sock = ssl._create_unverified_context().wrap_socket(
+            sock, server_hostname="b.test", do_handshake_on_connect=False)
+        with contextlib.closing(Wire(sock)) as wire:
+            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_CORK, 1)
+            sock.do_handshake()
+            wire.send(REQUEST.replace(b"a.test", b"b.test") + b"\r\n")
+            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_CORK, 0)
+            assert wire.response()[0] == 200
 
 
 def test_pings_do_not_keep_a_stalled_stream_open(world):
