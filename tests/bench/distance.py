@@ -320,17 +320,21 @@ def main() -> None:
     print(machine.describe(), routers.versions(), sep="\n")
     print("Caddy", output(CADDY, "version").strip() if "caddy" in ROUTERS else "is not installed", flush=True)
     with tempfile.TemporaryDirectory() as folder, concurrent.futures.ProcessPoolExecutor(args.jobs) as pool:
-        tlsfiles.configure(folder)
         tls = tlsfiles.TlsFiles(os.path.join(folder, "tls"), "p256")
         tls.make("router", "p256", HOST)
         Path(tls.bundle).write_text(tls.text(tls.cert) + tls.text(tls.key), encoding="ascii")
         runs = [Run(*key, tls, seed) for seed in range(1, args.rounds + 1)
                 for key in random.sample(list(results), len(results))]
-        for run, result in zip(runs, pool.map(measure, runs)):
-            results[run.cell, run.control, run.router].append(result)
+        futures = [pool.submit(measure, run) for run in runs]
+        for run, future in zip(runs, futures):
+            if error := future.exception():
+                print(f"FAILED: {run.cell} {run.control} {run.router}: {error!r}", flush=True)
+            else:
+                results[run.cell, run.control, run.router].append(future.result())
     report(results)
     if args.json:
         Path(args.json).write_text(json.dumps({" ".join(key): values for key, values in results.items()}), "ascii")
+    sys.exit(any(future.exception() for future in futures))
 
 
 if __name__ == "__main__":
