@@ -607,6 +607,21 @@ static bool has_stopped_reading(const struct client *client, const struct client
            now_of(client) - client->progress_ms >= client_stall_ms(client, limit_ms);
 }
 
+/* When the stream times out. That is later if it has filled a large window of its client. */
+static uint64_t stream_due_ms(const struct client *client, struct client_stream *base)
+{
+    const struct h2_stream *stream = h2_stream_of(base);
+    nghttp2_session *session = client->h2->session;
+    if (stream->out.len == 0 || stream->aborted || base->discarding || base->delays_end ||
+        (nghttp2_session_get_stream_remote_window_size(session, (int32_t)base->id) > 0 &&
+         nghttp2_session_get_remote_window_size(session) > 0)) {
+        return client_stream_due_ms(base);
+    }
+    uint32_t window =
+        nghttp2_session_get_remote_settings(session, NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE);
+    return base->progress_ms + client_stream_reading_ms(base, MIN(window, stream->body_sent));
+}
+
 /* Each stream has its own limit; the entry in the wheel stands for the first that is due. May end
  * the connection. */
 static void time_streams(struct client *client)
@@ -615,7 +630,7 @@ static void time_streams(struct client *client)
     uint64_t now_ms = now_of(client);
     bool stuck = !client->sock.writing && now_ms - client->h2->mux.moved_ms >= client->client_ms;
     DL_FOREACH_SAFE (client->h2->mux.streams, stream, next) {
-        bool is_due = client_stream_due_ms(stream) <= now_ms;
+        bool is_due = stream_due_ms(client, stream) <= now_ms;
         if (is_due && stream->delays_end) {
             h2_stream_send_delayed_end(h2_stream_of(stream));
         } else if (is_due) {
@@ -627,7 +642,8 @@ static void time_streams(struct client *client)
         }
     }
     DL_FOREACH (client->h2->mux.streams, stream) {
-        client_stream_arm(stream);
+        uint64_t due_ms = stream_due_ms(client, stream);
+        arm(client, MIN(due_ms, now_ms + stream->client_ms));
         if (h2_stream_of(stream)->data_end != 0) {
             arm(client, h2_stream_measure_ms(stream));
         }

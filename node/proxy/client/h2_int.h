@@ -43,6 +43,7 @@ struct h2_stream {
     uint64_t data_end;      /* as in struct h2 */
     struct chunkq out;      /* of the response's body */
     struct chunk *trailers; /* whole lines; NULL: none */
+    uint32_t body_sent;     /* in DATA frames; counts up to CLIENT_WINDOW_MAX */
 
     bool aborted : 1; /* a reset is queued */
     bool broken : 1;  /* a tunnel that is reset once `out` is sent */

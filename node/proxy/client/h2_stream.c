@@ -241,6 +241,7 @@ static ssize_t on_read(nghttp2_session *session, int32_t id, uint8_t *room, size
             h2_arm(&h2->mux, h2_stream_measure_ms(&stream->base));
         }
         stream->data_end = h2->data_end;
+        stream->body_sent = (uint32_t)MIN(stream->body_sent + n, (size_t)CLIENT_WINDOW_MAX);
     }
     return (ssize_t)n;
 }

@@ -11,12 +11,8 @@ enum {
     SETTING_CONNECT_PROTOCOL = 0x8,
     FIELD_OVERHEAD = 32, /* RFC 9114 4.2.2 */
     GRANT_SHARE = 8,     /* closed streams are granted again in batches, which saves packets */
-    /* A client reports its reading only when much of its window is free. It therefore gets one
-     * timeouts.client for each so many bytes of that window: 15 kB/s by default. */
-    READ_BYTES_PER_TIMEOUT = 450000,
-    READING_MARGIN = 2, /* times the estimate, for which a connection stays after a response */
+    READING_MARGIN = 2,  /* times the estimate, for which a connection stays after a response */
     READ_AHEAD_MAX = 128 << 10,
-    CLIENT_WINDOW_MAX = 32 << 20,
     GOAWAY_LOST_MS_MAX = 10000, /* a client can make its probe timeout as long as it likes */
 };
 
@@ -347,14 +343,6 @@ static int on_acknowledged(UNUSED ngtcp2_conn *lib, int64_t id, UNUSED uint64_t 
     return 0;
 }
 
-/* The longest silence that is allowed while the client reads a full window of this size. */
-static uint64_t reading_limit_ms(const struct h3_stream *stream, uint32_t window)
-{
-    uint64_t bytes = stream->base.tunnel ? 0 : window;
-    return stream->base.client_ms * MAX(bytes, (uint64_t)READ_BYTES_PER_TIMEOUT) /
-           READ_BYTES_PER_TIMEOUT;
-}
-
 /* A client that kept the stream waiting has read about as much meanwhile as it now allows. */
 static void measure_reading(struct quic_conn *conn, struct h3_stream *stream, uint64_t limit)
 {
@@ -363,8 +351,8 @@ static void measure_reading(struct quic_conn *conn, struct h3_stream *stream, ui
     stream->send_limit = limit;
     if (stream->is_blocked && limit > before) {
         uint64_t waited_ms = now_of(conn) - stream->base.progress_ms;
-        uint64_t needed_ms =
-            MIN(waited_ms * window / (limit - before), reading_limit_ms(stream, (uint32_t)window));
+        uint64_t needed_ms = MIN(waited_ms * window / (limit - before),
+                                 client_stream_reading_ms(&stream->base, (uint32_t)window));
         stream->reading_ms = (uint32_t)MIN(needed_ms, (uint64_t)UINT32_MAX);
     }
 }
@@ -513,9 +501,11 @@ static bool allow_reading(struct quic_conn *conn, struct h3_stream *stream)
     const struct h3_session *h3 = &conn->h3;
     uint64_t due_ms = 0;
     if (stream->is_blocked && stream->out.len == stream->unsent) {
-        due_ms = stream->base.progress_ms + reading_limit_ms(stream, h3->client_stream_window);
+        due_ms = stream->base.progress_ms +
+                 client_stream_reading_ms(&stream->base, h3->client_stream_window);
     } else if (h3->is_blocked && h3->unacknowledged == 0 && stream->unsent != 0) {
-        due_ms = conn->mux.moved_ms + reading_limit_ms(stream, h3->client_connection_window);
+        due_ms = conn->mux.moved_ms +
+                 client_stream_reading_ms(&stream->base, h3->client_connection_window);
     }
     if (due_ms <= now_of(conn) || stream->reset_code != 0) {
         return false;

@@ -137,6 +137,23 @@ def test_pings_do_not_keep_a_stalled_stream_open(world):
     assert until(lambda: peer.ping() or stream.reset, "the stream is reset") == h2.CANCEL
 
 
+@pytest.mark.parametrize("limit", ["stream", "connection"])
+def test_an_http2_client_has_time_to_read_its_window(world, limit):
+    """A window of 2.7 MB is worth six timeouts."""
+    window = 2_700_000
+    driver, _ = world(answer=response(bytes(3 * window)), client_ms=700)
+    peer = h2.dial(driver.port, window=window if limit == "stream" else 1 << 30)
+    peer.send(h2.window_update(0, (1 << 30 if limit == "stream" else window) - peer.credit))
+    peer.credit = 1 << 30  # so that it sends no further update
+    stream = peer.open()
+    stream.held = True
+    peer.until(lambda: len(stream.body) == window)
+    quiet_for(1.6)
+    peer.ping()
+    assert stream.reset is None
+    assert until(lambda: peer.ping() or stream.reset, "a client that never reads is cut") == h2.CANCEL
+
+
 @pytest.mark.parametrize("upgrade", [False, True])
 def test_an_endpoint_that_reads_steadily_outlasts_the_timeout(world, upgrade):
     def read_slowly(wire, _):
