@@ -222,6 +222,16 @@ bool guard_refuses(struct call *call, const struct h1_head *head, const char *by
     return true;
 }
 
+bool guard_refuses_revoked(struct call *call)
+{
+    if (guard_still_good(call)) {
+        return false;
+    }
+    call_answer_problem(call, 401, CHALLENGE, NULL,
+                        "the token was revoked or has expired meanwhile; nothing was done");
+    return true;
+}
+
 bool guard_still_good(const struct call *call)
 {
     if (call->who.via != WHO_TOKEN) {

@@ -221,6 +221,8 @@ bool guard_refuses(struct call *call, const struct h1_head *head, const char *by
 
 /* Whether the token of a long answer is still there and has not expired. */
 bool guard_still_good(const struct call *call);
+/* Responds with 401 if it is not. The call may then be gone. */
+bool guard_refuses_revoked(struct call *call);
 
 /* ---- monitoring.c ---- */
 

@@ -120,7 +120,8 @@ void write_free(struct write *write)
  * True: the write is freed. */
 static bool is_over(struct write *write)
 {
-    if (write->call->conn != NULL && !call_refuse_stopping(write->call)) {
+    if (write->call->conn != NULL && !call_refuse_stopping(write->call) &&
+        !guard_refuses_revoked(write->call)) {
         return false;
     }
     write_free(write);
@@ -968,6 +969,10 @@ static void write_try(struct write *write)
 void write_start(struct write *write)
 {
     struct call *call = write->call;
+    if (guard_refuses_revoked(call)) { /* while the body arrived */
+        write_free(write);
+        return;
+    }
     int rc = query_bool(&call->query, "dryRun", &write->dry_run, &write->err);
     rc = rc != RC_OK ? rc : query_bool(&call->query, "strict", &write->strict, &write->err);
     rc = rc != RC_OK ? rc : write_read_guard(write);

@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from support.api import apply, backend, route, tcp_route
+from support.api import apply, backend, documents, route, tcp_route
 from support.auth import htpasswd, login
 from support.edge import Edge
 from support.non_owner import start_sharded
@@ -89,6 +89,36 @@ def test_large_bodies_wait_for_their_namespace(edge, is_revoked):
     incomplete[0].sock.close()
     until(lambda: responded([waiting]), "the wait ends")
     edge.node.api.call("GET", "/v1/namespaces/hog/routes/late", expect=404 if is_revoked else 200)
+
+
+def test_a_write_ends_when_its_token_is_revoked_during_the_upload(edge):
+    body = json.dumps(route("late", "late.test", "web", namespace="hog"))
+    fields = {**tenant_headers(edge.node, "hog"), "Content-Type": "application/json", "Content-Length": len(body)}
+    wire = ask(edge, head("/v1/apply", {**fields, "Expect": "100-continue"}, "POST"))
+    assert " 100 " in wire.head()[0]
+    edge.node.api.call("DELETE", "/v1/tokens/hog", expect=200)
+    wire.send(body.encode())
+    assert wire.response()[0] == 401
+    edge.node.api.call("GET", "/v1/namespaces/hog/routes/late", expect=404)
+
+
+def test_no_large_write_is_committed_after_the_revocation(edge):
+    hog = tenant_headers(edge.node, "hog")
+
+    def write(i):
+        routes = [route(f"r{i}-{k}", f"r{i}-{k}.test", "web", namespace="hog") for k in range(1500)]
+        body = documents(*routes)
+        fields = {**hog, "Content-Type": "application/yaml", "Content-Length": len(body)}
+        return head("/v1/apply", fields, "POST") + body
+
+    def stored():
+        return [edge.node.api.call("GET", f"/v1/namespaces/hog/routes/r{i}-0").status == 200 for i in range(3)]
+
+    wires = [ask(edge, text) for text in [write(i) for i in range(3)]]
+    edge.node.api.call("DELETE", "/v1/tokens/hog", expect=200)
+    before = stored()
+    until(lambda: responded(wires) == len(wires), "all writes end", 60)
+    assert stored() == before
 
 
 def test_all_waiting_writes_end(edge):
