@@ -888,6 +888,10 @@ void client_read_fresh(struct worker *worker)
     struct sock *sock;
     while ((sock = sock_take_fresh(worker)) != NULL) {
         struct client *client = CONTAINER_OF(sock, struct client, sock);
+        if (UNLIKELY(worker->io.poller.shares.is_on) && !worker->draining &&
+            client_joins_tenant(client)) {
+            continue;
+        }
         sock_read_now(sock);
         if (client->state == CLIENT_BUSY && client->request_done) {
             sock_start_late(sock); /* nothing is expected before the response */

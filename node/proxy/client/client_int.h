@@ -72,6 +72,10 @@ struct client *client_begin(struct worker *worker, const struct client_origin *o
 /* It is ended here; if it has not shaken hands, this is why. Also for one that speaks in clear. */
 void client_give_up(struct client *client, enum shake_failure failure);
 
+/* While the worker shares its time: leaves the first request of a new connection to the queue of
+ * its tenant, if that is known. In client_tenant.c. */
+bool client_joins_tenant(struct client *client);
+
 /* client_conn_ops.list_holders; in client_shed.c */
 void client_list_holders(struct client_conn *conn, enum overload_resource resource,
                          struct holder_list *list);

@@ -84,6 +84,14 @@ void time_shares_forget(struct time_shares *shares, const struct poller_item *it
     }
 }
 
+void time_shares_assign(struct time_shares *shares, struct poller_item *item, uint64_t tenant)
+{
+    struct time_entry *entry = mem_new(sizeof(*entry));
+    entry->item = item;
+    entry->account = account_get(shares, tenant);
+    HASH_ADD_PTR(shares->entries, item, entry);
+}
+
 /* A connection belongs to the tenant for which it worked last. An event that works for none, such
  * as the rest of a request head, changes nothing. `entry` is the item's, or NULL. */
 static void run_event(struct time_shares *shares, struct poller_item *item,
@@ -99,13 +107,11 @@ static void run_event(struct time_shares *shares, struct poller_item *item,
         return;
     }
     if (entry == NULL) {
-        entry = mem_new(sizeof(*entry));
-        entry->item = item;
-        HASH_ADD_PTR(shares->entries, item, entry);
+        time_shares_assign(shares, item, shares->tenant);
     } else {
         account_put(shares, entry->account);
+        entry->account = account_get(shares, shares->tenant);
     }
-    entry->account = account_get(shares, shares->tenant);
 }
 
 void time_shares_submit(struct time_shares *shares, struct poller_item *item, uint32_t events)

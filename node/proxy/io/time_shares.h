@@ -39,6 +39,9 @@ struct time_shares {
 /* Turns sharing on, or keeps it on: the worker is behind. */
 void time_shares_engage(struct time_shares *shares);
 
+/* Has even the first event of an item queued. Sharing must be on, and the item unknown to it. */
+void time_shares_assign(struct time_shares *shares, struct poller_item *item, uint64_t tenant);
+
 /* Runs the item's handler now, or in its tenant's share of a round. Sharing must be on. */
 void time_shares_submit(struct time_shares *shares, struct poller_item *item, uint32_t events);
 

@@ -16,6 +16,7 @@
 enum {
     ACCEPTS_PER_EVENT = 4,
     ACCEPTS_INTO_QUEUE = 32, /* faster than handshakes end, so that the kernel's queue empties */
+    BEHIND_TURNS = 32,       /* without an empty kernel's queue */
     HELLOS_WAITING_MAX = 4096,
     HELLOS_WAITING_MIN = 8,
     PATIENCE = 16, /* an accept in vain costs as much as several events */
@@ -161,6 +162,21 @@ uint32_t acceptor_tls_budget(const struct worker *worker)
     return 1 + (uint32_t)(other_events * ACCEPTS_PER_EVENT / POLLER_BATCH_MAX);
 }
 
+/* Whether new connections wait in the queues of their tenants instead of the kernel's. A backlog
+ * in the kernel turns that on. */
+static bool shares_requests(struct acceptor *acceptor, bool follows)
+{
+    struct io_loop *io = &acceptor->worker->io;
+    if (LIKELY(!io->is_shared)) {
+        return false;
+    }
+    acceptor->busy_turns = follows ? acceptor->busy_turns + 1 : 0;
+    if (acceptor->busy_turns >= BEHIND_TURNS) {
+        time_shares_engage(&io->poller.shares);
+    }
+    return io->poller.shares.is_on;
+}
+
 static void accept_some(struct acceptor *acceptor, int listener)
 {
     struct worker *worker = acceptor->worker;
@@ -172,7 +188,8 @@ static void accept_some(struct acceptor *acceptor, int listener)
     bool has_handshakes = acceptor->tls || acceptor->hop;
     worker->io.is_shared = catalog_is_shared(worker->catalog);
     bool is_queued = has_handshakes && worker->io.is_shared;
-    uint32_t budget_max = is_queued ? ACCEPTS_INTO_QUEUE : ACCEPTS_PER_EVENT;
+    uint32_t budget_max =
+        is_queued || shares_requests(acceptor, follows) ? ACCEPTS_INTO_QUEUE : ACCEPTS_PER_EVENT;
     acceptor->budget = follows ? MIN(acceptor->budget * 2, budget_max) : 1;
     acceptor->last_turn = worker->io.turn;
     if (has_handshakes && waits_for_handshakes(acceptor)) {

@@ -38,6 +38,7 @@ struct acceptor {
     char text[ADDR_TEXT_MAX]; /* where it listens */
     uint32_t budget;          /* connections per event: grows while events follow each other */
     uint32_t patience;        /* events to take one connection each: looking for more failed */
+    uint32_t busy_turns;      /* in a row, in which it had an event */
     uint64_t last_turn;       /* of the loop, that had an event */
     bool paused;
     bool held; /* not watched, because the handshake thread has enough work */

@@ -83,6 +83,21 @@ def test_requests(edge):
     wait_until_the_last_overtakes(edge, socks, socks, [request("hog")] * 1200 + [request("other")])
 
 
+def test_first_requests_of_new_connections(edge):
+    """Each request of the busy namespace spends a millisecond on its expression."""
+    apply(edge.node, route("slow", "hog.test", namespace="hog", path="/(a|aa)+[cd]", pathType="Regex",
+                           respond={"body": "ok"}, tls=TLS))
+    socks = []
+
+    def send(watch):
+        for message in [request("hog", f"/{'a' * 60}!")] * 800 + [request("other")]:
+            socks.append(watch(edge.connect()))
+            socks[-1].sendall(message)
+
+    order = arrivals(edge, send)
+    assert [sock for sock, _ in order].index(socks[-1]) < 400
+
+
 def test_tcp_connections(edge):
     server = edge.enter_context(socket.create_server(("127.0.0.1", 0)))
     server.settimeout(10 * SLOW)

@@ -6,7 +6,8 @@
 #include "node/proxy/io/poller.h"
 #include "tests/support/unit.h"
 
-enum { HOG = 1, OTHER = 2, CONNECTIONS = 500, US = 1000, MS = 1000 * US };
+enum { HOG = 1, OTHER = 2, CONNECTIONS = 500 };
+static const uint64_t US = 1000, MS = 1000000;
 
 struct connection {
     struct poller_item item;
