@@ -749,8 +749,10 @@ static bool client_went_on(struct client *client)
 /* BUSY: who is it that does not go on? */
 static void busy_timeout(struct client *client)
 {
-    if (client->sock.writing ||
-        (client->eof && !worker_defaults(worker_of(client))->continue_closed)) {
+    if (client->sock.writing) {
+        exchange_client_stalled(client->side.exchange);
+        client_lost(client);
+    } else if (client->eof && !worker_defaults(worker_of(client))->continue_closed) {
         client_lost(client);
     } else if (!client->request_done && !client->held) {
         exchange_request_fault(client->side.exchange, REASON_CLIENT_TIMEOUT);
@@ -819,6 +821,7 @@ void client_timeout(struct client *client)
         busy_timeout(client);
         return;
     case CLIENT_TUNNEL:
+        exchange_client_stalled(client->side.exchange);
         client_lost(client);
         return;
     case CLIENT_LINGER:

@@ -29,11 +29,14 @@ static inline void client_touch(struct client *client)
 /* The same, and the entry is put where the limit says: when what it is doing changes. */
 void client_arm(struct client *client);
 
-/* How long undelivered output may make no progress. A relaying node acknowledges in steps of up to
- * half a megabyte, so its clients get twice their timeout, which is below 2^31. */
+/* How long undelivered output may make no progress. A receive buffer grows with the transfer, and
+ * Linux reopens a full one only when a sixteenth of it is free. A relaying node acknowledges in
+ * steps of up to half a megabyte, so its clients get twice the time. */
 static inline uint32_t client_stall_ms(const struct client *client, uint32_t timeout_ms)
 {
-    return client->over ? 2 * timeout_ms : timeout_ms;
+    uint64_t step_bytes = MIN(client->sock.sent, (uint64_t)CLIENT_WINDOW_MAX) / 16;
+    uint64_t stall_ms = delivery_reading_ms(timeout_ms, step_bytes) * (client->over ? 2 : 1);
+    return (uint32_t)MIN(stall_ms, (uint64_t)UINT32_MAX);
 }
 
 /* Measures the delivery of the output, and counts acknowledgements as progress. */

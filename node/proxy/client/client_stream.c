@@ -514,6 +514,7 @@ void client_stream_timeout(struct client_stream *stream, bool is_blocked)
     } else if (upstream_ms != 0 && upstream_ms + stream->client_ms > stream->progress_ms) {
         stream->progress_ms = upstream_ms;
     } else if (stream->tunnel || is_blocked) {
+        exchange_client_stalled(exchange);
         client_stream_abort(stream, STREAM_STALLED);
     } else if (exchange != NULL && !stream->request_done && !stream->held &&
                stream->websocket == NULL) {

@@ -11,6 +11,7 @@
 
 #include "node/http/h2_head.h"
 #include "node/proxy/client/client_conn.h"
+#include "node/proxy/io/delivery.h"
 
 enum {
     MUX_STREAMS_DEFAULT = 100,
@@ -162,15 +163,10 @@ static inline uint64_t client_stream_due_ms(const struct client_stream *stream)
     return stream->progress_ms + stream->client_ms;
 }
 
-enum { CLIENT_WINDOW_MAX = 32 << 20 };
-
-/* A client reports its reading only when much of its window is free. This is the longest silence
- * that is allowed while it reads a full window: with the default timeout, it must read 15 kB/s. */
+/* The longest silence that is allowed while the client reads a full window of this size. */
 static inline uint64_t client_stream_reading_ms(const struct client_stream *stream, uint32_t window)
 {
-    const uint64_t bytes_per_timeout = 450000;
-    uint64_t bytes = stream->tunnel ? 0 : window;
-    return stream->client_ms * MAX(bytes, bytes_per_timeout) / bytes_per_timeout;
+    return delivery_reading_ms(stream->client_ms, stream->tunnel ? 0 : window);
 }
 
 static inline void client_stream_arm(struct client_stream *stream)

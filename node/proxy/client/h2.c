@@ -635,6 +635,7 @@ static void time_streams(struct client *client)
             h2_stream_send_delayed_end(h2_stream_of(stream));
         } else if (is_due) {
             if (has_stopped_reading(client, stream)) {
+                exchange_client_stalled(stream->side.exchange);
                 client_lost(client); /* it would not hear of it either */
                 return;
             }

@@ -377,7 +377,9 @@ void exchange_client_gone(struct exchange *exchange)
         stat_add(&exchange->worker->stats, STAT_CLIENT_ABORTED, !exchange->is_subrequest);
         exchange->status = 0;
     }
-    exchange->end = EXCHANGE_END_CLIENT;
+    if (exchange->end != EXCHANGE_END_TIME) {
+        exchange->end = EXCHANGE_END_CLIENT;
+    }
     if (exchange->errors_watched) {
         filters_on_client_gone(exchange);
     }

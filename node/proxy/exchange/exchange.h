@@ -356,6 +356,13 @@ void exchange_request_data(struct exchange *exchange, const char *bytes, size_t 
 void exchange_request_end(struct exchange *exchange, struct http_fields trailers);
 void exchange_request_fault(struct exchange *exchange, enum reason reason);
 void exchange_client_gone(struct exchange *exchange);
+/* Precedes exchange_client_gone if a timeout is the cause. `exchange` may be NULL. */
+static inline void exchange_client_stalled(struct exchange *exchange)
+{
+    if (exchange != NULL) {
+        exchange->end = EXCHANGE_END_TIME;
+    }
+}
 void exchange_client_full(struct exchange *exchange, bool full);
 /* When a tunnel's endpoint last acknowledged data; 0 if it has not since the previous call. */
 uint64_t exchange_tunnel_progress_ms(const struct exchange *exchange);

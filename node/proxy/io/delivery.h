@@ -32,6 +32,16 @@ struct delivery delivery_measure(int fd, uint64_t written, uint64_t queued, uint
  * until its next measurement, or 0 if the peer has made no progress for limit_ms. */
 uint64_t delivery_wait_ms(uint64_t progress_ms, uint32_t limit_ms, uint64_t now_ms);
 
+enum { CLIENT_WINDOW_MAX = 32 << 20 };
+
+/* A client reports its reading only when it has made room for many bytes. This is the longest
+ * silence that is allowed while it reads them: with the default timeout, it must read 15 kB/s. */
+static inline uint64_t delivery_reading_ms(uint32_t timeout_ms, uint64_t bytes)
+{
+    const uint64_t bytes_per_timeout = 450000;
+    return timeout_ms * MAX(bytes, bytes_per_timeout) / bytes_per_timeout;
+}
+
 /* Limits the bytes that the kernel holds but has not sent yet to 10 or 20 ms at the current rate,
  * so that a writer follows the peer's pace. All zero is no limit. */
 struct unsent_limit {

@@ -129,6 +129,33 @@ def test_a_session_ticket_that_the_timer_sends_is_no_stalled_output(tmp_path):
             assert wire.response()[0] == 200
 
 
+@pytest.mark.parametrize("kind", ["http1", "http2", "tunnel"])
+def test_a_stalled_client_is_logged_as_a_timeout(tmp_path, kind):
+    with Edge(tmp_path) as edge:
+        reply = b"HTTP/1.1 101 Switching Protocols\r\n" + UPGRADE if kind == "tunnel" else response(bytes(30 << 20))
+        edge.handlers["/stalled"] = lambda wire, _: (wire.send(reply), wire.sock.recv(1))
+        edge.serve("b.test", timeouts={"client": "300ms", "tunnel": "300ms"})
+        if kind == "http2":
+            edge.http2().open(host="b.test", path="/stalled")
+        else:
+            ending = UPGRADE if kind == "tunnel" else b"\r\n"
+            edge.connect().sendall(b"GET /stalled HTTP/1.1\r\nHost: b.test\r\n" + ending)
+        assert edge.logged("/stalled")["end"] == ("time.tunnel" if kind == "tunnel" else "time.response")
+
+
+def test_a_client_has_time_to_read_a_grown_receive_buffer(world):
+    """After 32 MiB, a silence may last 4.6 timeouts."""
+    driver, _ = world(answer=response(bytes(120 << 20)), client_ms=1000)
+    wire = dial(driver.port)
+    wire.send(REQUEST + b"\r\n")
+    count = 0
+    while count < 34 << 20:
+        count += len(wire.sock.recv(1 << 20))
+    quiet_for(2.5)
+    assert driver.connections() == 1
+    until(lambda: driver.connections() == 0, "a client that never reads again is cut")
+
+
 def test_pings_do_not_keep_a_stalled_stream_open(world):
     driver, _ = world(answer=response(BODY), client_ms=300)
     peer = h2.dial(driver.port, window=1000)
