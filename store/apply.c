@@ -13,6 +13,10 @@
 
 #include <string.h>
 
+/* Inside a savepoint, each statement walks the list of all pages that were saved so far, which
+ * takes seconds for 30,000 rows. A larger batch has only the check of its rows beforehand. */
+enum { SAVEPOINT_ROWS_MAX = 256 };
+
 bool store_is_open_transaction(const struct store *store)
 {
     return sqlite3_get_autocommit(store->db) == 0;
@@ -276,6 +280,13 @@ int store_apply(struct store *store, const struct gossip_batch *batch, struct er
     ASSERT(store_is_open_transaction(store));
     int rc = check_batch(batch, err);
     if (rc != RC_OK) {
+        return rc;
+    }
+    if (batch->row_count > SAVEPOINT_ROWS_MAX) {
+        rc = apply_parts(store, batch, err);
+        if (rc != RC_OK) {
+            store_rollback(store);
+        }
         return rc;
     }
     struct store_identity before = store->pending;

@@ -117,7 +117,8 @@ MUST_CHECK int store_begin(struct store *store, struct err_info *err);
  * Put one batch into the open transaction, all of it or nothing. An entry is replaced only by one
  * with a larger or equal stamp; a frontier only grows.
  *
- * RC_INVALID  a row breaks the limits of gossip/core/row.h: only this batch is left out
+ * RC_INVALID  a row breaks the limits of gossip/core/row.h: only this batch is left out. If SQLite
+ *             itself refuses a row of a large batch, the transaction is lost too.
  * other       the transaction is lost (store_is_open_transaction is false): all its batches failed
  */
 MUST_CHECK int store_apply(struct store *store, const struct gossip_batch *batch,

@@ -123,6 +123,12 @@ class Bench:
             self.write(f"{verb} 2000 Certificates with routes", *routes,
                        *(self.authority.certificate(f"c{i}", f"c{i}.own.test", i) for i in range(2000)))
 
+    def endpoints(self) -> None:
+        addresses = [f"127.9.{i // 250}.{i % 250 + 1}:9" for i in range(30000)]
+        self.write("Create a Backend of 30,000 endpoints", backend("large", *addresses),
+                   route("large", "large.test", "large"))
+        self.delete(backend("large"))
+
     def grants(self) -> None:
         self.write("Grant the Backend of all routes", backend("common", "127.0.0.1:9", allowNamespaces=["*"]))
         self.write("Withdraw it from all routes", backend("common", "127.0.0.1:9", wafOnly=True))
@@ -161,7 +167,7 @@ def main() -> None:
     parser.add_argument("--routes", type=int, default=50000)
     parser.add_argument("--bare", action="store_true", help="all routes share one Backend, and load sooner")
     parser.add_argument("--bulk", type=int, nargs="+", default=[500, 5000], help="routes in one apply; at most 25,000")
-    parts = ["shared", "grants", "shards", "bulk", "certificates", "start", "patterns"]
+    parts = ["shared", "grants", "shards", "bulk", "certificates", "endpoints", "start", "patterns"]
     parser.add_argument("--only", nargs="+", choices=parts, default=parts)
     options = parser.parse_args()
     assert os.path.exists(PRELOAD["LD_PRELOAD"]), "build the target turn_times first"

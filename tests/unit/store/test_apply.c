@@ -187,6 +187,34 @@ static void test_constraint_undoes_the_batch(void **state)
     store_close(store);
 }
 
+static void test_a_refused_large_batch_ends_the_transaction(void **state)
+{
+    enum { COUNT = 300 };
+    static struct sample samples[COUNT];
+    const struct row *rows[COUNT];
+    struct store *store = open_store(*state);
+    struct err_info err = {0};
+    assert_int_equal(sql_exec(store->db,
+                              "CREATE TRIGGER no_last BEFORE INSERT ON entry"
+                              " WHEN NEW.seq = 300 BEGIN SELECT RAISE(ABORT, 'no'); END",
+                              &err),
+                     RC_OK);
+    for (size_t i = 0; i < COUNT; i++) {
+        char id[16];
+        (void)snprintf(id, sizeof(id), "r%zu", i);
+        sample_make(&samples[i], id, 1, i + 1, 1, "v");
+        rows[i] = &samples[i].row;
+    }
+    const struct gossip_batch batch = {.rows = rows, .row_count = COUNT};
+    assert_int_equal(store_begin(store, &err), RC_OK);
+    assert_int_equal(store_apply(store, &batch, &err), RC_INVALID);
+    assert_false(store_is_open_transaction(store));
+    struct held *held = held_load(store);
+    assert_int_equal(held->row_count, 0);
+    held_free(held);
+    store_close(store);
+}
+
 static void test_full_disk(void **state)
 {
     struct store *store = open_store(*state);
@@ -228,6 +256,7 @@ int main(void)
         FOLDER_TEST(test_identity),
         FOLDER_TEST(test_bad_batch_alone_fails),
         FOLDER_TEST(test_constraint_undoes_the_batch),
+        FOLDER_TEST(test_a_refused_large_batch_ends_the_transaction),
         FOLDER_TEST(test_full_disk),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
