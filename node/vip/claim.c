@@ -311,7 +311,7 @@ static bool has_lost_majority(const struct claim_core *core, const struct vip *v
         bool is_silent = peer->is.counts && now_ms - peer->heard_ms >= silence_ms;
         members += peer->is.counts;
         silent += is_silent;
-        is_since_taken |= is_silent && peer->heard_ms > vip->taken_ms;
+        is_since_taken |= is_silent && peer->heard_ms > vip->contact_ms;
     }
     return is_since_taken && 2 * silent >= members;
 }

@@ -77,7 +77,8 @@ struct vip {
     uint64_t released_term;
     bool willing; /* the last owner itself let go */
     bool holds;
-    uint64_t taken_ms; /* holds: since */
+    uint64_t taken_ms;   /* holds: since */
+    uint64_t contact_ms; /* holds: a peer that was heard after this was in contact at the claim */
 
     /* As a standby. */
     uint8_t rank;     /* enum claim_rank, told by the owner */

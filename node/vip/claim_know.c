@@ -167,6 +167,9 @@ bool know_take(struct claim_core *core, struct vip *vip, uint64_t from, uint64_t
 {
     uint64_t before = vip->owner != 0 ? vip->owner : vip->released_owner;
     bool had = vip->holds; /* a member that is mistaken offers it once more: only the term rises */
+    /* A peer that has replied to the check may be cut off before it hears of the claim. */
+    bool has_replies = vip->check.why != CHECK_NONE && vip->check.replied_count > 0;
+    uint64_t last_contact_ms = has_replies && !vip->check.fast ? vip->check.since_ms - 1 : now_ms;
     if (!had && core->ops->hold(core->ctx, vip->key, from) != RC_OK) {
         check_end(vip);
         vip->vacant_ms = 0;
@@ -180,6 +183,7 @@ bool know_take(struct claim_core *core, struct vip *vip, uint64_t from, uint64_t
     core->wills_changed = true;
     vip->holds = true;
     vip->taken_ms = had ? vip->taken_ms : now_ms;
+    vip->contact_ms = had ? vip->contact_ms : last_contact_ms;
     vip->owner = core->self;
     vip->owner_start = 0;
     vip->term = term;

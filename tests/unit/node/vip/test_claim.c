@@ -423,6 +423,26 @@ static void foreign(void **state)
     rig_deinit(&rig);
 }
 
+/* The holder is cut off before any peer has acknowledged its claim. */
+static void a_new_holder_that_is_cut_off_yields_to_a_second_one(void **state)
+{
+    (void)state;
+    for (uint64_t seed = first_seed(); seed < first_seed() + seed_count(); seed++) {
+        rig_init(&rig, seed, 2, 1);
+        for (int ms = 0; ms < 6000 && rig_owners(&rig, 0, 0) == 0; ms++) {
+            rig_run(&rig, 1);
+        }
+        size_t owner = rig_owner(&rig, 0, 0);
+        CHECK(&rig, seed, owner != SIZE_MAX);
+        rig.talk_cut = true;
+        rig_run(&rig, 5000);
+        claim_foreign(rig.nodes[owner].core, rig_key(0), rig.now);
+        struct claim_view view;
+        CHECK(&rig, seed, claim_find(rig.nodes[owner].core, rig_key(0), &view) && !view.holds);
+        rig_deinit(&rig);
+    }
+}
+
 /* ---- anything, by seed ---- */
 
 static void strike(uint64_t seed)
@@ -565,16 +585,27 @@ static void scores(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(begin),           cmocka_unit_test(power_cut),
-        cmocka_unit_test(killed),          cmocka_unit_test(killed_without_guard),
-        cmocka_unit_test(talk_cut),        cmocka_unit_test(partition_heals),
-        cmocka_unit_test(lone_standby),    cmocka_unit_test(last_one_keeps),
-        cmocka_unit_test(stopped_process), cmocka_unit_test(lossy_hour),
-        cmocka_unit_test(drained),         cmocka_unit_test(drained_alone),
-        cmocka_unit_test(ordered),         cmocka_unit_test(balanced),
-        cmocka_unit_test(damped),          cmocka_unit_test(in_use),
-        cmocka_unit_test(foreign),         cmocka_unit_test(any_faults),
-        cmocka_unit_test(two_owners),      cmocka_unit_test(scores),
+        cmocka_unit_test(begin),
+        cmocka_unit_test(power_cut),
+        cmocka_unit_test(killed),
+        cmocka_unit_test(killed_without_guard),
+        cmocka_unit_test(talk_cut),
+        cmocka_unit_test(partition_heals),
+        cmocka_unit_test(lone_standby),
+        cmocka_unit_test(last_one_keeps),
+        cmocka_unit_test(stopped_process),
+        cmocka_unit_test(lossy_hour),
+        cmocka_unit_test(drained),
+        cmocka_unit_test(drained_alone),
+        cmocka_unit_test(ordered),
+        cmocka_unit_test(balanced),
+        cmocka_unit_test(damped),
+        cmocka_unit_test(in_use),
+        cmocka_unit_test(foreign),
+        cmocka_unit_test(a_new_holder_that_is_cut_off_yields_to_a_second_one),
+        cmocka_unit_test(any_faults),
+        cmocka_unit_test(two_owners),
+        cmocka_unit_test(scores),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
