@@ -95,11 +95,11 @@ def main() -> None:
     with tempfile.TemporaryDirectory() as folder, contextlib.ExitStack() as stack:
         root = make_files(folder)
         Path(root, "text").write_bytes(TEXT.read_bytes() * 4)
-        origin = Origin(folder, "origin", root, directives="location = /text { default_type text/plain; }")
-        stack.callback(origin.stop)
         objects = [certificate(folder, "busy", "localhost", "rsa:4096"),
                    certificate(folder, "quiet", "quiet.test", "ec", "-pkeyopt", "ec_paramgen_curve:P-256")]
         for namespace, host in (("busy", "localhost"), ("quiet", "quiet.test")):
+            origin = Origin(folder, namespace, root, directives="location = /text { default_type text/plain; }")
+            stack.callback(origin.stop)  # a shared one would have a queue of its own
             objects += [backend("web", origin.address, namespace=namespace),
                         route("web", host, "web", namespace=namespace, compression={},
                               tls={"termination": "Edge", "certificate": "web", "insecure": "Allow"})]
