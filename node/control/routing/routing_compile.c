@@ -661,6 +661,9 @@ static bool flush_pools(struct routing *routing, bool serving)
             routing->has_deferred = true;
         } else {
             flush_pool(routing, pool);
+            if (pool->endpoint_count > SLICE_ITEMS_MIN && routing->flush.pause_count != SIZE_MAX) {
+                routing->flush.pause_count = 0; /* it has done the work of many items */
+            }
         }
         pool = next;
     }
