@@ -5,8 +5,6 @@
 #include "node/proxy/client/client_int.h"
 #include "node/proxy/worker/proxy_int.h"
 
-#include <sys/socket.h>
-
 /* Leaves the input in the socket. Returns 0 if it is not yet a whole head for a known host. */
 static uint64_t peek_tenant(const struct client *client)
 {
@@ -20,8 +18,8 @@ static uint64_t peek_tenant(const struct client *client)
     struct h1_scan scan = {0};
     struct h1_head *head = &worker->request;
     char *bytes = worker->io.scratch;
-    ssize_t len = recv(client->sock.fd, bytes, IO_SCRATCH_BYTES, MSG_PEEK | MSG_DONTWAIT);
-    if (len <= 0 || h1_parse_request(&scan, bytes, (size_t)len, &limits, head) != RC_OK ||
+    size_t len = sock_peek(&client->sock, bytes, IO_SCRATCH_BYTES);
+    if (len == 0 || h1_parse_request(&scan, bytes, len, &limits, head) != RC_OK ||
         head->host.len == 0) {
         return 0;
     }

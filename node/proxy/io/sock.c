@@ -689,10 +689,16 @@ bool sock_is_quiet(const struct sock *sock)
     return n < 0 && errno == EAGAIN;
 }
 
+size_t sock_peek(const struct sock *sock, char *bytes, size_t size)
+{
+    ssize_t n = recv(sock->fd, bytes, size, MSG_PEEK | MSG_DONTWAIT);
+    return n > 0 ? (size_t)n : 0;
+}
+
 bool sock_has_input(const struct sock *sock)
 {
     char byte;
-    return recv(sock->fd, &byte, 1, MSG_PEEK | MSG_DONTWAIT) > 0;
+    return sock_peek(sock, &byte, 1) != 0;
 }
 
 /* The end of the event: give back the memory that waited and the owner. */

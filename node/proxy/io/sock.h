@@ -210,6 +210,9 @@ static inline uint64_t sock_sent(const struct sock *sock)
  * new progress, so the caller must keep it. */
 struct delivery sock_delivery(struct sock *sock);
 
+/* Copies input without consuming it. Returns 0 if there is none, or on an error. */
+size_t sock_peek(const struct sock *sock, char *bytes, size_t size);
+
 /* True when the peer has neither sent nor closed: an idle connection that can be used. */
 bool sock_is_quiet(const struct sock *sock);
 
