@@ -243,6 +243,7 @@ def test_ten_thousand_harmless_edits_are_silent(site):
     site.write({})
 
 
+@pytest.mark.timing  # the check has a budget of CPU time
 def test_a_large_host_is_checked_or_reported(site):
     specs = {"open": {}, **{f"r{i}": regex(f"/p{i}/.*", **DENY) for i in range(1000)}}
     site.write(specs)
