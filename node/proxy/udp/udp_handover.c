@@ -90,17 +90,23 @@ static void on_export_mail(struct worker *worker, const void *arg)
     export_unref(export, worker->proxy->worker_count);
 }
 
-size_t proxy_udp_export(struct proxy *proxy, proxy_udp_flow_visit *visit, void *ctx)
+static void on_settle_mail(struct worker *worker, const void *arg)
 {
-    if (udp_node_of(proxy) == NULL) {
-        return 0;
-    }
-    size_t workers = proxy->worker_count, count = 0;
+    struct flow_export *export = *(struct flow_export *const *)arg;
+    io_loop_catch_up(&worker->io); /* posts its outbox */
+    export->workers_done++;
+    export_unref(export, worker->proxy->worker_count);
+}
+
+/* Runs the function on every worker, and waits for those that respond in time. */
+static struct flow_export *run_on_workers(struct proxy *proxy, worker_call_fn *run)
+{
+    size_t workers = proxy->worker_count;
     struct flow_export *export = mem_new(sizeof(*export) + workers * sizeof(export->lists[0]));
     refcnt_init(&export->refs);
     for (size_t i = 0; i < workers; i++) {
         refcnt_get(&export->refs);
-        if (!worker_call_mt(proxy->workers[i], on_export_mail, &export, sizeof(void *))) {
+        if (!worker_call_mt(proxy->workers[i], run, &export, sizeof(void *))) {
             export->workers_done++;
             (void)refcnt_put(&export->refs); /* this thread has another */
         }
@@ -109,6 +115,19 @@ size_t proxy_udp_export(struct proxy *proxy, proxy_udp_flow_visit *visit, void *
          export->workers_done < workers && time_mono_ms() < end_ms;) {
         (void)usleep(EXPORT_POLL_US);
     }
+    return export;
+}
+
+size_t proxy_udp_export(struct proxy *proxy, proxy_udp_flow_visit *visit, void *ctx)
+{
+    if (udp_node_of(proxy) == NULL) {
+        return 0;
+    }
+    size_t workers = proxy->worker_count, count = 0;
+    /* Workers pass relayed datagrams to each other. One that arrived after the export would open a
+     * new flow, so all workers must have stopped reading first. */
+    export_unref(run_on_workers(proxy, on_settle_mail), workers);
+    struct flow_export *export = run_on_workers(proxy, on_export_mail);
     for (size_t i = 0; i < workers; i++) {
         struct exported_flow *list = atomic_exchange(&export->lists[i], NULL);
         for (const struct exported_flow *item = list; item != NULL; item = item->next) {
