@@ -296,6 +296,19 @@ static enum catchup_verdict ask_core(struct node *node)
     return result.verdict;
 }
 
+/* Facts arrive apart from rows. Without a member's facts, this process would not know that the
+ * member owns routes, and would serve them itself instead of forwarding. */
+static bool lacks_member_facts(const struct node *node)
+{
+    for (size_t i = 1; i < gossip_member_count(node->control.core); i++) {
+        const struct gossip_member *member = gossip_member_at(node->control.core, i);
+        if (member->state == MEMBER_ALIVE && facts_node(node->control.facts, member->id) == NULL) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static enum catchup_verdict ask_in_takeover(struct node *node)
 {
     if (settings_api_only(node->control.settings)) {
@@ -311,7 +324,7 @@ static enum catchup_verdict ask_in_takeover(struct node *node)
     }
     if (gossip_awaits_comparison(node->control.core)) {
         gossip_poll_members(node->control.core, gossip_net_now());
-    } else if (gossip_in_step(node->control.core)) {
+    } else if (gossip_in_step(node->control.core) && !lacks_member_facts(node)) {
         return CATCHUP_DONE_SYNCED;
     }
     return time_mono_ms() >= node->startup.deadline_ms ? CATCHUP_DONE_TIMED_OUT : CATCHUP_WAIT_PEER;

@@ -13,6 +13,7 @@
 #include <string.h>
 
 enum { FIXED_MAX = 192 }; /* bytes that a NodeFact needs besides labels */
+enum { DROPPED_KEEP_MS = 5000 };
 
 /* One member. The messages are owned, `view` and `pairs` point into them. */
 struct heard {
@@ -21,6 +22,9 @@ struct heard {
     Skein__Facts__NodeFact *node; /* NULL: only other facts were heard */
     Skein__Facts__NodeLabels *parts[FACT_LABEL_PARTS_MAX];
     Skein__Pair **pairs; /* of node and its parts, in order */
+    bool is_dropped;     /* `node` is that of the member's previous process */
+    bool is_part_dropped[FACT_LABEL_PARTS_MAX];
+    uint64_t expires_ms; /* of what is dropped; 0: not set yet */
     UT_hash_handle hh;
 };
 
@@ -159,13 +163,21 @@ static void view_node(struct heard *heard)
 
 static void hear_node(struct heard *heard, const void *value, size_t len)
 {
-    free_node(heard);
-    heard->node = len > 0 ? skein__facts__node_fact__unpack(NULL, len, value) : NULL;
+    heard->is_dropped = len == 0;
+    heard->expires_ms = 0;
+    if (len > 0) {
+        free_node(heard);
+        heard->node = skein__facts__node_fact__unpack(NULL, len, value);
+    }
 }
 
 static void hear_part(struct heard *heard, uint8_t number, const void *value, size_t len)
 {
-    if (number >= 1 && number <= ARRAY_LEN(heard->parts)) {
+    if (number < 1 || number > ARRAY_LEN(heard->parts)) {
+        return;
+    }
+    heard->is_part_dropped[number - 1] = len == 0;
+    if (len > 0 || number > parts_of(heard)) { /* otherwise it stays as long as the NodeFact */
         free_part(&heard->parts[number - 1]);
         heard->parts[number - 1] =
             len > 0 ? skein__facts__node_labels__unpack(NULL, len, value) : NULL;
@@ -225,7 +237,43 @@ uint64_t facts_version(const struct facts *facts)
 const struct node_fact *facts_node(const struct facts *facts, uint64_t member)
 {
     const struct heard *heard = heard_find(facts, member);
+    return heard != NULL && heard->node != NULL && !heard->is_dropped ? &heard->view : NULL;
+}
+
+const struct node_fact *facts_last_node(const struct facts *facts, uint64_t member)
+{
+    const struct heard *heard = heard_find(facts, member);
     return heard != NULL && heard->node != NULL ? &heard->view : NULL;
+}
+
+static void free_dropped(struct facts *facts, struct heard *heard)
+{
+    heard->is_dropped = false;
+    free_node(heard);
+    for (size_t i = 0; i < ARRAY_LEN(heard->parts); i++) {
+        if (heard->is_part_dropped[i]) {
+            free_part(&heard->parts[i]);
+        }
+    }
+    if (is_empty(heard)) {
+        heard_free(facts, heard);
+    }
+    facts->version++;
+}
+
+void facts_expire(struct facts *facts, uint64_t now_ms)
+{
+    struct heard *heard, *next;
+    HASH_ITER (hh, facts->members, heard, next) {
+        if (!heard->is_dropped) {
+            continue;
+        }
+        if (heard->expires_ms == 0) {
+            heard->expires_ms = now_ms + DROPPED_KEEP_MS;
+        } else if (now_ms >= heard->expires_ms) {
+            free_dropped(facts, heard);
+        }
+    }
 }
 
 /* ---- saying ---- */

@@ -83,6 +83,12 @@ uint64_t facts_version(const struct facts *facts);
 /* NULL: nothing is known of it. */
 const struct node_fact *facts_node(const struct facts *facts, uint64_t member);
 
+/* When a member starts a new process, the gossip core drops its facts before the new ones arrive.
+ * This also returns a dropped one, until facts_expire, which runs every tick, frees it after 5 s.
+ */
+const struct node_fact *facts_last_node(const struct facts *facts, uint64_t member);
+void facts_expire(struct facts *facts, uint64_t now_ms);
+
 /* Say this of ourselves (member and view are ignored); nothing is sent when it was said before.
  * RC_TOO_BIG: labels beyond what facts carry. */
 MUST_CHECK int facts_publish(struct facts *facts, struct gossip *core, const struct node_fact *self,

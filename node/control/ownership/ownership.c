@@ -80,7 +80,9 @@ static void look_at(const struct ownership *ownership, const struct gossip_membe
         .state_ms = now_ms - MIN(now_ms, member->state_since_ms),
         .serves = member->ready,
         .version = member->version,
-        .fact = facts_node(ownership->control->facts, member->id),
+        /* A member that stays ready is being upgraded in place, and keeps its hosts meanwhile. */
+        .fact =
+            (member->ready ? facts_last_node : facts_node)(ownership->control->facts, member->id),
     };
     const struct object *object = node_object(ownership, member->name);
     const Skein__NodeSpec *spec =
@@ -426,6 +428,7 @@ static void ownership_turn(void *self, struct control *control)
 static void ownership_tick(void *self, struct control *control)
 {
     struct ownership *ownership = self;
+    facts_expire(control->facts, time_mono_ms());
     refresh(ownership);
     watch_agreement(ownership);
     routing_shards_tick(control->routing);

@@ -342,10 +342,8 @@ def test_version_0_2_takes_over_from_a_process_with_udp_sockets(make_cluster, st
 
 
 @pytest.mark.parametrize("entry", ["owner", "non-owner"])
-def test_flows_continue_through_upgrades(make_cluster, stack, server, entry):
-    """No datagram is lost. Without a Shard, each flow also keeps its source port; with one, that is not yet certain."""
-    cluster = make_cluster(2, workers=3)
-    owner, front = cluster.start() if entry == "owner" else start_sharded(cluster)
+def test_flows_keep_their_source_port_through_upgrades(make_cluster, stack, server, entry):
+    owner, front = start_sharded(make_cluster(2, workers=3))
     port = add_route(front, "echo", server.address)
     host = (owner if entry == "owner" else front).tcp_host
     clients = {b"%d" % i: stack.enter_context(Client(host, port)) for i in range(24)}
@@ -375,8 +373,7 @@ def test_flows_continue_through_upgrades(make_cluster, stack, server, entry):
             server.sock.sendto(b"push", server.source_of(name))
             assert client.recv(99) == b"push"
         exchange()
-    if entry == "owner":
-        assert len({(data.split()[0], source) for data, source in server.received}) == len(clients)
+    assert len({(data.split()[0], source) for data, source in server.received}) == len(clients)
     assert owner.api.metric("skein_udp_flows") == len(clients)
 
 

@@ -163,6 +163,30 @@ static void peers_may_say_anything(void **state)
     facts_free(NULL);
 }
 
+static void a_dropped_fact_stays_until_it_is_replaced_or_expires(void **state)
+{
+    (void)state;
+    const struct node_fact self = {.name = "r1", .capacity = 1, .ready = true};
+    say(&self);
+    facts_heard(hearer, 7, FACT_NODE, "", 0, NULL, 0);
+    facts_expire(hearer, 1000);
+    assert_null(facts_node(hearer, 7));
+    assert_true(facts_last_node(hearer, 7)->ready);
+
+    say(&self);
+    facts_expire(hearer, 9000);
+    assert_non_null(facts_node(hearer, 7));
+
+    facts_heard(hearer, 7, FACT_NODE, "", 0, NULL, 0);
+    facts_expire(hearer, 10000);
+    facts_expire(hearer, 14999);
+    assert_non_null(facts_last_node(hearer, 7));
+    uint64_t before = facts_version(hearer);
+    facts_expire(hearer, 15000);
+    assert_null(facts_last_node(hearer, 7));
+    assert_true(facts_version(hearer) > before);
+}
+
 static void labels_of_settings(void **state)
 {
     (void)state;
@@ -184,6 +208,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(a_node_is_heard, set_up, tear_down),
         cmocka_unit_test_setup_teardown(many_labels, set_up, tear_down),
         cmocka_unit_test_setup_teardown(peers_may_say_anything, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(a_dropped_fact_stays_until_it_is_replaced_or_expires,
+                                        set_up, tear_down),
         cmocka_unit_test_setup_teardown(labels_of_settings, set_up, tear_down),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
