@@ -34,6 +34,7 @@ struct mux {
     struct task flush;
     struct receive_account windows;
     uint64_t unanswered_ms; /* when a request was sent that no input has followed; 0: none */
+    uint64_t delivery_ms;   /* the endpoint's last acknowledgement, as far as it was measured */
     uint32_t stream_count;
     uint32_t open_count; /* streams that have an id */
     uint32_t streams_max;
@@ -70,6 +71,7 @@ struct mux_stream {
     struct buf trailers;
     struct receive_window window;
     uint64_t sent;
+    uint64_t upload_end;       /* the body's end in the socket's output; 0: it is delivered */
     uint64_t attempt_until_ms; /* deadline for the response head; 0: none */
     uint64_t left;             /* of a response body with `has_length` */
     size_t uncredited;         /* response bytes that `window` has not counted yet */

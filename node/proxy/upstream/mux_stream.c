@@ -120,6 +120,29 @@ static void note_progress(struct mux_stream *stream)
     }
 }
 
+/* Restarts the timeout from the last acknowledgement of the request body. Once the body is
+ * delivered, acknowledgements on a shared connection are those of other streams. */
+static bool extend_for_upload(struct mux_stream *stream)
+{
+    struct mux *mux = stream->mux;
+    uint64_t now_ms = worker_now(mux_worker(mux));
+    bool is_attempt_over = stream->attempt_until_ms != 0 && stream->attempt_until_ms <= now_ms &&
+                           stream->request_done && !stream->head_done;
+    if (stream->upload_end == 0 || is_attempt_over) {
+        return false;
+    }
+    const struct delivery delivery = sock_delivery(&mux->up->sock);
+    bool is_pending = delivery.undelivered != 0 && delivery.delivered < stream->upload_end;
+    mux->delivery_ms = MAX(mux->delivery_ms, delivery.progress_ms);
+    stream->upload_end = is_pending ? stream->upload_end : 0;
+    uint64_t due_ms = mux->delivery_ms + stream->side.exchange->timeouts.server_ms;
+    if (due_ms <= now_ms || (!is_pending && mux->stream_count > 1)) {
+        return false;
+    }
+    set_timeout(stream, due_ms - now_ms);
+    return true;
+}
+
 static void on_timeout(struct wheel_timer *timer)
 {
     struct mux_stream *stream = CONTAINER_OF(timer, struct mux_stream, timer);
@@ -133,7 +156,7 @@ static void on_timeout(struct wheel_timer *timer)
     } else if (stream->held ||
                (!stream->request_done && !stream->head_done && stream->body.len == 0)) {
         note_progress(stream); /* the client is the slow side, and has its own timeout */
-    } else {
+    } else if (!extend_for_upload(stream)) {
         if (mux->unanswered_ms != 0 || sock_waiting(&mux->up->sock) != 0 ||
             nghttp2_session_get_remote_window_size(mux->session) <= 0) {
             mux_retire(mux);
@@ -223,6 +246,9 @@ static ssize_t read_body(nghttp2_session *session, int32_t id, uint8_t *room, si
     stream->promised -= fulfilled;
     mux->promised -= fulfilled;
     stream->sent += len;
+    if (stream->sent > DELIVERY_SMALL_BYTES) {
+        stream->upload_end = mux->up->sock.sent + sock_waiting(&mux->up->sock) + len;
+    }
     mux->overhead = 0;
     note_progress(stream);
     if (stream->full && stream->body.len <= BODY_RESUME_BYTES) {

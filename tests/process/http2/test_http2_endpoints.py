@@ -13,7 +13,7 @@ from support import h2
 from support.api import backend, documents
 from support.h2_site import Endpoint, HttpSite, data, goaway, headers, reset
 from support.ports import free_port
-from support.proxy_driver import Script, dial, get
+from support.proxy_driver import Script, dial, get, quiet_for
 from support.wait import SLOW, until
 
 NGINX = """
@@ -271,6 +271,18 @@ def test_silent_endpoints_time_out_and_lose_their_connection(site, own, peer):
     for endpoint in (own(Endpoint(silent)), own(Script(lambda wire, _: wire.rest()))):
         assert peer.ask(host=site.serve(endpoint.address, policy=policy))[0] == 504
         until(lambda: (endpoint.accepted, endpoint.open) == (1, 0), "the connection closes")
+
+
+def test_an_endpoint_that_reads_steadily_outlasts_the_timeout(site, own, peer):
+    """The body fits into the kernel's buffer and the endpoint's windows, so only acknowledgements show progress."""
+    class SlowReader(Endpoint):
+        def on_frame(self, request, kind, payload):
+            quiet_for(0.4 if kind == h2.DATA else 0)
+
+    endpoint = own(SlowReader(lambda request: headers(request.stream, end=True), {h2.INITIAL_WINDOW: 1 << 30}))
+    endpoint.listener.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 2048)
+    host = site.serve(endpoint.address, policy={"timeouts": {"server": "2s"}})
+    assert peer.ask(host=host, method="POST", body=bytes(140_000))[0] == 200
 
 
 def test_announced_limits_are_respected(site, own, peer):
