@@ -55,6 +55,10 @@ class Queues:
         (queued,) = struct.unpack_from("=I", answer, 16 + 4 + 48 + 4)
         return queued if state in _READING else 0
 
+    def unacknowledged(self, own, peer):
+        """Bytes in the send queue of that socket."""
+        return struct.unpack_from("=I", self._look(own, peer), 16 + 4 + 48 + 8)[0]
+
     def wait_read(self, sock, timeout=10.0):
         """Wait until all that was sent on `sock` was read at its other end."""
         own, peer = sock.getsockname(), sock.getpeername()

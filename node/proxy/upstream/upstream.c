@@ -71,6 +71,9 @@ void upstream_close(struct upstream *up)
     } else if (up->state == UPSTREAM_IDLE) {
         upool_remove(up);
     }
+    if (UNLIKELY(up->counts_as_client)) {
+        worker_client_closed(worker);
+    }
     up->state = UPSTREAM_CLOSED;
     DL_DELETE(worker->upstreams, up);
     wheel_clear(&worker->io.wheel, &up->timer);
@@ -267,6 +270,10 @@ static void side_release(struct upstream_side *side)
         /* What the client sent last goes out before the end, within the time of one connect. */
         sock_want_drain(&up->sock);
         worker_deadline(worker_of(up), &up->timer, UPSTREAM_FLUSH_MS);
+        if (sock_waiting(&up->sock) != 0) {
+            up->counts_as_client = true;
+            worker_client_opened(worker_of(up));
+        }
         return;
     }
     bool fit = up->keep && up->head_done && up->request_done && !up->eof && !up->sock.write_dead &&

@@ -59,9 +59,10 @@ struct upstream {
     bool keep : 1;         /* both sides allow another request */
     bool held : 1;
     bool eof : 1;
-    bool write_told : 1;  /* that it takes no more */
-    bool want_finish : 1; /* tunnel: FIN when nothing waits */
-    bool introduced : 1;  /* it began with a PROXY header: for this client only */
+    bool write_told : 1;       /* that it takes no more */
+    bool want_finish : 1;      /* tunnel: FIN when nothing waits */
+    bool introduced : 1;       /* it began with a PROXY header: for this client only */
+    bool counts_as_client : 1; /* a tunnel that its client has left: a drain waits for its output */
 
     enum h1_method method;
     uint16_t interims; /* heads before the final one */

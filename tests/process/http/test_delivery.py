@@ -3,6 +3,7 @@
 import base64
 import contextlib
 import hashlib
+import queue
 import socket
 import ssl
 import threading
@@ -13,6 +14,7 @@ from support import h2
 from support.edge import Edge
 from support.non_owner import ForwardedDriver
 from support.proxy_driver import OK, Script, Wire, dial, quiet_for
+from support.segments import Queues
 from support.wait import until
 
 BODY = bytes(range(256)) * 120  # the kernel takes it in one write, and a narrow client does not
@@ -202,6 +204,44 @@ def test_an_endpoint_that_reads_steadily_outlasts_the_timeout(world, upgrade):
         wire.head()
     wire.send(BODY)
     assert wire.response()[0] == 200
+
+
+def test_a_finished_tunnel_counts_until_its_endpoint_has_the_last_bytes(world):
+    """A drain waits for the connections that are counted."""
+    endpoints, ended = queue.Queue(), threading.Event()
+
+    def finish_without_reading(wire, _):
+        wire.head()
+        wire.send(b"HTTP/1.1 101 Switching Protocols\r\n" + UPGRADE)
+        wire.sock.shutdown(socket.SHUT_WR)
+        endpoints.put(wire)
+        ended.wait()
+
+    origin = Script(finish_without_reading)
+    origin.listener.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 2048)
+    driver, _ = world(origin=origin, server_fin_ms=600000)
+    with contextlib.ExitStack() as stack:
+        stack.callback(ended.set)
+        queues = stack.enter_context(contextlib.closing(Queues()))
+        client = dial(driver.port)
+        client.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        client.send(REQUEST + UPGRADE)
+        client.head()
+        endpoint = endpoints.get(timeout=30)
+        near, far = endpoint.sock.getpeername(), endpoint.sock.getsockname()
+        sent = 0
+
+        def held_by_node():
+            return sent - queues.unacknowledged(near, far) - queues.unread(far, near)
+
+        while held_by_node() <= 0 or (driver.connections() and held_by_node() <= 0):
+            client.send(bytes(8192))
+            sent += 8192
+            queues.wait_read(client.sock)
+        client.sock.shutdown(socket.SHUT_WR)
+        assert client.at_end() and driver.connections() == 1
+        assert len(endpoint.rest()) == sent
+        until(lambda: driver.connections() == 0, "the tunnel ends")
 
 
 def test_an_endpoint_that_stops_reading_times_out(world):
