@@ -2,7 +2,7 @@
  * The table of kinds. Everything that knows all kinds reads it from here: the API's paths, the
  * CLI's names, the numbers on disk and on the wire.
  *
- * Numbers of kinds to come, so that nobody takes them: 15 to 31 are
+ * Numbers of kinds to come, so that nobody takes them: 17 to 31 are
  * kept for further kinds; 32 to 255 for replicated rows that are not objects (row_kinds.h). A
  * number is never given to another meaning, also when its kind is gone.
  */
@@ -40,6 +40,8 @@ ASSERT_SHAPE(Skein__Shard);
 ASSERT_SHAPE(Skein__Listener);
 ASSERT_SHAPE(Skein__EndpointDrain);
 ASSERT_SHAPE(Skein__UdpRoute);
+ASSERT_SHAPE(Skein__Policy);
+ASSERT_SHAPE(Skein__AddressList);
 
 static void keep_settings_secrets(ProtobufCMessage *now, const ProtobufCMessage *before)
 {
@@ -187,6 +189,23 @@ const struct kind kinds[] = {
      .validate = validate_udp_route,
      .columns = "PORT=spec.port BACKENDS=spec.to[].backend ADMITTED=status.admitted "
                 "REASON=status.reason"},
+    {.number = 15,
+     .name = "Policy",
+     .plural = "policies",
+     .alias = "pol",
+     .namespaced = true,
+     .descriptor = &skein__policy__descriptor,
+     .validate = validate_policy,
+     .columns = "HOSTS=spec.hosts SELECTOR=spec.selector ROUTES=status.routes "
+                "PROBLEMS=status.problems"},
+    {.number = 16,
+     .name = "AddressList",
+     .plural = "addresslists",
+     .alias = "al",
+     .namespaced = true,
+     .descriptor = &skein__address_list__descriptor,
+     .validate = validate_address_list,
+     .columns = "NETWORKS=status.networks USED-BY=status.usedBy DESCRIPTION=spec.description"},
     {.name = NULL},
 };
 

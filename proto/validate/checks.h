@@ -184,6 +184,8 @@ void check_endpoint_health(struct faults *faults, const Skein__EndpointCheck *ow
                            const Skein__BackendSpec *backend);
 
 void validate_endpoint_drain(const ProtobufCMessage *message, struct faults *faults);
+void validate_policy(const ProtobufCMessage *message, struct faults *faults);
+void validate_address_list(const ProtobufCMessage *message, struct faults *faults);
 
 /* ---- checks that Listeners share with TcpRoutes and Settings ---- */
 
