@@ -50,6 +50,8 @@ static const struct option_row {
      "namespace."},
     {OPTION_CHECK_VERSIONS, 0, "--check-versions", NULL, 0,
      "Fail if a `metadata.resourceVersion` in the manifests is out of date."},
+    {OPTION_WITHOUT_SECRETS, 0, "--without-secrets", NULL, 0,
+     "Do not read the secrets that `fromEnv` and `fromFile` name, and compare none."},
     {OPTION_STRICT, 0, "--strict", NULL, 0,
      "Fail if the change would stop traffic or remove protection."},
     {OPTION_YES, 'y', "--yes", NULL, 0,

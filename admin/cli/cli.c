@@ -60,8 +60,9 @@ const struct command commands[] = {
      OPTIONS_FILES | OPTION_NAMESPACE | OPTIONS_WRITE | OPTIONS_GUARD, 0, ARGS_WORDS_MAX,
      cmd_delete, NULL},
     {"diff", HELP_CORE, "-f FILE", "Show what apply would change.",
-     OPTIONS_FILES | OPTIONS_PRUNE | OPTION_STRICT | OPTION_OUTPUT, 0, 0, cmd_diff,
-     "The exit status is 1 if there are differences."},
+     OPTIONS_FILES | OPTIONS_PRUNE | OPTION_STRICT | OPTION_OUTPUT | OPTION_WITHOUT_SECRETS, 0, 0,
+     cmd_diff,
+     "The exit status is 1 if there are differences. A viewer token implies `--without-secrets`."},
     {"edit", HELP_CORE, "KIND NAME...", "Change objects in a text editor.",
      OPTION_NAMESPACE | OPTIONS_WRITE | OPTIONS_GUARD, 1, ARGS_WORDS_MAX, cmd_edit,
      "Runs `SKEIN_EDITOR`, `VISUAL` or `EDITOR`, and opens the file again if it has errors. A "
@@ -80,7 +81,7 @@ const struct command commands[] = {
      "`drain --wait` returns when no node has a request or connection in progress to them. "
      "`--force` drains even the last usable endpoint."},
     {"validate", HELP_CHANGES, "-f FILE", "Check manifests without a node.",
-     OPTION_FILE | OPTION_RECURSIVE, 0, 0, cmd_validate,
+     OPTION_FILE | OPTION_RECURSIVE | OPTION_WITHOUT_SECRETS, 0, 0, cmd_validate,
      "Prints every error with its file and line. The exit status is 1 if there are errors, and 2 "
      "if a file cannot be read. `apply --dry-run` also makes the checks that need the cluster."},
     {"schema", HELP_CHANGES, "", "Print the JSON Schema of manifests, for editors.", OPTION_OUTPUT,

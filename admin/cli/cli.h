@@ -41,7 +41,8 @@ struct cli {
     json_t *problem;       /* the last error response, or NULL */
     bool has_written;      /* change_write has changed the cluster */
     bool skips_bad_files;  /* cli_read_documents prints a syntax error, counts it and goes on */
-    size_t bad_files;
+    size_t bad_files;      /* also documents with a reference that cannot be resolved */
+    json_t *referenced;    /* what fromEnv and fromFile have read, or NULL */
     struct cli_source *sources; /* the manifests that were read, newest first */
     /* By index of the objects of an apply. NULL: they all come from the newest source. */
     struct cli_place *places;
@@ -162,6 +163,12 @@ void cli_print_list(struct cli *cli, const json_t *list, const char *const *titl
 /* Documents of all files (-f), with cli->places filled. NULL after printing what was wrong
  * (*ret_code is the exit code). text: the result of cli_read_text, or NULL to read the files. */
 json_t *cli_read_documents(struct cli *cli, const struct buf *text, int *ret_code);
+
+/* Replaces the document's {fromEnv: NAME} and {fromFile: PATH} by their values. Paths are relative
+ * to `file`. `kind` and `file` may be NULL. Returns false after printing the errors. */
+bool cli_resolve_references(struct cli *cli, const struct kind *kind, json_t *document,
+                            const char *file, const char *place);
+bool cli_may_have_references(const struct buf *text);
 
 /* Keeps a copy of a manifest's text for cli_error_line. */
 struct cli_source *cli_add_source(struct cli *cli, const char *name, const char *text, size_t len);

@@ -1,7 +1,7 @@
 /*
  * Manifests of -f: one file, standard input, several files, or folders of them.
  *
- * One file is sent as it is, so that the server's line numbers are the file's. Several are parsed
+ * One file is sent as it is, unless it has references or anchors. Several are parsed
  * here and sent as one list, since an apply is one request; where each object stood is kept.
  */
 #include "admin/cli/cli.h"
@@ -107,12 +107,18 @@ static int report_bad_file(struct cli *cli, const char *path, const char *error)
     return CLI_OK;
 }
 
-static bool is_namespaced(const json_t *document)
+static const struct kind *document_kind(const json_t *document)
 {
     const struct kind *kind = NULL;
     for (const struct kind *row = kinds; row->name != NULL; row++) {
         kind = keyword_matches(text_at(document, "kind"), row->name) ? row : kind;
     }
+    return kind;
+}
+
+static bool is_namespaced(const json_t *document)
+{
+    const struct kind *kind = document_kind(document);
     return kind != NULL && kind->namespaced;
 }
 
@@ -181,12 +187,21 @@ static int add_text(struct cli *cli, const char *path, const struct buf *text, j
     cli->is_export &= export_has_header(text->data);
     struct cli_source *source = cli_add_source(cli, path, text->data, text->len);
     int code = CLI_OK;
-    size_t i;
-    json_t *document;
-    json_array_foreach(parsed, i, document)
-    {
+    bool shares_values = manifest_may_have_anchors(text->data, text->len);
+    bool resolves = !cli_is_deletion(cli) && cli_may_have_references(text);
+    for (size_t i = 0; i < json_array_size(parsed); i++) {
+        if (shares_values) {
+            (void)json_array_set_new(parsed, i, json_deep_copy(json_array_get(parsed, i)));
+        }
+        json_t *document = json_array_get(parsed, i);
         char *place = lines[i] > 0 ? mem_printf("%s:%zu", path, lines[i]) : mem_strdup(path);
         code = code == CLI_OK ? set_namespace(cli, document, place) : code;
+        if (resolves &&
+            !cli_resolve_references(cli, document_kind(document), document, path, place)) {
+            cli->bad_files++;
+            mem_free(place);
+            continue;
+        }
         add_document(cli, documents, document, (struct cli_place){place, source, i});
     }
     json_decref(parsed);
@@ -283,6 +298,9 @@ json_t *cli_read_documents(struct cli *cli, const struct buf *text, int *ret_cod
         const char *path = cli->args.files[i];
         code =
             cli_is_folder(path) ? add_folder(cli, path, documents) : add_file(cli, path, documents);
+    }
+    if (code == CLI_OK && cli->bad_files > 0 && !cli->skips_bad_files) {
+        code = cli_fail(cli, CLI_REFUSED, "a reference cannot be resolved, so nothing was sent");
     }
     if (code == CLI_OK && json_array_size(documents) == 0 && !cli->is_export &&
         cli->bad_files == 0) {

@@ -34,6 +34,8 @@ void cli_free_sources(struct cli *cli)
     }
     MEM_FREE(cli->places);
     cli->place_count = 0;
+    json_decref(cli->referenced);
+    cli->referenced = NULL;
     while (cli->sources != NULL) {
         struct cli_source *source = cli->sources;
         cli->sources = source->next;

@@ -107,8 +107,14 @@ int access_check_write(const struct who *who, const struct kind *kind, const cha
     char what[96];
     (void)snprintf(what, sizeof(what), "writing a %s", kind->name);
     int rc = check_role(who, kind_is_guarded(kind) ? ACCESS_ADMIN : ACCESS_EDITOR, what, err);
-    if (rc != RC_OK || who->namespace_[0] == '\0') {
-        return rc;
+    return rc != RC_OK ? rc : access_check_scope(who, kind, id, err);
+}
+
+int access_check_scope(const struct who *who, const struct kind *kind, const char *id,
+                       struct err_info *err)
+{
+    if (who->namespace_[0] == '\0') {
+        return RC_OK;
     }
     if (!kind->namespaced) {
         return refuse_scope(who, kind->name, err);

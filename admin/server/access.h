@@ -56,6 +56,10 @@ MUST_CHECK int access_check(const struct who *who, const struct route_match *mat
 MUST_CHECK int access_check_write(const struct who *who, const struct kind *kind, const char *id,
                                   struct err_info *err);
 
+/* Whether the object is in the user's namespace, if the user is limited to one. RC_AUTH. */
+MUST_CHECK int access_check_scope(const struct who *who, const struct kind *kind, const char *id,
+                                  struct err_info *err);
+
 /*
  * The namespace to look in: that asked for, or that of the user when none is (NULL: all). RC_AUTH:
  * another than the user's.

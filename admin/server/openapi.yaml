@@ -7,6 +7,7 @@
 operations:
   GET /v1: {response: Index}
   POST /v1/apply: {request: Manifest, requestTypes: [application/json, application/yaml], response: ApplyResult}
+  POST /v1/diff: {request: Manifest, requestTypes: [application/json, application/yaml], response: ApplyResult}
   GET /v1/export: {response: Manifest, responseTypes: [application/json, application/yaml]}
   GET /v1/watch: {response: WatchEvent, responseTypes: [application/x-ndjson]}
   GET /v1/cluster: {response: Cluster}

@@ -216,13 +216,16 @@ complete(struct planner *planner, const struct plan_request *request, const stru
     bool keeps_secrets = stored != NULL && request->kind->keep_secrets != NULL;
     bool keeps_order =
         stored != NULL && !request->sets_endpoints && endpoint_order_is_missing(request->message);
-    if (!keeps_secrets && !keeps_order && request->unknown == NULL) {
+    bool ignores_secrets = planner->plan->ignores_secrets && request->kind->keep_secrets != NULL;
+    if (!keeps_secrets && !ignores_secrets && !keeps_order && request->unknown == NULL) {
         return request->message;
     }
     ProtobufCMessage *copy = message_copy(&request->message->base);
     struct faults faults;
     faults_init(&faults);
-    if (keeps_secrets) {
+    if (ignores_secrets) {
+        plan_ignore_secrets(request, copy, stored);
+    } else if (keeps_secrets) {
         request->kind->keep_secrets(copy, stored);
     }
     if (keeps_order) {
@@ -334,6 +337,10 @@ static void plan_put(struct planner *planner, const struct plan_request *request
     CRASH_SCOPE(request->crash_subject);
     const struct object *present = view_find(planner->view, request->kind, request->id);
     const struct object_message *message = complete(planner, request, present);
+    if (!planner->requests->restores) {
+        plan_check_placeholders(request, planner->plan->ignores_secrets ? NULL : present,
+                                planner->problem);
+    }
     provenance_keep(planner->plan->writer, message, present != NULL ? present->message : NULL);
     if (lacks_private_key(request->kind, message) && request->label != NULL &&
         (planner->requests->is_export || strcmp(request->id, PLAN_GENERATED_CERTIFICATE) == 0)) {
@@ -346,8 +353,12 @@ static void plan_put(struct planner *planner, const struct plan_request *request
     result->action = present == NULL ? PLAN_CREATED : PLAN_UNCHANGED;
     if (present == NULL || json_array_size(diff) > 0) {
         result->action = present == NULL ? PLAN_CREATED : PLAN_CONFIGURED;
-        check_message(planner, request, message);
-        add_change(planner->plan, request->kind, request->id, message);
+        result->lacks_key =
+            planner->plan->ignores_secrets && lacks_private_key(request->kind, message);
+        if (!result->lacks_key) {
+            check_message(planner, request, message);
+            add_change(planner->plan, request->kind, request->id, message);
+        }
     } else {
         add_unchanged(planner->plan, request->kind, request->id);
     }

@@ -53,6 +53,7 @@ struct plan_request {
     size_t line;
     char *version;   /* the document's metadata.resourceVersion; owned; may be NULL */
     json_t *unknown; /* the document's unknownFields, which are to be kept; owned; may be NULL */
+    json_t *placeholders;   /* see plan_find_placeholders; owned; may be NULL */
     uint64_t crash_subject; /* of the document; 0: the request has none */
 
     /* A Backend whose document has spec.endpoints: these, in ascending order of id. */
@@ -76,7 +77,8 @@ struct plan_requests {
     bool makes_tokens;           /* Token objects are accepted: with a hash that the server sets */
     bool is_export;              /* the manifest has the header of an export */
     bool has_shard_domain;       /* one of them is a Shard that gives hosts to routes */
-    bool limits_patterns;        /* the user has a namespace token */
+    bool restores;               /* an earlier revision, whose secrets are not new */
+    bool limits_patterns;        /* the user has a namespace token, or is a viewer */
     uint64_t pattern_cost;       /* with limits_patterns: of all documents so far */
 };
 
@@ -87,6 +89,7 @@ struct plan_result {
     json_t *diff;     /* as object_diff gives it, of the shown forms; NULL unless asked for */
     json_t *warnings; /* predicted for a dry run; owned; may be NULL */
     unsigned endpoints[PLAN_ACTION_COUNT]; /* Endpoint objects of a Backend, by what they get */
+    bool lacks_key; /* with ignores_secrets: a Certificate that is shown, but is not in `changes` */
 
     /* private: what was known of one that is deleted */
     uint32_t routes;  /* targets that led to a Backend */
@@ -98,8 +101,9 @@ struct plan {
     bool with_diff;  /* fill results[].diff */
     uint64_t end_ns; /* of time_mono_ns: when plan_make lets others have the loop; 0: never */
     Skein__Metadata__WrittenBy writer;
-    bool allows_absent; /* a deletion of what is not there is unchanged, and no error */
-    bool repeats;       /* unchanged objects get an ADMIN_REPEAT */
+    bool allows_absent;   /* a deletion of what is not there is unchanged, and no error */
+    bool ignores_secrets; /* for POST /v1/diff; see plan_ignore_secrets */
+    bool repeats;         /* unchanged objects get an ADMIN_REPEAT */
 
     struct admin_change *changes;
     size_t change_count;         /* with ADMIN_WRITE */
@@ -194,6 +198,23 @@ void plan_drains(const struct view *view, struct plan *plan);
  */
 void plan_check_overrides(const struct view *view, const struct plan_requests *requests,
                           const struct plan_request *request, struct problem *problem);
+
+/* ---- plan_secrets.c ---- */
+
+enum { PLAN_PLACEHOLDERS_MAX = 4096 }; /* of one object; further ones count as new */
+
+/* Lists the placeholders among the secrets of a document, before its API keys are hashed. Returns
+ * NULL if there are none. */
+json_t *plan_find_placeholders(const struct kind *kind, const struct object_message *message);
+
+/* Refuses those that the stored object, which may be NULL, does not have already. */
+void plan_check_placeholders(const struct plan_request *request, const struct object *present,
+                             struct problem *problem);
+
+/* Replaces each secret in a copy of the request's message by the stored one, or by a random one if
+ * none would be kept. No later step can then depend on whether the request has guessed a secret. */
+void plan_ignore_secrets(const struct plan_request *request, ProtobufCMessage *copy,
+                         const ProtobufCMessage *stored);
 
 /* What a deletion leaves behind, a line for each: a new list, or NULL. */
 json_t *plan_left(const struct plan *plan, const struct plan_requests *requests,

@@ -142,7 +142,8 @@ static void request_deinit(struct plan_request *request)
     MEM_FREE(request->label);
     MEM_FREE(request->version);
     json_decref(request->unknown);
-    request->unknown = NULL;
+    json_decref(request->placeholders);
+    request->unknown = request->placeholders = NULL;
     message_free(request->message != NULL ? &request->message->base : NULL);
     request->message = NULL;
 }
@@ -209,6 +210,7 @@ static void read_request(const json_t *document, const struct kind *expected, co
     if (request->message == NULL || faults_any(faults)) {
         return;
     }
+    request->placeholders = plan_find_placeholders(request->kind, request->message);
     api_keys_hash(request->message, faults);
     object_check_offered(request->kind, &request->message->base, faults);
     char canonical[OBJECT_ID_MAX + 1];

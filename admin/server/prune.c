@@ -249,7 +249,7 @@ static int add_deletions(struct write *write, struct problem *problem, struct er
         json_t *ids = json_object_get(pruning->found, kind->name);
         for (void *at = json_object_iter(ids); rc == RC_OK && at != NULL;
              at = json_object_iter_next(ids, at)) {
-            rc = access_check_write(&write->call->who, kind, json_object_iter_key(at), err);
+            rc = write_check_access(write, kind, json_object_iter_key(at), err);
             plan_put_request(kind, json_object_iter_key(at), NULL, &write->requests);
             write->requests.pruned++;
         }

@@ -20,6 +20,8 @@ const struct route routes[] = {
     {"POST", "/v1/apply", handle_apply,
      "delete prune selector namespace checkVersions ifLabels " GUARD_PARAMS,
      "Write or delete several objects atomically", ACCESS_EDITOR, true},
+    {"POST", "/v1/diff", handle_diff, "prune selector namespace checkVersions strict pretty",
+     "Show what an apply would change, except in secrets", ACCESS_VIEWER, true},
     {"GET", "/v1/export", handle_export, "format namespace pretty",
      "Export all objects as a manifest", ACCESS_VIEWER, true},
     {"GET", "/v1/watch", handle_watch, "since kind namespace",

@@ -53,6 +53,7 @@ void handle_put(struct call *call);
 void handle_patch(struct call *call);
 void handle_delete(struct call *call);
 void handle_apply(struct call *call);
+void handle_diff(struct call *call);
 void handle_watch(struct call *call);   /* h_watch.c */
 void handle_cluster(struct call *call); /* h_node.c */
 void handle_forget(struct call *call);

@@ -29,7 +29,9 @@ struct share {
 void shares_join(struct call *call)
 {
     struct shares *shares = &call->admin->shares;
-    if (call->who.namespace_[0] != '\0') {
+    const struct route *route = call->match.route;
+    if (call->who.namespace_[0] != '\0' ||
+        (call->who.role == ACCESS_VIEWER && route != NULL && route->handler == handle_diff)) {
         uint64_t tenant = tenant_of(call->who.namespace_);
         LL_SEARCH_SCALAR(shares->list, call->share, tenant, tenant);
         if (call->share == NULL) {

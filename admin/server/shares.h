@@ -1,5 +1,6 @@
 /*
- * Shares the API among the users of namespaces. Other users never wait here.
+ * Shares the API among the users of namespaces. The diffs of all cluster-wide viewers count as one
+ * more namespace. Other requests never wait here.
  *
  * All namespaces together start requests for ADMIN_TURN_NS in a turn of the loop. Further requests
  * wait with their connection paused, and the namespace that has used the least time goes first. A

@@ -10,6 +10,7 @@
 #include "node/base/timesrc.h"
 #include "node/tls/crypto.h"
 #include "proto/codec/export_header.h"
+#include "proto/codec/manifest.h"
 #include "proto/validate/validate.h"
 
 #include <inttypes.h>
@@ -37,7 +38,8 @@ struct write *write_new(struct call *call,
     struct write *write = mem_new(sizeof(*write));
     write->call = call;
     write->prepare = prepare;
-    write->requests.limits_patterns = call->who.namespace_[0] != '\0';
+    write->requests.limits_patterns =
+        call->who.namespace_[0] != '\0' || call->who.role == ACCESS_VIEWER;
     write->requests.tenant = crash_tenant(call->who.namespace_, strlen(call->who.namespace_));
     call_hold(call);
     return write;
@@ -45,12 +47,19 @@ struct write *write_new(struct call *call,
 
 /* ---- work that may take long ---- */
 
+/* Aliases can make a small body large. */
+static bool is_large(const struct write *write)
+{
+    const struct buf *body = &write->call->body;
+    return body->len > SMALL_BYTES || manifest_may_have_anchors(body->data, body->len);
+}
+
 /* Run it, then done: here when the request is small, else in the thread pool. */
 static void run_aside(struct write *write, void (*run)(void *arg), void (*done)(void *arg))
 {
     write->job = (struct job){.run = run, .done = done, .arg = write, .ends = run != read_body};
     write->job.share = write->call->share;
-    if (write->call->body.len > SMALL_BYTES || write->requests.pruned >= LARGE_CHANGES) {
+    if (is_large(write) || write->requests.pruned >= LARGE_CHANGES) {
         job_pool(&write->call->admin->jobs, &write->job);
         return;
     }
@@ -154,6 +163,14 @@ int write_ack(const struct query *query, enum admin_ack *ret_ack, struct err_inf
                                   "ack: \"%.40s\" is unknown; accepted: 1, 2, majority, all", text);
 }
 
+int write_check_access(const struct write *write, const struct kind *kind, const char *id,
+                       struct err_info *err)
+{
+    const struct who *who = &write->call->who;
+    return write->is_diff ? access_check_scope(who, kind, id, err)
+                          : access_check_write(who, kind, id, err);
+}
+
 bool write_must_win(const struct write *write)
 {
     return !write->dry_run && (write->ack != ADMIN_ACK_1 || write->repeats);
@@ -213,6 +230,10 @@ static void put_warnings(const struct write *write, const struct plan_result *re
     json_t *lines = NULL;
     if (result->action == PLAN_DELETED) {
         lines = plan_left(&write->plan, &write->requests, result);
+    } else if (result->lacks_key) {
+        lines =
+            json_pack("[s]", "the diff has no private key for this chain, so other warnings "
+                             "assume that the Certificate does not change; apply needs the key");
     } else if (write->dry_run) {
         lines = json_incref(result->warnings);
     } else if (result->action != PLAN_SKIPPED) {
@@ -818,6 +839,7 @@ static void begin_plan(struct write *write)
     write->plan.writer = provenance_of(&write->call->who);
     write->plan.allows_absent = write_must_win(write);
     write->plan.repeats = write->repeats;
+    write->plan.ignores_secrets = write->is_diff;
     write->plan.with_diff = write->dry_run || write->requests.count <= AUDIT_DIFF_MAX;
     write->revision = view->ops->revision(view->ctx);
     plan_part(write);
@@ -896,7 +918,7 @@ static bool accepts_proxy_header(const struct plan_request *request)
 static int check_privileged_fields(struct write *write)
 {
     bool is_tenant = write->call->who.namespace_[0] != '\0';
-    bool is_admin = !is_tenant && write->call->who.role == ACCESS_ADMIN;
+    bool is_admin = !is_tenant && (write->call->who.role == ACCESS_ADMIN || write->is_diff);
     for (size_t i = 0; !is_admin && i < write->requests.count; i++) {
         const struct plan_request *request = &write->requests.items[i];
         if (accepts_proxy_header(request)) {
@@ -974,6 +996,7 @@ void write_start(struct write *write)
         return;
     }
     int rc = query_bool(&call->query, "dryRun", &write->dry_run, &write->err);
+    write->dry_run |= write->is_diff;
     rc = rc != RC_OK ? rc : query_bool(&call->query, "strict", &write->strict, &write->err);
     rc = rc != RC_OK ? rc : write_read_guard(write);
     if (rc == RC_OK) {

@@ -33,6 +33,7 @@ struct write {
     bool is_single; /* answered with the object, else with one item per request */
     /* A user's explicit action, which no controller repeats: it has to win even without ?ack=. */
     bool is_deliberate;
+    bool is_diff; /* a dry run that needs only the right to read, and compares no secrets */
 
     /*
      * Check preconditions, and that `requests` hold what is asked for now. Faults go to problem, or
@@ -99,6 +100,10 @@ struct write *write_new(struct call *call,
 /* For a write that is not started. */
 void write_free(struct write *write);
 void write_start(struct write *write);
+
+/* Whether the user may name this object in a manifest. RC_AUTH. */
+MUST_CHECK int write_check_access(const struct write *write, const struct kind *kind,
+                                  const char *id, struct err_info *err);
 
 /* Whether the write has to win even if it changes nothing on this node. */
 bool write_must_win(const struct write *write);

@@ -30,6 +30,10 @@ cluster:
 #   command: [/etc/skein/move-address]   # gets gain or loss, the name, the address and the term
 #   commandTimeout: 30s
 
+# For DNS-01 with a hosted DNS service (docs/guides/acme-dns.md).
+# acme:
+#   dnsCommand: [/etc/skein/dns-hook]   # gets present or cleanup, the name and the value
+
 admin:
   unix: /run/skein/admin.sock       # file permissions control access
   listen: "127.0.0.1:7980"          # without tls: loopback only, and every local user is an admin

@@ -69,8 +69,8 @@ int main(int argc, char **argv)
     if (argc > 1 && strcmp(argv[1], VIP_GUARD_FLAG) == 0) {
         return vip_guard_main(argc, argv); /* a small process beside the node, started by it */
     }
-    if (argc > 1 && strcmp(argv[1], VIP_COMMAND_FLAG) == 0) {
-        return vip_command_main(argc, argv);
+    if (argc > 1 && strcmp(argv[1], PROGRAM_FLAG) == 0) {
+        return program_main(argc, argv);
     }
     (void)signal(SIGUSR1, SIG_IGN); /* sent after log rotation, which needs no signal here */
     heap_setup();

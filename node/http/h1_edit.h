@@ -45,6 +45,7 @@ struct h1_edits {
     size_t count;
     uint64_t names;                    /* H1_BIT of each known name that is edited */
     struct h1_edit_statuses *statuses; /* for the caller, one for each item; NULL: none has any */
+    const void **conditions;           /* likewise; an item without one has NULL */
 };
 
 /* The name cannot be edited: it frames, names the host, or belongs to one connection. */

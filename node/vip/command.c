@@ -6,7 +6,6 @@
 #include "node/base/timesrc.h"
 
 #include <errno.h>
-#include <inttypes.h>
 #include <signal.h>
 #include <spawn.h>
 #include <stdio.h>
@@ -20,8 +19,7 @@ enum {
     NUMBER_TEXT_MAX = 24,
 };
 
-static void end_with(struct vip_command *command, enum vip_command_outcome outcome,
-                     const char *text)
+static void end_with(struct program_run *command, enum program_outcome outcome, const char *text)
 {
     if (!command->has_result) {
         command->has_result = true;
@@ -43,7 +41,7 @@ static int spawn(char *const *argv, int fd, pid_t *ret_pid)
     (void)posix_spawnattr_setsigmask(&attr, &all);
     (void)posix_spawnattr_setflags(&attr, POSIX_SPAWN_SETSIGDEF | POSIX_SPAWN_SETSIGMASK |
                                               POSIX_SPAWN_SETSID);
-    int code = posix_spawn_file_actions_adddup2(&actions, fd, VIP_COMMAND_FD);
+    int code = posix_spawn_file_actions_adddup2(&actions, fd, PROGRAM_FD);
     if (code == 0) {
         code = posix_spawn(ret_pid, "/proc/self/exe", &actions, &attr, argv, environ);
     }
@@ -52,27 +50,31 @@ static int spawn(char *const *argv, int fd, pid_t *ret_pid)
     return code;
 }
 
-void vip_command_start(struct vip_command *command, const struct vip_command_call *call)
+static char **append_values(char **to, const char *const *values)
 {
-    char timeout[NUMBER_TEXT_MAX], ifindex[NUMBER_TEXT_MAX], term[NUMBER_TEXT_MAX];
+    for (size_t i = 0; i < PROGRAM_VALUES_MAX && values[i] != NULL; i++) {
+        *to++ = unconst(values[i]);
+    }
+    return to;
+}
+
+void program_start(struct program_run *command, const struct program_call *call)
+{
+    char timeout[NUMBER_TEXT_MAX], ifindex[NUMBER_TEXT_MAX];
     (void)snprintf(timeout, sizeof(timeout), "%u", call->timeout_ms);
     (void)snprintf(ifindex, sizeof(ifindex), "%d", call->ifindex);
-    (void)snprintf(term, sizeof(term), "%" PRIu64, call->term);
-    char *argv[VIP_ARGUMENT_WORDS + VIP_COMMAND_WORDS_MAX + 1] = {
+    char *argv[PROGRAM_ARGUMENT_VARIABLES + (2 * PROGRAM_VALUES_MAX) + PROGRAM_WORDS_MAX + 2] = {
         unconst("skein-command"),
-        unconst(VIP_COMMAND_FLAG),
-        [VIP_ARGUMENT_TIMEOUT] = timeout,
-        [VIP_ARGUMENT_IFINDEX] = ifindex,
-        [VIP_ARGUMENT_EVENT] = unconst(call->is_gain ? "gain" : "loss"),
-        [VIP_ARGUMENT_NAME] = unconst(call->name),
-        [VIP_ARGUMENT_ADDRESS] = unconst(call->address),
-        [VIP_ARGUMENT_TERM] = term,
-        [VIP_ARGUMENT_MODE] = unconst(call->mode),
-        [VIP_ARGUMENT_NODE] = unconst(call->node),
-        [VIP_ARGUMENT_INTERFACE] = unconst(call->interface),
+        unconst(PROGRAM_FLAG),
+        [PROGRAM_ARGUMENT_TIMEOUT] = timeout,
+        [PROGRAM_ARGUMENT_IFINDEX] = ifindex,
+        [PROGRAM_ARGUMENT_ADDRESS] = unconst(call->address != NULL ? call->address : ""),
     };
-    memcpy(&argv[VIP_ARGUMENT_WORDS], call->words, call->word_count * sizeof(char *));
-    *command = (struct vip_command){
+    char **words = append_values(&argv[PROGRAM_ARGUMENT_VARIABLES], call->variables);
+    *words++ = unconst("--");
+    memcpy(words, call->words, call->word_count * sizeof(char *));
+    (void)append_values(words + call->word_count, call->arguments);
+    *command = (struct program_run){
         .fd = -1, .deadline_ms = time_mono_ms() + call->timeout_ms + SUPERVISOR_GRACE_MS};
     int pair[2];
     int code = socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, pair) == 0 ? 0 : errno;
@@ -82,22 +84,22 @@ void vip_command_start(struct vip_command *command, const struct vip_command_cal
         command->fd = pair[0];
     }
     if (code != 0) {
-        char text[VIP_COMMAND_TEXT_MAX];
+        char text[PROGRAM_TEXT_MAX];
         (void)snprintf(text, sizeof(text), "cannot start a process: %s", strerror(code));
-        end_with(command, VIP_COMMAND_FAILED, text);
+        end_with(command, PROGRAM_FAILED, text);
         command->pid = 0;
     }
 }
 
 /* The supervisor is not reaped before this, so its ID cannot belong to another group. */
-static void kill_group(const struct vip_command *command)
+static void kill_group(const struct program_run *command)
 {
     if (command->pid > 0) {
         (void)kill(-command->pid, SIGKILL);
     }
 }
 
-static void release(struct vip_command *command)
+static void release(struct program_run *command)
 {
     if (command->fd >= 0) {
         (void)close(command->fd);
@@ -106,18 +108,18 @@ static void release(struct vip_command *command)
     command->pid = 0;
 }
 
-bool vip_command_poll(struct vip_command *command)
+bool program_poll(struct program_run *command)
 {
     if (!command->has_result) {
-        struct vip_command_result result;
+        struct program_result result;
         ssize_t len = recv(command->fd, &result, sizeof(result), MSG_DONTWAIT);
         if (len == sizeof(result)) {
             result.text[sizeof(result.text) - 1] = '\0';
             end_with(command, result.outcome, result.text);
         } else if (len >= 0 || (errno != EAGAIN && errno != EINTR)) {
-            end_with(command, VIP_COMMAND_FAILED, "its supervisor was killed");
+            end_with(command, PROGRAM_FAILED, "its supervisor was killed");
         } else if (time_mono_ms() >= command->deadline_ms) {
-            end_with(command, VIP_COMMAND_FAILED, "timed out");
+            end_with(command, PROGRAM_FAILED, "timed out");
         } else {
             return false;
         }
@@ -130,13 +132,13 @@ bool vip_command_poll(struct vip_command *command)
     return true;
 }
 
-void vip_command_cancel(struct vip_command *command)
+void program_cancel(struct program_run *command)
 {
-    end_with(command, VIP_COMMAND_CANCELLED, "");
+    end_with(command, PROGRAM_CANCELLED, "");
     kill_group(command);
 }
 
-void vip_command_close(struct vip_command *command)
+void program_close(struct program_run *command)
 {
     kill_group(command);
     if (command->pid > 0) {

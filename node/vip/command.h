@@ -1,5 +1,5 @@
 /*
- * Runs the operator's command for one event of a virtual address.
+ * Runs a command of the node's settings: for an event of a virtual address, or for DNS-01.
  *
  * The node starts a supervisor, which is this program again, as the leader of a new process group.
  * The supervisor gives up its capabilities, starts the command and collects its output. It kills
@@ -16,75 +16,67 @@
 #include <sys/types.h>
 
 /* argv[1] of the supervisor. */
-#define VIP_COMMAND_FLAG "--vip-command"
+#define PROGRAM_FLAG "--run-command"
 
 enum {
-    VIP_COMMAND_WORDS_MAX = 64,
-    VIP_COMMAND_TEXT_MAX = 160,
+    PROGRAM_WORDS_MAX = 64,
+    PROGRAM_VALUES_MAX = 8,
+    PROGRAM_TEXT_MAX = 160,
 };
 
-struct vip_command_call {
+struct program_call {
     char *const *words; /* the program's absolute path and its first arguments */
-    size_t word_count;  /* 1 to VIP_COMMAND_WORDS_MAX */
+    size_t word_count;  /* 1 to PROGRAM_WORDS_MAX */
     uint32_t timeout_ms;
-    bool is_gain;
-    const char *name;
-    const char *address;
-    uint64_t term;
-    const char *mode;
-    const char *node;
-    const char *interface;
-    int ifindex; /* a gain runs only while the address is there; 0: on any interface */
+    /* Both lists end with NULL, after at most PROGRAM_VALUES_MAX elements. */
+    const char *const *arguments; /* appended to the words */
+    const char *const *variables; /* "NAME=value"; with PATH, they are the whole environment */
+    const char *address;          /* the command runs only while the machine has it; NULL: always */
+    int ifindex;                  /* where that address must be; 0: on any interface */
 };
 
-enum vip_command_outcome {
-    VIP_COMMAND_FAILED = 0,
-    VIP_COMMAND_SUCCEEDED,
-    VIP_COMMAND_CANCELLED, /* the address was lost */
+enum program_outcome {
+    PROGRAM_FAILED = 0,
+    PROGRAM_SUCCEEDED,
+    PROGRAM_CANCELLED, /* the address was lost */
 };
 
-struct vip_command_result {
-    enum vip_command_outcome outcome;
+struct program_result {
+    enum program_outcome outcome;
     /* The cause of a failure and the end of the output: printable ASCII without quotes. */
-    char text[VIP_COMMAND_TEXT_MAX];
+    char text[PROGRAM_TEXT_MAX];
 };
 
-struct vip_command {
+struct program_run {
     pid_t pid; /* of the supervisor; 0: nothing runs */
     int fd;
     uint64_t deadline_ms;
     bool has_result;
-    struct vip_command_result result;
+    struct program_result result;
 };
 
-/* A failure to start is reported by vip_command_poll, like any other. */
-void vip_command_start(struct vip_command *command, const struct vip_command_call *call);
+/* A failure to start is reported by program_poll, like any other. */
+void program_start(struct program_run *command, const struct program_call *call);
 
 /* Returns true once the command has ended; command->result is valid then. */
-bool vip_command_poll(struct vip_command *command);
+bool program_poll(struct program_run *command);
 
 /* Kills the process group. Keep polling. */
-void vip_command_cancel(struct vip_command *command);
+void program_cancel(struct program_run *command);
 
 /* Kills the process group and waits for the supervisor. For the end of this process. */
-void vip_command_close(struct vip_command *command);
+void program_close(struct program_run *command);
 
-/* The supervisor. Call first in main() if argv[1] is VIP_COMMAND_FLAG. */
-int vip_command_main(int argc, char **argv);
+/* The supervisor. Call first in main() if argv[1] is PROGRAM_FLAG. */
+int program_main(int argc, char **argv);
 
 /* The supervisor's descriptor for the result, and the positions of its arguments. */
-enum { VIP_COMMAND_FD = 3 };
-enum vip_command_argument {
-    VIP_ARGUMENT_TIMEOUT = 2,
-    VIP_ARGUMENT_IFINDEX,
-    VIP_ARGUMENT_EVENT, /* from here on, the values of the command's environment */
-    VIP_ARGUMENT_NAME,
-    VIP_ARGUMENT_ADDRESS,
-    VIP_ARGUMENT_TERM,
-    VIP_ARGUMENT_MODE,
-    VIP_ARGUMENT_NODE,
-    VIP_ARGUMENT_INTERFACE,
-    VIP_ARGUMENT_WORDS,
+enum { PROGRAM_FD = 3 };
+enum program_argument {
+    PROGRAM_ARGUMENT_TIMEOUT = 2,
+    PROGRAM_ARGUMENT_IFINDEX,
+    PROGRAM_ARGUMENT_ADDRESS,   /* may be empty */
+    PROGRAM_ARGUMENT_VARIABLES, /* then "--", the words and the arguments */
 };
 
 #endif

@@ -5,7 +5,6 @@
 #include "node/vip/command.h"
 
 #include "node/base/cidr.h"
-#include "node/base/mem.h"
 #include "node/base/timesrc.h"
 #include "node/vip/vip_net.h"
 
@@ -34,7 +33,7 @@ enum {
 };
 
 struct supervisor {
-    bool is_gain;
+    bool needs_address;
     struct addr address;
     int ifindex;
     bool found;
@@ -43,15 +42,15 @@ struct supervisor {
     size_t output_len;
 };
 
-_Noreturn static void finish(const struct supervisor *self, enum vip_command_outcome outcome,
+_Noreturn static void finish(const struct supervisor *self, enum program_outcome outcome,
                              const char *cause)
 {
-    struct vip_command_result result = {.outcome = outcome};
+    struct program_result result = {.outcome = outcome};
     size_t len = self->output_len;
     len -= len > 0 && self->output[len - 1] == ' ';
     (void)snprintf(result.text, sizeof(result.text), "%s%s%.*s", cause, len > 0 ? ": " : "",
                    (int)len, self->output);
-    (void)send(VIP_COMMAND_FD, &result, sizeof(result), MSG_NOSIGNAL); /* the node may be gone */
+    (void)send(PROGRAM_FD, &result, sizeof(result), MSG_NOSIGNAL); /* the node may be gone */
     (void)kill(0, SIGKILL);
     _exit(1);
 }
@@ -98,8 +97,8 @@ static void match_address(void *arg, const struct addr *address, int ifindex, bo
 static void require_address(struct supervisor *self)
 {
     self->found = false;
-    if (self->is_gain && vip_net_each(match_address, self, NULL) == RC_OK && !self->found) {
-        finish(self, VIP_COMMAND_CANCELLED, "the address was lost");
+    if (self->needs_address && vip_net_each(match_address, self, NULL) == RC_OK && !self->found) {
+        finish(self, PROGRAM_CANCELLED, "the address was lost");
     }
 }
 
@@ -117,23 +116,13 @@ static bool drop_privileges(void)
            prctl(PR_SET_DUMPABLE, 0, 0, 0, 0) == 0; /* hides the node's environment */
 }
 
-_Noreturn static void run_command(char **argv, int output_fd)
+/* `separator` is the "--" between the variables and the words. */
+_Noreturn static void run_command(char **argv, char **separator, int output_fd)
 {
-    static const char *const names[] = {"EVENT", "NAME", "ADDRESS",  "TERM",
-                                        "MODE",  "NODE", "INTERFACE"};
-    char *variables[ARRAY_LEN(names) + 2] = {
-        unconst("PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin")};
-    for (size_t i = 0; i < ARRAY_LEN(names); i++) {
-        variables[i + 1] = mem_printf("SKEIN_VIP_%s=%s", names[i], argv[VIP_ARGUMENT_EVENT + i]);
-    }
-    char *words[VIP_COMMAND_WORDS_MAX + VIP_ARGUMENT_MODE - VIP_ARGUMENT_EVENT + 1] = {0};
-    size_t count = 0;
-    for (; argv[VIP_ARGUMENT_WORDS + count] != NULL; count++) {
-        words[count] = argv[VIP_ARGUMENT_WORDS + count];
-    }
-    for (size_t i = VIP_ARGUMENT_EVENT; i < VIP_ARGUMENT_MODE; i++) {
-        words[count++] = argv[i];
-    }
+    char **words = separator + 1;
+    char **variables = &argv[PROGRAM_ARGUMENT_VARIABLES - 1];
+    variables[0] = unconst("PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin");
+    *separator = NULL;
     sigset_t none;
     (void)sigemptyset(&none);
     int input_fd = open("/dev/null", O_RDONLY | O_CLOEXEC);
@@ -141,9 +130,9 @@ _Noreturn static void run_command(char **argv, int output_fd)
         dup2(output_fd, STDERR_FILENO) >= 0 && chdir("/") == 0 &&
         prctl(PR_SET_PDEATHSIG, SIGKILL, 0, 0, 0) == 0 &&
         sigprocmask(SIG_SETMASK, &none, NULL) == 0) {
-        (void)execve(argv[VIP_ARGUMENT_WORDS], words, variables);
+        (void)execve(words[0], words, variables);
     }
-    (void)dprintf(output_fd, "cannot run %s: %s", argv[VIP_ARGUMENT_WORDS], strerror(errno));
+    (void)dprintf(output_fd, "cannot run %s: %s", words[0], strerror(errno));
     _exit(STATUS_CANNOT_RUN);
 }
 
@@ -156,7 +145,7 @@ _Noreturn static void report_exit(struct supervisor *self, int status)
     } else {
         (void)snprintf(cause, sizeof(cause), "exit status %d", WEXITSTATUS(status));
     }
-    finish(self, status == 0 ? VIP_COMMAND_SUCCEEDED : VIP_COMMAND_FAILED, cause);
+    finish(self, status == 0 ? PROGRAM_SUCCEEDED : PROGRAM_FAILED, cause);
 }
 
 _Noreturn static void supervise(struct supervisor *self, pid_t child, uint64_t timeout_ms)
@@ -164,12 +153,12 @@ _Noreturn static void supervise(struct supervisor *self, pid_t child, uint64_t t
     uint64_t started_ms = time_mono_ms();
     uint64_t checked_ms = started_ms;
     for (;;) {
-        struct pollfd fds[] = {{.fd = VIP_COMMAND_FD, .events = POLLIN},
+        struct pollfd fds[] = {{.fd = PROGRAM_FD, .events = POLLIN},
                                {.fd = self->output_fd, .events = POLLIN}};
         int status = 0;
         (void)poll(fds, ARRAY_LEN(fds), POLL_MS);
         if (fds[0].revents != 0) {
-            finish(self, VIP_COMMAND_CANCELLED, "the node exited");
+            finish(self, PROGRAM_CANCELLED, "the node exited");
         }
         read_output(self);
         if (waitpid(child, &status, WNOHANG) == child) {
@@ -177,7 +166,7 @@ _Noreturn static void supervise(struct supervisor *self, pid_t child, uint64_t t
         }
         uint64_t now_ms = time_mono_ms();
         if (now_ms - started_ms >= timeout_ms) {
-            finish(self, VIP_COMMAND_FAILED, "timed out");
+            finish(self, PROGRAM_FAILED, "timed out");
         }
         if (now_ms - checked_ms >= CHECK_MS) {
             checked_ms = now_ms;
@@ -189,40 +178,46 @@ _Noreturn static void supervise(struct supervisor *self, pid_t child, uint64_t t
 /* close_range needs Linux 5.9. */
 static void close_other_descriptors(void)
 {
-    if (close_range(VIP_COMMAND_FD + 1, ~0U, 0) != 0) {
-        for (long fd = sysconf(_SC_OPEN_MAX) - 1; fd > VIP_COMMAND_FD; fd--) {
+    if (close_range(PROGRAM_FD + 1, ~0U, 0) != 0) {
+        for (long fd = sysconf(_SC_OPEN_MAX) - 1; fd > PROGRAM_FD; fd--) {
             (void)close((int)fd);
         }
     }
 }
 
-int vip_command_main(int argc, char **argv)
+int program_main(int argc, char **argv)
 {
     struct supervisor self = {0};
-    if (argc <= VIP_ARGUMENT_WORDS || argc > VIP_ARGUMENT_WORDS + VIP_COMMAND_WORDS_MAX ||
-        getsid(0) != getpid() || fcntl(VIP_COMMAND_FD, F_SETFD, FD_CLOEXEC) != 0 ||
-        addr_parse_ip(argv[VIP_ARGUMENT_ADDRESS], strlen(argv[VIP_ARGUMENT_ADDRESS]),
-                      &self.address) != RC_OK) {
+    int separator = PROGRAM_ARGUMENT_VARIABLES;
+    while (separator < argc && strcmp(argv[separator], "--") != 0) {
+        separator++;
+    }
+    if (separator + 1 >= argc || getsid(0) != getpid() ||
+        fcntl(PROGRAM_FD, F_SETFD, FD_CLOEXEC) != 0) {
         return STATUS_USAGE;
     }
-    self.is_gain = strcmp(argv[VIP_ARGUMENT_EVENT], "gain") == 0;
-    self.ifindex = (int)strtol(argv[VIP_ARGUMENT_IFINDEX], NULL, 10);
+    const char *address = argv[PROGRAM_ARGUMENT_ADDRESS];
+    self.needs_address = address[0] != '\0';
+    if (self.needs_address && addr_parse_ip(address, strlen(address), &self.address) != RC_OK) {
+        return STATUS_USAGE;
+    }
+    self.ifindex = (int)strtol(argv[PROGRAM_ARGUMENT_IFINDEX], NULL, 10);
     (void)prctl(PR_SET_NAME, "skein-command");
     close_other_descriptors();
     if (!drop_privileges()) {
-        finish(&self, VIP_COMMAND_FAILED, "cannot drop the capabilities of root");
+        finish(&self, PROGRAM_FAILED, "cannot drop the capabilities of root");
     }
     require_address(&self);
     int output[2];
     pid_t child = pipe2(output, O_CLOEXEC) == 0 ? fork() : -1;
     if (child < 0) {
-        finish(&self, VIP_COMMAND_FAILED, strerror(errno));
+        finish(&self, PROGRAM_FAILED, strerror(errno));
     }
     if (child == 0) {
-        run_command(argv, output[1]);
+        run_command(argv, &argv[separator], output[1]);
     }
     (void)close(output[1]);
     (void)fcntl(output[0], F_SETFL, O_NONBLOCK); /* cannot fail on a new pipe */
     self.output_fd = output[0];
-    supervise(&self, child, strtoull(argv[VIP_ARGUMENT_TIMEOUT], NULL, 10));
+    supervise(&self, child, strtoull(argv[PROGRAM_ARGUMENT_TIMEOUT], NULL, 10));
 }

@@ -13,6 +13,7 @@
 #include "proto/codec/scalar.h"
 #include "proto/fault.h"
 #include "proto/object.h"
+#include "proto/secrets.h"
 
 #include <ctype.h>
 #include <math.h>
@@ -442,6 +443,15 @@ static void read_field(const ProtobufCFieldDescriptor *field, const json_t *valu
         fault_add(faults, "is empty; list a network, or remove the field to match every client");
     }
     if (json_is_null(value)) {
+        return;
+    }
+    if (json_is_reference(value) && field->descriptor != &skein__pair__descriptor) {
+        fault_add(faults,
+                  field_content(message->descriptor, field) != CONTENT_LITERAL
+                      ? "has fromEnv or fromFile, which only skeinctl resolves; apply the manifest "
+                        "with skeinctl, or send the value itself"
+                      : "cannot have fromEnv or fromFile; only secrets, PEM text and the networks "
+                        "of an AddressList can");
         return;
     }
     if (field->label == PROTOBUF_C_LABEL_REPEATED) {

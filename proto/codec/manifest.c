@@ -174,12 +174,16 @@ static int listing_add_numbers(struct listing *listing, json_t *document, size_t
     if (list == NULL) {
         return listing_add(listing, document, number, err);
     }
-    number =
-        value_lines_find(listing->values, number, document, list != document ? "items" : "") + 1;
+    size_t outer =
+        value_lines_find(listing->values, number, document, list != document ? "items" : "");
+    bool is_recorded =
+        (list == document || outer != number) && listing->values->items[outer].end > outer + 1;
+    number = outer + is_recorded;
     int rc = RC_OK;
     for (size_t i = 0; rc == RC_OK && i < json_array_size(list); i++) {
         rc = listing_add(listing, json_array_get(list, i), number, err);
-        number = listing->values->items[number].end;
+        number =
+            is_recorded ? listing->values->items[number].end : outer; /* an alias has no items */
     }
     return rc;
 }
@@ -234,6 +238,8 @@ static int parse_yaml(const char *text, size_t len, struct listing *listing, str
     if (listing->unbounded) {
         yaml_reader_unbound(reader);
     }
+    yaml_reader_allow_aliases(reader,
+                              MIN(MANIFEST_ALIAS_FACTOR * len, (size_t)MANIFEST_ALIAS_BYTES_MAX));
     yaml_reader_record(reader, listing->values);
     int rc = RC_OK;
     while (rc == RC_OK) {
@@ -297,6 +303,16 @@ int manifest_parse_unbounded(const char *text, size_t len, json_t **ret_document
                              size_t **ret_lines, struct err_info *err)
 {
     return parse_manifest(text, len, true, ret_documents, ret_lines, err);
+}
+
+bool manifest_may_have_anchors(const char *text, size_t len)
+{
+    for (size_t i = 0; i < len; i++) {
+        if (text[i] == '&' && (i == 0 || !isalnum((unsigned char)text[i - 1]))) {
+            return true;
+        }
+    }
+    return false;
 }
 
 struct manifest_lines *manifest_lines_new(const char *text, size_t len)

@@ -3,9 +3,9 @@
  *
  * YAML is read as the JSON subset of YAML 1.2: plain true, false, null, integers and floats are
  * typed, everything else and everything quoted is a string; "yes", "on", "0777" and "1:30" are
- * strings. Anchors, aliases, tags, merge keys and directives other than %YAML are refused, so text
- * cannot expand (YAML bombs). Keys are unique. All sizes are capped before anything is built.
- * Thread: pure.
+ * strings. Tags and directives other than %YAML are refused. Only manifests may have anchors,
+ * aliases and merge keys, and their expansion is limited. Keys are unique. All sizes are capped
+ * before anything is built. Thread: pure.
  */
 #ifndef SKEIN_PROTO_CODEC_MANIFEST_H
 #define SKEIN_PROTO_CODEC_MANIFEST_H
@@ -23,11 +23,16 @@ enum {
     /* Of all documents together; they bound memory, since "[]" becomes some 100 bytes. */
     MANIFEST_VALUES_MAX = 1500000,
     MANIFEST_CONTAINERS_MAX = 250000, /* objects and lists among them */
+    /* What all aliases of a text may add: keys, strings and a fixed amount for each value. */
+    MANIFEST_ALIAS_FACTOR = 100, /* times the size of the text */
+    MANIFEST_ALIAS_BYTES_MAX = 8 << 20,
+    MANIFEST_ALIAS_VALUE_BYTES = 8,
 };
 
 /*
  * Parse text into a JSON array of documents: top-level lists and {"items": [...]} (the API's list
- * form, with or without kind: List) are flattened, empty documents dropped.
+ * form, with or without kind: List) are flattened, empty documents dropped. An alias shares the
+ * value of its anchor, so copy a document before you change it.
  *
  * ret_lines   for each document the line it starts at (1 for the first); mem_free. 0: not known
  * RC_INVALID  err says what and where ("line 7, column 3: ..."); RC_TOO_BIG above a cap
@@ -41,6 +46,9 @@ MUST_CHECK int manifest_parse(const char *text, size_t len, json_t **ret_documen
 /* As manifest_parse, without the caps on bytes, objects and values: for a user's own files. */
 MUST_CHECK int manifest_parse_unbounded(const char *text, size_t len, json_t **ret_documents,
                                         size_t **ret_lines, struct err_info *err);
+
+/* Returns false if the text certainly has no anchor. */
+bool manifest_may_have_anchors(const char *text, size_t len);
 
 /* One JSON text, strictly: duplicate keys, trailing bytes and depth above MANIFEST_DEPTH_MAX are
  * refused. RC_INVALID, RC_TOO_BIG. */

@@ -111,9 +111,14 @@ size_t value_lines_find(const struct value_lines *lines, size_t number, const js
 {
     size_t position = 0;
     while (*path != '\0' && (value = find_child(value, &path, &position)) != NULL) {
-        for (number++; position > 0; position--) {
-            number = lines->items[number].end;
+        size_t child = number + 1;
+        for (; position > 0 && child < lines->items[number].end; position--) {
+            child = lines->items[child].end;
         }
+        if (child >= lines->items[number].end) {
+            break; /* the value comes from an alias or a merge key */
+        }
+        number = child;
     }
     return number;
 }

@@ -1,9 +1,8 @@
 /*
  * YAML events to JSON values, one document at a time.
  *
- * libyaml does scanning and parsing; this file decides what is accepted. Nothing that expands is:
- * no alias, anchor, tag or merge key, so the result is never larger than its text allows, and the
- * counts of values and containers are capped as they are read. Only an import allows aliases.
+ * libyaml does scanning and parsing; this file decides what is accepted. Tags never are. Values and
+ * containers are counted as they are read, and an alias counts as its expansion.
  */
 #include "proto/codec/yaml_read.h"
 
@@ -31,6 +30,7 @@ struct yaml_reader {
     bool unbounded;
     json_t *anchors; /* name -> value; NULL if they are not accepted */
     size_t alias_bytes;
+    size_t alias_bytes_max;
     struct value_lines *recorded;  /* borrowed; NULL: not wanted */
     struct yaml_document document; /* being read */
 };
@@ -87,8 +87,9 @@ void yaml_reader_unbound(struct yaml_reader *reader)
     reader->unbounded = true;
 }
 
-void yaml_reader_allow_aliases(struct yaml_reader *reader)
+void yaml_reader_allow_aliases(struct yaml_reader *reader, size_t bytes_max)
 {
+    reader->alias_bytes_max = bytes_max;
     reader->anchors = json_object();
 }
 
@@ -288,6 +289,13 @@ static int read_sequence(struct yaml_reader *reader, unsigned depth, json_t **re
     }
 }
 
+static bool is_merge_key(const yaml_event_t *event)
+{
+    return event->type == YAML_SCALAR_EVENT &&
+           event->data.scalar.style == YAML_PLAIN_SCALAR_STYLE &&
+           strcmp((const char *)event->data.scalar.value, "<<") == 0;
+}
+
 /* Takes the key event. ret_key is mem_free. */
 static int read_key(struct yaml_reader *reader, yaml_event_t *event, unsigned depth,
                     const json_t *object, char **ret_key, struct err_info *err)
@@ -306,8 +314,7 @@ static int read_key(struct yaml_reader *reader, yaml_event_t *event, unsigned de
                       "a no-break space (U+00A0) is used for indentation; YAML requires spaces");
         goto out;
     }
-    if (reader->anchors == NULL && strcmp(key, "<<") == 0 &&
-        event->data.scalar.style == YAML_PLAIN_SCALAR_STYLE) {
+    if (is_merge_key(event)) {
         rc = error_at(RC_INVALID, event->start_mark, err, "merge keys are not accepted");
         goto out;
     }
@@ -324,61 +331,83 @@ out:
     return rc;
 }
 
-/* The mapping's own keys win, then those of earlier sources. */
-static bool apply_merge_key(json_t *object)
+/* Reads the value of a merge key, whose event it takes. Its lines are not recorded, because the
+ * merged members follow the mapping's own. */
+static int read_merged(struct yaml_reader *reader, yaml_event_t *key, unsigned depth,
+                       json_t **sources, struct err_info *err)
 {
-    json_t *sources = json_incref(json_object_get(object, "<<"));
-    (void)json_object_del(object, "<<");
-    bool valid = sources == NULL || json_is_array(sources) ||
-                 json_object_update_missing(object, sources) == 0;
-    for (size_t i = 0; i < json_array_size(sources); i++) {
-        valid &= json_object_update_missing(object, json_array_get(sources, i)) == 0;
+    yaml_mark_t mark = key->start_mark;
+    yaml_event_delete(key);
+    if (*sources != NULL) {
+        return error_at(RC_INVALID, mark, err, "the key \"<<\" appears twice; give it a list");
     }
-    json_decref(sources);
-    return valid;
+    yaml_event_t event;
+    struct value_lines *recorded = reader->recorded;
+    reader->recorded = NULL;
+    int rc = next_event(reader, &event, err);
+    rc = rc == RC_OK ? read_node(reader, &event, depth, sources, err) : rc;
+    reader->recorded = recorded;
+    bool valid = json_is_object(*sources) || json_is_array(*sources);
+    for (size_t i = 0; i < json_array_size(*sources); i++) {
+        valid &= json_is_object(json_array_get(*sources, i));
+    }
+    return rc != RC_OK || valid ? rc
+                                : error_at(RC_INVALID, mark, err,
+                                           "a merge key needs a mapping or a list of mappings");
+}
+
+/* Takes the key event. */
+static int read_member(struct yaml_reader *reader, yaml_event_t *event, unsigned depth,
+                       json_t *object, struct err_info *err)
+{
+    char *key = NULL;
+    json_t *value = NULL;
+    size_t line = event->start_mark.line + 1;
+    int rc = read_key(reader, event, depth, object, &key, err);
+    rc = rc == RC_OK ? next_event(reader, event, err) : rc;
+    if (rc == RC_OK) {
+        size_t mark = faults_enter_key(&reader->where, key);
+        if (reader->lines != NULL) {
+            (void)json_object_set_new(reader->lines, reader->where.path,
+                                      json_integer((json_int_t)line));
+        }
+        rc = read_recorded(reader, event, line, depth, &value, err);
+        faults_leave(&reader->where, mark);
+    }
+    if (rc == RC_OK) {
+        (void)json_object_set_new(object, key, value);
+    }
+    mem_free(key);
+    return rc;
 }
 
 static int read_mapping(struct yaml_reader *reader, unsigned depth, json_t **ret_value,
                         struct err_info *err)
 {
     json_t *object = json_object();
-    for (;;) {
-        yaml_event_t event;
-        char *key = NULL;
-        json_t *value = NULL;
-        int rc = next_event(reader, &event, err);
-        if (rc == RC_OK && event.type == YAML_MAPPING_END_EVENT) {
-            yaml_mark_t end = event.start_mark;
-            yaml_event_delete(&event);
-            if (reader->anchors != NULL && !apply_merge_key(object)) {
-                json_decref(object);
-                return error_at(RC_INVALID, end, err,
-                                "a merge key needs a mapping or a list of mappings");
-            }
-            *ret_value = object;
-            return RC_OK;
-        }
-        size_t line = rc == RC_OK ? event.start_mark.line + 1 : 0;
-        rc = rc == RC_OK ? read_key(reader, &event, depth, object, &key, err) : rc;
+    json_t *sources = NULL;
+    yaml_event_t event;
+    int rc = next_event(reader, &event, err);
+    while (rc == RC_OK && event.type != YAML_MAPPING_END_EVENT) {
+        rc = reader->anchors != NULL && is_merge_key(&event)
+                 ? read_merged(reader, &event, depth, &sources, err)
+                 : read_member(reader, &event, depth, object, err);
         rc = rc == RC_OK ? next_event(reader, &event, err) : rc;
-        if (rc == RC_OK) {
-            size_t mark = faults_enter_key(&reader->where, key);
-            if (reader->lines != NULL) {
-                (void)json_object_set_new(reader->lines, reader->where.path,
-                                          json_integer((json_int_t)line));
-            }
-            rc = read_recorded(reader, &event, line, depth, &value, err);
-            faults_leave(&reader->where, mark);
-        }
-        if (rc == RC_OK) {
-            (void)json_object_set_new(object, key, value);
-        }
-        mem_free(key);
-        if (rc != RC_OK) {
-            json_decref(object);
-            return rc;
-        }
     }
+    if (rc == RC_OK) {
+        yaml_event_delete(&event);
+        /* The mapping's own keys win, then those of earlier sources. */
+        if (json_is_object(sources)) {
+            (void)json_object_update_missing(object, sources);
+        }
+        for (size_t i = 0; i < json_array_size(sources); i++) {
+            (void)json_object_update_missing(object, json_array_get(sources, i));
+        }
+        *ret_value = json_incref(object);
+    }
+    json_decref(object);
+    json_decref(sources);
+    return rc;
 }
 
 /* Takes the event that begins the value. depth counts the containers around it. */
@@ -413,10 +442,11 @@ static bool count_expansion(struct yaml_reader *reader, json_t *value, unsigned 
     bool is_container = json_is_object(value) || json_is_array(value);
     reader->values++;
     reader->containers += is_container;
-    reader->alias_bytes += json_string_length(value);
-    bool fits =
-        reader->values <= MANIFEST_VALUES_MAX && reader->containers <= MANIFEST_CONTAINERS_MAX &&
-        reader->alias_bytes <= MANIFEST_BYTES_MAX && depth + is_container <= MANIFEST_DEPTH_MAX;
+    reader->alias_bytes += MANIFEST_ALIAS_VALUE_BYTES + json_string_length(value);
+    bool fits = (reader->unbounded || (reader->values <= MANIFEST_VALUES_MAX &&
+                                       reader->containers <= MANIFEST_CONTAINERS_MAX)) &&
+                reader->alias_bytes <= reader->alias_bytes_max &&
+                depth + is_container <= MANIFEST_DEPTH_MAX;
     for (void *at = json_object_iter(value); fits && at != NULL;
          at = json_object_iter_next(value, at)) {
         reader->alias_bytes += strlen(json_object_iter_key(at));
@@ -439,7 +469,12 @@ static int read_node(struct yaml_reader *reader, yaml_event_t *event, unsigned d
             return error_at(RC_INVALID, mark, err, "the alias has no complete anchor before it");
         }
         if (!count_expansion(reader, value, depth)) {
-            return error_at(RC_TOO_BIG, mark, err, "aliases expand beyond the size or depth limit");
+            char text[128];
+            (void)snprintf(
+                text, sizeof text,
+                "aliases expand beyond the limit of %zu bytes or %d levels for this text",
+                reader->alias_bytes_max, MANIFEST_DEPTH_MAX);
+            return error_at(RC_INVALID, mark, err, text);
         }
         *ret_value = json_incref(value);
         return RC_OK;

@@ -29,10 +29,10 @@ void yaml_reader_free(struct yaml_reader *reader);
 void yaml_reader_unbound(struct yaml_reader *reader);
 
 /* Accept anchors, aliases and merge keys. An alias counts against the limits as its expansion does,
- * and shares the value of its anchor. */
-void yaml_reader_allow_aliases(struct yaml_reader *reader);
+ * and shares the value of its anchor. All aliases together may add bytes_max. */
+void yaml_reader_allow_aliases(struct yaml_reader *reader, size_t bytes_max);
 
-/* Records the line of every value. It cannot be combined with aliases. */
+/* Records the line of every value. An alias is one value without children. */
 struct value_lines;
 void yaml_reader_record(struct yaml_reader *reader, struct value_lines *values);
 

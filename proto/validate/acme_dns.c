@@ -350,11 +350,11 @@ static void check_provider(struct faults *faults, const Skein__Acme *acme,
     check_each(faults, "resolvers", provider->resolvers, provider->n_resolvers, check_dns_server);
     check_each(faults, "checkServers", provider->check_servers, provider->n_check_servers,
                check_dns_server);
-    if ((provider->rfc2136 != NULL) == (provider->webhook != NULL)) {
-        fault_add(faults, "expected either rfc2136 or webhook");
+    if ((provider->rfc2136 != NULL) + (provider->webhook != NULL) + (provider->command != 0) != 1) {
+        fault_add(faults, "expected either rfc2136 or webhook, or command: true");
     } else if (provider->rfc2136 != NULL) {
         check_rfc2136(faults, provider->rfc2136);
-    } else {
+    } else if (provider->webhook != NULL) {
         check_webhook(faults, provider->webhook);
     }
 }

@@ -107,6 +107,7 @@ void check_passthrough_match(struct faults *faults, const Skein__RequestMatch *m
 /* The groups that a rewrite or redirect uses. `groups` is 0 unless the path is a Regex. */
 void check_path_groups(struct faults *faults, const Skein__RouteSpec *spec, uint32_t groups);
 /* The steps of match.paths. */
+void check_match_at(struct faults *faults, const char *field, const Skein__RequestMatch *match);
 void check_path_steps(struct faults *faults, const Skein__RequestMatch *match);
 void check_redirect_status(struct faults *faults, const char *field, bool has, uint32_t status,
                            bool other_allowed);

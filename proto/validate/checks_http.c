@@ -174,6 +174,7 @@ void check_header_list(struct faults *faults, const char *field,
         check_absent(faults, "statuses", action->n_statuses != 0 && place != TEMPLATE_IN_RESPONSE,
                      "in an edit of the request");
         check_statuses(faults, action->statuses, action->n_statuses);
+        check_match_at(faults, "when", action->when);
         check_absent(faults, "always", action->has_always && place != TEMPLATE_IN_RESPONSE,
                      "in an edit of the request");
         if (action->has_action && action->action == SKEIN__HEADER_ACTION__ACTION__Delete) {

@@ -553,11 +553,6 @@ static const char *fixed_warning(const Skein__RouteAuth *auth)
         return "auth.jwt.secret is a public key, with which anyone could sign tokens, so every "
                "request gets 401; use jwks or jwksFrom";
     }
-    if (auth->jwt != NULL && auth->jwt->secret != NULL &&
-        route_secret_is_placeholder(auth->jwt->secret)) {
-        return "auth.jwt.secret looks like a placeholder, with which anyone could sign tokens; "
-               "Skein expands no variables";
-    }
     if (auth->jwt != NULL && lacks_audiences(auth->jwt)) {
         return "auth.jwt.audiences is empty, so tokens issued for other applications are accepted";
     }

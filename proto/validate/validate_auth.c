@@ -479,8 +479,8 @@ static void check_key(struct faults *faults, const Skein__ApiKey *key)
     }
     if (key->key != NULL && route_secret_is_placeholder(key->key)) {
         fault_field(faults, "key",
-                    "looks like a placeholder; Skein expands no variables, so insert the key "
-                    "before you apply the file");
+                    "looks like a placeholder; use {fromEnv: NAME} or {fromFile: PATH}, which "
+                    "skeinctl resolves");
     } else if (key->key != NULL && !is_key(key->key)) {
         fault_field(faults, "key",
                     "expected %d to %d ASCII characters without spaces; create a random key with "

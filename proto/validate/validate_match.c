@@ -79,10 +79,15 @@ static void check_conditions(struct faults *faults, const char *field,
 
 void check_match(struct faults *faults, const Skein__RequestMatch *match)
 {
+    check_match_at(faults, "match", match);
+}
+
+void check_match_at(struct faults *faults, const char *field, const Skein__RequestMatch *match)
+{
     if (match == NULL) {
         return;
     }
-    size_t mark = faults_enter(faults, "match");
+    size_t mark = faults_enter(faults, field);
     check_cidrs(faults, "clients", match->clients, match->n_clients);
     check_token_list(faults, "methods", match->methods, match->n_methods, "method such as GET");
     check_conditions(faults, "headers", match->headers, match->n_headers, "header name");

@@ -8,6 +8,7 @@
 #include "proto/validate/route_path.h"
 
 #include "proto/validate/acme.h"
+#include "proto/validate/header_conditions.h"
 #include "proto/validate/route_auth.h"
 #include "proto/validate/route_cache.h"
 #include "proto/validate/route_tls.h"
@@ -521,6 +522,7 @@ void validate_route(const ProtobufCMessage *message, struct faults *faults)
     check_rewrite(faults, spec, spec->rewrite);
     check_redirect(faults, spec);
     check_headers(faults, spec->headers);
+    check_conditional_edits(faults, spec);
     check_hsts(faults, spec->hsts);
     check_absent(faults, "hsts", spec->hsts != NULL && !is_https(spec),
                  "unless tls.termination is Edge or Reencrypt");

@@ -138,9 +138,11 @@ static int post_apply(struct cli *cli, const char *content_type, const char *tex
     if (cli->can_split && len > PROGRESS_BYTES) {
         fprintf(cli->err, "sending %zu KiB in one request\n", len / 1024);
     }
-    struct buf path = cli_path(cli_is_deletion(cli) ? "/v1/apply?delete=true" : "/v1/apply");
+    bool is_diff = (cli->args.given & OPTION_WITHOUT_SECRETS) != 0;
+    struct buf path = cli_path(is_diff ? "/v1/diff" : "/v1/apply");
+    cli_put_parameter(&path, "delete", cli_is_deletion(cli) ? "true" : NULL);
     if (dry_run) {
-        cli_put_parameter(&path, "dryRun", "true");
+        cli_put_parameter(&path, "dryRun", is_diff ? NULL : "true");
         cli_put_parameter(&path, "guard", cli->args.guard);
         cli_put_parameter(&path, "allowRefusals",
                           (cli->args.given & OPTION_REFUSALS) != 0 ? "true" : NULL);
@@ -183,6 +185,12 @@ static int send_apply(struct cli *cli, bool dry_run, json_t **ret_answer)
     struct buf text = {0};
     int code = as_text ? cli_read_text(cli, &text) : CLI_OK;
     json_t *documents = as_text ? NULL : cli_read_documents(cli, NULL, &code);
+    /* Older nodes cannot expand aliases. */
+    if (code == CLI_OK && as_text &&
+        (cli_may_have_references(&text) || manifest_may_have_anchors(text.data, text.len))) {
+        as_text = false;
+        documents = cli_read_documents(cli, &text, &code);
+    }
     if (code == CLI_OK && !in_parts) {
         cli->can_split = true;
         code = as_text ? post_apply(cli, "application/yaml", text.data != NULL ? text.data : "",
@@ -274,11 +282,27 @@ int cmd_apply(struct cli *cli)
     return code;
 }
 
+/* A viewer may not learn whether a secret has changed, so there is no need to read any. */
+static int choose_secrets(struct cli *cli)
+{
+    json_t *index = NULL;
+    int code = cli_get(cli, "/v1", &index);
+    if (text_at_is(index, "user.role", "viewer")) {
+        cli->args.given |= OPTION_WITHOUT_SECRETS;
+    }
+    if (code == CLI_OK && (cli->args.given & OPTION_WITHOUT_SECRETS) != 0) {
+        fputs("note: secrets are neither read nor compared\n", cli->err);
+    }
+    json_decref(index);
+    return code;
+}
+
 int cmd_diff(struct cli *cli)
 {
     json_t *answer = NULL;
     cli->args.given |= OPTION_DRY_RUN;
     int code = need_file(cli, "compare");
+    code = code == CLI_OK ? choose_secrets(cli) : code;
     code = code == CLI_OK ? send_apply(cli, true, &answer) : code;
     if (code == CLI_OK) {
         code = cli_print_items(cli, answer, false, true) ? 1 : 0;

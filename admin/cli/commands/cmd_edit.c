@@ -440,7 +440,9 @@ static int try_write(struct edit *edit, const json_t *documents)
         json_t *document = json_array_get(merged, i);
         size_t idx = find_original(edit, document);
         keep_endpoint_list(json_array_get(edit->originals, idx), document);
-        code = rebase(edit, idx, document);
+        code = cli_resolve_references(edit->cli, edit->kind, document, NULL, edit->file.path)
+                   ? rebase(edit, idx, document)
+                   : CLI_REFUSED;
         exists |= value_at(document, "metadata.resourceVersion") != NULL;
     }
     code = code == CLI_OK ? change_write(edit->cli, merged, exists ? CHANGE_UPDATE : CHANGE_CREATE)

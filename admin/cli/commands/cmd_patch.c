@@ -33,7 +33,7 @@ static int parse_patch(struct cli *cli, const char *name, const char *text, size
             cli_fail(cli, CLI_REFUSED,
                      "%s: a patch is one object, such as {\"spec\": {\"accessLog\": true}}", name);
     } else {
-        *ret_patch = json_incref(patch);
+        *ret_patch = json_deep_copy(patch); /* aliases share their values */
     }
     json_decref(documents);
     return code;
@@ -157,6 +157,11 @@ int cmd_patch(struct cli *cli)
     json_t *patch = NULL;
     json_t *before = NULL;
     int code = kind != NULL ? read_patch(cli, &patch) : CLI_USAGE;
+    const char *file = cli->args.patch_file;
+    if (code == CLI_OK &&
+        !cli_resolve_references(cli, kind, patch, file, file != NULL ? file : "--patch")) {
+        code = CLI_REFUSED;
+    }
     code = code == CLI_OK ? change_fetch(cli, kind, cli->args.words[2], &before) : code;
     if (code == CLI_OK) {
         bool is_plain = value_at(before, "metadata.resourceVersion") != NULL &&

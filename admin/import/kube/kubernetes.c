@@ -280,7 +280,7 @@ bool kube_read(struct kube *kube, const char *file, const char *text, size_t len
     struct document_walk walk = {.kube = kube, .lines = json_object()};
     int rc = user_text_begin(&text, &len, &err);
     struct yaml_reader *reader = yaml_reader_new(text, len, walk.lines);
-    yaml_reader_allow_aliases(reader);
+    yaml_reader_allow_aliases(reader, MANIFEST_BYTES_MAX);
     struct yaml_document document;
     bool complete = true;
     while (rc == RC_OK && (rc = yaml_reader_next(reader, &document, &err)) == RC_OK) {

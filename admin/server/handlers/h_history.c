@@ -299,6 +299,7 @@ int write_read_version(struct write *write, const struct kind *kind, const char 
 {
     json_t *document =
         keep_endpoints ? json_deep_copy(json_array_get(version, 0)) : merge_version(kind, version);
+    write->requests.restores = true;
     (void)plan_read(document, kind, id, NULL, &write->requests, problem);
     json_decref(document);
     for (size_t i = 1; !keep_endpoints && i < json_array_size(version); i++) {

@@ -323,7 +323,7 @@ static int read_apply(struct write *write, struct problem *problem, struct err_i
     for (size_t i = 0; i < requests->count; i++) {
         const struct plan_request *request = &requests->items[i];
         struct err_info why = {0};
-        if (access_check_write(&write->call->who, request->kind, request->id, &why) != RC_OK) {
+        if (write_check_access(write, request->kind, request->id, &why) != RC_OK) {
             problem_add(problem, request->label, plan_request_members(request), "%s", why.text);
         }
     }
@@ -337,10 +337,21 @@ static int prepare_apply(struct write *write, struct problem *problem, struct er
     return write->requests.count > 0 || write->requests.is_export ? RC_OK : RC_AGAIN;
 }
 
-void handle_apply(struct call *call)
+static void start_apply(struct call *call, bool is_diff)
 {
     struct write *write = write_new(call, prepare_apply);
     write->read = read_apply;
     write->before_plan = apply_before_plan;
+    write->is_diff = is_diff;
     write_start(write);
+}
+
+void handle_apply(struct call *call)
+{
+    start_apply(call, false);
+}
+
+void handle_diff(struct call *call)
+{
+    start_apply(call, true);
 }

@@ -8,6 +8,7 @@
 #include "proto/compat/unknown.h"
 #include "proto/fault.h"
 #include "proto/fields.h"
+#include "proto/secrets.h"
 
 #include <ctype.h>
 #include <string.h>
@@ -256,6 +257,20 @@ static json_t *field_schema(const ProtobufCMessageDescriptor *type,
     return schema;
 }
 
+/* Also accepts {fromEnv: NAME} and {fromFile: PATH}. The keywords of lists and texts do not apply
+ * to an object, nor these to other values. */
+static void allow_references(json_t *schema)
+{
+    add_type(schema, "object");
+    (void)json_object_update_new(
+        schema, json_pack("{s:{s:{s:s, s:s}, s:{s:s, s:s}}, s:b, s:i, s:i}", "properties",
+                          REFERENCE_FROM_ENV, "type", "string", "description",
+                          "The environment variable that skeinctl reads the value from.",
+                          REFERENCE_FROM_FILE, "type", "string", "description",
+                          "The file that skeinctl reads the value from, relative to the manifest.",
+                          "additionalProperties", 0, "minProperties", 1, "maxProperties", 1));
+}
+
 static void add_properties(json_t *properties, const ProtobufCMessageDescriptor *descriptor,
                            enum field_tier tier, const struct schema_set *set)
 {
@@ -274,6 +289,9 @@ static void add_properties(json_t *properties, const ProtobufCMessageDescriptor 
             continue; /* it does not even go in: the server makes it */
         }
         json_t *value = field_schema(descriptor, field, &infos[i], set);
+        if (set->is_for_editors && field_content(descriptor, field) != CONTENT_LITERAL) {
+            allow_references(value);
+        }
         set_text(value, "description", infos[i].description);
         set_text(value, "x-tier", tiers[tier]);
         set_text(value, "x-since", infos[i].since);

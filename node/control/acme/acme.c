@@ -241,6 +241,10 @@ static void acme_turn(void *self, struct control *control)
     if (routing_is_flushing(control->routing)) {
         return; /* orders depend on the admission of routes */
     }
+    if (!acme->offers_command && control->settings->acme_dns_command.count > 0) {
+        acme->offers_command = gossip_fact_set(control->core, FACT_ACME_COMMAND, "", 0, "1", 1,
+                                               gossip_net_now()) == RC_OK;
+    }
     wildcard_index_turn(acme->wildcards);
     size_t records = json_object_size(acme->records.by_id);
     if ((acme->config != NULL || records > 0) && time_mono_ms() >= acme->next_scan_ms) {

@@ -82,7 +82,8 @@ struct acme_error {
 
 struct acme_session {
     Skein__Acme *config;
-    json_t *account; /* a copy of the account record */
+    const struct settings *node_settings; /* for acme.dnsCommand; may be NULL */
+    json_t *account;                      /* a copy of the account record */
     json_t *directory;
     struct fetch_client *client; /* NULL if libcurl failed to load; every request then fails */
     struct err_info load_error;
@@ -170,6 +171,7 @@ bool session_fail(struct acme_session *session, enum acme_failure failure, const
  * Accounts, hosts and txt have retry {failures, error, at, config, retryAfter, directory}.
  * The delay `at` holds while `config` is current, and the rate limit of a host, `retryAfter`, while
  * `directory` is. Every tenant sees the account's error, so it never comes from an order.
+ * A host or txt has commandOutput after acme.dnsCommand has failed; tenants never see it.
  * retry.validation maps challenge types to their last errors.
  *
  * Version 0.2 keeps members that it does not know, and ignores records without `host`.
@@ -281,6 +283,7 @@ struct acme {
     uint64_t next_scan_ms;
     bool is_leader;
     bool abstains;
+    bool offers_command; /* the fact for acme.dnsCommand is published */
     unsigned cleanup_writes;
     uint64_t issued;
     uint64_t failed;
@@ -331,7 +334,10 @@ static inline const char *acme_host_at(const Skein__RouteSpec *spec, size_t numb
 
 const json_t *acme_account(const struct acme *acme);
 
-/* Returns NULL if no node can order. */
+/* Whether a provider needs acme.dnsCommand, and the member lacks it. */
+bool acme_lacks_command(const struct acme *acme, const struct gossip_member *member);
+
+/* Returns NULL if no node can order. Nodes that lack a needed command order only if all do. */
 const struct gossip_member *acme_leader(const struct acme *acme);
 
 /* If DNS providers are configured and the leader's version lacks DNS-01, returns the handovers that

@@ -144,6 +144,13 @@ bool dns01_present(struct acme_session *session, json_t *record);
 /* Removes the value of a txt record. */
 bool dns01_clean_up(struct acme_session *session, json_t *txt);
 
+/* ---- dns01_command.c ---- */
+
+/* RC_CLOSED: the program was not started. If it fails, `record` gets its `commandOutput`. */
+MUST_CHECK int dns01_run_command(const struct acme_session *session,
+                                 const struct txt_update *update, const char *provider,
+                                 json_t *record, struct err_info *err);
+
 /* ---- dns01_check.c ---- */
 
 /* Queries the servers that have not shown the value yet, once. Sets `dns.checkAt` if the order has

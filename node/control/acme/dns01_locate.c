@@ -265,7 +265,7 @@ static bool locate(struct dns_locator *locator, json_t *record, json_t *dns)
         return DNS01_FAIL(locator->session, "the name of the record would exceed %d bytes",
                           NAME_LONG_MAX_BYTES);
     }
-    bool needs_zone = provider->rfc2136 != NULL || provider->n_check_servers == 0;
+    bool needs_zone = provider->webhook == NULL || provider->n_check_servers == 0;
     if (!follow_cnames(locator, name) || (needs_zone && !find_zone(locator, name, dns))) {
         return false;
     }

@@ -1,6 +1,6 @@
 /*
- * Adds and removes one TXT value, by a signed DNS update (RFC 2136) or by a request to a webhook
- * that has the interface of lego's `httpreq` provider.
+ * Adds and removes one TXT value, by a signed DNS update (RFC 2136), by a request to a webhook
+ * that has the interface of lego's `httpreq` provider, or by a command.
  */
 #include "node/base/mem.h"
 #include "node/base/rng.h"
@@ -21,7 +21,9 @@ const Skein__AcmeDns *dns01_provider(struct acme_session *session, const json_t 
     const Skein__AcmeDns *provider = acme_dns_find(session->config, text_at(dns, "provider"));
     const Skein__AcmeRfc2136 *update = provider != NULL ? provider->rfc2136 : NULL;
     const Skein__AcmeWebhook *webhook = provider != NULL ? provider->webhook : NULL;
-    if (update != NULL ? update->key_name == NULL : webhook == NULL || webhook->url == NULL) {
+    bool is_usable =
+        update != NULL ? update->key_name != NULL : webhook != NULL && webhook->url != NULL;
+    if (provider == NULL || (!is_usable && !provider->command)) {
         (void)DNS01_FAIL(session, "this node cannot use the provider %s", text_at(dns, "provider"));
         return NULL;
     }
@@ -38,6 +40,9 @@ const Skein__AcmeDns *dns01_provider(struct acme_session *session, const json_t 
 json_t *dns01_destination(const Skein__AcmeDns *provider)
 {
     const Skein__AcmeRfc2136 *update = provider->rfc2136;
+    if (provider->command) {
+        return json_pack("{s:s?}", "command", provider->name); /* the program gets the name */
+    }
     return update != NULL
                ? json_pack("[s?s?]", update->server, update->key_name)
                : json_pack("[s?]", provider->webhook != NULL ? provider->webhook->url : NULL);
@@ -162,10 +167,11 @@ static int call_webhook(const struct acme_session *session, const Skein__AcmeWeb
     return rc;
 }
 
-/* ---- both ---- */
+/* ---- all providers ---- */
 
-static int change_record(struct acme_session *session, const json_t *dns, bool adds)
+static int change_record(struct acme_session *session, json_t *record, const json_t *dns, bool adds)
 {
+    (void)json_object_del(record, "commandOutput");
     const Skein__AcmeDns *provider = dns01_provider(session, dns);
     if (provider == NULL) {
         return RC_AUTH;
@@ -176,14 +182,21 @@ static int change_record(struct acme_session *session, const json_t *dns, bool a
                                       .adds = adds};
     const char *verb = adds ? "add" : "remove";
     struct err_info err = {0};
-    int rc = provider->rfc2136 != NULL ? send_update(session, provider->rfc2136, &update, &err)
-                                       : call_webhook(session, provider->webhook, &update, &err);
+    int rc = RC_OK;
+    if (provider->rfc2136 != NULL) {
+        rc = send_update(session, provider->rfc2136, &update, &err);
+    } else if (provider->command) {
+        rc = dns01_run_command(session, &update, provider->name, record, &err);
+    } else {
+        rc = call_webhook(session, provider->webhook, &update, &err);
+    }
     if (rc != RC_OK && provider->rfc2136 != NULL) {
         (void)DNS01_FAIL(session, "the provider %s cannot %s %s in the zone %s: %s", provider->name,
                          verb, update.name, update.zone, err.text);
     } else if (rc != RC_OK) {
-        (void)DNS01_FAIL(session, "the webhook of the provider %s cannot %s %s: %s", provider->name,
-                         verb, update.name, err.text);
+        (void)DNS01_FAIL(session, "the %s of the provider %s cannot %s %s: %s",
+                         provider->command ? "command" : "webhook", provider->name, verb,
+                         update.name, err.text);
     }
     return rc;
 }
@@ -191,7 +204,7 @@ static int change_record(struct acme_session *session, const json_t *dns, bool a
 bool dns01_present(struct acme_session *session, json_t *record)
 {
     json_t *dns = json_object_get(record, "dns");
-    int rc = change_record(session, dns, true);
+    int rc = change_record(session, record, dns, true);
     if (rc == RC_OK) {
         field_set_number(dns, "presented", time_wall_ms());
         (void)json_object_set_new(
@@ -206,5 +219,5 @@ bool dns01_present(struct acme_session *session, json_t *record)
 
 bool dns01_clean_up(struct acme_session *session, json_t *txt)
 {
-    return change_record(session, txt, false) == RC_OK;
+    return change_record(session, txt, txt, false) == RC_OK;
 }

@@ -507,6 +507,7 @@ static struct acme_job *job_allocate(struct acme *acme)
     struct acme_job *job = mem_new(sizeof(*job));
     job->acme = acme;
     job->session = session_new(acme->config, acme_account(acme));
+    job->session->node_settings = acme->control->settings;
     memcpy(job->config_digest, acme->config_digest, ACME_DIGEST_SIZE);
     return job;
 }
@@ -812,9 +813,9 @@ static void job_dns_present(struct acme_job *job)
     acme_digest(identity, strlen(identity), digest);
     mem_free(identity);
     (void)json_object_set_new(dns, "txt", json_sprintf(ACME_TXT_PREFIX "%s", digest));
-    bool is_webhook = acme_dns_find(job->session->config, job->provider)->webhook != NULL;
+    bool is_update = acme_dns_find(job->session->config, job->provider)->rfc2136 != NULL;
     field_set_number(txt, "lateUntil",
-                     time_wall_ms() + (is_webhook ? LATE_WEBHOOK_MS : LATE_UPDATE_MS));
+                     time_wall_ms() + (is_update ? LATE_UPDATE_MS : LATE_WEBHOOK_MS));
     job->is_first_write = !field_exists(job->acme->records.by_id, text_at(dns, "txt"));
     job_save(job, json_pack("{s:o}", text_at(dns, "txt"), txt), present_record);
 }

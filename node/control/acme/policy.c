@@ -203,15 +203,35 @@ static int compare_members(const void *left, const void *right)
     return (a > b) - (a < b);
 }
 
-static size_t list_candidates(const struct gossip *core,
+bool acme_lacks_command(const struct acme *acme, const struct gossip_member *member)
+{
+    const void *value;
+    size_t len;
+    bool is_needed = false;
+    for (size_t i = 0; acme->config != NULL && i < acme->config->n_dns; i++) {
+        is_needed |= acme->config->dns[i]->command != 0;
+    }
+    return is_needed && !gossip_fact_find(acme->control->core, member->id, FACT_ACME_COMMAND, "", 0,
+                                          &value, &len);
+}
+
+static size_t list_candidates(const struct acme *acme,
                               const struct gossip_member *candidates[GOSSIP_MEMBERS_MAX])
 {
+    const struct gossip *core = acme->control->core;
     size_t count = 0;
     for (size_t i = 0; i < gossip_member_count(core) && count < GOSSIP_MEMBERS_MAX; i++) {
         if (can_lead(core, gossip_member_at(core, i))) {
             candidates[count++] = gossip_member_at(core, i);
         }
     }
+    size_t equipped = 0;
+    for (size_t i = 0; i < count; i++) {
+        if (!acme_lacks_command(acme, candidates[i])) {
+            candidates[equipped++] = candidates[i];
+        }
+    }
+    count = equipped > 0 ? equipped : count;
     qsort(candidates, count, sizeof(*candidates), compare_members);
     return count;
 }
@@ -220,7 +240,7 @@ static size_t list_candidates(const struct gossip *core,
 const struct gossip_member *acme_leader(const struct acme *acme)
 {
     const struct gossip_member *candidates[GOSSIP_MEMBERS_MAX];
-    size_t count = list_candidates(acme->control->core, candidates);
+    size_t count = list_candidates(acme, candidates);
     return count > 0 ? candidates[field_number(acme_account(acme), "handovers") % count] : NULL;
 }
 
@@ -230,7 +250,7 @@ uint64_t acme_handovers_to_self(const struct acme *acme)
         return 0;
     }
     const struct gossip_member *candidates[GOSSIP_MEMBERS_MAX];
-    size_t count = list_candidates(acme->control->core, candidates);
+    size_t count = list_candidates(acme, candidates);
     uint64_t handovers = field_number(acme_account(acme), "handovers");
     for (size_t i = 0; i < count; i++) {
         const struct gossip_member *member = candidates[(handovers + i) % count];

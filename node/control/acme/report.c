@@ -131,6 +131,26 @@ static struct txt_summary summarize_txt(const struct acme *acme)
     return summary;
 }
 
+static void report_command(const struct acme *acme, const struct object *settings)
+{
+    const struct gossip_member *leader = acme_leader(acme);
+    if (leader != NULL && acme_lacks_command(acme, leader)) {
+        status_warn(settings, mem_strdup("ACME: a provider has command: true, but no ready node "
+                                         "has the node setting acme.dnsCommand"));
+    }
+    const char *id;
+    json_t *record;
+    json_object_foreach(acme->records.by_id, id, record)
+    {
+        if (field_exists(record, "commandOutput") && error_of(record) != NULL &&
+            !field_exists(record, "unusedSince")) {
+            status_warn(settings, mem_printf("ACME: acme.dnsCommand failed: %s",
+                                             text_at(record, "commandOutput")));
+            break;
+        }
+    }
+}
+
 static void report_providers(const struct acme *acme, const struct object *settings)
 {
     for (size_t i = 0; i < acme->config->n_dns; i++) {
@@ -167,6 +187,7 @@ static void report_settings(const struct acme *acme, const struct object *settin
         status_warn(settings, mem_strdup("ACME: a new eab.keyId needs its eab.hmacKey"));
     }
     report_providers(acme, settings);
+    report_command(acme, settings);
 }
 
 void acme_status(const void *self, const struct object *object)

@@ -29,6 +29,7 @@ enum fact_topic {
     FACT_ZONE_LOAD = 17, /* ownership/zone_load.h */
 
     FACT_ACME_ABSTAINS = 20, /* key empty; present while the node cannot order certificates */
+    FACT_ACME_COMMAND = 25,  /* key empty; present if the node has acme.dnsCommand */
 };
 
 enum {

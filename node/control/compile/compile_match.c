@@ -17,52 +17,6 @@ static const Skein__RequestMatch *match_of(const Skein__RouteSpec *spec)
     return spec != NULL && spec->match != NULL ? spec->match : &none;
 }
 
-static size_t condition_count(const Skein__RequestMatch *match)
-{
-    return match->n_headers + match->n_query + match->n_cookies + match->n_values;
-}
-
-static struct proxy_condition condition_of(const Skein__ValueMatch *from, enum proxy_source source)
-{
-    static const enum proxy_comparison comparisons[] = {
-        [SKEIN__VALUE_MATCH__TYPE__Exact] = PROXY_EQUALS,
-        [SKEIN__VALUE_MATCH__TYPE__Prefix] = PROXY_STARTS_WITH,
-        [SKEIN__VALUE_MATCH__TYPE__Suffix] = PROXY_ENDS_WITH,
-        [SKEIN__VALUE_MATCH__TYPE__Contains] = PROXY_CONTAINS,
-        [SKEIN__VALUE_MATCH__TYPE__Regex] = PROXY_MATCHES_REGEX,
-        [SKEIN__VALUE_MATCH__TYPE__Present] = PROXY_IS_PRESENT,
-    };
-    bool known = (size_t)from->type < ARRAY_LEN(comparisons);
-    return (struct proxy_condition){
-        .source = source,
-        .comparison = known ? comparisons[from->type] : PROXY_UNKNOWN_COMPARISON,
-        .name = from->name != NULL ? from->name : "",
-        .value = from->value != NULL ? from->value : "",
-        .ignore_case = from->ignore_case != 0,
-        .invert = from->invert != 0,
-    };
-}
-
-static struct proxy_condition condition_at(const Skein__RequestMatch *match, size_t index)
-{
-    if (index < match->n_headers) {
-        return condition_of(match->headers[index], PROXY_IN_HEADER);
-    }
-    index -= match->n_headers;
-    if (index < match->n_query) {
-        return condition_of(match->query[index], PROXY_IN_QUERY);
-    }
-    index -= match->n_query;
-    return index < match->n_cookies
-               ? condition_of(match->cookies[index], PROXY_IN_COOKIE)
-               : condition_of(match->values[index - match->n_cookies], PROXY_IN_TEMPLATE);
-}
-
-static struct proxy_path_step step_of(const Skein__Replacement *from)
-{
-    return (struct proxy_path_step){from->match != NULL ? from->match : "", from->replace};
-}
-
 static enum path_form path_form_of(const Skein__RouteSpec *spec)
 {
     static const enum path_form forms[] = {
@@ -98,14 +52,14 @@ struct proxy_match *compile_match(const Skein__RouteSpec *spec, struct compile_s
         return NULL;
     }
     const Skein__RequestMatch *from = match_of(spec);
-    size_t count = condition_count(from);
+    size_t count = proxy_condition_count(from);
     struct proxy_condition *conditions = compile_make(store, count, sizeof(*conditions));
     for (size_t i = 0; i < count; i++) {
-        conditions[i] = condition_at(from, i);
+        conditions[i] = proxy_condition_at(from, i);
     }
     struct proxy_path_step *steps = compile_make(store, from->n_paths, sizeof(*steps));
     for (size_t i = 0; i < from->n_paths; i++) {
-        steps[i] = step_of(from->paths[i]);
+        steps[i] = proxy_step_of(from->paths[i]);
     }
     struct proxy_match *match = compile_make(store, 1, sizeof(*match));
     *match = (struct proxy_match){
@@ -212,17 +166,17 @@ int route_compare_conditions(const Skein__RouteSpec *a, const Skein__RouteSpec *
     order = then_by(order, left->n_clients != 0, right->n_clients != 0);
     order = then_by(order, left->n_methods, right->n_methods);
     order = then_by(order, left->exact_methods != 0, right->exact_methods != 0);
-    order = then_by(order, condition_count(left), condition_count(right));
+    order = then_by(order, proxy_condition_count(left), proxy_condition_count(right));
     order = then_by(order, path_form_of(a), path_form_of(b));
     order = then_by(order, left->n_paths, right->n_paths);
     for (size_t i = 0; order == 0 && i < left->n_paths; i++) {
-        order = compare_steps(step_of(left->paths[i]), step_of(right->paths[i]));
+        order = compare_steps(proxy_step_of(left->paths[i]), proxy_step_of(right->paths[i]));
     }
     for (size_t i = 0; order == 0 && i < left->n_methods; i++) {
         order = (left->exact_methods ? strcmp : strcasecmp)(left->methods[i], right->methods[i]);
     }
-    for (size_t i = 0; order == 0 && i < condition_count(left); i++) {
-        order = compare_conditions(condition_at(left, i), condition_at(right, i));
+    for (size_t i = 0; order == 0 && i < proxy_condition_count(left); i++) {
+        order = compare_conditions(proxy_condition_at(left, i), proxy_condition_at(right, i));
     }
     return order;
 }

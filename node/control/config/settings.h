@@ -62,6 +62,8 @@ struct settings {
 
     struct text_list vip_command; /* a program and its arguments; empty: none */
     uint32_t vip_command_timeout_ms;
+    struct text_list acme_dns_command; /* likewise */
+    uint32_t acme_dns_command_timeout_ms;
 
     char *admin_unix;
     char *admin_listen;

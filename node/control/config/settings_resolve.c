@@ -121,30 +121,38 @@ static int check_profile(const struct settings *settings, struct err_info *err)
 }
 
 /* A missing program only fails its runs, so that it cannot keep the node from starting. */
-static int check_vip_command(const struct settings *settings, struct err_info *err)
+static int check_command(const char *name, const struct text_list *words, uint32_t timeout_ms,
+                         struct err_info *err)
 {
     enum { TIMEOUT_MIN_MS = 100, TIMEOUT_MAX_MS = 600000 };
-    const char *program = settings->vip_command.items[0];
-    if (settings->vip_command_timeout_ms < TIMEOUT_MIN_MS ||
-        settings->vip_command_timeout_ms > TIMEOUT_MAX_MS) {
-        return err_set(err, RC_INVALID,
-                       "virtualAddresses.commandTimeout: must be from 100ms to 10m");
+    const char *program = words->items[0];
+    if (timeout_ms < TIMEOUT_MIN_MS || timeout_ms > TIMEOUT_MAX_MS) {
+        return err_set(err, RC_INVALID, "%sTimeout: must be from 100ms to 10m", name);
     }
-    if (settings->vip_command.count == 0) {
+    if (words->count == 0) {
         return RC_OK;
     }
     if (program[0] != '/' || (strchr(program, ' ') != NULL && access(program, F_OK) != 0)) {
         return err_set(
             err, RC_INVALID,
-            "virtualAddresses.command: \"%.80s\" is not the absolute path of a program; "
+            "%s: \"%.80s\" is not the absolute path of a program; "
             "no shell is used, so write arguments as a list: [/path/to/program, argument]",
-            program);
+            name, program);
     }
     if (access(program, X_OK) != 0) {
-        log_warn("virtualAddresses.command cannot be run", "program=\"%s\" reason=\"%s\"", program,
-                 strerror(errno));
+        log_warn("a command cannot be run", "setting=%s program=\"%s\" reason=\"%s\"", name,
+                 program, strerror(errno));
     }
     return RC_OK;
+}
+
+static int check_commands(const struct settings *settings, struct err_info *err)
+{
+    int rc = check_command("virtualAddresses.command", &settings->vip_command,
+                           settings->vip_command_timeout_ms, err);
+    return rc != RC_OK ? rc
+                       : check_command("acme.dnsCommand", &settings->acme_dns_command,
+                                       settings->acme_dns_command_timeout_ms, err);
 }
 
 static int resolve_log(const struct settings *settings, struct settings_resolved *resolved,
@@ -340,7 +348,7 @@ int settings_resolve(const struct settings *settings, struct settings_resolved *
     rc = rc != RC_OK ? rc : outbound_proxy_check(&resolved.outbound, err);
     rc = rc != RC_OK ? rc : check_placement(settings, err);
     rc = rc != RC_OK ? rc : check_profile(settings, err);
-    rc = rc != RC_OK ? rc : check_vip_command(settings, err);
+    rc = rc != RC_OK ? rc : check_commands(settings, err);
     rc = rc != RC_OK ? rc : resolve_log(settings, &resolved, err);
     for (size_t i = 0; rc == RC_OK && i < settings->listen_http.count; i++) {
         rc = parse_one("listen.http", settings->listen_http.items[i], &resolved.http[i], err);

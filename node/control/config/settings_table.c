@@ -87,6 +87,12 @@ const struct setting settings_table[] = {
      "list of the path and its arguments. The node appends the event, name, address and term."},
     {"virtualAddresses.commandTimeout", SETTING_DURATION, FIELD(vip_command_timeout_ms), "30s",
      NULL, "How long that program may run before it is killed and retried, from 100ms to 10m."},
+    {"acme.dnsCommand", SETTING_LIST, FIELD(acme_dns_command), "", NULL,
+     "Program that writes the TXT records of DNS-01 providers with `command: true`: an absolute "
+     "path, or a list of the path and its arguments. The node appends `present` or `cleanup`, the "
+     "record's name and its value."},
+    {"acme.dnsCommandTimeout", SETTING_DURATION, FIELD(acme_dns_command_timeout_ms), "1m", NULL,
+     "How long that program may run before it is killed, from 100ms to 10m."},
     {"admin.unix", SETTING_OPTIONAL, FIELD(admin_unix), PATHS_ADMIN_SOCKET,
      SETTING_DEV_FOLDER "/" PATHS_SOCKET_NAME,
      "Unix socket of the admin API, or `off`. File permissions control access."},

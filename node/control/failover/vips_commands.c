@@ -27,7 +27,7 @@ enum {
     CONFIRMED_MS = 100, /* the shortest detection time */
 };
 
-_Static_assert((int)SETTINGS_LIST_MAX <= (int)VIP_COMMAND_WORDS_MAX, "the setting fits");
+_Static_assert((int)SETTINGS_LIST_MAX <= (int)PROGRAM_WORDS_MAX, "the setting fits");
 
 struct vips_job {
     UT_hash_handle hh;
@@ -44,8 +44,8 @@ struct vips_job {
     uint64_t other_gains;
     uint64_t event_ms;
     uint64_t due_ms;
-    struct vip_command process;
-    char error[VIP_COMMAND_TEXT_MAX];
+    struct program_run process;
+    char error[PROGRAM_TEXT_MAX];
 };
 
 static struct vips_job *find_job(const struct vips *vips, const struct vip_entry *entry)
@@ -67,7 +67,7 @@ static const char *event_name(bool is_gain)
 static void begin_event(struct vips *vips, struct vips_job *job, bool is_gain)
 {
     if (job->is_running && job->running_gain) {
-        vip_command_cancel(&job->process);
+        program_cancel(&job->process);
     }
     job->is_gain = job->is_confirmed = is_gain;
     job->is_finished = false;
@@ -164,47 +164,63 @@ static bool may_repeat_gain(const struct vips *vips, const struct vips_job *job,
            now_ms < beat_thread_heard_ms_mt(vips->thread) + CONFIRMED_MS;
 }
 
-static void start_attempt(struct vips *vips, struct vips_job *job)
+static void start_process(const struct settings *settings, struct vips_job *job)
 {
-    const struct settings *settings = vips->control->settings;
-    const struct vip_entry *entry = vips_set_find(&vips->set, job->gained.key);
-    const struct vip_command_call call = {
+    char term[24];
+    (void)snprintf(term, sizeof(term), "%" PRIu64, job->gained.view.term);
+    const char *const arguments[] = {event_name(job->is_gain), job->gained.id, job->ip, term, NULL};
+    char *variables[] = {
+        mem_printf("SKEIN_VIP_EVENT=%s", event_name(job->is_gain)),
+        mem_printf("SKEIN_VIP_NAME=%s", job->gained.id),
+        mem_printf("SKEIN_VIP_ADDRESS=%s", job->ip),
+        mem_printf("SKEIN_VIP_TERM=%s", term),
+        mem_printf("SKEIN_VIP_MODE=%s", job->gained.anycast ? "Anycast" : "Failover"),
+        mem_printf("SKEIN_VIP_NODE=%s", settings->node_name),
+        mem_printf("SKEIN_VIP_INTERFACE=%s", job->gained.link),
+        NULL,
+    };
+    const struct program_call call = {
         .words = settings->vip_command.items,
         .word_count = settings->vip_command.count,
         .timeout_ms = settings->vip_command_timeout_ms,
-        .is_gain = job->is_gain,
-        .name = job->gained.id,
-        .address = job->ip,
-        .term = job->gained.view.term,
-        .mode = job->gained.anycast ? "Anycast" : "Failover",
-        .node = settings->node_name,
-        .interface = job->gained.link,
+        .arguments = arguments,
+        .variables = (const char *const *)variables,
+        .address = job->is_gain ? job->ip : NULL,
         .ifindex = job->gained.ifindex,
     };
+    program_start(&job->process, &call);
+    for (size_t i = 0; i < ARRAY_LEN(variables); i++) {
+        mem_free(variables[i]);
+    }
+}
+
+static void start_attempt(struct vips *vips, struct vips_job *job)
+{
+    const struct vip_entry *entry = vips_set_find(&vips->set, job->gained.key);
     job->other_gains = entry != NULL ? entry->state.other_gains : 0;
     job->is_running = true;
     job->running_gain = job->is_gain;
     job->is_confirmed = false;
     vips->jobs_running++;
     vips->command_runs++;
-    vip_command_start(&job->process, &call);
+    start_process(vips->control->settings, job);
 }
 
 static void end_attempt(struct vips *vips, struct vips_job *job, uint64_t now_ms)
 {
-    const struct vip_command_result *result = &job->process.result;
+    const struct program_result *result = &job->process.result;
     job->is_running = false;
     job->gains += job->running_gain && !job->gained.anycast;
     vips->jobs_running--;
     vips->facts_changed = true;
-    if (result->outcome == VIP_COMMAND_CANCELLED || job->running_gain != job->is_gain ||
+    if (result->outcome == PROGRAM_CANCELLED || job->running_gain != job->is_gain ||
         job->is_confirmed) {
         log_info("virtual address command cancelled", "name=%s address=%s event=%s", job->gained.id,
                  job->ip, event_name(job->running_gain));
         job->due_ms = job->is_gain && !job->is_confirmed ? now_ms + BACKOFF_FIRST_MS : 0;
         return;
     }
-    if (result->outcome == VIP_COMMAND_SUCCEEDED) {
+    if (result->outcome == PROGRAM_SUCCEEDED) {
         log_info("virtual address command succeeded", "name=%s address=%s event=%s term=%" PRIu64,
                  job->gained.id, job->ip, event_name(job->is_gain), job->gained.view.term);
         job->is_finished = true;
@@ -254,7 +270,7 @@ void vips_commands_turn(struct vips *vips, uint64_t now_ms)
     }
     bool ended = false;
     for (struct vips_job *job = vips->jobs; job != NULL; job = job->hh.next) {
-        if (job->is_running && vip_command_poll(&job->process)) {
+        if (job->is_running && program_poll(&job->process)) {
             end_attempt(vips, job, now_ms);
             ended = true;
         }
@@ -272,7 +288,7 @@ void vips_commands_stop(struct vips *vips)
     struct vips_job *job, *next;
     HASH_ITER (hh, vips->jobs, job, next) {
         if (job->is_running) {
-            vip_command_close(&job->process);
+            program_close(&job->process);
         }
         free_job(vips, job);
     }

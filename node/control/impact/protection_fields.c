@@ -46,13 +46,35 @@ static const Skein__SettingsTls *tls_settings(const struct field_change *change)
 
 /* ---- headers ---- */
 
-/* Whether an edit deletes or overwrites the header. */
-static bool replaces_header(Skein__HeaderAction *const *edits, size_t count, const char *name)
+/* Whether the edit applies to every request that matches `when`, which is NULL for all requests. */
+static bool edit_covers(const Skein__HeaderAction *edit, const Skein__RequestMatch *when)
+{
+    return edit->when == NULL || !messages_differ(edit->when, when);
+}
+
+static bool is_replacement(const Skein__HeaderAction *edit)
+{
+    return edit->action == SKEIN__HEADER_ACTION__ACTION__Set ||
+           edit->action == SKEIN__HEADER_ACTION__ACTION__Delete;
+}
+
+static bool has_conditional_edit(Skein__HeaderAction *const *edits, size_t count, const char *name)
 {
     for (size_t i = 0; i < count; i++) {
-        if (strcasecmp(edits[i]->name, name) == 0 &&
-            (edits[i]->action == SKEIN__HEADER_ACTION__ACTION__Set ||
-             edits[i]->action == SKEIN__HEADER_ACTION__ACTION__Delete)) {
+        if (edits[i]->when != NULL && strcasecmp(edits[i]->name, name) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Whether an edit deletes or overwrites the header in those requests. */
+static bool replaces_header(Skein__HeaderAction *const *edits, size_t count, const char *name,
+                            const Skein__RequestMatch *when)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (strcasecmp(edits[i]->name, name) == 0 && is_replacement(edits[i]) &&
+            edit_covers(edits[i], when)) {
             return true;
         }
     }
@@ -72,19 +94,27 @@ const char *rule_request_edits(const struct field_change *change)
     Skein__HeaderAction *const *edits = change->before.items;
     const Skein__HeaderActions *shared = shared_edits(change);
     for (size_t i = 0; i < change->before.count; i++) {
-        if (edits[i]->action == SKEIN__HEADER_ACTION__ACTION__Delete &&
-            !replaces_header(change->after.items, change->after.count, edits[i]->name) &&
-            !replaces_header(shared->request, shared->n_request, edits[i]->name)) {
+        const Skein__HeaderAction *edit = edits[i];
+        if (!is_replacement(edit) ||
+            replaces_header(change->after.items, change->after.count, edit->name, edit->when) ||
+            replaces_header(shared->request, shared->n_request, edit->name, edit->when)) {
+            continue;
+        }
+        if (has_conditional_edit(change->after.items, change->after.count, edit->name)) {
+            return "would replace a header that clients send only under a new condition";
+        }
+        if (edit->action == SKEIN__HEADER_ACTION__ACTION__Delete) {
             return "would no longer delete a header that clients send";
         }
     }
     return NULL;
 }
 
-static bool sends_header(Skein__HeaderAction *const *edits, size_t count, const char *name)
+static bool sends_header(Skein__HeaderAction *const *edits, size_t count, const char *name,
+                         const Skein__RequestMatch *when)
 {
     for (size_t i = 0; i < count; i++) {
-        if (strcasecmp(edits[i]->name, name) == 0 &&
+        if (strcasecmp(edits[i]->name, name) == 0 && edit_covers(edits[i], when) &&
             edits[i]->action != SKEIN__HEADER_ACTION__ACTION__Delete) {
             return true;
         }
@@ -106,11 +136,17 @@ const char *rule_response_edits(const struct field_change *change)
         "X-Frame-Options",
     };
     const Skein__HeaderActions *shared = shared_edits(change);
-    for (size_t i = 0; i < ARRAY_LEN(names); i++) {
-        if (sends_header(change->before.items, change->before.count, names[i]) &&
-            !sends_header(change->after.items, change->after.count, names[i]) &&
-            !sends_header(shared->response, shared->n_response, names[i])) {
-            return "would no longer set a security header";
+    Skein__HeaderAction *const *edits = change->before.items;
+    for (size_t i = 0; i < change->before.count; i++) {
+        const Skein__RequestMatch *when = edits[i]->when;
+        for (size_t j = 0; j < ARRAY_LEN(names); j++) {
+            if (sends_header(&edits[i], 1, names[j], when) &&
+                !sends_header(change->after.items, change->after.count, names[j], when) &&
+                !sends_header(shared->response, shared->n_response, names[j], when)) {
+                return has_conditional_edit(change->after.items, change->after.count, names[j])
+                           ? "would set a security header only under a new condition"
+                           : "would no longer set a security header";
+            }
         }
     }
     return NULL;
@@ -126,7 +162,7 @@ static bool guards_header(const Skein__RouteSpec *spec, const char *name)
         }
     }
     return spec->headers != NULL &&
-           replaces_header(spec->headers->request, spec->headers->n_request, name);
+           replaces_header(spec->headers->request, spec->headers->n_request, name, NULL);
 }
 
 const char *rule_auth(const struct field_change *change)

@@ -15,6 +15,7 @@
 #include "node/control/routing/routing_probe_tls.h"
 #include "node/control/status/status_int.h"
 #include "proto/compat/unknown.h"
+#include "proto/secrets.h"
 #include "proto/validate/route_cache.h"
 #include "proto/validate/route_path.h"
 #include "proto/validate/route_waf.h"
@@ -530,6 +531,9 @@ void status_fill(const struct routing *routing, const struct gossip *core,
         message->status = (ProtobufCMessage *)status_shard(routing, object);
     } else if (descriptor == &skein__token__descriptor) {
         message->status = (ProtobufCMessage *)token_status(object);
+    }
+    if (descriptor == &skein__route__descriptor || descriptor == &skein__settings__descriptor) {
+        status_warn(object, secrets_placeholder_warning(message->spec));
     }
     warn_of_unsupported(routing, object);
     status_warn(object, probe_tls_warning(routing, object));

@@ -287,9 +287,6 @@ void status_oidc(const struct routing *routing, const struct object *object)
     if (oidc->client_secret == NULL) {
         status_warn(object, mem_strdup("auth.oidc.clientSecret is missing; exports omit secrets, "
                                        "and \"\" declares a public client"));
-    } else if (route_secret_is_placeholder(oidc->client_secret)) {
-        status_warn(object, mem_strdup("auth.oidc.clientSecret looks like a placeholder; Skein "
-                                       "expands no variables"));
     }
     char storage[OIDC_PATH_MAX + 1];
     check_reach(routing, object, route_oidc_callback(route_spec(object), storage), false);

@@ -51,4 +51,9 @@ struct proxy_match {
     uint64_t claim_hlc;       /* the oldest claim wins a tie */
 };
 
+/* The conditions on headers, query, cookies and values, in this order. They borrow their texts. */
+size_t proxy_condition_count(const Skein__RequestMatch *match);
+struct proxy_condition proxy_condition_at(const Skein__RequestMatch *match, size_t index);
+struct proxy_path_step proxy_step_of(const Skein__Replacement *from);
+
 #endif

@@ -22,7 +22,10 @@ void cache_names_add_unique(struct cache_names *names, const Skein__HeaderAction
         uint64_t used = 0;
         for (size_t j = 0; j < edits->n_request; j++) {
             if (strcasecmp(edits->request[i]->name, edits->request[j]->name) == 0) {
-                used |= template_variables(edits->request[j]->value);
+                /* With a condition, even the presence of the header tells requests apart. */
+                used |= edits->request[j]->when != NULL
+                            ? UINT64_MAX
+                            : template_variables(edits->request[j]->value);
             }
         }
         if ((used & unique) != 0 && (used & ~(unique | constant)) == 0) {
@@ -38,9 +41,11 @@ void cache_names_add_merged(struct cache_names *names, const Skein__HeaderAction
         const Skein__HeaderAction *edit = edits->request[i];
         /* Among the added headers, an edit's cookies look like those that the node has rewritten.
          */
-        if (edit->action != SKEIN__HEADER_ACTION__ACTION__Delete &&
-            (edit->action != SKEIN__HEADER_ACTION__ACTION__Set ||
-             strcasecmp(edit->name, "cookie") == 0)) {
+        bool is_merged = edit->action != SKEIN__HEADER_ACTION__ACTION__Delete &&
+                         (edit->action != SKEIN__HEADER_ACTION__ACTION__Set ||
+                          strcasecmp(edit->name, "cookie") == 0);
+        /* The client's own value reaches the endpoint if the condition does not hold. */
+        if (is_merged || edit->when != NULL) {
             names->items = mem_grow(names->items, names->count + 1, sizeof(*names->items));
             names->items[names->count++] = edit->name;
         }

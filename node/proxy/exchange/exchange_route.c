@@ -33,9 +33,9 @@ static void resolve_timeouts(struct proxy_timeouts *out, const struct proxy_time
     out->server_fin_ms = or_default(rule->server_fin_ms, defaults->server_fin_ms);
 }
 
-/* The path that routes are matched on, in worker->path when it had to be changed. */
-static int canonical_path(struct worker *worker, const struct exchange_request *request,
-                          enum dot_segments dots, struct uri_path *ret_path)
+/* `inline` keeps it inside find_rule, which every request runs. */
+static inline int canonical_path(struct worker *worker, const struct exchange_request *request,
+                                 enum dot_segments dots, struct uri_path *ret_path)
 {
     const struct h1_head *head = request->message.head;
     const char *path = request->message.bytes + head->path.off;
@@ -45,6 +45,12 @@ static int canonical_path(struct worker *worker, const struct exchange_request *
     }
     return uri_path_canon(path, head->path.len, (enum uri_dots)dots, worker->path,
                           sizeof(worker->path), ret_path);
+}
+
+int exchange_canonical_path(struct worker *worker, const struct exchange_request *request,
+                            enum dot_segments dots, struct uri_path *ret_path)
+{
+    return canonical_path(worker, request, dots, ret_path);
 }
 
 bool exchange_is_idempotent(enum h1_method method)
@@ -257,8 +263,10 @@ __attribute__((noinline)) bool exchange_reroute(struct exchange *exchange)
     chunk_put(&exchange->worker->io.chunks, exchange->head);
     exchange->head = NULL;
     affinity_key(exchange, filter.request, filter.path);
+    /* The conditions of header edits were evaluated for the Settings of the request's arrival. */
+    struct policy_base *base = exchange->base != NULL ? exchange->base : settings->base;
     enum reason reason =
-        exchange_build_head(exchange, filter.request, filter.path, settings->base,
+        exchange_build_head(exchange, filter.request, filter.path, base,
                             rule->forwarded_set ? rule->forwarded : settings->defaults.forwarded);
     if (reason != REASON_NONE) {
         exchange_answer(exchange, reason);

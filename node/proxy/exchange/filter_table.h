@@ -16,6 +16,8 @@
     X(oidc_cookies)            /* before any filter that copies the request or reads variables */  \
     X(settings_always_headers) /* before any filter that rejects */                                \
     X(always_headers)          /* likewise */                                                      \
+    X(settings_header_conditions) /* before any filter that edits the request or a copy */         \
+    X(header_conditions)          /* likewise */                                                   \
     X(header_case)                                                                                 \
     X(unusual_headers) /* before any filter that copies the request */                             \
     X(error_pages)                                                                                 \

@@ -96,6 +96,12 @@ int header_edits_init(struct h1_edits *edits, const Skein__HeaderActions *from,
             return rc;
         }
         add_statuses(edits, i, count, action);
+        if (action->when != NULL) {
+            if (edits->conditions == NULL) {
+                edits->conditions = mem_array(count, sizeof(*edits->conditions));
+            }
+            edits->conditions[i] = action->when;
+        }
         edits->names |= H1_BIT(edits->items[i].id) & ~H1_BIT(H1_OTHER);
     }
     return RC_OK;
@@ -116,6 +122,7 @@ void header_edits_deinit(struct h1_edits *edits)
     }
     mem_free(edits->items);
     mem_free(edits->statuses);
+    mem_free((void *)edits->conditions);
 }
 
 static int compile_edits(const Skein__HeaderActions *from, enum template_place place,
@@ -201,6 +208,22 @@ struct request_source request_source_of(const struct filter *filter)
                                    .scratch = &filter->exchange->worker->value};
 }
 
+bool header_edits_apply_matching(const struct h1_edits *edits, const struct filter *filter,
+                                 struct h1_head *head, const char *bytes, struct buf *list)
+{
+    struct request_source source = request_source_of(filter);
+    bool is_decided = true;
+    for (size_t i = 0; i < edits->count; i++) {
+        enum match_result result = header_edit_result(edits, i, filter);
+        is_decided &= result != MATCH_UNDECIDED;
+        if (result == MATCH_YES) {
+            h1_edits_apply(&(struct h1_edits){.items = &edits->items[i], .count = 1}, head, bytes,
+                           request_value, &source, list);
+        }
+    }
+    return is_decided;
+}
+
 enum reason header_edits_to_request(const struct h1_edits *edits, struct filter *filter)
 {
     const struct http_message *request = &filter->request->message;
@@ -213,6 +236,12 @@ enum reason header_edits_to_request(const struct h1_edits *edits, struct filter 
         }
         out->drop |= fwd_drop(out->policy);
         out->peer = NULL;
+    }
+    if (UNLIKELY(edits->conditions != NULL)) {
+        return header_edits_apply_matching(edits, filter, request->head, request->bytes,
+                                           filter->added)
+                   ? REASON_NONE
+                   : REASON_MATCH_LIMIT;
     }
     struct request_source source = request_source_of(filter);
     h1_edits_apply(edits, request->head, request->bytes, request_value, &source, filter->added);
@@ -272,7 +301,8 @@ static void edit_local_response(const struct h1_edits *edits, struct filter *fil
     /* For %{scheme}: the flag is set only once a request has a route. */
     exchange->secure = secure || exchange->client->ops->tls(exchange->client) != NULL;
     for (size_t i = 0; i < edits->count; i++) {
-        if (applies_to_local(&edits->items[i], filter) && covers_status(edits, i, status)) {
+        if (applies_to_local(&edits->items[i], filter) && covers_status(edits, i, status) &&
+            header_edit_result(edits, i, filter) == MATCH_YES) {
             h1_edits_apply(&(struct h1_edits){.items = &edits->items[i], .count = 1}, &no_head, "",
                            response_value, source, filter->added);
             filter->added->full = false; /* the response goes out without what does not fit */
@@ -299,13 +329,14 @@ void header_edits_to_response(const struct h1_edits *edits, struct filter *filte
     source.head = head;
     source.bytes = filter->response->bytes;
     /* After an edit of Date, the codec must not add its own. */
-    if (edits->statuses == NULL) {
+    if (edits->statuses == NULL && edits->conditions == NULL) {
         h1_edits_apply(edits, head, source.bytes, response_value, &source, filter->added);
         head->present |= edits->names & H1_BIT(H1_DATE);
         return;
     }
     for (size_t i = 0; i < edits->count; i++) {
-        if (covers_status(edits, i, head->status)) {
+        if (covers_status(edits, i, head->status) &&
+            header_edit_result(edits, i, filter) == MATCH_YES) {
             h1_edits_apply(&(struct h1_edits){.items = &edits->items[i], .count = 1}, head,
                            source.bytes, response_value, &source, filter->added);
             head->present |= H1_BIT(edits->items[i].id) & H1_BIT(H1_DATE);

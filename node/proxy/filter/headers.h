@@ -4,6 +4,7 @@
 #ifndef SKEIN_NODE_PROXY_FILTER_HEADERS_H
 #define SKEIN_NODE_PROXY_FILTER_HEADERS_H
 
+#include "node/base/regex.h"
 #include "node/proxy/exchange/filter.h"
 
 /* Compiles the request or the response edits of `from`, which may be NULL, into a zeroed list. The
@@ -20,6 +21,22 @@ enum reason header_edits_to_request(const struct h1_edits *edits, struct filter 
 /* In FILTER_RESPONSE or FILTER_LOCAL_RESPONSE. `kept` is what policy_keep wrote for the request. */
 void header_edits_to_response(const struct h1_edits *edits, struct filter *filter, const char *kept,
                               size_t kept_len);
+
+/* header_conditions.c: the result for an element of h1_edits.conditions. It is MATCH_UNDECIDED if
+ * the condition was not evaluated, as for a request that cannot be read. */
+enum match_result header_condition_result(const struct filter *filter, const void *when);
+
+static inline enum match_result header_edit_result(const struct h1_edits *edits, size_t index,
+                                                   const struct filter *filter)
+{
+    return edits->conditions != NULL && edits->conditions[index] != NULL
+               ? header_condition_result(filter, edits->conditions[index])
+               : MATCH_YES;
+}
+
+/* Applies the request edits whose conditions hold. Returns false if one of them is undecided. */
+bool header_edits_apply_matching(const struct h1_edits *edits, const struct filter *filter,
+                                 struct h1_head *head, const char *bytes, struct buf *list);
 
 /* ---- service_request.c: for a subrequest that tells a service about the request ---- */
 

@@ -3,16 +3,17 @@
  */
 #include "node/proxy/exchange/identity.h"
 #include "node/proxy/filter/headers.h"
-#include "node/proxy/filter/policy_keep.h"
 
 #include <strings.h>
 
-static bool is_replaced(const struct h1_edits *edits, const char *name, size_t len)
+static bool is_replaced(const struct filter *filter, const struct h1_edits *edits, const char *name,
+                        size_t len)
 {
     for (size_t i = 0; i < edits->count; i++) {
         const struct h1_edit *edit = &edits->items[i];
         if (len == edit->name_len && guarded_name_matches(name, edit->name, len) &&
-            (edit->action != H1_EDIT_SET_IF_ABSENT || strncasecmp(name, edit->name, len) != 0)) {
+            (edit->action != H1_EDIT_SET_IF_ABSENT || strncasecmp(name, edit->name, len) != 0) &&
+            header_edit_result(edits, i, filter) != MATCH_NO) {
             return true;
         }
     }
@@ -44,7 +45,8 @@ void service_request_copy(const struct filter *filter, const struct h1_edits *ed
     for (uint32_t i = 0; i < head->field_count; i++) {
         const struct h1_field *at = &head->fields[i];
         const struct http_field field = http_field_of(at, bytes);
-        if (is_copied(filter, at, field.name) && !is_replaced(edits, field.name, field.name_len)) {
+        if (is_copied(filter, at, field.name) &&
+            !is_replaced(filter, edits, field.name, field.name_len)) {
             http_fields_put(list, &field);
         }
     }
@@ -53,6 +55,6 @@ void service_request_copy(const struct filter *filter, const struct h1_edits *ed
 void service_request_edit(const struct filter *filter, const struct h1_edits *edits,
                           struct buf *list)
 {
-    struct request_source source = request_source_of(filter);
-    h1_edits_apply(edits, &(struct h1_head){0}, "", request_value, &source, list);
+    /* A request with an undecided condition was refused before this filter. */
+    (void)header_edits_apply_matching(edits, filter, &(struct h1_head){0}, "", list);
 }

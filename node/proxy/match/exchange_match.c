@@ -231,19 +231,34 @@ static enum match_result match_request(struct exchange *exchange,
     struct uri_path subject;
     enum match_result result = path_match(exchange, matcher, path, &subject);
     if (result != MATCH_NO && !path->is_undecodable && !has_method(matcher, &request->message)) {
-        FILTER_STEP(exchange, "Route %s does not match the method", matcher->route);
+        if (!matcher->is_of_edit) {
+            FILTER_STEP(exchange, "Route %s does not match the method", matcher->route);
+        }
         return MATCH_NO;
     }
     bool is_decoded = matcher->rule->path_form == PATH_FORM_DECODED && path->decoded.at != NULL;
     for (size_t i = 0; result == MATCH_YES && i < matcher->condition_count; i++) {
         const struct match_condition *condition = &matcher->conditions[i];
         result = match_condition(exchange, request, condition, is_decoded ? &path->decoded : NULL);
-        if (result == MATCH_NO) {
+        if (result == MATCH_NO && !matcher->is_of_edit) {
             FILTER_STEP(exchange, "Route %s does not match the %s %s", matcher->route,
                         sources[condition->spec.source], condition->spec.name);
         }
     }
     return result;
+}
+
+enum match_result exchange_match_when(struct exchange *exchange,
+                                      const struct exchange_request *request,
+                                      const struct matcher *matcher, const struct uri_path *path)
+{
+    struct path_forms forms = path_forms_of(request, path);
+    if (match_budget_is_spent()) {
+        return MATCH_UNDECIDED;
+    }
+    return matcher->clients != NULL && matcher_rank_for(matcher, &exchange->client_addr) == 0
+               ? MATCH_NO
+               : match_request(exchange, request, matcher, &forms);
 }
 
 static enum match_result evaluate_matcher(struct exchange *exchange,

@@ -5,6 +5,7 @@
 #define SKEIN_NODE_PROXY_MATCH_EXCHANGE_MATCH_H
 
 #include "node/proxy/exchange/exchange.h"
+#include "node/proxy/route/matchers.h"
 
 struct rule_choice {
     const struct rule *rule; /* NULL: none matches */
@@ -21,6 +22,17 @@ struct rule_choice exchange_match_request(struct exchange *exchange,
 /* The same for another normalized path, as if the client had sent it in that spelling. */
 struct rule_choice exchange_match(struct exchange *exchange, const struct exchange_request *request,
                                   const struct rules *rules, const struct uri_path *path);
+
+/* In exchange_route.c: the path that routes are matched on, in worker->path if it has changed. */
+MUST_CHECK int exchange_canonical_path(struct worker *worker,
+                                       const struct exchange_request *request,
+                                       enum dot_segments dots, struct uri_path *ret_path);
+
+/* Evaluates a matcher of matcher_init_when, between match_budget_begin and _end. Uses
+ * worker->value. */
+enum match_result exchange_match_when(struct exchange *exchange,
+                                      const struct exchange_request *request,
+                                      const struct matcher *matcher, const struct uri_path *path);
 
 /*
  * Many servers read //admin, /admin%2Fx or /admin;x as a path below /admin. Such a spelling must

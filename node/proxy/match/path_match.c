@@ -111,7 +111,7 @@ static enum match_result match_steps(struct exchange *exchange, const struct mat
         const struct match_step *step = &matcher->steps[i];
         enum match_result result =
             regex_match(step->regex, subject->at, subject->len, &worker->regex);
-        if (result == MATCH_NO && exchange->trace != NULL) {
+        if (result == MATCH_NO && exchange->trace != NULL && !matcher->is_of_edit) {
             char text[EXPLAINED_SIZE];
             FILTER_STEP(exchange, "Route %s does not match the path %s in match.paths[%zu]",
                         matcher->route, printable(subject, text), i);

@@ -141,7 +141,6 @@ static void client_source_free(struct fwd_source *source)
 static void matcher_init(struct matcher *matcher, const struct rule *rule,
                          const struct proxy_rule *from)
 {
-    CRASH_SCOPE(from->crash_subject);
     const struct proxy_match *match = from->match;
     *matcher = (struct matcher){
         .rule = rule,
@@ -180,12 +179,46 @@ static void matcher_init(struct matcher *matcher, const struct rule *rule,
     }
 }
 
+void matcher_init_when(struct matcher *matcher, const Skein__RequestMatch *when,
+                       enum path_form path_form, const char *route)
+{
+    static const struct rule every_path[] = {
+        [PATH_FORM_NORMALIZED] = {.path_type = PATH_PREFIX, .path_form = PATH_FORM_NORMALIZED},
+        [PATH_FORM_RAW] = {.path_type = PATH_PREFIX, .path_form = PATH_FORM_RAW},
+        [PATH_FORM_DECODED] = {.path_type = PATH_PREFIX, .path_form = PATH_FORM_DECODED},
+    };
+    size_t count = proxy_condition_count(when);
+    struct proxy_condition *conditions = mem_array(count, sizeof(*conditions));
+    for (size_t i = 0; i < count; i++) {
+        conditions[i] = proxy_condition_at(when, i);
+    }
+    struct proxy_path_step *steps = mem_array(when->n_paths, sizeof(*steps));
+    for (size_t i = 0; i < when->n_paths; i++) {
+        steps[i] = proxy_step_of(when->paths[i]);
+    }
+    struct proxy_match match = {
+        .steps = steps,
+        .step_count = when->n_paths,
+        .clients = {(const char *const *)when->clients, when->n_clients},
+        .methods = {(const char *const *)when->methods, when->n_methods},
+        .exact_methods = when->exact_methods,
+        .conditions = conditions,
+        .condition_count = count,
+    };
+    matcher_init(matcher, &every_path[path_form],
+                 &(struct proxy_rule){.route = route, .match = &match});
+    matcher->is_of_edit = true;
+    mem_free(conditions);
+    mem_free(steps);
+}
+
 void matchers_init(struct matchers *matchers, const struct rules *rules,
                    const struct proxy_rule *from)
 {
     *matchers = (struct matchers){.items = mem_array(rules->matcher_count, sizeof(struct matcher))};
     for (size_t i = 0; i < rules->count; i++) {
         if (from[i].match != NULL) {
+            CRASH_SCOPE(from[i].crash_subject);
             matcher_init(&matchers->items[matchers->count++], &rules->rules[i], &from[i]);
             matchers->has_raw = matchers->has_raw || from[i].match->path_form == PATH_FORM_RAW;
             matchers->has_client_source |= from[i].match->client_address != NULL;
@@ -194,30 +227,34 @@ void matchers_init(struct matchers *matchers, const struct rules *rules,
     qsort(matchers->items, matchers->count, sizeof(struct matcher), compare_matchers);
 }
 
+void matcher_deinit(struct matcher *matcher)
+{
+    for (size_t j = 0; j < matcher->method_count; j++) {
+        mem_free(matcher->methods[j]);
+    }
+    for (size_t j = 0; j < matcher->condition_count; j++) {
+        mem_free(unconst(matcher->conditions[j].spec.name));
+        mem_free(unconst(matcher->conditions[j].spec.value));
+        regex_free(matcher->conditions[j].regex);
+        template_free(matcher->conditions[j].text);
+    }
+    for (size_t j = 0; j < matcher->step_count; j++) {
+        regex_free(matcher->steps[j].regex);
+        mem_free(matcher->steps[j].replace);
+    }
+    mem_free(matcher->steps);
+    cidr_set_free(matcher->clients);
+    client_source_free(matcher->client_source);
+    regex_free(matcher->path);
+    mem_free(matcher->methods);
+    mem_free(matcher->conditions);
+    mem_free(matcher->route);
+}
+
 void matchers_deinit(struct matchers *matchers)
 {
     for (size_t i = 0; i < matchers->count; i++) {
-        struct matcher *matcher = &matchers->items[i];
-        for (size_t j = 0; j < matcher->method_count; j++) {
-            mem_free(matcher->methods[j]);
-        }
-        for (size_t j = 0; j < matcher->condition_count; j++) {
-            mem_free(unconst(matcher->conditions[j].spec.name));
-            mem_free(unconst(matcher->conditions[j].spec.value));
-            regex_free(matcher->conditions[j].regex);
-            template_free(matcher->conditions[j].text);
-        }
-        for (size_t j = 0; j < matcher->step_count; j++) {
-            regex_free(matcher->steps[j].regex);
-            mem_free(matcher->steps[j].replace);
-        }
-        mem_free(matcher->steps);
-        cidr_set_free(matcher->clients);
-        client_source_free(matcher->client_source);
-        regex_free(matcher->path);
-        mem_free(matcher->methods);
-        mem_free(matcher->conditions);
-        mem_free(matcher->route);
+        matcher_deinit(&matchers->items[i]);
     }
     mem_free(matchers->items);
 }

@@ -36,6 +36,7 @@ struct matcher {
     uint16_t method_count;
     uint16_t condition_count;
     bool exact_methods;
+    bool is_of_edit;   /* the `when` of a header edit, which explain does not report as a Route */
     bool reads_client; /* the match depends on the client's address */
     struct match_condition *conditions;
     struct fwd_source *client_source; /* spec.clientAddress; NULL: none */
@@ -54,6 +55,11 @@ struct matchers {
 void matchers_init(struct matchers *matchers, const struct rules *rules,
                    const struct proxy_rule *from);
 void matchers_deinit(struct matchers *matchers);
+
+/* Compiles the `when` of a header edit into a matcher for every path. It copies the arguments. */
+void matcher_init_when(struct matcher *matcher, const Skein__RequestMatch *when,
+                       enum path_form path_form, const char *route);
+void matcher_deinit(struct matcher *matcher);
 
 /* The precedence of a rule as one number. match may be NULL. */
 uint64_t matchers_rank(const struct rule *rule, const struct proxy_match *match);

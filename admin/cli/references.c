@@ -1,0 +1,259 @@
+/*
+ * Resolves {fromEnv: NAME} and {fromFile: PATH} in the documents that skeinctl has read.
+ *
+ * The author of a manifest may be less trusted than its reader, as in the check of a pull request.
+ * So no message quotes what was read, and a public field gets only public PEM blocks or networks.
+ */
+#include "admin/cli/cli.h"
+
+#include "node/base/file_read.h"
+#include "node/base/mem.h"
+#include "node/base/pem.h"
+#include "node/base/user_text.h"
+#include "proto/codec/block_list.h"
+#include "proto/codec/json.h"
+#include "proto/secrets.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+
+enum { VALUE_BYTES_MAX = 1 << 20, VARIABLE_BYTES_MAX = 128 };
+
+struct reference_walk {
+    struct cli *cli;
+    const char *file;  /* the manifest; NULL or "-": paths are relative to the working directory */
+    const char *place; /* for messages */
+    struct faults where;
+    size_t errors;
+};
+
+/* ---- contents ---- */
+
+/* Editors and `echo` add a line end, which is never part of a secret. */
+static int secret_of(const struct buf *raw, json_t **ret_value, struct err_info *err)
+{
+    const char *text = raw->data;
+    size_t len = raw->len;
+    int rc = user_text_begin(&text, &len, err);
+    while (len > 0 && (text[len - 1] == '\n' || text[len - 1] == '\r')) {
+        len--;
+    }
+    const char *inner = text;
+    size_t inner_len = len;
+    user_text_trim(&inner, &inner_len);
+    if (rc != RC_OK || inner_len == 0) {
+        return rc != RC_OK ? rc : err_set(err, RC_INVALID, "is empty");
+    }
+    *ret_value = memchr(text, '\0', len) == NULL ? json_stringn(text, len) : NULL;
+    return *ret_value != NULL ? RC_OK : err_set(err, RC_INVALID, "is not UTF-8 text");
+}
+
+static bool is_wanted_block(const char *block, bool with_keys)
+{
+    static const char *const labels[] = {
+        "CERTIFICATE",     "TRUSTED CERTIFICATE", "X509 CRL",
+        "PUBLIC KEY",      "RSA PUBLIC KEY",      "PRIVATE KEY",
+        "RSA PRIVATE KEY", "EC PRIVATE KEY",      "ENCRYPTED PRIVATE KEY"};
+    const char *label = block + strlen("-----BEGIN ");
+    for (size_t i = 0; i < ARRAY_LEN(labels); i++) {
+        size_t len = strlen(labels[i]);
+        if (strncmp(label, labels[i], len) == 0 && label[len] == '-') {
+            return with_keys || strstr(labels[i], "PRIVATE") == NULL;
+        }
+    }
+    return false;
+}
+
+static int pem_of(const struct buf *raw, bool with_keys, json_t **ret_value, struct err_info *err)
+{
+    const char *text = raw->data;
+    size_t len = raw->len;
+    int rc = user_text_begin(&text, &len, err);
+    if (rc != RC_OK) {
+        return rc;
+    }
+    char *blocks = pem_canonical(text);
+    size_t size = strlen(blocks);
+    size_t kept = 0;
+    for (const char *at = blocks, *end; (end = strstr(at, "-----END ")) != NULL; at = end) {
+        end += strcspn(end, "\n");
+        end += *end != '\0';
+        if (strncmp(at, "-----BEGIN ", strlen("-----BEGIN ")) == 0 &&
+            is_wanted_block(at, with_keys)) {
+            memmove(blocks + kept, at, (size_t)(end - at));
+            kept += (size_t)(end - at);
+        }
+    }
+    *ret_value = kept > 0 ? json_stringn(blocks, kept) : NULL;
+    mem_wipe(blocks, size);
+    mem_free(blocks);
+    return *ret_value != NULL
+               ? RC_OK
+               : err_set(err, RC_INVALID, "has no certificate, CRL or public key in PEM form");
+}
+
+/* ---- sources ---- */
+
+static int read_variable(const char *name, struct buf *out, struct err_info *err)
+{
+    const char *value = getenv(name);
+    if (value == NULL) {
+        return err_set(err, RC_NOT_FOUND, "is not set");
+    }
+    (void)buf_puts(out, value);
+    return RC_OK;
+}
+
+static int read_source_file(const char *path, struct buf *out, struct err_info *err)
+{
+    FILE *file = fopen(path, "re");
+    int error = file != NULL ? file_read_all(file, out) : errno;
+    if (file != NULL) {
+        (void)fclose(file); /* it was only read */
+    }
+    out->full |= error == EFBIG;
+    return error == 0 ? RC_OK : err_set(err, RC_NOT_FOUND, "cannot be read: %s", strerror(error));
+}
+
+static int load_value(const char *source, bool is_file, enum field_content content, bool with_keys,
+                      json_t **ret_value, struct err_info *err)
+{
+    struct buf raw;
+    buf_init(&raw, content == CONTENT_NETWORKS ? BLOCK_LIST_BYTES_MAX : VALUE_BYTES_MAX);
+    raw.wipes = true;
+    int rc = is_file ? read_source_file(source, &raw, err) : read_variable(source, &raw, err);
+    if (raw.full) {
+        rc = err_set(err, RC_TOO_BIG, "is larger than %zu MiB", raw.cap_bytes >> 20);
+    } else if (rc == RC_OK && raw.len == 0) {
+        rc = err_set(err, RC_INVALID, "is empty");
+    } else if (rc == RC_OK && content == CONTENT_NETWORKS) {
+        rc = block_list_parse(raw.data, raw.len, ret_value, err);
+    } else if (rc == RC_OK) {
+        rc = content == CONTENT_PUBLIC_PEM ? pem_of(&raw, with_keys, ret_value, err)
+                                           : secret_of(&raw, ret_value, err);
+    }
+    buf_deinit(&raw);
+    return rc;
+}
+
+/* Returns the variable's name or the file's path, or NULL if the reference is malformed. */
+static char *source_of(const struct reference_walk *walk, const json_t *reference)
+{
+    const char *name = json_string_value(json_object_get(reference, REFERENCE_FROM_ENV));
+    const char *path = json_string_value(json_object_get(reference, REFERENCE_FROM_FILE));
+    if (json_object_size(reference) != 1) {
+        return NULL;
+    }
+    if (name != NULL) {
+        size_t len =
+            strspn(name, "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789_");
+        return len > 0 && len <= VARIABLE_BYTES_MAX && name[len] == '\0' ? mem_strdup(name) : NULL;
+    }
+    if (path == NULL || path[0] == '\0' || strchr(path, '\n') != NULL) {
+        return NULL;
+    }
+    const char *slash = path[0] != '/' && walk->file != NULL ? strrchr(walk->file, '/') : NULL;
+    return slash != NULL ? mem_printf("%.*s/%s", (int)(slash - walk->file), walk->file, path)
+                         : mem_strdup(path);
+}
+
+/* ---- documents ---- */
+
+/* Returns a borrowed value, or NULL after printing the error. Each source is read once. */
+static json_t *find_value(struct reference_walk *walk, const char *source, bool is_file,
+                          enum field_content content, bool with_keys)
+{
+    struct cli *cli = walk->cli;
+    const char *noun = is_file ? "file" : "environment variable";
+    char *key = mem_printf("%d %d %d %s", is_file, (int)content, with_keys, source);
+    json_t *value = json_object_get(cli->referenced, key);
+    struct err_info err = {0};
+    if (value == NULL && load_value(source, is_file, content, with_keys, &value, &err) == RC_OK) {
+        (void)json_object_set_new_nocheck(cli->referenced, key, value);
+        fprintf(cli->err, "note: %s: %s: read the %s %s\n", walk->place, walk->where.path, noun,
+                source);
+    } else if (value == NULL) {
+        bool can_skip = (cli->command->options & OPTION_WITHOUT_SECRETS) != 0 &&
+                        (content == CONTENT_SECRET || content == CONTENT_PRIVATE_KEY);
+        fprintf(cli->err, "%s: %s: the %s %s: %s%s\n", walk->place, walk->where.path, noun, source,
+                err.text, can_skip ? "; --without-secrets skips it" : "");
+        walk->errors++;
+    }
+    mem_free(key);
+    return value;
+}
+
+/* Returns a new reference to what takes the place of a reference. */
+static json_t *resolve(struct reference_walk *walk, const ProtobufCFieldDescriptor *field,
+                       enum field_content content, const json_t *reference)
+{
+    bool skips = (walk->cli->args.given & OPTION_WITHOUT_SECRETS) != 0;
+    char *source = source_of(walk, reference);
+    json_t *value = NULL;
+    if (source == NULL) {
+        fprintf(walk->cli->err,
+                "%s: %s: expected either {fromEnv: NAME}, with letters, digits and _, or "
+                "{fromFile: PATH}\n",
+                walk->place, walk->where.path);
+        walk->errors++;
+    } else if (skips && content == CONTENT_SECRET) {
+        char *text = secret_stand_in(field);
+        value = json_string(text);
+        mem_free(text);
+    } else if (!skips || content != CONTENT_PRIVATE_KEY) {
+        /* A node moves the private key out of a chain. */
+        value = json_incref(find_value(walk, source,
+                                       json_object_get(reference, REFERENCE_FROM_FILE) != NULL,
+                                       content, !skips && strcmp(field->name, "chain") == 0));
+    }
+    mem_free(source);
+    return value != NULL ? value : json_null();
+}
+
+static void resolve_message(struct reference_walk *walk, const ProtobufCMessageDescriptor *type,
+                            json_t *object)
+{
+    for (void *at = json_object_iter(object); at != NULL; at = json_object_iter_next(object, at)) {
+        const char *key = json_object_iter_key(at);
+        json_t *value = json_object_iter_value(at);
+        const ProtobufCFieldDescriptor *field = json_is_object(value) || json_is_array(value)
+                                                    ? json_find_field(type, key, strlen(key))
+                                                    : NULL;
+        if (field == NULL) {
+            continue;
+        }
+        size_t mark = faults_enter(&walk->where, key);
+        if (field->type == PROTOBUF_C_TYPE_MESSAGE) {
+            resolve_message(walk, field->descriptor, value);
+            for (size_t i = 0; i < json_array_size(value); i++) {
+                size_t item = faults_enter_idx(&walk->where, i);
+                resolve_message(walk, field->descriptor, json_array_get(value, i));
+                faults_leave(&walk->where, item);
+            }
+        } else if (json_is_reference(value) && field_content(type, field) != CONTENT_LITERAL) {
+            (void)json_object_iter_set_new(object, at,
+                                           resolve(walk, field, field_content(type, field), value));
+        }
+        faults_leave(&walk->where, mark);
+    }
+}
+
+bool cli_resolve_references(struct cli *cli, const struct kind *kind, json_t *document,
+                            const char *file, const char *place)
+{
+    struct reference_walk walk = {.cli = cli, .file = file, .place = place};
+    cli->referenced = cli->referenced != NULL ? cli->referenced : json_object();
+    if (kind != NULL) {
+        resolve_message(&walk, kind->descriptor, document);
+    }
+    return walk.errors == 0;
+}
+
+bool cli_may_have_references(const struct buf *text)
+{
+    return text->len > 0 &&
+           (memmem(text->data, text->len, REFERENCE_FROM_ENV, strlen(REFERENCE_FROM_ENV)) != NULL ||
+            memmem(text->data, text->len, REFERENCE_FROM_FILE, strlen(REFERENCE_FROM_FILE)) !=
+                NULL);
+}
