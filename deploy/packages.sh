@@ -19,6 +19,7 @@ packages_test+=(python3-jsonschema promtool) # package_promtool resolves the sec
 packages_test+=(apache2-utils python3-jwt)
 packages_test+=(libnginx-mod-http-modsecurity)
 packages_test+=(pebble knot knot-dnsutils unbound tinyproxy-bin)
+packages_test+=(lexicon pdns-server pdns-backend-sqlite3)
 packages_test+=(python3-protobuf npm)
 packages_test+=(ngtcp2-client python3-certifi python3-openssl python3-service-identity) # the last three for aioquic
 packages_gate=(clang clang-tidy shellcheck flake8 mypy eslint node-typescript)

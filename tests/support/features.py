@@ -36,6 +36,8 @@ def _api_key(**source):
 
 
 _CLAIMS = [{"claim": "sub", "header": "X-User"}]
+_GET = {"methods": ["GET"], "clients": ["127.0.0.0/8"], "paths": [{"match": "/.*"}]}
+_NEVER = {"headers": [{"name": "X-Absent", "type": "Present"}]}
 _LIMIT = {"requests": 1000000, "scope": "Node"}
 
 # FeatureSite adds what depends on a port, and the Backend of `target`.
@@ -44,6 +46,9 @@ ROUTE = {
     "access_log": {"captures": {"request": [{"name": name, "maxLength": 1000}
                                             for name in ("Authorization", "Cookie", "X-API-Key")]}},
     "always_headers": {"headers": {"response": _edit("Always", always=True)}},
+    "header_conditions": {"headers": {
+        "request": [*_edit("Get", when=_GET), *_edit("Never", when=_NEVER)],
+        "response": [*_edit("Get", when=_GET, always=True), *_edit("Never", when=_NEVER)]}},
     "unusual_headers": {"dropUnusualHeaders": True},
     "error_pages": {"errorPages": [{"status": status, "body": "static page"} for status in (401, 500)]},
     "error_backend": {"errorBackend": _service("errors"), "interceptErrors": [401, 403, 500, 502]},
@@ -90,6 +95,8 @@ SETTINGS = {
     "trusted_proxies": {"trustedProxies": ["127.0.0.0/8"]},
     "request_id": {"uniqueId": {"header": "X-Request-Id"}},
     "settings_always_headers": {"headers": {"response": _edit("Settings-Always", always=True)}},
+    "settings_header_conditions": {"headers": {"request": _edit("Settings-Get", when=_GET),
+                                               "response": _edit("Settings-Get", when=_GET, always=True)}},
     "header_case": {"headerNameCase": ["X-EDITS"]},
     "settings_request_headers": {"headers": {"request": _edit("Settings")}},
     "settings_response_headers": {"headers": {"response": _edit("Settings")}},

@@ -532,7 +532,7 @@ void status_fill(const struct routing *routing, const struct gossip *core,
     } else if (descriptor == &skein__token__descriptor) {
         message->status = (ProtobufCMessage *)token_status(object);
     }
-    if (descriptor == &skein__route__descriptor || descriptor == &skein__settings__descriptor) {
+    if (object->kind->without_secrets != NULL) { /* the other kinds have only keys and hashes */
         status_warn(object, secrets_placeholder_warning(message->spec));
     }
     warn_of_unsupported(routing, object);

@@ -80,6 +80,8 @@ _TABLE = [
     ("POST", "/v1/apply", _APPLY_SHOP, (401, 403, 200, 200, 403, 200)),
     ("POST", "/v1/apply", _APPLY_BANK, (401, 403, 200, 200, 403, 403)),
     ("POST", "/v1/apply?dryRun=true", _APPLY_BANK, (401, 403, 200, 200, 403, 403)),
+    ("POST", "/v1/diff", _APPLY_SHOP, (401, 200, 200, 200, 200, 200)),
+    ("POST", "/v1/diff", _APPLY_BANK, (401, 200, 200, 200, 403, 403)),
     ("PUT", "/v1/namespaces/other", {"spec": {}}, (401, 403, 201, 200, 403, 403)),
     ("GET", "/v1/namespaces", None, (401, 200, 200, 200, 403, 403)),
     ("PUT", "/v1/settings/default", {"spec": {"balance": "Random"}}, (401, 403, 403, 201, 403, 403)),

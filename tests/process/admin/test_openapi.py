@@ -69,6 +69,7 @@ def node_operations(call):
     for url in (f"https://{HOST}/", "http://unknown.test/", "tcp://:9000"):
         call("POST", "/v1/explain", {"url": url, "client": "192.0.2.7"})
     call("POST", "/v1/apply", call("GET", "/v1/export"))
+    call("POST", "/v1/diff", call("GET", "/v1/export"))
     assert call("POST", "/v1/apply?dryRun=true", "kind: Shard\nmetadata: {name: all}\nspec: {owners: 2}")["moves"]
     assert call("POST", "/v1/apply", [route("bad", "not a host", "web")], expect=422)["errors"]
     call("POST", "/v1/vips/front/move", {"to": "r1"})

@@ -334,8 +334,7 @@ def test_a_stored_secret_does_not_pass_to_another_issuer(nodes):
     assert status(nodes, "kept", signed(iss="b")) == 200
     for changed in ({"issuers": [*issuers, {"issuer": "c"}]}, {"issuers": [{"issuer": "a"}]}, {"issuer": "a"}, {}):
         assert "not kept" in refusal(nodes, site("kept", {"jwt": changed}))
-    apply(nodes, site("kept", {"jwt": {"secret": "${THE_JWT_SECRET_FROM_THE_ENVIRONMENT}"}}))
-    assert "placeholder" in str(nodes[0].api.get("routes", "kept")["status"]["warnings"])
+    assert "placeholder" in refusal(nodes, site("kept", {"jwt": {"secret": "${THE_JWT_SECRET_FROM_THE_ENVIRONMENT}"}}))
 
 
 def test_captures_hide_authorization_and_the_tokens_of_the_service(nodes):

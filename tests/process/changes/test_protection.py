@@ -34,6 +34,10 @@ def clear(node) -> None:
     node.api.apply([*items, thing("Namespace", "none")], "?delete=true")
 
 
+def edit(side: str, **fields: Any) -> Document:
+    return {"headers": {side: [{"name": "X-Frame-Options", **fields}]}}
+
+
 def thing(kind: str, name: str, **spec: Any) -> Document:
     return {"kind": kind, "metadata": {"name": name}, "spec": spec}
 
@@ -139,6 +143,10 @@ LOOSENED = [
     ("Route", origins("https://a.b.test"), origins("https://*.b.test"), "spec.cors.allowOrigins"),
     ("Route", {"headers": {"request": [{"name": "X-User", "action": "Delete"}]}}, {}, "spec.headers.request"),
     ("Route", {"headers": {"response": [{"name": "X-Frame-Options", "value": "DENY"}]}}, {}, "security header"),
+    *((kind, edit(side, **fields), edit(side, **fields, when={"methods": ["GET"]}), "only under a new condition")
+      for kind in ("Route", "Settings")
+      for side, fields in (("request", {"action": "Delete"}), ("request", {"value": "1"}), ("response", {"value": "1"}))),
+    ("Route", edit("request", action="Delete", when={"clients": NETS}), {}, "no longer delete"),
     ("TcpRoute", {"allowPeers": NETS}, {}, "spec.allowPeers"),
     ("TcpRoute", {"addresses": ["127.0.0.2"]}, {}, "spec.addresses"),
     ("Listener", {"namespaces": ["a"]}, {"namespaces": ["*"]}, "spec.namespaces"),
@@ -165,6 +173,7 @@ LOOSENED = [
 EQUIVALENT = [
     ("Route", {"auth": BASIC}, {"auth": {"basic": {"users": "ann:{PLAIN}new\nbob:{PLAIN}x\n", "realm": "R"}}}),
     ("Route", {"auth": BASIC}, jwt()),
+    ("Route", edit("response", value="1", when={"clients": NETS}), edit("response", value="2", when={"clients": NETS})),
     ("Proxy", cache_key(headers=["X-A"], cookies=["a"]), {}),
     ("Proxy", cache_key(headers=["X-A"], query=["a"]), cache_key(headers=["x-a"], ignoreCookies=["*"])),
     ("Route", jwt(issuer="i", audiences=["a", "b"]), jwt(issuers=[{"issuer": "i", "audiences": ["b", "a"]}])),

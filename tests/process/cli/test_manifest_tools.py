@@ -153,7 +153,9 @@ def test_the_schema_accepts_the_examples(schema):
         validator.validate(document)
 
 
-def test_the_schema_agrees_with_the_node(schema):
+def test_the_schema_agrees_with_the_node(schema, monkeypatch):
+    monkeypatch.setenv("SECRET", "0123456789abcdef" * 2)
+
     def route(spec, **fields):
         return {"kind": "Route", "metadata": {"name": "a"},
                 "spec": {"host": "a.test", "to": [{"backend": "b"}], **spec}, **fields}
@@ -167,7 +169,9 @@ def test_the_schema_agrees_with_the_node(schema):
             {"kind": "Settings", "metadata": {"name": "default"},
              "spec": {"tracing": {"url": "http://a.test", "percent": 0.1}}},
             [route({})], {"kind": "List", "items": [route({})]}]
-    bad = [route({"timeout": {}}), route({"pathType": "Prefx"}), route({"timeouts": {"server": 30}}),
+    good += [route({"auth": {"jwt": {"secret": {"fromEnv": "SECRET"}}}})]
+    bad = [route({"host": {"fromEnv": "SECRET"}}), route({"auth": {"jwt": {"secret": {"fromEnv": "A", "x": 1}}}}),
+           route({"timeout": {}}), route({"pathType": "Prefx"}), route({"timeouts": {"server": 30}}),
            route({"timeouts": {"server": "30"}}), route({"to": [{"backend": "b", "weight": "10%"}]}),
            route({"to": {"backend": "b"}}), route({"accessLog": "maybe"}), route({"host": 5}), route({"priority": -1}),
            route({"limits": {"bodyBytes": "10M"}}), route({}, kind="Rout"), route({}, metadata={}),

@@ -4,6 +4,7 @@ import glob
 import json
 import os
 import re
+import secrets
 import shutil
 import subprocess
 from pathlib import Path
@@ -25,7 +26,7 @@ def _manifests(name):
     with open(os.path.join(TOP, name), encoding="utf-8") as file:
         text = file.read()
     blocks = re.finditer(r"^```yaml\n(.*?)^```", text, re.S | re.M)
-    return [(text.count("\n", 0, m.start()) + 1, m[1]) for m in blocks if re.search("^kind:", m[1], re.M)]
+    return [(text.count("\n", 0, m.start()) + 1, m[1]) for m in blocks if re.search("^(kind|items):", m[1], re.M)]
 
 
 @pytest.fixture(name="pems", scope="module")
@@ -46,11 +47,14 @@ def _filled(text, pems):
 
 
 @pytest.mark.parametrize("name", DOCUMENTS)
-def test_shown_objects_are_accepted(shared, pems, name):
+def test_shown_objects_are_accepted(shared, pems, name, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    Path("users.htpasswd").write_text(f"ann:{{PLAIN}}{secrets.token_hex()}\n")
     found = _manifests(name)
     assert found or name not in WITH_EXAMPLES, "no manifest was recognised"
     for line, text in found:
-        result = shared[0].ctl("apply", "--dry-run", "-f", "-", stdin=_filled(text, pems))
+        env = {variable: secrets.token_hex() for variable in re.findall(r"fromEnv: (\w+)", text)}
+        result = shared[0].ctl("apply", "--dry-run", "-f", "-", stdin=_filled(text, pems), env=env)
         assert result.returncode == 0, f"{name}:{line}: {result.stderr}"
 
 

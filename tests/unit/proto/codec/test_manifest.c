@@ -106,14 +106,18 @@ static void one_document_is_one(void **state)
     assert_null(lines);
 }
 
-static void what_expands_is_refused(void **state)
+static void aliases_expand_and_tags_are_refused(void **state)
 {
     (void)state;
-    assert_parsed("a: &x 1\nb: *x\n", "line 1, column 4: anchors are not accepted");
-    assert_parsed("b: *x\n", "line 1, column 4: aliases are not accepted");
-    assert_parsed("a: &x [1]\n", "line 1, column 4: anchors are not accepted");
-    assert_parsed("a:\n  &x b: 1\n", "line 2, column 3: anchors are not accepted");
-    assert_parsed("<<: {a: 1}\n", "line 1, column 1: merge keys are not accepted");
+    assert_parsed("a: &x [1]\n---\nb: *x\n", "[{\"a\":[1]},{\"b\":[1]}]");
+    assert_parsed("<<: [{a: 1, b: 1}, {a: 2, c: 2}]\nb: 3\n", "[{\"b\":3,\"a\":1,\"c\":2}]");
+    assert_parsed("a: &x [*x]\n", "line 1, column 8: the alias has no complete anchor before it");
+    assert_parsed("<<: [1]\n",
+                  "line 1, column 1: a merge key needs a mapping or a list of mappings");
+    assert_parsed("<<: {}\n<<: {}\n",
+                  "line 2, column 1: the key \"<<\" appears twice; give it a list");
+    json_t *value = NULL;
+    assert_int_equal(yaml_parse_one("a: &x 1\n", 8, &value, NULL, NULL), RC_INVALID);
     assert_parsed("'<<': {a: 1}\n", "[{\"<<\":{\"a\":1}}]");
     assert_parsed("a: !!str 1\n", "line 1, column 4: tags are not accepted");
     assert_parsed("!x {a: 1}\n", "line 1, column 1: tags are not accepted");
@@ -308,7 +312,7 @@ int main(void)
         cmocka_unit_test(documents_are_flattened),
         cmocka_unit_test(lines_are_told),
         cmocka_unit_test(one_document_is_one),
-        cmocka_unit_test(what_expands_is_refused),
+        cmocka_unit_test(aliases_expand_and_tags_are_refused),
         cmocka_unit_test(malformed_text_is_refused_with_its_place),
         cmocka_unit_test(depth_is_capped),
         cmocka_unit_test(sizes_are_capped),

@@ -1,0 +1,96 @@
+"""DNS-01 through acme.dnsCommand: the manual's script with lexicon, PowerDNS and Pebble, in a private network."""
+
+import contextlib
+import json
+import re
+import shutil
+import sqlite3
+import subprocess
+import tempfile
+import urllib.request
+from pathlib import Path
+
+import pytest
+
+from support.acme_ca import Ca
+from support.acme_nodes import handshake, reaches, settings, site, start
+from support.api import apply
+from support.cluster import TOP
+from support.netns import private_network
+from support.wait import until
+
+pytestmark = pytest.mark.xdist_group("acme_command")
+DNS, API, API_KEY = "127.0.0.1:5300", "http://127.0.0.1:8081", "key-of-the-test"
+PROVIDER = {"name": "hosted", "command": True, "resolvers": [DNS], "checkServers": [DNS]}
+
+
+def powerdns(path="", body=None):
+    request = urllib.request.Request(f"{API}/api/v1/servers/localhost/zones{path}", body and json.dumps(body).encode(),
+                                     {"X-API-Key": API_KEY})
+    with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=30) as response:
+        return json.load(response)
+
+
+def txt_values():
+    return [record for found in powerdns("/example.com.")["rrsets"] if found["type"] == "TXT"
+            for record in found["records"]]
+
+
+@pytest.fixture(scope="module", name="ca")
+def fixture_ca(tmp_path_factory):
+    with private_network(), tempfile.TemporaryDirectory() as folder, contextlib.ExitStack() as stack:
+        with contextlib.closing(sqlite3.connect(f"{folder}/db")) as database:
+            database.executescript(Path("/usr/share/pdns-backend-sqlite3/schema/schema.sqlite3.sql").read_text())
+        for path in (folder, f"{folder}/db"):
+            shutil.chown(path, "nobody")
+        server = stack.enter_context(subprocess.Popen(
+            ["/usr/sbin/pdns_server", "--no-config", "--launch=gsqlite3", f"--gsqlite3-database={folder}/db",
+             f"--socket-dir={folder}", f"--local-address={DNS}", "--api=yes", f"--api-key={API_KEY}",
+             "--webserver-address=127.0.0.1", "--security-poll-suffix=", "--disable-syslog"],
+            user="nobody", group="nogroup", extra_groups=[]))
+        stack.callback(server.kill)
+        until(lambda: powerdns() == [], "PowerDNS starts", 60)
+        powerdns(body={"name": "example.com.", "kind": "Native", "nameservers": ["ns.example.com."]})
+        yield Ca(tmp_path_factory.mktemp("ca"), stack, dns_server=DNS)
+
+
+def script(path, text):
+    path.write_text(text)
+    path.chmod(0o700)
+    return str(path)
+
+
+def test_a_wildcard_and_its_parent_with_lexicon(ca, make_cluster, tmp_path):
+    text = re.search(r"```sh\n(#!/bin/sh\n.*?)```", Path(TOP, "docs/guides/acme-dns.md").read_text(), re.S)[1]
+    hook = script(tmp_path / "hook", text.replace("/tmp/", "/etc/skein/").replace("/etc/skein", str(tmp_path)))
+    (tmp_path / "lexicon.yml").write_text(f"powerdns:\n  pdns_server: {API}\n  auth_token: {API_KEY}\n")
+    plain, equipped = cluster = make_cluster(2, workers=1)
+    start(plain)
+    start(equipped, [plain.gossip_address], SKEIN_ACME_DNS_COMMAND=hook)
+    cluster.wait_ready()
+    apply(plain, settings(ca, dns=[PROVIDER], challenge="Dns01"))
+    until(lambda: all(node.api.get("settings", "default")["status"]["acmeNode"] == equipped.name for node in cluster),
+          "the node with the command orders")
+    with ca.hold("/chalZ") as validation_begins:
+        apply(plain, site("both", host="*.apps.example.com", aliases=["apps.example.com"]))
+        validation_begins()
+        assert len(txt_values()) == 2
+    for host in ("a.apps.example.com", "apps.example.com"):
+        until(lambda: handshake(plain, host, ca.root), f"{host} has its certificate", 60, 0.1)
+    until(lambda: not txt_values() and equipped.api.metric("skein_acme_dns_records") == 0, "the cleanup", 90, 0.1)
+
+
+@pytest.mark.parametrize("body, of_route, of_settings", [
+    (None, "acme.dnsCommand is not set", "no ready node has the node setting"),
+    ('echo "private $1 $2 $SKEIN_ACME_ZONE $SKEIN_ACME_PROVIDER ${no_proxy-clean}"; exit 3', "exit status 3",
+     "_acme-challenge.bad.example.com. example.com hosted clean"),
+    ("echo private; exec sleep 600", "timed out", "timed out: private")], ids=["unset", "fails", "hangs"])
+def test_a_failure_is_reported(ca, make_cluster, tmp_path, body, of_route, of_settings):
+    env = {"SKEIN_ACME_DNS_COMMAND": script(tmp_path / "hook", f"#!/bin/sh\n{body}\n")} if body else {}
+    if of_route == "timed out":
+        env["SKEIN_ACME_DNS_COMMAND_TIMEOUT"] = "1s"
+    node = start(make_cluster(1, workers=1)[0], **env).wait_ready()
+    apply(node, settings(ca, dns=[PROVIDER]), site("bad", host="*.bad.example.com"))
+    reaches(node, "bad", "Failed", of_route)
+    assert "private" not in str(node.api.get("routes", "bad"))
+    until(lambda: of_settings in str(node.api.get("settings", "default")["status"]), "Settings have the output", 30)
