@@ -74,7 +74,7 @@ static bool is_reference(const char *text)
 
 static bool is_example(const char *text)
 {
-    static const char *const exact[] = {"SECRET",   "TOKEN",          "PASSWORD",           "TODO",
+    static const char *const exact[] = {"SECRET",   "TOKEN",          "PASSWORD",
                                         "(hidden)", EXAMPLE_KEY_HASH, EXAMPLE_PASSWORD_HASH};
     /* These ignore case and punctuation. The last two are the examples of jwt.io. */
     static const char *const beginnings[] = {

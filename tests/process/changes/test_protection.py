@@ -145,7 +145,8 @@ LOOSENED = [
     ("Route", {"headers": {"response": [{"name": "X-Frame-Options", "value": "DENY"}]}}, {}, "security header"),
     *((kind, edit(side, **fields), edit(side, **fields, when={"methods": ["GET"]}), "only under a new condition")
       for kind in ("Route", "Settings")
-      for side, fields in (("request", {"action": "Delete"}), ("request", {"value": "1"}), ("response", {"value": "1"}))),
+      for side, fields in (("request", {"action": "Delete"}), ("request", {"value": "1"}),
+                           ("response", {"value": "1"}))),
     ("Route", edit("request", action="Delete", when={"clients": NETS}), {}, "no longer delete"),
     ("TcpRoute", {"allowPeers": NETS}, {}, "spec.allowPeers"),
     ("TcpRoute", {"addresses": ["127.0.0.2"]}, {}, "spec.addresses"),

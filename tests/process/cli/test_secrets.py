@@ -1,7 +1,9 @@
 """References to secrets and files, placeholders, the diff of a viewer, and anchors."""
 
+import http.server
 import json
 import secrets
+import threading
 from pathlib import Path
 
 import pytest
@@ -113,6 +115,24 @@ def test_a_manifest_cannot_print_what_it_names(node, tmp_path):
         result = node.ctl("diff", "-f", "-", stdin=json.dumps(document), env={"A": text})
         output = result.stdout + result.stderr
         assert message in output and KEY[:16] not in output and "private key" not in output.lower(), output
+
+
+def test_a_block_list_is_sent_as_networks(tmp_path):
+    networks = [f"10.{i >> 16}.{i >> 8 & 255}.{i & 255}" for i in range(200000)]
+    (tmp_path / "drop.txt").write_text("; A list\n" + "".join(f"{text} ; SBL\n" for text in networks), newline="\r\n")
+    (tmp_path / "a.yaml").write_text(json.dumps(thing("AddressList", "drop", networks={"fromFile": "drop.txt"})))
+    bodies = []
+
+    class Recorder(http.server.BaseHTTPRequestHandler):
+        def do_POST(self):
+            bodies.append(json.loads(self.rfile.read(int(self.headers["Content-Length"]))))
+            self.wfile.write(b'HTTP/1.0 200 OK\r\nContent-Type: application/json\r\n\r\n{"items": []}')
+
+    with http.server.HTTPServer(("127.0.0.1", 0), Recorder) as server:
+        threading.Thread(target=server.handle_request, daemon=True).start()
+        result = skeinctl("apply", "-f", tmp_path / "a.yaml", server=f"http://127.0.0.1:{server.server_port}")
+    assert result.returncode == 0, result.stderr
+    assert bodies == [[thing("AddressList", "drop", networks=networks)]]
 
 
 def test_a_node_resolves_nothing(node):
