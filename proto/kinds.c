@@ -196,6 +196,11 @@ const struct kind kinds[] = {
      .namespaced = true,
      .descriptor = &skein__policy__descriptor,
      .validate = validate_policy,
+     .secrets = "spec.route.auth.basic.users spec.route.auth.jwt.secret "
+                "spec.route.auth.oidc.clientSecret spec.route.auth.apiKey.keys[].key "
+                "spec.route.auth.apiKey.keys[].sha256",
+     .keep_secrets = route_keep_secrets,
+     .without_secrets = route_without_secrets,
      .columns = "HOSTS=spec.hosts SELECTOR=spec.selector ROUTES=status.routes "
                 "PROBLEMS=status.problems"},
     {.number = 16,

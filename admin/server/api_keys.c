@@ -7,6 +7,7 @@
 #include "node/base/ascii.h"
 #include "node/base/mem.h"
 #include "node/tls/crypto.h"
+#include "proto/route_policy.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -23,8 +24,7 @@ static void replace_key(Skein__ApiKey *key)
 
 void api_keys_hash(struct object_message *object, struct faults *faults)
 {
-    const Skein__RouteSpec *spec =
-        object->base.descriptor == &skein__route__descriptor ? (const void *)object->spec : NULL;
+    const Skein__RouteSpec *spec = route_fields_of(object);
     const Skein__ApiKeyAuth *auth = spec != NULL && spec->auth != NULL ? spec->auth->api_key : NULL;
     for (size_t i = 0; auth != NULL && i < auth->n_keys; i++) {
         Skein__ApiKey *key = auth->keys[i];
@@ -33,7 +33,8 @@ void api_keys_hash(struct object_message *object, struct faults *faults)
         }
         for (size_t j = 0; key->sha256 != NULL && j < i; j++) {
             if (auth->keys[j]->sha256 != NULL && strcmp(auth->keys[j]->sha256, key->sha256) == 0) {
-                size_t item = faults_enter_item(faults, "spec.auth.apiKey.keys", i);
+                size_t item = faults_enter(faults, route_fields_path(object));
+                (void)faults_enter_item(faults, "auth.apiKey.keys", i);
                 fault_add(faults, "has the same key as keys[%zu]", j);
                 faults_leave(faults, item);
                 break;

@@ -464,6 +464,9 @@ schemas:
       matchedHost: {type: string, description: The exact or wildcard host that matches.}
       route: {type: string, description: "The matching route, as NAMESPACE/NAME."}
       action: {type: string, description: What the route does with the request.}
+      policies: {type: array, items: {type: string}, description: "The Policies of the route, in order of precedence."}
+      effective: {type: object, description: "The route's spec after its Policies are applied, without secrets."}
+      inherited: {type: object, additionalProperties: {type: string}, description: "The Policies that supply each field, by its path."}
       shards: {type: array, items: {type: string}, description: The Shards that select the route.}
       owners: {type: array, items: {type: string}, description: The nodes that own the host.}
       backends: {type: array, items: {$ref: "#/components/schemas/ExplainedBackend"},

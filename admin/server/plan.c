@@ -12,6 +12,7 @@
 #include "proto/codec/json.h"
 #include "proto/compat/unknown.h"
 #include "proto/fault.h"
+#include "proto/route_policy.h"
 #include "proto/validate/patterns.h"
 #include "proto/validate/port_route.h"
 #include "proto/validate/route_auth.h"
@@ -229,7 +230,7 @@ complete(struct planner *planner, const struct plan_request *request, const stru
         endpoint_order_keep(((Skein__Backend *)(void *)copy)->spec,
                             (const void *)present->message->spec);
     }
-    if (keeps_secrets && copy->descriptor == &skein__route__descriptor) {
+    if (keeps_secrets && route_fields_of(copy) != NULL) {
         route_check_kept_keys(copy, stored, &faults);
     }
     if (request->unknown != NULL) {

@@ -3,6 +3,7 @@
  */
 #include "admin/server/plan.h"
 
+#include "proto/route_policy.h"
 #include "proto/validate/port_route.h"
 #include "proto/validate/route_oidc.h"
 
@@ -17,8 +18,8 @@ Skein__Metadata__WrittenBy provenance_of(const struct who *who)
 
 static bool chooses_addresses(const struct object_message *message)
 {
-    if (message->base.descriptor == &skein__route__descriptor) {
-        return route_oidc((const void *)message->spec) != NULL;
+    if (route_fields_of(message) != NULL) {
+        return route_oidc(route_fields_of(message)) != NULL;
     }
     return message_is_port_route(message) && message->spec != NULL &&
            PORT_SPEC(message->spec)->n_addresses != 0;

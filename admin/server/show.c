@@ -206,6 +206,13 @@ json_t *show_concerns(const struct object *object)
                                     : "in its namespace"));
     }
     (void)json_array_extend(lines, json_object_get(shown, "warnings"));
+    json_t *problem;
+    json_array_foreach(json_object_get(shown, "problems"), i, problem)
+    {
+        if (strstr(text_of(problem), SHOW_POLICY_HINT) != NULL) {
+            (void)json_array_append(lines, problem);
+        }
+    }
     json_decref(shown);
     if (json_array_size(lines) == 0) {
         json_decref(lines);

@@ -62,6 +62,9 @@ void show_hide(const struct kind *kind, json_t *shown);
  * that is known by now. For other kinds, the warnings of the status. */
 json_t *show_concerns(const struct object *object);
 
+/* Ends the only problems of a status that a write causes by itself. show_concerns includes them. */
+#define SHOW_POLICY_HINT "a Policy gives all routes of a host the same protection"
+
 /* The entity tag, without quotes. Returns out. */
 const char *show_etag(const struct view *view, const struct object *object,
                       char out[SHOW_ETAG_MAX]);

@@ -21,6 +21,7 @@ static bool invalidates(const struct write *write, const struct watch_event *eve
     return event->kind != NULL &&
            (event->kind->descriptor == &skein__shard__descriptor ||
             event->kind->descriptor == &skein__settings__descriptor ||
+            event->kind->descriptor == &skein__policy__descriptor ||
             plan_requests_find(&write->requests, event->kind, event->id) != NULL);
 }
 

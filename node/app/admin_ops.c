@@ -166,7 +166,9 @@ static void op_status_inputs(void *ctx, const struct object *object,
                              struct admin_status_inputs *ret_inputs)
 {
     const struct status_sources sources = sources_of(ctx);
-    status_inputs(&sources, object, ret_inputs);
+    const struct object *served =
+        objects_find(((struct node *)ctx)->control.objects, object->kind, object->id);
+    status_inputs(&sources, served != NULL ? served : object, ret_inputs);
 }
 
 static uint64_t op_revision(void *ctx)

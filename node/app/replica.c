@@ -12,6 +12,7 @@
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
 #include "node/control/keys/default_cert.h"
+#include "node/control/policy/policies.h"
 #include "node/control/routing/reservation.h"
 #include "node/control/status/status.h"
 
@@ -41,27 +42,46 @@ static void on_persist(void *ctx, const struct gossip_batch *batch, uint64_t tok
     }
 }
 
+static void announce_change(struct node *node, const struct objects_change *change)
+{
+    if (!settings_api_only(node->control.settings)) {
+        routing_change(node->control.routing, change->now, change->before);
+        MODULES_CALL(&node->control, object_changed, self, change);
+    } else {
+        module_table[MODULE_census]->object_changed(node->control.census, change);
+    }
+}
+
 static void serve_object(void *ctx, const struct row *row)
 {
     struct node *node = ctx;
     struct objects_change change;
     reservation_outdate(&node->control);
     default_cert_applied(node->control.default_cert, row);
+    policies_row_applied(node->control.policies, row);
     objects_apply(node->control.objects, row, &change);
     if (change.now != NULL || change.before != NULL) {
         const struct object *object = change.now != NULL ? change.now : change.before;
         CRASH_SCOPE(object_crash_subject(object));
-        if (!settings_api_only(node->control.settings)) {
-            routing_change(node->control.routing, change.now, change.before);
-            MODULES_CALL(&node->control, object_changed, self, &change);
-        } else {
-            module_table[MODULE_census]->object_changed(node->control.census, &change);
-        }
+        announce_change(node, &change);
         node->control.change_count++;
         if (node->control.admin != NULL) {
             admin_notify(node->control.admin, objects_stored(object), change.now == NULL,
                          node->control.change_count);
         }
+    }
+    objects_change_done(&change);
+}
+
+/* The stored Route stays the same, so watchers of the API get no event. */
+static void update_next_route(void *ctx)
+{
+    struct node *node = ctx;
+    struct objects_change change;
+    objects_update_next(node->control.objects, &change);
+    if (change.now != NULL) {
+        CRASH_SCOPE(object_crash_subject(change.now));
+        announce_change(node, &change);
     }
     objects_change_done(&change);
 }
@@ -449,7 +469,8 @@ void replica_start(struct node *node)
 {
     mailbox_open(&node->persisted, &node->control.loop, SIZE_MAX, on_persisted, node);
     node->mailbox_open = true;
-    routing_use_source(node->control.routing, (struct routing_source){is_paused, complete, node});
+    routing_use_source(node->control.routing,
+                       (struct routing_source){is_paused, complete, update_next_route, node});
     bool paused = takeover_defers_writes(node);
     node->control.writer = store_writer_start(node->store, 0, on_persisted_mt, node);
     (void)store_writer_pause(node->control.writer, paused);

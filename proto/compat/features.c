@@ -8,6 +8,7 @@
 #include "proto/codec/json_path.h"
 #include "proto/codec/scalar.h"
 #include "proto/fault.h"
+#include "proto/route_policy.h"
 
 #include <fnmatch.h>
 #include <stdio.h>
@@ -192,6 +193,14 @@ static void check_new_name(const struct kind *kind, const ProtobufCMessage *mess
     }
 }
 
+/* The fields of a Policy are features of a Route. Returns NULL if `policy` is NULL. */
+static const ProtobufCMessage *as_route(const ProtobufCMessage *policy, Skein__Route *route)
+{
+    skein__route__init(route);
+    route->spec = route_fields_of(policy);
+    return policy != NULL ? &route->base : NULL;
+}
+
 void object_check_features(const struct kind *kind, const ProtobufCMessage *message,
                            const ProtobufCMessage *stored, const struct member_version *member,
                            struct faults *faults)
@@ -218,6 +227,13 @@ void object_check_features(const struct kind *kind, const ProtobufCMessage *mess
     }
     json_decref(spec);
     json_decref(stored_spec);
+    if (kind->descriptor == &skein__policy__descriptor && !faults_any(faults)) {
+        Skein__Route routes[2];
+        size_t mark = faults_enter(faults, "route");
+        object_check_features(kind_by_name("Route"), as_route(message, &routes[0]),
+                              as_route(stored, &routes[1]), member, faults);
+        faults_leave(faults, mark);
+    }
 }
 
 /* ---- the requirement of a stored object ---- */
@@ -305,6 +321,10 @@ struct requirement object_requirement(const struct kind *kind, const ProtobufCMe
 {
     const ProtobufCMessage *spec = ((const struct object_message *)(const void *)message)->spec;
     struct requirement need = {0};
+    if (kind->descriptor == &skein__policy__descriptor) {
+        Skein__Route route;
+        need = object_requirement(kind_by_name("Route"), as_route(message, &route));
+    }
     for (unsigned i = 0; spec != NULL && i < spec->descriptor->n_fields; i++) {
         const ProtobufCFieldDescriptor *field = &spec->descriptor->fields[i];
         size_t count = 0;

@@ -5,6 +5,7 @@
 
 #include "proto/codec/json.h"
 #include "proto/fault.h"
+#include "proto/route_policy.h"
 
 #include <string.h>
 
@@ -33,15 +34,20 @@ void object_check_offered(const struct kind *kind, const ProtobufCMessage *messa
                           struct faults *faults)
 {
     const ProtobufCMessage *spec = ((const struct object_message *)message)->spec;
+    const char *kind_name = kind->name;
+    if (kind->descriptor == &skein__policy__descriptor) {
+        spec = (const void *)route_fields_of(message);
+        kind_name = "Route";
+    }
     for (size_t i = 0; spec != NULL && i < ARRAY_LEN(unused_fields); i++) {
         const struct unused_field *unused = &unused_fields[i];
-        if (strcmp(unused->kind, kind->name) != 0) {
+        if (strcmp(unused->kind, kind_name) != 0) {
             continue;
         }
         const ProtobufCMessage *const *parent =
             unused->parent != NULL ? find_values(spec, unused->parent) : &spec;
         if (parent != NULL && find_values(*parent, unused->name) != NULL) {
-            size_t mark = faults_enter(faults, "spec");
+            size_t mark = faults_enter(faults, route_fields_path(message));
             if (unused->parent != NULL) {
                 (void)faults_enter(faults, unused->parent);
             }

@@ -24,6 +24,7 @@ static const struct {
     {"UdpRoute", {"port", "addresses"}},
     {"Listener", {"port", "addresses", "protocol", "namespaces"}},
     {"Shard", {"route_selector", "namespace_selector", "domain"}},
+    {"Policy", {"hosts", "selector"}},
     {"Endpoint", {"backend", "address"}},
 };
 

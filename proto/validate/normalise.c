@@ -62,6 +62,19 @@ static void normalise_route(Skein__RouteSpec *spec)
     }
 }
 
+static void normalise_policy(Skein__PolicySpec *spec)
+{
+    char host[NAME_LONG_MAX_BYTES + 1];
+    for (size_t i = 0; i < spec->n_hosts; i++) {
+        if (route_host_canonical(spec->hosts[i], host, NULL) == RC_OK) {
+            set_text(&spec->hosts[i], host);
+        }
+    }
+    if (spec->route != NULL) {
+        normalise_route(spec->route);
+    }
+}
+
 const char *endpoint_name(const char *backend, const char *address, char out[ENDPOINT_NAME_MAX])
 {
     (void)snprintf(out, ENDPOINT_NAME_MAX, "%s/%s", backend, address); /* both are bounded */
@@ -154,6 +167,8 @@ void object_normalise(const struct kind *kind, ProtobufCMessage *message)
     }
     if (kind->descriptor == &skein__route__descriptor) {
         normalise_route(((Skein__Route *)(void *)message)->spec);
+    } else if (kind->descriptor == &skein__policy__descriptor) {
+        normalise_policy(((Skein__Policy *)(void *)message)->spec);
     } else if (kind->descriptor == &skein__backend__descriptor) {
         Skein__BackendSpec *spec = ((Skein__Backend *)(void *)message)->spec;
         for (size_t i = 0; i < spec->n_endpoints; i++) {

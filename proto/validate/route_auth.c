@@ -7,6 +7,7 @@
 #include "node/base/pem.h"
 #include "node/base/template.h"
 #include "proto/compat/unknown.h"
+#include "proto/route_policy.h"
 #include "proto/validate/rate_limit.h"
 #include "proto/validate/validate.h"
 
@@ -22,8 +23,7 @@ static const Skein__RouteAuth *auth_of(const Skein__RouteSpec *spec)
 
 static const Skein__RouteAuth *auth_of_route(const void *message)
 {
-    const Skein__Route *route = message;
-    return auth_of(route->spec);
+    return auth_of(route_fields_of(message));
 }
 
 static char *text_field(const ProtobufCMessage *message, const char *name)
@@ -476,13 +476,14 @@ void route_check_kept_keys(const ProtobufCMessage *now, const ProtobufCMessage *
                            struct faults *faults)
 {
     const Skein__JwtAuth *stored_jwt = auth_of_route(before)->jwt;
+    size_t mark = faults_enter(faults, route_fields_path(now));
     if (lacks_keys(auth_of_route(now)->jwt) && stored_jwt != NULL && stored_jwt->secret != NULL) {
-        fault_field(faults, "spec.auth.jwt.secret",
+        fault_field(faults, "auth.jwt.secret",
                     "is missing, and the stored one is not kept for another issuer; state the "
                     "secret again, or give each issuer its own keys");
     }
     if (lacks_client_secret(auth_of_route(now)->oidc, auth_of_route(before)->oidc)) {
-        fault_field(faults, "spec.auth.oidc.clientSecret",
+        fault_field(faults, "auth.oidc.clientSecret",
                     "is missing, and the stored one is not kept when issuer, discoveryUrl, "
                     "clientId or ca changes; state the secret again, or \"\" for a public client");
     }
@@ -496,12 +497,13 @@ void route_check_kept_keys(const ProtobufCMessage *now, const ProtobufCMessage *
                         is_left_over(stored->keys[j], auth->keys[i]->name, auth);
         }
         if (ambiguous) {
-            size_t item = faults_enter_item(faults, "spec.auth.apiKey.keys", i);
+            size_t item = faults_enter_item(faults, "auth.apiKey.keys", i);
             fault_add(faults, "needs key or sha256: the number of keys with this name has changed, "
                               "so the stored key that it stands for is unknown");
             faults_leave(faults, item);
         }
     }
+    faults_leave(faults, mark);
 }
 
 /* ---- warnings ---- */

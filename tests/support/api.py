@@ -139,6 +139,12 @@ def udp_route(name, port, *targets, namespace="default", **spec):
     return {**tcp_route(name, port, *targets, namespace=namespace, **spec), "kind": "UdpRoute"}
 
 
+def policy(name, fields, namespace="default", **selection):
+    """A Policy object that gives these fields to the Routes that `hosts` and `selector` select."""
+    return {"kind": "Policy", "metadata": {"namespace": namespace, "name": name},
+            "spec": {**selection, "route": fields}}
+
+
 def backend(name, *addresses, namespace="default", **spec):
     """A Backend object with its endpoints."""
     body = {"endpoints": [{"address": address} for address in addresses], **spec}

@@ -13,7 +13,7 @@ import threading
 from pathlib import Path
 
 from support import features, h2, h3, tokens, x509
-from support.api import backend, route
+from support.api import backend, policy, route
 from support.oidc import MockProvider
 from support.ports import free_port
 from support.site import Site
@@ -25,6 +25,8 @@ ENDPOINTS = {"http1": {}, "http1-tls": {"tls": True}, "http2": {"http2": True},
 TCP_CLIENTS = ("http1", "http1-tls", "http2", "http2-tls")
 SERVICES = ("fallback", "mirror", "errors", "auth", "collector")
 TIMEOUT = 30
+ROUTE_ONLY = {"host", "aliases", "path", "pathType", "pathForm", "match", "priority", "listeners", "to", "redirect",
+              "respond", "rewrite", "mirrors", "fallback", "rateLimit"}
 
 
 @functools.lru_cache(256)
@@ -137,6 +139,12 @@ class FeatureSite(Site):
         if "target" in spec or not features.LOCAL.keys() & chosen:
             spec["to"] = [{"backend": to, **spec.pop("target", {})}]
         return route(name, f"{name}.site.test", **spec)
+
+    def route_with_policy(self, name, chosen, to):
+        """The same Route, with as many of its fields as possible in a Policy."""
+        item = self.route(name, chosen, to)
+        fields = {key: item["spec"].pop(key) for key in list(item["spec"]) if key not in ROUTE_ONLY}
+        return [item, policy(name, fields, hosts=[item["spec"]["host"]])]
 
     def settings(self, chosen):
         spec = functools.reduce(features.merge, (part for key, part in features.SETTINGS.items() if key in chosen), {})

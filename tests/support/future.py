@@ -20,7 +20,7 @@ from support.ports import free_port
 from support.wait import SLOW
 
 KINDS = {"Namespace": 1, "Route": 2, "Backend": 3, "Endpoint": 4, "Settings": 5, "Node": 6, "TcpRoute": 7,
-         "Certificate": 8, "Shard": 9, "Token": 11, "Listener": 12, "UdpRoute": 14}  # proto/kinds.c
+         "Certificate": 8, "Shard": 9, "Token": 11, "Listener": 12, "UdpRoute": 14, "Policy": 15}  # proto/kinds.c
 METADATA, SPEC, STAMP, UNKNOWN = 1, 2, 13, 99
 CONTENT = b"a restriction from the future"
 _https_ports: dict[Node, int] = {}

@@ -216,7 +216,8 @@ static void add_protection(struct table *table, const json_t *route)
         {"deny", "denyFrom", "denyPeers"},
         {"rateLimit", "rateLimit", "rateLimits"},
     };
-    const json_t *spec = json_object_get(route, "spec");
+    const json_t *spec = value_at(route, "status.effective");
+    spec = spec != NULL ? spec : json_object_get(route, "spec");
     struct buf cell;
     buf_init(&cell, CELL_BYTES_MAX);
     const char *policy = text_at_or(spec, "tls.clientAuth.policy", "Off");

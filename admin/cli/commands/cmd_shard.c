@@ -6,6 +6,7 @@
 
 #include "node/base/mem.h"
 #include "proto/codec/json_path.h"
+#include "proto/codec/manifest.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -109,6 +110,28 @@ void cli_print_moves(struct cli *cli, const json_t *moves)
 
 /* ---- explain ---- */
 
+static void print_policies(struct cli *cli, const json_t *answer)
+{
+    const json_t *effective = json_object_get(answer, "effective");
+    json_t *inherited = json_object_get(answer, "inherited");
+    if (effective == NULL) {
+        return;
+    }
+    fputs("Inherited:\n", cli->out);
+    for (void *at = json_object_iter(inherited); at != NULL;
+         at = json_object_iter_next(inherited, at)) {
+        fprintf(cli->out, "  %s from Policy %s\n", json_object_iter_key(at),
+                text_of(json_object_iter_value(at)));
+    }
+    json_t *part = json_pack("{s:O}", "Effective route", effective);
+    struct buf text;
+    buf_init(&text, CLI_TEXT_BYTES_MAX);
+    yaml_emit(part, &text);
+    fputs(text.data != NULL ? text.data : "", cli->out);
+    buf_deinit(&text);
+    json_decref(part);
+}
+
 static void print_explanation(struct cli *cli, const json_t *answer)
 {
     static const char *const titles[] = {"BACKEND", "PERCENT", "ADDRESS", "WEIGHT",
@@ -125,6 +148,7 @@ static void print_explanation(struct cli *cli, const json_t *answer)
     cli_print_texts(cli->out, "Owner:  ", json_object_get(answer, "owners"));
     fputs("Why:\n", cli->out);
     cli_print_texts(cli->out, "  - ", json_object_get(answer, "steps"));
+    print_policies(cli, answer);
     json_t *rows = json_array();
     size_t i, j;
     json_t *backend, *endpoint;

@@ -1,8 +1,8 @@
 // A route's filters in the order in which they run. The steps are named after the rows of
 // node/proxy/exchange/filter_table.h, and a test compares their order with that table.
-import { h } from "./dom.js";
+import { h, table } from "./dom.js";
 import { count, note } from "./figures.js";
-import { backendLink } from "./kinds.js";
+import { backendLink, effectiveSpec, objectLink } from "./kinds.js";
 
 /** @typedef {{route: any, spec: any, settings: any}} Source */
 /**
@@ -179,17 +179,26 @@ function row(label, steps, source) {
   return items.length ? h("div", { class: "chain" }, h("h3", {}, label), h("ol", { "aria-label": label }, items)) : null;
 }
 
+/** @type {(route: any) => unknown} */
+function inheritance({ status: { effective, inherited = {} } = {} }) {
+  const rows = Object.entries(inherited).map(([field, ids]) =>
+    [field, String(ids).split(", ").map((id, i) => [i ? ", " : "", objectLink("Policy", id)])]);
+  return effective ? [rows.length ? table(["Inherited field", "Policy"], rows) : null,
+    h("details", {}, h("summary", {}, "Effective route"), h("pre", { tabindex: 0 }, JSON.stringify(effective, null, 2)))] : null;
+}
+
 /**
  * `settings` is the spec of the Settings, or null if the user cannot read them.
  * @type {(route: any, settings: any) => unknown[]}
  */
 export function filterChain(route, settings) {
-  const { spec } = route;
+  const spec = effectiveSpec(route);
   const source = { route, spec, settings: settings || {} };
   const hidden = settings ? null : note("This token cannot read the Settings, which may add steps.");
   if (route.kind === "UdpRoute") return [row("Flow", [ACCESS, RATE_LIMIT, FLOWS, PROXY[0]], source)];
   if (route.kind === "TcpRoute" || ["Passthrough", "Stream"].includes(get(spec, "tls.termination"))) {
-    return [row("Connection", [PEERS, ACCESS, RATE_LIMIT, ...TLS, ...PROXY, ...PHASES.UNAVAILABLE], source), hidden];
+    return [row("Connection", [PEERS, ACCESS, RATE_LIMIT, ...TLS, ...PROXY, ...PHASES.UNAVAILABLE], source), hidden,
+      inheritance(route)];
   }
   const onward = spec.redirect || spec.respond ? []
     : [BODY_LIMIT, ...PHASES.FORWARD, ...PHASES.SEND, ...PROXY, ...PHASES.UNAVAILABLE];
@@ -197,5 +206,6 @@ export function filterChain(route, settings) {
     row("Request", [...TLS, ...PHASES.ARRIVAL, CLIENT_ADDRESS, ...PHASES.REQUEST, ...onward], source),
     row("Response", [...PHASES.RESPONSE, ...PHASES.LOCAL_RESPONSE], source),
     hidden,
+    inheritance(route),
   ];
 }

@@ -46,7 +46,10 @@ const state = (good) => (object) => {
     list(wrong)];
 };
 
-const scheme = ({ spec }) => (spec.tls && spec.tls.termination !== "None" ? "https" : "http");
+// A route's spec with the fields of its Policies.
+export const effectiveSpec = ({ spec, status }) => status?.effective ?? spec;
+
+const scheme = (route) => ((effectiveSpec(route).tls?.termination ?? "None") !== "None" ? "https" : "http");
 
 const serves = (route) => {
   const { host = route.status?.host ?? "?", path = "/", aliases = [] } = route.spec;
@@ -92,6 +95,17 @@ export const kinds = {
     name: "UdpRoute",
     namespaced: true,
     columns: { Port: ({ spec }) => `${spec.port}`, To: targets, State: state("admitted") },
+  },
+  policies: {
+    title: "Policies",
+    name: "Policy",
+    namespaced: true,
+    columns: {
+      Selects: ({ spec }) => list([spec.hosts?.join(", "), spec.selector].filter(Boolean)) ?? "the whole namespace",
+      Fields: ({ spec }) => Object.keys(spec.route ?? {}).join(", "),
+      "Applies to": ({ status = {} }) => `${status.routes ?? 0} route${status.routes === 1 ? "" : "s"}`,
+      State: state("ok"),
+    },
   },
   backends: {
     title: "Backends",

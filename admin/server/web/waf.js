@@ -70,7 +70,7 @@ form.addEventListener("submit", (event) => {
  * @param {any} route
  */
 export function showWaf(route) {
-  const id = route && route.spec.waf ? `${route.metadata.namespace}/${route.metadata.name}` : "";
+  const id = route && (route.status?.effective ?? route.spec).waf ? `${route.metadata.namespace}/${route.metadata.name}` : "";
   section.hidden = !id;
   if (id === shownRoute) return;
   shownRoute = id;

@@ -9,7 +9,9 @@
 #include "node/base/log.h"
 #include "node/base/mem.h"
 #include "node/base/packed_map.h"
+#include "node/control/cluster/policy_table.h"
 #include "node/control/cluster/row_seal.h"
+#include "proto/compat/policy_mark.h"
 #include "proto/compat/stand_in.h"
 
 #include <stdio.h>
@@ -24,10 +26,12 @@ enum {
 struct entry {
     struct object object; /* first: entries are handed out as objects */
     UT_hash_handle hh;
-    struct object *stored; /* NULL unless `object` is a stand-in */
-    size_t position;       /* in objects->loaded, counted from 1; 0: not there */
+    struct object *stored; /* NULL unless `object` is a stand-in or an effective Route */
+    struct effective_route *effective;
+    size_t position; /* in objects->loaded, counted from 1; 0: not there */
     uint32_t pins;
     bool is_resident; /* it cannot be decoded again, and its message is compact */
+    bool is_blocked;  /* `object` is a stand-in */
     bool is_replaced; /* it is the `before` of a change */
     bool shown;       /* in objects->shown */
     char id[];
@@ -48,6 +52,7 @@ struct kind_table {
 
 struct objects {
     struct kind_table kinds[KIND_NUMBERS];
+    struct policy_table policies;
     struct row_seal *seal; /* NULL: nothing is sealed */
     uint64_t damaged;
     uint64_t unknown_kinds;
@@ -73,12 +78,16 @@ static void entry_free(struct entry *entry)
     struct object_message *message = entry->object.message;
     message_free(message->status); /* not part of a compact copy */
     message->status = NULL;
-    (entry->is_resident ? message_compact_free : message_free)(&message->base);
+    if (entry->is_blocked) {
+        message_compact_free(&message->base);
+    }
     if (entry->stored != NULL) {
-        entry->stored->message->status = NULL; /* borrowed */
-        message_free(&entry->stored->message->base);
+        message = entry->stored->message;
+        message->status = NULL; /* borrowed */
+        effective_route_free(entry->effective);
         mem_free(entry->stored);
     }
+    (entry->is_resident ? message_compact_free : message_free)(&message->base);
     mem_free(entry);
 }
 
@@ -93,6 +102,7 @@ void objects_free(struct objects *objects)
         HASH_FREE_ALL(table->by_id, entry_free);
         packed_map_deinit(&table->records);
     }
+    policy_table_deinit(&objects->policies);
     mem_free(objects->loaded);
     mem_free(objects->shown);
     mem_free(objects);
@@ -106,7 +116,7 @@ static bool is_sealed(const struct objects *objects, const struct kind *kind, co
 
 /* The message in a row, out of its seal when its kind is secret. */
 static int unpack(const struct objects *objects, const struct kind *kind, const struct row *row,
-                  struct object_message **ret_message, struct err_info *err)
+                  struct object_message **ret_message, bool *ret_lacks_key, struct err_info *err)
 {
     if (!is_sealed(objects, kind, row)) {
         return object_unpack(kind, row->value, row->value_len, ret_message, err);
@@ -122,6 +132,7 @@ static int unpack(const struct objects *objects, const struct kind *kind, const 
         /* Otherwise the requests of a protected route would go to a more open one. */
         log_error("no cluster key decrypts the secrets of an object", "kind=%s id=%.*s", kind->name,
                   (int)row->id_len, row->id);
+        *ret_lacks_key = true;
         rc = object_unpack(kind, parts.public_part, parts.public_len, ret_message, err);
     }
     secret_free(plain.bytes, plain.len);
@@ -152,6 +163,36 @@ static struct entry *entry_new(const struct kind *kind, const void *id, size_t i
         .writer = head->writer,
     };
     return entry;
+}
+
+static bool is_route(const struct kind *kind)
+{
+    return kind->descriptor == &skein__route__descriptor;
+}
+
+/* Turns the message that was written into the one that the node serves. */
+static void entry_resolve(struct objects *objects, struct entry *entry)
+{
+    struct object *object = &entry->object;
+    if (entry->is_resident) {
+        ProtobufCMessage *loose = &object->message->base;
+        object->message = (void *)message_compact(loose);
+        message_free(loose);
+    }
+    const struct policy_list *policies =
+        is_route(object->kind) ? policy_table_of_route(&objects->policies, entry->id) : NULL;
+    if (policies != NULL && policies->count != 0) {
+        entry->effective = effective_route_new(object->message, policies, NULL);
+    }
+    if (entry->effective != NULL || entry->is_blocked) {
+        entry->stored = mem_dup(object, sizeof(*object));
+    }
+    if (entry->effective != NULL) {
+        object->message = &entry->effective->message;
+    }
+    if (entry->is_blocked) {
+        object->message = stand_in_new(object->kind, object->message);
+    }
 }
 
 static void push_loaded(struct objects *objects, struct entry *entry)
@@ -190,6 +231,7 @@ static struct entry *entry_load(struct objects *objects, const struct kind *kind
                            &message, NULL);
     ASSERT(rc == RC_OK); /* the same bytes were unpacked before they were stored */
     struct entry *entry = entry_new(kind, record->key, record->key_len, message, &head);
+    entry_resolve(objects, entry);
     entry_add(objects, entry);
     return entry;
 }
@@ -215,11 +257,11 @@ static struct entry *entry_find(struct objects *objects, const struct kind *kind
 
 /* Replaces the record. NULL when the row does not unpack to an object of its id. */
 static struct entry *entry_store(struct objects *objects, const struct kind *kind,
-                                 const struct row *row)
+                                 const struct row *row, bool *ret_lacks_key)
 {
     struct err_info err = {0};
     struct object_message *message = NULL;
-    int rc = unpack(objects, kind, row, &message, &err);
+    int rc = unpack(objects, kind, row, &message, ret_lacks_key, &err);
     char id[OBJECT_ID_MAX + 1];
     if (rc == RC_OK && (object_id(kind, message->metadata, id) != row->id_len ||
                         memcmp(id, row->id, row->id_len) != 0)) {
@@ -233,6 +275,10 @@ static struct entry *entry_store(struct objects *objects, const struct kind *kin
                   row->id, (unsigned long long)row->dot.origin.node, err.text);
         return NULL;
     }
+    if (policy_mark_is_carrier(message)) {
+        message_free(&message->base);
+        return NULL;
+    }
     uint64_t modified_hlc = MAX(row->hlc, row->created_hlc); /* generated rows are backdated */
     const struct record_head head = {modified_hlc - row->created_hlc, row->dot.origin.node,
                                      modified_hlc};
@@ -240,16 +286,14 @@ static struct entry *entry_store(struct objects *objects, const struct kind *kin
     struct packed_record record = {.key = (const uint8_t *)row->id, .key_len = row->id_len};
     uint8_t *bytes = NULL;
     /* The key that opens a secret row may be gone when the object is next needed. */
-    entry->is_resident = !objects_are_packed(kind) || is_sealed(objects, kind, row);
-    if (crash_config_is_blocked(object_crash_subject(&entry->object))) {
-        entry->is_resident = true;
-        entry->stored = mem_new(sizeof(*entry->stored));
-        *entry->stored = entry->object;
-        entry->object.message = stand_in_new(kind, message);
-    } else if (entry->is_resident) {
-        entry->object.message = (void *)message_compact(&message->base);
-        message_free(&message->base);
-    } else {
+    entry->is_blocked = crash_config_is_blocked(object_crash_subject(&entry->object));
+    entry->is_resident =
+        entry->is_blocked || !objects_are_packed(kind) || is_sealed(objects, kind, row);
+    if (is_route(kind)) {
+        (void)policy_table_bind(&objects->policies, entry->id, message);
+    }
+    entry_resolve(objects, entry);
+    if (!entry->is_resident) {
         record.value_len = sizeof(head) + row->value_len;
         record.value = bytes = mem_grow(NULL, record.value_len, 1);
         memcpy(bytes, &head, sizeof(head));
@@ -277,6 +321,11 @@ const struct object *objects_stored(const struct object *object)
     }
     stored->message->status = object->message->status;
     return stored;
+}
+
+const struct effective_route *objects_effective(const struct object *object)
+{
+    return object != NULL ? entry_of(object)->effective : NULL;
 }
 
 void objects_hold_status(struct objects *objects, const struct object *object)
@@ -357,6 +406,40 @@ void objects_unpin(struct objects *objects, const struct object *object)
 
 /* ---- rows in, objects out ---- */
 
+/* Makes the entry the `before` of a change. */
+static void entry_retire(struct objects *objects, struct entry *entry)
+{
+    objects_drop_status(objects, &entry->object);
+    entry_remove(objects, entry);
+    entry->is_replaced = true;
+    if (entry->position != 0) {
+        objects->loaded[entry->position - 1] = NULL;
+    }
+}
+
+/* A Policy that exists but cannot be used closes its routes, even if the table lacks it. */
+static void store_policy(struct objects *objects, const struct kind *kind, const struct row *row,
+                         const struct entry *now, bool lacks_key)
+{
+    char id[ROW_ID_MAX + 1];
+    (void)snprintf(id, sizeof(id), "%.*s", (int)row->id_len, row->id);
+    struct route_policy *policy = NULL;
+    if (now != NULL) {
+        CRASH_SCOPE(object_crash_subject(&now->object));
+        policy = route_policy_new(id, now->object.message,
+                                  lacks_key ? "has secrets that no cluster key decrypts" : NULL);
+    } else if (row_is_live(row)) {
+        policy = route_policy_new(id, NULL, "cannot be read");
+    } else if ((row->flags & (ROW_TOMBSTONE | ROW_GONE)) == 0) {
+        struct object_message *message = NULL;
+        int rc = unpack(objects, kind, row, &message, &lacks_key, NULL);
+        policy = route_policy_new(id, rc == RC_OK ? message : NULL,
+                                  "is in quarantine; see skeinctl quarantine");
+        message_free(rc == RC_OK ? &message->base : NULL);
+    }
+    policy_table_put(&objects->policies, id, policy);
+}
+
 void objects_apply(struct objects *objects, const struct row *row,
                    struct objects_change *ret_change)
 {
@@ -374,19 +457,57 @@ void objects_apply(struct objects *objects, const struct row *row,
     struct kind_table *table = &objects->kinds[row->kind];
     struct entry *before = entry_find(objects, kind, row->id, row->id_len);
     if (before != NULL) {
-        objects_drop_status(objects, &before->object);
-        entry_remove(objects, before);
-        before->is_replaced = true;
-        if (before->position != 0) {
-            objects->loaded[before->position - 1] = NULL;
-        }
+        entry_retire(objects, before);
     }
-    struct entry *now = row_is_live(row) ? entry_store(objects, kind, row) : NULL;
+    bool lacks_key = false;
+    struct entry *now = row_is_live(row) ? entry_store(objects, kind, row, &lacks_key) : NULL;
+    if (kind->descriptor == &skein__policy__descriptor) {
+        store_policy(objects, kind, row, now, lacks_key);
+    } else if (is_route(kind) && now == NULL && before != NULL) {
+        (void)policy_table_bind(&objects->policies, before->id, NULL);
+    }
     if (now == NULL) {
         packed_map_remove(&table->records, row->id, row->id_len);
     }
     ret_change->now = now != NULL ? &now->object : NULL;
     ret_change->before = before != NULL ? &before->object : NULL;
+}
+
+const struct policy_table *objects_policies(const struct objects *objects)
+{
+    return &objects->policies;
+}
+
+bool objects_are_outdated(const struct objects *objects)
+{
+    return objects->policies.scans != NULL;
+}
+
+void objects_update_next(struct objects *objects, struct objects_change *ret_change)
+{
+    const struct kind *kind = kind_by_name("Route");
+    char *id = policy_table_scan(&objects->policies);
+    *ret_change = (struct objects_change){.objects = objects, .mark = objects_mark(objects)};
+    if (!policy_table_scan_continues(&objects->policies,
+                                     objects_next_id(objects, kind, true, id))) {
+        return;
+    }
+    struct entry *before = entry_find(objects, kind, id, strlen(id));
+    const struct object *written = objects_stored(&before->object);
+    if (!policy_table_bind(&objects->policies, id, written->message)) {
+        return;
+    }
+    entry_retire(objects, before);
+    const struct record_head head = {written->modified_hlc - written->created_hlc, written->writer,
+                                     written->modified_hlc};
+    struct entry *now =
+        entry_new(kind, id, strlen(id), (void *)message_copy(&written->message->base), &head);
+    now->is_resident = before->is_resident;
+    now->is_blocked = before->is_blocked;
+    entry_resolve(objects, now);
+    entry_add(objects, now);
+    ret_change->now = &now->object;
+    ret_change->before = &before->object;
 }
 
 void objects_change_done(struct objects_change *change)

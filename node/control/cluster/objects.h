@@ -16,7 +16,9 @@
 #include "node/base/crash_config.h"
 #include "proto/object.h"
 
+struct effective_route;
 struct objects;
+struct policy_table;
 
 struct row_seal;
 
@@ -40,13 +42,22 @@ void objects_apply(struct objects *objects, const struct row *row,
                    struct objects_change *ret_change);
 void objects_change_done(struct objects_change *change);
 
+/* After a Policy has changed, its Routes are outdated. Each call of objects_update_next examines
+ * one Route, and may replace it as objects_apply does. */
+bool objects_are_outdated(const struct objects *objects);
+void objects_update_next(struct objects *objects, struct objects_change *ret_change);
+const struct policy_table *objects_policies(const struct objects *objects);
+
 const struct object *objects_find(const struct objects *objects, const struct kind *kind,
                                   const char *id);
 
-/* The table holds a stand-in (proto/compat/stand_in.h) for an object that is blocked because it
- * crashed nodes. This returns the object as it is stored, with the status of `object`, for code
- * that only shows or copies it. `object` is from the table, or NULL. */
+/* The table holds the effective form (proto/route_policy.h) of a Route that has Policies, and a
+ * stand-in (proto/compat/stand_in.h) for an object that is blocked because it crashed nodes. This
+ * returns the object as it is stored, with the status of `object`, for code that only shows or
+ * copies it. `object` is from the table, or NULL. */
 const struct object *objects_stored(const struct object *object);
+/* Returns NULL unless the object is a Route with Policies. `object` is from the table, or NULL. */
+const struct effective_route *objects_effective(const struct object *object);
 
 /* Returns 0 for NULL and for an object that is not stored yet. */
 uint64_t object_crash_subject(const struct object *object);

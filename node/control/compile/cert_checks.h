@@ -59,4 +59,7 @@ struct faults;
 MUST_CHECK bool check_tls(struct cert_checks *checks, const struct kind *kind,
                           const ProtobufCMessage *message, struct faults *faults);
 
+/* The part of check_tls that can fail for an effective Route whose sources have each passed it. */
+void check_merged_tls(const Skein__RouteSpec *spec, struct faults *faults);
+
 #endif

@@ -8,6 +8,7 @@
 #include "node/control/compile/compile.h"
 #include "node/control/compile/compile_tls.h"
 #include "proto/fault.h"
+#include "proto/route_policy.h"
 #include "proto/validate/route_auth.h"
 #include "proto/validate/validate.h"
 
@@ -203,6 +204,15 @@ static void check_settings(const Skein__SettingsSpec *spec, struct faults *fault
     faults_leave(faults, mark);
 }
 
+void check_merged_tls(const Skein__RouteSpec *spec, struct faults *faults)
+{
+    if (spec->tls != NULL && spec->tls->profile == SKEIN__TLS_PROFILE__Custom) {
+        size_t mark = faults_enter(faults, "spec");
+        check_route(spec->tls, spec->host, faults);
+        faults_leave(faults, mark);
+    }
+}
+
 bool check_tls(struct cert_checks *checks, const struct kind *kind, const ProtobufCMessage *message,
                struct faults *faults)
 {
@@ -212,14 +222,14 @@ bool check_tls(struct cert_checks *checks, const struct kind *kind, const Protob
     if (spec == NULL) {
         return known;
     }
-    size_t mark = faults_enter(faults, "spec");
+    const Skein__RouteSpec *route = route_fields_of(message);
+    size_t mark = faults_enter(faults, route_fields_path(message));
     if (kind->descriptor == &skein__certificate__descriptor) {
         known = check_certificate(checks, spec, faults);
-    } else if (kind->descriptor == &skein__route__descriptor) {
-        const Skein__RouteSpec *route = spec;
+    } else if (route != NULL) {
         check_route(route->tls, route->host, faults);
-        check_jwks(spec, faults);
-        check_jwt_secret(spec, faults);
+        check_jwks(route, faults);
+        check_jwt_secret(route, faults);
     } else if (kind->descriptor == &skein__tcp_route__descriptor) {
         check_route(((const Skein__TcpRouteSpec *)spec)->tls, "*", faults);
     } else if (kind->descriptor == &skein__backend__descriptor) {

@@ -10,6 +10,7 @@
 #include "proto/compat/stand_in.h"
 #include "proto/compat/unknown.h"
 #include "proto/fault.h"
+#include "proto/route_policy.h"
 #include "proto/validate/listener.h"
 #include "proto/validate/validate.h"
 
@@ -41,6 +42,7 @@ static const struct kind_effect {
     {"Route", EFFECT_REFUSED, "rejects its requests"},
     {"TcpRoute", EFFECT_REFUSED, "keeps its port closed"},
     {"UdpRoute", EFFECT_REFUSED, "keeps its port closed"},
+    {"Policy", EFFECT_REFUSED, "rejects the requests of the routes that it may cover"},
     {"Backend", EFFECT_REFUSED, "sends it no traffic"},
     {"Endpoint", EFFECT_REFUSED, "sends it no traffic"},
     {"Certificate", EFFECT_REFUSED, "does not use it"},
@@ -77,6 +79,9 @@ static char *validation_error(const struct kind *kind, const ProtobufCMessage *m
 char *unsupported_refusal(const struct object *object)
 {
     const ProtobufCMessage *message = &object->message->base;
+    if (effective_route_refusal(object->message) != NULL) {
+        return mem_strdup(effective_route_refusal(object->message));
+    }
     return object_is_unsupported(message) ? object_support_text(message)
                                           : validation_error(object->kind, message);
 }

@@ -101,6 +101,7 @@ static int pack_stored(const struct object *stored, ProtobufCBinaryData *out, st
             "guard: a rollback would restore %s %s, which crashed nodes; write without a guard",
             stored->kind->name, stored->id);
     }
+    stored = objects_stored(stored);
     if (object_is_unsupported(&stored->message->base)) {
         return err_set(
             err, RC_INVALID,

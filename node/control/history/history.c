@@ -270,7 +270,7 @@ static bool has_history(const struct recorder *recorder, const struct kind *kind
 {
     const struct admin_change *change = change_set_find(&recorder->changes, kind, id);
     const struct object *stored = objects_find(recorder->history->control->objects, kind, id);
-    return !is_managed(stored != NULL ? stored->message : NULL) ||
+    return !is_managed(stored != NULL ? objects_stored(stored)->message : NULL) ||
            !is_managed(change != NULL ? change->message : NULL);
 }
 

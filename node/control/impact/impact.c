@@ -10,6 +10,7 @@
 #include "node/base/timesrc.h"
 #include "node/control/compile/admission.h"
 #include "node/control/compile/compile.h"
+#include "node/control/impact/effective_changes.h"
 #include "node/control/impact/impact_int.h"
 #include "node/control/impact/protection.h"
 #include "node/control/ownership/ownership.h"
@@ -62,6 +63,7 @@ struct assessment {
     struct impact_progress *progress;
     bool owns_progress; /* until the first slice is complete */
     struct suspect_sweep sweep;
+    struct effective_changes effect;
     struct preview before;
     struct preview after;
     struct owner_view *owners; /* NULL unless a Node changes */
@@ -775,6 +777,26 @@ static void predict_statuses(void *state)
     }
 }
 
+static void apply_policies(void *state)
+{
+    struct assessment *assessment = state;
+    struct effective_changes *effect = &assessment->effect;
+    while (effective_changes_next(effect)) {
+        if (!cursor_continues(&assessment->cursor)) {
+            return;
+        }
+    }
+    assessment->after.changes = change_set_sort(effect->changes, effect->count);
+    assessment->after.claims = claim_write_make(assessment->parts.routing, effect->changes, 0);
+    assessment->suspects = suspects_new(&assessment->before, &assessment->after);
+}
+
+static void assess_overrides(void *state)
+{
+    struct assessment *assessment = state;
+    losses_from_overrides(&assessment->losses, &assessment->after, &assessment->effect);
+}
+
 static void collect_claims(void *state)
 {
     struct assessment *assessment = state;
@@ -871,10 +893,13 @@ static void assessment_free(void *state)
     struct assessment *assessment = state;
     assessment->cursor = (struct impact_cursor){0};
     free_previews(assessment);
-    suspects_free(assessment->suspects);
+    if (assessment->suspects != NULL) {
+        suspects_free(assessment->suspects);
+    }
     owner_view_free(assessment->owners);
     claim_write_deinit(&assessment->after.claims);
     mem_free(assessment->after.changes.items);
+    effective_changes_deinit(&assessment->effect);
     json_decref(assessment->warnings);
     json_decref(assessment->statuses);
     if (assessment->owns_progress) {
@@ -909,9 +934,7 @@ static struct assessment *assessment_new(const struct impact_parts *parts,
                          .live = parts->routing,
                          .objects = parts->objects,
                          .owners = ownership_view(parts->ownership)};
-    assessment->after.changes = change_set_sort(request->changes, request->count);
-    assessment->after.claims = claim_write_make(parts->routing, request->changes, 0);
-    assessment->suspects = suspects_new(&assessment->before, &assessment->after);
+    effective_changes_init(&assessment->effect, parts->objects, request->changes, request->count);
     assessment->takeovers =
         (struct takeover_search){.before = &assessment->before,
                                  .after = &assessment->after,
@@ -926,10 +949,13 @@ static struct assessment *assessment_new(const struct impact_parts *parts,
 static json_t *predict_slice(const struct impact_parts *parts,
                              const struct admin_prediction *request, struct admin_slices *slices)
 {
-    static const impact_step steps[] = {collect_claims,   preview_owners, assess_lost_fields,
-                                        assess_edits,     add_changes,    add_exposures,
-                                        assess_routes,    describe_all,   add_subjects,
-                                        predict_statuses, free_previews,  NULL};
+    static const impact_step steps[] = {apply_policies, collect_claims,
+                                        preview_owners, assess_lost_fields,
+                                        assess_edits,   assess_overrides,
+                                        add_changes,    add_exposures,
+                                        assess_routes,  describe_all,
+                                        add_subjects,   predict_statuses,
+                                        free_previews,  NULL};
     struct admin_slices *paused =
         request->paused != NULL ? request->paused : &(struct admin_slices){0};
     if (paused->state == NULL) {

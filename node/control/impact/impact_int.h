@@ -275,6 +275,12 @@ bool losses_can_show(const struct loss_list *list, const struct object *route);
 /* A step. Compares each changed object with its stored version. */
 void losses_from_edits(struct loss_list *list, const struct preview *after);
 
+struct effective_changes;
+
+/* A step. Reports the new Routes that protect less than a stored Policy of theirs. */
+void losses_from_overrides(struct loss_list *list, const struct preview *after,
+                           const struct effective_changes *effect);
+
 void losses_from_takeover(struct loss_list *list, const struct preview *after,
                           const struct takeover *takeover);
 

@@ -6,6 +6,7 @@
 #include "admin/server/problem.h"
 #include "node/base/mem.h"
 #include "node/control/compile/admission.h"
+#include "node/control/impact/effective_changes.h"
 #include "node/control/impact/protection_rules.h"
 #include "node/control/routing/routing_tls.h"
 #include "proto/validate/route_tls.h"
@@ -235,6 +236,31 @@ void losses_from_edits(struct loss_list *list, const struct preview *after)
                                  trade_addresses(after, change, old, query);
         protection_compare(&query, old != NULL ? old->message->spec : NULL,
                            spec_of(change->message));
+    }
+}
+
+void losses_from_overrides(struct loss_list *list, const struct preview *after,
+                           const struct effective_changes *effect)
+{
+    for (const struct admin_change *change; (change = preview_next_change(after)) != NULL;) {
+        const struct effective_route *route = effective_changes_route(effect, change->position);
+        if (route == NULL || objects_find(after->objects, change->kind, change->id) != NULL) {
+            continue;
+        }
+        for (size_t i = 0; i < route->policies.count; i++) {
+            const struct route_policy *policy = route->policies.items[i];
+            char *fields = objects_find(after->objects, kind_by_name("Policy"), policy->id) != NULL
+                               ? policy_weakened_fields(route, policy,
+                                                        spec_after(after, "Settings", "default"))
+                               : NULL;
+            if (fields != NULL) {
+                char *cause = mem_printf("protection: %s would be weaker than in Policy %s", fields,
+                                         policy->id);
+                add(&(struct finding){.list = list, .kind = change->kind, .id = change->id}, cause);
+                mem_free(cause);
+                mem_free(fields);
+            }
+        }
     }
 }
 

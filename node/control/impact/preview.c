@@ -86,7 +86,11 @@ const struct object *preview_add(struct preview *preview, const struct kind *kin
     }
     item = mem_new(sizeof(*item));
     item->source = source;
-    if (change != NULL) {
+    if (change != NULL && change->role == ADMIN_REPEAT) { /* only its Policies change */
+        item->object = *stored;
+        item->object.id = change->id;
+        item->object.message = unconst(change->message);
+    } else if (change != NULL) {
         uint64_t hlc = (UINT64_MAX >> 1) + change->position; /* later than any stored write */
         item->stamped = routing_stamp_claims(preview->live, &preview->claims, stored, change);
         item->object = (struct object){

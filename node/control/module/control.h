@@ -27,6 +27,7 @@
     X(tier) /* measures traffic for guards, and begins status.problems */                          \
     X(guards)                                                                                      \
     X(oidc)                                                                                        \
+    X(policies)                                                                                    \
     X(history)                                                                                     \
     X(crash_guard)                                                                                 \
     X(reachability)                                                                                \

@@ -89,6 +89,8 @@ bool routing_is_flushing(const struct routing *routing);
 struct routing_source {
     bool (*is_paused)(void *ctx);
     void (*complete)(void *ctx);
+    /* Passes the result of objects_update_next to routing_change and to the modules. */
+    void (*update_next)(void *ctx);
     void *ctx;
 };
 void routing_use_source(struct routing *routing, struct routing_source source);

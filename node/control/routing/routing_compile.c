@@ -737,6 +737,11 @@ static void flush_blockers(struct routing *routing)
     }
 }
 
+static bool has_outdated_objects(const struct routing *routing)
+{
+    return routing->source.update_next != NULL && objects_are_outdated(routing->objects);
+}
+
 /* Opens the transaction, and marks everything that the changes affect. */
 static void flush_prepare(struct routing *routing)
 {
@@ -746,6 +751,11 @@ static void flush_prepare(struct routing *routing)
     }
     flush_blockers(routing);
     certs_follow_clock(routing);
+    while (has_outdated_objects(routing) && flush_takes_item(routing)) {
+        struct routing_mark mark = routing_mark(routing);
+        routing->source.update_next(routing->source.ctx);
+        routing_release(routing, mark);
+    }
     grants_flush(routing);
     while (routing->outdated_routes != NULL && !slice_is_over(&routing->flush)) {
         grants_update_next(routing);
@@ -874,10 +884,10 @@ static void flush(struct routing *routing, bool may_pause)
     bool is_overtaken = resumes && progress->compiled > 3 * all;
     progress->pause_count =
         may_pause && !is_overtaken ? progress->compiled + SLICE_ITEMS_MIN : SIZE_MAX;
-    if (!resumes || progress->has_news || !may_pause) {
+    if (!resumes || progress->has_news || !may_pause || has_outdated_objects(routing)) {
         flush_prepare(routing);
     }
-    if (routing->outdated_routes != NULL) {
+    if (routing->outdated_routes != NULL || has_outdated_objects(routing)) {
         progress->has_news = true; /* the next slice continues to prepare */
         return;
     }

@@ -364,6 +364,9 @@ void status_warn(const struct object *object, char *text)
     }
     const ProtobufCFieldDescriptor *warnings =
         protobuf_c_message_descriptor_get_field_by_name(type, "warnings");
+    if (warnings == NULL) {
+        warnings = protobuf_c_message_descriptor_get_field_by_name(type, "problems");
+    }
     char *status = (char *)message->status;
     size_t *count = (size_t *)(void *)(status + warnings->quantifier_offset);
     char ***list = (char ***)(void *)(status + warnings->offset);
@@ -498,6 +501,7 @@ void status_fill(const struct routing *routing, const struct gossip *core,
         message->status = (ProtobufCMessage *)route_status(routing, object);
         status_aliases(routing, core, object);
         status_oidc(routing, object);
+        status_siblings(routing, object);
         status_udp_warnings(routing, object);
         status_warn(object, path_pattern_warning((const Skein__RouteSpec *)message->spec));
         status_warn(object, path_replacement_warning((const Skein__RouteSpec *)message->spec));
@@ -528,6 +532,9 @@ void status_fill(const struct routing *routing, const struct gossip *core,
         status_listener(routing, object);
     } else if (descriptor == &skein__shard__descriptor) {
         message->status = (ProtobufCMessage *)status_shard(routing, object);
+    } else if (descriptor == &skein__policy__descriptor) {
+        message->status = mem_new(sizeof(Skein__PolicyStatus));
+        skein__policy_status__init((Skein__PolicyStatus *)message->status);
     } else if (descriptor == &skein__token__descriptor) {
         message->status = (ProtobufCMessage *)token_status(object);
     }

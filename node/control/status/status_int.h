@@ -48,4 +48,7 @@ void status_node_place(const struct routing *routing, uint64_t member, Skein__No
 
 Skein__ShardStatus *status_shard(const struct routing *routing, const struct object *object);
 
+/* Adds a problem if the Route protects less than another one of its host. */
+void status_siblings(const struct routing *routing, const struct object *object);
+
 #endif

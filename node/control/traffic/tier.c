@@ -376,20 +376,18 @@ int tier_query(void *ctx, enum admin_tier_query query, json_t *params, admin_jso
 
 /* ---- status ---- */
 
-static char **problems_of(const struct tier *tier, const struct object *route, size_t *ret_count)
+static void add_problems(const struct tier *tier, const struct object *route, char ***texts,
+                         size_t *count)
 {
     json_t *problems = json_array();
     json_t *failures = failures_of(&tier->reports, route->kind->name, route->id);
     status_backend_problems(tier->control->routing, route, tier->backend_problems, problems);
     (void)json_array_extend(problems, failures); /* NULL adds nothing */
     json_decref(failures);
-    *ret_count = json_array_size(problems);
-    char **texts = *ret_count > 0 ? mem_array(*ret_count, sizeof(*texts)) : NULL;
-    for (size_t i = 0; i < *ret_count; i++) {
-        texts[i] = mem_strdup(json_string_value(json_array_get(problems, i)));
+    for (size_t i = 0; i < json_array_size(problems); i++) {
+        status_append(texts, count, mem_strdup(json_string_value(json_array_get(problems, i))));
     }
     json_decref(problems);
-    return texts;
 }
 
 static void tier_status(const void *self, const struct object *object)
@@ -397,10 +395,10 @@ static void tier_status(const void *self, const struct object *object)
     const struct tier *tier = self;
     if (object->kind->descriptor == &skein__route__descriptor) {
         Skein__RouteStatus *status = (Skein__RouteStatus *)object->message->status;
-        status->problems = problems_of(tier, object, &status->n_problems);
+        add_problems(tier, object, &status->problems, &status->n_problems);
     } else if (kind_is_port_route(object->kind)) {
         Skein__TcpRouteStatus *status = (Skein__TcpRouteStatus *)object->message->status;
-        status->problems = problems_of(tier, object, &status->n_problems);
+        add_problems(tier, object, &status->problems, &status->n_problems);
     } else if (kind_is_backend(object->kind) &&
                json_object_get(tier->changes, object->id) == NULL) {
         /* The response to a write shows the warnings, and that write may have been the repair. */

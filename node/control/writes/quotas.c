@@ -86,15 +86,15 @@ static uint64_t quota_limit(const struct quota_sources *from, size_t item)
 
 /* ---- writes ---- */
 
-static struct quota_growth *growth_of(struct quotas *quotas, const char *id)
+static struct quota_growth *growth_of(struct quota_growth **growths, const char *id)
 {
     unsigned len = (unsigned)strcspn(id, "/");
     struct quota_growth *growth = NULL;
-    HASH_FIND(hh, quotas->checked, id, len, growth);
+    HASH_FIND(hh, *growths, id, len, growth);
     if (growth == NULL) {
         growth = mem_new(sizeof(*growth) + len + 1);
         memcpy(growth->name, id, len);
-        HASH_ADD_KEYPTR(hh, quotas->checked, growth->name, len, growth);
+        HASH_ADD_KEYPTR(hh, *growths, growth->name, len, growth);
     }
     return growth;
 }
@@ -145,23 +145,36 @@ static const void *spec_after(const struct admin_change *change, const void *sto
     return message != NULL ? message->spec : NULL;
 }
 
+void quotas_measure(const struct quotas *quotas, const struct admin_change *change,
+                    struct quota_growth **growths)
+{
+    const struct object *stored = objects_find(quotas->control->objects, change->kind, change->id);
+    struct namespace_usage *usage = &growth_of(growths, change->id)->usage;
+    census_measure(change->id, (const void *)change->message, 1, usage);
+    census_measure(change->id, stored != NULL ? stored->message : NULL, -1, usage);
+}
+
+void quota_growth_free(struct quota_growth *growths)
+{
+    HASH_FREE_ALL(growths, mem_free);
+}
+
 int quotas_check(struct quotas *quotas, const struct admin_change *changes, size_t count,
-                 struct err_info *err)
+                 const struct quota_growth *further, struct err_info *err)
 {
     HASH_FREE_ALL(quotas->checked, mem_free);
     if (admin_changes_only_delete(changes, count) || changes[0].quota == ADMIN_QUOTA_NONE) {
         return RC_OK;
     }
+    for (; further != NULL; further = further->hh.next) {
+        growth_of(&quotas->checked, further->name)->usage = further->usage;
+    }
     const struct admin_change *settings_change = NULL;
     for (const struct admin_change *change = changes; change < changes + count; change++) {
         if (change->kind->namespaced) {
-            const struct object *stored =
-                objects_find(quotas->control->objects, change->kind, change->id);
-            struct namespace_usage *usage = &growth_of(quotas, change->id)->usage;
-            census_measure(change->id, (const void *)change->message, 1, usage);
-            census_measure(change->id, stored != NULL ? stored->message : NULL, -1, usage);
+            quotas_measure(quotas, change, &quotas->checked);
         } else if (change->kind->descriptor == &skein__namespace__descriptor) {
-            growth_of(quotas, change->id)->namespace_change = change;
+            growth_of(&quotas->checked, change->id)->namespace_change = change;
         } else if (change->kind->descriptor == &skein__settings__descriptor) {
             settings_change = change;
         }

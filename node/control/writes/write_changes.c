@@ -15,6 +15,7 @@
 #include "node/control/routing/routing_tcp.h"
 #include "node/control/status/placement.h"
 #include "node/control/writes/quotas.h"
+#include "node/control/writes/write_policies.h"
 #include "node/control/writes/writes.h"
 #include "proto/compat/lockout.h"
 #include "store/writer.h"
@@ -58,9 +59,30 @@ static int add_public_part(const struct kind *kind, const ProtobufCMessage *mess
                          change->value_len, ROW_VALUE_MAX);
 }
 
+/* Returns a copy of the message with the ages of its claims, or NULL if it needs none. What a Route
+ * claims depends on its effective form. */
+static ProtobufCMessage *stamp_claims(const struct control *control,
+                                      const struct claim_write *write,
+                                      const struct admin_change *change,
+                                      const struct admin_change *effective)
+{
+    struct object_message *stamped = (void *)routing_stamp_claims(
+        control->routing, write, objects_find(control->objects, change->kind, change->id),
+        effective);
+    if (stamped == NULL || effective->message == change->message) {
+        return (ProtobufCMessage *)stamped;
+    }
+    struct object_message *written = (void *)message_copy(change->message);
+    mem_free(written->metadata->claims);
+    written->metadata->claims = stamped->metadata->claims;
+    stamped->metadata->claims = NULL;
+    message_free(&stamped->base);
+    return &written->base;
+}
+
 static int pack_change(const struct control *control, const struct claim_write *write,
-                       const struct admin_change *change, struct gossip_change *ret_change,
-                       uint8_t **ret_bytes, struct err_info *err)
+                       const struct admin_change *change, const struct admin_change *effective,
+                       struct gossip_change *ret_change, uint8_t **ret_bytes, struct err_info *err)
 {
     *ret_change = (struct gossip_change){
         .kind = change->kind->number,
@@ -71,8 +93,7 @@ static int pack_change(const struct control *control, const struct claim_write *
         ret_change->flags = ROW_TOMBSTONE;
         return RC_OK;
     }
-    ProtobufCMessage *stamped = routing_stamp_claims(
-        control->routing, write, objects_find(control->objects, change->kind, change->id), change);
+    ProtobufCMessage *stamped = stamp_claims(control, write, change, effective);
     int rc = object_pack(change->kind, stamped != NULL ? stamped : change->message, ret_bytes,
                          &ret_change->value_len, err);
     if (rc == RC_OK && change->is_drained) {
@@ -128,7 +149,8 @@ static int check_node(struct control *control, size_t count, struct err_info *er
 }
 
 static int add_row(const struct control *control, const struct claim_write *write,
-                   const struct admin_change *change, struct row_batch *batch, struct err_info *err)
+                   const struct admin_change *change, const struct admin_change *effective,
+                   struct row_batch *batch, struct err_info *err)
 {
     struct gossip_change row;
     if (change->role == ADMIN_REPEAT) {
@@ -142,7 +164,7 @@ static int add_row(const struct control *control, const struct claim_write *writ
     if (rc != RC_OK) {
         return rc;
     }
-    rc = pack_change(control, write, change, &row, &bytes, err);
+    rc = pack_change(control, write, change, effective, &row, &bytes, err);
     if (rc == RC_OK) {
         row.flags |= change->is_generated ? ROW_GENERATED : 0;
         row.flags |= change->is_backdated ? ROW_BACKDATED : 0;
@@ -165,7 +187,14 @@ static bool must_free_space(const struct control *control, const struct admin_ch
 
 /* ---- staging: the work that depends only on objects, so that it can take several turns ---- */
 
-enum staging_phase { STAGE_LIMITS, STAGE_ROWS, STAGE_LISTS, STAGE_HISTORY, STAGE_DONE };
+enum staging_phase {
+    STAGE_POLICIES,
+    STAGE_LIMITS,
+    STAGE_ROWS,
+    STAGE_LISTS,
+    STAGE_HISTORY,
+    STAGE_DONE
+};
 
 struct staging_state {
     struct control *control;
@@ -178,6 +207,8 @@ struct staging_state {
     size_t position;
     int rc; /* an error ends the staging in its phase */
     struct err_info err;
+    struct effective_changes effect;
+    struct quota_growth *inherited; /* of the Routes that change only through their Policies */
     struct limited_set *sets;
     struct claim_write claims;
     struct row_batch batch;
@@ -203,6 +234,8 @@ static void staging_free(void *state)
     row_batch_deinit(&staging->batch);
     claim_write_deinit(&staging->claims);
     routing_limits_free(staging->sets);
+    effective_changes_deinit(&staging->effect);
+    quota_growth_free(staging->inherited);
     mem_free(staging);
 }
 
@@ -216,20 +249,38 @@ static struct admin_slices staging_new(struct control *control, const struct adm
     staging->changed = count_written(changes, count);
     staging->is_dry_run = is_dry_run;
     staging->claims = claim_write_make(control->routing, changes, 0);
+    effective_changes_init(&staging->effect, control->objects, changes, staging->changed);
     return (struct admin_slices){staging, staging_free};
+}
+
+static int check_limits(struct staging_state *staging, size_t index)
+{
+    const struct control *control = staging->control;
+    const struct admin_change *change = &staging->effect.changes[index];
+    size_t mark = objects_mark(control->objects);
+    int rc = write_policies_check(control, &staging->effect, index, &staging->err);
+    if (rc == RC_OK) {
+        rc = routing_limits_add(&staging->sets, control->routing, control->objects, change,
+                                &staging->err);
+    }
+    if (index < staging->changed) {
+        claim_write_add(&staging->claims, control->routing, index);
+    } else {
+        quotas_measure(control->quotas, change, &staging->inherited);
+        objects_release(control->objects, mark);
+    }
+    return rc;
 }
 
 static int stage_change(struct staging_state *staging, size_t index)
 {
     const struct control *control = staging->control;
     const struct admin_change *change = &staging->changes[index];
-    if (staging->phase == STAGE_LIMITS && index < staging->changed) {
-        claim_write_add(&staging->claims, control->routing, index);
-        return routing_limits_add(&staging->sets, control->routing, control->objects, change,
-                                  &staging->err);
-    }
     if (staging->phase == STAGE_ROWS && change->role != ADMIN_LIST) {
-        return add_row(control, &staging->claims, change, &staging->batch, &staging->err);
+        const struct admin_change *effective =
+            index < staging->changed ? &staging->effect.changes[index] : change;
+        return add_row(control, &staging->claims, change, effective, &staging->batch,
+                       &staging->err);
     }
     if (staging->phase == STAGE_LISTS && change->role == ADMIN_LIST) {
         const struct endpoint_lists *lists = conflicts_lists(control->conflicts);
@@ -246,6 +297,9 @@ static void end_phase(struct staging_state *staging)
 {
     struct control *control = staging->control;
     struct row_batch *batch = &staging->batch;
+    if (staging->phase == STAGE_ROWS) {
+        write_policies_mark(control, &staging->effect, batch);
+    }
     if (staging->phase == STAGE_LIMITS) {
         struct member_version oldest;
         bool is_mixed = oldest_member(control->ops, control, &oldest);
@@ -277,7 +331,12 @@ static bool staging_run(struct staging_state *staging, enum staging_phase until,
     while (staging->rc == RC_OK && staging->phase < until) {
         if (staging->phase == STAGE_HISTORY) {
             staging->phase = history_record_next(staging->recorder) ? STAGE_HISTORY : STAGE_DONE;
-        } else if (staging->position < staging->count) {
+        } else if (staging->phase == STAGE_POLICIES) {
+            staging->phase =
+                effective_changes_next(&staging->effect) ? STAGE_POLICIES : STAGE_LIMITS;
+        } else if (staging->phase == STAGE_LIMITS && staging->position < staging->effect.count) {
+            staging->rc = check_limits(staging, staging->position++);
+        } else if (staging->phase != STAGE_LIMITS && staging->position < staging->count) {
             staging->rc = stage_change(staging, staging->position++);
         } else {
             end_phase(staging);
@@ -323,7 +382,8 @@ static int commit_staged(struct staging_state *staging, uint64_t *ret_token, str
     int rc = RC_OK;
     (void)staging_run(staging, STAGE_ROWS, 0);
     if (staging->phase != STAGE_LIMITS) {
-        rc = quotas_check(control->quotas, changes, staging->changed, err);
+        rc = quotas_check(control->quotas, staging->effect.changes, staging->changed,
+                          staging->inherited, err);
         rc = rc != RC_OK ? rc : vips_check_changes(control->vips, changes, staging->changed, err);
         rc = rc != RC_OK ? rc : placement_check(control->routing, changes, staging->changed, err);
     }

@@ -11,7 +11,7 @@ import pytest
 import yaml
 
 from support.admin_tls import Files, Secure
-from support.api import apply, backend, route, tcp_route, udp_route
+from support.api import apply, backend, policy, route, tcp_route, udp_route
 from support.browser import Browser
 from support.client import Load
 from support.cluster import Cluster
@@ -217,6 +217,15 @@ def test_a_udp_route_has_a_list_and_a_page(tier, page):
     page.click(".findings a")
     page.wait_text("#chain", "7 per client", "1 response per datagram")
     page.wait_text("#targets", f"udp://:{port}", "udp/dns")
+
+
+def test_a_route_shows_what_it_inherits(tier, page):
+    apply(tier, route("shop", "policy.test", "web", namespace="inherit"),
+          policy("office", {"allowFrom": ["192.0.2.0/24"]}, namespace="inherit"))
+    page.open(f"{tier[0].url}#kind=routes&open=inherit/shop")
+    page.wait_text("#chain", "192.0.2.0/24", "allowFrom", "inherit/office")
+    page.click("#chain table a")
+    page.wait_text("#definition", '"Policy"')
 
 
 def test_charts_zoom_together(tier, page):

@@ -45,11 +45,13 @@ class Request(NamedTuple):
 
 
 def document(name: str, spec: dict[str, Any]) -> dict[str, Any]:
-    """A route responds with its name."""
+    """A route responds with its name, and has it as a label."""
+    if name.startswith("policy"):
+        return {"kind": "Policy", "spec": spec, "metadata": {"name": name, "labels": {"generated": "yes"}}}
     if name != LISTENER:
         spec = {"host": HOST, **spec, "respond": {"body": f"default/{name}", **spec.get("respond", {})}}
     return {"kind": "Listener" if name == LISTENER else "Route", "spec": spec,
-            "metadata": {"name": name, "labels": {"generated": "yes"}}}
+            "metadata": {"name": name, "labels": {"generated": "yes", "name": name}}}
 
 
 class MatcherSite(Site):
@@ -393,3 +395,38 @@ def test_generated_edits(site, seed):
     assert not silent, str(silent[0])
     assert not wrong, str(wrong[0])
     assert counts["harmless-silent"] > counts["harmless-warned"] + counts["harmless-unproved"]
+
+
+def draw_policy(rng: random.Random, routes: Specs) -> dict[str, Any]:
+    names = ",".join(rng.sample(list(routes), rng.randint(1, len(routes))))
+    hosts = {"hosts": [rng.choice(HOSTS)]} if rng.random() < 0.4 else {}
+    fields = [basic("ann"), {"allowFrom": rng.choice(NETWORKS)}, {"denyFrom": rng.choice(NETWORKS)}, {"tls": MTLS},
+              {"tls": {"termination": "Edge"}}, {"timeouts": {"client": "9s"}}]
+    return {**hosts, "selector": f"name in ({names})", "route": rng.choice(fields)}
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_generated_policy_edits(site, seed):
+    rng = random.Random(seed)
+    openings = 0
+    for _ in range(8):
+        routes = {f"r{i}": draw_route(rng, rng.random() < 0.3) for i in range(rng.randint(2, 4))}
+        routes["root"] = {"host": HOST, "path": "/", "pathType": "Prefix"}
+        policies = {f"policy{i}": draw_policy(rng, routes) for i in range(3)}
+        site.write({})
+        site.write(routes | policies)
+        for _ in range(5):
+            before = routes | policies
+            edited_routes = draw_edit(rng, routes, True) if rng.random() < 0.4 else routes
+            requests = draw_requests(rng, routes, edited_routes)
+            if edited_routes is routes or rng.random() < 0.3:
+                policies = edited(policies, {f"policy{rng.randrange(3)}": rng.choice([None, draw_policy(rng, routes)])})
+            routes = edited_routes
+            old = site.send(requests)
+            warnings = site.write(routes | policies)
+            new = site.send(requests)
+            opened = [case for case in zip(requests, old, new) if case[1][0] in REFUSED and case[2][0] == 200]
+            assert warnings or not opened, str((opened[0], before, routes | policies))
+            assert not wrong_explanations(site, requests[:4], new)
+            openings += bool(opened)
+    assert openings > 0

@@ -20,6 +20,8 @@ from support.wait import until
 
 SETS = features.covering_sets()
 FILTERS = features.filter_names()
+# The routes to these endpoints get their features from a Policy, and must behave like the others.
+WITH_POLICY = ("http1-tls", "http2")
 # These headers depend on the time, the scheme or the framing.
 VARYING = {"date", "age", "cache-status", "ratelimit", "set-cookie", "strict-transport-security", "alt-svc",
            "content-length", "transfer-encoding", "connection", "keep-alive"}
@@ -120,7 +122,9 @@ def paths_of(site, number, protocols):
 
 def run_set(site, chosen, paths):
     records = Records(site)
-    site.apply(site.settings(chosen), *(site.route(name, chosen, name) for name in ENDPOINTS))
+    routes = [site.route(name, chosen, name) for name in ENDPOINTS if name not in WITH_POLICY]
+    site.apply(site.settings(chosen), *routes,
+               *(item for name in WITH_POLICY for item in site.route_with_policy(name, chosen, name)))
     assert_filters_run(site, "http1.site.test", chosen)
     results, credentials, seeds = [], set(), []
     for protocol, node, endpoint in paths:

@@ -1,0 +1,40 @@
+/*
+ * The Policies of each namespace, and those that each Route has been merged with. After a Policy
+ * changes, its Routes keep the earlier version until the table of objects binds them again, so
+ * that this work can take several turns. Thread: the control thread.
+ */
+#ifndef SKEIN_NODE_CONTROL_CLUSTER_POLICY_TABLE_H
+#define SKEIN_NODE_CONTROL_CLUSTER_POLICY_TABLE_H
+
+#include "proto/route_policy.h"
+
+/* Starts zeroed. */
+struct policy_table {
+    struct policy_entry *namespaces;
+    struct policy_entry *routes; /* only those that have a Policy */
+    struct policy_scan *scans;   /* of the namespaces whose Policies have changed */
+};
+
+void policy_table_deinit(struct policy_table *table);
+
+/* Stores a Policy, or removes it if `policy` is NULL, and starts a scan of its namespace. */
+void policy_table_put(struct policy_table *table, const char *id, struct route_policy *policy);
+
+/* `id` is a namespace or the id of an object in it. Neither function returns NULL. */
+const struct policy_list *policy_table_of_namespace(const struct policy_table *table,
+                                                    const char *id);
+const struct policy_list *policy_table_of_route(const struct policy_table *table, const char *id);
+
+/* Selects the current Policies for a Route, which is NULL if it has been deleted. Returns whether
+ * they differ from those that it had. */
+bool policy_table_bind(struct policy_table *table, const char *id,
+                       const struct object_message *route);
+
+/* Returns the position of the oldest scan, for the caller to advance, or NULL if there is none. It
+ * is the id of the last Route that was bound, and starts as "NAMESPACE/". */
+char *policy_table_scan(struct policy_table *table);
+/* Ends that scan if its position has left the namespace or `has_next` is false. Returns whether
+ * the scan continues. */
+bool policy_table_scan_continues(struct policy_table *table, bool has_next);
+
+#endif

@@ -1,0 +1,256 @@
+/*
+ * Problems are recorded when a Route changes, so the status of a Policy costs no scan.
+ */
+#include "node/control/policy/policies.h"
+
+#include "gossip/core/gossip.h"
+#include "gossip/net/gossip_net.h"
+#include "node/base/log.h"
+#include "node/base/mem.h"
+#include "node/control/cluster/objects.h"
+#include "node/control/cluster/policy_table.h"
+#include "node/control/conflicts/endpoint_lists.h"
+#include "node/control/module/module.h"
+#include "node/control/routing/reservation.h"
+#include "node/control/routing/routing_int.h"
+#include "node/control/status/status.h"
+#include "node/control/writes/write_policies.h"
+#include "proto/codec/json.h"
+#include "proto/codec/json_path.h"
+#include "proto/validate/route_auth.h"
+#include "proto/validate/validate.h"
+
+#include <string.h>
+
+enum { PROBLEMS_SHOWN = 5, MARKS_PER_TICK = 512 };
+
+struct policies {
+    struct control *control;
+    json_t *problems;  /* by the id of a Policy and then of a Route: what is wrong with the Route */
+    json_t *unchecked; /* the namespaces whose mark may be wrong */
+};
+
+/* ---- problems ---- */
+
+static void forget_problems(struct policies *policies, const struct object *route)
+{
+    const struct effective_route *effective = objects_effective(route);
+    for (size_t i = 0; effective != NULL && i < effective->policies.count; i++) {
+        const char *id = effective->policies.items[i]->id;
+        json_t *routes = json_object_get(policies->problems, id);
+        (void)json_object_del(routes, route->id);
+        if (json_object_size(routes) == 0) {
+            (void)json_object_del(policies->problems, id);
+        }
+    }
+}
+
+static void record_problems(struct policies *policies, const struct object *route)
+{
+    const struct effective_route *effective = objects_effective(route);
+    if (effective == NULL) {
+        return;
+    }
+    const struct control *control = policies->control;
+    const struct route *entry = NULL;
+    HASH_FIND_STR(control->routing->routes, route->id, entry);
+    const char *refusal = entry != NULL ? route_extra(entry)->refusal : NULL;
+    for (size_t i = 0; i < effective->policies.count; i++) {
+        const struct route_policy *policy = effective->policies.items[i];
+        char *fields = NULL;
+        json_t *text = NULL;
+        if (refusal != NULL) {
+            text = json_sprintf("is closed together with Policy %s: %s", policy->id, refusal);
+        } else {
+            fields = policy_weakened_fields(effective, policy, objects_settings(control->objects));
+        }
+        if (fields != NULL) {
+            text = json_sprintf("has less protection than Policy %s gives: %s", policy->id, fields);
+        }
+        if (text != NULL) {
+            (void)json_object_set_new(value_child(policies->problems, policy->id), route->id, text);
+        }
+        mem_free(fields);
+    }
+}
+
+static void policies_object_changed(void *self, const struct objects_change *change)
+{
+    forget_problems(self, change->before);
+    record_problems(self, change->now);
+}
+
+/* ---- status and explain ---- */
+
+/* Maps the path of each inherited field to the Policies that supply it. */
+static json_t *find_sources(const struct object *route, const struct effective_route *effective)
+{
+    json_t *sources = json_object();
+    effective_route_free(
+        effective_route_new(objects_stored(route)->message, &effective->policies, sources));
+    return sources;
+}
+
+static Skein__RouteSpec *public_spec(const struct effective_route *effective)
+{
+    struct object_message bare = effective->message;
+    bare.status = NULL;
+    struct object_message *copy = (void *)route_without_secrets(&bare.base);
+    void *spec = message_copy(copy != NULL ? copy->spec : bare.spec);
+    message_free((ProtobufCMessage *)copy);
+    return spec;
+}
+
+static void fill_route_status(const struct policies *policies, const struct object *route,
+                              const struct effective_route *effective)
+{
+    Skein__RouteStatus *status = (void *)route->message->status;
+    for (size_t i = 0; i < effective->policies.count; i++) {
+        const char *id = effective->policies.items[i]->id;
+        const json_t *text = json_object_get(json_object_get(policies->problems, id), route->id);
+        status_append(&status->policies, &status->n_policies, mem_strdup(id));
+        if (text != NULL && status->admitted) { /* otherwise a warning has the cause */
+            status_append(&status->problems, &status->n_problems,
+                          mem_printf("the route %s", text_of(text)));
+        }
+    }
+    status->effective = public_spec(effective);
+    json_t *sources = find_sources(route, effective);
+    status->inherited = mem_array(json_object_size(sources) + 1, sizeof(Skein__Pair *));
+    for (void *at = json_object_iter(sources); at != NULL;
+         at = json_object_iter_next(sources, at)) {
+        Skein__Pair *pair = status->inherited[status->n_inherited++] = mem_new(sizeof(*pair));
+        skein__pair__init(pair);
+        pair->key = mem_strdup(json_object_iter_key(at));
+        pair->value = mem_strdup(text_of(json_object_iter_value(at)));
+    }
+    json_decref(sources);
+}
+
+static void fill_policy_status(const struct policies *policies, const struct object *object)
+{
+    const struct route_policy *policy = policy_list_find(
+        policy_table_of_namespace(objects_policies(policies->control->objects), object->id),
+        object->id);
+    Skein__PolicyStatus *status = (void *)object->message->status;
+    status->has_routes = true;
+    status->routes = (uint32_t)policy->route_count;
+    if (policy->route_count == 0) {
+        status_warn(object, mem_strdup("the Policy applies to no Route of its namespace"));
+    }
+    json_t *routes = json_object_get(policies->problems, object->id);
+    void *at = json_object_iter(routes);
+    for (size_t i = 0; at != NULL && i < PROBLEMS_SHOWN; i++) {
+        status_warn(object, mem_printf("Route %s %s", json_object_iter_key(at),
+                                       text_of(json_object_iter_value(at))));
+        at = json_object_iter_next(routes, at);
+    }
+    if (at != NULL) {
+        status_warn(object, mem_printf("further Routes with problems: %zu",
+                                       json_object_size(routes) - PROBLEMS_SHOWN));
+    }
+}
+
+static void policies_status(const void *self, const struct object *object)
+{
+    if (objects_effective(object) != NULL) {
+        fill_route_status(self, object, objects_effective(object));
+    } else if (object->kind->descriptor == &skein__policy__descriptor) {
+        fill_policy_status(self, object);
+    }
+}
+
+static void policies_explain(const void *self, json_t *explanation)
+{
+    const struct policies *policies = self;
+    if (strncmp(text_at(explanation, "scheme"), "http", strlen("http")) != 0) {
+        return;
+    }
+    const struct object *route = objects_find(policies->control->objects, kind_by_name("Route"),
+                                              text_at(explanation, "route"));
+    const struct effective_route *effective = objects_effective(route);
+    if (effective == NULL) {
+        return;
+    }
+    json_t *ids = json_array();
+    for (size_t i = 0; i < effective->policies.count; i++) {
+        (void)json_array_append_new(ids, json_string(effective->policies.items[i]->id));
+    }
+    Skein__RouteSpec *spec = public_spec(effective);
+    (void)json_object_set_new(explanation, "policies", ids);
+    (void)json_object_set_new(explanation, "effective", message_to_json(&spec->base));
+    (void)json_object_set_new(explanation, "inherited", find_sources(route, effective));
+    message_free(&spec->base);
+}
+
+/* ---- marks ---- */
+
+void policies_row_applied(struct policies *policies, const struct row *row)
+{
+    const struct kind *kind = kind_by_number(row->kind);
+    if (kind != NULL && (kind->descriptor == &skein__policy__descriptor ||
+                         kind->descriptor == &skein__namespace__descriptor)) {
+        const char *id = (const char *)row->id;
+        const char *slash = memchr(id, '/', row->id_len);
+        size_t len = slash != NULL ? (size_t)(slash - id) : row->id_len;
+        if (name_is_label(id, len)) {
+            (void)json_object_setn_new(policies->unchecked, id, len, json_true());
+        }
+    }
+}
+
+/* Concurrent writes, or a write on an older node, can leave a mark wrong. Every node that sees
+ * this writes the same repair. */
+static void policies_tick(void *self, struct control *control)
+{
+    struct policies *policies = self;
+    if (json_object_size(policies->unchecked) == 0 || !control->may_generate ||
+        !gossip_writable(control->core) || gossip_is_paused(control->core) ||
+        reservation_blocks(control)) {
+        return;
+    }
+    struct row_batch batch = {0};
+    for (size_t i = 0; i < MARKS_PER_TICK && json_object_size(policies->unchecked) != 0; i++) {
+        const char *name = json_object_iter_key(json_object_iter(policies->unchecked));
+        size_t count = policy_table_of_namespace(objects_policies(control->objects), name)->count;
+        write_policies_mark_stored(control, name, count != 0, &batch);
+        (void)json_object_del(policies->unchecked, name);
+    }
+    for (size_t i = 0; i < batch.count; i++) { /* until a check finds the repair */
+        (void)json_object_set_new(policies->unchecked, batch.rows[i].id, json_true());
+    }
+    struct err_info err = {0};
+    if (batch.count != 0 && gossip_write(control->core, batch.rows, batch.count, gossip_net_now(),
+                                         &(uint64_t){0}, &err) != RC_OK) {
+        log_warn("namespaces with Policies cannot be marked for older nodes", "reason=\"%s\"",
+                 err.text);
+    }
+    row_batch_deinit(&batch);
+}
+
+/* ---- the module ---- */
+
+static int policies_start(struct control *control, struct err_info *err UNUSED)
+{
+    control->policies = mem_new(sizeof(struct policies));
+    *control->policies = (struct policies){control, json_object(), json_object()};
+    return RC_OK;
+}
+
+static void policies_free(void *self)
+{
+    struct policies *policies = self;
+    json_decref(policies->problems);
+    json_decref(policies->unchecked);
+    mem_free(policies);
+}
+
+MODULE(policies) = {
+    .start = policies_start,
+    .stage = MODULE_BEFORE_LOAD,
+    .object_changed = policies_object_changed,
+    .tick = policies_tick,
+    .status = policies_status,
+    .explain = policies_explain,
+    .free = policies_free,
+};

@@ -1,0 +1,95 @@
+/*
+ * Reports a Route that protects less than another Route of its host and namespace. Routes inherit
+ * nothing from each other, which users of other routers do not expect.
+ */
+#include "node/control/status/status_int.h"
+
+#include "admin/server/show.h"
+#include "node/base/mem.h"
+#include "node/control/compile/admission.h"
+#include "node/control/routing/routing_int.h"
+#include "node/control/status/status.h"
+#include "proto/validate/route_tls.h"
+
+#include <string.h>
+
+/* These limit the cost of one status on a large host. */
+enum { VISITED_MAX = 1024, COMPARED_MAX = 32, FIRST_REDIRECT_STATUS = 300 };
+
+static bool serves_content(const Skein__RouteSpec *spec)
+{
+    static const char challenges[] = "/.well-known/acme-challenge";
+    if (spec->path != NULL && strncmp(spec->path, challenges, strlen(challenges)) == 0) {
+        return false; /* a CA asks for these in plaintext */
+    }
+    return spec->n_to != 0 || (spec->respond != NULL && !spec->respond->close &&
+                               spec->respond->status < FIRST_REDIRECT_STATUS);
+}
+
+static bool restricts_subjects(const Skein__RouteTls *tls)
+{
+    const Skein__ClientAuth *auth = tls != NULL ? tls->client_auth : NULL;
+    return auth != NULL && (auth->n_subjects != 0 || auth->subject_pattern != NULL);
+}
+
+/* Returns the problem (mem_free), or NULL. The sibling terminates TLS. */
+static char *compare(const Skein__RouteSpec *spec, const struct route *sibling)
+{
+    const Skein__RouteSpec *other = route_spec(route_object(sibling));
+    const Skein__ClientAuth *auth = other->tls->client_auth;
+    const char *own = NULL;
+    const char *theirs = NULL;
+    if (route_accepts_plaintext(other)) {
+        return NULL;
+    }
+    if (spec->tls == NULL) {
+        own = "has no tls and is served only in plaintext";
+        theirs = "requires TLS";
+    } else if (auth != NULL && auth->policy == SKEIN__CLIENT_AUTH__POLICY__Required &&
+               route_accepts_plaintext(spec)) {
+        own = "accepts plaintext requests, which have no client certificate";
+        theirs = "requires one";
+    } else if (restricts_subjects(other->tls) && !restricts_subjects(spec->tls)) {
+        own = "accepts client certificates with any subject";
+        theirs = "restricts them in tls.clientAuth";
+    } else {
+        return NULL;
+    }
+    return mem_printf("the route %s, but Route %s of the host %s %s; " SHOW_POLICY_HINT, own,
+                      sibling->id, sibling->host->name, theirs);
+}
+
+static char *find_stronger_sibling(const struct route *entry, const Skein__RouteSpec *spec)
+{
+    char *problem = NULL;
+    size_t compared = 0;
+    const struct route *at = entry->host->routes;
+    for (size_t i = 0; at != NULL && i < VISITED_MAX && compared < COMPARED_MAX && problem == NULL;
+         i++, at = at->next) {
+        if (at != entry && at->terminates_tls && at->admitted && !at->refused &&
+            admission_same_namespace(at->id, entry->id)) {
+            compared++;
+            problem = compare(spec, at);
+        }
+    }
+    return problem;
+}
+
+void status_siblings(const struct routing *routing, const struct object *object)
+{
+    const Skein__RouteSpec *spec = route_spec(object);
+    Skein__RouteStatus *status = (void *)object->message->status;
+    const struct route *entry = NULL;
+    char *problem = NULL;
+    if (serves_content(spec)) {
+        HASH_FIND_STR(routing->routes, object->id, entry);
+    }
+    for (; entry != NULL && problem == NULL; entry = route_extra(entry)->sibling) {
+        /* A route that names only the listener `http` is meant for plaintext. */
+        bool is_deliberate = spec->n_listeners != 0 && entry->excluded == BUILTIN_HTTPS;
+        if (entry->admitted && !entry->refused && !is_deliberate) {
+            problem = find_stronger_sibling(entry, spec);
+        }
+    }
+    status_append(&status->problems, &status->n_problems, problem);
+}

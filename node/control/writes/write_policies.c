@@ -1,0 +1,179 @@
+/*
+ * Validates effective Routes, and keeps the marks of namespaces in step with their Policies.
+ */
+#include "node/control/writes/write_policies.h"
+
+#include "gossip/core/gossip.h"
+#include "node/base/mem.h"
+#include "node/control/cluster/objects.h"
+#include "node/control/cluster/policy_table.h"
+#include "node/control/compile/admission.h"
+#include "node/control/compile/cert_checks.h"
+#include "node/control/conflicts/endpoint_lists.h"
+#include "node/control/routing/routing_int.h"
+#include "proto/compat/policy_mark.h"
+#include "proto/fault.h"
+#include "proto/validate/route_tls.h"
+#include "proto/validate/validate.h"
+
+#include <string.h>
+
+enum { NAMES_SIZE = 200 };
+
+/* ---- checks ---- */
+
+static int check_count(const struct control *control, const struct effective_changes *effect,
+                       const char *id, struct err_info *err)
+{
+    size_t count = effective_changes_policies(effect, id)->count;
+    if (count > NAMESPACE_POLICIES_MAX &&
+        count > policy_table_of_namespace(objects_policies(control->objects), id)->count) {
+        return err_set(err, RC_INVALID, "namespace %.*s would have %zu Policies; the limit is %d",
+                       (int)strcspn(id, "/"), id, count, NAMESPACE_POLICIES_MAX);
+    }
+    return RC_OK;
+}
+
+static int check_valid(const struct admin_change *change, const struct effective_route *route,
+                       struct err_info *err)
+{
+    struct faults faults;
+    faults_init(&faults);
+    object_validate(change->kind, change->message, &faults);
+    if (!faults_any(&faults)) {
+        check_merged_tls((const void *)route->message.spec, &faults);
+    }
+    int rc = faults_any(&faults) ? faults_err(&faults, RC_INVALID, err) : RC_OK;
+    faults_deinit(&faults);
+    if (rc == RC_OK) {
+        return rc;
+    }
+    struct buf names;
+    buf_init(&names, NAMES_SIZE);
+    for (size_t i = 0; i < route->policies.count; i++) {
+        (void)buf_printf(&names, "%s%s", i > 0 ? ", " : "", route->policies.items[i]->id);
+    }
+    rc = err_prefix(err, rc, "Route %s would be invalid with Policy %s", change->id,
+                    names.data != NULL ? names.data : route->policies.items[0]->id);
+    buf_deinit(&names);
+    return rc;
+}
+
+static unsigned tls_claims_of(const Skein__RouteTls *tls)
+{
+    return (unsigned)route_tls_terminates(tls) | (unsigned)route_tls_relays(tls) << 1 |
+           (unsigned)(tls != NULL && tls->certificate != NULL) << 2;
+}
+
+/* A Route that is not written keeps the ages of its claims. With the TLS of a Policy, it could
+ * therefore take the handshake of a shared host from a Route that had TLS first. */
+static int check_shared_hosts(const struct route *entry, const struct admin_change *change,
+                              struct err_info *err)
+{
+    unsigned claims = tls_claims_of(route_fields_of(change->message)->tls);
+    const Skein__RouteSpec *spec = route_spec(route_object(entry));
+    if (claims == 0 || claims == tls_claims_of(spec->tls)) {
+        return RC_OK;
+    }
+    for (; entry != NULL; entry = route_extra(entry)->sibling) {
+        for (const struct route *at = entry->host->routes; at != NULL; at = at->next) {
+            if (at->admitted && !admission_same_namespace(at->id, change->id) &&
+                tls_claims_of(route_spec(route_object(at))->tls) != 0) {
+                return err_set(err, RC_INVALID,
+                               "Route %s shares the host %s with TLS routes of another namespace, "
+                               "so a Policy cannot change its termination or certificate; set "
+                               "these fields in the Route first",
+                               change->id, entry->host->name);
+            }
+        }
+    }
+    return RC_OK;
+}
+
+int write_policies_check(const struct control *control, const struct effective_changes *effect,
+                         size_t index, struct err_info *err)
+{
+    const struct admin_change *change = &effect->changes[index];
+    if (change->kind->descriptor == &skein__policy__descriptor) {
+        return check_count(control, effect, change->id, err);
+    }
+    const struct route *entry = NULL;
+    if (change->role == ADMIN_REPEAT) {
+        HASH_FIND_STR(control->routing->routes, change->id, entry);
+    }
+    int rc = entry != NULL && entry->admitted ? check_shared_hosts(entry, change, err) : RC_OK;
+    const struct effective_route *route = effective_changes_route(effect, index);
+    /* A route that is closed already must not prevent the repair of its Policies. */
+    if (rc != RC_OK || route == NULL || effective_route_refusal(&route->message) != NULL ||
+        (entry != NULL && route_extra(entry)->refusal != NULL)) {
+        return rc;
+    }
+    return check_valid(change, route, err);
+}
+
+/* ---- marks ---- */
+
+void write_policies_mark_stored(const struct control *control, const char *namespace_,
+                                bool has_policies, struct row_batch *batch)
+{
+    uint16_t kind = kind_by_name("Namespace")->number;
+    const struct row *row = gossip_find(control->core, kind, namespace_, strlen(namespace_));
+    ProtobufCBinaryData value = {0};
+    ProtobufCBinaryData next;
+    if (row != NULL && row_is_live(row)) {
+        value = (ProtobufCBinaryData){row->value_len, unconst(row->value)};
+    }
+    if (policy_mark_set(namespace_, value, has_policies, &next)) {
+        /* The row loses to a concurrent edit of the Namespace, which then gets the mark. */
+        row_batch_add(batch, &(struct gossip_change){.kind = kind,
+                                                     .flags = ROW_GENERATED,
+                                                     .id = namespace_,
+                                                     .value = next.data,
+                                                     .value_len = next.len});
+        mem_free(next.data);
+    }
+}
+
+static void mark_row(struct row_batch *batch, struct gossip_change *row, bool has_policies)
+{
+    ProtobufCBinaryData next;
+    if (policy_mark_set(row->id, (ProtobufCBinaryData){row->value_len, unconst(row->value)},
+                        has_policies, &next)) {
+        batch->bytes += next.len - row->value_len;
+        mem_free(unconst(row->value));
+        row->value = next.data;
+        row->value_len = next.len;
+        row->flags &= ~(uint32_t)ROW_TOMBSTONE;
+        row->flags |= next.data == NULL ? ROW_TOMBSTONE : 0;
+    }
+}
+
+void write_policies_mark(const struct control *control, const struct effective_changes *effect,
+                         struct row_batch *batch)
+{
+    if (effect->items == NULL) {
+        return;
+    }
+    uint16_t kind = kind_by_name("Namespace")->number;
+    json_t *marked = json_object();
+    for (size_t i = 0; i < batch->count; i++) {
+        struct gossip_change *row = &batch->rows[i];
+        if (row->kind == kind) {
+            mark_row(batch, row, effective_changes_policies(effect, row->id)->count != 0);
+            (void)json_object_set_new(marked, row->id, json_true());
+        }
+    }
+    for (size_t i = 0; i < effect->written_count; i++) {
+        const struct admin_change *change = &effect->written[i];
+        size_t len = strcspn(change->id, "/");
+        if (change->kind->descriptor == &skein__policy__descriptor &&
+            json_object_getn(marked, change->id, len) == NULL) {
+            char *name = mem_printf("%.*s", (int)len, change->id);
+            write_policies_mark_stored(control, name,
+                                       effective_changes_policies(effect, name)->count != 0, batch);
+            (void)json_object_set_new(marked, name, json_true());
+            mem_free(name);
+        }
+    }
+    json_decref(marked);
+}

@@ -1,0 +1,89 @@
+/*
+ * Decides which Policies apply to a Route, and merges them into the effective Route. The result
+ * depends only on the objects, so every node gets the same one. docs/guides/policies.md has the
+ * rules. Thread: pure; a policy and its references belong to one thread.
+ */
+#ifndef SKEIN_PROTO_ROUTE_POLICY_H
+#define SKEIN_PROTO_ROUTE_POLICY_H
+
+#include "proto/object.h"
+
+#include <jansson.h>
+
+enum { NAMESPACE_POLICIES_MAX = 128 };
+
+/* One version of a Policy. */
+struct route_policy {
+    Skein__Policy *message; /* a copy; NULL if the stored form is damaged */
+    struct selector *selector;
+    char *refusal;      /* why it closes its routes, or NULL */
+    size_t route_count; /* maintained by the table of policies */
+    size_t references;
+    unsigned rank;   /* the lowest one has precedence */
+    bool covers_all; /* this version cannot tell which routes it selects */
+    char id[];
+};
+
+/* `message` and `refusal` may be NULL. An invalid or unsupported Policy gets a refusal anyway. */
+struct route_policy *route_policy_new(const char *id, const struct object_message *message,
+                                      const char *refusal);
+bool route_policy_covers(const struct route_policy *policy, const struct object_message *route);
+
+/* Policies in order of precedence, with a reference to each. Zeroed is empty. */
+struct policy_list {
+    struct route_policy **items;
+    size_t count;
+};
+
+/* Replaces the policy with this id by `policy`, or removes it if that is NULL. */
+void policy_list_put(struct policy_list *list, const char *id, struct route_policy *policy);
+struct route_policy *policy_list_find(const struct policy_list *list, const char *id);
+/* Returns the policies that cover the Route, or all of them if `route` is NULL. */
+struct policy_list policy_list_select(const struct policy_list *list,
+                                      const struct object_message *route);
+bool policy_lists_equal(const struct policy_list *a, const struct policy_list *b);
+void policy_list_deinit(struct policy_list *list);
+
+/* A Route with the fields of its Policies. It borrows most of its parts, also from the Route. */
+struct effective_route {
+    struct object_message message; /* without a status */
+    struct policy_list policies;
+    void **blocks;
+    size_t block_count;
+};
+
+/* If `sources` is not NULL, it gets the id of the Policies that supply each field, by path. */
+struct effective_route *effective_route_new(const struct object_message *route,
+                                            const struct policy_list *policies, json_t *sources);
+/* The same Route as it would be if nothing overrode the fields of `policy`. */
+struct effective_route *effective_route_enforce(const struct effective_route *effective,
+                                                const struct route_policy *policy);
+void effective_route_free(struct effective_route *effective); /* NULL is accepted */
+
+/* Returns why a Policy closes this effective Route or a copy of it, or NULL. */
+const char *effective_route_refusal(const struct object_message *route);
+
+/* Returns why a Policy must not set this field of RouteSpec, or NULL if it may. */
+const char *policy_field_refusal(const ProtobufCFieldDescriptor *field);
+
+/* The RouteSpec in a Route or a Policy. NULL if there is none, as for other kinds. */
+static inline Skein__RouteSpec *route_fields_of(const void *message)
+{
+    const struct object_message *object = message;
+    if (object == NULL || object->spec == NULL) {
+        return NULL;
+    }
+    if (object->base.descriptor == &skein__policy__descriptor) {
+        return ((const Skein__Policy *)message)->spec->route;
+    }
+    return object->base.descriptor == &skein__route__descriptor ? (void *)object->spec : NULL;
+}
+
+/* The path of that RouteSpec in the document. */
+static inline const char *route_fields_path(const void *message)
+{
+    const ProtobufCMessage *object = message;
+    return object->descriptor == &skein__policy__descriptor ? "spec.route" : "spec";
+}
+
+#endif

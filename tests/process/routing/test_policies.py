@@ -1,0 +1,321 @@
+"""A Policy gives Routes its fields on every node, and the stored Routes stay as they were written."""
+
+import base64
+import json
+import socket
+
+import pytest
+
+from support import future, stored_rows
+from support.api import backend, documents, policy, route
+from support.origin import Origin
+from support.wait import SLOW, until
+from support.x509 import issue
+
+EDGE = {"termination": "Edge", "insecure": "Redirect"}
+OFFICE = {"allowFrom": ["192.0.2.0/24"]}
+USERS = {"auth": {"basic": {"users": "ann:{PLAIN}correct-horse-7\n"}}}
+LOGIN = {"Authorization": "Basic " + base64.b64encode(b"ann:correct-horse-7").decode()}
+MTLS = {"policy": "Required", "ca": issue("clients", issue("root")).document()["spec"]["chain"]}
+
+
+class Space:
+    """One namespace of the shared site, whose hosts end with its name."""
+
+    def __init__(self, site, name, address):
+        self.site, self.api, self.name, self.host = site, site.api, name, f"www.{name}.test"
+        site.apply(backend("web", address, namespace=name))
+
+    def route(self, name="a", labels=None, **spec):
+        item = route(name, spec.pop("host", self.host), "web", namespace=self.name, **spec)
+        item["metadata"]["labels"] = labels or {}
+        return item
+
+    def policy(self, fields, name="p", **selection):
+        return policy(name, fields, namespace=self.name, **selection)
+
+    def get(self, kind="routes", name="a"):
+        return self.api.get(kind, name, self.name)
+
+    def refusal(self, *objects, query="", status=422, headers=None):
+        return self.api.apply(documents(*objects), query, expect=status, headers=headers).text
+
+    def answer(self, path="/", host=None, **options):
+        """The status that both the owner and the other node give."""
+        (status,) = {node.get(host or self.host, path, **options).status for node in self.site}
+        return status
+
+    def tenant(self):
+        made = self.site.owner.ctl("token", "create", "--role", "editor", "-n", self.name, self.name)
+        return {"Authorization": f"Bearer {made.stdout.strip()}"}
+
+
+@pytest.fixture(name="web", scope="module")
+def fixture_web(site):
+    return site.closing(Origin("web"))
+
+
+@pytest.fixture(name="space")
+def fixture_space(site, web, unique):
+    return Space(site, unique, web.address)
+
+
+def test_a_policy_covers_present_and_later_routes_until_it_is_deleted(space):
+    space.site.apply(space.route(), space.route("other", host=f"other.{space.name}.test"))
+    version = space.get()["metadata"]["resourceVersion"]
+    space.site.apply(space.policy(OFFICE, hosts=[space.host.upper()]))
+    space.site.apply(space.route("api", path="/api"))
+    assert (space.answer(), space.answer("/api"), space.answer(host=f"other.{space.name}.test")) == (403, 403, 200)
+    stored = space.get()
+    assert "allowFrom" not in stored["spec"] and stored["metadata"]["resourceVersion"] == version
+    assert stored["status"]["inherited"] == {"allowFrom": f"{space.name}/p"}
+    assert space.get("policies", "p")["status"] == {"routes": 2}
+    assert space.api.call("GET", f"/v1/export?namespace={space.name}", expect=200).text.count("192.0.2.0") == 1
+    for command in (("explain", space.host), ("describe", "route", "a", "-n", space.name)):
+        shown = space.site.front.ctl(*command).stdout
+        assert "192.0.2.0/24" in shown and f"{space.name}/p" in shown, shown
+    space.api.write("PATCH", space.api.path("routes", "a", space.name), {"spec": {"priority": 1}},
+                    {"Content-Type": "application/merge-patch+json"})
+    space.api.delete("policies", "p", space.name)
+    assert (space.answer(), space.answer("/api")) == (200, 200)
+    assert "effective" not in space.get()["status"]
+
+
+@pytest.mark.parametrize("selection, covered", [
+    ({}, "abcd"), ({"selector": "tier=gold"}, "a"), ({"hosts": ["alias.{}"]}, "b"), ({"hosts": ["*.{}"]}, "ab"),
+    ({"hosts": ["**.{}"]}, "abcd"), ({"hosts": ["*.x.{}"]}, "cd"), ({"hosts": ["c.x.{}"]}, "c"),
+    ({"hosts": ["*.{}"], "selector": "!tier"}, "b"), ({"hosts": ["{}"]}, "")])
+def test_selection(space, web, selection, covered):
+    domain = f"{space.name}.test"
+    selection = json.loads(json.dumps(selection).replace('{}"', f'{domain}"'))
+    space.site.apply(space.route(labels={"tier": "gold"}), space.route("b", host=f"b.{domain}", aliases=[f"alias.{domain}"]),
+                     space.route("c", host=f"c.x.{domain}"), space.route("d", host=f"*.x.{domain}"),
+                     backend("web", web.address), route(space.name, f"foreign.{domain}", "web"),
+                     space.policy(OFFICE, **selection))
+    hosts = {"a": "www", "b": "b", "c": "c.x", "d": "d.x", "e": "foreign"}
+    assert "".join(name for name, host in hosts.items() if space.answer(host=f"{host}.{domain}") == 403) == covered
+    assert bool(space.get("policies", "p")["status"].get("problems")) == (not covered)
+
+
+def test_precedence(space):
+    def fields(name, **more):
+        return {"denyFrom": [f"10.{len(name)}.0.0/16"], "rateLimits": [{"requests": 1000 + len(name), "window": "1s"}],
+                "headers": {"response": [{"name": "X-Source", "value": name}]}, **more}
+
+    space.site.apply(
+        space.policy(fields("all", allowFrom=["10.0.0.0/8"], timeouts={"connect": "1s", "server": "1s", "client": "9s"},
+                            tls={"termination": "Edge", "acme": True, "clientAuth": MTLS},
+                            auth={"forward": {"backend": "web"}, "exempt": ["127.0.0.0/8"]}), "a-all"),
+        space.policy(fields("label", allowFrom=["127.0.0.0/8"], timeouts={"connect": "2s", "server": "8s"}), "b-label",
+                     selector="x"),
+        space.policy({"timeouts": {"connect": "3s"}}, "c-host", hosts=[space.host]),
+        space.policy({"timeouts": {"connect": "4s"}}, "d-host", hosts=["*"]),
+        space.route(labels={"x": "y"}, **fields("itself", **USERS),
+                    tls={"termination": "Edge", "insecure": "Allow", "certificate": "own"}))
+    status = space.get()["status"]
+    effective = status["effective"]
+    assert [name.split("/")[1] for name in status["policies"]] == ["c-host", "d-host", "b-label", "a-all"]
+    assert effective["timeouts"] == {"connect": "3s", "server": "8s", "client": "9s"}
+    assert effective["tls"] == {"termination": "Edge", "insecure": "Allow", "certificate": "own", "clientAuth": MTLS}
+    assert (effective["auth"], effective["allowFrom"]) == ({"basic": {}}, ["127.0.0.0/8"])
+    assert (len(effective["denyFrom"]), len(effective["rateLimits"])) == (3, 3)
+    assert status["inherited"]["denyFrom"] == f"{space.name}/b-label, {space.name}/a-all"
+    assert space.answer() == 401
+    assert space.site.front.get(space.host, headers=LOGIN).headers.get_all("X-Source") == ["itself"]
+
+
+@pytest.mark.parametrize("fields, selection, text", [
+    *(({name: value}, {}, f"spec.route.{name}") for name, value in {
+        "host": "a.test", "aliases": ["a.test"], "path": "/a", "pathForm": "Raw", "match": {"methods": ["GET"]},
+        "priority": 1, "listeners": ["http"], "shareHost": True, "to": [{"backend": "web"}], "respond": {},
+        "rateLimit": {"requests": 1}, "allowFrom": ["nonsense"], "timeouts": {"keepAlive": "1s"}}.items()),
+    ({"auth": {"jwt": {"jwks": "{}"}}}, {}, "spec.route.auth.jwt.jwks"), (None, {}, "spec.route"),
+    (OFFICE, {"hosts": ["a b"]}, "spec.hosts[0]"), (OFFICE, {"selector": "a in"}, "spec.selector"),
+    (OFFICE, {"selector": ""}, "spec.selector")])
+def test_bad_policies_are_refused(site, fields, selection, text):
+    assert text in site.api.apply(documents(policy("bad", fields, **selection)), expect=422).text
+
+
+def test_an_invalid_combination_is_refused_from_either_side(space):
+    passthrough = space.route(tls={"termination": "Passthrough"})
+    space.site.apply(passthrough)
+    expected = f"Route {space.name}/a would be invalid with Policy {space.name}/p: spec.auth"
+    assert expected in space.refusal(space.policy(USERS))
+    assert expected in space.refusal(space.policy(USERS), query="?dryRun")
+    space.site.apply(space.policy(USERS), space.route())
+    assert expected in space.refusal(passthrough)
+    assert space.answer() == 401
+
+
+def test_a_redirect_inherits_only_what_it_can_use(space):
+    moved = space.route(redirect={"host": "new.test"})
+    del moved["spec"]["to"]
+    space.site.apply(moved, space.policy({"interceptErrors": [500], "upgrades": False, "dropUnusualHeaders": True,
+                                          "cache": {}, "sticky": {}, **OFFICE}))
+    assert list(space.get()["status"]["inherited"]) == ["allowFrom"] and space.answer() == 403
+
+
+def test_secrets_are_sealed_kept_and_never_shown(space):
+    space.site.apply(space.route(), space.policy(USERS))
+    hidden = space.policy({"auth": {"basic": {"realm": "staff"}}})
+    shown = space.site.apply(hidden).text + space.api.apply(documents(space.policy(USERS)), "?dryRun").text
+    assert (space.answer(), space.answer(headers=LOGIN)) == (401, 200)
+    for command in (("get", "routes", "-o", "json"), ("get", "policies", "-o", "json"), ("export",),
+                    ("history", "policy", "p", "-o", "json")):
+        done = space.site.front.ctl(*command, "-n", space.name)
+        assert done.returncode == 0, done.stderr
+        shown += done.stdout
+    shown += space.api.call("POST", "/v1/explain", {"url": space.host}, expect=200).text
+    assert "staff" in shown and "correct-horse" not in shown
+    space.site.apply(space.policy({"auth": {"apiKey": {"keys": [{"name": "k", "key": "k3y-" + "9f2b" * 6}]}}}))
+    assert (space.answer(), space.answer(headers={"X-API-Key": "k3y-" + "9f2b" * 6})) == (401, 200)
+    assert "sha256" not in json.dumps(space.get())
+
+
+def test_strict_refuses_every_way_out_of_a_policy(space):
+    covered = space.route(labels={"x": "y"})
+    selection = {"hosts": [space.host], "selector": "x"}
+    space.site.apply(space.route(labels={"x": "y"}, **OFFICE))
+    space.api.apply(documents(covered, space.policy(OFFICE, **selection)), "?strict")
+    everyone = {"allowFrom": ["0.0.0.0/0"]}
+    for change in (space.policy(OFFICE, hosts=["other.test"]), space.policy(everyone, **selection), space.route(),
+                   space.route(labels={"x": "y"}, host=f"new.{space.name}.test"), space.route(labels={"x": "y"}, **everyone),
+                   space.route("new", labels={"x": "y"}, host=f"n.{space.name}.test", aliases=[space.host], path="/new", **everyone),
+                   space.route("unlabeled", path="/new"), space.policy(everyone, "a-first", hosts=[space.host])):
+        assert "spec.allowFrom" in space.refusal(change, query="?strict", status=409), change
+    path = space.api.path("policies", "p", space.name)
+    assert f"Route {space.name}/a loses protection" in space.api.write("DELETE", f"{path}?strict", expect=409).text
+    space.api.apply(documents(space.route("new", labels={"x": "y"}, path="/new")), "?strict")
+    assert (space.answer(), space.answer("/new")) == (403, 403)
+
+
+def test_an_override_is_a_problem_of_both_objects(space):
+    space.site.apply(space.policy(OFFICE), space.route(allowFrom=["127.0.0.0/8"]),
+                     space.route("stricter", path="/s", allowFrom=["192.0.2.1"]))
+    (problem,) = space.get("policies", "p")["status"]["problems"]
+    assert problem == f"Route {space.name}/a has less protection than Policy {space.name}/p gives: spec.allowFrom"
+    troubled = space.api.list("routes", f"?namespace={space.name}&troubled")
+    assert [item["metadata"]["name"] for item in troubled] == ["a"]
+    space.site.apply(space.route())
+    assert space.get("policies", "p")["status"] == {"routes": 2}
+    assert not space.api.list("routes", f"?namespace={space.name}&troubled")
+
+
+def test_rollback_and_guard_restore_what_was_written(space):
+    space.site.apply(space.route(), space.policy(OFFICE))
+    space.site.apply(space.policy({"denyFrom": ["10.0.0.0/8"]}))
+    done = space.site.owner.ctl("rollback", "policy", "p", "-n", space.name, "--yes")
+    assert done.returncode == 0, done.stderr
+    assert space.answer() == 403
+    space.site.apply(space.policy({"denyFrom": ["10.0.0.0/8"]}))
+    space.api.apply(documents(space.policy({"auth": {"forward": {"backend": "absent"}}}), space.route(priority=1)),
+                    "?guard=1m")
+    until(lambda: space.site.owner.get(space.host).status == 200, "the guard rolls back", 60, pause=0.005)
+    assert space.get()["spec"] == space.route()["spec"]
+    assert space.get()["status"]["effective"]["denyFrom"] == ["10.0.0.0/8"]
+
+
+def test_an_open_tunnel_ends_when_a_policy_refuses_its_client(space):
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        server.settimeout(10 * SLOW)
+        space.site.apply(backend("web", f"127.0.0.1:{server.getsockname()[1]}", namespace=space.name), space.route())
+        with socket.create_connection(("127.0.0.1", space.site.owner.http_port), 10 * SLOW) as client:
+            upgrade = "Connection: Upgrade\r\nUpgrade: websocket\r\n\r\n"
+            client.sendall(f"GET / HTTP/1.1\r\nHost: {space.host}\r\n{upgrade}".encode())
+            with server.accept()[0] as endpoint:
+                endpoint.recv(4096)
+                endpoint.sendall(f"HTTP/1.1 101 Switching Protocols\r\n{upgrade}".encode())
+                assert client.recv(4096).startswith(b"HTTP/1.1 101")
+                space.site.apply(space.policy(OFFICE))
+                with pytest.raises(ConnectionResetError):
+                    if client.recv(1) == b"":
+                        raise ConnectionResetError
+
+
+def test_a_tenant_gains_no_rights(space, web):
+    tenant = space.tenant()
+    space.site.apply(space.route(), space.route("b", path="/b"), backend("private", web.address),
+                     future.cluster_wide("Namespace", space.name, quota={"storedBytes": 8000}))
+    space.refusal(policy("p", OFFICE), headers=tenant, status=403)
+    large = {"errorPages": [{"status": 503, "body": "x" * 3000}]}
+    assert "storedBytes" in space.refusal(space.policy(large), headers=tenant)
+    foreign = {"auth": {"forward": {"backend": "private", "namespace": "default"}}}
+    space.api.apply(documents(space.policy(foreign)), headers=tenant)
+    assert space.answer() == 503 and space.get()["status"]["missingBackends"] == ["default/private"]
+    oidc = {"issuer": f"http://{web.address}", "clientId": "a", "clientSecret": ""}
+    space.api.apply(documents(space.policy({"auth": {"oidc": oidc}})), headers=tenant)
+    assert space.get("policies", "p")["metadata"]["writtenBy"] == "Tenant" and "writtenBy" not in space.get()["metadata"]
+    space.api.delete("policies", "p", space.name)
+    assert "the limit is 128" in space.refusal(*(policy(f"p{i}", OFFICE, namespace="many") for i in range(129)))
+
+
+def test_a_policy_takes_no_handshake_from_another_namespace(space):
+    space.site.apply(space.route(shareHost=True))
+    space.site.apply(route(space.name, space.host, "web", path="/b", shareHost=True, tls=EDGE))
+    assert "TLS routes of another namespace" in space.refusal(space.policy({"tls": EDGE}))
+
+
+@pytest.mark.parametrize("strong, weak, text", [
+    (EDGE, {}, "has no tls"), (EDGE, {"listeners": ["http"]}, None), (EDGE, {"tls": EDGE}, None),
+    ({**EDGE, "insecure": "Allow"}, {}, None),
+    ({**EDGE, "clientAuth": MTLS}, {"tls": {**EDGE, "insecure": "Allow"}}, "accepts plaintext"),
+    ({**EDGE, "clientAuth": {**MTLS, "subjects": ["CN=a"]}}, {"tls": EDGE}, "any subject")])
+def test_a_weaker_sibling_is_reported(space, strong, weak, text):
+    space.site.apply(space.route(tls=strong))
+    sibling = space.route("api", path="/api", **weak)
+    predicted = space.api.apply(documents(sibling), "?dryRun").text
+    printed = space.site.apply(sibling).text
+    problems = space.get(name="api")["status"].get("problems", [])
+    assert len(problems) == bool(text) and "problems" not in space.get()["status"]
+    if text:
+        assert text in problems[0] and problems[0] in printed and problems[0] in predicted
+        space.site.apply(space.policy({"tls": strong}), space.route("api", path="/api"))
+        assert "problems" not in space.get(name="api")["status"] and space.answer("/api") == 308
+
+
+def test_a_large_namespace_changes_whole(space):
+    hosts = [f"h{i}.{space.name}.test" for i in range(1500)]
+    space.site.apply(*(space.route(f"r{i:04}", host=host) for i, host in enumerate(hosts)))
+    space.api.apply(documents(space.policy(OFFICE)), ack=None)
+    until(lambda: space.site.owner.get(hosts[0]).status == 403, "the first route has the Policy")
+    assert space.site.owner.get(hosts[-1]).status == 403
+    assert space.get("policies", "p")["status"] == {"routes": len(hosts)}
+
+
+SPEC, ROUTE = future.SPEC, 3
+
+
+@pytest.mark.parametrize("edit, other_status, text", [
+    (lambda packed: packed, 200, None),
+    (future.field(SPEC, ROUTE, future.UNKNOWN), 200, "Policy default/p has fields"),
+    (future.field(SPEC, future.UNKNOWN), 503, "Policy default/p has fields"),
+    (lambda packed: future.stamp("0.4.0")(future.field(SPEC, ROUTE, 4, future.UNKNOWN)(packed)), 200, None),
+    (future.stamp("9.0.0"), 200, "requires Skein 9.0.0"),
+    (future.field(SPEC, ROUTE, 13, value=b"new syntax"), 200, "Policy default/p is not valid"),
+    (future.field(SPEC, ROUTE, 4, 16, value=1), 200, "spec.tls.acme"),  # valid, but not for the Route's address
+    (lambda packed: packed[:-1], 503, "Policy default/p cannot be read"),
+], ids=["intact", "field", "selection", "ignorable", "stamp", "invalid", "combination", "damaged"])
+def test_a_restart_keeps_routes_protected_or_closed(make_cluster, web, edit, other_status, text):
+    node = future.seed(make_cluster(1, workers=1)[0], [
+        backend("web", web.address), route("a", "a.test", "web", aliases=["127.0.0.1"]), route("b", "b.test", "web"),
+        policy("p", {**OFFICE, "tls": {"termination": "Edge", "insecure": "Allow"}}, hosts=["a.test"]),
+        policy("secret", USERS, namespace="team"), route("t", "t.test", "web", namespace="team"),
+    ], [("Policy", "default/p", edit)])
+    assert [node.get(host).status for host in ("a.test", "b.test", "t.test")] == [503 if text else 403, other_status, 401]
+    status = node.api.get("routes", "a")["status"]
+    assert status["admitted"] == (not text) and (text or "") in str(status)
+    node.api.apply(documents(policy("p", OFFICE, hosts=["a.test"])))
+    assert (node.get("a.test").status, node.get("b.test").status) == (403, 200)
+    node.end()
+    assert b"correct-horse" not in stored_rows.read(node.data, future.KINDS["Policy"], "team/secret")[1]
+
+
+def test_a_policy_whose_secrets_cannot_be_decrypted_closes_its_routes(make_cluster, web):
+    node = future.seed(make_cluster(1, workers=1)[0],
+                       [backend("web", web.address), route("a", "a.test", "web"), policy("p", USERS)], [])
+    node.end()
+    value = bytearray(stored_rows.read(node.data, future.KINDS["Policy"], "default/p")[1])
+    value[30] ^= 1
+    stored_rows.write(node.data, future.KINDS["Policy"], "default/p", bytes(value))
+    assert future.start(node).wait_ready().get("a.test", headers=LOGIN).status == 503
+    assert "no cluster key decrypts" in str(node.api.get("policies", "p")["status"]["problems"])
