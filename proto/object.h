@@ -59,7 +59,8 @@ struct object {
     const char *id;                 /* "name" or "namespace/name" */
     uint64_t created_hlc;
     uint64_t modified_hlc;
-    uint64_t writer; /* id of the node that wrote it last */
+    uint64_t writer;         /* id of the node that wrote it last */
+    uint64_t policy_subject; /* the crash subject of a Policy that is newer than this Route, or 0 */
 };
 
 /* Text that changes with every write of an object and is the same on every node. Returns ret. */

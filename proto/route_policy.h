@@ -16,8 +16,9 @@ enum { NAMESPACE_POLICIES_MAX = 128 };
 struct route_policy {
     Skein__Policy *message; /* a copy; NULL if the stored form is damaged */
     struct selector *selector;
-    char *refusal;      /* why it closes its routes, or NULL */
-    size_t route_count; /* maintained by the table of policies */
+    char *refusal;         /* why it closes its routes, or NULL */
+    size_t route_count;    /* maintained by the table of policies */
+    uint64_t modified_hlc; /* set by the table of objects, unless there is a refusal */
     size_t references;
     unsigned rank;   /* the lowest one has precedence */
     bool covers_all; /* this version cannot tell which routes it selects */

@@ -122,7 +122,10 @@ static bool is_read(const struct node *node, const struct row *row)
 
 static bool reread(void *ctx, const struct row *row)
 {
-    if (row_is_live(row) && (row->flags & ROW_SECRET) != 0 && row->kind != KEYS_ROW_KIND &&
+    /* A Policy in quarantine closes its routes. */
+    bool counts = row_is_live(row) || (row->kind == kind_by_name("Policy")->number &&
+                                       (row->flags & ROW_QUARANTINED) != 0);
+    if (counts && (row->flags & ROW_SECRET) != 0 && row->kind != KEYS_ROW_KIND &&
         (!is_read(ctx, row) || row_seal_split(row->value, row->value_len).public_part != NULL)) {
         on_applied(ctx, row, NULL);
     }

@@ -216,8 +216,7 @@ static void add_protection(struct table *table, const json_t *route)
         {"deny", "denyFrom", "denyPeers"},
         {"rateLimit", "rateLimit", "rateLimits"},
     };
-    const json_t *spec = value_at(route, "status.effective");
-    spec = spec != NULL ? spec : json_object_get(route, "spec");
+    const json_t *spec = json_object_get(route, "spec");
     struct buf cell;
     buf_init(&cell, CELL_BYTES_MAX);
     const char *policy = text_at_or(spec, "tls.clientAuth.policy", "Off");
@@ -349,10 +348,15 @@ static void print_table(struct cli *cli, const struct kind *kind, const json_t *
     json_t *object;
     json_array_foreach(items, i, object)
     {
-        add_row(&table, columns, object, with_namespace, cli->args.wide);
-        if (with_protection) {
-            add_protection(&table, object);
+        json_t *served = json_copy(object); /* a Route appears with the fields of its Policies */
+        if (value_at(object, "status.effective") != NULL) {
+            (void)json_object_set(served, "spec", value_at(object, "status.effective"));
         }
+        add_row(&table, columns, served, with_namespace, cli->args.wide);
+        if (with_protection) {
+            add_protection(&table, served);
+        }
+        json_decref(served);
         if (with_problems) {
             add_problems(&table, object, cli->args.wide);
         }

@@ -170,6 +170,23 @@ static bool is_route(const struct kind *kind)
     return kind->descriptor == &skein__route__descriptor;
 }
 
+/* A crash counts against the object that changed last. Otherwise a Policy could crash nodes twice
+ * for each of its Routes, and correcting it would lift no block. */
+static uint64_t newer_policy_subject(const struct object *route, const struct policy_list *policies)
+{
+    uint64_t newest_hlc = route->modified_hlc;
+    uint64_t subject = 0;
+    for (size_t i = 0; i < policies->count; i++) {
+        const struct route_policy *policy = policies->items[i];
+        if (policy->modified_hlc > newest_hlc) {
+            newest_hlc = policy->modified_hlc;
+            subject = crash_object_subject(kind_by_name("Policy")->number, policy->id,
+                                           strlen(policy->id), newest_hlc);
+        }
+    }
+    return subject;
+}
+
 /* Turns the message that was written into the one that the node serves. */
 static void entry_resolve(struct objects *objects, struct entry *entry)
 {
@@ -189,6 +206,7 @@ static void entry_resolve(struct objects *objects, struct entry *entry)
     }
     if (entry->effective != NULL) {
         object->message = &entry->effective->message;
+        object->policy_subject = newer_policy_subject(object, policies);
     }
     if (entry->is_blocked) {
         object->message = stand_in_new(object->kind, object->message);
@@ -428,6 +446,7 @@ static void store_policy(struct objects *objects, const struct kind *kind, const
         CRASH_SCOPE(object_crash_subject(&now->object));
         policy = route_policy_new(id, now->object.message,
                                   lacks_key ? "has secrets that no cluster key decrypts" : NULL);
+        policy->modified_hlc = policy->refusal == NULL ? now->object.modified_hlc : 0;
     } else if (row_is_live(row)) {
         policy = route_policy_new(id, NULL, "cannot be read");
     } else if ((row->flags & (ROW_TOMBSTONE | ROW_GONE)) == 0) {
@@ -597,6 +616,9 @@ uint64_t object_crash_subject(const struct object *object)
     if (object == NULL || object->writer == 0) {
         return 0;
     }
+    if (object->policy_subject != 0) {
+        return object->policy_subject;
+    }
     const ProtobufCMessageDescriptor *type = object->kind->descriptor;
     bool places_routes = type == &skein__shard__descriptor ||
                          type == &skein__namespace__descriptor ||
@@ -612,7 +634,7 @@ static uint64_t subject_at(struct objects *objects, const struct kind *kind, con
     struct record_head head;
     if (!packed_map_get(&objects->kinds[kind->number].records, id, strlen(id), &record) ||
         record.value_len == 0) {
-        return object_crash_subject(objects_find(objects, kind, id));
+        return object_crash_subject(objects_stored(objects_find(objects, kind, id)));
     }
     memcpy(&head, record.value, sizeof(head));
     return crash_object_subject(kind->number, id, strlen(id), head.modified_hlc);

@@ -18,6 +18,7 @@
 #include "node/control/keys/default_cert.h"
 #include "node/control/module/module.h"
 #include "node/control/status/status.h"
+#include "proto/compat/policy_mark.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -121,6 +122,20 @@ static bool is_generated_default(const struct conflicts *conflicts, const struct
     return is_generated;
 }
 
+/* A row that only marks a namespace for older nodes is not an edit. */
+static bool is_carrier(const struct row *row)
+{
+    const struct kind *kind = kind_by_name("Namespace");
+    struct object_message *message = NULL;
+    if (row->kind != kind->number || !row_is_live(row) ||
+        object_unpack(kind, row->value, row->value_len, &message, NULL) != RC_OK) {
+        return false;
+    }
+    bool carries = policy_mark_is_carrier(message);
+    message_free(&message->base);
+    return carries;
+}
+
 /* ---- what the core tells ---- */
 
 static void note_loser(struct conflicts *conflicts, const struct row *lost, const struct row *won)
@@ -192,7 +207,8 @@ static void conflicts_heard(void *self, const struct row *lost, const struct row
         return;
     }
     if (kind_by_number(lost->kind) != NULL && !is_generated_default(conflicts, lost) &&
-        !is_same(conflicts, lost, won) && !is_between_lists(conflicts, lost, &won->dot)) {
+        !is_carrier(lost) && !is_same(conflicts, lost, won) &&
+        !is_between_lists(conflicts, lost, &won->dot)) {
         note_loser(conflicts, lost, won);
     }
 }

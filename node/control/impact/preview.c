@@ -89,6 +89,7 @@ const struct object *preview_add(struct preview *preview, const struct kind *kin
     if (change != NULL && change->role == ADMIN_REPEAT) { /* only its Policies change */
         item->object = *stored;
         item->object.id = change->id;
+        item->object.writer = 0; /* a crash must not count against the stored Route */
         item->object.message = unconst(change->message);
     } else if (change != NULL) {
         uint64_t hlc = (UINT64_MAX >> 1) + change->position; /* later than any stored write */

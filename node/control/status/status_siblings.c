@@ -32,20 +32,25 @@ static bool restricts_subjects(const Skein__RouteTls *tls)
     return auth != NULL && (auth->n_subjects != 0 || auth->subject_pattern != NULL);
 }
 
+static bool requires_certificate(const Skein__RouteTls *tls)
+{
+    return tls->client_auth != NULL &&
+           tls->client_auth->policy == SKEIN__CLIENT_AUTH__POLICY__Required;
+}
+
 /* Returns the problem (mem_free), or NULL. The sibling terminates TLS. */
 static char *compare(const Skein__RouteSpec *spec, const struct route *sibling)
 {
     const Skein__RouteSpec *other = route_spec(route_object(sibling));
-    const Skein__ClientAuth *auth = other->tls->client_auth;
     const char *own = NULL;
     const char *theirs = NULL;
-    if (route_accepts_plaintext(other)) {
+    if (route_accepts_plaintext(other) && !requires_certificate(other->tls)) {
         return NULL;
     }
     if (spec->tls == NULL) {
         own = "has no tls and is served only in plaintext";
         theirs = "requires TLS";
-    } else if (auth != NULL && auth->policy == SKEIN__CLIENT_AUTH__POLICY__Required &&
+    } else if (requires_certificate(other->tls) && !requires_certificate(spec->tls) &&
                route_accepts_plaintext(spec)) {
         own = "accepts plaintext requests, which have no client certificate";
         theirs = "requires one";

@@ -101,7 +101,9 @@ int write_policies_check(const struct control *control, const struct effective_c
     if (change->role == ADMIN_REPEAT) {
         HASH_FIND_STR(control->routing->routes, change->id, entry);
     }
-    int rc = entry != NULL && entry->admitted ? check_shared_hosts(entry, change, err) : RC_OK;
+    bool may_share = entry != NULL && (control->routing->hosts_shared ||
+                                       route_fields_of(change->message)->share_host);
+    int rc = may_share ? check_shared_hosts(entry, change, err) : RC_OK;
     const struct effective_route *route = effective_changes_route(effect, index);
     /* A route that is closed already must not prevent the repair of its Policies. */
     if (rc != RC_OK || route == NULL || effective_route_refusal(&route->message) != NULL ||
@@ -120,6 +122,9 @@ void write_policies_mark_stored(const struct control *control, const char *names
     const struct row *row = gossip_find(control->core, kind, namespace_, strlen(namespace_));
     ProtobufCBinaryData value = {0};
     ProtobufCBinaryData next;
+    if (row != NULL && (row->flags & ROW_QUARANTINED) != 0) {
+        return; /* the operator may still want its content */
+    }
     if (row != NULL && row_is_live(row)) {
         value = (ProtobufCBinaryData){row->value_len, unconst(row->value)};
     }

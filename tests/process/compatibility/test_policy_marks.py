@@ -45,6 +45,7 @@ def test_concurrent_writes_lose_neither_the_mark_nor_an_edit(make_cluster, make_
     for node in cluster:
         until(lambda: "ours" in node.api.call("GET", "/v1/namespaces/default").text and is_marked(node, "default"),
               "the edited Namespace has the mark", 30)
+        assert not node.api.list("conflicts")
         until(lambda: node.get("a.test").status == 503, "the invalid combination is closed")
         assert "Route default/a is closed" in node.api.get("policies", "p")["status"]["problems"][0]
 

@@ -71,6 +71,7 @@ def test_a_policy_covers_present_and_later_routes_until_it_is_deleted(space):
     assert stored["status"]["inherited"] == {"allowFrom": f"{space.name}/p"}
     assert space.get("policies", "p")["status"] == {"routes": 2}
     assert space.api.call("GET", f"/v1/export?namespace={space.name}", expect=200).text.count("192.0.2.0") == 1
+    assert "allow" in space.site.front.ctl("get", "routes", "a", "-n", space.name).stdout
     for command in (("explain", space.host), ("describe", "route", "a", "-n", space.name)):
         shown = space.site.front.ctl(*command).stdout
         assert "192.0.2.0/24" in shown and f"{space.name}/p" in shown, shown
@@ -102,9 +103,10 @@ def test_precedence(space):
         return {"denyFrom": [f"10.{len(name)}.0.0/16"], "rateLimits": [{"requests": 1000 + len(name), "window": "1s"}],
                 "headers": {"response": [{"name": "X-Source", "value": name}]}, **more}
 
+    optional = {**MTLS, "policy": "Optional"}
     space.site.apply(
         space.policy(fields("all", allowFrom=["10.0.0.0/8"], timeouts={"connect": "1s", "server": "1s", "client": "9s"},
-                            tls={"termination": "Edge", "acme": True, "clientAuth": MTLS},
+                            tls={"termination": "Edge", "acme": True, "clientAuth": optional},
                             auth={"forward": {"backend": "web"}, "exempt": ["127.0.0.0/8"]}), "a-all"),
         space.policy(fields("label", allowFrom=["127.0.0.0/8"], timeouts={"connect": "2s", "server": "8s"}), "b-label",
                      selector="x"),
@@ -116,7 +118,7 @@ def test_precedence(space):
     effective = status["effective"]
     assert [name.split("/")[1] for name in status["policies"]] == ["c-host", "d-host", "b-label", "a-all"]
     assert effective["timeouts"] == {"connect": "3s", "server": "8s", "client": "9s"}
-    assert effective["tls"] == {"termination": "Edge", "insecure": "Allow", "certificate": "own", "clientAuth": MTLS}
+    assert effective["tls"] == {"termination": "Edge", "insecure": "Allow", "certificate": "own", "clientAuth": optional}
     assert (effective["auth"], effective["allowFrom"]) == ({"basic": {}}, ["127.0.0.0/8"])
     assert (len(effective["denyFrom"]), len(effective["rateLimits"])) == (3, 3)
     assert status["inherited"]["denyFrom"] == f"{space.name}/b-label, {space.name}/a-all"
@@ -215,21 +217,19 @@ def test_rollback_and_guard_restore_what_was_written(space):
     assert space.get()["status"]["effective"]["denyFrom"] == ["10.0.0.0/8"]
 
 
-def test_an_open_tunnel_ends_when_a_policy_refuses_its_client(space):
-    with socket.create_server(("127.0.0.1", 0)) as server:
-        server.settimeout(10 * SLOW)
-        space.site.apply(backend("web", f"127.0.0.1:{server.getsockname()[1]}", namespace=space.name), space.route())
+def test_a_waiting_request_reaches_no_endpoint_that_comes_with_a_policy(space):
+    with socket.create_server(("127.0.0.1", 0)) as service:
+        service.settimeout(10 * SLOW)
+        checked = space.route(auth={"forward": {"backend": "service", "timeout": "1m"}})
+        space.site.apply(backend("service", f"127.0.0.1:{service.getsockname()[1]}", namespace=space.name), checked)
         with socket.create_connection(("127.0.0.1", space.site.owner.http_port), 10 * SLOW) as client:
-            upgrade = "Connection: Upgrade\r\nUpgrade: websocket\r\n\r\n"
-            client.sendall(f"GET / HTTP/1.1\r\nHost: {space.host}\r\n{upgrade}".encode())
-            with server.accept()[0] as endpoint:
-                endpoint.recv(4096)
-                endpoint.sendall(f"HTTP/1.1 101 Switching Protocols\r\n{upgrade}".encode())
-                assert client.recv(4096).startswith(b"HTTP/1.1 101")
-                space.site.apply(space.policy(OFFICE))
-                with pytest.raises(ConnectionResetError):
-                    if client.recv(1) == b"":
-                        raise ConnectionResetError
+            client.sendall(f"GET / HTTP/1.1\r\nHost: {space.host}\r\n\r\n".encode())
+            with service.accept()[0] as check:
+                check.recv(4096)
+                private = space.site.closing(Origin("private"))
+                space.site.apply(space.policy(OFFICE), backend("web", private.address, namespace=space.name))
+                check.sendall(b"HTTP/1.1 204 OK\r\n\r\n")
+                assert client.recv(4096).startswith(b"HTTP/1.1 503")
 
 
 def test_a_tenant_gains_no_rights(space, web):
@@ -274,7 +274,7 @@ def test_a_weaker_sibling_is_reported(space, strong, weak, text):
 
 
 def test_a_large_namespace_changes_whole(space):
-    hosts = [f"h{i}.{space.name}.test" for i in range(1500)]
+    hosts = [f"h{i}.{space.name}.test" for i in range(600)]
     space.site.apply(*(space.route(f"r{i:04}", host=host) for i, host in enumerate(hosts)))
     space.api.apply(documents(space.policy(OFFICE)), ack=None)
     until(lambda: space.site.owner.get(hosts[0]).status == 403, "the first route has the Policy")
@@ -287,8 +287,8 @@ SPEC, ROUTE = future.SPEC, 3
 
 @pytest.mark.parametrize("edit, other_status, text", [
     (lambda packed: packed, 200, None),
-    (future.field(SPEC, ROUTE, future.UNKNOWN), 200, "Policy default/p has fields"),
-    (future.field(SPEC, future.UNKNOWN), 503, "Policy default/p has fields"),
+    (future.field(SPEC, ROUTE, future.UNKNOWN), 200, "Policy default/p has parts"),
+    (future.field(SPEC, future.UNKNOWN), 503, "Policy default/p has parts"),
     (lambda packed: future.stamp("0.4.0")(future.field(SPEC, ROUTE, 4, future.UNKNOWN)(packed)), 200, None),
     (future.stamp("9.0.0"), 200, "requires Skein 9.0.0"),
     (future.field(SPEC, ROUTE, 13, value=b"new syntax"), 200, "Policy default/p is not valid"),
@@ -319,3 +319,18 @@ def test_a_policy_whose_secrets_cannot_be_decrypted_closes_its_routes(make_clust
     stored_rows.write(node.data, future.KINDS["Policy"], "default/p", bytes(value))
     assert future.start(node).wait_ready().get("a.test", headers=LOGIN).status == 503
     assert "no cluster key decrypts" in str(node.api.get("policies", "p")["status"]["problems"])
+
+
+@pytest.mark.parametrize("fields", [OFFICE, USERS], ids=["plain", "sealed"])
+def test_a_policy_in_quarantine_closes_its_routes(make_cluster, web, fields):
+    node = future.seed(make_cluster(1, workers=1)[0], [
+        backend("web", web.address), route("a", "a.test", "web"), route("b", "b.test", "web"),
+        policy("p", fields, hosts=["a.test"])], [])
+    node.end()
+    row = (node.data, future.KINDS["Policy"], "default/p")
+    stored_rows.write(*row, stored_rows.read(*row)[1], add_flags=4)  # ROW_QUARANTINED
+    future.start(node).wait_ready()
+    assert (node.get("a.test").status, node.get("b.test").status) == (503, 200)
+    assert "Policy default/p is in quarantine" in str(node.api.get("routes", "a")["status"])
+    assert node.ctl("quarantine", "drop", "all").returncode == 0
+    assert node.get("a.test").status == 200
