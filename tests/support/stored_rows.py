@@ -39,19 +39,18 @@ def read(folder: str, kind: int, name: str) -> tuple[int, bytes]:
         return db.execute("SELECT flags, value FROM entry WHERE kind = ? AND id = ?", (kind, name.encode())).fetchone()
 
 
-def write(folder: str, kind: int, name: str, value: bytes, new_kind: int = 0, add_flags: int = 0) -> None:
+def write(folder: str, kind: int, name: str, value: bytes, new_kind: int = 0) -> None:
     """Replaces the value of a row, and its kind if new_kind is given."""
     key = (kind, name.encode())
     kind = new_kind or kind
     with _connect(folder) as db, db:
         stamp, seq, created, flags, vector = db.execute(
             "SELECT stamp, seq, created, flags, vector FROM entry WHERE kind = ? AND id = ?", key).fetchone()
-        flags |= add_flags
         stamp = stamp[:24] + _siphash(_VALUE_KEY, value)
         sums = b"".join(_siphash(_SUM_KEY, part) for part in (key[1], value, vector))
         checksum = _siphash(_SUM_KEY, struct.pack(">HIqq", kind, flags, seq, created) + stamp + sums)
-        db.execute("UPDATE entry SET kind = ?, flags = ?, value = ?, stamp = ?, sum = ? WHERE kind = ? AND id = ?",
-                   (kind, flags, value, stamp, struct.unpack(">q", checksum)[0], *key))
+        db.execute("UPDATE entry SET kind = ?, value = ?, stamp = ?, sum = ? WHERE kind = ? AND id = ?",
+                   (kind, value, stamp, struct.unpack(">q", checksum)[0], *key))
 
 
 def replace(folder: str, old: str, new: str) -> int:

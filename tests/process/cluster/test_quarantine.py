@@ -1,6 +1,6 @@
 """A node that was away for so long that the others have forgotten what was deleted meanwhile."""
 
-from support.api import backend, documents, route
+from support.api import backend, documents, policy, route
 from support.wait import until
 
 DAYS_91 = {"SKEIN_TEST_CLOCK_OFFSET_MS": str(91 * 24 * 3600 * 1000)}
@@ -67,3 +67,30 @@ def test_a_node_returns_after_its_deletions_are_forgotten(make_cluster):
     for node in cluster:
         until(lambda node=node: _names(node) == {"kept", "late"}, f"{node.name} has what was decided")
         until(lambda node=node: node.api.metric("skein_quarantined") == 0, f"{node.name} is done")
+
+
+def test_a_policy_in_quarantine_closes_its_routes(make_cluster, make_origin):
+    cluster = make_cluster(2, workers=1).start()
+    first, away = cluster
+    hosts = ("plain.test", "sealed.test", "free.test")
+    first.api.apply(documents(backend("web", make_origin("web").address), route("gone", "gone.test", "web"),
+                              *(route(host, host, "web") for host in hosts)))
+    _stop(first)
+    away.api.apply(documents(
+        policy("plain", {"allowFrom": ["192.0.2.0/24"]}, hosts=[hosts[0]]),
+        policy("sealed", {"auth": {"basic": {"users": "ann:{PLAIN}correct-horse-7"}}}, hosts=[hosts[1]])), ack=None)
+    _stop(away)
+    alone = ("--node.joinWait", "1s")
+    first.start(extra=alone).wait_ready().api.delete("routes", "gone", ack=None)
+    _stop(first)
+    first.start(extra=alone, env=DAYS_91).wait_ready()
+    until(lambda: first.api.metric("skein_gossip_rows_purged_total") >= 1, "the deletion is forgotten")
+    cluster.restart(away, env=DAYS_91).wait_ready()
+    until(lambda: "Policy/default/sealed" in first.ctl("quarantine").stdout, "the Policies are in quarantine", 40)
+    _stop(first)
+    cluster.restart(first, env=DAYS_91).wait_ready()
+    assert [first.get(host).status for host in hosts] == [503, 503, 200]
+    assert "Policy default/sealed is in quarantine" in str(first.api.get("routes", hosts[1])["status"])
+    assert first.ctl("quarantine", "accept", "Policy/default/sealed").returncode == 0
+    assert first.ctl("quarantine", "drop", "all").returncode == 0
+    assert [first.get(host).status for host in hosts] == [200, 401, 200]

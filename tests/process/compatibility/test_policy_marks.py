@@ -59,7 +59,7 @@ def test_an_older_node_serves_no_route_without_its_policy(make_cluster, make_ori
                                                         route("a", f"{name}.test", "web", namespace=name))),
                   cluster_wide("Namespace", "stored", description="ours"),
                   *(policy("p", OFFICE, namespace=name) for name in names[:2])], [])
-    start(old, [writer], releases.skeind_of(version)).wait_ready()
+    start(old, [writer.gossip_address], releases.skeind_of(version)).wait_ready()
     cluster.wait_members()
     assert [old.get(f"{name}.test").status for name in names] == [503, 503, 200]
     assert "requires Skein 0.4.0" in writer.api.apply(documents(policy("p", OFFICE, namespace="free")), expect=422).text

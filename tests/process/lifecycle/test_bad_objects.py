@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from support.api import backend, route, tcp_route
+from support.api import backend, policy, route, tcp_route
 from support.crashes import EchoOrigin, Supervisor, objects, start_faulty, start_faulty_cluster, status_of
 from support.pki import Pki
 from support.ports import free_port
@@ -110,6 +110,18 @@ def test_objects_of_other_kinds_are_blocked_and_can_be_deleted(make_cluster, ori
         assert "crash" in str(node.api.get(item["kind"].lower() + "s", "bad")["status"])
     node.api.apply(bad, "?delete=true")
     assert not blocked(node) and status_of(node.http_port, "good.test", "/secret") == 200
+
+
+def test_a_policy_is_blocked_instead_of_each_of_its_routes(make_cluster, origin, tmp_path):
+    cluster, hosts = make_cluster(1), [f"h{i}.covered.test" for i in range(3)]
+    auth = {"policy": "Optional", "ca": Path(Pki(tmp_path).leaf("FATAL-abort.test").cert).read_text()}
+    store(cluster, [*objects(origin), *(route(host, host, "echo") for host in hosts),
+                    policy("bad", {"tls": {"termination": "Edge", "clientAuth": auth}}, hosts=["*.covered.test"])])
+    node = cluster[0]
+    assert crashes_until_ready(node) == 2 and blocked(node) == ["Policy default/bad"]
+    assert [status_of(node.http_port, host) for host in ("good.test", *hosts)] == [200, 503, 503, 503]
+    node.api.apply([policy("bad", {"denyFrom": ["10.0.0.0/8"]})])
+    assert not blocked(node) and status_of(node.http_port, hosts[0]) == 200
 
 
 def test_blocked_settings_close_all_routes(make_cluster, origin, tmp_path):

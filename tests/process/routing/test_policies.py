@@ -319,18 +319,3 @@ def test_a_policy_whose_secrets_cannot_be_decrypted_closes_its_routes(make_clust
     stored_rows.write(node.data, future.KINDS["Policy"], "default/p", bytes(value))
     assert future.start(node).wait_ready().get("a.test", headers=LOGIN).status == 503
     assert "no cluster key decrypts" in str(node.api.get("policies", "p")["status"]["problems"])
-
-
-@pytest.mark.parametrize("fields", [OFFICE, USERS], ids=["plain", "sealed"])
-def test_a_policy_in_quarantine_closes_its_routes(make_cluster, web, fields):
-    node = future.seed(make_cluster(1, workers=1)[0], [
-        backend("web", web.address), route("a", "a.test", "web"), route("b", "b.test", "web"),
-        policy("p", fields, hosts=["a.test"])], [])
-    node.end()
-    row = (node.data, future.KINDS["Policy"], "default/p")
-    stored_rows.write(*row, stored_rows.read(*row)[1], add_flags=4)  # ROW_QUARANTINED
-    future.start(node).wait_ready()
-    assert (node.get("a.test").status, node.get("b.test").status) == (503, 200)
-    assert "Policy default/p is in quarantine" in str(node.api.get("routes", "a")["status"])
-    assert node.ctl("quarantine", "drop", "all").returncode == 0
-    assert node.get("a.test").status == 200
