@@ -70,20 +70,24 @@ def test_a_node_returns_after_its_deletions_are_forgotten(make_cluster):
 
 
 def test_a_policy_in_quarantine_closes_its_routes(make_cluster, make_origin):
-    cluster = make_cluster(2, workers=1).start()
-    first, away = cluster
+    cluster = make_cluster(3, workers=1).start()
+    first, second, away = cluster
     hosts = ("plain.test", "sealed.test", "free.test")
     first.api.apply(documents(backend("web", make_origin("web").address), route("gone", "gone.test", "web"),
                               *(route(host, host, "web") for host in hosts)))
-    _stop(first)
+    _stop(first, second)
     away.api.apply(documents(
         policy("plain", {"allowFrom": ["192.0.2.0/24"]}, hosts=[hosts[0]]),
         policy("sealed", {"auth": {"basic": {"users": "ann:{PLAIN}correct-horse-7"}}}, hosts=[hosts[1]])), ack=None)
     _stop(away)
-    alone = ("--node.joinWait", "1s")
-    first.start(extra=alone).wait_ready().api.delete("routes", "gone", ack=None)
-    _stop(first)
-    first.start(extra=alone, env=DAYS_91).wait_ready()
+    for node in (first, second):
+        cluster.restart(node)
+    cluster.wait_ready()
+    first.api.delete("routes", "gone")
+    _stop(first, second)
+    for node in (first, second):
+        cluster.restart(node, env=DAYS_91)
+    cluster.wait_ready()
     until(lambda: first.api.metric("skein_gossip_rows_purged_total") >= 1, "the deletion is forgotten")
     cluster.restart(away, env=DAYS_91).wait_ready()
     until(lambda: "Policy/default/sealed" in first.ctl("quarantine").stdout, "the Policies are in quarantine", 40)
