@@ -12,7 +12,7 @@ MESSAGE(metadata,
     FIELD(created, ADVANCED, "0.1", "Set by the server: the time of creation.")
     FIELD(modified, ADVANCED, "0.1", "Set by the server: the time of the last write.")
     FIELD(origin, ADVANCED, "0.1", "Set by the server: the node that accepted the last write.")
-    FIELD(written_by, ADVANCED, "0.2", "Set by the server when a user who is not an admin changes a Backend, an Endpoint or a Route with `auth.oidc`.")
+    FIELD(written_by, ADVANCED, "0.2", "Set by the server when a user who is not an admin changes a Backend, an Endpoint, or a Route or Policy with `auth.oidc`.")
 )
 MESSAGE(timeouts,
     FIELD(connect, ADVANCED, "0.1", "One connection attempt, including its TLS handshake. Default: 5s. Range: 1ms to 24d20h31m23s647ms.", .range_max = 2147483647, .range_min = 1)
@@ -511,7 +511,7 @@ MESSAGE(route_status,
     FIELD(host, ADVANCED, "0.1", "The generated host, if `spec.host` is not set.")
     FIELD(heir, ADVANCED, "0.1", "The route of another namespace that gets the host if this route is deleted.")
     FIELD(listeners, ADVANCED, "0.2", "The entries of `spec.listeners` on which the route is admitted.")
-    FIELD(problems, ADVANCED, "0.2", "Backends without a usable endpoint, and failures of real traffic with the nodes that see them and the cause.")
+    FIELD(problems, ADVANCED, "0.2", "Backends without a usable endpoint, failures of real traffic with the nodes that see them and the cause, and less protection than a Policy or another route of the host gives.")
     FIELD(blocked_until, ADVANCED, "0.3", "Set while the route is blocked because its traffic crashed nodes. An edit lifts the block.")
     FIELD(acme, ADVANCED, "0.2", "The progress of `spec.tls.acme`.")
     FIELD(aliases, ADVANCED, "0.3", "The state of each entry of `spec.aliases`.")
@@ -548,14 +548,14 @@ MESSAGE(route,
     FIELD(status, ADVANCED, "0.1", "Set by the node, and ignored in a manifest.")
 )
 MESSAGE(policy_spec,
-    FIELD(hosts, ADVANCED, "0.4", "The hosts whose Routes get the fields. Default: all hosts. Up to 100 entries.", .count_max = 100)
+    FIELD(hosts, ADVANCED, "0.4", "The hosts or wildcards whose Routes get the fields; see Policies (in the manual). Default: all hosts. Up to 100 entries.", .count_max = 100)
     FIELD(selector, ADVANCED, "0.4", "A label selector for the Routes. Default: all Routes of the namespace.")
     FIELD(route, ADVANCED, "0.4", "Fields of a Route's spec, except those that match requests or name their destination. Required.")
     FIELD(description, ADVANCED, "0.4", "Free text. Up to 4,096 bytes.", .text_max = 4096)
 )
 MESSAGE(policy_status,
     FIELD(routes, ADVANCED, "0.4", "The number of Routes to which the Policy applies.")
-    FIELD(problems, ADVANCED, "0.4", "Routes that are closed, or that lack a part of the Policy's protection.")
+    FIELD(warnings, ADVANCED, "0.4", "Problems, such as Routes that are closed or that lack a part of the Policy's protection.")
 )
 MESSAGE(policy,
     FIELD(metadata, ADVANCED, "0.4", "The name and labels of the object.")

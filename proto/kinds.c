@@ -202,7 +202,7 @@ const struct kind kinds[] = {
      .keep_secrets = route_keep_secrets,
      .without_secrets = route_without_secrets,
      .columns = "HOSTS=spec.hosts SELECTOR=spec.selector ROUTES=status.routes "
-                "PROBLEMS=status.problems"},
+                "WARNINGS=status.warnings"},
     {.number = 16,
      .name = "AddressList",
      .plural = "addresslists",

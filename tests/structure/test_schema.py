@@ -10,7 +10,8 @@ FOR_PEOPLE = {"description", "reason"}
 
 
 def unread_fields(schema, code):
-    messages = {name: re.findall(r"^ +(?:optional|repeated) (?:skein\.)?(\S+) (\w+) =", body, re.M)
+    messages = {name: [("" if f"enum {kind} " in body else kind, field)  # a nested enum hides a message of its name
+                       for kind, field in re.findall(r"^ +(?:optional|repeated) (?:skein\.)?(\S+) (\w+) =", body, re.M)]
                 for name, body in re.findall(r"^message (\w+) \{(.*?)^\}", schema, re.M | re.S)}
     members = set(re.findall(r"(?:->|\.)(?:n_|has_)?(\w+?)_?\b", code)) | FOR_PEOPLE
     reached = [name for name in messages if name.endswith("Spec")]

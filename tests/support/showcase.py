@@ -32,6 +32,7 @@ def objects(folder: Path, address: str) -> list[Any]:
         ("Shard", "all", {"owners": 1}),
         ("VirtualAddress", "front", {"address": "192.0.2.10/24", "nodeSelector": "edge"}),
         ("VirtualAddress", "routed", {"address": "203.0.113.10", "mode": "Anycast", "nodeSelector": "bgp"}),
+        ("Policy", "shop", {"hosts": [HOST], "route": {"denyFrom": ["198.51.100.0/24"]}}),
         ("Certificate", "shop", {"chain": Path(leaf.cert).read_text(), "key": Path(leaf.key).read_text()}),
     ]
     return [*({"kind": kind, "metadata": {"name": name}, "spec": spec} for kind, name, spec in others),

@@ -364,9 +364,6 @@ void status_warn(const struct object *object, char *text)
     }
     const ProtobufCFieldDescriptor *warnings =
         protobuf_c_message_descriptor_get_field_by_name(type, "warnings");
-    if (warnings == NULL) {
-        warnings = protobuf_c_message_descriptor_get_field_by_name(type, "problems");
-    }
     char *status = (char *)message->status;
     size_t *count = (size_t *)(void *)(status + warnings->quantifier_offset);
     char ***list = (char ***)(void *)(status + warnings->offset);

@@ -47,7 +47,7 @@ def test_concurrent_writes_lose_neither_the_mark_nor_an_edit(make_cluster, make_
               "the edited Namespace has the mark", 30)
         assert not node.api.list("conflicts")
         until(lambda: node.get("a.test").status == 503, "the invalid combination is closed")
-        assert "Route default/a is closed" in node.api.get("policies", "p")["status"]["problems"][0]
+        assert "Route default/a is closed" in node.api.get("policies", "p")["status"]["warnings"][0]
 
 
 @pytest.mark.parametrize("version", [pytest.param(releases.THIRD, marks=needs_release),

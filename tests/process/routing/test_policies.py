@@ -95,7 +95,7 @@ def test_selection(space, web, selection, covered):
                      space.policy(OFFICE, **selection))
     hosts = {"a": "www", "b": "b", "c": "c.x", "d": "d.x", "e": "foreign"}
     assert "".join(name for name, host in hosts.items() if space.answer(host=f"{host}.{domain}") == 403) == covered
-    assert bool(space.get("policies", "p")["status"].get("problems")) == (not covered)
+    assert bool(space.get("policies", "p")["status"].get("warnings")) == (not covered)
 
 
 def test_precedence(space):
@@ -194,7 +194,7 @@ def test_strict_refuses_every_way_out_of_a_policy(space):
 def test_an_override_is_a_problem_of_both_objects(space):
     space.site.apply(space.policy(OFFICE), space.route(allowFrom=["127.0.0.0/8"]),
                      space.route("stricter", path="/s", allowFrom=["192.0.2.1"]))
-    (problem,) = space.get("policies", "p")["status"]["problems"]
+    (problem,) = space.get("policies", "p")["status"]["warnings"]
     assert problem == f"Route {space.name}/a has less protection than Policy {space.name}/p gives: spec.allowFrom"
     troubled = space.api.list("routes", f"?namespace={space.name}&troubled")
     assert [item["metadata"]["name"] for item in troubled] == ["a"]
@@ -318,4 +318,4 @@ def test_a_policy_whose_secrets_cannot_be_decrypted_closes_its_routes(make_clust
     value[30] ^= 1
     stored_rows.write(node.data, future.KINDS["Policy"], "default/p", bytes(value))
     assert future.start(node).wait_ready().get("a.test", headers=LOGIN).status == 503
-    assert "no cluster key decrypts" in str(node.api.get("policies", "p")["status"]["problems"])
+    assert "no cluster key decrypts" in str(node.api.get("policies", "p")["status"]["warnings"])
