@@ -179,12 +179,12 @@ function row(label, steps, source) {
   return items.length ? h("div", { class: "chain" }, h("h3", {}, label), h("ol", { "aria-label": label }, items)) : null;
 }
 
-/** @type {(route: any) => unknown} */
+/** @type {(route: any) => unknown[]} */
 function inheritance({ status: { effective, inherited = {} } = {} }) {
   const rows = Object.entries(inherited).map(([field, ids]) =>
     [field, String(ids).split(", ").map((id, i) => [i ? ", " : "", objectLink("Policy", id)])]);
   return effective ? [rows.length ? table(["Inherited field", "Policy"], rows) : null,
-    h("details", {}, h("summary", {}, "Effective route"), h("pre", { tabindex: 0 }, JSON.stringify(effective, null, 2)))] : null;
+    h("details", {}, h("summary", {}, "Effective route"), h("pre", { tabindex: 0 }, JSON.stringify(effective, null, 2)))] : [];
 }
 
 /**
@@ -198,7 +198,7 @@ export function filterChain(route, settings) {
   if (route.kind === "UdpRoute") return [row("Flow", [ACCESS, RATE_LIMIT, FLOWS, PROXY[0]], source)];
   if (route.kind === "TcpRoute" || ["Passthrough", "Stream"].includes(get(spec, "tls.termination"))) {
     return [row("Connection", [PEERS, ACCESS, RATE_LIMIT, ...TLS, ...PROXY, ...PHASES.UNAVAILABLE], source), hidden,
-      inheritance(route)];
+      ...inheritance(route)];
   }
   const onward = spec.redirect || spec.respond ? []
     : [BODY_LIMIT, ...PHASES.FORWARD, ...PHASES.SEND, ...PROXY, ...PHASES.UNAVAILABLE];
@@ -206,6 +206,6 @@ export function filterChain(route, settings) {
     row("Request", [...TLS, ...PHASES.ARRIVAL, CLIENT_ADDRESS, ...PHASES.REQUEST, ...onward], source),
     row("Response", [...PHASES.RESPONSE, ...PHASES.LOCAL_RESPONSE], source),
     hidden,
-    inheritance(route),
+    ...inheritance(route),
   ];
 }
