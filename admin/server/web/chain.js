@@ -180,7 +180,8 @@ function row(label, steps, source) {
 }
 
 /** @type {(route: any) => unknown[]} */
-function inheritance({ status: { effective, inherited = {} } = {} }) {
+function inheritance(route) {
+  const { effective, inherited = {} } = route.status ?? {};
   const rows = Object.entries(inherited).map(([field, ids]) =>
     [field, String(ids).split(", ").map((id, i) => [i ? ", " : "", objectLink("Policy", id)])]);
   return effective ? [rows.length ? table(["Inherited field", "Policy"], rows) : null,

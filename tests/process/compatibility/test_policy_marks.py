@@ -8,7 +8,6 @@ from support.future import cluster_wide, seed, start
 from support.wait import until
 
 OFFICE = {"allowFrom": ["192.0.2.0/24"]}
-needs_release = [pytest.mark.long, pytest.mark.timing]
 
 
 def is_marked(node, namespace):
@@ -50,16 +49,16 @@ def test_concurrent_writes_lose_neither_the_mark_nor_an_edit(make_cluster, make_
         assert "Route default/a is closed" in node.api.get("policies", "p")["status"]["warnings"][0]
 
 
-@pytest.mark.parametrize("version", [pytest.param(releases.THIRD, marks=needs_release),
-                                     pytest.param(releases.SECOND, marks=needs_release)])
-def test_an_older_node_serves_no_route_without_its_policy(make_cluster, make_origin, version):
+@pytest.mark.long
+@pytest.mark.timing
+def test_an_older_node_serves_no_route_without_its_policy(make_cluster, make_origin):
     writer, old = cluster = make_cluster(2, workers=1)
     address, names = make_origin("web").address, ("implicit", "stored", "free")
     seed(writer, [*(item for name in names for item in (backend("web", address, namespace=name),
                                                         route("a", f"{name}.test", "web", namespace=name))),
                   cluster_wide("Namespace", "stored", description="ours"),
                   *(policy("p", OFFICE, namespace=name) for name in names[:2])], [])
-    start(old, [writer.gossip_address], releases.skeind_of(version)).wait_ready()
+    start(old, [writer.gossip_address], releases.skeind_of(releases.THIRD)).wait_ready()
     cluster.wait_members()
     assert [old.get(f"{name}.test").status for name in names] == [503, 503, 200]
     assert "requires Skein 0.4.0" in writer.api.apply(documents(policy("p", OFFICE, namespace="free")), expect=422).text

@@ -89,7 +89,8 @@ def test_a_policy_covers_present_and_later_routes_until_it_is_deleted(space):
 def test_selection(space, web, selection, covered):
     domain = f"{space.name}.test"
     selection = json.loads(json.dumps(selection).replace('{}"', f'{domain}"'))
-    space.site.apply(space.route(labels={"tier": "gold"}), space.route("b", host=f"b.{domain}", aliases=[f"alias.{domain}"]),
+    space.site.apply(space.route(labels={"tier": "gold"}),
+                     space.route("b", host=f"b.{domain}", aliases=[f"alias.{domain}"]),
                      space.route("c", host=f"c.x.{domain}"), space.route("d", host=f"*.x.{domain}"),
                      backend("web", web.address), route(space.name, f"foreign.{domain}", "web"),
                      space.policy(OFFICE, **selection))
@@ -105,7 +106,8 @@ def test_precedence(space):
 
     optional = {**MTLS, "policy": "Optional"}
     space.site.apply(
-        space.policy(fields("all", allowFrom=["10.0.0.0/8"], timeouts={"connect": "1s", "server": "1s", "client": "9s"},
+        space.policy(fields("all", allowFrom=["10.0.0.0/8"],
+                            timeouts={"connect": "1s", "server": "1s", "client": "9s"},
                             tls={"termination": "Edge", "acme": True, "clientAuth": optional},
                             auth={"forward": {"backend": "web"}, "exempt": ["127.0.0.0/8"]}), "a-all"),
         space.policy(fields("label", allowFrom=["127.0.0.0/8"], timeouts={"connect": "2s", "server": "8s"}), "b-label",
@@ -118,7 +120,8 @@ def test_precedence(space):
     effective = status["effective"]
     assert [name.split("/")[1] for name in status["policies"]] == ["c-host", "d-host", "b-label", "a-all"]
     assert effective["timeouts"] == {"connect": "3s", "server": "8s", "client": "9s"}
-    assert effective["tls"] == {"termination": "Edge", "insecure": "Allow", "certificate": "own", "clientAuth": optional}
+    assert effective["tls"] == {"termination": "Edge", "insecure": "Allow", "certificate": "own",
+                                "clientAuth": optional}
     assert (effective["auth"], effective["allowFrom"]) == ({"basic": {}}, ["127.0.0.0/8"])
     assert (len(effective["denyFrom"]), len(effective["rateLimits"])) == (3, 3)
     assert status["inherited"]["denyFrom"] == f"{space.name}/b-label, {space.name}/a-all"
@@ -181,8 +184,10 @@ def test_strict_refuses_every_way_out_of_a_policy(space):
     space.api.apply(documents(covered, space.policy(OFFICE, **selection)), "?strict")
     everyone = {"allowFrom": ["0.0.0.0/0"]}
     for change in (space.policy(OFFICE, hosts=["other.test"]), space.policy(everyone, **selection), space.route(),
-                   space.route(labels={"x": "y"}, host=f"new.{space.name}.test"), space.route(labels={"x": "y"}, **everyone),
-                   space.route("new", labels={"x": "y"}, host=f"n.{space.name}.test", aliases=[space.host], path="/new", **everyone),
+                   space.route(labels={"x": "y"}, host=f"new.{space.name}.test"),
+                   space.route(labels={"x": "y"}, **everyone),
+                   space.route("new", labels={"x": "y"}, host=f"n.{space.name}.test", aliases=[space.host],
+                               path="/new", **everyone),
                    space.route("unlabeled", path="/new"), space.policy(everyone, "a-first", hosts=[space.host])):
         assert "spec.allowFrom" in space.refusal(change, query="?strict", status=409), change
     path = space.api.path("policies", "p", space.name)
@@ -244,7 +249,8 @@ def test_a_tenant_gains_no_rights(space, web):
     assert space.answer() == 503 and space.get()["status"]["missingBackends"] == ["default/private"]
     oidc = {"issuer": f"http://{web.address}", "clientId": "a", "clientSecret": ""}
     space.api.apply(documents(space.policy({"auth": {"oidc": oidc}})), headers=tenant)
-    assert space.get("policies", "p")["metadata"]["writtenBy"] == "Tenant" and "writtenBy" not in space.get()["metadata"]
+    assert space.get("policies", "p")["metadata"]["writtenBy"] == "Tenant"
+    assert "writtenBy" not in space.get()["metadata"]
     space.api.delete("policies", "p", space.name)
     assert "the limit is 128" in space.refusal(*(policy(f"p{i}", OFFICE, namespace="many") for i in range(129)))
 
@@ -301,7 +307,8 @@ def test_a_restart_keeps_routes_protected_or_closed(make_cluster, web, edit, oth
         policy("p", {**OFFICE, "tls": {"termination": "Edge", "insecure": "Allow"}}, hosts=["a.test"]),
         policy("secret", USERS, namespace="team"), route("t", "t.test", "web", namespace="team"),
     ], [("Policy", "default/p", edit)])
-    assert [node.get(host).status for host in ("a.test", "b.test", "t.test")] == [503 if text else 403, other_status, 401]
+    statuses = [node.get(host).status for host in ("a.test", "b.test", "t.test")]
+    assert statuses == [503 if text else 403, other_status, 401]
     status = node.api.get("routes", "a")["status"]
     assert status["admitted"] == (not text) and (text or "") in str(status)
     node.api.apply(documents(policy("p", OFFICE, hosts=["a.test"])))
