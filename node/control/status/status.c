@@ -499,6 +499,7 @@ void status_fill(const struct routing *routing, const struct gossip *core,
         message->status = (ProtobufCMessage *)route_status(routing, object);
         status_aliases(routing, core, object);
         status_oidc(routing, object);
+        status_siblings(routing, object);
         status_udp_warnings(routing, object);
         status_warn(object, path_pattern_warning((const Skein__RouteSpec *)message->spec));
         status_warn(object, path_replacement_warning((const Skein__RouteSpec *)message->spec));
@@ -529,6 +530,9 @@ void status_fill(const struct routing *routing, const struct gossip *core,
         status_listener(routing, object);
     } else if (descriptor == &skein__shard__descriptor) {
         message->status = (ProtobufCMessage *)status_shard(routing, object);
+    } else if (descriptor == &skein__policy__descriptor) {
+        message->status = mem_new(sizeof(Skein__PolicyStatus));
+        skein__policy_status__init((Skein__PolicyStatus *)message->status);
     } else if (descriptor == &skein__token__descriptor) {
         message->status = (ProtobufCMessage *)token_status(object);
     }
