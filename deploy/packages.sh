@@ -19,7 +19,7 @@ packages_test+=(python3-jsonschema promtool) # package_promtool resolves the sec
 packages_test+=(apache2-utils python3-jwt)
 packages_test+=(libnginx-mod-http-modsecurity)
 packages_test+=(pebble knot knot-dnsutils unbound tinyproxy-bin)
-packages_test+=(python3-protobuf npm)
+packages_test+=(python3-protobuf npm fail2ban)
 packages_test+=(ngtcp2-client python3-certifi python3-openssl python3-service-identity) # the last three for aioquic
 packages_gate=(clang clang-tidy shellcheck flake8 mypy eslint node-typescript)
 packages_long=(libclang-rt-dev testssl.sh debootstrap libcap2-bin) # tests/kubelet unpacks containerd and buildah itself
@@ -150,7 +150,7 @@ packages_install() (
     names=${names/ promtool / $(package_promtool) }
     # shellcheck disable=SC2086  # a list of names
     apt-get install -q -y --no-install-recommends $names || exit 1
-    for service in nginx prometheus haproxy postgresql unbound varnish varnishncsa; do
+    for service in nginx prometheus haproxy postgresql unbound varnish varnishncsa fail2ban; do
         case $names in
         *" ${service%ncsa} "*) ! command -v systemctl >/dev/null || systemctl disable "$service" || true ;;
         esac

@@ -10,6 +10,7 @@
 #include "node/base/check.h"
 #include "node/base/mem.h"
 #include "node/base/pem.h"
+#include "proto/address_list.h"
 #include "proto/codec/utf8.h"
 #include "proto/compat/lockout.h"
 #include "proto/validate/private_keys.h"
@@ -46,6 +47,13 @@ const char *object_etag(const struct object *object, char ret[OBJECT_ETAG_MAX])
     return ret;
 }
 
+/* A node splits a large AddressList over several rows. */
+static int packed_max(const struct kind *kind)
+{
+    return kind->descriptor == &skein__address_list__descriptor ? ADDRESS_LIST_BYTES_MAX
+                                                                : OBJECT_PACKED_MAX;
+}
+
 int object_pack(const struct kind *kind, const ProtobufCMessage *message, uint8_t **ret_bytes,
                 size_t *ret_len, struct err_info *err)
 {
@@ -66,11 +74,11 @@ int object_pack(const struct kind *kind, const ProtobufCMessage *message, uint8_
     const struct requirement requirement = object_requirement(kind, message);
     ProtobufCBinaryData packed = lockout_pack(kind, bare, &requirement);
     mem_free(bare);
-    if (packed.len > OBJECT_PACKED_MAX) {
+    if (packed.len > (size_t)packed_max(kind)) {
         mem_wipe(packed.data, packed.len);
         mem_free(packed.data);
         return err_set(err, RC_TOO_BIG, "the %s is %zu bytes packed; at most %d are accepted",
-                       kind->name, packed.len, OBJECT_PACKED_MAX);
+                       kind->name, packed.len, packed_max(kind));
     }
     *ret_bytes = packed.data;
     *ret_len = packed.len;
@@ -158,9 +166,9 @@ static bool is_named(const struct kind *kind, const Skein__Metadata *metadata)
 static int decode_object(const struct kind *kind, const uint8_t *bytes, size_t len,
                          struct object_message **ret_message, struct err_info *err)
 {
-    if (len > OBJECT_PACKED_MAX) {
+    if (len > (size_t)packed_max(kind)) {
         return err_set(err, RC_CORRUPT, "a %s of %zu bytes; at most %d are accepted", kind->name,
-                       len, OBJECT_PACKED_MAX);
+                       len, packed_max(kind));
     }
     size_t left = UNPACK_BUDGET_BYTES;
     ProtobufCAllocator allocator = {

@@ -41,7 +41,10 @@ static const struct option_row {
      "Weight of the added endpoints, from 0 to 256. Default: 100."},
     {OPTION_ZONE, 0, "--zone", "ZONE", AT(zone),
      "Zone of the added endpoints, for the Backend's preferZone."},
-    {OPTION_REASON, 0, "--reason", "TEXT", AT(reason), "Why the endpoints are drained."},
+    {OPTION_REASON, 0, "--reason", "TEXT", AT(reason),
+     "Why the endpoints are drained, or the addresses are banned."},
+    {OPTION_FOR, 0, "--for", "DURATION", AT(duration),
+     "How long the ban lasts, from `1s` to `30d`."},
     {OPTION_TIMEOUT, 0, "--timeout", "SPAN", AT(timeout),
      "How long `drain --wait` waits for connections to end, and `expose --acme` for the "
      "certificate. Default: `5m`."},

@@ -37,6 +37,7 @@ __extension__ typedef unsigned __int128 option_set;
 #define OPTION_REASON     OPTION_BIT(69)
 #define OPTION_TIMEOUT    OPTION_BIT(70)
 #define OPTION_ZONE       OPTION_BIT(75)
+#define OPTION_FOR        OPTION_BIT(76)
 
 #define OPTION_ACME       OPTION_BIT(90)
 #define OPTION_ACME_CA    OPTION_BIT(91)
@@ -133,6 +134,7 @@ struct args {
     const char *weight;
     const char *zone;
     const char *reason;
+    const char *duration;
     const char *timeout;
     enum output_form output;
     bool wide; /* OUTPUT_TABLE with all columns that there are */

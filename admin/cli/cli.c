@@ -104,6 +104,14 @@ const struct command commands[] = {
      "all namespaces. Only a command with `--tag` or `--all` and without `--host` uses the "
      "namespace of the context. With `--ack all`, no running node serves the old responses "
      "afterwards."},
+    {"ban", HELP_TRAFFIC, "ADDRESS... --for DURATION",
+     "Refuse addresses or CIDRs on every route and port.",
+     OPTION_FOR | OPTION_REASON | OPTIONS_ACK | OPTION_OUTPUT, 1, ARGS_WORDS_MAX, cmd_ban,
+     "Their open connections end. If an address is already banned, the later expiry applies."},
+    {"unban", HELP_TRAFFIC, "ADDRESS...", "Remove the bans of addresses or CIDRs.",
+     OPTIONS_ACK | OPTION_OUTPUT, 1, ARGS_WORDS_MAX, cmd_ban, NULL},
+    {"bans", HELP_TRAFFIC, "[ADDRESS]", "List all bans, or those that cover an address.",
+     OPTION_OUTPUT, 0, 1, cmd_bans, NULL},
     {"import", HELP_IMPORT, "-f FILE", "Translate another router's configuration into a manifest.",
      OPTION_FILE | OPTION_DOMAIN | OPTION_FILES_FROM | OPTION_WAF_BACKEND | OPTION_ALLOW_DIR |
          OPTION_NAMESPACE | OPTION_OUTPUT,

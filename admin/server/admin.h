@@ -20,6 +20,8 @@
 #include <uv.h>
 
 struct admin;
+struct ban_request;
+struct cidr;
 struct purge_request;
 
 /* A key of session tickets, without what is secret. Times are wall clock. */
@@ -228,6 +230,17 @@ struct admin_ops {
      * commit. RC_FULL: the rate limit is exceeded. */
     int (*purge)(void *ctx, struct purge_request *request, enum admin_ack ack, json_t *warnings,
                  admin_done done, void *arg, struct err_info *err);
+
+    /* Bans or unbans, and fills `response`. done as for commit. RC_FULL: there are too many bans;
+     * RC_NOT_FOUND: an unban has nothing to write. */
+    int (*ban)(void *ctx, const struct ban_request *request, enum admin_ack ack, json_t *response,
+               admin_done done, void *arg, struct err_info *err);
+    /* One page of the bans that follow `after` and cover `client`. Either may be NULL. */
+    json_t *(*bans)(void *ctx, const struct cidr *after, const struct cidr *client, size_t limit);
+
+    /* Visits the stored objects that name an AddressList, until visit returns false. Optional. */
+    void (*each_list_user)(void *ctx, const char *id,
+                           bool (*visit)(void *arg, const struct object *object), void *arg);
 
     /* ---- placement; answers are new references, as the API gives them ---- */
 

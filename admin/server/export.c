@@ -5,6 +5,7 @@
 
 #include "admin/server/plan.h"
 #include "node/tls/tls_cert.h"
+#include "proto/address_list.h"
 #include "proto/claims.h"
 #include "proto/codec/json.h"
 #include "proto/codec/manifest.h"
@@ -80,6 +81,7 @@ bool export_includes(const struct view *view, struct export_filter *filter,
 json_t *export_document(const struct view *view, const struct object *object)
 {
     json_t *json = show_bare(view, object);
+    address_list_expand(object->message, json);
     if (kind_has_claims(object->kind)) {
         char *claims = claims_export(object);
         (void)json_object_set_new(json_object_get(json, "metadata"), "claims", json_string(claims));

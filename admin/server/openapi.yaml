@@ -46,6 +46,9 @@ operations:
     {request: DrainEndpointRequest, optional: true, response: ApplyResult}
   POST /v1/namespaces/{namespace}/endpoints/{name}/undrain: {response: ApplyResult}
   POST /v1/purge: {request: PurgeRequest, response: PurgeResult}
+  GET /v1/bans: {response: BanList}
+  POST /v1/bans: {request: BanRequest, response: BanResult}
+  POST /v1/unban: {request: UnbanRequest, response: BanResult}
   POST /v1/backup: {response: Database, responseTypes: [application/vnd.sqlite3]}
   GET /v1/audit: {response: AuditTrail}
   GET /v1/traffic: {response: Traffic}
@@ -60,6 +63,9 @@ parameters:
   wait:
     description: An alias of ack.
     schema: {type: string, enum: ["1", "2", majority, all]}
+  address:
+    description: List only the bans that cover this address or CIDR.
+    schema: {type: string}
   refresh:
     description: Also ask all members for their state. Later responses show the answers.
     schema: {type: boolean}
@@ -578,6 +584,42 @@ schemas:
     properties:
       purges: {type: integer, description: "The number of URLs, prefixes and tags in the request."}
       namespace: {type: string, description: The namespace to which the purge is limited.}
+      revision: {type: integer, description: This node's configuration revision after the request.}
+      warnings: {type: array, items: {type: string}, description: Problems that did not prevent the request.}
+      wait: {$ref: "#/components/schemas/Acknowledgement",
+        description: The result of waiting for the nodes that ack requires.}
+  BanRequest:
+    type: object
+    required: [addresses, duration]
+    properties:
+      addresses: {type: array, items: {type: string}, description: "Up to 1,000 addresses or CIDRs."}
+      duration: {type: string, description: "How long the bans last, from 1s to 30d."}
+      reason: {type: string, description: Free text of up to 200 bytes.}
+  UnbanRequest:
+    type: object
+    required: [addresses]
+    properties:
+      addresses: {type: array, items: {type: string}, description: "Up to 1,000 addresses or CIDRs, as they were banned."}
+  Ban:
+    type: object
+    required: [address, expires]
+    properties:
+      address: {type: string, description: The address or CIDR.}
+      expires: {type: string, format: date-time, description: The end of the longest ban of this address.}
+      reason: {type: string, description: The reason that was given.}
+      user: {type: string, description: The user who asked for the ban.}
+  BanList:
+    type: object
+    required: [items]
+    properties:
+      items: {type: array, items: {$ref: "#/components/schemas/Ban"}, description: The bans in the order of their addresses.}
+      continue: {type: string, description: Pass this as continue to get the next page.}
+      warnings: {type: array, items: {type: string}, description: Names the members that do not enforce bans.}
+  BanResult:
+    type: object
+    required: [items, revision]
+    properties:
+      items: {type: array, items: {$ref: "#/components/schemas/Ban"}, description: The bans that were written or removed.}
       revision: {type: integer, description: This node's configuration revision after the request.}
       warnings: {type: array, items: {type: string}, description: Problems that did not prevent the request.}
       wait: {$ref: "#/components/schemas/Acknowledgement",

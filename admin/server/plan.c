@@ -8,6 +8,7 @@
 #include "node/base/crash_config.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
+#include "proto/address_list.h"
 #include "proto/codec/diff.h"
 #include "proto/codec/json.h"
 #include "proto/compat/unknown.h"
@@ -216,7 +217,9 @@ complete(struct planner *planner, const struct plan_request *request, const stru
     bool keeps_secrets = stored != NULL && request->kind->keep_secrets != NULL;
     bool keeps_order =
         stored != NULL && !request->sets_endpoints && endpoint_order_is_missing(request->message);
-    if (!keeps_secrets && !keeps_order && request->unknown == NULL) {
+    const Skein__AddressListSpec *list = address_list_spec(request->message);
+    bool keeps_networks = list != NULL && !address_list_is_whole(list);
+    if (!keeps_secrets && !keeps_order && !keeps_networks && request->unknown == NULL) {
         return request->message;
     }
     ProtobufCMessage *copy = message_copy(&request->message->base);
@@ -224,6 +227,10 @@ complete(struct planner *planner, const struct plan_request *request, const stru
     faults_init(&faults);
     if (keeps_secrets) {
         request->kind->keep_secrets(copy, stored);
+    }
+    if (keeps_networks) {
+        address_list_keep(((Skein__AddressList *)(void *)copy)->spec, address_list_spec(stored),
+                          &faults);
     }
     if (keeps_order) {
         endpoint_order_keep(((Skein__Backend *)(void *)copy)->spec,
@@ -567,6 +574,7 @@ int plan_make(const struct view *view, const struct plan_requests *requests, str
         if (rc != RC_OK) {
             return rc;
         }
+        plan_check_lists(view, requests, request, problem);
         if (plan->end_ns != 0 && plan->result_count < requests->count &&
             time_mono_ns() >= plan->end_ns) {
             return RC_AGAIN;

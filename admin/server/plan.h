@@ -195,6 +195,13 @@ void plan_drains(const struct view *view, struct plan *plan);
 void plan_check_overrides(const struct view *view, const struct plan_requests *requests,
                           const struct plan_request *request, struct problem *problem);
 
+/*
+ * plan_lists.c: refuses a request after which an object would name an AddressList that does not
+ * exist or does not allow its namespace.
+ */
+void plan_check_lists(const struct view *view, const struct plan_requests *requests,
+                      const struct plan_request *request, struct problem *problem);
+
 /* What a deletion leaves behind, a line for each: a new list, or NULL. */
 json_t *plan_left(const struct plan *plan, const struct plan_requests *requests,
                   const struct plan_result *result);

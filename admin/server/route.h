@@ -94,7 +94,10 @@ void handle_traffic(struct call *call); /* h_traffic.c */
 void handle_traffic_history(struct call *call);
 void handle_tail(struct call *call);
 void handle_totals(struct call *call); /* h_totals.c */
-void handle_purge(struct call *call);  /* h_purge.c */
-void handle_web(struct call *call);    /* h_web.c */
+void handle_bans(struct call *call);   /* h_bans.c */
+void handle_ban(struct call *call);
+void handle_unban(struct call *call);
+void handle_purge(struct call *call); /* h_purge.c */
+void handle_web(struct call *call);   /* h_web.c */
 
 #endif

@@ -7,6 +7,7 @@
 #include "node/base/hash.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
+#include "proto/address_list.h"
 #include "proto/codec/diff.h"
 #include "proto/codec/json.h"
 #include "proto/codec/json_path.h"
@@ -140,6 +141,7 @@ static void hide_path(json_t *object, const char *path, size_t len)
 void show_hide(const struct kind *kind, json_t *shown)
 {
     (void)json_object_del(json_object_get(shown, "metadata"), "claims"); /* only export has it */
+    (void)json_object_del(json_object_get(shown, "spec"), "packed");     /* of an AddressList */
     const char *path = kind->secrets != NULL ? kind->secrets : "";
     while (*path != '\0') {
         size_t len = strcspn(path, " ");
@@ -148,9 +150,22 @@ void show_hide(const struct kind *kind, json_t *shown)
     }
 }
 
+/* Saves the encoding of an AddressList's packed networks, which show_hide would remove. */
+static json_t *document_of(const struct object *object)
+{
+    struct object_message message = *object->message;
+    if (address_list_spec(&message) == NULL) {
+        return object_to_json(object->kind, &object->message->base);
+    }
+    Skein__AddressListSpec spec = *address_list_spec(&message);
+    spec.has_packed = false;
+    message.spec = &spec.base;
+    return object_to_json(object->kind, &message.base);
+}
+
 json_t *show_object(const struct view *view, const struct object *object)
 {
-    json_t *shown = object_to_json(object->kind, &object->message->base);
+    json_t *shown = document_of(object);
     show_hide(object->kind, shown);
     json_t *metadata = value_child(shown, "metadata");
     char etag[SHOW_ETAG_MAX];

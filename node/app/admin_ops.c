@@ -6,6 +6,7 @@
 #include "node/base/check.h"
 #include "node/base/log.h"
 #include "node/base/mem.h"
+#include "node/control/bans/bans.h"
 #include "node/control/cluster/change_marks.h"
 #include "node/control/compile/cert_checks.h"
 #include "node/control/conflicts/quarantine.h"
@@ -15,6 +16,7 @@
 #include "node/control/ownership/load.h"
 #include "node/control/purge/purge_ops.h"
 #include "node/control/routing/reservation.h"
+#include "node/control/routing/routing_lists.h"
 #include "node/control/routing/tls_watch.h"
 #include "node/control/status/census.h"
 #include "node/control/status/placement.h"
@@ -24,6 +26,7 @@
 #include "node/control/writes/quotas.h"
 #include "node/control/writes/writes.h"
 #include "node/proxy/trace/proxy_tracing.h"
+#include "proto/address_list.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -132,6 +135,32 @@ static void op_each_stored(void *ctx, const struct kind *kind, const char *from,
     struct node *node = ctx;
     objects_scan(node->control.objects, kind, from, visit_stored,
                  &(struct stored_visit){visit, arg});
+}
+
+struct list_user_walk {
+    struct objects *objects;
+    const char *list;
+    struct stored_visit outer;
+};
+
+/* The index also has the Routes that only inherit a reference. */
+static bool visit_list_user(void *arg, const struct kind *kind, const char *id,
+                            unsigned roles UNUSED)
+{
+    struct list_user_walk *walk = arg;
+    size_t mark = objects_mark(walk->objects);
+    const struct object *user = objects_find(walk->objects, kind, id);
+    bool goes_on = user == NULL || !spec_names_list(user->message->spec, id, walk->list) ||
+                   visit_stored(&walk->outer, user);
+    objects_release(walk->objects, mark);
+    return goes_on;
+}
+
+static void op_each_list_user(void *ctx, const char *id, object_visit visit, void *arg)
+{
+    struct node *node = ctx;
+    lists_each_user(node->control.routing, id, visit_list_user,
+                    &(struct list_user_walk){node->control.objects, id, {visit, arg}});
 }
 
 static size_t op_count(void *ctx, const struct kind *kind, const char *namespace_)
@@ -442,6 +471,9 @@ const struct admin_ops node_admin_ops = {
     .conflict_lost = conflicts_lost,
     .backup = replica_copy,
     .purge = purges_submit,
+    .ban = bans_write,
+    .bans = bans_list,
+    .each_list_user = op_each_list_user,
     .certificate = op_certificate,
     .rotate_certificate = op_rotate_certificate,
     .keys = keyring_show,

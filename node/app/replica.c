@@ -11,9 +11,11 @@
 #include "node/base/log.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
+#include "node/control/cluster/list_parts.h"
 #include "node/control/keys/default_cert.h"
 #include "node/control/routing/reservation.h"
 #include "node/control/status/status.h"
+#include "proto/address_list.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -66,6 +68,28 @@ static void serve_object(void *ctx, const struct row *row)
     objects_change_done(&change);
 }
 
+static const struct row *find_row(void *ctx, uint16_t kind, const char *id)
+{
+    const struct node *node = ctx;
+    return gossip_find(node->control.core, kind, id, strlen(id));
+}
+
+/* The parts of an AddressList may be loaded or repaired after its own row. */
+static void complete_list(struct node *node, const struct row *part)
+{
+    const struct kind *kind = kind_by_name("AddressList");
+    char id[ROW_ID_MAX + 1];
+    const struct object *list = list_part_owner(part, id)
+                                    ? objects_stored(objects_find(node->control.objects, kind, id))
+                                    : NULL;
+    if (list != NULL && !address_list_is_whole(address_list_spec(list->message))) {
+        const struct row *row = find_row(node, kind->number, id);
+        if (row != NULL) {
+            serve_object(node, row);
+        }
+    }
+}
+
 static void on_applied(void *ctx, const struct row *row, const struct row *old)
 {
     struct node *node = ctx;
@@ -76,6 +100,9 @@ static void on_applied(void *ctx, const struct row *row, const struct row *old)
     if ((row->flags & ROW_SECRET) != 0 && row_kind_has(row->kind, ROWS_NEED_KEYS) &&
         !keyring_is_loaded(node->control.keyring)) {
         return; /* replica_reread follows */
+    }
+    if (row->kind == LIST_PART_ROW_KIND && row->value_len != 0) {
+        complete_list(node, row);
     }
     if (row_kind_of(row->kind).module != MODULE_NONE) {
         modules_row_changed(&node->control, row, old);
@@ -442,11 +469,13 @@ int replica_load(struct node *node, struct err_info *err)
 {
     static const struct store_visitor visitor = {load_row,   load_frontier, load_member,
                                                  load_floor, load_page,     load_state};
+    objects_use_rows(node->control.objects, find_row, node);
     return store_load(node->store, &visitor, node, err);
 }
 
 void replica_start(struct node *node)
 {
+    objects_use_rows(node->control.objects, find_row, node); /* the table may be a new one */
     mailbox_open(&node->persisted, &node->control.loop, SIZE_MAX, on_persisted, node);
     node->mailbox_open = true;
     routing_use_source(node->control.routing, (struct routing_source){is_paused, complete, node});

@@ -24,6 +24,7 @@ static const char *first_version(enum capability capability)
     case CAPABILITY_UNADMITTED_FILTER:
     case CAPABILITY_ZONES:
         return "0.3.0";
+    case CAPABILITY_BANS:
     case CAPABILITY_CONFIG_CRASHES:
         return "0.4.0";
     }

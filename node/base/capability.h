@@ -23,6 +23,7 @@ enum capability {
     CAPABILITY_UNADMITTED_FILTER,
     CAPABILITY_ZONES,
     CAPABILITY_CONFIG_CRASHES,
+    CAPABILITY_BANS,
 };
 
 /* The version of a member is empty until gossip reports it. Both functions then return false. */

@@ -7,9 +7,12 @@
 
 #include "node/base/byte_order.h"
 #include "node/base/hash.h"
+#include "node/base/hashtable.h"
 #include "node/base/mem.h"
 
 #include <arpa/inet.h>
+#include <stdatomic.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -28,12 +31,23 @@ struct range {
     uint32_t bits;
 };
 
+enum family { FAMILY_V4, FAMILY_V6, FAMILIES };
+
 struct cidr_set {
-    size_t v4_count;
-    size_t v6_count;
-    struct range *v4;
-    struct range *v6;
+    uint32_t counts[FAMILIES];
+    _Atomic uint32_t refs;
+    uint32_t list_count;
+    struct range *ranges;     /* those of IPv4, then those of IPv6 */
+    struct cidr_set *lists[]; /* references; these have no lists themselves */
 };
+
+struct named_list {
+    UT_hash_handle hh;
+    struct cidr_set *set;
+    char id[];
+};
+
+static struct named_list *named_lists;
 
 static bool prefix_digits(const char *text, unsigned max, uint8_t *ret_bits)
 {
@@ -81,7 +95,7 @@ static bool cut(struct cidr *cidr)
     return had;
 }
 
-int cidr_parse(const char *text, struct cidr *ret_cidr, struct err_info *err)
+static int parse(const char *text, bool masks, struct cidr *ret_cidr, struct err_info *err)
 {
     struct cidr cidr = {.len = 0};
     char host[INET6_ADDRSTRLEN];
@@ -104,12 +118,40 @@ int cidr_parse(const char *text, struct cidr *ret_cidr, struct err_info *err)
         return err_set(err, RC_INVALID, "\"%.60s\" has no prefix length from 0 to %u", text,
                        cidr.len * 8U);
     }
-    if (cut(&cidr)) {
+    if (cut(&cidr) && !masks) {
         return err_set(err, RC_INVALID, "\"%.60s\" has address bits beyond its prefix", text);
     }
     unmap(&cidr);
     *ret_cidr = cidr;
     return RC_OK;
+}
+
+int cidr_parse(const char *text, struct cidr *ret_cidr, struct err_info *err)
+{
+    return parse(text, false, ret_cidr, err);
+}
+
+int cidr_parse_masked(const char *text, struct cidr *ret_cidr, struct err_info *err)
+{
+    return parse(text, true, ret_cidr, err);
+}
+
+const char *cidr_format(const struct cidr *cidr, char out[ADDR_TEXT_MAX])
+{
+    (void)inet_ntop(cidr->len == 4 ? AF_INET : AF_INET6, cidr->addr, out, ADDR_TEXT_MAX);
+    if (cidr->bits != cidr->len * 8) {
+        size_t len = strlen(out);
+        (void)snprintf(out + len, ADDR_TEXT_MAX - len, "/%u", (unsigned)cidr->bits);
+    }
+    return out;
+}
+
+int cidr_compare(const void *left, const void *right)
+{
+    const struct cidr *a = left;
+    const struct cidr *b = right;
+    int order = a->len != b->len ? a->len - b->len : memcmp(a->addr, b->addr, a->len);
+    return order != 0 ? order : a->bits - b->bits;
 }
 
 bool cidr_has(const struct cidr *cidr, const uint8_t *addr, size_t len)
@@ -242,7 +284,13 @@ static size_t ranges_tidy(struct range *ranges, size_t count)
     if (count == 0) {
         return 0;
     }
-    qsort(ranges, count, sizeof(*ranges), range_compare);
+    size_t sorted = 1;
+    while (sorted < count && range_compare(&ranges[sorted - 1], &ranges[sorted]) <= 0) {
+        sorted++;
+    }
+    if (sorted < count) {
+        qsort(ranges, count, sizeof(*ranges), range_compare);
+    }
     size_t kept = 1;
     for (size_t i = 1; i < count; i++) {
         if (range_compare(&ranges[i], &ranges[kept - 1]) != 0) {
@@ -253,7 +301,13 @@ static size_t ranges_tidy(struct range *ranges, size_t count)
     return kept;
 }
 
-static int ranges_longest(const struct range *ranges, size_t count, struct wide value)
+static struct range *ranges_of(const struct cidr_set *set, enum family family)
+{
+    return set->ranges + (family == FAMILY_V6 ? set->counts[FAMILY_V4] : 0);
+}
+
+/* The number of ranges that start at or before the value. */
+static size_t ranges_started(const struct range *ranges, size_t count, struct wide value)
 {
     size_t low = 0;
     size_t high = count;
@@ -265,42 +319,86 @@ static int ranges_longest(const struct range *ranges, size_t count, struct wide 
             high = mid;
         }
     }
-    size_t position = ranges_enclosing(ranges, low, value);
+    return low;
+}
+
+/* Ignores the set's lists. */
+static int own_longest(const struct cidr_set *set, enum family family, struct wide value)
+{
+    const struct range *ranges = ranges_of(set, family);
+    size_t position =
+        ranges_enclosing(ranges, ranges_started(ranges, set->counts[family], value), value);
     return position != 0 ? (int)ranges[position - 1].bits : -1;
+}
+
+static struct cidr_set *set_new(const struct cidr *networks, size_t count, size_t list_count)
+{
+    struct cidr_set *set = mem_new(sizeof(*set) + list_count * sizeof(struct cidr_set *));
+    atomic_init(&set->refs, 1);
+    set->ranges = mem_array(count, sizeof(*set->ranges));
+    for (enum family family = FAMILY_V4; family < FAMILIES; family++) {
+        struct range *ranges = ranges_of(set, family);
+        size_t used = 0;
+        for (size_t i = 0; i < count; i++) {
+            if ((networks[i].len == 4) == (family == FAMILY_V4)) {
+                ranges[used++] = range_of(&networks[i]);
+            }
+        }
+        set->counts[family] = (uint32_t)ranges_tidy(ranges, used);
+    }
+    return set;
+}
+
+struct cidr_set *cidr_set_from(const struct cidr *networks, size_t count)
+{
+    return set_new(networks, count, 0);
+}
+
+int cidr_set_compile(const char *const *texts, size_t count, const char *owner,
+                     struct cidr_set **ret_set, struct err_info *err)
+{
+    struct cidr *networks = mem_array(count, sizeof(*networks));
+    struct cidr_set *lists[CIDR_SET_LISTS_MAX];
+    size_t list_count = 0;
+    int rc = RC_OK;
+    for (size_t i = 0; rc == RC_OK && i < count; i++) {
+        char id[CIDR_LIST_ID_SIZE];
+        if (!cidr_is_list(texts[i]) || list_count == CIDR_SET_LISTS_MAX) {
+            rc = cidr_parse(texts[i], &networks[i - list_count], err);
+            continue;
+        }
+        lists[list_count] = unconst(cidr_list_find(cidr_list_id(texts[i], owner, id)));
+        if (lists[list_count++] == NULL) {
+            rc = err_set(err, RC_NOT_FOUND, "AddressList %s is not available", id);
+        }
+    }
+    if (rc == RC_OK) {
+        struct cidr_set *set = *ret_set = set_new(networks, count - list_count, list_count);
+        for (size_t i = 0; i < list_count; i++) {
+            (void)atomic_fetch_add(&lists[i]->refs, 1);
+            set->lists[set->list_count++] = lists[i];
+        }
+    }
+    mem_free(networks);
+    return rc;
 }
 
 int cidr_set_new(const char *const *texts, size_t count, struct cidr_set **ret_set,
                  struct err_info *err)
 {
-    struct cidr_set *set = mem_new(sizeof(*set));
-    set->v4 = mem_array(count, sizeof(*set->v4));
-    set->v6 = set->v4 + count; /* grows downwards in the same array */
-    for (size_t i = 0; i < count; i++) {
-        struct cidr cidr;
-        int rc = cidr_parse(texts[i], &cidr, err);
-        if (rc != RC_OK) {
-            cidr_set_free(set);
-            return rc;
-        }
-        if (cidr.len == 4) {
-            set->v4[set->v4_count++] = range_of(&cidr);
-        } else {
-            *--set->v6 = range_of(&cidr);
-            set->v6_count++;
-        }
-    }
-    set->v4_count = ranges_tidy(set->v4, set->v4_count);
-    set->v6_count = ranges_tidy(set->v6, set->v6_count);
-    *ret_set = set;
-    return RC_OK;
+    return cidr_set_compile(texts, count, NULL, ret_set, err);
 }
 
 void cidr_set_free(struct cidr_set *set)
 {
-    if (set != NULL) {
-        mem_free(set->v4);
-        mem_free(set);
+    if (set == NULL || atomic_fetch_sub(&set->refs, 1) != 1) {
+        return;
     }
+    for (size_t i = 0; i < set->list_count; i++) {
+        cidr_set_free(set->lists[i]);
+    }
+    mem_free(set->ranges);
+    mem_free(set);
 }
 
 int cidr_set_longest(const struct cidr_set *set, const struct addr *addr)
@@ -309,8 +407,14 @@ int cidr_set_longest(const struct cidr_set *set, const struct addr *addr)
     if (cidr.len == 0) {
         return -1;
     }
-    return cidr.len == 4 ? ranges_longest(set->v4, set->v4_count, wide_of(&cidr))
-                         : ranges_longest(set->v6, set->v6_count, wide_of(&cidr));
+    enum family family = cidr.len == 4 ? FAMILY_V4 : FAMILY_V6;
+    struct wide value = wide_of(&cidr);
+    int longest = own_longest(set, family, value);
+    for (size_t i = 0; i < set->list_count; i++) {
+        int bits = own_longest(set->lists[i], family, value);
+        longest = MAX(longest, bits);
+    }
+    return longest;
 }
 
 bool cidr_set_has(const struct cidr_set *set, const struct addr *addr)
@@ -320,6 +424,171 @@ bool cidr_set_has(const struct cidr_set *set, const struct addr *addr)
 
 uint64_t cidr_set_digest(const struct cidr_set *set)
 {
-    uint64_t digest = hash_sip64(0, 0, set->v4, set->v4_count * sizeof(*set->v4));
-    return hash_sip64(digest, 0, set->v6, set->v6_count * sizeof(*set->v6));
+    uint64_t digest = 0;
+    for (enum family family = FAMILY_V4; family < FAMILIES; family++) {
+        digest = hash_sip64(digest, 0, ranges_of(set, family),
+                            set->counts[family] * sizeof(struct range));
+    }
+    return digest;
+}
+
+static size_t own_count(const struct cidr_set *set)
+{
+    return (size_t)set->counts[FAMILY_V4] + set->counts[FAMILY_V6];
+}
+
+size_t cidr_set_count(const struct cidr_set *set)
+{
+    size_t count = own_count(set);
+    for (size_t i = 0; i < set->list_count; i++) {
+        count += own_count(set->lists[i]);
+    }
+    return count;
+}
+
+struct cidr cidr_set_at(const struct cidr_set *set, size_t index)
+{
+    const struct cidr_set *part = set;
+    for (size_t i = 0; index >= own_count(part); part = set->lists[i++]) {
+        index -= own_count(part);
+    }
+    const struct range *range = &part->ranges[index];
+    struct cidr cidr = {.len = index < part->counts[FAMILY_V4] ? 4 : 16,
+                        .bits = (uint8_t)range->bits};
+    if (cidr.len == 4) {
+        put_be32(cidr.addr, (uint32_t)range->first.low);
+    } else {
+        put_be64(cidr.addr, range->first.high);
+        put_be64(cidr.addr + 8, range->first.low);
+    }
+    return cidr;
+}
+
+/* ---- queries ---- */
+
+/* A search moves `at` upwards, past the addresses that some set of the query rules out. */
+struct search {
+    const struct cidr_query *query;
+    enum family family;
+    struct wide at;
+    bool is_exhausted;
+};
+
+static bool is_excluded_list(const struct cidr_query *query, const struct cidr_set *list)
+{
+    for (size_t i = 0; i < CIDR_QUERY_SETS; i++) {
+        for (size_t j = 0; query->out[i] != NULL && j < query->out[i]->list_count; j++) {
+            if (query->out[i]->lists[j] == list) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
+/* Moves to the next address of the set. A list that is also excluded can supply none. */
+static void search_enter(struct search *search, const struct cidr_set *set)
+{
+    const struct wide *next = NULL;
+    for (size_t i = 0; i <= set->list_count; i++) {
+        const struct cidr_set *part = i == 0 ? set : set->lists[i - 1];
+        if (is_excluded_list(search->query, part)) {
+            continue;
+        }
+        const struct range *ranges = ranges_of(part, search->family);
+        size_t started = ranges_started(ranges, part->counts[search->family], search->at);
+        if (ranges_enclosing(ranges, started, search->at) != 0) {
+            return;
+        }
+        if (started < part->counts[search->family] &&
+            (next == NULL || wide_compare(ranges[started].first, *next) < 0)) {
+            next = &ranges[started].first;
+        }
+    }
+    search->is_exhausted |= next == NULL;
+    search->at = next != NULL ? *next : search->at;
+}
+
+/* Moves past the networks of the set that contain the current address. */
+static void search_leave(struct search *search, const struct cidr_set *set)
+{
+    for (size_t i = 0; i <= set->list_count; i++) {
+        const struct cidr_set *part = i == 0 ? set : set->lists[i - 1];
+        const struct range *ranges = ranges_of(part, search->family);
+        size_t started = ranges_started(ranges, part->counts[search->family], search->at);
+        size_t position = ranges_enclosing(ranges, started, search->at);
+        if (position == 0) {
+            continue;
+        }
+        while (ranges[position - 1].parent != 0) {
+            position = ranges[position - 1].parent;
+        }
+        struct wide last = ranges[position - 1].last;
+        search->is_exhausted |= search->family == FAMILY_V4 ? last.low == UINT32_MAX
+                                                            : (last.high & last.low) == UINT64_MAX;
+        search->at = (struct wide){last.high + (last.low == UINT64_MAX), last.low + 1};
+    }
+}
+
+bool cidr_query_has_match(const struct cidr_query *query, size_t steps_max)
+{
+    for (enum family family = FAMILY_V4; family < FAMILIES; family++) {
+        struct search search = {.query = query, .family = family};
+        while (!search.is_exhausted) {
+            struct wide from = search.at;
+            for (size_t i = 0; i < CIDR_QUERY_SETS; i++) {
+                if (query->in[i] != NULL) {
+                    search_enter(&search, query->in[i]);
+                }
+                if (query->out[i] != NULL) {
+                    search_leave(&search, query->out[i]);
+                }
+            }
+            if (!search.is_exhausted && (wide_compare(from, search.at) == 0 || steps_max-- == 0)) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
+/* ---- named lists ---- */
+
+bool cidr_is_list(const char *text)
+{
+    return strncmp(text, CIDR_LIST_PREFIX, strlen(CIDR_LIST_PREFIX)) == 0;
+}
+
+const char *cidr_list_id(const char *text, const char *owner, char ret_id[CIDR_LIST_ID_SIZE])
+{
+    const char *name = text + strlen(CIDR_LIST_PREFIX);
+    const char *slash = owner != NULL && strchr(name, '/') == NULL ? strchr(owner, '/') : NULL;
+    (void)snprintf(ret_id, CIDR_LIST_ID_SIZE, "%.*s%s",
+                   slash != NULL ? (int)(slash - owner) + 1 : 0, slash != NULL ? owner : "", name);
+    return ret_id;
+}
+
+void cidr_list_publish(const char *id, struct cidr_set *set)
+{
+    struct named_list *list = NULL;
+    HASH_FIND_STR(named_lists, id, list);
+    if (list != NULL) {
+        HASH_DEL(named_lists, list);
+        cidr_set_free(list->set);
+        mem_free(list);
+    }
+    if (set != NULL) {
+        size_t len = strlen(id);
+        list = mem_new(sizeof(*list) + len + 1);
+        list->set = set;
+        memcpy(list->id, id, len + 1);
+        HASH_ADD_KEYPTR(hh, named_lists, list->id, (unsigned)len, list);
+    }
+}
+
+const struct cidr_set *cidr_list_find(const char *id)
+{
+    const struct named_list *list = NULL;
+    HASH_FIND_STR(named_lists, id, list);
+    return list != NULL ? list->set : NULL;
 }

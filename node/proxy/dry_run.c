@@ -6,6 +6,7 @@
 
 #include "node/base/mem.h"
 #include "node/proxy/api/proxy_listener.h"
+#include "node/proxy/exchange/client_address.h"
 #include "node/proxy/exchange/filter.h"
 #include "node/proxy/exchange/filter_table.h"
 #include "node/proxy/filter/access.h"
@@ -35,6 +36,7 @@ static struct dry_run *dry_run_new(struct proxy_trace *trace)
     proxy->catalog.filters = filter_table;
     run->settings.defaults = *trace->defaults;
     atomic_init(&proxy->settings, &run->settings);
+    atomic_init(&proxy->bans, trace->live != NULL ? atomic_load(&trace->live->bans) : NULL);
     run->listener.sa.sa_family = AF_INET;
     addr_set_port(&run->listener, HTTP_PORT);
     proxy->listen_addrs = &run->listener;
@@ -160,6 +162,7 @@ static void evaluate(struct dry_run *run, struct proxy_trace *trace)
     const char *name = trace->head != NULL ? trace->head->host_name : trace->host;
     const struct host *host = hosts_find(&run->proxy.catalog.hosts, name, strlen(name));
     const struct rule *rule = relay_rule(host, trace);
+    bool is_relayed = rule != NULL;
     if (rule != NULL && host->tls != NULL && host->tls->passthroughs != NULL) {
         FILTER_STEP(exchange, "match.clients selects the %s route%s",
                     host->tls->is_stream ? "Stream" : "Passthrough",
@@ -174,6 +177,10 @@ static void evaluate(struct dry_run *run, struct proxy_trace *trace)
         answer.reason = exchange_route(exchange, &request, &answer);
         report_filters(run, trace);
         rule = exchange->rule;
+    }
+    if (is_relayed) {
+        enum reason block = client_address_check(exchange);
+        answer.reason = block != REASON_NONE ? block : answer.reason;
     }
     if (rule != NULL && rule->misdirected && answer.reason == REASON_NONE && trace->tls) {
         FILTER_CAUSE(exchange, "the route's TLS policy is not that of its host");

@@ -54,9 +54,9 @@ uint64_t proxy_unrouted(const struct proxy *proxy)
     static const enum reason reasons[] = {
         REASON_NO_ROUTE, REASON_WRONG_NODE,   REASON_MISDIRECTED,    REASON_BAD_REQUEST,
         REASON_BAD_PATH, REASON_URI_TOO_LONG, REASON_HEADERS_TOO_BIG};
-    static const enum stat_id refusals[] = {STAT_TLS_FAILED,         STAT_TLS_NAME_UNKNOWN,
-                                            STAT_TLS_HELLO_HTTP,     STAT_PEER_DENIED,
-                                            STAT_PROXY_HEADER_FAULT, STAT_CLIENT_LIMITED};
+    static const enum stat_id refusals[] = {
+        STAT_TLS_FAILED,         STAT_TLS_NAME_UNKNOWN, STAT_TLS_HELLO_HTTP, STAT_PEER_DENIED,
+        STAT_PROXY_HEADER_FAULT, STAT_CLIENT_LIMITED,   STAT_CLIENT_DENIED};
     uint64_t sum = 0;
     for (size_t i = 0; i < proxy->worker_count; i++) {
         const struct stats *stats = &proxy->workers[i]->stats;

@@ -7,6 +7,7 @@
 #include "node/base/log_output.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
+#include "node/proxy/api/proxy_bans.h"
 #include "node/proxy/api/proxy_datagrams.h"
 #include "node/proxy/base/cpu_count.h"
 #include "node/proxy/cache/cache_store.h"
@@ -299,6 +300,7 @@ static void proxy_discard(struct proxy *proxy)
     if (proxy->key_log >= 0) {
         (void)close(proxy->key_log); /* a help for debugging */
     }
+    proxy_set_bans(proxy, NULL);
     catalog_deinit(&proxy->catalog);
     cache_free(proxy->catalog.cache);
     hop_drop(proxy);
@@ -452,6 +454,9 @@ void proxy_publish_settings(struct proxy *proxy)
     if (proxy->next_settings != NULL) {
         struct settings *old =
             atomic_exchange_explicit(&proxy->settings, proxy->next_settings, memory_order_seq_cst);
+        if (proxy->next_settings->base != NULL || atomic_load(&proxy->bans) != NULL) {
+            proxy_end_blocked_clients(proxy); /* denyFrom or trustedProxies may have changed */
+        }
         proxy->next_settings = NULL;
         qsbr_defer(&proxy->catalog.qsbr, &old->retired, settings_release);
     }

@@ -18,7 +18,8 @@
 #define LONG_NAME     TIMES_8(TIMES_8("?")) "*"
 #define LONG_LABEL    "*" TIMES_8(TIMES_8("[!./]")) "*"
 
-#define COOKIE "[Cc][Oo][Oo][Kk][Ii][Ee]"
+#define COOKIE       "[Cc][Oo][Oo][Kk][Ii][Ee]"
+#define ADDRESS_LIST "list:*"
 
 /* The last version that cannot read a stamp. lockout.c has a fixed rule for the rows up to it. */
 #define BASELINE "0.2.0"
@@ -114,6 +115,29 @@ static const struct feature {
     {"0.3.0", "Route", "host", "[*].*", .with = "tls.acme"},
     {"0.4.0", "Route", "cache", NULL, .with = "waf"}, /* the combination crashes 0.3 */
     {"0.4.0", "Route", "waf.exclusions.variables", "*:*[!][a-zA-Z0-9_.-]*"},
+    {"0.4.0", "Listener", "allowPeers", ADDRESS_LIST},
+    {"0.4.0", "Listener", "denyPeers", ADDRESS_LIST},
+    {"0.4.0", "Namespace", "endpointPolicy.allow", ADDRESS_LIST},
+    {"0.4.0", "Namespace", "endpointPolicy.deny", ADDRESS_LIST},
+    {"0.4.0", "Route", "allowFrom", ADDRESS_LIST},
+    {"0.4.0", "Route", "auth.exempt", ADDRESS_LIST},
+    {"0.4.0", "Route", "clientAddress.trustedProxies", ADDRESS_LIST},
+    {"0.4.0", "Route", "denyFrom", ADDRESS_LIST},
+    {"0.4.0", "Route", "match.clients", ADDRESS_LIST},
+    {"0.4.0", "Route", "rateLimit.exempt", ADDRESS_LIST},
+    {"0.4.0", "Route", "rateLimits.exempt", ADDRESS_LIST},
+    {"0.4.0", "Settings", "endpointPolicy.allow", ADDRESS_LIST},
+    {"0.4.0", "Settings", "endpointPolicy.deny", ADDRESS_LIST},
+    {"0.4.0", "Settings", "trustedProxies", ADDRESS_LIST},
+    {"0.4.0", "TcpRoute", "allowFrom", ADDRESS_LIST},
+    {"0.4.0", "TcpRoute", "allowPeers", ADDRESS_LIST},
+    {"0.4.0", "TcpRoute", "denyFrom", ADDRESS_LIST},
+    {"0.4.0", "TcpRoute", "denyPeers", ADDRESS_LIST},
+    {"0.4.0", "TcpRoute", "rateLimit.exempt", ADDRESS_LIST},
+    {"0.4.0", "TcpRoute", "rateLimits.exempt", ADDRESS_LIST},
+    {"0.4.0", "UdpRoute", "allowFrom", ADDRESS_LIST},
+    {"0.4.0", "UdpRoute", "denyFrom", ADDRESS_LIST},
+    {"0.4.0", "UdpRoute", "rateLimit.exempt", ADDRESS_LIST},
 };
 
 bool version_is_older(const char *version, const char *other)

@@ -38,6 +38,9 @@ void check_people_text(struct faults *faults, const char *field, const char *tex
 bool is_token(const char *text);
 void check_token(struct faults *faults, const char *field, const char *text, const char *what);
 void check_cidrs(struct faults *faults, const char *field, char *const *texts, size_t count);
+/* For a cluster-wide object: each reference to an AddressList must name a namespace. */
+void check_list_namespaces(struct faults *faults, const ProtobufCMessage *spec);
+void check_allow_namespaces(struct faults *faults, char *const *names, size_t count);
 /* PEM with at least one certificate; its content is for the TLS library. */
 void check_pem(struct faults *faults, const char *field, const char *text, const char *label);
 /* Name of an object of a kind whose names are up to max bytes. */

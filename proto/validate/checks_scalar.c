@@ -45,19 +45,6 @@ void check_token(struct faults *faults, const char *field, const char *text, con
     }
 }
 
-void check_cidrs(struct faults *faults, const char *field, char *const *texts, size_t count)
-{
-    for (size_t i = 0; i < count; i++) {
-        struct cidr cidr;
-        struct err_info err;
-        if (cidr_parse(texts[i], &cidr, &err) != RC_OK) {
-            size_t mark = faults_enter_item(faults, field, i);
-            fault_add(faults, "%s", err.text);
-            faults_leave(faults, mark);
-        }
-    }
-}
-
 void check_pem(struct faults *faults, const char *field, const char *text, const char *label)
 {
     if (text == NULL) {

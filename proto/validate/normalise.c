@@ -7,6 +7,7 @@
 
 #include "node/base/mem.h"
 #include "node/base/pem.h"
+#include "proto/address_list.h"
 #include "proto/validate/acme.h"
 #include "proto/validate/acme_dns.h"
 #include "proto/validate/private_keys.h"
@@ -170,6 +171,8 @@ void object_normalise(const struct kind *kind, ProtobufCMessage *message)
         normalise_virtual_address(((Skein__VirtualAddress *)(void *)message)->spec);
     } else if (kind->descriptor == &skein__settings__descriptor) {
         normalise_settings((Skein__Settings *)(void *)message);
+    } else if (kind->descriptor == &skein__address_list__descriptor) {
+        address_list_normalise(((Skein__AddressList *)(void *)message)->spec);
     }
 }
 

@@ -3,6 +3,7 @@
  */
 #include "proto/validate/validate.h"
 
+#include "proto/address_list.h"
 #include "proto/compat/lockout.h"
 #include "proto/fault.h"
 #include "proto/selector.h"
@@ -59,6 +60,15 @@ static void check_metadata(struct faults *faults, const struct kind *kind,
 /* The endpoints of a Backend are stored as separate objects and do not count. */
 static size_t stored_size(const ProtobufCMessage *message)
 {
+    const Skein__AddressListSpec *list = address_list_spec(message);
+    if (list != NULL) { /* many networks are stored in rows of their own */
+        Skein__AddressList rest = *(const Skein__AddressList *)(const void *)message;
+        Skein__AddressListSpec spec = *list;
+        spec.has_packed = false;
+        spec.n_networks = MIN(spec.n_networks, (size_t)ADDRESS_LIST_TEXT_MAX);
+        rest.spec = &spec;
+        return protobuf_c_message_get_packed_size(&rest.base);
+    }
     const Skein__Backend *backend = (const void *)message;
     if (message->descriptor != &skein__backend__descriptor || backend->spec == NULL) {
         return protobuf_c_message_get_packed_size(message);
@@ -76,6 +86,9 @@ static void kind_rules(const ProtobufCMessage *message, struct faults *faults, c
     const struct object_message *object = (const struct object_message *)(const void *)message;
     check_metadata(faults, kind, object->metadata);
     kind->validate(message, faults);
+    if (!kind->namespaced) {
+        check_list_namespaces(faults, object->spec);
+    }
 }
 
 void object_validate(const struct kind *kind, const ProtobufCMessage *message,

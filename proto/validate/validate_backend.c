@@ -102,17 +102,6 @@ static void check_id_length(struct faults *faults, const char *namespace_, const
     }
 }
 
-static void check_grants(struct faults *faults, const Skein__BackendSpec *spec)
-{
-    for (size_t i = 0; i < spec->n_allow_namespaces; i++) {
-        size_t mark = faults_enter_item(faults, "allowNamespaces", i);
-        if (strcmp(spec->allow_namespaces[i], "*") != 0) {
-            check_namespace_name(faults, NULL, spec->allow_namespaces[i]);
-        }
-        faults_leave(faults, mark);
-    }
-}
-
 static void check_endpoints(struct faults *faults, const Skein__Metadata *metadata,
                             const Skein__BackendSpec *spec)
 {
@@ -302,7 +291,7 @@ void validate_backend(const ProtobufCMessage *message, struct faults *faults)
     check_health_tls(faults, spec);
     check_limits(faults, spec->limits, spec->protocol == SKEIN__BACKEND_SPEC__PROTOCOL__Http2);
     check_endpoints(faults, ((const Skein__Backend *)(const void *)message)->metadata, spec);
-    check_grants(faults, spec);
+    check_allow_namespaces(faults, spec->allow_namespaces, spec->n_allow_namespaces);
     check_tls(faults, spec->tls);
     check_udp_backend(faults, spec);
     check_proxy_tlvs(faults, spec);

@@ -175,6 +175,7 @@ void validate_settings(const ProtobufCMessage *message, struct faults *faults)
     acme_check_settings(faults, spec->acme);
     check_match_groups(faults, &spec->base, NULL);
     check_cidrs(faults, "trustedProxies", spec->trusted_proxies, spec->n_trusted_proxies);
+    check_cidrs(faults, "denyFrom", spec->deny_from, spec->n_deny_from);
     check_endpoint_policy(faults, spec->endpoint_policy);
     check_limits(faults, spec->limits);
     check_error_pages(faults, spec->error_pages, spec->n_error_pages);

@@ -14,7 +14,9 @@ add_executable(change_bench change_bench.c)
 target_link_libraries(change_bench PRIVATE node_app)
 add_executable(place_bench place_bench.c)
 target_link_libraries(place_bench PRIVATE node_place)
-set_target_properties(paced relay steps lookup_bench change_bench place_bench
+add_executable(cidr_bench cidr_bench.c)
+target_link_libraries(cidr_bench PRIVATE node_base)
+set_target_properties(paced relay steps cidr_bench lookup_bench change_bench place_bench
   PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/bench)
 
 find_program(SKEIN_PYTHON NAMES /usr/bin/python3 python3)

@@ -36,8 +36,8 @@ LAYERS = {
     "node/proxy": ("api", "base", "io", "route", "worker", "log", "exchange match trace sticky",
                    "filter cache auth limits", "upstream", "client", "tcp", "udp", "quic"),
     "node/control": ("module", "cluster", "config", "compile", "routing", "ownership", "status", "explain", "failover",
-                     "keys", "impact", "history", "conflicts", "writes", "purge", "traffic", "guard", "crash", "acme",
-                     "limits", "oidc"),
+                     "keys", "impact", "history", "conflicts", "writes", "purge", "bans", "traffic", "guard", "crash",
+                     "acme", "limits", "oidc"),
 }
 
 # Files that lie in the folder of their feature, but follow the rules of another layer.

@@ -115,6 +115,7 @@ _KINDS = {
     "nodes": "Node",
     "shards": "Shard",
     "listeners": "Listener",
+    "addresslists": "AddressList",
 }
 
 
@@ -143,6 +144,11 @@ def backend(name, *addresses, namespace="default", **spec):
     """A Backend object with its endpoints."""
     body = {"endpoints": [{"address": address} for address in addresses], **spec}
     return {"kind": "Backend", "metadata": {"namespace": namespace, "name": name}, "spec": body}
+
+
+def address_list(name, *networks, namespace="default", **spec):
+    return {"kind": "AddressList", "metadata": {"namespace": namespace, "name": name},
+            "spec": {"networks": list(networks), **spec}}
 
 
 def documents(*objects):

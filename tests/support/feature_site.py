@@ -13,7 +13,7 @@ import threading
 from pathlib import Path
 
 from support import features, h2, h3, tokens, x509
-from support.api import backend, route
+from support.api import address_list, backend, route
 from support.oidc import MockProvider
 from support.ports import free_port
 from support.site import Site
@@ -121,6 +121,8 @@ class FeatureSite(Site):
     def start(self):
         super().start()
         self.apply(self.leaf.document(), backend("dead", self.address("dead")),
+                   address_list("loopback", "127.0.0.0/8", namespace="services", allowNamespaces=["default"]),
+                   address_list("nobody", "2001:db8::/32", namespace="services"),
                    *(backend(name, self.address(name), protocol="Http2" if "http2" in kind else "Http1",
                              **({"tls": {"verify": "Skip"}} if "tls" in kind else {}))
                      for name, kind in ENDPOINTS.items()),

@@ -52,6 +52,7 @@ ROUTE = {
     "hsts": {"hsts": {"maxAge": "1h"}},
     "cors": {"cors": {"allowOrigins": ["https://other.test"]}},
     "access": {"denyFrom": ["192.0.2.0/24"]},
+    "access:list": {"allowFrom": ["list:services/loopback"]},
     "cors_preflight": {"cors": {"allowOrigins": ["https://other.test"], "allowMethods": ["GET", "POST"]}},
     "rate_limit": {"rateLimits": [{**_LIMIT, "connections": 1000}]},
     "rate_limit_headers": {"rateLimits": [{**_LIMIT, "key": "Route", "responseHeaders": True}]},
@@ -96,6 +97,7 @@ SETTINGS = {
     "tracing": {"tracing": {"percent": 100}},
     "alt_svc": {"tls": {"http3": True}},
     "cache_settings": {"cache": {"sizeBytes": 32 << 20}, "headers": {"request": _edit("Added", action="Add")}},
+    ":deny_from": {"denyFrom": ["192.0.2.0/24", "list:services/nobody"]},
     ":encryption": {"encryptForwarding": True},
 }
 IMPLIED = {"oidc_cookies": "auth_oidc"}  # rows that only run together with another one

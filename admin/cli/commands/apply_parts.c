@@ -32,6 +32,7 @@ enum {
 
 enum rank {
     RANK_SHARD,
+    RANK_LIST,
     RANK_OTHER,
     RANK_BACKEND,
     RANK_ROUTE,
@@ -47,6 +48,7 @@ struct entry {
     enum rank rank;
     struct route_order order;
     bool is_endpoint;
+    bool is_new; /* according to the dry run */
     size_t index;
     size_t bytes;
 };
@@ -69,6 +71,7 @@ static void classify(struct entry *entry)
     const ProtobufCMessageDescriptor *type = kind != NULL ? kind->descriptor : NULL;
     entry->is_endpoint = type == &skein__endpoint__descriptor;
     entry->rank = type == &skein__shard__descriptor ? RANK_SHARD : RANK_OTHER;
+    entry->rank = type == &skein__address_list__descriptor ? RANK_LIST : entry->rank;
     if (type == &skein__route__descriptor || (kind != NULL && kind_is_port_route(kind))) {
         entry->rank = RANK_ROUTE;
         entry->order = route_order_of(json_object_get(entry->document, "spec"));
@@ -153,6 +156,20 @@ static void add_domain_shard(const struct parts *parts, json_t *part)
         if (text_at_or(shard, "spec.domain", NULL) != NULL) {
             (void)json_array_append(part, shard);
             return;
+        }
+    }
+}
+
+/* The same for new AddressLists. They go without their networks, which may fill a request. */
+static void add_new_lists(const struct parts *parts, json_t *part)
+{
+    for (size_t i = 0; i < parts->done && parts->entries[i].rank <= RANK_LIST; i++) {
+        json_t *list = parts->entries[i].document;
+        if (parts->entries[i].rank == RANK_LIST && parts->entries[i].is_new) {
+            (void)json_array_append_new(
+                part, json_pack("{s:s, s:O*, s:{s:O*}}", "kind", "AddressList", "metadata",
+                                json_object_get(list, "metadata"), "spec", "allowNamespaces",
+                                value_at(list, "spec.allowNamespaces")));
         }
     }
 }
@@ -297,6 +314,7 @@ static int send_part(struct parts *parts, size_t end, bool dry_run, bool keep_it
     }
     if (dry_run) {
         add_domain_shard(parts, part);
+        add_new_lists(parts, part);
         add_earlier_backends(parts, end, part);
     }
     json_t *response = NULL;
@@ -308,6 +326,7 @@ static int send_part(struct parts *parts, size_t end, bool dry_run, bool keep_it
         if (dry_run) {
             code = check_unique(parts, item, parts->entries[parts->done + i].place.text);
             note_stored_host(parts, &parts->entries[parts->done + i], item);
+            parts->entries[parts->done + i].is_new = text_at_is(item, "action", "created");
         }
         if (keep_items) {
             (void)json_array_append(json_object_get(parts->result, "items"), item);
@@ -357,10 +376,10 @@ static int run_pass(struct parts *parts, size_t count, bool dry_run, bool keep_i
 
 static int check_then_write(struct parts *parts)
 {
-    /* Whether a Shard may be deleted is known only after its routes are gone. */
+    /* Whether a Shard or list may be deleted is known only after its routes are gone. */
     size_t checked = parts->count;
     while (cli_is_deletion(parts->cli) && checked > 0 &&
-           parts->entries[checked - 1].rank == RANK_SHARD) {
+           parts->entries[checked - 1].rank <= RANK_LIST) {
         checked--;
     }
     if (part_end(parts) < parts->count) {

@@ -11,6 +11,7 @@
 #include "node/control/cluster/objects.h"
 #include "node/control/conflicts/endpoint_lists.h"
 #include "node/control/keys/keyring_rows.h"
+#include "proto/address_list.h"
 #include "proto/codec/export_header.h"
 #include "store/store.h"
 
@@ -64,6 +65,7 @@ static bool is_selected(const struct backup_export *job, const struct row *row)
 {
     const struct kind *kind =
         row->kind == LIST_ROW_KIND ? kind_by_name("Backend") : kind_by_number(row->kind);
+    kind = row->kind == LIST_PART_ROW_KIND ? kind_by_name("AddressList") : kind;
     size_t len = strlen(job->prefix);
     return kind != NULL && export_includes_kind(kind, len != 0) && row->id_len >= len &&
            memcmp(row->id, job->prefix, len) == 0;
@@ -122,6 +124,11 @@ static void add_object(void *ctx, const struct row *row)
                           is_sealed ? "it is sealed with a key that was not given"
                                     : "this version of skeinctl cannot decode it");
     }
+    const Skein__AddressListSpec *list =
+        change.now != NULL ? address_list_spec(change.now->message) : NULL;
+    if (list != NULL && !address_list_is_whole(list)) {
+        report_unreadable(job, row, "the backup lacks some of its networks");
+    }
 }
 
 /* A backup may have concurrent lists of endpoints that no node has resolved yet. */
@@ -141,6 +148,7 @@ static void add_objects(struct backup_export *job)
         return;
     }
     qsort(job->rows, job->row_count, sizeof(struct row *), compare_rows);
+    objects_use_rows(job->objects, find_row, job);
     backup_keys_learn(job->seal, job->rows, job->row_count);
     const struct list_source source = {.objects = job->objects, .find = find_row, .ctx = job};
     struct endpoint_lists *lists = endpoint_lists_new(&source);

@@ -5,6 +5,7 @@
 #include "admin/server/server.h"
 #include "admin/server/write.h"
 #include "node/base/mem.h"
+#include "proto/address_list.h"
 #include "proto/codec/diff.h"
 #include "proto/codec/export_header.h"
 #include "proto/codec/manifest.h"
@@ -30,6 +31,7 @@ static void answer_missing(struct call *call)
 static void answer_yaml(struct call *call, const char *fields, const struct object *object)
 {
     json_t *document = show_bare(&call->admin->view, object);
+    address_list_expand(object->message, document);
     struct buf text;
     buf_init(&text, ADMIN_ANSWER_BYTES_MAX);
     yaml_emit(document, &text);
@@ -61,7 +63,9 @@ void handle_get(struct call *call)
     } else if (is_yaml) {
         answer_yaml(call, fields, object);
     } else {
-        call_answer_json(call, 200, fields, show_object(&call->admin->view, object));
+        json_t *document = show_object(&call->admin->view, object);
+        address_list_expand(object->message, document);
+        call_answer_json(call, 200, fields, document);
     }
 }
 
@@ -220,6 +224,10 @@ static int read_patch(struct write *write, struct problem *problem, struct err_i
         json_object_get(spec, "endpoints") == NULL) {
         /* The patch says nothing about the list, so it must not win against a concurrent one. */
         (void)json_object_del(json_object_get(merged, "spec"), "endpoints");
+    }
+    if (call->match.kind->descriptor == &skein__address_list__descriptor &&
+        json_object_get(spec, "networks") != NULL) {
+        (void)json_object_del(json_object_get(merged, "spec"), "digest"); /* it would keep them */
     }
     int status = read_single(write, merged, problem);
     json_decref(merged);

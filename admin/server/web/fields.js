@@ -16,7 +16,7 @@ export const SPEC_ORDER = {
   Backend: ["balance", "healthCheck", "endpoints", "protocol", "tls", "hash", "passiveCheck", "limits", "slowStart", "proxyProtocol", "pool", "panicPercent", "resolveInterval", "resolveHold", "proxyTlvs", "allowNamespaces", "orderedBackups", "endpointOrder", "denyLocalAddresses", "preferZone", "wafOnly"],
   Endpoint: ["backend", "address", "weight", "state", "backup", "healthCheck", "zone"],
   EndpointDrain: ["reason"],
-  AddressList: ["networks", "allowNamespaces", "description"],
+  AddressList: ["networks", "allowNamespaces", "description", "digest", "packed"],
   Settings: ["dotSegments", "mergeSlashes", "retries", "balance", "healthCheck", "tls", "hsts", "requiredHsts", "acme", "trustedProxies", "admission", "endpointPolicy", "denyFrom", "forwarded", "headers", "uniqueId", "headerNameCase", "compression", "timeouts", "limits", "namespaceQuota", "errorPages", "cache", "accessLog", "captures", "tracing", "emptyRequests", "closedClient", "encryptForwarding", "blockCrashingRoutes", "forgetDeadMembersAfter"],
   Shard: ["routeSelector", "namespaceSelector", "nodeSelector", "owners", "domain", "mode", "description"],
   Node: ["labels", "drain"],

@@ -125,6 +125,16 @@ export const kinds = {
       State: state("ok"),
     },
   },
+  addresslists: {
+    title: "Address lists",
+    name: "AddressList",
+    namespaced: true,
+    columns: {
+      Networks: ({ status = {} }) => `${status.networks ?? 0}`,
+      "Used by": ({ status = {} }) => (status.usedBy ?? []).join(", "),
+      State: state("ok"),
+    },
+  },
   virtualaddresses: {
     title: "Virtual addresses",
     name: "VirtualAddress",

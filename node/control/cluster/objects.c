@@ -9,6 +9,7 @@
 #include "node/base/log.h"
 #include "node/base/mem.h"
 #include "node/base/packed_map.h"
+#include "node/control/cluster/list_parts.h"
 #include "node/control/cluster/row_seal.h"
 #include "proto/compat/stand_in.h"
 
@@ -49,6 +50,8 @@ struct kind_table {
 struct objects {
     struct kind_table kinds[KIND_NUMBERS];
     struct row_seal *seal; /* NULL: nothing is sealed */
+    row_finder find_row;   /* may be NULL */
+    void *find_ctx;
     uint64_t damaged;
     uint64_t unknown_kinds;
     struct log_limit unknown_log;
@@ -66,6 +69,12 @@ struct objects *objects_new(void)
 void objects_use_seal(struct objects *objects, struct row_seal *seal)
 {
     objects->seal = seal;
+}
+
+void objects_use_rows(struct objects *objects, row_finder find, void *ctx)
+{
+    objects->find_row = find;
+    objects->find_ctx = ctx;
 }
 
 static void entry_free(struct entry *entry)
@@ -233,6 +242,7 @@ static struct entry *entry_store(struct objects *objects, const struct kind *kin
                   row->id, (unsigned long long)row->dot.origin.node, err.text);
         return NULL;
     }
+    list_parts_join(message, id, objects->find_row, objects->find_ctx);
     uint64_t modified_hlc = MAX(row->hlc, row->created_hlc); /* generated rows are backdated */
     const struct record_head head = {modified_hlc - row->created_hlc, row->dot.origin.node,
                                      modified_hlc};

@@ -27,6 +27,10 @@ void objects_free(struct objects *objects);
  * as they are. */
 void objects_use_seal(struct objects *objects, struct row_seal *seal);
 
+/* Lets the table find the rows that hold the networks of a large AddressList (list_parts.h). */
+typedef const struct row *(*row_finder)(void *ctx, uint16_t kind, const char *id);
+void objects_use_rows(struct objects *objects, row_finder find, void *ctx);
+
 /* What one row changed. Either may be NULL. */
 struct objects_change {
     const struct object *now;

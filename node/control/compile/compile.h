@@ -62,6 +62,6 @@ void compile_check(const Skein__HealthCheck *check, struct check_config *ret_con
  */
 
 struct proxy_peers compile_listener_peers(const Skein__ListenerSpec *spec);
-struct proxy_peers compile_tcp_peers(const Skein__TcpRouteSpec *spec);
+struct proxy_peers compile_tcp_peers(const struct object *route);
 
 #endif

@@ -4,6 +4,8 @@
 #include "node/control/compile/compile_match.h"
 
 #include "node/base/cidr.h"
+#include "node/base/hash.h"
+#include "node/base/mem.h"
 #include "node/base/regex.h"
 #include "proto/validate/route_path.h"
 
@@ -227,16 +229,28 @@ int route_compare_conditions(const Skein__RouteSpec *a, const Skein__RouteSpec *
     return order;
 }
 
+/* An address list counts by its name, so that an edit of the list changes no claim. */
 uint64_t route_clients_digest(const Skein__RouteSpec *spec)
 {
     const Skein__RequestMatch *match = match_of(spec);
-    const struct proxy_texts clients = compile_texts(match->clients, match->n_clients);
-    struct cidr_set *set = NULL;
-    if (clients.count == 0 || cidr_set_new(clients.items, clients.count, &set, NULL) != RC_OK) {
+    if (match->n_clients == 0) {
         return 0;
     }
-    uint64_t digest = cidr_set_digest(set);
+    const char **networks = mem_array(match->n_clients, sizeof(*networks));
+    size_t count = 0;
+    uint64_t digest = 0;
+    for (size_t i = 0; i < match->n_clients; i++) {
+        const char *text = match->clients[i];
+        if (cidr_is_list(text)) {
+            digest += hash_sip64(0, 0, text, strlen(text));
+        } else {
+            networks[count++] = text;
+        }
+    }
+    struct cidr_set *set = NULL;
+    digest = cidr_set_new(networks, count, &set, NULL) == RC_OK ? digest + cidr_set_digest(set) : 0;
     cidr_set_free(set);
+    mem_free(networks);
     return digest;
 }
 

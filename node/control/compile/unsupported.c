@@ -44,6 +44,7 @@ static const struct kind_effect {
     {"Backend", EFFECT_REFUSED, "sends it no traffic"},
     {"Endpoint", EFFECT_REFUSED, "sends it no traffic"},
     {"Certificate", EFFECT_REFUSED, "does not use it"},
+    {"AddressList", EFFECT_REFUSED, "closes the objects that name it"},
     {"Token", EFFECT_REFUSED, "does not accept it"},
     {"Listener", EFFECT_ROUTES, "rejects the requests of its routes"},
     {"Namespace", EFFECT_ROUTES, "rejects the traffic of its routes"},

@@ -117,6 +117,7 @@ static int dry_run(struct explanation *explanation, struct question *question, s
     const struct proxy *proxy = explanation->routing->proxy;
     struct proxy_trace *trace = &explanation->trace;
     trace->defaults = question->defaults;
+    trace->live = proxy;
     trace->node_name = explanation->node;
     trace->https_port = proxy != NULL ? proxy_https_port(proxy) : 0;
     trace->head = question->port == 0 ? &question->head : NULL;
@@ -391,7 +392,8 @@ static int explain_port(struct explanation *explanation, struct question *questi
         explain_result(explanation, 0, "the port is not open: this node cannot activate the route");
         return RC_OK;
     }
-    if (!explain_peers(explanation, question, compile_tcp_peers(spec), spec->proxy_protocol)) {
+    if (!explain_peers(explanation, question, compile_tcp_peers(route->object),
+                       spec->proxy_protocol)) {
         return RC_OK;
     }
     int rc = dry_run_port(explanation, question, route->object, err);

@@ -7,6 +7,7 @@
 #include "admin/server/show.h"
 #include "node/base/mem.h"
 #include "node/control/cluster/objects.h"
+#include "node/control/compile/admission.h"
 #include "node/control/routing/routing_int.h"
 #include "node/control/routing/routing_pool.h"
 #include "node/control/routing/routing_shards.h"
@@ -219,6 +220,27 @@ static void add_affected_routes(struct builder *builder)
     }
 }
 
+/* Ends the walk at the first user that is outside the list's namespace. */
+static bool find_outside_user(void *arg, const struct kind *kind, const char *id,
+                              unsigned roles UNUSED)
+{
+    const char **list = arg;
+    *list = kind->namespaced && admission_same_namespace(id, *list) ? *list : NULL;
+    return *list != NULL;
+}
+
+/* A namespace token's guard watches only its namespace. */
+static bool reaches_other_namespaces(const struct builder *builder,
+                                     const struct admin_change *change)
+{
+    const char *list = change->id;
+    if (change->kind->descriptor == &skein__address_list__descriptor &&
+        (builder->namespace_ == NULL || builder->namespace_[0] == '\0')) {
+        lists_each_user(builder->routing, change->id, find_outside_user, (void *)&list);
+    }
+    return list == NULL;
+}
+
 static void add_other_change(struct builder *builder, const struct admin_change *change)
 {
     const ProtobufCMessageDescriptor *type = change->kind->descriptor;
@@ -228,7 +250,8 @@ static void add_other_change(struct builder *builder, const struct admin_change 
     } else if (kind_is_endpoint(change->kind) || type == &skein__endpoint_drain__descriptor) {
         (void)json_object_set_new(builder->backends, endpoint_backend_id(change->id, backend),
                                   json_true());
-    } else if (change->kind->namespaced || type == &skein__namespace__descriptor) {
+    } else if ((change->kind->namespaced && !reaches_other_namespaces(builder, change)) ||
+               type == &skein__namespace__descriptor) {
         (void)json_object_setn_new(value_at(builder->scope, "namespaces"), change->id,
                                    strcspn(change->id, "/"), json_true());
     } else {

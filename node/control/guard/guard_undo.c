@@ -13,6 +13,7 @@
 #include "node/control/impact/change_set.h"
 #include "node/control/routing/routing_int.h"
 #include "node/control/routing/routing_pool.h"
+#include "proto/address_list.h"
 #include "proto/claims.h"
 #include "proto/compat/stand_in.h"
 #include "proto/compat/unknown.h"
@@ -338,6 +339,18 @@ static bool find_later_endpoint(void *arg, const struct object *object)
     return !planner->found;
 }
 
+/* Ends the walk at a user of an AddressList that the rollback does not restore. */
+static bool find_staying_user(void *arg, const struct kind *kind, const char *id,
+                              unsigned roles UNUSED)
+{
+    struct planner *planner = arg;
+    planner->found = has(planner->kept, kind->name, id, strlen(id));
+    if (!planner->found && !has(planner->own, kind->name, id, strlen(id))) {
+        planner->found = is_later(planner->source, kind->number, id);
+    }
+    return !planner->found;
+}
+
 /* Whether an object that the write created has users that came later. */
 static bool is_needed(struct planner *planner, const struct kind *kind, const char *id)
 {
@@ -347,6 +360,8 @@ static bool is_needed(struct planner *planner, const struct kind *kind, const ch
         (void)snprintf(planner->prefix, sizeof(planner->prefix), "%s/", id);
         objects_each(planner->source->objects, kind_by_name("Endpoint"), planner->prefix,
                      find_later_endpoint, planner);
+    } else if (kind->descriptor == &skein__address_list__descriptor) {
+        lists_each_user(planner->source->routing, id, find_staying_user, planner);
     }
     return planner->found;
 }
@@ -379,6 +394,28 @@ static bool lost_its_backend(const struct guard_undo_source *source,
     return lost;
 }
 
+struct list_loss {
+    const struct guard_undo_source *source;
+    bool is_lost;
+};
+
+static void check_list(void *arg, const struct list_reference *reference)
+{
+    struct list_loss *loss = arg;
+    const struct kind *kind = kind_by_name("AddressList");
+    loss->is_lost |= objects_find(loss->source->objects, kind, reference->id) == NULL &&
+                     is_later(loss->source, kind->number, reference->id);
+}
+
+/* The same for the AddressLists of any object. */
+static bool lost_its_list(const struct guard_undo_source *source, const struct admin_change *change)
+{
+    struct list_loss loss = {.source = source};
+    const struct object_message *before = (const void *)change->message;
+    list_references_each(before->spec, change->id, check_list, &loss);
+    return loss.is_lost;
+}
+
 /* ---- planning ---- */
 
 static int read_change(const Skein__Rows__GuardObject *object, const char *user,
@@ -408,7 +445,8 @@ static void find_kept(struct planner *planner, const struct admin_change *change
         put(planner->own, changes[i].kind->name, changes[i].id, strlen(changes[i].id));
         if (guard_undo_is_edited(planner->source, undo->objects[i]) ||
             (changes[i].message != NULL &&
-             lost_its_backend(planner->source, (const void *)changes[i].message))) {
+             (lost_its_backend(planner->source, (const void *)changes[i].message) ||
+              lost_its_list(planner->source, &changes[i])))) {
             put(planner->kept, changes[i].kind->name, changes[i].id, strlen(changes[i].id));
         }
     }

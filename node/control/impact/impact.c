@@ -940,7 +940,10 @@ static json_t *predict_slice(const struct impact_parts *parts,
     assessment->request = request;
     assessment->cursor.end_ns = request->paused != NULL ? request->end_ns : 0;
     assessment->cursor.is_paused = false;
-    if (!cursor_run(&assessment->cursor, steps, &assessment->step, assessment)) {
+    json_t *lists = impact_lists_begin(&assessment->after.changes);
+    bool is_done = cursor_run(&assessment->cursor, steps, &assessment->step, assessment);
+    impact_lists_end(lists);
+    if (!is_done) {
         return NULL;
     }
     for (size_t i = 0; i < json_array_size(assessment->statuses); i++) {

@@ -150,6 +150,7 @@ bool route_reaches_more(const struct route *earlier, const struct route *later);
 /* ---- the set of requests that a route matches ---- */
 
 enum { SAMPLE_PATH_MAX = 2048, SAMPLE_VARIANTS = 8 };
+enum { SELECTOR_CLIENTS_MAX = 4096 }; /* nothing is evident about more networks */
 
 /* The text with which every matching path starts. It points into the route's path. */
 struct path_lead {
@@ -286,8 +287,23 @@ void losses_from_listeners(struct loss_list *list, const struct route_table *fro
 void losses_from_ports(struct loss_list *list, const struct preview *before,
                        const struct preview *after);
 
+/* Records that the object loses something. `cause` starts with "protection: " or "traffic: ". */
+void losses_add(struct loss_list *list, const struct kind *kind, const char *id, const char *cause);
+
 /* Appends one warning for each cause. */
 void losses_describe(const struct loss_list *list, json_t *warnings);
+
+/* ---- impact_lists.c: address lists ---- */
+
+/* Publishes the lists that a write creates, so that a prediction can compile their users. It must
+ * call impact_lists_end with the result before the turn ends. */
+json_t *impact_lists_begin(const struct change_set *changes);
+void impact_lists_end(json_t *ids);
+
+/* Reports what the users of a changed AddressList lose. All other comparisons use its stored
+ * networks, so the two results together cover a write that changes both. */
+void losses_from_list(struct loss_list *list, const struct preview *after,
+                      const struct admin_change *change);
 
 /* ---- impact_holders.c: the virtual addresses that a write leaves without a node ---- */
 

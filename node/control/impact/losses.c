@@ -8,11 +8,13 @@
 #include "node/control/compile/admission.h"
 #include "node/control/impact/protection_rules.h"
 #include "node/control/routing/routing_tls.h"
+#include "proto/address_list.h"
 #include "proto/validate/route_tls.h"
 
 #include <string.h>
 
 enum { CAUSES_MAX = 20, EXAMPLES_MAX = 3, TEXT_SIZE = 2048 };
+enum { LIST_WORK = 128 }; /* a comparison of address lists counts as this many items */
 
 #define UNPROVED_TEXT "protection: the node cannot prove that "
 
@@ -42,6 +44,11 @@ static void add(const struct finding *finding, const char *cause)
     char *name = mem_printf("%s %s", finding->kind->name, finding->id);
     (void)json_object_set_new_nocheck(json_object_get(causes, cause), name, json_true());
     mem_free(name);
+}
+
+void losses_add(struct loss_list *list, const struct kind *kind, const char *id, const char *cause)
+{
+    add(&(struct finding){.list = list, .kind = kind, .id = id}, cause);
 }
 
 static void on_loss(void *context, enum loss_class loss, const char *text)
@@ -146,6 +153,7 @@ static bool trade_addresses(const struct preview *after, const struct admin_chan
         if (takes_address(before, spec)) {
             const struct object successor = {.kind = other->kind, .id = other->id};
             finding.successor = &successor;
+            query.ids[1] = other->id;
             protection_compare(&query, old->message->spec, spec_of(other->message));
             trades = true;
         }
@@ -227,7 +235,14 @@ void losses_from_edits(struct loss_list *list, const struct preview *after)
         }
         const Skein__Route *route = (const void *)change->message;
         finding.kind = change->kind;
-        finding.id = change->id;
+        finding.id = query.ids[0] = query.ids[1] = change->id;
+        if (type == &skein__address_list__descriptor) {
+            losses_from_list(list, after, change);
+        }
+        if (type == &skein__address_list__descriptor ||
+            (after->live->lists.by_id != NULL && spec_names_list(spec_of(route), NULL, NULL))) {
+            after->cursor->work += LIST_WORK;
+        }
         query.backends_use_tls = type == &skein__route__descriptor && route != NULL &&
                                  route->spec->tls != NULL && backends_use_tls(after, route);
         query.trades_addresses = kind_is_port_route(change->kind) && old != NULL &&
@@ -242,6 +257,7 @@ static void compare_access(struct finding *finding, const struct preview *after,
                            const void *to)
 {
     const struct protection_query query = {.settings = settings_spec_of(after->routing),
+                                           .ids = {finding->id, finding->successor->id},
                                            .access_only = true,
                                            .report = on_loss,
                                            .context = finding};

@@ -5,6 +5,7 @@
 
 #include "node/base/cidr.h"
 #include "node/base/mem.h"
+#include "node/control/compile/admission.h"
 #include "node/control/compile/compile_match.h"
 #include "node/control/compile/compile_tls.h"
 #include "proto/codec/json.h"
@@ -47,15 +48,6 @@ bool text_list_is_within(struct text_list part, struct text_list whole)
     return true;
 }
 
-enum { FILTER_LISTS = 3 };
-
-/* `sets` has the lists of a network_filter in their order, with NULL for an empty one. */
-static bool passes(struct cidr_set *const *sets, const struct addr *addr)
-{
-    return (sets[0] == NULL || cidr_set_has(sets[0], addr)) &&
-           (sets[1] == NULL || cidr_set_has(sets[1], addr)) && !cidr_set_has(sets[2], addr);
-}
-
 struct addr network_address(const struct cidr *network)
 {
     char text[INET6_ADDRSTRLEN] = "";
@@ -75,55 +67,64 @@ void network_advance(struct cidr *network)
     }
 }
 
-/* Tests the first address of a network, and the first one after it. */
-static bool widens_at_edges(struct cidr_set *const *sets, const char *network)
+enum { SET_ALLOW, SET_ALSO, SET_DENY, FILTER_SETS };
+enum { STEPS_MAX = 32768 }; /* enough for any fields without address lists */
+
+/* An empty list gives NULL. Returns false if an AddressList is missing. */
+static bool compile_filter(const struct network_filter *filter, struct cidr_set **sets)
 {
-    struct cidr cidr;
-    if (cidr_parse(network, &cidr, NULL) != RC_OK) {
-        return false;
+    const struct text_list lists[] = {filter->allow, filter->also, filter->deny};
+    bool is_complete = true;
+    for (size_t i = 0; i < FILTER_SETS; i++) {
+        is_complete &= lists[i].count == 0 ||
+                       cidr_set_compile((const char *const *)lists[i].items, lists[i].count,
+                                        filter->owner, &sets[i], NULL) == RC_OK;
     }
-    for (int edge = 0; edge < 2; edge++) {
-        struct addr addr = network_address(&cidr);
-        if (passes(sets + FILTER_LISTS, &addr) && !passes(sets, &addr)) {
-            return true;
-        }
-        network_advance(&cidr);
-    }
-    return false;
+    return is_complete;
+}
+
+static bool have_same_namespace(const char *a, const char *b)
+{
+    return a == b || (a != NULL && b != NULL && admission_same_namespace(a, b));
 }
 
 bool network_filter_widens(struct network_filter before, struct network_filter after)
 {
-    const struct text_list lists[] = {before.allow, before.also, before.deny,
-                                      after.allow,  after.also,  after.deny};
     if (lists_are_equal(before.allow, after.allow) && lists_are_equal(before.also, after.also) &&
-        lists_are_equal(before.deny, after.deny)) {
+        lists_are_equal(before.deny, after.deny) &&
+        have_same_namespace(before.owner, after.owner)) {
         return false;
     }
-    struct cidr_set *sets[ARRAY_LEN(lists)] = {0};
-    for (size_t i = 0; i < ARRAY_LEN(lists); i++) {
-        if (lists[i].count > 0 && cidr_set_new((const char *const *)lists[i].items, lists[i].count,
-                                               &sets[i], NULL) != RC_OK) {
-            sets[i] = NULL; /* validation prevents it */
-        }
+    struct cidr_set *old[FILTER_SETS] = {0};
+    struct cidr_set *next[FILTER_SETS] = {0};
+    bool widens = !compile_filter(&before, old) || !compile_filter(&after, next);
+    for (size_t i = 0; !widens && i < FILTER_SETS; i++) { /* each way to fail `before` */
+        struct cidr_query query = {.in = {next[SET_ALLOW], next[SET_ALSO]},
+                                   .out = {next[SET_DENY]}};
+        (i == SET_DENY ? query.in : query.out)[CIDR_QUERY_SETS - 1] = old[i];
+        widens = old[i] != NULL && cidr_query_has_match(&query, STEPS_MAX);
     }
-    /* The outcome can only change at the edge of a network. */
-    bool widens = widens_at_edges(sets, "0.0.0.0/0") || widens_at_edges(sets, "::/0");
-    for (size_t i = 0; i < ARRAY_LEN(lists); i++) {
-        for (size_t j = 0; !widens && j < lists[i].count; j++) {
-            widens = widens_at_edges(sets, lists[i].items[j]);
-        }
-    }
-    for (size_t i = 0; i < ARRAY_LEN(lists); i++) {
-        cidr_set_free(sets[i]);
+    for (size_t i = 0; i < FILTER_SETS; i++) {
+        cidr_set_free(old[i]);
+        cidr_set_free(next[i]);
     }
     return widens;
 }
 
-bool networks_grow(struct text_list before, struct text_list after)
+bool networks_grow(const struct field_change *change, struct text_list before,
+                   struct text_list after)
 {
-    return network_filter_widens((struct network_filter){.deny = after},
-                                 (struct network_filter){.deny = before});
+    const char *const *ids = change->query->ids;
+    return network_filter_widens((struct network_filter){.deny = after, .owner = ids[1]},
+                                 (struct network_filter){.deny = before, .owner = ids[0]});
+}
+
+bool networks_cover_family(const char *owner, struct text_list list)
+{
+    char *const all[] = {unconst("0.0.0.0/0"), unconst("::/0")};
+    const struct network_filter outside = {.deny = list, .owner = owner};
+    return !network_filter_widens((struct network_filter){.deny = {all, 1}}, outside) ||
+           !network_filter_widens((struct network_filter){.deny = {all + 1, 1}}, outside);
 }
 
 /* ---- the walk ---- */
@@ -395,7 +396,8 @@ static struct network_filter filter_of(const struct field_change *change,
                                        const struct field_values *values)
 {
     return (struct network_filter){.allow = list_of(*values),
-                                   .deny = list_of(values_of(values->message, change->row->text))};
+                                   .deny = list_of(values_of(values->message, change->row->text)),
+                                   .owner = change->query->ids[values == &change->after]};
 }
 
 const char *rule_allow_nets(const struct field_change *change)
@@ -422,7 +424,23 @@ const char *rule_allow_nets(const struct field_change *change)
 
 const char *rule_exempt_nets(const struct field_change *change)
 {
-    return networks_grow(list_of(change->before), list_of(change->after))
+    return networks_grow(change, list_of(change->before), list_of(change->after))
                ? "would cover more addresses"
+               : NULL;
+}
+
+const char *rule_deny_nets(const struct field_change *change)
+{
+    if (!networks_grow(change, list_of(change->after), list_of(change->before))) {
+        return NULL;
+    }
+    return change->after.count == 0 ? REMOVED_TEXT : "would no longer cover some addresses";
+}
+
+const char *rule_deny_all(const struct field_change *change)
+{
+    return networks_cover_family(NULL, list_of(change->after)) &&
+                   !networks_cover_family(NULL, list_of(change->before))
+               ? "would cover every IPv4 or IPv6 address"
                : NULL;
 }

@@ -16,6 +16,7 @@ enum loss_class {
 
 struct protection_query {
     const Skein__SettingsSpec *settings; /* that routes inherit from; may be NULL */
+    const char *ids[2];                  /* of the two objects, for their address lists */
     bool access_only;                    /* the specs are of two routes that swap requests */
     bool backends_use_tls;               /* all targets of the second route do */
     bool trades_addresses; /* the write passes addresses between the TcpRoutes of a port */

@@ -587,7 +587,7 @@ const char *rule_rate_limits(const struct field_change *change)
         for (size_t j = 0; j < after.count; j++) {
             const Skein__RateLimit *limit = rate_limit_at(after, j);
             if ((has_fewer && limit->key != old->key) ||
-                networks_grow(LIST(old, exempt), LIST(limit, exempt))) {
+                networks_grow(change, LIST(old, exempt), LIST(limit, exempt))) {
                 continue;
             }
             has_requests |= limits_requests(limit, old);
@@ -607,10 +607,8 @@ const char *rule_trusted_proxies(const struct field_change *change)
 {
     struct text_list after = list_after(change);
     if (change->before.count == 0) { /* the first list is the purpose of its write */
-        char *const all[] = {unconst("0.0.0.0/0"), unconst("::/0")};
-        bool is_everyone = !networks_grow(after, (struct text_list){all, 1}) ||
-                           !networks_grow(after, (struct text_list){all + 1, 1});
-        return is_everyone ? "would cover every address" : NULL;
+        return networks_cover_family(change->query->ids[1], after) ? "would cover every address"
+                                                                   : NULL;
     }
     return after.count == 0 ? REMOVED_TEXT : rule_exempt_nets(change);
 }

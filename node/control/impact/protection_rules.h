@@ -60,13 +60,19 @@ struct network_filter {
     struct text_list allow;
     struct text_list also;
     struct text_list deny;
+    const char *owner; /* the id of the object, for `list:NAME`; NULL: it is cluster-wide */
 };
 
-/* Whether some address passes `after` but not `before`. */
+/* Whether some address passes `after` but not `before`. With address lists, the result is also
+ * true if the comparison would take long. */
 bool network_filter_widens(struct network_filter before, struct network_filter after);
 
 /* Whether some address is in `after` but not in `before`. */
-bool networks_grow(struct text_list before, struct text_list after);
+bool networks_grow(const struct field_change *change, struct text_list before,
+                   struct text_list after);
+
+/* Whether the list covers all of IPv4 or all of IPv6. */
+bool networks_cover_family(const char *owner, struct text_list list);
 
 /* The first address of a network, and a step to the next network of the same size. */
 struct addr network_address(const struct cidr *network);
@@ -88,6 +94,8 @@ protection_rule rule_limit;      /* a number or Duration; `number` is its defaul
 protection_rule rule_allow_list; /* strings, of which none means all */
 protection_rule rule_allow_nets; /* CIDRs, of which none means all; `text` names the deny list */
 protection_rule rule_exempt_nets; /* CIDRs, of which none means none */
+protection_rule rule_deny_nets;   /* CIDRs of Settings that must go on covering their addresses */
+protection_rule rule_deny_all;    /* the same CIDRs, which must not cover all addresses */
 
 /* ---- protection_fields.c: rules for particular fields ---- */
 

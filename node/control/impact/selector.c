@@ -220,15 +220,13 @@ static bool decides(const struct selector *given, const struct selector *owner, 
 
 bool selector_client(const struct selector *selector, size_t index, struct addr *ret_client)
 {
-    static const char *const everyone[] = {"0.0.0.0/0", "::/0"};
-    const Skein__RequestMatch *match = selector->spec->match;
-    size_t count = selector->matcher->clients != NULL ? 2 * match->n_clients : 0;
-    struct cidr network;
-    if (index >= count + ARRAY_LEN(everyone) ||
-        cidr_parse(index < count ? match->clients[index / 2] : everyone[index - count], &network,
-                   NULL) != RC_OK) {
+    static const struct cidr everyone[] = {{.len = 4}, {.len = 16}};
+    const struct cidr_set *clients = selector->matcher->clients;
+    size_t count = clients != NULL ? 2 * cidr_set_count(clients) : 0;
+    if (index >= count + ARRAY_LEN(everyone)) {
         return false;
     }
+    struct cidr network = index < count ? cidr_set_at(clients, index / 2) : everyone[index - count];
     if (index % 2 == 1) {
         network_advance(&network);
     }
@@ -247,7 +245,8 @@ static bool clients_cover(const struct selector *outer, const struct selector *a
         if (all[i]->matcher->clients == NULL) {
             continue;
         }
-        if (reader != NULL && !see_same_client(reader, all[i])) {
+        if ((reader != NULL && !see_same_client(reader, all[i])) ||
+            cidr_set_count(all[i]->matcher->clients) > SELECTOR_CLIENTS_MAX) {
             return false;
         }
         reader = all[i];

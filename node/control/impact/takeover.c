@@ -14,6 +14,7 @@
 #include "node/control/routing/routing_tls.h"
 #include "node/control/status/status.h"
 #include "node/proxy/api/proxy_explain.h"
+#include "proto/address_list.h"
 #include "proto/validate/route_path.h"
 #include "proto/validate/route_tls.h"
 
@@ -156,6 +157,13 @@ static bool diverts(const Skein__RouteSpec *spec)
            !route_restricts_access(&rest, NULL);
 }
 
+/* An address list counts as the most networks that a proof reads. */
+static size_t client_work(const struct route *route)
+{
+    const Skein__RequestMatch *match = route_spec(route_object(route))->match;
+    return spec_names_list(&match->base, NULL, NULL) ? SELECTOR_CLIENTS_MAX : match->n_clients;
+}
+
 static struct candidate candidate_of(const struct routing *routing, const struct routing *other,
                                      const struct route *route, unsigned protocol)
 {
@@ -165,7 +173,7 @@ static struct candidate candidate_of(const struct routing *routing, const struct
         .route = route,
         .counterpart = twin,
         .selector = {.spec = spec, .settings = settings_spec_of(routing)},
-        .work = spec->match != NULL ? VISIT_WORK + spec->match->n_clients : 1,
+        .work = spec->match != NULL ? VISIT_WORK + client_work(route) : 1,
         .stays = twin != NULL && twin->extent == route->extent &&
                  diverts(spec) == diverts(route_spec(route_object(twin))) &&
                  specs_select_the_same(spec, route_spec(route_object(twin))) &&
@@ -385,7 +393,8 @@ static bool view_covers(struct finder *finder, const struct host_view *view,
 static struct network_filter client_filter(const struct route *route)
 {
     const Skein__RequestMatch *match = route_spec(route_object(route))->match;
-    return match != NULL ? (struct network_filter){.allow = {match->clients, match->n_clients}}
+    return match != NULL ? (struct network_filter){.allow = {match->clients, match->n_clients},
+                                                   .owner = route->id}
                          : (struct network_filter){0};
 }
 

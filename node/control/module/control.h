@@ -33,6 +33,8 @@
     X(name_survey)                                                                                 \
     X(census)                                                                                      \
     X(quotas)                                                                                      \
+    X(list_parts)                                                                                  \
+    X(bans)                                                                                        \
     X(cert_checks)                                                                                 \
     X(writes) /* responds to writers once the rows above have applied their writes */              \
     X(purges) /* continues with the writes that have just ended */

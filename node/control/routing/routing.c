@@ -358,6 +358,13 @@ static void route_add(struct routing *routing, const struct object *object)
     }
     char *refusal = unsupported_refusal(object);
     enum match_extent extent = refusal != NULL ? route_refusal_extent(spec) : EXTENT_EXACT;
+    lists_add_user(routing, object);
+    char *lacks_list = lists_refusal(routing, object, &extent);
+    if (refusal == NULL) {
+        refusal = lacks_list;
+    } else {
+        mem_free(lacks_list);
+    }
     struct route *last = NULL;
     for (size_t number = 0; number <= spec->n_aliases; number++) {
         struct route_host host = {.number = number, .refusal = refusal, .extent = extent};
@@ -382,6 +389,10 @@ void routing_change(struct routing *routing, const struct object *now, const str
     routing->objects_changed = true;
     routing->blockers_changed |=
         unsupported_change(&routing->unsupported, now, before, routing->live == NULL);
+    routing->lists.changed_roles = before != NULL ? lists_remove_user(routing, before) : 0;
+    if (now != NULL && kind->descriptor != &skein__route__descriptor) {
+        lists_add_user(routing, now);
+    }
     egress_change(routing, now, before);
     if (routing->live == NULL) {
         tls_watch_change(routing, now, before);
@@ -410,6 +421,8 @@ void routing_change(struct routing *routing, const struct object *now, const str
         routing_shards_change(routing, now, before);
     } else if (kind->descriptor == &skein__certificate__descriptor) {
         certs_change(routing, now, before);
+    } else if (kind->descriptor == &skein__address_list__descriptor) {
+        lists_change(routing, now, before);
     } else if (kind->descriptor == &skein__settings__descriptor) {
         udp_routes_follow_settings(routing, now);
         routing->settings = now;
@@ -450,6 +463,7 @@ void routing_free(struct routing *routing)
     egress_free(routing);
     drains_clear(routing);
     grants_clear(routing);
+    lists_clear(routing);
     revoke_clear(routing);
     tls_policy_unref(routing->tls_policy);
     prober_free(routing->prober);

@@ -751,6 +751,9 @@ static void flush_prepare(struct routing *routing)
         grants_update_next(routing);
         routing->flush.compiled++;
     }
+    while (routing->lists.outdated != NULL && flush_takes_item(routing)) {
+        lists_update_next(routing);
+    }
     flush_ownership(routing); /* also before there is a proxy: who lost a host is told then */
     if (routing->settings_marked && routing->proxy != NULL) {
         CRASH_SCOPE(object_crash_subject(routing->settings));
@@ -877,7 +880,7 @@ static void flush(struct routing *routing, bool may_pause)
     if (!resumes || progress->has_news || !may_pause) {
         flush_prepare(routing);
     }
-    if (routing->outdated_routes != NULL) {
+    if (routing->outdated_routes != NULL || routing->lists.outdated != NULL) {
         progress->has_news = true; /* the next slice continues to prepare */
         return;
     }

@@ -360,7 +360,7 @@ static const char *policy_denial(const struct egress_policy *policy,
 {
     bool is_settings = policy->namespace_[0] == '\0';
     if (policy->is_invalid) {
-        return "an endpointPolicy is not valid on this node's version";
+        return "an endpointPolicy is not valid on this node's version, or lacks an AddressList";
     }
     if (cidr_set_has(policy->deny, &decision->to)) {
         return is_settings ? "it is in endpointPolicy.deny of Settings"

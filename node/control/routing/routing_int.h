@@ -19,6 +19,7 @@
 #include "node/control/routing/routing.h"
 #include "node/control/routing/routing_certs.h"
 #include "node/control/routing/routing_listeners.h"
+#include "node/control/routing/routing_lists.h"
 #include "node/control/routing/routing_pool.h"
 #include "node/control/routing/routing_shards.h"
 #include "node/control/routing/routing_share.h"
@@ -156,6 +157,7 @@ struct routing {
     struct flush_progress flush;
     const struct object *settings;
     struct unsupported unsupported;
+    struct routing_lists lists;
     struct changed_grant *changed_grants;   /* routing_grants.c */
     struct outdated_route *outdated_routes; /* see grants_update_next */
     struct dropped_pool *dropped_pools;     /* routing_revoke.c */

@@ -9,6 +9,7 @@
 #include "node/control/compile/access_change.h"
 #include "node/control/routing/routing_pool.h"
 #include "node/proxy/api/proxy_transaction.h"
+#include "proto/address_list.h"
 
 #include <stdio.h>
 
@@ -171,9 +172,11 @@ static void change_route(struct routing *routing, const struct object *now,
             .before = was != NULL ? before : NULL,
             .had = had,
             .is_restricted = is_restricted(now),
-            .matches_others = was == NULL || access_match_differs(spec, was),
+            .matches_others = was == NULL || access_match_differs(spec, was) ||
+                              (routing->lists.changed_roles & LIST_SELECTS) != 0,
         };
-        edit.tightens = edit.is_restricted && access_rules_differ(spec, was);
+        edit.tightens = edit.is_restricted &&
+                        (access_rules_differ(spec, was) || routing->lists.changed_roles != 0);
         struct route *first = first_entry(routing, now);
         bool loses = first != NULL ? edit_hosts(routing, &edit, first) : edit_port(routing, &edit);
         may_refuse = loses || edit.tightens || edit.matches_others;
@@ -213,7 +216,8 @@ void revoke_change(struct routing *routing, const struct object *now, const stru
     if (type == &skein__route__descriptor || kind_is_port_route(object->kind)) {
         change_route(routing, now, before, had);
     } else if ((is_listener || type == &skein__settings__descriptor) &&
-               access_rules_differ(spec_or_null(now), spec_or_null(before))) {
+               (access_rules_differ(spec_or_null(now), spec_or_null(before)) ||
+                routing->lists.changed_roles != 0)) {
         revoke_all(routing, is_listener ? table_find(routing, object->id) : NULL);
     }
     mem_free(had->hosts);

@@ -118,6 +118,7 @@ static void tcp_route_add(struct routing *routing, const struct object *object)
     struct tcp_route *route = mem_new(sizeof(*route) + pool_count * sizeof(struct pool *));
     route->object = object;
     route->refusal = unsupported_refusal(object);
+    route->refusal = route->refusal != NULL ? route->refusal : lists_refusal(routing, object, NULL);
     route->pool_count = pool_count;
     route->target_count = target_count;
     route->addresses = tcp_addresses_of(object);
@@ -245,7 +246,7 @@ static void compile_tcp_route(const struct routing *routing, struct compile_stor
     out->tcp = (struct proxy_tcp){
         .route = route->object->id,
         .timeouts = compile_timeouts(spec->timeouts),
-        .peers = compile_tcp_peers(spec),
+        .peers = compile_tcp_peers(route->object),
         .greeting = proxy_greeting_of(spec->has_proxy_protocol, spec->proxy_protocol),
         .addrs = route->addresses.items,
         .addr_count = route->addresses.count,

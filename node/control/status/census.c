@@ -8,6 +8,7 @@
 #include "node/base/mem.h"
 #include "node/control/cluster/objects.h"
 #include "node/control/module/module.h"
+#include "proto/address_list.h"
 #include "proto/validate/patterns.h"
 #include "proto/validate/port_route.h"
 
@@ -61,6 +62,9 @@ void census_measure(const char *id, const struct object_message *message, int64_
     } else if (message->spec != NULL && message_is_port_route(message)) {
         const Skein__TcpRouteSpec *spec = PORT_SPEC(message->spec);
         usage->of[USAGE_PORTS] += sign * (int64_t)MAX(spec->n_addresses, (size_t)1);
+    } else if (address_list_spec(message) != NULL) { /* every node also keeps it compiled */
+        size_t count = address_list_count(address_list_spec(message));
+        usage->of[USAGE_STORED_BYTES] += sign * (int64_t)(count * ADDRESS_LIST_NETWORK_BYTES);
     }
 }
 

@@ -531,6 +531,7 @@ void status_fill(const struct routing *routing, const struct gossip *core,
     } else if (descriptor == &skein__token__descriptor) {
         message->status = (ProtobufCMessage *)token_status(object);
     }
+    status_address_lists(routing, object);
     warn_of_unsupported(routing, object);
     status_warn(object, probe_tls_warning(routing, object));
     egress_warnings(routing, object, status_warn);

@@ -48,4 +48,7 @@ void status_node_place(const struct routing *routing, uint64_t member, Skein__No
 
 Skein__ShardStatus *status_shard(const struct routing *routing, const struct object *object);
 
+/* Fills the status of an AddressList, or warns an object that lacks one. */
+void status_address_lists(const struct routing *routing, const struct object *object);
+
 #endif

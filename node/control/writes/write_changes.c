@@ -5,6 +5,7 @@
 #include "node/base/log.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
+#include "node/control/cluster/list_parts.h"
 #include "node/control/cluster/row_seal.h"
 #include "node/control/conflicts/conflicts.h"
 #include "node/control/failover/vips.h"
@@ -127,6 +128,26 @@ static int check_node(struct control *control, size_t count, struct err_info *er
     return RC_OK;
 }
 
+static void add_part(void *batch, const struct gossip_change *part)
+{
+    row_batch_add(batch, part);
+}
+
+/* Returns the AddressList that the change stores in parts, or NULL. A repetition needs new parts,
+ * because a concurrent write may make nodes delete the stored ones. */
+static const ProtobufCMessage *list_to_split(const struct control *control,
+                                             const struct admin_change *change)
+{
+    const ProtobufCMessage *message = change->message;
+    if (change->role == ADMIN_REPEAT &&
+        change->kind->descriptor == &skein__address_list__descriptor) {
+        const struct object *stored =
+            objects_stored(objects_find(control->objects, change->kind, change->id));
+        message = stored != NULL ? &stored->message->base : NULL;
+    }
+    return list_needs_parts(message) ? message : NULL;
+}
+
 static int add_row(const struct control *control, const struct claim_write *write,
                    const struct admin_change *change, struct row_batch *batch, struct err_info *err)
 {
@@ -219,6 +240,21 @@ static struct admin_slices staging_new(struct control *control, const struct adm
     return (struct admin_slices){staging, staging_free};
 }
 
+static int add_rows(struct staging_state *staging, const struct admin_change *change)
+{
+    struct admin_change own = *change;
+    const ProtobufCMessage *list = list_to_split(staging->control, change);
+    ProtobufCMessage *rest = NULL;
+    if (list != NULL) {
+        own.message = rest = list_parts_split(list, change->id, add_part, &staging->batch);
+        own.role = ADMIN_WRITE;
+    }
+    int rc = add_row(staging->control, &staging->claims, list != NULL ? &own : change,
+                     &staging->batch, &staging->err);
+    message_free(rest);
+    return rc;
+}
+
 static int stage_change(struct staging_state *staging, size_t index)
 {
     const struct control *control = staging->control;
@@ -229,7 +265,7 @@ static int stage_change(struct staging_state *staging, size_t index)
                                   &staging->err);
     }
     if (staging->phase == STAGE_ROWS && change->role != ADMIN_LIST) {
-        return add_row(control, &staging->claims, change, &staging->batch, &staging->err);
+        return add_rows(staging, change);
     }
     if (staging->phase == STAGE_LISTS && change->role == ADMIN_LIST) {
         const struct endpoint_lists *lists = conflicts_lists(control->conflicts);

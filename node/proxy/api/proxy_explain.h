@@ -15,6 +15,7 @@ struct proxy_trace {
     const char *host;               /* as for proxy_host_set; unused without rules */
     const struct proxy_rule *rules; /* their backends are not accessed */
     size_t rule_count;
+    const struct proxy *live; /* whose bans apply; may be NULL */
     bool host_has_mtls;
     const char *node_name;
     uint16_t https_port;

@@ -27,6 +27,7 @@ struct proxy_peers {
     size_t allow_count;
     char *const *deny;
     size_t deny_count;
+    const char *owner; /* the id of the route, for its address lists; NULL for a Listener */
 };
 
 /* The meaning of the optional field proxyProtocol. */

@@ -82,6 +82,9 @@
       "Connections closed because their PROXY header was missing, malformed or late")              \
     X(STAT_PEER_DENIED, "skein_peers_denied_total", "",                                            \
       "Connections that allowPeers or denyPeers of a Listener or TcpRoute refused")                \
+    X(STAT_CLIENT_BANNED, "skein_clients_blocked_total", "reason=\"banned\"",                      \
+      "Requests, connections and datagrams refused or ended by a ban or Settings.denyFrom")        \
+    X(STAT_CLIENT_DENIED, "skein_clients_blocked_total", "reason=\"denied\"", "")                  \
     X(STAT_HOP_HEADER, "skein_hop_faults_total", "reason=\"header\"",                              \
       "Connections and requests on the port between nodes that were refused")                      \
     X(STAT_HOP_PROOF, "skein_hop_faults_total", "reason=\"proof\"", "")                            \
@@ -212,6 +215,7 @@ enum stat_id {
     X(REASON_AMBIGUOUS_PATH, 403, "ambiguous_path",                                                \
       "The path is another spelling of a protected path")                                          \
     X(REASON_DENIED, 403, "denied", "Access from this address is not allowed")                     \
+    X(REASON_BANNED, 403, "banned", "This address is banned")                                      \
     X(REASON_CLIENT_CERTIFICATE, 403, "client_certificate",                                        \
       "A client certificate that this route accepts is needed")                                    \
     X(REASON_WAF_BLOCKED, 403, "waf_blocked", "The web application firewall blocked the request")  \

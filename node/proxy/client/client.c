@@ -947,7 +947,7 @@ static uint64_t conn_oldest_response_ms(const struct client_conn *conn)
 }
 
 static const struct client_conn_ops conn_ops = {conn_drain, conn_abort, client_list_holders,
-                                                conn_oldest_response_ms};
+                                                conn_oldest_response_ms, client_end_blocked};
 CHECK_OPS(conn_ops);
 
 struct client *client_of_conn(const struct client_conn *conn)

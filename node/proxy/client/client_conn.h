@@ -33,6 +33,8 @@ struct client_conn_ops {
                          struct holder_list *list);
     /* When the oldest exchange that is sending a response began; UINT64_MAX if there is none. */
     uint64_t (*oldest_response_ms)(const struct client_conn *conn);
+    /* Ends the requests of blocked clients, and closes the connection if its peer is one. */
+    void (*end_blocked)(struct client_conn *conn);
 };
 
 /* Registers and counts a connection whose ops and acceptor are set. */

@@ -79,6 +79,9 @@ void client_give_up(struct client *client, enum shake_failure failure);
  * its tenant, if that is known. In client_tenant.c. */
 bool client_joins_tenant(struct client *client);
 
+/* client_conn_ops.end_blocked; in client_blocked.c */
+void client_end_blocked(struct client_conn *conn);
+
 /* client_conn_ops.list_holders; in client_shed.c */
 void client_list_holders(struct client_conn *conn, enum overload_resource resource,
                          struct holder_list *list);

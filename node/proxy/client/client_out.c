@@ -7,6 +7,7 @@
 #include "node/proxy/client/client_int.h"
 #include "node/proxy/io/socket.h"
 #include "node/proxy/route/half_close.h"
+#include "node/proxy/worker/blocked_clients.h"
 #include "node/proxy/worker/proxy_int.h"
 
 enum { H2_LINGER_BYTES = 1 << 20 };
@@ -339,6 +340,10 @@ static void side_answer(struct client_side *side, const struct exchange_answer *
     client->request_done = client->request_done || h1_body_done(&client->work->body);
     if (answer->reason == REASON_CONNECT_METHOD) {
         client->keep = false; /* what follows is meant for somebody else */
+    } else if ((answer->reason == REASON_BANNED || answer->reason == REASON_DENIED) &&
+               !client->noted &&
+               peer_block_reason(worker_of(client), &client->conn.addr) != REASON_NONE) {
+        client->keep = false;
     }
     client_put_answer(client, answer);
 }

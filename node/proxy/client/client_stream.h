@@ -183,6 +183,11 @@ void client_mux_list_holders(struct client_mux *mux, enum overload_resource reso
 /* Responds with 503 to all unanswered requests. */
 void client_mux_shed_requests(struct client_mux *mux);
 
+/* ---- client_blocked.c ---- */
+
+/* Ends the requests of blocked clients. */
+void client_mux_end_blocked(struct client_mux *mux);
+
 /* ---- stream_websocket.c ---- */
 
 /* Adds a Sec-WebSocket-Key to the unfinished header block. False: none could be generated. */

@@ -7,6 +7,7 @@
 #include "node/proxy/exchange/filter.h"
 #include "node/proxy/route/catalog.h"
 #include "node/proxy/route/matchers.h"
+#include "node/proxy/worker/blocked_clients.h"
 
 #include <string.h>
 
@@ -62,6 +63,22 @@ struct addr client_address_for_rule(const struct exchange *exchange,
                                     const struct exchange_request *request, const struct rule *rule)
 {
     return identify_client(exchange, request, source_of(&exchange->host->rules, rule));
+}
+
+enum reason client_address_check(struct exchange *exchange)
+{
+    const struct addr *client = client_address_of_settings(exchange);
+    enum reason reason = client_block_reason(exchange->worker, client);
+    if (reason == REASON_NONE && exchange->client_of_route) {
+        client = &exchange->client_addr;
+        reason = client_block_reason(exchange->worker, client);
+    }
+    if (reason != REASON_NONE) {
+        char text[ADDR_TEXT_MAX];
+        FILTER_CAUSE(exchange, "the client %s is %s", addr_format_ip(client, text),
+                     reason == REASON_BANNED ? "banned" : "refused by Settings.denyFrom");
+    }
+    return count_block(exchange->worker, reason);
 }
 
 const struct addr *client_address_for_backend(const struct exchange *exchange,

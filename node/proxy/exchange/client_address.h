@@ -36,6 +36,10 @@ struct addr client_address_for_rule(const struct exchange *exchange,
                                     const struct exchange_request *request,
                                     const struct rule *rule);
 
+/* Returns and counts the reason if a ban or Settings.denyFrom covers the client of Settings or that
+ * of the route. A route therefore cannot lift a ban. */
+enum reason client_address_check(struct exchange *exchange);
+
 /* Returns the address for a PROXY header to this Backend. */
 const struct addr *client_address_for_backend(const struct exchange *exchange,
                                               const struct backend *backend);

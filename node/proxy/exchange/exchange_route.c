@@ -4,12 +4,14 @@
  */
 #include "node/base/ascii.h"
 #include "node/http/uri.h"
+#include "node/proxy/exchange/client_address.h"
 #include "node/proxy/exchange/exchange_forward.h"
 #include "node/proxy/exchange/exchange_tls.h"
 #include "node/proxy/exchange/filter.h"
 #include "node/proxy/exchange/suspension.h"
 #include "node/proxy/match/exchange_match.h"
 #include "node/proxy/sticky/affinity.h"
+#include "node/proxy/worker/blocked_clients.h"
 #include "node/proxy/worker/challenges.h"
 #include "node/proxy/worker/proxy_int.h"
 
@@ -117,6 +119,25 @@ static bool is_plaintext_purge(const struct exchange *exchange,
            (rule->client_cert == NULL || !rule->client_cert->required);
 }
 
+static bool is_refused_probe(const struct worker *worker, const struct h1_head *head)
+{
+    return UNLIKELY(worker->proxy->refuses_standby_probes) &&
+           ascii_equals(head->host_name, head->host_name_len, "skein.invalid");
+}
+
+/* Identifies the client, and refuses a blocked one. A standby node takes any response to its probe
+ * as a sign of service. */
+static __attribute__((noinline)) enum reason
+arrive(struct exchange *exchange, const struct exchange_request *request, struct policy_base *base)
+{
+    if (base != NULL) {
+        filters_on_arrival(exchange, request, base);
+    }
+    return is_refused_probe(exchange->worker, request->message.head)
+               ? REASON_NONE
+               : client_address_check(exchange);
+}
+
 /* Sets the host and the rule, and checks what precedes the filters. */
 static enum reason find_rule(struct exchange *exchange, const struct exchange_request *request,
                              const struct settings *settings, struct uri_path *path,
@@ -127,10 +148,10 @@ static enum reason find_rule(struct exchange *exchange, const struct exchange_re
     const struct proxy_defaults *defaults = &settings->defaults;
     exchange->timeouts = defaults->timeouts;
     exchange->body_bytes_max = defaults->body_bytes_max;
-    if (settings->base != NULL) {
-        filters_on_arrival(exchange, request, settings->base);
-    }
-    enum reason reason = check_head(head);
+    enum reason reason = UNLIKELY(may_block_clients(worker, settings))
+                             ? arrive(exchange, request, settings->base)
+                             : REASON_NONE;
+    reason = reason != REASON_NONE ? reason : check_head(head);
     if (reason != REASON_NONE) {
         return reason;
     }
@@ -141,8 +162,7 @@ static enum reason find_rule(struct exchange *exchange, const struct exchange_re
     if (UNLIKELY(challenges != NULL) && respond_to_challenge(challenges, request, answer)) {
         return REASON_ACME_CHALLENGE;
     }
-    if (UNLIKELY(worker->proxy->refuses_standby_probes) &&
-        ascii_equals(head->host_name, head->host_name_len, "skein.invalid")) {
+    if (is_refused_probe(worker, head)) {
         return REASON_CLOSED;
     }
     struct host *host = hosts_find_in(&worker->catalog->hosts, request->table, request->tls != NULL,
@@ -153,6 +173,9 @@ static enum reason find_rule(struct exchange *exchange, const struct exchange_re
     struct rule_choice choice = {0};
     if (UNLIKELY(host->rules.matcher_count != 0)) {
         choice = exchange_match_request(exchange, request, &host->rules, path);
+        if (exchange->client_of_route && (reason = client_address_check(exchange)) != REASON_NONE) {
+            return reason;
+        }
     } else {
         choice.rule = rules_match(&host->rules, path->at, path->len);
     }

@@ -59,7 +59,9 @@ static int add_rule(struct rate_limits *limits, const char *route, const Skein__
     mem_free(id);
     mem_free(owner);
     const char *const *exempt = (const char *const *)from->exempt;
-    return from->n_exempt != 0 ? cidr_set_new(exempt, from->n_exempt, &rule->exempt, err) : RC_OK;
+    return from->n_exempt != 0
+               ? cidr_set_compile(exempt, from->n_exempt, without_kind(route), &rule->exempt, err)
+               : RC_OK;
 }
 
 static void add_route_total(struct rate_limits *limits, const char *route, uint32_t connections)

@@ -32,6 +32,8 @@
     X(SHAKE_CERT_REVOKED, "client_certificate_revoked", PROXY)                                     \
     X(SHAKE_PROTOCOL, "protocol", PROXY)                                                           \
     X(SHAKE_LIMIT, "limit", PROXY)                                                                 \
+    X(SHAKE_BANNED, "banned", PROXY)                                                               \
+    X(SHAKE_DENIED, "denied", PROXY)                                                               \
     X(SHAKE_STOPPING, "stopping", PROXY)                                                           \
     X(SHAKE_INTERNAL, "internal", RESOURCE)
 

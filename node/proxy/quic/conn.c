@@ -5,6 +5,7 @@
 
 #include "node/proxy/base/ops_check.h"
 #include "node/proxy/exchange/tls_client.h"
+#include "node/proxy/worker/blocked_clients.h"
 #include "node/proxy/worker/proxy_int.h"
 
 enum {
@@ -481,6 +482,17 @@ static uint64_t conn_oldest_response_ms(const struct client_conn *client)
     return h3_oldest_response_ms(of_client(client));
 }
 
+static void conn_end_blocked(struct client_conn *client)
+{
+    struct quic_conn *conn = of_client(client);
+    struct worker *worker = conn->mux.worker;
+    enum reason reason = count_block(worker, peer_block_reason(worker, &client->addr));
+    client_mux_end_blocked(&conn->mux);
+    if (reason != REASON_NONE && conn->state != QUIC_CLOSED) {
+        give_up(conn, reason == REASON_BANNED ? SHAKE_BANNED : SHAKE_DENIED);
+    }
+}
+
 void quic_drain_all(struct worker *worker)
 {
     for (struct client_conn *client = worker->clients; client != NULL; client = client->next) {
@@ -491,7 +503,7 @@ void quic_drain_all(struct worker *worker)
 }
 
 static const struct client_conn_ops conn_ops = {conn_drain, conn_abort, conn_list_holders,
-                                                conn_oldest_response_ms};
+                                                conn_oldest_response_ms, conn_end_blocked};
 CHECK_OPS(conn_ops);
 
 struct quic_conn *quic_conn_new(struct worker *worker, const struct quic_datagram *in)

@@ -3,6 +3,7 @@
  */
 #include "node/proxy/quic/conn.h"
 #include "node/proxy/tcp/hello.h"
+#include "node/proxy/worker/blocked_clients.h"
 #include "node/proxy/worker/proxy_int.h"
 #include "node/tls/tls_hello.h"
 
@@ -204,7 +205,8 @@ struct quic_conn *quic_accept(struct worker *worker, const struct quic_datagram 
         worker->tls == NULL || worker_tls(worker) == NULL) {
         return NULL;
     }
-    if (worker->draining || !worker_defaults(worker)->http3) {
+    if (worker->draining || !worker_defaults(worker)->http3 ||
+        count_block(worker, peer_block_reason(worker, peer)) != REASON_NONE) {
         refuse(worker, in, header, NGTCP2_CONNECTION_REFUSED);
         return NULL;
     }

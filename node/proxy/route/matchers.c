@@ -102,10 +102,10 @@ static void condition_init(struct match_condition *condition, const struct proxy
     }
 }
 
-static struct cidr_set *networks_new(const char *const *texts, size_t count)
+static struct cidr_set *networks_new(const char *const *texts, size_t count, const char *route)
 {
     struct cidr_set *set = NULL;
-    int rc = cidr_set_new(texts, count, &set, NULL);
+    int rc = cidr_set_compile(texts, count, route, &set, NULL);
     if (rc != RC_OK) { /* validation prevents it; an empty set matches no address */
         rc = cidr_set_new(NULL, 0, &set, NULL);
     }
@@ -113,14 +113,14 @@ static struct cidr_set *networks_new(const char *const *texts, size_t count)
     return set;
 }
 
-static struct fwd_source *client_source_new(const Skein__ClientAddress *from)
+static struct fwd_source *client_source_new(const Skein__ClientAddress *from, const char *route)
 {
     if (from == NULL) {
         return NULL;
     }
     const struct fwd_source source = {
-        .trusted =
-            networks_new((const char *const *)from->trusted_proxies, from->n_trusted_proxies),
+        .trusted = networks_new((const char *const *)from->trusted_proxies, from->n_trusted_proxies,
+                                route),
         .header = mem_strdup(from->header != NULL ? from->header : "X-Forwarded-For"),
         .select = from->select == SKEIN__CLIENT_ADDRESS__SELECT__Last    ? FWD_LAST
                   : from->select == SKEIN__CLIENT_ADDRESS__SELECT__First ? FWD_FIRST
@@ -156,12 +156,12 @@ static void matcher_init(struct matcher *matcher, const struct rule *rule,
         .conditions = mem_array(match->condition_count, sizeof(struct match_condition)),
         .condition_count = (uint16_t)match->condition_count,
         .reads_client = match->clients.count != 0,
-        .client_source = client_source_new(match->client_address),
+        .client_source = client_source_new(match->client_address, from->route),
         .claim_hlc = match->claim_hlc,
         .route = mem_strdup(from->route),
     };
     if (match->clients.count != 0) {
-        matcher->clients = networks_new(match->clients.items, match->clients.count);
+        matcher->clients = networks_new(match->clients.items, match->clients.count, from->route);
     }
     for (size_t i = 0; i < matcher->method_count; i++) {
         matcher->methods[i] = mem_strdup(match->methods.items[i]);

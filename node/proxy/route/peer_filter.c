@@ -6,10 +6,12 @@
 #include "node/base/cidr.h"
 #include "node/base/mem.h"
 
-static bool compile_list(char *const *texts, size_t count, struct cidr_set **ret_set)
+static bool compile_list(char *const *texts, size_t count, const char *owner,
+                         struct cidr_set **ret_set)
 {
     struct err_info err = {0};
-    return count == 0 || cidr_set_new((const char *const *)texts, count, ret_set, &err) == RC_OK;
+    return count == 0 ||
+           cidr_set_compile((const char *const *)texts, count, owner, ret_set, &err) == RC_OK;
 }
 
 struct peer_filter *peer_filter_new(const struct proxy_peers *peers)
@@ -18,8 +20,9 @@ struct peer_filter *peer_filter_new(const struct proxy_peers *peers)
         return NULL;
     }
     struct peer_filter *filter = mem_new(sizeof(*filter));
-    filter->invalid = !compile_list(peers->allow, peers->allow_count, &filter->allow) ||
-                      !compile_list(peers->deny, peers->deny_count, &filter->deny);
+    filter->invalid =
+        !compile_list(peers->allow, peers->allow_count, peers->owner, &filter->allow) ||
+        !compile_list(peers->deny, peers->deny_count, peers->owner, &filter->deny);
     return filter;
 }
 

@@ -13,6 +13,7 @@
 #include "node/proxy/route/backend.h"
 #include "node/proxy/route/catalog.h"
 #include "node/tls/crypto.h"
+#include "proto/address_list.h"
 #include "proto/validate/route_auth.h"
 #include "proto/validate/route_oidc.h"
 #include "proto/validate/route_path.h"
@@ -31,13 +32,16 @@ struct limiter *policy_limiter(struct catalog *catalog)
     return catalog->limiter;
 }
 
-static int networks(const char *what, const struct proxy_texts *texts, struct cidr_set **ret_set,
-                    struct err_info *err)
+/* `route` is NULL for Settings. That of a port route starts with its protocol and a space. */
+static int networks(const char *what, const char *route, const struct proxy_texts *texts,
+                    struct cidr_set **ret_set, struct err_info *err)
 {
     if (texts->count == 0) {
         return RC_OK;
     }
-    int rc = cidr_set_new(texts->items, texts->count, ret_set, err);
+    const char *space = route != NULL ? strchr(route, ' ') : NULL;
+    int rc = cidr_set_compile(texts->items, texts->count, space != NULL ? space + 1 : route,
+                              ret_set, err);
     return rc != RC_OK ? err_prefix(err, rc, "%s", what) : RC_OK;
 }
 
@@ -167,17 +171,17 @@ static int policy_fill(struct policy *policy, struct catalog *catalog, const cha
     policy->captures = captures_new(spec->captures);
     keep_services(policy, from);
     guard_headers(policy, spec);
-    int rc = networks("allowFrom", &from->allow_from, &policy->allow, err);
-    rc = rc != RC_OK ? rc : networks("denyFrom", &from->deny_from, &policy->deny, err);
+    int rc = networks("allowFrom", route, &from->allow_from, &policy->allow, err);
+    rc = rc != RC_OK ? rc : networks("denyFrom", route, &from->deny_from, &policy->deny, err);
     if (rc == RC_OK && spec->auth != NULL) {
         const struct proxy_texts exempt = {(const char *const *)spec->auth->exempt,
                                            spec->auth->n_exempt};
-        rc = networks("auth.exempt", &exempt, &policy->auth_exempt, err);
+        rc = networks("auth.exempt", route, &exempt, &policy->auth_exempt, err);
     }
     if (rc == RC_OK && spec->cache != NULL) {
         const struct proxy_texts clients = {(const char *const *)spec->cache->purge_from,
                                             spec->cache->n_purge_from};
-        rc = networks("cache.purgeFrom", &clients, &policy->purge_from, err);
+        rc = networks("cache.purgeFrom", route, &clients, &policy->purge_from, err);
     }
     rc = rc != RC_OK ? rc : rate_limits_new(catalog, route, from, &policy->limits, err);
     rc = rc != RC_OK ? rc : filter_chain_init(&policy->chain, catalog->filters, &source, err);
@@ -242,6 +246,28 @@ bool policy_allows(const struct policy *policy, const struct addr *client)
 
 /* ---- of Settings ---- */
 
+static void check_published(void *is_missing, const struct list_reference *reference)
+{
+    *(bool *)is_missing |= cidr_list_find(reference->id) == NULL;
+}
+
+/* Settings that lack a list refuse all clients. An error would leave earlier Settings in force. */
+static int base_networks(struct policy_base *base, const Skein__SettingsSpec *spec,
+                         struct err_info *err)
+{
+    static const char *const everyone[] = {"0.0.0.0/0", "::/0"};
+    bool lacks_list = false;
+    list_references_each(&spec->base, NULL, check_published, &lacks_list);
+    if (lacks_list) {
+        return cidr_set_new(everyone, ARRAY_LEN(everyone), &base->deny, err);
+    }
+    const struct proxy_texts trusted = {(const char *const *)spec->trusted_proxies,
+                                        spec->n_trusted_proxies};
+    const struct proxy_texts deny = {(const char *const *)spec->deny_from, spec->n_deny_from};
+    int rc = networks("trustedProxies", NULL, &trusted, &base->trusted, err);
+    return rc != RC_OK ? rc : networks("denyFrom", NULL, &deny, &base->deny, err);
+}
+
 static int base_fill(struct policy_base *base, const struct proxy_defaults *from,
                      struct catalog *catalog, struct err_info *err)
 {
@@ -266,9 +292,7 @@ static int base_fill(struct policy_base *base, const struct proxy_defaults *from
         base->request_id_header = spec->unique_id->header;
         guarded_headers_add(&base->guarded, base->request_id_header, GUARD_IDENTITY);
     }
-    const struct proxy_texts trusted = {(const char *const *)spec->trusted_proxies,
-                                        spec->n_trusted_proxies};
-    int rc = networks("trustedProxies", &trusted, &base->trusted, err);
+    int rc = base_networks(base, spec, err);
     return rc != RC_OK ? rc : filter_chain_init(&base->chain, catalog->filters, &source, err);
 }
 
@@ -279,8 +303,8 @@ int policy_base_new(const struct proxy_defaults *defaults, struct catalog *catal
     struct policy_base *base = mem_new(sizeof(*base));
     refcnt_init(&base->refs);
     int rc = base_fill(base, defaults, catalog, err);
-    bool asks =
-        base->chain.configs != NULL || base->limiter != NULL || base->spec->n_error_pages != 0;
+    bool asks = base->chain.configs != NULL || base->limiter != NULL ||
+                base->spec->n_error_pages != 0 || base->deny != NULL;
     if (rc != RC_OK || !asks) {
         policy_base_unref(base);
         return rc != RC_OK ? err_prefix(err, rc, "settings") : RC_OK;
@@ -312,6 +336,7 @@ void policy_base_unref(struct policy_base *base)
         return;
     }
     cidr_set_free(base->trusted);
+    cidr_set_free(base->deny);
     filter_chain_deinit(&base->chain);
     guarded_headers_deinit(&base->guarded);
     message_compact_free(&base->spec->base);

@@ -56,6 +56,7 @@ struct policy {
 struct policy_base {
     struct refcnt refs;
     struct cidr_set *trusted; /* NULL: nobody */
+    struct cidr_set *deny;    /* see blocked_clients.h; may be NULL */
     struct filter_chain chain;
     Skein__SettingsSpec *spec; /* a compact copy */
     struct limiter *limiter;   /* the node's; with per_client */

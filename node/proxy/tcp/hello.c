@@ -11,6 +11,7 @@
 #include "node/proxy/tcp/hello_plan.h"
 #include "node/proxy/tcp/listener_port.h"
 #include "node/proxy/tcp/tcp.h"
+#include "node/proxy/worker/blocked_clients.h"
 #include "node/proxy/worker/challenges.h"
 #include "node/proxy/worker/proxy_int.h"
 
@@ -18,7 +19,7 @@
 #include <unistd.h>
 #include <utlist.h>
 
-enum { ALERT_INTERNAL = 80, ALERT_UNRECOGNIZED = 112 };
+enum { ALERT_DENIED = 49, ALERT_INTERNAL = 80, ALERT_UNRECOGNIZED = 112 };
 enum { QUEUE_TIMEOUT_MS = 60000, HANDSHAKES_NS_PER_TURN = 500000 };
 
 static const struct hello_refusal over_share = {
@@ -227,9 +228,27 @@ const struct host *hello_find_plan(struct worker *worker, uint64_t table, const 
     return host;
 }
 
+/* Returns true if it has refused a blocked client, which then costs no handshake. */
+static bool refuse_blocked(struct worker *worker, const struct arrival *arrival)
+{
+    static const struct hello_refusal banned = {SHAKE_BANNED, STAT_CLIENT_BANNED, ALERT_DENIED,
+                                                "the client is banned"};
+    static const struct hello_refusal denied = {SHAKE_DENIED, STAT_CLIENT_DENIED, ALERT_DENIED,
+                                                "Settings.denyFrom has the client"};
+    enum reason reason = peer_block_reason(worker, arrival->peer);
+    if (reason != REASON_NONE) {
+        refuse(worker, arrival, reason == REASON_BANNED ? &banned : &denied);
+    }
+    return reason != REASON_NONE;
+}
+
 /* What is said in the hello decides. */
 static void decide(struct worker *worker, const struct arrival *arrival)
 {
+    if (UNLIKELY(may_block_clients(worker, worker_settings(worker))) &&
+        refuse_blocked(worker, arrival)) {
+        return;
+    }
     struct hello_plan plan;
     const struct host *host =
         hello_find_plan(worker, arrival->acceptor->table, arrival->server_name, &plan);

@@ -8,6 +8,7 @@
 #include "node/proxy/sticky/affinity.h"
 #include "node/proxy/tcp/tcp.h"
 #include "node/proxy/tcp/tcp_int.h"
+#include "node/proxy/worker/blocked_clients.h"
 #include "node/proxy/worker/proxy_int.h"
 
 static bool within_limits(struct tcp *tcp, const struct policy *policy)
@@ -23,6 +24,11 @@ static bool within_limits(struct tcp *tcp, const struct policy *policy)
 static bool tcp_admit(struct tcp *tcp, const struct policy *policy, const struct policy_base *base)
 {
     struct stats *stats = &tcp->worker->stats;
+    enum reason block = count_block(tcp->worker, client_block_reason(tcp->worker, &tcp->peer));
+    if (block != REASON_NONE) {
+        tcp->failure = block;
+        return false;
+    }
     if (policy != NULL && !policy_allows(policy, &tcp->peer)) {
         stat_add(stats, STAT_TCP_DENIED, 1);
         tcp->failure = REASON_DENIED;
@@ -103,7 +109,7 @@ static void serve(struct tcp *tcp, const struct tls_accept *accept)
         tcp_fail(tcp, REASON_ROUTE_BLOCKED);
         return;
     }
-    if ((rule->policy != NULL || settings->base != NULL) &&
+    if ((rule->policy != NULL || may_block_clients(worker, settings)) &&
         !tcp_admit(tcp, rule->policy, settings->base)) {
         tcp_end(tcp, EXCHANGE_END_PROXY);
         return;

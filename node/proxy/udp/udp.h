@@ -22,6 +22,9 @@ void udp_drain(struct worker *worker);
 /* Valid once every worker has called udp_drain. Any thread. */
 bool udp_is_drained(const struct proxy *proxy);
 
+/* Ends the flows of the clients that a ban or Settings.denyFrom covers. */
+void udp_end_blocked(struct worker *worker);
+
 /* Ends all flows. */
 void udp_stop(struct worker *worker);
 void udp_deinit(struct worker *worker);

@@ -9,6 +9,7 @@
 #include "node/proxy/log/access_log.h"
 #include "node/proxy/tcp/tcp_account.h"
 #include "node/proxy/udp/udp.h"
+#include "node/proxy/worker/blocked_clients.h"
 #include "node/proxy/worker/datagram_group.h"
 #include "node/proxy/worker/proxy_int.h"
 
@@ -296,6 +297,21 @@ void udp_flows_review(struct worker *worker, uint16_t port)
     if (worker->udp != NULL) {
         worker_online(worker);
         udp_table_each(worker->udp, port, review_flow);
+    }
+}
+
+static void end_if_blocked(struct udp_flow *flow)
+{
+    enum reason reason = client_block_reason(flow->worker, &flow->key.peer);
+    if (reason != REASON_NONE) {
+        udp_flow_end(flow, EXCHANGE_END_PROXY, count_block(flow->worker, reason));
+    }
+}
+
+void udp_end_blocked(struct worker *worker)
+{
+    if (worker->udp != NULL) {
+        udp_table_each(worker->udp, 0, end_if_blocked);
     }
 }
 

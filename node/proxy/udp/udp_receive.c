@@ -11,6 +11,7 @@
 #include "node/proxy/tcp/tcp_port.h"
 #include "node/proxy/udp/datagram_hop.h"
 #include "node/proxy/udp/udp_flow.h"
+#include "node/proxy/worker/blocked_clients.h"
 #include "node/proxy/worker/wish.h"
 
 #include <utlist.h>
@@ -276,6 +277,11 @@ static void dispatch(struct udp_worker *udp, struct udp_rule *rule, const struct
     struct stats *stats = &udp->worker->stats;
     if (UNLIKELY(is_loop(udp, rule, &datagram->path))) {
         stat_add(stats, STAT_UDP_LOOP, 1);
+        return;
+    }
+    struct worker *worker = udp->worker;
+    if (UNLIKELY(may_block_clients(worker, worker_settings(worker))) &&
+        count_block(worker, client_block_reason(worker, &datagram->path.peer)) != REASON_NONE) {
         return;
     }
     if (tcp_rule_of(rule->base)->forward != NULL) {

@@ -76,6 +76,7 @@ struct proxy {
     struct wish_box *wishes;             /* with hop_keys */
     _Atomic(struct hop_clocks *) hop_clocks;
     _Atomic(struct challenges *) challenges;
+    _Atomic(struct ban_set *) bans; /* blocked_clients.h; NULL: there are none */
     _Atomic(struct quic_tables *) quic_tables;
     struct proxy_oidc *oidc; /* NULL: nothing talks to OpenID providers */
     struct access_log *access_log;

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from support.api import backend, route, tcp_route
+from support.api import address_list, backend, route, tcp_route
 from support.cluster import Cluster
 from support.ports import free_port
 from support.wait import until
@@ -119,6 +119,10 @@ LOOSENED = [
     ("Route", {"allowFrom": NETS}, {}, "spec.allowFrom would be removed"),
     ("Route", {"allowFrom": ["10.0.0.0/9"]}, {"allowFrom": NETS[:1]}, "spec.allowFrom would allow more"),
     ("Route", {"denyFrom": NETS}, {"denyFrom": NETS[:1]}, "spec.denyFrom would no longer cover"),
+    ("Route", {"allowFrom": ["list:narrow"]}, {"allowFrom": ["list:wide"]}, "spec.allowFrom would allow more"),
+    ("Route", {"denyFrom": ["list:wide"]}, {"denyFrom": NETS[:1]}, "spec.denyFrom would no longer cover"),
+    ("Settings", {"denyFrom": NETS}, {}, "spec.denyFrom would be removed"),
+    ("Settings", {"denyFrom": NETS}, {"denyFrom": ["list:default/narrow"]}, "spec.denyFrom would no longer cover"),
     ("Route", {"match": {"clients": NETS}}, {}, "spec.match.clients"),
     ("Route", {"respond": {"status": 403}}, {}, "spec.respond"),
     ("Route", edge(clientAuth=MTLS), edge(), "spec.tls.clientAuth would be removed"),
@@ -170,6 +174,8 @@ EQUIVALENT = [
     ("Route", jwt(issuer="i", audiences=["a", "b"]), jwt(issuers=[{"issuer": "i", "audiences": ["b", "a"]}])),
     ("Route", {"allowFrom": NETS}, {"allowFrom": [NETS[1], "10.128.0.0/9", "10.0.0.0/9"]}),
     ("Route", {"allowFrom": NETS[:1], "denyFrom": ["10.0.0.0/9"]}, {"allowFrom": ["10.128.0.0/9"]}),
+    ("Route", {"allowFrom": NETS}, {"allowFrom": ["list:wide"]}),
+    ("Settings", {"denyFrom": NETS}, {"denyFrom": ["list:default/narrow", NETS[1]]}),
     ("Route", {"rateLimit": limit(10)}, {"rateLimits": [limit(900, window="1m")]}),
     ("Route", edge(clientAuth={**MTLS, "ca": CA + OTHER_CA}), edge(clientAuth={**MTLS, "ca": f"{OTHER_CA}\n{CA}"})),
     ("Route", {"respond": {"status": 503}}, {"timeouts": {"client": "1s"}}),
@@ -190,7 +196,8 @@ def document(kind: str, spec: Document) -> Document:
 
 def test_each_loosened_field_warns_and_tightening_does_not(node):
     clear(node)
-    node.api.apply([backend("b", ADDRESS), site("other", host="other.test")])
+    node.api.apply([backend("b", ADDRESS), site("other", host="other.test"),
+                    address_list("narrow", NETS[0]), address_list("wide", *NETS)])
     for kind, strict, loose, text in LOOSENED:
         node.api.apply(document(kind, strict))
         warnings = impact(node, document(kind, loose))
@@ -202,6 +209,31 @@ def test_each_loosened_field_warns_and_tightening_does_not(node):
         node.api.apply(document(kind, first))
         assert impact(node, document(kind, second)) + impact(node, document(kind, first)) == [], (first, second)
         node.api.apply(document(kind, first), "?delete")
+
+
+def test_a_list_warns_as_the_fields_that_name_it(node):
+    ref = ["list:default/nets"]
+    narrow, wide = address_list("nets", NETS[0]), address_list("nets", *NETS)
+    for kind, spec, strict, loose, text in [
+        *(("Route", spec, narrow, wide, "more addresses in Route default/x") for spec in (
+            {"allowFrom": ref}, {"match": {"clients": ref}}, {"auth": {**BASIC, "exempt": ref}},
+            {"rateLimit": limit(1, exempt=ref)}, {"clientAddress": {"trustedProxies": ref}})),
+        ("Proxy", {"cache": {"purgeFrom": ref}}, narrow, wide, "more addresses in Route default/x"),
+        ("Route", {"denyFrom": ref}, wide, narrow, "no longer cover some addresses in Route default/x"),
+        ("TcpRoute", {"allowPeers": ref}, narrow, wide, "more addresses in TcpRoute default/x"),
+        ("Listener", {"denyPeers": ref}, wide, narrow, "no longer cover some addresses in Listener x"),
+        ("Settings", {"denyFrom": ref}, wide, narrow, "no longer cover some addresses in Settings default"),
+        ("Settings", {"trustedProxies": ref}, narrow, wide, "more addresses in Settings default"),
+    ]:
+        clear(node)
+        node.api.apply([backend("b", ADDRESS), strict, document(kind, spec)])
+        warnings = impact(node, loose)
+        assert len(warnings) == 1 and "default/nets loses protection" in warnings[0] and text in warnings[0], warnings
+        assert impact(node, strict) == [], spec
+    clear(node)
+    assert impact(node, wide) + impact(node, narrow) + impact(node, wide) == [], "no object names it"
+    node.api.apply(OPEN)
+    assert "every IPv4 or IPv6 address" in impact(node, thing("Settings", "default", denyFrom=["0.0.0.0/0"]))[0]
 
 
 def locked(name: str, path: str = "/", host: str = HOST, **spec: Any) -> Document:

@@ -1,0 +1,41 @@
+/*
+ * Ends the requests and connections of clients that a ban or Settings.denyFrom now covers.
+ */
+#include "node/proxy/client/h2_int.h"
+#include "node/proxy/exchange/client_address.h"
+#include "node/proxy/io/socket.h"
+#include "node/proxy/worker/blocked_clients.h"
+
+static void end_if_blocked(struct exchange *exchange)
+{
+    enum reason reason = exchange != NULL ? client_address_check(exchange) : REASON_NONE;
+    if (reason != REASON_NONE) {
+        exchange_answer(exchange, reason);
+    }
+}
+
+void client_mux_end_blocked(struct client_mux *mux)
+{
+    for (const struct client_stream *at = mux->streams; at != NULL; at = at->next) {
+        end_if_blocked(at->side.exchange);
+    }
+}
+
+void client_end_blocked(struct client_conn *conn)
+{
+    struct client *client = client_of_conn(conn);
+    struct worker *worker = client->sock.worker;
+    /* A noted connection comes from another node, and carries the requests of many clients. */
+    enum reason reason = client->noted ? REASON_NONE : peer_block_reason(worker, &conn->addr);
+    if (client->state == CLIENT_H2) {
+        client_mux_end_blocked(&client->h2->mux);
+    } else {
+        end_if_blocked(client->side.exchange);
+    }
+    if (reason != REASON_NONE && client->state != CLIENT_CLOSED) {
+        (void)count_block(worker, reason);
+        io_reset_on_close(client->sock.fd);
+        client_give_up(client, reason == REASON_BANNED ? SHAKE_BANNED : SHAKE_DENIED);
+        client_lost(client);
+    }
+}

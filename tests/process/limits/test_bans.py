@@ -1,0 +1,269 @@
+"""Bans and Settings.denyFrom refuse a client on every node and protocol, and only that client."""
+
+import contextlib
+import itertools
+import json
+import re
+import socket
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from support import future, releases
+from support.access_site import HOST, PROTOCOLS, AccessSite, new_address
+from support.api import address_list, route
+from support.cluster import SKEINCTL, TOP
+from support.tenants import tenant_headers
+from support.wait import SLOW, until
+
+pytestmark = pytest.mark.xdist_group("bans")
+UPGRADE = {"Connection": "Upgrade", "Upgrade": "websocket"}
+
+
+@pytest.fixture(name="shared_site", scope="module")
+def fixture_shared_site(module_site):
+    return module_site(AccessSite)
+
+
+@pytest.fixture(name="site")
+def fixture_site(shared_site):
+    shared_site.apply(shared_site.settings(), *shared_site.routes())
+    return shared_site
+
+
+def ban(node, *addresses, duration="10m", expect=200, ack="all", **more):
+    body = {"addresses": addresses, "duration": duration, **more}
+    return node.api.write("POST", "/v1/bans", body, expect=expect, ack=ack).json()
+
+
+def unban(node, *addresses, ack="all"):
+    return node.api.write("POST", "/v1/unban", {"addresses": addresses}, ack=ack).json()
+
+
+def listed(node, address=None):
+    return node.api.list("bans", f"?address={address}" if address else "")
+
+
+def status(node, source, extra=b"", prefix=b""):
+    with socket.create_connection(("127.0.0.1", node.http_port), 10 * SLOW, (source, 0)) as sock:
+        sock.sendall(prefix + f"GET / HTTP/1.1\r\nHost: {HOST}\r\n".encode() + extra + b"\r\n")
+        return int(sock.recv(4096)[9:12] or 0)
+
+
+@pytest.mark.parametrize("means", ["ban", "denyFrom", "list"])
+def test_every_protocol_is_refused_and_open_connections_end(site, means):
+    source, bystander = new_address(), new_address()
+    if means == "list":
+        site.apply(address_list("blocked"), site.settings(denyFrom=["list:default/blocked"]))
+    held = [site.visitor(node, protocol, source) for node in site for protocol in PROTOCOLS]
+    tunnels = [site.visitor(node, "http1", source) for node in site]
+    others = [site.visitor(node, protocol, bystander) for node in site for protocol in PROTOCOLS]
+    assert all(visitor.is_served("/hold") for visitor in held) and all(visitor.is_served() for visitor in others)
+    assert all(visitor.is_served("/tunnel", UPGRADE) for visitor in tunnels)
+    if means == "ban":
+        ban(site.front, source)
+    else:
+        site.apply(address_list("blocked", source) if means == "list" else site.settings(denyFrom=[source]))
+    for visitor in held + tunnels:
+        visitor.wait_ended()
+    assert site.served(source) == {False}
+    assert [visitor for visitor in others if not visitor.is_served()] == []
+    if means == "ban":
+        unban(site.owner, source)
+    else:
+        site.apply(site.settings())
+    assert site.served(source) == {True}
+
+
+def test_a_client_behind_a_proxy_is_banned_alone(site):
+    proxy = new_address()
+    for change, header, client in [
+        ([site.settings(trustedProxies=[proxy])], "x-forwarded-for", "192.0.2.1"),
+        ([site.settings(), site.routes(clientAddress={"trustedProxies": [proxy], "header": "X-Real-IP"})[0]],
+         "x-real-ip", "2001:db8::1"),
+    ]:
+        site.apply(*change)
+        shared = [site.visitor(node, protocol, proxy) for node in site for protocol in ("http2", "http3")]
+        assert all(visitor.is_served("/hold", {header: client}) for visitor in shared)
+        ban(site.owner, client)
+        for visitor in shared:
+            visitor.wait_ended()
+            assert visitor.status("/", {header: client}) == 403
+            assert visitor.status("/", {header: "192.0.2.2"}) == 200
+        for node in site:
+            visitor = site.visitor(node, "http1", proxy)
+            assert visitor.status("/", {header: client}) == 403
+            assert site.visitor(node, "http1", new_address()).status("/", {header: client}) == 200, "not a proxy"
+
+
+def test_the_client_of_a_proxy_header_is_banned(make_cluster):
+    node, balancer = make_cluster(1, workers=1)[0], new_address()
+    node.start(extra=("--listen.proxyProtocol.trusted", balancer)).wait_ready()
+    node.api.apply(route("web", HOST, respond={"body": "ok"}))
+    ban(node, "192.0.2.0/24", balancer)
+    assert [status(node, balancer, prefix=f"PROXY TCP4 {client} 127.0.0.1 1 80\r\n".encode())
+            for client in ("192.0.2.9", "192.0.3.9")] == [403, 200]
+
+
+def test_the_nodes_own_traffic_is_never_cut_off(site):
+    """Nodes and administrators of this test all use 127.0.0.1."""
+    source = new_address()
+    ban(site.owner, "127.0.0.0/16")
+    site.apply(site.settings(denyFrom=["127.0.0.0/16"]))
+    try:
+        assert site.served("127.0.0.1", ("http1",)) == {False}
+        assert site.served(source) == {True}
+        assert all(node.api.is_ready() and node.api.call("GET", "/healthz").status == 200 for node in site)
+    finally:
+        unban(site.front, "127.0.0.0/16")
+    assert listed(site.owner, "127.0.0.1") == []
+
+
+def test_a_ban_is_visible(site):
+    source = new_address()
+    blocked = 'skein_clients_blocked_total{reason="banned"}'
+    before = site.api.metrics()[blocked]
+    result = site.front.ctl("ban", source, "--for", "1h", "--reason", "login flood", "--ack", "all")
+    assert result.stdout.startswith(f"{source} banned until "), result.stderr
+    assert re.search(rf"{source} +\S+Z .*login flood", site.owner.ctl("bans").stdout)
+    assert "banned" in site.owner.ctl("explain", f"http://{HOST}/", "--client", source).stdout
+    assert site.served(source, ("http1", "https")) == {False}
+    assert site.api.metrics()[blocked] == before + 2 and site.api.metric("skein_bans") >= 1
+
+    def reasons():
+        records = map(json.loads, site.access_log.read_bytes().split(b"\n")[:-1])
+        return {(record["kind"], record.get("reason")) for record in records if source in record.get("client", "")}
+
+    until(lambda: reasons() == {("http", "banned"), ("tls", "banned")}, "both refusals are logged")
+    assert site.front.ctl("unban", source).stdout == f"{source} unbanned\n"
+    assert "no such ban" in site.front.ctl("unban", source).stderr
+    trail = site.front.api.call("GET", "/v1/audit").json()["items"]
+    assert [change["action"] for record in trail for change in record.get("changes", [])
+            if change["id"] == source] == ["banned", "unbanned"]
+
+
+def test_bans_merge_and_expire(site):
+    source, brief = new_address(), new_address()
+    network = source[:-1] + "0/24"
+    latest = ban(site.owner, source, duration="2h")["items"][0]["expires"]
+    for node in site:
+        assert ban(node, source, duration="1m")["items"][0]["expires"] == latest
+    assert [[item["expires"] for item in listed(node, source)] for node in site] == [[latest]] * 2
+    ban(site.owner, network)
+    assert unban(site.front, source)["warnings"] == [f"{source} is still covered by the ban of {network}"]
+    assert [item["address"] for item in listed(site.owner, source)] == [network]
+    ban(site.owner, brief, duration="1s")
+    until(lambda: site.served(brief, ("http1",)) == {True} and not listed(site.front, brief), "the ban expires")
+    assert site.served(source, ("http1",)) == {False}
+
+
+def test_bad_requests_ban_nothing(site):
+    before = listed(site.owner)
+    for addresses, more, text in [
+        ([], {}, "addresses"), (["192.0.2.77", "a.test"], {}, "addresses[1]"), (["0.0.0.0/0"], {}, "wider than /8"),
+        (["192.0.2.77/24"], {}, "addresses[0]"), (["list:a"], {}, "addresses[0]"), (["::1"] * 1001, {}, "1000"),
+        (["::1"], {"duration": "31d"}, "30d"), (["::1"], {"duration": "0s"}, "1s"), (["::1"], {"for": 1}, "unknown"),
+        (["::1"], {"reason": "x" * 201}, "reason"),
+    ]:
+        assert text in ban(site.owner, *addresses, expect=422, **more)["detail"]
+    assert "--for" in site.owner.ctl("ban", "::1").stderr
+    tenant = tenant_headers(site.owner, "default")
+    for method, path in [("POST", "/v1/bans"), ("POST", "/v1/unban"), ("GET", "/v1/bans")]:
+        site.api.call(method, path, {"addresses": ["::1"]} if method == "POST" else None, tenant, expect=403)
+    assert listed(site.owner) == before
+
+
+def test_bans_survive_restarts_and_an_unban_removes_only_what_it_saw(make_cluster):
+    cluster = make_cluster(2, workers=1).start()
+    first, second = cluster
+    kept, lifted, renewed = new_address(), new_address(), new_address()
+    first.api.apply(route("web", HOST, respond={"body": "ok"}))
+    ban(first, kept, lifted, renewed)
+    second.end()
+    ban(first, renewed, duration="1h", ack=None)
+    first.end()
+    second.start().wait_ready()
+    assert status(second, kept) == 403
+    unban(second, lifted, renewed, ack=None)
+    cluster.restart(first).wait_ready()
+    until(lambda: all([status(node, source) for source in (kept, lifted, renewed)] == [403, 200, 403]
+                      for node in cluster), "the nodes agree")
+
+
+def test_rows_are_reused(make_cluster):
+    node = make_cluster(1, workers=1).start()[0]
+    for turn in range(3):
+        addresses = [f"2001:db8:{turn}::{i + 1:x}" for i in range(1000)]
+        ban(node, *addresses, duration="1s")
+        until(lambda: node.api.metric("skein_bans") == 0, "the bans expire")
+    assert node.api.metric("skein_ban_rows") == 1000 and node.api.metric("skein_bans_written_total") == 3000
+
+
+@pytest.mark.long
+def test_the_limit_is_reported(make_cluster):
+    cluster = make_cluster(2, workers=1).start()
+    for batch, node in zip(range(100), itertools.cycle(cluster)):
+        ban(node, *(f"2001:db8:{batch}::{i + 1:x}" for i in range(1000)), duration="1h")
+    assert "at most 100000 bans" in ban(cluster[0], "192.0.2.1", expect=409)["detail"]
+    ban(cluster[0], "2001:db8::1", duration="2h")
+    assert len(json.loads(cluster[1].ctl("bans", "-o", "json").stdout)["items"]) == 100000
+    unban(cluster[1], "2001:db8::1")
+    ban(cluster[0], "192.0.2.1")
+
+
+def test_an_older_member_passes_bans_on_and_is_named(make_cluster):
+    cluster = make_cluster(3, workers=1)
+    new, old, late = cluster
+    future.start(new).wait_ready()
+    many = [f"2001:db8:{i:x}:{i * 7919 % 65536:x}::1" for i in range(15000)]
+    new.api.apply([address_list("big", *many, "127.0.0.1"), route("web", HOST, respond={}, denyFrom=["list:big"])])
+    future.start(old, [new.gossip_address], releases.skeind_of(releases.THIRD)).wait_ready()
+    until(lambda: len(new.api.cluster()["members"]) == 2, "the nodes meet")
+    assert ban(new, "192.0.2.1")["warnings"] == [f"members older than 0.4 do not enforce bans: {old.name}"]
+    assert old.name in new.ctl("bans").stderr
+    assert status(old, new_address()) == 503
+    for item in address_list("small"), route("more", "b.test", respond={}, allowFrom=["list:big"]):
+        assert old.name in new.api.apply(item, expect=(409, 422)).text
+    new.end()
+    future.start(late, [old.gossip_address]).wait_ready()
+    assert len(listed(late)) == 1 and late.api.get("addresslists", "big")["status"]["networks"] == 15001
+
+
+@contextlib.contextmanager
+def fail2ban(folder, node):
+    """Runs the guide's files in a private configuration folder, which has no other jail or action."""
+    guide = Path(TOP, "docs/guides/bans.md").read_text()
+    for name, text in re.findall(r"```ini\n# /etc/fail2ban/(\S+)\n(.*?)```", guide, re.S):
+        (folder / name).parent.mkdir(exist_ok=True)
+        (folder / name).write_text(text.replace("/var/log/skein/access.log", str(node.access_log))
+                                   .replace("skeinctl ", f"{SKEINCTL} --server {node.url} "))
+    (folder / "jail.conf").write_text("")
+    (folder / "fail2ban.conf").write_text(
+        f"[Definition]\nloglevel = INFO\nlogtarget = {folder}/log\nsyslogsocket = auto\nallowipv6 = auto\n"
+        f"socket = {node.socket}.f2b\npidfile = {folder}/pid\ndbfile = None\ndbpurgeage = 1d\n")
+    client = ["fail2ban-client", "-c", str(folder)]
+    with subprocess.Popen(["fail2ban-server", "-c", folder, "-f", "start"], stdout=subprocess.DEVNULL) as server:
+        try:
+            until(lambda: server.poll() is not None or
+                  (folder / "log").exists() and "Jail 'skein' started" in (folder / "log").read_text(),
+                  "fail2ban starts", 30)
+            assert server.poll() is None
+            yield lambda *words: subprocess.run([*client, *words], check=True, capture_output=True)
+        finally:
+            server.terminate()
+
+
+def test_the_fail2ban_recipe(site, tmp_path):
+    guesser, victim, visitor = new_address(), new_address(), new_address()
+    site.apply(site.routes(auth={"basic": {"users": "ann:{PLAIN}secret\n"}})[0])
+    with fail2ban(tmp_path, site.owner) as control:
+        forged = f'User-Agent: ","client":"{victim}:1","status":401,"\r\n'.encode()
+        assert status(site.owner, visitor) == 401
+        for _ in range(10):
+            status(site.owner, guesser, forged)
+        until(lambda: all(status(node, guesser) == 403 for node in site), "fail2ban bans the client on both nodes", 30)
+        assert listed(site.front, guesser)[0]["reason"] == "fail2ban skein"
+        assert listed(site.front, victim) == listed(site.front, visitor) == []
+        control("set", "skein", "unbanip", guesser)
+        until(lambda: status(site.front, guesser) == 401, "fail2ban lifts the ban")
