@@ -282,6 +282,7 @@ static void dispatch(struct udp_worker *udp, struct udp_rule *rule, const struct
     struct worker *worker = udp->worker;
     if (UNLIKELY(may_block_clients(worker, worker_settings(worker))) &&
         count_block(worker, client_block_reason(worker, &datagram->path.peer)) != REASON_NONE) {
+        stat_add(stats, STAT_UDP_DENIED, 1);
         return;
     }
     if (tcp_rule_of(rule->base)->forward != NULL) {

@@ -61,15 +61,14 @@ def test_a_list_change_applies_to_new_and_open_connections(site, field):
     before, after = ([leaves], []) if field == "allowFrom" else ([], [leaves])
     site.apply(address_list("clients", *before),
                *site.routes(**{field: ["list:clients", stays if field == "allowFrom" else "192.0.2.1"]}))
-    held = [site.visitor(node, protocol, leaves) for node in site for protocol in PROTOCOLS]
+    held = [site.visitor(node, protocol, leaves) for node in site for protocol in ("http1", "https", "http2", "http3")]
     others = [site.visitor(node, protocol, stays) for node in site for protocol in PROTOCOLS]
-    assert all(visitor.is_served("/hold") for visitor in held) and all(visitor.is_served() for visitor in others)
+    assert all(visitor.is_served() for visitor in held + others)
     site.apply(address_list("clients", *after))
-    for visitor in held:
-        visitor.wait_ended()
+    assert {visitor.status() for visitor in held} == {403}
     assert site.served(leaves) == {False}
     assert [visitor for visitor in others if not visitor.is_served()] == []
-    assert "denied" in site.owner.ctl("explain", f"http://{HOST}/", "--client", leaves).stdout
+    assert f"403: {field}" in site.owner.ctl("explain", f"http://{HOST}/", "--client", leaves).stdout
 
 
 def test_every_http_field_follows_its_list(site):
@@ -132,7 +131,7 @@ def test_references_stay_intact(node):
     assert shown["spec"]["networks"] == ["127.0.0.0/8"]
     assert shown["status"]["usedBy"] == ["Route it/secret-name", "1 other object"]
     assert node.get("it.test").status == node.get("shop.test").status == 200
-    refused(cluster_wide("Settings", "default", denyFrom=["list:office"]), "list:NAMESPACE/NAME")
+    refused(cluster_wide("Settings", "default", denyFrom=["list:office"]), "list:NAMESPACE/office")
     refused(office, "names this list", "?delete=true")
     closed = address_list("office", namespace="it")
     refused(closed, "Route shop/secret-name names this list")
@@ -184,7 +183,7 @@ def test_200000_networks(make_cluster):
     changed = second.api.apply(address_list("big", *many))
     assert first.get(HOST).status == 200
     bounded = [written, changed, *(first.api.call("GET", path, expect=200) for path in (
-        "/v1/addresslists", "/v1/audit", "/v1/namespaces/default/addresslists/big/history"))]
+        "/v1/addresslists", "/v1/audit", "/v1/history?kind=AddressList&namespace=default&name=big"))]
     assert max(len(answer.body) for answer in bounded) < 10000
     until(lambda: not any(set(old_parts) & set(parts(node)) for node in cluster), "the old parts are deleted", 90)
 

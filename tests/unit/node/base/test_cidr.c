@@ -195,12 +195,83 @@ static void addresses(void **state)
     assert_int_equal(addr_parse_ip("1.1.1.1\0", 8, &ret), RC_INVALID);
 }
 
+static struct cidr_set *set_of(const char *owner, const char *first, const char *second)
+{
+    struct cidr_set *set = NULL;
+    assert_int_equal(cidr_set_compile((const char *[]){first, second}, second != NULL ? 2 : 1,
+                                      owner, &set, NULL),
+                     RC_OK);
+    return set;
+}
+
+static void publish(const char *id, const char *text)
+{
+    struct cidr network;
+    assert_int_equal(cidr_parse_masked(text, &network, NULL), RC_OK);
+    cidr_list_publish(id, cidr_set_from(&network, 1));
+}
+
+static void a_set_keeps_the_lists_that_it_was_compiled_with(void **state)
+{
+    (void)state;
+    const struct addr first = ip("10.1.2.3");
+    const struct addr second = ip("2001:db8::1");
+    publish("a/nets", "10.9.9.9/8");
+    struct cidr_set *before = set_of("a/route", "list:nets", "10.1.0.0/16");
+    publish("a/nets", "2001:db8::/32");
+    struct cidr_set *after = set_of("default", "list:a/nets", NULL);
+    cidr_list_publish("a/nets", NULL);
+    assert_true(cidr_set_has(before, &first) && !cidr_set_has(before, &second));
+    assert_true(cidr_set_has(after, &second) && !cidr_set_has(after, &first));
+    assert_int_equal(cidr_set_longest(before, &first), 16);
+    struct cidr_set *none = NULL;
+    assert_int_equal(cidr_set_compile((const char *[]){"list:nets"}, 1, "a/route", &none, NULL),
+                     RC_NOT_FOUND);
+    cidr_set_free(before);
+    cidr_set_free(after);
+}
+
+static void queries_agree_with_single_addresses(void **state)
+{
+    (void)state;
+    struct rng rng;
+    rng_init(&rng, 1);
+    for (int round = 0; round < 2000; round++) {
+        struct cidr_set *sets[4];
+        for (size_t i = 0; i < ARRAY_LEN(sets); i++) {
+            char texts[2][ADDR_TEXT_MAX];
+            for (size_t j = 0; j < 2; j++) {
+                unsigned spare = (unsigned)rng_below(&rng, 5);
+                (void)snprintf(texts[j], ADDR_TEXT_MAX, "255.255.255.%u/%u",
+                               240 + ((unsigned)rng_below(&rng, 16) >> spare << spare), 32 - spare);
+            }
+            publish("a/nets", texts[0]);
+            sets[i] = set_of("a/route", "list:nets", texts[1]);
+        }
+        bool exists = false;
+        for (uint32_t last = 0; last < 16; last++) {
+            struct addr addr = ip("0.0.0.0");
+            addr.in4.sin_addr.s_addr = htonl(UINT32_MAX - last);
+            exists = exists || (cidr_set_has(sets[0], &addr) && cidr_set_has(sets[1], &addr) &&
+                                !cidr_set_has(sets[2], &addr) && !cidr_set_has(sets[3], &addr));
+        }
+        const struct cidr_query query = {.in = {sets[0], sets[1]}, .out = {sets[2], sets[3]}};
+        assert_int_equal(cidr_query_has_match(&query, SIZE_MAX), exists);
+        for (size_t i = 0; i < ARRAY_LEN(sets); i++) {
+            cidr_set_free(sets[i]);
+        }
+    }
+    cidr_list_publish("a/nets", NULL);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(networks),  cmocka_unit_test(malformed_networks_are_refused_with_a_text),
         cmocka_unit_test(sets),      cmocka_unit_test(sets_agree_with_their_networks),
         cmocka_unit_test(addresses),
+        cmocka_unit_test(a_set_keeps_the_lists_that_it_was_compiled_with),
+        cmocka_unit_test(queries_agree_with_single_addresses),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
