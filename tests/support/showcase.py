@@ -29,6 +29,7 @@ def objects(folder: Path, address: str) -> list[Any]:
         ("Settings", "default", {"accessLog": {"enabled": True}}),
         ("Node", "r2", {"drain": False}),
         ("Listener", "internal", {"port": 9080}),
+        ("AddressList", "office", {"networks": ["198.51.100.0/24"]}),
         ("Shard", "all", {"owners": 1}),
         ("VirtualAddress", "front", {"address": "192.0.2.10/24", "nodeSelector": "edge"}),
         ("VirtualAddress", "routed", {"address": "203.0.113.10", "mode": "Anycast", "nodeSelector": "bgp"}),

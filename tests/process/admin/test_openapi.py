@@ -80,6 +80,9 @@ def node_operations(call):
     call("POST", f"{endpoint}/drain", {"force": True})
     call("POST", "/v1/tickets/rotate", {"revoke": True})
     assert call("POST", "/v1/purge?ack=all&namespace=default", {"urls": ["nowhere.test/a"], "soft": True})["warnings"]
+    call("POST", "/v1/bans?ack=all", {"addresses": ["192.0.2.7", "192.0.2.8"], "duration": "1m", "reason": "test"})
+    assert call("GET", "/v1/bans?limit=1")["continue"]
+    call("POST", "/v1/unban", {"addresses": ["192.0.2.7"]})
     call("POST", "/v1/backup")
 
 

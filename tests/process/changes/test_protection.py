@@ -229,7 +229,7 @@ def test_a_list_warns_as_the_fields_that_name_it(node):
         node.api.apply([backend("b", ADDRESS), strict, document(kind, spec)])
         warnings = impact(node, loose)
         assert len(warnings) == 1 and "default/nets loses protection" in warnings[0] and text in warnings[0], warnings
-        assert impact(node, strict) == [], spec
+        assert len(impact(node, strict)) == ("match" in spec), "only there may another route take the clients"
     clear(node)
     assert impact(node, wide) + impact(node, narrow) + impact(node, wide) == [], "no object names it"
     node.api.apply(OPEN)

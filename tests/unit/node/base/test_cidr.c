@@ -267,8 +267,10 @@ static void queries_agree_with_single_addresses(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(networks),  cmocka_unit_test(malformed_networks_are_refused_with_a_text),
-        cmocka_unit_test(sets),      cmocka_unit_test(sets_agree_with_their_networks),
+        cmocka_unit_test(networks),
+        cmocka_unit_test(malformed_networks_are_refused_with_a_text),
+        cmocka_unit_test(sets),
+        cmocka_unit_test(sets_agree_with_their_networks),
         cmocka_unit_test(addresses),
         cmocka_unit_test(a_set_keeps_the_lists_that_it_was_compiled_with),
         cmocka_unit_test(queries_agree_with_single_addresses),
