@@ -8,6 +8,8 @@
 
 #include <string.h>
 
+enum { DIGEST_LEN = 32 };
+
 void validate_address_list(const ProtobufCMessage *message, struct faults *faults)
 {
     const Skein__AddressListSpec *spec = address_list_spec(message);
@@ -23,6 +25,9 @@ void validate_address_list(const ProtobufCMessage *message, struct faults *fault
             fault_add(faults, "%s", err.text);
             faults_leave(faults, item);
         }
+    }
+    if (spec->digest != NULL && strlen(spec->digest) > DIGEST_LEN) {
+        fault_field(faults, "digest", "is longer than %d bytes", DIGEST_LEN);
     }
     if (spec->has_packed) {
         struct cidr *networks = address_list_networks(spec);

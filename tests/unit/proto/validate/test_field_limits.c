@@ -3,6 +3,8 @@
  */
 #include "tests/unit/proto/objects.h"
 
+#include "proto/address_list.h"
+
 #include <stdio.h>
 
 enum { LONG_TEXT_BYTES = 2 << 20, LONG_LIST_ITEMS = 40000 };
@@ -54,7 +56,9 @@ static void visit_value(struct limit_walk *walk, const ProtobufCFieldDescriptor 
 static void visit_list(struct limit_walk *walk, const ProtobufCFieldDescriptor *field,
                        char *message, const char *path)
 {
-    void **items = mem_array(LONG_LIST_ITEMS, sizeof(*items));
+    size_t length =
+        address_list_spec(walk->object) != NULL ? ADDRESS_LIST_NETWORKS_MAX + 1 : LONG_LIST_ITEMS;
+    void **items = mem_array(length, sizeof(*items));
     size_t *count = (void *)(message + field->quantifier_offset);
     const ProtobufCMessageDescriptor *type =
         field->type == PROTOBUF_C_TYPE_MESSAGE ? field->descriptor : NULL;
@@ -62,11 +66,11 @@ static void visit_list(struct limit_walk *walk, const ProtobufCFieldDescriptor *
     if (type != NULL) {
         protobuf_c_message_init(type, item);
     }
-    for (size_t i = 0; i < LONG_LIST_ITEMS; i++) {
+    for (size_t i = 0; i < length; i++) {
         items[i] = type != NULL || field->type == PROTOBUF_C_TYPE_STRING ? item : NULL;
     }
     *(void **)(void *)(message + field->offset) = items;
-    *count = LONG_LIST_ITEMS;
+    *count = length;
     require_error(walk, path);
     *count = 1;
     if (type != &skein__pair__descriptor) { /* the errors of a map name its keys */
