@@ -233,3 +233,17 @@ def test_a_guard_restores_a_large_list(node):
         guard = ended(node, guarded(node, [address_list("blocked", "127.0.0.0/8")], "1m"))
     assert guard["state"] == "RolledBack", guard
     assert node.api.get("addresslists", "blocked")["spec"]["networks"] == many
+
+
+def test_concurrent_writes_never_mix_two_lists(make_cluster):
+    cluster = make_cluster(2, workers=1).start()
+    first, second = cluster
+    earlier, later = networks(40000, 1), networks(40000, 2)
+    second.end()
+    first.api.apply(address_list("big", *earlier), ack=None)
+    first.end()
+    second.start().wait_ready().api.apply(address_list("big", *later), ack=None)
+    kept = sorted(parts(second))
+    cluster.restart(first).wait_ready()
+    until(lambda: all(sorted(parts(node)) == kept for node in cluster), "only the winner's parts remain", 90)
+    assert all(node.api.get("addresslists", "big")["spec"]["networks"] == later for node in cluster)
