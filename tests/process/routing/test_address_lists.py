@@ -138,7 +138,8 @@ def test_references_stay_intact(node):
     assert "secret-name" not in refused(closed, "outside this namespace", headers=tenant_headers(node, "it"))
 
     bank = tenant_headers(node, "bank")
-    errors = [refused(user("bank", f"list:it/{name}"), "allowNamespaces", headers=bank) for name in ("office", "absent")]
+    errors = [refused(user("bank", f"list:it/{name}"), "allowNamespaces", headers=bank)
+              for name in ("office", "absent")]
     assert errors[0].replace("office", "absent") == errors[1]
     node.api.call("GET", "/v1/namespaces/it/addresslists/office", headers=bank, expect=403)
     node.api.apply(cluster_wide("Namespace", "bank", quota={"storedBytes": 100000}))
@@ -216,7 +217,8 @@ def test_backup_and_a_damaged_part(node, tmp_path):
 
 
 def test_rollback(node):
-    node.api.apply([address_list("blocked", *networks(2000)), route("web", HOST, respond={}, denyFrom=["list:blocked"])])
+    node.api.apply([address_list("blocked", *networks(2000)),
+                    route("web", HOST, respond={}, denyFrom=["list:blocked"])])
     node.api.apply(address_list("blocked", "127.0.0.1"))
     assert node.get(HOST).status == 403
     result = node.ctl("rollback", "addresslist", "blocked")
