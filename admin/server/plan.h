@@ -199,6 +199,13 @@ void plan_drains(const struct view *view, struct plan *plan);
 void plan_check_overrides(const struct view *view, const struct plan_requests *requests,
                           const struct plan_request *request, struct problem *problem);
 
+/*
+ * plan_lists.c: refuses a request after which an object would name an AddressList that does not
+ * exist or does not allow its namespace.
+ */
+void plan_check_lists(const struct view *view, const struct plan_requests *requests,
+                      const struct plan_request *request, struct problem *problem);
+
 /* ---- plan_secrets.c ---- */
 
 enum { PLAN_PLACEHOLDERS_MAX = 4096 }; /* of one object; further ones count as new */

@@ -223,8 +223,10 @@ char *policy_weakened_fields(const struct effective_route *route, const struct r
         return NULL;
     }
     struct effective_route *enforced = effective_route_enforce(route, policy);
-    const struct protection_query query = {
-        .settings = settings, .report = add_field_name, .context = (void *)&names};
+    const struct protection_query query = {.settings = settings,
+                                           .ids = {policy->id, policy->id},
+                                           .report = add_field_name,
+                                           .context = (void *)&names};
     protection_compare(&query, enforced->message.spec, route->message.spec);
     effective_route_free(enforced);
     return names;

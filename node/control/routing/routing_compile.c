@@ -761,6 +761,9 @@ static void flush_prepare(struct routing *routing)
         grants_update_next(routing);
         routing->flush.compiled++;
     }
+    while (routing->lists.outdated != NULL && flush_takes_item(routing)) {
+        lists_update_next(routing);
+    }
     flush_ownership(routing); /* also before there is a proxy: who lost a host is told then */
     if (routing->settings_marked && routing->proxy != NULL) {
         CRASH_SCOPE(object_crash_subject(routing->settings));
@@ -887,7 +890,8 @@ static void flush(struct routing *routing, bool may_pause)
     if (!resumes || progress->has_news || !may_pause || has_outdated_objects(routing)) {
         flush_prepare(routing);
     }
-    if (routing->outdated_routes != NULL || has_outdated_objects(routing)) {
+    if (routing->outdated_routes != NULL || routing->lists.outdated != NULL ||
+        has_outdated_objects(routing)) {
         progress->has_news = true; /* the next slice continues to prepare */
         return;
     }

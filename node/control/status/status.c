@@ -539,6 +539,7 @@ void status_fill(const struct routing *routing, const struct gossip *core,
     if (object->kind->without_secrets != NULL) { /* the other kinds have only keys and hashes */
         status_warn(object, secrets_placeholder_warning(message->spec));
     }
+    status_address_lists(routing, object);
     warn_of_unsupported(routing, object);
     status_warn(object, probe_tls_warning(routing, object));
     egress_warnings(routing, object, status_warn);

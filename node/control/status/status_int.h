@@ -51,4 +51,7 @@ Skein__ShardStatus *status_shard(const struct routing *routing, const struct obj
 /* Adds a problem if the Route protects less than another one of its host. */
 void status_siblings(const struct routing *routing, const struct object *object);
 
+/* Fills the status of an AddressList, or warns an object that lacks one. */
+void status_address_lists(const struct routing *routing, const struct object *object);
+
 #endif
