@@ -7,6 +7,7 @@
 #include "gossip/net/gossip_net.h"
 #include "node/base/log.h"
 #include "node/base/mem.h"
+#include "node/control/cluster/change_marks.h"
 #include "node/control/cluster/objects.h"
 #include "node/control/cluster/policy_table.h"
 #include "node/control/conflicts/endpoint_lists.h"
@@ -20,14 +21,16 @@
 #include "proto/validate/route_auth.h"
 #include "proto/validate/validate.h"
 
+#include <stdio.h>
 #include <string.h>
 
-enum { PROBLEMS_SHOWN = 5, MARKS_PER_TICK = 512 };
+enum { PROBLEMS_SHOWN = 5, MARKS_PER_TICK = 512, ROUTES_PER_TURN = 16 };
 
 struct policies {
     struct control *control;
     json_t *problems;  /* by the id of a Policy and then of a Route: what is wrong with the Route */
     json_t *unchecked; /* the namespaces whose mark may be wrong */
+    json_t *rescans;   /* by "NAMESPACE/": the last Route whose problems follow the current lists */
 };
 
 /* ---- problems ---- */
@@ -74,10 +77,62 @@ static void record_problems(struct policies *policies, const struct object *rout
     }
 }
 
+static bool schedule_rescan(void *self, const struct kind *kind, const char *id,
+                            unsigned roles UNUSED)
+{
+    struct policies *policies = self;
+    const struct policy_table *table = objects_policies(policies->control->objects);
+    if (kind->namespaced && policy_table_of_namespace(table, id)->count != 0) {
+        size_t len = strcspn(id, "/") + 1;
+        (void)json_object_setn_new(policies->rescans, id, len, json_stringn(id, len));
+    }
+    return true;
+}
+
 static void policies_object_changed(void *self, const struct objects_change *change)
 {
-    forget_problems(self, change->before);
-    record_problems(self, change->now);
+    struct policies *policies = self;
+    const struct object *object = change->now != NULL ? change->now : change->before;
+    forget_problems(policies, change->before);
+    record_problems(policies, change->now);
+    if (object->kind->descriptor == &skein__address_list__descriptor) {
+        lists_each_user(policies->control->routing, object->id, schedule_rescan, policies);
+    }
+}
+
+/* Whether a Route protects less than its Policy also depends on the lists that either names. */
+static void rescan_next_route(struct policies *policies, struct objects *objects)
+{
+    const struct kind *kind = kind_by_name("Route");
+    void *scan = json_object_iter(policies->rescans);
+    const char *prefix = json_object_iter_key(scan);
+    char id[OBJECT_ID_MAX + 1];
+    (void)snprintf(id, sizeof(id), "%s", text_of(json_object_iter_value(scan)));
+    if (!objects_next_id(objects, kind, true, id) || strncmp(id, prefix, strlen(prefix)) != 0) {
+        (void)json_object_del(policies->rescans, prefix);
+        return;
+    }
+    (void)json_string_set(json_object_iter_value(scan), id);
+    const struct object *route = objects_find(objects, kind, id);
+    const struct effective_route *effective = objects_effective(route);
+    forget_problems(policies, route);
+    record_problems(policies, route);
+    for (size_t i = 0; effective != NULL && i < effective->policies.count; i++) {
+        change_mark(effective->policies.items[i]->id);
+        change_mark(id);
+    }
+}
+
+static void policies_turn(void *self, struct control *control)
+{
+    struct policies *policies = self;
+    if (json_object_size(policies->rescans) == 0 || routing_is_flushing(control->routing)) {
+        return;
+    }
+    for (size_t i = 0; i < ROUTES_PER_TURN && json_object_size(policies->rescans) != 0; i++) {
+        rescan_next_route(policies, control->objects);
+    }
+    control_wake(control, 0);
 }
 
 /* ---- status and explain ---- */
@@ -233,7 +288,7 @@ static void policies_tick(void *self, struct control *control)
 static int policies_start(struct control *control, struct err_info *err UNUSED)
 {
     control->policies = mem_new(sizeof(struct policies));
-    *control->policies = (struct policies){control, json_object(), json_object()};
+    *control->policies = (struct policies){control, json_object(), json_object(), json_object()};
     return RC_OK;
 }
 
@@ -242,6 +297,7 @@ static void policies_free(void *self)
     struct policies *policies = self;
     json_decref(policies->problems);
     json_decref(policies->unchecked);
+    json_decref(policies->rescans);
     mem_free(policies);
 }
 
@@ -249,6 +305,7 @@ MODULE(policies) = {
     .start = policies_start,
     .stage = MODULE_BEFORE_LOAD,
     .object_changed = policies_object_changed,
+    .turn = policies_turn,
     .tick = policies_tick,
     .status = policies_status,
     .explain = policies_explain,
