@@ -42,6 +42,7 @@ struct list_users {
     char admitting[NAME_SIZE];
     char refusing[NAME_SIZE];
     unsigned endpoint_roles;
+    bool refuses_on_all_routes; /* Settings name the list */
 };
 
 static void note_user(struct list_users *users, const struct kind *kind, const char *id,
@@ -59,6 +60,9 @@ static void note_user(struct list_users *users, const struct kind *kind, const c
             (void)snprintf(names[i], NAME_SIZE, "an object outside this namespace");
         }
     }
+    users->refuses_on_all_routes |=
+        kind->descriptor == &skein__settings__descriptor &&
+        (roles & (LIST_REFUSES | LIST_OF_ENDPOINTS | LIST_SELECTS)) == LIST_REFUSES;
     users->endpoint_roles |= (roles & LIST_OF_ENDPOINTS) != 0 ? roles : 0;
 }
 
@@ -84,6 +88,14 @@ static bool has_more(const struct cidr_set *set, const struct cidr_set *other)
     return cidr_query_has_match(&(struct cidr_query){.in = {set}, .out = {other}}, SIZE_MAX);
 }
 
+static bool covers_family(const struct cidr_set *set, uint8_t address_bytes)
+{
+    struct cidr_set *family = cidr_set_from(&(struct cidr){.len = address_bytes}, 1);
+    bool covers = !has_more(family, set);
+    cidr_set_free(family);
+    return covers;
+}
+
 static void report(struct loss_list *list, const struct admin_change *change, const char *words,
                    const char *user)
 {
@@ -101,6 +113,8 @@ void losses_from_list(struct loss_list *list, const struct preview *after,
     struct cidr_set *next = address_list_compile(address_list_spec(change->message));
     bool grows = stored != NULL && next != NULL && has_more(next, stored);
     bool shrinks = stored != NULL && next != NULL && has_more(stored, next);
+    bool closes_family = grows && ((covers_family(next, 4) && !covers_family(stored, 4)) ||
+                                   (covers_family(next, 16) && !covers_family(stored, 16)));
     cidr_set_free(next);
     if (!grows && !shrinks) {
         return;
@@ -115,6 +129,10 @@ void losses_from_list(struct loss_list *list, const struct preview *after,
     }
     if (grows) {
         report(list, change, "allow, trust or match more addresses in", users.admitting);
+    }
+    if (closes_family && users.refuses_on_all_routes) {
+        losses_add(list, change->kind, change->id,
+                   "traffic: Settings.denyFrom would cover every IPv4 or IPv6 address");
     }
     if (shrinks) {
         report(list, change, "no longer cover some addresses in", users.refusing);
