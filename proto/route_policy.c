@@ -345,7 +345,7 @@ static void borrow_field(ProtobufCMessage *to, const ProtobufCMessage *from,
     }
 }
 
-/* Both lists have elements, which are pointers. */
+/* The elements are pointers, and the second list has some. */
 static void join_lists(const struct merge *merge, ProtobufCMessage *to,
                        const ProtobufCMessage *first, const ProtobufCMessage *second,
                        const ProtobufCFieldDescriptor *field)
@@ -355,7 +355,9 @@ static void join_lists(const struct merge *merge, ProtobufCMessage *to,
                            message_field_values(second, field, &counts[1])};
     size_t count = counts[0] + counts[1];
     char *items = own_block(merge->result, mem_array(count, sizeof(void *)));
-    memcpy(items, parts[0], counts[0] * sizeof(void *));
+    if (counts[0] != 0) {
+        memcpy(items, parts[0], counts[0] * sizeof(void *));
+    }
     memcpy(items + counts[0] * sizeof(void *), parts[1], counts[1] * sizeof(void *));
     memcpy((char *)to + field->offset, (const void *)&items, sizeof(items));
     memcpy((char *)to + field->quantifier_offset, &count, sizeof(count));
@@ -400,6 +402,8 @@ static ProtobufCMessage *merge_message(const struct merge *merge, const Protobuf
             join_lists(merge, merged, rule == MERGE_APPEND ? own : inherited,
                        rule == MERGE_APPEND ? inherited : own, field);
             note_source(merge, path);
+        } else if (rule == MERGE_PREPEND) { /* the Policy's edits run once more, as the last ones */
+            join_lists(merge, merged, own, inherited, field);
         }
     }
     return merged;

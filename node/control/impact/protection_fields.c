@@ -122,6 +122,18 @@ static bool sends_header(Skein__HeaderAction *const *edits, size_t count, const 
     return false;
 }
 
+/* Whether the last edit of the header deletes it, at least from some responses. */
+static bool deletes_header(struct field_values list, const char *name)
+{
+    Skein__HeaderAction *const *edits = list.items;
+    for (size_t i = list.count; i > 0; i--) {
+        if (strcasecmp(edits[i - 1]->name, name) == 0) {
+            return edits[i - 1]->action == SKEIN__HEADER_ACTION__ACTION__Delete;
+        }
+    }
+    return false;
+}
+
 const char *rule_response_edits(const struct field_change *change)
 {
     static const char *const names[] = {
@@ -140,8 +152,15 @@ const char *rule_response_edits(const struct field_change *change)
     for (size_t i = 0; i < change->before.count; i++) {
         const Skein__RequestMatch *when = edits[i]->when;
         for (size_t j = 0; j < ARRAY_LEN(names); j++) {
-            if (sends_header(&edits[i], 1, names[j], when) &&
-                !sends_header(change->after.items, change->after.count, names[j], when) &&
+            if (!sends_header(&edits[i], 1, names[j], when)) {
+                continue;
+            }
+            if (deletes_header(change->after, names[j]) &&
+                !deletes_header(change->before, names[j]) &&
+                sends_header(change->after.items, change->after.count, names[j], when)) {
+                return "would delete a security header that an earlier edit sets";
+            }
+            if (!sends_header(change->after.items, change->after.count, names[j], when) &&
                 !sends_header(shared->response, shared->n_response, names[j], when)) {
                 return has_conditional_edit(change->after.items, change->after.count, names[j])
                            ? "would set a security header only under a new condition"

@@ -7,6 +7,7 @@ import pytest
 
 from support.api import address_list, backend, documents, policy, route
 from support.origin import Origin
+from support.wait import until
 
 LOOPBACK = "127.0.0.0/8"
 
@@ -80,3 +81,36 @@ def test_a_policy_gets_its_secret_and_its_list_from_files(site, host, unique, tm
 def test_a_policy_cannot_have_a_placeholder_as_its_secret(site, unique):
     rule = policy("p", {"auth": {"basic": {"users": "ann:{PLAIN}${PASSWORD}"}}}, namespace=unique)
     assert "spec.route.auth.basic.users" in site.api.apply(documents(rule), expect=422).text
+
+
+def test_a_route_that_deletes_an_inherited_security_header_is_reported(site, host, unique):
+    site.apply(policy("p", {"headers": {"response": [{"name": "X-Frame-Options", "value": "DENY"}]}}, namespace=unique))
+    deletion = {"response": [{"action": "Delete", "name": "x-frame-options"}]}
+    for name in ("a", "new"):
+        weaker = route(name, host, "web", namespace=unique, path=f"/{name}", headers=deletion)
+        assert "spec.headers.response" in site.api.apply(documents(weaker), "?strict=true", expect=409).text
+    site.apply(weaker)
+    assert "less protection" in site.api.get("routes", "new", unique)["status"]["problems"][0]
+
+
+def test_the_problems_of_a_route_follow_the_list_of_its_policy(site, host, unique):
+    def troubled():
+        return [item["metadata"]["name"] for item in site.api.list("routes", f"?namespace={unique}&troubled")]
+
+    site.apply(address_list("base", "192.0.2.5", "192.0.2.9", namespace=unique),
+               policy("p", {"allowFrom": ["list:base"]}, namespace=unique),
+               route("a", host, "web", namespace=unique, allowFrom=["192.0.2.5"]))
+    assert troubled() == []
+    site.apply(address_list("base", "192.0.2.9", namespace=unique))
+    until(lambda: troubled() == ["a"], "the Route admits a client that the Policy refuses")
+    site.apply(address_list("base", "192.0.2.0/24", namespace=unique))
+    until(lambda: troubled() == [], "the Policy admits that client again")
+
+
+def test_strict_refuses_a_list_that_would_deny_everyone(site, unique):
+    settings = {"kind": "Settings", "spec": {"denyFrom": [f"list:{unique}/drop"]}}
+    site.apply(address_list("drop", "192.0.2.0/24", namespace=unique), settings)
+    everyone = address_list("drop", "0.0.0.0/1", "128.0.0.0/1", namespace=unique)
+    assert "every IPv4" in site.api.apply(documents(everyone), "?strict=true", expect=409).text
+    site.api.apply(documents(address_list("drop", "192.0.0.0/16", namespace=unique)), "?strict=true")
+    site.apply({"kind": "Settings", "spec": {}})
