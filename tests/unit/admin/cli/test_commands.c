@@ -311,13 +311,16 @@ static void test_apply_in_parts(void **state)
 static void test_diff(void **state)
 {
     (void)state;
+    static const char editor[] = "{\"user\":{\"role\":\"editor\"}}";
     write_file("one.yaml", "kind: Namespace\nmetadata: {name: shop}\n");
+    expect_request(200, editor);
     expect_request(200, "{\"items\":[{\"action\":\"unchanged\",\"kind\":\"Namespace\",\"name\":"
                         "\"shop\",\"diff\":[]}]}");
     assert_int_equal(run("diff -f ~/one.yaml"), 0);
-    assert_true(asked(0, "POST /v1/apply?dryRun=true "));
+    assert_true(asked(1, "POST /v1/apply?dryRun=true "));
     assert_string_equal(out_text, "");
     memset(&script, 0, sizeof(script));
+    expect_request(200, editor);
     expect_request(200,
                    "{\"items\":[{\"action\":\"configured\",\"kind\":\"Route\",\"namespace\":"
                    "\"s\",\"name\":\"r\",\"diff\":[{\"path\":\"spec.host\",\"old\":\"a\",\"new\":"
@@ -332,8 +335,14 @@ static void test_diff(void **state)
                                   "Namespace n created\n"
                                   "  + kind: Namespace\n");
     memset(&script, 0, sizeof(script));
+    expect_request(200, editor);
     expect_request(422, "{\"detail\":\"bad\"}");
     assert_int_equal(run("diff -f ~/one.yaml"), 2);
+    memset(&script, 0, sizeof(script));
+    expect_request(200, "{\"user\":{\"role\":\"viewer\"}}");
+    expect_request(200, "{\"items\":[]}");
+    assert_int_equal(run("diff -f ~/one.yaml"), 0);
+    assert_true(asked(1, "POST /v1/diff "));
 }
 
 static void test_delete(void **state)

@@ -34,7 +34,8 @@ static void test_every_endpoint_has_a_least_role(void **state)
 {
     (void)state;
     for (const struct route *route = routes; route->method != NULL; route++) {
-        bool reads = strcmp(route->method, "GET") == 0 || strcmp(route->path, "/v1/explain") == 0;
+        bool reads = strcmp(route->method, "GET") == 0 || strcmp(route->path, "/v1/explain") == 0 ||
+                     strcmp(route->path, "/v1/diff") == 0;
         if (route->least == ACCESS_OPEN) {
             assert_true(reads && strstr(route->path, "/v1") == NULL);
         } else {
