@@ -35,8 +35,8 @@ const ownOrGlobal = (field, describe) => ({ spec, settings }) => (get(spec, fiel
   : get(settings, field) && global(describe(get(settings, field))));
 
 /** @type {(edits?: any[]) => string} */
-const headerEdits = (edits = []) => some(edits.map(({ action = "Set", name }) =>
-  `${action === "SetIfAbsent" ? "default" : action.toLowerCase()} ${name}`));
+const headerEdits = (edits = []) => some(edits.map(({ action = "Set", name, when }) =>
+  `${action === "SetIfAbsent" ? "default" : action.toLowerCase()} ${name}${when ? " (conditional)" : ""}`));
 
 /** @type {(spec: any, field: string) => any[]} */
 const ofTargets = (spec, field) => (spec.to || []).flatMap((/** @type {any} */ target) => get(target, field) || []);

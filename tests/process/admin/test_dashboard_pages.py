@@ -256,9 +256,9 @@ def test_the_chain_has_the_order_of_the_filter_table(tier, page):
                       auth={"apiKey": {"keys": [{"name": "ci", "sha256": "0" * 64}]}},
                       rewrite={"replacePrefix": "/v2"}, mirrors=[{"backend": "web"}], fallback={"backend": "spare"},
                       headers={"request": [{"name": "X-In", "value": "1"}],
-                               "response": [{"name": "X-Out", "value": "1"}]}))
+                               "response": [{"name": "X-Out", "value": "1", "when": {"methods": ["GET"]}}]}))
     page.open(f"{tier[0].url}/#open=default/chain")
-    page.wait_text("#chain", "9 per 1s by address", "set X-In")
+    page.wait_text("#chain", "9 per 1s by address", "set X-In", "set X-Out (conditional)")
     assert texts(page, "#chain strong") == ["Access list", "Rate limit", "API key", "User rate limit",
                                             "Request headers", "Rewrite", "Mirror", "Backend", "Fallback",
                                             "Response headers", "Compression"]
@@ -273,7 +273,8 @@ def test_the_chain_has_the_order_of_the_filter_table(tier, page):
         assert steps == sorted(steps, key=rows.index, reverse="RESPONSE" in phase)
         assert all(f"[FILTER_{phase}]" in hooks[step] for step in steps), phase
     drawn_elsewhere = {"settings_always_headers", "always_headers", "error_backend", "fallback_headers", "body_limit",
-                       "cache_settings", "oidc_cookies", "purge_method"}
+                       "cache_settings", "oidc_cookies", "purge_method", "settings_header_conditions",
+                       "header_conditions"}
     assert {step for _, steps in phases for step in steps} == set(rows) - drawn_elsewhere
 
 
