@@ -125,6 +125,14 @@ static bool is_plaintext_purge(const struct exchange *exchange,
            (rule->client_cert == NULL || !rule->client_cert->required);
 }
 
+/* All phases of a request must use one version of Settings, because filters keep state between
+ * them. A sampled request that arrives again after a failed forward has kept an earlier one. */
+static inline struct policy_base *base_of(const struct exchange *exchange,
+                                          struct policy_base *current)
+{
+    return exchange->base != NULL ? exchange->base : current;
+}
+
 static bool is_refused_probe(const struct worker *worker, const struct h1_head *head)
 {
     return UNLIKELY(worker->proxy->refuses_standby_probes) &&
@@ -154,8 +162,8 @@ static enum reason find_rule(struct exchange *exchange, const struct exchange_re
     const struct proxy_defaults *defaults = &settings->defaults;
     exchange->timeouts = defaults->timeouts;
     exchange->body_bytes_max = defaults->body_bytes_max;
-    enum reason reason = UNLIKELY(may_block_clients(worker, settings))
-                             ? arrive(exchange, request, settings->base)
+    enum reason reason = UNLIKELY(may_block_clients(worker, settings) || exchange->base != NULL)
+                             ? arrive(exchange, request, base_of(exchange, settings->base))
                              : REASON_NONE;
     reason = reason != REASON_NONE ? reason : check_head(head);
     if (reason != REASON_NONE) {
@@ -264,7 +272,7 @@ enum reason exchange_route(struct exchange *exchange, const struct exchange_requ
         return REASON_NO_ENDPOINT;
     }
     affinity_key(exchange, request, &path);
-    return exchange_build_head(exchange, request, &path, base,
+    return exchange_build_head(exchange, request, &path, base_of(exchange, base),
                                rule->forwarded_set ? rule->forwarded : defaults->forwarded);
 }
 
@@ -286,11 +294,9 @@ __attribute__((noinline)) bool exchange_reroute(struct exchange *exchange)
     chunk_put(&exchange->worker->io.chunks, exchange->head);
     exchange->head = NULL;
     affinity_key(exchange, filter.request, filter.path);
-    /* The conditions of header edits were evaluated for the Settings of the request's arrival. */
-    struct policy_base *base = exchange->base != NULL ? exchange->base : settings->base;
-    enum reason reason =
-        exchange_build_head(exchange, filter.request, filter.path, base,
-                            rule->forwarded_set ? rule->forwarded : settings->defaults.forwarded);
+    enum reason reason = exchange_build_head(
+        exchange, filter.request, filter.path, base_of(exchange, settings->base),
+        rule->forwarded_set ? rule->forwarded : settings->defaults.forwarded);
     if (reason != REASON_NONE) {
         exchange_answer(exchange, reason);
         return true;
