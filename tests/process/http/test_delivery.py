@@ -220,9 +220,9 @@ def test_a_finished_tunnel_counts_until_its_endpoint_has_the_last_bytes(world):
     origin = Script(finish_without_reading)
     origin.listener.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 2048)
     driver, _ = world(origin=origin, server_fin_ms=600000)
-    with contextlib.ExitStack() as stack:
-        stack.callback(ended.set)
-        queues = stack.enter_context(contextlib.closing(Queues()))
+
+    def is_counted():
+        """False if the kernel has taken the last bytes after all, because its buffer has grown."""
         client = dial(driver.port)
         client.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         client.send(REQUEST + UPGRADE)
@@ -239,9 +239,16 @@ def test_a_finished_tunnel_counts_until_its_endpoint_has_the_last_bytes(world):
             sent += 8192
             queues.wait_read(client.sock)
         client.sock.shutdown(socket.SHUT_WR)
-        assert client.at_end() and driver.connections() == 1
+        assert client.at_end()
+        count = driver.connections()
         assert len(endpoint.rest()) == sent
         until(lambda: driver.connections() == 0, "the tunnel ends")
+        return count == 1
+
+    with contextlib.ExitStack() as stack:
+        stack.callback(ended.set)
+        queues = stack.enter_context(contextlib.closing(Queues()))
+        assert any(is_counted() for _ in range(8))
 
 
 def test_an_endpoint_that_stops_reading_times_out(world):

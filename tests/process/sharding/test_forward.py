@@ -194,7 +194,7 @@ def test_who_is_no_node_is_refused(made):
     plain = b"\r\n\r\n\0\r\nQUIT\n\x21\x11\0\x0c" + bytes(12)
     good = owner.header()
     starts = {
-        "header": [request, plain + request, good[:-1] + b"\r\n", good[:30],
+        "header": [request, plain + request, good[:-1] + bytes([good[-1] ^ 2]) + b"\n", good[:30],
                    b"PROXY TCP4 192.0.2.7 198.51.100.1 1 2\r\n" + request],
         "proof": [owner.header(key="another"), owner.header(to="127.0.0.1:1"),
                   good[:-1] + bytes([good[-1] ^ 1]), good[:-40] + b"x" + good[-39:],
