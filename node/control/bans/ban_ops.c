@@ -6,6 +6,7 @@
 #include "admin/server/handlers/ban_request.h"
 #include "admin/server/problem.h"
 #include "gossip/net/gossip_net.h"
+#include "node/base/check.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
 #include "node/control/cluster/membership.h"
@@ -268,6 +269,7 @@ json_t *bans_list(void *ctx, const struct cidr *after, const struct cidr *client
     while (at < bans->count) {
         const struct cidr *network = &bans->active[at]->network;
         const struct ban_span span = span_at(bans, at, network);
+        ASSERT(span.latest != NULL);
         at += span.count;
         if (client != NULL &&
             (network->bits > client->bits || !cidr_has(network, client->addr, client->len))) {

@@ -96,6 +96,7 @@ static void add_use(void *arg, const struct list_reference *reference)
     }
     struct indexed_list *list = list_use(scan->routing, reference->id);
     struct list_use *use = list->uses != NULL ? list->uses->prev : NULL;
+    ASSERT((use == NULL) == (list->uses == NULL)); /* the first use points to the last */
     if (use == NULL || use->user != scan->user) {
         use = mem_new(sizeof(*use));
         *use = (struct list_use){.sibling = scan->user->uses, .list = list, .user = scan->user};
