@@ -99,11 +99,16 @@ static bool body_is_too_big(const struct exchange *exchange, const struct h1_hea
 
 /* What the rule's policy or that of Settings makes of it. */
 static enum reason admit(struct exchange *exchange, const struct exchange_request *request,
-                         const struct uri_path *path, struct exchange_answer *answer)
+                         const struct uri_path *path, struct policy_base *base,
+                         struct exchange_answer *answer)
 {
     exchange->policy = exchange->rule->policy;
     if (exchange->policy == NULL && exchange->base == NULL) {
         return REASON_NONE;
+    }
+    if (exchange->policy != NULL && exchange->policy->chain.phases[FILTER_UNAVAILABLE] != 0 &&
+        exchange->suspension == NULL) {
+        filters_keep_settings(exchange, base); /* exchange_reroute builds the head again */
     }
     exchange->secure = exchange->secure || request->peer->secure;
     return filters_on_request(exchange, request, path, answer);
@@ -258,7 +263,7 @@ enum reason exchange_route(struct exchange *exchange, const struct exchange_requ
         return reason;
     }
     const struct rule *rule = exchange->rule;
-    reason = admit(exchange, request, &path, answer);
+    reason = admit(exchange, request, &path, base, answer);
     if (reason != REASON_NONE) {
         return reason;
     }
@@ -294,9 +299,9 @@ __attribute__((noinline)) bool exchange_reroute(struct exchange *exchange)
     chunk_put(&exchange->worker->io.chunks, exchange->head);
     exchange->head = NULL;
     affinity_key(exchange, filter.request, filter.path);
-    enum reason reason = exchange_build_head(
-        exchange, filter.request, filter.path, base_of(exchange, settings->base),
-        rule->forwarded_set ? rule->forwarded : settings->defaults.forwarded);
+    enum reason reason =
+        exchange_build_head(exchange, filter.request, filter.path, exchange->base,
+                            rule->forwarded_set ? rule->forwarded : settings->defaults.forwarded);
     if (reason != REASON_NONE) {
         exchange_answer(exchange, reason);
         return true;

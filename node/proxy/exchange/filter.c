@@ -145,6 +145,16 @@ static void release_base(void *base)
     policy_base_unref(base);
 }
 
+void filters_keep_settings(struct exchange *exchange, struct policy_base *base)
+{
+    if (base != NULL && exchange->base == NULL) {
+        if (local_refs_enter(&exchange->worker->refs, base, release_base)) {
+            policy_base_ref(base);
+        }
+        exchange->base = base;
+    }
+}
+
 void filters_on_arrival(struct exchange *exchange, const struct exchange_request *request,
                         struct policy_base *base)
 {
@@ -155,11 +165,8 @@ void filters_on_arrival(struct exchange *exchange, const struct exchange_request
     /* All workers share the reference count, so it is touched only when necessary. */
     filter_set later =
         phases[FILTER_REQUEST] | phases[FILTER_RESPONSE] | phases[FILTER_LOCAL_RESPONSE];
-    if ((later != 0 || exchange_is_sampled(exchange)) && exchange->base == NULL) {
-        if (local_refs_enter(&exchange->worker->refs, base, release_base)) {
-            policy_base_ref(base);
-        }
-        exchange->base = base;
+    if (later != 0 || exchange_is_sampled(exchange)) {
+        filters_keep_settings(exchange, base);
     }
 }
 

@@ -68,6 +68,9 @@ void filter_trace(struct proxy_trace *trace, bool is_cause, const char *fmt, ...
 
 /* ---- for the exchange; called only if the route or Settings have filters ---- */
 
+/* Sets exchange->base, unless it is set or `base` is NULL. */
+void filters_keep_settings(struct exchange *exchange, struct policy_base *base);
+
 /* Also sets exchange->base if the later phases need it. */
 void filters_on_arrival(struct exchange *exchange, const struct exchange_request *request,
                         struct policy_base *base);
