@@ -59,13 +59,18 @@ size_t bans_seek(const struct bans *bans, const struct cidr *network)
     return low;
 }
 
+static void mark_own_slot(struct bans *bans, const struct ban *ban)
+{
+    if (origin_compare(ban->writer, bans->slot_owner) == 0) {
+        bans_mark_slot(bans, ban->slot, ban->is_active);
+    }
+}
+
 static void set_active(struct bans *bans, struct ban *ban, bool is_active)
 {
     ban->is_active = is_active;
     bans->must_publish = true;
-    if (origin_compare(ban->writer, bans->slot_owner) == 0) {
-        bans_mark_slot(bans, ban->slot, is_active);
-    }
+    mark_own_slot(bans, ban);
 }
 
 static void remove_ban(struct bans *bans, struct ban *ban)
@@ -93,6 +98,7 @@ static void add_ban(struct bans *bans, const struct row *row, const struct cidr 
     ban->slot = slot != NULL ? (uint32_t)(strtoul(slot + 1, NULL, 16) % BANS_MAX) : 0;
     HASH_ADD(hh, bans->by_id, id, row->id_len, ban);
     if (expires_ms <= time_wall_ms()) {
+        mark_own_slot(bans, ban); /* a slow write can outlast its ban */
         return;
     }
     if (bans->count == bans->capacity) {

@@ -14,6 +14,7 @@ from support import future, releases
 from support.access_site import HOST, PROTOCOLS, AccessSite, new_address
 from support.api import address_list, route
 from support.cluster import SKEINCTL, TOP
+from support.disk import Disk
 from support.tenants import tenant_headers
 from support.wait import SLOW, until
 
@@ -198,6 +199,20 @@ def test_rows_are_reused(make_cluster):
         ban(node, *addresses, duration="1s")
         until(lambda: node.api.metric("skein_bans") == 0, "the bans expire")
     assert node.api.metric("skein_ban_rows") == 1000 and node.api.metric("skein_bans_written_total") == 3000
+
+
+def test_the_row_of_a_ban_that_expires_before_it_is_stored_is_reused(make_cluster):
+    node = make_cluster(1, workers=1)[0]
+    disk = Disk(node)
+    node.start(env=disk.env).wait_ready()
+    disk.does("stall")
+    try:
+        assert "may still become durable" in ban(node, "192.0.2.1", duration="1s", expect=503, ack="1")["detail"]
+    finally:
+        disk.works()
+    until(lambda: node.api.metric("skein_ban_rows") == 1 and node.api.metric("skein_bans") == 0, "the row is stored")
+    until(lambda: ban(node, "192.0.2.2"), "the disk works again")
+    assert node.api.metric("skein_ban_rows") == 1
 
 
 @pytest.mark.long
