@@ -14,7 +14,8 @@ from support import h2
 from support.edge import Edge
 from support.non_owner import ForwardedDriver
 from support.proxy_driver import OK, Script, Wire, dial, quiet_for
-from support.segments import Queues
+from support.segments import Queues, sockets_of
+from support.threads import wait_idle
 from support.wait import until
 
 BODY = bytes(range(256)) * 120  # the kernel takes it in one write, and a narrow client does not
@@ -220,35 +221,43 @@ def test_a_finished_tunnel_counts_until_its_endpoint_has_the_last_bytes(world):
     origin = Script(finish_without_reading)
     origin.listener.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 2048)
     driver, _ = world(origin=origin, server_fin_ms=600000)
-
-    def is_counted():
-        """False if the kernel has taken the last bytes after all, because its buffer has grown."""
+    with contextlib.ExitStack() as stack:
+        stack.callback(ended.set)
+        queues = stack.enter_context(contextlib.closing(Queues()))
         client = dial(driver.port)
         client.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         client.send(REQUEST + UPGRADE)
         client.head()
         endpoint = endpoints.get(timeout=30)
         near, far = endpoint.sock.getpeername(), endpoint.sock.getsockname()
+        own, port = client.sock.getsockname(), client.sock.getpeername()
+        (upstream,) = sockets_of(driver.process.pid, {f"socket:[{queues.inode(near, far)}]"})
         sent = 0
 
         def held_by_node():
+            wait_idle(driver.process.pid)
             return sent - queues.unacknowledged(near, far) - queues.unread(far, near)
 
-        while held_by_node() <= 0 or (driver.connections() and held_by_node() <= 0):
-            client.send(bytes(8192))
-            sent += 8192
+        def send(size):
+            client.send(bytes(size))
+            until(lambda: queues.unacknowledged(own, port) == 0, "the node's kernel has the bytes")
             queues.wait_read(client.sock)
+            return size
+
+        # The node's send buffer is filled and then made smaller, so that its kernel cannot take the last bytes later.
+        with upstream:
+            upstream.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 128 * 1024)
+            sent += send(32768)
+            upstream.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 1)
+        while held_by_node() <= 0:
+            sent += send(8192)
         client.sock.shutdown(socket.SHUT_WR)
         assert client.at_end()
-        count = driver.connections()
+        until(lambda: not queues.inode(port, own), "the node has closed the client's connection")
+        assert held_by_node() > 0
+        assert driver.connections() == 1
         assert len(endpoint.rest()) == sent
         until(lambda: driver.connections() == 0, "the tunnel ends")
-        return count == 1
-
-    with contextlib.ExitStack() as stack:
-        stack.callback(ended.set)
-        queues = stack.enter_context(contextlib.closing(Queues()))
-        assert any(is_counted() for _ in range(8))
 
 
 def test_an_endpoint_that_stops_reading_times_out(world):
