@@ -54,13 +54,11 @@ static int ask(struct cli *cli)
 
 int cli_write(struct cli *cli, const struct request *request, bool dry_run, json_t **ret_json)
 {
-    if ((cli->args.given & OPTION_STRICT) != 0) {
-        return call_with(cli, *request, "strict", ret_json);
-    }
+    bool is_strict = (cli->args.given & OPTION_STRICT) != 0;
     json_t *preview = NULL;
     int code = CLI_OK;
     *ret_json = NULL;
-    if (!dry_run && !assumes_yes(cli) && is_interactive()) {
+    if (!is_strict && !dry_run && !assumes_yes(cli) && is_interactive()) {
         code = call_with(cli, *request, "dryRun", &preview);
     }
     const json_t *expected = json_object_get(preview, "warnings");
@@ -68,7 +66,10 @@ int cli_write(struct cli *cli, const struct request *request, bool dry_run, json
         print_impact(cli, expected);
         code = ask(cli);
     }
-    code = code != CLI_OK ? code : cli_call(cli, request, ret_json, NULL);
+    if (code == CLI_OK) {
+        code = is_strict ? call_with(cli, *request, "strict", ret_json)
+                         : cli_call(cli, request, ret_json, NULL);
+    }
     /* Some commands check with a dry run of their own, and the write repeats its warnings. */
     bool is_check = dry_run && (cli->args.given & OPTION_DRY_RUN) == 0;
     const json_t *warnings = json_object_get(*ret_json, "warnings");

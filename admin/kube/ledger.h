@@ -9,6 +9,7 @@
 #include "admin/kube/http.h"
 #include "admin/kube/sources.h"
 #include "node/base/hashtable.h"
+#include "proto/managed.h"
 #include "proto/object.h"
 
 /* ---- footprint.c ---- */
@@ -80,9 +81,6 @@ void holds_publish_retained(struct ledger *ledger, struct kube *model);
  *
  * Content is compared by digest, where 0 means that the object is absent.
  */
-
-#define OWNER_LABEL       "skein.dev/managed-by"
-#define SOURCE_ANNOTATION "skein.dev/source"
 
 struct entry {
     UT_hash_handle hh;

@@ -111,6 +111,8 @@ struct plan {
     size_t unchanged_count;      /* objects, and endpoints of lists */
     struct plan_result *results; /* one per request, in their order */
     size_t result_count;
+    size_t managed_count;  /* changes that the Kubernetes controller will undo */
+    char *managed_warning; /* about the first of them; may be NULL */
 
     /* private */
     struct admin_change *extra; /* other roles, until the plan is complete */

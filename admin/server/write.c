@@ -290,6 +290,15 @@ static void put_impact(const struct write *write, json_t *json)
             warnings, json_string("this node has not caught up with its cluster, so it compared "
                                   "the request with incomplete data; prefer a node that is ready"));
     }
+    /* The controller names its label in ifLabels, and needs no warning about its own objects. */
+    if (write->plan.managed_count != 0 && query_find(&write->call->query, "ifLabels") == NULL) {
+        (void)json_array_append_new(warnings, problem_string(write->plan.managed_warning));
+        if (write->plan.managed_count > 1) {
+            (void)json_array_append_new(
+                warnings, json_sprintf("the same applies to %zu more of the changed objects",
+                                       write->plan.managed_count - 1));
+        }
+    }
     (void)json_array_extend(warnings, write->impact);
     if (json_array_size(warnings) > 0) {
         (void)json_object_set(json, "warnings", warnings);

@@ -335,6 +335,7 @@ void kube_backend_task(struct kube *kube, const char *key)
     }
     json_t *document =
         kube_document(kube, "Backend", service.namespace_, strchr(key, '/') + 1, spec);
+    kube_set(document, "metadata.annotations", json_pack("{ss}", SERVICE_ANNOTATION, service.name));
     /* Tenants choose these addresses, so the nodes must keep them away from their own ports. */
     kube_set_text(document, "metadata.writtenBy", "Tenant");
     (void)json_array_append(kube->documents, document);

@@ -12,6 +12,7 @@
 #include "admin/import/match.h"
 #include "proto/codec/json_path.h"
 #include "proto/codec/scalar.h"
+#include "proto/managed.h"
 
 #include <string.h>
 

@@ -255,7 +255,7 @@ void kube_model_reject(struct kube *kube, const char *group, const json_t *docum
     (void)json_object_update(records, graph_value(kube->graph, key));
     if (reason != NULL) {
         json_t *source =
-            json_object_get(value_at(document, "metadata.annotations"), "skein.dev/source");
+            json_object_get(value_at(document, "metadata.annotations"), SOURCE_ANNOTATION);
         (void)json_object_set_new(records, id,
                                   json_pack("{ss ss sO*}", "reason", reason, "message",
                                             text_or(message, reason), "source", source));

@@ -170,7 +170,7 @@ bool kube_emit(struct source *source, const json_t *at, json_t *document)
     if (!kube->live) {
         return import_emit(kube->import, kube_place(source, at), json_incref(document));
     }
-    kube_set(document, "metadata.annotations", json_pack("{ss}", "skein.dev/source", source->id));
+    kube_set(document, "metadata.annotations", json_pack("{ss}", SOURCE_ANNOTATION, source->id));
     if (!kube_validate(source, document)) {
         return false;
     }

@@ -17,6 +17,7 @@
 #include "node/control/history/snapshot.h"
 #include "node/control/module/module.h"
 #include "node/control/routing/reservation.h"
+#include "proto/managed.h"
 #include "proto/rows.pb-c.h"
 #include "proto/selector.h"
 
@@ -118,8 +119,8 @@ struct recorder {
 static bool is_managed(const void *message)
 {
     const struct object_message *object = message;
-    return object == NULL || labels_find(object->metadata->labels, object->metadata->n_labels,
-                                         "skein.dev/managed-by") != NULL;
+    return object == NULL ||
+           labels_find(object->metadata->labels, object->metadata->n_labels, OWNER_LABEL) != NULL;
 }
 
 /* Whether a write without a record, such as one on an older node, came after the newest record. */
