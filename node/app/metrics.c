@@ -6,6 +6,9 @@
 #include "node/base/log_output.h"
 #include "node/base/metrics_text.h"
 #include "node/control/status/status.h"
+#include "node/proxy/api/proxy_series.h"
+#include "proto/managed.h"
+#include "proto/selector.h"
 
 #include <dirent.h>
 #include <stdio.h>
@@ -140,6 +143,77 @@ static void metrics_process(struct buf *out)
     }
 }
 
+/* ---- the Kubernetes objects that routes and backends come from ---- */
+
+struct source_series {
+    struct objects *objects;
+    struct buf *out;
+};
+
+/* The result lives until objects_release. */
+static const char *find_annotation(struct objects *objects, const char *kind, const char *id,
+                                   const char *key)
+{
+    const struct object *object = objects_find(objects, kind_by_name(kind), id);
+    const Skein__Metadata *metadata = object != NULL ? object->message->metadata : NULL;
+    return metadata != NULL ? labels_find(metadata->annotations, metadata->n_annotations, key)
+                            : NULL;
+}
+
+/* Anybody can write an annotation, so it may name only its object's own namespace. */
+static void put_route_source(void *arg, const char *route)
+{
+    struct source_series *series = arg;
+    size_t mark = objects_mark(series->objects);
+    bool is_udp = strncmp(route, "udp ", strlen("udp ")) == 0;
+    const char *id = is_udp ? route + strlen("udp ") : route;
+    const char *source =
+        find_annotation(series->objects, is_udp ? "UdpRoute" : "Route", id, SOURCE_ANNOTATION);
+    if (source == NULL && !is_udp) {
+        source = find_annotation(series->objects, "TcpRoute", id, SOURCE_ANNOTATION);
+    }
+    char kind[64];
+    char namespace_[64];
+    char name[254];
+    if (source != NULL &&
+        sscanf(source, "%63[A-Za-z]/%63[a-z0-9-]/%253[a-z0-9.-]", kind, namespace_, name) == 3 &&
+        strncmp(id, namespace_, strlen(namespace_)) == 0 && id[strlen(namespace_)] == '/') {
+        text_sample(series->out, "skein_route_source_info",
+                    TEXT_LABELS("route", route, "source_kind", kind, "source_namespace", namespace_,
+                                "source_name", name),
+                    1);
+    }
+    objects_release(series->objects, mark);
+}
+
+static void put_backend_source(void *arg, const char *backend)
+{
+    struct source_series *series = arg;
+    size_t mark = objects_mark(series->objects);
+    const char *service = find_annotation(series->objects, "Backend", backend, SERVICE_ANNOTATION);
+    char namespace_[64];
+    char name[64];
+    if (service != NULL && sscanf(backend, "%63[^/]", namespace_) == 1 &&
+        sscanf(service, "%63[a-z0-9-]", name) == 1) {
+        text_sample(series->out, "skein_backend_source_info",
+                    TEXT_LABELS("backend", backend, "source_kind", "Service", "source_namespace",
+                                namespace_, "source_name", name),
+                    1);
+    }
+    objects_release(series->objects, mark);
+}
+
+static void metrics_sources(const struct control *control, struct buf *out)
+{
+    struct source_series series = {control->objects, out};
+    text_family(out, "skein_route_source_info", "gauge",
+                "Always 1; names the Kubernetes object that a route comes from.");
+    proxy_each_route_series(control->proxy, put_route_source, &series);
+    text_family(out, "skein_backend_source_info", "gauge",
+                "Always 1; names the Kubernetes Service that a backend comes from.");
+    proxy_each_backend_series(control->proxy, put_backend_source, &series);
+}
+
 void node_metrics(void *ctx, struct buf *out)
 {
     struct node *node = ctx;
@@ -178,6 +252,7 @@ void node_metrics(void *ctx, struct buf *out)
     }
     if (node->control.proxy != NULL) {
         proxy_metrics(node->control.proxy, out);
+        metrics_sources(&node->control, out);
     }
     if (node->control.admin != NULL) {
         admin_metrics(node->control.admin, out);

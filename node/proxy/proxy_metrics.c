@@ -5,6 +5,7 @@
 #include "node/proxy/api/proxy.h"
 #include "node/proxy/api/proxy_flows.h"
 #include "node/proxy/api/proxy_load.h"
+#include "node/proxy/api/proxy_series.h"
 #include "node/proxy/base/stats.h"
 #include "node/proxy/cache/cache_store.h"
 #include "node/proxy/log/access_log.h"
@@ -97,6 +98,31 @@ void proxy_metrics(struct proxy *proxy, struct buf *out)
     datagram_hub_metrics(proxy, out);
     forwarding_metrics(&proxy->catalog, out);
     catalog_metrics(&proxy->catalog, out);
+}
+
+static bool has_series(unsigned share)
+{
+    return share == SERIES_ALL || share == SERIES_COUNTERS;
+}
+
+void proxy_each_route_series(struct proxy *proxy, series_visit *visit, void *arg)
+{
+    struct route **routes = catalog_counted_routes(&proxy->catalog);
+    for (size_t i = 0; routes[i] != NULL; i++) {
+        if (has_series(atomic_load(&routes[i]->share))) {
+            visit(arg, routes[i]->name);
+        }
+    }
+    mem_free((void *)routes);
+}
+
+void proxy_each_backend_series(const struct proxy *proxy, series_visit *visit, void *arg)
+{
+    for (const struct backend *at = proxy->catalog.backends; at != NULL; at = at->next) {
+        if (has_series(at->series_share)) {
+            visit(arg, at->name);
+        }
+    }
 }
 
 /* ---- Reads the load of a backend and its endpoints from the counters of the workers ---- */

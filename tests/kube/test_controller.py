@@ -7,7 +7,7 @@ import ssl
 
 import lab
 from objects import encoded, endpoint_slice, ingress, make, route, service, tls_secret
-from support import api, client
+from support import api, client, exposition
 from support.cluster import TOP
 from support.wait import until
 
@@ -93,6 +93,23 @@ def test_drift_is_repaired(kube, tier, ns, pods):
     kube.delete("Route", "a", ns)
     tier.controller.start().wait_synced()
     assert specs() == before[1:]
+
+
+def test_metrics_name_the_source_and_an_edit_is_warned_of(kube, tier, ns, pods):
+    kube.apply(*service(ns, "web", pods[0]), route(ns, "a", "source.test"))
+    tier.wait_response("source.test")
+    node = tier[0]
+    (name,), (backend,) = ([item["metadata"]["name"] for item in stored(tier, kind, ns)]
+                           for kind in ("routes", "backends"))
+    families = exposition.parse(node.api.call("GET", "/metrics").text)
+    assert exposition.value(families, "skein_route_source_info", route=f"{ns}/{name}", source_kind="Route",
+                            source_namespace=ns, source_name="a") == 1
+    assert exposition.value(families, "skein_backend_source_info", backend=f"{ns}/{backend}", source_kind="Service",
+                            source_namespace=ns, source_name="web") == 1
+
+    result = node.ctl("patch", "route", name, "-n", ns, "-p", '{"spec": {"path": "/edited"}}')
+    assert result.returncode == 0 and f"will undo this change; change Route/{ns}/a in Kubernetes" in result.stderr
+    until(lambda: stored(tier, "routes", ns)[0]["spec"].get("path") != "/edited", "the edit is undone", 60)
 
 
 def test_hand_written_objects_and_other_routers_entries_stay(kube, tier, ns, pods):

@@ -53,7 +53,10 @@ def create_lazy_series(node, folder):
 
     with closing(TlsScript(server_context(Pki(folder).leaf("tls.test")))) as origin:
         address = f"127.0.0.1:{origin.port}"
-        node.api.apply([{"kind": "Shard", "metadata": {"name": "all"}, "spec": {"nodeSelector": "edge"}},
+        managed = [backend("managed", address), route("managed", "managed.test", "managed")]
+        for item in managed:
+            item["metadata"]["annotations"] = {"skein.dev/source": "Ingress/default/web", "skein.dev/service": "web"}
+        node.api.apply([*managed, {"kind": "Shard", "metadata": {"name": "all"}, "spec": {"nodeSelector": "edge"}},
                         backend("tls", address, tls={"verify": "Skip"}, pool={"idlePerEndpoint": 0}),
                         backend("untrusted", address, tls={"serverName": "tls.test"}),
                         backend("grpc", "127.0.0.1:1", protocol="Http2"),
@@ -122,6 +125,22 @@ def test_queries_match_real_series(families):
     for wrong in ('skein_ticket_keys{state="active"}', "skein_readiness", "sum by (route) (skein_ready)"):
         with pytest.raises(AssertionError):
             check_query(families, wrong)
+
+
+def test_the_manuals_query_selects_one_service(families, tmp_path):
+    (query,) = re.findall(r"```promql\n(.*?)```", Path(TOP, "docs/guides/observability.md").read_text(), re.S)
+    check_query(families, query.replace('"shop"', '"default"').replace("web-canary", "web"))
+    series = []
+    for name, good, bad in ("web-canary", 9, 1), ("web", 0, 50):
+        label = f'backend="shop/{name}-1"'
+        series += [{"series": f'skein_backend_source_info{{{label},source_namespace="shop",source_name="{name}"}}',
+                    "values": "1+0x8"},
+                   *({"series": f'skein_backend_responses_total{{{label},code="{code}"}}', "values": f"0+{step}x8"}
+                     for code, step in (("2xx", good), ("5xx", bad)))]
+    check = {"expr": f"round({query})", "eval_time": "2m", "exp_samples": [{"labels": "{}", "value": 90}]}
+    (tmp_path / "cases").write_text(
+        json.dumps({"tests": [{"interval": "15s", "input_series": series, "promql_expr_test": [check]}]}))
+    promtool("test", "rules", tmp_path / "cases")
 
 
 def test_manual_lists_every_local_response_reason(families):
