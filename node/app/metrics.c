@@ -165,8 +165,9 @@ static void put_route_source(void *arg, const char *route)
 {
     struct source_series *series = arg;
     size_t mark = objects_mark(series->objects);
-    bool is_udp = strncmp(route, "udp ", strlen("udp ")) == 0;
-    const char *id = is_udp ? route + strlen("udp ") : route;
+    const char *space = strchr(route, ' '); /* only after "udp" */
+    bool is_udp = space != NULL;
+    const char *id = is_udp ? space + 1 : route;
     const char *source =
         find_annotation(series->objects, is_udp ? "UdpRoute" : "Route", id, SOURCE_ANNOTATION);
     if (source == NULL && !is_udp) {
