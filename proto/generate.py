@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Writes the field tables and the object reference from the annotations in objects.proto.
+"""Writes the field tables, the object reference and the CRDs from the annotations in objects.proto.
 
 COMPAT.md explains the annotations. The outputs are committed, so a build does not run this program.
 """
@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 TOP = Path(__file__).resolve().parents[1]
 SOURCES = ("proto/objects.proto", "proto/api.proto")
@@ -366,6 +366,164 @@ def tier_page(schema: Schema, tier: str, title: str, introduction: str) -> Itera
         yield from table(schema, fields, set(tables))
 
 
+# ---- Kubernetes CustomResourceDefinitions ----
+
+Json = dict[str, Any]
+
+# The API server drops unknown fields, and a misspelled or newer `auth` would then leave a route open. With this marker
+# they reach the controller, which refuses the object.
+KEEP_UNKNOWN = {"x-kubernetes-preserve-unknown-fields": True}
+CLUSTER_KINDS = {
+    "Settings": ("settings", "SettingsSpec", "The settings of the Skein cluster. Its name must be `default`."),
+    "Shard": ("shards", "ShardSpec", "Assigns routes to a group of Skein nodes."),
+    "NamespaceLimits": ("namespacelimits", "NamespaceSpec", "Skein's limits for the namespace of the same name."),
+    "AddressList": ("addresslists", "AddressListSpec", "A set of networks that other objects name."),
+}
+TARGET_GROUPS = ["", "networking.k8s.io", "route.openshift.io", "gateway.networking.k8s.io"]
+TARGET_KINDS = ["Ingress", "Route", "HTTPRoute", "GRPCRoute", "Gateway", "Service"]
+
+
+def typed(type_name: str, description: str, **keywords: Any) -> Json:
+    return {"type": type_name, "description": description, **keywords}
+
+
+def record(description: str, properties: Json, required: str = "") -> Json:
+    return typed("object", description, **KEEP_UNKNOWN, properties=properties,
+                 **({"required": required.split()} if required else {}))
+
+
+def words_in(path: str, pattern: str) -> list[str]:
+    """The words of the C string literals that follow each match of the pattern."""
+    literals = re.findall(pattern + r'((?:\s*"[^"]*")+)', (TOP / path).read_text())
+    return "".join(re.findall(r'"([^"]*)"', '" "'.join(literals))).split()
+
+
+class Definitions:
+    """Builds the CRDs. The C sources say which fields are secret, and which ones a Policy cannot have."""
+
+    def __init__(self, schema: Schema) -> None:
+        self.schema = schema
+        secret_paths = {path.replace("[]", "") for path in words_in("proto/kinds.c", r"\.secrets =")}
+        self.secrets = [field for kind in schema.kinds for path, field, _ in schema.walk(kind.fields[1], "spec")
+                        if path in secret_paths]
+        refused = words_in("proto/route_policy.c", r"descriptor, MERGE_REFUSED,")
+        self.omitted = {"spec.digest", "spec.packed",
+                        *(f"spec.route.{field.name}" for field in schema.messages["RouteSpec"].fields
+                          if field.c_name in refused or field.keys.get("recheck") == "match"),
+                        *words_in("admin/import/kube/kube_policy_spec.c", r"refused_fields\[\] =")}
+
+    def value(self, field: Field, path: str) -> Json:
+        if field.type in self.schema.messages:
+            return self.message(field.type, path, "")
+        if field.type in self.schema.enums:
+            return {"type": "string", "enum": self.schema.values(field)}
+        if field.type == "uint64" or field.name.lower().endswith("bytes"):  # such as 10MiB
+            return {"x-kubernetes-int-or-string": True}
+        if field.type == "uint32":
+            limit = field.limits.get("range", Limit("0", str(2**32 - 1), ""))
+            return {"type": "integer", "minimum": amount(limit.low), "maximum": amount(limit.high)}
+        return {"type": {"bool": "boolean", "double": "number"}.get(field.type, "string")}
+
+    def field(self, field: Field, path: str) -> Json:
+        text = re.sub(r"\[([^]]+)\]\([^)]+\)", r"\1 (in the manual)", field.text)
+        if field.name == "backend" and path.startswith("spec.route."):
+            is_waf = path == "spec.route.waf.backend"
+            text = text.replace("Backend", "Service").replace("Required.", "Default: the controller's." * is_waf)
+            return record(text.strip(), {
+                "name": typed("string", "The name of the Service."),
+                "namespace": typed("string", "Another namespace needs a ReferenceGrant. Default: the Policy's."),
+                "port": {"description": "The name or number of the Service's port. Default: its first port.",
+                         "x-kubernetes-int-or-string": True}}, "name")
+        if field.type == "string" and (field in self.secrets or "PEM" in text):
+            reference = record("The key of a Secret that holds the value.", {
+                "name": typed("string", "The name of the Secret."),
+                "namespace": typed("string", "A Policy needs a ReferenceGrant for another namespace than its own."),
+                "key": typed("string", "The key in the Secret's data.")}, "name key")
+            text = re.sub(r" Default: the stored [^.]*\.", "", text)
+            return {"description": f"{text} Give text, or `secretKeyRef`.", **KEEP_UNKNOWN,
+                    "properties": {"secretKeyRef": reference}}
+        if field.type == "Pair":
+            return typed("object", text, additionalProperties={"type": "string"})
+        value = self.value(field, path)
+        value.pop("description", None)
+        return typed("array", text, items=value) if field.repeated else {"description": text, **value}
+
+    def message(self, name: str, path: str, description: str) -> Json:
+        fields = {field.name: field for field in self.schema.messages[name].fields
+                  if f"{path}.{field.name}" not in self.omitted}
+        if "backend" in fields and path.startswith("spec.route."):
+            del fields["namespace"]
+        return record(description, {key: self.field(field, f"{path}.{key}") for key, field in fields.items()})
+
+    def policy(self) -> Json:
+        target = record("An object in the namespace of the Policy.", {
+            "group": typed("string", "The API group of the target.", enum=TARGET_GROUPS),
+            "kind": typed("string", "The kind of the target.", enum=TARGET_KINDS),
+            "name": typed("string", "The name of the target."),
+            "sectionName": typed("string", "A Gateway's listener, a rule of an HTTPRoute or GRPCRoute, or a Service's "
+                                           "port, by name. Default: the whole target.")}, "kind name")
+        spec = record("The targets, and the fields that they get.", {
+            "targetRefs": typed("array", "The objects that get the fields.", minItems=1, maxItems=16, items=target),
+            "route": self.message("RouteSpec", "spec.route", "Fields for the requests of the targets."),
+            "backend": self.message("BackendSpec", "spec.backend", "Fields for the connections to their Services."),
+        }, "targetRefs")
+        ancestor = typed("object", "The state for one target.", properties={
+            "ancestorRef": typed("object", "The target.", properties={
+                key: {"type": "string"} for key in ("group", "kind", "namespace", "name", "sectionName")}),
+            "controllerName": typed("string", "The controller that wrote this entry."), "conditions": conditions()})
+        return definition("Policy", "policies", "Gives Ingresses, routes, Gateways or Services features of Skein.", spec,
+                          {"ancestors": typed("array", "The state for each target.", items=ancestor)})
+
+    def files(self) -> dict[str, Iterator[str]]:
+        documents = [self.policy()]
+        for kind, (plural, spec, text) in CLUSTER_KINDS.items():
+            documents.append(definition(kind, plural, text, self.message(spec, "spec", "The desired configuration."),
+                                        {"conditions": conditions()}))
+        return {f"deploy/helm/skein/crds/{document['spec']['names']['plural']}.yaml":
+                iter([f"# {NOTICE}", *yaml_lines(document, "")]) for document in documents}
+
+
+def conditions() -> Json:
+    properties = {**{key: {"type": "string"} for key in ("type", "status", "reason", "message")},
+                  "lastTransitionTime": {"type": "string", "format": "date-time"},
+                  "observedGeneration": {"type": "integer", "format": "int64"}}
+    return typed("array", "`Accepted` says whether the object is in effect, or why not.",
+                 items={"type": "object", "required": ["type", "status"], "properties": properties})
+
+
+def definition(kind: str, plural: str, description: str, spec: Json, status: Json) -> Json:
+    is_policy = kind == "Policy"
+    accepted = f'.status{".ancestors[0]" * is_policy}.conditions[?(@.type=="Accepted")]'
+    columns = [{"name": "Accepted", "type": "string", "jsonPath": f"{accepted}.status"},
+               {"name": "Reason", "type": "string", "jsonPath": f"{accepted}.reason"},
+               {"name": "Age", "type": "date", "jsonPath": ".metadata.creationTimestamp"}]
+    root = typed("object", description, required=["spec"], properties={
+        "apiVersion": {"type": "string"}, "kind": {"type": "string"}, "metadata": {"type": "object"}, "spec": spec,
+        "status": typed("object", "Written by skein-kube.", properties=status)})
+    labels = {"labels": {"gateway.networking.k8s.io/policy": "Inherited"}} if is_policy else {}
+    return {"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
+            "metadata": {"name": f"{plural}.skein.dev", **labels},
+            "spec": {"group": "skein.dev", "scope": "Namespaced" if is_policy else "Cluster",
+                     "names": {"kind": kind, "plural": plural, "singular": kind.lower(), "categories": ["skein"]},
+                     "versions": [{"name": "v1alpha1", "served": True, "storage": True, "subresources": {"status": {}},
+                                   "additionalPrinterColumns": columns, "schema": {"openAPIV3Schema": root}}]}}
+
+
+def yaml_lines(value: Json, indent: str) -> Iterator[str]:
+    for name, member in value.items():
+        key = json.dumps(name) if name in ("on", "off", "yes", "no") else name  # booleans in YAML 1.1
+        if isinstance(member, dict) and any(isinstance(part, (dict, list)) for part in member.values()):
+            yield f"{indent}{key}:"
+            yield from yaml_lines(member, indent + "  ")
+        elif isinstance(member, list) and isinstance(member[0], dict):
+            yield f"{indent}{key}:"
+            for item in member:
+                first, *rest = yaml_lines(item, indent + "  ")
+                yield from (f"{indent}- {first.lstrip()}", *rest)
+        else:
+            yield f"{indent}{key}: {json.dumps(member)}"
+
+
 def outputs(sources: dict[str, str]) -> dict[str, str]:
     """Returns the text of each generated file by its path."""
     schema = Schema(sources)
@@ -373,7 +531,8 @@ def outputs(sources: dict[str, str]) -> dict[str, str]:
              "admin/server/web/fields.js": dashboard_table(schema),
              "docs/reference/objects.md": objects_page(schema),
              "docs/reference/core-fields.md": tier_page(schema, "core", "Core fields", CORE_PAGE),
-             "docs/reference/import-fields.md": tier_page(schema, "import", "Fields for imports", IMPORT_PAGE)}
+             "docs/reference/import-fields.md": tier_page(schema, "import", "Fields for imports", IMPORT_PAGE),
+             **Definitions(schema).files()}
     return {path: "\n".join(lines) + "\n" for path, lines in files.items()}
 
 
