@@ -22,7 +22,7 @@ struct controller {
     struct ledger ledger;
     struct tier tier;
     struct writer writer;
-    struct http3_setting http3;
+    struct settings_writer settings;
     struct reports reports;
     struct lease lease;
     struct probes *probes;
@@ -74,6 +74,12 @@ static void on_log(UNUSED void *arg, bool is_warning, const char *message)
               "state=\"%s\"", message);
 }
 
+static void on_settings(void *arg, json_t *wanted)
+{
+    struct controller *self = arg;
+    settings_writer_want(&self->settings, wanted);
+}
+
 static enum kube_tenure had_host(void *arg, const char *key, const char *namespace_)
 {
     const struct controller *self = arg;
@@ -91,11 +97,14 @@ static void translate(struct controller *self)
                              .had_host = had_host,
                              .resolved = on_resolved,
                              .log = on_log,
-                             .progress = on_progress};
+                             .progress = on_progress,
+                             .settings = on_settings};
     self->progress_ms = time_mono_ms() + TICK_MS;
     self->reports.round++;
     if (self->tier.state == TIER_READY) {
         ledger_publish_held_hosts(&self->ledger, self->model);
+        kube_model_set_nodes(self->model, settings_have_own_proxies(&self->tier),
+                             self->tier.lacks_proxy_protocol);
     }
     addresses_publish(&self->addresses, self->model);
     kube_set_oldest_version(self->model, self->ledger.oldest_version);
@@ -125,11 +134,13 @@ static bool may_write(struct controller *self)
     }
     self->is_active = false;
     writer_end(&self->writer);
+    settings_writer_stop(&self->settings);
     return false;
 }
 
 static void report(struct controller *self, uint64_t now)
 {
+    settings_writer_step(&self->settings, now);
     holds_publish_retained(&self->ledger, self->model);
     tier_survey(&self->tier, self->reports.awaited_survey > self->tier.surveys_done, now);
     reports_step(&self->reports, self->tier.surveys_done, now);
@@ -189,7 +200,6 @@ static void step(struct controller *self)
         }
     }
     lease_step(&self->lease, is_eligible(self, now), now);
-    http3_setting_step(&self->http3, may_write(self), now);
     if (may_write(self) && self->writer.plan != NULL) {
         writer_step(&self->writer, now);
         if (self->writer.plan != NULL) {
@@ -213,7 +223,7 @@ static void step(struct controller *self)
 static void write_metrics(const struct controller *self, struct buf *out)
 {
     size_t writes = self->writer.count - self->writer.done +
-                    (self->is_active && http3_setting_is_pending(&self->http3)),
+                    (self->is_active && settings_writer_is_pending(&self->settings)),
            reports = self->leads ? reports_pending(&self->reports) : 0;
     text_gauge(out, "skein_kube_leader", "1 while this replica holds the Lease.", self->leads);
     text_gauge(out, "skein_kube_synced", "1 while this replica leads and has nothing to write.",
@@ -296,7 +306,7 @@ void controller_run(const struct options *options, const struct remote *api, con
                  .ledger = &self.ledger,
                  .addresses = &self.addresses},
         .writer = {.tier = &self.tier},
-        .http3 = {.tier = &self.tier, .is_wanted = options->http3},
+        .settings = {.tier = &self.tier, .http3 = options->http3},
         .clean_ms = time_mono_ms() + CLEAN_MS,
     };
     self.tier.model = self.model;
@@ -312,7 +322,7 @@ void controller_run(const struct options *options, const struct remote *api, con
         transfers_run(api->multi, probes->fds, PROBE_FDS, TICK_MS);
     }
     writer_end(&self.writer);
-    transfer_end(&self.http3.transfer);
+    settings_writer_want(&self.settings, NULL);
     tier_close(&self.tier);
     reports_deinit(&self.reports);
     sources_free(self.sources);

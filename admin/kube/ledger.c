@@ -44,7 +44,8 @@ bool entry_is_route(const struct entry *entry)
 bool ledger_manages(const struct kind *kind)
 {
     return kind->namespaced ? !is_named(kind, "Endpoint") && !is_named(kind, "EndpointDrain")
-                            : is_named(kind, "Namespace") || is_named(kind, "Listener");
+                            : is_named(kind, "Namespace") || is_named(kind, "Listener") ||
+                                  is_named(kind, "Shard");
 }
 
 /* ---- digests ---- */
@@ -257,10 +258,12 @@ void ledger_review(struct ledger *ledger, struct entry *entry)
     add_to(ledger->dirty, entry);
 }
 
-/* A hand-written Namespace is the administrator's way to override labels, so it is no problem. */
+/* A hand-written Namespace is the administrator's way to override labels, so it is a problem only
+ * for a NamespaceLimits object. */
 static bool is_name_taken(const struct entry *entry)
 {
-    return entry->is_foreign && !is_named(entry->kind, "Namespace");
+    return entry->is_foreign && (!is_named(entry->kind, "Namespace") ||
+                                 strstr(entry->document, "\"NamespaceLimits//") != NULL);
 }
 
 static bool has_problem(const struct entry *entry)
@@ -501,6 +504,10 @@ void ledger_forget_observations(struct ledger *ledger)
 /* An object stays as it is if its writer knew a kind that this process cannot read. */
 static bool is_held(const struct ledger *ledger, const struct entry *entry)
 {
+    if (entry->document != NULL && is_named(entry->kind, "Namespace")) {
+        return (entry->inputs & ledger->inputs.unreadable & sources_kind_bit("NamespaceLimits")) !=
+               0;
+    }
     if (entry->document != NULL) {
         return entry_is_route(entry) && (entry->inputs & ledger->inputs.unreadable_policies) != 0;
     }

@@ -51,6 +51,10 @@ static const struct resource {
     {"BackendTLSPolicy", GATEWAY, "backendtlspolicies", POLICY, 500, {"v1", "v1alpha3"}},
     {"ListenerSet", GATEWAY, "listenersets", OPTIONAL, 500, {"v1"}},
     {"UDPRoute", GATEWAY, "udproutes", OPTIONAL, 500, {"v1", "v1alpha2"}},
+    {"Settings", "/apis/skein.dev", "settings", OPTIONAL, 500, {"v1alpha1"}},
+    {"Shard", "/apis/skein.dev", "shards", OPTIONAL, 500, {"v1alpha1"}},
+    {"NamespaceLimits", "/apis/skein.dev", "namespacelimits", OPTIONAL, 500, {"v1alpha1"}},
+    {"AddressList", "/apis/skein.dev", "addresslists", OPTIONAL, 20, {"v1alpha1"}},
 };
 
 static const char SECRET_FILTER[] = "&fieldSelector=type!%3Dhelm.sh/release.v1,"

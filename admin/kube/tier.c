@@ -7,6 +7,7 @@
 #include "node/base/capability.h"
 #include "node/base/log.h"
 #include "node/base/mem.h"
+#include "proto/compat/features.h"
 
 enum {
     REQUEST_MS = 10000,
@@ -71,6 +72,10 @@ static json_t *take_page(struct tier *tier, struct tier_reader *reader, const ch
     if (items == NULL) {
         tier_fail(tier, transfer_problem(transfer), now);
     } else {
+        if (value_at(page, "members") != NULL) { /* a node before 0.4 does not report it */
+            tier->lacks_proxy_protocol = value_at(page, "proxyProtocol") == NULL &&
+                                         !version_is_older(text_at(page, "version"), "0.4.0");
+        }
         set_next_page(&reader->next_page, text_at(page, "continue"));
         reader->position += reader->next_page == NULL;
         transfer_end(transfer);
@@ -81,8 +86,7 @@ static json_t *take_page(struct tier *tier, struct tier_reader *reader, const ch
 
 static bool is_listed(const struct kind *kind)
 {
-    return ledger_manages(kind) || strcmp(kind->name, "Shard") == 0 ||
-           strcmp(kind->name, "Settings") == 0;
+    return ledger_manages(kind) || strcmp(kind->name, "Settings") == 0;
 }
 
 static void observe_holdings(struct tier *tier, const json_t *object, bool exists)
@@ -126,11 +130,14 @@ static void observe(struct tier *tier, json_t *object, bool exists, uint64_t now
     observe_holdings(tier, object, exists);
     ledger_observe(tier->ledger, object, exists, now);
     if (text_at_is(object, "kind", "Shard") && exists) {
-        kube_model_put(tier->model, "Shard", object);
+        kube_model_put(tier->model, KUBE_STORED_SHARD, object);
     } else if (text_at_is(object, "kind", "Shard")) {
-        kube_model_delete(tier->model, "Shard", object);
+        kube_model_delete(tier->model, KUBE_STORED_SHARD, object);
     } else if (text_at_is(object, "kind", "Settings")) {
         value_replace(&tier->settings, exists ? json_incref(object) : NULL);
+    } else if (text_at_is(object, "kind", "AddressList")) { /* a refused object may name it */
+        tier->list_changes++;
+        tier->ledger->retry_ms = 0;
     }
 }
 
@@ -142,7 +149,7 @@ static void request_list(struct tier *tier)
     }
     if (kinds[list->position].name == NULL) {
         tier->state = TIER_READY;
-        kube_model_list_end(tier->model, "Shard");
+        kube_model_list_end(tier->model, KUBE_STORED_SHARD);
         log_info("connected to Skein", "server=%s", tier->nodes[tier->current].url);
         return;
     }
@@ -240,7 +247,7 @@ static void on_event(struct tier *tier, const json_t *event, uint64_t now)
         tier->state = TIER_LISTING;
         value_replace(&tier->holdings, json_object());
         tier->holdings_changed = true;
-        kube_model_list_begin(tier->model, "Shard");
+        kube_model_list_begin(tier->model, KUBE_STORED_SHARD);
         ledger_forget_observations(tier->ledger);
         request_list(tier);
     } else if (value_at(event, "object") != NULL) {

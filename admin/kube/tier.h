@@ -25,7 +25,9 @@ struct tier {
     struct addresses *addresses;
     json_t *holdings; /* of Gateways, by the managed Listener or route that records them */
     bool holdings_changed;
-    json_t *settings; /* the Settings object, or NULL */
+    json_t *settings;          /* the Settings object, or NULL */
+    uint64_t list_changes;     /* counts the events of AddressLists */
+    bool lacks_proxy_protocol; /* as the surveyed node reports */
     enum tier_state state;
     struct transfer watch;
     struct tier_reader list, survey;
@@ -72,23 +74,33 @@ void writer_begin(struct writer *writer);
 void writer_step(struct writer *writer, uint64_t now);
 void writer_end(struct writer *writer);
 
+/* ---- settings_writer.c ---- */
+
 /*
- * --http3: keeps tls.http3 on in the Settings object, and changes no other field. An annotation
- * records that this controller turned it on, so that it turns off only its own change.
+ * Keeps some fields of the Settings object as the controller wants them, and leaves the others to
+ * the administrator. The Kubernetes object overrides --http3 and hand-written fields. The ConfigMap
+ * of ingress-nginx only fills in a field that is absent.
  */
 
-struct http3_setting {
-    const struct tier *tier;
-    bool is_wanted;
+struct settings_writer {
+    struct tier *tier;
+    bool http3;
+    json_t *wanted; /* as in kube_sink.settings */
     struct transfer transfer;
-    bool is_writing; /* the transfer is the write, and not the readiness check before it */
-    uint64_t due_ms;
+    bool is_writing;   /* the transfer is the write, and not the readiness check before it */
+    bool skips_object; /* the node has just refused the Kubernetes object */
+    uint64_t changes;  /* of wanted */
+    uint64_t sent_state, written_state; /* digests of the inputs of a write */
+    uint64_t due_ms, retry_ms; /* the earliest next write; the next one after a refusal, or 0 */
 };
 
-/* Call it on each turn of the loop. may_write: this replica leads and has listed Skein. */
-void http3_setting_step(struct http3_setting *setting, bool may_write, uint64_t now);
+void settings_writer_want(struct settings_writer *writer, json_t *wanted);
+/* For the leader, when the objects that Settings may name are written. */
+void settings_writer_step(struct settings_writer *writer, uint64_t now);
+void settings_writer_stop(struct settings_writer *writer);
+bool settings_writer_is_pending(const struct settings_writer *writer);
 
-/* Whether the stored Settings still differ from the flag. */
-bool http3_setting_is_pending(const struct http3_setting *setting);
+/* Whether the stored Settings have trustedProxies that do not come from a ConfigMap. */
+bool settings_have_own_proxies(const struct tier *tier);
 
 #endif

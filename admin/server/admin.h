@@ -300,6 +300,7 @@ struct admin_config {
     const struct admin_tls *tls;   /* NULL: plain TCP, where whoever reaches it is an admin */
     const char *audit_path;        /* of the audit trail; NULL or "": none is kept */
     size_t body_bytes_max;         /* 0: 8 MiB; above it 413 */
+    bool reads_proxy_protocol;     /* the node has listen.proxyProtocol.trusted */
 };
 
 /* RC_BUSY: socket or port in use (text names it; a stale unix socket is replaced). ops is borrowed.

@@ -360,6 +360,7 @@ schemas:
       ready: {type: boolean, description: Whether this node is ready for traffic.}
       reason: {type: string, description: Why this node is not ready.}
       inStep: {type: boolean, description: Whether the members are in sync.}
+      proxyProtocol: {type: boolean, description: Present if this node has listen.proxyProtocol.trusted.}
       warnings: {type: array, items: {type: string}, description: Problems of the cluster.}
       members: {type: array, items: {$ref: "#/components/schemas/ClusterMember"},
         description: "The members, including this node."}

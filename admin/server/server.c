@@ -205,6 +205,7 @@ int admin_start(uv_loop_t *loop, const struct admin_config *config, const struct
     admin->view = (struct view){.ops = ops, .ctx = ctx};
     admin->body_bytes_max =
         config->body_bytes_max != 0 ? config->body_bytes_max : (size_t)ADMIN_BODY_BYTES_DEFAULT;
+    admin->reads_proxy_protocol = config->reads_proxy_protocol;
     watch_ring_init(&admin->ring, WATCH_RING_EVENTS, ops->revision(ctx));
     admin->summaries = summary_cache_new(&admin->view);
     throttle_init(&admin->throttle);

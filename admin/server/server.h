@@ -149,6 +149,7 @@ struct admin {
     uv_loop_t *loop;
     struct view view;
     size_t body_bytes_max;
+    bool reads_proxy_protocol;
     struct listener *unix_listener;
     struct listener *tcp_listener;
     struct listener *monitoring_listener;

@@ -126,6 +126,7 @@ static int start_admin(struct node *node, struct err_info *err)
         .monitoring = monitoring->sa.sa_family != AF_UNSPEC ? monitoring : NULL,
         .tls = node->control.resolved->admin_tls ? &tls : NULL,
         .audit_path = audit,
+        .reads_proxy_protocol = node->control.settings->proxy_trusted.count > 0,
         .inherited = node->inherited,
     };
     rc =
@@ -173,6 +174,8 @@ static int open_data_plane(struct node *node, struct err_info *err)
         .keeper = sockets_keeper(node),
         .proxy_trusted = {.items = (const char *const *)node->control.settings->proxy_trusted.items,
                           .count = node->control.settings->proxy_trusted.count},
+        .public_ports = node->control.resolved->public_ports,
+        .public_port_count = node->control.settings->public_ports.count,
         .workers = node->control.settings->workers,
         .connections_max = node->control.settings->connections_max,
         .node_name = node->control.settings->node_name,

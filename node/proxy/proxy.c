@@ -306,6 +306,7 @@ static void proxy_discard(struct proxy *proxy)
     hop_drop(proxy);
     cidr_set_free(proxy->proxy_trusted);
     mem_free(proxy->tcp_addrs);
+    mem_free(proxy->public_ports);
     access_log_close(proxy->access_log);
     span_exporter_free(proxy->spans);
     mem_free(proxy->workers);
@@ -357,6 +358,20 @@ static int open_key_log(struct proxy *proxy, const char *path, struct err_info *
     return RC_OK;
 }
 
+static void copy_port_settings(struct proxy *proxy, const struct proxy_config *config)
+{
+    proxy->tcp_count = config->tcp_count;
+    proxy->tcp_addrs = mem_array(config->tcp_count, sizeof(*proxy->tcp_addrs));
+    for (size_t i = 0; i < config->tcp_count; i++) {
+        proxy->tcp_addrs[i] = config->tcp[i];
+    }
+    proxy->public_port_count = config->public_port_count;
+    if (config->public_port_count > 0) {
+        proxy->public_ports = mem_dup(config->public_ports,
+                                      config->public_port_count * sizeof(*config->public_ports));
+    }
+}
+
 int proxy_start(const struct proxy_config *config, struct proxy **ret_proxy, struct err_info *err)
 {
     size_t workers = worker_count_of(config);
@@ -394,11 +409,7 @@ int proxy_start(const struct proxy_config *config, struct proxy **ret_proxy, str
     proxy->access_on = config->access_log != NULL && strcmp(config->access_log, "off") != 0;
     proxy->access_combined = config->access_combined;
 
-    proxy->tcp_count = config->tcp_count;
-    proxy->tcp_addrs = mem_array(config->tcp_count, sizeof(*proxy->tcp_addrs));
-    for (size_t i = 0; i < config->tcp_count; i++) {
-        proxy->tcp_addrs[i] = config->tcp[i];
-    }
+    copy_port_settings(proxy, config);
 
     size_t fd_count = workers * proxy->listen_count;
     int *fds = proxy->listen_fds = mem_array(fd_count, sizeof(*fds));
@@ -418,7 +429,9 @@ int proxy_start(const struct proxy_config *config, struct proxy **ret_proxy, str
         goto out;
     }
     proxy->https_port =
-        config->https_count != 0 ? addr_port(&proxy->listen_addrs[config->http_count]) : 0;
+        config->https_count != 0
+            ? proxy_public_port(proxy, addr_port(&proxy->listen_addrs[config->http_count]))
+            : 0;
     if (config->hop != NULL && addr_port(&proxy->hop_addr) == 0) {
         addr_set_port(&proxy->hop_addr, addr_port(&proxy->listen_addrs[proxy->listen_count - 1]));
     }

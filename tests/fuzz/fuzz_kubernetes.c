@@ -42,7 +42,7 @@ static const char *watched_kind(const json_t *object)
 {
     const char *kind = json_string_value(json_object_get(object, "kind"));
     bool is_watched = kind != NULL && strchr(kind, '/') == NULL &&
-                      (sources_kind_bit(kind) != 0 || strcmp(kind, "Shard") == 0);
+                      (sources_kind_bit(kind) != 0 || strcmp(kind, KUBE_STORED_SHARD) == 0);
     return is_watched ? kind : NULL;
 }
 

@@ -12,7 +12,7 @@ import yaml
 import lab
 import objects
 from pod_runner import NETWORK, Runner
-from support import client
+from support import client, releases
 from support.cluster import TOP, skeinctl
 from support.quic import gtlsclient
 from support.wait import SLOW, until
@@ -39,9 +39,9 @@ def install(kube, helm):
     """Installs or upgrades the release. Its classes are named after the namespace."""
     namespaces = set()
 
-    def run(namespace, *args, fails=False):
+    def run(namespace, *args, fails=False, chart=CHART):
         namespaces.add(namespace)
-        output = helm("upgrade", "--install", "skein", CHART, "-n", namespace, VALUES, "--disable-openapi-validation",
+        output = helm("upgrade", "--install", "skein", chart, "-n", namespace, VALUES, "--disable-openapi-validation",
                       f"--set=ingressClass.name={namespace},gatewayClass.name={namespace}", *args, fails=fails)
         assert "Warning" not in output
         return output
@@ -178,6 +178,87 @@ Include /usr/share/modsecurity-crs/rules/*.conf
             for path in ("/?own=rule", "/?q=../../etc/passwd")] == [418, 403]
 
 
+def test_an_upgrade_from_the_last_release_needs_no_crds(kube, make_ns, ns, pods, install, runner, tmp_path):
+    system, old = make_ns(), tmp_path / "release"
+    old.mkdir()
+    releases.extract(releases.THIRD, old)
+    try:
+        for definition in lab.OWN_CRDS.values():
+            path = kube.path("CustomResourceDefinition", definition["metadata"]["name"])
+            until(lambda: kube.call("DELETE", path, expect=None).status == 404, "the CRD is gone", 60, pause=0.1)
+        install(system, "--set=node.replicas=1,waf.enabled=true", chart=old / "deploy/helm/skein")
+        assert "helm show crds" in install(system, "--reuse-values")
+        assert "ensure CRDs are installed" in install(system, "--reuse-values", "--set=settings.mergeSlashes=true",
+                                                      fails=True)
+        install(system, "--set=node.replicas=1")
+        nodes = start_nodes(runner, kube.get("StatefulSet", "skein", system), 71)
+        kube.apply(*objects.service(ns, "web", pods[0]), objects.ingress(ns, "web", "old.test", class_name=system))
+        runner.start(kube.get("Deployment", "skein-controller", system), 0, f"{NETWORK}.72").wait_ready()
+        wait_served(nodes, "old.test")
+    finally:
+        kube.apply(*lab.OWN_CRDS.values())
+        kube.wait_served()
+    try:
+        kube.apply(objects.make("AddressList", None, "late", spec={}))
+        wait_status(kube, "AddressList", "late", None, "True")
+    finally:
+        kube.delete("AddressList", "late")
+
+
+def test_a_node_group_serves_its_shard_with_the_public_ports(kube, make_ns, ns, pods, install, runner):
+    system = make_ns(**{"pod-security.kubernetes.io/warn": "restricted"})
+    values = {
+        "dualStack": True, "ports": {"http": 8080, "https": 8443}, "service": {"nodePorts": {"https": 30443}},
+        "node": {"replicas": 1, "podLabels": {"team": "edge", "app.kubernetes.io/component": "mine"},
+                 "topologySpreadConstraints": [
+                     {"maxSkew": 1, "topologyKey": "zone", "whenUnsatisfiable": "DoNotSchedule"}],
+                 "extraVolumes": [{"name": "logs", "emptyDir": {}}],
+                 "extraVolumeMounts": [{"name": "logs", "mountPath": "/run/logs"}]},
+        "nodeGroups": {"gold": {"service": {}, "settings": {"log.access": "/run/logs/access"}}},
+        "shards": {"gold": {"nodeSelector": "group=gold", "mode": "Refuse"}}, "settings": {"mergeSlashes": True},
+        "namespaceLimits": {ns: {"cacheBytes": 100000000}}, "addressLists": {"office": {"networks": ["192.0.2.0/24"]}}}
+    wide = (("Shard", "gold"), ("Settings", "default"), ("NamespaceLimits", ns), ("AddressList", "office"))
+    try:
+        install(system, *(f"--set-json={key}={json.dumps(value)}" for key, value in values.items()))
+        main, = start_nodes(runner, kube.get("StatefulSet", "skein", system), 81)
+        group = kube.get("StatefulSet", "skein-group-gold", system)
+        gold = runner.start(group, 0, f"{NETWORK}.82").wait_ready()
+        forced = {"nginx.ingress.kubernetes.io/force-ssl-redirect": "true"}
+        kube.apply(*objects.service(ns, "web", pods[0]), objects.ingress(ns, "web", "web.test", class_name=system),
+                   objects.ingress(ns, "tls", "tls.test", class_name=system, annotations=forced))
+        controller = runner.start(kube.get("Deployment", "skein-controller", system), 0, f"{NETWORK}.83").wait_ready()
+        for kind, name in wide:
+            wait_status(kube, kind, name, None, '"True"')
+
+        def get(node, host):
+            return client.request(8080, "GET", "/", headers={"Host": host}, host=node.address)
+
+        until(lambda: (get(gold, "web.test").status, get(gold, "tls.test").status) == (200, 308) and
+              get(main, "web.test").status != 200, "only the group serves the routes", 90)
+        assert get(gold, "web.test").json()["headers"]["x-forwarded-port"] == "80"
+        assert get(gold, "tls.test").headers["Location"] == "https://tls.test/"
+        assert not re.search("forbidden", controller.log(), re.I)
+    finally:
+        for kind, name in wide:
+            kube.delete(kind, name)
+    template = group["spec"]["template"]
+    assert template["metadata"]["labels"]["team"] == "edge" and (gold.root / "run/logs/access").exists()
+    assert template["spec"]["topologySpreadConstraints"][0]["labelSelector"] == group["spec"]["selector"]
+    service = kube.get("Service", "skein", system)["spec"]
+    assert (service["ports"][1]["nodePort"], service["ipFamilyPolicy"]) == (30443, "PreferDualStack")
+    assert service["selector"] != kube.get("Service", "skein-group-gold", system)["spec"]["selector"]
+
+
+def test_the_service_monitor_selects_all_pods_with_metrics(helm):
+    text = helm("template", "skein", CHART, VALUES, "--set=serviceMonitor.enabled=true,nodeGroups.gold.replicas=1")
+    made = [item for item in yaml.safe_load_all(text) if item]
+    selector, = (item["spec"]["selector"]["matchLabels"] for item in made if item["kind"] == "ServiceMonitor")
+    assert {item["spec"]["selector"]["app.kubernetes.io/component"]: item["spec"]["ports"][0]["port"]
+            for item in made if item["kind"] == "Service" and selector.items() <= item["metadata"]["labels"].items()
+            } == {"controller": 7981, "node": 7982, "node-gold": 7982}
+    assert text.count("--monitoring.listen=$(POD_IP):7982") == 2
+
+
 def test_waf_objects_follow_the_values(helm):
     def kinds(values):
         text = helm("template", "skein", CHART, VALUES, "--set", values)
@@ -276,6 +357,9 @@ def test_further_class_has_its_own_service(helm):
     ("ports.admin=443", "appears twice"), ("existingSecrets.adminServer=own", "or neither"),
     (f"{INTERNAL},ports.admin=8080", "port number appears twice"),
     ("service.extraUdpPorts={7948}", "between each other"), ("http3=true,service.extraUdpPorts={443}", "HTTP/3"),
+    ("service.nodePorts.htp=30080", "one of the names http, https"), ("nodeGroups.a.replica=1", "replica"),
+    ("strategy=HostNetwork,nodeGroups.a.nodeSelector.a=b", "different machines"),
+    ("serviceMonitor.enabled=true,serviceMonitor.port=7980", "appears twice"),
     ("extraIngressClasses[0].name=a", "needs httpPort"),
     (f"{INTERNAL},extraIngressClasses[0].addresses={{10.0.0.1}}", "need the strategy HostNetwork"),
     (f"{INTERNAL},ingressClass.name=internal", "class internal appears twice")])

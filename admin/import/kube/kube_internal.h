@@ -159,6 +159,21 @@ void kube_fault(json_t *fact, const char *type, const char *reason, const char *
 void kube_status_task(struct kube *kube, const char *key);
 void kube_refusal_task(struct kube *kube, const char *key);
 
+/* ---- kube_cluster.c ---- */
+
+#define KUBE_SETTINGS_KEY "wanted settings" /* its facts are the parts of kube_sink.settings */
+
+struct report;
+
+bool kube_is_cluster_kind(const char *kind);
+void kube_shard_task(struct kube *kube, const char *id);
+void kube_address_list_task(struct kube *kube, const char *id);
+void kube_limits_task(struct kube *kube, const char *id);
+void kube_namespace_task(struct kube *kube, const char *key);
+void kube_settings_object_task(struct kube *kube, const char *id);
+void kube_settings_task(struct kube *kube, const char *key);
+void kube_cluster_status(const struct report *report, json_t *status);
+
 /* ---- kube_annotation.c ---- */
 
 enum { KUBE_LIMIT_MAX = 1000000000 };

@@ -21,21 +21,18 @@ static void shard_task(struct kube *kube, UNUSED const char *id)
     (void)graph_publish(kube->graph, "shards");
 }
 
-static void namespace_task(struct kube *kube, const char *key)
-{
-    struct source source = {.kube = kube, .namespace_ = strchr(key, ' ') + 1};
-    json_t *document = import_object("Namespace", NULL, source.namespace_, json_object());
-    kube_set(document, "metadata.labels", json_incref(kube_namespace_labels(&source)));
-    (void)json_array_append_new(kube->documents, document);
-}
-
 /* A task reads only objects and the facts of tasks above it. */
 static const struct graph_rule rules[] = {
     {"EndpointSlice/", slice_task},
-    {"Shard/", shard_task},
+    {KUBE_STORED_SHARD "/", shard_task},
+    {"Shard/", kube_shard_task},
+    {"AddressList/", kube_address_list_task},
+    {"NamespaceLimits/", kube_limits_task},
+    {"Settings/", kube_settings_object_task},
     {"IngressClass/", ingress_class_task},
     {"ConfigMap/", nginx_config_map_task},
     {NGINX_CONFIG_KEY, nginx_config_task},
+    {KUBE_SETTINGS_KEY, kube_settings_task},
     {"ReferenceGrant/", gateway_grant_task},
     {"BackendTLSPolicy/", gateway_policy_task},
     {"GatewayClass/", gateway_class_task},
@@ -57,7 +54,7 @@ static const struct graph_rule rules[] = {
     {"retained ", kube_retained_task},
     {"backend ", kube_backend_task},
     {"certificate ", kube_certificate_task},
-    {"namespace ", namespace_task},
+    {"namespace ", kube_namespace_task},
     {"refusal ", kube_refusal_task},
     {"status ListenerSet/", kube_status_task}, /* the status of a Gateway counts them */
     {"status ", kube_status_task},
@@ -110,9 +107,9 @@ static const char *object_id(struct kube *kube, const char *kind, const json_t *
 
 static bool has_status(const char *kind)
 {
-    return strstr(kind, "Route") != NULL || strstr(kind, "Gateway") != NULL ||
-           text_is(kind, "Ingress") || text_is(kind, "ListenerSet") ||
-           text_is(kind, "BackendTLSPolicy");
+    return kube_is_cluster_kind(kind) || strstr(kind, "Route") != NULL ||
+           strstr(kind, "Gateway") != NULL || text_is(kind, "Ingress") ||
+           text_is(kind, "ListenerSet") || text_is(kind, "BackendTLSPolicy");
 }
 
 /* Copies the values at the paths, which have spaces between them. */
@@ -269,6 +266,7 @@ void kube_model_reject(struct kube *kube, const char *group, const json_t *docum
 void kube_model_update(struct kube *kube, const struct kube_sink *sink)
 {
     kube->sink = sink;
+    graph_put(kube->graph, KUBE_SETTINGS_KEY, json_true()); /* it also runs without facts */
     kube->incumbents = json_object();
     graph_run(kube->graph);
     json_decref(kube->incumbents);

@@ -7,9 +7,9 @@
  *
  * Kinds: Route, Ingress, IngressClass, GatewayClass, Gateway, ListenerSet, HTTPRoute, GRPCRoute,
  * TLSRoute, TCPRoute, UDPRoute, ReferenceGrant, BackendTLSPolicy, Service, EndpointSlice, Secret,
- * ConfigMap, Namespace. Skein's own Shards are put in the same way, for their selectors and
- * domains. The id of an object is "Kind/namespace/name", with an empty namespace for cluster-wide
- * kinds.
+ * ConfigMap, Namespace, and those of skein.dev. Skein's own Shards are put as KUBE_STORED_SHARD,
+ * for their selectors and domains. The id of an object is "Kind/namespace/name", with an empty
+ * namespace for cluster-wide kinds.
  */
 #ifndef SKEIN_ADMIN_IMPORT_KUBE_KUBE_MODEL_H
 #define SKEIN_ADMIN_IMPORT_KUBE_KUBE_MODEL_H
@@ -18,6 +18,8 @@
 #include "node/base/defs.h"
 
 #include <jansson.h>
+
+#define KUBE_STORED_SHARD "StoredShard"
 
 /* Marks a Route that only keeps requests from wildcards. It does not count for had_host. */
 #define KUBE_NO_CLAIM_ANNOTATION "skein.dev/no-claim"
@@ -74,6 +76,11 @@ struct kube_sink {
     void (*log)(void *arg, bool is_warning, const char *message);
     /* Optional: called after each step of an update, which can take seconds in a large cluster. */
     void (*progress)(void *arg);
+    /*
+     * Optional: the parts of the spec of Settings, {"object", "configMap"}. A part is null if it is
+     * invalid or unknown, so that its stored fields must stay.
+     */
+    void (*settings)(void *arg, json_t *wanted);
 };
 
 struct kube *kube_model_new(const struct kube_options *options);
@@ -92,6 +99,12 @@ void kube_model_set_addresses(struct kube *kube, json_t *addresses);
 
 /* The cluster addresses of all nodes, alive or not. No Gateway can hold one. */
 void kube_model_set_node_addresses(struct kube *kube, json_t *addresses);
+
+/* has_own_proxies: Settings.trustedProxies exists, and does not come from a ConfigMap. */
+void kube_model_set_nodes(struct kube *kube, bool has_own_proxies, bool lacks_proxy_protocol);
+
+/* Records Skein's decision on the part "object" of Settings. refusal is NULL on success. */
+void kube_model_settings_written(struct kube *kube, const json_t *spec, const char *refusal);
 
 /* Whether the options offer an IP address to Gateways. */
 bool kube_offers_address(const struct kube_options *options, const char *address);

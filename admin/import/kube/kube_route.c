@@ -76,6 +76,9 @@ static bool emit(struct source *source, const json_t *at, json_t *host, json_t *
         kube_document(kube, "Route", namespace_, name, kube_keep(kube, json_deep_copy(spec)));
     kube_set(route, "metadata.labels", json_incref(labels));
     ingress_apply_class(source, value_at(route, "spec"));
+    if (!is_relayed(spec)) {
+        ingress_apply_proxies(source, value_at(route, "spec"));
+    }
     if (!kube_emit(source, at, route)) {
         return false;
     }
@@ -193,10 +196,16 @@ static bool allows_everyone(const json_t *networks)
     return networks == NULL || (ipv4 && ipv6);
 }
 
-static bool restricts_access(const json_t *spec)
+static bool tests_client_address(const json_t *spec)
 {
     return !allows_everyone(value_at(spec, "allowFrom")) || value_at(spec, "denyFrom") != NULL ||
-           value_at(spec, "auth") != NULL || text_is(text_at(spec, "waf.mode"), "Block");
+           value_at(spec, "auth.exempt") != NULL || value_at(spec, "match.clients") != NULL;
+}
+
+static bool restricts_access(const json_t *spec)
+{
+    return tests_client_address(spec) || value_at(spec, "auth") != NULL ||
+           text_is(text_at(spec, "waf.mode"), "Block");
 }
 
 void kube_emit_route(struct source *source, const json_t *at, json_t *host, json_t *spec)
@@ -222,6 +231,10 @@ void kube_emit_route(struct source *source, const json_t *at, json_t *host, json
     if (!text_is(kube_home(source, host), source->namespace_)) {
         kube_report(source, KUBE_NOTE, at, "moved to namespace %s, which owns the host",
                     text_at(host, "namespace"));
+    }
+    const char *unknown = ingress_why_client_is_unknown(source);
+    if (unknown != NULL && tests_client_address(spec)) {
+        kube_report(source, KUBE_BLOCK, at, "its address lists cannot see the client: %s", unknown);
     }
     json_t *tenant = kube_tenant(source, host);
     /* The certificate that a solver obtains may be what the other Ingress lacks. */

@@ -268,6 +268,8 @@ static json_t *status_patch(const struct report *report)
         openshift_status(report, status);
     } else if (text_is(kind, "Ingress")) {
         ingress_status(report, status);
+    } else if (kube_is_cluster_kind(kind)) {
+        kube_cluster_status(report, status);
     } else if (text_is(kind, "Gateway")) {
         gateway_status(report, status);
     } else if (text_is(kind, "ListenerSet")) {

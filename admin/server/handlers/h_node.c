@@ -101,6 +101,9 @@ void handle_cluster(struct call *call)
         (void)json_object_set_new(json, "reason", problem_string(reason));
     }
     (void)json_object_set_new(json, "inStep", json_boolean(in_step));
+    if (call->admin->reads_proxy_protocol) {
+        (void)json_object_set_new(json, "proxyProtocol", json_true());
+    }
     if (view->ops->cluster_warnings != NULL) {
         (void)json_object_set_new(json, "warnings",
                                   view->ops->cluster_warnings(view->ctx, refresh));

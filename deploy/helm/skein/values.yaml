@@ -12,6 +12,8 @@ image:
 
 # The family of the pods' primary addresses: IPv4 or IPv6.
 ipFamily: IPv4
+# Also accept clients of the other family: nodes listen on both, and the public Services prefer dual stack.
+dualStack: false
 # User and group of all containers. Set it to null on OpenShift, which assigns them.
 runAsUser: 10001
 
@@ -25,6 +27,16 @@ ports:
 
 # Serve HTTP/3. The controller sets tls.http3 in Skein's Settings, and each Service with port 443 also gets UDP 443.
 http3: false
+
+# Cluster-wide objects of skein.dev, which need the CRDs. `kubectl explain settings.spec` describes the fields.
+# The spec of Settings, for example {trustedProxies: [10.0.0.0/24]}.
+settings: {}
+# The next three map names to specs. For example {gold: {routeSelector: plan=gold, nodeSelector: group=gold}}.
+shards: {}
+# For example {shop: {quota: {hosts: 100}}}.
+namespaceLimits: {}
+# For example {office: {networks: [198.51.100.0/24], allowNamespaces: ["*"]}}.
+addressLists: {}
 
 node:
   # LoadBalancer only.
@@ -49,6 +61,21 @@ node:
   # Default: prefer a different machine for each pod.
   affinity: {}
   priorityClassName: ""
+  podLabels: {}
+  # A constraint without a labelSelector selects these pods.
+  topologySpreadConstraints: []
+  extraVolumes: []
+  extraVolumeMounts: []
+
+# Further nodes of the same cluster, by name. They have the node label group=NAME, which a Shard can select. For example:
+#   gold:
+#     replicas: 2
+#     nodeSelector: {pool: gold}
+#     # Optional: a Service for these nodes alone.
+#     service: {}
+# An entry takes the keys of node, and its service those of service except for the port lists and UDP.
+# A key that is left out has the value of the main nodes or Service, except for nodePorts.
+nodeGroups: {}
 
 controller:
   replicas: 2
@@ -65,6 +92,10 @@ controller:
   tolerations: []
   affinity: {}
   priorityClassName: ""
+  podLabels: {}
+  topologySpreadConstraints: []
+  extraVolumes: []
+  extraVolumeMounts: []
 
 # Pods of skein-waf, for Ingresses that enable ModSecurity and for Routes with `waf`.
 waf:
@@ -85,6 +116,10 @@ waf:
   tolerations: []
   affinity: {}
   priorityClassName: ""
+  podLabels: {}
+  topologySpreadConstraints: []
+  extraVolumes: []
+  extraVolumeMounts: []
 
 # LoadBalancer only.
 service:
@@ -94,6 +129,8 @@ service:
   annotations: {}
   loadBalancerClass: ""
   loadBalancerSourceRanges: []
+  # Fixed node ports by the name of the port: http, https, http3, tcp-NUMBER or udp-NUMBER.
+  nodePorts: {}
   # TCP ports of Gateway listeners and TcpRoutes, other than 80 and 443.
   extraPorts: []
   # UDP ports of Gateway listeners and UdpRoutes. With http3, also list the HTTPS ports among extraPorts.
@@ -110,6 +147,16 @@ storage:
   className: ""
   # HostNetwork: use this existing folder, which runAsUser must own. Default: one under /var/lib/skein-pods.
   hostPath: ""
+
+# A ServiceMonitor of the Prometheus Operator, for the nodes and the controller.
+serviceMonitor:
+  enabled: false
+  # The nodes then serve their metrics on this port, without a token.
+  port: 7982
+  labels: {}
+  interval: ""
+  relabelings: []
+  metricRelabelings: []
 
 disruptionBudget:
   create: true

@@ -47,6 +47,7 @@ struct settings {
     struct text_list listen_tcp;      /* IP addresses on which ports of TcpRoutes open */
     char *listen_cluster;             /* "": host of cluster_bind, any port */
     uint32_t listen_cluster_udp_port; /* 0: automatic */
+    struct text_list public_ports;    /* "LOCAL:PUBLIC" */
     struct text_list proxy_trusted;   /* networks whose connections begin with a PROXY header */
     uint64_t connections_max;         /* client connections of the node; 0: from the file limit */
 
@@ -99,7 +100,8 @@ struct settings {
 struct settings_resolved {
     struct addr http[SETTINGS_LIST_MAX];
     struct addr https[SETTINGS_LIST_MAX];
-    struct addr tcp[SETTINGS_LIST_MAX]; /* port 0 */
+    struct addr tcp[SETTINGS_LIST_MAX];          /* port 0 */
+    uint16_t public_ports[SETTINGS_LIST_MAX][2]; /* local, public */
     struct addr cluster_bind;
     struct addr hop;               /* where other nodes hand over traffic; its port may be 0 */
     struct addr hop_advertise;     /* what they connect to; never the any-address, the same port */

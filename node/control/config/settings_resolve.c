@@ -7,6 +7,7 @@
 
 #include "admin/server/access.h"
 #include "gossip/core/gossip.h"
+#include "node/base/ascii.h"
 #include "node/base/cidr.h"
 #include "node/base/mem.h"
 
@@ -230,6 +231,19 @@ static int resolve_lists(const struct settings *settings, struct settings_resolv
         if (rc != RC_OK) {
             return err_prefix(err, rc, "listen.proxyProtocol.trusted");
         }
+    }
+    for (size_t i = 0; i < settings->public_ports.count; i++) {
+        const char *text = settings->public_ports.items[i];
+        const char *colon = strchr(text, ':');
+        int64_t local = colon != NULL ? decimal_parse(text, (size_t)(colon - text), UINT16_MAX) : 0;
+        int64_t outer = local > 0 ? decimal_parse(colon + 1, strlen(colon + 1), UINT16_MAX) : 0;
+        if (outer <= 0) {
+            return err_set(err, RC_INVALID,
+                           "listen.publicPorts: \"%.80s\" is not two ports, such as 8443:443",
+                           text);
+        }
+        resolved->public_ports[i][0] = (uint16_t)local;
+        resolved->public_ports[i][1] = (uint16_t)outer;
     }
     return RC_OK;
 }

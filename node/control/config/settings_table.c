@@ -54,6 +54,9 @@ const struct setting settings_table[] = {
      "the next one if `cluster.beatBind` has that port."},
     {"listen.proxyProtocol.trusted", SETTING_LIST, FIELD(proxy_trusted), "", NULL,
      "Networks (CIDRs) whose connections start with a PROXY protocol header."},
+    {"listen.publicPorts", SETTING_LIST, FIELD(public_ports), "", NULL,
+     "Ports that a load balancer translates, as LOCAL:PUBLIC, such as `8443:443`. Redirects to "
+     "HTTPS, X-Forwarded-Port and `%{listener.port}` then have the public port."},
     {"listen.maxConnections", SETTING_COUNT64, FIELD(connections_max), "0", NULL,
      "Limit on the node's client connections; 0 derives it from the open file limit."},
     {"cluster.bind", SETTING_TEXT, FIELD(cluster_bind), "0.0.0.0:7946", "127.0.0.1:7946",

@@ -73,12 +73,14 @@ struct proxy_config {
     struct inherited *inherited; /* sockets of a service manager, found by address; outlives the
                                   * data plane; NULL: none */
     struct proxy_keeper keeper;
-    struct proxy_texts proxy_trusted; /* CIDRs whose connections begin with a PROXY header */
-    uint32_t workers;                 /* 0: one per CPU */
-    uint64_t connections_max;         /* of the node; 0: from the file limit */
-    const char *node_name;            /* for Via-like and log fields */
-    const char *access_log;           /* "off" (stdout, once it is on), "stdout" or a path */
-    bool access_combined;             /* else JSON */
+    struct proxy_texts proxy_trusted;  /* CIDRs whose connections begin with a PROXY header */
+    const uint16_t (*public_ports)[2]; /* pairs of a local port and the port that clients use */
+    size_t public_port_count;
+    uint32_t workers;         /* 0: one per CPU */
+    uint64_t connections_max; /* of the node; 0: from the file limit */
+    const char *node_name;    /* for Via-like and log fields */
+    const char *access_log;   /* "off" (stdout, once it is on), "stdout" or a path */
+    bool access_combined;     /* else JSON */
     struct proxy_defaults defaults;
 };
 

@@ -383,7 +383,8 @@ static bool take_note(struct client *client, const struct h1_head *head, const c
     }
     *client->local = note.local;
     client->conn.addr = note.client;
-    fwd_peer_init(&client->conn.peer, &note.client, addr_port(&note.local), note.secure);
+    fwd_peer_init(&client->conn.peer, &note.client,
+                  proxy_public_port(worker_of(client)->proxy, addr_port(&note.local)), note.secure);
     return true;
 }
 
@@ -852,8 +853,8 @@ struct client *client_begin(struct worker *worker, const struct client_origin *o
     client->over = acceptor->hop;
     client->noted = origin->noted;
     client->local = UNLIKELY(local != NULL) ? mem_dup(local, sizeof(*local)) : NULL;
-    fwd_peer_init(&client->conn.peer, origin->peer,
-                  local != NULL ? addr_port(local) : acceptor->port, secure);
+    uint16_t port = local != NULL ? addr_port(local) : acceptor->port;
+    fwd_peer_init(&client->conn.peer, origin->peer, proxy_public_port(worker->proxy, port), secure);
     client->conn.ops = &conn_ops;
     client_conn_open(worker, &client->conn);
     stat_add(&worker->stats, STAT_CLIENT_ACCEPTED, 1);

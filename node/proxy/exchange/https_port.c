@@ -38,10 +38,11 @@ static bool is_translated(const struct proxy *proxy, const struct exchange_reque
     uint16_t destination = read_port(request->peer->port, request->peer->port_len);
     if (request->table != PROXY_TABLE_DEFAULT) {
         const char *colon = strrchr(request->listener, ':');
-        return colon == NULL || read_port(colon + 1, strlen(colon + 1)) != destination;
+        return colon == NULL ||
+               proxy_public_port(proxy, read_port(colon + 1, strlen(colon + 1))) != destination;
     }
     for (size_t i = 0; i < proxy->http_count; i++) {
-        if (addr_port(&proxy->listen_addrs[i]) == destination) {
+        if (proxy_public_port(proxy, addr_port(&proxy->listen_addrs[i])) == destination) {
             return false;
         }
     }

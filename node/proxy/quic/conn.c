@@ -316,7 +316,8 @@ void quic_conn_receive(struct quic_conn *conn, const struct datagram *datagram)
 static void set_client(struct quic_conn *conn, const struct addr *addr)
 {
     conn->client.addr = *addr;
-    fwd_peer_init(&conn->client.peer, addr, addr_port(&conn->path.local), true);
+    fwd_peer_init(&conn->client.peer, addr,
+                  proxy_public_port(conn->mux.worker->proxy, addr_port(&conn->path.local)), true);
 }
 
 /* The handshake has validated the client's address, so limits by address may now count it. */

@@ -68,6 +68,8 @@ struct proxy {
     struct proxy_keeper keeper;
     struct addr *tcp_addrs; /* where TCP ports open; their own port is 0 */
     size_t tcp_count;
+    uint16_t (*public_ports)[2]; /* as in proxy_config */
+    size_t public_port_count;
     _Atomic(struct tcp_port_page *) tcp_ports[(UINT16_MAX + 1) / TCP_PORTS_PER_PAGE];
     struct cidr_set
         *proxy_trusted; /* whose connections begin with a PROXY header; NULL: nobody's */
@@ -97,6 +99,17 @@ struct proxy {
     bool running;                   /* workers have their threads */
     struct settings *next_settings; /* until the transaction is committed; NULL: no change */
 };
+
+/* The port to which a client connects in order to reach this local port. */
+static inline uint16_t proxy_public_port(const struct proxy *proxy, uint16_t local)
+{
+    for (size_t i = 0; i < proxy->public_port_count; i++) {
+        if (proxy->public_ports[i][0] == local) {
+            return proxy->public_ports[i][1];
+        }
+    }
+    return local;
+}
 
 void proxy_publish_settings(struct proxy *proxy);
 

@@ -45,6 +45,16 @@ bool nginx_has_access_rule(const json_t *map);
 bool nginx_has_settings(const json_t *map);
 void nginx_read_settings(struct source *map, json_t *settings);
 
+/* ---- ingress_proxies.c ---- */
+
+#define NGINX_SETTINGS_KEY "nginx settings" /* a further class appends its name */
+
+bool nginx_is_proxy_key(const char *key);
+void nginx_read_proxies(struct source *map, json_t *settings);
+void nginx_publish_proxies(struct kube *kube); /* after the running task has read all ConfigMaps */
+const char *ingress_why_client_is_unknown(const struct source *source); /* or NULL */
+void ingress_apply_proxies(const struct source *source, json_t *spec);
+
 /* ---- ingress_headers.c ---- */
 
 struct nginx_edit {

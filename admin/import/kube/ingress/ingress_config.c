@@ -9,9 +9,8 @@
 
 #include <fnmatch.h>
 
-#define SETTINGS_KEY "nginx settings"
-#define STANDARD     "ingress-nginx" /* its usual namespace, Helm release and label */
-#define GLOBAL       "global-"
+#define STANDARD "ingress-nginx" /* its usual namespace, Helm release and label */
+#define GLOBAL   "global-"
 
 static const char *metadata_text(const json_t *object, const char *map, const char *key)
 {
@@ -185,7 +184,8 @@ static void read_for_class(struct kube *kube, json_t *candidates, const char *na
     }
     const char *id = *named != '\0' ? kube_printf(kube, "ConfigMap/%s", named)
                                     : find_installed(kube, candidates, name);
-    json_t *settings = graph_publish(kube->graph, kube_printf(kube, SETTINGS_KEY " %s", name));
+    json_t *settings =
+        graph_publish(kube->graph, kube_printf(kube, NGINX_SETTINGS_KEY " %s", name));
     if (id == NULL || json_object_get(candidates, id) == NULL) {
         kube_set(settings, "problem",
                  json_sprintf("the ConfigMap of IngressClass %s is missing; name it in the class's "
@@ -210,9 +210,8 @@ void nginx_config_task(struct kube *kube, const char *key)
         return;
     }
     json_t *candidates = graph_facts(kube->graph, key);
-    json_t *settings = graph_publish(kube->graph, SETTINGS_KEY);
     if (!kube->live) {
-        read_for_import(kube, candidates, settings);
+        read_for_import(kube, candidates, graph_publish(kube->graph, NGINX_SETTINGS_KEY));
         return;
     }
     json_t *used = kube_keep(kube, json_object());
@@ -222,10 +221,12 @@ void nginx_config_task(struct kube *kube, const char *key)
         }
     }
     if (kube->options.nginx_class || kube->options.config_map != NULL) {
-        read_for_controller(kube, candidates, used, settings);
+        read_for_controller(kube, candidates, used, graph_publish(kube->graph, NGINX_SETTINGS_KEY));
     } else {
         (void)report_unused(kube, candidates, used);
     }
+    nginx_publish_proxies(kube);
+    (void)graph_publish(kube->graph, NGINX_SETTINGS_KEY);
 }
 
 /* ---- the settings of one Ingress ---- */
@@ -297,13 +298,14 @@ static void inherit_old_prefix(struct source *source)
 void nginx_inherit(struct source *source)
 {
     struct kube *kube = source->kube;
-    json_t *settings = has_settings(kube) ? graph_any_fact(kube->graph, SETTINGS_KEY) : NULL;
+    json_t *settings = has_settings(kube) ? graph_any_fact(kube->graph, NGINX_SETTINGS_KEY) : NULL;
     if (value_at(settings, "onlyClassNginx") != NULL &&
         !text_is(text_or(ingress_class_name(source), "nginx"), "nginx")) {
         settings = NULL;
     }
     if (kube->options.class_count > 0) {
-        const char *key = kube_printf(kube, SETTINGS_KEY " %s", ingress_effective_class(source));
+        const char *key =
+            kube_printf(kube, NGINX_SETTINGS_KEY " %s", ingress_effective_class(source));
         json_t *own = graph_any_fact(kube->graph, key);
         settings = own != NULL ? own : settings;
     }

@@ -4,7 +4,7 @@
  *   defaults  the defaults of annotations       values   the keys that translators look up
  *   route     a part of each Route's spec       edits    header edits for each Route
  *   refusals  conditions for requests that get 403
- *   problem   why all Ingresses are denied
+ *   problem   why all Ingresses are denied      proxies  see ingress_proxies.c
  */
 #include "admin/import/kube/ingress/ingress.h"
 
@@ -93,10 +93,10 @@ static const struct setting {
     {"allow-snippet-annotations", VALUE, false, NULL},
     {"allow-cross-namespace-resources", VALUE, false, NULL},
     {"compute-full-forwarded-for", VALUE, false, NULL},
-    {"use-forwarded-headers", VALUE, false, TRUST_ADVICE},
-    {"enable-real-ip", VALUE, false, TRUST_ADVICE},
+    {"use-forwarded-headers", VALUE, true, TRUST_ADVICE},
+    {"enable-real-ip", VALUE, true, TRUST_ADVICE},
     {"proxy-real-ip-cidr", VALUE, false, TRUST_ADVICE},
-    {"use-proxy-protocol", VALUE, false,
+    {"use-proxy-protocol", VALUE, true,
      "make the nodes accept the PROXY protocol with listen.proxyProtocol.trusted"},
     {"ssl-protocols", VALUE, false, "set the versions in Settings.tls of Skein"},
     {"ssl-ciphers", VALUE, false, "set the ciphers in Settings.tls of Skein"},
@@ -282,7 +282,10 @@ static void read_setting(struct source *map, const char *key, json_t *value, jso
     if (json_is_string(value) && *text_of(value) == '\0' && fnmatch("no-*", key, 0) != 0) {
         return;
     }
-    if (setting->use == IGNORED) {
+    if (map->kube->live && nginx_is_proxy_key(key)) {
+        (void)json_object_set(known, name, value);
+        (void)json_object_set(value_at(map->settings, "values"), name, value);
+    } else if (setting->use == IGNORED) {
         bool is_ignored = map->kube->live || kube_is_listed(harmless_keys, key, text_of(value));
         kube_report(map, is_ignored ? KUBE_NOTE : KUBE_BLOCK, value, "%s %s", key,
                     is_ignored ? "is ignored" : "cannot be translated");
@@ -325,6 +328,9 @@ void nginx_read_settings(struct source *map, json_t *settings)
     read_refusals(map, "block-referers", "Referer", settings);
     read_headers(map, settings);
     read_compression(map, settings);
+    if (map->kube->live) {
+        nginx_read_proxies(map, settings);
+    }
     kube_set(settings, "buffering", json_incref(value_at(data, "proxy-buffering")));
     if (nginx_setting_is_on(map, "disable-access-log", false)) {
         kube_set(settings, "route.accessLog", json_false());

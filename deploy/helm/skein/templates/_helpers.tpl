@@ -8,17 +8,51 @@
 {{ include "skein.name" . }}-admin.{{ .Release.Namespace }}.svc
 {{- end }}
 
-{{/* The next three templates take a list: the root context, and "node", "controller" or "waf". */}}
+{{/*
+Takes a list of the root context and a dict. It sets `groups` in the dict to a context for the main nodes and one for
+each entry of nodeGroups. Workload is the name of the nodes' objects. A group also has its name in Group, and its own
+Values.node and Values.service.
+*/}}
+{{- define "skein.findGroups" -}}
+{{- $root := first . -}}
+{{- $groups := list (dict "Values" $root.Values "Release" $root.Release "Chart" $root.Chart "Workload" (include "skein.name" $root)) -}}
+{{- range $name, $group := $root.Values.nodeGroups -}}
+{{- $values := deepCopy (omit $root.Values "nodeGroups") -}}
+{{- range $key, $value := omit $group "settings" "service" }}{{ $_ := set $values.node $key $value }}{{ end -}}
+{{- $_ := set $values.node "settings" (mergeOverwrite ($values.node.settings | default dict) ($group.settings | default dict)) -}}
+{{- $_ := unset $values.service "nodePorts" -}}
+{{- range $key, $value := $group.service }}{{ $_ := set $values.service $key $value }}{{ end -}}
+{{- $workload := print (include "skein.name" $root) "-group-" $name -}}
+{{- if gt (len $workload) 52 -}}
+{{- fail (print "the name " $workload " exceeds 52 characters: shorten the name of the node group") -}}
+{{- end -}}
+{{- if and (eq $values.strategy "HostNetwork") (not (and (or $group.nodeSelector $group.affinity) (or $root.Values.node.nodeSelector $root.Values.node.affinity))) -}}
+{{- fail (print "with HostNetwork, node and the node group " $name " each need a nodeSelector or affinity that selects different machines") -}}
+{{- end -}}
+{{- if and (eq $values.strategy "LoadBalancer") (not $root.Values.node.replicas) $values.node.replicas -}}
+{{- fail (print "the node group " $name " joins the cluster through the main nodes: node.replicas must be at least 1") -}}
+{{- end -}}
+{{- $groups = append $groups (dict "Values" $values "Release" $root.Release "Chart" $root.Chart "Workload" $workload "Group" $name "HasService" (hasKey $group "service")) -}}
+{{- end -}}
+{{- $_ := set (last .) "groups" $groups -}}
+{{- end }}
+
+{{/* The next four templates take a list: a context, and "node", "controller" or "waf". */}}
 {{- define "skein.selector" -}}
 app.kubernetes.io/name: skein
 app.kubernetes.io/instance: {{ (first .).Release.Name | quote }}
-app.kubernetes.io/component: {{ last . }}
+app.kubernetes.io/component: {{ last . }}{{ with (first .).Group }}-{{ . }}{{ end }}
 {{- end }}
 
 {{- define "skein.labels" -}}
 {{ include "skein.selector" . }}
 app.kubernetes.io/version: {{ (first .).Chart.AppVersion | quote }}
 app.kubernetes.io/managed-by: {{ (first .).Release.Service }}
+{{- end }}
+
+{{- define "skein.podLabels" -}}
+{{- $own := (get (first .).Values (last .)).podLabels | default dict -}}
+{{ merge (include "skein.labels" . | fromYaml) $own | toYaml }}
 {{- end }}
 
 {{- define "skein.podSpec" -}}
@@ -44,6 +78,13 @@ affinity:
           topologyKey: kubernetes.io/hostname
           labelSelector:
             matchLabels: {{- include "skein.selector" . | nindent 14 }}
+{{- end }}
+{{- with $values.topologySpreadConstraints }}
+topologySpreadConstraints:
+  {{- range . }}
+  {{- $pods := dict "labelSelector" (dict "matchLabels" (include "skein.selector" $ | fromYaml)) }}
+  - {{ ternary . (merge $pods .) (hasKey . "labelSelector") | toJson }}
+  {{- end }}
 {{- end }}
 securityContext:
   runAsNonRoot: true
@@ -119,6 +160,28 @@ away from the data that an earlier one left on the machines, which it could not 
 {{ ternary (add1 $next) $next (eq $next (int64 .Values.ports.gossip)) }}
 {{- end }}
 
+{{/* The ports that a Service translates, as the setting listen.publicPorts. Images before 0.4 would refuse it. */}}
+{{- define "skein.publicPorts" -}}
+{{- $pairs := list -}}
+{{- $balanced := eq .Values.strategy "LoadBalancer" -}}
+{{- if $balanced -}}
+{{- $pairs = list (print .Values.ports.http ":80") (print .Values.ports.https ":443") -}}
+{{- end -}}
+{{- range .Values.extraIngressClasses -}}
+{{- if and .httpPort .httpsPort (or $balanced (hasKey . "service")) -}}
+{{- $pairs = concat $pairs (list (print .httpPort ":80") (print .httpsPort ":443")) -}}
+{{- end -}}
+{{- end -}}
+{{- if not (regexMatch `^v?0\.[0-3]([^0-9]|$)` (toString .Values.image.tag)) -}}
+{{ without $pairs "80:80" "443:443" | join "," }}
+{{- end -}}
+{{- end }}
+
+{{/* The port of the nodes' metrics, or nothing. */}}
+{{- define "skein.metricsPort" -}}
+{{ if (.Values.serviceMonitor).enabled }}{{ .Values.serviceMonitor.port | default 7982 }}{{ end }}
+{{- end }}
+
 {{/* The settings of skeind, before node.settings overrides them. */}}
 {{- define "skein.settings" -}}
 {{- $host := eq .Values.strategy "HostNetwork" -}}
@@ -132,10 +195,22 @@ node.upgradeSocket: /var/lib/skein/upgrade.sock
 node.drainDelay: {{ .Values.node.drainDelaySeconds }}s
 node.drainTimeout: {{ .Values.node.drainTimeoutSeconds }}s
 # Cluster DNS caches the peers' previous addresses for up to 30 s, and the node resolves them every 10 s.
-node.joinWait: {{ ternary "45s" "1s" (or $host (gt (int .Values.node.replicas) 1)) }}
+node.joinWait: {{ ternary "45s" "1s" (or $host (not (empty .Group)) (not (empty .Values.nodeGroups)) (gt (int .Values.node.replicas) 1)) }}
+{{- if .Values.dualStack }}
+listen.http: "0.0.0.0:{{ .Values.ports.http }},[::]:{{ .Values.ports.http }}"
+listen.https: "0.0.0.0:{{ .Values.ports.https }},[::]:{{ .Values.ports.https }}"
+listen.tcp: "0.0.0.0,::"
+{{- else }}
 listen.http: "{{ $any }}:{{ .Values.ports.http }}"
 listen.https: "{{ $any }}:{{ .Values.ports.https }}"
 listen.tcp: {{ trimAll "[]" $any | quote }}
+{{- end }}
+{{- with include "skein.publicPorts" . }}
+listen.publicPorts: {{ quote . }}
+{{- end }}
+{{- with include "skein.metricsPort" . }}
+monitoring.listen: "{{ $own }}:{{ . }}"
+{{- end }}
 listen.cluster: "{{ $own }}:{{ .Values.ports.forward }}"
 {{- if ne (include "skein.relayPort" . | int64) (add1 .Values.ports.forward) }}
 listen.clusterUdpPort: {{ include "skein.relayPort" . }}
@@ -143,8 +218,8 @@ listen.clusterUdpPort: {{ include "skein.relayPort" . }}
 cluster.bind: "{{ $own }}:{{ .Values.ports.gossip }}"
 cluster.beatBind: "{{ $own }}:{{ .Values.ports.forward }}"
 cluster.join: {{ include "skein.name" . }}-peers.{{ .Release.Namespace }}.svc:{{ .Values.ports.gossip }}
-{{- if not $host }}
-# Pods that are added later must not start a cluster, even if DNS shows them only each other.
+{{- if or (not $host) .Group }}
+# Pods that are added later, and those of a node group, must not start a cluster, even if DNS shows them only each other.
 cluster.bootstrapNode: {{ include "skein.name" . }}-0
 {{- end }}
 cluster.keyFile: /run/secrets/cluster/cluster.key

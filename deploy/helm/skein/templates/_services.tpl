@@ -6,6 +6,13 @@ It takes a dict of root, name, values (the keys of service), the port lists tcp 
 {{- $service := .root.Values.service -}}
 {{- $annotations := .values.annotations | default dict -}}
 {{- $separate := and $service.separateUdp .udp -}}
+{{- $names := list -}}
+{{- range concat .tcp .udp }}{{ $names = append $names .name }}{{ end -}}
+{{- range $name, $_ := .values.nodePorts -}}
+{{- if or (not (has $name $names)) (eq (toString $.values.type) "ClusterIP") -}}
+{{- fail (print "nodePorts." $name " of the Service " $.name " needs the type LoadBalancer or NodePort, and one of the names " (join ", " $names)) -}}
+{{- end -}}
+{{- end -}}
 {{- $ports := ternary .tcp (concat .tcp .udp) (not (empty $separate)) -}}
 {{- include "skein.publicService" (merge (dict "ports" $ports "annotations" $annotations) .) -}}
 {{- if $separate -}}
@@ -39,6 +46,9 @@ spec:
   {{- if ne $type "ClusterIP" }}
   externalTrafficPolicy: {{ .values.externalTrafficPolicy | default "Local" }}
   {{- end }}
+  {{- if .root.Values.dualStack }}
+  ipFamilyPolicy: PreferDualStack
+  {{- end }}
   {{- with .values.loadBalancerClass }}
   loadBalancerClass: {{ quote . }}
   {{- end }}
@@ -48,7 +58,9 @@ spec:
   selector: {{- include "skein.selector" $node | nindent 4 }}
   ports:
     {{- range .ports }}
-    - {{ toJson . }}
+    {{- $port := deepCopy . }}
+    {{- with get ($.values.nodePorts | default dict) .name }}{{ $_ := set $port "nodePort" . }}{{ end }}
+    - {{ toJson $port }}
     {{- end }}
 {{- end }}
 

@@ -12,7 +12,7 @@ spec:
     matchLabels: {{- include "skein.selector" $controller | nindent 6 }}
   template:
     metadata:
-      labels: {{- include "skein.labels" $controller | nindent 8 }}
+      labels: {{- include "skein.podLabels" $controller | nindent 8 }}
       annotations: {{ toJson .Values.controller.podAnnotations }}
     spec:
       {{- include "skein.podSpec" $controller | nindent 6 }}
@@ -59,8 +59,14 @@ spec:
               drop: [ALL]
           volumeMounts:
             - {name: admin, mountPath: /run/secrets/admin, readOnly: true}
+            {{- range .Values.controller.extraVolumeMounts }}
+            - {{ toJson . }}
+            {{- end }}
       volumes:
         - name: admin
           secret:
             secretName: {{ .Values.existingSecrets.adminClient | default (print $name "-admin-client") | quote }}
             defaultMode: 288 # 0440
+        {{- range .Values.controller.extraVolumes }}
+        - {{ toJson . }}
+        {{- end }}

@@ -1,3 +1,6 @@
+{{- $found := dict }}
+{{- include "skein.findGroups" (list . $found) }}
+{{- range $found.groups }}
 {{- $name := include "skein.name" . }}
 {{- $node := list . "node" }}
 {{- $host := eq .Values.strategy "HostNetwork" }}
@@ -7,6 +10,9 @@
 {{- $surge := and $handover (not (include "skein.podsMustStop" .)) | empty | not }}
 {{- $admin := .Values.ports.admin }}
 {{- $settings := mergeOverwrite (include "skein.settings" . | fromYaml) .Values.node.settings }}
+{{- with .Group }}
+{{- $_ := set $settings "node.labels" (print "group=" . "," (get $settings "node.labels") | trimSuffix ",") }}
+{{- end }}
 {{- $labels := get $settings "node.labels" }}
 {{- if and .Values.node.zoneLabel (kindIs "string" $labels) }}
 {{- if not (regexMatch "(^|,)zone(=|,|$)" $labels) }}
@@ -14,13 +20,16 @@
 {{- end }}
 {{- end }}
 {{- $ports := concat (values .Values.ports) .Values.service.extraPorts }}
+{{- with include "skein.metricsPort" . }}
+{{- $ports = append $ports . }}
+{{- end }}
 {{- range .Values.extraIngressClasses }}
 {{- if and .httpPort .httpsPort (not .addresses) }}
 {{- $ports = concat $ports (list .httpPort .httpsPort) }}
 {{- end }}
 {{- end }}
 {{- if ne (len $ports) (len (toStrings $ports | uniq)) }}
-{{- fail "a port number appears twice in ports, service.extraPorts and extraIngressClasses" }}
+{{- fail "a port number appears twice in ports, service.extraPorts, serviceMonitor.port and extraIngressClasses" }}
 {{- end }}
 {{- $udp := list .Values.ports.gossip .Values.ports.forward (include "skein.relayPort" . | int) }}
 {{- if .Values.http3 }}
@@ -36,10 +45,11 @@
 {{- fail (print "service.extraUdpPorts has " . ", which the nodes use for HTTP/3 or between each other") }}
 {{- end }}
 {{- end }}
+---
 apiVersion: apps/v1
 kind: {{ ternary "DaemonSet" "StatefulSet" $host }}
 metadata:
-  name: {{ $name }}
+  name: {{ .Workload }}
   namespace: {{ .Release.Namespace | quote }}
   labels: {{- include "skein.labels" $node | nindent 4 }}
 spec:
@@ -61,7 +71,7 @@ spec:
     matchLabels: {{- include "skein.selector" $node | nindent 6 }}
   template:
     metadata:
-      labels: {{- include "skein.labels" $node | nindent 8 }}
+      labels: {{- include "skein.podLabels" $node | nindent 8 }}
       annotations: {{ toJson .Values.node.podAnnotations }}
     spec:
       {{- include "skein.podSpec" $node | nindent 6 }}
@@ -144,6 +154,9 @@ spec:
             - {name: data, mountPath: /var/lib/skein}
             - {name: cluster-key, mountPath: /run/secrets/cluster, readOnly: true}
             - {name: admin, mountPath: /run/secrets/admin, readOnly: true}
+            {{- range .Values.node.extraVolumeMounts }}
+            - {{ toJson . }}
+            {{- end }}
       volumes:
         - name: cluster-key
           secret:
@@ -162,6 +175,9 @@ spec:
         - name: data
           emptyDir: {}
         {{- end }}
+        {{- range .Values.node.extraVolumes }}
+        - {{ toJson . }}
+        {{- end }}
   {{- if $claim }}
   volumeClaimTemplates:
     - metadata:
@@ -174,3 +190,4 @@ spec:
         resources:
           requests: {storage: {{ quote .Values.storage.size }}}
   {{- end }}
+{{- end }}

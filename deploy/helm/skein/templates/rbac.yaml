@@ -49,6 +49,12 @@ rules:
       - {{ . }}/status
       {{- end }}
     verbs: [patch]
+  - apiGroups: [skein.dev]
+    resources: [policies, settings, shards, namespacelimits, addresslists]
+    verbs: [list, watch]
+  - apiGroups: [skein.dev]
+    resources: [policies/status, settings/status, shards/status, namespacelimits/status, addresslists/status]
+    verbs: [patch]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding

@@ -38,5 +38,11 @@ spec:
 {{- range .Values.service.extraUdpPorts }}
 {{- $udp = append $udp (dict "name" (print "udp-" .) "port" . "targetPort" . "protocol" "UDP") }}
 {{- end }}
-{{- include "skein.publicServices" (dict "root" . "name" $name "values" .Values.service "tcp" $tcp "udp" $udp "publish" true) }}
+{{- $found := dict }}
+{{- include "skein.findGroups" (list . $found) }}
+{{- range $found.groups }}
+{{- if or (not .Group) .HasService }}
+{{- include "skein.publicServices" (dict "root" . "name" .Workload "values" .Values.service "tcp" $tcp "udp" $udp "publish" (not .Group)) }}
+{{- end }}
+{{- end }}
 {{- end }}

@@ -36,7 +36,7 @@ spec:
     matchLabels: {{- include "skein.selector" $waf | nindent 6 }}
   template:
     metadata:
-      labels: {{- include "skein.labels" $waf | nindent 8 }}
+      labels: {{- include "skein.podLabels" $waf | nindent 8 }}
       annotations: {{ toJson .Values.waf.podAnnotations }}
     spec:
       {{- include "skein.podSpec" $waf | nindent 6 }}
@@ -76,13 +76,18 @@ spec:
             allowPrivilegeEscalation: false
             capabilities:
               drop: [ALL]
+          {{- $mounts := .Values.waf.extraVolumeMounts | default list }}
+          {{- $volumes := .Values.waf.extraVolumes | default list }}
           {{- with .Values.waf.rulesConfigMap }}
-          volumeMounts:
-            - {name: rules, mountPath: /run/skein-waf/rules, readOnly: true}
-      volumes:
-        - name: rules
-          configMap: {name: {{ quote . }}}
+          {{- $mounts = prepend $mounts (dict "name" "rules" "mountPath" "/run/skein-waf/rules" "readOnly" true) }}
+          {{- $volumes = prepend $volumes (dict "name" "rules" "configMap" (dict "name" .)) }}
           {{- end }}
+          {{- with $mounts }}
+          volumeMounts: {{ toJson . }}
+          {{- end }}
+      {{- with $volumes }}
+      volumes: {{ toJson . }}
+      {{- end }}
 {{- if and .Values.waf.networkPolicy (eq .Values.strategy "LoadBalancer") }}
 ---
 apiVersion: networking.k8s.io/v1
@@ -97,8 +102,12 @@ spec:
   policyTypes: [Ingress, Egress]
   ingress:
     - from:
+        {{- $found := dict }}
+        {{- include "skein.findGroups" (list . $found) }}
+        {{- range $found.groups }}
         - podSelector:
             matchLabels: {{- include "skein.selector" (list . "node") | nindent 14 }}
+        {{- end }}
       ports:
         - {port: 7948, protocol: TCP}
 {{- end }}

@@ -151,6 +151,11 @@ static void test_resolve(void **state)
     assert_int_equal(resolve(network, &resolved, &err), RC_INVALID);
     assert_non_null(strstr(err.text, "listen.proxyProtocol.trusted: "));
 
+    const char *ports[] = {"--node.name=r1", "--cluster.bind=127.0.0.1:7001",
+                           "--listen.publicPorts=8080:80,8443:65536", NULL};
+    assert_int_equal(resolve(ports, &resolved, &err), RC_INVALID);
+    assert_non_null(strstr(err.text, "listen.publicPorts: \"8443:65536\""));
+
     const char *open_api[] = {"--node.name=r1", "--cluster.bind=127.0.0.1:7001",
                               "--admin.listen=0.0.0.0:7980", NULL};
     assert_int_equal(resolve(open_api, &resolved, &err), RC_INVALID);

@@ -1,0 +1,109 @@
+/*
+ * The cluster-wide kinds of skein.dev. Their specs pass unread and unvalidated, because a node that
+ * refuses an object keeps its previous version, which the controller could not do after a restart.
+ */
+#include "admin/import/kube/gateway/gateway.h"
+
+#include <inttypes.h>
+
+#define RESULT_KEY "written settings"
+
+bool kube_is_cluster_kind(const char *kind)
+{
+    return text_is(kind, "Settings") || text_is(kind, "Shard") ||
+           text_is(kind, "NamespaceLimits") || text_is(kind, "AddressList");
+}
+
+static json_t *add_document(struct kube *kube, const char *kind, const char *namespace_,
+                            const char *name, const char *source_id)
+{
+    json_t *document = kube_document(kube, kind, namespace_, name, kube_keep(kube, json_object()));
+    const json_t *source = kube_object(kube, source_id);
+    if (source != NULL) {
+        kube_set(document, "spec", json_incref(value_at(source, "spec")));
+        kube_set(document, "metadata.annotations",
+                 json_pack("{ss}", "skein.dev/source", source_id));
+    }
+    (void)json_array_append(kube->documents, document);
+    return document;
+}
+
+void kube_shard_task(struct kube *kube, const char *id)
+{
+    (void)add_document(kube, "Shard", NULL, strrchr(id, '/') + 1, id);
+}
+
+/* Skein's lists have a namespace. This one exists in every cluster, and no tenant has it. */
+void kube_address_list_task(struct kube *kube, const char *id)
+{
+    (void)add_document(kube, "AddressList", "kube-system", strrchr(id, '/') + 1, id);
+}
+
+void kube_limits_task(struct kube *kube, const char *id)
+{
+    (void)graph_publish(kube->graph, kube_printf(kube, "namespace %s", strrchr(id, '/') + 1));
+}
+
+void kube_namespace_task(struct kube *kube, const char *key)
+{
+    struct source source = {.kube = kube, .namespace_ = strchr(key, ' ') + 1};
+    json_t *document = add_document(kube, "Namespace", NULL, source.namespace_,
+                                    kube_printf(kube, "NamespaceLimits//%s", source.namespace_));
+    kube_set(document, "metadata.labels", json_incref(kube_namespace_labels(&source)));
+}
+
+static const char *spec_hash(struct kube *kube, const json_t *spec)
+{
+    return kube_printf(kube, "%" PRIx64, kube_hash(spec));
+}
+
+void kube_settings_object_task(struct kube *kube, const char *id)
+{
+    struct source source = kube_source(kube, id);
+    if (!text_is(source.name, "default")) {
+        kube_report(&source, KUBE_BLOCK, NULL, "the Settings object must be named default");
+        return;
+    }
+    json_t *spec = kube_keep(kube, json_deep_copy(value_at(source.object, "spec")));
+    if (!json_is_object(spec)) {
+        kube_report(&source, KUBE_BLOCK, NULL, "spec must be a mapping");
+    }
+    kube_set(graph_publish(kube->graph, KUBE_SETTINGS_KEY), "object",
+             source.blocked ? json_null() : json_incref(spec));
+    if (source.blocked) {
+        return;
+    }
+    const json_t *result = graph_value(kube->graph, RESULT_KEY);
+    if (!text_at_is(result, "hash", spec_hash(kube, spec))) {
+        kube_set(kube_status_fact(&source), "pending", json_true());
+    } else if (value_at(result, "refusal") != NULL) {
+        kube_report(&source, KUBE_BLOCK, NULL, "%s", text_at(result, "refusal"));
+    }
+}
+
+void kube_settings_task(struct kube *kube, const char *key)
+{
+    json_t *wanted = kube_merged_facts(kube, key);
+    if (kube->sink->settings != NULL) {
+        kube->sink->settings(kube->sink->arg, wanted);
+    }
+}
+
+void kube_model_settings_written(struct kube *kube, const json_t *spec, const char *refusal)
+{
+    json_t *result = json_pack("{ss ss*}", "hash", spec_hash(kube, spec), "refusal", refusal);
+    graph_put(kube->graph, RESULT_KEY, kube_keep(kube, result));
+    graph_release(kube->graph);
+}
+
+void kube_cluster_status(const struct report *report, json_t *status)
+{
+    void *problem = json_object_iter(value_at(report->facts, "problems"));
+    if (problem != NULL) {
+        kube_fault(report->facts, "Accepted", text_of(json_object_iter_value(problem)),
+                   json_object_iter_key(problem));
+    }
+    if (value_at(report->facts, "pending") == NULL) {
+        kube_set_conditions(report, status, report->old, report->facts, "Accepted");
+    }
+}

@@ -1,0 +1,112 @@
+"""The cluster-wide kinds of skein.dev: Settings, Shard, NamespaceLimits and AddressList."""
+
+import pytest
+
+from fault_proxy import FaultProxy
+from gateways import open_site
+from objects import ingress, make
+from support.wait import until
+
+
+@pytest.fixture(scope="module", name="shared")
+def fixture_shared(kube, pods, tmp_path_factory):
+    yield from open_site(kube, pods, tmp_path_factory.mktemp("tier"), "wide", "--http3")
+
+
+@pytest.fixture(name="site")
+def fixture_site(shared):
+    shared.apply(ingress(shared.ns, "web", "web.test", "p0"))
+    yield shared
+    shared.clear()
+
+
+def put(site, kind, name, **spec):
+    return site.apply(make(kind, None, name, spec=spec))
+
+
+def stored(site, plural, name):
+    return next((item for item in site.tier[0].api.list(plural) if item["metadata"]["name"] == name), None)
+
+
+def restart(site, *flags):
+    """Restarts the controller, with further flags for this run only."""
+    controller = site.tier.controller
+    controller.stop()
+    usual, controller.flags = controller.flags, (*controller.flags, *flags)
+    controller.start().wait_synced()
+    controller.flags = usual
+
+
+def test_settings_keep_hand_written_fields_and_the_last_good_version(site):
+    api, tracing = site.tier[0].api, {"url": "http://127.0.0.1:9/v1/traces", "percent": 0}
+    api.write("PATCH", "/v1/settings/default", {"spec": {"tls": {"profile": "Modern"}}})
+    item = put(site, "Settings", "default", denyFrom=["list:kube-system/blocked"], timeouts={"client": "60s"},
+               tracing={**tracing, "headers": "Key: secret"})
+    site.wait(item, Accepted="False Invalid")
+    site.wait(put(site, "AddressList", "blocked", networks=["127.0.0.0/8"]), Accepted=True)
+    site.wait(item, Accepted=True)
+    site.expect({"web.test/": 403})
+    good = stored(site, "settings", "default")
+    assert good["spec"]["tls"] == {"profile": "Modern", "http3": True}
+    restart(site)
+    assert stored(site, "settings", "default")["metadata"] == good["metadata"]
+
+    status = site.wait(put(site, "Settings", "default", denyFrm=[]), Accepted="False Invalid")
+    assert "denyFrm" in status["conditions"][0]["message"]
+    restart(site)
+    api.write("PATCH", "/v1/settings/default", {"spec": {"tls": {"http3": None}}})
+    until(lambda: stored(site, "settings", "default")["spec"] == good["spec"], "the flag still applies", 60)
+
+    site.wait(put(site, "Settings", "default", tls={"http3": False}), Accepted=True)
+    assert stored(site, "settings", "default")["spec"] == {"tls": {"profile": "Modern", "http3": False}}
+    site.wait(put(site, "Settings", "second", mergeSlashes=True), Accepted="False Invalid")
+    site.delete(item)
+    until(lambda: stored(site, "settings", "default")["spec"] == {"tls": good["spec"]["tls"]}, "the fields go", 60)
+
+
+def test_a_shard_selects_routes(site):
+    site.expect({"web.test/": "p0"})
+    shard = put(site, "Shard", "gold", routeSelector="plan=gold")
+    site.wait(shard, Accepted=True)
+    site.expect({"web.test/": 404})
+    site.wait(put(site, "Shard", "gold", routeSelector="plan in ("), Accepted="False Invalid")
+    restart(site)
+    assert stored(site, "shards", "gold")["spec"] == {"routeSelector": "plan=gold"}
+    site.delete(shard)
+    site.expect({"web.test/": "p0"})
+
+
+def test_hand_written_objects_stay(site):
+    for kind, plural, name in (("Shard", "shards", "own"), ("NamespaceLimits", "namespaces", "own")):
+        site.tier[0].api.write("PUT", f"/v1/{plural}/{name}", {"spec": {"description": "by hand"}}, expect=201)
+        item = put(site, kind, name, description="from Kubernetes")
+        site.wait(item, Accepted="False NameConflict")
+        assert stored(site, plural, name)["spec"] == {"description": "by hand"}
+        site.tier[0].api.write("DELETE", f"/v1/{plural}/{name}")
+        site.wait(item, Accepted=True)
+
+
+def test_limits_apply_and_stay_while_their_kinds_are_unreadable(site):
+    networks = [f"10.{number // 250}.{number % 250}.1" for number in range(1500)]
+    items = [put(site, "NamespaceLimits", site.ns, quota={"hosts": 1}), put(site, "Shard", "all"),
+             put(site, "AddressList", "large", networks=networks), put(site, "Settings", "default", mergeSlashes=True)]
+    for item in items:
+        site.wait(item, Accepted=True)
+    site.expect({"web.test/": "p0"})
+    site.apply(ingress(site.ns, "more", "more.test", "p1"))
+    until(lambda: any("quota" in event["message"] for event in site.kube.list("Event", site.ns)), "an Event", 60)
+
+    def versions():
+        return [stored(site, *key)["metadata"]["resourceVersion"] for key in (
+            ("namespaces", site.ns), ("shards", "all"), ("addresslists", "large"), ("settings", "default"))]
+
+    before = versions()
+    with FaultProxy(site.kube) as proxy:
+        proxy.fault = lambda exchange: "skein.dev/v1alpha1/" in exchange.path and exchange.reply(403)
+        restart(site, "--kubeconfig", proxy.kubeconfig)
+        assert versions() == before and site.tier.controller.metric("held_objects") == 3
+        restart(site)
+        proxy.shutdown()
+    assert versions() == before and site.tier.controller.metric("object_writes_total") == 0
+    site.delete(items[0])
+    site.expect({"more.test/": "p1"})

@@ -1,0 +1,113 @@
+"""The keys of the ingress-nginx ConfigMap that describe load balancers. The test's own address is the balancer's."""
+
+import json
+import socket
+
+import pytest
+
+from gateways import open_site, rule
+from objects import make, nginx
+from support.wait import SLOW, until
+
+INSIDE, OUTSIDE = "127.9.9.9", "203.0.113.9"
+FORWARDED = {"use-forwarded-headers": "true", "proxy-real-ip-cidr": "127.0.0.1/24, 192.0.2.0/24"}
+
+
+@pytest.fixture(scope="module", name="shared")
+def fixture_shared(kube, pods, tmp_path_factory):
+    yield from open_site(kube, pods, tmp_path_factory.mktemp("tier"), "front", "--configmap=front/nginx")
+
+
+@pytest.fixture(name="site")
+def fixture_site(shared):
+    shared.apply(nginx(shared, "allow", {"whitelist-source-range": "127.0.0.0/8"}), nginx(shared, "open", {}),
+                 nginx(shared, "deny", {"denylist-source-range": OUTSIDE}))
+    yield shared
+    configure(shared, {})
+    until(lambda: trusted(shared) is None, "the controller removes its trusted proxies", 60)
+    shared.clear()
+
+
+def configure(site, data):
+    site.apply(make("ConfigMap", site.ns, "nginx", data=data))
+
+
+def trusted(site):
+    return next((item["spec"].get("trustedProxies") for item in site.tier[0].api.list("settings")), None)
+
+
+def expect(site, table, client, header="X-Forwarded-For"):
+    site.expect(table, **{header: client})
+
+
+def test_address_lists_and_redirects_see_the_client(site):
+    configure(site, FORWARDED)
+    site.apply(nginx(site, "secure", {"force-ssl-redirect": "true"}))
+    expect(site, {"allow/": 403, "deny/": 403, "open/": "p0"}, f"{INSIDE}, {OUTSIDE}, 192.0.2.1")
+    expect(site, {"allow/": "p0", "deny/": "p0"}, f"{OUTSIDE}, {INSIDE}")
+    expect(site, {"secure/": "p0"}, "https", "X-Forwarded-Proto")
+    expect(site, {"secure/": 308}, "http", "X-Forwarded-Proto")
+    assert trusted(site) == ["127.0.0.0/24", "192.0.2.0/24"]
+    seen = site.get("open/", **{"X-Forwarded-For": OUTSIDE, "X-Forwarded-Proto": "https"}).json()["headers"]
+    assert [seen[name] for name in ("x-real-ip", "x-forwarded-proto", "x-forwarded-port")] == [OUTSIDE, "https", "443"]
+
+    configure(site, {**FORWARDED, "proxy-real-ip-cidr": "192.0.2.0/24"})
+    expect(site, {"allow/": "p0", "deny/": "p0"}, OUTSIDE)
+    expect(site, {"secure/": 308}, "https", "X-Forwarded-Proto")
+
+
+def test_another_header_without_trust_in_the_scheme(site):
+    configure(site, {"enable-real-ip": "true", "forwarded-for-header": "CF-Connecting-IP"})
+    expect(site, {"allow/": 403, "deny/": 403}, OUTSIDE, "CF-Connecting-IP")
+    expect(site, {"allow/": "p0"}, OUTSIDE)
+    assert trusted(site) is None
+
+
+def test_trust_in_everyone_does_not_reach_other_routes(site):
+    configure(site, {**FORWARDED, "proxy-real-ip-cidr": "0.0.0.0/0"})
+    site.gateway()
+    site.route(rule("p1"), hosts=["gateway"])
+    expect(site, {"allow/": "p0", "gateway/": "p1"}, f"{INSIDE}, {OUTSIDE}")
+    assert "10.0.0.0/8" in until(lambda: trusted(site), "Settings has trusted proxies", 60)
+    assert "0.0.0.0/0" not in trusted(site)
+
+
+def test_hand_written_proxies_stay_and_replace_the_default(site):
+    api = site.tier[0].api
+    configure(site, {"use-forwarded-headers": "true"})
+    expect(site, {"allow/": 403}, f"{INSIDE}, {OUTSIDE}")
+    api.write("PUT", "/v1/settings/default", {"spec": {"trustedProxies": ["192.0.2.0/24"]}}, expect=(200, 201))
+    expect(site, {"allow/": "p0"}, OUTSIDE)
+    site.tier.controller.wait_synced()
+    assert trusted(site) == ["192.0.2.0/24"]
+    api.write("PUT", "/v1/settings/default", {"spec": {}})
+
+
+@pytest.mark.parametrize("data", [{"proxy-real-ip-cidr": "balancer"}, {"forwarded-for-header": "a b"}])
+def test_an_invalid_key_closes_only_what_tests_addresses(site, data):
+    configure(site, FORWARDED)
+    before = until(lambda: trusted(site), "Settings has trusted proxies", 60)
+    configure(site, {**FORWARDED, **data})
+    expect(site, {"allow/": 403, "deny/": 403, "open/": "p0"}, INSIDE)
+    site.tier.controller.wait_synced()
+    assert trusted(site) == before
+
+
+def test_the_proxy_protocol_needs_nodes_that_read_it(site):
+    node = site.tier[0]
+
+    def restart(*flags):
+        node.stop()
+        node.start([], ["--listen.https", f"127.0.0.1:{node.https_port}", *flags]).wait_ready()
+
+    def status(client):
+        with socket.create_connection(("127.0.0.1", node.http_port), 20 * SLOW) as sock:
+            sock.sendall(f"PROXY TCP4 {client} 192.0.2.1 5000 80\r\nGET / HTTP/1.1\r\nHost: allow\r\n\r\n".encode())
+            return int(sock.recv(12).split()[1])
+
+    configure(site, {"use-proxy-protocol": "true"})
+    site.expect({"allow/": 403, "deny/": 403, "open/": "p0"})
+    until(lambda: "listen.proxyProtocol.trusted" in json.dumps(site.kube.list("Event", site.ns)), "an Event", 60)
+    restart("--listen.proxyProtocol.trusted=127.0.0.0/8")
+    until(lambda: (status(INSIDE), status(OUTSIDE)) == (200, 403), "the allow list sees the client", 60)
+    restart()
