@@ -122,8 +122,10 @@ static json_t *as_shown(const struct kind *kind, json_t *document)
     const struct kind *found;
     struct object_message *message = object_from_json(document, kind, &found, &faults);
     faults_deinit(&faults);
-    json_t *shown = message != NULL ? object_to_json(kind, &message->base) : json_incref(document);
+    json_t *shown =
+        message != NULL ? object_to_json(kind, &message->base) : json_deep_copy(document);
     message_free(message != NULL ? &message->base : NULL);
+    json_object_del(value_at(shown, "spec"), "packed"); /* of an AddressList, which has a digest */
     return shown;
 }
 

@@ -209,7 +209,8 @@ def test_a_node_group_serves_its_shard_with_the_public_ports(kube, make_ns, ns, 
     system = make_ns(**{"pod-security.kubernetes.io/warn": "restricted"})
     values = {
         "dualStack": True, "ports": {"http": 8080, "https": 8443}, "service": {"nodePorts": {"https": 30443}},
-        "node": {"replicas": 1, "podLabels": {"team": "edge", "app.kubernetes.io/component": "mine"},
+        "node": {"replicas": 1, "settings": {"node.joinWait": "1s", "node.workers": 1, "cluster.ownerJoin": "1s"},
+                 "podLabels": {"team": "edge", "app.kubernetes.io/component": "mine"},
                  "topologySpreadConstraints": [
                      {"maxSkew": 1, "topologyKey": "zone", "whenUnsatisfiable": "DoNotSchedule"}],
                  "extraVolumes": [{"name": "logs", "emptyDir": {}}],

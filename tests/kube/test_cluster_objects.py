@@ -40,9 +40,12 @@ def restart(site, *flags):
 def test_settings_keep_hand_written_fields_and_the_last_good_version(site):
     api, tracing = site.tier[0].api, {"url": "http://127.0.0.1:9/v1/traces", "percent": 0}
     api.write("PATCH", "/v1/settings/default", {"spec": {"tls": {"profile": "Modern"}}})
-    item = put(site, "Settings", "default", denyFrom=["list:kube-system/blocked"], timeouts={"client": "60s"},
-               tracing={**tracing, "headers": "Key: secret"})
-    site.wait(item, Accepted="False Invalid")
+    reference = {"secretKeyRef": {"namespace": site.other, "name": "traces", "key": "headers"}}
+    item = put(site, "Settings", "default", denyFrom=["list:blocked"], timeouts={"client": "60s"},
+               tracing={**tracing, "headers": reference})
+    assert "Secret traces" in site.wait(item, Accepted="False Invalid")["conditions"][0]["message"]
+    site.apply(make("Secret", site.other, "traces", stringData={"headers": "Key: secret"}))
+    until(lambda: "kube-system/blocked" in site.status(item)["conditions"][0]["message"], "the list is missed", 60)
     site.wait(put(site, "AddressList", "blocked", networks=["127.0.0.0/8"]), Accepted=True)
     site.wait(item, Accepted=True)
     site.expect({"web.test/": 403})

@@ -178,6 +178,9 @@ static json_t *trim(struct kube *kube, const char *kind, const json_t *object)
                         "metadata.labels metadata.annotations spec status.addresses");
     (void)json_object_del(value_at(copy, "metadata.annotations"),
                           "kubectl.kubernetes.io/last-applied-configuration");
+    if (kube_is_cluster_kind(kind)) { /* Skein reads these specs with their types */
+        kube_set(copy, "spec", json_incref(value_at(object, "spec")));
+    }
     kube_set_text(copy, "metadata.creationTimestamp",
                   text_at(object, "metadata.created")); /* Shard */
     return copy;
