@@ -426,7 +426,8 @@ class Definitions:
 
     def field(self, field: Field, path: str) -> Json:
         text = re.sub(r"\[([^]]+)\]\([^)]+\)", r"\1 (in the manual)", field.text)
-        if field.name == "backend" and path.startswith("spec.route."):
+        is_in_policy = path.startswith(("spec.route.", "spec.backend."))
+        if is_in_policy and field.name == "backend":
             is_waf = path == "spec.route.waf.backend"
             text = text.replace("Backend", "Service").replace("Required.", "Default: the controller's." * is_waf)
             return record(text.strip(), {
@@ -434,14 +435,16 @@ class Definitions:
                 "namespace": typed("string", "Another namespace needs a ReferenceGrant. Default: the Policy's."),
                 "port": {"description": "The name or number of the Service's port. Default: its first port.",
                          "x-kubernetes-int-or-string": True}}, "name")
-        if field.type == "string" and (field in self.secrets or "PEM" in text):
+        if is_in_policy and field.type == "string" and (field in self.secrets or "PEM" in text):
             reference = record("The key of a Secret that holds the value.", {
                 "name": typed("string", "The name of the Secret."),
-                "namespace": typed("string", "A Policy needs a ReferenceGrant for another namespace than its own."),
+                "namespace": typed("string", "Another namespace needs a ReferenceGrant. Default: the Policy's."),
                 "key": typed("string", "The key in the Secret's data.")}, "name key")
             text = re.sub(r" Default: the stored [^.]*\.", "", text)
             return {"description": f"{text} Give text, or `secretKeyRef`.", **KEEP_UNKNOWN,
                     "properties": {"secretKeyRef": reference}}
+        if path == "spec.backend.tls.clientCertificate":
+            text = text.replace("A Certificate", "The name of a Secret with a certificate and key")
         if field.type == "Pair":
             return typed("object", text, additionalProperties={"type": "string"})
         value = self.value(field, path)

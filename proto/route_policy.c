@@ -312,7 +312,8 @@ struct merge {
     struct effective_route *result;
     const char *source; /* the id of the Policy */
     json_t *sources;    /* may be NULL */
-    bool overrides;     /* the Policy takes precedence, and its lists have been added already */
+    bool overrides;     /* the Policy takes precedence */
+    bool has_lists;     /* its lists have been added already */
     bool has_backends;
 };
 
@@ -402,7 +403,8 @@ static ProtobufCMessage *merge_message(const struct merge *merge, const Protobuf
             join_lists(merge, merged, rule == MERGE_APPEND ? own : inherited,
                        rule == MERGE_APPEND ? inherited : own, field);
             note_source(merge, path);
-        } else if (rule == MERGE_PREPEND) { /* the Policy's edits run once more, as the last ones */
+        } else if (rule == MERGE_PREPEND || (adds_up && !merge->has_lists)) {
+            /* The Policy's edits run as the last ones, even if they have run before. */
             join_lists(merge, merged, own, inherited, field);
         }
     }
@@ -475,9 +477,20 @@ struct effective_route *effective_route_new(const struct object_message *route,
 struct effective_route *effective_route_enforce(const struct effective_route *effective,
                                                 const struct route_policy *policy)
 {
-    struct merge merge = {.result = begin_route(&effective->message), .overrides = true};
+    struct merge merge = {
+        .result = begin_route(&effective->message), .overrides = true, .has_lists = true};
     merge_policy(&merge, policy);
     return merge.result;
+}
+
+json_t *spec_with_fields(const ProtobufCMessage *spec, const ProtobufCMessage *fields)
+{
+    struct merge merge = {.result = mem_new(sizeof(struct effective_route)), .overrides = true};
+    merge.has_backends = spec->descriptor == &skein__route_spec__descriptor &&
+                         ((const Skein__RouteSpec *)(const void *)spec)->n_to != 0;
+    json_t *json = message_to_json(merge_message(&merge, spec, fields, ""));
+    effective_route_free(merge.result);
+    return json;
 }
 
 void effective_route_free(struct effective_route *effective)

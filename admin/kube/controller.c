@@ -28,7 +28,7 @@ struct controller {
     struct probes *probes;
     bool leads, has_shards;
     bool is_active; /* it leads, and has compared every object in this session with a node */
-    uint64_t maintain_ms, clean_ms;
+    uint64_t maintain_ms, clean_ms, retry_ms;
     uint64_t progress_ms;    /* when on_progress is due; 0 outside a translation */
     size_t rejected_sources; /* as of the last translation */
 };
@@ -137,6 +137,10 @@ static void report(struct controller *self, uint64_t now)
 
 static void begin_round(struct controller *self)
 {
+    if (self->retry_ms != self->ledger.retry_ms) { /* the ledger has begun its own retries */
+        self->retry_ms = self->ledger.retry_ms;
+        kube_model_retry_policies(self->model);
+    }
     translate(self);
     uint64_t now = time_mono_ms();
     bool writes = may_write(self), takes_over = writes && !self->is_active;

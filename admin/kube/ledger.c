@@ -474,6 +474,7 @@ void ledger_observe(struct ledger *ledger, json_t *object, bool exists, uint64_t
         entry->order = route_order_of(value_at(object, "spec"));
     }
     entry->inputs = (uint32_t)strtoul(text_of(inputs), NULL, 16);
+    ledger->seen_inputs |= entry->is_foreign ? 0 : entry->inputs;
     entry->observed = exists ? digest_object(kind, object) : 0;
     entry->settle_ms = now + SETTLE_MS;
     entry->endpoint_count = 0;
@@ -502,7 +503,9 @@ void ledger_forget_observations(struct ledger *ledger)
 static bool is_held(const struct ledger *ledger, const struct entry *entry)
 {
     if (entry->document != NULL) {
-        return entry_is_route(entry) && (entry->inputs & ledger->inputs.unreadable_policies) != 0;
+        /* A Policy may also protect a route that is new. */
+        uint32_t inputs = entry->inputs | (ledger->seen_inputs & sources_kind_bit("Policy"));
+        return entry_is_route(entry) && (inputs & ledger->inputs.unreadable_policies) != 0;
     }
     return (entry->inputs & ledger->inputs.unreadable) != 0 &&
            !(entry_is_route(entry) && entry->was_desired);

@@ -131,7 +131,8 @@ struct ledger {
     uint64_t retry_ms;     /* when refused documents are sent again */
     uint64_t desired_count;
     uint64_t problem_count, held_count; /* as of ledger_maintain */
-    uint32_t held_kinds;                /* inputs.unreadable as of ledger_publish_held_hosts */
+    uint32_t seen_inputs; /* the kinds that the writer of any stored object could read */
+    uint32_t held_kinds;  /* inputs.unreadable as of ledger_publish_held_hosts */
     bool held_hosts_changed;
     bool needs_maintenance; /* writes that wait for a changed object belong in the next plan */
 };

@@ -51,6 +51,7 @@ static const struct resource {
     {"BackendTLSPolicy", GATEWAY, "backendtlspolicies", POLICY, 500, {"v1", "v1alpha3"}},
     {"ListenerSet", GATEWAY, "listenersets", OPTIONAL, 500, {"v1"}},
     {"UDPRoute", GATEWAY, "udproutes", OPTIONAL, 500, {"v1", "v1alpha2"}},
+    {"Policy", "/apis/skein.dev", "policies", POLICY, 500, {"v1alpha1"}},
 };
 
 static const char SECRET_FILTER[] = "&fieldSelector=type!%3Dhelm.sh/release.v1,"
@@ -360,12 +361,18 @@ static void on_page(struct sources *sources, struct source *source, const json_t
         }
     }
     const json_t *items = value_at(page, "items");
+    const char *group = strrchr(source->resource->group + 1, '/');
+    json_t *version =
+        json_sprintf("%s%s%s", group != NULL ? group + 1 : "", group != NULL ? "/" : "",
+                     source->resource->versions[source->version]);
     for (size_t i = 0; i < json_array_size(items); i++) {
         if (addresses != NULL) {
             addresses_see_service(addresses, &addresses->listed, json_array_get(items, i), true);
         }
+        json_object_set(json_array_get(items, i), "apiVersion", version); /* items may lack it */
         kube_model_put(sources->model, kind, json_array_get(items, i));
     }
+    json_decref(version);
     source->served_version = source->version;
     source->attempts = 0;
     set_next_page(&source->next_page, text_at(page, "metadata.continue"));

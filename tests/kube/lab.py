@@ -16,9 +16,11 @@ import ssl
 import subprocess
 import threading
 
+import yaml
+
 from support import client, process_logs
 from support.api import Api
-from support.cluster import BIN, Cluster
+from support.cluster import BIN, TOP, Cluster
 from support.pki import Pki
 from support.ports import free_port
 from support.wait import SLOW, Hopeless, until
@@ -31,8 +33,11 @@ RBAC = "rbac.authorization.k8s.io/v1"
 CUSTOM = {"Route": "route.openshift.io/v1", **dict.fromkeys(
     ("GatewayClass Gateway ListenerSet HTTPRoute GRPCRoute TLSRoute TCPRoute UDPRoute ReferenceGrant "
      "BackendTLSPolicy").split(), GATEWAY)}
+OWN_CRDS = {item["spec"]["names"]["kind"]: item for item in (
+    yaml.load(path.read_text(), yaml.CSafeLoader) for path in pathlib.Path(TOP, "deploy/helm/skein/crds").iterdir())}
 VERSIONS = {
     **CUSTOM,
+    **dict.fromkeys(OWN_CRDS, "skein.dev/v1alpha1"),
     **dict.fromkeys(["Role", "RoleBinding", "ClusterRole", "ClusterRoleBinding"], RBAC),
     **dict.fromkeys(["Ingress", "IngressClass", "NetworkPolicy"], "networking.k8s.io/v1"),
     **dict.fromkeys(["Deployment", "DaemonSet", "StatefulSet"], "apps/v1"),
@@ -62,6 +67,8 @@ def unavailable(programs=("etcd", "kube-apiserver", "helm")):
 
 
 def plural(kind):
+    if kind in OWN_CRDS:
+        return OWN_CRDS[kind]["spec"]["names"]["plural"]
     name = kind.lower()
     return name + "es" if name.endswith("s") else name[:-1] + "ies" if name.endswith("cy") else name + "s"
 
@@ -114,7 +121,7 @@ class Kube:
         until(lambda: client.request(self.etcd_port, "GET", "/health").status == 200,
               "etcd is ready", 120)
         self.start_server()
-        self.apply(*map(crd, CUSTOM))
+        self.apply(*map(crd, CUSTOM), *OWN_CRDS.values())
         if folder := os.environ.get("SKEIN_KUBE_CRDS"):  # upstream definitions instead of the minimal ones
             subprocess.run([program("kubectl"), "--kubeconfig", self.kubeconfig(), "--cache-dir", self.folder, "apply",
                             "--server-side", "--force-conflicts", "-f", folder], check=True)
@@ -122,7 +129,7 @@ class Kube:
 
     def wait_served(self):
         """/readyz does not wait for the storage of custom kinds or for the allocator of Service addresses."""
-        for kind in CUSTOM:
+        for kind in (*CUSTOM, *OWN_CRDS):
             until(lambda: self.call("GET", self.path(kind)), f"{kind} is served", 60)
         probe = {"metadata": {"name": "probe"}, "spec": {"ports": [{"port": 80}]}}
         until(lambda: self.call("POST", self.path("Service", None, "default"), probe, expect=(201, 409)),

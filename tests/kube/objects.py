@@ -53,6 +53,12 @@ def ingress(namespace, name, host, to="web", class_name="skein", annotations=Non
                 spec={"ingressClassName": class_name, "rules": [{"host": host, "http": {"paths": [path]}}], **spec})
 
 
+def policy(namespace, name, *targets, **spec):
+    """Each target is KIND/NAME or KIND/NAME/SECTION."""
+    refs = [dict(zip(("kind", "name", "sectionName"), target.split("/"))) for target in targets]
+    return make("Policy", namespace, name, spec={"targetRefs": refs, **spec})
+
+
 def classes():
     """The IngressClass and the GatewayClass named `skein`."""
     return [make("IngressClass", None, "skein", spec={"controller": "skein.dev/ingress"}),

@@ -10,7 +10,7 @@ import ssl
 import pytest
 
 from gateways import ALL, https, listener, open_site, rule
-from objects import ingress, make, route, tls_secret
+from objects import ingress, make, policy, route, tls_secret
 from support.ports import free_port
 from support.wait import SLOW, until
 
@@ -33,6 +33,15 @@ ANNOTATIONS = [
     {"permanent-redirect": "https://elsewhere.test"}, {"auth-tls-secret": "NAMESPACE/pair"},
     {"server-alias": "route.tls.test,ingress.tls.test,x.routes.test"}, {"from-to-www-redirect": "true"},
     {"default-backend": "p3", "custom-http-errors": "404"},
+]
+POLICIES = [
+    {"route": {"allowFrom": ["192.0.2.0/24"], "hsts": {"maxAge": "1h"}}}, {"route": {"alowFrom": []}},
+    {"route": {"host": "route.tls.test", "priority": 1000}}, {"route": {"aliases": ["ingress.tls.test"]}},
+    {"route": {"tls": {"clientAuth": {"policy": "Required", "ca": {"secretKeyRef": {"name": "pair", "key": "ca.crt"}}}}}},
+    {"route": {"tls": {"profile": "Old", "http2": False}}}, {"route": {"tls": {"certificate": "pair"}}},
+    {"route": {"auth": {"basic": {"users": {"secretKeyRef": {"name": "missing", "key": "auth"}}}}}},
+    {"route": {"denyFrom": ["list:missing"]}}, {"backend": {"tls": {"verify": "Skip"}}},
+    {"route": {"rateLimits": [{"requests": 1, "window": "1h", "key": "Route", "group": "all"}]}},
 ]
 
 
@@ -159,13 +168,21 @@ def random_objects(site, rng, name, merges_ingresses):
                                                           if host or passthrough else {})})]
 
 
+def random_policies(site, rng, items):
+    """Policies for B's objects, which also name A's."""
+    names = [f"{item['kind']}/{item['metadata']['name']}" for item in items if item["kind"] != "TLSRoute"]
+    return [policy(site.other, f"p{number}", name, "Gateway/edge", "Ingress/web", **rng.choice(POLICIES))
+            for number, name in enumerate(rng.sample(names, len(names) // 2))]
+
+
 def settle(site, items, number):
     """Waits until the node serves what follows from the objects."""
     for item in items:
         if item["kind"] != "Ingress":
             until(lambda: any(entry.get("conditions") and entry["conditions"][0].get("reason") != "Pending"
                               for status in [site.status(item)]
-                              for entry in status.get("parents") or status.get("ingress") or [status]),
+                              for entry in status.get("parents") or status.get("ancestors") or status.get("ingress")
+                              or [status]),
                   f"{item['kind']} {item['metadata']['name']} has a status", 60)
     site.apply(nginx(site.ns, "marker", "marker.example", "p0", f"/{number}/"))
     site.expect({f"marker.example/{number}/": "p0"})
@@ -178,6 +195,7 @@ def check_property(site, seeds, merges_ingresses):
     for seed in seeds:
         rng = random.Random(seed)
         items = [item for number in range(12) for item in random_objects(site, rng, f"b{number}", merges_ingresses)]
+        items = random_policies(site, rng, items) + items
         for item in items:
             site.apply(item)
         settle(site, items, seed)

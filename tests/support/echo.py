@@ -10,13 +10,13 @@ class Echo:
     """One thread per connection. Answers by path: `answers[path]` is a whole response in bytes, or a
     function of the request that gives one; anything else gets a small 200."""
 
-    def __init__(self):
+    def __init__(self, host="127.0.0.1"):
         self.requests = []
         self.answers = {}
         self.lock = threading.Lock()
-        self._socket = socket.create_server(("127.0.0.1", free_port()), backlog=256)
+        self._socket = socket.create_server((host, free_port()), backlog=256)
         self.port = self._socket.getsockname()[1]
-        self.address = f"127.0.0.1:{self.port}"
+        self.address = f"{host}:{self.port}"
         self._thread = threading.Thread(target=self._accept, daemon=True)
         self._thread.start()
 

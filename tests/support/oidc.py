@@ -29,9 +29,9 @@ def query_of(url: str) -> dict[str, str]:
 class MockProvider(Echo):
     """Checks PKCE and rotates refresh tokens. `claims` and `fields` override those of its token responses."""
 
-    def __init__(self, tls: ssl.SSLContext | None = None) -> None:
+    def __init__(self, tls: ssl.SSLContext | None = None, host: str = "127.0.0.1") -> None:
         self.tls = tls
-        super().__init__()
+        super().__init__(host)
         self.issuer = f"{'https' if tls else 'http'}://{self.address}"
         self.codes: dict[str, dict[str, str]] = {}
         self.refresh_tokens: set[str] = set()

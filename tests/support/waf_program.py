@@ -65,9 +65,9 @@ def descendants(pid):
 
 
 class SkeinWaf:
-    def __init__(self, folder, *args):
+    def __init__(self, folder, *args, host="127.0.0.1"):
         self.port = free_port()
-        self.address, self.log_file = f"127.0.0.1:{self.port}", Path(folder, f"waf-{self.port}.log")
+        self.address, self.log_file = f"{host}:{self.port}", Path(folder, f"waf-{self.port}.log")
         with open(self.log_file, "wb") as log:
             self.process = subprocess.Popen([SKEIN_WAF, "--listen", self.address, "--log-format=json", *map(str, args)],
                                             stdin=subprocess.DEVNULL, stdout=log, stderr=log)

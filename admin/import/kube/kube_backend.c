@@ -1,7 +1,7 @@
 /*
  * Backends from Services and EndpointSlices.
  */
-#include "admin/import/kube/kube_internal.h"
+#include "admin/import/kube/kube_policy.h"
 
 #include "admin/import/kube/kube_model.h"
 #include "node/base/addr.h"
@@ -270,7 +270,9 @@ const char *kube_backend(struct source *source, const char *namespace_,
         kube_check_service(source,
                            kube_find(source->kube, "Service", service->namespace_, service->name));
     }
-    if (source->blocked) {
+    struct source scope = *source; /* a Policy closes only the routes that use this Service */
+    options = kube_backend_with_policies(&scope, namespace_, service, options);
+    if (scope.blocked) {
         return "";
     }
     json_t *request =

@@ -38,15 +38,20 @@ bool kube_is_certificate(const char *pem)
     return tls_ca_check(pem, &err) == RC_OK;
 }
 
-bool kube_is_key_pair(struct kube *kube, const json_t *secret)
+static bool is_pair(const char *chain, const char *key)
 {
-    struct tls_cert_source pair = {.chain = kube_secret_value(kube, secret, "tls.crt"),
-                                   .key = kube_secret_value(kube, secret, "tls.key")};
+    struct tls_cert_source pair = {.chain = chain, .key = key};
     struct err_info err = {0};
     struct tls_cert *certificate = NULL;
     bool valid = tls_cert_read(&pair, 1, &certificate, &err) == RC_OK;
     tls_cert_unref(certificate);
     return valid;
+}
+
+bool kube_is_key_pair(struct kube *kube, const json_t *secret)
+{
+    return is_pair(kube_secret_value(kube, secret, "tls.crt"),
+                   kube_secret_value(kube, secret, "tls.key"));
 }
 
 /* NULL if the holder lacks the certificate or the key. */
@@ -159,6 +164,11 @@ static const char *request_certificate(struct source *source, const char *namesp
     const char *name = kube_stable_name(
         kube, stem, use == USE_AS_CLIENT ? kube_printf(kube, "client %s", holder) : holder);
     if (!kube_validate(source, kube_document(kube, "Certificate", namespace_, name, spec))) {
+        return "";
+    }
+    /* The OpenShift router drops such a Route. An Ingress is served with the default certificate.
+     */
+    if (text_is(source->kind, "Route") && !is_pair(text_at(spec, "chain"), text_at(spec, "key"))) {
         return "";
     }
     const char *key = kube_printf(kube, "certificate %s/%s", namespace_, name);

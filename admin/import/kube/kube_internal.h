@@ -43,7 +43,10 @@ struct source {
     json_t *policy;        /* what the survey found; each translator has its own form */
     json_t *settings;      /* of an Ingress: those of the ConfigMap of ingress-nginx, or NULL */
     json_t *inherited;     /* the annotations that those settings give it */
-    size_t order;          /* position in the input */
+    json_t *listeners;     /* that serve those rules: listener id -> Gateway id */
+    json_t *attachments; /* the Policies of the rule that is being translated; see kube_policy.c */
+    const char *policy_hash; /* of the Route that is being emitted, if it has Policies */
+    size_t order;            /* position in the input */
     enum kube_controller controller;
     bool is_controller_known; /* from its kind or class, and not just from its annotations */
     bool blocked;             /* its routes deny all clients */
@@ -265,8 +268,8 @@ void ingress_translate(struct source *source, json_t *host);
 void ingress_finish(struct source *source, json_t *host); /* default backends, after all paths */
 /* Fills source->policy, with "route" and "backend" as specs, from the annotations and defaults. */
 void nginx_read_policy(struct source *source);
-/* The entries of a Secret that look like password hashes, as those of an auth-map do. */
-json_t *ingress_password_hashes(struct kube *kube, const json_t *secret);
+/* Names the Backend of --waf-service or --waf-backend in `waf`, for a route in `home`. */
+void ingress_name_waf(struct source *source, const char *home, const json_t *at, json_t *waf);
 void nginx_auth_and_mirror(struct source *source, const json_t *host); /* adds to source->policy */
 #define NGINX_CONFIG_KEY "nginx config"
 bool nginx_needs_config_map(struct kube *kube, const json_t *map); /* with all of its data */

@@ -5,7 +5,10 @@
 
 #include "admin/import/kube/kube_internal.h"
 #include "admin/import/kube/kube_model.h"
+#include "admin/import/kube/kube_policy.h"
 #include "node/base/mem.h"
+
+enum { SECRET_VALUE_MAX = 64 * 1024 }; /* in base64 */
 
 static void slice_task(struct kube *kube, const char *id)
 {
@@ -38,6 +41,7 @@ static const struct graph_rule rules[] = {
     {NGINX_CONFIG_KEY, nginx_config_task},
     {"ReferenceGrant/", gateway_grant_task},
     {"BackendTLSPolicy/", gateway_policy_task},
+    {"Policy/", kube_policy_task},
     {"GatewayClass/", gateway_class_task},
     {"Gateway/", gateway_task},
     {"ListenerSet/", gateway_set_task},
@@ -112,7 +116,7 @@ static bool has_status(const char *kind)
 {
     return strstr(kind, "Route") != NULL || strstr(kind, "Gateway") != NULL ||
            text_is(kind, "Ingress") || text_is(kind, "ListenerSet") ||
-           text_is(kind, "BackendTLSPolicy");
+           strstr(kind, "Policy") != NULL;
 }
 
 /* Copies the values at the paths, which have spaces between them. */
@@ -134,8 +138,14 @@ static json_t *pick(struct kube *kube, const json_t *object, const char *paths)
 static json_t *pick_data(struct kube *kube, const char *kind, const json_t *object)
 {
     static const char *const keys[] = {"tls.crt", "tls.key", "ca.crt", "ca.crl", "auth"};
-    json_t *data = text_is(kind, "Secret") ? ingress_password_hashes(kube, object)
-                                           : kube_keep(kube, json_object());
+    json_t *data = kube_keep(kube, json_object()), *value;
+    const char *key;
+    json_object_foreach(text_is(kind, "Secret") ? value_at(object, "data") : NULL, key, value)
+    {
+        if (json_string_length(value) <= SECRET_VALUE_MAX) { /* a Policy may name it later */
+            (void)json_object_set(data, key, value);
+        }
+    }
     for (size_t i = 0; i < ARRAY_LEN(keys); i++) {
         (void)json_object_set(data, keys[i], json_object_get(value_at(object, "data"), keys[i]));
     }
@@ -188,6 +198,9 @@ static json_t *trim(struct kube *kube, const char *kind, const json_t *object)
 
 void kube_model_put(struct kube *kube, const char *kind, json_t *object)
 {
+    if (text_is(kind, "AddressList")) {
+        kube_model_retry_policies(kube);
+    }
     const char *id = object_id(kube, kind, object);
     graph_put(kube->graph, id, trim(kube, kind, object));
     if (has_status(kind)) {
@@ -263,7 +276,19 @@ void kube_model_reject(struct kube *kube, const char *group, const json_t *docum
         (void)json_object_del(records, id);
     }
     graph_put(kube->graph, key, json_object_size(records) > 0 ? records : NULL);
+    const json_t *hash =
+        json_object_get(value_at(document, "metadata.annotations"), KUBE_POLICY_ANNOTATION);
+    if (hash != NULL && kube_is_listed("Invalid " KUBE_UPGRADE_PENDING, text_or(reason, ""), "")) {
+        graph_put(kube->graph, kube_printf(kube, KUBE_POLICY_REFUSAL "%s", text_of(hash)),
+                  json_object_get(records, id));
+    }
     graph_release(kube->graph);
+}
+
+void kube_model_retry_policies(struct kube *kube)
+{
+    kube_model_list_begin(kube, "Refused");
+    kube_model_list_end(kube, "Refused");
 }
 
 void kube_model_update(struct kube *kube, const struct kube_sink *sink)

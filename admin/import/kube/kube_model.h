@@ -7,7 +7,7 @@
  *
  * Kinds: Route, Ingress, IngressClass, GatewayClass, Gateway, ListenerSet, HTTPRoute, GRPCRoute,
  * TLSRoute, TCPRoute, UDPRoute, ReferenceGrant, BackendTLSPolicy, Service, EndpointSlice, Secret,
- * ConfigMap, Namespace. Skein's own Shards are put in the same way, for their selectors and
+ * ConfigMap, Namespace, Policy. Skein's own Shards are put in the same way, for their selectors and
  * domains. The id of an object is "Kind/namespace/name", with an empty namespace for cluster-wide
  * kinds.
  */
@@ -112,6 +112,9 @@ void kube_model_set_held_hosts(struct kube *kube, const json_t *hosts);
  */
 void kube_model_reject(struct kube *kube, const char *group, const json_t *document,
                        const char *reason, const char *message);
+
+/* A refused Route that has Policies is replaced by a denial. This offers all of them again. */
+void kube_model_retry_policies(struct kube *kube);
 
 /* Recomputes what the calls above affect, and reports the differences. */
 void kube_model_update(struct kube *kube, const struct kube_sink *sink);

@@ -3,7 +3,7 @@
  */
 #include "admin/import/kube/gateway/gateway.h"
 #include "admin/import/kube/ingress/ingress.h"
-#include "admin/import/kube/kube_internal.h"
+#include "admin/import/kube/kube_policy.h"
 
 #include "node/base/mem.h"
 #include "proto/validate/validate.h"
@@ -234,8 +234,10 @@ void kube_emit_route(struct source *source, const json_t *at, json_t *host, json
             "Ingress %s has an access rule for the whole host %s that cannot be translated",
             text_at(tenant, "blocked"), text_at(host, "name"));
     }
-    bool denied = source->blocked || is_host_blocked ||
-                  !emit(source, at, host, spec, value_at(source->object, "metadata.labels"));
+    struct source scope = *source; /* a Policy may fail for only this Route */
+    json_t *effective = kube_route_with_policies(&scope, host, spec);
+    bool denied = scope.blocked || is_host_blocked ||
+                  !emit(&scope, at, host, effective, value_at(source->object, "metadata.labels"));
     if (!denied) {
         kube_set(kube_status_fact(source), "served", json_true());
         kube_set(tenant, "stays", value_at(spec, "respond") == NULL ? json_true() : NULL);

@@ -1,7 +1,7 @@
 /*
  * Source objects: their age, the Shards that select them, and the documents that they emit.
  */
-#include "admin/import/kube/kube_internal.h"
+#include "admin/import/kube/kube_policy.h"
 
 #include "node/base/mem.h"
 #include "proto/selector.h"
@@ -170,7 +170,12 @@ bool kube_emit(struct source *source, const json_t *at, json_t *document)
     if (!kube->live) {
         return import_emit(kube->import, kube_place(source, at), json_incref(document));
     }
-    kube_set(document, "metadata.annotations", json_pack("{ss}", "skein.dev/source", source->id));
+    kube_set(document, "metadata.annotations",
+             json_pack("{ss ss*}", "skein.dev/source", source->id, KUBE_POLICY_ANNOTATION,
+                       source->policy_hash));
+    /* A tenant chooses the provider's address, so the nodes must keep it away from their own. */
+    kube_set_text(document, "metadata.writtenBy",
+                  value_at(document, "spec.auth.oidc") != NULL ? "Tenant" : "");
     if (!kube_validate(source, document)) {
         return false;
     }

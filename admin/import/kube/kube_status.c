@@ -11,6 +11,7 @@
 #include "admin/import/kube/gateway/gateway.h"
 
 #include "admin/import/kube/kube_model.h"
+#include "admin/import/kube/kube_policy.h"
 
 #include <stdlib.h>
 
@@ -235,6 +236,11 @@ static void add_route_faults(const struct report *report, json_t *parent)
 static void parents_status(const struct report *report, json_t *status, const char *list,
                            const char *field, size_t limit)
 {
+    struct kube *kube = report->source.kube;
+    const char *us = GATEWAY_CONTROLLER; /* routers that share a cluster serve different targets */
+    if (text_is(report->source.kind, "Policy") && !text_is(kube->options.router_name, "default")) {
+        us = kube_printf(kube, "%s/%s", us, kube->options.router_name);
+    }
     const json_t *old = value_at(report->old, list);
     json_t *ours = json_array();
     json_t *parents = value_at(report->facts, "parents");
@@ -244,19 +250,18 @@ static void parents_status(const struct report *report, json_t *status, const ch
         const json_t *previous;
         KUBE_EACH(previous, old)
         {
-            if (text_is(text_at(previous, "controllerName"), GATEWAY_CONTROLLER) &&
+            if (text_is(text_at(previous, "controllerName"), us) &&
                 json_equal(value_at(previous, field), value_at(parent, "ref"))) {
                 break;
             }
         }
-        json_t *entry = json_pack("{sO ss}", field, value_at(parent, "ref"), "controllerName",
-                                  GATEWAY_CONTROLLER);
+        json_t *entry = json_pack("{sO ss}", field, value_at(parent, "ref"), "controllerName", us);
         add_route_faults(report, parent);
         kube_set_conditions(report, entry, previous, parent,
                             "Accepted ResolvedRefs PartiallyInvalid");
         (void)json_array_append_new(ours, entry);
     }
-    kube_set(status, list, merge_entries(old, "controllerName", GATEWAY_CONTROLLER, ours, limit));
+    kube_set(status, list, merge_entries(old, "controllerName", us, ours, limit));
 }
 
 /* The members of the status that must change, or NULL. */
@@ -275,6 +280,9 @@ static json_t *status_patch(const struct report *report)
     } else if (text_is(kind, "BackendTLSPolicy")) {
         gateway_policy_conflicts(&report->source, report->facts);
         parents_status(report, status, "ancestors", "ancestorRef", ANCESTORS_MAX);
+    } else if (text_is(kind, "Policy")) {
+        kube_policy_ancestors(report);
+        parents_status(report, status, "ancestors", "ancestorRef", SIZE_MAX);
     } else if (!text_is(kind, "GatewayClass")) {
         parents_status(report, status, "parents", "parentRef", PARENTS_MAX);
     } else if (value_at(report->facts, "ours") != NULL) {
@@ -317,8 +325,7 @@ static void send_events(const struct source *source, json_t *problems)
 {
     const struct kube_sink *sink = source->kube->sink;
     json_t *involved =
-        json_pack("{ss ss ss ss ss}", "apiVersion",
-                  text_or(text_at(source->object, "apiVersion"), "networking.k8s.io/v1"), "kind",
+        json_pack("{ss ss ss ss ss}", "apiVersion", text_at(source->object, "apiVersion"), "kind",
                   source->kind, "namespace", source->namespace_, "name", source->name, "uid",
                   text_at(source->object, "metadata.uid"));
     size_t count = 0;

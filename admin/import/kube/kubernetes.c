@@ -26,6 +26,7 @@ static const struct known_kind {
     {"ListenerSet", "gateway.networking.k8s.io/"},
     {"ReferenceGrant", "gateway.networking.k8s.io/"},
     {"BackendTLSPolicy", "gateway.networking.k8s.io/"},
+    {"Policy", "skein.dev/"},
     {"Service", "v1"},
     {"Secret", "v1"},
     {"ConfigMap", "v1"},

@@ -147,7 +147,8 @@ static void add_tls(struct source *source, const json_t *tls, const char *namesp
     }
     if (source->kube->live && *name == '\0' &&
         *text_or(text_at(tls, "certificate"), text_at(tls, "externalCertificate.name")) != '\0') {
-        kube_report(source, KUBE_BLOCK, tls, "the certificate or its key is missing or invalid");
+        kube_report(source, KUBE_BLOCK, tls,
+                    "the certificate or its key is missing or invalid, or they do not match");
     }
     kube_set_text(spec, "tls.certificate", name);
     add_hsts(source, spec);
@@ -231,6 +232,9 @@ static json_t *backend_tls(struct source *source, const char *service)
     const json_t *tls = value_at(source->object, "spec.tls");
     const char *ca = text_at(tls, "destinationCACertificate");
     const char *trusted = text_or(ca, source->kube->options.service_ca);
+    if (source->kube->live && *ca != '\0' && !kube_is_certificate(ca)) {
+        kube_report(source, KUBE_BLOCK, tls, "destinationCACertificate has no valid certificate");
+    }
     if (trusted == NULL && !source->kube->live) {
         kube_report(source, KUBE_NOTE, tls,
                     "set tls.ca of the Backend to the cluster's service CA; until then endpoints "

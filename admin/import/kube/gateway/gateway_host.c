@@ -7,7 +7,7 @@
  */
 #include "admin/import/kube/gateway/gateway.h"
 
-#include "admin/import/kube/kube_internal.h"
+#include "admin/import/kube/kube_policy.h"
 #include "node/base/mem.h"
 
 #include <stdlib.h>
@@ -80,6 +80,10 @@ static void add_rules(struct source *source, json_t *host, const char *table, co
     json_t *base = base_spec(source, host, table, binding);
     const char *port = text_at(binding, "port");
     source->binding = binding;
+    source->listeners = kube_keep(
+        source->kube, json_pack("{ss}", text_at(binding, "id"), text_at(binding, "gateway")));
+    (void)json_object_update(source->listeners,
+                             json_object_get(value_at(source->fact, "listeners"), table));
     const json_t *rules = gateway_rules(source, kube_home(source, host));
     if (source->policy == NULL) {
         source->policy = kube_keep(source->kube, json_object());
@@ -286,7 +290,9 @@ void gateway_translate(struct source *source, json_t *host)
     json_t *rule;
     KUBE_EACH(rule, value_at(source->policy, "http"))
     {
-        if (merge_schemes(source->kube, host, value_at(rule, "spec"),
+        if (json_equal(value_at(rule, "attachments"),
+                       value_at(json_array_get(secure, rule_at), "attachments")) &&
+            merge_schemes(source->kube, host, value_at(rule, "spec"),
                           value_at(json_array_get(secure, rule_at), "spec"))) {
             (void)json_object_del(rule, "spec");
         }
@@ -296,6 +302,7 @@ void gateway_translate(struct source *source, json_t *host)
         KUBE_EACH(rule, json_object_iter_value(at))
         {
             source->blocked = json_is_true(value_at(rule, "blocked"));
+            source->attachments = value_at(rule, "attachments");
             if (value_at(rule, "spec") != NULL) {
                 kube_emit_route(source, value_at(rule, "at"), host, value_at(rule, "spec"));
             }
@@ -339,16 +346,19 @@ void gateway_layer4_task(struct kube *kube, const char *key)
     const char *port = text_at(routes->fact, "port");
     bool is_udp = text_is(routes->kind, "UDPRoute");
     const char *kind = is_udp ? "UdpRoute" : "TcpRoute";
+    routes->listeners = value_at(routes->fact, "listeners.port");
     const json_t *rule = json_array_get(gateway_rules(routes, routes->namespace_), 0);
+    routes->attachments = value_at(rule, "attachments");
+    json_t *spec = kube_route_with_policies(routes, NULL, value_at(rule, "spec"));
     char buffer[IMPORT_NAME_SIZE];
     const char *name =
         kube->live ? kube_stable_name(kube, routes->name, key)
                    : import_name(kube->import, kind, routes->namespace_, routes->name, buffer);
-    json_t *document = kube_document(kube, kind, routes->namespace_, name, value_at(rule, "spec"));
+    json_t *document = kube_document(kube, kind, routes->namespace_, name, spec);
     kube_set_text(document, "spec.port", port);
     kube_set(document, "spec.addresses", json_incref(value_at(routes->fact, "addresses")));
     kube_set(document, "metadata.labels", json_incref(value_at(routes->object, "metadata.labels")));
-    if (!json_is_true(value_at(rule, "blocked"))) {
+    if (!json_is_true(value_at(rule, "blocked")) && !routes->blocked) {
         (void)kube_emit(routes, NULL, document);
         gateway_record_holdings(kube, document, value_at(routes->fact, "holdings"));
     }

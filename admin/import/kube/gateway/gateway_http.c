@@ -1,7 +1,7 @@
 /*
  * Translates the rules of Gateway API routes: one spec for each rule and match.
  */
-#include "admin/import/kube/gateway/gateway.h"
+#include "admin/import/kube/kube_policy.h"
 
 #define REF      "group: x, kind: x, namespace: x, name: x, port: x"
 #define VALUES   "[{type: x, name: x, value: x}]"
@@ -441,9 +441,11 @@ static json_t *stream_rule(struct source source, const char *home, const json_t 
         (void)json_array_extend(refs, value_at(rule, "backendRefs"));
     }
     json_t *spec = json_object();
+    source.attachments = kube_find_policies(&source, "");
     gateway_add_targets(&source, home, refs, NULL, spec);
     kube_set_text(spec, "tls.termination", text_is(source.kind, "TLSRoute") ? "Passthrough" : "");
-    return json_pack("{so sb}", "spec", spec, "blocked", source.blocked);
+    return json_pack("{so sb sO}", "spec", spec, "blocked", source.blocked, "attachments",
+                     source.attachments);
 }
 
 /* A redirect may change nothing, but Skein wants that spelled out. */
@@ -473,6 +475,7 @@ json_t *gateway_rules(const struct source *source, const char *home)
     KUBE_EACH(rule, rules)
     {
         struct source scope = *source; /* an error in one rule does not deny the others */
+        scope.attachments = kube_find_policies(source, text_at(rule, "name"));
         json_t *action = http_action(&scope, home, rule, rule_at);
         const json_t *matches = or_default(kube, value_at(rule, "matches"));
         const json_t *match;
@@ -486,8 +489,9 @@ json_t *gateway_rules(const struct source *source, const char *home)
             }
             (void)json_object_update(spec, action);
             complete_redirect(spec);
-            (void)json_array_append_new(result, json_pack("{so sO sb}", "spec", spec, "at", rule,
-                                                          "blocked", scope.blocked));
+            (void)json_array_append_new(result, json_pack("{so sO sb sO}", "spec", spec, "at", rule,
+                                                          "blocked", scope.blocked, "attachments",
+                                                          scope.attachments));
         }
     }
     return result;

@@ -19,7 +19,8 @@ void gateway_grant_task(struct kube *kube, const char *id)
     const json_t *from;
     KUBE_EACH(from, value_at(grant.object, "spec.from"))
     {
-        if (value_at(from, "group") == NULL || text_is(text_at(from, "group"), GATEWAY_GROUP)) {
+        const char *group = text_at_is(from, "kind", "Policy") ? "skein.dev" : GATEWAY_GROUP;
+        if (value_at(from, "group") == NULL || text_at_is(from, "group", group)) {
             (void)graph_publish(kube->graph,
                                 kube_printf(kube, "grants %s %s/%s", grant.namespace_,
                                             text_at(from, "kind"), text_at(from, "namespace")));

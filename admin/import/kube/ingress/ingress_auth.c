@@ -13,7 +13,7 @@
 
 enum {
     SIGN_IN_MAX = 2048, /* the node refuses a longer one */
-    ENCODED_HASH_MAX = 512,
+    HASH_LEN_MAX = 384,
     DES_HASH_LEN = 13,
 };
 
@@ -181,6 +181,13 @@ static const char *own_host_backend(struct source *source, const json_t *host,
 
 /* ---- annotations ---- */
 
+static bool is_password_hash(const char *text)
+{
+    return (strspn(text, CRYPT_DIGITS) == DES_HASH_LEN && strlen(text) == DES_HASH_LEN) ||
+           ((fnmatch("$*$*", text, 0) == 0 || fnmatch("{*}?*", text, 0) == 0) &&
+            strchr(text, '"') == NULL && strlen(text) <= HASH_LEN_MAX);
+}
+
 /* In a Secret of the type auth-map, each key is a user name. */
 static json_t *users_of_map(struct kube *kube, const json_t *secret)
 {
@@ -191,33 +198,14 @@ static json_t *users_of_map(struct kube *kube, const json_t *secret)
     buf_init(&text, HTPASSWD_BYTES_MAX);
     for (void *at = json_object_iter(names); at != NULL; at = json_object_iter_next(names, at)) {
         const char *name = json_object_iter_key(at);
-        (void)buf_printf(&text, "%s:%s\n", name, kube_secret_value(kube, secret, name));
+        const char *hash = kube_secret_value(kube, secret, name);
+        if (!kube->live || is_password_hash(hash)) {
+            (void)buf_printf(&text, "%s:%s\n", name, hash);
+        }
     }
     json_t *users = json_string(text.len != 0 && !text.full ? text.data : "");
     buf_deinit(&text);
     return kube_keep(kube, users);
-}
-
-json_t *ingress_password_hashes(struct kube *kube, const json_t *secret)
-{
-    static const char *const patterns[] = {"$*$*", "{*}?*"};
-    json_t *hashes = kube_keep(kube, json_object());
-    const char *name;
-    json_t *value;
-    json_object_foreach(value_at(secret, "data"), name, value)
-    {
-        const char *text = json_string_length(value) <= ENCODED_HASH_MAX
-                               ? kube_secret_value(kube, secret, name)
-                               : "";
-        bool is_hash = strspn(text, CRYPT_DIGITS) == DES_HASH_LEN && strlen(text) == DES_HASH_LEN;
-        for (size_t i = 0; i < ARRAY_LEN(patterns); i++) {
-            is_hash = is_hash || (fnmatch(patterns[i], text, 0) == 0 && strchr(text, '"') == NULL);
-        }
-        if (is_hash) {
-            (void)json_object_set(hashes, name, value);
-        }
-    }
-    return hashes;
 }
 
 static void add_basic(struct source *source, const json_t *type, json_t *route)

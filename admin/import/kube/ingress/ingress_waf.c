@@ -88,7 +88,7 @@ static void report_surprises(struct source *source, const json_t *at, const json
     }
 }
 
-static void name_backend(struct source *source, const json_t *host, const json_t *at, json_t *waf)
+void ingress_name_waf(struct source *source, const char *home, const json_t *at, json_t *waf)
 {
     struct kube *kube = source->kube;
     const char *reference = text_or(kube->options.waf_service, kube->options.waf_backend);
@@ -102,7 +102,6 @@ static void name_backend(struct source *source, const json_t *host, const json_t
                                         .namespace_ = text_of(json_array_get(parts, 0)),
                                         .name = text_of(json_array_get(parts, 1)),
                                         .port = text_of(json_array_get(parts, 2))};
-    const char *home = kube_home(source, host);
     json_t *options =
         kube_keep(kube, json_pack("{ss sb}", "balance", "LeastConn", "wafOnly", true));
     kube_set_text(waf, "backend",
@@ -151,6 +150,6 @@ void ingress_read_waf(struct source *source, const json_t *host)
     if (text_is(text_at(source->policy, "backend.protocol"), "Http2")) {
         kube_append(waf, "streamTypes", json_string("application/grpc"));
     }
-    name_backend(source, host, at, waf);
+    ingress_name_waf(source, kube_home(source, host), at, waf);
     kube_set(source->policy, "route.waf", json_incref(waf));
 }

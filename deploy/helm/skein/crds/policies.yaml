@@ -97,7 +97,7 @@ spec:
                                 x-kubernetes-preserve-unknown-fields: true
                                 properties:
                                   name: {"type": "string", "description": "The name of the Secret."}
-                                  namespace: {"type": "string", "description": "A Policy needs a ReferenceGrant for another namespace than its own."}
+                                  namespace: {"type": "string", "description": "Another namespace needs a ReferenceGrant. Default: the Policy's."}
                                   key: {"type": "string", "description": "The key in the Secret's data."}
                                 required: ["name", "key"]
                           crl:
@@ -110,7 +110,7 @@ spec:
                                 x-kubernetes-preserve-unknown-fields: true
                                 properties:
                                   name: {"type": "string", "description": "The name of the Secret."}
-                                  namespace: {"type": "string", "description": "A Policy needs a ReferenceGrant for another namespace than its own."}
+                                  namespace: {"type": "string", "description": "Another namespace needs a ReferenceGrant. Default: the Policy's."}
                                   key: {"type": "string", "description": "The key in the Secret's data."}
                                 required: ["name", "key"]
                           subjects:
@@ -527,7 +527,7 @@ spec:
                                 x-kubernetes-preserve-unknown-fields: true
                                 properties:
                                   name: {"type": "string", "description": "The name of the Secret."}
-                                  namespace: {"type": "string", "description": "A Policy needs a ReferenceGrant for another namespace than its own."}
+                                  namespace: {"type": "string", "description": "Another namespace needs a ReferenceGrant. Default: the Policy's."}
                                   key: {"type": "string", "description": "The key in the Secret's data."}
                                 required: ["name", "key"]
                           realm: {"description": "The realm in the 401 response. Default: `Restricted`. Up to 256 bytes.", "type": "string"}
@@ -697,7 +697,7 @@ spec:
                                 x-kubernetes-preserve-unknown-fields: true
                                 properties:
                                   name: {"type": "string", "description": "The name of the Secret."}
-                                  namespace: {"type": "string", "description": "A Policy needs a ReferenceGrant for another namespace than its own."}
+                                  namespace: {"type": "string", "description": "Another namespace needs a ReferenceGrant. Default: the Policy's."}
                                   key: {"type": "string", "description": "The key in the Secret's data."}
                                 required: ["name", "key"]
                           issuer: {"description": "The required `iss` claim. Prefer `issuers`. Default: any issuer. Up to 2,048 bytes.", "type": "string"}
@@ -764,7 +764,7 @@ spec:
                                       x-kubernetes-preserve-unknown-fields: true
                                       properties:
                                         name: {"type": "string", "description": "The name of the Secret."}
-                                        namespace: {"type": "string", "description": "A Policy needs a ReferenceGrant for another namespace than its own."}
+                                        namespace: {"type": "string", "description": "Another namespace needs a ReferenceGrant. Default: the Policy's."}
                                         key: {"type": "string", "description": "The key in the Secret's data."}
                                       required: ["name", "key"]
                                 audiences:
@@ -781,7 +781,7 @@ spec:
                                 x-kubernetes-preserve-unknown-fields: true
                                 properties:
                                   name: {"type": "string", "description": "The name of the Secret."}
-                                  namespace: {"type": "string", "description": "A Policy needs a ReferenceGrant for another namespace than its own."}
+                                  namespace: {"type": "string", "description": "Another namespace needs a ReferenceGrant. Default: the Policy's."}
                                   key: {"type": "string", "description": "The key in the Secret's data."}
                                 required: ["name", "key"]
                           header: {"description": "The header that holds the token, with or without `Bearer`. Default: Authorization.", "type": "string"}
@@ -809,7 +809,7 @@ spec:
                                       x-kubernetes-preserve-unknown-fields: true
                                       properties:
                                         name: {"type": "string", "description": "The name of the Secret."}
-                                        namespace: {"type": "string", "description": "A Policy needs a ReferenceGrant for another namespace than its own."}
+                                        namespace: {"type": "string", "description": "Another namespace needs a ReferenceGrant. Default: the Policy's."}
                                         key: {"type": "string", "description": "The key in the Secret's data."}
                                       required: ["name", "key"]
                                 sha256:
@@ -822,7 +822,7 @@ spec:
                                       x-kubernetes-preserve-unknown-fields: true
                                       properties:
                                         name: {"type": "string", "description": "The name of the Secret."}
-                                        namespace: {"type": "string", "description": "A Policy needs a ReferenceGrant for another namespace than its own."}
+                                        namespace: {"type": "string", "description": "Another namespace needs a ReferenceGrant. Default: the Policy's."}
                                         key: {"type": "string", "description": "The key in the Secret's data."}
                                       required: ["name", "key"]
                           header: {"description": "The header that holds the key. Default: `X-API-Key`.", "type": "string"}
@@ -850,7 +850,7 @@ spec:
                                 x-kubernetes-preserve-unknown-fields: true
                                 properties:
                                   name: {"type": "string", "description": "The name of the Secret."}
-                                  namespace: {"type": "string", "description": "A Policy needs a ReferenceGrant for another namespace than its own."}
+                                  namespace: {"type": "string", "description": "Another namespace needs a ReferenceGrant. Default: the Policy's."}
                                   key: {"type": "string", "description": "The key in the Secret's data."}
                                 required: ["name", "key"]
                           scopes:
@@ -891,7 +891,7 @@ spec:
                                 x-kubernetes-preserve-unknown-fields: true
                                 properties:
                                   name: {"type": "string", "description": "The name of the Secret."}
-                                  namespace: {"type": "string", "description": "A Policy needs a ReferenceGrant for another namespace than its own."}
+                                  namespace: {"type": "string", "description": "Another namespace needs a ReferenceGrant. Default: the Policy's."}
                                   key: {"type": "string", "description": "The key in the Secret's data."}
                                 required: ["name", "key"]
                           sessionLifetime: {"description": "The longest time from a sign-in to the next one. Default: 12h, or until tokens that cannot be refreshed expire. Range: 1s to 30d.", "type": "string"}
@@ -1305,7 +1305,7 @@ spec:
                             x-kubernetes-preserve-unknown-fields: true
                             properties:
                               name: {"type": "string", "description": "The name of the Secret."}
-                              namespace: {"type": "string", "description": "A Policy needs a ReferenceGrant for another namespace than its own."}
+                              namespace: {"type": "string", "description": "Another namespace needs a ReferenceGrant. Default: the Policy's."}
                               key: {"type": "string", "description": "The key in the Secret's data."}
                             required: ["name", "key"]
                       serverName: {"description": "The name sent to endpoints as SNI and expected in their certificates. `verify: Full` needs this or `subjectAltNames`.", "type": "string"}
@@ -1313,7 +1313,7 @@ spec:
                         description: "What is verified of an endpoint's certificate: chain and name, only the chain, or nothing. Default: `Full`."
                         type: "string"
                         enum: ["Full", "CaOnly", "Skip"]
-                      clientCertificate: {"description": "A Certificate to present to endpoints (mTLS).", "type": "string"}
+                      clientCertificate: {"description": "The name of a Secret with a certificate and key to present to endpoints (mTLS).", "type": "string"}
                       profile:
                         description: "The TLS versions and ciphers. Default: `Intermediate`."
                         type: "string"

@@ -28,6 +28,8 @@
     OBJECT("ListenerSet", namespace_, "more",                                                      \
            "spec: {parentRef: {name: edge, namespace: a}, listeners: [{name: web, " listener       \
            "}]}")
+#define POLICY(name, target, fields)                                                               \
+    OBJECT("Policy", "a", name, "spec: {targetRefs: [{kind: " target "}], " fields "}")
 #define SLICE(name, endpoints)                                                                     \
     "{kind: EndpointSlice, metadata: {namespace: a, name: " name                                   \
     ", labels: {kubernetes.io/service-name: web}},"                                                \
@@ -47,6 +49,12 @@ static const char *const samples[] = {
     ROUTE("b", "r", "path: invalid"),
     ROUTE("a", "w", "host: any.test, wildcardPolicy: Subdomain"),
     ROUTE("b", "w", "host: any.test, wildcardPolicy: Subdomain"),
+    POLICY("g", "Gateway, name: edge", "route: {allowFrom: [192.0.2.0/24]}"),
+    POLICY("h", "HTTPRoute, name: h", "route: {cache: {}}, backend: {balance: LeastConn}"),
+    POLICY("i", "HTTPRoute, name: h",
+           "route: {cache: {}, auth: {forward: {backend: {name: web}}}}"),
+    POLICY("i", "Route, name: r", "route: {auth: {forward: {backend: {name: web}}}}"),
+    POLICY("s", "Service, name: web", "backend: {misspelled: 1}"),
     OBJECT("Shard", "", "all", "spec: {}"),
     OBJECT("Shard", "", "s", "spec: {domain: test, namespaceSelector: team=b}"),
     OBJECT("IngressClass", "", "skein", "spec: {controller: skein.dev/ingress}"),
