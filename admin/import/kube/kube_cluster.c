@@ -1,8 +1,10 @@
 /*
- * The cluster-wide kinds of skein.dev. Their specs pass unread and unvalidated, because a node that
+ * The cluster-wide kinds of skein.dev. Their specs pass without validation, because a node that
  * refuses an object keeps its previous version, which the controller could not do after a restart.
  */
-#include "admin/import/kube/gateway/gateway.h"
+#include "admin/import/kube/kube_policy.h"
+
+#include "proto/object.h"
 
 #include <inttypes.h>
 
@@ -47,8 +49,12 @@ void kube_limits_task(struct kube *kube, const char *id)
 void kube_namespace_task(struct kube *kube, const char *key)
 {
     struct source source = {.kube = kube, .namespace_ = strchr(key, ' ') + 1};
-    json_t *document = add_document(kube, "Namespace", NULL, source.namespace_,
-                                    kube_printf(kube, "NamespaceLimits//%s", source.namespace_));
+    struct source limits =
+        kube_source(kube, kube_printf(kube, "NamespaceLimits//%s", source.namespace_));
+    json_t *document = add_document(kube, "Namespace", NULL, source.namespace_, limits.id);
+    const char *error = NULL; /* the node reports it too */
+    kube_set(document, "spec",
+             json_incref(kube_cluster_fields(&limits, &skein__namespace_spec__descriptor, &error)));
     kube_set(document, "metadata.labels", json_incref(kube_namespace_labels(&source)));
 }
 
@@ -64,9 +70,10 @@ void kube_settings_object_task(struct kube *kube, const char *id)
         kube_report(&source, KUBE_BLOCK, NULL, "the Settings object must be named default");
         return;
     }
-    json_t *spec = kube_keep(kube, json_deep_copy(value_at(source.object, "spec")));
-    if (!json_is_object(spec)) {
-        kube_report(&source, KUBE_BLOCK, NULL, "spec must be a mapping");
+    const char *error = NULL;
+    json_t *spec = kube_cluster_fields(&source, &skein__settings_spec__descriptor, &error);
+    if (error != NULL || !json_is_object(spec)) {
+        kube_report(&source, KUBE_BLOCK, NULL, "%s", text_or(error, "spec must be a mapping"));
     }
     kube_set(graph_publish(kube->graph, KUBE_SETTINGS_KEY), "object",
              source.blocked ? json_null() : json_incref(spec));

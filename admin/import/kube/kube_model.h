@@ -126,6 +126,9 @@ void kube_model_set_held_hosts(struct kube *kube, const json_t *hosts);
 void kube_model_reject(struct kube *kube, const char *group, const json_t *document,
                        const char *reason, const char *message);
 
+/* A refused Route that has Policies is replaced by a denial. This offers all of them again. */
+void kube_model_retry_policies(struct kube *kube);
+
 /* Recomputes what the calls above affect, and reports the differences. */
 void kube_model_update(struct kube *kube, const struct kube_sink *sink);
 

@@ -3,7 +3,7 @@
  */
 #include "admin/import/kube/gateway/gateway.h"
 #include "admin/import/kube/ingress/ingress.h"
-#include "admin/import/kube/kube_internal.h"
+#include "admin/import/kube/kube_policy.h"
 
 #include "node/base/mem.h"
 #include "proto/validate/validate.h"
@@ -232,10 +232,6 @@ void kube_emit_route(struct source *source, const json_t *at, json_t *host, json
         kube_report(source, KUBE_NOTE, at, "moved to namespace %s, which owns the host",
                     text_at(host, "namespace"));
     }
-    const char *unknown = ingress_why_client_is_unknown(source);
-    if (unknown != NULL && tests_client_address(spec)) {
-        kube_report(source, KUBE_BLOCK, at, "its address lists cannot see the client: %s", unknown);
-    }
     json_t *tenant = kube_tenant(source, host);
     /* The certificate that a solver obtains may be what the other Ingress lacks. */
     bool is_host_blocked =
@@ -247,8 +243,14 @@ void kube_emit_route(struct source *source, const json_t *at, json_t *host, json
             "Ingress %s has an access rule for the whole host %s that cannot be translated",
             text_at(tenant, "blocked"), text_at(host, "name"));
     }
-    bool denied = source->blocked || is_host_blocked ||
-                  !emit(source, at, host, spec, value_at(source->object, "metadata.labels"));
+    struct source scope = *source; /* a Policy may fail for only this Route */
+    json_t *effective = kube_route_with_policies(&scope, host, spec);
+    const char *unknown = ingress_why_client_is_unknown(source);
+    if (unknown != NULL && tests_client_address(effective)) {
+        kube_report(&scope, KUBE_BLOCK, at, "its address lists cannot see the client: %s", unknown);
+    }
+    bool denied = scope.blocked || is_host_blocked ||
+                  !emit(&scope, at, host, effective, value_at(source->object, "metadata.labels"));
     if (!denied) {
         kube_set(kube_status_fact(source), "served", json_true());
         kube_set(tenant, "stays", value_at(spec, "respond") == NULL ? json_true() : NULL);
