@@ -435,11 +435,13 @@ class Definitions:
                 "namespace": typed("string", "Another namespace needs a ReferenceGrant. Default: the Policy's."),
                 "port": {"description": "The name or number of the Service's port. Default: its first port.",
                          "x-kubernetes-int-or-string": True}}, "name")
-        if is_in_policy and field.type == "string" and (field in self.secrets or "PEM" in text):
+        if field.type == "string" and (field in self.secrets or "PEM" in text):
             reference = record("The key of a Secret that holds the value.", {
                 "name": typed("string", "The name of the Secret."),
-                "namespace": typed("string", "Another namespace needs a ReferenceGrant. Default: the Policy's."),
-                "key": typed("string", "The key in the Secret's data.")}, "name key")
+                "namespace": typed("string", "Another namespace needs a ReferenceGrant. Default: the Policy's."
+                                   if is_in_policy else "The namespace of the Secret."),
+                "key": typed("string", "The key in the Secret's data.")},
+                "name key" if is_in_policy else "name namespace key")
             text = re.sub(r" Default: the stored [^.]*\.", "", text)
             return {"description": f"{text} Give text, or `secretKeyRef`.", **KEEP_UNKNOWN,
                     "properties": {"secretKeyRef": reference}}

@@ -54,12 +54,19 @@ def test_settings_keep_hand_written_fields_and_the_last_good_version(site):
     restart(site)
     assert stored(site, "settings", "default")["metadata"] == good["metadata"]
 
-    status = site.wait(put(site, "Settings", "default", denyFrm=[]), Accepted="False Invalid")
+    misspelled = site.kube.patch("Settings", "default", None, {"spec": {"denyFrom": None, "denyFrm": []}})
+    status = site.wait(misspelled, Accepted="False Invalid")
     assert "denyFrm" in status["conditions"][0]["message"]
     restart(site)
     api.write("PATCH", "/v1/settings/default", {"spec": {"tls": {"http3": None}}})
     until(lambda: stored(site, "settings", "default")["spec"] == good["spec"], "the flag still applies", 60)
 
+    site.kube.patch("Settings", "default", None, {"spec": {"denyFrm": None, "denyFrom": ["office"]}})
+    site.wait(site.kube.get("Settings", "default"), Accepted="False Invalid")
+    api.write("PATCH", "/v1/settings/default", {"spec": {"tls": {"http3": None}}})
+    until(lambda: stored(site, "settings", "default")["spec"] == good["spec"], "the flag survives a refusal", 60)
+
+    site.kube.patch("Settings", "default", None, {"spec": {"denyFrom": None}})
     site.wait(put(site, "Settings", "default", tls={"http3": False}), Accepted=True)
     assert stored(site, "settings", "default")["spec"] == {"tls": {"profile": "Modern", "http3": False}}
     site.wait(put(site, "Settings", "second", mergeSlashes=True), Accepted="False Invalid")
@@ -105,7 +112,8 @@ def test_limits_apply_and_stay_while_their_kinds_are_unreadable(site):
 
     before = versions()
     with FaultProxy(site.kube) as proxy:
-        proxy.fault = lambda exchange: "skein.dev/v1alpha1/" in exchange.path and exchange.reply(403)
+        proxy.fault = lambda exchange: exchange.resource in (
+            "settings", "shards", "namespacelimits", "addresslists") and exchange.reply(403)
         restart(site, "--kubeconfig", proxy.kubeconfig)
         assert versions() == before and site.tier.controller.metric("held_objects") == 3
         restart(site)

@@ -15,7 +15,8 @@ FORWARDED = {"use-forwarded-headers": "true", "proxy-real-ip-cidr": "127.0.0.1/2
 
 @pytest.fixture(scope="module", name="shared")
 def fixture_shared(kube, pods, tmp_path_factory):
-    yield from open_site(kube, pods, tmp_path_factory.mktemp("tier"), "front", "--configmap=front/nginx")
+    yield from open_site(kube, pods, tmp_path_factory.mktemp("tier"), "front", "--configmap=front/nginx",
+                         "--ingress-class=direct")
 
 
 @pytest.fixture(name="site")
@@ -70,6 +71,20 @@ def test_trust_in_everyone_does_not_reach_other_routes(site):
     expect(site, {"allow/": "p0", "gateway/": "p1"}, f"{INSIDE}, {OUTSIDE}")
     assert "10.0.0.0/8" in until(lambda: trusted(site), "Settings has trusted proxies", 60)
     assert "0.0.0.0/0" not in trusted(site)
+
+
+def test_a_class_does_not_trust_the_proxies_of_another(site):
+    configure(site, FORWARDED)
+    item = nginx(site, "direct", {"whitelist-source-range": OUTSIDE})
+    item["spec"]["ingressClassName"] = "direct"
+    site.apply(make("ConfigMap", site.ns, "direct", {"app.kubernetes.io/name": "ingress-nginx"}, data={"hsts": "true"}),
+               make("IngressClass", None, "direct", spec={"controller": "k8s.io/ingress-nginx"},
+                    annotations={"skein.dev/configmap": "front/direct"}), item)
+    until(lambda: trusted(site), "Settings has trusted proxies", 60)
+    expect(site, {"direct/": 403}, OUTSIDE)
+    site.apply(make("ConfigMap", site.ns, "direct", {"app.kubernetes.io/name": "ingress-nginx"}, data=FORWARDED))
+    expect(site, {"direct/": "p0"}, OUTSIDE)
+    site.delete(make("IngressClass", None, "direct"))
 
 
 def test_hand_written_proxies_stay_and_replace_the_default(site):

@@ -313,11 +313,11 @@ void quic_conn_receive(struct quic_conn *conn, const struct datagram *datagram)
 
 /* ---- what ngtcp2 reports ---- */
 
-static void set_client(struct quic_conn *conn, const struct addr *addr)
+static void set_client(struct quic_conn *conn, const struct worker *worker, const struct addr *addr)
 {
     conn->client.addr = *addr;
     fwd_peer_init(&conn->client.peer, addr,
-                  proxy_public_port(conn->mux.worker->proxy, addr_port(&conn->path.local)), true);
+                  proxy_public_port(worker->proxy, addr_port(&conn->path.local)), true);
 }
 
 /* The handshake has validated the client's address, so limits by address may now count it. */
@@ -360,7 +360,7 @@ static int on_path_validation(ngtcp2_conn *lib, UNUSED uint32_t flags, const ngt
         ngtcp2_path_eq(path, ngtcp2_conn_get_path(lib)) &&
         addr_compare(&peer, &conn->client.addr) != 0) {
         stat_add(&conn->mux.worker->stats, STAT_QUIC_MIGRATIONS, 1);
-        set_client(conn, &peer);
+        set_client(conn, conn->mux.worker, &peer);
     }
     return 0;
 }
@@ -513,7 +513,7 @@ struct quic_conn *quic_conn_new(struct worker *worker, const struct quic_datagra
     conn->client.ops = &conn_ops;
     conn->client.acceptor = in->acceptor;
     conn->path = in->datagram.path;
-    set_client(conn, &conn->path.peer);
+    set_client(conn, worker, &conn->path.peer);
     client_conn_open(worker, &conn->client);
     client_mux_init(&conn->mux, &h3_mux_ops, worker, &conn->client, HTTP_3);
     conn->mux.windows.size_max = H3_STREAM_WINDOW_MAX;

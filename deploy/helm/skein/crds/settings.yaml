@@ -90,8 +90,32 @@ spec:
                         description: "Whether a client must present a certificate. Required."
                         type: "string"
                         enum: ["Off", "Optional", "Required", "Unverified"]
-                      ca: {"description": "The trusted CA certificates as PEM. Required to verify clients.", "type": "string"}
-                      crl: {"description": "Certificate revocation lists as PEM.", "type": "string"}
+                      ca:
+                        description: "The trusted CA certificates as PEM. Required to verify clients. Give text, or `secretKeyRef`."
+                        x-kubernetes-preserve-unknown-fields: true
+                        properties:
+                          secretKeyRef:
+                            type: "object"
+                            description: "The key of a Secret that holds the value."
+                            x-kubernetes-preserve-unknown-fields: true
+                            properties:
+                              name: {"type": "string", "description": "The name of the Secret."}
+                              namespace: {"type": "string", "description": "The namespace of the Secret."}
+                              key: {"type": "string", "description": "The key in the Secret's data."}
+                            required: ["name", "namespace", "key"]
+                      crl:
+                        description: "Certificate revocation lists as PEM. Give text, or `secretKeyRef`."
+                        x-kubernetes-preserve-unknown-fields: true
+                        properties:
+                          secretKeyRef:
+                            type: "object"
+                            description: "The key of a Secret that holds the value."
+                            x-kubernetes-preserve-unknown-fields: true
+                            properties:
+                              name: {"type": "string", "description": "The name of the Secret."}
+                              namespace: {"type": "string", "description": "The namespace of the Secret."}
+                              key: {"type": "string", "description": "The key in the Secret's data."}
+                            required: ["name", "namespace", "key"]
                       subjects:
                         type: "array"
                         description: "Patterns with `*` for the subject in RFC 2253 form. Default: any subject. Up to 64 entries. Up to 1,024 bytes each."
@@ -552,14 +576,38 @@ spec:
                 properties:
                   directory: {"description": "The https:// URL of the CA's ACME directory, or a name such as `letsencrypt`. Required.", "type": "string"}
                   email: {"description": "The contact address of the account. Default: none.", "type": "string"}
-                  ca: {"description": "PEM certificates that verify the ACME server. Default: the system's trust store.", "type": "string"}
+                  ca:
+                    description: "PEM certificates that verify the ACME server. Default: the system's trust store. Give text, or `secretKeyRef`."
+                    x-kubernetes-preserve-unknown-fields: true
+                    properties:
+                      secretKeyRef:
+                        type: "object"
+                        description: "The key of a Secret that holds the value."
+                        x-kubernetes-preserve-unknown-fields: true
+                        properties:
+                          name: {"type": "string", "description": "The name of the Secret."}
+                          namespace: {"type": "string", "description": "The namespace of the Secret."}
+                          key: {"type": "string", "description": "The key in the Secret's data."}
+                        required: ["name", "namespace", "key"]
                   eab:
                     description: "External account binding, for CAs that require it. Default: none."
                     type: "object"
                     x-kubernetes-preserve-unknown-fields: true
                     properties:
                       keyId: {"description": "The key identifier from the CA. Required.", "type": "string"}
-                      hmacKey: {"description": "The MAC key from the CA, in base64url. It is never shown. Default: the stored key of this keyId.", "type": "string"}
+                      hmacKey:
+                        description: "The MAC key from the CA, in base64url. It is never shown. Give text, or `secretKeyRef`."
+                        x-kubernetes-preserve-unknown-fields: true
+                        properties:
+                          secretKeyRef:
+                            type: "object"
+                            description: "The key of a Secret that holds the value."
+                            x-kubernetes-preserve-unknown-fields: true
+                            properties:
+                              name: {"type": "string", "description": "The name of the Secret."}
+                              namespace: {"type": "string", "description": "The namespace of the Secret."}
+                              key: {"type": "string", "description": "The key in the Secret's data."}
+                            required: ["name", "namespace", "key"]
                   challenge:
                     description: "How the CA validates exact hosts. Wildcard hosts always use DNS-01. Default: Auto."
                     type: "string"
@@ -591,7 +639,19 @@ spec:
                           properties:
                             server: {"description": "The primary DNS server, as `host` or `host:port`. Required.", "type": "string"}
                             keyName: {"description": "The name of the TSIG key. Required.", "type": "string"}
-                            secret: {"description": "The TSIG key in base64. It is encrypted and never shown. Default: the stored one.", "type": "string"}
+                            secret:
+                              description: "The TSIG key in base64. It is encrypted and never shown. Give text, or `secretKeyRef`."
+                              x-kubernetes-preserve-unknown-fields: true
+                              properties:
+                                secretKeyRef:
+                                  type: "object"
+                                  description: "The key of a Secret that holds the value."
+                                  x-kubernetes-preserve-unknown-fields: true
+                                  properties:
+                                    name: {"type": "string", "description": "The name of the Secret."}
+                                    namespace: {"type": "string", "description": "The namespace of the Secret."}
+                                    key: {"type": "string", "description": "The key in the Secret's data."}
+                                  required: ["name", "namespace", "key"]
                             algorithm: {"description": "The TSIG algorithm. Default: `hmac-sha256`.", "type": "string"}
                             zone: {"description": "The zone to update. Default: the one that holds the record.", "type": "string"}
                         webhook:
@@ -600,8 +660,32 @@ spec:
                           x-kubernetes-preserve-unknown-fields: true
                           properties:
                             url: {"description": "The URL of the service, to which `/present` and `/cleanup` are appended. Required.", "type": "string"}
-                            authorization: {"description": "The value of the Authorization header. It is encrypted and never shown. Default: the stored one.", "type": "string"}
-                            ca: {"description": "PEM certificates that verify the service. Default: the system's trust store.", "type": "string"}
+                            authorization:
+                              description: "The value of the Authorization header. It is encrypted and never shown. Give text, or `secretKeyRef`."
+                              x-kubernetes-preserve-unknown-fields: true
+                              properties:
+                                secretKeyRef:
+                                  type: "object"
+                                  description: "The key of a Secret that holds the value."
+                                  x-kubernetes-preserve-unknown-fields: true
+                                  properties:
+                                    name: {"type": "string", "description": "The name of the Secret."}
+                                    namespace: {"type": "string", "description": "The namespace of the Secret."}
+                                    key: {"type": "string", "description": "The key in the Secret's data."}
+                                  required: ["name", "namespace", "key"]
+                            ca:
+                              description: "PEM certificates that verify the service. Default: the system's trust store. Give text, or `secretKeyRef`."
+                              x-kubernetes-preserve-unknown-fields: true
+                              properties:
+                                secretKeyRef:
+                                  type: "object"
+                                  description: "The key of a Secret that holds the value."
+                                  x-kubernetes-preserve-unknown-fields: true
+                                  properties:
+                                    name: {"type": "string", "description": "The name of the Secret."}
+                                    namespace: {"type": "string", "description": "The namespace of the Secret."}
+                                    key: {"type": "string", "description": "The key in the Secret's data."}
+                                  required: ["name", "namespace", "key"]
                         resolvers:
                           type: "array"
                           description: "DNS servers for lookups of CNAMEs, zones and name servers. Default: the primary, then those of the node. Up to 8 entries."
@@ -654,8 +738,32 @@ spec:
                     type: "object"
                     description: "Further resource attributes. Default: none. Up to 32 entries."
                     additionalProperties: {"type": "string"}
-                  headers: {"description": "Headers for the collector, as `name=value,name=value`. They are encrypted and never shown.", "type": "string"}
-                  ca: {"description": "PEM certificates that verify the collector. Default: the system's trust store.", "type": "string"}
+                  headers:
+                    description: "Headers for the collector, as `name=value,name=value`. They are encrypted and never shown. Give text, or `secretKeyRef`."
+                    x-kubernetes-preserve-unknown-fields: true
+                    properties:
+                      secretKeyRef:
+                        type: "object"
+                        description: "The key of a Secret that holds the value."
+                        x-kubernetes-preserve-unknown-fields: true
+                        properties:
+                          name: {"type": "string", "description": "The name of the Secret."}
+                          namespace: {"type": "string", "description": "The namespace of the Secret."}
+                          key: {"type": "string", "description": "The key in the Secret's data."}
+                        required: ["name", "namespace", "key"]
+                  ca:
+                    description: "PEM certificates that verify the collector. Default: the system's trust store. Give text, or `secretKeyRef`."
+                    x-kubernetes-preserve-unknown-fields: true
+                    properties:
+                      secretKeyRef:
+                        type: "object"
+                        description: "The key of a Secret that holds the value."
+                        x-kubernetes-preserve-unknown-fields: true
+                        properties:
+                          name: {"type": "string", "description": "The name of the Secret."}
+                          namespace: {"type": "string", "description": "The namespace of the Secret."}
+                          key: {"type": "string", "description": "The key in the Secret's data."}
+                        required: ["name", "namespace", "key"]
               cache:
                 description: "The memory for routes with `cache`. Default: 256 MiB on each node."
                 type: "object"
