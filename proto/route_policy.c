@@ -483,13 +483,18 @@ struct effective_route *effective_route_enforce(const struct effective_route *ef
     return merge.result;
 }
 
-json_t *spec_with_fields(const ProtobufCMessage *spec, const ProtobufCMessage *fields)
+json_t *spec_with_fields(const ProtobufCMessageDescriptor *type, const json_t *spec,
+                         const json_t *fields, struct faults *faults)
 {
     struct merge merge = {.result = mem_new(sizeof(struct effective_route)), .overrides = true};
-    merge.has_backends = spec->descriptor == &skein__route_spec__descriptor &&
-                         ((const Skein__RouteSpec *)(const void *)spec)->n_to != 0;
-    json_t *json = message_to_json(merge_message(&merge, spec, fields, ""));
+    merge.has_backends = json_object_get(spec, "to") != NULL;
+    ProtobufCMessage *base = message_from_json(type, spec, faults);
+    ProtobufCMessage *top = message_from_json(type, fields, faults);
+    json_t *json =
+        faults_any(faults) ? NULL : message_to_json(merge_message(&merge, base, top, ""));
     effective_route_free(merge.result);
+    message_free(base);
+    message_free(top);
     return json;
 }
 

@@ -62,7 +62,8 @@ struct effective_route *effective_route_enforce(const struct effective_route *ef
 void effective_route_free(struct effective_route *effective); /* NULL is accepted */
 
 /* A RouteSpec or BackendSpec with `fields`, which take precedence. Returns a new reference. */
-json_t *spec_with_fields(const ProtobufCMessage *spec, const ProtobufCMessage *fields);
+json_t *spec_with_fields(const ProtobufCMessageDescriptor *type, const json_t *spec,
+                         const json_t *fields, struct faults *faults);
 
 /* Returns why a Policy closes this effective Route or a copy of it, or NULL. */
 const char *effective_route_refusal(const struct object_message *route);

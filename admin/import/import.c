@@ -176,7 +176,7 @@ static char *make_id(const char *kind, const char *namespace_, const char *name)
     return mem_printf("%s/%s/%s", kind, namespace_ != NULL ? namespace_ : "", name);
 }
 
-static void validate(const json_t *document, struct faults *faults)
+void import_validate(const json_t *document, struct faults *faults)
 {
     const struct kind *kind = NULL;
     struct object_message *object = object_from_json(document, NULL, &kind, faults);
@@ -200,7 +200,7 @@ bool import_emit(struct import *import, struct import_place place, json_t *docum
     char *id = make_id(kind, namespace_, name);
     struct faults faults;
     faults_init(&faults);
-    validate(document, &faults);
+    import_validate(document, &faults);
     if (json_object_get(import->ids, id) != NULL) {
         fault_field(&faults, "metadata", "another imported object has this name");
     }

@@ -82,4 +82,7 @@ bool import_emit(struct import *import, struct import_place place, json_t *docum
 const char *import_name(struct import *import, const char *kind, const char *namespace_,
                         const char *text, char out[IMPORT_NAME_SIZE]);
 
+struct faults;
+void import_validate(const json_t *document, struct faults *faults);
+
 #endif

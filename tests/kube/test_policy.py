@@ -188,6 +188,8 @@ def test_a_tenant_cannot_undo_the_policy_of_a_gateway(site):
     for fields in (everyone, {"clientAddress": {"trustedProxies": ["0.0.0.0/0"]}}):
         site.wait(site.apply(policy(site.other, "mine", "HTTPRoute/web", route=fields)), Accepted=CONFLICTED)
         site.expect({"https://a.tls.test/": 500}, **{"X-Forwarded-For": "192.0.2.1"})
+    site.wait(site.apply(policy(site.other, "mine", "HTTPRoute/web", route={"tls": {"clientAuth": {"policy": "Off"}}})),
+              Accepted=INVALID)
     site.wait(site.apply(policy(site.other, "mine", "HTTPRoute/web", route=mark("mine"))), Accepted=True)
     site.apply(policy(site.ns, "exception", "HTTPRoute/web", route=everyone))
     site.expect({"https://a.tls.test/": 403, "https://own.tls.test/": "p0"})

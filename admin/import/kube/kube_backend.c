@@ -1,7 +1,7 @@
 /*
  * Backends from Services and EndpointSlices.
  */
-#include "admin/import/kube/kube_policy.h"
+#include "admin/import/kube/kube_internal.h"
 
 #include "admin/import/kube/kube_model.h"
 #include "node/base/addr.h"

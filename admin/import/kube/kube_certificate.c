@@ -38,9 +38,22 @@ bool kube_is_certificate(const char *pem)
     return tls_ca_check(pem, &err) == RC_OK;
 }
 
-static bool is_pair(const char *chain, const char *key)
+/* Reads a Secret, or an OpenShift Route. */
+static struct tls_cert_source pair_of(struct kube *kube, const json_t *object)
 {
-    struct tls_cert_source pair = {.chain = chain, .key = key};
+    const json_t *tls = value_at(object, "spec.tls");
+    if (tls == NULL) {
+        return (struct tls_cert_source){.chain = kube_secret_value(kube, object, "tls.crt"),
+                                        .key = kube_secret_value(kube, object, "tls.key")};
+    }
+    const char *chain =
+        kube_printf(kube, "%s\n%s", text_at(tls, "certificate"), text_at(tls, "caCertificate"));
+    return (struct tls_cert_source){.chain = chain, .key = text_at(tls, "key")};
+}
+
+bool kube_is_key_pair(struct kube *kube, const json_t *secret)
+{
+    struct tls_cert_source pair = pair_of(kube, secret);
     struct err_info err = {0};
     struct tls_cert *certificate = NULL;
     bool valid = tls_cert_read(&pair, 1, &certificate, &err) == RC_OK;
@@ -48,33 +61,18 @@ static bool is_pair(const char *chain, const char *key)
     return valid;
 }
 
-bool kube_is_key_pair(struct kube *kube, const json_t *secret)
-{
-    return is_pair(kube_secret_value(kube, secret, "tls.crt"),
-                   kube_secret_value(kube, secret, "tls.key"));
-}
-
 /* NULL if the holder lacks the certificate or the key. */
 static json_t *certificate_spec(struct kube *kube, const char *holder)
 {
-    const json_t *object = kube_object(kube, holder);
-    const json_t *tls = value_at(object, "spec.tls");
-    const char *chain = kube_secret_value(kube, object, "tls.crt");
-    const char *key = kube_secret_value(kube, object, "tls.key");
-    if (tls != NULL) {
-        chain =
-            kube_printf(kube, "%s\n%s", text_at(tls, "certificate"), text_at(tls, "caCertificate"));
-        key = text_at(tls, "key");
-    }
-    return *chain != '\0' && *key != '\0'
-               ? kube_keep(kube, json_pack("{ss ss}", "chain", chain, "key", key))
+    struct tls_cert_source pair = pair_of(kube, kube_object(kube, holder));
+    return *pair.chain != '\0' && *pair.key != '\0'
+               ? kube_keep(kube, json_pack("{ss ss}", "chain", pair.chain, "key", pair.key))
                : NULL;
 }
 
 const json_t *kube_secret_names(struct kube *kube, const json_t *secret)
 {
-    struct tls_cert_source pair = {.chain = kube_secret_value(kube, secret, "tls.crt"),
-                                   .key = kube_secret_value(kube, secret, "tls.key")};
+    struct tls_cert_source pair = pair_of(kube, secret);
     struct err_info err = {0};
     struct tls_cert *certificate = NULL;
     if (tls_cert_load(&pair, 1, &certificate, &err) != RC_OK) {
@@ -163,12 +161,9 @@ static const char *request_certificate(struct source *source, const char *namesp
     }
     const char *name = kube_stable_name(
         kube, stem, use == USE_AS_CLIENT ? kube_printf(kube, "client %s", holder) : holder);
-    if (!kube_validate(source, kube_document(kube, "Certificate", namespace_, name, spec))) {
-        return "";
-    }
-    /* The OpenShift router drops such a Route. An Ingress is served with the default certificate.
-     */
-    if (text_is(source->kind, "Route") && !is_pair(text_at(spec, "chain"), text_at(spec, "key"))) {
+    /* OpenShift drops a Route with the wrong key. An Ingress gets the default certificate. */
+    if (!kube_validate(source, kube_document(kube, "Certificate", namespace_, name, spec)) ||
+        (text_is(source->kind, "Route") && !kube_is_key_pair(kube, kube_object(kube, holder)))) {
         return "";
     }
     const char *key = kube_printf(kube, "certificate %s/%s", namespace_, name);

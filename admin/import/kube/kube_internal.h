@@ -254,6 +254,25 @@ void kube_add_header(json_t *spec, const char *direction, const char *action, co
 /* Scales a weight from 0..largest to the range of Skein. A positive weight stays positive. */
 json_int_t kube_scale_weight(struct source *source, uint64_t weight, uint64_t largest);
 
+/* ---- kube_policy.c, kube_policy_spec.c ---- */
+
+#define KUBE_POLICY_ANNOTATION "skein.dev/policy-hash" /* on a Route that has Policies */
+#define KUBE_POLICY_REFUSAL                                                                        \
+    "Refused" /* the kind of the records of such Routes that Skein refused */
+
+void kube_policy_task(struct kube *kube, const char *id);
+/* spec.PART of a Policy, with the values of Secrets and with Backends for routes in `home`. Without
+ * `home`, it only checks the references. The first problem goes to *ret_error. */
+json_t *kube_policy_fields(struct source *policy, const char *part, const char *home,
+                           const char **ret_error);
+/* The Policies of a route and of source->listeners. Each overrides those before it. */
+json_t *kube_find_policies(const struct source *source, const char *rule_name);
+/* Both return the spec with the fields of Policies. If those fail, they block the source. */
+json_t *kube_route_with_policies(struct source *source, json_t *host, json_t *spec);
+json_t *kube_backend_with_policies(struct source *source, const char *home,
+                                   const struct service_ref *service, json_t *spec);
+void kube_policy_ancestors(const struct source *policy, json_t *facts); /* sets "parents" */
+
 /* ---- translators ---- */
 
 #define NGINX "nginx.ingress.kubernetes.io/"

@@ -5,7 +5,6 @@
 
 #include "admin/import/kube/kube_internal.h"
 #include "admin/import/kube/kube_model.h"
-#include "admin/import/kube/kube_policy.h"
 #include "node/base/mem.h"
 
 enum { SECRET_VALUE_MAX = 64 * 1024 }; /* in base64 */
@@ -279,16 +278,16 @@ void kube_model_reject(struct kube *kube, const char *group, const json_t *docum
     const json_t *hash =
         json_object_get(value_at(document, "metadata.annotations"), KUBE_POLICY_ANNOTATION);
     if (hash != NULL && kube_is_listed("Invalid " KUBE_UPGRADE_PENDING, text_or(reason, ""), "")) {
-        graph_put(kube->graph, kube_printf(kube, KUBE_POLICY_REFUSAL "%s", text_of(hash)),
-                  json_object_get(records, id));
+        key = kube_printf(kube, KUBE_POLICY_REFUSAL "//%s", text_of(hash));
+        graph_put(kube->graph, key, json_object_get(records, id));
     }
     graph_release(kube->graph);
 }
 
 void kube_model_retry_policies(struct kube *kube)
 {
-    kube_model_list_begin(kube, "Refused");
-    kube_model_list_end(kube, "Refused");
+    kube_model_list_begin(kube, KUBE_POLICY_REFUSAL);
+    kube_model_list_end(kube, KUBE_POLICY_REFUSAL);
 }
 
 void kube_model_update(struct kube *kube, const struct kube_sink *sink)

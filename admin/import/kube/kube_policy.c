@@ -1,12 +1,12 @@
 /*
- * Attaches Policies to their targets.
+ * Attaches Policies to their targets; docs/guides/kubernetes-policies.md has the rules.
  *
  * A Policy publishes its "sections", and its "error" if it is invalid, to "policies of TARGET-ID".
- * An attachment is one Policy on one section of a target: {"id", "target", "error", "conflict"}.
+ * An attachment is one Policy on one section: {"id", "namespace", "target", "error", "conflict"}.
  * An error closes the target, and a Policy with a conflict is left out. Under "targets", the status
  * fact of a Policy has an entry for each attachment that a route has used.
  */
-#include "admin/import/kube/kube_policy.h"
+#include "admin/import/kube/gateway/gateway.h"
 
 #include "node/base/mem.h"
 #include "proto/codec/json.h"
@@ -14,34 +14,44 @@
 #include "proto/fields.h"
 #include "proto/route_policy.h"
 
-#include <inttypes.h>
-
 static const char *target_id(const struct source *policy, const json_t *ref)
 {
-    return kube_printf(policy->kube, "%s/%s/%s", text_at(ref, "kind"), policy->namespace_,
-                       text_at(ref, "name"));
+    const char *kind = text_at(ref, "kind");
+    return kube_printf(policy->kube, "%s/%s/%s", kind, policy->namespace_, text_at(ref, "name"));
 }
 
 /* A section that the target cannot have stands for the whole target, which the error closes. */
 static const char *section_of(const json_t *ref)
 {
-    return kube_is_listed("Ingress Route", text_at(ref, "kind"), "") ? ""
-                                                                     : text_at(ref, "sectionName");
+    bool has_none = kube_is_listed("Ingress Route", text_at(ref, "kind"), "");
+    return has_none ? "" : text_at(ref, "sectionName");
 }
 
-static const char *target_error(const struct source *policy, const json_t *ref)
+/* Why Skein would refuse an object with this spec, or NULL. */
+static const char *spec_error(struct kube *kube, const char *kind, json_t *spec)
 {
-    const json_t *names = kube_keep(
-        policy->kube, kube_split("Ingress Route HTTPRoute GRPCRoute Gateway Service", " "));
+    struct faults faults;
+    faults_init(&faults);
+    import_validate(kube_document(kube, kind, "any", "any", spec), &faults);
+    const struct fault *first = faults.count > 0 ? faults.items : NULL;
+    const char *text = first != NULL ? kube_printf(kube, "%s: %s", first->path, first->text) : NULL;
+    faults_deinit(&faults);
+    return text;
+}
+
+static const char *target_error(const json_t *ref, const json_t *route)
+{
+    const char *kind = text_at(ref, "kind");
     size_t known = 2U + (value_at(ref, "group") != NULL) + (*section_of(ref) != '\0');
-    if (!kube_contains(names, text_at(ref, "kind")) || *text_at(ref, "name") == '\0' ||
-        json_object_size(ref) != known) {
+    if (!kube_is_listed("Ingress Route HTTPRoute GRPCRoute Gateway Service", kind, "") ||
+        *text_at(ref, "name") == '\0' || json_object_size(ref) != known) {
         return "spec.targetRefs: expected the group, kind, name and sectionName of an HTTPRoute, "
                "GRPCRoute, Gateway or Service, or the first three of an Ingress or Route";
     }
-    return text_at_is(ref, "kind", "Service") && value_at(policy->object, "spec.route") != NULL
-               ? "spec.route: a Service can only get spec.backend"
-               : NULL;
+    if (kube_is_listed("HTTPRoute GRPCRoute", kind, "") && value_at(route, "tls") != NULL) {
+        return "spec.route.tls: belongs into a Policy of the Gateway";
+    }
+    return text_is(kind, "Service") && route != NULL ? "spec.route: is not for a Service" : NULL;
 }
 
 static const char *policy_error(struct source *policy)
@@ -58,12 +68,12 @@ static const char *policy_error(struct source *policy)
     }
     KUBE_EACH(ref, value_at(spec, "targetRefs"))
     {
-        error = text_or(error, target_error(policy, ref));
+        error = text_or(error, target_error(ref, route));
     }
     if (error == NULL && route != NULL) {
-        error = kube_spec_error(kube, "Policy", kube_keep(kube, json_pack("{sO}", "route", route)));
+        error = spec_error(kube, "Policy", kube_keep(kube, json_pack("{sO}", "route", route)));
     }
-    return error == NULL && backend != NULL ? kube_spec_error(kube, "Backend", backend) : error;
+    return error == NULL && backend != NULL ? spec_error(kube, "Backend", backend) : error;
 }
 
 void kube_policy_task(struct kube *kube, const char *id)
@@ -72,7 +82,7 @@ void kube_policy_task(struct kube *kube, const char *id)
     const char *error = policy_error(&policy);
     if (error != NULL) {
         kube_fault(kube_status_fact(&policy), "Accepted", "Invalid", error);
-        kube_report_as(&policy, "Invalid", KUBE_ERROR, NULL, "%s", error);
+        kube_report(&policy, KUBE_BLOCK, NULL, "%s", error);
     }
     const json_t *ref;
     KUBE_EACH(ref, value_at(policy.object, "spec.targetRefs"))
@@ -87,8 +97,6 @@ void kube_policy_task(struct kube *kube, const char *id)
     }
 }
 
-/* ---- which Policies apply ---- */
-
 /* Whether the field of a Route decides which clients are admitted. */
 static bool controls_access(const char *name)
 {
@@ -97,44 +105,39 @@ static bool controls_access(const char *name)
     return field != NULL && message_field_infos(type)[field - type->fields].recheck != RECHECK_NONE;
 }
 
-static bool overlaps(json_t *fields, const json_t *taken)
-{
-    json_t *rest = json_copy(fields);
-    (void)json_object_update_missing(rest, unconst(taken));
-    bool found = json_object_size(rest) < json_object_size(fields) + json_object_size(taken);
-    json_decref(rest);
-    return fields != NULL && found;
-}
-
 /* Policies of one section combine. Of two that have the same field, the older one wins. */
 static void add_attachments(struct kube *kube, const char *target, const char *section, json_t *out)
 {
     size_t count = 0;
     struct source *all = kube_sources(kube, kube_printf(kube, "policies of %s", target), &count);
-    json_t *taken = count > 0 ? kube_keep(kube, json_pack("{s{} s{}}", "route", "backend")) : NULL;
+    json_t *taken = kube_keep(kube, json_object()), *unused;
     for (const struct source *policy = all; policy < all + count; policy++) {
         if (!kube_contains(value_at(policy->fact, "sections"), section)) {
             continue;
         }
-        json_t *route = value_at(policy->object, "spec.route"), *unused;
-        json_t *backend = value_at(policy->object, "spec.backend");
-        json_t *attachment = json_pack("{ss ss++ sO*}", "id", policy->id, "target", target, " ",
-                                       section, "error", value_at(policy->fact, "error"));
+        json_t *attachment =
+            json_pack("{ss ss ss++ sO*}", "id", policy->id, "namespace", policy->namespace_,
+                      "target", target, " ", section, "error", value_at(policy->fact, "error"));
         (void)json_array_append_new(out, attachment);
-        if (!overlaps(route, value_at(taken, "route")) &&
-            !overlaps(backend, value_at(taken, "backend"))) {
-            (void)json_object_update(value_at(taken, "route"), route);
-            (void)json_object_update(value_at(taken, "backend"), backend);
-            continue;
-        }
-        kube_set_text(attachment, "conflict", "an older Policy sets one of the same fields");
-        const char *name;
-        json_object_foreach(route, name, unused)
+        json_t *fields = kube_keep(kube, json_object());
+        const char *name, *lacked = NULL;
+        json_object_foreach(value_at(policy->object, "spec.backend"), name, unused)
         {
-            if (controls_access(name) && json_object_get(value_at(taken, "route"), name) == NULL) {
-                kube_set(attachment, "error",
-                         json_sprintf("an older Policy sets one of its fields, but not %s", name));
+            (void)kube_child(fields, kube_printf(kube, "backend.%s", name));
+        }
+        (void)json_object_update(fields, value_at(policy->object, "spec.route"));
+        json_object_foreach(fields, name, unused)
+        {
+            if (json_object_get(taken, name) != NULL) {
+                kube_set(attachment, "conflict", json_sprintf("an older Policy sets %s", name));
+            } else if (controls_access(name)) {
+                lacked = name;
             }
+        }
+        if (value_at(attachment, "conflict") == NULL) {
+            (void)json_object_update(taken, fields);
+        } else if (lacked != NULL) {
+            kube_set(attachment, "error", json_sprintf("a conflict leaves %s out", lacked));
         }
     }
     mem_free(all);
@@ -148,18 +151,15 @@ static void add_target(struct kube *kube, const char *target, const char *sectio
     }
 }
 
-/* A route overrides the Gateways of its own namespace, and those of other namespaces override it.
- */
 static void add_gateways(const struct source *source, bool are_foreign, json_t *out)
 {
     const char *own = kube_printf(source->kube, "Gateway/%s/", source->namespace_), *listener;
-    json_t *value;
-    json_object_foreach(source->listeners, listener, value)
+    json_t *gateway;
+    json_object_foreach(source->listeners, listener, gateway)
     {
-        const char *gateway = text_of(value);
-        bool is_in_set = strncmp(listener, "Gateway/", strlen("Gateway/")) != 0;
-        if ((strncmp(gateway, own, strlen(own)) != 0) == are_foreign && *gateway != '\0') {
-            add_target(source->kube, gateway, is_in_set ? "" : strrchr(listener, '/') + 1, out);
+        const char *name = kube_is_listed("Gateway/*", listener, "") ? strrchr(listener, '/') : "/";
+        if ((strncmp(text_of(gateway), own, strlen(own)) != 0) == are_foreign) {
+            add_target(source->kube, text_of(gateway), name + 1, out);
         }
     }
 }
@@ -176,24 +176,23 @@ json_t *kube_find_policies(const struct source *source, const char *rule_name)
 static json_t *attachments_of(const struct source *source)
 {
     bool has_own = !source->quiet && kube_is_listed("Ingress Route", source->kind, "");
-    return source->attachments == NULL && has_own ? kube_find_policies(source, "")
-                                                  : source->attachments;
+    return has_own ? kube_find_policies(source, "") : source->attachments;
 }
 
-/* ---- applying them ---- */
-
-static json_t *target_fact(struct kube *kube, const json_t *attachment)
+static json_t *record_use(struct kube *kube, const json_t *attachment)
 {
-    struct source policy = {.kube = kube, .id = text_at(attachment, "id")};
-    return kube_child(kube_child(kube_status_fact(&policy), "targets"),
-                      text_at(attachment, "target"));
+    json_t *fact = kube_status_fact(&(struct source){kube, .id = text_at(attachment, "id")});
+    return kube_child(kube_child(fact, "targets"), text_at(attachment, "target"));
 }
 
+/* The status of a Gateway's Policy does not depend on the routes of other namespaces. */
 static void close_target(struct source *source, const json_t *attachment, const char *reason,
                          const char *error)
 {
-    kube_fault(target_fact(source->kube, attachment), "Accepted", reason,
-               kube_printf(source->kube, "%s refuses requests: %s", source->id, error));
+    if (text_at_is(attachment, "namespace", source->namespace_)) {
+        kube_fault(record_use(source->kube, attachment), "Accepted", reason,
+                   kube_printf(source->kube, "%s refuses requests: %s", source->id, error));
+    }
     kube_report(source, KUBE_BLOCK, NULL, "%s: %s", text_at(attachment, "id"), error);
 }
 
@@ -203,91 +202,77 @@ static json_t *attached_fields(struct source *source, const json_t *attachment, 
 {
     struct source policy = kube_source(source->kube, text_at(attachment, "id"));
     const char *error = text_or(text_at(attachment, "error"), NULL);
-    json_t *fields = error == NULL && value_at(attachment, "conflict") == NULL
-                         ? kube_policy_fields(&policy, part, home, &error)
-                         : NULL;
+    bool applies = error == NULL && value_at(attachment, "conflict") == NULL;
+    json_t *fields = applies ? kube_policy_fields(&policy, part, home, &error) : NULL;
     if (error != NULL || policy.blocked) {
         close_target(source, attachment, "Invalid", text_or(error, "a Service cannot be used"));
-        return NULL;
-    }
-    if (fields != NULL) {
-        (void)target_fact(source->kube, attachment);
+    } else if (fields != NULL) {
+        (void)record_use(source->kube, attachment);
     }
     return fields;
 }
 
-/* Only the fields that the Policy has change their form. The others identify the Route. */
+/* Only the fields that the Policy has change their form, because the others identify the Route. */
 static json_t *overlay(struct source *source, const ProtobufCMessageDescriptor *type, json_t *spec,
                        json_t *fields)
 {
     struct faults faults;
     faults_init(&faults);
-    ProtobufCMessage *base = message_from_json(type, spec, &faults);
-    ProtobufCMessage *top = message_from_json(type, fields, &faults);
-    json_t *merged = faults_any(&faults) ? NULL : spec_with_fields(base, top), *unused;
-    if (merged == NULL) {
+    json_t *merged = kube_keep(source->kube, spec_with_fields(type, spec, fields, &faults));
+    if (faults.count > 0) {
         kube_report(source, KUBE_BLOCK, NULL, "%s: %s", faults.items[0].path, faults.items[0].text);
     }
-    json_t *result = kube_keep(source->kube, json_deep_copy(spec));
+    faults_deinit(&faults);
+    json_t *result = kube_keep(source->kube, json_deep_copy(spec)), *unused;
     const char *name;
     json_object_foreach(fields, name, unused)
     {
         kube_set(result, name, json_incref(value_at(merged, name)));
     }
-    json_decref(merged);
-    message_free(base);
-    message_free(top);
-    faults_deinit(&faults);
     return result;
 }
 
-/* Removes the fields that this Route has no use for, and lets all Routes of a source share limits.
- */
+/* Removes the fields that this Route has no use for, and lets a source's Routes share limits. */
 static void fit_fields(const struct source *source, const json_t *attachment, const json_t *spec,
                        json_t *fields)
 {
+    struct kube *kube = source->kube;
     bool redirects = value_at(spec, "redirect") != NULL;
     if (redirects) { /* a client must not send its password before it is redirected to HTTPS */
         (void)json_object_del(fields, "auth");
     }
-    if (value_at(spec, "tls") == NULL) {
+    if (value_at(spec, "tls") == NULL &&
+        (redirects || value_at(fields, "tls.clientAuth") == NULL)) {
         (void)json_object_del(fields, "hsts");
-        if (redirects || value_at(fields, "tls.clientAuth") == NULL) {
-            (void)json_object_del(fields, "tls");
-        }
+        (void)json_object_del(fields, "tls");
     }
-    const char *identity = kube_printf(source->kube, "%s %s %s", source->id,
-                                       text_at(attachment, "id"), text_at(attachment, "target"));
+    const char *identity = kube_printf(kube, "%s %s", source->id, kube_dump(kube, attachment));
     json_t *limit;
     KUBE_EACH(limit, value_at(fields, "rateLimits"))
     {
-        kube_set_text(
-            limit, "group",
-            text_or(text_at(limit, "group"), kube_stable_name(source->kube, "policy", identity)));
+        const char *group = kube_stable_name(kube, "policy", identity);
+        kube_set_text(limit, "group", text_or(text_at(limit, "group"), group));
     }
 }
 
-/*
- * Access fields of two namespaces do not merge, because either one could undo the other's. `owners`
- * has the attachment that has set each such field so far.
- */
-static void check_owners(struct source *source, json_t *attachment, json_t *fields, json_t *owners)
+/* The access fields of two namespaces do not merge, because either could undo the other's. */
+static void check_setters(struct source *source, json_t *attachment, json_t *fields,
+                          json_t *setters)
 {
     const char *id = text_at(attachment, "id"), *name;
-    size_t scope = (size_t)(strrchr(id, '/') - id) + 1;
-    json_t *other;
-    json_object_foreach(owners, name, other)
+    json_t *value;
+    json_object_foreach(setters, name, value)
     {
-        if (strncmp(id, text_at(other, "id"), scope) != 0 &&
+        if (!text_at_is(value, "namespace", text_at(attachment, "namespace")) &&
             (value_at(fields, name) != NULL || text_is(name, "clientAddress"))) {
-            close_target(source, other, "Conflicted",
-                         kube_printf(source->kube, "%s is up to the Gateway's %s", name, id));
+            const char *error = kube_printf(source->kube, "%s is up to the Gateway's %s", name, id);
+            close_target(source, value, "Conflicted", error);
         }
     }
-    json_object_foreach(fields, name, other)
+    json_object_foreach(fields, name, value)
     {
         if (controls_access(name) && !text_is(name, "denyFrom")) {
-            (void)json_object_set(owners, name, attachment);
+            (void)json_object_set(setters, name, attachment);
         }
     }
 }
@@ -296,24 +281,18 @@ static void check_owners(struct source *source, json_t *attachment, json_t *fiel
 static const char *result_error(struct source *source, const json_t *host, json_t *spec)
 {
     struct kube *kube = source->kube;
-    source->policy_hash = kube_printf(
-        kube, "%016" PRIx64, kube_hash(kube_keep(kube, json_pack("[sO]", source->id, spec))));
-    const char *key = kube_printf(kube, KUBE_POLICY_REFUSAL "%s", source->policy_hash);
+    const char *identity = kube_printf(kube, "%s %s", source->id, kube_dump(kube, spec));
+    source->policy_hash = kube_stable_name(kube, "spec", identity);
+    const char *key = kube_printf(kube, KUBE_POLICY_REFUSAL "//%s", source->policy_hash);
     return text_or(text_at(graph_value(kube->graph, key), "message"),
-                   host != NULL ? kube_spec_error(kube, "Route", spec) : NULL);
+                   host != NULL ? spec_error(kube, "Route", spec) : NULL);
 }
 
 json_t *kube_route_with_policies(struct source *source, json_t *host, json_t *spec)
 {
     json_t *attachments = attachments_of(source), *attachment, *result = spec;
-    if (json_array_size(attachments) == 0) {
-        return spec;
-    }
-    json_t *owners = kube_keep(source->kube, json_object());
-    json_t *used = kube_keep(source->kube, json_array());
-    const char *own = kube_printf(source->kube, "Policy/%s/", source->namespace_);
-    bool is_guest =
-        !text_is(text_or(text_at(host, "namespace"), source->namespace_), source->namespace_);
+    json_t *setters = kube_keep(source->kube, json_object()); /* access field -> attachment */
+    const char *own = source->namespace_, *owner = text_or(text_at(host, "namespace"), own);
     KUBE_EACH(attachment, attachments)
     {
         json_t *fields = attached_fields(source, attachment, "route", kube_home(source, host));
@@ -321,26 +300,21 @@ json_t *kube_route_with_policies(struct source *source, json_t *host, json_t *sp
             continue;
         }
         fit_fields(source, attachment, spec, fields);
-        check_owners(source, attachment, fields, owners);
-        if (value_at(fields, "tls") != NULL && is_guest &&
-            strncmp(text_at(attachment, "id"), own, strlen(own)) == 0) {
+        check_setters(source, attachment, fields, setters);
+        if (value_at(fields, "tls") != NULL && !text_is(owner, own) &&
+            text_at_is(attachment, "namespace", own)) {
             close_target(source, attachment, "Invalid", "only the owner of a host can set its tls");
         }
         result = overlay(source, &skein__route_spec__descriptor, result, fields);
-        (void)json_array_append(used, attachment);
     }
     const char *error =
         source->blocked || result == spec ? NULL : result_error(source, host, result);
-    KUBE_EACH(attachment, error != NULL ? used : NULL)
+    KUBE_EACH(attachment, error != NULL ? attachments : NULL)
     {
-        /* The status of a Gateway's Policy does not depend on the routes of other namespaces. */
-        if (strncmp(text_at(attachment, "id"), own, strlen(own)) == 0) {
-            close_target(source, attachment, "Invalid", error);
-        }
-        kube_report(source, KUBE_BLOCK, NULL, "%s: %s", text_at(attachment, "id"), error);
+        close_target(source, attachment, "Invalid", error);
     }
-    if (source->blocked) { /* or the routes of other namespaces would get the requests */
-        source->policy_hash = NULL;
+    if (source->blocked && json_array_size(attachments) > 0) {
+        /* Otherwise the routes of other namespaces would get the requests. */
         kube_set(kube_tenant(source, host), "stays", json_true());
     }
     return result;
@@ -350,66 +324,58 @@ json_t *kube_backend_with_policies(struct source *source, const char *home,
                                    const struct service_ref *service, json_t *spec)
 {
     struct kube *kube = source->kube;
-    const char *own = kube_printf(kube, "Policy/%s/", service->namespace_);
-    json_t *attachments = kube_keep(kube, json_array()), *attachment;
-    /* The Services of annotations and of Policies have no mapping that refers to them. */
-    (void)json_array_extend(attachments,
-                            json_is_object(service->at) ? attachments_of(source) : NULL);
+    json_t *all = kube_keep(kube, json_array()), *attachment;
+    /* No mapping refers to the Services of annotations and Policies, which are not destinations. */
+    (void)json_array_extend(all, json_is_object(service->at) ? attachments_of(source) : NULL);
     add_target(kube, kube_printf(kube, "Service/%s/%s", service->namespace_, service->name),
-               text_at(kube_service_port(kube, service), "name"), attachments);
-    KUBE_EACH(attachment, attachments)
+               text_at(kube_service_port(kube, service), "name"), all);
+    home = kube->live ? service->namespace_ : home;
+    KUBE_EACH(attachment, all)
     {
-        json_t *fields = strncmp(text_at(attachment, "id"), own, strlen(own)) == 0
-                             ? attached_fields(source, attachment, "backend",
-                                               kube->live ? service->namespace_ : home)
-                             : NULL;
-        if (service->is_udp) {
-            (void)json_object_del(fields, "protocol");
+        bool is_own = text_at_is(attachment, "namespace", service->namespace_);
+        json_t *fields = is_own ? attached_fields(source, attachment, "backend", home) : NULL;
+        if (fields != NULL) {
+            kube_set_text(fields, "protocol", service->is_udp ? "Udp" : "");
+            spec = overlay(source, &skein__backend_spec__descriptor, spec, fields);
         }
-        spec =
-            fields != NULL ? overlay(source, &skein__backend_spec__descriptor, spec, fields) : spec;
     }
     return spec;
 }
 
-/* ---- status ---- */
-
 /* A Gateway or Service accepts a Policy even while no route uses it. */
-static bool awaits_routes(const struct source *policy, const json_t *ref)
+static bool awaits_routes(struct kube *kube, const char *id, const char *section)
 {
-    const char *id = target_id(policy, ref);
-    const json_t *sections =
-        text_at_is(ref, "kind", "Service")   ? value_at(kube_object(policy->kube, id), "spec.ports")
-        : text_at_is(ref, "kind", "Gateway") ? value_at(gateway_plan(policy->kube, id), "listeners")
-                                             : NULL;
-    return *section_of(ref) == '\0' ? sections != NULL
-                                    : kube_find_entry(sections, "name", section_of(ref)) != NULL;
+    const json_t *sections = kube_is_listed("Service/*", id, "")
+                                 ? value_at(kube_object(kube, id), "spec.ports")
+                                 : value_at(gateway_plan(kube, id), "listeners");
+    return (*section == '\0' ? sections : kube_find_entry(sections, "name", section)) != NULL;
 }
 
-void kube_policy_ancestors(const struct report *report)
+void kube_policy_ancestors(const struct source *policy, json_t *facts)
 {
-    const struct source *policy = &report->source;
     struct kube *kube = policy->kube;
     const json_t *ref;
     KUBE_EACH(ref, value_at(policy->object, "spec.targetRefs"))
     {
-        const char *key = kube_printf(kube, "%s %s", target_id(policy, ref), section_of(ref));
-        json_t *entry = kube_child(kube_child(report->facts, "parents"), key);
+        const char *id = target_id(policy, ref), *section = section_of(ref);
+        const char *key = kube_printf(kube, "%s %s", id, section);
+        json_t *entry = kube_child(kube_child(facts, "parents"), key);
         kube_set(entry, "ref",
                  json_pack("{sO* ss ss ss ss*}", "group", value_at(ref, "group"), "kind",
                            text_at(ref, "kind"), "namespace", policy->namespace_, "name",
-                           text_at(ref, "name"), "sectionName", text_or(section_of(ref), NULL)));
+                           text_at(ref, "name"), "sectionName", text_or(section, NULL)));
         json_t *rivals = kube_keep(kube, json_array());
-        add_attachments(kube, target_id(policy, ref), section_of(ref), rivals);
-        const json_t *own = kube_find_entry(rivals, "id", policy->id);
-        const json_t *use = json_object_get(value_at(report->facts, "targets"), key);
-        kube_copy_fault(entry, "Accepted", NULL, value_at(report->facts, "faults.Accepted"));
-        if (value_at(own, "conflict") != NULL) {
-            kube_fault(entry, "Accepted", "Conflicted",
-                       text_or(text_at(use, "faults.Accepted.message"), text_at(own, "conflict")));
+        add_attachments(kube, id, section, rivals);
+        const char *conflict = text_at(kube_find_entry(rivals, "id", policy->id), "conflict");
+        const json_t *use = json_object_get(value_at(facts, "targets"), key);
+        const json_t *fault = value_at(use, "faults.Accepted");
+        kube_copy_fault(entry, "Accepted", NULL, value_at(facts, "faults.Accepted"));
+        if (*conflict != '\0') {
+            const char *message = kube_printf(kube, "%s. %s", conflict, text_at(fault, "message"));
+            kube_fault(entry, "Accepted", "Conflicted", fault != NULL ? message : conflict);
         }
-        kube_copy_fault(entry, "Accepted", NULL, value_at(use, "faults.Accepted"));
-        if (use == NULL && !awaits_routes(policy, ref)) {
+        kube_copy_fault(entry, "Accepted", NULL, fault);
+        if (use == NULL && !awaits_routes(kube, id, section)) {
             kube_fault(entry, "Accepted", "TargetNotFound",
                        "the target or its section does not exist, or Skein serves nothing for it");
         }

@@ -1,11 +1,9 @@
 /*
  * Reads the fields of a Policy. The schema says which of them refer to other objects.
  */
-#include "admin/import/kube/kube_policy.h"
+#include "admin/import/kube/gateway/gateway.h"
 
 #include "proto/codec/json.h"
-#include "proto/compat/offered.h"
-#include "proto/fault.h"
 #include "proto/secrets.h"
 
 /* The targets decide these, or they would reach beyond them. proto/generate.py reads this list. */
@@ -14,7 +12,7 @@ static const char refused_fields[] =
     "spec.route.tls.redirectStatus spec.route.tls.redirectPort spec.route.tls.destinationCa "
     "spec.route.tls.serverName spec.route.tls.verify spec.route.tls.connectionGroup "
     "spec.backend.endpoints spec.backend.endpointOrder spec.backend.allowNamespaces "
-    "spec.backend.denyLocalAddresses spec.backend.wafOnly";
+    "spec.backend.denyLocalAddresses spec.backend.wafOnly spec.route.*.namespace";
 
 struct reading {
     struct source *policy;
@@ -33,21 +31,21 @@ static void fail(const struct reading *reading, const char *path, const char *te
 static const char *namespace_of(const struct reading *reading, const char *path, const json_t *ref,
                                 const char *kind, const char *field)
 {
+    struct kube *kube = reading->policy->kube;
     size_t known =
         1U + json_is_string(value_at(ref, "namespace")) + json_is_string(value_at(ref, field));
     if (*text_at(ref, "name") == '\0' || json_object_size(ref) != known) {
-        fail(reading, path,
-             kube_printf(reading->policy->kube, "expected the name, %s and namespace of a %s",
-                         field, kind));
+        fail(reading, path, kube_printf(kube, "expected a %s's name, %s, namespace", kind, field));
     } else if (!gateway_is_granted(reading->policy, kind, ref)) {
         fail(reading, path, "no ReferenceGrant allows this reference to another namespace");
     }
     return text_or(text_at(ref, "namespace"), reading->policy->namespace_);
 }
 
-static json_t *read_secret(const struct reading *reading, const char *path, const json_t *ref)
+static json_t *read_secret(const struct reading *reading, const char *path, const json_t *value)
 {
     struct kube *kube = reading->policy->kube;
+    const json_t *ref = json_object_size(value) == 1 ? value_at(value, "secretKeyRef") : NULL;
     const char *namespace_ = namespace_of(reading, path, ref, "Secret", "key");
     const json_t *secret = kube_find(kube, "Secret", namespace_, text_at(ref, "name"));
     const char *text = kube_secret_value(kube, secret, text_at(ref, "key"));
@@ -65,16 +63,13 @@ static void read_service(const struct reading *reading, const char *path, json_t
     struct source *policy = reading->policy;
     struct kube *kube = policy->kube;
     const json_t *ref = kube_keep(kube, json_incref(value_at(object, "backend")));
-    const char *home = text_or(reading->home, policy->namespace_);
+    const char *home = reading->home;
     bool has_default = text_is(path, "spec.route.waf") &&
                        text_or(kube->options.waf_service, kube->options.waf_backend) != NULL;
-    if (value_at(object, "namespace") != NULL) {
-        fail(reading, path, "namespace belongs into backend");
-    }
     kube_set(object, "backend", json_string("service"));
-    kube_set_text(object, "namespace", home);
+    kube_set(object, "namespace", json_string(home));
     if (ref == NULL && has_default) {
-        if (reading->home != NULL) {
+        if (home != NULL) {
             ingress_name_waf(policy, home, NULL, object);
         }
         return;
@@ -88,7 +83,7 @@ static void read_service(const struct reading *reading, const char *path, json_t
                  "spec.externalName") == NULL) {
         fail(reading, path, "the Service or its port does not exist");
     }
-    if (reading->home != NULL && *reading->error == NULL) {
+    if (home != NULL && *reading->error == NULL) {
         const char *name = kube_backend(policy, home, &service, kube_keep(kube, json_object()));
         kube_set(object, "backend", json_string(name));
         kube_set_text(object, "namespace", kube->live ? service.namespace_ : home);
@@ -107,15 +102,16 @@ static void read_client_certificate(const struct reading *reading, const char *p
         name, reading->home != NULL ? kube_client_certificate(policy, reading->home, id) : "pair");
 }
 
-static void read_value(const struct reading *reading, const ProtobufCFieldDescriptor *field,
-                       const char *path, json_t *value);
-
 static void read_message(const struct reading *reading, const ProtobufCMessageDescriptor *type,
                          const char *prefix, json_t *object)
 {
     struct kube *kube = reading->policy->kube;
     const char *key;
-    json_t *value;
+    json_t *value, *item;
+    KUBE_EACH(item, object)
+    {
+        read_message(reading, type, prefix, item);
+    }
     json_object_foreach(object, key, value)
     {
         const ProtobufCFieldDescriptor *field = json_find_field(type, key, strlen(key));
@@ -128,35 +124,23 @@ static void read_message(const struct reading *reading, const ProtobufCMessageDe
                    kube->options.no_external_names) {
             fail(reading, path, "names an address, and skein-kube runs with --no-external-names");
         } else if (json_is_object(value) && field_content(type, field) != CONTENT_LITERAL) {
-            const json_t *ref =
-                json_object_size(value) == 1 ? value_at(value, "secretKeyRef") : NULL;
-            (void)json_object_set_new(object, key, read_secret(reading, path, ref));
-        } else {
-            read_value(reading, field, path, value);
+            (void)json_object_set_new(object, key, read_secret(reading, path, value));
+        } else if (text_is(key, "clientCertificate")) {
+            read_client_certificate(reading, path, value);
+        } else if (field->type == PROTOBUF_C_TYPE_MESSAGE &&
+                   field->descriptor != &skein__pair__descriptor) {
+            read_message(reading, field->descriptor, path, value);
+        }
+        KUBE_EACH(item, json_object_get(object, key))
+        {
+            const char *text = text_of(item); /* cluster-wide AddressLists are in kube-system */
+            if (strncmp(text, "list:", 5) == 0 && strchr(text, '/') == NULL) {
+                (void)json_string_set(item, kube_printf(kube, "list:kube-system/%s", text + 5));
+            }
         }
     }
     if (json_is_object(object) && json_find_field(type, "backend", strlen("backend")) != NULL) {
         read_service(reading, prefix, object);
-    }
-}
-
-static void read_value(const struct reading *reading, const ProtobufCFieldDescriptor *field,
-                       const char *path, json_t *value)
-{
-    const char *text = text_of(value);
-    json_t *item;
-    KUBE_EACH(item, value)
-    {
-        read_value(reading, field, path, item);
-    }
-    if (field->type == PROTOBUF_C_TYPE_MESSAGE && field->descriptor != &skein__pair__descriptor) {
-        read_message(reading, field->descriptor, path, value);
-    } else if (text_is(field->name, "client_certificate")) {
-        read_client_certificate(reading, path, value);
-    } else if (field->label == PROTOBUF_C_LABEL_REPEATED && strncmp(text, "list:", 5) == 0 &&
-               strchr(text, '/') == NULL) { /* where the cluster-wide AddressLists are */
-        (void)json_string_set(value,
-                              kube_printf(reading->policy->kube, "list:kube-system/%s", text + 5));
     }
 }
 
@@ -166,27 +150,8 @@ json_t *kube_policy_fields(struct source *policy, const char *part, const char *
     struct kube *kube = policy->kube;
     const char *path = kube_printf(kube, "spec.%s", part);
     json_t *fields = kube_keep(kube, json_deep_copy(value_at(policy->object, path)));
-    read_message(&(struct reading){policy, home, ret_error},
-                 text_is(part, "route") ? &skein__route_spec__descriptor
-                                        : &skein__backend_spec__descriptor,
-                 path, fields);
+    const ProtobufCMessageDescriptor *type =
+        text_is(part, "route") ? &skein__route_spec__descriptor : &skein__backend_spec__descriptor;
+    read_message(&(struct reading){policy, home, ret_error}, type, path, fields);
     return fields;
-}
-
-const char *kube_spec_error(struct kube *kube, const char *kind_name, json_t *spec)
-{
-    struct faults faults;
-    faults_init(&faults);
-    const struct kind *kind = NULL;
-    struct object_message *object =
-        object_from_json(kube_document(kube, kind_name, "any", "any", spec), NULL, &kind, &faults);
-    if (object != NULL) {
-        object_check_offered(kind, &object->base, &faults);
-        message_free(&object->base);
-    }
-    const char *error =
-        faults.count > 0 ? kube_printf(kube, "%s: %s", faults.items[0].path, faults.items[0].text)
-                         : NULL;
-    faults_deinit(&faults);
-    return error;
 }

@@ -1,7 +1,7 @@
 /*
  * Source objects: their age, the Shards that select them, and the documents that they emit.
  */
-#include "admin/import/kube/kube_policy.h"
+#include "admin/import/kube/kube_internal.h"
 
 #include "node/base/mem.h"
 #include "proto/selector.h"
@@ -107,22 +107,19 @@ static bool selects(const char *text, json_t *labels)
     if (selector_parse(text, &selector, &err) != RC_OK) {
         return false;
     }
+    Skein__Pair *items = mem_array(json_object_size(labels) + 1, sizeof(Skein__Pair));
     Skein__Pair **pairs = mem_array(json_object_size(labels) + 1, sizeof(Skein__Pair *));
     size_t count = 0;
     const char *key;
     json_t *value;
     json_object_foreach(labels, key, value)
     {
-        pairs[count] = mem_new(sizeof(Skein__Pair));
-        pairs[count]->key = mem_strdup(key);
-        pairs[count++]->value = mem_strdup(text_of(value));
+        items[count] = (Skein__Pair){.key = unconst(key), .value = unconst(text_of(value))};
+        pairs[count] = &items[count];
+        count++;
     }
     bool matches = selector_matches(selector, pairs, count);
-    for (size_t i = 0; i < count; i++) {
-        mem_free(pairs[i]->key);
-        mem_free(pairs[i]->value);
-        mem_free(pairs[i]);
-    }
+    mem_free(items);
     mem_free(pairs);
     selector_free(selector);
     return matches;

@@ -11,7 +11,6 @@
 #include "admin/import/kube/gateway/gateway.h"
 
 #include "admin/import/kube/kube_model.h"
-#include "admin/import/kube/kube_policy.h"
 
 #include <stdlib.h>
 
@@ -281,7 +280,7 @@ static json_t *status_patch(const struct report *report)
         gateway_policy_conflicts(&report->source, report->facts);
         parents_status(report, status, "ancestors", "ancestorRef", ANCESTORS_MAX);
     } else if (text_is(kind, "Policy")) {
-        kube_policy_ancestors(report);
+        kube_policy_ancestors(&report->source, report->facts);
         parents_status(report, status, "ancestors", "ancestorRef", SIZE_MAX);
     } else if (!text_is(kind, "GatewayClass")) {
         parents_status(report, status, "parents", "parentRef", PARENTS_MAX);

@@ -85,13 +85,6 @@ static void check_merge(struct source *source, const struct parent *parent, cons
     }
 }
 
-/* Several Gateways can share a table, and the Policies of all of them apply. */
-static void add_listener(json_t *fact, const char *table, const json_t *listener)
-{
-    (void)json_object_set(kube_child(kube_child(fact, "listeners"), table),
-                          text_at(listener, "binding.id"), value_at(listener, "binding.gateway"));
-}
-
 static void join(struct source *source, const struct parent *parent, const json_t *listener,
                  const char *host)
 {
@@ -112,21 +105,23 @@ static void join(struct source *source, const struct parent *parent, const json_
         return;
     }
     (void)kube_child(kube_child(source->policy, "joined"), host);
-    const char *table = text_at(listener, "table");
+    const char *table = text_at(listener, "table"), *id = text_at(listener, "binding.id");
+    json_t *gateway = value_at(listener, "binding.gateway");
     if (!kube->live) {
         check_merge(source, parent, table);
     }
     if (gateway_is_layer4(listener)) {
         json_t *fact = graph_publish(kube->graph, text_at(listener, "group"));
         (void)json_object_update(fact, value_at(listener, "socket"));
-        add_listener(fact, "port", listener);
+        (void)json_object_set(kube_child(fact, "listeners"), id, gateway);
         kube_set(fact, "blocked", source->blocked ? json_true() : NULL);
         return;
     }
     json_t *binding = gateway_binding(kube, listener, host);
     json_t *joined = kube_join_host(source, table, host);
     kube_set(kube_child(joined, "tables"), table, json_incref(binding));
-    add_listener(joined, table, listener);
+    /* Several Gateways can share a table, and the Policies of all of them apply. */
+    (void)json_object_set(kube_child(kube_child(joined, "listeners"), table), id, gateway);
     if (*host == '*' && gateway_is_http(source)) {
         json_t *fact = graph_publish(
             kube->graph, kube_printf(kube, "wildcard %s %s", text_at(binding, "id"), host));

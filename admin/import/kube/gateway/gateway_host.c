@@ -7,7 +7,7 @@
  */
 #include "admin/import/kube/gateway/gateway.h"
 
-#include "admin/import/kube/kube_policy.h"
+#include "admin/import/kube/kube_internal.h"
 #include "node/base/mem.h"
 
 #include <stdlib.h>
@@ -346,7 +346,7 @@ void gateway_layer4_task(struct kube *kube, const char *key)
     const char *port = text_at(routes->fact, "port");
     bool is_udp = text_is(routes->kind, "UDPRoute");
     const char *kind = is_udp ? "UdpRoute" : "TcpRoute";
-    routes->listeners = value_at(routes->fact, "listeners.port");
+    routes->listeners = value_at(routes->fact, "listeners");
     const json_t *rule = json_array_get(gateway_rules(routes, routes->namespace_), 0);
     routes->attachments = value_at(rule, "attachments");
     json_t *spec = kube_route_with_policies(routes, NULL, value_at(rule, "spec"));

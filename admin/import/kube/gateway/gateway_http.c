@@ -1,7 +1,7 @@
 /*
  * Translates the rules of Gateway API routes: one spec for each rule and match.
  */
-#include "admin/import/kube/kube_policy.h"
+#include "admin/import/kube/gateway/gateway.h"
 
 #define REF      "group: x, kind: x, namespace: x, name: x, port: x"
 #define VALUES   "[{type: x, name: x, value: x}]"
