@@ -44,7 +44,7 @@ def test_settings_keep_hand_written_fields_and_the_last_good_version(site):
     item = put(site, "Settings", "default", denyFrom=["list:blocked"], timeouts={"client": "60s"},
                tracing={**tracing, "headers": reference})
     assert "Secret traces" in site.wait(item, Accepted="False Invalid")["conditions"][0]["message"]
-    site.apply(make("Secret", site.other, "traces", stringData={"headers": "Key: secret"}))
+    site.apply(make("Secret", site.other, "traces", stringData={"headers": "key=secret"}))
     until(lambda: "kube-system/blocked" in site.status(item)["conditions"][0]["message"], "the list is missed", 60)
     site.wait(put(site, "AddressList", "blocked", networks=["127.0.0.0/8"]), Accepted=True)
     site.wait(item, Accepted=True)

@@ -2,9 +2,7 @@
  * The cluster-wide kinds of skein.dev. Their specs pass without validation, because a node that
  * refuses an object keeps its previous version, which the controller could not do after a restart.
  */
-#include "admin/import/kube/kube_policy.h"
-
-#include "proto/object.h"
+#include "admin/import/kube/gateway/gateway.h"
 
 #include <inttypes.h>
 
@@ -53,8 +51,7 @@ void kube_namespace_task(struct kube *kube, const char *key)
         kube_source(kube, kube_printf(kube, "NamespaceLimits//%s", source.namespace_));
     json_t *document = add_document(kube, "Namespace", NULL, source.namespace_, limits.id);
     const char *error = NULL; /* the node reports it too */
-    kube_set(document, "spec",
-             json_incref(kube_cluster_fields(&limits, &skein__namespace_spec__descriptor, &error)));
+    kube_set(document, "spec", json_incref(kube_cluster_fields(&limits, &error)));
     kube_set(document, "metadata.labels", json_incref(kube_namespace_labels(&source)));
 }
 
@@ -71,7 +68,7 @@ void kube_settings_object_task(struct kube *kube, const char *id)
         return;
     }
     const char *error = NULL;
-    json_t *spec = kube_cluster_fields(&source, &skein__settings_spec__descriptor, &error);
+    json_t *spec = kube_cluster_fields(&source, &error);
     if (error != NULL || !json_is_object(spec)) {
         kube_report(&source, KUBE_BLOCK, NULL, "%s", text_or(error, "spec must be a mapping"));
     }
