@@ -232,6 +232,8 @@ void settings_writer_step(struct settings_writer *writer, uint64_t now)
     if (now < writer->due_ms || !settings_writer_is_pending(writer)) {
         return;
     }
+    /* After a further change, the node may accept the object that it has refused. */
+    writer->skips_object &= writer->sent_state == current_state(writer);
     char *body = make_body(writer);
     writer->is_writing = is_ready;
     writer->sent_state = current_state(writer);
