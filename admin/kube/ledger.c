@@ -44,7 +44,8 @@ bool entry_is_route(const struct entry *entry)
 bool ledger_manages(const struct kind *kind)
 {
     return kind->namespaced ? !is_named(kind, "Endpoint") && !is_named(kind, "EndpointDrain")
-                            : is_named(kind, "Namespace") || is_named(kind, "Listener");
+                            : is_named(kind, "Namespace") || is_named(kind, "Listener") ||
+                                  is_named(kind, "Shard");
 }
 
 /* ---- digests ---- */
@@ -121,8 +122,10 @@ static json_t *as_shown(const struct kind *kind, json_t *document)
     const struct kind *found;
     struct object_message *message = object_from_json(document, kind, &found, &faults);
     faults_deinit(&faults);
-    json_t *shown = message != NULL ? object_to_json(kind, &message->base) : json_incref(document);
+    json_t *shown =
+        message != NULL ? object_to_json(kind, &message->base) : json_deep_copy(document);
     message_free(message != NULL ? &message->base : NULL);
+    json_object_del(value_at(shown, "spec"), "packed"); /* of an AddressList, which has a digest */
     return shown;
 }
 
@@ -257,10 +260,12 @@ void ledger_review(struct ledger *ledger, struct entry *entry)
     add_to(ledger->dirty, entry);
 }
 
-/* A hand-written Namespace is the administrator's way to override labels, so it is no problem. */
+/* A hand-written Namespace is the administrator's way to override labels, so it is a problem only
+ * for a NamespaceLimits object. */
 static bool is_name_taken(const struct entry *entry)
 {
-    return entry->is_foreign && !is_named(entry->kind, "Namespace");
+    return entry->is_foreign && (!is_named(entry->kind, "Namespace") ||
+                                 strstr(entry->document, "\"NamespaceLimits//") != NULL);
 }
 
 static bool has_problem(const struct entry *entry)
@@ -474,6 +479,7 @@ void ledger_observe(struct ledger *ledger, json_t *object, bool exists, uint64_t
         entry->order = route_order_of(value_at(object, "spec"));
     }
     entry->inputs = (uint32_t)strtoul(text_of(inputs), NULL, 16);
+    ledger->seen_inputs |= entry->is_foreign ? 0 : entry->inputs;
     entry->observed = exists ? digest_object(kind, object) : 0;
     entry->settle_ms = now + SETTLE_MS;
     entry->endpoint_count = 0;
@@ -501,8 +507,14 @@ void ledger_forget_observations(struct ledger *ledger)
 /* An object stays as it is if its writer knew a kind that this process cannot read. */
 static bool is_held(const struct ledger *ledger, const struct entry *entry)
 {
+    if (entry->document != NULL && is_named(entry->kind, "Namespace")) {
+        return (entry->inputs & ledger->inputs.unreadable & sources_kind_bit("NamespaceLimits")) !=
+               0;
+    }
     if (entry->document != NULL) {
-        return entry_is_route(entry) && (entry->inputs & ledger->inputs.unreadable_policies) != 0;
+        /* A Policy may also protect a route that is new. */
+        uint32_t inputs = entry->inputs | (ledger->seen_inputs & sources_kind_bit("Policy"));
+        return entry_is_route(entry) && (inputs & ledger->inputs.unreadable_policies) != 0;
     }
     return (entry->inputs & ledger->inputs.unreadable) != 0 &&
            !(entry_is_route(entry) && entry->was_desired);

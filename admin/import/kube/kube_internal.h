@@ -44,7 +44,10 @@ struct source {
     json_t *policy;        /* what the survey found; each translator has its own form */
     json_t *settings;      /* of an Ingress: those of the ConfigMap of ingress-nginx, or NULL */
     json_t *inherited;     /* the annotations that those settings give it */
-    size_t order;          /* position in the input */
+    json_t *listeners;     /* that serve those rules: listener id -> Gateway id */
+    json_t *attachments; /* the Policies of the rule that is being translated; see kube_policy.c */
+    const char *policy_hash; /* of the Route that is being emitted, if it has Policies */
+    size_t order;            /* position in the input */
     enum kube_controller controller;
     bool is_controller_known; /* from its kind or class, and not just from its annotations */
     bool blocked;             /* its routes deny all clients */
@@ -160,6 +163,21 @@ void kube_fault(json_t *fact, const char *type, const char *reason, const char *
 void kube_status_task(struct kube *kube, const char *key);
 void kube_refusal_task(struct kube *kube, const char *key);
 
+/* ---- kube_cluster.c ---- */
+
+#define KUBE_SETTINGS_KEY "wanted settings" /* its facts are the parts of kube_sink.settings */
+
+struct report;
+
+bool kube_is_cluster_kind(const char *kind);
+void kube_shard_task(struct kube *kube, const char *id);
+void kube_address_list_task(struct kube *kube, const char *id);
+void kube_limits_task(struct kube *kube, const char *id);
+void kube_namespace_task(struct kube *kube, const char *key);
+void kube_settings_object_task(struct kube *kube, const char *id);
+void kube_settings_task(struct kube *kube, const char *key);
+void kube_cluster_status(const struct report *report, json_t *status);
+
 /* ---- kube_annotation.c ---- */
 
 enum { KUBE_LIMIT_MAX = 1000000000 };
@@ -252,6 +270,27 @@ void kube_add_header(json_t *spec, const char *direction, const char *action, co
 /* Scales a weight from 0..largest to the range of Skein. A positive weight stays positive. */
 json_int_t kube_scale_weight(struct source *source, uint64_t weight, uint64_t largest);
 
+/* ---- kube_policy.c, kube_policy_spec.c ---- */
+
+#define KUBE_POLICY_ANNOTATION "skein.dev/policy-hash" /* on a Route that has Policies */
+#define KUBE_POLICY_REFUSAL                                                                        \
+    "Refused" /* the kind of the records of such Routes that Skein refused */
+
+void kube_policy_task(struct kube *kube, const char *id);
+/* spec.PART of a Policy, with the values of Secrets and with Backends for routes in `home`. Without
+ * `home`, it only checks the references. The first problem goes to *ret_error. */
+json_t *kube_policy_fields(struct source *policy, const char *part, const char *home,
+                           const char **ret_error);
+/* The same for the spec of Settings or NamespaceLimits. */
+json_t *kube_cluster_fields(struct source *source, const char **ret_error);
+/* The Policies of a route and of source->listeners. Each overrides those before it. */
+json_t *kube_find_policies(const struct source *source, const char *rule_name);
+/* Both return the spec with the fields of Policies. If those fail, they block the source. */
+json_t *kube_route_with_policies(struct source *source, json_t *host, json_t *spec);
+json_t *kube_backend_with_policies(struct source *source, const char *home,
+                                   const struct service_ref *service, json_t *spec);
+void kube_policy_ancestors(const struct source *policy, json_t *facts); /* sets "parents" */
+
 /* ---- translators ---- */
 
 #define NGINX "nginx.ingress.kubernetes.io/"
@@ -266,8 +305,8 @@ void ingress_translate(struct source *source, json_t *host);
 void ingress_finish(struct source *source, json_t *host); /* default backends, after all paths */
 /* Fills source->policy, with "route" and "backend" as specs, from the annotations and defaults. */
 void nginx_read_policy(struct source *source);
-/* The entries of a Secret that look like password hashes, as those of an auth-map do. */
-json_t *ingress_password_hashes(struct kube *kube, const json_t *secret);
+/* Names the Backend of --waf-service or --waf-backend in `waf`, for a route in `home`. */
+void ingress_name_waf(struct source *source, const char *home, const json_t *at, json_t *waf);
 void nginx_auth_and_mirror(struct source *source, const json_t *host); /* adds to source->policy */
 #define NGINX_CONFIG_KEY "nginx config"
 bool nginx_needs_config_map(struct kube *kube, const json_t *map); /* with all of its data */

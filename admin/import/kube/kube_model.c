@@ -7,6 +7,8 @@
 #include "admin/import/kube/kube_model.h"
 #include "node/base/mem.h"
 
+enum { SECRET_VALUE_MAX = 64 * 1024 }; /* in base64 */
+
 static void slice_task(struct kube *kube, const char *id)
 {
     struct source slice = kube_source(kube, id);
@@ -21,23 +23,21 @@ static void shard_task(struct kube *kube, UNUSED const char *id)
     (void)graph_publish(kube->graph, "shards");
 }
 
-static void namespace_task(struct kube *kube, const char *key)
-{
-    struct source source = {.kube = kube, .namespace_ = strchr(key, ' ') + 1};
-    json_t *document = import_object("Namespace", NULL, source.namespace_, json_object());
-    kube_set(document, "metadata.labels", json_incref(kube_namespace_labels(&source)));
-    (void)json_array_append_new(kube->documents, document);
-}
-
 /* A task reads only objects and the facts of tasks above it. */
 static const struct graph_rule rules[] = {
     {"EndpointSlice/", slice_task},
-    {"Shard/", shard_task},
+    {KUBE_STORED_SHARD "/", shard_task},
+    {"Shard/", kube_shard_task},
+    {"AddressList/", kube_address_list_task},
+    {"NamespaceLimits/", kube_limits_task},
+    {"Settings/", kube_settings_object_task},
     {"IngressClass/", ingress_class_task},
     {"ConfigMap/", nginx_config_map_task},
     {NGINX_CONFIG_KEY, nginx_config_task},
+    {KUBE_SETTINGS_KEY, kube_settings_task},
     {"ReferenceGrant/", gateway_grant_task},
     {"BackendTLSPolicy/", gateway_policy_task},
+    {"Policy/", kube_policy_task},
     {"GatewayClass/", gateway_class_task},
     {"Gateway/", gateway_task},
     {"ListenerSet/", gateway_set_task},
@@ -57,7 +57,7 @@ static const struct graph_rule rules[] = {
     {"retained ", kube_retained_task},
     {"backend ", kube_backend_task},
     {"certificate ", kube_certificate_task},
-    {"namespace ", namespace_task},
+    {"namespace ", kube_namespace_task},
     {"refusal ", kube_refusal_task},
     {"status ListenerSet/", kube_status_task}, /* the status of a Gateway counts them */
     {"status ", kube_status_task},
@@ -110,9 +110,9 @@ static const char *object_id(struct kube *kube, const char *kind, const json_t *
 
 static bool has_status(const char *kind)
 {
-    return strstr(kind, "Route") != NULL || strstr(kind, "Gateway") != NULL ||
-           text_is(kind, "Ingress") || text_is(kind, "ListenerSet") ||
-           text_is(kind, "BackendTLSPolicy");
+    return kube_is_cluster_kind(kind) || strstr(kind, "Route") != NULL ||
+           strstr(kind, "Gateway") != NULL || text_is(kind, "Ingress") ||
+           text_is(kind, "ListenerSet") || strstr(kind, "Policy") != NULL;
 }
 
 /* Copies the values at the paths, which have spaces between them. */
@@ -134,8 +134,14 @@ static json_t *pick(struct kube *kube, const json_t *object, const char *paths)
 static json_t *pick_data(struct kube *kube, const char *kind, const json_t *object)
 {
     static const char *const keys[] = {"tls.crt", "tls.key", "ca.crt", "ca.crl", "auth"};
-    json_t *data = text_is(kind, "Secret") ? ingress_password_hashes(kube, object)
-                                           : kube_keep(kube, json_object());
+    json_t *data = kube_keep(kube, json_object()), *value;
+    const char *key;
+    json_object_foreach(text_is(kind, "Secret") ? value_at(object, "data") : NULL, key, value)
+    {
+        if (json_string_length(value) <= SECRET_VALUE_MAX) { /* a Policy may name it later */
+            (void)json_object_set(data, key, value);
+        }
+    }
     for (size_t i = 0; i < ARRAY_LEN(keys); i++) {
         (void)json_object_set(data, keys[i], json_object_get(value_at(object, "data"), keys[i]));
     }
@@ -181,6 +187,9 @@ static json_t *trim(struct kube *kube, const char *kind, const json_t *object)
                         "metadata.labels metadata.annotations spec status.addresses");
     (void)json_object_del(value_at(copy, "metadata.annotations"),
                           "kubectl.kubernetes.io/last-applied-configuration");
+    if (kube_is_cluster_kind(kind)) { /* Skein reads these specs with their types */
+        kube_set(copy, "spec", json_incref(value_at(object, "spec")));
+    }
     kube_set_text(copy, "metadata.creationTimestamp",
                   text_at(object, "metadata.created")); /* Shard */
     return copy;
@@ -188,6 +197,9 @@ static json_t *trim(struct kube *kube, const char *kind, const json_t *object)
 
 void kube_model_put(struct kube *kube, const char *kind, json_t *object)
 {
+    if (text_is(kind, "AddressList")) {
+        kube_model_retry_policies(kube);
+    }
     const char *id = object_id(kube, kind, object);
     graph_put(kube->graph, id, trim(kube, kind, object));
     if (has_status(kind)) {
@@ -263,12 +275,25 @@ void kube_model_reject(struct kube *kube, const char *group, const json_t *docum
         (void)json_object_del(records, id);
     }
     graph_put(kube->graph, key, json_object_size(records) > 0 ? records : NULL);
+    const json_t *hash =
+        json_object_get(value_at(document, "metadata.annotations"), KUBE_POLICY_ANNOTATION);
+    if (hash != NULL && kube_is_listed("Invalid " KUBE_UPGRADE_PENDING, text_or(reason, ""), "")) {
+        key = kube_printf(kube, KUBE_POLICY_REFUSAL "//%s", text_of(hash));
+        graph_put(kube->graph, key, json_object_get(records, id));
+    }
     graph_release(kube->graph);
+}
+
+void kube_model_retry_policies(struct kube *kube)
+{
+    kube_model_list_begin(kube, KUBE_POLICY_REFUSAL);
+    kube_model_list_end(kube, KUBE_POLICY_REFUSAL);
 }
 
 void kube_model_update(struct kube *kube, const struct kube_sink *sink)
 {
     kube->sink = sink;
+    graph_put(kube->graph, KUBE_SETTINGS_KEY, json_true()); /* it also runs without facts */
     kube->incumbents = json_object();
     graph_run(kube->graph);
     json_decref(kube->incumbents);

@@ -76,6 +76,9 @@ static bool emit(struct source *source, const json_t *at, json_t *host, json_t *
         kube_document(kube, "Route", namespace_, name, kube_keep(kube, json_deep_copy(spec)));
     kube_set(route, "metadata.labels", json_incref(labels));
     ingress_apply_class(source, value_at(route, "spec"));
+    if (!is_relayed(spec)) {
+        ingress_apply_proxies(source, value_at(route, "spec"));
+    }
     if (!kube_emit(source, at, route)) {
         return false;
     }
@@ -193,10 +196,16 @@ static bool allows_everyone(const json_t *networks)
     return networks == NULL || (ipv4 && ipv6);
 }
 
-static bool restricts_access(const json_t *spec)
+static bool tests_client_address(const json_t *spec)
 {
     return !allows_everyone(value_at(spec, "allowFrom")) || value_at(spec, "denyFrom") != NULL ||
-           value_at(spec, "auth") != NULL || text_is(text_at(spec, "waf.mode"), "Block");
+           value_at(spec, "auth.exempt") != NULL || value_at(spec, "match.clients") != NULL;
+}
+
+static bool restricts_access(const json_t *spec)
+{
+    return tests_client_address(spec) || value_at(spec, "auth") != NULL ||
+           text_is(text_at(spec, "waf.mode"), "Block");
 }
 
 void kube_emit_route(struct source *source, const json_t *at, json_t *host, json_t *spec)
@@ -234,8 +243,14 @@ void kube_emit_route(struct source *source, const json_t *at, json_t *host, json
             "Ingress %s has an access rule for the whole host %s that cannot be translated",
             text_at(tenant, "blocked"), text_at(host, "name"));
     }
-    bool denied = source->blocked || is_host_blocked ||
-                  !emit(source, at, host, spec, value_at(source->object, "metadata.labels"));
+    struct source scope = *source; /* a Policy may fail for only this Route */
+    json_t *effective = kube_route_with_policies(&scope, host, spec);
+    const char *unknown = ingress_why_client_is_unknown(source);
+    if (unknown != NULL && tests_client_address(effective)) {
+        kube_report(&scope, KUBE_BLOCK, at, "its address lists cannot see the client: %s", unknown);
+    }
+    bool denied = scope.blocked || is_host_blocked ||
+                  !emit(&scope, at, host, effective, value_at(source->object, "metadata.labels"));
     if (!denied) {
         kube_set(kube_status_fact(source), "served", json_true());
         kube_set(tenant, "stays", value_at(spec, "respond") == NULL ? json_true() : NULL);

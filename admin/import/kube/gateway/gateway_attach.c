@@ -105,19 +105,23 @@ static void join(struct source *source, const struct parent *parent, const json_
         return;
     }
     (void)kube_child(kube_child(source->policy, "joined"), host);
-    const char *table = text_at(listener, "table");
+    const char *table = text_at(listener, "table"), *id = text_at(listener, "binding.id");
+    json_t *gateway = value_at(listener, "binding.gateway");
     if (!kube->live) {
         check_merge(source, parent, table);
     }
     if (gateway_is_layer4(listener)) {
         json_t *fact = graph_publish(kube->graph, text_at(listener, "group"));
         (void)json_object_update(fact, value_at(listener, "socket"));
+        (void)json_object_set(kube_child(fact, "listeners"), id, gateway);
         kube_set(fact, "blocked", source->blocked ? json_true() : NULL);
         return;
     }
     json_t *binding = gateway_binding(kube, listener, host);
-    kube_set(kube_child(kube_join_host(source, table, host), "tables"), table,
-             json_incref(binding));
+    json_t *joined = kube_join_host(source, table, host);
+    kube_set(kube_child(joined, "tables"), table, json_incref(binding));
+    /* Several Gateways can share a table, and the Policies of all of them apply. */
+    (void)json_object_set(kube_child(kube_child(joined, "listeners"), table), id, gateway);
     if (*host == '*' && gateway_is_http(source)) {
         json_t *fact = graph_publish(
             kube->graph, kube_printf(kube, "wildcard %s %s", text_at(binding, "id"), host));

@@ -28,6 +28,8 @@
     OBJECT("ListenerSet", namespace_, "more",                                                      \
            "spec: {parentRef: {name: edge, namespace: a}, listeners: [{name: web, " listener       \
            "}]}")
+#define POLICY(name, target, fields)                                                               \
+    OBJECT("Policy", "a", name, "spec: {targetRefs: [{kind: " target "}], " fields "}")
 #define SLICE(name, endpoints)                                                                     \
     "{kind: EndpointSlice, metadata: {namespace: a, name: " name                                   \
     ", labels: {kubernetes.io/service-name: web}},"                                                \
@@ -47,8 +49,18 @@ static const char *const samples[] = {
     ROUTE("b", "r", "path: invalid"),
     ROUTE("a", "w", "host: any.test, wildcardPolicy: Subdomain"),
     ROUTE("b", "w", "host: any.test, wildcardPolicy: Subdomain"),
-    OBJECT("Shard", "", "all", "spec: {}"),
-    OBJECT("Shard", "", "s", "spec: {domain: test, namespaceSelector: team=b}"),
+    POLICY("g", "Gateway, name: edge", "route: {allowFrom: [192.0.2.0/24]}"),
+    POLICY("h", "HTTPRoute, name: h", "route: {cache: {}}, backend: {balance: LeastConn}"),
+    POLICY("i", "HTTPRoute, name: h",
+           "route: {cache: {}, auth: {forward: {backend: {name: web}}}}"),
+    POLICY("i", "Route, name: r", "route: {auth: {forward: {backend: {name: web}}}}"),
+    POLICY("s", "Service, name: web", "backend: {misspelled: 1}"),
+    OBJECT("StoredShard", "", "all", "spec: {}"),
+    OBJECT("StoredShard", "", "s", "spec: {domain: test, namespaceSelector: team=b}"),
+    OBJECT("Shard", "", "s", "spec: {owners: 2}"),
+    OBJECT("NamespaceLimits", "", "a", "spec: {cacheBytes: 1}"),
+    OBJECT("AddressList", "", "office", "spec: {networks: [192.0.2.0/24]}"),
+    OBJECT("Settings", "", "default", "spec: {mergeSlashes: true}"),
     OBJECT("IngressClass", "", "skein", "spec: {controller: skein.dev/ingress}"),
     OBJECT("Ingress", "a", "i",
            "spec: {ingressClassName: skein, rules: [{host: y.test}, {host: z.test}]}"),
