@@ -64,13 +64,14 @@ def test_another_header_without_trust_in_the_scheme(site):
     assert trusted(site) is None
 
 
-def test_trust_in_everyone_does_not_reach_other_routes(site):
-    configure(site, {**FORWARDED, "proxy-real-ip-cidr": "0.0.0.0/0"})
+@pytest.mark.parametrize("networks", [{"proxy-real-ip-cidr": "0.0.0.0/0"}, {}], ids=["everyone", "default"])
+def test_trust_in_unnamed_proxies_does_not_reach_other_routes(site, networks):
+    configure(site, {"use-forwarded-headers": "true", **networks})
     site.gateway()
     site.route(rule("p1"), hosts=["gateway"])
-    expect(site, {"allow/": "p0", "gateway/": "p1"}, f"{INSIDE}, {OUTSIDE}")
-    assert "10.0.0.0/8" in until(lambda: trusted(site), "Settings has trusted proxies", 60)
-    assert "0.0.0.0/0" not in trusted(site)
+    expect(site, {"deny/": 403, "gateway/": "p1"}, OUTSIDE)
+    site.tier.controller.wait_synced()
+    assert trusted(site) is None
 
 
 def test_a_class_does_not_trust_the_proxies_of_another(site):

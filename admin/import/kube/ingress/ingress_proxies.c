@@ -77,14 +77,15 @@ void nginx_read_proxies(struct source *map, json_t *settings)
         return;
     }
     kube_set(proxies, "client", json_incref(client));
+    /* Settings applies to every route, so it gets only networks that the operator has named. */
     if (*text_of(given) == '\0' || has_everyone) {
-        kube_report(map, KUBE_NOTE, NULL, "%s; list the load balancers in proxy-real-ip-cidr",
-                    has_everyone ? "every client of an Ingress can choose its address, and only "
-                                   "private networks are trusted for the scheme and other routes"
-                                 : "only proxies in private networks are trusted");
-        networks = read_networks(kube, PRIVATE_NETWORKS, &has_everyone);
+        kube_report(map, KUBE_NOTE, NULL, "%s%s; list the load balancers in proxy-real-ip-cidr",
+                    has_everyone ? "every client of an Ingress can choose its address"
+                                 : "only proxies in private networks can name the client",
+                    forwards ? ", and X-Forwarded-Proto is ignored" : "");
+    } else if (forwards) {
+        kube_set(proxies, "networks", json_incref(networks));
     }
-    kube_set(proxies, "networks", forwards ? json_incref(networks) : NULL);
     kube_set(proxies, "isDefault",
              json_boolean(*text_of(given) == '\0' && strcasecmp(header, "X-Forwarded-For") == 0));
 }
