@@ -128,6 +128,10 @@ static const struct option_row {
     {OPTION_WAF_BACKEND, 0, "--waf-backend", "NAMESPACE/NAME", AT(waf_backend),
      "The Backend of `skein-waf`, for Ingresses that enable ModSecurity. It does not apply to "
      "nginx.conf."},
+    {OPTION_STREAM_MAPS, 0, "--tcp-services-configmap", "NAMESPACE/NAME", AT(tcp_services),
+     "The ConfigMap of ingress-nginx that maps TCP ports to Services."},
+    {OPTION_STREAM_MAPS, 0, "--udp-services-configmap", "NAMESPACE/NAME", AT(udp_services),
+     "The ConfigMap of ingress-nginx that maps UDP ports to Services."},
     {OPTION_FILES_FROM, 0, "--files-from", "ADDRESS", AT(files_from),
      "The nginx that keeps serving files and FastCGI: `HOST:PORT`, `http://HOST:PORT`, "
      "`https://HOST[:PORT]`, or `HOST` for the port on which the request arrived."},

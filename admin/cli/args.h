@@ -95,6 +95,7 @@ __extension__ typedef unsigned __int128 option_set;
 #define OPTION_DOMAIN         OPTION_BIT(43)
 #define OPTION_ALL_NODES      OPTION_BIT(44)
 #define OPTION_WAF_BACKEND    OPTION_BIT(97)
+#define OPTION_STREAM_MAPS    OPTION_BIT(86)
 #define OPTION_FILES_FROM     OPTION_BIT(45)
 #define OPTION_ALLOW_DIR      OPTION_BIT(46)
 #define OPTION_TROUBLED       OPTION_BIT(50)
@@ -182,6 +183,7 @@ struct args {
     const char *domain;
     const char *files_from;
     const char *waf_backend;
+    const char *tcp_services, *udp_services;
     const char *allowed_dirs[ARGS_DIRS_MAX];
     size_t allowed_dir_count;
     const char *host;

@@ -505,15 +505,22 @@ int cmd_import(struct cli *cli)
                         "https://HOST:PORT",
                         cli->args.files_from);
     }
-    const char *waf = cli->args.waf_backend;
-    const char *slash = waf != NULL ? strchr(waf, '/') : NULL;
-    if (waf != NULL && (slash == NULL || !name_is_label(waf, (size_t)(slash - waf)) ||
-                        !name_is_dns(slash + 1, strlen(slash + 1)))) {
-        return cli_fail(cli, CLI_USAGE, "--waf-backend: \"%s\" is not NAMESPACE/NAME", waf);
+    const char *const references[][2] = {{"--waf-backend", cli->args.waf_backend},
+                                         {"--tcp-services-configmap", cli->args.tcp_services},
+                                         {"--udp-services-configmap", cli->args.udp_services}};
+    for (size_t i = 0; i < ARRAY_LEN(references); i++) {
+        const char *text = references[i][1];
+        const char *slash = text != NULL ? strchr(text, '/') : NULL;
+        if (text != NULL && (slash == NULL || !name_is_label(text, (size_t)(slash - text)) ||
+                             !name_is_dns(slash + 1, strlen(slash + 1)))) {
+            return cli_fail(cli, CLI_USAGE, "%s: \"%s\" is not NAMESPACE/NAME", references[i][0], text);
+        }
     }
     struct import_run run = {.cli = cli, .access.bytes_left = IMPORT_BYTES_MAX};
     import_init(&run.import, domain != NULL ? canonical : NULL, cli_namespace(cli));
-    run.import.waf_backend = waf;
+    run.import.waf_backend = cli->args.waf_backend;
+    run.import.tcp_services = cli->args.tcp_services;
+    run.import.udp_services = cli->args.udp_services;
     run.kube = kube_new(&run.import);
     int code = allow_folders(&run);
     for (size_t i = 0; i < cli->args.file_count && code == CLI_OK; i++) {

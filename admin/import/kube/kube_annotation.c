@@ -87,6 +87,7 @@ static json_t *to_duration(struct source *source, const struct annotation_rule *
         uint64_t min_ms, max_ms;
     } ranges[] = {{"sticky.maxAge", 1000, 400ULL * 86400000},
                   {"healthCheck.interval", 100, 86400000},
+                  {"idleTimeout", 100, 86400000},
                   {NULL, 1, TIMEOUT_MS_MAX}};
     size_t i = 0;
     while (ranges[i].path != NULL && !text_is(ranges[i].path, rule->path)) {
@@ -136,9 +137,9 @@ static json_t *convert(struct source *source, const struct annotation_rule *rule
     const char *text = text_of(value);
     switch (rule->type) {
     case AS_LIST:
-    case AS_ADDRESSES:
-        return rule->type == AS_LIST || strpbrk(text, ".:") != NULL ? kube_split(text, ", \t\r\n")
-                                                                    : json_pack("[s]", text);
+        return kube_split(text, ", \t\r\n");
+    case AS_ADDRESSES: /* the OpenShift router, which has only allow lists, skips invalid entries */
+        return kube_networks(text, text_is(source->kind, "Route"));
     case AS_LIMIT:
     case AS_SIZE:
         return to_number(source, rule, value);
@@ -169,7 +170,12 @@ void kube_map_annotations(struct source *source, const struct annotation_rule *r
 /* The controller denies an object only if an annotation looks like an access rule. */
 static void report_live(struct source *source, const char *name, const json_t *value)
 {
-    if (kube_is_access_annotation(name, text_of(value))) {
+    struct source original = *source; /* ingress-nginx ignored those of other controllers */
+    original.controller = CONTROLLER_NGINX;
+    original.is_controller_known =
+        text_is(source->kind, "Ingress") && text_is(ingress_class_name(source), "nginx");
+    if (kube_is_access_annotation(name, text_of(value)) &&
+        kube_why_harmless(&original, name, text_of(value)) == NULL) {
         kube_report(source, KUBE_BLOCK, value, "%s cannot be translated", name);
     } else if (kube_is_listed(NGINX "default-backend " NGINX "mirror-target nginx.org/rewrites",
                               name, "")) {
@@ -187,6 +193,11 @@ void kube_report_unread(struct source *source)
     json_t *value;
     json_object_foreach(source->unread, name, value)
     {
+        if (kube_is_dispensable(name) && !kube_is_foreign(source) &&
+            kube_why_harmless(source, name, text_of(value)) == NULL) {
+            kube_report(source, KUBE_CHANGED, value, "%s is ignored", name);
+            continue;
+        }
         if (source->kube->live) {
             report_live(source, name, value);
             continue;

@@ -147,15 +147,18 @@ static const char *external_name_error(const struct kube *kube, const json_t *se
     return is_local ? "its externalName is a node's own loopback address" : NULL;
 }
 
+static bool selects_http2(const struct service_ref *ref, const json_t *port)
+{
+    const char *protocol = text_at(port, "appProtocol");
+    return ref->app_protocol && (strstr(protocol, "h2c") != NULL || text_is(protocol, "grpc"));
+}
+
 static void resolve(struct kube *kube, const struct service_ref *ref, const char *external_port,
                     json_t *spec)
 {
     const json_t *service = kube_find(kube, "Service", ref->namespace_, ref->name);
     const json_t *port = kube_service_port(kube, ref);
-    const char *protocol = text_at(port, "appProtocol");
-    if (ref->app_protocol && (strstr(protocol, "h2c") != NULL || text_is(protocol, "grpc"))) {
-        kube_set_text(spec, "protocol", "Http2");
-    }
+    kube_set_text(spec, "protocol", selects_http2(ref, port) ? "Http2" : "");
     json_t *pods = kube_keep(kube, json_object());
     const char *external = text_at(service, "spec.externalName");
     if (*external != '\0') {
@@ -273,18 +276,24 @@ const char *kube_backend(struct source *source, const char *namespace_,
     if (source->blocked) {
         return "";
     }
+    const json_t *object = kube_find(source->kube, "Service", service->namespace_, service->name);
+    const json_t *port = kube_service_port(source->kube, service);
+    struct service_ref by_target = *service; /* ingress-nginx also accepts the targetPort */
+    if (port == NULL && text_is(source->kind, "Ingress")) {
+        port = find_port(value_at(object, "spec.ports"), "TCP", service->port, true);
+        by_target.port = text_or(text_at(port, "port"), service->port);
+        service = &by_target;
+    }
+    source->uses_http2 |= selects_http2(service, port) || text_at_is(options, "protocol", "Http2");
     json_t *request =
         kube_keep(source->kube, json_pack("{s[sssbb] so}", "service", service->namespace_,
                                           service->name, service->port, service->is_pod_port,
                                           service->app_protocol, "options", json_copy(options)));
     kube_set(request, "clusterIp", service->cluster_ip ? json_true() : NULL);
     /* ingress-nginx connects to the targetPort of an ExternalName Service. */
-    const json_t *object = kube_find(source->kube, "Service", service->namespace_, service->name);
-    if (text_is(source->kind, "Ingress") && value_at(object, "spec.externalName") != NULL) {
-        const json_t *port = kube_service_port(source->kube, service);
-        if (is_number(pod_port(port)) && !text_is(pod_port(port), text_at(port, "port"))) {
-            kube_set_text(request, "externalPort", pod_port(port));
-        }
+    if (text_is(source->kind, "Ingress") && value_at(object, "spec.externalName") != NULL &&
+        is_number(pod_port(port)) && !text_is(pod_port(port), text_at(port, "port"))) {
+        kube_set_text(request, "externalPort", pod_port(port));
     }
     return source->kube->live ? request_backend(source, namespace_, service, request)
                               : import_backend(source, namespace_, service, request);

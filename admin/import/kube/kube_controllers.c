@@ -64,17 +64,20 @@ static const char nginx_harmless[] =
 
 /*
  * Files often have settings under these names that ingress-nginx has never had. It ignores them, so
- * they have no effect. nginx_untranslated lists the real annotations among the same names.
+ * they have no effect. The two lists after it have the real annotations among the same names.
  */
 static const char nginx_invented[] =
     "*websocket* upgrade eventsource add-base-url base-url-scheme *limit* hsts* health* client-* "
     "*timeout* ssl-* tls-* http2* proxy-* upstream-* session-* cors-* enable-* use-* *header* "
     "*gzip* *compress* *cache* keep*alive* server-tokens real-ip-* *forwarded-for* x-* security-* "
     "content-security-* referrer-policy access-log* log-* max-*";
-static const char nginx_untranslated[] =
-    "proxy-http-version proxy-ssl-* connection-proxy-header upstream-hash-by* global-rate-limit* "
-    "session-cookie-domain session-cookie-conditional-samesite-none "
-    "enable-opentracing use-port-in-redirects";
+static const char nginx_untranslated[] = "proxy-ssl-* global-rate-limit*";
+
+/* These annotations have an effect that Skein lacks, but none on who may send which request. */
+static const char nginx_dispensable[] =
+    "proxy-http-version connection-proxy-header upstream-hash-by-subset* session-cookie-domain "
+    "session-cookie-conditional-samesite-none affinity-canary-behavior enable-opentracing "
+    "opentracing-* use-port-in-redirects preserve-trailing-slash mirror-host stream-snippet";
 
 static const struct controller {
     const char *name;
@@ -213,6 +216,11 @@ void kube_find_controller(struct source *source, const char *class_name)
     source->controller = source->is_controller_known ? named : inferred;
 }
 
+bool kube_is_dispensable(const char *name)
+{
+    return after(name, NGINX) != NULL && kube_is_listed(nginx_dispensable, after(name, NGINX), "");
+}
+
 bool kube_is_access_annotation(const char *name, const char *value)
 {
     if (text_is(name, "kubernetes.io/ingress.allow-http")) {
@@ -258,7 +266,7 @@ const char *kube_why_harmless(const struct source *source, const char *name, con
         return "";
     }
     if (owner == CONTROLLER_NGINX && kube_is_listed(nginx_invented, key, "") &&
-        !kube_is_listed(nginx_untranslated, key, "") && !kube_is_access_annotation(name, value) &&
+        !kube_is_listed(nginx_untranslated, key, "") && !kube_is_dispensable(name) && !kube_is_access_annotation(name, value) &&
         !kube_is_foreign(source) && text_is(source->kind, "Ingress")) {
         return ": ingress-nginx has no such annotation";
     }

@@ -48,13 +48,14 @@ struct source {
     bool is_controller_known; /* from its kind or class, and not just from its annotations */
     bool blocked;             /* its routes deny all clients */
     bool quiet;               /* another task reports its problems */
+    bool uses_http2;          /* kube_backend has returned a Backend with HTTP/2 */
 };
 
 struct kube {
     struct graph *graph;
     struct kube_options options;
     bool live;              /* the controller, which sees the whole cluster, instead of an import */
-    json_t *shapes;         /* kind -> parsed argument of kube_check_shape */
+    json_t *shapes;         /* the results of kube_constant */
     struct source *sources; /* of the host that is being translated, oldest first */
     size_t source_count;
 
@@ -129,6 +130,8 @@ void kube_report_as(struct source *source, const char *reason, enum kube_outcome
                     const json_t *at, const char *fmt, ...) PRINTF_LIKE(5, 6);
 #define kube_report(source, ...) kube_report_as(source, NULL, __VA_ARGS__)
 
+/* Parses a YAML text of the program once. The result lives as long as the model. */
+const json_t *kube_constant(struct kube *kube, const char *yaml);
 /* Compares spec with a YAML example: reports unknown fields and wrong types. ANY fits all. */
 void kube_check_shape(struct source *source, const char *shape);
 
@@ -156,8 +159,26 @@ json_t *kube_document(struct kube *kube, const char *kind, const char *namespace
 
 /* Records in a fact that a condition does not have its good value. The first reason stays. */
 void kube_fault(json_t *fact, const char *type, const char *reason, const char *message);
+const json_t *kube_find_entry(const json_t *list, const char *field, const char *value);
 void kube_status_task(struct kube *kube, const char *key);
 void kube_refusal_task(struct kube *kube, const char *key);
+
+/* ---- kube_adapt.c ---- */
+
+/* Returns a copy of a Route's spec in which Skein accepts what the original router did. */
+json_t *kube_adapt_route(struct source *source, const json_t *original);
+/* A new array of the networks without their host bits. It is never empty. */
+json_t *kube_networks(const char *text, bool skips_invalid);
+const char *kube_escape_path(struct kube *kube, const char *text); /* also adds the first slash */
+const char *kube_trim(struct kube *kube, const char *text);        /* a copy */
+json_t *kube_parse_hsts(const char *value); /* the new hsts for a header's value, or NULL */
+
+/* ---- kube_defaults.c ---- */
+
+json_t *kube_defaults(struct kube *kube, const char *name); /* a copy; empty if there are none */
+uint64_t kube_milliseconds(const char *duration);           /* 0 if it is invalid */
+/* The request of a gRPC stream stays open, so the client may be silent as long as the endpoint. */
+void kube_allow_quiet_streams(const struct source *source, json_t *spec);
 
 /* ---- kube_annotation.c ---- */
 
@@ -194,6 +215,8 @@ bool kube_is_listed(const char *list, const char *name, const char *value);
 void kube_find_controller(struct source *source, const char *class_name);
 const char *kube_controller_name(const struct source *source);
 bool kube_is_access_annotation(const char *name, const char *value);
+/* Whether it is an annotation of ingress-nginx that has an effect, but none on access. */
+bool kube_is_dispensable(const char *name);
 /* NULL if an annotation that is not translated may have an effect. Otherwise the end of a note. */
 const char *kube_why_harmless(const struct source *source, const char *name, const char *value);
 
@@ -272,6 +295,10 @@ void nginx_auth_and_mirror(struct source *source, const json_t *host); /* adds t
 bool nginx_needs_config_map(struct kube *kube, const json_t *map); /* with all of its data */
 void nginx_config_map_task(struct kube *kube, const char *id);
 void nginx_config_task(struct kube *kube, const char *key);
+#define NGINX_STREAMS_KEY "nginx streams"
+void nginx_streams_task(struct kube *kube, const char *key); /* tcp-services and udp-services */
+void nginx_stream_task(struct kube *kube, const char *key);  /* one of their ports */
+const char *ingress_class_name(const struct source *source);
 struct service_ref ingress_service(const struct source *source, const json_t *backend);
 
 /* ---- kube_certificate.c ---- */

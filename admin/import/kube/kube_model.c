@@ -36,6 +36,8 @@ static const struct graph_rule rules[] = {
     {"IngressClass/", ingress_class_task},
     {"ConfigMap/", nginx_config_map_task},
     {NGINX_CONFIG_KEY, nginx_config_task},
+    {NGINX_STREAMS_KEY, nginx_streams_task},
+    {"stream ", nginx_stream_task},
     {"ReferenceGrant/", gateway_grant_task},
     {"BackendTLSPolicy/", gateway_policy_task},
     {"GatewayClass/", gateway_class_task},
@@ -89,6 +91,7 @@ struct kube *kube_model_new(const struct kube_options *options)
                           .documents = json_array()};
     kube->options.router_name = text_or(options->router_name, "default");
     graph_put(kube->graph, NGINX_CONFIG_KEY, json_true()); /* it also runs without a ConfigMap */
+    graph_put(kube->graph, NGINX_STREAMS_KEY, json_true());
     kube_watch_default_certificate(kube);
     return kube;
 }

@@ -40,6 +40,8 @@ struct kube_options {
     const char *address_pool;     /* IP addresses with commas between them, one for each Gateway */
     const char *static_addresses; /* addresses or CIDRs with commas, for Gateways that name them */
     const char *config_map;       /* NAMESPACE/NAME of the ConfigMap of ingress-nginx */
+    const char *tcp_services;     /* NAMESPACE/NAME of its ConfigMap of TCP ports */
+    const char *udp_services;     /* the same for UDP */
     const char *default_secret;   /* NAMESPACE/NAME of the default certificate of Ingresses */
     const char *default_service;  /* NAMESPACE/NAME of the Service for custom-http-errors */
     const char *waf_service;      /* NAMESPACE/NAME[:PORT] of the Service of skein-waf */

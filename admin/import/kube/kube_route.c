@@ -234,6 +234,7 @@ void kube_emit_route(struct source *source, const json_t *at, json_t *host, json
             "Ingress %s has an access rule for the whole host %s that cannot be translated",
             text_at(tenant, "blocked"), text_at(host, "name"));
     }
+    spec = source->blocked || is_host_blocked ? spec : kube_adapt_route(source, spec);
     bool denied = source->blocked || is_host_blocked ||
                   !emit(source, at, host, spec, value_at(source->object, "metadata.labels"));
     if (!denied) {

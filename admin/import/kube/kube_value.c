@@ -205,14 +205,19 @@ static void check_value(struct source *source, const char *name, json_t *value, 
     }
 }
 
-void kube_check_shape(struct source *source, const char *shape)
+const json_t *kube_constant(struct kube *kube, const char *yaml)
 {
-    json_t *parsed = json_object_get(source->kube->shapes, source->kind);
+    json_t *parsed = json_object_get(kube->shapes, yaml);
     if (parsed == NULL) {
         struct err_info err = {0};
-        int rc = yaml_parse_one(shape, strlen(shape), &parsed, NULL, &err);
+        int rc = yaml_parse_one(yaml, strlen(yaml), &parsed, NULL, &err);
         ASSERT(rc == RC_OK);
-        (void)json_object_set_new(source->kube->shapes, source->kind, parsed);
+        (void)json_object_set_new(kube->shapes, yaml, parsed);
     }
-    check_value(source, "spec", value_at(source->object, "spec"), parsed);
+    return parsed;
+}
+
+void kube_check_shape(struct source *source, const char *shape)
+{
+    check_value(source, "spec", value_at(source->object, "spec"), kube_constant(source->kube, shape));
 }

@@ -6,8 +6,6 @@
 #include "admin/import/haproxy/haproxy.h"
 #include "node/base/mem.h"
 
-#include <ctype.h>
-
 #define ROUTER  "router.openshift.io/"
 #define HAPROXY "haproxy." ROUTER
 #define TARGET  "{kind: x, name: x, weight: x}"
@@ -28,7 +26,6 @@ static const struct annotation_rule route_rules[] = {
 };
 static const struct annotation_rule http_rules[] = {
     {HAPROXY "timeout", AS_MILLISECONDS, "timeouts.server"},
-    {HAPROXY "rewrite-target", AS_TEXT, "rewrite.replacePrefix"},
     {HAPROXY "set-forwarded-headers", AS_TEXT, "forwarded"},
     {0},
 };
@@ -108,16 +105,8 @@ static bool has_admission(const struct source *source, const char *status)
 static void add_hsts(struct source *source, json_t *spec)
 {
     const json_t *header = kube_annotation(source, HAPROXY "hsts_header");
-    const char *age = strcasestr(text_of(header), "max-age=");
-    age = age != NULL ? age + strlen("max-age=") : "";
-    age += *age == '"';
-    if (isdigit((unsigned char)*age)) {
-        kube_set(spec, "hsts",
-                 json_pack("{ss%+ sb sb}", "maxAge", age, strspn(age, "0123456789"), "s",
-                           "includeSubdomains",
-                           strcasestr(text_of(header), "includeSubDomains") != NULL, "preload",
-                           strcasestr(text_of(header), "preload") != NULL));
-    } else if (header != NULL) {
+    kube_set(spec, "hsts", kube_parse_hsts(text_of(header)));
+    if (header != NULL && value_at(spec, "hsts") == NULL) {
         kube_report(source, KUBE_NOTE, header, "hsts_header is ignored: it has no max-age");
     }
 }
@@ -161,11 +150,9 @@ static void add_headers(struct source *source, const char *direction, json_t *sp
         const json_t *value = value_at(header, "action.set.value");
         const char *name = text_at(header, "name");
         char *template = log_format_to_template(text_of(value));
-        if (template == NULL || (keyword_matches(name, "Host") && strchr(template, '%') != NULL)) {
-            kube_report(source, KUBE_BLOCK, value,
+        if (template == NULL) { /* an endpoint may decide on access by a request header */
+            kube_report(source, text_is(direction, "request") ? KUBE_BLOCK : KUBE_CHANGED, value,
                         "the HAProxy expression in header %s cannot be translated", name);
-        } else if (keyword_matches(name, "Host") && text_is(direction, "request")) {
-            kube_set_text(spec, "rewrite.host", text_of(value));
         } else {
             kube_append(kube_child(spec, "headers"), direction,
                         json_pack("{ss ss ss*}", "action", text_at(header, "action.type"), "name",
@@ -181,8 +168,9 @@ static void add_cookie(struct source *source, json_t *spec)
         value_at(spec, "tls") != NULL && !keyword_matches(text_at(spec, "tls.insecure"), "Allow");
     kube_set(spec, "sticky.secure", json_boolean(secure));
     if (secure) {
+        const char *value = text_of(kube_annotation(source, ROUTER "cookie-same-site"));
         kube_set_text(spec, "sticky.sameSite",
-                      text_or(text_of(kube_annotation(source, ROUTER "cookie-same-site")), "None"));
+                      kube_is_listed("Lax Strict", value, "") ? value : "None");
     }
     kube_map_annotations(source, cookie_rules, spec);
 }
@@ -192,6 +180,12 @@ static void add_policies(struct source *source, json_t *spec)
     bool http = !has_termination(source, "Passthrough");
     kube_map_annotations(source, http ? http_rules : passthrough_rules, spec);
     kube_map_annotations(source, route_rules, spec);
+    const json_t *target = http ? kube_annotation(source, HAPROXY "rewrite-target") : NULL;
+    if (*text_of(target) == '/') {
+        kube_set_text(spec, "rewrite.replacePrefix", kube_escape_path(source->kube, text_of(target)));
+    } else if (target != NULL) {
+        kube_report(source, KUBE_NOTE, target, "rewrite-target is ignored: it must start with /");
+    }
     if (!kube_flag(source, HAPROXY "disable_cookies", false) && http) {
         add_cookie(source, spec);
     }
@@ -223,7 +217,7 @@ static const char *balance(struct source *source)
     if (value != NULL) {
         kube_report(source, KUBE_NOTE, value, "the unknown balance %s is ignored", text_of(value));
     }
-    return has_termination(source, "Passthrough") ? "Source" : "Random";
+    return has_termination(source, "Passthrough") ? "Source" : "";
 }
 
 static json_t *backend_tls(struct source *source, const char *service)
@@ -259,9 +253,13 @@ static void add_target(struct source *source, const json_t *target, const char *
     if (has_termination(source, "Reencrypt")) {
         kube_set(options, "tls", backend_tls(source, service.name));
     }
-    kube_append(spec, "to",
-                json_pack("{ss sI}", "backend", kube_backend(source, namespace_, &service, options),
-                          "weight", (json_int_t)weight));
+    const char *backend = kube_backend(source, namespace_, &service, options);
+    json_t *earlier = unconst(kube_find_entry(value_at(spec, "to"), "backend", backend));
+    if (earlier == NULL) {
+        kube_append(spec, "to", json_pack("{ss sI}", "backend", backend, "weight", (json_int_t)weight));
+    } else { /* the router keeps the last weight of a repeated Service */
+        kube_set(earlier, "weight", json_integer((json_int_t)weight));
+    }
 }
 
 void openshift_task(struct kube *kube, const char *id)
@@ -306,7 +304,7 @@ void openshift_translate(struct source *source, json_t *host)
     json_t *spec = json_object();
     const char *path = text_at(source->object, "spec.path");
     kube_set_text(spec, "host", name);
-    kube_set_text(spec, "path", path);
+    kube_set_text(spec, "path", *path == '/' ? kube_escape_path(source->kube, path) : path);
     if (strlen(path) > 1 && path[strlen(path) - 1] == '/') {
         kube_set_text(spec, "pathType", "StringPrefix"); /* /a/ does not match /a */
     }
@@ -315,8 +313,8 @@ void openshift_translate(struct source *source, json_t *host)
         add_tls(source, tls, namespace_, spec);
     }
     add_policies(source, spec);
-    json_t *options = json_pack("{ss s{ss} si}", "balance", balance(source), "healthCheck", "type",
-                                "Tcp", "panicPercent", 0);
+    json_t *options = kube_defaults(source->kube, "Route backend");
+    kube_set_text(options, "balance", balance(source));
     kube_map_annotations(source, backend_rules, options);
     /* kube_backend_task adds the default check, which depends on the number of pods. */
     if (source->kube->live && value_at(options, "healthCheck.interval") == NULL) {
@@ -329,7 +327,7 @@ void openshift_translate(struct source *source, json_t *host)
     {
         add_target(source, target, namespace_, options, spec);
     }
+    kube_allow_quiet_streams(source, spec);
     kube_emit_route(source, NULL, host, spec);
-    json_decref(options);
     json_decref(spec);
 }

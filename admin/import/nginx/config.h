@@ -122,9 +122,7 @@ bool ngx_is_closed(const struct scope *scope); /* this block or one around it */
 bool ngx_check_directive(struct config *config, struct scope *scope,
                          const struct nginx_directive *directive);
 
-/* parse.c: the functions for numbers return -1 for an invalid text. */
-long long ngx_milliseconds(const char *text);
-long long ngx_bytes(const char *text);
+/* parse.c */
 json_t *ngx_duration(long long ms);
 const char *ngx_option(const struct nginx_directive *directive, const char *prefix); /* or NULL */
 bool ngx_has_word(const struct nginx_directive *directive, size_t from, const char *words);

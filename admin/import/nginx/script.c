@@ -137,7 +137,7 @@ static bool rewrite(struct walk *walk, const struct nginx_directive *at)
     }
     if (walk->snippet != NULL) { /* its owner writes the proxy_pass, and so the new target */
         put(walk->spec, "target", json_string(target));
-        ngx_set_problem(walk, at, same(flag, "break") ? NULL : "the other locations are unknown");
+        put(walk->spec, "flag", json_string(flag));
         return false;
     }
     set_query(walk, &value, drops);

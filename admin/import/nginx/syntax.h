@@ -75,6 +75,10 @@ json_t *nginx_rule_network(const struct nginx_directive *directive);
  */
 const char *nginx_scan_variable(const char **cursor, size_t *ret_len);
 
+/* parse.c: both return -1 for an invalid text. */
+long long ngx_milliseconds(const char *text);
+long long ngx_bytes(const char *text);
+
 /* The syntax of a field, and the parts that it can express. */
 enum form { AS_CONSTANT, AS_TEST, AS_HEADER, AS_URL, AS_LOCATION, AS_PATH };
 
@@ -90,8 +94,8 @@ struct nginx_snippet {
 /* snippet.c: both return a new reference, or NULL if any part cannot be translated. */
 json_t *nginx_snippet_text(const struct nginx_snippet *snippet, const char *text, enum form form);
 /*
- * Returns the part of a Route's spec that a return, rewrite, if or location stands for. "target" is
- * the replacement of a rewrite with break, and "beatsRegex" marks ^~. The caller must have checked
+ * Returns the part of a Route's spec that a return, rewrite, if or location stands for. "target" and
+ * "flag" are those of a rewrite that does not redirect, and "beatsRegex" marks ^~. The caller must have checked
  * the directives of a block against its allow list; a block can have one return or rewrite.
  */
 json_t *nginx_snippet_rule(const struct nginx_snippet *snippet,

@@ -171,8 +171,6 @@ LOST = {
     "m-forwardauth": behind(forwardAuth={"address": "http://a.test"}),
     "stripPrefix /api": behind(stripPrefix={"prefixes": ["/api"]}),
     "made-up": [served("nginx", {NGINX + "made-up": "1"})],
-    "session-cookie-domain": [served("nginx", {NGINX + "affinity": "cookie", NGINX + "session-cookie-domain": "a"})],
-    "proxy-http-version": [served("nginx", {NGINX + "proxy-http-version": "1.0"})],
     "gateway.test/rule": [served("own", {"gateway.test/rule": "1"})],
     "konghq.com/strip-path": [served(None, {"konghq.com/strip-path": "true", NGINX + "ssl-redirect": "false"})],
     "konghq.com/plugins": [served("kong", {"konghq.com/plugins": "jwt"})],

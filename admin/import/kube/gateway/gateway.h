@@ -151,7 +151,6 @@ struct report {
 
 /* As kube_fault, unless fault is NULL. A NULL reason stands for that of the fault. */
 void kube_copy_fault(json_t *fact, const char *type, const char *reason, const json_t *fault);
-const json_t *kube_find_entry(const json_t *list, const char *field, const char *value);
 /* Sets the conditions of the given types. Conditions of other types stay in their places. */
 void kube_set_conditions(const struct report *report, json_t *entry, const json_t *old,
                          const json_t *fact, const char *types);

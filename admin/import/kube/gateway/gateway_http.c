@@ -110,11 +110,7 @@ static void add_headers(const json_t *modifier, const char *direction, json_t *s
     }
     KUBE_EACH(item, value_at(modifier, "set"))
     {
-        if (keyword_matches(text_at(item, "name"), "Host") && text_is(direction, "request")) {
-            kube_set_text(spec, "rewrite.host", text_at(item, "value"));
-        } else {
-            kube_add_header(spec, direction, "Set", text_at(item, "name"), text_at(item, "value"));
-        }
+        kube_add_header(spec, direction, "Set", text_at(item, "name"), text_at(item, "value"));
     }
     KUBE_EACH(item, value_at(modifier, "add"))
     {
@@ -122,21 +118,22 @@ static void add_headers(const json_t *modifier, const char *direction, json_t *s
     }
 }
 
-static void add_url(const json_t *filter, json_t *out)
+static void add_url(struct kube *kube, const json_t *filter, json_t *out)
 {
     static const char *const fields[][2] = {
         {"scheme", "scheme"},
         {"hostname", "host"},
         {"port", "port"},
         {"statusCode", "status"},
-        {"path.replaceFullPath", "replacePath"},
     };
     for (size_t i = 0; i < ARRAY_LEN(fields); i++) {
         kube_set_text(out, fields[i][1], text_at(filter, fields[i][0]));
     }
     const json_t *prefix = value_at(filter, "path.replacePrefixMatch");
-    if (prefix != NULL) {
-        kube_set_text(out, "replacePrefix", text_or(text_of(prefix), "/"));
+    const json_t *path = prefix != NULL ? prefix : value_at(filter, "path.replaceFullPath");
+    if (path != NULL) {
+        kube_set_text(out, prefix != NULL ? "replacePrefix" : "replacePath",
+                      kube_escape_path(kube, text_of(path)));
     }
 }
 
@@ -175,14 +172,9 @@ static void add_cors_list(const json_t *filter, const char *name, const char *sa
     }
 }
 
-/* A wildcard covers several labels, and browsers leave out the default port. */
+/* A wildcard covers several labels. */
 static const char *cors_origin(struct kube *kube, const char *origin)
 {
-    const char *port = strncmp(origin, "https:", 6) == 0 ? ":443" : ":80";
-    const char *colon = strrchr(origin, ':');
-    if (colon != NULL && text_is(colon, port)) {
-        origin = kube_printf(kube, "%.*s", (int)(colon - origin), origin);
-    }
     const char *star = strstr(origin, "://*");
     return star != NULL ? kube_printf(kube, "%.*s://*%s", (int)(star - origin), origin, star + 3)
                         : origin;
@@ -222,9 +214,9 @@ static void add_filter(struct source *source, const char *home, const json_t *fi
     } else if (text_is(type, "ResponseHeaderModifier")) {
         add_headers(value_at(filter, "responseHeaderModifier"), "response", spec);
     } else if (text_is(type, "URLRewrite")) {
-        add_url(value_at(filter, "urlRewrite"), kube_child(spec, "rewrite"));
+        add_url(source->kube, value_at(filter, "urlRewrite"), kube_child(spec, "rewrite"));
     } else if (text_is(type, "RequestRedirect")) {
-        add_url(value_at(filter, "requestRedirect"), kube_child(spec, "redirect"));
+        add_url(source->kube, value_at(filter, "requestRedirect"), kube_child(spec, "redirect"));
     } else if (text_is(type, "RequestMirror")) {
         add_mirror(source, home, value_at(filter, "requestMirror"), spec);
     } else if (text_is(type, "CORS")) {
@@ -234,16 +226,24 @@ static void add_filter(struct source *source, const char *home, const json_t *fi
     }
 }
 
-/* Returns 0 for an absent field. An invalid one denies the rule. */
+/* Returns 0 for an absent field. An invalid one denies the rule. Units may repeat, in any order. */
 static uint64_t read_duration(struct source *source, const json_t *rule, const char *path)
 {
     const json_t *value = value_at(rule, path);
-    struct err_info err = {0};
-    uint64_t ms = 0;
-    if (value != NULL && duration_parse(text_of(value), &ms, &err) != RC_OK) {
-        kube_report(source, KUBE_BLOCK, value, "%s: %s", path, err.text);
+    uint64_t sum = 0;
+    for (const char *text = json_string_value(value); text != NULL;) {
+        size_t len = strspn(text, "0123456789.");
+        len += strcspn(text + len, "0123456789");
+        struct err_info err = {0};
+        uint64_t ms = 0;
+        if (duration_parse(kube_printf(source->kube, "%.*s", (int)len, text), &ms, &err) != RC_OK) {
+            kube_report(source, KUBE_BLOCK, value, "%s: %s", path, err.text);
+            return 0;
+        }
+        sum += MIN(ms, 1000 * DAY_MS);
+        text = text[len] != '\0' ? text + len : NULL;
     }
-    return ms;
+    return sum;
 }
 
 static void set_duration(json_t *spec, const char *path, uint64_t ms)
@@ -411,7 +411,7 @@ static json_t *add_backend_filters(struct source *source, const char *home, cons
 static json_t *http_action(struct source *source, const char *home, const json_t *rule,
                            size_t index)
 {
-    json_t *spec = kube_keep(source->kube, json_object());
+    json_t *spec = kube_defaults(source->kube, source->kind);
     const json_t *refs = value_at(rule, "backendRefs");
     const json_t *filter;
     KUBE_EACH(filter, value_at(rule, "filters"))
@@ -428,6 +428,7 @@ static json_t *http_action(struct source *source, const char *home, const json_t
         add_session(source, rule, index, spec);
     }
     gateway_add_targets(source, home, refs, edits, spec);
+    kube_allow_quiet_streams(source, spec);
     return spec;
 }
 
@@ -450,13 +451,30 @@ static json_t *stream_rule(struct source source, const char *home, const json_t 
 static void complete_redirect(json_t *spec)
 {
     json_t *redirect = value_at(spec, "redirect");
-    if (redirect != NULL && !text_is(text_at(spec, "pathType"), "Regex") &&
+    if (redirect != NULL &&
         json_object_size(redirect) == (value_at(redirect, "status") != NULL ? 1U : 0U)) {
-        kube_set(spec, "redirect", json_copy(redirect));
-        kube_set_text(spec,
-                      value_at(spec, "pathType") != NULL ? "redirect.replacePath"
-                                                         : "redirect.replacePrefix",
-                      text_or(text_at(spec, "path"), "/"));
+        kube_set_text(spec, "redirect.url", "%{scheme}://%{request.header.host}%{request.target}");
+    }
+}
+
+/* After an expression, Skein reads a dollar sign in the new path as the start of a group. */
+static void escape_groups(json_t *owner, const char *field)
+{
+    const char *path = text_at(value_at(owner, field), "replacePath");
+    struct draft draft;
+    draft_init(&draft, 0);
+    kube_set_text(value_at(owner, field), "replacePath", draft_escape(&draft, path, "$"));
+    draft_release(&draft);
+}
+
+static void adapt_to_expression(json_t *spec)
+{
+    escape_groups(spec, "rewrite");
+    escape_groups(spec, "redirect");
+    json_t *target;
+    KUBE_EACH(target, value_at(spec, "to"))
+    {
+        escape_groups(target, "rewrite");
     }
 }
 
@@ -484,7 +502,10 @@ json_t *gateway_rules(const struct source *source, const char *home)
             } else {
                 add_match(match, spec);
             }
-            (void)json_object_update(spec, action);
+            (void)json_object_update_new(spec, json_deep_copy(action));
+            if (text_at_is(spec, "pathType", "Regex")) {
+                adapt_to_expression(spec);
+            }
             complete_redirect(spec);
             (void)json_array_append_new(result, json_pack("{so sO sb}", "spec", spec, "at", rule,
                                                           "blocked", scope.blocked));

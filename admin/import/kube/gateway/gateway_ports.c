@@ -127,8 +127,9 @@ static const char *find_obstacle(const struct ports *ports, const struct source 
     {
         const char *user =
             text_or(text_of(json_object_get(ports->users, text_of(key))), socket->user);
-        if (text_is(user, "IngressClass")) {
-            return kube_printf(kube, "port %s is reserved for an IngressClass", socket->port);
+        if (among(user, "IngressClass Tcp-services Udp-services")) {
+            return kube_printf(kube, "port %s is reserved for %s", socket->port,
+                               *user == 'I' ? "an IngressClass" : kube_lower(kube, user));
         }
         if (!text_is(user, socket->user)) {
             return kube_printf(kube, "port %s is in use for %.*s by another Gateway", socket->port,
@@ -260,9 +261,10 @@ static void assign_ports(const struct gateway_allotment *all)
     json_t *reserved = kube_merged_facts(kube, "class ports");
     for (void *at = json_object_iter(reserved); at != NULL;
          at = json_object_iter_next(reserved, at)) {
+        const char *user = text_of(json_object_iter_value(at));
         (void)json_object_set_new(ports.users,
                                   kube_printf(kube, "port %s", json_object_iter_key(at)),
-                                  json_string("IngressClass"));
+                                  json_string(strchr(user, '-') != NULL ? user : "IngressClass"));
     }
     for (enum gateway_evidence evidence = HELD_BEFORE; evidence <= NO_EVIDENCE; evidence++) {
         for (size_t i = 0; i < all->count; i++) {

@@ -8,8 +8,8 @@
 #include "admin/import/kube/ingress/ingress.h"
 
 #include "node/base/mem.h"
+#include "node/base/url.h"
 
-#include <ctype.h>
 #include <stdlib.h>
 
 #define BACKEND "{serviceName: x, servicePort: x, service: {name: x, port: {name: x, number: x}}}"
@@ -37,15 +37,10 @@ static const struct annotation_rule canary_rules[] = {
     {0},
 };
 
-static const char *path_text(const json_t *path)
-{
-    return text_or(text_at(path, "path"), "/");
-}
-
 static bool is_rewritten(const struct source *source, const json_t *path)
 {
     const char *target = text_at(source->policy, "target");
-    return path != NULL && *target != '\0' && !text_is(target, path_text(path)) &&
+    return path != NULL && *target != '\0' && !text_is(target, ingress_path_text(path)) &&
            !ingress_is_solver(source, path);
 }
 
@@ -61,7 +56,7 @@ static void skip_idle_rewrites(struct source *source)
     {
         KUBE_EACH(path, value_at(rule, "http.paths"))
         {
-            if (!text_is(path_text(path), "/")) {
+            if (!text_is(ingress_path_text(path), "/")) {
                 return;
             }
         }
@@ -140,13 +135,13 @@ static void survey_path(struct source *source, json_t *path, json_t *host)
     if (ingress_is_on(source, "ssl-passthrough")) {
         kube_set(kube_tenant(source, host), "passthrough", json_true());
     }
-    (void)json_object_set_new(kube_child(host, "ranks"), path_text(path), json_null());
+    (void)json_object_set_new(kube_child(host, "ranks"), ingress_path_text(path), json_null());
     if (value_at(source->policy, "pathRules") != NULL) {
         kube_set(host, "ordered", json_true());
     }
     if (ingress_is_on(source, "canary")) {
         json_t *canary =
-            kube_child(kube_child(kube_tenant(source, host), "canaries"), path_text(path));
+            kube_child(kube_child(kube_tenant(source, host), "canaries"), ingress_path_text(path));
         if (json_object_size(canary) == 0 && !source->blocked) {
             kube_set(canary, "source", json_integer(source - source->kube->sources));
             kube_set(canary, "path", json_incref(path));
@@ -278,7 +273,8 @@ static json_t *path_priority(const json_t *host, const char *text, bool is_exact
 /* Whether a client can also write a character of the path as an escape that the node keeps. */
 static bool has_reserved_character(const char *text)
 {
-    while (isalnum((unsigned char)*text) || (*text != '\0' && strchr("/-._~%", *text) != NULL)) {
+    while (url_is_unreserved((unsigned char)*text) || *text == '/' ||
+           url_escape_value(text, strnlen(text, 3)) >= 0) {
         text++;
     }
     return *text != '\0';
@@ -301,7 +297,7 @@ static const char *path_pattern(struct kube *kube, json_t *host, const char *tex
 
 static void add_path(struct source *source, json_t *host, const json_t *path, json_t *spec)
 {
-    const char *text = path_text(path);
+    const char *text = ingress_path_text(path);
     const char *type = text_or(text_at(path, "pathType"), "ImplementationSpecific");
     bool is_root = text_is(text, "/");
     if (ingress_is_challenge(path)) {
@@ -366,6 +362,24 @@ static bool passes_tls(const struct source *source, const json_t *path)
     return ingress_is_on(source, "ssl-passthrough") && !ingress_is_solver(source, path);
 }
 
+/* As in ingress-nginx, each path has its own cookie. An expression has that of its folder. */
+static void add_cookie_path(const struct source *source, const json_t *path, json_t *spec)
+{
+    if (value_at(spec, "sticky") == NULL || value_at(spec, "sticky.path") != NULL) {
+        return;
+    }
+    const char *text = ingress_path_text(path);
+    size_t len = strcspn(text, text_at_is(spec, "pathType", "Regex") ? EXPRESSION_SPECIAL ";" : ";");
+    if (text[len] != '\0' && after(text + len, "(/") == NULL) {
+        while (len > 0 && text[len] != '/') {
+            len--;
+        }
+    }
+    len -= len > 0 && text[len - 1] == '/' && text_at_is(spec, "pathType", "Prefix");
+    kube_set_text(spec, "sticky.path",
+                  kube_escape_path(source->kube, kube_printf(source->kube, "%.*s", (int)len, text)));
+}
+
 /* A Route spec without its Backends, as a new reference. */
 static json_t *new_spec(struct source *source, json_t *host, const json_t *path,
                         const json_t *backend)
@@ -392,6 +406,7 @@ static json_t *new_spec(struct source *source, json_t *host, const json_t *path,
         return spec;
     }
     (void)json_object_update_new(spec, json_deep_copy(value_at(source->policy, "route")));
+    add_cookie_path(source, path, spec);
     json_t *own_hsts = json_incref(value_at(spec, "hsts"));
     add_tls(source, host, spec);
     const json_t *server = value_at(source->policy, "server") == NULL
@@ -420,6 +435,15 @@ struct split {
     const char *stable, *canary; /* Backends */
 };
 
+/* ingress-nginx skips a canary that has no endpoints. */
+static void fall_back_to_stable(const struct split *split, json_t *spec)
+{
+    if (!text_is(split->stable, split->canary)) {
+        kube_set(spec, "fallback",
+                 json_pack("{ss sb}", "backend", split->stable, "onConnectFailure", false));
+    }
+}
+
 static void emit_match(const struct split *split, const char *list, const char *name,
                        const char *type, const char *value, const char *backend)
 {
@@ -430,6 +454,9 @@ static void emit_match(const struct split *split, const char *list, const char *
     kube_set(spec, "match", json_object());
     (void)match_add_value(value_at(spec, "match"), list, name, type, value, false);
     kube_set(spec, "to", json_pack("[{ss}]", "backend", backend));
+    if (backend == split->canary) {
+        fall_back_to_stable(split, spec);
+    }
     kube_emit_route(split->source, split->path, split->host, spec);
     json_decref(spec);
 }
@@ -463,6 +490,9 @@ static void add_canary(struct split *split, json_t *record)
     if (weight == 0 || text_is(split->stable, split->canary)) {
         return;
     }
+    if (weight == total) { /* otherwise the stable Backend takes the share in any case */
+        fall_back_to_stable(split, split->spec);
+    }
     kube_set(split->spec, "to",
              json_pack("[{ss sI} {ss sI}]", "backend", split->stable, "weight",
                        kube_scale_weight(canary, total - weight, total), "backend", split->canary,
@@ -471,7 +501,74 @@ static void add_canary(struct split *split, json_t *record)
 
 static json_t *find_canary(const struct source *source, json_t *host, const json_t *path)
 {
-    return json_object_get(value_at(kube_tenant(source, host), "canaries"), path_text(path));
+    return json_object_get(value_at(kube_tenant(source, host), "canaries"), ingress_path_text(path));
+}
+
+/* Returns the name of the Backend. */
+static const char *add_target(struct source *source, json_t *host, const json_t *path,
+                              const json_t *backend, json_t *spec)
+{
+    json_t *options = kube_is_foreign(source) ? ingress_foreign_options(source, backend)
+                                              : value_at(source->policy, "backend");
+    /* The solver of cert-manager speaks plain HTTP, whatever the application does. */
+    if (passes_tls(source, path) || ingress_is_challenge(path)) {
+        options = kube_keep(source->kube, json_object());
+    }
+    const char *name = backend_name(source, host, backend, options);
+    kube_set(spec, "to", json_pack("[{ss}]", "backend", name));
+    kube_allow_quiet_streams(source, spec);
+    if (!ingress_is_challenge(path)) {
+        ingress_add_errors(source, host, backend, spec);
+    }
+    return name;
+}
+
+static void emit_unclaimed(struct source *source, const json_t *at, json_t *host, json_t *spec)
+{
+    if (!kube_is_claimed(source->kube, host, spec)) { /* else an earlier rule always wins */
+        kube_emit_route(source, at, host, spec);
+    }
+}
+
+/*
+ * Emits a rewrite after which nginx searches the locations again. `from` selects the requests that
+ * reach the rule. A refusal has more steps in match.paths, and so precedes the Route that serves.
+ */
+static void emit_reentry(struct source *source, const json_t *snippet, json_t *host,
+                         const json_t *rules, size_t index, const json_t *from)
+{
+    static const char *const selectors[] = {"path", "pathType", "priority"};
+    const json_t *rule = json_array_get(rules, index);
+    struct ingress_reentry reentry = ingress_find_reentry(source, host, rules, index);
+    const json_t *path = reentry.path;
+    const json_t *backend = value_at(path, "backend");
+    json_t *spec = kube_keep(source->kube, new_spec(source, host, path, backend));
+    bool is_served = path != NULL && !is_rewritten(source, path) && !ingress_is_local(spec) &&
+                     !passes_tls(source, path) && !ingress_is_solver(source, path);
+    for (size_t i = 0; i < ARRAY_LEN(selectors); i++) {
+        kube_set(spec, selectors[i], json_incref(value_at(from, selectors[i])));
+    }
+    nginx_apply_rule(source, rule, spec);
+    json_t *refusal = kube_keep(source->kube, json_deep_copy(spec));
+    kube_set(refusal, "respond.status", json_integer(403));
+    ingress_remove_auth(refusal);
+    if (!is_served) {
+        kube_report(source, KUBE_ERROR, snippet,
+                    "requests that rewrite sends to %s get 403: no path of this Ingress is certain "
+                    "to serve them unchanged",
+                    text_at(rule, "target"));
+        emit_unclaimed(source, snippet, host, refusal);
+        return;
+    }
+    if (*reentry.rivals != '\0') {
+        json_t *steps = value_at(refusal, "match.paths");
+        kube_set_text(json_array_get(steps, 0), "replace", text_at(spec, "rewrite.replacePath"));
+        match_add_step(steps, "/*(/.*)", "$1");
+        match_add_step(steps, reentry.rivals, NULL);
+        emit_unclaimed(source, snippet, host, refusal);
+    }
+    (void)add_target(source, host, path, backend, spec);
+    emit_unclaimed(source, snippet, host, spec);
 }
 
 /* Each rule of a configuration-snippet is a Route that comes before the path's own. */
@@ -494,10 +591,12 @@ static void emit_path_rules(struct source *source, json_t *host, const json_t *p
                         "a canary gets no request that rewrite has changed by header or cookie");
         }
         json_t *copy = json_deep_copy(spec);
-        nginx_apply_rule(source, rule, copy);
         kube_set(copy, "priority", json_integer(priority--));
-        if (!kube_is_claimed(source->kube, host, copy)) { /* else an earlier rule always wins */
-            kube_emit_route(source, snippet, host, copy);
+        if (value_at(rule, "reenters") != NULL) {
+            emit_reentry(source, snippet, host, rules, rule_at, copy);
+        } else {
+            nginx_apply_rule(source, rule, copy);
+            emit_unclaimed(source, snippet, host, copy);
         }
         json_decref(copy);
     }
@@ -509,17 +608,7 @@ static void emit_path(struct source *source, json_t *host, const json_t *path,
 {
     json_t *spec = new_spec(source, host, path, backend);
     if (!ingress_is_local(spec) && !kube_is_claimed(source->kube, host, spec)) {
-        json_t *options = kube_is_foreign(source) ? ingress_foreign_options(source, backend)
-                                                  : value_at(source->policy, "backend");
-        /* The solver of cert-manager speaks plain HTTP, whatever the application does. */
-        if (passes_tls(source, path) || ingress_is_challenge(path)) {
-            options = kube_keep(source->kube, json_object());
-        }
-        const char *name = backend_name(source, host, backend, options);
-        kube_set(spec, "to", json_pack("[{ss}]", "backend", name));
-        if (!ingress_is_challenge(path)) {
-            ingress_add_errors(source, host, backend, spec);
-        }
+        const char *name = add_target(source, host, path, backend, spec);
         if (json_object_size(find_canary(source, host, path)) > 0) {
             struct split split = {source, path, host, spec, name, NULL};
             add_canary(&split, find_canary(source, host, path));
@@ -557,7 +646,7 @@ static void emit_local(struct source *source, const json_t *at, json_t *host, co
 static void emit_slash_redirect(struct source *source, json_t *host, const json_t *path)
 {
     struct kube *kube = source->kube;
-    const char *text = path_text(path);
+    const char *text = ingress_path_text(path);
     size_t len = strlen(text) - 1;
     if (len == 0 || text[len] != '/' || text[len - 1] == '/' ||
         (kube_is_foreign(source) && source->controller != CONTROLLER_NGINX_INC) ||
@@ -587,7 +676,7 @@ static bool gets_root(const struct source *source, const json_t *host)
     {
         KUBE_EACH(path, value_at(rule, "http.paths"))
         {
-            if (text_is(path_text(path), "/")) {
+            if (text_is(ingress_path_text(path), "/")) {
                 return !kube_is_claimed(source->kube, host, kube_keep(source->kube, json_object()));
             }
         }
@@ -645,16 +734,20 @@ static void emit_host_rules(struct source *source, json_t *host)
     const json_t *locations = value_at(source->policy, "locations");
     if ((rules != NULL || locations != NULL) && !owns_host(source, host)) {
         kube_report(source, KUBE_ERROR, snippet,
-                    "server-snippet: only namespace %s, which owns host %s, can redirect",
+                    "server-snippet: only namespace %s, which owns host %s, can redirect or rewrite",
                     text_at(host, "namespace"), text_at(host, "name"));
         return;
     }
     const json_t *rule;
     KUBE_EACH(rule, rules)
     {
-        emit_local(source, snippet, host, rule,
-                   json_pack("{ss ss sI}", "path", ".*", "pathType", "Regex", "priority",
-                             PRIORITY_HOST_RULE - (json_int_t)rule_at));
+        json_t *spec = json_pack("{ss ss sI}", "path", ".*", "pathType", "Regex", "priority",
+                                 PRIORITY_HOST_RULE - (json_int_t)rule_at);
+        if (value_at(rule, "reenters") != NULL) {
+            emit_reentry(source, snippet, host, rules, rule_at, kube_keep(source->kube, spec));
+        } else {
+            emit_local(source, snippet, host, rule, spec);
+        }
     }
     KUBE_EACH(rule, locations)
     {
@@ -674,9 +767,7 @@ static void emit_www_redirect(struct source *source, json_t *host)
     if (!ingress_requires_certificate(spec)) {
         kube_set_text(spec, "tls.insecure", "Allow");
     }
-    if (!kube_is_claimed(source->kube, host, spec)) {
-        kube_emit_route(source, kube_annotation(source, NGINX "from-to-www-redirect"), host, spec);
-    }
+    emit_unclaimed(source, kube_annotation(source, NGINX "from-to-www-redirect"), host, spec);
     json_decref(spec);
 }
 
@@ -716,7 +807,7 @@ static void report_unused_canary(struct source *source, json_t *host, const json
             (value_at(canary, "used") == NULL || value_at(canary, "path") != path)) {
             kube_report(source, KUBE_ERROR, path,
                         "the canary is left out: path %s needs one main Ingress and one canary",
-                        path_text(path));
+                        ingress_path_text(path));
         }
     }
 }

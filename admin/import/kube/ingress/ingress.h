@@ -23,6 +23,11 @@ static inline bool ingress_is_local(const json_t *spec)
     return value_at(spec, "redirect") != NULL || value_at(spec, "respond") != NULL;
 }
 
+static inline const char *ingress_path_text(const json_t *path)
+{
+    return text_or(text_at(path, "path"), "/");
+}
+
 /* ---- ingress_hosts.c ---- */
 
 /* An Ingress without rules has one empty rule, for its default backend on every host. */
@@ -37,13 +42,29 @@ const json_t *ingress_rules(const struct source *source); /* for the host that i
 
 /* ---- ingress_config.c, ingress_settings.c ---- */
 
-const char *ingress_class_name(const struct source *source);
+#define NGINX_SETTINGS_KEY "nginx settings"
+
 void nginx_inherit(struct source *source); /* sets source->settings and source->inherited */
 const char *nginx_setting(const struct source *source, const char *key);
 bool nginx_setting_is_on(const struct source *source, const char *key, bool fallback);
 bool nginx_has_access_rule(const json_t *map);
 bool nginx_has_settings(const json_t *map);
 void nginx_read_settings(struct source *map, json_t *settings);
+
+/* ---- ingress_streams.c ---- */
+
+bool nginx_is_stream_map(const struct kube *kube, const char *reference); /* NAMESPACE/NAME */
+
+/* ---- ingress_reentry.c ---- */
+
+struct ingress_reentry {
+    const json_t *path; /* of the same Ingress; NULL if none is certain to take the new path */
+    const char *rivals; /* an expression for the new paths that it may not take, or "" */
+};
+
+/* rules is the pathRules or hostRules of the policy, and has a rewrite at the index. */
+struct ingress_reentry ingress_find_reentry(struct source *source, json_t *host,
+                                            const json_t *rules, size_t index);
 
 /* ---- ingress_headers.c ---- */
 
@@ -54,7 +75,7 @@ struct nginx_edit {
 };
 
 void nginx_add_template_headers(const struct source *source, json_t *route);
-/* Records an edit in the policy or settings. Returns false if it cannot be translated. */
+/* Records an edit in the policy or settings. Returns false if its value cannot be translated. */
 bool nginx_add_edit(const struct source *source, json_t *policy, struct nginx_edit edit);
 /* server, which may be NULL, has the edits of another Ingress's server-snippet. */
 void nginx_apply_edits(const struct source *source, const json_t *backend, const json_t *server,

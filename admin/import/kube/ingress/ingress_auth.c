@@ -441,7 +441,27 @@ void ingress_apply_satisfy(const struct source *source, json_t *spec)
     (void)json_object_del(spec, "allowFrom");
     (void)json_object_del(spec, "denyFrom");
     const char *blocked = nginx_setting(source, "block-cidrs"); /* no annotation overrides it */
-    kube_set(spec, "denyFrom", *blocked != '\0' ? kube_split(blocked, ", \t\r\n") : NULL);
+    kube_set(spec, "denyFrom", *blocked != '\0' ? kube_networks(blocked, false) : NULL);
+}
+
+/* Only auth-type and auth-url turn authentication on. These are their options. */
+static void report_idle_options(struct source *source)
+{
+    static const char options[] =
+        "realm secret secret-type method signin signin-redirect-param response-headers snippet "
+        "request-redirect proxy-set-headers cache-* keepalive* always-set-cookie";
+    json_t *unread = kube_keep(source->kube, json_copy(source->unread));
+    const char *name;
+    json_t *value;
+    json_object_foreach(unread, name, value)
+    {
+        const char *option = after(name, NGINX "auth-");
+        if (option != NULL && draft_is_listed(option, options) &&
+            kube_annotation(source, name) != NULL) {
+            kube_report(source, KUBE_NOTE, value, "auth-%s has no effect without auth-%s", option,
+                        among(option, "realm secret secret-type") ? "type" : "url");
+        }
+    }
 }
 
 void nginx_auth_and_mirror(struct source *source, const json_t *host)
@@ -460,6 +480,7 @@ void nginx_auth_and_mirror(struct source *source, const json_t *host)
     } else if (url != NULL) {
         add_forward(source, host, url, route);
     }
+    report_idle_options(source);
     read_satisfy(source);
     ingress_read_errors(source);
     if (mirror != NULL && !ingress_is_local(route)) {

@@ -9,7 +9,6 @@
 
 #include <fnmatch.h>
 
-#define SETTINGS_KEY "nginx settings"
 #define STANDARD     "ingress-nginx" /* its usual namespace, Helm release and label */
 #define GLOBAL       "global-"
 
@@ -40,13 +39,13 @@ bool nginx_needs_config_map(struct kube *kube, const json_t *map)
 {
     const char *name = text_at(map, "metadata.name");
     const char *reference = kube_printf(kube, "%s/%s", text_at(map, "metadata.namespace"), name);
-    return text_is(reference, text_or(kube->options.config_map, "")) ||
+    return text_is(reference, text_or(kube->options.config_map, "")) || nginx_is_stream_map(kube, reference) ||
            (searches(kube) && is_candidate(name, map)) || nginx_is_header_map(map);
 }
 
 void nginx_config_map_task(struct kube *kube, const char *id)
 {
-    if (searches(kube) && is_candidate(strrchr(id, '/') + 1, kube_object(kube, id))) {
+    if (searches(kube) && !nginx_is_stream_map(kube, strchr(id, '/') + 1) && is_candidate(strrchr(id, '/') + 1, kube_object(kube, id))) {
         (void)graph_publish(kube->graph, NGINX_CONFIG_KEY);
     }
 }
@@ -185,7 +184,7 @@ static void read_for_class(struct kube *kube, json_t *candidates, const char *na
     }
     const char *id = *named != '\0' ? kube_printf(kube, "ConfigMap/%s", named)
                                     : find_installed(kube, candidates, name);
-    json_t *settings = graph_publish(kube->graph, kube_printf(kube, SETTINGS_KEY " %s", name));
+    json_t *settings = graph_publish(kube->graph, kube_printf(kube, NGINX_SETTINGS_KEY " %s", name));
     if (id == NULL || json_object_get(candidates, id) == NULL) {
         kube_set(settings, "problem",
                  json_sprintf("the ConfigMap of IngressClass %s is missing; name it in the class's "
@@ -210,7 +209,7 @@ void nginx_config_task(struct kube *kube, const char *key)
         return;
     }
     json_t *candidates = graph_facts(kube->graph, key);
-    json_t *settings = graph_publish(kube->graph, SETTINGS_KEY);
+    json_t *settings = graph_publish(kube->graph, NGINX_SETTINGS_KEY);
     if (!kube->live) {
         read_for_import(kube, candidates, settings);
         return;
@@ -297,13 +296,13 @@ static void inherit_old_prefix(struct source *source)
 void nginx_inherit(struct source *source)
 {
     struct kube *kube = source->kube;
-    json_t *settings = has_settings(kube) ? graph_any_fact(kube->graph, SETTINGS_KEY) : NULL;
+    json_t *settings = has_settings(kube) ? graph_any_fact(kube->graph, NGINX_SETTINGS_KEY) : NULL;
     if (value_at(settings, "onlyClassNginx") != NULL &&
         !text_is(text_or(ingress_class_name(source), "nginx"), "nginx")) {
         settings = NULL;
     }
     if (kube->options.class_count > 0) {
-        const char *key = kube_printf(kube, SETTINGS_KEY " %s", ingress_effective_class(source));
+        const char *key = kube_printf(kube, NGINX_SETTINGS_KEY " %s", ingress_effective_class(source));
         json_t *own = graph_any_fact(kube->graph, key);
         settings = own != NULL ? own : settings;
     }

@@ -6,8 +6,6 @@
 
 #include "proto/validate/checks.h"
 
-#include <ctype.h>
-
 /* The node writes X-Forwarded-Host and -Port itself, and removes Proxy. */
 static const struct {
     const char *action, *name, *value;
@@ -49,21 +47,13 @@ json_t *nginx_hsts(const char *seconds, bool subdomains, bool preload)
     const uint64_t largest = 3650ULL * 86400;
     uint64_t count = 0;
     char text[DURATION_TEXT_MAX];
-    if (!u64_parse(seconds, strspn(seconds, "0123456789"), &count)) {
+    size_t digits = strspn(seconds, "0123456789");
+    if (digits == 0) {
         return NULL;
     }
+    count = u64_parse(seconds, digits, &count) ? count : largest;
     return json_pack("{ss sb so*}", "maxAge", duration_format(MIN(count, largest) * 1000, text),
                      "includeSubdomains", subdomains, "preload", preload ? json_true() : NULL);
-}
-
-static bool add_hsts(json_t *policy, const char *value)
-{
-    const char *age = strcasestr(value, "max-age=");
-    json_t *hsts = nginx_hsts(age != NULL ? age + strlen("max-age=") : "",
-                              strcasestr(value, "includeSubDomains") != NULL,
-                              strcasestr(value, "preload") != NULL);
-    kube_set(policy, "route.hsts", hsts);
-    return hsts != NULL;
 }
 
 /* Whether a request header with this value repeats what the route does anyway. */
@@ -90,26 +80,20 @@ static bool is_default_header(const char *name, const char *value)
     return false;
 }
 
-static bool is_editable(const char *name)
-{
-    struct faults faults;
-    faults_init(&faults);
-    check_header_name(&faults, "name", name);
-    bool editable = !faults_any(&faults);
-    faults_deinit(&faults);
-    return editable;
-}
-
 bool nginx_add_edit(const struct source *source, json_t *policy, struct nginx_edit edit)
 {
     if (edit.in_request && is_default_header(edit.name, edit.value)) {
         return true;
     }
-    if (!edit.in_request && strcasecmp(edit.name, "Strict-Transport-Security") == 0) {
-        return add_hsts(policy, edit.value);
+    json_t *hsts = !edit.in_request && strcasecmp(edit.name, "Strict-Transport-Security") == 0
+                       ? kube_parse_hsts(edit.value)
+                       : NULL;
+    if (hsts != NULL) {
+        kube_set(policy, "route.hsts", hsts);
+        return true;
     }
-    if (!is_editable(edit.name) || (!edit.is_literal && !text_is(edit.value, "$req_id") &&
-                                    nginx_expand(source, NULL, edit.value, AS_HEADER) == NULL)) {
+    if (!edit.is_literal && !text_is(edit.value, "$req_id") &&
+        nginx_expand(source, NULL, edit.value, AS_HEADER) == NULL) {
         return false;
     }
     kube_append(policy, "edits",
@@ -176,9 +160,53 @@ static bool has_addition(const json_t *block)
     return false;
 }
 
+/* `expires` is the Cache-Control that the directive gives, or "" for off. */
+static void apply_expires(const struct source *source, const json_t *expires, json_t *spec)
+{
+    struct kube *kube = source->kube;
+    if (*text_of(expires) != '\0') {
+        put_edit(spec, kube_constant(kube, "{list: response, name: Cache-Control, adds: true}"), "Set",
+                 text_of(expires));
+        put_edit(spec, kube_constant(kube, "{list: response, name: Expires, adds: true}"), "Delete", NULL);
+    }
+}
+
+/* An `if` that only edits headers. Its add_header replaces an outer one of the same name. */
+static void apply_conditional_edits(const struct source *source, const json_t *backend,
+                                    const json_t *block, json_t *spec)
+{
+    json_t *own = kube_keep(source->kube, json_object());
+    json_t *edit;
+    KUBE_EACH(edit, value_at(block, "edits"))
+    {
+        const json_t *outer = kube_find_entry(value_at(source->policy, "edits"), "name", text_at(edit, "name"));
+        if (json_is_true(value_at(edit, "adds")) && json_is_true(value_at(outer, "adds"))) {
+            put_edit(own, edit, "Delete", NULL);
+        }
+    }
+    apply_expires(source, value_at(block, "expires"), own);
+    KUBE_EACH(edit, value_at(block, "edits"))
+    {
+        apply_edit(source, backend, edit, own);
+    }
+    const char *list;
+    json_t *edits;
+    json_object_foreach(value_at(own, "headers"), list, edits)
+    {
+        KUBE_EACH(edit, edits)
+        {
+            kube_set(edit, "when", json_incref(value_at(block, "match")));
+            kube_append(kube_child(spec, "headers"), list, json_incref(edit));
+        }
+    }
+}
+
 void nginx_apply_edits(const struct source *source, const json_t *backend, const json_t *server,
                        json_t *spec)
 {
+    const json_t *expires = value_at(source->policy, "expires");
+    expires = expires != NULL ? expires : value_at(server, "expires");
+    apply_expires(source, expires != NULL ? expires : value_at(source->settings, "expires"), spec);
     const json_t *edit;
     KUBE_EACH(edit, value_at(source->settings, "edits"))
     {
@@ -195,6 +223,10 @@ void nginx_apply_edits(const struct source *source, const json_t *backend, const
     {
         apply_edit(source, backend, edit, spec);
     }
+    KUBE_EACH(edit, value_at(source->policy, "conditionalEdits"))
+    {
+        apply_conditional_edits(source, backend, edit, spec);
+    }
 }
 
 void nginx_apply_rule_edits(const struct source *source, const json_t *rule, json_t *spec)
@@ -207,6 +239,7 @@ void nginx_apply_rule_edits(const struct source *source, const json_t *rule, jso
             (void)json_array_remove(inherited, i);
         }
     }
+    apply_expires(source, value_at(rule, "expires"), spec);
     KUBE_EACH(edit, value_at(rule, "edits"))
     {
         apply_edit(source, NULL, edit, spec);
@@ -215,15 +248,6 @@ void nginx_apply_rule_edits(const struct source *source, const json_t *rule, jso
 }
 
 /* ---- ConfigMaps of headers ---- */
-
-static const char *without_end_space(struct kube *kube, const char *text)
-{
-    size_t len = strlen(text);
-    while (len > 0 && isspace((unsigned char)text[len - 1])) {
-        len--;
-    }
-    return kube_printf(kube, "%.*s", (int)len, text);
-}
 
 bool nginx_is_header_map(const json_t *map)
 {
@@ -265,7 +289,7 @@ json_t *nginx_header_map(struct source *source, const char *key, const json_t *v
     json_t *headers = kube_keep(kube, json_object());
     json_t *data = value_at(map, "data");
     for (void *at = json_object_iter(data); at != NULL; at = json_object_iter_next(data, at)) {
-        const char *text = without_end_space(kube, text_of(json_object_iter_value(at)));
+        const char *text = kube_trim(kube, text_of(json_object_iter_value(at)));
         (void)json_object_set_new(headers, json_object_iter_key(at), json_string(text));
     }
     return headers;

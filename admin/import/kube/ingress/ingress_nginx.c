@@ -45,26 +45,19 @@ static const struct annotation_rule cookie_rules[] = {
     {0},
 };
 
-static uint64_t milliseconds(const char *duration)
-{
-    struct err_info err = {0};
-    uint64_t ms = 0;
-    return duration_parse(duration, &ms, &err) == RC_OK ? ms : 0;
-}
-
 static void add_timeouts(struct source *source, json_t *route)
 {
     json_t *given = json_object();
     kube_map_annotations(source, timeout_rules, given);
-    const char *read = text_or(text_at(given, "read"), "1m");
+    const char *read = text_or(text_at(given, "read"), text_at(route, "timeouts.server"));
     const char *send = text_or(text_at(given, "send"), read);
-    const char *longer = milliseconds(send) > milliseconds(read) ? send : read;
+    const char *longer = kube_milliseconds(send) > kube_milliseconds(read) ? send : read;
     if (!text_is(read, send)) {
         kube_report(source, KUBE_NOTE, kube_annotation(source, NGINX "proxy-send-timeout"),
                     "one timeout of %s covers reading and sending", longer);
     }
-    kube_set_text(route, "timeouts.server", longer);
     kube_set_text(route, "timeouts.tunnel", longer);
+    kube_set_text(route, "timeouts.server", longer);
     json_decref(given);
 }
 
@@ -157,16 +150,10 @@ static void add_retries(struct source *source, json_t *route)
 
 static void add_cors(struct source *source, json_t *route)
 {
-    json_t *cors = kube_child(route, "cors");
-    kube_set(cors, "allowOrigins", json_pack("[s]", "*"));
-    kube_set(cors, "allowMethods", kube_split("GET PUT POST DELETE PATCH OPTIONS", " "));
-    kube_set(cors, "allowHeaders",
-             kube_split("DNT Keep-Alive User-Agent X-Requested-With If-Modified-Since "
-                        "Cache-Control Content-Type Range Authorization",
-                        " "));
-    kube_set_text(cors, "maxAge", "1d");
+    json_t *cors = kube_defaults(source->kube, "Ingress cors");
+    kube_set(route, "cors", json_incref(cors));
     kube_map_annotations(source, cors_rules, cors);
-    if (milliseconds(text_at(cors, "maxAge")) > milliseconds("1d")) {
+    if (kube_milliseconds(text_at(cors, "maxAge")) > kube_milliseconds("1d")) {
         kube_report(source, KUBE_NOTE, kube_annotation(source, NGINX "cors-max-age"),
                     "cors-max-age is reduced to one day, the most that browsers accept");
         kube_set_text(cors, "maxAge", "1d");
@@ -220,7 +207,7 @@ static void add_balance(struct source *source, json_t *backend)
     const json_t *hash = kube_annotation(source, NGINX "upstream-hash-by");
     const json_t *value = kube_annotation(source, NGINX "load-balance");
     const char *name = text_or(text_of(value), "round_robin");
-    kube_set_text(backend, "balance", text_is(name, "ewma") ? "Random" : "RoundRobin");
+    kube_set_text(backend, "balance", text_is(name, "ewma") ? "Random" : "");
     if (hash != NULL) {
         add_hash(source, hash, backend);
     } else if (!text_is(name, "round_robin")) {
@@ -260,6 +247,7 @@ static void add_server_snippet(struct source *source)
         kube_append(server, "edits", json_incref(json_array_get(edits, i)));
     }
     kube_set(server, "cacheLines", json_incref(value_at(policy, "cacheLines.server-snippet")));
+    kube_set(server, "expires", json_incref(value_at(policy, "expires")));
     kube_set(server, "hsts", json_incref(value_at(policy, "route.hsts")));
 }
 
@@ -268,7 +256,7 @@ static void add_blocked_networks(struct source *source, json_t *route)
 {
     const char *text = nginx_setting(source, "block-cidrs");
     if (*text != '\0') {
-        json_t *networks = kube_split(text, ", \t\r\n");
+        json_t *networks = kube_networks(text, false);
         (void)json_array_extend(networks, value_at(route, "denyFrom"));
         kube_set(route, "denyFrom", networks);
     }
@@ -277,24 +265,28 @@ static void add_blocked_networks(struct source *source, json_t *route)
 static void add_protocol(struct source *source, json_t *backend)
 {
     const json_t *value = kube_annotation(source, NGINX "backend-protocol");
-    const char *name = text_or(text_of(value), "HTTP");
+    const char *name = text_or(kube_trim(source->kube, text_of(value)), "HTTP");
     bool grpc = keyword_matches(name, "GRPC") || keyword_matches(name, "GRPCS");
     if (grpc) {
         kube_set_text(backend, "protocol", "Http2");
     }
     if (keyword_matches(name, "HTTPS") || keyword_matches(name, "GRPCS")) {
         kube_set_text(backend, "tls.verify", "Skip"); /* the default of ingress-nginx */
-    } else if (!grpc && !keyword_matches(name, "HTTP")) {
+    } else if (kube_is_listed("FCGI AJP AUTO_HTTP", name, "")) {
         kube_report(source, KUBE_BLOCK, value, "backend-protocol %s is not supported", name);
+    } else if (!grpc && !keyword_matches(name, "HTTP")) {
+        kube_report(source, KUBE_NOTE, value,
+                    "backend-protocol %s is unknown; as in ingress-nginx, HTTP is used", name);
     }
 }
 
 void nginx_read_policy(struct source *source)
 {
-    json_t *route = kube_child(source->policy, "route");
-    json_t *backend = kube_child(source->policy, "backend");
+    json_t *route = kube_defaults(source->kube, "Ingress");
+    json_t *backend = kube_defaults(source->kube, "Ingress backend");
+    kube_set(source->policy, "route", json_incref(route));
+    kube_set(source->policy, "backend", json_incref(backend));
     (void)json_object_update_new(route, json_deep_copy(value_at(source->settings, "route")));
-    kube_set(route, "limits.bodyBytes", json_integer(1 << 20));
     nginx_add_template_headers(source, route);
     /* An Ingress of Skein's own class has no ConfigMap that could turn this off. */
     if ((!source->kube->live || source->settings != NULL) &&
@@ -311,7 +303,7 @@ void nginx_read_policy(struct source *source)
         add_cors(source, route);
     }
     if (text_is(text_of(kube_annotation(source, NGINX "affinity")), "cookie")) {
-        kube_set_text(route, "sticky.cookie", "INGRESSCOOKIE");
+        kube_set(route, "sticky", json_incref(kube_defaults(source->kube, "Ingress sticky")));
         kube_map_annotations(source, cookie_rules, route);
     }
     if (!kube_flag(source, NGINX "enable-access-log", true)) {
@@ -330,10 +322,10 @@ void nginx_read_policy(struct source *source)
         kube_report(source, KUBE_ERROR, prefix,
                     "x-forwarded-prefix: its variables cannot be translated");
     }
+    add_balance(source, backend);
+    add_protocol(source, backend);
     nginx_read_rewrites(source);
     add_server_snippet(source);
     (void)add_snippet(source, "configuration-snippet");
     nginx_add_custom_headers(source);
-    add_balance(source, backend);
-    add_protocol(source, backend);
 }

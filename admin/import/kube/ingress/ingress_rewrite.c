@@ -144,8 +144,12 @@ static void read_redirect(struct source *source, const char *name, const char *s
         return;
     }
     const json_t *code = kube_annotation(source, kube_printf(source->kube, "%s-code", name));
-    json_t *redirect =
-        nginx_redirect(source, text_of(value), text_or(text_of(code), status), false);
+    if (among(text_of(code), "301 302 303 307 308")) {
+        status = text_of(code);
+    } else if (code != NULL) {
+        kube_report(source, KUBE_NOTE, code, "%s-code is ignored, and the status is %s", name, status);
+    }
+    json_t *redirect = nginx_redirect(source, text_of(value), status, false);
     if (redirect == NULL) {
         kube_report(source, KUBE_BLOCK, value, "%s: this URL cannot be translated", name);
     }

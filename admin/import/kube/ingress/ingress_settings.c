@@ -92,6 +92,8 @@ static const struct setting {
     {"disable-access-log", VALUE, false, NULL},
     {"allow-snippet-annotations", VALUE, false, NULL},
     {"allow-cross-namespace-resources", VALUE, false, NULL},
+    {"proxy-stream-timeout", VALUE, false, NULL},
+    {"proxy-stream-responses", VALUE, false, NULL},
     {"compute-full-forwarded-for", VALUE, false, NULL},
     {"use-forwarded-headers", VALUE, false, TRUST_ADVICE},
     {"enable-real-ip", VALUE, false, TRUST_ADVICE},
@@ -109,7 +111,7 @@ static const struct setting {
     {"location-snippet*", LOST_ACCESS, true, NULL},
     {"plugins", LOST_ACCESS, false, NULL},
     {"stream-snippet*", LOST_ROUTING, false, NULL},
-    {"[0-9]*", LOST_ROUTING, false, NULL}, /* a port of tcp-services or udp-services */
+    {"[0-9]*", LOST_ROUTING, false, " without --tcp-services-configmap or --udp-services-configmap"},
     {"*", IGNORED, false, NULL},
 };
 
@@ -153,11 +155,8 @@ bool nginx_has_settings(const json_t *map)
 /* Returns an entry in the syntax of `map` as an expression for the whole value, or NULL. */
 static const char *refusal_pattern(struct kube *kube, const char *entry)
 {
-    entry += strspn(entry, " \t\r\n");
+    entry = kube_trim(kube, entry);
     size_t len = strlen(entry);
-    while (len > 0 && strchr(" \t\r\n", entry[len - 1]) != NULL) {
-        len--;
-    }
     if (len >= 2 && strchr("\"'", *entry) != NULL && entry[len - 1] == *entry) {
         entry++;
         len -= 2;
@@ -288,7 +287,7 @@ static void read_setting(struct source *map, const char *key, json_t *value, jso
                     is_ignored ? "is ignored" : "cannot be translated");
     } else if (setting->use >= LOST_ROUTING || !json_is_string(value)) {
         kube_report(map, setting->use == LOST_ROUTING ? KUBE_ERROR : KUBE_BLOCK, value,
-                    "%s cannot be translated", key);
+                    "%s cannot be translated%s", key, setting->use == LOST_ROUTING ? text_or(setting->advice, "") : "");
     } else if (setting->use == SNIPPET) {
         (void)nginx_read_snippet(map, key, value, settings);
     } else if (earlier != NULL && !json_equal(earlier, value)) {

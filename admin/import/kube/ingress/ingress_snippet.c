@@ -2,7 +2,7 @@
  * Lays the snippets of ingress-nginx over the Routes of an Ingress.
  *
  * A snippet is a tenant's input. Any directive that this file does not list may be an access rule,
- * so it denies the Ingress. The walk of nginx/ evaluates the variables, and turns each return,
+ * so it denies the Ingress, or the location that has it. The walk of nginx/ evaluates the variables, and turns each return,
  * rewrite, if and location into a rule: a part of a Route's spec, here with optional "edits". The
  * policy has the rules in "pathRules" for a configuration-snippet, and in "hostRules" and
  * "locations" for a server-snippet.
@@ -15,6 +15,7 @@ enum { DIRECTIVES_MAX = 256 };
 
 struct reader {
     struct source *source;
+    const char *name;
     const json_t *snippet;
     json_t *policy;
     bool in_location;
@@ -28,7 +29,26 @@ static const char tuning[] =
     "proxy_max_temp_file_size large_client_header_buffers gzip gzip_* brotli brotli_* "
     "chunked_transfer_encoding keepalive_* client_*_timeout send_timeout proxy_cache_bypass "
     "proxy_no_cache proxy_cache=off proxy_redirect=off proxy_http_version=1.1 server_tokens "
-    "tcp_no* access_log error_log log_not_found proxy_headers_hash_*";
+    "tcp_no* access_log error_log log_not_found proxy_headers_hash_* "
+    "http2_* grpc_buffer_size *_socket_keepalive proxy_temp_file_write_size client_body_in_* "
+    "proxy_ignore_client_abort proxy_force_ranges proxy_intercept_errors=off proxy_pass_header "
+    "proxy_pass_request_*=on proxy_ssl_session_reuse sendfile* aio* directio* output_buffers "
+    "postpone_output lingering_* reset_timedout_connection open_file_cache* rewrite_log "
+    "log_subrequest etag if_modified_since max_ranges msie_* autoindex* index default_type "
+    "fastcgi_*buffer* fastcgi_*_timeout uwsgi_*_timeout limit_rate* proxy_limit_rate resolver* "
+    "ssl_session_* ssl_buffer_size ssl_stapling* ssl_prefer_server_ciphers opentelemetry* "
+    "opentracing* auth_basic=off auth_request=off modsecurity=off ignore_invalid_headers=on";
+
+/* Skein lacks these. They change responses, but not who may send which request. */
+static const char dispensable[] =
+    "sub_filter* subs_filter* charset* source_charset override_charset add_trailer gunzip "
+    "proxy_cookie_flags proxy_cookie_path proxy_cookie_domain proxy_redirect proxy_http_version "
+    "absolute_redirect port_in_redirect server_name_in_redirect proxy_next_upstream* "
+    "grpc_next_upstream* proxy_intercept_errors expires";
+
+/* Values with these variables describe only how nginx handled the request. */
+static const char diagnostic[] =
+    "*$msec* *${msec}* $request_time $time_* $hostname $server_addr $server_protocol $nginx_version";
 
 /* Each location of the template overrides these, so they have no effect in a server. */
 static const char overridden[] = "proxy_*_timeout client_max_body_size";
@@ -37,6 +57,19 @@ static bool is_tuning(const struct nginx_directive *line)
 {
     return !line->has_block && line->words.count > 1 &&
            kube_is_listed(tuning, nginx_word(line, 0), nginx_word(line, 1));
+}
+
+/* Returns whether the directive can be left out, and reports it. */
+static bool skip_directive(const struct reader *reader, const struct nginx_directive *line)
+{
+    bool is_lost = !is_tuning(line);
+    if (is_lost && (line->has_block || line->words.count < 2 ||
+                    !kube_is_listed(dispensable, nginx_word(line, 0), ""))) {
+        return false;
+    }
+    kube_report(reader->source, is_lost ? KUBE_CHANGED : KUBE_NOTE, reader->snippet,
+                "%s: %s is ignored", reader->name, nginx_word(line, 0));
+    return true;
 }
 
 /* ---- variables ---- */
@@ -145,6 +178,38 @@ const char *nginx_search_pattern(struct kube *kube, const char *text, bool ignor
 
 /* ---- headers ---- */
 
+/* An endpoint may decide on access by a request header, so that needs its value. */
+static bool add_edit(struct source *source, json_t *policy, struct nginx_edit edit)
+{
+    if (nginx_add_edit(source, policy, edit)) {
+        return true;
+    }
+    if (edit.in_request && !kube_is_listed(diagnostic, edit.value, "")) {
+        return false;
+    }
+    kube_report(source, KUBE_CHANGED, NULL,
+                "the header %s is left out: its variables cannot be translated", edit.name);
+    edit.value = "";
+    return nginx_add_edit(source, policy, edit);
+}
+
+/* Records the Cache-Control of `expires`. */
+static bool read_expires(const struct nginx_directive *line, json_t *policy)
+{
+    const char *text = nginx_word(line, 1);
+    long long ms = ngx_milliseconds(text_is(text, "max") ? "10y" : text + (*text == '+'));
+    if (text_is(text, "epoch") || *text == '-') {
+        kube_set_text(policy, "expires", "no-cache");
+    } else if (ms >= 0) {
+        kube_set(policy, "expires", json_sprintf("max-age=%lld", ms / 1000));
+    } else if (text_is(text, "off")) {
+        kube_set(policy, "expires", json_string(""));
+    } else {
+        return false;
+    }
+    return true;
+}
+
 /* more_set_headers and its relatives take any number of "Name: value" or "Name". */
 static bool add_header_list(struct source *source, const struct nginx_directive *line,
                             json_t *policy)
@@ -158,8 +223,12 @@ static bool add_header_list(struct source *source, const struct nginx_directive 
                                   .value = colon + strspn(colon, ": "),
                                   .in_request = in_request,
                                   .always = !in_request};
-        if (*text == '-' || strchr(edit.name, '*') != NULL ||
-            !nginx_add_edit(source, policy, edit)) {
+        if (*text == '-' || strchr(edit.name, '*') != NULL) {
+            kube_report(source, KUBE_CHANGED, NULL, "%s is left out from \"%s\" on: options and "
+                        "wildcards cannot be translated", nginx_word(line, 0), text);
+            return !in_request;
+        }
+        if (!add_edit(source, policy, edit)) {
             return false;
         }
     }
@@ -182,14 +251,17 @@ static bool read_header(struct source *source, const struct nginx_directive *lin
     if (text_is(directive, "proxy_set_header") || text_is(directive, "grpc_set_header")) {
         edit.in_request = true;
         /* Each location of the template sets headers, so it inherits none from the server. */
-        return count == 3 && (!in_location || nginx_add_edit(source, policy, edit));
+        return count == 3 && (!in_location || add_edit(source, policy, edit));
     }
     if (text_is(directive, "add_header")) {
         edit.adds = true;
         edit.always = count == 4 && text_is(nginx_word(line, 3), "always");
-        return (count == 3 || edit.always) && nginx_add_edit(source, policy, edit);
+        return (count == 3 || edit.always) && add_edit(source, policy, edit);
     }
-    return text_is(directive, "proxy_hide_header") && count == 2 &&
+    if (text_is(directive, "expires")) {
+        return count == 2 && read_expires(line, policy);
+    }
+    return among(directive, "proxy_hide_header grpc_hide_header") && count == 2 &&
            nginx_add_edit(source, policy, edit);
 }
 
@@ -205,7 +277,7 @@ static bool is_for_walk(const struct nginx_directive *line, bool is_location, bo
                strchr(nginx_word(line, 2), '$') == NULL && strcasecmp(first, "Content-Type") == 0;
     }
     return is_location ? among(name, "return default_type") ||
-                             (text_is(name, "deny") && text_is(first, "all"))
+                             (among(name, "allow deny") && text_is(first, "all"))
                        : among(name, "return rewrite");
 }
 
@@ -216,7 +288,6 @@ static bool filter_block(const struct reader *reader, struct nginx_directive *bl
     bool is_location = text_is(nginx_word(block, 0), "location");
     bool allows_headers = is_location || reader->in_location;
     bool denies = false;
-    bool expires = false; /* has no effect on 403 and 404 */
     size_t responses = 0;
     struct list lines = block->children;
     block->children.count = 0;
@@ -232,10 +303,8 @@ static bool filter_block(const struct reader *reader, struct nginx_directive *bl
             lines.items[block->children.count++] = line;
             responses += among(name, "return rewrite");
             denies |= text_is(name, "deny");
-        } else if (is_location && text_is(name, "expires")) {
-            expires = true;
-        } else if (!is_length && !is_tuning(line) &&
-                   !(allows_headers && read_header(reader->source, line, false, rule))) {
+        } else if (!is_length && !(allows_headers && read_header(reader->source, line, false, rule)) &&
+                   !skip_directive(reader, line)) {
             return false;
         }
     }
@@ -245,7 +314,7 @@ static bool filter_block(const struct reader *reader, struct nginx_directive *bl
                     "responds with 404",
                     nginx_word(block, block->words.count - 1));
     }
-    return responses + expires <= 1;
+    return responses <= 1;
 }
 
 /* A rule whose conditions are invalid would match nothing, and so leave its requests open. */
@@ -271,8 +340,10 @@ static json_t *walk_rule(const struct reader *reader, struct nginx_directive *li
         json_object_update_new(rule, nginx_snippet_rule(&snippet, line)) != 0) {
         return NULL;
     }
-    if (value_at(rule, "target") != NULL && reader->in_location && !line->has_block) {
+    if (value_at(rule, "target") != NULL && !line->has_block) {
+        bool stays = reader->in_location && text_at_is(rule, "flag", "break");
         kube_set(rule, "rewrite", json_incref(nginx_target(source, text_at(rule, "target"))));
+        kube_set(rule, "reenters", stays ? NULL : json_true());
     }
     /* The node refuses other spellings of a path, such as //a, only for 401, 403 and 404. */
     json_int_t status = json_integer_value(value_at(rule, "respond.status"));
@@ -281,7 +352,28 @@ static json_t *walk_rule(const struct reader *reader, struct nginx_directive *li
         kube_set_text(rule, "pathForm", "Decoded");
     }
     bool has_effect = ingress_is_local(rule) || value_at(rule, "rewrite") != NULL;
-    return has_effect && has_valid_conditions(source, rule) ? rule : NULL;
+    bool only_edits = reader->in_location && line->has_block && value_at(rule, "target") == NULL &&
+                      value_at(rule, "match") != NULL;
+    kube_set(rule, "onlyEdits", !has_effect && only_edits ? json_true() : NULL);
+    return (has_effect || only_edits) && has_valid_conditions(source, rule) ? rule : NULL;
+}
+
+/* The directives of a location apply only to its own requests, so only those are denied. */
+static json_t *close_location(const struct reader *reader, struct nginx_directive *line)
+{
+    struct draft draft;
+    struct nginx_syntax_error error;
+    draft_init(&draft, 0);
+    struct nginx_directive closed = *line;
+    closed.children = nginx_parse_snippet(&draft, "deny all;", &error)->children;
+    json_t *rule = line->has_block ? walk_rule(reader, &closed) : NULL;
+    draft_release(&draft);
+    if (rule != NULL) {
+        kube_report(reader->source, KUBE_ERROR, reader->snippet,
+                    "server-snippet: location %s cannot be translated, so its requests get 403",
+                    nginx_word(line, line->words.count - 1));
+    }
+    return rule;
 }
 
 static bool read_rule(const struct reader *reader, struct nginx_directive *line)
@@ -292,8 +384,13 @@ static bool read_rule(const struct reader *reader, struct nginx_directive *line)
     json_t *rule = is_location || among(nginx_word(line, 0), "return rewrite if")
                        ? walk_rule(reader, line)
                        : NULL;
+    rule = rule == NULL && is_location ? close_location(reader, line) : rule;
     if (rule == NULL || (in_location && value_at(policy, "returns") != NULL)) {
         return rule != NULL;
+    }
+    if (value_at(rule, "onlyEdits") != NULL) {
+        kube_append(policy, "conditionalEdits", json_incref(rule));
+        return true;
     }
     if (in_location && value_at(rule, "match") == NULL) {
         /* It comes before the redirect of an annotation, and nothing after it runs. */
@@ -382,8 +479,33 @@ static bool has_address_rule(const json_t *policy)
            value_at(policy, "route.denyFrom") != NULL;
 }
 
-static bool read_directive(struct reader *reader, const char *name, struct nginx_directive *line)
+/* Skein has one timeout for reading and sending, so the longest value applies. */
+static bool read_limit(const struct reader *reader, const char *directive, const char *value)
 {
+    json_t *route = value_at(reader->policy, "route");
+    if (text_is(directive, "client_max_body_size") && ngx_bytes(value) >= 0) {
+        kube_set(route, "limits.bodyBytes", json_integer(ngx_bytes(value)));
+        return true;
+    }
+    if (!kube_is_listed("proxy_*_timeout grpc_*_timeout client_body_timeout send_timeout", directive, "") ||
+        strstr(directive, "next_upstream") != NULL || ngx_milliseconds(value) <= 0) {
+        return false;
+    }
+    const char *field = *directive == 'c' || *directive == 's' ? "timeouts.client" : "timeouts.server";
+    field = strstr(directive, "connect") != NULL ? "timeouts.connect" : field;
+    uint64_t ms = MIN((uint64_t)ngx_milliseconds(value), (uint64_t)TIMEOUT_MS_MAX);
+    char text[DURATION_TEXT_MAX];
+    if (ms > kube_milliseconds(text_at(route, field)) &&
+        (*directive != 'g' || text_at_is(reader->policy, "backend.protocol", "Http2"))) {
+        kube_set_text(route, field, duration_format(ms, text));
+        kube_set_text(route, "timeouts.tunnel", text_is(field, "timeouts.server") ? text : "");
+    }
+    return true;
+}
+
+static bool read_directive(struct reader *reader, struct nginx_directive *line)
+{
+    const char *name = reader->name;
     struct source *source = reader->source;
     const json_t *snippet = reader->snippet;
     json_t *policy = reader->policy;
@@ -394,8 +516,12 @@ static bool read_directive(struct reader *reader, const char *name, struct nginx
     if (ingress_take_cache_directive(source, name, snippet, line, policy)) {
         return true;
     }
-    if (is_tuning(line) ||
-        (!in_location && has_one_value && kube_is_listed(overridden, directive, ""))) {
+    bool is_overridden = !in_location && kube_is_listed(overridden, directive, "");
+    if (has_one_value && in_ingress && !is_overridden &&
+        read_limit(reader, directive, nginx_word(line, 1))) {
+        return true;
+    }
+    if (has_one_value && (is_overridden || kube_is_listed("proxy_*_timeout grpc_*_timeout", directive, ""))) {
         kube_report(source, KUBE_NOTE, snippet, "%s: %s is ignored", name, directive);
         return true;
     }
@@ -413,7 +539,7 @@ static bool read_directive(struct reader *reader, const char *name, struct nginx
     return (in_location && in_ingress &&
             (ingress_take_auth_directive(source, line, policy) ||
              add_address_rule(reader, line))) ||
-           read_header(source, line, in_location, policy) ||
+           read_header(source, line, in_location, policy) || skip_directive(reader, line) ||
            (in_ingress && read_rule(reader, line));
 }
 
@@ -469,7 +595,7 @@ bool nginx_read_snippet(struct source *source, const char *name, const json_t *s
     struct draft draft;
     draft_init(&draft, 0);
     const struct nginx_directive *all = nginx_parse_annotation(source, &draft, name, snippet);
-    struct reader reader = {source, snippet, policy,
+    struct reader reader = {source, name, snippet, policy,
                             .in_location = among(name, "configuration-snippet location-snippet")};
     bool known = all != NULL;
     if (known && text_is(name, "configuration-snippet")) {
@@ -477,7 +603,7 @@ bool nginx_read_snippet(struct source *source, const char *name, const json_t *s
     }
     for (size_t i = 0; known && i < all->children.count; i++) {
         struct nginx_directive *line = all->children.items[i];
-        known = read_directive(&reader, name, line);
+        known = read_directive(&reader, line);
         if (!known) {
             kube_report(source, KUBE_BLOCK, snippet, "%s: \"%s %s\" cannot be translated", name,
                         nginx_word(line, 0), nginx_word(line, 1));

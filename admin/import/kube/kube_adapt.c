@@ -1,0 +1,235 @@
+/*
+ * Adapts what Kubernetes and the original routers accept to the stricter schema of Skein.
+ *
+ * A value is rewritten where Skein has another spelling for it. It is left out, with a report, only
+ * if that cannot let further clients or requests through. Anything else stays invalid, and
+ * kube_emit_route then denies the route.
+ */
+#include "admin/import/kube/ingress/ingress.h"
+
+#include "node/base/url.h"
+#include "proto/validate/checks.h"
+
+#include <ctype.h>
+
+enum { ITEMS_TRIED_MAX = 128 }; /* twice the longest list that a Route accepts */
+
+/* A Route works without these fields, or without some of their items. */
+static const char *const optional_fields[] = {
+    "forwarded",         "mirrors",           "sticky.cookie",      "sticky.path",
+    "sticky.sameSite",   "sticky.secure",     "rewrite.location",   "rewrite.cookiePath",
+    "rewrite.cookieDomain", "cors.exposeHeaders", "cors.allowMethods", "cors.allowHeaders",
+    "cors.allowOrigins"};
+
+json_t *kube_networks(const char *text, bool skips_invalid)
+{
+    json_t *words = kube_split(text, ", \t\r\n");
+    json_t *networks = json_array();
+    json_t *word;
+    KUBE_EACH(word, words)
+    {
+        struct cidr network;
+        struct err_info err = {0};
+        if (cidr_parse(text_of(word), &network, &err) == RC_OK) {
+            (void)json_array_append(networks, word);
+        } else if (cidr_parse_masked(text_of(word), &network, &err) == RC_OK) {
+            (void)json_array_append_new(networks, network_json(&network, true));
+        } else if (!skips_invalid) {
+            (void)json_array_append(networks, word);
+        }
+    }
+    json_decref(words);
+    if (json_array_size(networks) == 0) { /* an empty list would allow every client */
+        (void)json_array_append_new(networks, json_string(text));
+    }
+    return networks;
+}
+
+const char *kube_escape_path(struct kube *kube, const char *text)
+{
+    char path[PATH_MAX_BYTES + 4] = "/";
+    size_t len = 1;
+    for (text += *text == '/'; *text != '\0' && len <= PATH_MAX_BYTES; text++) {
+        if (url_is_unreserved((unsigned char)*text) || strchr("/!$&'()*+,;=:@", *text) != NULL ||
+            url_escape_value(text, strnlen(text, 3)) >= 0) {
+            path[len++] = *text;
+        } else {
+            url_write_escape(*text, path + len);
+            len += 3;
+        }
+    }
+    return kube_printf(kube, "%.*s", (int)len, path); /* validation refuses one that was cut */
+}
+
+const char *kube_trim(struct kube *kube, const char *text)
+{
+    text += strspn(text, " \t\r\n");
+    size_t len = strlen(text);
+    while (len > 0 && isspace((unsigned char)text[len - 1])) {
+        len--;
+    }
+    return kube_printf(kube, "%.*s", (int)len, text);
+}
+
+json_t *kube_parse_hsts(const char *value)
+{
+    const char *age = strcasestr(value, "max-age");
+    age = age != NULL ? age + strlen("max-age") : "";
+    return nginx_hsts(age + strspn(age, " =\""), strcasestr(value, "includeSubDomains") != NULL,
+                      strcasestr(value, "preload") != NULL);
+}
+
+/* ---- headers ---- */
+
+static bool is_editable(const char *name, bool in_request)
+{
+    struct faults faults;
+    faults_init(&faults);
+    check_header_name(&faults, "name", name);
+    bool editable = !faults_any(&faults);
+    faults_deinit(&faults);
+    return editable || strcasecmp(name, in_request ? "Cookie" : "Set-Cookie") == 0;
+}
+
+/* Skein's CORS writes all Access-Control headers. An edit of the origin may narrow who is allowed.
+ */
+static void adapt_cors_edit(struct source *source, const json_t *edit, json_t *spec)
+{
+    const char *value = text_at(edit, "value");
+    if (strcasecmp(text_at(edit, "name"), "Access-Control-Allow-Origin") != 0 ||
+        text_at_is(edit, "action", "Add") || value_at(edit, "when") != NULL) {
+        kube_report(source, KUBE_CHANGED, NULL,
+                    "the edit of %s is left out, because the CORS settings write that header",
+                    text_at(edit, "name"));
+        return;
+    }
+    bool echoes = text_is(value, "%{request.header.origin}");
+    kube_set(spec, "cors.allowOrigins", json_pack("[s]", echoes ? "**" : value));
+    kube_set(spec, "cors.allowCredentials", text_is(value, "*") ? json_false() : NULL);
+}
+
+/* Returns whether the edit stays in its list. owner is the spec, or one of its targets. */
+static bool adapt_edit(struct source *source, json_t *edit, bool in_request, json_t *owner,
+                       json_t *spec)
+{
+    const char *name = text_at(edit, "name");
+    const char *value = kube_trim(source->kube, text_at(edit, "value"));
+    bool is_certain = value_at(edit, "when") == NULL;
+    if (!in_request && value_at(spec, "cors") != NULL &&
+        kube_is_listed("Access-Control-*", name, "")) {
+        adapt_cors_edit(source, edit, spec);
+    } else if (is_editable(name, in_request)) {
+        kube_set(edit, "value", value_at(edit, "value") != NULL ? json_string(value) : NULL);
+        return true;
+    } else if (in_request && is_certain && strcasecmp(name, "Host") == 0 && *value != '\0') {
+        kube_set_text(owner, "rewrite.host", value);
+    } else if (in_request && strcasecmp(name, "Upgrade") == 0 && *value == '\0') {
+        kube_set(spec, "upgrades", ingress_is_local(spec) ? NULL : json_false());
+    } else if (!in_request && strcasecmp(name, "Strict-Transport-Security") == 0 &&
+               text_at_is(spec, "tls.termination", "Edge")) {
+        (void)json_object_del(spec, "hsts");
+        kube_set(spec, "hsts", kube_parse_hsts(value));
+    } else {
+        kube_report(source, KUBE_NOTE, NULL, "the edit of the header %s is left out: %s", name,
+                    strcasecmp(name, "Strict-Transport-Security") == 0
+                        ? "Skein sends it only on routes with TLS, or by Settings.hsts"
+                        : "the name is invalid, or Skein controls that header");
+    }
+    return false;
+}
+
+static void adapt_headers(struct source *source, json_t *owner, json_t *spec)
+{
+    const char *direction;
+    json_t *edits;
+    json_object_foreach(value_at(owner, "headers"), direction, edits)
+    {
+        for (size_t i = 0; i < json_array_size(edits);) {
+            if (adapt_edit(source, json_array_get(edits, i), text_is(direction, "request"), owner,
+                           spec)) {
+                i++;
+            } else {
+                (void)json_array_remove(edits, i);
+            }
+        }
+    }
+}
+
+/* ---- optional fields ---- */
+
+static bool accepts(const struct source *source, const char *field, json_t *value)
+{
+    struct source quiet = *source;
+    quiet.quiet = true;
+    json_t *trial = json_pack("{ss s[{ss}]}", "host", "*", "to", "backend", "trial");
+    kube_set(trial, "cors.allowOrigins", after(field, "cors.") ? json_pack("[s]", "*") : NULL);
+    kube_set(trial, field, json_incref(value));
+    json_t *document = import_object("Route", "default", "trial", trial);
+    bool is_valid = kube_validate(&quiet, document);
+    json_decref(document);
+    return is_valid;
+}
+
+static void adapt_optional_field(struct source *source, const char *field, json_t *spec)
+{
+    json_t *value = value_at(spec, field);
+    if (value == NULL || accepts(source, field, value)) {
+        return;
+    }
+    json_t *kept = kube_keep(source->kube, json_array());
+    json_t *refused = value;
+    for (size_t i = 0; i < MIN(json_array_size(value), (size_t)ITEMS_TRIED_MAX); i++) {
+        (void)json_array_append(kept, json_array_get(value, i));
+        if (!accepts(source, field, kept)) {
+            (void)json_array_remove(kept, json_array_size(kept) - 1);
+            refused = json_array_get(value, i);
+        }
+    }
+    kube_report(source, json_is_array(value) ? KUBE_CHANGED : KUBE_NOTE, NULL,
+                "%s: Skein cannot use \"%.100s\", so it is left out", field,
+                text_or(text_of(refused), kube_dump(source->kube, refused)));
+    const char *dot = strchr(field, '.');
+    if (json_array_size(kept) > 0) {
+        kube_set(spec, field, json_incref(kept));
+    } else if (after(field, "cors.allow") != NULL) {
+        (void)json_object_del(spec, "cors"); /* an empty list would allow everything */
+    } else if (dot != NULL) {
+        (void)json_object_del(json_object_getn(spec, field, (size_t)(dot - field)), dot + 1);
+    } else {
+        (void)json_object_del(spec, field);
+    }
+}
+
+/* Browsers leave out the default port of an origin. */
+static void adapt_origins(const json_t *origins)
+{
+    json_t *origin;
+    KUBE_EACH(origin, origins)
+    {
+        const char *text = text_of(origin);
+        if (kube_is_listed("https://*:443 http://*:80", text, "")) {
+            (void)json_array_set_new(unconst(origins), origin_at,
+                                     json_stringn(text, (size_t)(strrchr(text, ':') - text)));
+        }
+    }
+}
+
+json_t *kube_adapt_route(struct source *source, const json_t *original)
+{
+    json_t *spec = kube_keep(source->kube, json_deep_copy(original));
+    adapt_headers(source, spec, spec);
+    json_t *target;
+    KUBE_EACH(target, value_at(spec, "to"))
+    {
+        adapt_headers(source, target, spec);
+    }
+    ingress_trim_local(spec);
+    adapt_origins(value_at(spec, "cors.allowOrigins"));
+    for (size_t i = 0; i < ARRAY_LEN(optional_fields); i++) {
+        adapt_optional_field(source, optional_fields[i], spec);
+    }
+    if (json_object_size(value_at(spec, "rewrite")) == 0) {
+        (void)json_object_del(spec, "rewrite");
+    }
+    return spec;
+}

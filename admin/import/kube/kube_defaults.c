@@ -1,0 +1,52 @@
+/*
+ * The defaults of each kind of source, where its original router differs from Skein. Each page of
+ * docs/migration has the whole table, with the values on which both agree.
+ */
+#include "admin/import/kube/kube_internal.h"
+
+enum { CLIENT_TIMEOUT_MS = 30000 }; /* the default of a node */
+
+/* The name of a Backend depends on the order of its fields. */
+static const char *const defaults[][2] = {
+    /* ingress-nginx: NewDefault in config.go, and nginx.tmpl */
+    {"Ingress", "{limits: {bodyBytes: 1048576}, timeouts: {client: 1m, server: 1m, tunnel: 1m}}"},
+    {"Ingress backend", "{balance: RoundRobin}"},
+    {"Ingress sticky", "{cookie: INGRESSCOOKIE}"},
+    {"Ingress cors", "{allowOrigins: ['*'], allowMethods: [GET, PUT, POST, DELETE, PATCH, OPTIONS],"
+                     " allowHeaders: [DNT, Keep-Alive, User-Agent, X-Requested-With,"
+                     " If-Modified-Since, Cache-Control, Content-Type, Range, Authorization],"
+                     " maxAge: 1d}"},
+    {"TcpRoute", "{timeouts: {tunnel: 10m}}"},
+    {"UdpRoute", "{idleTimeout: 10m, responses: 1}"},
+    /* The OpenShift router: haproxy-config.template */
+    {"Route backend", "{balance: Random, healthCheck: {type: Tcp}, panicPercent: 0}"},
+    /* The Gateway API gives a GRPCRoute no timeouts, so its streams count as tunnels. */
+    {"GRPCRoute", "{timeouts: {server: 1h}}"},
+};
+
+json_t *kube_defaults(struct kube *kube, const char *name)
+{
+    for (size_t i = 0; i < ARRAY_LEN(defaults); i++) {
+        if (text_is(name, defaults[i][0])) {
+            return kube_keep(kube, json_deep_copy(kube_constant(kube, defaults[i][1])));
+        }
+    }
+    return kube_keep(kube, json_object());
+}
+
+uint64_t kube_milliseconds(const char *duration)
+{
+    struct err_info err = {0};
+    uint64_t ms = 0;
+    return duration_parse(duration, &ms, &err) == RC_OK ? ms : 0;
+}
+
+void kube_allow_quiet_streams(const struct source *source, json_t *spec)
+{
+    const char *server = text_at(spec, "timeouts.server");
+    uint64_t client_ms = kube_milliseconds(text_at(spec, "timeouts.client"));
+    if (source->uses_http2 &&
+        kube_milliseconds(server) > MAX(client_ms, (uint64_t)CLIENT_TIMEOUT_MS)) {
+        kube_set_text(spec, "timeouts.client", server);
+    }
+}
