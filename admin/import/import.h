@@ -38,9 +38,9 @@ struct import {
     const char *namespace_;  /* for objects without a namespace */
     const char *waf_backend; /* NAMESPACE/NAME of the Backend of skein-waf, or NULL */
     const char *tcp_services, *udp_services; /* the same for these ConfigMaps of ingress-nginx */
-    json_t *objects;         /* array of validated manifest documents */
-    json_t *notes;           /* its keys are the lines "FILE:LINE: note: TEXT", in order */
-    json_t *ids;             /* its keys are "Kind/namespace/name" of the objects */
+    json_t *objects;                         /* array of validated manifest documents */
+    json_t *notes; /* its keys are the lines "FILE:LINE: note: TEXT", in order */
+    json_t *ids;   /* its keys are "Kind/namespace/name" of the objects */
     size_t errors;
 };
 

@@ -513,7 +513,8 @@ int cmd_import(struct cli *cli)
         const char *slash = text != NULL ? strchr(text, '/') : NULL;
         if (text != NULL && (slash == NULL || !name_is_label(text, (size_t)(slash - text)) ||
                              !name_is_dns(slash + 1, strlen(slash + 1)))) {
-            return cli_fail(cli, CLI_USAGE, "%s: \"%s\" is not NAMESPACE/NAME", references[i][0], text);
+            return cli_fail(cli, CLI_USAGE, "%s: \"%s\" is not NAMESPACE/NAME", references[i][0],
+                            text);
         }
     }
     struct import_run run = {.cli = cli, .access.bytes_left = IMPORT_BYTES_MAX};

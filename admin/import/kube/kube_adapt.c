@@ -15,11 +15,19 @@
 enum { ITEMS_TRIED_MAX = 128 }; /* twice the longest list that a Route accepts */
 
 /* A Route works without these fields, or without some of their items. */
-static const char *const optional_fields[] = {
-    "forwarded",         "mirrors",           "sticky.cookie",      "sticky.path",
-    "sticky.sameSite",   "sticky.secure",     "rewrite.location",   "rewrite.cookiePath",
-    "rewrite.cookieDomain", "cors.exposeHeaders", "cors.allowMethods", "cors.allowHeaders",
-    "cors.allowOrigins"};
+static const char *const optional_fields[] = {"forwarded",
+                                              "mirrors",
+                                              "sticky.cookie",
+                                              "sticky.path",
+                                              "sticky.sameSite",
+                                              "sticky.secure",
+                                              "rewrite.location",
+                                              "rewrite.cookiePath",
+                                              "rewrite.cookieDomain",
+                                              "cors.exposeHeaders",
+                                              "cors.allowMethods",
+                                              "cors.allowHeaders",
+                                              "cors.allowOrigins"};
 
 json_t *kube_networks(const char *text, bool skips_invalid)
 {

@@ -266,8 +266,9 @@ const char *kube_why_harmless(const struct source *source, const char *name, con
         return "";
     }
     if (owner == CONTROLLER_NGINX && kube_is_listed(nginx_invented, key, "") &&
-        !kube_is_listed(nginx_untranslated, key, "") && !kube_is_dispensable(name) && !kube_is_access_annotation(name, value) &&
-        !kube_is_foreign(source) && text_is(source->kind, "Ingress")) {
+        !kube_is_listed(nginx_untranslated, key, "") && !kube_is_dispensable(name) &&
+        !kube_is_access_annotation(name, value) && !kube_is_foreign(source) &&
+        text_is(source->kind, "Ingress")) {
         return ": ingress-nginx has no such annotation";
     }
     return may_be_read(source, owner, name, value)

@@ -219,5 +219,6 @@ const json_t *kube_constant(struct kube *kube, const char *yaml)
 
 void kube_check_shape(struct source *source, const char *shape)
 {
-    check_value(source, "spec", value_at(source->object, "spec"), kube_constant(source->kube, shape));
+    check_value(source, "spec", value_at(source->object, "spec"),
+                kube_constant(source->kube, shape));
 }

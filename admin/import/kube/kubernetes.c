@@ -52,8 +52,11 @@ static const char harmless_kinds[] =
 
 struct kube *kube_new(struct import *import)
 {
-    struct kube *kube = kube_model_new(
-        &(struct kube_options){.domain = import->domain, .waf_backend = import->waf_backend, .tcp_services = import->tcp_services, .udp_services = import->udp_services});
+    struct kube *kube =
+        kube_model_new(&(struct kube_options){.domain = import->domain,
+                                              .waf_backend = import->waf_backend,
+                                              .tcp_services = import->tcp_services,
+                                              .udp_services = import->udp_services});
     kube->live = false;
     kube->import = import;
     kube->inputs = json_array();

@@ -182,7 +182,8 @@ static void add_policies(struct source *source, json_t *spec)
     kube_map_annotations(source, route_rules, spec);
     const json_t *target = http ? kube_annotation(source, HAPROXY "rewrite-target") : NULL;
     if (*text_of(target) == '/') {
-        kube_set_text(spec, "rewrite.replacePrefix", kube_escape_path(source->kube, text_of(target)));
+        kube_set_text(spec, "rewrite.replacePrefix",
+                      kube_escape_path(source->kube, text_of(target)));
     } else if (target != NULL) {
         kube_report(source, KUBE_NOTE, target, "rewrite-target is ignored: it must start with /");
     }
@@ -256,7 +257,8 @@ static void add_target(struct source *source, const json_t *target, const char *
     const char *backend = kube_backend(source, namespace_, &service, options);
     json_t *earlier = unconst(kube_find_entry(value_at(spec, "to"), "backend", backend));
     if (earlier == NULL) {
-        kube_append(spec, "to", json_pack("{ss sI}", "backend", backend, "weight", (json_int_t)weight));
+        kube_append(spec, "to",
+                    json_pack("{ss sI}", "backend", backend, "weight", (json_int_t)weight));
     } else { /* the router keeps the last weight of a repeated Service */
         kube_set(earlier, "weight", json_integer((json_int_t)weight));
     }

@@ -94,9 +94,10 @@ struct nginx_snippet {
 /* snippet.c: both return a new reference, or NULL if any part cannot be translated. */
 json_t *nginx_snippet_text(const struct nginx_snippet *snippet, const char *text, enum form form);
 /*
- * Returns the part of a Route's spec that a return, rewrite, if or location stands for. "target" and
- * "flag" are those of a rewrite that does not redirect, and "beatsRegex" marks ^~. The caller must have checked
- * the directives of a block against its allow list; a block can have one return or rewrite.
+ * Returns the part of a Route's spec that a return, rewrite, if or location stands for. "target"
+ * and "flag" are those of a rewrite that does not redirect, and "beatsRegex" marks ^~. The caller
+ * must have checked the directives of a block against its allow list; a block can have one return
+ * or rewrite.
  */
 json_t *nginx_snippet_rule(const struct nginx_snippet *snippet,
                            const struct nginx_directive *directive);

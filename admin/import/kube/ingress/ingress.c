@@ -369,15 +369,17 @@ static void add_cookie_path(const struct source *source, const json_t *path, jso
         return;
     }
     const char *text = ingress_path_text(path);
-    size_t len = strcspn(text, text_at_is(spec, "pathType", "Regex") ? EXPRESSION_SPECIAL ";" : ";");
+    size_t len =
+        strcspn(text, text_at_is(spec, "pathType", "Regex") ? EXPRESSION_SPECIAL ";" : ";");
     if (text[len] != '\0' && after(text + len, "(/") == NULL) {
         while (len > 0 && text[len] != '/') {
             len--;
         }
     }
     len -= len > 0 && text[len - 1] == '/' && text_at_is(spec, "pathType", "Prefix");
-    kube_set_text(spec, "sticky.path",
-                  kube_escape_path(source->kube, kube_printf(source->kube, "%.*s", (int)len, text)));
+    kube_set_text(
+        spec, "sticky.path",
+        kube_escape_path(source->kube, kube_printf(source->kube, "%.*s", (int)len, text)));
 }
 
 /* A Route spec without its Backends, as a new reference. */
@@ -501,7 +503,8 @@ static void add_canary(struct split *split, json_t *record)
 
 static json_t *find_canary(const struct source *source, json_t *host, const json_t *path)
 {
-    return json_object_get(value_at(kube_tenant(source, host), "canaries"), ingress_path_text(path));
+    return json_object_get(value_at(kube_tenant(source, host), "canaries"),
+                           ingress_path_text(path));
 }
 
 /* Returns the name of the Backend. */
@@ -733,9 +736,10 @@ static void emit_host_rules(struct source *source, json_t *host)
     const json_t *rules = value_at(source->policy, "hostRules");
     const json_t *locations = value_at(source->policy, "locations");
     if ((rules != NULL || locations != NULL) && !owns_host(source, host)) {
-        kube_report(source, KUBE_ERROR, snippet,
-                    "server-snippet: only namespace %s, which owns host %s, can redirect or rewrite",
-                    text_at(host, "namespace"), text_at(host, "name"));
+        kube_report(
+            source, KUBE_ERROR, snippet,
+            "server-snippet: only namespace %s, which owns host %s, can redirect or rewrite",
+            text_at(host, "namespace"), text_at(host, "name"));
         return;
     }
     const json_t *rule;

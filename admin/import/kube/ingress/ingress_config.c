@@ -9,8 +9,8 @@
 
 #include <fnmatch.h>
 
-#define STANDARD     "ingress-nginx" /* its usual namespace, Helm release and label */
-#define GLOBAL       "global-"
+#define STANDARD "ingress-nginx" /* its usual namespace, Helm release and label */
+#define GLOBAL   "global-"
 
 static const char *metadata_text(const json_t *object, const char *map, const char *key)
 {
@@ -39,13 +39,15 @@ bool nginx_needs_config_map(struct kube *kube, const json_t *map)
 {
     const char *name = text_at(map, "metadata.name");
     const char *reference = kube_printf(kube, "%s/%s", text_at(map, "metadata.namespace"), name);
-    return text_is(reference, text_or(kube->options.config_map, "")) || nginx_is_stream_map(kube, reference) ||
-           (searches(kube) && is_candidate(name, map)) || nginx_is_header_map(map);
+    return text_is(reference, text_or(kube->options.config_map, "")) ||
+           nginx_is_stream_map(kube, reference) || (searches(kube) && is_candidate(name, map)) ||
+           nginx_is_header_map(map);
 }
 
 void nginx_config_map_task(struct kube *kube, const char *id)
 {
-    if (searches(kube) && !nginx_is_stream_map(kube, strchr(id, '/') + 1) && is_candidate(strrchr(id, '/') + 1, kube_object(kube, id))) {
+    if (searches(kube) && !nginx_is_stream_map(kube, strchr(id, '/') + 1) &&
+        is_candidate(strrchr(id, '/') + 1, kube_object(kube, id))) {
         (void)graph_publish(kube->graph, NGINX_CONFIG_KEY);
     }
 }
@@ -184,7 +186,8 @@ static void read_for_class(struct kube *kube, json_t *candidates, const char *na
     }
     const char *id = *named != '\0' ? kube_printf(kube, "ConfigMap/%s", named)
                                     : find_installed(kube, candidates, name);
-    json_t *settings = graph_publish(kube->graph, kube_printf(kube, NGINX_SETTINGS_KEY " %s", name));
+    json_t *settings =
+        graph_publish(kube->graph, kube_printf(kube, NGINX_SETTINGS_KEY " %s", name));
     if (id == NULL || json_object_get(candidates, id) == NULL) {
         kube_set(settings, "problem",
                  json_sprintf("the ConfigMap of IngressClass %s is missing; name it in the class's "
@@ -302,7 +305,8 @@ void nginx_inherit(struct source *source)
         settings = NULL;
     }
     if (kube->options.class_count > 0) {
-        const char *key = kube_printf(kube, NGINX_SETTINGS_KEY " %s", ingress_effective_class(source));
+        const char *key =
+            kube_printf(kube, NGINX_SETTINGS_KEY " %s", ingress_effective_class(source));
         json_t *own = graph_any_fact(kube->graph, key);
         settings = own != NULL ? own : settings;
     }

@@ -165,9 +165,10 @@ static void apply_expires(const struct source *source, const json_t *expires, js
 {
     struct kube *kube = source->kube;
     if (*text_of(expires) != '\0') {
-        put_edit(spec, kube_constant(kube, "{list: response, name: Cache-Control, adds: true}"), "Set",
-                 text_of(expires));
-        put_edit(spec, kube_constant(kube, "{list: response, name: Expires, adds: true}"), "Delete", NULL);
+        put_edit(spec, kube_constant(kube, "{list: response, name: Cache-Control, adds: true}"),
+                 "Set", text_of(expires));
+        put_edit(spec, kube_constant(kube, "{list: response, name: Expires, adds: true}"), "Delete",
+                 NULL);
     }
 }
 
@@ -179,7 +180,8 @@ static void apply_conditional_edits(const struct source *source, const json_t *b
     json_t *edit;
     KUBE_EACH(edit, value_at(block, "edits"))
     {
-        const json_t *outer = kube_find_entry(value_at(source->policy, "edits"), "name", text_at(edit, "name"));
+        const json_t *outer =
+            kube_find_entry(value_at(source->policy, "edits"), "name", text_at(edit, "name"));
         if (json_is_true(value_at(edit, "adds")) && json_is_true(value_at(outer, "adds"))) {
             put_edit(own, edit, "Delete", NULL);
         }

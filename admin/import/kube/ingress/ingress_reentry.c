@@ -1,9 +1,9 @@
 /*
  * Finds where a request continues after a `rewrite` that makes nginx search the locations again.
  *
- * The new location's access rules apply to such a request. The literal start of the new path selects
- * one path of the same Ingress. If another path, location or rule could take the request instead,
- * the node refuses it, so that a rewrite never leads around an access rule.
+ * The new location's access rules apply to such a request. The literal start of the new path
+ * selects one path of the same Ingress. If another path, location or rule could take the request
+ * instead, the node refuses it, so that a rewrite never leads around an access rule.
  */
 #include "admin/import/kube/ingress/ingress.h"
 

@@ -147,7 +147,8 @@ static void read_redirect(struct source *source, const char *name, const char *s
     if (among(text_of(code), "301 302 303 307 308")) {
         status = text_of(code);
     } else if (code != NULL) {
-        kube_report(source, KUBE_NOTE, code, "%s-code is ignored, and the status is %s", name, status);
+        kube_report(source, KUBE_NOTE, code, "%s-code is ignored, and the status is %s", name,
+                    status);
     }
     json_t *redirect = nginx_redirect(source, text_of(value), status, false);
     if (redirect == NULL) {

@@ -111,7 +111,8 @@ static const struct setting {
     {"location-snippet*", LOST_ACCESS, true, NULL},
     {"plugins", LOST_ACCESS, false, NULL},
     {"stream-snippet*", LOST_ROUTING, false, NULL},
-    {"[0-9]*", LOST_ROUTING, false, " without --tcp-services-configmap or --udp-services-configmap"},
+    {"[0-9]*", LOST_ROUTING, false,
+     " without --tcp-services-configmap or --udp-services-configmap"},
     {"*", IGNORED, false, NULL},
 };
 
@@ -287,7 +288,8 @@ static void read_setting(struct source *map, const char *key, json_t *value, jso
                     is_ignored ? "is ignored" : "cannot be translated");
     } else if (setting->use >= LOST_ROUTING || !json_is_string(value)) {
         kube_report(map, setting->use == LOST_ROUTING ? KUBE_ERROR : KUBE_BLOCK, value,
-                    "%s cannot be translated%s", key, setting->use == LOST_ROUTING ? text_or(setting->advice, "") : "");
+                    "%s cannot be translated%s", key,
+                    setting->use == LOST_ROUTING ? text_or(setting->advice, "") : "");
     } else if (setting->use == SNIPPET) {
         (void)nginx_read_snippet(map, key, value, settings);
     } else if (earlier != NULL && !json_equal(earlier, value)) {

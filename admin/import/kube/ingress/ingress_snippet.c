@@ -2,10 +2,10 @@
  * Lays the snippets of ingress-nginx over the Routes of an Ingress.
  *
  * A snippet is a tenant's input. Any directive that this file does not list may be an access rule,
- * so it denies the Ingress, or the location that has it. The walk of nginx/ evaluates the variables, and turns each return,
- * rewrite, if and location into a rule: a part of a Route's spec, here with optional "edits". The
- * policy has the rules in "pathRules" for a configuration-snippet, and in "hostRules" and
- * "locations" for a server-snippet.
+ * so it denies the Ingress, or the location that has it. The walk of nginx/ evaluates the
+ * variables, and turns each return, rewrite, if and location into a rule: a part of a Route's spec,
+ * here with optional "edits". The policy has the rules in "pathRules" for a configuration-snippet,
+ * and in "hostRules" and "locations" for a server-snippet.
  */
 #include "admin/import/kube/ingress/ingress.h"
 
@@ -47,8 +47,8 @@ static const char dispensable[] =
     "grpc_next_upstream* proxy_intercept_errors expires";
 
 /* Values with these variables describe only how nginx handled the request. */
-static const char diagnostic[] =
-    "*$msec* *${msec}* $request_time $time_* $hostname $server_addr $server_protocol $nginx_version";
+static const char diagnostic[] = "*$msec* *${msec}* $request_time $time_* $hostname $server_addr "
+                                 "$server_protocol $nginx_version";
 
 /* Each location of the template overrides these, so they have no effect in a server. */
 static const char overridden[] = "proxy_*_timeout client_max_body_size";
@@ -224,8 +224,10 @@ static bool add_header_list(struct source *source, const struct nginx_directive 
                                   .in_request = in_request,
                                   .always = !in_request};
         if (*text == '-' || strchr(edit.name, '*') != NULL) {
-            kube_report(source, KUBE_CHANGED, NULL, "%s is left out from \"%s\" on: options and "
-                        "wildcards cannot be translated", nginx_word(line, 0), text);
+            kube_report(source, KUBE_CHANGED, NULL,
+                        "%s is left out from \"%s\" on: options and "
+                        "wildcards cannot be translated",
+                        nginx_word(line, 0), text);
             return !in_request;
         }
         if (!add_edit(source, policy, edit)) {
@@ -303,7 +305,8 @@ static bool filter_block(const struct reader *reader, struct nginx_directive *bl
             lines.items[block->children.count++] = line;
             responses += among(name, "return rewrite");
             denies |= text_is(name, "deny");
-        } else if (!is_length && !(allows_headers && read_header(reader->source, line, false, rule)) &&
+        } else if (!is_length &&
+                   !(allows_headers && read_header(reader->source, line, false, rule)) &&
                    !skip_directive(reader, line)) {
             return false;
         }
@@ -487,11 +490,13 @@ static bool read_limit(const struct reader *reader, const char *directive, const
         kube_set(route, "limits.bodyBytes", json_integer(ngx_bytes(value)));
         return true;
     }
-    if (!kube_is_listed("proxy_*_timeout grpc_*_timeout client_body_timeout send_timeout", directive, "") ||
+    if (!kube_is_listed("proxy_*_timeout grpc_*_timeout client_body_timeout send_timeout",
+                        directive, "") ||
         strstr(directive, "next_upstream") != NULL || ngx_milliseconds(value) <= 0) {
         return false;
     }
-    const char *field = *directive == 'c' || *directive == 's' ? "timeouts.client" : "timeouts.server";
+    const char *field =
+        *directive == 'c' || *directive == 's' ? "timeouts.client" : "timeouts.server";
     field = strstr(directive, "connect") != NULL ? "timeouts.connect" : field;
     uint64_t ms = MIN((uint64_t)ngx_milliseconds(value), (uint64_t)TIMEOUT_MS_MAX);
     char text[DURATION_TEXT_MAX];
@@ -521,7 +526,8 @@ static bool read_directive(struct reader *reader, struct nginx_directive *line)
         read_limit(reader, directive, nginx_word(line, 1))) {
         return true;
     }
-    if (has_one_value && (is_overridden || kube_is_listed("proxy_*_timeout grpc_*_timeout", directive, ""))) {
+    if (has_one_value &&
+        (is_overridden || kube_is_listed("proxy_*_timeout grpc_*_timeout", directive, ""))) {
         kube_report(source, KUBE_NOTE, snippet, "%s: %s is ignored", name, directive);
         return true;
     }

@@ -39,9 +39,9 @@ static void publish_ports(struct kube *kube, const char *reference, bool is_udp)
     {
         long port = draft_number(key);
         if (port < 1 || port > UINT16_MAX || (!is_udp && (port == 80 || port == 443))) {
-            kube_report(&map, KUBE_ERROR, value,
-                        "%s is left out: expected a port from 1 to 65535, other than TCP 80 and 443",
-                        key);
+            kube_report(
+                &map, KUBE_ERROR, value,
+                "%s is left out: expected a port from 1 to 65535, other than TCP 80 and 443", key);
             continue;
         }
         const char *id = kube_printf(kube, "%ld%s", port, is_udp ? "/udp" : "");
@@ -94,8 +94,9 @@ void nginx_stream_task(struct kube *kube, const char *key)
         kube_set_text(options, "proxyProtocol", strcasecmp(fields[3], "PROXY") == 0 ? "V1" : "");
     }
     kube_set(spec, "port", json_integer(draft_number(text_at(fact, "key"))));
-    kube_append(spec, "to",
-                json_pack("{ss}", "backend", kube_backend(&map, map.namespace_, &service, options)));
+    kube_append(
+        spec, "to",
+        json_pack("{ss}", "backend", kube_backend(&map, map.namespace_, &service, options)));
     char buffer[IMPORT_NAME_SIZE];
     const char *name = kube->live
                            ? kube_stable_name(kube, service.name, key)
