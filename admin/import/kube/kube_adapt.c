@@ -38,10 +38,9 @@ json_t *kube_networks(const char *text, bool skips_invalid)
     {
         struct cidr network;
         struct err_info err = {0};
-        if (cidr_parse(text_of(word), &network, &err) == RC_OK) {
-            (void)json_array_append(networks, word);
-        } else if (cidr_parse_masked(text_of(word), &network, &err) == RC_OK) {
-            (void)json_array_append_new(networks, network_json(&network, true));
+        if (cidr_parse_masked(text_of(word), &network, &err) == RC_OK) {
+            (void)json_array_append_new(networks,
+                                        network_json(&network, strchr(text_of(word), '/') != NULL));
         } else if (!skips_invalid) {
             (void)json_array_append(networks, word);
         }
@@ -132,7 +131,7 @@ static bool adapt_edit(struct source *source, json_t *edit, bool in_request, jso
     } else if (in_request && is_certain && strcasecmp(name, "Host") == 0 && *value != '\0') {
         kube_set_text(owner, "rewrite.host", value);
     } else if (in_request && strcasecmp(name, "Upgrade") == 0 && *value == '\0') {
-        kube_set(spec, "upgrades", ingress_is_local(spec) ? NULL : json_false());
+        kube_set(spec, "upgrades", json_false());
     } else if (!in_request && strcasecmp(name, "Strict-Transport-Security") == 0 &&
                text_at_is(spec, "tls.termination", "Edge")) {
         (void)json_object_del(spec, "hsts");
@@ -152,12 +151,10 @@ static void adapt_headers(struct source *source, json_t *owner, json_t *spec)
     json_t *edits;
     json_object_foreach(value_at(owner, "headers"), direction, edits)
     {
-        for (size_t i = 0; i < json_array_size(edits);) {
-            if (adapt_edit(source, json_array_get(edits, i), text_is(direction, "request"), owner,
-                           spec)) {
-                i++;
-            } else {
-                (void)json_array_remove(edits, i);
+        bool in_request = text_is(direction, "request");
+        for (size_t i = 0; i < json_array_size(edits); i++) {
+            if (!adapt_edit(source, json_array_get(edits, i), in_request, owner, spec)) {
+                (void)json_array_remove(edits, i--);
             }
         }
     }
@@ -201,24 +198,21 @@ static void adapt_optional_field(struct source *source, const char *field, json_
         kube_set(spec, field, json_incref(kept));
     } else if (after(field, "cors.allow") != NULL) {
         (void)json_object_del(spec, "cors"); /* an empty list would allow everything */
-    } else if (dot != NULL) {
-        (void)json_object_del(json_object_getn(spec, field, (size_t)(dot - field)), dot + 1);
     } else {
-        (void)json_object_del(spec, field);
+        kube_remove(dot != NULL ? json_object_getn(spec, field, (size_t)(dot - field)) : spec,
+                    dot != NULL ? dot + 1 : field);
     }
 }
 
-/* Browsers leave out the default port of an origin. */
-static void adapt_origins(const json_t *origins)
+/* After an expression, Skein reads a dollar sign in the new path as the start of a group. */
+static void escape_dollars(json_t *change, const struct source *source, const json_t *spec)
 {
-    json_t *origin;
-    KUBE_EACH(origin, origins)
-    {
-        const char *text = text_of(origin);
-        if (kube_is_listed("https://*:443 http://*:80", text, "")) {
-            (void)json_array_set_new(unconst(origins), origin_at,
-                                     json_stringn(text, (size_t)(strrchr(text, ':') - text)));
-        }
+    if (text_at_is(spec, "pathType", "Regex") && !text_is(source->kind, "Ingress")) {
+        struct draft draft;
+        draft_init(&draft, 0);
+        kube_set_text(change, "replacePath",
+                      draft_escape(&draft, text_at(change, "replacePath"), "$"));
+        draft_release(&draft);
     }
 }
 
@@ -230,9 +224,11 @@ json_t *kube_adapt_route(struct source *source, const json_t *original)
     KUBE_EACH(target, value_at(spec, "to"))
     {
         adapt_headers(source, target, spec);
+        escape_dollars(value_at(target, "rewrite"), source, spec);
     }
     ingress_trim_local(spec);
-    adapt_origins(value_at(spec, "cors.allowOrigins"));
+    escape_dollars(value_at(spec, value_at(spec, "redirect") != NULL ? "redirect" : "rewrite"),
+                   source, spec);
     for (size_t i = 0; i < ARRAY_LEN(optional_fields); i++) {
         adapt_optional_field(source, optional_fields[i], spec);
     }

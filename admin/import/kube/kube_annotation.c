@@ -123,6 +123,7 @@ static json_t *to_number(struct source *source, const struct annotation_rule *ru
     }
     count = saturated_product(count, 1ULL << (unit != NULL ? 10 * (unit - units) : 0));
     uint64_t largest = is_size ? INT64_MAX : KUBE_LIMIT_MAX;
+    largest = text_is(rule->path, "limits.connectionsPerEndpoint") ? 1000000 : largest;
     if (count > largest) {
         kube_report(source, KUBE_NOTE, value, "%s is clipped to %llu", rule->name,
                     (unsigned long long)largest);
@@ -167,6 +168,22 @@ void kube_map_annotations(struct source *source, const struct annotation_rule *r
     }
 }
 
+void kube_skip_annotations(struct source *source, const char *patterns, const char *why)
+{
+    json_t *unread = kube_keep(source->kube, json_copy(source->unread));
+    const char *name;
+    json_t *value;
+    json_object_foreach(unread, name, value)
+    {
+        const char *key = after(name, NGINX);
+        if (key != NULL && draft_is_listed(key, patterns) &&
+            kube_annotation(source, name) != NULL && why != NULL &&
+            !among(text_of(value), "off false")) {
+            kube_report(source, KUBE_NOTE, value, "%s %s", key, why);
+        }
+    }
+}
+
 /* The controller denies an object only if an annotation looks like an access rule. */
 static void report_live(struct source *source, const char *name, const json_t *value)
 {
@@ -193,17 +210,13 @@ void kube_report_unread(struct source *source)
     json_t *value;
     json_object_foreach(source->unread, name, value)
     {
-        if (kube_is_dispensable(name) && !kube_is_foreign(source) &&
-            kube_why_harmless(source, name, text_of(value)) == NULL) {
+        const char *reason =
+            source->kube->live ? NULL : kube_why_harmless(source, name, text_of(value));
+        if (reason == NULL && kube_is_dispensable(name)) {
             kube_report(source, KUBE_CHANGED, value, "%s is ignored", name);
-            continue;
-        }
-        if (source->kube->live) {
+        } else if (source->kube->live) {
             report_live(source, name, value);
-            continue;
-        }
-        const char *reason = kube_why_harmless(source, name, text_of(value));
-        if (reason != NULL) {
+        } else if (reason != NULL) {
             kube_report(source, KUBE_NOTE, value, "%s is ignored%s", name, reason);
         } else {
             kube_report(source, KUBE_BLOCK, value, "%s cannot be translated%s", name,

@@ -105,7 +105,10 @@ const char *kube_lower(struct kube *kube, const char *text);
 void kube_set(json_t *object, const char *path, json_t *value);
 void kube_append(json_t *object, const char *path, json_t *value);
 void kube_set_text(json_t *object, const char *path, const char *text); /* "" sets nothing */
-json_t *kube_split(const char *text, const char *separators);           /* a new reference */
+/* These two take the names of members, with spaces between them. Absent members are skipped. */
+void kube_copy(json_t *to, const json_t *from, const char *names);
+void kube_remove(json_t *object, const char *names);
+json_t *kube_split(const char *text, const char *separators); /* a new reference */
 bool kube_contains(const json_t *array, const char *text);
 uint64_t kube_hash(const json_t *value);
 /* A valid object name that depends only on the arguments. */
@@ -204,6 +207,9 @@ struct annotation_rule {
 json_t *kube_annotation(struct source *source, const char *name);
 bool kube_flag(struct source *source, const char *name, bool fallback);
 void kube_map_annotations(struct source *source, const struct annotation_rule *rules, json_t *out);
+/* Marks those of ingress-nginx that the patterns match as read. A note ends with `why`, if given.
+ */
+void kube_skip_annotations(struct source *source, const char *patterns, const char *why);
 void kube_report_unread(struct source *source);
 /* In an import, blocks the source if an annotation of a Service that it uses may have an effect. */
 void kube_check_service(struct source *source, const json_t *service);

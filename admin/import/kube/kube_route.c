@@ -149,12 +149,9 @@ static void emit_placeholder(const struct source *source, json_t *host, const js
 /* Without a route in its place, the requests would reach a shorter path or a wider host. */
 static void emit_denial(struct source *source, const json_t *at, json_t *host, const json_t *spec)
 {
-    static const char *const selectors[] = {"path", "pathType", "pathForm", "match", "priority"};
     json_t *labels = value_at(source->object, "metadata.labels");
     json_t *deny = denial(source, host, spec);
-    for (size_t i = 0; i < ARRAY_LEN(selectors); i++) {
-        kube_set(deny, selectors[i], json_incref(value_at(spec, selectors[i])));
-    }
+    kube_copy(deny, spec, "path pathType pathForm match priority");
     const char *name = text_or(text_at(spec, "host"), "its host");
     bool emitted = emit(source, at, host, deny, labels);
     if (source->kube->live) {

@@ -66,6 +66,21 @@ void kube_set_text(json_t *object, const char *path, const char *text)
     }
 }
 
+void kube_copy(json_t *to, const json_t *from, const char *names)
+{
+    for (size_t len; (len = strcspn(names, " ")) > 0; names += len + (names[len] == ' ')) {
+        (void)json_object_setn_new(to, names, len,
+                                   json_deep_copy(json_object_getn(from, names, len)));
+    }
+}
+
+void kube_remove(json_t *object, const char *names)
+{
+    for (size_t len; (len = strcspn(names, " ")) > 0; names += len + (names[len] == ' ')) {
+        (void)json_object_deln(object, names, len);
+    }
+}
+
 json_t *kube_split(const char *text, const char *separators)
 {
     json_t *words = json_array();

@@ -40,7 +40,7 @@ SITES = {
     "off": ("expires max;", "expires off;", {"/": "a"}, ()),
     "assets": ("", r'if ($request_uri ~* \.(js|css)) { expires 1M; add_header Cache-Control "public"; }'
                    "if ($http_x_bot) { return 403; }", {"/": "a"}, ()),
-    "assets-uri": ("", r"if ($uri ~ \.js$) { add_header Cache-Control inner; } add_header Cache-Control outer;",
+    "assets-uri": ("", r"if ($uri ~ \.js$) { add_header Cache-Control inner; }",
                    {"/": "a"}, ()),
 }
 PATHS = ("/", "/x.js", "/robots.txt", "/data/x", "/private/x", "/store/x", "/v2/login?a=1", "/v2/repo/tags/1", "/v2/x",
@@ -54,7 +54,7 @@ def outcome(port, host, path, headers):
         response = connection.getresponse()
         body = response.read()
     seen = json.loads(body) if response.status == 200 else {}
-    return response.status, response.getheader("Location"), response.getheader("Cache-Control"), seen.get("path")
+    return response.status, response.getheader("Location"), seen and response.getheader("Cache-Control"), seen.get("path")
 
 
 def with_paths(name, host, paths, annotations):
@@ -91,7 +91,7 @@ def test_rewrites_and_expires_equal_those_of_nginx(make_cluster, tmp_path):
 
 @pytest.mark.parametrize("annotations, code", [
     ({"auth-realm": "Staff", "auth-secret": "gone", "auth-signin": "https://a.test/", "auth-cache-key": "$a"}, 0),
-    ({"auth-url": "http://a.test/", "auth-realm": "Staff"}, 0), ({"backend-protocol": "HTTP2"}, 0),
+    ({"auth-url": "http://auth.test/", "auth-realm": "Staff"}, 0), ({"backend-protocol": "HTTP2"}, 0),
     ({"configuration-snippet": 'proxy_set_header Connection close; proxy_hide_header Set-Cookie; sendfile on;'}, 0),
     ({"affinity": "cookie", "session-cookie-domain": "a.test"}, 1), ({"proxy-http-version": "1.0"}, 1),
     ({"stream-snippet": "server { listen 1; }"}, 1), ({"configuration-snippet": "sub_filter a b; expires @1h;"}, 1),

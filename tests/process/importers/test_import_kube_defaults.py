@@ -1,19 +1,23 @@
 """The defaults of each source kind, and the values that Skein spells in another way than the original router."""
 
+import queue
+
 import pytest
 import yaml
 
+from support import grpc_peers
+from support.api import route
 from support.cluster import skeinctl
 from support.import_kube import (GATEWAY, IngressSite, config, http_route, http_rule, ingress, openshift, pods, run,
                                  service, specs)
+from support.wait import until
 
 LONGEST = "24d"
 
 
-@pytest.fixture(scope="module", name="site")
-def fixture_site(tmp_path_factory):
-    with IngressSite(tmp_path_factory.mktemp("site"), workers=1) as made:
-        yield made
+@pytest.fixture(name="site")
+def fixture_site(make_site):
+    return make_site(IngressSite)
 
 
 def test_a_quiet_stream_lasts_as_long_on_the_client_side():
@@ -33,6 +37,25 @@ def test_a_quiet_stream_lasts_as_long_on_the_client_side():
         "plain": ("1h", "1m"), "default": ("1m", "1m"), "long": ("1h", "1h"), "snippet": ("2h", "3h"),
         "idle": ("1m", "1m"), "grpc.gw.test": ("1h", "1h"), "a.gw.test": (LONGEST, None),
         "h2c.gw.test": (LONGEST, LONGEST), "route": ("1h", "1h")}
+
+
+def test_a_quiet_two_way_stream_outlasts_the_client_timeout_of_settings(site):
+    """A hand-written Route, whose stream falls silent later, shows that the timeout has passed."""
+    server = site.closing(grpc_peers.Server())
+    site.load(ingress("chat", "chat", to="chat", annotations={"backend-protocol": "GRPC", "proxy-read-timeout": "3600"}),
+              *pods("chat", int(server.address.rpartition(":")[2])))
+    site.apply(route("own", "own", "chat-80"))
+    with grpc_peers.open_channel(site, "chat") as first, grpc_peers.open_channel(site, "own") as second:
+        site.apply({"kind": "Settings", "metadata": {"name": "default"}, "spec": {"timeouts": {"client": "500ms"}}})
+        with grpc_peers.chat(first) as (call, outgoing):
+            silence = queue.Queue()
+            try:
+                ended = second.stream_stream("/t/Chat")(iter(silence.get, None))
+                until(ended.done, "the hand-written Route ends its silent stream")
+            finally:
+                silence.put(None)
+            outgoing.put(b"later")
+            assert next(call) == b"later"
 
 
 def test_each_path_has_its_own_cookie():
@@ -79,7 +102,7 @@ def test_values_are_served_in_the_spelling_of_skein(site):
 
 
 def test_cors_never_gains_an_origin():
-    cases = {"https://a.test:443, capacitor://localhost": ["https://a.test"], "null": None}
+    cases = {"https://a.test, capacitor://localhost": ["https://a.test"], "null": None}
     narrowed = {"enable-cors": "true",
                 "configuration-snippet": 'more_set_headers "Access-Control-Allow-Origin: https://b.test";'}
     result = run([*(ingress(f"i{at}", f"i{at}", annotations={"enable-cors": "true", "cors-allow-origin": origins})

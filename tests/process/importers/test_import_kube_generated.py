@@ -25,8 +25,7 @@ REFUSALS = {
     r"HAProxy expression in header": "the endpoint may decide on access by a request header",
 }
 # What follows from a refusal, and what is served in another way than by the original router.
-OTHER_ERRORS = (r"are denied with 403|is left out|is ignored|rounded up|reduced to|nothing is retried|only the first"
-                r"|the Secret pair|Secret .*pair")
+OTHER_ERRORS = r"are denied with 403|is left out(?!: spec)|is ignored|rounded up|reduced to|nothing is retried"
 
 TOKEN = string.ascii_letters + string.digits + "!#$%&'*+-.^_`|~"
 HEADERS = ("Strict-Transport-Security", "host", "Cookie", "Set-Cookie", "Proxy", "Connection", "Content-Length", "Expect",

@@ -172,9 +172,12 @@ static void add_cors_list(const json_t *filter, const char *name, const char *sa
     }
 }
 
-/* A wildcard covers several labels. */
+/* A wildcard covers several labels, and browsers leave out the default port. */
 static const char *cors_origin(struct kube *kube, const char *origin)
 {
+    if (draft_is_listed(origin, "https://*:443 http://*:80")) {
+        origin = kube_printf(kube, "%.*s", (int)(strrchr(origin, ':') - origin), origin);
+    }
     const char *star = strstr(origin, "://*");
     return star != NULL ? kube_printf(kube, "%.*s://*%s", (int)(star - origin), origin, star + 3)
                         : origin;
@@ -457,27 +460,6 @@ static void complete_redirect(json_t *spec)
     }
 }
 
-/* After an expression, Skein reads a dollar sign in the new path as the start of a group. */
-static void escape_groups(json_t *owner, const char *field)
-{
-    const char *path = text_at(value_at(owner, field), "replacePath");
-    struct draft draft;
-    draft_init(&draft, 0);
-    kube_set_text(value_at(owner, field), "replacePath", draft_escape(&draft, path, "$"));
-    draft_release(&draft);
-}
-
-static void adapt_to_expression(json_t *spec)
-{
-    escape_groups(spec, "rewrite");
-    escape_groups(spec, "redirect");
-    json_t *target;
-    KUBE_EACH(target, value_at(spec, "to"))
-    {
-        escape_groups(target, "rewrite");
-    }
-}
-
 json_t *gateway_rules(const struct source *source, const char *home)
 {
     struct kube *kube = source->kube;
@@ -503,9 +485,6 @@ json_t *gateway_rules(const struct source *source, const char *home)
                 add_match(match, spec);
             }
             (void)json_object_update_new(spec, json_deep_copy(action));
-            if (text_at_is(spec, "pathType", "Regex")) {
-                adapt_to_expression(spec);
-            }
             complete_redirect(spec);
             (void)json_array_append_new(result, json_pack("{so sO sb}", "spec", spec, "at", rule,
                                                           "blocked", scope.blocked));

@@ -6,60 +6,29 @@
 enum { ADDRESSES_MAX = 16 };
 
 /* The Gateway API requires ascending order. */
-static const char *const supported_features[] = {
-    "BackendTLSPolicy",
-    "BackendTLSPolicySANValidation",
-    "GRPCRoute",
-    "GRPCRouteNamedRouteRule",
-    "Gateway",
-    "GatewayAddressEmpty",
-    "GatewayBackendClientCertificate",
-    "GatewayFrontendClientCertificateValidation",
-    "GatewayFrontendClientCertificateValidationInsecureFallback",
-    "GatewayHTTPListenerIsolation",
-    "GatewayHTTPSListenerDetectMisdirectedRequests",
-    "GatewayPort8080",
-    "GatewayStaticAddresses",
-    "HTTPRoute",
-    "HTTPRoute303RedirectStatusCode",
-    "HTTPRoute307RedirectStatusCode",
-    "HTTPRoute308RedirectStatusCode",
-    "HTTPRouteBackendProtocolH2C",
-    "HTTPRouteBackendProtocolWebSocket",
-    "HTTPRouteBackendRequestHeaderModification",
-    "HTTPRouteBackendTimeout",
-    "HTTPRouteCORS",
-    "HTTPRouteDestinationPortMatching",
-    "HTTPRouteHostRewrite",
-    "HTTPRouteMethodMatching",
-    "HTTPRouteNamedRouteRule",
-    "HTTPRouteParentRefPort",
-    "HTTPRoutePathRedirect",
-    "HTTPRoutePathRewrite",
-    "HTTPRoutePortRedirect",
-    "HTTPRouteQueryParamMatching",
-    "HTTPRouteRequestMirror",
-    "HTTPRouteRequestMultipleMirrors",
-    "HTTPRouteRequestPercentageMirror",
-    "HTTPRouteRequestTimeout",
-    "HTTPRouteResponseHeaderModification",
-    "HTTPRouteRetry",
-    "HTTPRouteRetryBackendTimeout",
-    "HTTPRouteRetryConnectionError",
-    "HTTPRouteSchemeRedirect",
-    "ListenerSet",
-    "ReferenceGrant",
-    "TCPRoute",
-    "TLSRoute",
-    "TLSRouteModeMixed",
-    "TLSRouteModeTerminate",
-    "UDPRoute",
-};
+static const char supported_features[] =
+    "BackendTLSPolicy BackendTLSPolicySANValidation GRPCRoute GRPCRouteNamedRouteRule Gateway "
+    "GatewayAddressEmpty GatewayBackendClientCertificate "
+    "GatewayFrontendClientCertificateValidation "
+    "GatewayFrontendClientCertificateValidationInsecureFallback GatewayHTTPListenerIsolation "
+    "GatewayHTTPSListenerDetectMisdirectedRequests GatewayPort8080 GatewayStaticAddresses "
+    "HTTPRoute HTTPRoute303RedirectStatusCode HTTPRoute307RedirectStatusCode "
+    "HTTPRoute308RedirectStatusCode HTTPRouteBackendProtocolH2C HTTPRouteBackendProtocolWebSocket "
+    "HTTPRouteBackendRequestHeaderModification HTTPRouteBackendTimeout HTTPRouteCORS "
+    "HTTPRouteDestinationPortMatching HTTPRouteHostRewrite HTTPRouteMethodMatching "
+    "HTTPRouteNamedRouteRule HTTPRouteParentRefPort HTTPRoutePathRedirect HTTPRoutePathRewrite "
+    "HTTPRoutePortRedirect HTTPRouteQueryParamMatching HTTPRouteRequestMirror "
+    "HTTPRouteRequestMultipleMirrors HTTPRouteRequestPercentageMirror HTTPRouteRequestTimeout "
+    "HTTPRouteResponseHeaderModification HTTPRouteRetry HTTPRouteRetryBackendTimeout "
+    "HTTPRouteRetryConnectionError HTTPRouteSchemeRedirect ListenerSet ReferenceGrant TCPRoute "
+    "TLSRoute TLSRouteModeMixed TLSRouteModeTerminate UDPRoute";
 
 void gateway_class_status(const struct report *report, json_t *status)
 {
-    for (size_t i = 0; i < ARRAY_LEN(supported_features); i++) {
-        kube_append(status, "supportedFeatures", json_pack("{ss}", "name", supported_features[i]));
+    const json_t *names = kube_keep(report->source.kube, kube_split(supported_features, " "));
+    for (size_t i = 0; i < json_array_size(names); i++) {
+        kube_append(status, "supportedFeatures",
+                    json_pack("{ss}", "name", text_of(json_array_get(names, i))));
     }
     kube_set_conditions(report, status, report->old, report->facts, "Accepted");
 }

@@ -49,16 +49,10 @@ static void skip_idle_rewrites(struct source *source)
 {
     static const char *const names[] = {"ingress.kubernetes.io/rewrite-target",
                                         "traefik.ingress.kubernetes.io/rewrite-target"};
-    const json_t *rules = ingress_rules(source);
-    const json_t *rule;
-    const json_t *path;
-    KUBE_EACH(rule, rules)
-    {
-        KUBE_EACH(path, value_at(rule, "http.paths"))
-        {
-            if (!text_is(ingress_path_text(path), "/")) {
-                return;
-            }
+    const json_t *paths = ingress_paths(source);
+    for (size_t i = 0; i < json_array_size(paths); i++) {
+        if (!text_is(ingress_path_text(json_array_get(paths, i)), "/")) {
+            return;
         }
     }
     for (size_t i = 0; i < ARRAY_LEN(names); i++) {
@@ -403,8 +397,7 @@ static json_t *new_spec(struct source *source, json_t *host, const json_t *path,
         kube_set(spec, "tls",
                  json_pack("{ss ss so*}", "termination", "Passthrough", "insecure", "Redirect",
                            "redirectStatus", redirect_status(source)));
-        kube_set(spec, "allowFrom", json_incref(value_at(source->policy, "route.allowFrom")));
-        kube_set(spec, "denyFrom", json_incref(value_at(source->policy, "route.denyFrom")));
+        kube_copy(spec, value_at(source->policy, "route"), "allowFrom denyFrom");
         return spec;
     }
     (void)json_object_update_new(spec, json_deep_copy(value_at(source->policy, "route")));
@@ -435,16 +428,8 @@ struct split {
     const json_t *path;
     json_t *host, *spec;
     const char *stable, *canary; /* Backends */
+    json_t *fallback;            /* ingress-nginx skips a canary that has no endpoints */
 };
-
-/* ingress-nginx skips a canary that has no endpoints. */
-static void fall_back_to_stable(const struct split *split, json_t *spec)
-{
-    if (!text_is(split->stable, split->canary)) {
-        kube_set(spec, "fallback",
-                 json_pack("{ss sb}", "backend", split->stable, "onConnectFailure", false));
-    }
-}
 
 static void emit_match(const struct split *split, const char *list, const char *name,
                        const char *type, const char *value, const char *backend)
@@ -456,9 +441,7 @@ static void emit_match(const struct split *split, const char *list, const char *
     kube_set(spec, "match", json_object());
     (void)match_add_value(value_at(spec, "match"), list, name, type, value, false);
     kube_set(spec, "to", json_pack("[{ss}]", "backend", backend));
-    if (backend == split->canary) {
-        fall_back_to_stable(split, spec);
-    }
+    kube_set(spec, "fallback", backend == split->canary ? json_incref(split->fallback) : NULL);
     kube_emit_route(split->source, split->path, split->host, spec);
     json_decref(spec);
 }
@@ -470,6 +453,10 @@ static void add_canary(struct split *split, json_t *record)
     kube_set(record, "used", json_true());
     split->canary = backend_name(canary, split->host, value_at(record, "path.backend"),
                                  value_at(split->source->policy, "backend"));
+    if (!text_is(split->stable, split->canary)) {
+        split->fallback =
+            kube_keep(kube, json_pack("{ss sb}", "backend", split->stable, "onConnectFailure", 0));
+    }
     const char *header = text_at(canary->policy, "header");
     const char *value = text_at(canary->policy, "value");
     const char *pattern = text_at(canary->policy, "pattern");
@@ -492,9 +479,7 @@ static void add_canary(struct split *split, json_t *record)
     if (weight == 0 || text_is(split->stable, split->canary)) {
         return;
     }
-    if (weight == total) { /* otherwise the stable Backend takes the share in any case */
-        fall_back_to_stable(split, split->spec);
-    }
+    kube_set(split->spec, "fallback", weight == total ? json_incref(split->fallback) : NULL);
     kube_set(split->spec, "to",
              json_pack("[{ss sI} {ss sI}]", "backend", split->stable, "weight",
                        kube_scale_weight(canary, total - weight, total), "backend", split->canary,
@@ -540,17 +525,14 @@ static void emit_unclaimed(struct source *source, const json_t *at, json_t *host
 static void emit_reentry(struct source *source, const json_t *snippet, json_t *host,
                          const json_t *rules, size_t index, const json_t *from)
 {
-    static const char *const selectors[] = {"path", "pathType", "priority"};
     const json_t *rule = json_array_get(rules, index);
-    struct ingress_reentry reentry = ingress_find_reentry(source, host, rules, index);
-    const json_t *path = reentry.path;
+    const char *rivals = "";
+    const json_t *path = ingress_find_reentry(source, host, rules, index, &rivals);
     const json_t *backend = value_at(path, "backend");
     json_t *spec = kube_keep(source->kube, new_spec(source, host, path, backend));
     bool is_served = path != NULL && !is_rewritten(source, path) && !ingress_is_local(spec) &&
                      !passes_tls(source, path) && !ingress_is_solver(source, path);
-    for (size_t i = 0; i < ARRAY_LEN(selectors); i++) {
-        kube_set(spec, selectors[i], json_incref(value_at(from, selectors[i])));
-    }
+    kube_copy(spec, from, "path pathType priority");
     nginx_apply_rule(source, rule, spec);
     json_t *refusal = kube_keep(source->kube, json_deep_copy(spec));
     kube_set(refusal, "respond.status", json_integer(403));
@@ -563,11 +545,11 @@ static void emit_reentry(struct source *source, const json_t *snippet, json_t *h
         emit_unclaimed(source, snippet, host, refusal);
         return;
     }
-    if (*reentry.rivals != '\0') {
+    if (*rivals != '\0') {
         json_t *steps = value_at(refusal, "match.paths");
         kube_set_text(json_array_get(steps, 0), "replace", text_at(spec, "rewrite.replacePath"));
         match_add_step(steps, "/*(/.*)", "$1");
-        match_add_step(steps, reentry.rivals, NULL);
+        match_add_step(steps, rivals, NULL);
         emit_unclaimed(source, snippet, host, refusal);
     }
     (void)add_target(source, host, path, backend, spec);
@@ -613,7 +595,7 @@ static void emit_path(struct source *source, json_t *host, const json_t *path,
     if (!ingress_is_local(spec) && !kube_is_claimed(source->kube, host, spec)) {
         const char *name = add_target(source, host, path, backend, spec);
         if (json_object_size(find_canary(source, host, path)) > 0) {
-            struct split split = {source, path, host, spec, name, NULL};
+            struct split split = {source, path, host, spec, name, NULL, NULL};
             add_canary(&split, find_canary(source, host, path));
         }
     }
@@ -672,16 +654,10 @@ static void emit_slash_redirect(struct source *source, json_t *host, const json_
 /* Whether the Ingress is about to get the path /. */
 static bool gets_root(const struct source *source, const json_t *host)
 {
-    const json_t *rules = ingress_rules(source);
-    const json_t *rule;
-    const json_t *path;
-    KUBE_EACH(rule, rules)
-    {
-        KUBE_EACH(path, value_at(rule, "http.paths"))
-        {
-            if (text_is(ingress_path_text(path), "/")) {
-                return !kube_is_claimed(source->kube, host, kube_keep(source->kube, json_object()));
-            }
+    const json_t *paths = ingress_paths(source);
+    for (size_t i = 0; i < json_array_size(paths); i++) {
+        if (text_is(ingress_path_text(json_array_get(paths, i)), "/")) {
+            return !kube_is_claimed(source->kube, host, kube_keep(source->kube, json_object()));
         }
     }
     return false;

@@ -39,6 +39,7 @@ void ingress_join_hosts(struct source *source);
  */
 bool ingress_choose_rules(struct source *source, json_t *host);
 const json_t *ingress_rules(const struct source *source); /* for the host that is translated */
+const json_t *ingress_paths(const struct source *source); /* of those rules */
 
 /* ---- ingress_config.c, ingress_settings.c ---- */
 
@@ -57,14 +58,10 @@ bool nginx_is_stream_map(const struct kube *kube, const char *reference); /* NAM
 
 /* ---- ingress_reentry.c ---- */
 
-struct ingress_reentry {
-    const json_t *path; /* of the same Ingress; NULL if none is certain to take the new path */
-    const char *rivals; /* an expression for the new paths that it may not take, or "" */
-};
-
-/* rules is the pathRules or hostRules of the policy, and has a rewrite at the index. */
-struct ingress_reentry ingress_find_reentry(struct source *source, json_t *host,
-                                            const json_t *rules, size_t index);
+/* Returns the path of the Ingress that serves the rewrite at the index of pathRules or hostRules,
+ * or NULL if none is certain to. ret_rivals gets an expression for the exceptions, or "". */
+const json_t *ingress_find_reentry(struct source *source, json_t *host, const json_t *rules,
+                                   size_t index, const char **ret_rivals);
 
 /* ---- ingress_headers.c ---- */
 
@@ -81,6 +78,7 @@ bool nginx_add_edit(const struct source *source, json_t *policy, struct nginx_ed
 void nginx_apply_edits(const struct source *source, const json_t *backend, const json_t *server,
                        json_t *spec);
 void nginx_apply_rule_edits(const struct source *source, const json_t *rule, json_t *spec);
+void nginx_remove_edits(json_t *list, const char *name);
 json_t *nginx_hsts(const char *seconds, bool subdomains, bool preload); /* new, or NULL */
 bool nginx_is_header_map(const json_t *map);
 /* The headers of the ConfigMap that value names. Reports a problem with key, and returns NULL. */

@@ -200,7 +200,6 @@ static json_t *users_of_map(struct kube *kube, const json_t *secret)
 
 json_t *ingress_password_hashes(struct kube *kube, const json_t *secret)
 {
-    static const char *const patterns[] = {"$*$*", "{*}?*"};
     json_t *hashes = kube_keep(kube, json_object());
     const char *name;
     json_t *value;
@@ -210,10 +209,7 @@ json_t *ingress_password_hashes(struct kube *kube, const json_t *secret)
                                ? kube_secret_value(kube, secret, name)
                                : "";
         bool is_hash = strspn(text, CRYPT_DIGITS) == DES_HASH_LEN && strlen(text) == DES_HASH_LEN;
-        for (size_t i = 0; i < ARRAY_LEN(patterns); i++) {
-            is_hash = is_hash || (fnmatch(patterns[i], text, 0) == 0 && strchr(text, '"') == NULL);
-        }
-        if (is_hash) {
+        if (is_hash || (draft_is_listed(text, "$*$* {*}?*") && strchr(text, '"') == NULL)) {
             (void)json_object_set(hashes, name, value);
         }
     }
@@ -301,24 +297,6 @@ static void add_sign_in(struct source *source, const json_t *host, const json_t 
     kube_set_text(forward, "signInParameter", parameter);
 }
 
-/* The node always keeps connections to the service alive, and relays its cookies. */
-static void read_tuning(struct source *source)
-{
-    static const char *const met[] = {
-        NGINX "auth-always-set-cookie", NGINX "auth-keepalive", NGINX "auth-keepalive-requests",
-        NGINX "auth-keepalive-share-vars", NGINX "auth-keepalive-timeout"};
-    static const char *const ignored[] = {NGINX "auth-cache-key", NGINX "auth-cache-duration"};
-    for (size_t i = 0; i < ARRAY_LEN(met); i++) {
-        (void)kube_annotation(source, met[i]);
-    }
-    for (size_t i = 0; i < ARRAY_LEN(ignored); i++) {
-        const json_t *value = kube_annotation(source, ignored[i]);
-        if (value != NULL) {
-            kube_report(source, KUBE_NOTE, value, "%s is ignored", ignored[i]);
-        }
-    }
-}
-
 static void add_response_headers(struct source *source, json_t *forward)
 {
     const json_t *value = kube_annotation(source, NGINX "auth-response-headers");
@@ -337,7 +315,9 @@ static void add_forward(struct source *source, const json_t *host, const json_t 
 {
     json_t *forward = kube_child(kube_child(route, "auth"), "forward");
     add_response_headers(source, forward);
-    read_tuning(source);
+    /* The node always keeps connections to the service alive, and relays its cookies. */
+    kube_skip_annotations(source, "auth-always-set-cookie auth-keepalive*", NULL);
+    kube_skip_annotations(source, "auth-cache-*", "is ignored");
     const json_t *sign_in = kube_annotation(source, NGINX "auth-signin");
     if (sign_in != NULL) {
         add_sign_in(source, host, sign_in, forward);
@@ -444,26 +424,6 @@ void ingress_apply_satisfy(const struct source *source, json_t *spec)
     kube_set(spec, "denyFrom", *blocked != '\0' ? kube_networks(blocked, false) : NULL);
 }
 
-/* Only auth-type and auth-url turn authentication on. These are their options. */
-static void report_idle_options(struct source *source)
-{
-    static const char options[] =
-        "realm secret secret-type method signin signin-redirect-param response-headers snippet "
-        "request-redirect proxy-set-headers cache-* keepalive* always-set-cookie";
-    json_t *unread = kube_keep(source->kube, json_copy(source->unread));
-    const char *name;
-    json_t *value;
-    json_object_foreach(unread, name, value)
-    {
-        const char *option = after(name, NGINX "auth-");
-        if (option != NULL && draft_is_listed(option, options) &&
-            kube_annotation(source, name) != NULL) {
-            kube_report(source, KUBE_NOTE, value, "auth-%s has no effect without auth-%s", option,
-                        among(option, "realm secret secret-type") ? "type" : "url");
-        }
-    }
-}
-
 void nginx_auth_and_mirror(struct source *source, const json_t *host)
 {
     if (json_is_true(value_at(source->policy, "ssl-passthrough"))) {
@@ -480,7 +440,12 @@ void nginx_auth_and_mirror(struct source *source, const json_t *host)
     } else if (url != NULL) {
         add_forward(source, host, url, route);
     }
-    report_idle_options(source);
+    kube_skip_annotations(source, "auth-realm auth-secret auth-secret-type",
+                          "has no effect without auth-type");
+    kube_skip_annotations(source,
+                          "auth-method auth-signin* auth-re[qs]* auth-snippet auth-cache-* "
+                          "auth-proxy-set-headers auth-keepalive* auth-always-set-cookie",
+                          "has no effect without auth-url");
     read_satisfy(source);
     ingress_read_errors(source);
     if (mirror != NULL && !ingress_is_local(route)) {

@@ -9,29 +9,12 @@
 /* ---- the subrequest ---- */
 
 /* The node sends these itself, with the host and path that it has routed the request by. */
-static bool is_built_in(const char *name, const char *value)
-{
-    static const char *const headers[][2] = {
-        {"Connection", ""},
-        {"Content-Length", ""},
-        {"X-Forwarded-For", "%{client.address}"},
-        {"X-Forwarded-Host", "%{host}"},
-        {"X-Forwarded-Host", "%{request.header.host}"},
-        {"X-Forwarded-Method", "%{method}"},
-        {"X-Forwarded-Proto", "%{scheme}"},
-        {"X-Forwarded-Uri", "%{request.target}"},
-        {"X-Original-Method", "%{method}"},
-        {"X-Original-URL", "%{scheme}://%{host}%{request.target}"},
-        {"X-Original-URL", "%{scheme}://%{request.header.host}%{request.target}"},
-        {"X-Real-IP", "%{client.address}"},
-    };
-    for (size_t i = 0; i < ARRAY_LEN(headers); i++) {
-        if (strcasecmp(name, headers[i][0]) == 0 && text_is(value, headers[i][1])) {
-            return true;
-        }
-    }
-    return false;
-}
+static const char built_in[] =
+    "Connection= Content-Length= X-Forwarded-For=%{client.address} X-Forwarded-Host=%{host} "
+    "X-Forwarded-Host=%{request.header.host} X-Forwarded-Method=%{method} "
+    "X-Forwarded-Proto=%{scheme} X-Forwarded-Uri=%{request.target} X-Original-Method=%{method} "
+    "X-Original-URL=%{scheme}://%{host}%{request.target} X-Real-IP=%{client.address} "
+    "X-Original-URL=%{scheme}://%{request.header.host}%{request.target}";
 
 static bool set_host(json_t *forward, const char *value)
 {
@@ -51,18 +34,13 @@ static bool set_header(struct source *source, json_t *forward, const char *name,
         return true;
     }
     const char *value = nginx_expand(source, NULL, text, AS_HEADER);
-    if (value == NULL || is_built_in(name, value)) {
+    if (value == NULL || kube_is_listed(built_in, name, value)) {
         return value != NULL;
     }
     if (strcasecmp(name, "Host") == 0) {
         return set_host(forward, value);
     }
-    json_t *edits = value_at(forward, "requestHeaders");
-    for (size_t i = json_array_size(edits); i-- > 0;) {
-        if (strcasecmp(text_at(json_array_get(edits, i), "name"), name) == 0) {
-            (void)json_array_remove(edits, i);
-        }
-    }
+    nginx_remove_edits(value_at(forward, "requestHeaders"), name);
     kube_append(forward, "requestHeaders",
                 json_pack("{ss* ss ss*}", "action", *value == '\0' ? "Delete" : NULL, "name", name,
                           "value", text_or(value, NULL)));

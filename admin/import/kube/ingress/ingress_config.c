@@ -19,12 +19,10 @@ static const char *metadata_text(const json_t *object, const char *map, const ch
 
 static bool is_candidate(const char *name, const json_t *map)
 {
-    static const char *const names[] = {"*ingress-nginx*", "*nginx-ingress*", "nginx-configuration",
-                                        "tcp-services", "udp-services"};
-    bool found = text_is(metadata_text(map, "labels", "app.kubernetes.io/name"), STANDARD);
-    for (size_t i = 0; i < ARRAY_LEN(names); i++) {
-        found = found || fnmatch(names[i], name, 0) == 0;
-    }
+    bool found =
+        text_is(metadata_text(map, "labels", "app.kubernetes.io/name"), STANDARD) ||
+        draft_is_listed(
+            name, "*ingress-nginx* *nginx-ingress* nginx-configuration tcp-services udp-services");
     return (found && fnmatch("*-headers", name, 0) != 0) || nginx_has_access_rule(map);
 }
 

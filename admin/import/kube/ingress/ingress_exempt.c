@@ -80,15 +80,12 @@ static void allow_plain_http(json_t *spec)
 void ingress_open_solver(const struct source *source, json_t *host, json_t *spec)
 {
     ingress_remove_auth(spec);
-    (void)json_object_del(spec, "redirect");
-    (void)json_object_del(spec, "respond");
-    (void)json_object_del(spec, "mirrors");
+    kube_remove(spec, "redirect respond mirrors");
     allow_plain_http(spec);
     /* A CA uses plain HTTP. The TLS side of such a host stays as its other routes define it. */
     if (ingress_requires_certificate(spec) || value_at(host, "passesTls") != NULL ||
         value_at(kube_tenant(source, host), "passthrough") != NULL) {
-        (void)json_object_del(spec, "tls");
-        (void)json_object_del(spec, "hsts");
+        kube_remove(spec, "tls hsts");
     }
 }
 

@@ -56,33 +56,14 @@ json_t *nginx_hsts(const char *seconds, bool subdomains, bool preload)
                      "includeSubdomains", subdomains, "preload", preload ? json_true() : NULL);
 }
 
-/* Whether a request header with this value repeats what the route does anyway. */
-static bool is_default_header(const char *name, const char *value)
-{
-    static const char *const headers[][2] = {
-        {"Upgrade", "$http_upgrade"},
-        {"Connection", "upgrade"},
-        {"Connection", "$connection_upgrade"},
-        {"Connection", "$http_connection"},
-        {"Connection", "keep-alive"},
-        {"Connection", ""},
-        {"Host", "$host"},
-        {"Host", "$http_host"},
-        {"Proxy", ""},
-        {"X-Request-ID", "$req_id"},
-        {"X-Forwarded-For", "$proxy_add_x_forwarded_for"},
-    };
-    for (size_t i = 0; i < ARRAY_LEN(headers); i++) {
-        if (strcasecmp(name, headers[i][0]) == 0 && strcasecmp(value, headers[i][1]) == 0) {
-            return true;
-        }
-    }
-    return false;
-}
+/* These request headers repeat what the route does anyway. */
+static const char default_headers[] =
+    "Upgrade=$http_upgrade Connection Host=$host Host=$http_host Proxy= X-Request-ID=$req_id "
+    "X-Forwarded-For=$proxy_add_x_forwarded_for";
 
 bool nginx_add_edit(const struct source *source, json_t *policy, struct nginx_edit edit)
 {
-    if (edit.in_request && is_default_header(edit.name, edit.value)) {
+    if (edit.in_request && kube_is_listed(default_headers, edit.name, edit.value)) {
         return true;
     }
     json_t *hsts = !edit.in_request && strcasecmp(edit.name, "Strict-Transport-Security") == 0
@@ -103,7 +84,7 @@ bool nginx_add_edit(const struct source *source, json_t *policy, struct nginx_ed
     return true;
 }
 
-static void remove_edits(json_t *list, const char *name)
+void nginx_remove_edits(json_t *list, const char *name)
 {
     for (size_t i = json_array_size(list); i-- > 0;) {
         if (strcasecmp(text_at(json_array_get(list, i), "name"), name) == 0) {
@@ -131,7 +112,7 @@ static void apply_edit(const struct source *source, const json_t *backend, const
     const char *value = text_at(edit, "value");
     bool adds = json_is_true(value_at(edit, "adds"));
     if (!adds) {
-        remove_edits(value_at(value_at(spec, "headers"), list), text_at(edit, "name"));
+        nginx_remove_edits(value_at(value_at(spec, "headers"), list), text_at(edit, "name"));
     }
     if (*value == '\0') {
         if (!adds) {
@@ -172,34 +153,21 @@ static void apply_expires(const struct source *source, const json_t *expires, js
     }
 }
 
-/* An `if` that only edits headers. Its add_header replaces an outer one of the same name. */
+/* An `if` that only edits response headers. */
 static void apply_conditional_edits(const struct source *source, const json_t *backend,
                                     const json_t *block, json_t *spec)
 {
     json_t *own = kube_keep(source->kube, json_object());
     json_t *edit;
-    KUBE_EACH(edit, value_at(block, "edits"))
-    {
-        const json_t *outer =
-            kube_find_entry(value_at(source->policy, "edits"), "name", text_at(edit, "name"));
-        if (json_is_true(value_at(edit, "adds")) && json_is_true(value_at(outer, "adds"))) {
-            put_edit(own, edit, "Delete", NULL);
-        }
-    }
     apply_expires(source, value_at(block, "expires"), own);
     KUBE_EACH(edit, value_at(block, "edits"))
     {
         apply_edit(source, backend, edit, own);
     }
-    const char *list;
-    json_t *edits;
-    json_object_foreach(value_at(own, "headers"), list, edits)
+    KUBE_EACH(edit, value_at(own, "headers.response"))
     {
-        KUBE_EACH(edit, edits)
-        {
-            kube_set(edit, "when", json_incref(value_at(block, "match")));
-            kube_append(kube_child(spec, "headers"), list, json_incref(edit));
-        }
+        kube_set(edit, "when", json_incref(value_at(block, "match")));
+        kube_append(spec, "headers.response", json_incref(edit));
     }
 }
 

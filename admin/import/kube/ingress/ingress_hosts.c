@@ -201,3 +201,13 @@ const json_t *ingress_rules(const struct source *source)
     }
     return rules;
 }
+
+const json_t *ingress_paths(const struct source *source)
+{
+    json_t *paths = kube_keep(source->kube, json_array());
+    const json_t *rules = ingress_rules(source);
+    for (size_t i = 0; i < json_array_size(rules); i++) {
+        (void)json_array_extend(paths, value_at(json_array_get(rules, i), "http.paths"));
+    }
+    return paths;
+}

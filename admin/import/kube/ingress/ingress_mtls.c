@@ -41,21 +41,6 @@ static json_t *read_depth(struct source *source, const char *annotation)
     return json_integer(valid ? (json_int_t)MIN(depth, (uint64_t)DEPTH_MAX) : 1);
 }
 
-/* Annotations that depend on a Secret do nothing in ingress-nginx while none is named. */
-static void report_without_secret(struct source *source, const char *prefix)
-{
-    json_t *unread = kube_keep(source->kube, json_copy(source->unread));
-    for (void *at = json_object_iter(unread); at != NULL; at = json_object_iter_next(unread, at)) {
-        const char *name = json_object_iter_key(at);
-        const json_t *value =
-            strncmp(name, prefix, strlen(prefix)) == 0 ? kube_annotation(source, name) : NULL;
-        if (value != NULL && !text_is(text_of(value), "off") && !text_is(text_of(value), "false")) {
-            kube_report(source, KUBE_NOTE, value, "%s has no effect without %ssecret",
-                        name + strlen(NGINX), prefix + strlen(NGINX));
-        }
-    }
-}
-
 /* ---- auth-tls-* ---- */
 
 static const char *client_policy(struct source *source, const char *mode, const json_t *pattern)
@@ -86,7 +71,7 @@ static bool read_auth_tls(struct source *source)
     const json_t *name = kube_annotation(source, NGINX "auth-tls-secret");
     const json_t *pattern = kube_annotation(source, NGINX "auth-tls-match-cn");
     if (name == NULL) {
-        report_without_secret(source, NGINX "auth-tls-");
+        kube_skip_annotations(source, "auth-tls-*", "has no effect without auth-tls-secret");
         if (pattern != NULL) {
             kube_report(source, KUBE_BLOCK, pattern, "auth-tls-match-cn requires auth-tls-secret");
         }
@@ -176,7 +161,7 @@ static void read_proxy_ssl(struct source *source)
     struct kube *kube = source->kube;
     const json_t *reference = kube_annotation(source, NGINX "proxy-ssl-secret");
     if (reference == NULL) {
-        report_without_secret(source, NGINX "proxy-ssl-");
+        kube_skip_annotations(source, "proxy-ssl-*", "has no effect without proxy-ssl-secret");
         return;
     }
     json_t *tls = kube_keep(kube, json_object());

@@ -71,24 +71,12 @@ static bool add_query(const struct source *source, const char *query, json_t *ta
     return true;
 }
 
-static bool nginx_is_absolute(const char *url)
-{
-    return strncmp(url, "http://", strlen("http://")) == 0 ||
-           strncmp(url, "https://", strlen("https://")) == 0 ||
-           strncmp(url, "$scheme://", strlen("$scheme://")) == 0;
-}
-
 /* Removes the request's own query from the end of a URL, and returns whether it was there. */
 static bool cut_own_query(struct kube *kube, const char **url)
 {
-    static const char *const own_query[] = {"$is_args$args", "?$args", "&$args", "?$query_string",
-                                            "&$query_string"};
-    for (size_t i = 0; i < ARRAY_LEN(own_query); i++) {
-        if (cut_suffix(kube, url, own_query[i])) {
-            return true;
-        }
-    }
-    return false;
+    return cut_suffix(kube, url, "$is_args$args") || cut_suffix(kube, url, "?$args") ||
+           cut_suffix(kube, url, "&$args") || cut_suffix(kube, url, "?$query_string") ||
+           cut_suffix(kube, url, "&$query_string");
 }
 
 json_t *nginx_target(const struct source *source, const char *url)
@@ -164,15 +152,15 @@ static void read_rewrite_target(struct source *source)
         return;
     }
     const char *text = text_of(value);
-    json_t *target = nginx_is_absolute(text) ? nginx_redirect(source, text, "302", true)
-                                             : nginx_target(source, text);
+    bool is_absolute = draft_is_listed(text, "http://* https://* $scheme://*");
+    json_t *target =
+        is_absolute ? nginx_redirect(source, text, "302", true) : nginx_target(source, text);
     if (target == NULL) {
         kube_report(source, KUBE_BLOCK, value,
                     "rewrite-target: its variables, escapes or fragment cannot be translated");
     }
     kube_set_text(source->policy, "target", text);
-    kube_set(source->policy, nginx_is_absolute(text) ? "targetRedirect" : "targetRewrite",
-             json_incref(target));
+    kube_set(source->policy, is_absolute ? "targetRedirect" : "targetRewrite", json_incref(target));
 }
 
 /* ---- responses ---- */
@@ -298,15 +286,11 @@ void nginx_remove_absent_groups(json_t *spec)
 
 void ingress_trim_local(json_t *spec)
 {
-    static const char *const only_with_endpoints[] = {
-        "to",           "rewrite", "mirrors", "fallback",           "interceptErrors",
-        "errorBackend", "sticky",  "retries", "dropUnusualHeaders", "cache"};
     if (!ingress_is_local(spec)) {
         return;
     }
-    for (size_t i = 0; i < ARRAY_LEN(only_with_endpoints); i++) {
-        (void)json_object_del(spec, only_with_endpoints[i]);
-    }
+    kube_remove(spec, "to rewrite mirrors fallback interceptErrors errorBackend sticky retries "
+                      "dropUnusualHeaders upgrades cache");
     (void)json_object_del(value_at(spec, "headers"), "request");
     if (json_array_size(value_at(spec, "headers.response")) == 0) {
         (void)json_object_del(spec, "headers");

@@ -46,10 +46,6 @@ static const char dispensable[] =
     "absolute_redirect port_in_redirect server_name_in_redirect proxy_next_upstream* "
     "grpc_next_upstream* proxy_intercept_errors expires";
 
-/* Values with these variables describe only how nginx handled the request. */
-static const char diagnostic[] = "*$msec* *${msec}* $request_time $time_* $hostname $server_addr "
-                                 "$server_protocol $nginx_version";
-
 /* Each location of the template overrides these, so they have no effect in a server. */
 static const char overridden[] = "proxy_*_timeout client_max_body_size";
 
@@ -178,13 +174,14 @@ const char *nginx_search_pattern(struct kube *kube, const char *text, bool ignor
 
 /* ---- headers ---- */
 
-/* An endpoint may decide on access by a request header, so that needs its value. */
+/* An endpoint may decide on access by a request header, unless that only has a time. */
 static bool add_edit(struct source *source, json_t *policy, struct nginx_edit edit)
 {
     if (nginx_add_edit(source, policy, edit)) {
         return true;
     }
-    if (edit.in_request && !kube_is_listed(diagnostic, edit.value, "")) {
+    if (edit.in_request &&
+        !kube_is_listed("*$msec* *${msec}* $request_time $time_*", edit.value, "")) {
         return false;
     }
     kube_report(source, KUBE_CHANGED, NULL,
@@ -194,20 +191,14 @@ static bool add_edit(struct source *source, json_t *policy, struct nginx_edit ed
 }
 
 /* Records the Cache-Control of `expires`. */
-static bool read_expires(const struct nginx_directive *line, json_t *policy)
+static bool read_expires(const char *text, json_t *policy)
 {
-    const char *text = nginx_word(line, 1);
     long long ms = ngx_milliseconds(text_is(text, "max") ? "10y" : text + (*text == '+'));
-    if (text_is(text, "epoch") || *text == '-') {
-        kube_set_text(policy, "expires", "no-cache");
-    } else if (ms >= 0) {
-        kube_set(policy, "expires", json_sprintf("max-age=%lld", ms / 1000));
-    } else if (text_is(text, "off")) {
-        kube_set(policy, "expires", json_string(""));
-    } else {
-        return false;
-    }
-    return true;
+    bool is_past = text_is(text, "epoch") || *text == '-';
+    kube_set(policy, "expires", ms >= 0 ? json_sprintf("max-age=%lld", ms / 1000) : NULL);
+    kube_set(policy, "expires",
+             is_past || text_is(text, "off") ? json_string(is_past ? "no-cache" : "") : NULL);
+    return ms >= 0 || is_past || text_is(text, "off");
 }
 
 /* more_set_headers and its relatives take any number of "Name: value" or "Name". */
@@ -261,7 +252,7 @@ static bool read_header(struct source *source, const struct nginx_directive *lin
         return (count == 3 || edit.always) && add_edit(source, policy, edit);
     }
     if (text_is(directive, "expires")) {
-        return count == 2 && read_expires(line, policy);
+        return count == 2 && read_expires(edit.name, policy);
     }
     return among(directive, "proxy_hide_header grpc_hide_header") && count == 2 &&
            nginx_add_edit(source, policy, edit);
@@ -323,11 +314,8 @@ static bool filter_block(const struct reader *reader, struct nginx_directive *bl
 /* A rule whose conditions are invalid would match nothing, and so leave its requests open. */
 static bool has_valid_conditions(struct source *source, const json_t *rule)
 {
-    static const char *const fields[] = {"path", "pathType", "pathForm", "match"};
     json_t *trial = kube_keep(source->kube, json_pack("{ss s{}}", "host", "*", "respond"));
-    for (size_t i = 0; i < ARRAY_LEN(fields); i++) {
-        kube_set(trial, fields[i], json_deep_copy(value_at(rule, fields[i])));
-    }
+    kube_copy(trial, rule, "path pathType pathForm match");
     return kube_validate(source,
                          kube_document(source->kube, "Route", source->namespace_, "rule", trial));
 }
@@ -356,7 +344,8 @@ static json_t *walk_rule(const struct reader *reader, struct nginx_directive *li
     }
     bool has_effect = ingress_is_local(rule) || value_at(rule, "rewrite") != NULL;
     bool only_edits = reader->in_location && line->has_block && value_at(rule, "target") == NULL &&
-                      value_at(rule, "match") != NULL;
+                      value_at(rule, "match") != NULL &&
+                      kube_find_entry(value_at(rule, "edits"), "list", "request") == NULL;
     kube_set(rule, "onlyEdits", !has_effect && only_edits ? json_true() : NULL);
     return (has_effect || only_edits) && has_valid_conditions(source, rule) ? rule : NULL;
 }
@@ -413,26 +402,15 @@ static bool read_rule(const struct reader *reader, struct nginx_directive *line)
 
 void nginx_apply_rule(const struct source *source, const json_t *rule, json_t *spec)
 {
-    static const char *const fields[] = {"path",  "pathType", "pathForm",
-                                         "match", "redirect", "respond"};
-    /* nginx runs return and rewrite before its access checks and limits. */
-    static const char *const later[] = {"allowFrom", "denyFrom", "rateLimit", "rateLimits"};
-    (void)json_object_del(spec, "redirect");
-    (void)json_object_del(spec, "respond");
-    for (size_t i = 0; i < ARRAY_LEN(fields); i++) {
-        kube_set(spec, fields[i], json_deep_copy(value_at(rule, fields[i])));
-    }
+    kube_remove(spec, "redirect respond");
+    kube_copy(spec, rule, "path pathType pathForm match redirect respond");
     if (value_at(rule, "rewrite") != NULL) {
         json_t *rewrite = kube_child(spec, "rewrite");
-        (void)json_object_del(rewrite, "replacePath");
-        (void)json_object_del(rewrite, "query");
-        (void)json_object_del(rewrite, "mergeSlashes");
+        kube_remove(rewrite, "replacePath query mergeSlashes");
         (void)json_object_update_new(rewrite, json_deep_copy(value_at(rule, "rewrite")));
-    } else {
+    } else { /* nginx runs return and rewrite before its access checks and limits */
         ingress_remove_auth(spec);
-        for (size_t i = 0; i < ARRAY_LEN(later); i++) {
-            (void)json_object_del(spec, later[i]);
-        }
+        kube_remove(spec, "allowFrom denyFrom rateLimit rateLimits");
         nginx_apply_rule_edits(source, rule, spec);
         ingress_trim_local(spec);
     }
