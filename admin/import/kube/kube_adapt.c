@@ -15,19 +15,10 @@
 enum { ITEMS_TRIED_MAX = 128 }; /* twice the longest list that a Route accepts */
 
 /* A Route works without these fields, or without some of their items. */
-static const char *const optional_fields[] = {"forwarded",
-                                              "mirrors",
-                                              "sticky.cookie",
-                                              "sticky.path",
-                                              "sticky.sameSite",
-                                              "sticky.secure",
-                                              "rewrite.location",
-                                              "rewrite.cookiePath",
-                                              "rewrite.cookieDomain",
-                                              "cors.exposeHeaders",
-                                              "cors.allowMethods",
-                                              "cors.allowHeaders",
-                                              "cors.allowOrigins"};
+static const char optional_fields[] =
+    "forwarded mirrors sticky.cookie sticky.path sticky.sameSite sticky.secure rewrite.location "
+    "rewrite.cookiePath rewrite.cookieDomain cors.exposeHeaders cors.allowMethods "
+    "cors.allowHeaders cors.allowOrigins";
 
 json_t *kube_networks(const char *text, bool skips_invalid)
 {
@@ -98,8 +89,7 @@ static bool is_editable(const char *name, bool in_request)
     return editable || strcasecmp(name, in_request ? "Cookie" : "Set-Cookie") == 0;
 }
 
-/* Skein's CORS writes all Access-Control headers. An edit of the origin may narrow who is allowed.
- */
+/* Skein's CORS writes all Access-Control headers. An edit may narrow the allowed origins. */
 static void adapt_cors_edit(struct source *source, const json_t *edit, json_t *spec)
 {
     const char *value = text_at(edit, "value");
@@ -121,39 +111,36 @@ static bool adapt_edit(struct source *source, json_t *edit, bool in_request, jso
 {
     const char *name = text_at(edit, "name");
     const char *value = kube_trim(source->kube, text_at(edit, "value"));
-    bool is_certain = value_at(edit, "when") == NULL;
+    bool is_hsts = !in_request && strcasecmp(name, "Strict-Transport-Security") == 0;
     if (!in_request && value_at(spec, "cors") != NULL &&
         kube_is_listed("Access-Control-*", name, "")) {
         adapt_cors_edit(source, edit, spec);
     } else if (is_editable(name, in_request)) {
         kube_set(edit, "value", value_at(edit, "value") != NULL ? json_string(value) : NULL);
         return true;
-    } else if (in_request && is_certain && strcasecmp(name, "Host") == 0 && *value != '\0') {
+    } else if (in_request && strcasecmp(name, "Host") == 0 && *value != '\0') {
         kube_set_text(owner, "rewrite.host", value);
     } else if (in_request && strcasecmp(name, "Upgrade") == 0 && *value == '\0') {
         kube_set(spec, "upgrades", json_false());
-    } else if (!in_request && strcasecmp(name, "Strict-Transport-Security") == 0 &&
-               text_at_is(spec, "tls.termination", "Edge")) {
-        (void)json_object_del(spec, "hsts");
+    } else if (is_hsts && *value != '\0' && text_at_is(spec, "tls.termination", "Edge")) {
         kube_set(spec, "hsts", kube_parse_hsts(value));
+    } else if (is_hsts && value_at(spec, "hsts") != NULL) { /* it replaces the endpoint's header */
+        kube_remove(spec, value_at(edit, "always") != NULL ? "hsts" : "");
     } else {
         kube_report(source, KUBE_NOTE, NULL, "the edit of the header %s is left out: %s", name,
-                    strcasecmp(name, "Strict-Transport-Security") == 0
-                        ? "Skein sends it only on routes with TLS, or by Settings.hsts"
-                        : "the name is invalid, or Skein controls that header");
+                    is_hsts ? "Skein can only set it, on routes with TLS or by Settings.hsts"
+                            : "the name is invalid, or Skein controls that header");
     }
     return false;
 }
 
 static void adapt_headers(struct source *source, json_t *owner, json_t *spec)
 {
-    const char *direction;
-    json_t *edits;
-    json_object_foreach(value_at(owner, "headers"), direction, edits)
+    KUBE_EACH_MEMBER(direction, edits, value_at(owner, "headers"))
     {
-        bool in_request = text_is(direction, "request");
         for (size_t i = 0; i < json_array_size(edits); i++) {
-            if (!adapt_edit(source, json_array_get(edits, i), in_request, owner, spec)) {
+            if (!adapt_edit(source, json_array_get(edits, i), text_is(direction, "request"), owner,
+                            spec)) {
                 (void)json_array_remove(edits, i--);
             }
         }
@@ -229,9 +216,11 @@ json_t *kube_adapt_route(struct source *source, const json_t *original)
     ingress_trim_local(spec);
     escape_dollars(value_at(spec, value_at(spec, "redirect") != NULL ? "redirect" : "rewrite"),
                    source, spec);
-    for (size_t i = 0; i < ARRAY_LEN(optional_fields); i++) {
-        adapt_optional_field(source, optional_fields[i], spec);
+    json_t *fields = kube_split(optional_fields, " ");
+    for (size_t i = 0; i < json_array_size(fields); i++) {
+        adapt_optional_field(source, text_of(json_array_get(fields, i)), spec);
     }
+    json_decref(fields);
     if (json_object_size(value_at(spec, "rewrite")) == 0) {
         (void)json_object_del(spec, "rewrite");
     }

@@ -7,6 +7,11 @@
 
 #include <ctype.h>
 
+const char *kube_annotation_text(const struct source *source, const char *name)
+{
+    return text_of(json_object_get(value_at(source->object, "metadata.annotations"), name));
+}
+
 json_t *kube_annotation(struct source *source, const char *name)
 {
     if (kube_is_foreign(source) && strncmp(name, NGINX, strlen(NGINX)) == 0) {
@@ -153,6 +158,12 @@ static json_t *convert(struct source *source, const struct annotation_rule *rule
     return json_string(text);
 }
 
+void kube_map_annotation(struct source *source, const char *name, enum annotation_type type,
+                         json_t *out, const char *path)
+{
+    kube_map_annotations(source, (struct annotation_rule[]){{name, type, path}, {0}}, out);
+}
+
 void kube_map_annotations(struct source *source, const struct annotation_rule *rules, json_t *out)
 {
     for (; rules->name != NULL; rules++) {
@@ -171,9 +182,7 @@ void kube_map_annotations(struct source *source, const struct annotation_rule *r
 void kube_skip_annotations(struct source *source, const char *patterns, const char *why)
 {
     json_t *unread = kube_keep(source->kube, json_copy(source->unread));
-    const char *name;
-    json_t *value;
-    json_object_foreach(unread, name, value)
+    KUBE_EACH_MEMBER(name, value, unread)
     {
         const char *key = after(name, NGINX);
         if (key != NULL && draft_is_listed(key, patterns) &&
@@ -206,9 +215,7 @@ void kube_report_unread(struct source *source)
 {
     (void)kube_annotation(source, "kubectl.kubernetes.io/last-applied-configuration");
     (void)kube_annotation(source, "openshift.io/host.generated");
-    const char *name;
-    json_t *value;
-    json_object_foreach(source->unread, name, value)
+    KUBE_EACH_MEMBER(name, value, source->unread)
     {
         const char *reason =
             source->kube->live ? NULL : kube_why_harmless(source, name, text_of(value));
@@ -230,9 +237,7 @@ void kube_report_unread(struct source *source)
 void kube_check_service(struct source *source, const json_t *service)
 {
     json_t *annotations = source->kube->live ? NULL : value_at(service, "metadata.annotations");
-    const char *name;
-    json_t *value;
-    json_object_foreach(annotations, name, value)
+    KUBE_EACH_MEMBER(name, value, annotations)
     {
         /* These two controllers read no annotation of a Service. */
         bool is_unread = (source->controller == CONTROLLER_NGINX && source->is_controller_known) ||

@@ -150,9 +150,7 @@ static json_t *report_dropped(struct kube *kube, const char *id, const json_t *h
 static bool drop_invalid_tenants(struct kube *kube, const json_t *host, json_t *dropped)
 {
     size_t before = json_object_size(dropped);
-    const char *namespace_;
-    json_t *tenant;
-    json_object_foreach(value_at(host, "tenants"), namespace_, tenant)
+    KUBE_EACH_MEMBER(namespace_, tenant, value_at(host, "tenants"))
     {
         const json_t *sources = value_at(tenant, "sources");
         size_t own_wildcards = *text_at(host, "name") == '*' ? json_array_size(sources) : 0;

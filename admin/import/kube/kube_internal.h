@@ -88,6 +88,13 @@ struct service_ref {
 #define KUBE_EACH(item, array)                                                                     \
     for (size_t item##_at = 0; ((item) = json_array_get(array, item##_at)) != NULL; item##_at++)
 
+/* Declares the key and the value. The body must not use break, nor add or remove members. */
+#define KUBE_EACH_MEMBER(key, value, object)                                                       \
+    for (const char *key = json_object_iter_key(json_object_iter(object)); key != NULL;            \
+         key = json_object_iter_key(json_object_iter_next(object, json_object_key_to_iter(key))))  \
+        for (json_t *value = json_object_iter_value(json_object_key_to_iter(key)); value != NULL;  \
+             value = NULL)
+
 #define text_is same
 
 static inline const char *text_or(const char *text, const char *fallback)
@@ -99,6 +106,7 @@ static inline const char *text_or(const char *text, const char *fallback)
 
 json_t *kube_keep(struct kube *kube, json_t *value);
 const char *kube_printf(struct kube *kube, const char *fmt, ...) PRINTF_LIKE(2, 3);
+#define kube_prefix(kube, text, len) kube_printf(kube, "%.*s", (int)(len), text)
 const char *kube_lower(struct kube *kube, const char *text);
 #define kube_child draft_object /* an object, created if absent */
 /* These two take the reference to value, and create the objects along the path. */
@@ -203,9 +211,13 @@ struct annotation_rule {
     const char *path;
 };
 
-/* These three mark the annotations as read. */
+const char *kube_annotation_text(const struct source *source,
+                                 const char *name); /* its own, or "" */
+/* These mark the annotations as read. */
 json_t *kube_annotation(struct source *source, const char *name);
 bool kube_flag(struct source *source, const char *name, bool fallback);
+void kube_map_annotation(struct source *source, const char *name, enum annotation_type type,
+                         json_t *out, const char *path);
 void kube_map_annotations(struct source *source, const struct annotation_rule *rules, json_t *out);
 /* Marks those of ingress-nginx that the patterns match as read. A note ends with `why`, if given.
  */

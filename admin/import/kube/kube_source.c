@@ -58,9 +58,7 @@ struct source *kube_sources(struct kube *kube, const char *key, size_t *ret_coun
     json_t *facts = graph_facts(kube->graph, key);
     struct source *sources = mem_array(json_object_size(facts) + 1, sizeof(*sources));
     size_t count = 0;
-    const char *id;
-    json_t *fact;
-    json_object_foreach(facts, id, fact)
+    KUBE_EACH_MEMBER(id, fact, facts)
     {
         if (strchr(id, '/') != NULL) {
             sources[count] = kube_source(kube, id);
@@ -109,9 +107,7 @@ static bool selects(const char *text, json_t *labels)
     }
     Skein__Pair **pairs = mem_array(json_object_size(labels) + 1, sizeof(Skein__Pair *));
     size_t count = 0;
-    const char *key;
-    json_t *value;
-    json_object_foreach(labels, key, value)
+    KUBE_EACH_MEMBER(key, value, labels)
     {
         pairs[count] = mem_new(sizeof(Skein__Pair));
         pairs[count]->key = mem_strdup(key);

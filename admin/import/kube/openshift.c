@@ -8,6 +8,7 @@
 
 #define ROUTER  "router.openshift.io/"
 #define HAPROXY "haproxy." ROUTER
+#define LIMIT   HAPROXY "rate-limit-connections"
 #define TARGET  "{kind: x, name: x, weight: x}"
 #define ACTIONS "[{name: x, action: {type: x, set: {value: x}}}]"
 
@@ -22,27 +23,6 @@ static const struct annotation_rule route_rules[] = {
     {HAPROXY "timeout-tunnel", AS_MILLISECONDS, "timeouts.tunnel"},
     {HAPROXY "ip_whitelist", AS_ADDRESSES, "allowFrom"},
     {HAPROXY "ip_allowlist", AS_ADDRESSES, "allowFrom"},
-    {0},
-};
-static const struct annotation_rule http_rules[] = {
-    {HAPROXY "timeout", AS_MILLISECONDS, "timeouts.server"},
-    {HAPROXY "set-forwarded-headers", AS_TEXT, "forwarded"},
-    {0},
-};
-static const struct annotation_rule passthrough_rules[] = {
-    {HAPROXY "timeout", AS_MILLISECONDS, "timeouts.tunnel"},
-    {0},
-};
-static const struct annotation_rule cookie_rules[] = {
-    {ROUTER "cookie_name", AS_TEXT, "sticky.cookie"},
-    {0},
-};
-static const struct annotation_rule connection_limit_rules[] = {
-    {HAPROXY "rate-limit-connections.concurrent-tcp", AS_LIMIT, "rateLimit.connections"},
-    {0},
-};
-static const struct annotation_rule request_limit_rules[] = {
-    {HAPROXY "rate-limit-connections.rate-http", AS_LIMIT, "rateLimit.requests"},
     {0},
 };
 static const struct annotation_rule backend_rules[] = {
@@ -172,13 +152,17 @@ static void add_cookie(struct source *source, json_t *spec)
         kube_set_text(spec, "sticky.sameSite",
                       kube_is_listed("Lax Strict", value, "") ? value : "None");
     }
-    kube_map_annotations(source, cookie_rules, spec);
+    kube_map_annotation(source, ROUTER "cookie_name", AS_TEXT, spec, "sticky.cookie");
 }
 
 static void add_policies(struct source *source, json_t *spec)
 {
     bool http = !has_termination(source, "Passthrough");
-    kube_map_annotations(source, http ? http_rules : passthrough_rules, spec);
+    kube_map_annotation(source, HAPROXY "timeout", AS_MILLISECONDS, spec,
+                        http ? "timeouts.server" : "timeouts.tunnel");
+    if (http) {
+        kube_map_annotation(source, HAPROXY "set-forwarded-headers", AS_TEXT, spec, "forwarded");
+    }
     kube_map_annotations(source, route_rules, spec);
     const json_t *target = http ? kube_annotation(source, HAPROXY "rewrite-target") : NULL;
     if (*text_of(target) == '/') {
@@ -190,14 +174,15 @@ static void add_policies(struct source *source, json_t *spec)
     if (!kube_flag(source, HAPROXY "disable_cookies", false) && http) {
         add_cookie(source, spec);
     }
-    if (kube_flag(source, HAPROXY "rate-limit-connections", false)) {
-        kube_map_annotations(source, connection_limit_rules, spec);
+    if (kube_flag(source, LIMIT, false)) {
+        kube_map_annotation(source, LIMIT ".concurrent-tcp", AS_LIMIT, spec,
+                            "rateLimit.connections");
         if (http) {
-            kube_map_annotations(source, request_limit_rules, spec);
+            kube_map_annotation(source, LIMIT ".rate-http", AS_LIMIT, spec, "rateLimit.requests");
         }
     } else if (!source->kube->live) { /* the router reads no limit without that flag */
-        (void)kube_annotation(source, HAPROXY "rate-limit-connections.concurrent-tcp");
-        (void)kube_annotation(source, HAPROXY "rate-limit-connections.rate-tcp");
+        (void)kube_annotation(source, LIMIT ".concurrent-tcp");
+        (void)kube_annotation(source, LIMIT ".rate-tcp");
     }
     if (value_at(spec, "rateLimit.requests") != NULL) {
         kube_set_text(spec, "rateLimit.window", "10s");

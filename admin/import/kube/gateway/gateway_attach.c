@@ -256,9 +256,7 @@ static void check_references(struct source *source, const json_t *part, json_t *
 /* The API keeps such a route Accepted, so only an Event can show that it gets no requests. */
 static void report_isolated_hosts(struct source *source)
 {
-    const char *host;
-    json_t *entry;
-    json_object_foreach(value_at(source->policy, "isolated"), host, entry)
+    KUBE_EACH_MEMBER(host, entry, value_at(source->policy, "isolated"))
     {
         if (source->kube->live &&
             json_object_get(value_at(source->policy, "joined"), host) == NULL) {

@@ -320,9 +320,7 @@ void gateway_finish(struct kube *kube, json_t *host)
 {
     json_t *reserved =
         graph_any_fact(kube->graph, kube_printf(kube, "reserved %s", text_at(host, "key")));
-    const char *table;
-    json_t *entry;
-    json_object_foreach(reserved, table, entry)
+    KUBE_EACH_MEMBER(table, entry, reserved)
     {
         if (value_at(value_at(host, "claims"), table) == NULL) {
             struct source gateway = kube_source(kube, text_at(entry, "gateway"));

@@ -156,9 +156,7 @@ void gateway_listener_task(struct kube *kube, const char *key)
 {
     const json_t *request = graph_any_fact(kube->graph, key);
     json_t *spec = value_at(request, "spec");
-    const char *secret;
-    json_t *id;
-    json_object_foreach(value_at(request, "certificates"), secret, id)
+    KUBE_EACH_MEMBER(secret, id, value_at(request, "certificates"))
     {
         struct source owner = kube_source(kube, text_of(id));
         const char *name = kube_certificate(&owner, owner.namespace_, secret);

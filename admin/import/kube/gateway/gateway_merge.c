@@ -103,9 +103,7 @@ static void add_listener(const struct merge *merge, struct kube *kube, json_t *l
 
 static void mark_overlaps(const struct merge *merge, struct kube *kube)
 {
-    const char *key;
-    json_t *listener;
-    json_object_foreach(merge->hostnames, key, listener)
+    KUBE_EACH_MEMBER(key, listener, merge->hostnames)
     {
         const char *host = text_at(listener, "host");
         while ((host = gateway_wider_host(kube, host)) != NULL) {
@@ -224,9 +222,7 @@ void gateway_record_protocol(json_t *request, const json_t *listener)
 /* Gateways without addresses share a Listener, and none may make it stricter for another. */
 bool gateway_has_strict_sni(const json_t *request)
 {
-    const char *id;
-    json_t *gateway;
-    json_object_foreach(value_at(request, "gateways"), id, gateway)
+    KUBE_EACH_MEMBER(id, gateway, value_at(request, "gateways"))
     {
         if (value_at(gateway, "hasTls") == NULL) {
             return false;

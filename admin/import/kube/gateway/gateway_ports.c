@@ -99,9 +99,7 @@ static bool displaces_udp(const struct ports *ports, const struct source *owner,
     if (!text_is(socket->transport, "Https") || is_node_port(socket)) {
         return false;
     }
-    const char *namespace_;
-    json_t *use;
-    json_object_foreach(json_object_get(ports->udp, socket->port), namespace_, use)
+    KUBE_EACH_MEMBER(namespace_, use, json_object_get(ports->udp, socket->port))
     {
         if (!text_is(namespace_, owner->namespace_) &&
             (socket->addresses == NULL || value_at(use, "shared") != NULL)) {

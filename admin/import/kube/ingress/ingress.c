@@ -326,8 +326,7 @@ static void add_path(struct source *source, json_t *host, const json_t *path, js
 static json_t *redirect_status(const struct source *source)
 {
     const char *code = nginx_setting(source, "http-redirect-code");
-    bool valid = text_is(code, "301") || text_is(code, "302") || text_is(code, "307");
-    return valid ? json_string(code) : NULL;
+    return among(code, "301 302 307") ? json_string(code) : NULL;
 }
 
 /* ingress_add_tls with the settings of the ConfigMap. */

@@ -20,23 +20,16 @@ static const struct annotation_rule check_rules[] = {
     {0},
 };
 
-static const char *own_text(const struct source *source, const char *name)
-{
-    return text_of(json_object_get(value_at(source->object, "metadata.annotations"), name));
-}
-
 static const char *group_key(const struct source *source)
 {
-    const char *name = own_text(source, ALB "group.name");
+    const char *name = kube_annotation_text(source, ALB "group.name");
     return kube_printf(source->kube, "alb group %s", text_or(name, source->id));
 }
 
 void ingress_join_alb_group(struct source *source)
 {
     json_t *annotations = value_at(source->object, "metadata.annotations");
-    const char *name;
-    json_t *value;
-    json_object_foreach(annotations, name, value)
+    KUBE_EACH_MEMBER(name, value, annotations)
     {
         if (source->controller == CONTROLLER_ALB && strncmp(name, ALB, strlen(ALB)) == 0 &&
             kube_is_listed("scheme ssl-redirect load-balancer-attributes inbound-cidrs waf* "
@@ -54,11 +47,9 @@ static void inherit_from_group(struct source *source)
     json_t *facts = graph_facts(source->kube->graph, group_key(source));
     source->inherited = kube_keep(source->kube, json_object());
     for (void *at = json_object_iter(facts); at != NULL; at = json_object_iter_next(facts, at)) {
-        const char *name;
-        json_t *value;
-        json_object_foreach(json_object_iter_value(at), name, value)
+        KUBE_EACH_MEMBER(name, value, json_object_iter_value(at))
         {
-            if (*own_text(source, name) == '\0') {
+            if (*kube_annotation_text(source, name) == '\0') {
                 (void)json_object_set(source->inherited, name, value);
                 (void)json_object_set(source->unread, name, value);
             }
@@ -75,8 +66,8 @@ int ingress_compare_alb(const void *left, const void *right)
 {
     const struct source *a = left;
     const struct source *b = right;
-    long a_order = strtol(own_text(a, ALB "group.order"), NULL, 10);
-    long b_order = strtol(own_text(b, ALB "group.order"), NULL, 10);
+    long a_order = strtol(kube_annotation_text(a, ALB "group.order"), NULL, 10);
+    long b_order = strtol(kube_annotation_text(b, ALB "group.order"), NULL, 10);
     return a_order == b_order ? strcmp(a->id, b->id) : a_order < b_order ? -1 : 1;
 }
 
@@ -137,7 +128,7 @@ static void read_ports(struct source *source)
                     "%s: only HTTP on port 80 and HTTPS on port 443 can be translated",
                     valid ? "ssl-redirect" : "listen-ports");
     }
-    https |= value == NULL && *own_text(source, ALB "ssl-redirect") != '\0';
+    https |= value == NULL && *kube_annotation_text(source, ALB "ssl-redirect") != '\0';
     kube_set(source->policy, "noHttp", json_boolean(!http));
     kube_set(source->policy, "noHttps", json_boolean(!https));
     kube_set_text(source->policy, "redirects", redirect != NULL ? "always" : "");
@@ -278,9 +269,7 @@ static void read_actions(struct source *source)
             kube_set_text(source->policy, "redirectStatus", code + strlen("HTTP_"));
         }
     }
-    const char *name;
-    json_t *value;
-    json_object_foreach(value_at(source->object, "metadata.annotations"), name, value)
+    KUBE_EACH_MEMBER(name, value, value_at(source->object, "metadata.annotations"))
     {
         if (kube_is_listed(ALB "actions.*", name, "")) {
             (void)kube_annotation(source, name); /* it takes effect only through a path */

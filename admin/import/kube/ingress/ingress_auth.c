@@ -27,11 +27,6 @@ struct annotation_url {
     const char *rest; /* the path and query, possibly with variables */
 };
 
-static const char *prefix_of(struct kube *kube, const char *text, size_t len)
-{
-    return kube_printf(kube, "%.*s", (int)len, text);
-}
-
 static bool parse_url(struct kube *kube, const json_t *value, struct annotation_url *ret_url)
 {
     const char *text = text_of(value);
@@ -41,11 +36,11 @@ static bool parse_url(struct kube *kube, const json_t *value, struct annotation_
     }
     text += strlen(url.tls ? "https://" : "http://");
     size_t len = 1 + strcspn(text + 1, "/?$");
-    url.authority = prefix_of(kube, text, len);
+    url.authority = kube_prefix(kube, text, len);
     url.rest = text + len;
     url.is_own_host = text_is(url.authority, "$host") || text_is(url.authority, "$http_host");
     len = strcspn(url.authority, ":");
-    url.name = prefix_of(kube, text, len);
+    url.name = kube_prefix(kube, text, len);
     url.port = url.authority[len] == ':' ? url.authority + len + 1 : url.tls ? "443" : "80";
     *ret_url = url;
     return url.is_own_host || strpbrk(url.authority, "$@[") == NULL;
@@ -108,21 +103,16 @@ static const char *url_backend(struct source *source, const json_t *host, const 
 /* Returns whether an Ingress passes requests to its Services unchanged. */
 static bool is_plain_ingress(const struct source *source)
 {
-    static const char *const names[] = {NGINX "auth-url",
-                                        NGINX "auth-type",
-                                        NGINX "canary",
-                                        NGINX "rewrite-target",
-                                        NGINX "whitelist-source-range",
-                                        NGINX "allowlist-source-range"};
-    for (size_t i = 0; i < ARRAY_LEN(names); i++) {
-        if (json_object_get(value_at(source->object, "metadata.annotations"), names[i]) != NULL) {
+    KUBE_EACH_MEMBER(name, value, value_at(source->object, "metadata.annotations"))
+    {
+        if (among(text_or(after(name, NGINX), "-"),
+                  "auth-url auth-type canary rewrite-target "
+                  "whitelist-source-range allowlist-source-range")) {
             return false;
         }
     }
-    const json_t *protocol =
-        json_object_get(value_at(source->object, "metadata.annotations"), NGINX "backend-protocol");
-    return text_is(source->kind, "Ingress") &&
-           strcasecmp(text_or(text_of(protocol), "HTTP"), "HTTP") == 0;
+    const char *protocol = kube_annotation_text(source, NGINX "backend-protocol");
+    return text_is(source->kind, "Ingress") && strcasecmp(text_or(protocol, "HTTP"), "HTTP") == 0;
 }
 
 struct path_owner {
@@ -200,6 +190,7 @@ static json_t *users_of_map(struct kube *kube, const json_t *secret)
 
 json_t *ingress_password_hashes(struct kube *kube, const json_t *secret)
 {
+    static const char *const patterns[] = {"$*$*", "{*}?*"};
     json_t *hashes = kube_keep(kube, json_object());
     const char *name;
     json_t *value;
@@ -209,7 +200,10 @@ json_t *ingress_password_hashes(struct kube *kube, const json_t *secret)
                                ? kube_secret_value(kube, secret, name)
                                : "";
         bool is_hash = strspn(text, CRYPT_DIGITS) == DES_HASH_LEN && strlen(text) == DES_HASH_LEN;
-        if (is_hash || (draft_is_listed(text, "$*$* {*}?*") && strchr(text, '"') == NULL)) {
+        for (size_t i = 0; i < ARRAY_LEN(patterns); i++) {
+            is_hash = is_hash || (fnmatch(patterns[i], text, 0) == 0 && strchr(text, '"') == NULL);
+        }
+        if (is_hash) {
             (void)json_object_set(hashes, name, value);
         }
     }
@@ -255,7 +249,7 @@ static const char *own_path(struct kube *kube, const json_t *host, const char *u
     }
     authority += strlen("://");
     size_t len = strcspn(authority, "/");
-    const char *name = prefix_of(kube, authority, len);
+    const char *name = kube_prefix(kube, authority, len);
     bool is_own = text_is(name, "$host") || text_is(name, "$http_host") ||
                   strcasecmp(name, text_at(host, "name")) == 0;
     return is_own ? text_or(authority + len, "/") : NULL;
@@ -267,7 +261,7 @@ static void add_sign_in(struct source *source, const json_t *host, const json_t 
     struct kube *kube = source->kube;
     const char *parameter =
         text_or(text_of(kube_annotation(source, NGINX "auth-signin-redirect-param")), "rd");
-    const char *base = prefix_of(kube, text_of(value), strcspn(text_of(value), "?"));
+    const char *base = kube_prefix(kube, text_of(value), strcspn(text_of(value), "?"));
     const char *query = "";
     /* The node returns the user to a path if signIn is one, and to the whole URL otherwise. */
     bool returns_to_path = strchr(base, '$') != NULL;
@@ -277,7 +271,7 @@ static void add_sign_in(struct source *source, const json_t *host, const json_t 
     {
         const char *text = text_of(item);
         if (fnmatch("*=*$*request_uri*", text, 0) == 0) {
-            parameter = prefix_of(kube, text, strcspn(text, "="));
+            parameter = kube_prefix(kube, text, strcspn(text, "="));
             returns_to_path = strchr(text, '=')[1] == '$' && strstr(text, "host") == NULL;
         } else if (strlen(query) < SIGN_IN_MAX) {
             query = kube_printf(kube, "%s%c%s", query, *query != '\0' ? '&' : '?', text);

@@ -52,9 +52,7 @@ static void add_config_map(struct source *source, json_t *forward)
     const json_t *at = ingress_subrequest_annotation(source, NGINX "auth-proxy-set-headers");
     json_t *data =
         at != NULL ? nginx_header_map(source, "auth-proxy-set-headers", at, KUBE_BLOCK) : NULL;
-    const char *name;
-    json_t *value;
-    json_object_foreach(data, name, value)
+    KUBE_EACH_MEMBER(name, value, data)
     {
         if (!set_header(source, forward, name, text_of(value))) {
             kube_report(source, KUBE_BLOCK, at,

@@ -263,9 +263,7 @@ static json_t *inherited_annotations(struct source *ingress, json_t *defaults)
 {
     json_t *inherited = kube_keep(ingress->kube, json_object());
     bool global_auth = uses_global_auth(ingress, defaults);
-    const char *key;
-    json_t *value;
-    json_object_foreach(defaults, key, value)
+    KUBE_EACH_MEMBER(key, value, defaults)
     {
         bool is_auth = strncmp(key, GLOBAL, strlen(GLOBAL)) == 0;
         const char *name =

@@ -213,11 +213,8 @@ static void read_haproxy(struct source *source)
 
 static void read_contour(struct source *source)
 {
-    static const struct annotation_rule rules[] = {
-        {"projectcontour.io/response-timeout", AS_SECONDS, "route.timeouts.server"},
-        {0},
-    };
-    kube_map_annotations(source, rules, source->policy);
+    kube_map_annotation(source, "projectcontour.io/response-timeout", AS_SECONDS, source->policy,
+                        "route.timeouts.server");
 }
 
 void ingress_read_foreign(struct source *source)

@@ -223,9 +223,7 @@ bool nginx_is_header_map(const json_t *map)
 {
     json_t *data = value_at(map, "data");
     size_t bytes = 0;
-    const char *name;
-    json_t *value;
-    json_object_foreach(data, name, value)
+    KUBE_EACH_MEMBER(name, value, data)
     {
         const char *text = text_of(value);
         const char *line_end = text + strcspn(text, "\n");
@@ -272,9 +270,7 @@ void nginx_add_custom_headers(struct source *source)
         at != NULL ? nginx_header_map(source, "custom-headers", at, KUBE_BLOCK) : NULL;
     const char *allowed = nginx_setting(source, "global-allowed-response-headers");
     const json_t *names = kube_keep(source->kube, kube_split(allowed, ", \t\r\n"));
-    const char *name;
-    json_t *value;
-    json_object_foreach(headers, name, value)
+    KUBE_EACH_MEMBER(name, value, headers)
     {
         struct nginx_edit edit = {.name = name, .value = text_of(value), .always = true};
         edit.is_literal = strchr(edit.value, '$') != NULL;

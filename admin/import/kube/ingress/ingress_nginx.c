@@ -14,11 +14,6 @@ static const struct annotation_rule route_rules[] = {
     {NGINX "limit-connections", AS_LIMIT, "rateLimit.connections"},
     {0},
 };
-static const struct annotation_rule timeout_rules[] = {
-    {NGINX "proxy-read-timeout", AS_SECONDS, "read"},
-    {NGINX "proxy-send-timeout", AS_SECONDS, "send"},
-    {0},
-};
 static const struct annotation_rule rate_rules[] = {
     {NGINX "limit-rps", AS_LIMIT, "1s"},
     {NGINX "limit-rpm", AS_LIMIT, "1m"},
@@ -47,8 +42,9 @@ static const struct annotation_rule cookie_rules[] = {
 
 static void add_timeouts(struct source *source, json_t *route)
 {
-    json_t *given = json_object();
-    kube_map_annotations(source, timeout_rules, given);
+    json_t *given = kube_keep(source->kube, json_object());
+    kube_map_annotation(source, NGINX "proxy-read-timeout", AS_SECONDS, given, "read");
+    kube_map_annotation(source, NGINX "proxy-send-timeout", AS_SECONDS, given, "send");
     const char *read = text_or(text_at(given, "read"), text_at(route, "timeouts.server"));
     const char *send = text_or(text_at(given, "send"), read);
     const char *longer = kube_milliseconds(send) > kube_milliseconds(read) ? send : read;
@@ -58,7 +54,6 @@ static void add_timeouts(struct source *source, json_t *route)
     }
     kube_set_text(route, "timeouts.tunnel", longer);
     kube_set_text(route, "timeouts.server", longer);
-    json_decref(given);
 }
 
 /* nginx has one zone for each limit of an Ingress, whatever the host and path. */
@@ -174,11 +169,8 @@ static void add_cors(struct source *source, json_t *route)
 static void add_hash(struct source *source, const json_t *value, json_t *backend)
 {
     static const char *const keys[][2] = {
-        {"remote_addr", "ClientAddress"},
-        {"binary_remote_addr", "ClientAddress"},
-        {"realip_remote_addr", "ClientAddress"},
-        {"request_uri", "Path"},
-        {"uri", "Path"},
+        {"remote_addr binary_remote_addr realip_remote_addr", "ClientAddress"},
+        {"request_uri uri", "Path"},
         {"host", "Host"},
         {"http_?*", "Header"},
         {"cookie_?*", "Cookie"},
@@ -188,7 +180,7 @@ static void add_hash(struct source *source, const json_t *value, json_t *backend
     const char *rest = strchr(text_of(value), '$');
     const char *name = rest != NULL ? nginx_read_variable(source->kube, &rest) : "";
     for (size_t i = 0; i < ARRAY_LEN(keys); i++) {
-        if (rest != NULL && strchr(rest, '$') == NULL && fnmatch(keys[i][0], name, 0) == 0) {
+        if (rest != NULL && strchr(rest, '$') == NULL && draft_is_listed(name, keys[i][0])) {
             kube_set_text(backend, "balance", "Hash");
             kube_set_text(backend, "hash.on", keys[i][1]);
             if (strchr(keys[i][0], '*') != NULL) {

@@ -13,18 +13,13 @@
 
 enum { URL_BYTES_MAX = 8192 };
 
-static const char *text_before(struct kube *kube, const char *text, const char *end)
-{
-    return kube_printf(kube, "%.*s", (int)(end - text), text);
-}
-
 static bool cut_suffix(struct kube *kube, const char **text, const char *suffix)
 {
     size_t len = strlen(*text);
     if (len < strlen(suffix) || !text_is(*text + len - strlen(suffix), suffix)) {
         return false;
     }
-    *text = text_before(kube, *text, *text + len - strlen(suffix));
+    *text = kube_prefix(kube, *text, len - strlen(suffix));
     return true;
 }
 
@@ -43,7 +38,7 @@ static const char *decode_parameter(struct kube *kube, const char *text)
         }
         out[len++] = (char)byte;
     }
-    const char *result = plain ? text_before(kube, out, out + len) : NULL;
+    const char *result = plain ? kube_prefix(kube, out, len) : NULL;
     mem_free(out);
     return result;
 }
@@ -56,7 +51,8 @@ static bool add_query(const struct source *source, const char *query, json_t *ta
     KUBE_EACH(item, items)
     {
         const char *equals = strchrnul(text_of(item), '=');
-        const char *name = decode_parameter(kube, text_before(kube, text_of(item), equals));
+        const char *name =
+            decode_parameter(kube, kube_prefix(kube, text_of(item), equals - text_of(item)));
         const char *value = decode_parameter(kube, equals + (*equals == '='));
         if (value != NULL) {
             value = nginx_expand(source, NULL, value, AS_URL);
@@ -92,7 +88,7 @@ json_t *nginx_target(const struct source *source, const char *url)
         return target;
     }
     const char *query = strchrnul(url, '?');
-    const char *path = text_before(kube, url, query);
+    const char *path = kube_prefix(kube, url, query - url);
     if (!text_is(path, "$uri")) {
         path = nginx_expand(source, NULL, path, AS_PATH);
         if (path == NULL) {
@@ -217,7 +213,7 @@ static void read_location_rule(struct source *source)
     const char *host =
         strncmp(to, "$scheme://", strlen("$scheme://")) == 0 ? strstr(to, "//") + 2 : "";
     const char *path = strchr(host, '/');
-    if (path != NULL && nginx_is_own_host(text_before(source->kube, host, path))) {
+    if (path != NULL && nginx_is_own_host(kube_prefix(source->kube, host, path - host))) {
         to = path;
     }
     add_replacement(source, value, "location", from, to);

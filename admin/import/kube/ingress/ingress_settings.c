@@ -216,9 +216,7 @@ static void read_header_map(struct source *map, const char *key, bool in_request
 {
     const json_t *at = json_object_get(value_at(map->settings, "values"), key);
     json_t *headers = at != NULL ? nginx_header_map(map, key, at, KUBE_ERROR) : NULL;
-    const char *name;
-    json_t *value;
-    json_object_foreach(headers, name, value)
+    KUBE_EACH_MEMBER(name, value, headers)
     {
         struct nginx_edit edit = {
             .name = name, .value = text_of(value), .in_request = in_request, .always = !in_request};

@@ -37,7 +37,8 @@ static const char tuning[] =
     "log_subrequest etag if_modified_since max_ranges msie_* autoindex* index default_type "
     "fastcgi_*buffer* fastcgi_*_timeout uwsgi_*_timeout limit_rate* proxy_limit_rate resolver* "
     "ssl_session_* ssl_buffer_size ssl_stapling* ssl_prefer_server_ciphers opentelemetry* "
-    "opentracing* auth_basic=off auth_request=off modsecurity=off ignore_invalid_headers=on";
+    "proxy_*_timeout grpc_*_timeout opentracing* auth_basic=off auth_request=off modsecurity=off "
+    "ignore_invalid_headers=on";
 
 /* Skein lacks these. They change responses, but not who may send which request. */
 static const char dispensable[] =
@@ -45,9 +46,6 @@ static const char dispensable[] =
     "proxy_cookie_flags proxy_cookie_path proxy_cookie_domain proxy_redirect proxy_http_version "
     "absolute_redirect port_in_redirect server_name_in_redirect proxy_next_upstream* "
     "grpc_next_upstream* proxy_intercept_errors expires";
-
-/* Each location of the template overrides these, so they have no effect in a server. */
-static const char overridden[] = "proxy_*_timeout client_max_body_size";
 
 static bool is_tuning(const struct nginx_directive *line)
 {
@@ -85,8 +83,7 @@ struct surroundings {
 
 bool nginx_is_own_host(const char *text)
 {
-    return text_is(text, "$host") || text_is(text, "$http_host") ||
-           text_is(text, "$best_http_host") || text_is(text, "$server_name");
+    return among(text, "$host $http_host $best_http_host $server_name");
 }
 
 /* The variables that the template of ingress-nginx sets, or that depend on its server block. */
@@ -152,14 +149,14 @@ const char *nginx_read_variable(struct kube *kube, const char **cursor)
 const char *nginx_header_of(struct kube *kube, const char *variable)
 {
     const char *rest = after(variable, "http_");
-    char name[128];
-    if (rest == NULL || *rest == '\0' || strlen(rest) >= sizeof(name)) {
+    if (rest == NULL || *rest == '\0' || strlen(rest) >= 128) {
         return NULL;
     }
-    for (size_t i = 0; i <= strlen(rest); i++) {
-        name[i] = (char)(rest[i] == '_' ? '-' : rest[i]);
+    char *name = unconst(kube_printf(kube, "%s", rest));
+    for (char *at = name; (at = strchr(at, '_')) != NULL;) {
+        *at = '-';
     }
-    return kube_printf(kube, "%s", name);
+    return name;
 }
 
 const char *nginx_search_pattern(struct kube *kube, const char *text, bool ignore_case, bool lines)
@@ -216,8 +213,7 @@ static bool add_header_list(struct source *source, const struct nginx_directive 
                                   .always = !in_request};
         if (*text == '-' || strchr(edit.name, '*') != NULL) {
             kube_report(source, KUBE_CHANGED, NULL,
-                        "%s is left out from \"%s\" on: options and "
-                        "wildcards cannot be translated",
+                        "%s is left out from \"%s\" on: options and wildcards cannot be translated",
                         nginx_word(line, 0), text);
             return !in_request;
         }
@@ -454,12 +450,6 @@ static void report_real_ip_header(struct source *source, const char *name, const
                 name);
 }
 
-static bool has_address_rule(const json_t *policy)
-{
-    return value_at(policy, "route.allowFrom") != NULL ||
-           value_at(policy, "route.denyFrom") != NULL;
-}
-
 /* Skein has one timeout for reading and sending, so the longest value applies. */
 static bool read_limit(const struct reader *reader, const char *directive, const char *value)
 {
@@ -499,14 +489,13 @@ static bool read_directive(struct reader *reader, struct nginx_directive *line)
     if (ingress_take_cache_directive(source, name, snippet, line, policy)) {
         return true;
     }
-    bool is_overridden = !in_location && kube_is_listed(overridden, directive, "");
-    if (has_one_value && in_ingress && !is_overridden &&
-        read_limit(reader, directive, nginx_word(line, 1))) {
+    /* Each location of the template overrides these, so they have no effect in a server. */
+    if (has_one_value && !in_location &&
+        draft_is_listed(directive, "proxy_*_timeout client_max_body_size")) {
+        kube_report(source, KUBE_NOTE, snippet, "%s: %s is ignored", name, directive);
         return true;
     }
-    if (has_one_value &&
-        (is_overridden || kube_is_listed("proxy_*_timeout grpc_*_timeout", directive, ""))) {
-        kube_report(source, KUBE_NOTE, snippet, "%s: %s is ignored", name, directive);
+    if (has_one_value && in_ingress && read_limit(reader, directive, nginx_word(line, 1))) {
         return true;
     }
     if (!in_location && has_one_value && text_is(directive, "underscores_in_headers")) {
@@ -595,8 +584,9 @@ bool nginx_read_snippet(struct source *source, const char *name, const json_t *s
     }
     draft_release(&draft);
     bool is_open = reader.is_allowing;
-    if (known &&
-        (is_open || (value_at(policy, "hasRealIpHeader") != NULL && has_address_rule(policy)))) {
+    bool has_list =
+        value_at(policy, "route.allowFrom") != NULL || value_at(policy, "route.denyFrom") != NULL;
+    if (known && (is_open || (value_at(policy, "hasRealIpHeader") != NULL && has_list))) {
         kube_report(source, KUBE_BLOCK, snippet, "%s: %s cannot be translated", name,
                     is_open ? "allow without a final deny all"
                             : "real_ip_header with an address list");

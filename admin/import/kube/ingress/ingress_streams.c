@@ -7,16 +7,6 @@
 
 #include "proto/validate/validate.h"
 
-static const struct annotation_rule tcp_rules[] = {
-    {"proxy-stream-timeout", AS_SECONDS, "timeouts.tunnel"},
-    {0},
-};
-static const struct annotation_rule udp_rules[] = {
-    {"proxy-stream-timeout", AS_SECONDS, "idleTimeout"},
-    {"proxy-stream-responses", AS_TEXT, "responses"},
-    {0},
-};
-
 bool nginx_is_stream_map(const struct kube *kube, const char *reference)
 {
     return text_is(reference, text_or(kube->options.tcp_services, "")) ||
@@ -33,9 +23,7 @@ static void publish_ports(struct kube *kube, const char *reference, bool is_udp)
         map.file = is_udp ? "--udp-services-configmap" : "--tcp-services-configmap";
         kube_report(&map, KUBE_ERROR, NULL, "the input does not have it");
     }
-    const char *key;
-    json_t *value;
-    json_object_foreach(value_at(map.object, "data"), key, value)
+    KUBE_EACH_MEMBER(key, value, value_at(map.object, "data"))
     {
         long port = draft_number(key);
         if (port < 1 || port > UINT16_MAX || (!is_udp && (port == 80 || port == 443))) {
@@ -86,8 +74,10 @@ void nginx_stream_task(struct kube *kube, const char *key)
     const char *kind = service.is_udp ? "UdpRoute" : "TcpRoute";
     json_t *spec = kube_defaults(kube, kind);
     json_t *options = kube_defaults(kube, "Ingress backend");
-    kube_map_annotations(&map, service.is_udp ? udp_rules : tcp_rules, spec);
+    kube_map_annotation(&map, "proxy-stream-timeout", AS_SECONDS, spec,
+                        service.is_udp ? "idleTimeout" : "timeouts.tunnel");
     if (service.is_udp) {
+        kube_map_annotation(&map, "proxy-stream-responses", AS_TEXT, spec, "responses");
         kube_set_text(options, "protocol", "Udp");
     } else {
         kube_set(spec, "proxyProtocol", json_boolean(strcasecmp(fields[2], "PROXY") == 0));
@@ -101,5 +91,7 @@ void nginx_stream_task(struct kube *kube, const char *key)
     const char *name = kube->live
                            ? kube_stable_name(kube, service.name, key)
                            : import_name(kube->import, kind, map.namespace_, service.name, buffer);
-    (void)kube_emit(&map, value, kube_document(kube, kind, map.namespace_, name, spec));
+    json_t *document = kube_document(kube, kind, map.namespace_, name, spec);
+    kube_set(document, "metadata.labels", json_incref(value_at(map.object, "metadata.labels")));
+    (void)kube_emit(&map, value, document);
 }

@@ -57,9 +57,7 @@ static bool read_strip(struct source *source, UNUSED const char *namespace_, jso
 static bool add_headers(json_t *route, const char *direction, json_t *headers)
 {
     bool valid = headers == NULL || json_is_object(headers);
-    const char *name;
-    json_t *value;
-    json_object_foreach(headers, name, value)
+    KUBE_EACH_MEMBER(name, value, headers)
     {
         const char *text = text_or(text_of(value), NULL);
         kube_add_header(route, direction, text != NULL ? "Set" : "Delete", name, text);
