@@ -53,6 +53,8 @@ static void run_controller(const json_t *objects)
         .arg = &results, .group = on_group, .status = on_status, .event = on_event};
     struct kube *kube = kube_model_new(&(struct kube_options){.domain = "apps.test",
                                                               .address_pool = "192.0.2.1,192.0.2.2",
+                                                              .tcp_services = "default/ports",
+                                                              .udp_services = "default/ports",
                                                               .waf_service = "skein/waf:80",
                                                               .nginx_class = true});
     ledger_init(&results.ledger, "default");

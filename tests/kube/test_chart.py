@@ -246,6 +246,17 @@ def test_udp_ports_follow_the_values(helm):
     assert "--listen.clusterUdpPort=7949" in text
 
 
+def test_tcp_and_udp_values_give_config_maps_flags_and_ports(helm):
+    text = helm("template", "skein", CHART, VALUES, "-n", "edge",
+                "--set=tcp.22=git/shell:22::PROXY,udp.53=dns/dns:dns")
+    made = {(item["kind"], item["metadata"]["name"]): item for item in yaml.safe_load_all(text) if item}
+    assert [made["ConfigMap", f"skein-{name}"]["data"] for name in ("tcp", "udp")] == [
+        {"22": "git/shell:22::PROXY"}, {"53": "dns/dns:dns"}]
+    assert all(f"--{name}-services-configmap=edge/skein-{name}" in text for name in ("tcp", "udp"))
+    assert {(22, 22, "TCP"), (53, 53, "UDP")} <= {(port["port"], port["targetPort"], port.get("protocol", "TCP"))
+                                                  for port in made["Service", "skein"]["spec"]["ports"]}
+
+
 def test_own_secrets_give_a_reproducible_manifest(helm):
     text = helm("template", "skein", CHART, VALUES, "--set=runAsUser=null,ipFamily=IPv6",
                 "--set=existingSecrets.clusterKey=a,existingSecrets.adminServer=b,existingSecrets.adminClient=c")

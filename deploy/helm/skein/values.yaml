@@ -120,6 +120,11 @@ ingressClass:
   name: skein
   default: false
 
+# Ports that lead to Services, as in the chart of ingress-nginx. For example {"2222": "gitlab/gitlab-shell:22"}.
+# The Service of the nodes gets these ports too, so do not list them in service.extraPorts.
+tcp: {}
+udp: {}
+
 # Further ingress classes, each with its own ports and Service. For example:
 #   - name: internal
 #     httpPort: 8080

@@ -33,6 +33,11 @@ spec:
             {{- with .Values.controller.defaultSslCertificate }}
             - --default-ssl-certificate={{ ternary "" (print $.Release.Namespace "/") (contains "/" .) }}{{ . }}
             {{- end }}
+            {{- range $protocol, $ports := dict "tcp" .Values.tcp "udp" .Values.udp }}
+            {{- if $ports }}
+            - --{{ $protocol }}-services-configmap={{ $.Release.Namespace }}/{{ $name }}-{{ $protocol }}
+            {{- end }}
+            {{- end }}
             {{- if .Values.http3 }}
             - --http3
             {{- end }}

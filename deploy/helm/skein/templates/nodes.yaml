@@ -13,7 +13,7 @@
 {{- $_ := set $settings "node.labels" (print "zone=$(NODE_ZONE)," $labels | trimSuffix ",") }}
 {{- end }}
 {{- end }}
-{{- $ports := concat (values .Values.ports) .Values.service.extraPorts }}
+{{- $ports := concat (values .Values.ports) .Values.service.extraPorts (keys (.Values.tcp | default dict)) }}
 {{- range .Values.extraIngressClasses }}
 {{- if and .httpPort .httpsPort (not .addresses) }}
 {{- $ports = concat $ports (list .httpPort .httpsPort) }}
@@ -31,9 +31,9 @@
 {{- end }}
 {{- end }}
 {{- end }}
-{{- range .Values.service.extraUdpPorts }}
+{{- range concat (.Values.service.extraUdpPorts | default list) (keys (.Values.udp | default dict)) }}
 {{- if has (toString .) (toStrings $udp) }}
-{{- fail (print "service.extraUdpPorts has " . ", which the nodes use for HTTP/3 or between each other") }}
+{{- fail (print "service.extraUdpPorts or udp has " . ", which the nodes use for HTTP/3 or between each other") }}
 {{- end }}
 {{- end }}
 apiVersion: apps/v1

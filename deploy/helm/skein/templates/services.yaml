@@ -28,15 +28,15 @@ spec:
     - {name: admin, port: {{ .Values.ports.admin }}, targetPort: {{ ternary .Values.ports.admin "admin" (eq .Values.strategy "HostNetwork") }}}
 {{- if eq .Values.strategy "LoadBalancer" }}
 {{- $tcp := list (dict "name" "http" "port" 80 "targetPort" "http") (dict "name" "https" "port" 443 "targetPort" "https") }}
-{{- range .Values.service.extraPorts }}
-{{- $tcp = append $tcp (dict "name" (print "tcp-" .) "port" . "targetPort" .) }}
+{{- range concat .Values.service.extraPorts (keys (.Values.tcp | default dict) | sortAlpha) }}
+{{- $tcp = append $tcp (dict "name" (print "tcp-" .) "port" (int .) "targetPort" (int .)) }}
 {{- end }}
 {{- $udp := list }}
 {{- if .Values.http3 }}
 {{- $udp = list (dict "name" "http3" "port" 443 "targetPort" .Values.ports.https "protocol" "UDP") }}
 {{- end }}
-{{- range .Values.service.extraUdpPorts }}
-{{- $udp = append $udp (dict "name" (print "udp-" .) "port" . "targetPort" . "protocol" "UDP") }}
+{{- range concat (.Values.service.extraUdpPorts | default list) (keys (.Values.udp | default dict) | sortAlpha) | toStrings | uniq }}
+{{- $udp = append $udp (dict "name" (print "udp-" .) "port" (int .) "targetPort" (int .) "protocol" "UDP") }}
 {{- end }}
 {{- include "skein.publicServices" (dict "root" . "name" $name "values" .Values.service "tcp" $tcp "udp" $udp "publish" true) }}
 {{- end }}
