@@ -54,7 +54,8 @@ def outcome(port, host, path, headers):
         response = connection.getresponse()
         body = response.read()
     seen = json.loads(body) if response.status == 200 else {}
-    return response.status, response.getheader("Location"), seen and response.getheader("Cache-Control"), seen.get("path")
+    caching = seen and response.getheader("Cache-Control")
+    return response.status, response.getheader("Location"), caching, seen.get("path")
 
 
 def with_paths(name, host, paths, annotations):

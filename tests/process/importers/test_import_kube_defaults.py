@@ -42,7 +42,8 @@ def test_a_quiet_stream_lasts_as_long_on_the_client_side():
 def test_a_quiet_two_way_stream_outlasts_the_client_timeout_of_settings(site):
     """A hand-written Route, whose stream falls silent later, shows that the timeout has passed."""
     server = site.closing(grpc_peers.Server())
-    site.load(ingress("chat", "chat", to="chat", annotations={"backend-protocol": "GRPC", "proxy-read-timeout": "3600"}),
+    site.load(ingress("chat", "chat", to="chat",
+                      annotations={"backend-protocol": "GRPC", "proxy-read-timeout": "3600"}),
               *pods("chat", int(server.address.rpartition(":")[2])))
     site.apply(route("own", "own", "chat-80"))
     with grpc_peers.open_channel(site, "chat") as first, grpc_peers.open_channel(site, "own") as second:
@@ -73,7 +74,8 @@ def test_a_target_port_and_a_canary_without_pods(site):
     empty = pods("empty", 1)
     del empty[1]["endpoints"][0]
     canaries = [item for weight in ("0", "50", "100") for item in (
-        ingress(f"main{weight}", f"w{weight}.test"), ingress(f"next{weight}", f"w{weight}.test", to="empty", annotations={
+        ingress(f"main{weight}", f"w{weight}.test"),
+        ingress(f"next{weight}", f"w{weight}.test", to="empty", annotations={
             "canary": "true", "canary-weight": weight, "canary-by-header": "Next", "canary-by-cookie": "next"}))]
     site.load(by_target, *empty, *canaries)
     assert site.reaches("target.test") == "a /"
@@ -116,7 +118,8 @@ def test_tcp_and_udp_services():
              "3": "default/a:80:::"}
     objects = [*pods("a", 9), service("dns", ports=[{"port": 53, "protocol": "UDP"}]),
                config({"proxy-stream-timeout": "2h"}), config({"53": "default/dns:53"}, "udp-services"),
-               config({"22": "default/a:http", "23": "default/a:80:PROXY", "24": "default/a:80::proxy", **wrong}, "any")]
+               config({"22": "default/a:http", "23": "default/a:80:PROXY", "24": "default/a:80::proxy", **wrong},
+                      "any")]
     text = yaml.safe_dump_all(objects)
     flags = ("--tcp-services-configmap", "ingress/any", "--udp-services-configmap", "ingress/udp-services")
     result = skeinctl("import", "-f", "-", *flags, stdin=text)

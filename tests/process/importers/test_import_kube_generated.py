@@ -28,11 +28,12 @@ REFUSALS = {
 OTHER_ERRORS = r"are denied with 403|is left out(?!: spec)|is ignored|rounded up|reduced to|nothing is retried"
 
 TOKEN = string.ascii_letters + string.digits + "!#$%&'*+-.^_`|~"
-HEADERS = ("Strict-Transport-Security", "host", "Cookie", "Set-Cookie", "Proxy", "Connection", "Content-Length", "Expect",
-           "HTTP2-Settings", "Keep-Alive", "Proxy-Connection", "TE", "Trailer", "Transfer-Encoding", "Upgrade", "Server",
-           "Access-Control-Allow-Origin", "Access-Control-Max-Age", "X-Forwarded-For", "Authorization", "Skein-Hops")
-VALUES = ("max-age=31536000; includeSubDomains", 'max-age = "99999999999999999999"', "*", "100%", "%{host}", " a ", "a\n",
-          "$1", "gr\u00fc\u00df", "a\tb", "https://a.test:443")
+HEADERS = ("Strict-Transport-Security", "host", "Cookie", "Set-Cookie", "Proxy", "Connection", "Content-Length",
+           "Expect", "HTTP2-Settings", "Keep-Alive", "Proxy-Connection", "TE", "Trailer", "Transfer-Encoding",
+           "Upgrade", "Server", "Access-Control-Allow-Origin", "Access-Control-Max-Age", "X-Forwarded-For",
+           "Authorization", "Skein-Hops")
+VALUES = ("max-age=31536000; includeSubDomains", 'max-age = "99999999999999999999"', "*", "100%", "%{host}", " a ",
+          "a\n", "$1", "gr\u00fc\u00df", "a\tb", "https://a.test:443")
 NETWORKS = ("10.244.200.7/24", "10.0.0.1", "0.0.0.0/0", "1.2.3.4/0", "::1", "2001:DB8::5/32", "::ffff:10.0.0.1/104")
 EXPRESSIONS = ("/a/.*", "^/a(/|$)", r"/v\d+/(x|y)", "(?i)/A", "/[^/]+")
 METHODS = ("GET", "HEAD", "POST", "PUT", "DELETE", "CONNECT", "OPTIONS", "TRACE", "PATCH")
@@ -60,26 +61,30 @@ class Generator(random.Random):
         return self.host() if name == "host" else self.choice((self.text(string.printable[:95]), *VALUES))
 
     def any_path(self):
-        parts = ("a", "B", "/", "/", ".", "%", "%41", "%2f", " ", "\u00e9", "$", "$1", "?", "#", "{x}", ";", "*", "\\", "@")
+        parts = ("a", "B", "/", "/", ".", "%", "%41", "%2f", " ", "\u00e9", "$", "$1", "?", "#", "{x}", ";", "*", "\\",
+                 "@")
         return "/" + "".join(self.some(lambda: self.choice(parts), 4))
 
     def origin(self):
         host = self.choice(("*", "*." + self.host(), self.host(), "A.test", "127.0.0.1", "-"))
-        return f"{self.choice(('http', 'https'))}://{host}{self.choice(('', '', ':80', ':443', ':8443', ':0', ':99999'))}"
+        port = self.choice(("", "", ":80", ":443", ":8443", ":0", ":99999"))
+        return f"{self.choice(('http', 'https'))}://{host}{port}"
 
 
 class GatewayGenerator(Generator):
     """The patterns, ranges and CEL rules of the CRDs."""
 
     def duration(self):
-        return "".join(self.some(lambda: self.choice(("0", "1", "007", "99999")) + self.choice(("h", "m", "s", "ms")), 4, 1))
+        return "".join(self.some(lambda: self.choice(("0", "1", "007", "99999")) + self.choice(("h", "m", "s", "ms")),
+                                 4, 1))
 
     def pairs(self):
         return [{"name": name, "value": self.value(name)} for name in dict.fromkeys(self.some(self.header))]
 
     def modifier(self):
         return self.fields(0.6, set=self.pairs, add=self.pairs,
-                           remove=lambda: list(dict.fromkeys(self.some(lambda: self.choice((self.header(), "a b", ""))))))
+                           remove=lambda: list(dict.fromkeys(self.some(lambda: self.choice((self.header(), "a b",
+                                                                                            ""))))))
 
     def new_path(self, is_prefix):
         kind = self.choice(("FullPath", "PrefixMatch")) if is_prefix else "FullPath"
@@ -112,7 +117,8 @@ class GatewayGenerator(Generator):
 
     def match(self):
         kind = self.choice(("PathPrefix", "Exact", "RegularExpression"))
-        path = "".join("/" + self.text([*"aZ9-_~!$&'()*+,;=:@", "%20", "%7e", "x."], 3) for _ in range(self.randint(0, 2)))
+        path = "".join("/" + self.text([*"aZ9-_~!$&'()*+,;=:@", "%20", "%7e", "x."], 3)
+                       for _ in range(self.randint(0, 2)))
         path = self.choice(EXPRESSIONS) if kind == "RegularExpression" else path + self.choice(("", "/")) or "/"
         return {"path": {"type": kind, "value": path},
                 **self.fields(0.2, method=METHODS, headers=self.conditions, queryParams=self.conditions)}
@@ -132,7 +138,8 @@ class GatewayGenerator(Generator):
         if self.random() < 0.2:
             made["kind"] = "GRPCRoute"
             made["spec"]["rules"] = [{
-                "matches": [{"method": self.fields(0.7, service=(".a.B", "a_1"), method=("Get", "_")) or {"method": "A"},
+                "matches": [{"method": self.fields(0.7, service=(".a.B", "a_1"),
+                                                   method=("Get", "_")) or {"method": "A"},
                              "headers": self.conditions()}],
                 "filters": [{"type": "ResponseHeaderModifier", "responseHeaderModifier": self.modifier()}],
                 "backendRefs": [{"name": "a", "port": 80}]}]
@@ -166,7 +173,8 @@ class IngressGenerator(Generator):
             "upstream-vhost": ("a.test:8080", "A_b.test", "10.0.0.1"), "x-forwarded-prefix": ("/a", "/"),
             "custom-http-errors": ("404,503", "404, 404"), "default-backend": ("b",), "app-root": ("/a", "/a?b=c"),
             "rewrite-target": ("/", "/$2", "/a/$1?b=c", "a", "https://a.test/$1"), "enable-access-log": flag,
-            "proxy-cookie-path": ("/ /a", "off", '/ "/; Secure"'), "proxy-cookie-domain": ("a.test b.test:80", "a $host"),
+            "proxy-cookie-path": ("/ /a", "off", '/ "/; Secure"'),
+            "proxy-cookie-domain": ("a.test b.test:80", "a $host"),
             "auth-realm": ("Staff",), "auth-signin": ("https://a.test/in",), "auth-secret": ("absent",),
             "satisfy": ("any", "all"), "proxy-http-version": ("1.0", "1.1"), "proxy-buffering": ("on",),
             "configuration-snippet": lambda: "".join(self.some(self.snippet, 3, 1))})
@@ -174,13 +182,15 @@ class IngressGenerator(Generator):
             origins = ("*", "null", "capacitor://localhost", "https://a.test/", "a.test")
             annotations |= {"enable-cors": "true"} | self.fields(0.6, **{
                 "cors-allow-origin": lambda: ", ".join(self.some(lambda: self.choice((self.origin(), *origins)), 3, 1)),
-                "cors-allow-methods": ("GET,PUT,", "get post", "*", "[GET]"), "cors-allow-headers": ("*", "A, B", "a:b"),
+                "cors-allow-methods": ("GET,PUT,", "get post", "*", "[GET]"),
+                "cors-allow-headers": ("*", "A, B", "a:b"),
                 "cors-expose-headers": ("*, X-A", '"a"'), "cors-max-age": number, "cors-allow-credentials": flag})
         if self.random() < 0.4:
             annotations |= {"affinity": "cookie"} | self.fields(**{
                 "session-cookie-name": ("route", "a b", "a/b"), "session-cookie-path": ("/", "a", "/a;b", "/(.*)"),
                 "session-cookie-samesite": ("None", "strict", "No"), "session-cookie-secure": flag,
-                "session-cookie-max-age": number, "session-cookie-expires": number, "session-cookie-domain": ("a.test",)})
+                "session-cookie-max-age": number, "session-cookie-expires": number,
+                "session-cookie-domain": ("a.test",)})
         if self.random() < 0.15:
             kind = self.choice(("permanent-redirect", "temporal-redirect"))
             annotations |= {kind: "https://a.test/%20", f"{kind}-code": self.choice(("308", "300", "200", "x"))}
@@ -208,7 +218,8 @@ class RouteGenerator(Generator):
         time, number = ("5s", "1", "1us", "99d", "1.5s", "0"), ("1", "0", "-1", "x", "9" * 20)
         annotations = self.fields(0.3, **{
             "timeout": time, "timeout-tunnel": time, "balance": ("source", "leastconn", "first"),
-            "ip_allowlist": lambda: " ".join([self.choice(NETWORKS), *self.some(lambda: self.choice(("office", "::/0")))]),
+            "ip_allowlist": lambda: " ".join([self.choice(NETWORKS),
+                                              *self.some(lambda: self.choice(("office", "::/0")))]),
             "disable_cookies": ("true", "TRUE", "no"), "hsts_header": VALUES, "pod-concurrent-connections": number,
             "rewrite-target": lambda: self.any_path()[self.randint(0, 1):],
             "set-forwarded-headers": ("append", "replace", "if-none", "never", "always"),
@@ -226,14 +237,16 @@ class RouteGenerator(Generator):
         made = openshift(name, annotations=annotations, host=f"Www.{name}.{self.host()}", **spec)
         made["spec"]["to"] = self.target()
         made["metadata"]["annotations"] |= {f"router.openshift.io/{key}": value for key, value in self.fields(**{
-            "cookie_name": ("a", "a b"), "cookie-same-site": ("Lax", "x"), "haproxy.health.check.interval": time}).items()}
+            "cookie_name": ("a", "a b"), "cookie-same-site": ("Lax", "x"),
+            "haproxy.health.check.interval": time}).items()}
         return made
 
 
 @pytest.mark.parametrize("generator", [GatewayGenerator, IngressGenerator, RouteGenerator])
 def test_valid_objects_are_served(generator):
     objects = [generator(seed).make(f"seed{seed}") for seed in SEEDS]
-    text = "\n---\n".join(json.dumps(item, ensure_ascii=False) for item in [GATEWAY, *pods("a", 1), *pods("b", 2), *objects])
+    text = "\n---\n".join(json.dumps(item, ensure_ascii=False)
+                          for item in [GATEWAY, *pods("a", 1), *pods("b", 2), *objects])
     result = skeinctl("import", "-f", "-", stdin=text)
     errors = [line for line in result.stderr.splitlines() if "error:" in line]
     refusals = [line for line in errors if re.search("|".join(REFUSALS), line)]
