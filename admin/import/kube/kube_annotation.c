@@ -7,6 +7,11 @@
 
 #include <ctype.h>
 
+const char *kube_annotation_text(const struct source *source, const char *name)
+{
+    return text_of(json_object_get(value_at(source->object, "metadata.annotations"), name));
+}
+
 json_t *kube_annotation(struct source *source, const char *name)
 {
     if (kube_is_foreign(source) && strncmp(name, NGINX, strlen(NGINX)) == 0) {
@@ -87,6 +92,7 @@ static json_t *to_duration(struct source *source, const struct annotation_rule *
         uint64_t min_ms, max_ms;
     } ranges[] = {{"sticky.maxAge", 1000, 400ULL * 86400000},
                   {"healthCheck.interval", 100, 86400000},
+                  {"idleTimeout", 100, 86400000},
                   {NULL, 1, TIMEOUT_MS_MAX}};
     size_t i = 0;
     while (ranges[i].path != NULL && !text_is(ranges[i].path, rule->path)) {
@@ -122,6 +128,7 @@ static json_t *to_number(struct source *source, const struct annotation_rule *ru
     }
     count = saturated_product(count, 1ULL << (unit != NULL ? 10 * (unit - units) : 0));
     uint64_t largest = is_size ? INT64_MAX : KUBE_LIMIT_MAX;
+    largest = text_is(rule->path, "limits.connectionsPerEndpoint") ? 1000000 : largest;
     if (count > largest) {
         kube_report(source, KUBE_NOTE, value, "%s is clipped to %llu", rule->name,
                     (unsigned long long)largest);
@@ -136,9 +143,9 @@ static json_t *convert(struct source *source, const struct annotation_rule *rule
     const char *text = text_of(value);
     switch (rule->type) {
     case AS_LIST:
-    case AS_ADDRESSES:
-        return rule->type == AS_LIST || strpbrk(text, ".:") != NULL ? kube_split(text, ", \t\r\n")
-                                                                    : json_pack("[s]", text);
+        return kube_split(text, ", \t\r\n");
+    case AS_ADDRESSES: /* the OpenShift router, which has only allow lists, skips invalid entries */
+        return kube_networks(text, text_is(source->kind, "Route"));
     case AS_LIMIT:
     case AS_SIZE:
         return to_number(source, rule, value);
@@ -149,6 +156,12 @@ static json_t *convert(struct source *source, const struct annotation_rule *rule
         break;
     }
     return json_string(text);
+}
+
+void kube_map_annotation(struct source *source, const char *name, enum annotation_type type,
+                         json_t *out, const char *path)
+{
+    kube_map_annotations(source, (struct annotation_rule[]){{name, type, path}, {0}}, out);
 }
 
 void kube_map_annotations(struct source *source, const struct annotation_rule *rules, json_t *out)
@@ -166,10 +179,29 @@ void kube_map_annotations(struct source *source, const struct annotation_rule *r
     }
 }
 
+void kube_skip_annotations(struct source *source, const char *patterns, const char *why)
+{
+    json_t *unread = kube_keep(source->kube, json_copy(source->unread));
+    KUBE_EACH_MEMBER(name, value, unread)
+    {
+        const char *key = after(name, NGINX);
+        if (key != NULL && draft_is_listed(key, patterns) &&
+            kube_annotation(source, name) != NULL && why != NULL &&
+            !among(text_of(value), "off false")) {
+            kube_report(source, KUBE_NOTE, value, "%s %s", key, why);
+        }
+    }
+}
+
 /* The controller denies an object only if an annotation looks like an access rule. */
 static void report_live(struct source *source, const char *name, const json_t *value)
 {
-    if (kube_is_access_annotation(name, text_of(value))) {
+    struct source original = *source; /* ingress-nginx ignored those of other controllers */
+    original.controller = CONTROLLER_NGINX;
+    original.is_controller_known =
+        text_is(source->kind, "Ingress") && text_is(ingress_class_name(source), "nginx");
+    if (kube_is_access_annotation(name, text_of(value)) &&
+        kube_why_harmless(&original, name, text_of(value)) == NULL) {
         kube_report(source, KUBE_BLOCK, value, "%s cannot be translated", name);
     } else if (kube_is_listed(NGINX "default-backend " NGINX "mirror-target nginx.org/rewrites",
                               name, "")) {
@@ -183,16 +215,15 @@ void kube_report_unread(struct source *source)
 {
     (void)kube_annotation(source, "kubectl.kubernetes.io/last-applied-configuration");
     (void)kube_annotation(source, "openshift.io/host.generated");
-    const char *name;
-    json_t *value;
-    json_object_foreach(source->unread, name, value)
+    KUBE_EACH_MEMBER(name, value, source->unread)
     {
-        if (source->kube->live) {
+        const char *reason =
+            source->kube->live ? NULL : kube_why_harmless(source, name, text_of(value));
+        if (reason == NULL && kube_is_dispensable(name)) {
+            kube_report(source, KUBE_CHANGED, value, "%s is ignored", name);
+        } else if (source->kube->live) {
             report_live(source, name, value);
-            continue;
-        }
-        const char *reason = kube_why_harmless(source, name, text_of(value));
-        if (reason != NULL) {
+        } else if (reason != NULL) {
             kube_report(source, KUBE_NOTE, value, "%s is ignored%s", name, reason);
         } else {
             kube_report(source, KUBE_BLOCK, value, "%s cannot be translated%s", name,
@@ -206,9 +237,7 @@ void kube_report_unread(struct source *source)
 void kube_check_service(struct source *source, const json_t *service)
 {
     json_t *annotations = source->kube->live ? NULL : value_at(service, "metadata.annotations");
-    const char *name;
-    json_t *value;
-    json_object_foreach(annotations, name, value)
+    KUBE_EACH_MEMBER(name, value, annotations)
     {
         /* These two controllers read no annotation of a Service. */
         bool is_unread = (source->controller == CONTROLLER_NGINX && source->is_controller_known) ||

@@ -52,13 +52,14 @@ struct source {
     bool is_controller_known; /* from its kind or class, and not just from its annotations */
     bool blocked;             /* its routes deny all clients */
     bool quiet;               /* another task reports its problems */
+    bool uses_http2;          /* kube_backend has returned a Backend with HTTP/2 */
 };
 
 struct kube {
     struct graph *graph;
     struct kube_options options;
     bool live;              /* the controller, which sees the whole cluster, instead of an import */
-    json_t *shapes;         /* kind -> parsed argument of kube_check_shape */
+    json_t *shapes;         /* the results of kube_constant */
     struct source *sources; /* of the host that is being translated, oldest first */
     size_t source_count;
 
@@ -91,6 +92,13 @@ struct service_ref {
 #define KUBE_EACH(item, array)                                                                     \
     for (size_t item##_at = 0; ((item) = json_array_get(array, item##_at)) != NULL; item##_at++)
 
+/* Declares the key and the value. The body must not use break, nor add or remove members. */
+#define KUBE_EACH_MEMBER(key, value, object)                                                       \
+    for (const char *key = json_object_iter_key(json_object_iter(object)); key != NULL;            \
+         key = json_object_iter_key(json_object_iter_next(object, json_object_key_to_iter(key))))  \
+        for (json_t *value = json_object_iter_value(json_object_key_to_iter(key)); value != NULL;  \
+             value = NULL)
+
 #define text_is same
 
 static inline const char *text_or(const char *text, const char *fallback)
@@ -102,13 +110,17 @@ static inline const char *text_or(const char *text, const char *fallback)
 
 json_t *kube_keep(struct kube *kube, json_t *value);
 const char *kube_printf(struct kube *kube, const char *fmt, ...) PRINTF_LIKE(2, 3);
+#define kube_prefix(kube, text, len) kube_printf(kube, "%.*s", (int)(len), text)
 const char *kube_lower(struct kube *kube, const char *text);
 #define kube_child draft_object /* an object, created if absent */
 /* These two take the reference to value, and create the objects along the path. */
 void kube_set(json_t *object, const char *path, json_t *value);
 void kube_append(json_t *object, const char *path, json_t *value);
 void kube_set_text(json_t *object, const char *path, const char *text); /* "" sets nothing */
-json_t *kube_split(const char *text, const char *separators);           /* a new reference */
+/* These two take the names of members, with spaces between them. Absent members are skipped. */
+void kube_copy(json_t *to, const json_t *from, const char *names);
+void kube_remove(json_t *object, const char *names);
+json_t *kube_split(const char *text, const char *separators); /* a new reference */
 bool kube_contains(const json_t *array, const char *text);
 uint64_t kube_hash(const json_t *value);
 /* A valid object name that depends only on the arguments. */
@@ -133,6 +145,8 @@ void kube_report_as(struct source *source, const char *reason, enum kube_outcome
                     const json_t *at, const char *fmt, ...) PRINTF_LIKE(5, 6);
 #define kube_report(source, ...) kube_report_as(source, NULL, __VA_ARGS__)
 
+/* Parses a YAML text of the program once. The result lives as long as the model. */
+const json_t *kube_constant(struct kube *kube, const char *yaml);
 /* Compares spec with a YAML example: reports unknown fields and wrong types. ANY fits all. */
 void kube_check_shape(struct source *source, const char *shape);
 
@@ -160,6 +174,7 @@ json_t *kube_document(struct kube *kube, const char *kind, const char *namespace
 
 /* Records in a fact that a condition does not have its good value. The first reason stays. */
 void kube_fault(json_t *fact, const char *type, const char *reason, const char *message);
+const json_t *kube_find_entry(const json_t *list, const char *field, const char *value);
 void kube_status_task(struct kube *kube, const char *key);
 void kube_refusal_task(struct kube *kube, const char *key);
 
@@ -177,6 +192,23 @@ void kube_namespace_task(struct kube *kube, const char *key);
 void kube_settings_object_task(struct kube *kube, const char *id);
 void kube_settings_task(struct kube *kube, const char *key);
 void kube_cluster_status(const struct report *report, json_t *status);
+
+/* ---- kube_adapt.c ---- */
+
+/* Returns a copy of a Route's spec in which Skein accepts what the original router did. */
+json_t *kube_adapt_route(struct source *source, const json_t *original);
+/* A new array of the networks without their host bits. It is never empty. */
+json_t *kube_networks(const char *text, bool skips_invalid);
+const char *kube_escape_path(struct kube *kube, const char *text); /* also adds the first slash */
+const char *kube_trim(struct kube *kube, const char *text);        /* a copy */
+json_t *kube_parse_hsts(const char *value); /* the new hsts for a header's value, or NULL */
+
+/* ---- kube_defaults.c ---- */
+
+json_t *kube_defaults(struct kube *kube, const char *name); /* a copy; empty if there are none */
+uint64_t kube_milliseconds(const char *duration);           /* 0 if it is invalid */
+/* The request of a gRPC stream stays open, so the client may be silent as long as the endpoint. */
+void kube_allow_quiet_streams(const struct source *source, json_t *spec);
 
 /* ---- kube_annotation.c ---- */
 
@@ -198,10 +230,17 @@ struct annotation_rule {
     const char *path;
 };
 
-/* These three mark the annotations as read. */
+const char *kube_annotation_text(const struct source *source,
+                                 const char *name); /* its own, or "" */
+/* These mark the annotations as read. */
 json_t *kube_annotation(struct source *source, const char *name);
 bool kube_flag(struct source *source, const char *name, bool fallback);
+void kube_map_annotation(struct source *source, const char *name, enum annotation_type type,
+                         json_t *out, const char *path);
 void kube_map_annotations(struct source *source, const struct annotation_rule *rules, json_t *out);
+/* Marks those of ingress-nginx that the patterns match as read. A note ends with `why`, if given.
+ */
+void kube_skip_annotations(struct source *source, const char *patterns, const char *why);
 void kube_report_unread(struct source *source);
 /* In an import, blocks the source if an annotation of a Service that it uses may have an effect. */
 void kube_check_service(struct source *source, const json_t *service);
@@ -213,6 +252,8 @@ bool kube_is_listed(const char *list, const char *name, const char *value);
 void kube_find_controller(struct source *source, const char *class_name);
 const char *kube_controller_name(const struct source *source);
 bool kube_is_access_annotation(const char *name, const char *value);
+/* Whether it is an annotation of ingress-nginx that has an effect, but none on access. */
+bool kube_is_dispensable(const char *name);
 /* NULL if an annotation that is not translated may have an effect. Otherwise the end of a note. */
 const char *kube_why_harmless(const struct source *source, const char *name, const char *value);
 
@@ -312,6 +353,10 @@ void nginx_auth_and_mirror(struct source *source, const json_t *host); /* adds t
 bool nginx_needs_config_map(struct kube *kube, const json_t *map); /* with all of its data */
 void nginx_config_map_task(struct kube *kube, const char *id);
 void nginx_config_task(struct kube *kube, const char *key);
+#define NGINX_STREAMS_KEY "nginx streams"
+void nginx_streams_task(struct kube *kube, const char *key); /* tcp-services and udp-services */
+void nginx_stream_task(struct kube *kube, const char *key);  /* one of their ports */
+const char *ingress_class_name(const struct source *source);
 struct service_ref ingress_service(const struct source *source, const json_t *backend);
 
 /* ---- kube_certificate.c ---- */

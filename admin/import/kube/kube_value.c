@@ -66,6 +66,21 @@ void kube_set_text(json_t *object, const char *path, const char *text)
     }
 }
 
+void kube_copy(json_t *to, const json_t *from, const char *names)
+{
+    for (size_t len; (len = strcspn(names, " ")) > 0; names += len + (names[len] == ' ')) {
+        (void)json_object_setn_new(to, names, len,
+                                   json_deep_copy(json_object_getn(from, names, len)));
+    }
+}
+
+void kube_remove(json_t *object, const char *names)
+{
+    for (size_t len; (len = strcspn(names, " ")) > 0; names += len + (names[len] == ' ')) {
+        (void)json_object_deln(object, names, len);
+    }
+}
+
 json_t *kube_split(const char *text, const char *separators)
 {
     json_t *words = json_array();
@@ -205,14 +220,20 @@ static void check_value(struct source *source, const char *name, json_t *value, 
     }
 }
 
-void kube_check_shape(struct source *source, const char *shape)
+const json_t *kube_constant(struct kube *kube, const char *yaml)
 {
-    json_t *parsed = json_object_get(source->kube->shapes, source->kind);
+    json_t *parsed = json_object_get(kube->shapes, yaml);
     if (parsed == NULL) {
         struct err_info err = {0};
-        int rc = yaml_parse_one(shape, strlen(shape), &parsed, NULL, &err);
+        int rc = yaml_parse_one(yaml, strlen(yaml), &parsed, NULL, &err);
         ASSERT(rc == RC_OK);
-        (void)json_object_set_new(source->kube->shapes, source->kind, parsed);
+        (void)json_object_set_new(kube->shapes, yaml, parsed);
     }
-    check_value(source, "spec", value_at(source->object, "spec"), parsed);
+    return parsed;
+}
+
+void kube_check_shape(struct source *source, const char *shape)
+{
+    check_value(source, "spec", value_at(source->object, "spec"),
+                kube_constant(source->kube, shape));
 }

@@ -23,6 +23,11 @@ static inline bool ingress_is_local(const json_t *spec)
     return value_at(spec, "redirect") != NULL || value_at(spec, "respond") != NULL;
 }
 
+static inline const char *ingress_path_text(const json_t *path)
+{
+    return text_or(text_at(path, "path"), "/");
+}
+
 /* ---- ingress_hosts.c ---- */
 
 /* An Ingress without rules has one empty rule, for its default backend on every host. */
@@ -34,10 +39,12 @@ void ingress_join_hosts(struct source *source);
  */
 bool ingress_choose_rules(struct source *source, json_t *host);
 const json_t *ingress_rules(const struct source *source); /* for the host that is translated */
+const json_t *ingress_paths(const struct source *source); /* of those rules */
 
 /* ---- ingress_config.c, ingress_settings.c ---- */
 
-const char *ingress_class_name(const struct source *source);
+#define NGINX_SETTINGS_KEY "nginx settings" /* a further class appends its name */
+
 void nginx_inherit(struct source *source); /* sets source->settings and source->inherited */
 const char *nginx_setting(const struct source *source, const char *key);
 bool nginx_setting_is_on(const struct source *source, const char *key, bool fallback);
@@ -47,13 +54,22 @@ void nginx_read_settings(struct source *map, json_t *settings);
 
 /* ---- ingress_proxies.c ---- */
 
-#define NGINX_SETTINGS_KEY "nginx settings" /* a further class appends its name */
-
 bool nginx_is_proxy_key(const char *key);
 void nginx_read_proxies(struct source *map, json_t *settings);
 void nginx_publish_proxies(struct kube *kube); /* after the running task has read all ConfigMaps */
 const char *ingress_why_client_is_unknown(const struct source *source); /* or NULL */
 void ingress_apply_proxies(const struct source *source, json_t *spec);
+
+/* ---- ingress_streams.c ---- */
+
+bool nginx_is_stream_map(const struct kube *kube, const char *reference); /* NAMESPACE/NAME */
+
+/* ---- ingress_reentry.c ---- */
+
+/* Returns the path of the Ingress that serves the rewrite at the index of pathRules or hostRules,
+ * or NULL if none is certain to. ret_rivals gets an expression for the exceptions, or "". */
+const json_t *ingress_find_reentry(struct source *source, json_t *host, const json_t *rules,
+                                   size_t index, const char **ret_rivals);
 
 /* ---- ingress_headers.c ---- */
 
@@ -64,12 +80,13 @@ struct nginx_edit {
 };
 
 void nginx_add_template_headers(const struct source *source, json_t *route);
-/* Records an edit in the policy or settings. Returns false if it cannot be translated. */
+/* Records an edit in the policy or settings. Returns false if its value cannot be translated. */
 bool nginx_add_edit(const struct source *source, json_t *policy, struct nginx_edit edit);
 /* server, which may be NULL, has the edits of another Ingress's server-snippet. */
 void nginx_apply_edits(const struct source *source, const json_t *backend, const json_t *server,
                        json_t *spec);
 void nginx_apply_rule_edits(const struct source *source, const json_t *rule, json_t *spec);
+void nginx_remove_edits(json_t *list, const char *name);
 json_t *nginx_hsts(const char *seconds, bool subdomains, bool preload); /* new, or NULL */
 bool nginx_is_header_map(const json_t *map);
 /* The headers of the ConfigMap that value names. Reports a problem with key, and returns NULL. */

@@ -19,12 +19,10 @@ static const char *metadata_text(const json_t *object, const char *map, const ch
 
 static bool is_candidate(const char *name, const json_t *map)
 {
-    static const char *const names[] = {"*ingress-nginx*", "*nginx-ingress*", "nginx-configuration",
-                                        "tcp-services", "udp-services"};
-    bool found = text_is(metadata_text(map, "labels", "app.kubernetes.io/name"), STANDARD);
-    for (size_t i = 0; i < ARRAY_LEN(names); i++) {
-        found = found || fnmatch(names[i], name, 0) == 0;
-    }
+    bool found =
+        text_is(metadata_text(map, "labels", "app.kubernetes.io/name"), STANDARD) ||
+        draft_is_listed(
+            name, "*ingress-nginx* *nginx-ingress* nginx-configuration tcp-services udp-services");
     return (found && fnmatch("*-headers", name, 0) != 0) || nginx_has_access_rule(map);
 }
 
@@ -40,12 +38,14 @@ bool nginx_needs_config_map(struct kube *kube, const json_t *map)
     const char *name = text_at(map, "metadata.name");
     const char *reference = kube_printf(kube, "%s/%s", text_at(map, "metadata.namespace"), name);
     return text_is(reference, text_or(kube->options.config_map, "")) ||
-           (searches(kube) && is_candidate(name, map)) || nginx_is_header_map(map);
+           nginx_is_stream_map(kube, reference) || (searches(kube) && is_candidate(name, map)) ||
+           nginx_is_header_map(map);
 }
 
 void nginx_config_map_task(struct kube *kube, const char *id)
 {
-    if (searches(kube) && is_candidate(strrchr(id, '/') + 1, kube_object(kube, id))) {
+    if (searches(kube) && !nginx_is_stream_map(kube, strchr(id, '/') + 1) &&
+        is_candidate(strrchr(id, '/') + 1, kube_object(kube, id))) {
         (void)graph_publish(kube->graph, NGINX_CONFIG_KEY);
     }
 }
@@ -264,9 +264,7 @@ static json_t *inherited_annotations(struct source *ingress, json_t *defaults)
 {
     json_t *inherited = kube_keep(ingress->kube, json_object());
     bool global_auth = uses_global_auth(ingress, defaults);
-    const char *key;
-    json_t *value;
-    json_object_foreach(defaults, key, value)
+    KUBE_EACH_MEMBER(key, value, defaults)
     {
         bool is_auth = strncmp(key, GLOBAL, strlen(GLOBAL)) == 0;
         const char *name =

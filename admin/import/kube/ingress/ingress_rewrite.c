@@ -13,18 +13,13 @@
 
 enum { URL_BYTES_MAX = 8192 };
 
-static const char *text_before(struct kube *kube, const char *text, const char *end)
-{
-    return kube_printf(kube, "%.*s", (int)(end - text), text);
-}
-
 static bool cut_suffix(struct kube *kube, const char **text, const char *suffix)
 {
     size_t len = strlen(*text);
     if (len < strlen(suffix) || !text_is(*text + len - strlen(suffix), suffix)) {
         return false;
     }
-    *text = text_before(kube, *text, *text + len - strlen(suffix));
+    *text = kube_prefix(kube, *text, len - strlen(suffix));
     return true;
 }
 
@@ -43,7 +38,7 @@ static const char *decode_parameter(struct kube *kube, const char *text)
         }
         out[len++] = (char)byte;
     }
-    const char *result = plain ? text_before(kube, out, out + len) : NULL;
+    const char *result = plain ? kube_prefix(kube, out, len) : NULL;
     mem_free(out);
     return result;
 }
@@ -56,7 +51,8 @@ static bool add_query(const struct source *source, const char *query, json_t *ta
     KUBE_EACH(item, items)
     {
         const char *equals = strchrnul(text_of(item), '=');
-        const char *name = decode_parameter(kube, text_before(kube, text_of(item), equals));
+        const char *name =
+            decode_parameter(kube, kube_prefix(kube, text_of(item), equals - text_of(item)));
         const char *value = decode_parameter(kube, equals + (*equals == '='));
         if (value != NULL) {
             value = nginx_expand(source, NULL, value, AS_URL);
@@ -71,24 +67,12 @@ static bool add_query(const struct source *source, const char *query, json_t *ta
     return true;
 }
 
-static bool nginx_is_absolute(const char *url)
-{
-    return strncmp(url, "http://", strlen("http://")) == 0 ||
-           strncmp(url, "https://", strlen("https://")) == 0 ||
-           strncmp(url, "$scheme://", strlen("$scheme://")) == 0;
-}
-
 /* Removes the request's own query from the end of a URL, and returns whether it was there. */
 static bool cut_own_query(struct kube *kube, const char **url)
 {
-    static const char *const own_query[] = {"$is_args$args", "?$args", "&$args", "?$query_string",
-                                            "&$query_string"};
-    for (size_t i = 0; i < ARRAY_LEN(own_query); i++) {
-        if (cut_suffix(kube, url, own_query[i])) {
-            return true;
-        }
-    }
-    return false;
+    return cut_suffix(kube, url, "$is_args$args") || cut_suffix(kube, url, "?$args") ||
+           cut_suffix(kube, url, "&$args") || cut_suffix(kube, url, "?$query_string") ||
+           cut_suffix(kube, url, "&$query_string");
 }
 
 json_t *nginx_target(const struct source *source, const char *url)
@@ -104,7 +88,7 @@ json_t *nginx_target(const struct source *source, const char *url)
         return target;
     }
     const char *query = strchrnul(url, '?');
-    const char *path = text_before(kube, url, query);
+    const char *path = kube_prefix(kube, url, query - url);
     if (!text_is(path, "$uri")) {
         path = nginx_expand(source, NULL, path, AS_PATH);
         if (path == NULL) {
@@ -144,8 +128,13 @@ static void read_redirect(struct source *source, const char *name, const char *s
         return;
     }
     const json_t *code = kube_annotation(source, kube_printf(source->kube, "%s-code", name));
-    json_t *redirect =
-        nginx_redirect(source, text_of(value), text_or(text_of(code), status), false);
+    if (among(text_of(code), "301 302 303 307 308")) {
+        status = text_of(code);
+    } else if (code != NULL) {
+        kube_report(source, KUBE_NOTE, code, "%s-code is ignored, and the status is %s", name,
+                    status);
+    }
+    json_t *redirect = nginx_redirect(source, text_of(value), status, false);
     if (redirect == NULL) {
         kube_report(source, KUBE_BLOCK, value, "%s: this URL cannot be translated", name);
     }
@@ -159,15 +148,15 @@ static void read_rewrite_target(struct source *source)
         return;
     }
     const char *text = text_of(value);
-    json_t *target = nginx_is_absolute(text) ? nginx_redirect(source, text, "302", true)
-                                             : nginx_target(source, text);
+    bool is_absolute = draft_is_listed(text, "http://* https://* $scheme://*");
+    json_t *target =
+        is_absolute ? nginx_redirect(source, text, "302", true) : nginx_target(source, text);
     if (target == NULL) {
         kube_report(source, KUBE_BLOCK, value,
                     "rewrite-target: its variables, escapes or fragment cannot be translated");
     }
     kube_set_text(source->policy, "target", text);
-    kube_set(source->policy, nginx_is_absolute(text) ? "targetRedirect" : "targetRewrite",
-             json_incref(target));
+    kube_set(source->policy, is_absolute ? "targetRedirect" : "targetRewrite", json_incref(target));
 }
 
 /* ---- responses ---- */
@@ -224,7 +213,7 @@ static void read_location_rule(struct source *source)
     const char *host =
         strncmp(to, "$scheme://", strlen("$scheme://")) == 0 ? strstr(to, "//") + 2 : "";
     const char *path = strchr(host, '/');
-    if (path != NULL && nginx_is_own_host(text_before(source->kube, host, path))) {
+    if (path != NULL && nginx_is_own_host(kube_prefix(source->kube, host, path - host))) {
         to = path;
     }
     add_replacement(source, value, "location", from, to);
@@ -293,15 +282,11 @@ void nginx_remove_absent_groups(json_t *spec)
 
 void ingress_trim_local(json_t *spec)
 {
-    static const char *const only_with_endpoints[] = {
-        "to",           "rewrite", "mirrors", "fallback",           "interceptErrors",
-        "errorBackend", "sticky",  "retries", "dropUnusualHeaders", "cache"};
     if (!ingress_is_local(spec)) {
         return;
     }
-    for (size_t i = 0; i < ARRAY_LEN(only_with_endpoints); i++) {
-        (void)json_object_del(spec, only_with_endpoints[i]);
-    }
+    kube_remove(spec, "to rewrite mirrors fallback interceptErrors errorBackend sticky retries "
+                      "dropUnusualHeaders upgrades cache");
     (void)json_object_del(value_at(spec, "headers"), "request");
     if (json_array_size(value_at(spec, "headers.response")) == 0) {
         (void)json_object_del(spec, "headers");

@@ -92,6 +92,8 @@ static const struct setting {
     {"disable-access-log", VALUE, false, NULL},
     {"allow-snippet-annotations", VALUE, false, NULL},
     {"allow-cross-namespace-resources", VALUE, false, NULL},
+    {"proxy-stream-timeout", VALUE, false, NULL},
+    {"proxy-stream-responses", VALUE, false, NULL},
     {"compute-full-forwarded-for", VALUE, false, NULL},
     {"use-forwarded-headers", VALUE, true, TRUST_ADVICE},
     {"enable-real-ip", VALUE, true, TRUST_ADVICE},
@@ -109,7 +111,8 @@ static const struct setting {
     {"location-snippet*", LOST_ACCESS, true, NULL},
     {"plugins", LOST_ACCESS, false, NULL},
     {"stream-snippet*", LOST_ROUTING, false, NULL},
-    {"[0-9]*", LOST_ROUTING, false, NULL}, /* a port of tcp-services or udp-services */
+    {"[0-9]*", LOST_ROUTING, false,
+     " without --tcp-services-configmap or --udp-services-configmap"},
     {"*", IGNORED, false, NULL},
 };
 
@@ -153,11 +156,8 @@ bool nginx_has_settings(const json_t *map)
 /* Returns an entry in the syntax of `map` as an expression for the whole value, or NULL. */
 static const char *refusal_pattern(struct kube *kube, const char *entry)
 {
-    entry += strspn(entry, " \t\r\n");
+    entry = kube_trim(kube, entry);
     size_t len = strlen(entry);
-    while (len > 0 && strchr(" \t\r\n", entry[len - 1]) != NULL) {
-        len--;
-    }
     if (len >= 2 && strchr("\"'", *entry) != NULL && entry[len - 1] == *entry) {
         entry++;
         len -= 2;
@@ -216,9 +216,7 @@ static void read_header_map(struct source *map, const char *key, bool in_request
 {
     const json_t *at = json_object_get(value_at(map->settings, "values"), key);
     json_t *headers = at != NULL ? nginx_header_map(map, key, at, KUBE_ERROR) : NULL;
-    const char *name;
-    json_t *value;
-    json_object_foreach(headers, name, value)
+    KUBE_EACH_MEMBER(name, value, headers)
     {
         struct nginx_edit edit = {
             .name = name, .value = text_of(value), .in_request = in_request, .always = !in_request};
@@ -291,7 +289,8 @@ static void read_setting(struct source *map, const char *key, json_t *value, jso
                     is_ignored ? "is ignored" : "cannot be translated");
     } else if (setting->use >= LOST_ROUTING || !json_is_string(value)) {
         kube_report(map, setting->use == LOST_ROUTING ? KUBE_ERROR : KUBE_BLOCK, value,
-                    "%s cannot be translated", key);
+                    "%s cannot be translated%s", key,
+                    setting->use == LOST_ROUTING ? text_or(setting->advice, "") : "");
     } else if (setting->use == SNIPPET) {
         (void)nginx_read_snippet(map, key, value, settings);
     } else if (earlier != NULL && !json_equal(earlier, value)) {

@@ -19,7 +19,7 @@
 {{- $_ := set $settings "node.labels" (print "zone=$(NODE_ZONE)," $labels | trimSuffix ",") }}
 {{- end }}
 {{- end }}
-{{- $ports := concat (values .Values.ports) .Values.service.extraPorts }}
+{{- $ports := concat (values .Values.ports) .Values.service.extraPorts (keys (.Values.tcp | default dict)) }}
 {{- with include "skein.metricsPort" . }}
 {{- $ports = append $ports . }}
 {{- end }}
@@ -40,9 +40,9 @@
 {{- end }}
 {{- end }}
 {{- end }}
-{{- range .Values.service.extraUdpPorts }}
+{{- range concat (.Values.service.extraUdpPorts | default list) (keys (.Values.udp | default dict)) }}
 {{- if has (toString .) (toStrings $udp) }}
-{{- fail (print "service.extraUdpPorts has " . ", which the nodes use for HTTP/3 or between each other") }}
+{{- fail (print "service.extraUdpPorts or udp has " . ", which the nodes use for HTTP/3 or between each other") }}
 {{- end }}
 {{- end }}
 ---
