@@ -474,8 +474,8 @@ class Definitions:
             "ancestorRef": typed("object", "The target.", properties={
                 key: {"type": "string"} for key in ("group", "kind", "namespace", "name", "sectionName")}),
             "controllerName": typed("string", "The controller that wrote this entry."), "conditions": conditions()})
-        return definition("Policy", "policies", "Gives Ingresses, routes, Gateways or Services features of Skein.", spec,
-                          {"ancestors": typed("array", "The state for each target.", items=ancestor)})
+        return definition("Policy", "policies", "Gives Ingresses, routes, Gateways or Services features of Skein.",
+                          spec, {"ancestors": typed("array", "The state for each target.", items=ancestor)})
 
     def files(self) -> dict[str, Iterator[str]]:
         documents = [self.policy()]

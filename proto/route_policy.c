@@ -404,8 +404,7 @@ static ProtobufCMessage *merge_message(const struct merge *merge, const Protobuf
                        rule == MERGE_APPEND ? inherited : own, field);
             note_source(merge, path);
         } else if (rule == MERGE_PREPEND || (adds_up && !merge->has_lists)) {
-            /* The Policy's edits run as the last ones, even if they have run before. */
-            join_lists(merge, merged, own, inherited, field);
+            join_lists(merge, merged, own, inherited, field); /* the Policy's edits run last */
         }
     }
     return merged;

@@ -361,10 +361,9 @@ static void on_page(struct sources *sources, struct source *source, const json_t
         }
     }
     const json_t *items = value_at(page, "items");
-    const char *group = strrchr(source->resource->group + 1, '/');
-    json_t *version =
-        json_sprintf("%s%s%s", group != NULL ? group + 1 : "", group != NULL ? "/" : "",
-                     source->resource->versions[source->version]);
+    const char *group = strchrnul(source->resource->group + 1, '/'); /* "" for the core group */
+    const char *name = source->resource->versions[source->version];
+    json_t *version = *group != '\0' ? json_sprintf("%s/%s", group + 1, name) : json_string(name);
     for (size_t i = 0; i < json_array_size(items); i++) {
         if (addresses != NULL) {
             addresses_see_service(addresses, &addresses->listed, json_array_get(items, i), true);

@@ -37,7 +37,8 @@ ANNOTATIONS = [
 POLICIES = [
     {"route": {"allowFrom": ["192.0.2.0/24"], "hsts": {"maxAge": "1h"}}}, {"route": {"alowFrom": []}},
     {"route": {"host": "route.tls.test", "priority": 1000}}, {"route": {"aliases": ["ingress.tls.test"]}},
-    {"route": {"tls": {"clientAuth": {"policy": "Required", "ca": {"secretKeyRef": {"name": "pair", "key": "ca.crt"}}}}}},
+    {"route": {"tls": {"clientAuth": {"policy": "Required",
+                                      "ca": {"secretKeyRef": {"name": "pair", "key": "ca.crt"}}}}}},
     {"route": {"tls": {"profile": "Old", "http2": False}}}, {"route": {"tls": {"certificate": "pair"}}},
     {"route": {"auth": {"basic": {"users": {"secretKeyRef": {"name": "missing", "key": "auth"}}}}}},
     {"route": {"denyFrom": ["list:missing"]}}, {"backend": {"tls": {"verify": "Skip"}}},
@@ -232,8 +233,8 @@ def test_an_edit_of_an_older_object_takes_no_served_host(site):
     old = site.apply(route(site.other, "old", "old.example", "p3"))
     site.wait_younger_than(old)
     site.wait(site.apply(route(site.ns, "web", "a.tls.test", "p0")), Admitted=True)
-    for host, policy in (("a.tls.test", "None"), ("b.tls.test", "Subdomain")):
-        old = site.apply(route(site.other, "old", host, "p3", wildcardPolicy=policy))
+    for host, wildcard in (("a.tls.test", "None"), ("b.tls.test", "Subdomain")):
+        old = site.apply(route(site.other, "old", host, "p3", wildcardPolicy=wildcard))
         until(lambda: site.status(old)["ingress"][0]["host"] == host, "the edit is seen", 60)
         site.wait(old, Admitted="False HostAlreadyClaimed")
     site.apply(route(site.other, "old", "a.tls.test", "p3"))

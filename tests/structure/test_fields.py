@@ -1,9 +1,11 @@
 """The outputs of proto/generate.py are current, and the generator refuses an incomplete declaration."""
 
+import json
 import runpy
 from pathlib import Path
 
 import pytest
+import yaml
 
 TOP = Path(__file__).resolve().parents[2]
 GENERATOR = runpy.run_path(str(TOP / "proto/generate.py"))
@@ -54,3 +56,13 @@ def test_a_field_of_a_shared_message_is_gated_on_every_path():
 def test_a_malformed_declaration_is_refused(arguments, error):
     with pytest.raises(GENERATOR["SchemaError"], match=rf"^proto/objects.proto:\d+: .*sample.*{error}"):
         with_field(*arguments)
+
+
+def test_a_new_field_reaches_the_definitions_of_kubernetes():
+    files = with_field(GOOD, "A sample as PEM.", "string")
+    policy = yaml.load(files["deploy/helm/skein/crds/policies.yaml"], yaml.CSafeLoader)
+    route = policy["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"]["properties"]["route"]
+    assert "secretKeyRef" in route["properties"]["sample"]["properties"]
+    assert not {"host", "path", "to"} & set(route["properties"])
+    # kubectl copies an object into an annotation, which can have 256 KiB. Helm compresses its release to under 1 MiB.
+    assert len(json.dumps(policy)) < 200_000

@@ -7,8 +7,6 @@
 #include "admin/import/kube/kube_model.h"
 #include "node/base/mem.h"
 
-enum { SECRET_VALUE_MAX = 64 * 1024 }; /* in base64 */
-
 static void slice_task(struct kube *kube, const char *id)
 {
     struct source slice = kube_source(kube, id);
@@ -136,6 +134,7 @@ static json_t *pick(struct kube *kube, const json_t *object, const char *paths)
 
 static json_t *pick_data(struct kube *kube, const char *kind, const json_t *object)
 {
+    enum { SECRET_VALUE_MAX = 64 * 1024 }; /* in base64 */
     static const char *const keys[] = {"tls.crt", "tls.key", "ca.crt", "ca.crl", "auth"};
     json_t *data = kube_keep(kube, json_object()), *value;
     const char *key;

@@ -278,7 +278,7 @@ static void check_setters(struct source *source, json_t *attachment, json_t *fie
 }
 
 /* If Skein refuses an edit, the previous version would go on serving without the Policy. */
-static const char *result_error(struct source *source, const json_t *host, json_t *spec)
+static const char *refusal_of(struct source *source, const json_t *host, json_t *spec)
 {
     struct kube *kube = source->kube;
     const char *identity = kube_printf(kube, "%s %s", source->id, kube_dump(kube, spec));
@@ -307,14 +307,12 @@ json_t *kube_route_with_policies(struct source *source, json_t *host, json_t *sp
         }
         result = overlay(source, &skein__route_spec__descriptor, result, fields);
     }
-    const char *error =
-        source->blocked || result == spec ? NULL : result_error(source, host, result);
+    const char *error = source->blocked || result == spec ? NULL : refusal_of(source, host, result);
     KUBE_EACH(attachment, error != NULL ? attachments : NULL)
     {
         close_target(source, attachment, "Invalid", error);
     }
-    if (source->blocked && json_array_size(attachments) > 0) {
-        /* Otherwise the routes of other namespaces would get the requests. */
+    if (source->blocked && json_array_size(attachments) > 0) { /* or others get its requests */
         kube_set(kube_tenant(source, host), "stays", json_true());
     }
     return result;

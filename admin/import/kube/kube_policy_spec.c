@@ -75,9 +75,8 @@ static void read_service(const struct reading *reading, const char *path, json_t
         return;
     }
     path = kube_printf(kube, "%s.backend", path);
-    struct service_ref service = {.namespace_ = namespace_of(reading, path, ref, "Service", "port"),
-                                  .name = text_at(ref, "name"),
-                                  .port = text_at(ref, "port")};
+    struct service_ref service = {.name = text_at(ref, "name"), .port = text_at(ref, "port")};
+    service.namespace_ = namespace_of(reading, path, ref, "Service", "port");
     if (kube->live && *reading->error == NULL && kube_service_port(kube, &service) == NULL &&
         value_at(kube_find(kube, "Service", service.namespace_, service.name),
                  "spec.externalName") == NULL) {

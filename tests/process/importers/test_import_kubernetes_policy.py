@@ -13,7 +13,8 @@ def policy(name, *targets, **spec):
 
 
 def gateway(protocol="HTTP", port=80):
-    return resource(GATEWAY_API, "Gateway", "edge", {"listeners": [{"name": "http", "protocol": protocol, "port": port}]})
+    return resource(GATEWAY_API, "Gateway", "edge", {"listeners": [
+        {"name": "http", "protocol": protocol, "port": port}]})
 
 
 def test_fields_override_annotations_and_lists_add_up():
@@ -21,7 +22,8 @@ def test_fields_override_annotations_and_lists_add_up():
                                                 "proxy-read-timeout": "70"})
     result = run([web, *pods("a", 81), *pods("auth", 82), policy("p", "Ingress/web", route={
         "limits": {"bodyBytes": "1KiB"}, "denyFrom": ["list:bots"], "timeouts": {"connect": "1s"},
-        "auth": {"forward": {"backend": {"name": "auth", "port": 80}}}}, backend={"protocol": "Http2", "slowStart": "9s"}),
+        "auth": {"forward": {"backend": {"name": "auth", "port": 80}}}},
+        backend={"protocol": "Http2", "slowStart": "9s"}),
         policy("s", "Service/a/http", backend={"slowStart": "5s"})])
     [route] = specs(result, "Route")
     assert int(route["limits"]["bodyBytes"]) == 1024 and route["denyFrom"] == ["10.0.0.0/8", "list:kube-system/bots"]

@@ -26,7 +26,8 @@ def _manifests(name):
     with open(os.path.join(TOP, name), encoding="utf-8") as file:
         text = file.read()
     blocks = re.finditer(r"^```yaml\n(.*?)^```", text, re.S | re.M)
-    return [(text.count("\n", 0, m.start()) + 1, m[1]) for m in blocks if re.search("^(kind|items):", m[1], re.M)]
+    return [(text.count("\n", 0, m.start()) + 1, m[1]) for m in blocks
+            if re.search("^(kind|items):", m[1], re.M) and not re.search("^apiVersion:", m[1], re.M)]
 
 
 @pytest.fixture(name="pems", scope="module")

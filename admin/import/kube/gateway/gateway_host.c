@@ -80,10 +80,9 @@ static void add_rules(struct source *source, json_t *host, const char *table, co
     json_t *base = base_spec(source, host, table, binding);
     const char *port = text_at(binding, "port");
     source->binding = binding;
-    source->listeners = kube_keep(
-        source->kube, json_pack("{ss}", text_at(binding, "id"), text_at(binding, "gateway")));
-    (void)json_object_update(source->listeners,
-                             json_object_get(value_at(source->fact, "listeners"), table));
+    json_t *own = json_pack("{ss}", text_at(binding, "id"), text_at(binding, "gateway"));
+    (void)json_object_update(own, json_object_get(value_at(source->fact, "listeners"), table));
+    source->listeners = kube_keep(source->kube, own);
     const json_t *rules = gateway_rules(source, kube_home(source, host));
     if (source->policy == NULL) {
         source->policy = kube_keep(source->kube, json_object());
