@@ -41,7 +41,8 @@ static const char access_rules[] =
     "*/security-groups */waf* haproxy*/config-* ingress.kubernetes.io/config-* */*tls.options "
     "*/*entry*points */*authenticat* */*authoriz* */*mtls* */*client-ca* */*client-cert* "
     "*/*source-range* */*-acl */*modsecurity* */app-protect-* */*security-policy */*ssl-policy "
-    "*/tls-minimum-* */listen-ports* alb.*/conditions.* konghq.com/protocols konghq.com/methods "
+    "*/tls-minimum-* alb.*/listen-ports* alb.*/conditions.* konghq.com/protocols "
+    "nginx.org/listen-ports* konghq.com/methods "
     "konghq.com/headers.* nginx.org/policies ingress.pomerium.io/* zalando.org/skipper-* "
     "k8s.apisix.apache.org/*-methods */plugin-config-name " NGINX "proxy-ssl-secret " NGINX
     "proxy-ssl-verify";
@@ -70,7 +71,7 @@ static const char nginx_invented[] =
     "*websocket* upgrade eventsource add-base-url base-url-scheme *limit* hsts* health* client-* "
     "*timeout* ssl-* tls-* http2* proxy-* upstream-* session-* cors-* enable-* use-* *header* "
     "*gzip* *compress* *cache* keep*alive* server-tokens real-ip-* *forwarded-for* x-* security-* "
-    "content-security-* referrer-policy access-log* log-* max-*";
+    "content-security-* referrer-policy access-log* log-* max-* listen-*";
 static const char nginx_untranslated[] = "proxy-ssl-* global-rate-limit*";
 
 /* These annotations have an effect that Skein lacks, but none on who may send which request. */

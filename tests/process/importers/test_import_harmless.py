@@ -8,7 +8,7 @@ import json
 import pytest
 
 from support.auth import Server
-from support.import_kube import ingress, pods, run, specs
+from support.import_kube import ingress, pods, resource, run, specs
 from support.import_nginx import ConfiguredNginx
 
 # In the manner of the Nextcloud chart.
@@ -93,6 +93,7 @@ def test_rewrites_and_expires_equal_those_of_nginx(make_cluster, tmp_path):
 @pytest.mark.parametrize("annotations, code", [
     ({"auth-realm": "Staff", "auth-secret": "gone", "auth-signin": "https://a.test/", "auth-cache-key": "$a"}, 0),
     ({"auth-url": "http://auth.test/", "auth-realm": "Staff"}, 0), ({"backend-protocol": "HTTP2"}, 0),
+    ({"listen-ports-ssl": "[19530]"}, 0),
     ({"configuration-snippet": 'proxy_set_header Connection close; proxy_hide_header Set-Cookie; sendfile on;'}, 0),
     ({"affinity": "cookie", "session-cookie-domain": "a.test"}, 1), ({"proxy-http-version": "1.0"}, 1),
     ({"stream-snippet": "server { listen 1; }"}, 1), ({"configuration-snippet": "sub_filter a b; expires @1h;"}, 1),
@@ -117,3 +118,22 @@ def test_a_location_or_rewrite_that_cannot_be_translated_denies_its_own_requests
     assert [spec["path"] for spec in routes if "to" in spec and "match" not in spec] == ["/"]
     assert denied in [spec["path"] for spec in routes if spec.get("respond", {}).get("status") == 403]
     assert not any("rewrite" in spec for spec in routes)
+
+
+def test_passthrough_without_the_root_path_ends_tls_and_keeps_the_access_rules():
+    settings = resource("v1", "ConfigMap", "ingress-nginx-controller", None)
+    del settings["spec"]
+    settings["data"] = {"global-auth-url": "http://auth.test/"}
+    through = {"ssl-passthrough": "true", "backend-protocol": "HTTPS"}
+    result = run([settings, ingress("app", "a.test", "/app", annotations=through),
+                  ingress("whole", "b.test", annotations=through)])
+    routes = {spec["host"]: spec for spec in specs(result, "Route") if "to" in spec}
+    assert routes["a.test"]["tls"]["termination"] == "Edge" and routes["a.test"]["auth"]["forward"]
+    assert routes["b.test"]["tls"]["termination"] == "Passthrough"
+    assert "ssl-passthrough is ignored on host a.test" in result.stderr
+
+
+def test_a_default_backend_yields_to_its_own_root_path_without_a_note():
+    result = run([ingress("web", "a.test", defaultBackend={"service": {"name": "b", "port": {"number": 80}}})])
+    assert "left out" not in result.stderr
+    assert [spec["to"][0]["backend"] for spec in specs(result, "Route") if spec["host"] == "a.test"] == ["a-80"]

@@ -83,6 +83,12 @@ static void read_annotations(struct source *source, const json_t *host)
         kube_set(policy, flags[i],
                  json_boolean(kube_flag(source, name, text_is(flags[i], "ssl-redirect"))));
     }
+    if (ingress_is_on(source, "ssl-passthrough") && !ingress_passes_tls(source)) {
+        kube_report(source, KUBE_NOTE, kube_annotation(source, NGINX "ssl-passthrough"),
+                    "ssl-passthrough is ignored on host %s: it needs the path /",
+                    text_at(host, "name"));
+        kube_set(policy, "ssl-passthrough", json_false());
+    }
     if (ingress_is_on(source, "canary")) {
         kube_set(policy, "total", json_integer(100));
         kube_map_annotations(source, canary_rules, policy);
@@ -599,7 +605,10 @@ static void emit_path(struct source *source, json_t *host, const json_t *path,
         }
     }
     emit_path_rules(source, host, path, spec);
-    kube_emit_route(source, path != NULL ? path : backend, host, spec);
+    /* A default backend is meant to yield to the path / of its own Ingress. */
+    if (path != NULL || !ingress_has_root(source) || !kube_is_claimed(source->kube, host, spec)) {
+        kube_emit_route(source, path != NULL ? path : backend, host, spec);
+    }
     json_decref(spec);
 }
 
@@ -653,13 +662,8 @@ static void emit_slash_redirect(struct source *source, json_t *host, const json_
 /* Whether the Ingress is about to get the path /. */
 static bool gets_root(const struct source *source, const json_t *host)
 {
-    const json_t *paths = ingress_paths(source);
-    for (size_t i = 0; i < json_array_size(paths); i++) {
-        if (text_is(ingress_path_text(json_array_get(paths, i)), "/")) {
-            return !kube_is_claimed(source->kube, host, kube_keep(source->kube, json_object()));
-        }
-    }
-    return false;
+    return ingress_has_root(source) &&
+           !kube_is_claimed(source->kube, host, kube_keep(source->kube, json_object()));
 }
 
 static void emit_app_root(struct source *source, json_t *host)

@@ -40,6 +40,9 @@ void ingress_join_hosts(struct source *source);
 bool ingress_choose_rules(struct source *source, json_t *host);
 const json_t *ingress_rules(const struct source *source); /* for the host that is translated */
 const json_t *ingress_paths(const struct source *source); /* of those rules */
+bool ingress_has_root(const struct source *source);       /* whether one of them is / */
+/* ingress-nginx obeys ssl-passthrough only for the path /. */
+bool ingress_passes_tls(struct source *source);
 
 /* ---- ingress_config.c, ingress_settings.c ---- */
 

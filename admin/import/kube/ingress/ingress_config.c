@@ -255,8 +255,7 @@ static bool uses_global_auth(struct source *ingress, const json_t *defaults)
         value_at(ingress->fact, "isReal") != NULL || value_at(ingress->fact, "aliasRules") != NULL;
     return kube_flag(ingress, NGINX "enable-global-auth", true) && has_paths &&
            json_object_get(defaults, GLOBAL "auth-url") != NULL &&
-           kube_annotation(ingress, NGINX "auth-url") == NULL &&
-           !kube_flag(ingress, NGINX "ssl-passthrough", false) &&
+           kube_annotation(ingress, NGINX "auth-url") == NULL && !ingress_passes_tls(ingress) &&
            !kube_flag(ingress, NGINX "canary", false);
 }
 

@@ -211,3 +211,22 @@ const json_t *ingress_paths(const struct source *source)
     }
     return paths;
 }
+
+bool ingress_has_root(const struct source *source)
+{
+    const json_t *paths = ingress_paths(source);
+    for (size_t i = 0; i < json_array_size(paths); i++) {
+        if (text_is(ingress_path_text(json_array_get(paths, i)), "/")) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool ingress_passes_tls(struct source *source)
+{
+    return kube_flag(source, NGINX "ssl-passthrough", false) &&
+           (ingress_has_root(source) || json_array_size(ingress_paths(source)) == 0 ||
+            value_at(source->object, "spec.defaultBackend") != NULL ||
+            value_at(source->object, "spec.backend") != NULL);
+}
