@@ -168,7 +168,8 @@ static void finish(struct settings_writer *writer, const char *refusal, uint64_t
     const json_t *object = json_object_get(writer->wanted, "object");
     bool has_object = json_is_object(object) && !writer->skips_object;
     if (has_object) {
-        kube_model_settings_written(writer->tier->model, object, refusal);
+        kube_model_settings_written(writer->tier->model, object, refusal,
+                                    value_at(writer->tier->settings, "status.warnings"));
     }
     if (refusal != NULL) {
         log_warn("Skein refused a change of Settings", "error=\"%s\"", refusal);

@@ -121,3 +121,10 @@ def test_limits_apply_and_stay_while_their_kinds_are_unreadable(site):
     assert versions() == before and site.tier.controller.metric("object_writes_total") == 0
     site.delete(items[0])
     site.expect({"more.test/": "p1"})
+
+
+def test_a_warning_about_settings_becomes_an_event(site):
+    item = put(site, "Settings", "default", tls={"defaultCertificate": "default/absent"})
+    until(lambda: any("default/absent" in event["message"] for event in site.kube.list("Event", "default")),
+          "an Event names the Certificate", 60)
+    site.wait(item, Accepted=True)

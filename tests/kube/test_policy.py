@@ -13,7 +13,7 @@ import pytest
 import lab
 from fault_proxy import FaultProxy
 from gateways import ALL, grant, https, listener, open_site, rule
-from objects import encoded, ingress, make, policy, route, service
+from objects import encoded, ingress, make, nginx, policy, route, service
 from support.cluster import TOP
 from support.echo import Echo, ok
 from support.oidc import MockProvider, Visitor
@@ -128,6 +128,8 @@ def test_an_invalid_policy_closes_a_route_that_was_open(site):
     for spec, cause in [
         ({"route": {"alowFrom": ["192.0.2.0/24"]}}, "spec.route.alowFrom"),  # the API server has not pruned it
         ({"route": {"auth": {"jwt": {"secret": "k" * 32, "audience": "app"}}}}, "jwt.audience"),
+        ({"route": {"allowFrom": []}}, "at least one network"),
+        ({"backend": {"balance": "Hash"}}, "spec.backend.hash"),
         ({"rout": OFFICE, "backend": {}}, "expected only"),
         ({"route": {"to": [{"backend": {"name": "p1"}}]}}, "not allowed"),
         ({"backend": {"endpoints": [{"address": "192.0.2.1:80"}]}}, "not allowed"),
@@ -147,6 +149,27 @@ def test_an_invalid_policy_closes_a_route_that_was_open(site):
         assert cause in json.dumps(site.wait(item, Accepted=INVALID))
         site.delete(item)
     assert "canary-text" not in json.dumps(site.kube.list("Event", site.ns)) + site.tier.controller.log()
+
+
+def test_a_canary_gets_no_requests_that_its_own_policy_would_not_see(site):
+    site.apply(nginx(site, "shop", {}), nginx(site, "shop", {"canary": "true", "canary-by-header": "X-C"}, "p1"))
+    canary = {"X-C": "always"}
+    site.expect({"shop/": "p1"}, **canary)
+    site.wait(site.apply(policy(site.ns, "office", "Ingress/shop-p1", route=OFFICE)), Accepted=INVALID)
+    site.expect({"shop/": "p0"}, **canary)
+    both = site.apply(policy(site.ns, "office", "Ingress/shop-p0", "Ingress/shop-p1", route=mark("both")))
+    site.wait(both, Accepted=True)
+    site.expect({"shop/": "p1"}, **canary)
+
+
+def test_a_longer_server_timeout_also_covers_a_silent_grpc_client(site):
+    site.gateway()
+    site.route(rule("p0"), name="rpc", kind="GRPCRoute", hosts=["rpc.test"])
+    site.apply(nginx(site, "grpc", {"backend-protocol": "GRPC"}),
+               policy(site.ns, "long", "Ingress/grpc-p0", "GRPCRoute/rpc", route={"timeouts": {"server": "5h"}}))
+    until(lambda: {item["spec"]["host"]: item["spec"].get("timeouts", {}).get("client")
+                   for item in site.tier[0].api.list("routes", f"?namespace={site.ns}") if "to" in item["spec"]}
+          == {"grpc": "5h", "rpc.test": "5h"}, "both routes have the timeout", 60)
 
 
 def test_a_grant_allows_the_secret_and_service_of_another_namespace(site):

@@ -72,6 +72,8 @@ def test_trust_in_unnamed_proxies_does_not_reach_other_routes(site, networks):
     expect(site, {"deny/": 403, "gateway/": "p1"}, OUTSIDE)
     site.tier.controller.wait_synced()
     assert trusted(site) is None
+    seen = site.get("open/", **{"X-Forwarded-Host": "a.test", "X-Forwarded-Port": "443"}).json()["headers"]
+    assert (seen["x-forwarded-host"], seen["x-forwarded-port"]) == ("a.test", "443")
 
 
 def test_a_class_does_not_trust_the_proxies_of_another(site):
@@ -118,12 +120,14 @@ def test_the_proxy_protocol_needs_nodes_that_read_it(site):
 
     def status(client):
         with socket.create_connection(("127.0.0.1", node.http_port), 20 * SLOW) as sock:
-            sock.sendall(f"PROXY TCP4 {client} 192.0.2.1 5000 80\r\nGET / HTTP/1.1\r\nHost: allow\r\n\r\n".encode())
+            sock.sendall(f"PROXY TCP4 {client} 192.0.2.1 5000 80\r\nGET / HTTP/1.1\r\nHost: allow\r\n"
+                         f"X-Forwarded-For: {INSIDE}\r\n\r\n".encode())
             return int(sock.recv(12).split()[1])
 
-    configure(site, {"use-proxy-protocol": "true"})
+    configure(site, {**FORWARDED, "use-proxy-protocol": "true"})
     site.expect({"allow/": 403, "deny/": 403, "open/": "p0"})
     until(lambda: "listen.proxyProtocol.trusted" in json.dumps(site.kube.list("Event", site.ns)), "an Event", 60)
     restart("--listen.proxyProtocol.trusted=127.0.0.0/8")
-    until(lambda: (status(INSIDE), status(OUTSIDE)) == (200, 403), "the allow list sees the client", 60)
+    until(lambda: [status(client) for client in (INSIDE, OUTSIDE, "192.0.2.9")] == [200, 403, 403],
+          "the allow list sees the client of the PROXY header", 60)
     restart()

@@ -81,6 +81,12 @@ void kube_settings_object_task(struct kube *kube, const char *id)
         kube_set(kube_status_fact(&source), "pending", json_true());
     } else if (value_at(result, "refusal") != NULL) {
         kube_report(&source, KUBE_BLOCK, NULL, "%s", text_at(result, "refusal"));
+    } else {
+        const json_t *warning;
+        KUBE_EACH(warning, value_at(result, "warnings"))
+        {
+            kube_report_as(&source, "Warning", KUBE_NOTE, NULL, "%s", text_of(warning));
+        }
     }
 }
 
@@ -92,19 +98,22 @@ void kube_settings_task(struct kube *kube, const char *key)
     }
 }
 
-void kube_model_settings_written(struct kube *kube, const json_t *spec, const char *refusal)
+void kube_model_settings_written(struct kube *kube, const json_t *spec, const char *refusal,
+                                 json_t *warnings)
 {
-    json_t *result = json_pack("{ss ss*}", "hash", spec_hash(kube, spec), "refusal", refusal);
+    json_t *result = json_pack("{ss ss* sO*}", "hash", spec_hash(kube, spec), "refusal", refusal,
+                               "warnings", warnings);
     graph_put(kube->graph, RESULT_KEY, kube_keep(kube, result));
     graph_release(kube->graph);
 }
 
 void kube_cluster_status(const struct report *report, json_t *status)
 {
-    void *problem = json_object_iter(value_at(report->facts, "problems"));
-    if (problem != NULL) {
-        kube_fault(report->facts, "Accepted", text_of(json_object_iter_value(problem)),
-                   json_object_iter_key(problem));
+    KUBE_EACH_MEMBER(message, reason, value_at(report->facts, "problems"))
+    {
+        if (!text_is(text_of(reason), "Warning")) {
+            kube_fault(report->facts, "Accepted", text_of(reason), message);
+        }
     }
     if (value_at(report->facts, "pending") == NULL) {
         kube_set_conditions(report, status, report->old, report->facts, "Accepted");

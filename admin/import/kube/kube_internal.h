@@ -330,6 +330,8 @@ json_t *kube_find_policies(const struct source *source, const char *rule_name);
 json_t *kube_route_with_policies(struct source *source, json_t *host, json_t *spec);
 json_t *kube_backend_with_policies(struct source *source, const char *home,
                                    const struct service_ref *service, json_t *spec);
+/* A canary shares the Routes of its main Ingress, so it cannot have route fields of its own. */
+bool kube_canary_is_covered(const struct source *canary, const struct source *main_ingress);
 void kube_policy_ancestors(const struct source *policy, json_t *facts); /* sets "parents" */
 
 /* ---- translators ---- */

@@ -105,8 +105,10 @@ void kube_model_set_node_addresses(struct kube *kube, json_t *addresses);
 /* has_own_proxies: Settings.trustedProxies exists, and does not come from a ConfigMap. */
 void kube_model_set_nodes(struct kube *kube, bool has_own_proxies, bool lacks_proxy_protocol);
 
-/* Records Skein's decision on the part "object" of Settings. refusal is NULL on success. */
-void kube_model_settings_written(struct kube *kube, const json_t *spec, const char *refusal);
+/* Records Skein's decision on the part "object" of Settings. refusal is NULL on success, and
+ * warnings are those of the stored object, or NULL. */
+void kube_model_settings_written(struct kube *kube, const json_t *spec, const char *refusal,
+                                 json_t *warnings);
 
 /* Whether the options offer an IP address to Gateways. */
 bool kube_offers_address(const struct kube_options *options, const char *address);

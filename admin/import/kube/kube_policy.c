@@ -73,7 +73,12 @@ static const char *policy_error(struct source *policy)
     if (error == NULL && route != NULL) {
         error = spec_error(kube, "Policy", kube_keep(kube, json_pack("{sO}", "route", route)));
     }
-    return error == NULL && backend != NULL ? spec_error(kube, "Backend", backend) : error;
+    if (error != NULL || backend == NULL) {
+        return error;
+    }
+    error = spec_error(kube, "Backend", backend);
+    const char *rest = error != NULL ? after(error, "spec") : NULL;
+    return rest != NULL ? kube_printf(kube, "spec.backend%s", rest) : error;
 }
 
 void kube_policy_task(struct kube *kube, const char *id)
@@ -306,6 +311,10 @@ json_t *kube_route_with_policies(struct source *source, json_t *host, json_t *sp
             close_target(source, attachment, "Invalid", "only the owner of a host can set its tls");
         }
         result = overlay(source, &skein__route_spec__descriptor, result, fields);
+        if (value_at(fields, "timeouts.server") != NULL &&
+            value_at(fields, "timeouts.client") == NULL) {
+            kube_allow_quiet_streams(source, result);
+        }
     }
     const char *error = source->blocked || result == spec ? NULL : refusal_of(source, host, result);
     KUBE_EACH(attachment, error != NULL ? attachments : NULL)
@@ -316,6 +325,28 @@ json_t *kube_route_with_policies(struct source *source, json_t *host, json_t *sp
         kube_set(kube_tenant(source, host), "stays", json_true());
     }
     return result;
+}
+
+bool kube_canary_is_covered(const struct source *canary, const struct source *main_ingress)
+{
+    struct source scope = *canary;
+    const json_t *covering = kube_find_policies(main_ingress, "");
+    const json_t *own = kube_find_policies(canary, ""), *attachment;
+    KUBE_EACH(attachment, own)
+    {
+        const char *id = text_at(attachment, "id");
+        if (value_at(kube_object(canary->kube, id), "spec.route") == NULL) {
+            continue;
+        }
+        const json_t *same_policy = kube_find_entry(covering, "id", id);
+        if (same_policy != NULL && value_at(same_policy, "conflict") == NULL) {
+            (void)record_use(canary->kube, attachment);
+        } else {
+            close_target(&scope, attachment, "Invalid",
+                         "spec.route of a canary must also apply to its main Ingress");
+        }
+    }
+    return !scope.blocked;
 }
 
 json_t *kube_backend_with_policies(struct source *source, const char *home,

@@ -79,6 +79,9 @@ static void read_service(const struct reading *reading, const char *path, json_t
         return;
     }
     path = kube_printf(kube, "%s.backend", path);
+    if (ref == NULL && text_is(path, "spec.route.waf.backend")) {
+        fail(reading, path, "is required, because skein-kube has no --waf-service");
+    }
     struct service_ref service = {.name = text_at(ref, "name"), .port = text_at(ref, "port")};
     service.namespace_ = namespace_of(reading, path, ref, "Service", "port");
     if (kube->live && *reading->error == NULL && kube_service_port(kube, &service) == NULL &&
@@ -123,6 +126,8 @@ static void read_message(const struct reading *reading, const ProtobufCMessageDe
             fail(reading, path, "the field is unknown");
         } else if (kube_is_listed(refused_fields, path, "")) {
             fail(reading, path, "is not allowed in a Policy");
+        } else if (text_is(path, "spec.route.allowFrom") && json_array_size(value) == 0) {
+            fail(reading, path, "expected at least one network");
         } else if (field->descriptor == &skein__oidc_auth__descriptor &&
                    kube->options.no_external_names) {
             fail(reading, path, "names an address, and skein-kube runs with --no-external-names");

@@ -137,3 +137,10 @@ def test_a_default_backend_yields_to_its_own_root_path_without_a_note():
     result = run([ingress("web", "a.test", defaultBackend={"service": {"name": "b", "port": {"number": 80}}})])
     assert "left out" not in result.stderr
     assert [spec["to"][0]["backend"] for spec in specs(result, "Route") if spec["host"] == "a.test"] == ["a-80"]
+
+
+def test_a_host_without_paths_redirects_to_an_absolute_rewrite_target():
+    item = ingress("web", "a.test", annotations={"rewrite-target": "https://b.test/"})
+    del item["spec"]["rules"][0]["http"]
+    [spec] = specs(run([item]), "Route")
+    assert int(spec["redirect"]["status"]) == 302 and "b.test" in json.dumps(spec["redirect"])

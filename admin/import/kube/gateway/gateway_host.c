@@ -302,6 +302,7 @@ void gateway_translate(struct source *source, json_t *host)
         {
             source->blocked = json_is_true(value_at(rule, "blocked"));
             source->attachments = value_at(rule, "attachments");
+            source->uses_http2 = json_is_true(value_at(rule, "usesHttp2"));
             if (value_at(rule, "spec") != NULL) {
                 kube_emit_route(source, value_at(rule, "at"), host, value_at(rule, "spec"));
             }

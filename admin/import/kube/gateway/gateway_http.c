@@ -489,9 +489,10 @@ json_t *gateway_rules(const struct source *source, const char *home)
             }
             (void)json_object_update_new(spec, json_deep_copy(action));
             complete_redirect(spec);
-            (void)json_array_append_new(result, json_pack("{so sO sb sO}", "spec", spec, "at", rule,
-                                                          "blocked", scope.blocked, "attachments",
-                                                          scope.attachments));
+            (void)json_array_append_new(result,
+                                        json_pack("{so sO sb sb sO}", "spec", spec, "at", rule,
+                                                  "usesHttp2", scope.uses_http2, "blocked",
+                                                  scope.blocked, "attachments", scope.attachments));
         }
     }
     return result;

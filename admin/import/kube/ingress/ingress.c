@@ -40,7 +40,8 @@ static const struct annotation_rule canary_rules[] = {
 static bool is_rewritten(const struct source *source, const json_t *path)
 {
     const char *target = text_at(source->policy, "target");
-    return path != NULL && *target != '\0' && !text_is(target, ingress_path_text(path)) &&
+    bool has_path = path != NULL || value_at(source->policy, "targetRedirect") != NULL;
+    return has_path && *target != '\0' && !text_is(target, ingress_path_text(path)) &&
            !ingress_is_solver(source, path);
 }
 
@@ -456,6 +457,9 @@ static void add_canary(struct split *split, json_t *record)
     struct kube *kube = split->source->kube;
     struct source *canary = &kube->sources[json_integer_value(value_at(record, "source"))];
     kube_set(record, "used", json_true());
+    if (!kube_canary_is_covered(canary, split->source)) {
+        return;
+    }
     split->canary = backend_name(canary, split->host, value_at(record, "path.backend"),
                                  value_at(split->source->policy, "backend"));
     if (!text_is(split->stable, split->canary)) {
@@ -841,7 +845,8 @@ void ingress_finish(struct source *source, json_t *host)
                 kube_report(source, KUBE_ERROR, backend, "a canary's default backend is left out");
             }
         } else if (backend != NULL ||
-                   (!has_routes && ingress_is_local(value_at(source->policy, "route")))) {
+                   (!has_routes && (ingress_is_local(value_at(source->policy, "route")) ||
+                                    is_rewritten(source, NULL)))) {
             emit_path(source, host, NULL, backend);
         } else if (!has_routes && value_at(rule, "host") != NULL) {
             emit_not_found(source, rule, host);

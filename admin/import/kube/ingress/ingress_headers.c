@@ -26,7 +26,7 @@ void nginx_add_template_headers(const struct source *source, json_t *route)
     bool trusts = nginx_setting_is_on(source, "use-forwarded-headers", false);
     bool appends = trusts && nginx_setting_is_on(source, "compute-full-forwarded-for", false);
     bool generates = nginx_setting_is_on(source, "generate-request-id", true);
-    kube_set_text(route, "forwarded", trusts ? "Append" : "Replace");
+    kube_set_text(route, "forwarded", appends ? "Append" : trusts ? "IfNone" : "Replace");
     for (size_t i = 0; i < ARRAY_LEN(template_headers); i++) {
         const char *name = template_headers[i].name;
         if (!(appends && text_is(name, "X-Forwarded-For")) &&

@@ -58,7 +58,7 @@ void nginx_read_proxies(struct source *map, json_t *settings)
     bool forwards = nginx_setting_is_on(map, "use-forwarded-headers", false);
     bool has_proxy_header = nginx_setting_is_on(map, "use-proxy-protocol", false);
     kube_set(proxies, "needsProxyProtocol", has_proxy_header ? json_true() : NULL);
-    if (!forwards && (has_proxy_header || !nginx_setting_is_on(map, "enable-real-ip", false))) {
+    if (has_proxy_header || !(forwards || nginx_setting_is_on(map, "enable-real-ip", false))) {
         return;
     }
     const json_t *given = value_at(map->object, "data.proxy-real-ip-cidr");
