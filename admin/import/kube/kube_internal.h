@@ -94,10 +94,11 @@ struct service_ref {
 
 /* Declares the key and the value. The body must not use break, nor add or remove members. */
 #define KUBE_EACH_MEMBER(key, value, object)                                                       \
-    for (const char *key = json_object_iter_key(json_object_iter(object)); key != NULL;            \
-         key = json_object_iter_key(json_object_iter_next(object, json_object_key_to_iter(key))))  \
-        for (json_t *value = json_object_iter_value(json_object_key_to_iter(key)); value != NULL;  \
-             value = NULL)
+    for (const char *(key) = json_object_iter_key(json_object_iter(object)); (key) != NULL;        \
+         (key) =                                                                                   \
+             json_object_iter_key(json_object_iter_next(object, json_object_key_to_iter(key))))    \
+        for (json_t * (value) = json_object_iter_value(json_object_key_to_iter(key));              \
+             (value) != NULL; (value) = NULL)
 
 #define text_is same
 
