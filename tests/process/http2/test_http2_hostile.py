@@ -194,6 +194,7 @@ TRAILERS = {
 
 @pytest.mark.parametrize("name", TRAILERS)
 def test_trailers_that_are_none(node, proto, name):
+    node.serve(node.origin, client_ms=60000)  # on a busy machine, encoding large trailers takes over a second
     peer = node.dial(proto)
     stream = peer.head(POST, end=False)
     peer.write(stream, b"abc", end=False)
