@@ -342,6 +342,30 @@ static bool lacks_private_key(const struct kind *kind, const struct object_messa
     return lacks;
 }
 
+static const char *owner_of(const struct object_message *message)
+{
+    const Skein__Metadata *metadata = message != NULL ? message->metadata : NULL;
+    return metadata != NULL ? labels_find(metadata->labels, metadata->n_labels, OWNER_LABEL) : NULL;
+}
+
+/* Counts a change that the Kubernetes controller will undo. Removing its label ends that. */
+static void note_managed(struct planner *planner, const struct plan_request *request,
+                         const struct object *object)
+{
+    if (object == NULL || owner_of(object->message) == NULL ||
+        (request->message != NULL && owner_of(request->message) == NULL) ||
+        planner->plan->managed_count++ != 0) {
+        return;
+    }
+    const Skein__Metadata *metadata = object->message->metadata;
+    const char *source =
+        labels_find(metadata->annotations, metadata->n_annotations, SOURCE_ANNOTATION);
+    planner->plan->managed_warning = mem_printf(
+        "%s %s is managed by the Kubernetes controller, which will undo this change; change %.400s "
+        "in Kubernetes instead",
+        object->kind->name, object->id, source != NULL ? source : "its source");
+}
+
 static void plan_put(struct planner *planner, const struct plan_request *request,
                      struct plan_result *result)
 {
@@ -395,6 +419,9 @@ static void plan_put(struct planner *planner, const struct plan_request *request
             json_decref(before);
             json_decref(after);
         }
+    }
+    if (result->action != PLAN_UNCHANGED) {
+        note_managed(planner, request, present);
     }
     result->diff = planner->plan->with_diff ? json_incref(diff) : NULL;
     json_decref(diff);
@@ -524,6 +551,7 @@ static int plan_delete(struct planner *planner, const struct plan_request *reque
         json_decref(before);
     }
     note_left(planner->plan, present, result);
+    note_managed(planner, request, present);
     add_change(planner->plan, request->kind, request->id, NULL);
     if (kind_is_backend(request->kind)) {
         view_endpoints(planner->view, request->id, delete_endpoint, planner);
@@ -562,40 +590,6 @@ static void check_changes(struct planner *planner, const struct plan_request *re
     faults_deinit(&faults);
 }
 
-static const char *owner_of(const struct object_message *message)
-{
-    const Skein__Metadata *metadata = message != NULL ? message->metadata : NULL;
-    return metadata != NULL ? labels_find(metadata->labels, metadata->n_labels, OWNER_LABEL) : NULL;
-}
-
-/* Counts a change that the Kubernetes controller will undo. Removing its label takes the object
- * over. An Endpoint belongs to the owner of its Backend. */
-static void note_managed(struct planner *planner, const struct plan_request *request,
-                         const struct plan_result *result)
-{
-    if (result->action == PLAN_UNCHANGED || result->action == PLAN_SKIPPED) {
-        return;
-    }
-    char id[OBJECT_ID_MAX + 1];
-    bool is_endpoint = kind_is_endpoint(request->kind);
-    const struct object *object = is_endpoint
-                                      ? view_find(planner->view, kind_by_name("Backend"),
-                                                  endpoint_backend_id(request->id, id))
-                                      : view_find(planner->view, request->kind, request->id);
-    if (object == NULL || owner_of(object->message) == NULL ||
-        (!is_endpoint && request->message != NULL && owner_of(request->message) == NULL) ||
-        planner->plan->managed_count++ != 0) {
-        return;
-    }
-    const Skein__Metadata *metadata = object->message->metadata;
-    const char *source =
-        labels_find(metadata->annotations, metadata->n_annotations, SOURCE_ANNOTATION);
-    planner->plan->managed_warning = mem_printf(
-        "%s %s is managed by the Kubernetes controller, which will undo this change; change %.400s "
-        "in Kubernetes instead",
-        object->kind->name, object->id, source != NULL ? source : "its source");
-}
-
 int plan_make(const struct view *view, const struct plan_requests *requests, struct plan *plan,
               struct problem *problem, struct err_info *err)
 {
@@ -624,7 +618,6 @@ int plan_make(const struct view *view, const struct plan_requests *requests, str
             return rc;
         }
         plan_check_lists(view, requests, request, problem);
-        note_managed(&planner, request, result);
         if (plan->end_ns != 0 && plan->result_count < requests->count &&
             time_mono_ns() >= plan->end_ns) {
             return RC_AGAIN;
