@@ -148,7 +148,18 @@ static void metrics_process(struct buf *out)
 struct source_series {
     struct objects *objects;
     struct buf *out;
+    const char *metric;
+    const char *help; /* NULL once it is written; a family without series is left out */
 };
+
+static void put_source(struct source_series *series, const char *const *labels)
+{
+    if (series->help != NULL) {
+        text_family(series->out, series->metric, "gauge", series->help);
+        series->help = NULL;
+    }
+    text_sample(series->out, series->metric, labels, 1);
+}
 
 /* The result lives until objects_release. */
 static const char *find_annotation(struct objects *objects, const char *kind, const char *id,
@@ -179,10 +190,8 @@ static void put_route_source(void *arg, const char *route)
     if (source != NULL &&
         sscanf(source, "%63[A-Za-z]/%63[a-z0-9-]/%253[a-z0-9.-]", kind, namespace_, name) == 3 &&
         strncmp(id, namespace_, strlen(namespace_)) == 0 && id[strlen(namespace_)] == '/') {
-        text_sample(series->out, "skein_route_source_info",
-                    TEXT_LABELS("route", route, "source_kind", kind, "source_namespace", namespace_,
-                                "source_name", name),
-                    1);
+        put_source(series, TEXT_LABELS("route", route, "source_kind", kind, "source_namespace",
+                                       namespace_, "source_name", name));
     }
     objects_release(series->objects, mark);
 }
@@ -196,23 +205,22 @@ static void put_backend_source(void *arg, const char *backend)
     char name[64];
     if (service != NULL && sscanf(backend, "%63[^/]", namespace_) == 1 &&
         sscanf(service, "%63[a-z0-9-]", name) == 1) {
-        text_sample(series->out, "skein_backend_source_info",
-                    TEXT_LABELS("backend", backend, "source_kind", "Service", "source_namespace",
-                                namespace_, "source_name", name),
-                    1);
+        put_source(series, TEXT_LABELS("backend", backend, "source_kind", "Service",
+                                       "source_namespace", namespace_, "source_name", name));
     }
     objects_release(series->objects, mark);
 }
 
 static void metrics_sources(const struct control *control, struct buf *out)
 {
-    struct source_series series = {control->objects, out};
-    text_family(out, "skein_route_source_info", "gauge",
-                "Always 1; names the Kubernetes object that a route comes from.");
-    proxy_each_route_series(control->proxy, put_route_source, &series);
-    text_family(out, "skein_backend_source_info", "gauge",
-                "Always 1; names the Kubernetes Service that a backend comes from.");
-    proxy_each_backend_series(control->proxy, put_backend_source, &series);
+    struct source_series routes = {
+        control->objects, out, "skein_route_source_info",
+        "Always 1; names the Kubernetes object that a route comes from."};
+    struct source_series backends = {
+        control->objects, out, "skein_backend_source_info",
+        "Always 1; names the Kubernetes Service that a backend comes from."};
+    proxy_each_route_series(control->proxy, put_route_source, &routes);
+    proxy_each_backend_series(control->proxy, put_backend_source, &backends);
 }
 
 void node_metrics(void *ctx, struct buf *out)
