@@ -121,7 +121,8 @@ static const struct option_row {
     {OPTION_BACKUP, 0, "--backup", "FILE", AT(backup),
      "Read this backup file instead of a running node."},
     {OPTION_NAME, 0, "--name", "NAME", AT(name),
-     "Name of the new objects or node. Default: derived from HOST, or this machine's name."},
+     "Name of the new objects, node or import. For the first two, the default is derived from HOST "
+     "or is this machine's name."},
     {OPTION_PATH, 0, "--path", "PREFIX", AT(path), "Route only requests below this path."},
     {OPTION_DOMAIN, 0, "--domain", "DOMAIN", AT(domain),
      "Serve an OpenShift Route that has no host as `NAME-NAMESPACE.DOMAIN`."},

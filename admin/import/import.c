@@ -22,7 +22,8 @@ void import_init(struct import *import, const char *domain, const char *namespac
                               .namespace_ = namespace_,
                               .objects = json_array(),
                               .notes = json_object(),
-                              .ids = json_object()};
+                              .ids = json_object(),
+                              .needs = json_object()};
 }
 
 void import_deinit(struct import *import)
@@ -30,6 +31,13 @@ void import_deinit(struct import *import)
     json_decref(import->objects);
     json_decref(import->notes);
     json_decref(import->ids);
+    json_decref(import->needs);
+}
+
+void import_need_setting(struct import *import, const char *field, json_int_t least)
+{
+    json_int_t before = json_integer_value(json_object_get(import->needs, field));
+    (void)json_object_set_new(import->needs, field, json_integer(MAX(before, least)));
 }
 
 static bool starts_section(const char *line, size_t len)

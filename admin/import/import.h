@@ -34,6 +34,7 @@ struct import_place {
 };
 
 struct import {
+    const char *name;        /* of --name; NULL keeps the names and objects of version 0.3 */
     const char *domain;      /* for routes without a host, or NULL */
     const char *namespace_;  /* for objects without a namespace */
     const char *waf_backend; /* NAMESPACE/NAME of the Backend of skein-waf, or NULL */
@@ -41,6 +42,7 @@ struct import {
     json_t *objects;                         /* array of validated manifest documents */
     json_t *notes; /* its keys are the lines "FILE:LINE: note: TEXT", in order */
     json_t *ids;   /* its keys are "Kind/namespace/name" of the objects */
+    json_t *needs; /* fields of Settings, to the least value that the input needs */
     size_t errors;
 };
 
@@ -82,6 +84,9 @@ bool import_emit(struct import *import, struct import_place place, json_t *docum
 /* Derives a valid name from any text, different from those emitted so far. Returns out. */
 const char *import_name(struct import *import, const char *kind, const char *namespace_,
                         const char *text, char out[IMPORT_NAME_SIZE]);
+
+/* Records that a numeric field of Settings, such as "limits.headerBytes", needs this value. */
+void import_need_setting(struct import *import, const char *field, json_int_t least);
 
 struct faults;
 void import_validate(const json_t *document, struct faults *faults);

@@ -519,6 +519,7 @@ int cmd_import(struct cli *cli)
     }
     struct import_run run = {.cli = cli, .access.bytes_left = IMPORT_BYTES_MAX};
     import_init(&run.import, domain != NULL ? canonical : NULL, cli_namespace(cli));
+    run.import.name = cli->args.name;
     run.import.waf_backend = cli->args.waf_backend;
     run.import.tcp_services = cli->args.tcp_services;
     run.import.udp_services = cli->args.udp_services;

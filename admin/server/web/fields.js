@@ -8,7 +8,7 @@ export const SPEC_ORDER = {
   Certificate: ["chain", "key", "ocsp", "also"],
   Token: ["role", "namespace", "expires", "hash", "description"],
   Namespace: ["quota", "description", "endpointPolicy", "cacheBytes"],
-  Route: ["host", "path", "tls", "to", "rewrite", "redirect", "headers", "auth", "aliases", "pathType", "match", "priority", "mirrors", "upgrades", "sticky", "retries", "hsts", "allowFrom", "denyFrom", "shareHost", "clientAddress", "waf", "forwarded", "cors", "compression", "timeouts", "rateLimit", "limits", "rateLimits", "errorPages", "respond", "fallback", "interceptErrors", "errorBackend", "cache", "listeners", "accessLog", "captures", "tracing", "pathForm", "dropUnusualHeaders"],
+  Route: ["host", "path", "tls", "to", "rewrite", "redirect", "headers", "auth", "aliases", "pathType", "match", "priority", "mirrors", "upgrades", "sticky", "retries", "hsts", "allowFrom", "denyFrom", "shareHost", "clientAddress", "waf", "denyMethods", "forwarded", "cors", "compression", "timeouts", "rateLimit", "limits", "rateLimits", "bufferChunkedRequests", "errorPages", "respond", "fallback", "interceptErrors", "errorBackend", "cache", "listeners", "accessLog", "captures", "tracing", "pathForm", "dropUnusualHeaders"],
   Policy: ["hosts", "selector", "route", "description"],
   Listener: ["port", "protocol", "addresses", "namespaces", "defaultCertificate", "certificates", "proxyProtocol", "nonTls", "strictSni", "allowPeers", "denyPeers"],
   TcpRoute: ["port", "to", "timeouts", "allowFrom", "denyFrom", "rateLimit", "limits", "retries", "accessLog", "addresses", "tls", "rateLimits", "nonTls", "proxyProtocol", "allowPeers", "denyPeers"],

@@ -1196,6 +1196,11 @@ spec:
                         description: "CIDRs of the clients whose `PURGE` requests purge on all nodes. Others get 403. Default: `PURGE` goes to the endpoint. Up to 4,096 entries."
                         items: {"type": "string"}
                       tagHeader: {"description": "A further response header that lists tags for purges, such as `X-Cache-Tags`. Default: none.", "type": "string"}
+                  denyMethods:
+                    type: "array"
+                    description: "Methods that get 405, such as `TRACE`. They are compared without case. Default: none. Up to 16 entries."
+                    items: {"type": "string"}
+                  bufferChunkedRequests: {"description": "Reads a request body of unknown length completely, and sends it with a Content-Length. Default: false.", "type": "boolean"}
               backend:
                 type: "object"
                 description: "Fields for the connections to their Services."
