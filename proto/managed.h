@@ -1,5 +1,5 @@
 /*
- * The label and the annotations by which the Kubernetes controller marks its objects.
+ * The labels and annotations by which the Kubernetes controller and imports mark their objects.
  */
 #ifndef SKEIN_PROTO_MANAGED_H
 #define SKEIN_PROTO_MANAGED_H
@@ -7,5 +7,12 @@
 #define OWNER_LABEL        "skein.dev/managed-by" /* the router name */
 #define SOURCE_ANNOTATION  "skein.dev/source"     /* KIND/NAMESPACE/NAME */
 #define SERVICE_ANNOTATION "skein.dev/service"    /* of a Backend: the name of its Service */
+
+/* A label with the name of the import. An import without a name sets it as an annotation. */
+#define IMPORT_LABEL     "skein.dev/import"
+#define NEEDS_ANNOTATION "skein.dev/needs-settings" /* limits.FIELD=LEAST, separated by commas */
+
+/* In the Content-Type of an apply that has only a part of a manifest. Older nodes ignore it. */
+#define PART_PARAMETER "; part=true"
 
 #endif

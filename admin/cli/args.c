@@ -51,6 +51,9 @@ static const struct option_row {
     {OPTION_PRUNE, 0, "--prune", NULL, 0,
      "Delete the objects that match `-l` and are not in the manifests. `-n` limits this to one "
      "namespace."},
+    {OPTION_ADOPT, 0, "--adopt", NULL, 0,
+     "With `--prune`, let a named import replace the routes that an import without a name wrote "
+     "for its hosts and ports."},
     {OPTION_CHECK_VERSIONS, 0, "--check-versions", NULL, 0,
      "Fail if a `metadata.resourceVersion` in the manifests is out of date."},
     {OPTION_WITHOUT_SECRETS, 0, "--without-secrets", NULL, 0,

@@ -108,6 +108,7 @@ __extension__ typedef unsigned __int128 option_set;
 #define OPTION_TO             OPTION_BIT(60)
 #define OPTION_CLEAR          OPTION_BIT(61)
 #define OPTION_CHECK_VERSIONS OPTION_BIT(62)
+#define OPTION_ADOPT          OPTION_BIT(63)
 
 #define OPTION_ADMIN_LISTEN      OPTION_BIT(95)
 #define OPTION_MONITORING_LISTEN OPTION_BIT(96)

@@ -51,6 +51,7 @@ struct cli {
     bool is_export;     /* every file of -f is an export */
     bool can_split;     /* a 413 response is not printed, and sets too_large */
     bool too_large;
+    bool sends_parts; /* no request has the whole manifest */
 };
 
 /* The sections of `skeinctl --help`, in order. */

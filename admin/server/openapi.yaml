@@ -85,6 +85,9 @@ parameters:
   prune:
     description: Also delete the objects that match selector and are not in the manifest.
     schema: {type: boolean}
+  adopt:
+    description: With prune, let a named import replace the routes that an import without a name wrote for its hosts and ports.
+    schema: {type: boolean}
   ifLabels:
     description: Respond with 412 if an object of the manifest exists and does not match this selector.
     schema: {type: string}

@@ -3,6 +3,7 @@
  */
 #include "admin/server/write.h"
 
+#include "admin/server/import_check.h"
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
 #include "proto/selector.h"
@@ -14,7 +15,7 @@ enum { SLICE_OBJECTS = 2000, FOUND_MAX = 100000, RESTARTS_MAX = 3, CHECK_STRIDE 
 
 struct pruning {
     const struct write *write;
-    struct selector *selector;
+    struct selector *selector; /* NULL if the scan only serves write->imports */
     const char *namespace_; /* NULL: all, and the cluster-wide kinds */
     json_t *found;          /* the name of a kind, to the set of ids to delete */
     size_t count;
@@ -81,12 +82,19 @@ static int check_labels(struct write *write, struct problem *problem, struct err
     return rc == RC_OK && problem->total > 0 ? RC_CONFLICT : rc;
 }
 
+static bool is_in_scope(const struct pruning *pruning, const struct kind *kind,
+                        const Skein__Metadata *metadata)
+{
+    return pruning->namespace_ == NULL ||
+           (kind->namespaced && strcmp(metadata->namespace_, pruning->namespace_) == 0);
+}
+
 static bool is_selected(const struct pruning *pruning, const struct kind *kind,
                         const Skein__Metadata *metadata)
 {
-    return selector_matches(pruning->selector, metadata->labels, metadata->n_labels) &&
-           (pruning->namespace_ == NULL ||
-            (kind->namespaced && strcmp(metadata->namespace_, pruning->namespace_) == 0));
+    return pruning->selector != NULL &&
+           selector_matches(pruning->selector, metadata->labels, metadata->n_labels) &&
+           is_in_scope(pruning, kind, metadata);
 }
 
 static bool is_in_manifest(const struct plan_requests *requests, const struct object *object)
@@ -103,14 +111,21 @@ static bool is_in_manifest(const struct plan_requests *requests, const struct ob
 static void forget(struct pruning *pruning, const struct kind *kind, const char *id)
 {
     pruning->count -= json_object_del(json_object_get(pruning->found, kind->name), id) == 0;
+    if (pruning->write->imports != NULL) {
+        import_check_forget(pruning->write->imports, kind, id);
+    }
 }
 
 /* Examines one object, and stops. */
 static bool examine(void *arg, const struct object *object)
 {
     struct pruning *pruning = arg;
-    if (is_selected(pruning, object->kind, object->message->metadata) &&
-        !is_in_manifest(&pruning->write->requests, object)) {
+    struct import_check *imports = pruning->write->imports;
+    bool is_pruned = is_selected(pruning, object->kind, object->message->metadata);
+    bool is_examined = imports != NULL && import_check_examines(object->kind) &&
+                       is_in_scope(pruning, object->kind, object->message->metadata);
+    if ((is_pruned || is_examined) && !is_in_manifest(&pruning->write->requests, object) &&
+        (is_pruned || import_check_examine(imports, object))) {
         forget(pruning, object->kind, object->id);
         json_t *ids = json_object_get(pruning->found, object->kind->name);
         pruning->count += json_object_set_nocheck(ids, object->id, json_true()) == 0;
@@ -136,6 +151,7 @@ static bool scan_object(void *arg, const struct object *object)
 static bool is_prunable(const struct pruning *pruning, const struct kind *kind)
 {
     return !kind_is_token(kind) && /* a manifest cannot contain one */
+           (pruning->selector != NULL || import_check_examines(kind)) &&
            (kind->namespaced || pruning->namespace_ == NULL);
 }
 
@@ -152,6 +168,9 @@ static void begin_scan(struct pruning *pruning)
 {
     for (const struct kind *kind = kinds; kind->name != NULL; kind++) {
         (void)json_object_set_new(pruning->found, kind->name, json_object());
+    }
+    if (pruning->write->imports != NULL) {
+        import_check_forget(pruning->write->imports, NULL, NULL);
     }
     pruning->count = 0;
     pruning->seq = pruning->write->call->admin->ring.next_seq;
@@ -233,9 +252,10 @@ static int find_prunable(struct write *write, struct err_info *err)
     write->prune_slices = (struct admin_slices){pruning, pruning_free};
     int rc = access_namespace(&call->who, query_find(&call->query, "namespace"),
                               &pruning->namespace_, err);
-    rc = rc != RC_OK ? rc
-                     : selector_parse(selector != NULL ? selector : "", &pruning->selector, err);
-    rc = rc != RC_OK ? rc : check_selector(pruning, err);
+    if (rc == RC_OK && write->prunes) {
+        rc = selector_parse(selector != NULL ? selector : "", &pruning->selector, err);
+        rc = rc != RC_OK ? rc : check_selector(pruning, err);
+    }
     begin_scan(pruning);
     return rc != RC_OK ? rc : scan_slice(pruning, err);
 }
@@ -249,6 +269,10 @@ static int add_deletions(struct write *write, struct problem *problem, struct er
         json_t *ids = json_object_get(pruning->found, kind->name);
         for (void *at = json_object_iter(ids); rc == RC_OK && at != NULL;
              at = json_object_iter_next(ids, at)) {
+            if (write->imports != NULL &&
+                import_check_keeps(write->imports, kind, json_object_iter_key(at))) {
+                continue;
+            }
             rc = write_check_access(write, kind, json_object_iter_key(at), err);
             plan_put_request(kind, json_object_iter_key(at), NULL, &write->requests);
             write->requests.pruned++;
@@ -268,7 +292,9 @@ int apply_before_plan(struct write *write, struct problem *problem, struct err_i
     }
     bool prunes = false;
     bool versions = false;
+    bool adopts = false;
     int rc = query_bool(query, "prune", &prunes, err);
+    rc = rc != RC_OK ? rc : query_bool(query, "adopt", &adopts, err);
     rc = rc != RC_OK ? rc : query_bool(query, "checkVersions", &versions, err);
     if (rc != RC_OK) {
         return rc;
@@ -281,8 +307,17 @@ int apply_before_plan(struct write *write, struct problem *problem, struct err_i
         (query_find(query, "selector") != NULL || query_find(query, "namespace") != NULL)) {
         return err_set(err, RC_INVALID, "selector and namespace need prune=true");
     }
-    rc = prunes ? find_prunable(write, err) : RC_OK;
+    if (adopts && !prunes) {
+        return err_set(err, RC_INVALID, "adopt needs prune=true");
+    }
+    if (write->prune_slices.state == NULL && write->imports == NULL) {
+        write->imports = import_check_new(write, adopts);
+    }
+    rc = prunes || write->imports != NULL ? find_prunable(write, err) : RC_OK;
     rc = rc != RC_OK ? rc : check_preconditions(write, versions, problem);
     rc = rc != RC_OK ? rc : check_labels(write, problem, err);
+    if (rc == RC_OK && write->imports != NULL) {
+        rc = import_check_finish(write->imports, problem, err);
+    }
     return rc == RC_OK && prunes ? add_deletions(write, problem, err) : rc;
 }

@@ -3,6 +3,7 @@
  */
 #include "admin/server/write.h"
 
+#include "admin/server/import_check.h"
 #include "admin/server/plan.h"
 #include "admin/server/problem.h"
 #include "node/base/crash_config.h"
@@ -110,6 +111,7 @@ static void on_freed(void *arg)
     json_decref(write->moves);
     json_decref(write->changed_routes);
     admin_slices_reset(&write->prune_slices);
+    import_check_free(write->imports);
     write_impact_reset(write);
     json_decref(write->guard.result);
     json_decref(write->last);
@@ -299,6 +301,7 @@ static void put_impact(const struct write *write, json_t *json)
                                        write->plan.managed_count - 1));
         }
     }
+    import_check_warn(write->imports, false, warnings);
     (void)json_array_extend(warnings, write->impact);
     if (json_array_size(warnings) > 0) {
         (void)json_object_set(json, "warnings", warnings);

@@ -71,6 +71,7 @@ struct write {
     json_t *moves;     /* of hosts, if Shards change; may be NULL */
     size_t checked[2]; /* requests whose preconditions and labels hold at `revision` */
     struct admin_slices prune_slices;
+    struct import_check *imports; /* NULL unless the manifest has imported objects */
     struct admin_slices move_slices;
     struct admin_slices impact_slices;
     uint64_t impact_seq; /* the first event of the watch ring that those two have not seen */

@@ -4,6 +4,7 @@
  */
 #include "admin/server/write.h"
 
+#include "admin/server/import_check.h"
 #include "node/base/mem.h"
 
 enum { RESTARTS_MAX = 3, CHANGED_PER_SLICE = 128 };
@@ -126,13 +127,20 @@ int write_impact_slice(struct write *write)
 
 int write_check_strict(struct write *write)
 {
-    if (!write->strict || json_array_size(write->impact) == 0) {
+    if (!write->strict) {
         return RC_OK;
     }
-    for (size_t i = 0; i < json_array_size(write->impact); i++) {
+    json_t *warnings = json_array();
+    import_check_warn(write->imports, true, warnings);
+    (void)json_array_extend(warnings, write->impact);
+    size_t count = json_array_size(warnings);
+    for (size_t i = 0; i < count; i++) {
         problem_add(&write->problem, "", NULL, "%s",
-                    json_string_value(json_array_get(write->impact, i)));
+                    json_string_value(json_array_get(warnings, i)));
     }
-    return err_set(&write->err, RC_EXISTS,
-                   "strict mode refuses a write that stops traffic or removes protection");
+    json_decref(warnings);
+    return count == 0
+               ? RC_OK
+               : err_set(&write->err, RC_EXISTS,
+                         "strict mode refuses a write that stops traffic or removes protection");
 }

@@ -12,6 +12,7 @@
 #include "node/base/mem.h"
 #include "node/base/timesrc.h"
 #include "proto/codec/json_path.h"
+#include "proto/managed.h"
 #include "proto/validate/port_route.h"
 
 #include <inttypes.h>
@@ -407,12 +408,22 @@ int cli_apply_parts(struct cli *cli, const json_t *documents, bool dry_run, json
         .backends = json_object(),
         .result = json_pack("{s:b, s:[]}", "dryRun", (int)dry_run, "items"),
     };
+    bool has_import = false;
     for (size_t i = 0; i < count; i++) {
         parts.entries[i] = (struct entry){
             .document = json_array_get(documents, i), .place = cli->places[i], .index = i};
         classify(&parts.entries[i]);
+        const json_t *metadata = json_object_get(parts.entries[i].document, "metadata");
+        has_import |= json_object_get(json_object_get(metadata, "labels"), IMPORT_LABEL) != NULL ||
+                      json_object_get(json_object_get(metadata, "annotations"), IMPORT_LABEL) != NULL;
     }
     sort_entries(&parts);
+    cli->sends_parts = part_end(&parts) < count;
+    if (cli->sends_parts && has_import && !cli->is_export && !cli_is_deletion(cli)) {
+        (void)fputs("warning: an import that is applied in parts is not checked for the routes of "
+                    "its earlier version, which keep serving\n",
+                    cli->err);
+    }
     int code = dry_run ? run_pass(&parts, count, true, true) : check_then_write(&parts);
     for (size_t i = 0; i < count; i++) {
         mem_free(parts.entries[i].backend);

@@ -8,6 +8,7 @@
 #include "proto/codec/json.h"
 #include "proto/codec/json_path.h"
 #include "proto/codec/manifest.h"
+#include "proto/managed.h"
 
 #include <string.h>
 
@@ -153,6 +154,7 @@ static int post_apply(struct cli *cli, const char *content_type, const char *tex
                       (cli->args.given & OPTION_CHECK_VERSIONS) != 0 ? "true" : NULL);
     if ((cli->args.given & OPTION_PRUNE) != 0) {
         cli_put_parameter(&path, "prune", "true");
+        cli_put_parameter(&path, "adopt", (cli->args.given & OPTION_ADOPT) != 0 ? "true" : NULL);
         cli_put_parameter(&path, "namespace", cli->args.namespace_);
         cli_put_parameter(&path, "selector", cli->args.selector);
     }
@@ -171,7 +173,8 @@ int cli_send_documents(struct cli *cli, const json_t *documents, bool dry_run, j
     char *list = json_text(documents, 0);
     char *export = cli->is_export ? mem_printf(EXPORT_HEADER_JSON "\n%s}", list + 1) : NULL;
     const char *text = export != NULL ? export : list;
-    int code = post_apply(cli, "application/json", text, strlen(text), dry_run, ret_answer);
+    const char *type = cli->sends_parts ? "application/json" PART_PARAMETER : "application/json";
+    int code = post_apply(cli, type, text, strlen(text), dry_run, ret_answer);
     mem_free(export);
     mem_free(list);
     return code;
@@ -246,9 +249,9 @@ bool cli_print_items(struct cli *cli, const json_t *answer, bool dry_run, bool c
 static int need_file(struct cli *cli, const char *command)
 {
     option_set given = cli->args.given;
-    if ((given & OPTION_PRUNE) == 0 && (given & OPTION_SELECTOR) != 0) {
-        return cli_fail(cli, CLI_USAGE, "%s takes --selector only with --prune",
-                        cli->command->name);
+    if ((given & OPTION_PRUNE) == 0 && (given & (OPTION_SELECTOR | OPTION_ADOPT)) != 0) {
+        return cli_fail(cli, CLI_USAGE, "%s takes %s only with --prune", cli->command->name,
+                        (given & OPTION_SELECTOR) != 0 ? "--selector" : "--adopt");
     }
     if ((given & OPTION_PRUNE) != 0 &&
         (given & (OPTION_SELECTOR | OPTION_IN_PARTS)) != OPTION_SELECTOR) {

@@ -1,0 +1,493 @@
+/*
+ * Checks the manifest of an import against the stored objects; see the header.
+ */
+#include "admin/server/import_check.h"
+
+#include "node/base/ascii.h"
+#include "node/base/mem.h"
+#include "proto/codec/json.h"
+#include "proto/codec/json_path.h"
+#include "proto/managed.h"
+#include "proto/selector.h"
+#include "proto/validate/port_route.h"
+
+#include <ctype.h>
+#include <stdio.h>
+
+enum { WARNINGS_MAX = 20, KEY_SIZE = 2 * OBJECT_ID_MAX, STEM_BYTES_MAX = 54 };
+
+struct import_check {
+    struct write *write;
+    bool adopts;
+    bool is_part;  /* the rest of the manifest is in other requests */
+    bool is_named; /* otherwise all imported objects are from an import without --name */
+    bool creates;  /* a route of the manifest is new */
+    json_t *names;      /* the set of the manifest's imports */
+    json_t *namespaces; /* the set of their namespaces */
+    json_t *claims;     /* the set of their hosts and ports */
+    json_t *ports;      /* the name of each Listener, to its port */
+    json_t *used;       /* the set of Listeners that routes outside the manifest name */
+    json_t *findings;   /* "Kind id" of a stored object, to [enum finding, subject] */
+};
+
+enum finding {
+    FOUND_STALE,       /* the import wrote it earlier, and no longer has it */
+    FOUND_REPLACEABLE, /* an import without a name wrote it for a host or port of this one */
+    FOUND_OVERLAP,     /* such an import wrote it, and it has a host or port of the manifest */
+    FOUND_USER,        /* such an import wrote it, and it uses a Backend of the manifest */
+    FOUND_UNNAMED,     /* such an import wrote it */
+    FOUND_NEIGHBOR,    /* it has a host of the manifest, and another origin */
+    FOUND_LOW_LIMIT,   /* Settings lacks a value that an import without a name needs */
+};
+
+static bool is_route(const struct kind *kind)
+{
+    return kind->descriptor == &skein__route__descriptor;
+}
+
+static bool is_listener(const struct kind *kind)
+{
+    return kind->descriptor == &skein__listener__descriptor;
+}
+
+bool import_check_examines(const struct kind *kind)
+{
+    return is_route(kind) || is_listener(kind) || kind_is_port_route(kind);
+}
+
+static const char *import_of(const struct object_message *message)
+{
+    return labels_find(message->metadata->labels, message->metadata->n_labels, IMPORT_LABEL);
+}
+
+static const char *annotation_of(const struct object_message *message, const char *key)
+{
+    return labels_find(message->metadata->annotations, message->metadata->n_annotations, key);
+}
+
+/* A document with a version was read from the cluster, and is not a part of an import's output. */
+static bool is_imported(const struct plan_request *request)
+{
+    return request->message != NULL && request->version == NULL &&
+           (import_of(request->message) != NULL ||
+            annotation_of(request->message, IMPORT_LABEL) != NULL);
+}
+
+/* Version 0.3 marked nothing. It named a Route HOST or HOST-N, and always set `listeners`. */
+static bool is_from_unnamed_import(const struct object *object)
+{
+    const Skein__Metadata *metadata = object->message->metadata;
+    const Skein__RouteSpec *spec = (const void *)object->message->spec;
+    bool is_marked = annotation_of(object->message, IMPORT_LABEL) != NULL;
+    if (is_marked || !is_route(object->kind) || spec->n_listeners == 0 || spec->host == NULL ||
+        labels_find(metadata->labels, metadata->n_labels, OWNER_LABEL) != NULL) {
+        return is_marked;
+    }
+    const char *host = strcmp(spec->host, "*") == 0 ? "any-host" : spec->host;
+    const char *name = metadata->name;
+    for (host += strspn(host, "*."); *host != '\0' && name < metadata->name + STEM_BYTES_MAX;
+         host++) {
+        if (*name++ != (isalnum((unsigned char)*host) ? *host : '-')) {
+            return false;
+        }
+    }
+    return *host != '\0' || *name == '\0' ||
+           (*name == '-' && decimal_parse(name + 1, strlen(name + 1), INT32_MAX) >= 0);
+}
+
+static void add_to(json_t *set, const char *key)
+{
+    (void)json_object_set_new_nocheck(set, key, json_true());
+}
+
+/* ---- hosts and ports ---- */
+
+static json_t *port_of(const struct object_message *message)
+{
+    const Skein__ListenerSpec *listener = (const void *)message->spec;
+    const Skein__TcpRouteSpec *route =
+        message_is_port_route(message) ? PORT_SPEC(message->spec) : NULL;
+    size_t count = route != NULL ? route->n_addresses : listener->n_addresses;
+    char *const *addresses = route != NULL ? route->addresses : listener->addresses;
+    return json_sprintf("%s port %u%s%s",
+                        message->base.descriptor == &skein__udp_route__descriptor ? "UDP" : "TCP",
+                        route != NULL ? route->port : listener->port, count > 0 ? " of " : "",
+                        count > 0 ? addresses[0] : "");
+}
+
+/* Returns what an object serves. The entries of a Route name ports, because the names of Listeners
+ * differ between imports. The first *ret_primary entries are not those of an alias. */
+static json_t *claims_of(const struct import_check *check, const struct object_message *message,
+                         size_t *ret_primary)
+{
+    static const char *const defaults[] = {"http", "https"};
+    *ret_primary = 1;
+    if (message->base.descriptor != &skein__route__descriptor) {
+        return json_pack("[o]", port_of(message));
+    }
+    const Skein__RouteSpec *spec = (const void *)message->spec;
+    size_t count = *ret_primary = spec->n_listeners > 0 ? spec->n_listeners : ARRAY_LEN(defaults);
+    json_t *claims = json_array();
+    for (size_t i = 0; spec->host != NULL && i < count * (1 + spec->n_aliases); i++) {
+        const char *name = spec->n_listeners > 0 ? spec->listeners[i % count] : defaults[i % count];
+        const char *port = json_string_value(json_object_get(check->ports, name));
+        (void)json_array_append_new(
+            claims, json_sprintf("%s on %s", i < count ? spec->host : spec->aliases[i / count - 1],
+                                 port != NULL ? port : name));
+    }
+    return claims;
+}
+
+static bool note_port(void *arg, const struct object *listener)
+{
+    (void)json_object_set_new(arg, listener->id, port_of(listener->message));
+    return true;
+}
+
+static void note_request(struct import_check *check, const struct plan_request *request)
+{
+    if (request->kind->namespaced) { /* a Listener can have the label of another import */
+        add_to(check->namespaces, request->message->metadata->namespace_);
+        if (import_of(request->message) != NULL) {
+            add_to(check->names, import_of(request->message));
+            check->is_named = true;
+        }
+    }
+    size_t primary = 0;
+    json_t *claims =
+        import_check_examines(request->kind) ? claims_of(check, request->message, &primary) : NULL;
+    for (size_t i = 0; i < json_array_size(claims); i++) {
+        add_to(check->claims, text_of(json_array_get(claims, i)));
+    }
+    json_decref(claims);
+}
+
+struct import_check *import_check_new(struct write *write, bool adopts)
+{
+    const struct plan_requests *requests = &write->requests;
+    const struct view *view = &write->call->admin->view;
+    size_t first = 0;
+    while (first < requests->count && !is_imported(&requests->items[first])) {
+        first++;
+    }
+    if (first == requests->count || requests->is_export) {
+        return NULL;
+    }
+    const char *type = write->call->content_type;
+    struct import_check *check = mem_new(sizeof(*check));
+    *check = (struct import_check){.write = write,
+                                   .adopts = adopts,
+                                   .is_part = type != NULL && strstr(type, PART_PARAMETER) != NULL,
+                                   .names = json_object(),
+                                   .namespaces = json_object(),
+                                   .claims = json_object(),
+                                   .ports = json_object(),
+                                   .used = json_object(),
+                                   .findings = json_object()};
+    view->ops->each_stored(view->ctx, kind_by_name("Listener"), "", note_port, check->ports);
+    for (size_t i = 0; i < requests->count; i++) {
+        const struct plan_request *request = &requests->items[i];
+        if (is_listener(request->kind) && request->message != NULL) {
+            (void)json_object_set_new(check->ports, request->id, port_of(request->message));
+        }
+    }
+    for (size_t i = first; i < requests->count; i++) {
+        if (is_imported(&requests->items[i])) {
+            note_request(check, &requests->items[i]);
+        }
+    }
+    return check;
+}
+
+void import_check_free(struct import_check *check)
+{
+    if (check != NULL) {
+        json_t *parts[] = {check->names, check->namespaces, check->claims,
+                           check->ports, check->used,       check->findings};
+        for (size_t i = 0; i < ARRAY_LEN(parts); i++) {
+            json_decref(parts[i]);
+        }
+        mem_free(check);
+    }
+}
+
+/* ---- the objects outside the manifest ---- */
+
+static const char *finding_key(const struct kind *kind, const char *id, char out[KEY_SIZE])
+{
+    (void)snprintf(out, KEY_SIZE, "%s %s", kind->name, id);
+    return out;
+}
+
+static json_t *find_shared_backend(const struct import_check *check, const struct object *object)
+{
+    const Skein__RouteSpec *spec = (const void *)object->message->spec;
+    const Skein__TcpRouteSpec *port =
+        kind_is_port_route(object->kind) ? PORT_SPEC(object->message->spec) : NULL;
+    size_t count = port != NULL ? port->n_to : is_route(object->kind) ? spec->n_to : 0;
+    for (size_t i = 0; i < count; i++) {
+        char id[KEY_SIZE];
+        (void)snprintf(id, sizeof(id), "%s/%s", object->message->metadata->namespace_,
+                       (port != NULL ? port->to : spec->to)[i]->backend);
+        if (plan_requests_find(&check->write->requests, kind_by_name("Backend"), id) != NULL) {
+            return json_pack("[is]", FOUND_USER, id);
+        }
+    }
+    return json_pack("[is]", FOUND_UNNAMED, "");
+}
+
+static json_t *classify(const struct import_check *check, const struct object *object)
+{
+    const char *owner = import_of(object->message);
+    if (owner != NULL && json_object_get(check->names, owner) != NULL) {
+        return is_listener(object->kind) ? NULL : json_pack("[is]", FOUND_STALE, owner);
+    }
+    size_t primary = 0;
+    json_t *claims = claims_of(check, object->message, &primary);
+    size_t idx = 0;
+    while (idx < json_array_size(claims) &&
+           json_object_get(check->claims, text_of(json_array_get(claims, idx))) == NULL) {
+        idx++;
+    }
+    json_t *shared = json_array_get(claims, idx);
+    /* No name shows the origin of a port's object, but the manifest's cannot open beside it. */
+    bool is_unnamed = owner == NULL && (is_from_unnamed_import(object) ||
+                                        (check->is_named && shared != NULL && !is_route(object->kind)));
+    json_t *finding = NULL;
+    if (is_unnamed && shared != NULL) {
+        bool is_replaced = check->is_named && idx < primary;
+        finding = json_pack("[iO]", is_replaced ? FOUND_REPLACEABLE : FOUND_OVERLAP, shared);
+    } else if (is_unnamed) {
+        finding = find_shared_backend(check, object);
+    } else if (shared != NULL && check->is_named) {
+        finding = json_pack("[iO]", FOUND_NEIGHBOR, shared);
+    }
+    json_decref(claims);
+    return finding;
+}
+
+static enum finding type_of(const json_t *finding)
+{
+    return (enum finding)json_integer_value(json_array_get(finding, 0));
+}
+
+bool import_check_examine(struct import_check *check, const struct object *object)
+{
+    if (object->message->spec == NULL) {
+        return false;
+    }
+    /* Otherwise a tenant could block the imports of other namespaces. */
+    bool is_near = !object->kind->namespaced ||
+                   json_object_get(check->namespaces, object->message->metadata->namespace_) != NULL;
+    json_t *finding = is_near ? classify(check, object) : NULL;
+    if (finding != NULL && check->adopts && type_of(finding) == FOUND_REPLACEABLE) {
+        json_decref(finding);
+        return true;
+    }
+    char key[KEY_SIZE];
+    (void)json_object_set_new_nocheck(check->findings, finding_key(object->kind, object->id, key),
+                                      finding);
+    const Skein__RouteSpec *spec = (const void *)object->message->spec;
+    for (size_t i = 0; is_route(object->kind) && i < spec->n_listeners; i++) {
+        add_to(check->used, spec->listeners[i]);
+    }
+    return false;
+}
+
+void import_check_forget(struct import_check *check, const struct kind *kind, const char *id)
+{
+    char key[KEY_SIZE];
+    if (kind == NULL) {
+        (void)json_object_clear(check->findings);
+    } else {
+        (void)json_object_del(check->findings, finding_key(kind, id, key));
+    }
+}
+
+bool import_check_keeps(const struct import_check *check, const struct kind *kind, const char *id)
+{
+    return is_listener(kind) && json_object_get(check->used, id) != NULL;
+}
+
+/* ---- the objects of the manifest ---- */
+
+struct owner_check {
+    struct import_check *check;
+    const struct plan_request *request;
+    struct problem *problem;
+    bool exists;
+};
+
+/* Imports share a Listener on which they agree. It keeps the labels of the first. */
+static bool share_listener(const struct plan_request *request, const struct object *stored)
+{
+    json_t *ours = message_to_json(request->message->spec);
+    json_t *theirs = message_to_json(stored->message->spec);
+    bool is_equal = json_equal(ours, theirs);
+    json_decref(ours);
+    json_decref(theirs);
+    if (is_equal) {
+        Skein__Metadata *copy = (void *)message_copy(&stored->message->metadata->base);
+        Skein__Metadata *metadata = request->message->metadata;
+        const Skein__Metadata own = *metadata;
+        metadata->labels = copy->labels;
+        metadata->n_labels = copy->n_labels;
+        copy->labels = own.labels;
+        copy->n_labels = own.n_labels;
+        message_free(&copy->base);
+    }
+    return is_equal;
+}
+
+static bool check_owner(void *arg, const struct object *stored)
+{
+    struct owner_check *state = arg;
+    const struct plan_request *request = state->request;
+    const char *ours = import_of(request->message);
+    const char *theirs = import_of(stored->message);
+    state->exists = strcmp(stored->id, request->id) == 0;
+    bool is_ours = theirs == NULL ? ours == NULL || state->check->adopts
+                                  : ours != NULL && strcmp(ours, theirs) == 0;
+    if (!state->exists || is_ours || (is_listener(request->kind) && share_listener(request, stored))) {
+        return false;
+    }
+    if (theirs != NULL) {
+        problem_add(state->problem, request->label, plan_request_members(request),
+                    "the import \"%s\" has a different object of this name", theirs);
+    } else {
+        problem_add(state->problem, request->label, plan_request_members(request),
+                    "a different object of this name exists; --prune with --adopt replaces it");
+    }
+    return false;
+}
+
+/* Returns the first value of NEEDS_ANNOTATION that Settings will lack, as a sentence, or NULL. */
+static json_t *find_missing_setting(const struct import_check *check, const char *needs)
+{
+    const struct kind *kind = kind_by_name("Settings");
+    const struct plan_request *request = plan_requests_find(&check->write->requests, kind, "default");
+    const struct object *stored = view_find(&check->write->call->admin->view, kind, "default");
+    const struct object_message *message = stored != NULL ? stored->message : NULL;
+    message = request != NULL ? request->message : message;
+    json_t *settings = message != NULL ? message_to_json(message->spec) : NULL;
+    char patch[KEY_SIZE] = "";
+    char field[32];
+    char digits[10];
+    int len = 0;
+    for (; sscanf(needs, "limits.%31[A-Za-z]=%9[0-9]%n", field, digits, &len) == 2;
+         needs += len + (needs[len] == ',')) {
+        size_t used = strlen(patch);
+        if (integer_at(value_at(settings, "limits"), field) <
+            decimal_parse(digits, strlen(digits), INT32_MAX)) {
+            (void)snprintf(patch + used, sizeof(patch) - used, "%s%s: %s", used > 0 ? ", " : "",
+                           field, digits);
+        }
+    }
+    json_decref(settings);
+    return *patch == '\0'
+               ? NULL
+               : json_sprintf("the imported configuration accepts requests that this cluster's "
+                              "limits refuse; raise them with: skeinctl patch settings default -p "
+                              "'{spec: {limits: {%s}}}'",
+                              patch);
+}
+
+int import_check_finish(struct import_check *check, struct problem *problem, struct err_info *err)
+{
+    const struct view *view = &check->write->call->admin->view;
+    const struct plan_requests *requests = &check->write->requests;
+    (void)json_object_del(check->findings, "Settings");
+    for (size_t i = 0; i < requests->count; i++) {
+        const struct plan_request *request = &requests->items[i];
+        if (request->message == NULL || request->version != NULL) {
+            continue;
+        }
+        struct owner_check state = {check, request, problem, false};
+        view->ops->each_stored(view->ctx, request->kind, request->id, check_owner, &state);
+        check->creates |= !state.exists && import_check_examines(request->kind);
+        const char *needs = annotation_of(request->message, NEEDS_ANNOTATION);
+        json_t *missing = needs != NULL ? find_missing_setting(check, needs) : NULL;
+        if (missing != NULL && import_of(request->message) != NULL) {
+            problem_add(problem, "", NULL, "%s", text_of(missing));
+        } else if (missing != NULL) {
+            (void)json_object_set_new(check->findings, "Settings",
+                                      json_pack("[iO]", FOUND_LOW_LIMIT, missing));
+        }
+        json_decref(missing);
+    }
+    for (void *at = json_object_iter(check->findings); at != NULL;
+         at = json_object_iter_next(check->findings, at)) {
+        const json_t *finding = json_object_iter_value(at);
+        if (type_of(finding) == FOUND_REPLACEABLE) {
+            problem_add(problem, "", NULL,
+                        "%s serves %s, and seems to be from an import without --name; delete it, "
+                        "or replace it with --prune and --adopt",
+                        json_object_iter_key(at), text_of(json_array_get(finding, 1)));
+        }
+    }
+    return problem->total == 0
+               ? RC_OK
+               : err_set(err, RC_EXISTS, "the import conflicts with the cluster's configuration");
+}
+
+/* ---- warnings ---- */
+
+static bool changes_backend(const struct write *write, const char *id)
+{
+    const struct plan_request *request =
+        plan_requests_find(&write->requests, kind_by_name("Backend"), id);
+    return write->plan.results[request - write->requests.items].action == PLAN_CONFIGURED;
+}
+
+/* Returns NULL if the finding needs no warning. */
+static json_t *describe(const struct import_check *check, const char *object, const json_t *finding,
+                        bool for_strict)
+{
+    const char *subject = text_of(json_array_get(finding, 1));
+    enum finding type = type_of(finding);
+    if (type == FOUND_STALE && !check->is_part) {
+        return json_sprintf("%s is no longer in the import \"%s\", but keeps serving; delete it "
+                            "with --prune -l " IMPORT_LABEL "=%s",
+                            object, subject, subject);
+    }
+    if (type == FOUND_OVERLAP && (check->is_named || !check->is_part)) {
+        return json_sprintf("%s is from an earlier import, and can take requests for %s; delete it "
+                            "if it is out of date. An import with --name replaces its own routes",
+                            object, subject);
+    }
+    if (type == FOUND_USER && !check->is_part && changes_backend(check->write, subject)) {
+        return json_sprintf("%s is from another import, and uses Backend %s, which this one "
+                            "changes; give each import a --name",
+                            object, subject);
+    }
+    if (for_strict) {
+        return NULL;
+    }
+    if (type == FOUND_NEIGHBOR && check->creates) {
+        return json_sprintf("%s is not part of this import, and also serves %s", object, subject);
+    }
+    if (type == FOUND_UNNAMED && check->adopts) {
+        return json_sprintf("%s is from an import without --name, and stays because this import "
+                            "does not have its host",
+                            object);
+    }
+    return type == FOUND_LOW_LIMIT ? json_string(subject) : NULL;
+}
+
+void import_check_warn(const struct import_check *check, bool for_strict, json_t *warnings)
+{
+    size_t count = 0;
+    for (void *at = check != NULL ? json_object_iter(check->findings) : NULL; at != NULL;
+         at = json_object_iter_next(check->findings, at)) {
+        json_t *line =
+            describe(check, json_object_iter_key(at), json_object_iter_value(at), for_strict);
+        if (line != NULL && count++ < WARNINGS_MAX) {
+            (void)json_array_append(warnings, line);
+        }
+        json_decref(line);
+    }
+    if (count > WARNINGS_MAX) {
+        (void)json_array_append_new(
+            warnings, json_sprintf("there are %zu more such objects", count - WARNINGS_MAX));
+    }
+}
