@@ -43,7 +43,7 @@ static const struct {
      " host aliases priority listeners share_host to redirect respond rewrite mirrors fallback "
      "rate_limit "},
     {&skein__route_spec__descriptor, MERGE_WHOLE, " auth "},
-    {&skein__route_spec__descriptor, MERGE_APPEND, " deny_from rate_limits "},
+    {&skein__route_spec__descriptor, MERGE_APPEND, " deny_from deny_methods rate_limits "},
     {&skein__route_spec__descriptor, MERGE_WITH_BACKENDS,
      " retries sticky intercept_errors error_backend upgrades cache "},
     {&skein__header_actions__descriptor, MERGE_PREPEND, " request response "},

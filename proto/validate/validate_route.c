@@ -449,6 +449,7 @@ static void check_passthrough(struct faults *faults, const Skein__RouteSpec *spe
     check_absent(faults, "cors", spec->cors != NULL, why);
     check_absent(faults, "auth", spec->auth != NULL, why);
     check_absent(faults, "waf", spec->waf != NULL, why);
+    check_absent(faults, "denyMethods", spec->n_deny_methods != 0, why);
     check_absent(faults, "mirrors", spec->n_mirrors != 0, why);
     check_absent(faults, "sticky", spec->sticky != NULL, why);
     check_absent(faults, "captures", spec->captures != NULL, why);
@@ -533,6 +534,8 @@ void validate_route(const ProtobufCMessage *message, struct faults *faults)
     check_client_address(faults, spec->client_address);
     check_cidrs(faults, "allowFrom", spec->allow_from, spec->n_allow_from);
     check_cidrs(faults, "denyFrom", spec->deny_from, spec->n_deny_from);
+    check_token_list(faults, "denyMethods", spec->deny_methods, spec->n_deny_methods,
+                     "method such as TRACE");
     check_sticky(faults, spec->sticky);
     check_sticky_targets(faults, spec);
     check_retries(faults, spec->retries);

@@ -56,6 +56,7 @@ ROUTE = {
     "sticky": {"sticky": {}},
     "hsts": {"hsts": {"maxAge": "1h"}},
     "cors": {"cors": {"allowOrigins": ["https://other.test"]}},
+    "deny_methods": {"denyMethods": ["TRACE"]},
     "access": {"denyFrom": ["192.0.2.0/24"]},
     "access:list": {"allowFrom": ["list:services/loopback"]},
     "cors_preflight": {"cors": {"allowOrigins": ["https://other.test"], "allowMethods": ["GET", "POST"]}},

@@ -89,6 +89,7 @@ export const PHASES = {
     ["untraced", "Tracing", ({ spec, settings }) => settings.tracing && spec.tracing === false && "off"],
     ["access_log", "Access log", ({ spec }) => (spec.accessLog === false ? "off" : spec.captures && "captures headers")],
     ["unusual_headers", "Unusual headers", own("dropUnusualHeaders", () => "removed")],
+    ["deny_methods", "Denied methods", own("denyMethods", (methods) => some(methods))],
     ACCESS,
     ["cors_preflight", "CORS preflight", own("cors", ({ allowOrigins }) => some(allowOrigins) || "no origins")],
     RATE_LIMIT,

@@ -870,6 +870,14 @@ static bool has_more_names(const struct field_values *list, const struct field_v
     return false;
 }
 
+const char *rule_denied_methods(const struct field_change *change)
+{
+    if (!has_more_names(&change->before, &change->after, strcasecmp)) {
+        return NULL;
+    }
+    return change->after.count == 0 ? REMOVED_TEXT : "would lose a method";
+}
+
 #define SHARING_TEXT ", so clients could get each other's responses"
 
 const char *rule_key_headers(const struct field_change *change)

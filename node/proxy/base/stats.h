@@ -222,6 +222,7 @@ enum stat_id {
     X(REASON_NO_ROUTE, 404, "no_route", "No route matches this host and path")                     \
     X(REASON_CONNECT_METHOD, 405, "connect_method", "CONNECT is not supported")                    \
     X(REASON_TRACE_METHOD, 405, "trace_method", "TRACE is not supported")                          \
+    X(REASON_DENIED_METHOD, 405, "denied_method", "This route does not allow the method")          \
     X(REASON_CLIENT_TIMEOUT, 408, "client_timeout", "The request did not arrive in time")          \
     X(REASON_BODY_TOO_BIG, 413, "body_too_big", "The request body is above the limit")             \
     X(REASON_URI_TOO_LONG, 414, "uri_too_long", "The request target is above the limit")           \
@@ -253,6 +254,7 @@ enum stat_id {
     X(REASON_AUTH_UNAVAILABLE, 503, "auth_unavailable", "The credentials cannot be checked now")   \
     X(REASON_WAF_UNAVAILABLE, 503, "waf_unavailable",                                              \
       "The web application firewall cannot inspect the request now")                               \
+    X(REASON_BUFFER_FULL, 503, "buffer_full", "There is no room to buffer the request body")       \
     X(REASON_OVERLOAD, 503, "overload", "This node is out of resources")                           \
     X(REASON_CONNECT_TIMEOUT, 504, "connect_timeout", "No endpoint accepted a connection in time") \
     X(REASON_SERVER_TIMEOUT, 504, "server_timeout", "The endpoint did not respond in time")        \

@@ -64,7 +64,7 @@ static void clear_harmless(Skein__RouteSpec *route)
     /* These decide whether a request reaches the cache. */
     route->n_aliases = route->n_listeners = route->n_allow_from = route->n_deny_from = 0;
     route->has_priority = route->has_share_host = false;
-    route->n_rate_limits = 0;
+    route->n_rate_limits = route->n_deny_methods = 0;
     route->rate_limit = NULL;
     route->limits = NULL;
     route->waf = NULL;

@@ -267,7 +267,7 @@ enum reason client_fault_reason(enum h1_fault fault)
 /* The lines that an answer has by itself. */
 static const char *lines_of(enum reason reason, uint16_t status)
 {
-    if (status == 405 || reason == REASON_OPTIONS) {
+    if ((status == 405 && reason != REASON_DENIED_METHOD) || reason == REASON_OPTIONS) {
         return HTTP_FIELD("Allow", METHODS);
     }
     return status == 503 && reason != REASON_ROUTE_FULL && reason != REASON_RATE_LIMITED &&

@@ -26,6 +26,7 @@
     X(sticky)                                                                                      \
     X(hsts)                                                                                        \
     X(cors) /* before any filter that rejects, so that a browser can read the rejection */         \
+    X(deny_methods)                                                                                \
     X(access)                                                                                      \
     X(purge_method)   /* before limits and authentication, which a purging plugin cannot pass */   \
     X(cors_preflight) /* a browser sends no request after a refused preflight */                   \

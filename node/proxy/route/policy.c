@@ -235,6 +235,17 @@ bool policy_takes_purge(const struct policy *policy, const struct http_message *
            ascii_equals(request->bytes + method.off, method.len, "PURGE");
 }
 
+bool policy_denies_method(const struct policy *policy, const char *method, size_t len)
+{
+    const Skein__RouteSpec *spec = policy != NULL ? policy->spec : NULL;
+    for (size_t i = 0; spec != NULL && i < spec->n_deny_methods; i++) {
+        if (ascii_equals_nocase(method, len, spec->deny_methods[i])) {
+            return true;
+        }
+    }
+    return false;
+}
+
 bool policy_allows(const struct policy *policy, const struct addr *client)
 {
     if (policy == NULL) {

@@ -98,6 +98,9 @@ struct backend *filter_backend(const struct filter_source *from, const char *fie
 /* Whether the access lists let this address in. policy may be NULL. */
 bool policy_allows(const struct policy *policy, const struct addr *client);
 
+/* Whether denyMethods has this method. policy may be NULL. */
+bool policy_denies_method(const struct policy *policy, const char *method, size_t len);
+
 /* Whether the node itself responds to this request as a purge. policy may be NULL. */
 bool policy_takes_purge(const struct policy *policy, const struct http_message *request);
 

@@ -43,6 +43,7 @@ static const struct field_sample {
     {"cors", "{allowOrigins: ['*']}", "{}", FILTER_ROW_cors},
     {"allowFrom", "[10.0.0.0/8]", "[x]", FILTER_ROW_access},
     {"denyFrom", "[10.0.0.0/8]", "[x]", FILTER_ROW_access},
+    {"denyMethods", "[TRACE]", "['a b']", FILTER_ROW_deny_methods},
     {"rateLimit", "{requests: 1}", "{}", FILTER_ROW_rate_limit},
     {"rateLimits", "[{requests: 1}]", "[{}]", FILTER_ROW_rate_limit},
     {"rateLimits", "[{requests: 1, responseHeaders: true}]", "[{responseHeaders: true}]",
