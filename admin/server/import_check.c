@@ -19,9 +19,9 @@ enum { WARNINGS_MAX = 20, KEY_SIZE = 2 * OBJECT_ID_MAX, STEM_BYTES_MAX = 54 };
 struct import_check {
     struct write *write;
     bool adopts;
-    bool is_part;  /* the rest of the manifest is in other requests */
-    bool is_named; /* otherwise all imported objects are from an import without --name */
-    bool creates;  /* a route of the manifest is new */
+    bool is_part;       /* the rest of the manifest is in other requests */
+    bool is_named;      /* otherwise all imported objects are from an import without --name */
+    bool creates;       /* a route of the manifest is new */
     json_t *names;      /* the set of the manifest's imports */
     json_t *namespaces; /* the set of their namespaces */
     json_t *claims;     /* the set of their hosts and ports */
@@ -251,8 +251,9 @@ static json_t *classify(const struct import_check *check, const struct object *o
     }
     json_t *shared = json_array_get(claims, idx);
     /* No name shows the origin of a port's object, but the manifest's cannot open beside it. */
-    bool is_unnamed = owner == NULL && (is_from_unnamed_import(object) ||
-                                        (check->is_named && shared != NULL && !is_route(object->kind)));
+    bool is_unnamed =
+        owner == NULL && (is_from_unnamed_import(object) ||
+                          (check->is_named && shared != NULL && !is_route(object->kind)));
     json_t *finding = NULL;
     if (is_unnamed && shared != NULL) {
         bool is_replaced = check->is_named && idx < primary;
@@ -277,8 +278,9 @@ bool import_check_examine(struct import_check *check, const struct object *objec
         return false;
     }
     /* Otherwise a tenant could block the imports of other namespaces. */
-    bool is_near = !object->kind->namespaced ||
-                   json_object_get(check->namespaces, object->message->metadata->namespace_) != NULL;
+    bool is_near =
+        !object->kind->namespaced ||
+        json_object_get(check->namespaces, object->message->metadata->namespace_) != NULL;
     json_t *finding = is_near ? classify(check, object) : NULL;
     if (finding != NULL && check->adopts && type_of(finding) == FOUND_REPLACEABLE) {
         json_decref(finding);
@@ -348,7 +350,8 @@ static bool check_owner(void *arg, const struct object *stored)
     state->exists = strcmp(stored->id, request->id) == 0;
     bool is_ours = theirs == NULL ? ours == NULL || state->check->adopts
                                   : ours != NULL && strcmp(ours, theirs) == 0;
-    if (!state->exists || is_ours || (is_listener(request->kind) && share_listener(request, stored))) {
+    if (!state->exists || is_ours ||
+        (is_listener(request->kind) && share_listener(request, stored))) {
         return false;
     }
     if (theirs != NULL) {
@@ -365,7 +368,8 @@ static bool check_owner(void *arg, const struct object *stored)
 static json_t *find_missing_setting(const struct import_check *check, const char *needs)
 {
     const struct kind *kind = kind_by_name("Settings");
-    const struct plan_request *request = plan_requests_find(&check->write->requests, kind, "default");
+    const struct plan_request *request =
+        plan_requests_find(&check->write->requests, kind, "default");
     const struct object *stored = view_find(&check->write->call->admin->view, kind, "default");
     const struct object_message *message = stored != NULL ? stored->message : NULL;
     message = request != NULL ? request->message : message;

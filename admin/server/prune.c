@@ -16,8 +16,8 @@ enum { SLICE_OBJECTS = 2000, FOUND_MAX = 100000, RESTARTS_MAX = 3, CHECK_STRIDE 
 struct pruning {
     const struct write *write;
     struct selector *selector; /* NULL if the scan only serves write->imports */
-    const char *namespace_; /* NULL: all, and the cluster-wide kinds */
-    json_t *found;          /* the name of a kind, to the set of ids to delete */
+    const char *namespace_;    /* NULL: all, and the cluster-wide kinds */
+    json_t *found;             /* the name of a kind, to the set of ids to delete */
     size_t count;
     const struct kind *kind;      /* that the scan is at; its name is NULL at the end */
     char from[OBJECT_ID_MAX + 1]; /* the next id */

@@ -25,7 +25,9 @@ static const char *first_version(enum capability capability)
     case CAPABILITY_ZONES:
         return "0.3.0";
     case CAPABILITY_BANS:
+    case CAPABILITY_BUFFERING:
     case CAPABILITY_CONFIG_CRASHES:
+    case CAPABILITY_ROUTE_SCHEME:
         return "0.4.0";
     }
     return SKEIN_VERSION;

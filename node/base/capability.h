@@ -24,6 +24,8 @@ enum capability {
     CAPABILITY_ZONES,
     CAPABILITY_CONFIG_CRASHES,
     CAPABILITY_BANS,
+    CAPABILITY_BUFFERING,
+    CAPABILITY_ROUTE_SCHEME,
 };
 
 /* The version of a member is empty until gossip reports it. Both functions then return false. */

@@ -178,7 +178,7 @@ struct addr fwd_client(const struct cidr_set *trusted, const struct addr *peer,
 {
     bool plain = (head->present & H1_BIT(H1_X_FORWARDED_FOR)) != 0;
     const struct fwd_source source = {trusted, plain ? "X-Forwarded-For" : "Forwarded",
-                                      FWD_LAST_UNTRUSTED};
+                                      FWD_LAST_UNTRUSTED, false};
     struct addr client = *peer;
     (void)find_client(&source, head, bytes, &client);
     return client;

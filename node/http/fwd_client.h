@@ -25,6 +25,7 @@ struct fwd_source {
     const struct cidr_set *trusted;
     const char *header; /* a list of addresses, or Forwarded */
     enum fwd_select select;
+    bool reads_scheme; /* the trusted peers also report the scheme */
 };
 
 /* Like fwd_client, with any header and rule. The family is AF_UNSPEC if it cannot be read. */

@@ -38,7 +38,7 @@ static bool client_of(bool plain, const uint8_t *value, size_t len, const char *
         *ret_client = fwd_client(trusted, &peer, &head, head_text.data);
         for (enum fwd_select select = FWD_LAST; select <= FWD_FIRST; select++) {
             const struct fwd_source source = {trusted, plain ? "x-forwarded-for" : "forwarded",
-                                              select};
+                                              select, false};
             struct addr selected = fwd_client_from(&source, &peer, &head, head_text.data);
             ASSERT(selected.sa.sa_family == AF_INET || selected.sa.sa_family == AF_INET6 ||
                    selected.sa.sa_family == AF_UNSPEC);

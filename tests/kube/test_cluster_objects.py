@@ -123,8 +123,28 @@ def test_limits_apply_and_stay_while_their_kinds_are_unreadable(site):
     site.expect({"more.test/": "p1"})
 
 
+def test_only_a_served_ingress_has_an_address(site):
+    def has_address(name):
+        found = next(item for item in site.kube.list("Ingress", site.ns) if item["metadata"]["name"] == name)
+        return bool(found["status"]["loadBalancer"].get("ingress"))
+
+    def is_refused(name):
+        return any("quota" in event["message"] and event["involvedObject"]["name"] == name
+                   for event in site.kube.list("Event", site.ns))
+
+    until(lambda: has_address("web"), "the served Ingress has an address", 60)
+    site.wait(put(site, "NamespaceLimits", site.ns, quota={"routes": 1}), Accepted=True)
+    edited = ingress(site.ns, "web", "web.test", "p0")
+    paths = edited["spec"]["rules"][0]["http"]["paths"]
+    paths[:] = [{**paths[0], "path": path} for path in ("/a", "/b")]
+    site.apply(ingress(site.ns, "new", "new.test", "p1"), edited)
+    until(lambda: is_refused("new") and is_refused("web") and not has_address("new"), "both are refused", 60)
+    site.tier.controller.wait_synced()
+    assert has_address("web")
+
+
 def test_a_warning_about_settings_becomes_an_event(site):
     item = put(site, "Settings", "default", tls={"defaultCertificate": "default/absent"})
     until(lambda: any("default/absent" in event["message"] for event in site.kube.list("Event", "default")),
           "an Event names the Certificate", 60)
-    site.wait(item, Accepted=True)
+    site.wait(item, Accepted=True, Degraded=True)

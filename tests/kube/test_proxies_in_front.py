@@ -61,6 +61,8 @@ def test_another_header_without_trust_in_the_scheme(site):
     configure(site, {"enable-real-ip": "true", "forwarded-for-header": "CF-Connecting-IP"})
     expect(site, {"allow/": 403, "deny/": 403}, OUTSIDE, "CF-Connecting-IP")
     expect(site, {"allow/": "p0"}, OUTSIDE)
+    site.apply(nginx(site, "secure", {"force-ssl-redirect": "true"}))
+    expect(site, {"secure/": 308}, "https", "X-Forwarded-Proto")
     assert trusted(site) is None
 
 
@@ -69,6 +71,11 @@ def test_trust_in_unnamed_proxies_does_not_reach_other_routes(site, networks):
     configure(site, {"use-forwarded-headers": "true", **networks})
     site.gateway()
     site.route(rule("p1"), hosts=["gateway"])
+    site.apply(nginx(site, "secure", {"force-ssl-redirect": "true"}))
+    expect(site, {"secure/": "p0"}, "https", "X-Forwarded-Proto")
+    expect(site, {"secure/": 308}, "http", "X-Forwarded-Proto")
+    seen = site.get("open/", **{"X-Forwarded-Proto": "https"}).json()["headers"]
+    assert [seen[name] for name in ("x-forwarded-proto", "x-scheme", "x-forwarded-port")] == ["https", "https", "443"]
     expect(site, {"deny/": 403, "gateway/": "p1"}, OUTSIDE)
     site.tier.controller.wait_synced()
     assert trusted(site) is None

@@ -414,8 +414,9 @@ int cli_apply_parts(struct cli *cli, const json_t *documents, bool dry_run, json
             .document = json_array_get(documents, i), .place = cli->places[i], .index = i};
         classify(&parts.entries[i]);
         const json_t *metadata = json_object_get(parts.entries[i].document, "metadata");
-        has_import |= json_object_get(json_object_get(metadata, "labels"), IMPORT_LABEL) != NULL ||
-                      json_object_get(json_object_get(metadata, "annotations"), IMPORT_LABEL) != NULL;
+        has_import |=
+            json_object_get(json_object_get(metadata, "labels"), IMPORT_LABEL) != NULL ||
+            json_object_get(json_object_get(metadata, "annotations"), IMPORT_LABEL) != NULL;
     }
     sort_entries(&parts);
     cli->sends_parts = part_end(&parts) < count;

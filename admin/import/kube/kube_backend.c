@@ -5,7 +5,6 @@
 
 #include "admin/import/kube/kube_model.h"
 #include "node/base/addr.h"
-#include "node/base/capability.h"
 #include "proto/validate/validate.h"
 
 enum pod_state { POD_NOT_READY, POD_TERMINATING, POD_READY };
@@ -357,19 +356,22 @@ void kube_backend_task(struct kube *kube, const char *key)
  * split the traffic by their own measurements.
  */
 
-static const char NO_ZONES[] = "nodes without zones";
+static const char OLDEST_VERSION[] = "oldest version";
 
+/* A version with all capabilities is not stored, so that its upgrade recomputes nothing. */
 void kube_set_oldest_version(struct kube *kube, const char *version)
 {
-    json_t *value =
-        version != NULL && !version_supports(version, CAPABILITY_ZONES) ? json_object() : NULL;
-    graph_put(kube->graph, NO_ZONES, value);
+    json_t *value = version != NULL && !version_supports(version, CAPABILITY_ROUTE_SCHEME)
+                        ? json_string(version)
+                        : NULL;
+    graph_put(kube->graph, OLDEST_VERSION, value);
     json_decref(value);
 }
 
-static bool nodes_know_zones(struct kube *kube)
+bool kube_nodes_support(struct kube *kube, enum capability capability)
 {
-    return !kube->live || graph_value(kube->graph, NO_ZONES) == NULL;
+    const json_t *oldest = kube->live ? graph_value(kube->graph, OLDEST_VERSION) : NULL;
+    return oldest == NULL || version_supports(text_of(oldest), capability);
 }
 
 bool kube_service_prefers_zone(const json_t *service)
@@ -389,7 +391,7 @@ bool kube_service_prefers_zone(const json_t *service)
 const char *kube_endpoint_zone(struct kube *kube, const json_t *endpoint)
 {
     const char *zone = text_at(endpoint, "zone");
-    return zone_is_valid(zone) && nodes_know_zones(kube) ? zone : "";
+    return zone_is_valid(zone) && kube_nodes_support(kube, CAPABILITY_ZONES) ? zone : "";
 }
 
 void kube_prefer_zone(struct kube *kube, const json_t *service, json_t *spec)
@@ -397,7 +399,8 @@ void kube_prefer_zone(struct kube *kube, const json_t *service, json_t *spec)
     const char *balance = text_at(spec, "balance");
     bool binds =
         text_is(balance, "Source") || text_is(balance, "Hash") || text_is(balance, "First");
-    if (kube_service_prefers_zone(service) && !binds && nodes_know_zones(kube)) {
+    if (kube_service_prefers_zone(service) && !binds &&
+        kube_nodes_support(kube, CAPABILITY_ZONES)) {
         kube_set(spec, "preferZone", json_true());
     }
 }

@@ -111,11 +111,10 @@ void kube_cluster_status(const struct report *report, json_t *status)
 {
     KUBE_EACH_MEMBER(message, reason, value_at(report->facts, "problems"))
     {
-        if (!text_is(text_of(reason), "Warning")) {
-            kube_fault(report->facts, "Accepted", text_of(reason), message);
-        }
+        kube_fault(report->facts, text_is(text_of(reason), "Warning") ? "Degraded" : "Accepted",
+                   text_of(reason), message);
     }
     if (value_at(report->facts, "pending") == NULL) {
-        kube_set_conditions(report, status, report->old, report->facts, "Accepted");
+        kube_set_conditions(report, status, report->old, report->facts, "Accepted Degraded");
     }
 }

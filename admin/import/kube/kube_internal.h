@@ -10,6 +10,7 @@
 #include "admin/import/kube/kube_graph.h"
 #include "admin/import/kube/kube_model.h"
 #include "admin/import/match.h"
+#include "node/base/capability.h"
 #include "proto/codec/json_path.h"
 #include "proto/codec/scalar.h"
 #include "proto/managed.h"
@@ -178,6 +179,7 @@ void kube_fault(json_t *fact, const char *type, const char *reason, const char *
 const json_t *kube_find_entry(const json_t *list, const char *field, const char *value);
 void kube_status_task(struct kube *kube, const char *key);
 void kube_refusal_task(struct kube *kube, const char *key);
+bool kube_nodes_support(struct kube *kube, enum capability capability);
 
 /* ---- kube_cluster.c ---- */
 

@@ -146,7 +146,7 @@ json_t *kube_model_status(struct kube *kube, const char *id, const char *now);
 /* After kube_model_update: how many objects are invalid, refused or have lost a claim. */
 size_t kube_model_rejected(struct kube *kube);
 
-/* Nodes before 0.3 refuse zones, so Backends get none while such a node runs. NULL: unknown. */
+/* Objects get no optional field that a node of this version would refuse. NULL: unknown. */
 void kube_set_oldest_version(struct kube *kube, const char *version);
 
 /* ---- kube_backend.c ---- */

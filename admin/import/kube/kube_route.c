@@ -86,13 +86,14 @@ static bool emit(struct source *source, const json_t *at, json_t *host, json_t *
         (void)json_object_set_new(value_at(route, "metadata.annotations"), KUBE_GUEST_ANNOTATION,
                                   json_string("true"));
     }
+    bool is_incumbent = kube_is_incumbent(kube, text_at(host, "key"), namespace_);
     if (text_is(source->kind, "Ingress")) {
         (void)json_object_set_new(kube_child(kube_status_fact(source), "routes"),
-                                  kube_printf(kube, "Route/%s/%s", namespace_, name), json_true());
+                                  kube_printf(kube, "Route/%s/%s", namespace_, name),
+                                  json_boolean(is_incumbent));
     }
     /* A mistake in an edit must not give the host to another namespace. */
-    if (text_is(namespace_, text_at(host, "namespace")) &&
-        kube_is_incumbent(kube, text_at(host, "key"), namespace_)) {
+    if (text_is(namespace_, text_at(host, "namespace")) && is_incumbent) {
         kube_set(kube_tenant(source, host), "stays", json_true());
     }
     kube_set(kube_tenant(source, host), "hasRoute", json_true());

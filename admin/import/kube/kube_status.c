@@ -5,7 +5,8 @@
  *   faults     condition -> {reason, message}    shadowed  an older route has one of its matches
  *   parents    the Gateways that it concerns     refusal   {reason, message} from Skein itself
  *   wonOn, lostOn  the parents on which it has, or has lost, a host
- *   routes     ids of an Ingress's Routes        lost      ids of Routes that lost a claim in Skein
+ *   routes     ids of an Ingress's Routes -> whether Skein already serves their host
+ *   lost       ids of refused Routes -> whether they lost a claim in Skein
  *   addresses  an Ingress's own addresses        lostListeners  name -> why it lost its hostname
  */
 #include "admin/import/kube/gateway/gateway.h"
@@ -62,8 +63,8 @@ static const char *find_problem(const struct report *report, const char *reason)
 static json_t *condition(const struct report *report, const char *type, const json_t *fault,
                          const json_t *old)
 {
-    bool negative = text_is(type, "Conflicted") || text_is(type, "PartiallyInvalid") ||
-                    text_is(type, "InsecureFrontendValidationMode");
+    bool negative =
+        among(type, "Conflicted PartiallyInvalid InsecureFrontendValidationMode Degraded");
     if (negative && fault == NULL) {
         return NULL;
     }
@@ -163,7 +164,10 @@ static bool has_lost_all_routes(const struct report *report)
 {
     json_t *routes = value_at(report->facts, "routes");
     for (void *at = json_object_iter(routes); at != NULL; at = json_object_iter_next(routes, at)) {
-        if (json_object_get(value_at(report->facts, "lost"), json_object_iter_key(at)) == NULL) {
+        const json_t *lost =
+            json_object_get(value_at(report->facts, "lost"), json_object_iter_key(at));
+        /* After a refused edit, the previous version needs its DNS record. */
+        if (lost == NULL || (json_is_false(lost) && json_is_true(json_object_iter_value(at)))) {
             return false;
         }
     }
@@ -383,10 +387,8 @@ static void refuse(struct kube *kube, const char *id, const char *refused_id, js
     struct source source = {.kube = kube, .id = id};
     if (!text_at_is(record, "reason", KUBE_UPGRADE_PENDING)) {
         kube_set(kube_status_fact(&source), "refusal", json_incref(record));
-    }
-    if (text_is(text_at(record, "reason"), "HostAlreadyClaimed")) {
         (void)json_object_set_new(kube_child(kube_status_fact(&source), "lost"), refused_id,
-                                  json_true());
+                                  json_boolean(text_at_is(record, "reason", "HostAlreadyClaimed")));
     }
     kube_report_as(&source, text_at(record, "reason"), KUBE_ERROR, NULL, "%s",
                    text_at(record, "message"));

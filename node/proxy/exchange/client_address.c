@@ -42,6 +42,11 @@ void client_address_choose(struct exchange *exchange, const struct exchange_requ
 {
     const struct fwd_source *source = source_of(rules, rule);
     client_address_set(exchange, request, source);
+    if (source != NULL && source->reads_scheme && cidr_set_has(source->trusted, request->client) &&
+        fwd_is_https(request->message.head, request->message.bytes)) {
+        exchange->secure = true;
+        FILTER_STEP(exchange, "clientAddress.readScheme: the client used TLS");
+    }
     if (source == NULL || exchange->trace == NULL || exchange->trace->peer == NULL) {
         return;
     }

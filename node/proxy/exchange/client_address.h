@@ -27,7 +27,7 @@ static inline bool client_address_is_unreadable(const struct addr *client,
 void client_address_set(struct exchange *exchange, const struct exchange_request *request,
                         const struct fwd_source *source);
 
-/* Sets exchange->client_addr for the chosen rule, and reports it to explain. */
+/* Sets exchange->client_addr and the scheme for the chosen rule, and reports them to explain. */
 void client_address_choose(struct exchange *exchange, const struct exchange_request *request,
                            const struct rules *rules, const struct rule *rule);
 

@@ -125,6 +125,7 @@ static struct fwd_source *client_source_new(const Skein__ClientAddress *from, co
         .select = from->select == SKEIN__CLIENT_ADDRESS__SELECT__Last    ? FWD_LAST
                   : from->select == SKEIN__CLIENT_ADDRESS__SELECT__First ? FWD_FIRST
                                                                          : FWD_LAST_UNTRUSTED,
+        .reads_scheme = from->read_scheme,
     };
     return mem_dup(&source, sizeof(source));
 }

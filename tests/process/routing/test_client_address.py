@@ -108,6 +108,15 @@ def test_http2_and_rate_limits(node):
                                      ("/limited", first), ("/limited", second))] == [200, 403, 200, 429, 200]
 
 
+def test_the_scheme_of_a_trusted_peer(nodes, node):
+    secure = {**EDGE, "insecure": "Redirect"}
+    apply(nodes, fixed("reads", "s.test", path="/reads", tls=secure, clientAddress={**SOURCE, "readScheme": True}),
+          fixed("ignores", "s.test", path="/ignores", tls=secure, clientAddress=SOURCE))
+    expected = {(CDN, "/reads", "https"): "reads", (CDN, "/reads", "http"): 302,
+                (OUTSIDE, "/reads", "https"): 302, (CDN, "/ignores", "https"): 302}
+    assert {key: ask(node, key[0], "s.test", key[1], {"X-Forwarded-Proto": key[2]}) for key in expected} == expected
+
+
 def test_explain(node):
     for peer, client, step in ((CDN, OFFICE, f"reads {NAME}: the client is {OFFICE}"),
                                (OUTSIDE, OUTSIDE, "does not trust")):

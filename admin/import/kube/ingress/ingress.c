@@ -689,6 +689,15 @@ static void emit_app_root(struct source *source, json_t *host)
              value_at(host, "regex") != NULL || value_at(host, "ordered") != NULL
                  ? json_integer(PRIORITY_EXACT)
                  : NULL);
+    /* Charts repeat the annotation on all Ingresses of a host. */
+    if (json_equal(value_at(host, "appRoot"), target) &&
+        kube_is_claimed(source->kube, host, spec)) {
+        json_decref(spec);
+        return;
+    }
+    if (value_at(host, "appRoot") == NULL) {
+        kube_set(host, "appRoot", json_incref(target));
+    }
     emit_local(source, value, host, NULL, spec);
 }
 

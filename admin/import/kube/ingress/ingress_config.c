@@ -120,9 +120,13 @@ static const char *report_unused(struct kube *kube, json_t *candidates, const js
         if (json_object_get(used, map.id) != NULL || !nginx_has_settings(map.object)) {
             continue;
         }
+        const char *key = json_object_iter_key(json_object_iter(value_at(map.object, "data")));
         kube_report_as(&map, "NotUsed", KUBE_NOTE, NULL,
-                       "these settings do not apply to Ingresses; if this is the ConfigMap of "
-                       "ingress-nginx, run skein-kube with --configmap %s",
+                       "these settings do not apply; if ingress-nginx reads this ConfigMap, run "
+                       "skein-kube with %s %s",
+                       draft_number(key) < 0
+                           ? "--configmap"
+                           : "--tcp-services-configmap or --udp-services-configmap",
                        reference_of(map.id));
         if (strlen(list) < LIST_BYTES_MAX) {
             list = kube_printf(kube, "%s %s", list, reference_of(map.id));

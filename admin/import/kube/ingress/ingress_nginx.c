@@ -298,6 +298,11 @@ void nginx_read_policy(struct source *source)
         kube_set(route, "sticky", json_incref(kube_defaults(source->kube, "Ingress sticky")));
         kube_map_annotations(source, cookie_rules, route);
     }
+    if (text_is(text_of(json_object_get(source->unread, NGINX "proxy-request-buffering")), "on") &&
+        kube_nodes_support(source->kube, CAPABILITY_BUFFERING)) {
+        (void)kube_annotation(source, NGINX "proxy-request-buffering");
+        kube_set(route, "bufferChunkedRequests", json_true());
+    }
     if (!kube_flag(source, NGINX "enable-access-log", true)) {
         kube_set(route, "accessLog", json_false());
     }

@@ -4,6 +4,7 @@
  *
  *   client     the clientAddress of its Ingresses, which changes together with their address lists
  *   networks   for Settings.trustedProxies, which also gives the scheme and serves all other routes
+ *   readsScheme  the peers of `client` also report the scheme
  *   isDefault  the ConfigMap names neither networks nor a header
  *   needsProxyProtocol
  *   problem    why the client's address is unknown
@@ -77,12 +78,12 @@ void nginx_read_proxies(struct source *map, json_t *settings)
         return;
     }
     kube_set(proxies, "client", json_incref(client));
+    kube_set(proxies, "readsScheme", forwards ? json_true() : NULL);
     /* Settings applies to every route, so it gets only networks that the operator has named. */
     if (*text_of(given) == '\0' || has_everyone) {
-        kube_report(map, KUBE_NOTE, NULL, "%s%s; list the load balancers in proxy-real-ip-cidr",
+        kube_report(map, KUBE_NOTE, NULL, "%s; list the load balancers in proxy-real-ip-cidr",
                     has_everyone ? "every client of an Ingress can choose its address"
-                                 : "only proxies in private networks can name the client",
-                    forwards ? ", and X-Forwarded-Proto is ignored" : "");
+                                 : "only proxies in private networks can name the client");
     } else if (forwards) {
         kube_set(proxies, "networks", json_incref(networks));
     }
@@ -151,7 +152,11 @@ void ingress_apply_proxies(const struct source *source, json_t *spec)
     }
     if (client != NULL &&
         !(json_is_true(value_at(proxies, "isDefault")) && nodes_say(kube, "hasOwnProxies"))) {
-        kube_set(spec, "clientAddress", json_incref(client));
+        kube_set(spec, "clientAddress", json_copy(client));
+        if (kube_nodes_support(kube, CAPABILITY_ROUTE_SCHEME)) {
+            kube_set(spec, "clientAddress.readScheme",
+                     json_incref(value_at(proxies, "readsScheme")));
+        }
     } else if (graph_count(kube->graph, TRUSTING_KEY) > 0 && !nodes_say(kube, "hasOwnProxies")) {
         /* The proxies of another class are clients like any other here. No peer has this address.
          */

@@ -286,7 +286,7 @@ void ingress_trim_local(json_t *spec)
         return;
     }
     kube_remove(spec, "to rewrite mirrors fallback interceptErrors errorBackend sticky retries "
-                      "dropUnusualHeaders upgrades cache");
+                      "dropUnusualHeaders upgrades cache bufferChunkedRequests");
     (void)json_object_del(value_at(spec, "headers"), "request");
     if (json_array_size(value_at(spec, "headers.response")) == 0) {
         (void)json_object_del(spec, "headers");

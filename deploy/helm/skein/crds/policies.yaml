@@ -1078,6 +1078,7 @@ spec:
                         description: "Which address of the list is the client. A client can forge `First`. Default: `LastUntrusted`."
                         type: "string"
                         enum: ["LastUntrusted", "Last", "First"]
+                      readScheme: {"description": "Also accepts these peers' `X-Forwarded-Proto` as the client's scheme. Default: false.", "type": "boolean"}
                   waf:
                     description: "Has a web application firewall inspect each request. Default: none."
                     type: "object"
