@@ -65,7 +65,8 @@ static const char nginx_harmless[] =
 
 /*
  * Files often have settings under these names that ingress-nginx has never had. It ignores them, so
- * they have no effect. The two lists after it have the real annotations among the same names.
+ * they have no effect. nginx_untranslated and nginx_dispensable have the real annotations among
+ * these names.
  */
 static const char nginx_invented[] =
     "*websocket* upgrade eventsource add-base-url base-url-scheme *limit* hsts* health* client-* "
@@ -73,6 +74,12 @@ static const char nginx_invented[] =
     "*gzip* *compress* *cache* keep*alive* server-tokens real-ip-* *forwarded-for* x-* security-* "
     "content-security-* referrer-policy access-log* log-* max-* listen-*";
 static const char nginx_untranslated[] = "proxy-ssl-* global-rate-limit*";
+
+/* ingress-nginx ignores these too. They are denied only if they seem to hold an access rule. */
+static const char misspelled_snippets[] =
+    NGINX "server-snippets " NGINX "location-snippet* " NGINX "configuration-snippets";
+static const char snippet_access_words[] =
+    "*allow* *deny* *auth* *return* *rewrite* *internal* *limit_* *verify* *lua* *include* *secur*";
 
 /* These annotations have an effect that Skein lacks, but none on who may send which request. */
 static const char nginx_dispensable[] =
@@ -266,9 +273,13 @@ const char *kube_why_harmless(const struct source *source, const char *name, con
         (slash == NULL && owner == CONTROLLER_UNKNOWN && !kube_is_access_annotation(name, value))) {
         return "";
     }
-    if (owner == CONTROLLER_NGINX && kube_is_listed(nginx_invented, key, "") &&
-        !kube_is_listed(nginx_untranslated, key, "") && !kube_is_dispensable(name) &&
-        !kube_is_access_annotation(name, value) && !kube_is_foreign(source) &&
+    bool is_invented = kube_is_listed(misspelled_snippets, name, "")
+                           ? !kube_is_listed(snippet_access_words, value, "")
+                           : kube_is_listed(nginx_invented, key, "") &&
+                                 !kube_is_listed(nginx_untranslated, key, "") &&
+                                 !kube_is_dispensable(name) &&
+                                 !kube_is_access_annotation(name, value);
+    if (owner == CONTROLLER_NGINX && is_invented && !kube_is_foreign(source) &&
         text_is(source->kind, "Ingress")) {
         return ": ingress-nginx has no such annotation";
     }

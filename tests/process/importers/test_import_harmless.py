@@ -93,7 +93,8 @@ def test_rewrites_and_expires_equal_those_of_nginx(make_cluster, tmp_path):
 @pytest.mark.parametrize("annotations, code", [
     ({"auth-realm": "Staff", "auth-secret": "gone", "auth-signin": "https://a.test/", "auth-cache-key": "$a"}, 0),
     ({"auth-url": "http://auth.test/", "auth-realm": "Staff"}, 0), ({"backend-protocol": "HTTP2"}, 0),
-    ({"listen-ports-ssl": "[19530]"}, 0),
+    ({"listen-ports-ssl": "[19530]"}, 0), ({"server-snippet": "proxy_ssl_verify off; merge_slashes on;"}, 0),
+    ({"server-snippets": "location / { proxy_http_version 1.1; }"}, 0), ({"server-snippet": "ssl_ciphers HIGH;"}, 1),
     ({"configuration-snippet": 'proxy_set_header Connection close; proxy_hide_header Set-Cookie; sendfile on;'}, 0),
     ({"affinity": "cookie", "session-cookie-domain": "a.test"}, 1), ({"proxy-http-version": "1.0"}, 1),
     ({"stream-snippet": "server { listen 1; }"}, 1), ({"configuration-snippet": "sub_filter a b; expires @1h;"}, 1),
@@ -118,6 +119,21 @@ def test_a_location_or_rewrite_that_cannot_be_translated_denies_its_own_requests
     assert [spec["path"] for spec in routes if "to" in spec and "match" not in spec] == ["/"]
     assert denied in [spec["path"] for spec in routes if spec.get("respond", {}).get("status") == 403]
     assert not any("rewrite" in spec for spec in routes)
+
+
+@pytest.mark.parametrize("annotations", [
+    {"server-snippets": "location /a { deny all; }"}, {"configuration-snippets": "auth_request /a;"},
+    {"server-snippet": "proxy_ssl_verify on;"}, {"server-snippet": "ssl_verify_client on;"}], ids=str)
+def test_what_may_be_an_access_rule_is_denied(annotations):
+    routes = specs(run([ingress("web", "a.test", annotations=annotations)], 1), "Route")
+    assert routes and all(spec["respond"]["status"] == 403 for spec in routes)
+
+
+def test_a_repeated_app_root_is_no_conflict_and_buffering_is_translated():
+    annotations = {"app-root": "/home", "proxy-request-buffering": "on"}
+    result = run([ingress(name, "a.test", f"/{name}", annotations=annotations) for name in ("one", "two")])
+    assert "left out" not in result.stderr and "ignored" not in result.stderr
+    assert [spec.get("bufferChunkedRequests") for spec in specs(result, "Route")] == [None, True, True]
 
 
 def test_passthrough_without_the_root_path_ends_tls_and_keeps_the_access_rules():

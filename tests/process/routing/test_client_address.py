@@ -112,8 +112,8 @@ def test_the_scheme_of_a_trusted_peer(nodes, node):
     secure = {**EDGE, "insecure": "Redirect"}
     apply(nodes, fixed("reads", "s.test", path="/reads", tls=secure, clientAddress={**SOURCE, "readScheme": True}),
           fixed("ignores", "s.test", path="/ignores", tls=secure, clientAddress=SOURCE))
-    expected = {(CDN, "/reads", "https"): "reads", (CDN, "/reads", "http"): 302,
-                (OUTSIDE, "/reads", "https"): 302, (CDN, "/ignores", "https"): 302}
+    expected = {(CDN, "/reads", "https"): "reads", (CDN, "/reads", "http"): 308,
+                (OUTSIDE, "/reads", "https"): 308, (CDN, "/ignores", "https"): 308}
     assert {key: ask(node, key[0], "s.test", key[1], {"X-Forwarded-Proto": key[2]}) for key in expected} == expected
 
 

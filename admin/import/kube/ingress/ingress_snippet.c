@@ -38,14 +38,18 @@ static const char tuning[] =
     "fastcgi_*buffer* fastcgi_*_timeout uwsgi_*_timeout limit_rate* proxy_limit_rate resolver* "
     "ssl_session_* ssl_buffer_size ssl_stapling* ssl_prefer_server_ciphers opentelemetry* "
     "proxy_*_timeout grpc_*_timeout opentracing* auth_basic=off auth_request=off modsecurity=off "
-    "ignore_invalid_headers=on";
+    "ignore_invalid_headers=on *_ssl_verify=off *_ssl_server_name=off ssl_verify_client=off "
+    "ssl_early_data=off merge_slashes=on ssi=off mirror=off proxy_store=off *_hash_*_size "
+    "*_pool_size *_temp_path *send_lowat read_ahead *_buffer_size grpc_pass_header "
+    "uninitialized_variable_warn";
 
 /* Skein lacks these. They change responses, but not who may send which request. */
 static const char dispensable[] =
     "sub_filter* subs_filter* charset* source_charset override_charset add_trailer gunzip "
     "proxy_cookie_flags proxy_cookie_path proxy_cookie_domain proxy_redirect proxy_http_version "
     "absolute_redirect port_in_redirect server_name_in_redirect proxy_next_upstream* "
-    "grpc_next_upstream* proxy_intercept_errors expires";
+    "grpc_next_upstream* proxy_intercept_errors expires *_ssl_server_name *_ssl_protocols "
+    "*ssl_ciphers ssl_ecdh_curve ssl_dhparam";
 
 static bool is_tuning(const struct nginx_directive *line)
 {

@@ -1,0 +1,188 @@
+"""What apply does with the manifest of an import: other imports, stale routes, and the routes of version 0.3."""
+
+import json
+
+import pytest
+
+from support.import_nginx import NGINX
+from support.import_site import ImportSite
+from support.ports import free_port
+from support.real_proxies import wait_for
+
+PLURALS = ("routes", "tcproutes", "policies", "backends", "listeners")
+
+
+@pytest.fixture(scope="module", name="shared")
+def fixture_shared(tmp_path_factory):
+    with ImportSite(tmp_path_factory.mktemp("apply"), NGINX) as site:
+        site.options = ()
+        yield site
+
+
+@pytest.fixture(name="site")
+def fixture_site(shared):
+    yield shared
+    objects = [{key: item[key] for key in ("kind", "metadata")}
+               for plural in PLURALS for item in shared.node.api.list(plural)]
+    assert not objects or shared.node.ctl("delete", "-f", "-", stdin=json.dumps(objects)).returncode == 0
+
+
+def server(host, body, port=80):
+    return f"upstream backend {{ server @{host[0]}; }} server {{ listen {port}; server_name {host}; {body} }}"
+
+
+def location(path, rules=""):
+    return f"location {path} {{ {rules} proxy_pass http://backend; }}"
+
+
+def manifest(site, text, name=None):
+    result = site.run_import(text, "-o", "json", *(("--name", name) if name else ()))
+    assert result.returncode == 0, result.stderr
+    return json.loads(result.stdout)
+
+
+def as_of_0_3(objects):
+    """Version 0.3 wrote the same objects, but no annotation."""
+    for item in objects:
+        item["metadata"].pop("annotations", None)
+    return objects
+
+
+def apply(site, objects, *flags, code=0):
+    result = site.node.ctl("apply", "-f", "-", *flags, stdin=json.dumps(objects))
+    assert result.returncode == code, result.stderr
+    return result.stderr
+
+
+def replace(site, text, name, *flags, code=0):
+    return apply(site, manifest(site, text, name), "--prune", "-l", f"skein.dev/import={name}", *flags, code=code)
+
+
+def reached(site, host, path="/", port=None):
+    response, _ = site.send(port or site.ports[0], path=path, headers={"Host": host})
+    return response.getheader("X-Origin") or response.status
+
+
+def stored(site):
+    return {(plural, item["metadata"]["name"]): item["metadata"]["resourceVersion"]
+            for plural in PLURALS for item in site.node.api.list(plural)}
+
+
+OPEN = server("a.test", location("/") + location("/old") + location("/older"))
+CLOSED = server("a.test", location("/", "allow 192.0.2.1; deny all;"))
+
+
+@pytest.mark.parametrize("first, second", [(None, None), ("0.3", None), ("shop", "shop")])
+def test_a_stale_route_is_reported_and_strict_mode_refuses_it(site, first, second):
+    before = manifest(site, OPEN, second)
+    assert "import" not in apply(site, as_of_0_3(before) if first == "0.3" else before)
+    assert "import" not in apply(site, manifest(site, OPEN, second), "--strict")
+    versions = stored(site)
+    assert "Route default/" in apply(site, manifest(site, CLOSED, second), "--strict", code=1)
+    assert stored(site) == versions
+    assert ("--prune -l skein.dev/import=shop" if second else "--name") in apply(site, manifest(site, CLOSED, second))
+
+
+def test_an_unnamed_import_that_changes_the_backend_of_another_is_reported(site):
+    ports = [free_port(), free_port()]
+    apply(site, as_of_0_3(manifest(site, server("a.test", location("/"), ports[0]))))
+    other = manifest(site, server("b.test", location("/"), ports[1]))
+    assert "uses Backend default/backend, which this one changes" in apply(site, other, "--strict", code=1)
+    wait_for(ports[:1])
+    assert reached(site, "a.test", port=ports[0]) == "a"
+
+
+def test_a_script_can_still_edit_one_object_or_add_a_route(site):
+    apply(site, manifest(site, OPEN))
+    [route, *_] = site.node.api.list("routes")
+    route["spec"]["accessLog"] = False
+    assert "import" not in apply(site, [route], "--strict")
+    apply(site, [{"kind": "Route", "metadata": {"name": "extra"},
+                  "spec": {"host": "a.test", "path": "/extra", "priority": 100, "to": [{"backend": "backend"}]}}])
+    assert "import" not in apply(site, manifest(site, OPEN.replace("@a", "@b")), "--strict")
+
+
+def test_adopt_replaces_the_routes_of_0_3_in_one_write(site):
+    port = free_port()
+    old = OPEN + f"server {{ listen {port}; server_name a.test; return 204; }} server {{ server_name c.test; }}"
+    apply(site, as_of_0_3(manifest(site, old)))
+    apply(site, [{"kind": "Route", "metadata": {"name": "mine"},
+                  "spec": {"host": "a.test", "path": "/mine", "respond": {"status": 202}}}])
+    new = CLOSED + f"server {{ listen {port}; server_name a.test; return 201; }}"
+    versions = stored(site)
+    refusal = replace(site, new, "shop", code=1)
+    assert "Route default/a-test-2 serves a.test on http" in refusal and "--adopt" in refusal
+    replace(site, new, "shop", "--adopt", "--dry-run")
+    assert stored(site) == versions
+
+    warnings = replace(site, new, "shop", "--adopt")
+    assert "Route default/mine is not part of this import" in warnings
+    assert "Route default/c-test is from an import without --name, and stays" in warnings
+    wait_for([port])
+    assert [reached(site, "a.test", path) for path in ("/", "/old", "/older", "/mine")] == [403, 403, 403, 202]
+    assert reached(site, "a.test", port=port) == 201
+    assert "import" not in replace(site, new, "shop")
+
+
+def test_adopt_keeps_the_site_of_another_machine(site):
+    apply(site, as_of_0_3(manifest(site, server("b.test", location("/")))))
+    assert "Route default/b-test is from an earlier import" in replace(site, OPEN, "shop", "--adopt")
+    assert [reached(site, host) for host in ("a.test", "b.test")] == ["a", "b"]
+
+
+def test_an_import_does_not_overwrite_other_objects(site):
+    objects = manifest(site, OPEN, "shop")
+    [backend] = [item for item in objects if item["kind"] == "Backend"]
+    for labels, message in (({}, "--adopt replaces it"), ({"skein.dev/import": "blog"}, 'the import "blog" has')):
+        apply(site, [{**backend, "metadata": {**backend["metadata"], "labels": labels, "resourceVersion": "1"}}])
+        versions = stored(site)
+        assert message in replace(site, OPEN, "shop", code=1)
+        assert stored(site) == versions
+    replace(site, OPEN, "shop", "--adopt", code=1)
+
+
+def test_imports_share_a_listener_until_the_last_one_leaves(site):
+    port = free_port()
+    replace(site, server("a.test", location("/"), port), "one")
+    versions = stored(site)
+    replace(site, server("b.test", location("/"), port), "two")
+    assert versions.items() <= stored(site).items()
+    secure = server("b.test", location("/") + "ssl_certificate site.pem; ssl_certificate_key site.pem;", f"{port} ssl")
+    assert 'the import "one" has a different object' in replace(site, secure, "two", code=1)
+
+    replace(site, server("a.test", location("/")), "one")
+    wait_for([port])
+    assert reached(site, "b.test", port=port) == "b"
+    replace(site, server("b.test", location("/")), "two")
+    replace(site, server("a.test", location("/")), "one")
+    assert site.node.api.list("listeners") == []
+
+
+def test_a_route_of_another_namespace_blocks_nothing(site):
+    result = site.run_import(OPEN, "-o", "json", "-n", "tenant")
+    apply(site, json.loads(result.stdout))
+    versions = stored(site)
+    replace(site, OPEN, "shop", "--adopt")
+    assert versions.keys() <= stored(site).keys()
+
+
+def test_an_import_in_parts_says_what_was_not_checked(site):
+    text = "".join(f"server {{ server_name h{n}.test; location / {{ return 200 {n}; }} }}" for n in range(520))
+    for _ in range(2):
+        warnings = apply(site, manifest(site, text, "many"), "--in-parts")
+        assert "is not checked for the routes" in warnings and "no longer in the import" not in warnings
+
+
+def test_limits_that_the_input_needs(site):
+    objects = manifest(site, OPEN, "shop")
+    next(item for item in objects if item["kind"] == "Route")["metadata"]["annotations"] = {
+        "skein.dev/needs-settings": "limits.headerBytes=262144,limits.uriBytes=65536"}
+    patch = apply(site, objects, code=1).split("-p '")[1].split("'")[0]
+    assert site.node.ctl("patch", "settings", "default", "-p", patch).returncode == 0
+    apply(site, objects)
+    response, _ = site.send(site.ports[0], headers={"Host": "a.test", "Cookie": "a=" + "b" * 60000})
+    assert response.status == 200
+
+
+def test_adopt_needs_prune(site):
+    assert "only with --prune" in apply(site, manifest(site, OPEN, "shop"), "--adopt", code=2)
