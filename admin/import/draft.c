@@ -78,6 +78,24 @@ void draft_release(struct draft *draft)
     }
 }
 
+const char *draft_dump(struct draft *draft, const json_t *value)
+{
+    size_t size = value != NULL ? json_dumpb(value, NULL, 0, JSON_COMPACT) : 0;
+    char *text = draft_new(draft, size + 1);
+    (void)json_dumpb(value, text, size, JSON_COMPACT);
+    return text;
+}
+
+json_t *draft_pick(struct draft *draft, const json_t *object, const char *keys)
+{
+    json_t *picked = draft_keep(draft, json_object());
+    for (char *rest = draft_printf(draft, "%s", keys); rest != NULL;) {
+        const char *key = strsep(&rest, " ");
+        put(picked, key, json_incref(json_object_get(object, key)));
+    }
+    return picked;
+}
+
 void draft_map_set(json_t *map, const char *key, const void *item)
 {
     put(map, key, json_integer((intptr_t)item));

@@ -33,6 +33,10 @@ char *draft_printf(struct draft *draft, const char *fmt, ...) PRINTF_LIKE(2, 3);
 json_t *draft_keep(struct draft *draft, json_t *value); /* takes the reference */
 void draft_push(struct draft *draft, struct list *list, void *item);
 
+const char *draft_dump(struct draft *draft, const json_t *value); /* compact JSON; "" for NULL */
+/* A new object with the members that these space-separated keys name, in that order. */
+json_t *draft_pick(struct draft *draft, const json_t *object, const char *keys);
+
 /* A map is a JSON object whose values are pointers. */
 void draft_map_set(json_t *map, const char *key, const void *item);
 void *draft_find(const json_t *map, const char *key);

@@ -1,11 +1,12 @@
 /*
- * Notes, names, validation and format detection, shared by all translators.
+ * Notes, objects, validation and format detection, shared by all translators.
  */
-#include "admin/import/import.h"
+#include "admin/import/output.h"
 
 #include "node/base/mem.h"
 #include "node/base/user_text.h"
 #include "proto/codec/json.h"
+#include "proto/codec/json_path.h"
 #include "proto/codec/utf8.h"
 #include "proto/compat/offered.h"
 #include "proto/fault.h"
@@ -14,7 +15,7 @@
 #include <stdarg.h>
 #include <string.h>
 
-enum { NOTE_SIZE = 700, NAME_STEM_MAX = 54 };
+enum { NOTE_SIZE = 700 };
 
 void import_init(struct import *import, const char *domain, const char *namespace_)
 {
@@ -23,7 +24,12 @@ void import_init(struct import *import, const char *domain, const char *namespac
                               .objects = json_array(),
                               .notes = json_object(),
                               .ids = json_object(),
-                              .needs = json_object()};
+                              .needs = json_object(),
+                              .emitted = json_object(),
+                              .sources = json_object(),
+                              .sites = json_object(),
+                              .draft = mem_new(sizeof(struct draft))};
+    draft_init(import->draft, 0);
 }
 
 void import_deinit(struct import *import)
@@ -32,6 +38,11 @@ void import_deinit(struct import *import)
     json_decref(import->notes);
     json_decref(import->ids);
     json_decref(import->needs);
+    json_decref(import->emitted);
+    json_decref(import->sources);
+    json_decref(import->sites);
+    draft_release(import->draft);
+    mem_free(import->draft);
 }
 
 void import_need_setting(struct import *import, const char *field, json_int_t least)
@@ -179,9 +190,33 @@ json_t *import_object(const char *kind, const char *namespace_, const char *name
                      name, "spec", spec);
 }
 
-static char *make_id(const char *kind, const char *namespace_, const char *name)
+void import_mark(json_t *document, const char *map, const char *key, const char *value)
 {
-    return mem_printf("%s/%s/%s", kind, namespace_ != NULL ? namespace_ : "", name);
+    json_t *metadata = json_object_get(document, "metadata");
+    json_t *pairs = json_object(); /* Kubernetes objects can share theirs */
+    (void)json_object_update(pairs, json_object_get(metadata, map));
+    put(pairs, key, json_string(value));
+    put(metadata, map, pairs);
+}
+
+enum { ADDRESS_KEY_SIZE = 24 };
+
+static const char *address_key(const json_t *document, char out[ADDRESS_KEY_SIZE])
+{
+    (void)snprintf(out, ADDRESS_KEY_SIZE, "%p", (const void *)document);
+    return out;
+}
+
+const char *import_source(const struct import *import, const json_t *document)
+{
+    char key[ADDRESS_KEY_SIZE];
+    return text_of(json_object_get(import->sources, address_key(document, key)));
+}
+
+void import_set_source(struct import *import, const json_t *document, const char *source)
+{
+    char key[ADDRESS_KEY_SIZE];
+    put(import->sources, address_key(document, key), json_string(source));
 }
 
 void import_validate(const json_t *document, struct faults *faults)
@@ -205,7 +240,10 @@ bool import_emit(struct import *import, struct import_place place, json_t *docum
         json_decref(document);
         return false;
     }
-    char *id = make_id(kind, namespace_, name);
+    if (import->name != NULL) {
+        import_mark(document, "labels", IMPORT_LABEL, import->name);
+    }
+    char *id = mem_printf("%s/%s/%s", kind, namespace_ != NULL ? namespace_ : "", name);
     struct faults faults;
     faults_init(&faults);
     import_validate(document, &faults);
@@ -220,6 +258,11 @@ bool import_emit(struct import *import, struct import_place place, json_t *docum
     if (valid) {
         (void)json_object_set_new(import->ids, id, json_integer(1));
         (void)json_array_append(import->objects, document);
+        char *source = place.line > 0 ? mem_printf("%s:%zu", place.file, place.line)
+                                      : mem_strdup(place.file != NULL ? place.file : "");
+        utf8_clean(source);
+        import_set_source(import, document, source);
+        mem_free(source);
     }
     faults_deinit(&faults);
     mem_free(id);
@@ -227,39 +270,51 @@ bool import_emit(struct import *import, struct import_place place, json_t *docum
     return valid;
 }
 
-/* The last numeric suffix given to a name, or NULL if the name is unused. */
-static json_t *find_suffix(const struct import *import, const char *kind, const char *namespace_,
-                           const char *name)
+const char *import_add(struct import *import, const char *kind, const char *text,
+                       struct import_place place, json_t *spec)
 {
-    char *id = make_id(kind, namespace_, name);
-    json_t *suffix = json_object_get(import->ids, id);
-    mem_free(id);
-    return suffix;
+    const char *namespace_ = same(kind, "Listener") ? NULL : import->namespace_;
+    const char *name = NULL;
+    if (import->name != NULL && same(kind, "Route")) {
+        name = import_route_name(import, namespace_, text, spec);
+    } else {
+        if (import->name != NULL && among(kind, "Listener TcpRoute UdpRoute")) {
+            text = import_port_text(import, spec);
+        } else if (same(kind, "Route") && same(text, "*")) {
+            text = "any-host";
+        }
+        name =
+            import_name(import, kind, namespace_, text, draft_new(import->draft, IMPORT_NAME_SIZE));
+    }
+    json_t *document = import_object(kind, namespace_, name, json_incref(spec));
+    if (import->name == NULL && among(kind, "Route TcpRoute UdpRoute Backend")) {
+        import_mark(document, "annotations", IMPORT_LABEL, "unnamed");
+    }
+    return import_emit(import, place, document) ? name : NULL;
 }
 
-const char *import_name(struct import *import, const char *kind, const char *namespace_,
-                        const char *text, char out[IMPORT_NAME_SIZE])
+const char *import_add_once(struct import *import, const char *kind, const char *text,
+                            struct import_place place, json_t *spec)
 {
-    size_t len = 0;
-    for (; *text != '\0' && len < IMPORT_NAME_SIZE - 1; text++) {
-        if (isalnum((unsigned char)*text)) {
-            out[len++] = (char)tolower((unsigned char)*text);
-        } else if (len > 0) {
-            out[len++] = '-';
-        }
+    /* Upstreams with equal servers stay apart, because users change them separately. So do the
+     * lists of a named import, whose names would otherwise depend on their order. */
+    char *dump = json_text(spec != NULL ? spec : json_null(), 0);
+    char *key = mem_printf("%s %s %s", kind, among(kind, "Backend AddressList") ? text : "", dump);
+    if (json_object_get(import->emitted, key) == NULL) {
+        const char *name = import_add(import, kind, text, place, spec);
+        (void)json_object_set_new_nocheck(import->emitted, key,
+                                          name != NULL ? json_string(name) : json_null());
     }
-    while (len > 0 && out[len - 1] == '-') {
-        len--;
+    const char *name = json_string_value(json_object_get(import->emitted, key));
+    mem_free(key);
+    mem_free(dump);
+    return name;
+}
+
+void import_truncate(struct import *import, size_t count)
+{
+    for (size_t left = json_array_size(import->objects); left > count; left--) {
+        (void)json_array_remove(import->objects, left - 1);
     }
-    if (len == 0) {
-        out[len++] = 'x';
-    }
-    out[len] = '\0';
-    json_t *suffix = find_suffix(import, kind, namespace_, out);
-    len = MIN(len, (size_t)NAME_STEM_MAX);
-    while (find_suffix(import, kind, namespace_, out) != NULL) {
-        (void)json_integer_set(suffix, json_integer_value(suffix) + 1);
-        (void)snprintf(out + len, IMPORT_NAME_SIZE - len, "-%lld", json_integer_value(suffix));
-    }
-    return out;
+    (void)json_object_clear(import->emitted);
 }

@@ -12,8 +12,11 @@
 
 enum {
     IMPORT_BYTES_MAX = 32 << 20, /* of all input files together */
-    IMPORT_NAME_SIZE = 64,       /* of an object name, including the NUL */
+    IMPORT_NAME_SIZE = 64,       /* of a name from import_name, including the NUL */
+    IMPORT_OWN_NAME_MAX = 32,    /* bytes of import.name */
 };
+
+#define IMPORT_LABEL "skein.dev/import"
 
 enum import_level {
     IMPORT_NOTE,  /* approximated or left out; routing and access rules are kept */
@@ -40,9 +43,13 @@ struct import {
     const char *waf_backend; /* NAMESPACE/NAME of the Backend of skein-waf, or NULL */
     const char *tcp_services, *udp_services; /* the same for these ConfigMaps of ingress-nginx */
     json_t *objects;                         /* array of validated manifest documents */
-    json_t *notes; /* its keys are the lines "FILE:LINE: note: TEXT", in order */
-    json_t *ids;   /* its keys are "Kind/namespace/name" of the objects */
-    json_t *needs; /* fields of Settings, to the least value that the input needs */
+    json_t *notes;       /* its keys are the lines "FILE:LINE: note: TEXT", in order */
+    json_t *ids;         /* its keys are "Kind/namespace/name" of the objects */
+    json_t *needs;       /* fields of Settings, to the least value that the input needs */
+    json_t *emitted;     /* what import_add_once was given, to the name of its object */
+    json_t *sources;     /* the address of a document to "FILE:LINE" */
+    json_t *sites;       /* the name of a Route of nginx or HAProxy to its site */
+    struct draft *draft; /* the memory of the output side, which has no work limit */
     size_t errors;
 };
 
@@ -81,6 +88,31 @@ json_t *import_object(const char *kind, const char *namespace_, const char *name
 /* Validates a document and adds it, or records errors and returns false. Takes the reference. */
 bool import_emit(struct import *import, struct import_place place, json_t *document);
 
+/*
+ * Names and emits an object of an nginx or HAProxy configuration. `text` suggests the name, and the
+ * spec is borrowed. Returns the name, which lives as long as the import, or NULL if it is invalid.
+ */
+const char *import_add(struct import *import, const char *kind, const char *text,
+                       struct import_place place, json_t *spec);
+/* The same, but a repeated call returns the first object. */
+const char *import_add_once(struct import *import, const char *kind, const char *text,
+                            struct import_place place, json_t *spec);
+/* Removes the objects that were emitted after the first `count`. */
+void import_truncate(struct import *import, size_t count);
+
+/* Call it once, after the last translator. It orders a named import and gives it Policies. */
+void import_finish(struct import *import);
+const char *import_source(const struct import *import, const json_t *document); /* "FILE:LINE" */
+
+/* In a named import, adds a hash of what tells an object from others with the same text. */
+const char *import_variant(struct import *import, const char *text, const json_t *variant);
+/* The name of a Route in a named import. It follows from the host, listeners, path and match. */
+const char *import_route_name(struct import *import, const char *namespace_, const char *host,
+                              const json_t *spec);
+
+/* The name that version 0.3 derived from the text, with a number if it is taken. */
+const char *import_plain_name(struct import *import, const char *kind, const char *namespace_,
+                              const char *text);
 /* Derives a valid name from any text, different from those emitted so far. Returns out. */
 const char *import_name(struct import *import, const char *kind, const char *namespace_,
                         const char *text, char out[IMPORT_NAME_SIZE]);

@@ -66,6 +66,8 @@ MUST_CHECK int yaml_parse_one(const char *text, size_t len, json_t **ret_value, 
 /* Append value as a block-style YAML document without "---". What it writes, manifest_parse reads
  * back as the same value. */
 void yaml_emit(const json_t *value, struct buf *out);
+/* The same, but an inner mapping or list that fits into `columns` is written on one line. */
+void yaml_emit_compact(const json_t *value, size_t columns, struct buf *out);
 
 /* ---- lines ---- */
 

@@ -1,5 +1,5 @@
 /*
- * JSON values as block-style YAML. libyaml writes the text; this file selects scalar styles.
+ * JSON values as YAML. libyaml writes the text; this file selects scalar styles.
  *
  * A string is written plain only where no YAML reader, of version 1.1 or 1.2, takes it for
  * something else; in doubt it is quoted. Text of several lines becomes a literal block, so that
@@ -128,26 +128,60 @@ static void emit_typed(yaml_emitter_t *emitter, const json_t *value)
     mem_free(text);
 }
 
-static void emit_value(yaml_emitter_t *emitter, const json_t *value)
+/* The columns of a value in flow style, or more than `room` if it does not fit. */
+static size_t flow_width(const json_t *value, size_t room)
+{
+    if (json_is_string(value)) {
+        const char *text = json_string_value(value);
+        size_t quotes = is_plain(text) && strchr(text, ':') == NULL ? 0 : 2;
+        return is_block(text) ? room + 1 : strlen(text) + quotes;
+    }
+    if (!json_is_object(value) && !json_is_array(value)) {
+        return json_dumpb(value, NULL, 0, JSON_ENCODE_ANY);
+    }
+    size_t width = 0; /* the brackets take the place of the last separator */
+    for (void *at = json_object_iter(unconst(value)); at != NULL && width <= room;
+         at = json_object_iter_next(unconst(value), at)) {
+        width +=
+            strlen(json_object_iter_key(at)) + 4 + flow_width(json_object_iter_value(at), room);
+    }
+    for (size_t i = 0; i < json_array_size(value) && width <= room; i++) {
+        width += 2 + flow_width(json_array_get(value, i), room);
+    }
+    return width;
+}
+
+static size_t without(size_t columns, size_t used)
+{
+    return columns - MIN(columns, used);
+}
+
+/* `room` is what is left of the value's own line, and `columns` what its members' lines have. */
+static void emit_value(yaml_emitter_t *emitter, const json_t *value, size_t room, size_t columns)
 {
     yaml_event_t event;
+    bool flows = room > 0 && flow_width(value, room) <= room;
     if (json_is_object(value)) {
         const char *key = NULL;
         json_t *item = NULL;
         emit(emitter, &event,
-             yaml_mapping_start_event_initialize(&event, NULL, NULL, 1, YAML_BLOCK_MAPPING_STYLE));
+             yaml_mapping_start_event_initialize(&event, NULL, NULL, 1,
+                                                 flows ? YAML_FLOW_MAPPING_STYLE
+                                                       : YAML_BLOCK_MAPPING_STYLE));
         json_object_foreach(unconst(value), key, item)
         {
             emit_string(emitter, key);
-            emit_value(emitter, item);
+            emit_value(emitter, item, without(columns, strlen(key) + 2),
+                       without(columns, json_is_array(item) ? 0 : 2));
         }
         emit(emitter, &event, yaml_mapping_end_event_initialize(&event));
     } else if (json_is_array(value)) {
-        emit(
-            emitter, &event,
-            yaml_sequence_start_event_initialize(&event, NULL, NULL, 1, YAML_BLOCK_SEQUENCE_STYLE));
+        emit(emitter, &event,
+             yaml_sequence_start_event_initialize(&event, NULL, NULL, 1,
+                                                  flows ? YAML_FLOW_SEQUENCE_STYLE
+                                                        : YAML_BLOCK_SEQUENCE_STYLE));
         for (size_t i = 0; i < json_array_size(value); i++) {
-            emit_value(emitter, json_array_get(value, i));
+            emit_value(emitter, json_array_get(value, i), without(columns, 2), without(columns, 2));
         }
         emit(emitter, &event, yaml_sequence_end_event_initialize(&event));
     } else if (json_is_string(value)) {
@@ -165,6 +199,11 @@ static int append(void *out, unsigned char *bytes, size_t len)
 
 void yaml_emit(const json_t *value, struct buf *out)
 {
+    yaml_emit_compact(value, 0, out);
+}
+
+void yaml_emit_compact(const json_t *value, size_t columns, struct buf *out)
+{
     yaml_emitter_t emitter;
     yaml_event_t event;
     int initialized = yaml_emitter_initialize(&emitter);
@@ -174,7 +213,7 @@ void yaml_emit(const json_t *value, struct buf *out)
     yaml_emitter_set_width(&emitter, -1);
     emit(&emitter, &event, yaml_stream_start_event_initialize(&event, YAML_UTF8_ENCODING));
     emit(&emitter, &event, yaml_document_start_event_initialize(&event, NULL, NULL, NULL, 1));
-    emit_value(&emitter, value);
+    emit_value(&emitter, value, 0, columns);
     /* This flushes. The stream stays open, because the caller may append further documents. */
     emit(&emitter, &event, yaml_document_end_event_initialize(&event, 1));
     yaml_emitter_delete(&emitter);

@@ -7,6 +7,7 @@ site.pem in the site's folder holds a certificate and its key.
 
 import contextlib
 import http.client
+import os
 import pathlib
 import ssl
 
@@ -20,6 +21,9 @@ from support.site import Site
 TLS = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
 TLS.check_hostname = False
 TLS.verify_mode = ssl.CERT_NONE
+
+
+NAMED = ("--name", "site")
 
 
 def translate(text, *options):
@@ -37,6 +41,8 @@ class ImportSite(Site):
 
     def __init__(self, folder, proxy=HAPROXY):
         super().__init__(folder, 1, workers=2)
+        # Options of every import. Set it to NAMED, or set SKEIN_IMPORT_NAMED=1, to run each comparison with --name.
+        self.options = NAMED if os.environ.get("SKEIN_IMPORT_NAMED") else ()
         self.proxy = proxy
         self.node = self.owner
         self.ports = (self.node.http_port, self.node.https_port)
@@ -56,7 +62,8 @@ class ImportSite(Site):
         return self.folder / name
 
     def run_import(self, text, *options):
-        return skeinctl("import", "-f", str(self.write(text, f"import-{self.proxy.file_name}")), *options)
+        common = () if "--name" in options else self.options
+        return skeinctl("import", "-f", str(self.write(text, f"import-{self.proxy.file_name}")), *common, *options)
 
     @contextlib.contextmanager
     def applied(self, objects):

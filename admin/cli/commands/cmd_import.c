@@ -12,6 +12,7 @@
 #include "node/base/file_read.h"
 #include "node/base/mem.h"
 #include "node/base/user_text.h"
+#include "proto/codec/manifest.h"
 #include "proto/validate/validate.h"
 
 #include <dirent.h>
@@ -404,15 +405,38 @@ static int read_folder(struct import_run *run, const char *path)
     return code;
 }
 
+static void print_yaml(struct cli *cli, const struct import *import)
+{
+    enum { COLUMNS = 116 };
+    if (import->errors > 0) {
+        fputs("# INCOMPLETE: the import had errors, so some requests are refused or not served.\n",
+              cli->out);
+    }
+    if (import->name != NULL) {
+        fprintf(cli->out, "# skeinctl apply --prune -l " IMPORT_LABEL "=%s -f FILE\n",
+                import->name);
+    } else {
+        fputs("# Import with --name NAME, so that a later import can replace these objects.\n",
+              cli->out);
+    }
+    for (size_t i = 0; i < json_array_size(import->objects); i++) {
+        const json_t *document = json_array_get(import->objects, i);
+        fprintf(cli->out, "%s# %s\n", i > 0 ? "---\n" : "", import_source(import, document));
+        struct buf text;
+        buf_init(&text, CLI_TEXT_BYTES_MAX);
+        yaml_emit_compact(document, import->name != NULL ? COLUMNS : 0, &text);
+        cli_puts(cli, &text);
+        buf_deinit(&text);
+    }
+}
+
 static int print_result(struct cli *cli, const struct import *import)
 {
     size_t count = json_array_size(import->objects);
-    for (size_t i = 0; i < count && cli->args.output != OUTPUT_JSON; i++) {
-        fputs(i > 0 ? "---\n" : "", cli->out);
-        cli_print(cli, json_array_get(import->objects, i), OUTPUT_YAML);
-    }
     if (cli->args.output == OUTPUT_JSON) {
         cli_print(cli, import->objects, OUTPUT_JSON);
+    } else if (count > 0) {
+        print_yaml(cli, import);
     }
     for (void *note = json_object_iter(import->notes); note != NULL;
          note = json_object_iter_next(import->notes, note)) {
@@ -497,6 +521,14 @@ int cmd_import(struct cli *cli)
                            !name_is_dns(domain, strlen(canonical)))) {
         return cli_fail(cli, CLI_USAGE, "--domain: \"%s\" is not a lowercase DNS name", domain);
     }
+    const char *name = cli->args.name;
+    if (name != NULL &&
+        (strlen(name) > IMPORT_OWN_NAME_MAX || !name_is_label(name, strlen(name)))) {
+        return cli_fail(cli, CLI_USAGE,
+                        "--name: expected up to %d lower-case letters, digits and '-', starting "
+                        "and ending with a letter or digit",
+                        IMPORT_OWN_NAME_MAX);
+    }
     char host[ENDPOINT_ADDRESS_MAX];
     struct nginx_remainder remainder = {0};
     if (cli->args.files_from != NULL && !parse_files_from(cli->args.files_from, host, &remainder)) {
@@ -519,7 +551,7 @@ int cmd_import(struct cli *cli)
     }
     struct import_run run = {.cli = cli, .access.bytes_left = IMPORT_BYTES_MAX};
     import_init(&run.import, domain != NULL ? canonical : NULL, cli_namespace(cli));
-    run.import.name = cli->args.name;
+    run.import.name = name;
     run.import.waf_backend = cli->args.waf_backend;
     run.import.tcp_services = cli->args.tcp_services;
     run.import.udp_services = cli->args.udp_services;
@@ -542,6 +574,7 @@ int cmd_import(struct cli *cli)
     }
     kube_free(run.kube);
     if (code == CLI_OK) {
+        import_finish(&run.import);
         code = print_result(cli, &run.import);
     }
     release(&run);

@@ -251,16 +251,12 @@ static json_t *backend_spec(struct config *config, const struct section *backend
 static json_t *emit_servers(struct config *config, const struct section *backend, const char *text,
                             json_t *spec)
 {
-    struct import *import = config->import;
-    char name[IMPORT_NAME_SIZE];
-    (void)import_name(import, "Backend", import->namespace_, text, name);
-    struct import_place place = PLACE(config, backend->head);
-    if (!import_emit(import, place, import_object("Backend", import->namespace_, name, spec))) {
-        /* An empty Backend holds the name, so that its routes cannot reach another one. */
-        (void)import_emit(import, place,
-                          import_object("Backend", import->namespace_, name, json_object()));
+    const char *name = hap_emit(config, "Backend", text, backend->head, spec);
+    json_decref(spec);
+    if (name == NULL) { /* an empty one holds the name, so that its routes cannot reach another */
+        name = hap_emit(config, "Backend", text, backend->head, hap_keep(config, json_object()));
     }
-    return json_string(name);
+    return json_string(name != NULL ? name : "");
 }
 
 /* A rule on nbsrv may need the fallback of the backend's routes. */
@@ -369,8 +365,9 @@ const char *hap_emit_backend(struct config *config, struct section *backend, lon
     json_t *name =
         emit_servers(config, backend, text, backend_spec(config, backend, &servers, is_complete));
     if (backups.count > 0) {
+        text = config->import->name != NULL ? text : text_of(name);
         put(hap_object(hap_route_fields(backend), "fallbacks"), text_of(name),
-            emit_servers(config, backend, hap_printf(config, "%s-backups", text_of(name)),
+            emit_servers(config, backend, hap_printf(config, "%s-backups", text),
                          backend_spec(config, backend, &backups, is_complete)));
     }
     put(backend->emitted, by_port ? key : "0", name);

@@ -4,19 +4,15 @@
 #include "admin/import/haproxy/frontend.h"
 
 #include "admin/import/haproxy/rules.h"
-#include "proto/validate/listener.h"
+#include "admin/import/route_table.h"
+#include "proto/validate/validate.h"
 
 enum { NAMED_HOSTS_MAX = 24 };
 
 const char *hap_emit(struct config *config, const char *kind, const char *text,
                      const struct line *line, json_t *spec)
 {
-    struct import *import = config->import;
-    const char *namespace_ = same(kind, "Listener") ? NULL : import->namespace_;
-    const char *name =
-        import_name(import, kind, namespace_, text, hap_new(config, IMPORT_NAME_SIZE));
-    json_t *document = import_object(kind, namespace_, name, json_incref(spec));
-    return import_emit(import, PLACE(config, line), document) ? name : NULL;
+    return import_add(config->import, kind, text, PLACE(config, line), spec);
 }
 
 /* A Passthrough route has no match, so a suffix of the server name becomes a wildcard host. */
@@ -120,106 +116,11 @@ static struct list rules_of_host(struct config *config, json_t *groups, const ch
     return rules;
 }
 
-/* A route that refuses what an invalid one would have matched, keeping only the given fields. */
-static json_t *refusal(struct config *config, json_t *invalid, const char *fields)
-{
-    json_t *spec = hap_keep(config, hap_respond(503));
-    for (void *at = json_object_iter(invalid); at != NULL;
-         at = json_object_iter_next(invalid, at)) {
-        if (among(json_object_iter_key(at), fields)) {
-            put(spec, json_object_iter_key(at), json_incref(json_object_iter_value(at)));
-        }
-    }
-    if (json_object_get(invalid, "tls") != NULL) {
-        put(spec, "tls", json_pack("{ss ss}", "termination", "Edge", "insecure", "Allow"));
-    }
-    return spec;
-}
-
-/* The routes of one host, and the listeners for which they are the same. */
-struct table {
-    struct list results;
-    json_t *listeners;
-    json_t *tls;
-    bool plaintext;
-};
-
 /* The routes of one host on one listener. */
 struct derived {
     struct list results;
     json_t *tls;
 };
-
-static bool can_share(const struct table *table, struct derived derived)
-{
-    struct list results = derived.results;
-    const json_t *tls = table->tls != NULL ? table->tls : derived.tls;
-    bool equal = table->results.count == results.count &&
-                 json_array_size(table->listeners) < ROUTE_LISTENERS_MAX;
-    if (table->tls != NULL && derived.tls != NULL) {
-        equal &= json_equal(table->tls, derived.tls);
-    } else if (tls != NULL) {
-        equal &=
-            json_object_get(tls, "clientAuth") == NULL && same(text_at(tls, "termination"), "Edge");
-    }
-    for (size_t i = 0; equal && i < results.count; i++) {
-        equal = json_equal(((struct result *)results.items[i])->spec,
-                           ((struct result *)table->results.items[i])->spec);
-    }
-    return equal;
-}
-
-static void add_to_tables(struct config *config, struct list *tables, const char *listener,
-                          struct derived derived)
-{
-    struct table *table = NULL;
-    for (size_t i = 0; i < tables->count && table == NULL; i++) {
-        table = can_share(tables->items[i], derived) ? tables->items[i] : NULL;
-    }
-    if (table == NULL) {
-        table = hap_new(config, sizeof(*table));
-        *table =
-            (struct table){.results = derived.results, .listeners = hap_keep(config, json_array())};
-        hap_push(config, tables, table);
-    }
-    (void)json_array_append_new(table->listeners, json_string(listener));
-    table->plaintext |= derived.tls == NULL;
-    table->tls = derived.tls != NULL ? derived.tls : table->tls;
-}
-
-/* Returns false if not even a refusal could be emitted for some route. */
-static bool emit_table(struct config *config, const char *host, const struct table *table)
-{
-    const char *name = same(host, "*") ? "any-host" : host;
-    json_t *tls = hap_keep(config, json_copy(table->tls));
-    put(tls, "insecure", table->plaintext ? json_string("Allow") : NULL);
-    bool complete = true;
-    for (size_t i = 0; i < table->results.count && config->draft.budget > 0; i++) {
-        const struct result *result = table->results.items[i];
-        json_t *spec = result->spec;
-        size_t priority = table->results.count - 1 - i;
-        put(spec, "priority", priority > 0 ? json_integer((json_int_t)priority) : NULL);
-        put(spec, "listeners", json_incref(table->listeners));
-        put(spec, "tls", json_incref(tls));
-        if (among(text_at(tls, "termination"), "Passthrough Stream") &&
-            json_object_del(spec, "respond") == 0) {
-            const char *empty = hap_emit(config, "Backend", "refused", result->line,
-                                         hap_keep(config, json_object()));
-            put(spec, "to", json_pack("[{ss}]", "backend", empty));
-        }
-        if (hap_emit(config, "Route", name, result->line, spec) == NULL &&
-            hap_emit(config, "Route", name, result->line,
-                     refusal(config, spec, "host listeners priority path pathType match")) ==
-                NULL &&
-            hap_emit(config, "Route", name, result->line,
-                     refusal(config, spec, "host listeners priority")) == NULL) {
-            /* The host itself is invalid, and its requests would reach the routes of "*". */
-            LOST(config, result->line, "the hosts that follow %s are closed", name);
-            complete = false;
-        }
-    }
-    return complete;
-}
 
 /* A Passthrough route without endpoints closes the connection before the handshake. */
 static struct derived close_handshakes(struct config *config, const struct bind *bind,
@@ -293,19 +194,35 @@ void hap_emit_hosts(struct frontends *all, const struct list *binds)
         }
     }
     bool closed = false;
+    json_t *by_host = hap_keep(config, json_object());
     (void)json_object_del(hosts, "*");
     put(hosts, "*", json_true());
     for (void *at = json_object_iter(hosts); at != NULL && config->draft.budget > 0;
          at = json_object_iter_next(hosts, at)) {
         const char *host = json_object_iter_key(at);
-        struct list tables = {0};
+        const struct line *line = NULL;
         for (size_t i = 0; i < binds->count && config->draft.budget > 0; i++) {
             struct bind *bind = binds->items[i];
             bind->entry.closed |= closed;
-            add_to_tables(config, &tables, bind->entry.listener, derive(all, bind, host));
+            struct derived derived = derive(all, bind, host);
+            struct route_table *table =
+                route_table_new(config->import, host, bind->entry.listener, derived.tls);
+            for (size_t j = 0; j < derived.results.count; j++) {
+                const struct result *result = derived.results.items[j];
+                line = result->line;
+                route_table_add(table, result->spec, PLACE(config, line));
+            }
+            route_tables_put(by_host, table);
         }
-        for (size_t i = 0; i < tables.count; i++) {
-            closed |= !emit_table(config, host, tables.items[i]);
+        char canonical[NAME_LONG_MAX_BYTES + 1];
+        bool is_invalid = line != NULL && route_host_canonical(host, canonical, NULL) != RC_OK;
+        if (is_invalid) { /* it can have no route, so its requests would reach those of "*" */
+            LOST(config, line, "the hosts that follow %s are closed", host);
+            closed = true;
+        }
+        /* Version 0.3 gave each host its own routes. */
+        if ((config->import->name == NULL || same(host, "*")) && config->draft.budget > 0) {
+            route_tables_emit(config->import, by_host);
         }
     }
 }

@@ -134,9 +134,7 @@ static size_t import_group(struct import *import, const struct haproxy_source *s
                     "nothing is imported from this file: %s",
                     config.draft.budget == 0 ? "its conditions combine into too many cases"
                                              : "an earlier file binds the same port and address");
-        for (size_t left = json_array_size(import->objects); left > before; left--) {
-            (void)json_array_remove(import->objects, left - 1);
-        }
+        import_truncate(import, before);
     }
     draft_release(&config.draft);
     return group.count;

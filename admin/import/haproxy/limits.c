@@ -305,7 +305,10 @@ static const char *read_limit(struct config *config, const struct section *secti
     error = error != NULL ? error : check_table(config, table, limit);
     char *group = hap_printf(config, "%s", tracking->table);
     group[strcspn(group, "/")] = strchr(group, '/') != NULL ? ':' : '\0';
-    put(limit, "group", json_string(group));
+    char own[IMPORT_NAME_SIZE]; /* another import may have a table of this name */
+    put(limit, "group",
+        json_string(config->import->name != NULL ? import_name(config->import, "", NULL, group, own)
+                                                 : group));
     if (hap_is_http(section)) {
         json_int_t status = integer_at(rule->value, "respond.status");
         put(limit, "status", json_integer(status != 0 ? status : 403));

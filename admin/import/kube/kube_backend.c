@@ -210,16 +210,17 @@ static const char *import_backend(struct source *source, const char *namespace_,
     const char *key = kube_printf(kube, "Backend %s %s", namespace_, kube_dump(kube, request));
     if (json_object_get(kube->emitted, key) == NULL) {
         json_t *spec = value_at(request, "options");
+        /* With the port in the name, separate imports do not redirect each other's routes. */
+        const char *text = import_variant(kube->import,
+                                          kube_printf(kube, "%s-%s%s", service->name, service->port,
+                                                      service->is_udp ? "-udp" : ""),
+                                          request);
         resolve(kube, service, text_at(request, "externalPort"), spec);
         if (value_at(spec, "endpoints") == NULL) {
             add_cluster_name(source, service, spec);
         }
-        /* With the port in the name, separate imports do not redirect each other's routes. */
         char name[IMPORT_NAME_SIZE];
-        import_name(kube->import, "Backend", namespace_,
-                    kube_printf(kube, "%s-%s%s", service->name, service->port,
-                                service->is_udp ? "-udp" : ""),
-                    name);
+        import_name(kube->import, "Backend", namespace_, text, name);
         bool valid =
             kube_emit(source, NULL, kube_document(kube, "Backend", namespace_, name, spec));
         (void)json_object_set_new(kube->emitted, key, json_string(valid ? name : ""));

@@ -62,10 +62,11 @@ static bool emit(struct source *source, const json_t *at, json_t *host, json_t *
     struct kube *kube = source->kube;
     const char *namespace_ = kube_home(source, host);
     const char *key = claim_key(kube, host, spec);
-    char buffer[IMPORT_NAME_SIZE];
     const char *name = source->name; /* without a host, a Shard derives one from the name */
     if (!kube->live) {
-        name = import_name(kube->import, "Route", namespace_, name, buffer);
+        name = kube->import->name != NULL && value_at(spec, "host") != NULL
+                   ? import_route_name(kube->import, namespace_, text_at(spec, "host"), spec)
+                   : import_plain_name(kube->import, "Route", namespace_, name);
     } else if (value_at(spec, "host") != NULL) {
         name = kube_stable_name(kube, name,
                                 kube_printf(kube, "%s %s %s %s", source->id, text_at(host, "key"),

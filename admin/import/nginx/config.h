@@ -91,7 +91,6 @@ struct config {
     struct nginx_remainder remainder;
     struct list targets; /* the URIs of all internal redirects and subrequests */
     json_t *patterns;    /* text to struct pattern */
-    json_t *emitted;     /* the text of a spec to the name of its object */
     json_t *tls_ports;   /* its keys are the ports of the TLS listeners */
     struct regex_scratch *scratch;
     size_t listeners;

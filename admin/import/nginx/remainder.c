@@ -189,7 +189,9 @@ static const char *emit_remainder(struct walk *walk)
              "the remaining nginx must serve this server on port %ld, %s TLS", port,
              tls ? "with" : "without");
     }
-    return ngx_emit(config, "Backend", "remaining-nginx", walk->needs_nginx, spec);
+    const char *text = config->import->name != NULL ? TEXT(config, "remaining-nginx-%ld", port)
+                                                    : "remaining-nginx";
+    return ngx_emit(config, "Backend", text, walk->needs_nginx, spec);
 }
 
 /* nginx names its own port and protocol in redirects, such as the one to a folder's final slash. */

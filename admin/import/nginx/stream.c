@@ -127,7 +127,7 @@ static void emit_passthrough(struct walk *walk, const char *host,
     put(spec, "host", json_string(host));
     put(spec, "listeners", json_pack("[s]", walk->socket->listener));
     put(spec, "tls", json_pack("{ss}", "termination", "Passthrough"));
-    (void)ngx_emit(config, "Route", same(host, "*") ? "any-host" : host, entry, spec);
+    (void)ngx_emit(config, "Route", host, entry, spec);
 }
 
 static void route_by_name(struct walk *walk, struct socket *socket,

@@ -38,6 +38,18 @@ static const char *emit_certificate(struct config *config, const struct scope *s
         }
     }
     const char *text = ngx_value(scope, "server_name", "certificate");
+    if (spec != NULL && config->import->name != NULL) { /* several servers can share the file */
+        char *file = TEXT(config, "%s", WORD((struct nginx_directive *)chains.items[0], 1));
+        char *slash = strrchr(file, '/');
+        char *base = slash != NULL ? slash + 1 : file;
+        char *dot = strrchr(base, '.');
+        *(dot != NULL ? dot : strchr(base, '\0')) = '\0';
+        if (slash != NULL && among(base, "fullchain cert certificate server tls")) {
+            *slash = '\0';
+            base = basename(file);
+        }
+        text = base;
+    }
     return spec != NULL ? ngx_emit(config, "Certificate", same(text, "_") ? "default" : text,
                                    chains.items[0], spec)
                         : NULL;

@@ -349,9 +349,12 @@ void gateway_layer4_task(struct kube *kube, const char *key)
     routes->attachments = value_at(rule, "attachments");
     json_t *spec = kube_route_with_policies(routes, NULL, value_at(rule, "spec"));
     char buffer[IMPORT_NAME_SIZE];
-    const char *name =
-        kube->live ? kube_stable_name(kube, routes->name, key)
-                   : import_name(kube->import, kind, routes->namespace_, routes->name, buffer);
+    const char *text = !kube->live && kube->import->name != NULL
+                           ? kube_printf(kube, "%s-%s", routes->name, port)
+                           : routes->name;
+    const char *name = kube->live
+                           ? kube_stable_name(kube, routes->name, key)
+                           : import_name(kube->import, kind, routes->namespace_, text, buffer);
     json_t *document = kube_document(kube, kind, routes->namespace_, name, spec);
     kube_set_text(document, "spec.port", port);
     kube_set(document, "spec.addresses", json_incref(value_at(routes->fact, "addresses")));

@@ -88,9 +88,11 @@ void nginx_stream_task(struct kube *kube, const char *key)
         spec, "to",
         json_pack("{ss}", "backend", kube_backend(&map, map.namespace_, &service, options)));
     char buffer[IMPORT_NAME_SIZE];
-    const char *name = kube->live
-                           ? kube_stable_name(kube, service.name, key)
-                           : import_name(kube->import, kind, map.namespace_, service.name, buffer);
+    const char *text = !kube->live && kube->import->name != NULL
+                           ? kube_printf(kube, "port-%s", text_at(fact, "key"))
+                           : service.name;
+    const char *name = kube->live ? kube_stable_name(kube, service.name, key)
+                                  : import_name(kube->import, kind, map.namespace_, text, buffer);
     json_t *document = kube_document(kube, kind, map.namespace_, name, spec);
     kube_set(document, "metadata.labels", json_incref(value_at(map.object, "metadata.labels")));
     (void)kube_emit(&map, value, document);
