@@ -179,6 +179,7 @@ static int open_data_plane(struct node *node, struct err_info *err)
         .workers = node->control.settings->workers,
         .connections_max = node->control.settings->connections_max,
         .node_name = node->control.settings->node_name,
+        .spool_folder = node->control.settings->data_dir,
         .access_log = node->control.settings->log_access,
         .access_combined = node->control.resolved->access_combined,
         .defaults = compile_defaults(NULL),
@@ -710,6 +711,7 @@ int node_run(const struct settings *settings, const struct settings_resolved *re
     routing_observe(node.control.routing, &node.control.loop, &resolver_system, NULL);
     json_wipe_freed();
     (void)signal(SIGPIPE, SIG_IGN); /* a write to a closed peer is an error code, not an end */
+    (void)signal(SIGXFSZ, SIG_IGN); /* likewise for a request body above the limit for files */
     log_info("starting", "version=%s folder=%s", SKEIN_VERSION, settings->data_dir);
     struct err_info err = {0};
     int rc = hangs_start() ? start_all(&node, &err) : err_set(&err, RC_IO, "cannot start a thread");

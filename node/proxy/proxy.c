@@ -313,6 +313,7 @@ static void proxy_discard(struct proxy *proxy)
     mem_free(proxy->listen_addrs);
     mem_free(proxy->listen_fds);
     mem_free(proxy->node_name);
+    mem_free(proxy->spool_folder);
     mem_free(proxy);
 }
 
@@ -395,6 +396,7 @@ int proxy_start(const struct proxy_config *config, struct proxy **ret_proxy, str
     proxy->catalog.cache = cache_new(workers);
     proxy_cache_set_size(proxy, config->defaults.spec);
     proxy->node_name = mem_strdup(config->node_name != NULL ? config->node_name : "");
+    proxy->spool_folder = config->spool_folder != NULL ? mem_strdup(config->spool_folder) : NULL;
     proxy->spans = span_exporter_new(proxy->node_name, workers);
     proxy->workers = mem_array(workers, sizeof(*proxy->workers));
     proxy->listen_count = config->http_count + config->https_count + (config->hop != NULL ? 1 : 0);

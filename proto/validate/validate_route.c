@@ -450,6 +450,7 @@ static void check_passthrough(struct faults *faults, const Skein__RouteSpec *spe
     check_absent(faults, "auth", spec->auth != NULL, why);
     check_absent(faults, "waf", spec->waf != NULL, why);
     check_absent(faults, "denyMethods", spec->n_deny_methods != 0, why);
+    check_absent(faults, "bufferChunkedRequests", spec->buffer_chunked_requests, why);
     check_absent(faults, "mirrors", spec->n_mirrors != 0, why);
     check_absent(faults, "sticky", spec->sticky != NULL, why);
     check_absent(faults, "captures", spec->captures != NULL, why);

@@ -76,6 +76,7 @@ ROUTE = {
     "mirror": {"mirrors": [_service("mirror")]},
     "redirect": {"redirect": {"scheme": "Https", "host": "moved.test", "port": 443, "status": 308}},
     "upgrades": {"upgrades": False},
+    "buffer_requests": {"bufferChunkedRequests": True},
     "fallback": {"fallback": _service("fallback")},
     "fallback:used": {"fallback": _service("fallback"), "target": {"backend": "dead"}},
     "request_headers": {"headers": {"request": _edit("Route")}},

@@ -107,6 +107,7 @@ export const PHASES = {
     ["redirect", "Redirect", own("redirect", ({ status = 302, url, host, scheme }) =>
       `${status}${url || host || scheme ? ` to ${url || host || scheme.toLowerCase()}` : ""}`)],
     ["upgrades", "Upgrades", ({ spec }) => spec.upgrades === false && "off"],
+    ["buffer_requests", "Buffer requests", own("bufferChunkedRequests", () => "of unknown length")],
     ["respond", "Fixed response", own("respond", ({ status = 200, close }) => (close ? "closes the connection" : `status ${status}`))],
   ],
   FORWARD: [

@@ -79,6 +79,7 @@ struct proxy_config {
     uint32_t workers;         /* 0: one per CPU */
     uint64_t connections_max; /* of the node; 0: from the file limit */
     const char *node_name;    /* for Via-like and log fields */
+    const char *spool_folder; /* for large request bodies; NULL: they are refused */
     const char *access_log;   /* "off" (stdout, once it is on), "stdout" or a path */
     bool access_combined;     /* else JSON */
     struct proxy_defaults defaults;

@@ -142,7 +142,7 @@ void stats_format(struct stats *const *blocks, size_t count, struct buf *out)
         {"skein_http3_streams", "gauge", "Open HTTP/3 request streams",
          offsetof(struct stats, h3_streams)},
         {"skein_udp_flows", "gauge", "Open flows of UDP routes", offsetof(struct stats, udp_flows)},
-        {"skein_request_buffer_bytes", "gauge", "Bytes of requests retained for WAFs and mirrors",
+        {"skein_request_buffer_bytes", "gauge", "Bytes of requests that filters keep in memory",
          offsetof(struct stats, buffered_bytes)},
     };
     format_rows(blocks, count, out);

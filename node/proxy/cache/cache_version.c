@@ -66,6 +66,7 @@ static void clear_harmless(Skein__RouteSpec *route)
     route->has_priority = route->has_share_host = false;
     route->n_rate_limits = route->n_deny_methods = 0;
     route->rate_limit = NULL;
+    route->has_buffer_chunked_requests = false;
     route->limits = NULL;
     route->waf = NULL;
     /* These handle failures. */

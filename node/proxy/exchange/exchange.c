@@ -11,7 +11,7 @@
 #include "node/proxy/exchange/exchange_grpc.h"
 #include "node/proxy/exchange/filter.h"
 #include "node/proxy/exchange/identity.h"
-#include "node/proxy/exchange/request_buffer.h"
+#include "node/proxy/exchange/request_spool.h"
 #include "node/proxy/exchange/suspension.h"
 #include "node/proxy/log/access_log.h"
 #include "node/proxy/trace/spans.h"
@@ -401,7 +401,11 @@ uint64_t exchange_tunnel_progress_ms(const struct exchange *exchange)
 
 void exchange_upstream_full(struct exchange *exchange, bool full)
 {
-    exchange->client->ops->hold(exchange->client, full);
+    if (UNLIKELY(exchange->spool != NULL)) {
+        request_spool_pause(exchange->spool, full);
+    } else {
+        exchange->client->ops->hold(exchange->client, full);
+    }
 }
 
 void exchange_interim(struct exchange *exchange, const struct http_message *response)

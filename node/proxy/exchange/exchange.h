@@ -132,6 +132,7 @@ struct exchange {
     struct chunk *kept;            /* the states of filters (filter.c) */
     struct proxy_trace *trace;     /* set only in a dry run for explain */
     struct suspension *suspension; /* set while a filter waits (suspension.h) */
+    struct request_spool *spool;   /* NULL unless the body is in a file (request_spool.h) */
     uint64_t body_bytes_max;       /* 0: no limit */
 
     filter_set body_filters;       /* the filter_set that transforms the response body */

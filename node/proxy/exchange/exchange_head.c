@@ -155,7 +155,7 @@ enum reason exchange_build_head(struct exchange *exchange, const struct exchange
         exchange->send_filtered = true;
         filters_on_send(exchange, request, &how);
     }
-    exchange->framing = head->framing;
+    exchange->framing = how.framing;
     exchange->method = head->method_id;
     exchange->upgrade = head->upgrade;
     return REASON_NONE;

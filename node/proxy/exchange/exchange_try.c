@@ -9,6 +9,7 @@
 #include "node/base/mem.h"
 #include "node/proxy/exchange/exchange_forward.h"
 #include "node/proxy/exchange/filter.h"
+#include "node/proxy/exchange/request_spool.h"
 #include "node/proxy/exchange/response_source.h"
 #include "node/proxy/log/access_log.h"
 #include "node/proxy/trace/spans.h"
@@ -124,7 +125,9 @@ static void send_request(struct exchange *exchange, struct upstream_side *upstre
     for (const struct chunk *chunk = exchange->body.head; chunk != NULL; chunk = chunk->next) {
         upstream->ops->data(upstream, chunk->bytes + chunk->start, chunk->end - chunk->start);
     }
-    if (exchange->request_done) {
+    if (exchange->request_done && UNLIKELY(exchange->spool != NULL)) {
+        request_spool_send(exchange->spool);
+    } else if (exchange->request_done) {
         upstream->ops->end(upstream, http_fields_of(&exchange->trailers));
     }
 }

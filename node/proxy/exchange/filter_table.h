@@ -42,8 +42,9 @@
     X(waf) /* after every cheaper rejection, and before any filter that copies the body */         \
     X(mirror)                                                                                      \
     X(redirect)                                                                                    \
-    X(upgrades) /* before fallback, which copies the request */                                    \
-    X(fallback) /* before the edits, which depend on the Backend */                                \
+    X(upgrades)        /* before fallback, which copies the request */                             \
+    X(buffer_requests) /* after every cheaper rejection; removes Expect before that copy */        \
+    X(fallback)        /* before the edits, which depend on the Backend */                         \
     X(settings_request_headers)                                                                    \
     X(request_headers)                                                                             \
     X(settings_response_headers)                                                                   \

@@ -6,6 +6,7 @@
 #include "node/base/hash.h"
 #include "node/base/mem.h"
 #include "node/proxy/exchange/client_address.h"
+#include "node/proxy/exchange/request_spool.h"
 #include "node/proxy/exchange/suspension.h"
 
 struct body_claim worker_claim_of(struct worker *worker, const uint64_t keys[BODY_BUDGET_LEVELS])
@@ -23,13 +24,19 @@ bool worker_claim_resize(struct worker *worker, struct body_claim *claim, size_t
     return resized;
 }
 
+void request_buffer_keys(const struct exchange *exchange, uint64_t ret_keys[BODY_BUDGET_LEVELS])
+{
+    const struct cidr client = cidr_around(client_address_of_settings(exchange), 32, 64);
+    ret_keys[0] = exchange->rule->route->tenant;
+    ret_keys[1] = exchange->rule->route->identity;
+    ret_keys[2] = hash_sip64(0, 0, client.addr, client.len);
+}
+
 bool request_buffer_init(struct request_buffer *buffer, const struct filter *filter)
 {
     const struct exchange *exchange = filter->exchange;
-    const struct route *route = exchange->rule->route;
-    const struct cidr client = cidr_around(client_address_of_settings(exchange), 32, 64);
-    const uint64_t keys[] = {route->tenant, route->identity,
-                             hash_sip64(0, 0, client.addr, client.len)};
+    uint64_t keys[BODY_BUDGET_LEVELS];
+    request_buffer_keys(exchange, keys);
     *buffer = (struct request_buffer){.worker = exchange->worker,
                                       .claim = worker_claim_of(exchange->worker, keys)};
     size_t bytes = filter->request->message.head->len + (size_t)BODY_BUDGET_OVERHEAD;
@@ -85,7 +92,9 @@ bool filter_buffer_request(const struct filter *filter, struct request_buffer *b
 void request_buffer_update(struct exchange *exchange)
 {
     struct request_buffer *buffer = exchange->suspension->buffer;
-    if (buffer != NULL && !buffer->exhausted && !claim_and_want_more(buffer, exchange)) {
+    if (exchange->spool != NULL) {
+        request_spool_write(exchange->spool);
+    } else if (buffer != NULL && !buffer->exhausted && !claim_and_want_more(buffer, exchange)) {
         exchange->client->ops->hold(exchange->client, !exchange->request_done);
         filter_resume(exchange);
     }

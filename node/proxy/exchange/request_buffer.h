@@ -26,6 +26,8 @@ struct request_buffer {
 /* Sets the size of a claim on the worker's budget. Returns false if it may not grow that much. */
 bool worker_claim_resize(struct worker *worker, struct body_claim *claim, size_t bytes);
 struct body_claim worker_claim_of(struct worker *worker, const uint64_t keys[BODY_BUDGET_LEVELS]);
+/* The accounts of a request: its namespace, its route and its client. */
+void request_buffer_keys(const struct exchange *exchange, uint64_t ret_keys[BODY_BUDGET_LEVELS]);
 
 /* Claims the memory for the head of a request that will wait. Returns false if there is none. The
  * filter's on_close must call request_buffer_release in either case. */

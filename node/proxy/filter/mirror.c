@@ -86,7 +86,7 @@ static void add_copy(const struct filter *filter, struct mirror *mirror, struct 
     if (atomic_fetch_add_explicit(&mirror->in_flight, 1, memory_order_relaxed) < IN_FLIGHT_MAX &&
         worker_claim_resize(worker, &copy->claim,
                             filter->exchange->head_len + BODY_BUDGET_OVERHEAD) &&
-        worker_files(worker) < worker->files_max / 2 &&
+        worker_files(worker) < worker->files_max / 2 && filter->exchange->spool == NULL &&
         (how->framing != H1_BODY_LENGTH || how->content_length <= BODY_BYTES_MAX)) {
         copy->subrequest = subrequest_new(filter->exchange, &to, &filter->request->message, how);
     }

@@ -95,6 +95,7 @@ struct proxy {
     bool access_on;              /* as proxy_config says */
     bool access_combined;
     char *node_name;
+    char *spool_folder;
     bool draining;
     bool running;                   /* workers have their threads */
     struct settings *next_settings; /* until the transaction is committed; NULL: no change */

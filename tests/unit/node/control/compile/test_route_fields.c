@@ -54,6 +54,7 @@ static const struct field_sample {
     {"limits", "{bodyBytes: 1}", "{bodyBytes: -1}", FILTER_ROW_body_limit},
     {"dropUnusualHeaders", "true", "sometimes", FILTER_ROW_unusual_headers},
     {"upgrades", "false", "sometimes", FILTER_ROW_upgrades},
+    {"bufferChunkedRequests", "true", "sometimes", FILTER_ROW_buffer_requests},
     {"sticky", "{}", "{cookie: 'a b'}", FILTER_ROW_sticky},
     {"accessLog", "false", "sometimes", FILTER_ROW_access_log},
     {"tracing", "false", "sometimes", FILTER_ROW_untraced},
