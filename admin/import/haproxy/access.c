@@ -16,7 +16,7 @@ static bool is_list(const struct test *test)
 
 static struct rule *copy_of(struct config *config, const struct rule *rule)
 {
-    struct rule *copy = memcpy(hap_new(config, sizeof(*copy)), rule, sizeof(*copy));
+    struct rule *copy = hap_copy_rule(config, rule);
     copy->tests = (struct list){0};
     return copy;
 }

@@ -118,7 +118,7 @@ static const struct test *only_source(const struct list *all)
 }
 
 /* The address lists of an ACL with several lines become one, which needs no further routes. */
-static struct list join_sources(struct config *config, struct list any)
+static struct list join_sources(struct config *config, const struct line *line, struct list any)
 {
     struct list joined = {0};
     struct test all = {.subject = SOURCE};
@@ -132,8 +132,7 @@ static struct list join_sources(struct config *config, struct list any)
         (void)json_array_extend(all.networks, test->networks);
     }
     if (all.networks != NULL) {
-        all.value = hap_networks_key(config, all.networks);
-        hap_add_alternative(config, &joined, all);
+        hap_add_alternative(config, &joined, hap_source_test(config, line, all));
     }
     return joined;
 }
@@ -149,7 +148,7 @@ static void add_named(struct acl acl, const struct section *scope, const char *n
             add_acl(acl, line, 2, line->words.count);
         }
         if (lines != NULL) {
-            *acl.any = join_sources(config, *acl.any);
+            *acl.any = join_sources(config, lines->items[0], *acl.any);
             return;
         }
     }

@@ -197,13 +197,19 @@ static bool has_upper(const char *text, bool regex)
     return false;
 }
 
-/* The expression for -m dir and -m dom. */
-static const char *delimited(struct config *config, const char *text, const char *delimiters)
+static char *trimmed(struct config *config, const char *text, const char *delimiters)
 {
     char *value = hap_printf(config, "%s", text + strspn(text, delimiters));
     for (size_t len = strlen(value); len > 0 && strchr(delimiters, value[len - 1]) != NULL;) {
         value[--len] = '\0';
     }
+    return value;
+}
+
+/* The expression for -m dir and -m dom. */
+static const char *delimited(struct config *config, const char *text, const char *delimiters)
+{
+    const char *value = trimmed(config, text, delimiters);
     return *value == '\0' ? "(?!)"
                           : hap_printf(config, "(?:^|[%s])%s(?:[%s]|$)", delimiters,
                                        hap_quote(config, value), delimiters);
@@ -229,6 +235,7 @@ static bool read_host(const struct reader *reader, struct test *test, const char
         /* A delimiter follows the name whether or not it has a port. */
         bool insensitive = reader->method == DOMAIN && test->ignore_case && !has_port;
         test->spelling = insensitive ? NULL : test->spelling;
+        test->domain = insensitive ? draft_to_lower(trimmed(reader->config, pattern, "/?.:")) : NULL;
         test->ignore_case |= test->spelling == NULL;
         return true;
     }
@@ -500,8 +507,7 @@ static const char *add_networks(const struct reader *reader, const struct list *
         }
     }
     if (patterns->count > 0) {
-        test.value = hap_networks_key(config, test.networks);
-        add(reader, test);
+        add(reader, hap_source_test(config, reader->acl->line, test));
     }
     return NULL;
 }
@@ -512,7 +518,7 @@ static bool can_join(const struct reader *reader, const struct list *patterns)
 {
     const struct test *test = &reader->test;
     bool possible =
-        patterns->count > 2 && !reader->lower &&
+        patterns->count > (reader->config->compact ? 1U : 2U) && !reader->lower &&
         (reader->method == CONTAINS
              ? test->subject == PATH || (test->subject == HEADER && test->occurrence == 0)
              : reader->method == ENDS && test->subject == PATH);

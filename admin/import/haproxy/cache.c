@@ -68,6 +68,7 @@ static bool check_response_edits(const struct view *view, size_t store)
                         edit->name) == 0) {
             continue;
         }
+        hap_depend_on(view->config, edit);
         if (edit->format != NULL ||
             hap_matches(view->config, "(?i)pragma|set-cookie|vary", edit->name) <= 0) {
             NOTE(view->config, edit->line,

@@ -18,6 +18,7 @@ struct line {
     struct list words;
     bool used;     /* translated or reported */
     bool variable; /* refers to an environment variable that is not set */
+    bool splits;   /* a header edit that needs routes for its cases instead of `when` */
     bool lookup;   /* its ACLs fetch one value, as a format does, instead of trying each */
 };
 
@@ -65,6 +66,7 @@ struct test {
     const char *name;
     const char *value;
     const char *spelling; /* HOST: the pattern for the Host as received, or NULL for any spelling */
+    const char *domain;   /* HOST: the name that -i -m dom looks for, or NULL */
     const char *key;      /* equal for tests that differ at most in negation */
     const char *variable; /* the test reads this variable, which is expected to hold `definition` */
     const char *definition;
@@ -137,6 +139,8 @@ struct rule {
     /* A change of the path: an expression for all of it, and a replacement with $1 to $9. */
     const char *pattern;
     const char *replacement;
+    struct list when;       /* the tests on which an applied header edit still depends */
+    bool has_alternatives;  /* its line has further rules */
     struct test *guard;     /* added to the condition; equals `pattern` if there is one */
     struct rule *otherwise; /* applies if the condition holds and the guard does not */
 };
@@ -153,6 +157,10 @@ struct config {
     json_t *files;        /* path to the result of inputs.read */
     json_t *certificates; /* real path to the name of the Certificate */
     json_t *userlists;    /* name to section */
+    json_t *networks;     /* the index of networks.c */
+    size_t paid_hosts;    /* those that have raised the budget */
+    bool compact;         /* the output may have `when`, AddressLists and aliases */
+    bool starts_again;    /* the walk has marked a line that splits */
     bool skip_verify;     /* ssl-server-verify none */
     bool listener_taken;  /* by an earlier file */
     struct draft draft;
@@ -169,6 +177,11 @@ static inline const char *word(const struct line *line, size_t idx)
     import_note((config)->import, IMPORT_NOTE, PLACE(config, at), __VA_ARGS__)
 #define LOST(config, at, ...)                                                                      \
     import_note((config)->import, IMPORT_ERROR, PLACE(config, at), __VA_ARGS__)
+
+/* A difference in a status or a body. Version 0.3 imported it with a note. */
+#define DIFFERS(config, at, ...)                                                                   \
+    import_note((config)->import, (config)->import->name != NULL ? IMPORT_ERROR : IMPORT_NOTE,     \
+                PLACE(config, at), __VA_ARGS__)
 
 #define hap_spend(config, work)        draft_spend(&(config)->draft, work)
 #define hap_new(config, size)          draft_new(&(config)->draft, size)
@@ -302,6 +315,7 @@ enum {
     KEYWORD_NO_NEGATION = 64, /* HAProxy refuses `no` before this option */
     KEYWORD_CHECK_TYPE = 128, /* replaces every other option with this flag */
     KEYWORD_CLOSES = 256,     /* never translated, so a frontend that has it refuses all traffic */
+    KEYWORD_RESPONDS = 512,   /* changes the status or the body of an error */
 };
 
 struct keyword {

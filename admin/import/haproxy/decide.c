@@ -65,6 +65,11 @@ static enum verdict deduce(struct config *config, const struct test *known, stru
     if (test.subject == METHOD) {
         return !same(known->value, test.value) ? NO : known->bound != AT_LEAST ? YES : UNDECIDED;
     }
+    if (config->compact && test.subject == HOST && known->comparison == ENDS &&
+        test.comparison == ENDS && strcasestr(known->value, test.value) == NULL &&
+        strcasestr(test.value, known->value) == NULL) {
+        return NO;
+    }
     const char *text = known->value;
     if (test.subject == HOST && known->spelling != NULL && test.spelling != NULL) {
         text = known->spelling;

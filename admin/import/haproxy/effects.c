@@ -50,6 +50,9 @@ static size_t last_edit(const struct view *view, size_t count, const char *heade
     while (count > 0 && !hap_edits(view->effects[count - 1], header)) {
         count--;
     }
+    if (count > 0) {
+        hap_depend_on(view->config, view->effects[count - 1]);
+    }
     return count;
 }
 

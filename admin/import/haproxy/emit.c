@@ -6,7 +6,11 @@
 #include "admin/import/haproxy/rules.h"
 #include "proto/validate/listener.h"
 
-enum { NAMED_HOSTS_MAX = 24 };
+#include <stdlib.h>
+
+enum { NAMED_HOSTS_MAX = 24, NAMED_RULES_MAX = 100 };
+/* Each host repeats the common rules, so it may take more work than its bytes in the file allow. */
+enum { HOST_WORK = 128 << 10, PAID_HOSTS_MAX = 10000 };
 
 const char *hap_emit(struct config *config, const char *kind, const char *text,
                      const struct line *line, json_t *spec)
@@ -72,14 +76,33 @@ static void prepare_backend(struct config *config, struct bind *bind, struct sec
     }
 }
 
-/* Compiles the backends of a frontend. Groups its rules by the host that they require, or "". */
+/* The host that a rule requires, or "~" and a text that the host must contain, or "". */
+static const char *group_of(struct config *config, const struct section *frontend,
+                            const struct rule *rule)
+{
+    const char *host = NULL;
+    const char *part = NULL;
+    for (size_t i = 0; i < rule->tests.count; i++) {
+        const struct test *test = rule->tests.items[i];
+        if (test->subject != HOST || test->negated) {
+            continue;
+        }
+        host = test->comparison == EQUALS ? test->value : host;
+        if (test->variable == NULL && (hap_is_http(frontend) || hap_is_subdomain_test(test))) {
+            part = test->comparison < REGEX ? test->value : test->domain;
+        }
+    }
+    return host != NULL ? host : part != NULL && *part != '\0' ? hap_printf(config, "~%s", part) : "";
+}
+
+/* Compiles the backends of a frontend, and groups its rules. */
 static void prepare(struct config *config, struct bind *bind, json_t *hosts)
 {
     const struct section *frontend = bind->entry.frontend;
     json_t *groups = bind->groups = hap_keep(config, json_object());
     bind->backends = hap_keep(config, json_object());
     collect_hosts(config, frontend, hosts);
-    if (bind->lacks_certificate) {
+    if (bind->lacks_certificate && (!config->compact || frontend->rules.count <= NAMED_RULES_MAX)) {
         collect_server_names(config, frontend, hosts);
     }
     bool host_changed = false;
@@ -88,15 +111,12 @@ static void prepare(struct config *config, struct bind *bind, json_t *hosts)
         if (hap_is_peer_rule(bind, rule)) {
             continue;
         }
-        const char *host = "";
-        for (size_t j = 0; j < rule->tests.count && !host_changed; j++) {
-            const struct test *test = rule->tests.items[j];
-            if (test->subject == HOST && test->comparison == EQUALS && !test->negated) {
-                host = test->value;
-            }
+        const char *key = host_changed ? "" : group_of(config, frontend, rule);
+        hap_push(config, hap_group(config, groups, key), rule);
+        if (*key == '~') {
+            hap_push(config, hap_group(config, groups, "~"), rule);
         }
         host_changed |= hap_edits(rule, "host");
-        hap_push(config, hap_group(config, groups, host), rule);
         if (rule->backend != NULL) {
             prepare_backend(config, bind, rule->backend);
             collect_hosts(config, rule->backend, hosts);
@@ -107,16 +127,39 @@ static void prepare(struct config *config, struct bind *bind, json_t *hosts)
     }
 }
 
-static struct list rules_of_host(struct config *config, json_t *groups, const char *host)
+static int by_order(const void *left, const void *right)
 {
-    const struct list *own = hap_group(config, groups, host);
-    const struct list *common = hap_group(config, groups, "");
-    struct list rules = {0};
-    for (size_t i = 0, j = 0; j < common->count;) {
-        const struct rule *next = common->items[j];
-        bool own_first = i < own->count && ((struct rule *)own->items[i])->order < next->order;
-        hap_push(config, &rules, own_first ? own->items[i++] : common->items[j++]);
+    size_t one = (*(const struct rule *const *)left)->order;
+    size_t other = (*(const struct rule *const *)right)->order;
+    return (one > other) - (one < other);
+}
+
+static void add_group(struct config *config, struct list *rules, const struct list *group)
+{
+    for (size_t i = 0; group != NULL && i < group->count; i++) {
+        hap_push(config, rules, group->items[i]);
     }
+}
+
+/* The rules that can apply to the host, found without trying those of the other hosts. */
+static struct list rules_of_host(struct config *config, const struct bind *bind, const char *host)
+{
+    struct list rules = {0};
+    const struct list *partial = hap_find(bind->groups, "~");
+    add_group(config, &rules, hap_find(bind->groups, ""));
+    add_group(config, &rules, hap_find(bind->groups, host));
+    if (*host == '*' && hap_is_http(bind->entry.frontend)) {
+        add_group(config, &rules, partial);
+        partial = NULL;
+    }
+    for (const char *rest = host; partial != NULL && *rest != '\0'; rest++) {
+        char *key = hap_printf(config, "~%s", rest);
+        for (size_t len = strlen(rest); len > 0 && hap_spend(config, 4); key[len--] = '\0') {
+            const struct list *group = hap_find(bind->groups, key);
+            add_group(config, &rules, group != NULL && strstr(host, key + 1) == rest ? group : NULL);
+        }
+    }
+    qsort((void *)rules.items, rules.count, sizeof(void *), by_order);
     return rules;
 }
 
@@ -249,7 +292,7 @@ static struct derived derive(struct frontends *all, const struct bind *bind, con
         return close_handshakes(config, bind, host);
     }
     derived.results =
-        hap_derive(config, &bind->entry, host, rules_of_host(config, bind->groups, host));
+        hap_derive(config, &bind->entry, host, rules_of_host(config, bind, host));
     for (size_t i = 0; i < derived.results.count && config->draft.budget > 0; i++) {
         const struct result *result = derived.results.items[i];
         const struct bind *target = loop_target(all, result);
@@ -295,6 +338,11 @@ void hap_emit_hosts(struct frontends *all, const struct list *binds)
     bool closed = false;
     (void)json_object_del(hosts, "*");
     put(hosts, "*", json_true());
+    if (config->compact && config->draft.budget > 0) {
+        size_t paid = MIN(json_object_size(hosts), PAID_HOSTS_MAX - config->paid_hosts);
+        config->paid_hosts += paid;
+        config->draft.budget += paid * HOST_WORK;
+    }
     for (void *at = json_object_iter(hosts); at != NULL && config->draft.budget > 0;
          at = json_object_iter_next(hosts, at)) {
         const char *host = json_object_iter_key(at);

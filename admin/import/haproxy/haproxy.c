@@ -7,13 +7,37 @@
 #include "node/base/user_text.h"
 
 #include <ctype.h>
+#include <stdlib.h>
 
 enum { FILE_BYTES_MAX = 4 << 20 };
+
+/* HAProxy's buffer limits both the head of a request and its target. */
+static void read_limit(struct config *config, struct line *line)
+{
+    static const struct {
+        const char *keyword;
+        const char *field;
+        long usual; /* the larger of the two routers' defaults */
+        long most;
+    } limits[] = {{"tune.bufsize", "limits.headerBytes", 32768, 1 << 20},
+                  {"tune.bufsize", "limits.uriBytes", 16384, 65536},
+                  {"tune.http.maxhdr", "limits.headerCount", 128, 1024}};
+    char *unit = NULL;
+    long value = strtol(word(line, 1), &unit, 10);
+    value = MIN(MAX(value, 0L), 1L << 30) << (among(unit, "k K") ? 10 : among(unit, "m M") ? 20 : 0);
+    for (size_t i = 0; i < ARRAY_LEN(limits); i++) {
+        if (same(word(line, 0), limits[i].keyword) && value > limits[i].usual) {
+            import_need_setting(config->import, limits[i].field, MIN(value, limits[i].most));
+            line->used = true;
+        }
+    }
+}
 
 static void read_global(struct config *config, const struct section *section)
 {
     for (size_t i = 0; same(word(section->head, 0), "global") && i < section->lines.count; i++) {
         struct line *line = section->lines.items[i];
+        read_limit(config, line);
         if (same(word(line, 0), "ssl-server-verify")) {
             config->skip_verify = same(word(line, 1), "none");
             line->used = among(word(line, 1), "none required") && line->words.count == 2;
@@ -108,10 +132,10 @@ static bool parse_group(struct config *config, struct group *group, size_t avail
 
 /* Returns the number of files that the first configuration has. */
 static size_t import_group(struct import *import, const struct haproxy_source *sources,
-                           size_t count)
+                           size_t count, bool compact)
 {
     struct group group = {.sources = sources};
-    struct config config = {.import = import, .file = sources->file, .inputs = sources->inputs};
+    struct config config = {.import = import, .file = sources->file, .inputs = sources->inputs, .compact = compact};
     config.inputs.read = read_reference;
     config.inputs.ctx = &group;
     size_t bytes = 0;
@@ -124,10 +148,24 @@ static size_t import_group(struct import *import, const struct haproxy_source *s
     config.environment = hap_keep(&config, json_object());
     config.files = hap_keep(&config, json_object());
     config.certificates = hap_keep(&config, json_object());
+    config.networks = hap_keep(&config, json_object());
     config.userlists = hap_keep(&config, json_object());
     size_t before = json_array_size(import->objects);
+    size_t errors = import->errors;
+    json_t *notes = hap_keep(&config, json_copy(import->notes));
+    json_t *ids = hap_keep(&config, json_deep_copy(import->ids));
     if (parse_group(&config, &group, count)) {
         translate(&config);
+    }
+    if (config.draft.budget == 0 && !compact) { /* version 0.3 refused this file too */
+        import_truncate(import, before);
+        import->errors = errors;
+        json_decref(import->notes);
+        json_decref(import->ids);
+        import->notes = json_incref(notes);
+        import->ids = json_incref(ids);
+        draft_release(&config.draft);
+        return import_group(import, sources, count, true);
     }
     if (config.draft.budget == 0 || config.listener_taken) {
         import_note(import, IMPORT_ERROR, (struct import_place){config.file, 0},
@@ -145,6 +183,6 @@ static size_t import_group(struct import *import, const struct haproxy_source *s
 void import_haproxy(struct import *import, const struct haproxy_source *sources, size_t count)
 {
     for (size_t done = 0; done < count;) {
-        done += import_group(import, sources + done, count - done);
+        done += import_group(import, sources + done, count - done, import->name != NULL);
     }
 }

@@ -206,12 +206,12 @@ static bool add_lookahead(struct config *config, struct rule *rule, struct test 
     return true;
 }
 
-void hap_absorb_response_tests(struct config *config, struct rule *rule, bool has_alternatives)
+void hap_absorb_response_tests(struct config *config, struct rule *rule)
 {
     const char *action = text_at(rule->value, "action");
     bool is_hsts = json_object_get(rule->value, "maxAge") != NULL;
     /* Two alternatives of an Add could both apply. */
-    bool takes_statuses = *action != '\0' && (!has_alternatives || !same(action, "Add"));
+    bool takes_statuses = *action != '\0' && (!rule->has_alternatives || !same(action, "Add"));
     struct list tests = rule->tests;
     rule->tests = (struct list){0};
     rule->value = hap_keep(config, json_copy(rule->value));
@@ -229,7 +229,7 @@ void hap_absorb_response_tests(struct config *config, struct rule *rule, bool ha
                          hap_test(config, (struct test){.subject = ALWAYS, .negated = true}));
             }
         } else if (own && test->comparison != FOUND) {
-            if (rule->pattern == NULL || has_alternatives || !add_lookahead(config, rule, *test)) {
+            if (rule->pattern == NULL || rule->has_alternatives || !add_lookahead(config, rule, *test)) {
                 hap_push(config, &rule->tests, tests.items[i]);
             }
         } else if (own && test->negated && among(action, "Set Add")) {
@@ -303,7 +303,7 @@ const char *hap_read_source(struct config *config, struct rule *rule, const stru
     *any = (struct list){0};
     hap_push(config, any, tests);
     rule->value =
-        hap_keep(config, json_pack("{sO ss ss}", "trustedProxies", trusted, "header", rule->name,
+        hap_keep(config, json_pack("{sO ss ss}", "trustedProxies", hap_listed(config, trusted), "header", rule->name,
                                    "select", same(call_arg(fetch, 1), "1") ? "First" : "Last"));
     return NULL;
 }

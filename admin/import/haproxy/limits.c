@@ -391,8 +391,9 @@ static void add_rule(struct config *config, struct list *rules, const struct rul
         struct test *test =
             i < rule->tests.count ? rule->tests.items[i] : more->items[i - rule->tests.count];
         if (test->subject == SOURCE && test->negated && last.policy != NULL) {
-            (void)json_array_extend(hap_array(last.policy, "exempt"), test->networks);
-            (void)hap_spend(config, 16 * json_array_size(test->networks));
+            json_t *networks = hap_listed(config, test->networks);
+            (void)json_array_extend(hap_array(last.policy, "exempt"), networks);
+            (void)hap_spend(config, 16 * json_array_size(networks));
         } else if (i >= rule->tests.count && last.unseen != NULL && last.unseen->count > 0) {
             struct test earlier = *test;
             earlier.unseen = last.unseen;

@@ -3,52 +3,24 @@
  */
 #include "admin/import/haproxy/rules.h"
 
-#include "node/base/cidr.h"
-
 #include <strings.h>
 
 #define PLAIN_PATH "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-._~/@+,="
 
-static bool covers(const json_t *outer, const json_t *inner)
-{
-    struct cidr wide;
-    struct cidr narrow;
-    struct err_info err;
-    return cidr_parse(json_string_value(outer), &wide, &err) == 0 &&
-           cidr_parse(json_string_value(inner), &narrow, &err) == 0 &&
-           network_covers(&wide, &narrow);
-}
-
-json_t *hap_intersection(struct config *config, json_t *left, json_t *right)
-{
-    if (left == NULL) {
-        return right;
-    }
-    json_t *networks = hap_keep(config, json_array());
-    size_t width = json_array_size(right);
-    for (size_t i = 0; i < json_array_size(left) * width && hap_spend(config, 64); i++) {
-        json_t *one = json_array_get(left, i / width);
-        json_t *other = json_array_get(right, i % width);
-        (void)json_array_append(networks, covers(one, other)   ? other
-                                          : covers(other, one) ? one
-                                                               : NULL);
-    }
-    return networks;
-}
-
-static void put_value_match(struct config *config, json_t *match, struct test test)
+/* Returns the new entry of `headers` or `values`, if there is one. */
+static json_t *put_value_match(struct config *config, json_t *match, struct test test)
 {
     static const char *const types[] = {"Exact",    "Prefix", "Suffix",
                                         "Contains", "Regex",  "Present"};
     if (test.subject == METHOD) {
         put(match, "methods", json_pack("[s]", test.value));
         put(match, "exactMethods", test.bound != AT_LEAST ? json_true() : NULL);
-        return;
+        return NULL;
     }
     if (test.subject == SOURCE) {
-        json_t *known = json_object_get(match, "clients");
-        put(match, "clients", json_incref(hap_intersection(config, known, test.networks)));
-        return;
+        json_t *both = hap_intersection(config, json_object_get(match, "clients"), test.networks);
+        put(match, "clients", json_incref(hap_listed(config, both)));
+        return NULL;
     }
     const char *name = test.subject == COOKIE
                            ? hap_printf(config, "%%{request.cookie.%s:any}", test.name)
@@ -73,7 +45,7 @@ static void put_value_match(struct config *config, json_t *match, struct test te
     bool regex = test.comparison == REGEX || (is_list && !anywhere && !present);
     const char *value = regex ? hap_pattern(config, &test) : test.value;
     bool is_template = test.subject >= COOKIE || test.spelling != NULL || by_line;
-    (void)match_add_value(match, is_template ? "values" : "headers", name,
+    return match_add_value(match, is_template ? "values" : "headers", name,
                           types[regex ? REGEX : test.comparison], present ? NULL : value,
                           test.ignore_case && !regex && !present);
 }
@@ -237,6 +209,18 @@ static const char *put_location(struct config *config, json_t *spec, const struc
     return NULL;
 }
 
+static void put_when(struct config *config, json_t *when, struct test test)
+{
+    /* Unlike `paths`, the variable does not depend on the route's pathForm. */
+    if (test.subject == PATH ||
+        (test.subject == METHOD && (test.negated || json_object_get(when, "methods") != NULL))) {
+        test.name = test.subject == PATH ? "%{path}" : "%{method}";
+        test.subject = VALUE;
+        test.ignore_case &= same(test.name, "%{path}");
+    }
+    put(put_value_match(config, when, test), "invert", test.negated ? json_true() : NULL);
+}
+
 static void put_header(struct config *config, json_t *spec, const struct rule *rule)
 {
     json_t *edit = json_copy(rule->value);
@@ -255,6 +239,9 @@ static void put_header(struct config *config, json_t *spec, const struct rule *r
                         strchr(text, '%') != NULL ? text_at(edit, "value") : "-") > 0) {
             put(edit, "omitEmpty", json_false());
         }
+    }
+    for (size_t i = 0; i < rule->when.count; i++) {
+        put_when(config, hap_object(edit, "when"), *(struct test *)rule->when.items[i]);
     }
     const char *side = rule->action == EDIT_REQUEST ? "request" : "response";
     (void)json_array_append_new(hap_array(hap_object(spec, "headers"), side), edit);

@@ -113,7 +113,7 @@ static bool add_limit(struct config *config, json_t *policies, const struct rule
         return false;
     }
     if (value_at(rule->value, "respond.body") != NULL || json_object_size(rule->value) > 1) {
-        NOTE(config, rule->line, "clients above the limit get Skein's page; see errorPages");
+        DIFFERS(config, rule->line, "clients above the limit get Skein's page; see errorPages");
     }
     if (json_object_get(limit, "requests") != NULL) {
         NOTE(config, rule->line,

@@ -308,6 +308,8 @@ static void report_line(struct config *config, const struct section *section, st
         return;
     } else if (row->class == KEYWORD_ESSENTIAL && !in_proxy) {
         report_essential(config, line, row);
+    } else if (imported && (row->flags & KEYWORD_RESPONDS) != 0) {
+        DIFFERS(config, line, "%s is left out: %s", name_of(config, line), row->hint);
     } else if (imported && row->class == KEYWORD_HARMLESS) {
         NOTE(config, line, "%s%s is left out%s%s",
              same(kind, "global") ? "the process setting " : "",

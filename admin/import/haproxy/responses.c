@@ -39,7 +39,7 @@ static const char *read_location(struct config *config, struct rule *rule, const
             strstr(head, "%[url") != NULL || strstr(head, "%[base") != NULL) {
             return "regsub on the path must end the target, which cannot use the path again";
         }
-        rule->otherwise = memcpy(hap_new(config, sizeof(*rule)), rule, sizeof(*rule));
+        rule->otherwise = hap_copy_rule(config, rule);
         rule->otherwise->format = hap_printf(config, "%s%%[%s]", head, fetch->name);
         rule->name = fetch->name;
         rule->format =
@@ -95,7 +95,7 @@ const char *hap_read_redirect(struct config *config, struct rule *rule, const st
                        : hap_printf(config, "%s%s", same(target, "/") ? "" : target, rest);
     if (slash) {
         bool has_query = same(rest, "%[pathq]");
-        rule->otherwise = memcpy(hap_new(config, sizeof(*rule)), rule, sizeof(*rule));
+        rule->otherwise = hap_copy_rule(config, rule);
         rule->otherwise->format = hap_printf(config, "%s/", rule->format);
         rule->guard = hap_test(config, (struct test){.subject = has_query ? VALUE : PATH,
                                                      .comparison = ENDS,

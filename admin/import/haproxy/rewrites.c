@@ -185,7 +185,7 @@ static const char *read_new_path(struct config *config, struct rule *rule, const
         return same(unchanged, "$1") ? NULL : replace_path(config, rule, "^(.*)", unchanged);
     }
     if (!same(unchanged, "$1") || rule->value != NULL) {
-        rule->otherwise = memcpy(hap_new(config, sizeof(*rule)), rule, sizeof(*rule));
+        rule->otherwise = hap_copy_rule(config, rule);
         const char *cause = replace_path(config, rule->otherwise, "^(.*)", unchanged);
         if (cause != NULL) {
             return cause;

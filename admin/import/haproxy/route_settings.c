@@ -50,10 +50,10 @@ static json_t *page_of(struct frontends *all, struct line *line)
     if (json_object_get(all->error_files, key) == NULL) {
         const char *text = json_string_value(hap_file(config, line, word(line, 2)));
         json_t *page = text != NULL ? parse_page(config, line, text) : NULL;
-        if (page == NULL) {
-            NOTE(config, line, "errorfile %s is left out: the file %s", word(line, 1),
-                 text == NULL ? "is not beside this file"
-                              : "is not a response with that status and up to 32 KiB of text");
+        if (text == NULL) {
+            NOTE(config, line, "errorfile %s is left out: the file is not beside this file", word(line, 1));
+        } else if (page == NULL) {
+            DIFFERS(config, line, "errorfile %s is left out: the file is not a response with that status and up to 32 KiB of text", word(line, 1));
         }
         put(all->error_files, key, page != NULL ? page : json_null());
     }
@@ -98,7 +98,7 @@ static void put_page(struct frontends *all, const struct section *frontend,
     }
     all->page_bytes += strlen(text_at(page, "body"));
     if (all->page_bytes > ALL_PAGES_BYTES_MAX) {
-        NOTE(all->config, line,
+        DIFFERS(all->config, line,
              "the copies of error pages exceed %d MiB, so further routes have none; put them into "
              "errorPages of Settings",
              ALL_PAGES_BYTES_MAX >> 20);

@@ -40,7 +40,7 @@ static void finish(struct walk *walk, const struct state *state, bool is_excepte
 {
     struct config *config = walk->config;
     const struct entry *entry = walk->entry;
-    struct view view = hap_view_of(walk, state);
+    struct view view = config->compact ? hap_final_view(walk, state) : hap_view_of(walk, state);
     json_t *action =
         hap_keep(config, state->local != NULL ? json_deep_copy(state->local) : json_object());
     bool closes = json_object_get(json_object_get(action, "respond"), "close") != NULL;
@@ -112,6 +112,9 @@ static void respond(struct state *state, const struct line *line, json_t *local)
 static void refuse(struct walk *walk, struct state *state, const struct rule *rule,
                    const char *what)
 {
+    if (walk->config->starts_again) {
+        return;
+    }
     LOST(walk->config, rule->line, "this rule cannot depend on %s; %s", what,
          rule->action == ALLOW ? "it is left out" : "all traffic that it might cover is refused");
     if (rule->action != ALLOW) {
@@ -125,7 +128,7 @@ static json_t *joined(struct config *config, json_t *left, json_t *right)
 {
     json_t *networks = hap_keep(config, json_array());
     (void)json_array_extend(networks, left);
-    (void)json_array_extend(networks, right);
+    (void)json_array_extend(networks, hap_listed(config, right));
     (void)hap_spend(config, 16 * json_array_size(networks));
     return networks;
 }
@@ -205,7 +208,7 @@ static void add_effect(struct walk *walk, struct state *state, const struct rule
     }
     walk->effects[state->effect_count++] = rule;
     /* An edit for some responses leaves the others to the line's further alternatives. */
-    bool partial = json_object_get(rule->value, "statuses") != NULL ||
+    bool partial = rule->when.count > 0 || json_object_get(rule->value, "statuses") != NULL ||
                    same(text_at(rule->value, "action"), "SetIfAbsent");
     state->applied = partial ? NULL : rule->line;
 }
@@ -222,7 +225,7 @@ static bool names_server(struct config *config, const struct rule *rule, const c
 static void apply_edit(struct walk *walk, struct state *state, const struct rule *rule)
 {
     struct view view = hap_view_of(walk, state);
-    struct rule *effect = memcpy(hap_new(walk->config, sizeof(*rule)), rule, sizeof(*rule));
+    struct rule *effect = hap_copy_rule(walk->config, rule);
     const char *cause = NULL;
     effect->text =
         rule->format != NULL ? render_value(&view, rule, rule->format, &cause) : hap_absent;
@@ -240,6 +243,8 @@ static void apply_edit(struct walk *walk, struct state *state, const struct rule
             effect->text = hap_absent;
             add_effect(walk, state, effect);
         }
+    } else if (effect->text == NULL && rule->when.count > 0) {
+        hap_depend_on(walk->config, rule); /* its own case may know the value */
     } else if (effect->text == NULL && rule->action != SET_VARIABLE) {
         refuse(walk, state, rule, cause);
     } else {
@@ -257,6 +262,7 @@ static void apply_source(struct walk *walk, struct state *state, const struct ru
     }
     for (size_t i = 0; i < state->effect_count; i++) {
         const struct rule *effect = walk->effects[i];
+        hap_depend_on(walk->config, effect);
         used |= effect->action == SET_SOURCE || hap_edits(effect, rule->name) ||
                 (effect->action == SET_VARIABLE && effect->text == NULL) ||
                 (effect->text != NULL && strstr(effect->text, "%{client.address}") != NULL);
@@ -280,7 +286,7 @@ static const char *put_location(struct walk *walk, struct state *state, const st
                 return "regsub on the original path after a rewrite";
             }
         }
-        struct rule *step = memcpy(hap_new(walk->config, sizeof(*rule)), rule, sizeof(*rule));
+        struct rule *step = hap_copy_rule(walk->config, rule);
         step->action = REWRITE;
         step->value = NULL;
         add_effect(walk, state, step);
@@ -582,7 +588,7 @@ static void apply(struct walk *walk, struct state *state, const struct rule *rul
         unknown = "these client addresses";
     }
     if (unknown != NULL && rule->action == SET_VARIABLE) {
-        struct rule *effect = memcpy(hap_new(config, sizeof(*rule)), rule, sizeof(*rule));
+        struct rule *effect = hap_copy_rule(config, rule);
         effect->format = ""; /* the rules that read the variable report it */
         add_effect(walk, state, effect);
     } else if (unknown != NULL) {
@@ -627,7 +633,7 @@ static bool applies_in_backend(const struct walk *walk, const struct state *stat
 /* Moves to the next rule that the request meets. Returns NULL after the last. */
 static const struct rule *next_rule(const struct walk *walk, struct state *state)
 {
-    while (state->part < PARTS && hap_spend(walk->config, 8)) {
+    while (state->part < PARTS && !walk->config->starts_again && hap_spend(walk->config, 8)) {
         bool in_backend = state->part == BACKEND_REQUEST || state->part == BACKEND_RESPONSE ||
                           state->part == BACKEND_AFTER;
         const struct list *rules =
@@ -660,14 +666,17 @@ static void run(struct walk *walk, struct state state)
     for (const struct rule *next = next_rule(walk, &state); next != NULL;
          next = next_rule(walk, &state)) {
         struct rule rule = *next;
-        bool applies = resolve_tests(walk, &state, &rule) && holds(walk, &state, &rule);
+        bool applies = resolve_tests(walk, &state, &rule);
+        rule.when = applies ? hap_when_of(walk, &state, &rule) : rule.when;
+        applies = applies && (rule.when.count > 0 || holds(walk, &state, &rule));
         state.next++;
-        if (applies) {
-            (hap_is_cache_rule(&rule) ? apply_cache : apply)(
-                walk, &state, memcpy(hap_new(walk->config, sizeof(rule)), &rule, sizeof(rule)));
+        if (applies && !walk->config->starts_again) {
+            (rule.when.count > 0        ? apply_edit
+             : hap_is_cache_rule(&rule) ? apply_cache
+                                        : apply)(walk, &state, hap_copy_rule(walk->config, &rule));
         }
     }
-    if (walk->config->draft.budget == 0) {
+    if (walk->config->draft.budget == 0 || walk->config->starts_again) {
         return;
     }
     void *exception =
@@ -701,6 +710,10 @@ struct list hap_derive(struct config *config, const struct entry *entry, const c
     run(&walk, state);
     for (size_t i = 0; i < ARRAY_LEN(walk.failed); i++) {
         json_decref(walk.failed[i]);
+    }
+    if (config->starts_again) { /* at most once for each line */
+        config->starts_again = false;
+        return hap_derive(config, entry, host, rules);
     }
     return walk.results;
 }

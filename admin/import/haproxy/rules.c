@@ -115,7 +115,7 @@ static const char *read_action(struct config *config, const struct section *sect
         return read_refusal(config, section, rule, line, end);
     }
     if (same(verb, "use-service") && same(word(line, 2), "prometheus-exporter") && end == 3) {
-        NOTE(config, line, "these requests get 403: the admin API serves metrics");
+        DIFFERS(config, line, "these requests get 403: the admin API serves metrics");
         rule->action = ANSWER;
         rule->value = hap_keep(config, hap_respond(403));
         return NULL;
@@ -158,8 +158,9 @@ static void add_rules(struct config *config, struct section *section, struct rul
 {
     for (size_t i = 0; i < any->count && config->draft.budget > 0; i++) {
         const struct list *all = any->items[i];
-        struct rule *added = memcpy(hap_new(config, sizeof(rule)), &rule, sizeof(rule));
+        struct rule *added = hap_copy_rule(config, &rule);
         added->order = section->rules.count;
+        added->has_alternatives = any->count > 1;
         for (size_t j = 0; j < all->count; j++) {
             const struct test *test = all->items[j];
             if (rule.action == USE_BACKEND && test->subject == METHOD && !test->negated &&
@@ -172,7 +173,7 @@ static void add_rules(struct config *config, struct section *section, struct rul
             hap_push(config, &added->tests, rule.guard);
         }
         if (rule.action == EDIT_RESPONSE) {
-            hap_absorb_response_tests(config, added, any->count > 1);
+            hap_absorb_response_tests(config, added);
         }
         hap_push(config, &section->rules, added);
     }
@@ -303,7 +304,7 @@ static void compile_statistics(struct config *config, struct section *section)
     if (uri != NULL && uri->variable) {
         test = (struct test){.name = "an environment variable"};
     } else {
-        NOTE(config, line, "%s gets 403: the admin API serves statistics", target);
+        DIFFERS(config, line, "%s gets 403: the admin API serves statistics", target);
     }
     *rule = (struct rule){.line = line,
                           .origin = section,

@@ -116,7 +116,7 @@ const char *hap_read_rewrite(struct config *config, struct rule *rule, const str
                              size_t end);
 
 /* headers.c: moves a response edit's tests on the status or on its own header into the edit. */
-void hap_absorb_response_tests(struct config *config, struct rule *rule, bool has_alternatives);
+void hap_absorb_response_tests(struct config *config, struct rule *rule);
 
 /* rewrites.c */
 /* Makes the rule change the path as a regsub converter does, between two replacement texts. */
@@ -192,7 +192,21 @@ const char *hap_put_match(const struct view *view, json_t *spec, struct test *co
                           size_t count, bool rewrites);
 /* Adds the edits, or only those of a local response. Reports one that fails, and returns false. */
 bool hap_put_effects(const struct view *view, json_t *spec, bool local);
-json_t *hap_intersection(struct config *config, json_t *left, json_t *right); /* of networks */
+
+/* networks.c */
+/* Completes a test that has its networks. The line gives their AddressList its name. */
+struct test hap_source_test(struct config *config, const struct line *line, struct test test);
+/* A reference to the AddressList of a test's networks, which it emits; or else the networks. */
+json_t *hap_listed(struct config *config, json_t *networks);
+json_t *hap_intersection(struct config *config, json_t *left, json_t *right); /* NULL left: all */
+
+/* when.c: the caller needs to know whether this effect has happened. */
+void hap_depend_on(struct config *config, const struct rule *effect);
+
+static inline struct rule *hap_copy_rule(struct config *config, const struct rule *rule)
+{
+    return memcpy(hap_new(config, sizeof(*rule)), rule, sizeof(*rule));
+}
 
 /* Turns the rules that depend on credentials or on a counter into policies of routes. */
 

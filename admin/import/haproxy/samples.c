@@ -246,7 +246,7 @@ static json_t *sample_index(struct config *config)
                 continue;
             }
             draft_map_set(config->samples, hap_printf(config, "line %p", (void *)rule.line),
-                          memcpy(hap_new(config, sizeof(rule)), &rule, sizeof(rule)));
+                          hap_copy_rule(config, &rule));
             if (rule.format != NULL) {
                 add_definition(config, hap_printf(config, "file %s", rule.name), rule.format);
                 add_definition(config,

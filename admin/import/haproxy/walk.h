@@ -63,4 +63,9 @@ bool hap_has_failed(const struct walk *walk, const char *key);
 enum verdict hap_decide(const struct walk *walk, const struct state *state,
                         const struct test *test);
 
+/* when.c: the undecided tests of a header edit if they can be its `when`, or else none. */
+struct list hap_when_of(const struct walk *walk, const struct state *state, const struct rule *rule);
+/* The view at the end of a case, whose assumptions may have decided a `when`. */
+struct view hap_final_view(const struct walk *walk, const struct state *state);
+
 #endif
