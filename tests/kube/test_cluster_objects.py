@@ -133,11 +133,11 @@ def test_only_a_served_ingress_has_an_address(site):
                    for event in site.kube.list("Event", site.ns))
 
     until(lambda: has_address("web"), "the served Ingress has an address", 60)
-    site.wait(put(site, "NamespaceLimits", site.ns, quota={"routes": 1}), Accepted=True)
+    site.wait(put(site, "NamespaceLimits", site.ns, quota={"objects": 2}), Accepted=True)
     edited = ingress(site.ns, "web", "web.test", "p0")
     paths = edited["spec"]["rules"][0]["http"]["paths"]
     paths[:] = [{**paths[0], "path": path} for path in ("/a", "/b")]
-    site.apply(ingress(site.ns, "new", "new.test", "p1"), edited)
+    site.apply(ingress(site.ns, "new", "new.test", "p0"), edited)
     until(lambda: is_refused("new") and is_refused("web") and not has_address("new"), "both are refused", 60)
     site.tier.controller.wait_synced()
     assert has_address("web")
@@ -147,4 +147,4 @@ def test_a_warning_about_settings_becomes_an_event(site):
     item = put(site, "Settings", "default", tls={"defaultCertificate": "default/absent"})
     until(lambda: any("default/absent" in event["message"] for event in site.kube.list("Event", "default")),
           "an Event names the Certificate", 60)
-    site.wait(item, Accepted=True, Degraded=True)
+    site.wait(item, Accepted=True, Degraded="True Warning")

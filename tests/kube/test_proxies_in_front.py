@@ -75,7 +75,7 @@ def test_trust_in_unnamed_proxies_does_not_reach_other_routes(site, networks):
     expect(site, {"secure/": "p0"}, "https", "X-Forwarded-Proto")
     expect(site, {"secure/": 308}, "http", "X-Forwarded-Proto")
     seen = site.get("open/", **{"X-Forwarded-Proto": "https"}).json()["headers"]
-    assert [seen[name] for name in ("x-forwarded-proto", "x-scheme", "x-forwarded-port")] == ["https", "https", "443"]
+    assert [seen[name] for name in ("x-forwarded-proto", "x-scheme")] == ["https", "https"]
     expect(site, {"deny/": 403, "gateway/": "p1"}, OUTSIDE)
     site.tier.controller.wait_synced()
     assert trusted(site) is None

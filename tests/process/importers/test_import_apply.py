@@ -4,19 +4,18 @@ import json
 
 import pytest
 
-from support.import_nginx import NGINX
 from support.import_site import ImportSite
 from support.ports import free_port
-from support.real_proxies import wait_for
+from support.real_proxies import NGINX, wait_for
 
 PLURALS = ("routes", "tcproutes", "policies", "backends", "listeners")
 
 
 @pytest.fixture(scope="module", name="shared")
-def fixture_shared(tmp_path_factory):
-    with ImportSite(tmp_path_factory.mktemp("apply"), NGINX) as site:
-        site.options = ()
-        yield site
+def fixture_shared(module_site):
+    site = module_site(ImportSite, proxy=NGINX)
+    site.options = ()
+    return site
 
 
 @pytest.fixture(name="site")
@@ -27,8 +26,9 @@ def fixture_site(shared):
     assert not objects or shared.node.ctl("delete", "-f", "-", stdin=json.dumps(objects)).returncode == 0
 
 
-def server(host, body, port=80):
-    return f"upstream backend {{ server @{host[0]}; }} server {{ listen {port}; server_name {host}; {body} }}"
+def server(host, body, port=None, flags=""):
+    listen = f"127.0.0.1:{port} {flags}" if port else 80
+    return f"upstream backend {{ server @{host[0]}; }} server {{ listen {listen}; server_name {host}; {body} }}"
 
 
 def location(path, rules=""):
@@ -68,7 +68,7 @@ def stored(site):
             for plural in PLURALS for item in site.node.api.list(plural)}
 
 
-OPEN = server("a.test", location("/") + location("/old") + location("/older"))
+OPEN = server("a.test", location("/") + location("/old", "gzip on;") + location("/older", "expires 1h;"))
 CLOSED = server("a.test", location("/", "allow 192.0.2.1; deny all;"))
 
 
@@ -104,11 +104,12 @@ def test_a_script_can_still_edit_one_object_or_add_a_route(site):
 
 def test_adopt_replaces_the_routes_of_0_3_in_one_write(site):
     port = free_port()
-    old = OPEN + f"server {{ listen {port}; server_name a.test; return 204; }} server {{ server_name c.test; }}"
+    old = OPEN + f"server {{ listen 127.0.0.1:{port}; server_name a.test; return 204; }}"
+    old += "server { server_name c.test; }"
     apply(site, as_of_0_3(manifest(site, old)))
     apply(site, [{"kind": "Route", "metadata": {"name": "mine"},
                   "spec": {"host": "a.test", "path": "/mine", "respond": {"status": 202}}}])
-    new = CLOSED + f"server {{ listen {port}; server_name a.test; return 201; }}"
+    new = CLOSED + f"server {{ listen 127.0.0.1:{port}; server_name a.test; return 201; }}"
     versions = stored(site)
     refusal = replace(site, new, "shop", code=1)
     assert "Route default/a-test-2 serves a.test on http" in refusal and "--adopt" in refusal
@@ -147,7 +148,8 @@ def test_imports_share_a_listener_until_the_last_one_leaves(site):
     versions = stored(site)
     replace(site, server("b.test", location("/"), port), "two")
     assert versions.items() <= stored(site).items()
-    secure = server("b.test", location("/") + "ssl_certificate site.pem; ssl_certificate_key site.pem;", f"{port} ssl")
+    keys = "ssl_certificate site.pem; ssl_certificate_key site.pem;"
+    secure = server("b.test", location("/") + keys, port, "ssl")
     assert 'the import "one" has a different object' in replace(site, secure, "two", code=1)
 
     replace(site, server("a.test", location("/")), "one")
