@@ -115,6 +115,8 @@ static const struct feature {
     HEADER_VARIABLE("0.3.0", "*%{trace.id}*"),
     {"0.3.0", "Route", "host", "[*].*", .with = "tls.acme"},
     {"0.4.0", "Route", "cache", NULL, .with = "waf"}, /* the combination crashes 0.3 */
+    {"0.4.0", "Route", "auth.forward.signIn", "*%{match.*"},
+    {"0.4.0", "Route", "auth.forward.signInParameter", ""},
     {"0.4.0", "Route", "waf.exclusions.variables", "*:*[!][a-zA-Z0-9_.-]*"},
     {"0.4.0", "Listener", "allowPeers", ADDRESS_LIST},
     {"0.4.0", "Listener", "denyPeers", ADDRESS_LIST},

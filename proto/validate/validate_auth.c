@@ -253,12 +253,21 @@ static void check_method(struct faults *faults, const char *method)
     }
 }
 
-/* Values are not percent-encoded, so the parts of the URL belong in signInParameter. */
+static bool is_whole_location(const Skein__ForwardAuth *forward)
+{
+    return forward->sign_in_parameter != NULL && forward->sign_in_parameter[0] == '\0';
+}
+
+/* Values are not percent-encoded, so the parts of the URL belong in signInParameter, if any. */
 static void check_sign_in_variables(struct faults *faults, const Skein__ForwardAuth *forward)
 {
-    const uint64_t known = TEMPLATE_BIT(TEMPLATE_LITERAL) | TEMPLATE_BIT(TEMPLATE_SCHEME) |
-                           TEMPLATE_BIT(TEMPLATE_HOST) | TEMPLATE_BIT(TEMPLATE_METHOD) |
-                           TEMPLATE_BIT(TEMPLATE_REQUEST_HEADER);
+    uint64_t known = TEMPLATE_BIT(TEMPLATE_LITERAL) | TEMPLATE_BIT(TEMPLATE_SCHEME) |
+                     TEMPLATE_BIT(TEMPLATE_HOST) | TEMPLATE_BIT(TEMPLATE_METHOD) |
+                     TEMPLATE_BIT(TEMPLATE_REQUEST_HEADER) | TEMPLATE_BIT(TEMPLATE_MATCH_GROUP);
+    if (is_whole_location(forward)) {
+        known |= TEMPLATE_BIT(TEMPLATE_REQUEST_TARGET) | TEMPLATE_BIT(TEMPLATE_PATH) |
+                 TEMPLATE_BIT(TEMPLATE_QUERY) | TEMPLATE_BIT(TEMPLATE_AUTH_HEADER);
+    }
     struct err_info err;
     if (forward->sign_in == NULL || strstr(forward->sign_in, "%{") == NULL) {
         return;
@@ -268,12 +277,22 @@ static void check_sign_in_variables(struct faults *faults, const Skein__ForwardA
     } else if ((template_variables(forward->sign_in) & ~known) != 0) {
         fault_field(faults, "signIn",
                     "may have only the variables %%{scheme}, %%{host}, %%{method} and "
-                    "%%{request.header.NAME}");
+                    "%%{request.header.NAME}, and %%{match.I.N}; with an empty signInParameter also "
+                    "%%{request.target}, %%{path}, %%{query} and %%{auth.header.NAME}");
     }
     check_absent(faults, "signInParameter",
                  forward->sign_in_parameter != NULL &&
                      strchr(forward->sign_in_parameter, '%') != NULL,
                  "with a % if signIn has variables");
+}
+
+/* The service may supply the start of the URL. */
+static void check_sign_in_url(struct faults *faults, const char *url)
+{
+    bool is_from_service = url != NULL && strncmp(url, "%{auth.header.", 14) == 0;
+    char *as_path = is_from_service ? mem_printf("/%s", url) : NULL;
+    check_auth_url(faults, "signIn", is_from_service ? as_path : url, true);
+    mem_free(as_path);
 }
 
 void check_forward_auth(struct faults *faults, const Skein__ForwardAuth *forward)
@@ -282,10 +301,12 @@ void check_forward_auth(struct faults *faults, const Skein__ForwardAuth *forward
     check_backend_reference(faults, forward->namespace_, forward->backend);
     check_auth_url(faults, "path", forward->path, false);
     check_auth_host(faults, forward->host);
-    check_auth_url(faults, "signIn", forward->sign_in, true);
+    check_sign_in_url(faults, forward->sign_in);
     check_sign_in_variables(faults, forward);
     check_method(faults, forward->method);
-    check_token(faults, "signInParameter", forward->sign_in_parameter, "parameter name");
+    if (!is_whole_location(forward)) {
+        check_token(faults, "signInParameter", forward->sign_in_parameter, "parameter name");
+    }
     check_absent(faults, "signInParameter",
                  forward->sign_in_parameter != NULL && forward->sign_in == NULL, "without signIn");
     for (size_t i = 0; i < forward->n_response_headers; i++) {

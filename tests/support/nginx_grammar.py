@@ -36,7 +36,7 @@ GRAMMAR = {name: re.split(r" \| |\n\s*", text.strip()) for name, text in {
     "value": """
         fixed | "two words" | $host | $http_host | $remote_addr | $scheme | $request_uri | $uri | $args | $http_x_tier
         $request_method | $tier | $scheme://$host | "${host}x" | $arg_v | $cookie_beta | $rank
-        100% | '' | $server_name""",
+        100% | '' | $server_name | $zone | $outside | $kind | $zone$tier""",
     "request header": """
         proxy_set_header Host $host; | proxy_set_header Host $http_host; | proxy_set_header Host inner.test;
         proxy_set_header X-Real-IP $remote_addr; | proxy_set_header X-Forwarded-For $proxy_add_x_forwarded_for;
@@ -52,7 +52,7 @@ GRAMMAR = {name: re.split(r" \| |\n\s*", text.strip()) for name, text in {
         add_header Strict-Transport-Security max-age=600 always; | add_header X-Origin-Allowed $allowed_origin;""",
     "addresses": """
         deny all; | allow <client>; deny all; | deny <client>; | deny 127.0.0.2; allow <client>; deny all; | allow all;
-        include snippets/office.conf;""",
+        include snippets/office.conf; | allow 10.1.0.1; allow 10.1.0.2; allow 10.1.0.3; allow <client>; deny all;""",
     "sign-in": """
         auth_basic "Staff"; auth_basic_user_file users; | auth_basic "Staff"; auth_basic_user_file users;
         auth_request /verify; | auth_basic off; | auth_request off;""",
@@ -92,7 +92,7 @@ GRAMMAR = {name: re.split(r" \| |\n\s*", text.strip()) for name, text in {
     "condition": r"""
         $request_method = POST | $request_method !~ ^(GET|HEAD)$ | $host = www.a.test | $host != a.test | $scheme = http
         $http_x_tier = gold | $http_x_tier ~* ^GOLD | $http_x_tier | $arg_v = 2 | $args ~ v=2 | $cookie_beta = "yes"
-        $request_uri ~ ^/admin | $uri ~* \.php$ | $remote_addr = 127.0.0.2 | $is_gold | $outside
+        $request_uri ~ ^/admin | $uri ~* \.php$ | $remote_addr = 127.0.0.2 | $is_gold | $outside | $zone = near | $kind
         $http_x_forwarded_proto != 'https' | $http_upgrade = websocket""",
     "script": """
         <rewrite> | <rewrite> | if (<condition>) { <return> } | if (<condition>) { <return> }
@@ -103,7 +103,14 @@ GRAMMAR = {name: re.split(r" \| |\n\s*", text.strip()) for name, text in {
     "location script": """
         <script> | <script> | <script> | <script> | if (<condition>) { proxy_pass <target>; }
         if ($request_method = OPTIONS) { add_header X-Preflight yes; return 204; }
-        if (<condition>) { add_header X-Conditional yes; }""",
+        if (<condition>) { add_header X-Conditional yes; } | <flags> | <flags>""",
+    "flags": r"""
+        if (<condition>) { add_header X-First <value>; } if (<condition>) { add_header X-Second <value> always; }
+        if (<condition>) { add_header X-First yes; } if (<condition>) { set $flag b; } add_header X-Flag $flag;
+        set $flag a; if (<condition>) { set $flag "${flag}b"; } if ($flag = ab) { add_header X-Flag $flag; <return> }
+        if (<condition>) { set $flag a; } if (<condition>) { set $flag "${flag}b"; } if ($flag != ab) { <return> }
+        if (<condition>) { set $flag <value>; } proxy_set_header X-Flag $flag; add_header X-Flag $flag;
+        if ($http_x_tier ~ ^(g.)) { set $flag $1; } if (<condition>) { set $flag $zone; } add_header X-Flag $flag;""",
     "whole pass": """
         proxy_pass <target>; | proxy_pass <target>; | proxy_pass <target>; | proxy_pass <target>; | <variable pass>""",
     "variable pass": """
@@ -139,9 +146,11 @@ upstream second { server @b; }
 map $http_upgrade $connection_upgrade { default upgrade; '' close; }
 map $http_x_tier $tier { default basic; gold premium; ~^gold. almost; }
 map $http_x_tier $rank { ~*^g(?<rest>ol)(.*)$ $2-$rest; }
-map $http_x_tier $is_gold { gold 1; }
+map $http_x_tier $is_gold { gold 1; golden 1; }
 map $http_origin $allowed_origin { default ""; ~^https://(a|b)\.test$ $http_origin; }
 map $cookie_beta $chosen { default first; yes second; }
+map $uri $kind { /up fixed; /api fixed; ~^/admin staff; ~\.php$ staff; }
+geo $zone { 127.0.0.0/30 near; 127.0.0.3 far; 10.0.0.0/8 far; 10.9.9.9 near; }
 geo $outside { default 1; 127.0.0.2/31 0; }"""
 STREAM_PRELUDE = """upstream tcp_pool { server @p1; server @spare backup; }
 map $ssl_preread_server_name $by_name { hostnames; default @a; b.test @b; *.a.test @c; }"""

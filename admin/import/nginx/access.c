@@ -33,6 +33,7 @@ static bool run_subrequest(struct walk *walk, const struct nginx_directive *at, 
     walk->spec = KEEP(walk->config, json_object());
     walk->needs_nginx = NULL;
     walk->had_error = true;
+    walk->deferred = NULL;
     walk->finished = walk->left_prefix = false;
     ngx_run_script(walk, walk->server);
     walk->needs_nginx = NULL; /* the request itself has met the server's tests of files */
@@ -41,6 +42,7 @@ static bool run_subrequest(struct walk *walk, const struct nginx_directive *at, 
                     walk->scope != walk->server && !walk->finished;
     if (is_plain) {
         ngx_run_script(walk, walk->scope);
+        walk->scope = walk->finished ? walk->scope : ngx_skip_try_files(walk);
     }
     const struct nginx_directive *pass = ngx_find_pass(walk->scope);
     bool admits = integer_at(walk->spec, "respond.status") / 100 == 2;
@@ -57,6 +59,7 @@ static bool run_subrequest(struct walk *walk, const struct nginx_directive *at, 
     walk->scope = outer.scope;
     walk->uri = outer.uri;
     walk->spec = outer.spec;
+    walk->deferred = outer.deferred;
     walk->at = outer.at;
     walk->needs_nginx = outer.needs_nginx;
     walk->had_error = outer.had_error;
@@ -82,8 +85,7 @@ static json_t *read_forward(struct walk *walk, const struct nginx_directive *at)
                    ngx_expand(walk, set, WORD(set, 2)));
     }
     walk->reading_auth = false;
-    ngx_put_sign_in(walk, forward);
-    return json_incref(forward);
+    return ngx_put_sign_in(walk, forward) ? json_incref(forward) : NULL;
 }
 
 static json_t *read_auth(struct walk *walk)
@@ -212,14 +214,19 @@ void ngx_put_limits(struct walk *walk, json_t *spec)
     }
 }
 
-/* Whether a rule admits the client's address. Each network becomes a case. */
+/* Whether a rule admits the client's address. Without --name, each network becomes a case. */
 static bool is_admitted(struct walk *walk, const struct nginx_directive *at,
                         struct address_rules rules)
 {
-    const json_t *networks = rules.allows_rest ? rules.denied : rules.allowed;
+    struct network_set *set = rules.allows_rest ? rules.denied : rules.allowed;
+    struct test test = {at, ON_CLIENT, .text = TEXT(walk->config, "%p", (void *)set),
+                        .networks = set};
+    if (IS_NAMED(walk->config)) {
+        return ngx_holds(walk, &test) != rules.allows_rest;
+    }
     bool is_listed = false;
-    for (size_t i = 0; i < json_array_size(networks) && !is_listed; i++) {
-        struct test test = {at, ON_CLIENT, .text = text_of(json_array_get(networks, i))};
+    for (size_t i = 0; i < json_array_size(set->networks) && !is_listed; i++) {
+        test = (struct test){at, ON_CLIENT, .text = text_of(json_array_get(set->networks, i))};
         is_listed = ngx_holds(walk, &test);
     }
     return is_listed != rules.allows_rest;
@@ -233,7 +240,7 @@ bool ngx_put_access(struct walk *walk)
     const struct nginx_directive *allow = ngx_setting(scope, "allow");
     struct address_rules rules = ngx_address_rules(walk->config, scope);
     bool is_any = same(ngx_value(scope, "satisfy", "all"), "any");
-    if (json_array_size(rules.allowed) + json_array_size(rules.denied) > 0 &&
+    if (rules.allowed->sorted.count + rules.denied->sorted.count > 0 &&
         !ngx_knows_client(walk, allow)) {
         return true;
     }
@@ -243,14 +250,14 @@ bool ngx_put_access(struct walk *walk)
         if (!is_admitted(walk, allow, decided)) {
             return false;
         }
-    } else if (!is_any && !ngx_put_address_rules(walk->spec, rules)) {
+    } else if (!is_any && !ngx_put_address_rules(walk->config, walk->spec, rules)) {
         return false;
     }
     bool has_auth =
         ngx_setting(scope, "auth_basic") != NULL || ngx_setting(scope, "auth_request") != NULL;
     if (!is_any || !has_auth || !is_admitted(walk, allow, rules)) {
         json_t *auth = read_auth(walk);
-        if (is_any && auth == NULL && !ngx_put_address_rules(walk->spec, rules)) {
+        if (is_any && auth == NULL && !ngx_put_address_rules(walk->config, walk->spec, rules)) {
             return false;
         }
         put(walk->spec, "auth", json_incref(auth));

@@ -8,7 +8,7 @@
 #include <ctype.h>
 #include <strings.h>
 
-enum { STEPS_MAX = 16, CASE_WORK = 4096 };
+enum { STEPS_MAX = 16, VALUES_MAX = 16, OUTCOMES_MAX = 128, CASE_WORK = 4096 };
 enum verdict { NO, YES, ASSUMED };
 
 struct choice {
@@ -16,6 +16,14 @@ struct choice {
     const char *key; /* equal for equal tests */
     const struct pattern *pattern;
     const char *problem;
+    struct network_set *clients; /* those for which this test and the earlier ones hold */
+    const struct test *test;     /* in a trial, if the result depends on the request */
+};
+
+/* One result of a trial, and the choices that lead to it. */
+struct outcome {
+    const char *text;
+    struct list choices;
 };
 
 /* The results of a walk's tests, in order. The next walk begins with the same ones. */
@@ -29,7 +37,8 @@ struct leaf {
     json_t *match; /* path, pathType and match */
     size_t assumed;
     size_t shared; /* the assumptions that the previous leaf has too */
-    bool reads_match;
+    bool reads_path; /* its spec depends on how the path was matched */
+    bool reads_values;
     const char *cache_key; /* routes have separate caches, so different keys need two routes */
 };
 
@@ -140,18 +149,23 @@ static enum verdict deduce_value(const struct walk *walk, const struct test *tes
     return ASSUMED;
 }
 
-static enum verdict deduce_client(const struct walk *walk, const struct test *test)
+static enum verdict deduce_client(const struct walk *walk, const struct test *test,
+                                  struct choice *choice)
 {
+    struct config *config = walk->config;
+    struct network_set *set = test->networks;
     struct cidr network;
-    if (!ngx_network(test->text, &network)) {
+    if (set == NULL && !ngx_network(test->text, &network)) {
         return NO;
     }
-    if (walk->clients.len == 0) {
-        return ASSUMED;
+    if (set == NULL) {
+        set = ngx_network_set(config, json_pack("[o]", network_json(&network, false)), "", test->at);
     }
-    return network_covers(&network, &walk->clients)   ? YES
-           : network_covers(&walk->clients, &network) ? ASSUMED
-                                                      : NO;
+    choice->clients = ngx_intersect(config, walk->clients, set);
+    if (choice->clients->sorted.count == 0) {
+        return NO;
+    }
+    return choice->clients == walk->clients ? YES : ASSUMED;
 }
 
 /* The variable is empty for the two values that only concern the client's own connection. */
@@ -187,7 +201,7 @@ static struct choice *choose(struct walk *walk, const struct test *test)
     }
     choice->verdict = on_path                      ? deduce_path(walk, test, choice->pattern)
                       : test->subject == ON_VALUE  ? deduce_value(walk, test, choice->pattern)
-                      : test->subject == ON_CLIENT ? deduce_client(walk, test)
+                      : test->subject == ON_CLIENT ? deduce_client(walk, test, choice)
                                                    : ASSUMED;
     if (choice->verdict != ASSUMED) {
         return choice;
@@ -207,6 +221,7 @@ static struct choice *choose(struct walk *walk, const struct test *test)
         choice->verdict = earlier->verdict == NO ? NO : YES;
     } else {
         put(trail->positions, choice->key, json_integer((json_int_t)trail->choices.count));
+        choice->test = walk->is_trial ? memcpy(NEW(config, struct test), test, sizeof(*test)) : NULL;
     }
     return choice;
 }
@@ -226,7 +241,7 @@ static const struct part *value_group(struct walk *walk, const struct test *test
                                       const struct pattern *pattern, size_t number)
 {
     const json_t *values = json_object_get(walk->match, "values");
-    bool is_usable = test->value != NULL && strstr(test->value, "%{path}") == NULL;
+    bool is_usable = !walk->is_trial && test->value != NULL && strstr(test->value, "%{path}") == NULL;
     for (size_t i = 0; is_usable && i < json_array_size(values); i++) {
         const json_t *condition = json_array_get(values, i);
         const char *regex = text_at(condition, "value");
@@ -299,38 +314,44 @@ static void accept_path(struct walk *walk, const struct test *test, const struct
 }
 
 /* The argument is a list of methods that `|` separates. */
-static void assume_methods(struct walk *walk, const char *methods, bool exact)
+static void assume_methods(struct config *config, json_t *match, const char *methods, bool exact)
 {
-    if (json_object_get(walk->match, "methods") != NULL) {
-        (void)match_add_value(walk->match, "values", "%{method}", "Regex", methods, !exact);
+    if (json_object_get(match, "methods") != NULL) {
+        (void)match_add_value(match, "values", "%{method}", "Regex", methods, !exact);
         return;
     }
-    for (char *rest = TEXT(walk->config, "%s", methods); rest != NULL;) {
-        (void)json_array_append_new(draft_array(walk->match, "methods"),
-                                    json_string(strsep(&rest, "|")));
+    for (char *rest = TEXT(config, "%s", methods); rest != NULL;) {
+        (void)json_array_append_new(draft_array(match, "methods"), json_string(strsep(&rest, "|")));
     }
-    put(walk->match, "exactMethods", exact ? json_true() : NULL);
+    put(match, "exactMethods", exact ? json_true() : NULL);
 }
 
-static void assume(struct walk *walk, const struct test *test, const struct pattern *pattern)
+static json_t *add_value(struct config *config, json_t *match, const struct test *test,
+                         const struct pattern *pattern)
+{
+    const char *name = test->subject == ON_PATH ? "%{path}" : test->value;
+    if (pattern != NULL) {
+        bool guarded = test->not_empty && ngx_matches(config, pattern, "");
+        return match_add_value(match, "values", name, "Regex",
+                               TEXT(config, "%s%s", guarded ? "(?=.)" : "", pattern->whole), false);
+    }
+    return test->comparison == NOT_EMPTY
+               ? match_add_value(match, "values", name, "Present", NULL, false)
+               : match_add_value(match, "values", name, "Exact", test->text, test->ignore_case);
+}
+
+static void add_condition(struct config *config, json_t *match, const struct test *test,
+                          const struct pattern *pattern)
 {
     const char *text = test->text;
-    if (test->subject == ON_CLIENT && ngx_network(text, &walk->clients)) {
-        put(walk->match, "clients", json_pack("[o]", network_json(&walk->clients, false)));
-    } else if (test->subject == ON_METHODS) {
-        assume_methods(walk, text, true);
-    } else if (same(test->value, "%{method}") && test->comparison == EQUALS && *text != '\0' &&
+    if (test->subject == ON_METHODS) {
+        assume_methods(config, match, text, true);
+    } else if (test->subject == ON_VALUE && same(test->value, "%{method}") &&
+               test->comparison == EQUALS && *text != '\0' &&
                text[strspn(text, "ABCDEFGHIJKLMNOPQRSTUVWXYZ")] == '\0') {
-        assume_methods(walk, text, test->exact_method);
-    } else if (pattern != NULL) {
-        bool guarded = test->not_empty && ngx_matches(walk->config, pattern, "");
-        (void)match_add_value(walk->match, "values", test->value, "Regex",
-                              TEXT(walk->config, "%s%s", guarded ? "(?=.)" : "", pattern->whole),
-                              false);
-    } else if (test->comparison == NOT_EMPTY) {
-        (void)match_add_value(walk->match, "values", test->value, "Present", NULL, false);
+        assume_methods(config, match, text, test->exact_method);
     } else {
-        (void)match_add_value(walk->match, "values", test->value, "Exact", text, test->ignore_case);
+        (void)add_value(config, match, test, pattern);
     }
 }
 
@@ -354,6 +375,10 @@ bool ngx_holds(struct walk *walk, const struct test *test)
 {
     if (walk->reading_cache && walk->problem == NULL) {
         check_cache_test(walk, test);
+    }
+    bool is_changed = walk->is_raw || (walk->uri.rewrites > 0 && !walk->uri.whole);
+    if (test->subject == ON_PATH && (walk->is_resolving || (walk->is_trial && is_changed))) {
+        PROBLEM(walk, test->at, "a map of $uri cannot be the result of another map here");
     }
     if (walk->problem != NULL || !draft_spend(&walk->config->draft, 1)) {
         return false;
@@ -385,13 +410,167 @@ bool ngx_holds(struct walk *walk, const struct test *test)
         accept_path(walk, test, choice);
         return true;
     }
-    if (choice->verdict == ASSUMED) {
-        assume(walk, test, choice->pattern);
+    if (test->subject == ON_RAW_PATH) {
+        walk->is_raw = true;
+    } else if (choice->verdict == ASSUMED && test->subject == ON_CLIENT) {
+        walk->clients = choice->clients;
+    } else if (choice->verdict == ASSUMED) {
+        add_condition(walk->config, walk->match, test, choice->pattern);
     }
     if (choice->pattern != NULL) {
         set_groups(walk, test, choice->pattern, test->is_constant ? test->value : NULL, NULL);
     }
     return true;
+}
+
+/* Makes the last assumed test fail. Returns false if no case is left. */
+static bool next_case(struct list *choices)
+{
+    for (; choices->count > 0; choices->count--) {
+        struct choice *last = choices->items[choices->count - 1];
+        if (last->verdict == ASSUMED) {
+            last->verdict = NO;
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Whether a test fails for every request that passes the assumed ones. */
+static bool is_excluded(const struct test *test, struct list choices)
+{
+    for (size_t i = 0; i < choices.count; i++) {
+        const struct choice *choice = choices.items[i];
+        const struct test *other = choice->verdict == ASSUMED ? choice->test : test;
+        if (other != test &&
+            ((test->family != NULL && test->family == other->family) ||
+             (test->subject == ON_VALUE && other->subject == ON_VALUE &&
+              test->comparison == EQUALS && other->comparison == EQUALS &&
+              same(test->value, other->value) && strcasecmp(test->text, other->text) != 0))) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/*
+ * Evaluates a value in copies of the walk, once for each of its own cases. The copies do not know
+ * the walk's tests of values, so that routes which differ only in those get equal results.
+ * Returns an empty list if that fails.
+ */
+static struct list run_trials(struct walk *walk, evaluate_fn *evaluate, const void *ctx)
+{
+    struct config *config = walk->config;
+    struct list outcomes = {0};
+    if (!IS_NAMED(config) || walk->trail == NULL || walk->is_trial) {
+        return outcomes;
+    }
+    struct trail trail = {.positions = KEEP(config, json_object())};
+    do {
+        struct walk trial = *walk;
+        trial.is_trial = true;
+        trial.trail = &trail;
+        trial.position = 0;
+        trial.match = KEEP(config, json_object());
+        trial.clients = NULL;
+        struct outcome *outcome = NEW(config, struct outcome);
+        outcome->text = evaluate(&trial, ctx);
+        if (trial.problem != NULL || outcomes.count == OUTCOMES_MAX ||
+            !draft_spend(&config->draft, trail.choices.count * trail.choices.count)) {
+            return (struct list){0};
+        }
+        walk->has_read_client |= trial.has_read_client;
+        walk->uses_value_groups |= trial.uses_value_groups;
+        for (size_t i = 0; i < trail.choices.count; i++) {
+            const struct choice *choice = trail.choices.items[i];
+            if (choice->test != NULL &&
+                (choice->verdict == ASSUMED || !is_excluded(choice->test, trail.choices))) {
+                PUSH(config, &outcome->choices,
+                     memcpy(NEW(config, struct choice), choice, sizeof(*choice)));
+            }
+        }
+        PUSH(config, &outcomes, outcome);
+    } while (next_case(&trail.choices));
+    return outcomes;
+}
+
+/* Returns NULL if `when` cannot express the choices. Failed tests count only with `exclusive`. */
+static json_t *build_when(struct config *config, struct list choices, bool exclusive)
+{
+    json_t *when = KEEP(config, json_object());
+    struct network_set *clients = NULL;
+    for (size_t i = 0; i < choices.count; i++) {
+        const struct choice *choice = choices.items[i];
+        bool on_client = choice->test->subject == ON_CLIENT;
+        if (choice->verdict == ASSUMED && on_client) {
+            clients = choice->clients;
+        } else if (choice->verdict == ASSUMED) {
+            add_condition(config, when, choice->test, choice->pattern);
+        } else if (exclusive && on_client) {
+            return NULL;
+        } else if (exclusive) {
+            put(add_value(config, when, choice->test, choice->pattern), "invert", json_true());
+        }
+    }
+    put(when, "clients", clients != NULL ? ngx_network_field(config, clients) : NULL);
+    return json_array_size(json_object_get(when, "values")) <= VALUES_MAX ? when : NULL;
+}
+
+static void add_header_value(struct config *config, struct list *values, const char *text,
+                             json_t *when)
+{
+    struct header_value *value = NEW(config, struct header_value);
+    *value = (struct header_value){text, json_object_size(when) > 0 ? when : NULL};
+    PUSH(config, values, value);
+}
+
+struct list ngx_header_values(struct walk *walk, evaluate_fn *evaluate, const void *ctx,
+                              bool exclusive, size_t room)
+{
+    struct config *config = walk->config;
+    struct list outcomes = room > 0 ? run_trials(walk, evaluate, ctx) : (struct list){0};
+    struct list values = {0};
+    bool fits = outcomes.count > 1;
+    /* The last outcome has no assumed test. Equal ones before it need no edit that overrides it. */
+    const char *usual = fits ? ((struct outcome *)outcomes.items[outcomes.count - 1])->text : "";
+    size_t end = outcomes.count;
+    while (end > 0 && same(((struct outcome *)outcomes.items[end - 1])->text, usual)) {
+        end--;
+    }
+    if (fits && (end == 0 || !exclusive)) {
+        add_header_value(config, &values, usual, NULL);
+        outcomes.count = end;
+    }
+    for (size_t i = outcomes.count; fits && i > 0; i--) {
+        const struct outcome *outcome = outcomes.items[i - 1];
+        if (!exclusive || *outcome->text != '\0') {
+            json_t *when = build_when(config, outcome->choices, exclusive);
+            add_header_value(config, &values, outcome->text, when);
+            fits = when != NULL && values.count <= room;
+        }
+    }
+    if (!fits) {
+        values.count = 0;
+        add_header_value(config, &values, evaluate(walk, ctx), NULL);
+    }
+    return values;
+}
+
+bool ngx_has_result(struct walk *walk, evaluate_fn *evaluate, const void *ctx)
+{
+    struct list outcomes = run_trials(walk, evaluate, ctx);
+    bool holds = outcomes.count == 0 && *evaluate(walk, ctx) != '\0';
+    const struct walk before = *walk;
+    for (size_t i = 0; i < outcomes.count && !holds; i++) {
+        const struct outcome *outcome = outcomes.items[i];
+        holds = *outcome->text != '\0';
+        for (size_t j = 0; j < outcome->choices.count && holds; j++) {
+            const struct choice *choice = outcome->choices.items[j];
+            holds = ngx_holds(walk, choice->test) == (choice->verdict == ASSUMED);
+        }
+    }
+    memcpy((void *)walk->groups, (const void *)before.groups, sizeof(walk->groups));
+    return holds && walk->problem == NULL;
 }
 
 static json_t *build_match(struct walk *walk)
@@ -417,7 +596,10 @@ static json_t *build_match(struct walk *walk)
         match_add_step(draft_array(walk->match, "paths"), step->match,
                        is_last ? NULL : step->replace);
     }
-    put(fields, "pathForm", json_string("Decoded"));
+    put(fields, "pathForm", json_string(walk->is_raw ? "Raw" : "Decoded"));
+    if (walk->clients != NULL) {
+        put(walk->match, "clients", ngx_network_field(walk->config, walk->clients));
+    }
     put(fields, "match", json_object_size(walk->match) > 0 ? json_incref(walk->match) : NULL);
     return fields;
 }
@@ -441,8 +623,9 @@ static struct leaf *run_case(struct config *config, const struct socket *socket,
     walk.trail = trail;
     ngx_walk(&walk);
     struct leaf *leaf = NEW(config, struct leaf);
-    leaf->reads_match = walk.used_step != NULL || walk.uses_value_groups ||
-                        value_at(walk.spec, "rewrite.replacePrefix") != NULL;
+    leaf->reads_values = walk.uses_value_groups;
+    leaf->reads_path =
+        walk.used_step != NULL || value_at(walk.spec, "rewrite.replacePrefix") != NULL;
     leaf->cache_key = value_at(walk.spec, "cache") != NULL ? walk.cache_key : "";
     leaf->match = build_match(&walk);
     if (walk.problem != NULL && *walk.problem != '\0') {
@@ -466,6 +649,20 @@ static size_t count_assumed(const struct list *choices)
     return count;
 }
 
+static bool treat_alike(struct config *config, const struct leaf *one, const struct leaf *other)
+{
+    static const char *const fields[] = {"path", "pathType", "pathForm", "match.paths"};
+    bool has_same_path = IS_NAMED(config);
+    for (size_t i = 0; i < ARRAY_LEN(fields); i++) {
+        const json_t *left = value_at(one->match, fields[i]);
+        const json_t *right = value_at(other->match, fields[i]);
+        has_same_path &= left == right || json_equal(left, right);
+    }
+    return (has_same_path || (!one->reads_path && !other->reads_path)) && !one->reads_values &&
+           !other->reads_values && same(one->cache_key, other->cache_key) &&
+           json_equal(one->result.spec, other->result.spec);
+}
+
 struct list ngx_cases(struct config *config, const struct socket *socket, const char *host)
 {
     struct trail trail = {.positions = KEEP(config, json_object())};
@@ -479,22 +676,14 @@ struct list ngx_cases(struct config *config, const struct socket *socket, const 
         /* A route is redundant if the next one takes all its requests and treats them alike. */
         while (leaves.count > 0 && leaf->assumed <= leaf->shared) {
             const struct leaf *previous = leaves.items[leaves.count - 1];
-            if (previous->reads_match || leaf->reads_match ||
-                !same(previous->cache_key, leaf->cache_key) ||
-                !json_equal(previous->result.spec, leaf->result.spec)) {
+            if (!treat_alike(config, previous, leaf)) {
                 break;
             }
             leaf->shared = MIN(leaf->shared, previous->shared);
             leaves.count--;
         }
         PUSH(config, &leaves, leaf);
-        more = false;
-        while (choices->count > 0 && !more) {
-            struct choice *last = choices->items[choices->count - 1];
-            more = last->verdict == ASSUMED;
-            last->verdict = NO;
-            choices->count -= !more;
-        }
+        more = next_case(choices);
     }
     for (size_t i = 0; i < leaves.count; i++) {
         struct leaf *leaf = leaves.items[i];

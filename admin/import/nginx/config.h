@@ -106,6 +106,12 @@ struct config {
 #define NOTE(config, at, ...)  import_note((config)->import, IMPORT_NOTE, (at)->place, __VA_ARGS__)
 #define LOST(config, at, ...)  import_note((config)->import, IMPORT_ERROR, (at)->place, __VA_ARGS__)
 
+/* With --name, the import may use the fields of version 0.4, and a changed status is an error. */
+#define IS_NAMED(config) ((config)->import->name != NULL)
+#define DIFFERS(config, at, ...)                                                                   \
+    import_note((config)->import, IS_NAMED(config) ? IMPORT_ERROR : IMPORT_NOTE, (at)->place,      \
+                __VA_ARGS__)
+
 #define ngx_quote(config, text) expression_quote(&(config)->draft, text)
 #define ngx_lower(config, text) draft_to_lower(TEXT(config, "%s", text))
 
@@ -137,18 +143,38 @@ const char *ngx_group(struct config *config, const char *subject, size_t number)
 void ngx_free_patterns(struct config *config);
 
 /* networks.c */
+struct network_set {
+    json_t *networks;
+    struct list sorted; /* struct cidr, of which none contains another */
+    const char *name;   /* for its AddressList */
+    const struct nginx_directive *at;
+    bool needs_list; /* also if it is short */
+    json_t *field;   /* the result of ngx_network_field */
+};
 struct address_rules {
-    json_t *allowed; /* the networks that a rule admits */
-    json_t *denied;  /* the networks that a rule refuses, apart from "deny all" */
+    struct network_set *allowed; /* the networks that a rule admits */
+    struct network_set *denied;  /* the networks that a rule refuses, apart from "deny all" */
     bool denies_rest;
     bool allows_rest;
 };
+/* Takes the reference to the array of networks. */
+struct network_set *ngx_network_set(struct config *config, json_t *networks, const char *name,
+                                    const struct nginx_directive *at);
+/* Returns `known` itself if `set` contains all its addresses. NULL stands for all addresses. */
+struct network_set *ngx_intersect(struct config *config, struct network_set *known,
+                                  struct network_set *set);
+/* Returns the networks, or a reference to their AddressList, for a field such as allowFrom. */
+json_t *ngx_network_field(struct config *config, struct network_set *set);
+/* Divides the entries of a geo block into disjoint sets, one for each value but `otherwise`.
+ * The `at` of a set is an entry with that value. */
+struct list ngx_geo_sets(struct config *config, const char *name, struct list entries,
+                         const char *otherwise);
 bool ngx_any_network(const char *text, struct cidr *ret_cidr);
 /* The same, but false for an IPv4-mapped network, in which nginx finds no IPv4 client. */
 bool ngx_network(const char *text, struct cidr *ret_cidr);
 struct address_rules ngx_address_rules(struct config *config, const struct scope *scope);
 /* Sets allowFrom and denyFrom. Returns false if the rules admit nobody. */
-bool ngx_put_address_rules(json_t *spec, struct address_rules rules);
+bool ngx_put_address_rules(struct config *config, json_t *spec, struct address_rules rules);
 
 /* upstream.c: the target is the name of an upstream block, or an address. */
 bool ngx_has_unix_socket(struct config *config, const struct scope *scope, const char *target);

@@ -45,7 +45,10 @@ static const struct row {
     {READ, SCRIPTS, 0, 0, "break"},
     {READ, SCRIPTS, 1, 2, "return"},
     {READ, SCRIPTS | IN_STREAM_SERVER, 2, 2, "set"},
+    {READ, SCRIPTS, 1, 2, "set_escape_uri"},
     {READ, SCRIPTS, 2, 3, "rewrite"},
+    {READ, ANY, 1, 1, "proxy_request_buffering proxy_http_version client_header_buffer_size"},
+    {READ, ANY, 2, 2, "large_client_header_buffers"},
     {READ, IN_LOCATION, 0, 0, "internal empty_gif"},
     {READ, IN_LOCATION, 0, 1, "stub_status"},
     {READ, IN_LOCATION, 1, 1, "alias"},
@@ -110,9 +113,9 @@ static const struct row {
      "uninitialized_variable_warn lingering_* reset_timedout_connection msie_* etag max_ranges "
      "if_modified_since autoindex* disable_symlinks chunked_transfer_encoding charset_types "
      "client_body_buffer_size client_body_in_single_buffer client_body_in_file_only "
-     "client_header_buffer_size fastcgi_* uwsgi_* scgi_* memcached_* proxy_buffer* "
+     "fastcgi_* uwsgi_* scgi_* memcached_* proxy_buffer* "
      "proxy_busy_buffers_size proxy_max_temp_file_size proxy_temp_file_write_size "
-     "proxy_request_buffering proxy_http_version proxy_pass_header "
+     "proxy_pass_header "
      "proxy_force_ranges proxy_cache_* proxy_store_access *_socket_keepalive "
      "grpc_buffer_size grpc_pass_header proxy_ssl_session_reuse proxy_half_close gzip_static "
      "gzip_buffers gzip_comp_level gzip_vary gzip_proxied gzip_disable gzip_http_version "
@@ -122,7 +125,7 @@ static const struct row {
      "keepalive_requests keepalive_time preread_* "
      "subrequest_output_buffer_size sub_filter_* ssi_* addition_types override_charset"},
     {NOTED, ANY, 1, ANY,
-     "access_log error_log keepalive_timeout client_header_timeout large_client_header_buffers "
+     "access_log error_log keepalive_timeout client_header_timeout "
      "resolver ssl_ciphers ssl_ecdh_curve ssl_stapling ssl_handshake_timeout http3 brotli gunzip "
      "limit_rate proxy_limit_rate proxy_download_rate proxy_upload_rate proxy_ssl_protocols "
      "proxy_ssl_ciphers proxy_ignore_client_abort proxy_next_upstream_timeout "
@@ -174,6 +177,39 @@ static const char *check_arguments(const struct row *row, const struct nginx_dir
     return NULL;
 }
 
+/* Skein limits the request's head for all routes together, in Settings. */
+static void need_header_limits(struct config *config, const struct nginx_directive *directive)
+{
+    static const struct {
+        const char *field;
+        long long usual;
+        long long most;
+    } limits[] = {{"headerBytes", 32768, 1 << 20}, {"uriBytes", 8192, 65536}};
+    long long size = MIN(ngx_bytes(LAST_WORD(directive)), INT32_MAX);
+    long long count = directive->words.count == 3 ? draft_number(WORD(directive, 1)) : 1;
+    const long long sizes[] = {size * MIN(count, INT32_MAX), size};
+    const char *fields = "";
+    for (size_t i = 0; i < ARRAY_LEN(limits); i++) {
+        long long value = MIN(sizes[i], limits[i].most);
+        if (sizes[i] > value) {
+            DIFFERS(config, directive, "%s allows %lld bytes, but limits.%s can be at most %lld",
+                    WORD(directive, 0), sizes[i], limits[i].field, value);
+        }
+        if (value > limits[i].usual) {
+            import_need_setting(config->import, TEXT(config, "limits.%s", limits[i].field), value);
+            fields = TEXT(config, "%s%s%s: %lld", fields, *fields != '\0' ? ", " : "",
+                          limits[i].field, value);
+        }
+    }
+    if (*fields != '\0') {
+        NOTE(config, directive,
+             "%s needs larger limits: skeinctl patch settings default -p '{spec: {limits: {%s}}}'",
+             WORD(directive, 0), fields);
+    } else if (directive->words.count == 3) {
+        NOTE(config, directive, "%s is left out; the limits of Settings apply", WORD(directive, 0));
+    }
+}
+
 bool ngx_check_directive(struct config *config, struct scope *scope,
                          const struct nginx_directive *directive)
 {
@@ -198,6 +234,9 @@ bool ngx_check_directive(struct config *config, struct scope *scope,
         }
         if (row->kind == NOTED && !same(WORD(directive, 1), "off")) {
             NOTE(config, directive, "%s is left out", name);
+        }
+        if (among(name, "large_client_header_buffers client_header_buffer_size")) {
+            need_header_limits(config, directive);
         }
         if (same(name, "proxy_cache_purge") && !same(WORD(directive, 1), "off")) {
             LOST(config, directive,

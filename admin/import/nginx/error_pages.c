@@ -38,6 +38,31 @@ static const struct nginx_directive *only_return(const struct scope *location)
                : NULL;
 }
 
+/* Returns the status that the client gets in place of `status`, or -1 if an endpoint decides. */
+static long page_status(struct walk *walk, const struct nginx_directive *page, long status)
+{
+    const char *change = status_change(page);
+    if (is_url(page)) {
+        return change != NULL && among(change, "301 302 303 307 308") ? draft_number(change) : 302;
+    }
+    const struct nginx_directive *answer = only_return(ngx_locate(walk, LAST_WORD(page)));
+    long returned = draft_number(WORD(answer, 1));
+    if (answer != NULL && (returned < 0 || returned / 100 == 3)) {
+        return returned < 0 ? 302 : returned;
+    }
+    if (change == NULL) {
+        return status;
+    }
+    return *change != '\0' ? draft_number(change) : returned;
+}
+
+static void check_status(struct walk *walk, const struct nginx_directive *page, long status)
+{
+    if (page_status(walk, page, status) != status) {
+        DIFFERS(walk->config, page, "error_page cannot change the status %ld here", status);
+    }
+}
+
 static void note_body(struct walk *walk, const struct nginx_directive *page)
 {
     NOTE(walk->config, page, "clients get Skein's own page; errorPages of a Route replaces it");
@@ -58,8 +83,7 @@ bool ngx_follow_error_page(struct walk *walk, long status)
     const char *change = status_change(page);
     walk->had_error = !ngx_is_on(walk->scope, "recursive_error_pages", false);
     if (is_url(page)) {
-        bool is_redirect = change != NULL && among(change, "301 302 303 307 308");
-        ngx_redirect(walk, page, is_redirect ? draft_number(change) : 302,
+        ngx_redirect(walk, page, page_status(walk, page, status),
                      ngx_expand(walk, page, LAST_WORD(page)), false);
         return true;
     }
@@ -73,6 +97,7 @@ bool ngx_follow_error_page(struct walk *walk, long status)
     }
     if (change == NULL || (status == 403 && draft_number(change) >= 400)) {
         note_body(walk, page);
+        check_status(walk, page, status);
     } else if (status != 403) {
         walk->needs_nginx = page;
         PUSH(walk->config, &walk->detours, target);
@@ -88,19 +113,14 @@ static void check_refusal(struct walk *walk, long status, const char *cause)
     if (page == NULL || walk->had_error) {
         return;
     }
-    const char *change = status_change(page);
     const struct scope *target = is_url(page) ? NULL : ngx_locate(walk, LAST_WORD(page));
-    const struct nginx_directive *answer = target != NULL ? only_return(target) : NULL;
-    long returned = draft_number(WORD(answer, 1));
-    bool redirects = target == NULL || (answer != NULL && (returned < 0 || returned / 100 == 3));
-    bool stays_error = change == NULL    ? true
-                       : *change != '\0' ? draft_number(change) >= 400
-                                         : returned >= 400;
-    if (redirects || !stays_error ||
-        (answer == NULL && ngx_find_pass(target) != NULL && *LAST_WORD(page) == '@')) {
+    if (page_status(walk, page, status) < 400 ||
+        (*LAST_WORD(page) == '@' && only_return(target) == NULL && ngx_find_pass(target) != NULL)) {
         LOST(walk->config, page,
              "error_page cannot redirect the requests that %s refuses; they get %ld", cause,
              status);
+    } else {
+        check_status(walk, page, status);
     }
 }
 
@@ -118,54 +138,166 @@ void ngx_check_refusals(struct walk *walk)
     }
 }
 
-/* Skein appends the parameter with the requested URL itself, and has no values for other ones. */
-static const char *without_variable_parameters(struct walk *walk,
-                                               const struct nginx_directive *page, const char *url,
-                                               json_t *forward)
+static bool is_literal(struct list value, const char *starts)
 {
-    char *rest = TEXT(walk->config, "%s", url);
-    const char *kept = strsep(&rest, "?");
-    while (rest != NULL && walk->config->draft.budget > 0) {
-        const char *parameter = strsep(&rest, "&");
-        size_t len = strcspn(parameter, "=");
-        if (strchr(parameter, '$') == NULL) {
-            kept = TEXT(walk->config, "%s%c%s", kept, strchr(kept, '?') != NULL ? '&' : '?',
-                        parameter);
-        } else if (strstr(parameter + len, "uri") != NULL ||
-                   strstr(parameter + len, "url") != NULL) {
-            put(forward, "signInParameter", json_stringn(parameter, len));
-        } else {
-            NOTE(walk->config, page, "the redirect lacks the parameter %.*s", (int)len, parameter);
-        }
-    }
-    return kept;
+    const struct part *first = value.count > 0 ? value.items[0] : NULL;
+    return first != NULL && first->kind == LITERAL && strchr(starts, *first->text) != NULL;
 }
 
-void ngx_put_sign_in(struct walk *walk, json_t *forward)
+/* Runs the location of an error_page for 401. The status is 0 if that location does not return. */
+static struct sign_in follow_sign_in(struct walk *walk, const struct nginx_directive *page,
+                                     struct list url, struct scope **ret_target)
 {
-    const struct nginx_directive *page = find_page(walk->scope, 401);
-    if (page == NULL) {
+    struct sign_in result = {0};
+    struct list query = {0};
+    (void)ngx_split(walk, &url, "?", &query);
+    const char *path = ngx_render(walk, page, url, AS_CONSTANT);
+    const struct walk outer = *walk;
+    *ret_target = walk->scope = ngx_locate(walk, path);
+    if (*path != '@') {
+        walk->uri = (struct uri){path, true, 1, .query = query, .query_dropped = true};
+    }
+    walk->sign_in = &result;
+    ngx_set_problem(walk, page, ngx_is_closed(walk->scope) ? "" : NULL);
+    if (walk->scope != walk->server) {
+        ngx_run_script(walk, walk->scope);
+    }
+    if (walk->needs_nginx != outer.needs_nginx) {
+        PROBLEM(walk, page, "the location of a sign-in redirect cannot test a file");
+    }
+    walk->sign_in = NULL;
+    walk->uri = *path != '@' ? outer.uri : walk->uri;
+    walk->scope = outer.scope;
+    walk->variables = outer.variables;
+    walk->deferred = outer.deferred;
+    walk->needs_nginx = outer.needs_nginx;
+    walk->changed = outer.changed;
+    walk->left_prefix = outer.left_prefix;
+    memcpy((void *)walk->groups, (const void *)outer.groups, sizeof(walk->groups));
+    return result;
+}
+
+/*
+ * Removes the parameter with the requested URL, which Skein escapes and appends itself.
+ * Returns whether nginx puts the scheme and host into it.
+ */
+static bool take_parameter(struct walk *walk, const struct nginx_directive *page, struct list *url,
+                           json_t *forward)
+{
+    struct list query = {0};
+    const char *separator = "?";
+    bool has_host = false;
+    for (bool more = ngx_split(walk, url, "?", &query) != '\0'; more;) {
+        struct list parameter = query;
+        more = ngx_split(walk, &parameter, "&", &query) != '\0';
+        struct list name = parameter;
+        struct list value = {0};
+        (void)ngx_split(walk, &name, "=", &value);
+        const struct part *first = value.count == 1 ? value.items[0] : NULL;
+        value = first != NULL && first->escaped.count > 0 ? first->escaped : value;
+        bool has_variable = false;
+        bool has_url = false;
+        for (size_t i = 0; i < value.count; i++) {
+            const struct part *part = value.items[i];
+            bool is_url =
+                part->kind != LITERAL && draft_is_listed(part->text, "*ur[il]* *request.target*");
+            has_variable |= part->kind != LITERAL;
+            has_host |= is_url && !has_url && i > 0;
+            has_url |= is_url;
+        }
+        const char *text = ngx_render(walk, page, name, AS_CONSTANT);
+        if (has_url) {
+            put(forward, "signInParameter", json_string(text));
+        } else if (has_variable) {
+            NOTE(walk->config, page, "the redirect lacks the parameter %s", text);
+        } else {
+            void *part = unconst(ngx_part(walk, LITERAL, separator));
+            ngx_append(walk, url, (struct list){&part, 1});
+            ngx_append(walk, url, parameter);
+            separator = "&";
+        }
+    }
+    return has_host;
+}
+
+static void put_redirect(struct walk *walk, const struct nginx_directive *page, struct list url,
+                         json_t *forward)
+{
+    const struct part *first = url.items[0];
+    bool is_whole = IS_NAMED(walk->config) || after(first->text, "%{auth.header.") != NULL;
+    for (size_t i = 0; i < url.count; i++) {
+        is_whole &= ((const struct part *)url.items[i])->escaped.count == 0;
+    }
+    const char *origin = is_literal(url, "/") ? ngx_origin(walk) : "";
+    if (is_whole) {
+        put(forward, "signInParameter", json_string(""));
+    } else if (!take_parameter(walk, page, &url, forward)) {
+        origin = "";
+    } else if (is_literal(url, "/") && *origin == '\0') { /* a path would get only the target */
+        origin = "%{scheme}://%{request.header.host}";
+    }
+    enum form form = *origin == '\0' && ngx_is_constant(url) ? AS_CONSTANT : AS_HEADER;
+    const char *text = TEXT(walk->config, "%s%s", origin, ngx_render(walk, page, url, form));
+    if (walk->problem != NULL) {
+        (void)json_object_del(forward, "signInParameter");
         return;
     }
-    const struct scope *target = is_url(page) ? NULL : ngx_locate(walk, LAST_WORD(page));
-    const struct nginx_directive *answer = target != NULL ? only_return(target) : NULL;
-    const char *url = LAST_WORD(page);
-    if (among(WORD(answer, 1), "301 302 303 307 308")) {
-        url = WORD(answer, 2);
-    } else if (target != NULL && (*url == '@' || ngx_setting(target, "internal") != NULL ||
-                                  answer != NULL || ngx_find_pass(target) == NULL)) {
-        NOTE(walk->config, page, "clients that are not signed in get the service's 401 response");
-        return;
-    } else if (target != NULL) {
-        NOTE(walk->config, page, "clients that are not signed in are redirected to this path");
+    if (!is_whole) {
+        NOTE(walk->config, page, "the redirect has an escaped parameter with the URL");
     }
-    url = without_variable_parameters(walk, page, url, forward);
-    NOTE(walk->config, page, "the redirect has status 302 and an escaped parameter with the URL");
-    struct list value = ngx_expand(walk, page, url);
-    put(forward, "signIn",
-        json_string(
-            ngx_render(walk, page, value, ngx_is_constant(value) ? AS_CONSTANT : AS_HEADER)));
+    put(forward, "signIn", json_string(text));
     put(forward, "signInFor", json_string("All"));
+}
+
+bool ngx_put_sign_in(struct walk *walk, json_t *forward)
+{
+    struct config *config = walk->config;
+    const struct nginx_directive *page = find_page(walk->scope, 401);
+    if (page == NULL || walk->problem != NULL) {
+        return true;
+    }
+    struct list url = ngx_expand(walk, page, LAST_WORD(page));
+    struct scope *target = NULL;
+    struct sign_in result = is_literal(url, "/@")
+                                ? follow_sign_in(walk, page, url, &target)
+                                : (struct sign_in){page_status(walk, page, 401), url};
+    bool is_proxied = result.status == 0 && target != NULL && ngx_find_pass(target) != NULL;
+    bool redirects = result.url.count > 0 && walk->problem == NULL;
+    if (!IS_NAMED(config) && is_proxied && is_literal(url, "/") &&
+        ngx_setting(target, "internal") == NULL) {
+        NOTE(config, page, "clients that are not signed in are redirected to this path");
+        walk->problem = NULL;
+        put_redirect(walk, page, url, forward);
+    } else if (redirects) {
+        put_redirect(walk, page, result.url, forward);
+    }
+    const char *change = status_change(page);
+    bool keeps_status = change == NULL || same(change, "401") ||
+                        (*change == '\0' && result.status == 401);
+    const char *cause = walk->problem;
+    if (cause == NULL && redirects && result.status != 302) {
+        cause = "Skein redirects to the sign-in with the status 302";
+    } else if (cause == NULL && json_object_get(forward, "signIn") == NULL) {
+        NOTE(config, page, "clients that are not signed in get the service's 401 response");
+        cause = is_proxied || !keeps_status
+                    ? "Skein cannot serve another location to clients that are not signed in; "
+                      "return 302 in a named location"
+                    : NULL;
+    }
+    bool is_lost = redirects && walk->problem != NULL;
+    walk->problem = NULL;
+    if ((IS_NAMED(config) || is_lost) && ngx_can_delegate(walk, cause)) {
+        NOTE(config, page, "%s. The remaining nginx serves these requests, and must keep auth_request",
+             cause);
+        walk->needs_nginx = page;
+        PUSH(config, &walk->detours, target != NULL ? target : walk->scope);
+        return false;
+    }
+    if (cause != NULL && *cause != '\0') {
+        import_note(config->import, IS_NAMED(config) || is_lost ? IMPORT_ERROR : IMPORT_NOTE,
+                    page->place, "%s", cause);
+    }
+    return true;
 }
 
 /* Sends the requests that reach no endpoint to a named location, if it forwards them alike. */
@@ -211,7 +343,7 @@ static void put_page(struct walk *walk, const struct nginx_directive *pass,
              "a request falls back if it reaches no endpoint, whether that gives 502 or 504");
         return;
     }
-    bool same_class = result / 100 == status / 100 && (result == status || status >= 500);
+    bool same_class = result / 100 == status / 100 && (result == status || (status >= 500 && !IS_NAMED(walk->config)));
     if (target == NULL || !same_class || draft_number(WORD(answer, 1)) / 100 == 3 ||
         (answer == NULL && ngx_find_pass(target) != NULL && *LAST_WORD(page) == '@')) {
         walk->needs_nginx = page;
@@ -262,6 +394,9 @@ void ngx_put_error_pages(struct walk *walk, const struct nginx_directive *pass)
                      "error_page cannot redirect the clients that deny refuses; they get 403");
             } else if (among(WORD(page, j), "400 401 403 413 429 494 495 496 497 503")) {
                 NOTE(walk->config, page, "a request that Skein refuses gets Skein's own response");
+                if (!among(WORD(page, j), "401 403 429 503")) { /* see ngx_check_refusals */
+                    check_status(walk, page, status);
+                }
             }
         }
     }

@@ -104,19 +104,33 @@ static const char *emit_backend(struct walk *walk, const struct nginx_directive 
     return backend;
 }
 
-static void add_edit(json_t *edits, const char *name, const char *value)
+static bool has_edit(const json_t *edits, const char *name)
 {
-    bool is_repeated = false;
+    bool found = false;
     for (size_t i = 0; i < json_array_size(edits); i++) {
-        is_repeated |= strcasecmp(text_at(json_array_get(edits, i), "name"), name) == 0;
+        found |= strcasecmp(text_at(json_array_get(edits, i), "name"), name) == 0;
     }
-    if (*value == '\0' && !is_repeated) {
-        (void)json_array_append_new(edits, json_pack("{ss ss}", "action", "Delete", "name", name));
+    return found;
+}
+
+/* An edit with a condition overrides the earlier ones of its name. */
+static void add_edit(json_t *edits, const char *name, const char *value, json_t *when)
+{
+    bool adds = when == NULL && has_edit(edits, name);
+    if (*value == '\0' && !adds) {
+        (void)json_array_append_new(
+            edits, json_pack("{ss ss sO*}", "action", "Delete", "name", name, "when", when));
     } else if (*value != '\0') {
         (void)json_array_append_new(edits,
-                                    json_pack("{ss* ss ss}", "action", is_repeated ? "Add" : NULL,
-                                              "name", name, "value", value));
+                                    json_pack("{ss* ss ss sO*}", "action", adds ? "Add" : NULL,
+                                              "name", name, "value", value, "when", when));
     }
+}
+
+/* The `ctx` is a proxy_set_header directive. */
+static const char *evaluate_header(struct walk *walk, const void *ctx)
+{
+    return ngx_text(walk, ctx, WORD(ctx, 2), AS_HEADER);
 }
 
 /* Whether a value has a protocol, or "upgrade", for every client that asks for an upgrade. */
@@ -173,15 +187,22 @@ static const char *read_headers(struct walk *walk, struct destination to, json_t
         if (same(name, "range") && same(WORD(at, 2), "$slice_range")) {
             continue; /* without slices, the endpoint needs the client's own Range */
         }
-        const char *value = ngx_text(walk, at, WORD(at, 2), AS_HEADER);
+        size_t needed = json_array_size(edits) + headers.count - i - 1;
+        bool is_plain = same(name, "host") || has_edit(edits, name) || needed >= EDITS_MAX;
+        struct list values =
+            ngx_header_values(walk, evaluate_header, at, false, is_plain ? 0 : EDITS_MAX - needed);
+        const char *value = ((const struct header_value *)values.items[0])->text;
         bool is_unchanged = strcasecmp(value, TEXT(config, "%%{request.header.%s%s}", name,
                                                    same(name, "host") ? "" : ":nginx")) == 0;
         if (same(name, "host") && *value == '\0') {
             PROBLEM(walk, at, "%s cannot remove Host, because Skein sends HTTP/1.1", WORD(at, 0));
         } else if (same(name, "host")) {
             host = is_unchanged ? NULL : value;
-        } else if (!is_unchanged || !among(name, "cookie authorization")) {
-            add_edit(edits, WORD(at, 1), value);
+        } else if (!is_unchanged || values.count > 1 || !among(name, "cookie authorization")) {
+            for (size_t j = 0; j < values.count; j++) {
+                const struct header_value *each = values.items[j];
+                add_edit(edits, WORD(at, 1), each->text, each->when);
+            }
         }
     }
     *ret_upgrades = upgrade != NULL && strstr(connection, "upgrade") != NULL;
@@ -291,7 +312,7 @@ static struct list read_whole_target(struct walk *walk, const struct nginx_direc
         }
         path = ngx_path_after(walk, "");
     }
-    put_query(walk, pass, rewrite, query, !keeps_query);
+    put_query(walk, pass, rewrite, query, !keeps_query && !walk->is_raw);
     return path;
 }
 
@@ -436,6 +457,33 @@ static void check_request(struct walk *walk, const char *names)
     }
 }
 
+static void put_request_body(struct walk *walk, json_t *spec)
+{
+    struct config *config = walk->config;
+    const struct scope *scope = walk->scope;
+    /* HTTP/1.0 has no chunks, so nginx buffers such a body whatever the directive says. */
+    bool needs_length = same(ngx_value(scope, "proxy_http_version", "1.0"), "1.0");
+    if (ngx_is_on(scope, "proxy_request_buffering", IS_NAMED(config)) ||
+        (IS_NAMED(config) && needs_length)) {
+        put(spec, "bufferChunkedRequests", json_true());
+    }
+    const struct nginx_directive *at = ngx_setting(scope, "proxy_pass_request_body");
+    if (ngx_is_on(scope, "proxy_pass_request_body", true)) {
+        return;
+    }
+    /* A location that exists for auth_request has no clients with a body. */
+    bool is_for_subrequests = !IS_NAMED(config);
+    for (size_t i = 0; i < config->targets.count && draft_spend(&config->draft, 4); i++) {
+        is_for_subrequests |= same(config->targets.items[i], location_of(scope)->name);
+    }
+    if (is_for_subrequests) {
+        NOTE(config, at, "a client's request with more than one byte of body gets 413");
+        walk->body_limit = 1;
+    } else {
+        PROBLEM(walk, at, "Skein cannot forward a request without its body");
+    }
+}
+
 void ngx_put_proxy(struct walk *walk, const struct nginx_directive *pass, json_t *spec)
 {
     struct config *config = walk->config;
@@ -465,17 +513,12 @@ void ngx_put_proxy(struct walk *walk, const struct nginx_directive *pass, json_t
                   "tunnel", upgrades ? server : NULL));
     struct list hidden = ngx_settings(scope, setting_name(walk, to, "hide_header"));
     for (size_t i = 0; i < hidden.count; i++) {
-        add_edit(draft_array(draft_object(spec, "headers"), "response"), WORD(hidden.items[i], 1),
-                 "");
+        add_edit(draft_array(draft_object(spec, "headers"), "response"), WORD(hidden.items[i], 1), "", NULL);
     }
     ngx_put_response_edits(walk, spec, false);
     if (same(to.module, "proxy")) {
         check_request(walk, "proxy_method proxy_pass_request_headers proxy_set_body");
-        if (!ngx_is_on(scope, "proxy_pass_request_body", true)) {
-            NOTE(config, ngx_setting(scope, "proxy_pass_request_body"),
-                 "a client's request with more than one byte of body gets 413");
-            walk->body_limit = 1;
-        }
+        put_request_body(walk, spec);
         put_replacements(walk, rewrite);
         if (spec == walk->spec) { /* not for the comparison with a fallback */
             ngx_put_cache(walk);

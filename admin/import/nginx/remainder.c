@@ -25,6 +25,26 @@ const struct nginx_directive *ngx_find_files(const struct scope *scope)
     return is_proxied ? NULL : root != NULL ? root : ngx_setting(scope, "index");
 }
 
+struct scope *ngx_skip_try_files(struct walk *walk)
+{
+    struct list tries = ngx_own(walk->scope, "try_files");
+    const struct nginx_directive *at = tries.count == 1 ? tries.items[0] : NULL;
+    if (at == NULL || at->words.count != 3 || *WORD(at, 2) != '@' ||
+        !draft_is_listed(WORD(at, 1), "/dev/null /nonexistent /.nonexistent")) {
+        return walk->scope;
+    }
+    struct scope *target = ngx_locate(walk, WORD(at, 2));
+    /* nginx runs its access phase again there. */
+    bool only_forwards = ngx_find_pass(target) != NULL && target->script.count == 0 &&
+                         !ngx_is_closed(target) && !ngx_guards_differ(target, walk->scope);
+    static const char *const shared[] = {"limit_req", "limit_conn", "set_real_ip_from"};
+    for (size_t i = 0; i < ARRAY_LEN(shared); i++) {
+        only_forwards &= ngx_setting(target, shared[i]) == NULL ||
+                         ngx_setting(target, shared[i]) == ngx_setting(walk->scope, shared[i]);
+    }
+    return only_forwards ? target : walk->scope;
+}
+
 /* Finds an internal location that only an X-Accel-Redirect of an endpoint can reach. */
 static const struct nginx_directive *find_accelerated(struct config *config,
                                                       const struct scope *parent)
@@ -219,6 +239,33 @@ bool ngx_can_delegate(const struct walk *walk, const char *problem)
         can = strstr(problem, lost[i]) == NULL;
     }
     return can;
+}
+
+/* Whether every location that a rewrite could lead to has the access rules of `source`. */
+static bool has_same_guards(struct config *config, const struct scope *scope,
+                            const struct scope *source)
+{
+    bool same_guards = draft_spend(&config->draft, 64) && !scope->closed &&
+                       !ngx_guards_differ(scope, source) && !ngx_guards_differ(source, scope);
+    for (size_t i = 0; same_guards && i < scope->literals.count; i++) {
+        same_guards = has_same_guards(config, scope->literals.items[i], source);
+    }
+    for (size_t i = 0; same_guards && i < scope->locations.count; i++) {
+        same_guards = has_same_guards(config, scope->locations.items[i], source);
+    }
+    return same_guards;
+}
+
+void ngx_delegate_rewrite(struct walk *walk, const struct nginx_directive *at)
+{
+    if (!walk->had_error && ngx_can_delegate(walk, walk->problem) &&
+        strcasestr(WORD(at, 2), "ssl_") == NULL &&
+        has_same_guards(walk->config, walk->server, walk->scope)) {
+        NOTE(walk->config, at, "%s, so the remaining nginx serves these requests", walk->problem);
+        walk->problem = NULL;
+        walk->needs_nginx = at;
+        ngx_respond(walk, at, 500, NULL); /* with needs_nginx, this forwards the request */
+    }
 }
 
 void ngx_delegate(struct walk *walk)

@@ -5,6 +5,7 @@
 #include "admin/import/nginx/walk.h"
 
 #include <stdlib.h>
+#include <strings.h>
 
 enum { CLOSE_STATUS = 444 };
 
@@ -21,15 +22,15 @@ static bool is_usual_status(json_int_t status)
 }
 
 /* `status` is that of a local response, or 0. */
-static void add_header(json_t *spec, const char *action, const char *name, const char *value,
-                       bool always, json_int_t status)
+static void add_header(json_t *spec, const char *action, const char *name,
+                       struct header_value value, bool always, json_int_t status)
 {
     if (status == 0 || always || is_usual_status(status)) {
         (void)json_array_append_new(
             draft_array(draft_object(spec, "headers"), "response"),
-            json_pack("{ss ss ss* so* so*}", "action", action, "name", name, "value", value,
-                      "always", always || status != 0 ? json_true() : NULL, "statuses",
-                      !always && status == 0 ? usual_statuses() : NULL));
+            json_pack("{ss ss ss* so* so* sO*}", "action", action, "name", name, "value",
+                      value.text, "always", always || status != 0 ? json_true() : NULL, "statuses",
+                      !always && status == 0 ? usual_statuses() : NULL, "when", value.when));
     }
 }
 
@@ -69,7 +70,7 @@ static const char *render_leniently(struct walk *walk, const struct nginx_direct
     /* The remaining nginx can add it to a proxied response. */
     bool is_delegated =
         !walk->finished && form == AS_HEADER && ngx_can_delegate(walk, walk->problem);
-    if (walk->problem != NULL && !is_delegated) {
+    if (walk->problem != NULL && !is_delegated && !walk->is_trial) {
         import_note(walk->config->import, same(WORD(at, 0), "expires") ? IMPORT_NOTE : IMPORT_ERROR,
                     at->place, "%s; the response goes without it", walk->problem);
         walk->problem = NULL;
@@ -92,9 +93,9 @@ static void put_expires(struct walk *walk, json_t *spec, json_int_t status)
         return;
     }
     NOTE(walk->config, at, "expires sets Cache-Control, and removes the Expires header");
-    add_header(spec, "Set", "Cache-Control",
-               is_past ? "no-cache" : TEXT(walk->config, "max-age=%lld", ms / 1000), false, status);
-    add_header(spec, "Delete", "Expires", NULL, false, status);
+    text = is_past ? "no-cache" : TEXT(walk->config, "max-age=%lld", ms / 1000);
+    add_header(spec, "Set", "Cache-Control", (struct header_value){text, NULL}, false, status);
+    add_header(spec, "Delete", "Expires", (struct header_value){0}, false, status);
 }
 
 static void put_compression(struct walk *walk, json_t *spec)
@@ -154,29 +155,96 @@ static void report_filters(struct walk *walk)
     }
 }
 
+/* Returns the value of a map that supplies this header only if the endpoint sent none, or NULL. */
+static const char *value_if_absent(struct walk *walk, const struct nginx_directive *at)
+{
+    struct config *config = walk->config;
+    const struct nginx_directive *map =
+        draft_find(walk->scope->definitions, ngx_lower(config, WORD(at, 2)));
+    char *subject = ngx_lower(config, TEXT(config, "$upstream_http_%s", WORD(at, 1)));
+    for (char *dash = subject; (dash = strchr(dash, '-')) != NULL;) {
+        *dash = '_';
+    }
+    const char *value = NULL;
+    bool fits = same(WORD(map, 0), "map") && same(ngx_lower(config, WORD(map, 1)), subject);
+    for (size_t i = 0; fits && i < map->children.count; i++) {
+        const struct nginx_directive *entry = map->children.items[i];
+        bool is_empty = *WORD(entry, 0) == '\0';
+        value = is_empty ? WORD(entry, 1) : value;
+        fits = is_empty || (same(WORD(entry, 0), "default") && *WORD(entry, 1) == '\0');
+    }
+    /* With proxy_hide_header, the map still sees the endpoint's header. */
+    struct list hidden = ngx_settings(walk->scope, "proxy_hide_header");
+    for (size_t i = 0; fits && i < hidden.count; i++) {
+        fits = strcasecmp(WORD(hidden.items[i], 1), WORD(at, 1)) != 0;
+    }
+    return fits ? value : NULL;
+}
+
+struct added_header {
+    const struct scope *block;
+    const struct nginx_directive *at;
+    const char *value;
+};
+
+static const char *evaluate_header(struct walk *walk, const void *ctx)
+{
+    const struct added_header *header = ctx;
+    return ngx_uses_headers_of(walk, header->block)
+               ? render_leniently(walk, header->at, header->value, AS_HEADER)
+               : "";
+}
+
+/* `later` is the number of add_header directives that follow. */
+static void put_header(struct walk *walk, json_t *spec, struct added_header header, size_t later)
+{
+    const struct nginx_directive *at = header.at;
+    json_int_t status = integer_at(spec, "respond.status") + integer_at(spec, "redirect.status");
+    const char *name = ngx_lower(walk->config, WORD(at, 1));
+    if (among(name, "content-length connection keep-alive transfer-encoding upgrade alt-svc")) {
+        return;
+    }
+    const char *if_absent = value_if_absent(walk, at);
+    header.value = if_absent != NULL ? if_absent : WORD(at, 2);
+    bool is_type = status != 0 && same(name, "content-type");
+    bool is_hsts = same(name, "strict-transport-security");
+    size_t needed = json_array_size(value_at(spec, "headers.response")) + later;
+    size_t room = is_type || is_hsts || needed >= EDITS_MAX ? 0 : EDITS_MAX - needed;
+    struct list values = ngx_header_values(walk, evaluate_header, &header, true, room);
+    for (size_t i = 0; i < values.count; i++) {
+        const struct header_value *value = values.items[i];
+        if (*value->text == '\0' || same(value->text, "%{auth.header.set-cookie}")) {
+            continue;
+        }
+        if (is_type) {
+            put(json_object_get(spec, "respond"), "contentType",
+                value_at(spec, "respond.body") != NULL ? json_string(value->text) : NULL);
+        } else if (is_hsts) {
+            put_hsts(walk, spec, at, value->text);
+        } else {
+            add_header(spec, if_absent != NULL ? "SetIfAbsent" : "Add", WORD(at, 1), *value,
+                       at->words.count == 4, status);
+        }
+    }
+}
+
 void ngx_put_response_edits(struct walk *walk, json_t *spec, bool is_local)
 {
-    json_int_t status = integer_at(spec, "respond.status") + integer_at(spec, "redirect.status");
-    struct list headers = ngx_settings(walk->scope, "add_header");
     if (!is_local) {
         report_filters(walk);
     }
-    put_expires(walk, spec, status);
-    for (size_t i = 0; i < headers.count && walk->config->draft.budget > 0; i++) {
-        const struct nginx_directive *at = headers.items[i];
-        const char *name = ngx_lower(walk->config, WORD(at, 1));
-        if (among(name, "content-length connection keep-alive transfer-encoding upgrade alt-svc")) {
-            continue;
-        }
-        const char *value = render_leniently(walk, at, WORD(at, 2), AS_HEADER);
-        if (is_local && same(name, "content-type")) {
-            put(json_object_get(spec, "respond"), "contentType",
-                *value != '\0' && value_at(spec, "respond.body") != NULL ? json_string(value)
-                                                                         : NULL);
-        } else if (*value != '\0' && same(name, "strict-transport-security")) {
-            put_hsts(walk, spec, at, value);
-        } else if (*value != '\0' && !same(value, "%{auth.header.set-cookie}")) {
-            add_header(spec, "Add", WORD(at, 1), value, at->words.count == 4, status);
+    put_expires(walk, spec,
+                integer_at(spec, "respond.status") + integer_at(spec, "redirect.status"));
+    struct list blocks = ngx_header_blocks(walk);
+    size_t later = 0;
+    for (size_t i = 0; i < blocks.count; i++) {
+        later += ngx_settings(blocks.items[i], "add_header").count;
+    }
+    for (size_t i = blocks.count; i > 0; i--) {
+        struct list headers = ngx_settings(blocks.items[i - 1], "add_header");
+        for (size_t j = 0; j < headers.count && walk->config->draft.budget > 0; j++) {
+            struct added_header header = {.block = blocks.items[i - 1], .at = headers.items[j]};
+            put_header(walk, spec, header, --later);
         }
     }
     if (!is_local && ngx_is_on(walk->scope, "gzip", false)) {
@@ -214,6 +282,10 @@ static const char *content_type(const struct walk *walk)
 
 void ngx_respond(struct walk *walk, const struct nginx_directive *at, long status, const char *text)
 {
+    if (walk->sign_in != NULL) {
+        walk->sign_in->status = status;
+        return;
+    }
     if (status == CLOSE_STATUS && text == NULL && walk->needs_nginx == NULL) {
         (void)begin_response(walk, at);
         put(walk->spec, "respond", json_pack("{sb}", "close", true));
@@ -276,6 +348,10 @@ static bool begins_with_slash(struct walk *walk, const struct nginx_directive *a
 void ngx_redirect(struct walk *walk, const struct nginx_directive *at, long status, struct list url,
                   bool with_query)
 {
+    if (walk->sign_in != NULL) {
+        *walk->sign_in = (struct sign_in){status, url};
+        return;
+    }
     if (!begin_response(walk, at)) {
         return;
     }

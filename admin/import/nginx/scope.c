@@ -95,7 +95,7 @@ static void read_location(struct config *config, struct scope *parent,
 static void define(struct config *config, struct scope *scope,
                    const struct nginx_directive *directive, const char *key)
 {
-    if (!same(WORD(directive, 0), "set") || draft_find(scope->definitions, key) == NULL) {
+    if (after(WORD(directive, 0), "set") == NULL || draft_find(scope->definitions, key) == NULL) {
         draft_map_set(scope->definitions, ngx_lower(config, key), directive);
     }
 }
@@ -112,7 +112,7 @@ static void read_directive(struct config *config, struct scope *scope,
         read_location(config, scope, directive);
     } else if (same(name, "limit_except")) {
         scope->limit_except = read_block(config, directive, scope, IN_LIMIT_EXCEPT);
-    } else if (among(name, "if set rewrite return break")) {
+    } else if (among(name, "if set set_escape_uri rewrite return break")) {
         struct statement *statement = NEW(config, struct statement);
         statement->directive = directive;
         if (directive->has_block) {
@@ -126,7 +126,7 @@ static void read_directive(struct config *config, struct scope *scope,
     }
     if (same(name, "upstream")) {
         define(config, scope, directive, TEXT(config, "upstream %s", WORD(directive, 1)));
-    } else if (among(name, "map geo set auth_request_set")) {
+    } else if (among(name, "map geo set set_escape_uri auth_request_set")) {
         define(config, scope, directive,
                directive->has_block ? LAST_WORD(directive) : WORD(directive, 1));
     } else if (among(name, "limit_req_zone limit_conn_zone")) {

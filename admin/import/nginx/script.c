@@ -50,6 +50,12 @@ static bool compare(struct walk *walk, const struct nginx_directive *at, struct 
     return holds != test.negated;
 }
 
+/* The `ctx` is an if directive with a valid condition. */
+static const char *evaluate_condition(struct walk *walk, const void *ctx)
+{
+    return compare(walk, ctx, read_condition(walk, ctx)) ? "1" : "";
+}
+
 static bool condition_holds(struct walk *walk, const struct statement *statement)
 {
     const struct nginx_directive *at = statement->directive;
@@ -72,6 +78,11 @@ static bool condition_holds(struct walk *walk, const struct statement *statement
         (words.count != 1 && (words.count != 3 || !among(words.items[1], "= != ~ ~* !~ !~*")))) {
         PROBLEM(walk, at, "the condition is invalid");
         return false;
+    }
+    bool is_literal =
+        words.count == 1 || (among(words.items[1], "= !=") && strchr(words.items[2], '$') == NULL);
+    if (is_literal && !walk->is_resolving && ngx_is_deferred(walk, first + 1)) {
+        return ngx_has_result(walk, evaluate_condition, at);
     }
     return compare(walk, at, words) && walk->problem == NULL;
 }
@@ -140,8 +151,13 @@ static bool rewrite(struct walk *walk, const struct nginx_directive *at)
         put(walk->spec, "flag", json_string(flag));
         return false;
     }
+    bool had_problem = walk->problem != NULL;
     set_query(walk, &value, drops);
     set_path(walk, at, value);
+    if (!had_problem && walk->problem != NULL) {
+        ngx_delegate_rewrite(walk, at);
+        return false;
+    }
     walk->changed = !same(flag, "break");
     walk->left_prefix |= same(flag, "break");
     struct test absolute = {at, ON_PATH, .comparison = BEGINS, .text = "/"};
@@ -149,6 +165,45 @@ static bool rewrite(struct walk *walk, const struct nginx_directive *at)
         ngx_respond(walk, at, 500, NULL);
     }
     return *flag == '\0';
+}
+
+/*
+ * Whether a location has the idiom that rewrites the path with its escapes: `rewrite ^
+ * $request_uri`, a rewrite with break whose last group takes the rest, and proxy_pass with $uri.
+ */
+static bool rewrites_raw_path(struct walk *walk, const struct scope *scope, size_t idx)
+{
+    if (scope != walk->scope || scope->context != IN_LOCATION || walk->uri.rewrites > 0 ||
+        idx + 1 == scope->script.count) {
+        return false;
+    }
+    const struct nginx_directive *at = ((struct statement *)scope->script.items[idx])->directive;
+    const struct nginx_directive *next =
+        ((struct statement *)scope->script.items[idx + 1])->directive;
+    if (at->words.count != 3 || !same(WORD(at, 1), "^") || !same(WORD(at, 2), "$request_uri") ||
+        !same(WORD(next, 3), "break") || !draft_is_listed(WORD(next, 1), "^*.[*+]) ^*.[*+])$") ||
+        !draft_is_listed(WORD(ngx_find_pass(scope), 1), "*$uri")) {
+        return false;
+    }
+    /* No expression of the route may match an escape but not the byte that it stands for. */
+    for (size_t i = 0; i < walk->steps.count; i++) {
+        if (draft_is_listed(((const struct step *)walk->steps.items[i])->match,
+                            "*[[%{!]* *\\\\[A-Yw]*")) {
+            return false;
+        }
+    }
+    const struct pattern *pattern = ngx_pattern(walk->config, WORD(next, 1), false, true);
+    return pattern != NULL && strchr(WORD(next, 2), '?') == NULL &&
+           draft_is_listed(WORD(next, 2), TEXT(walk->config, "*$%zu", pattern->groups));
+}
+
+/* A path that reaches the location only after decoding is ambiguous, and gets 400. */
+static void rewrite_raw_path(struct walk *walk, const struct nginx_directive *at)
+{
+    struct test test = {at, ON_RAW_PATH, .text = ""};
+    if (!ngx_holds(walk, &test) || rewrite(walk, at)) {
+        ngx_respond(walk, at, 400, NULL);
+    }
 }
 
 static void run_return(struct walk *walk, const struct nginx_directive *at)
@@ -171,14 +226,21 @@ static void run_return(struct walk *walk, const struct nginx_directive *at)
 static void run_set(struct walk *walk, const struct nginx_directive *at)
 {
     const char *name = WORD(at, 1);
-    struct list value = ngx_expand(walk, at, WORD(at, 2));
-    if (same(name, "$args")) {
+    struct list value = ngx_expand(walk, at, LAST_WORD(at));
+    if (same(WORD(at, 0), "set_escape_uri")) {
+        struct part *part = unconst(
+            ngx_part(walk, UNKNOWN, "the result of set_escape_uri, except for a sign-in redirect"));
+        part->escaped = value;
+        value = (struct list){0};
+        PUSH(walk->config, &value, part);
+    }
+    if (same(name, "$args") && walk->sign_in == NULL) {
         walk->uri.query = value;
         walk->uri.query_dropped = true;
         if (walk->uri.rewrites == 0) {
             set_path(walk, at, ngx_path_after(walk, ""));
         }
-    } else if (*name != '$' || after(name, "$arg_") != NULL) {
+    } else if (*name != '$' || after(name, "$arg_") != NULL || same(name, "$args")) {
         PROBLEM(walk, at, "set cannot change %s", name);
     } else {
         ngx_assign(walk, name + 1, value);
@@ -192,9 +254,16 @@ static bool run_statements(struct walk *walk, const struct scope *scope)
     for (size_t i = 0; i < scope->script.count && goes_on; i++) {
         const struct statement *statement = scope->script.items[i];
         const struct nginx_directive *at = statement->directive;
-        if (same(WORD(at, 0), "rewrite")) {
+        if (same(WORD(at, 0), "rewrite") && walk->sign_in != NULL) {
+            PROBLEM(walk, at, "the location of a sign-in redirect cannot rewrite");
+        } else if (same(WORD(at, 0), "rewrite") && rewrites_raw_path(walk, scope, i)) {
+            rewrite_raw_path(walk, ((struct statement *)scope->script.items[i + 1])->directive);
+            goes_on = false;
+        } else if (same(WORD(at, 0), "rewrite")) {
             goes_on = rewrite(walk, at);
-        } else if (same(WORD(at, 0), "set")) {
+        } else if (among(WORD(at, 0), "set if") && ngx_defer(walk, statement)) {
+            continue;
+        } else if (among(WORD(at, 0), "set set_escape_uri")) {
             run_set(walk, at);
         } else if (same(WORD(at, 0), "return")) {
             run_return(walk, at);
@@ -211,6 +280,15 @@ static bool run_statements(struct walk *walk, const struct scope *scope)
         goes_on &= walk->problem == NULL && walk->config->draft.budget > 0;
     }
     return goes_on;
+}
+
+bool ngx_run_statement(struct walk *walk, const struct statement *statement)
+{
+    if (statement->block == NULL) {
+        run_set(walk, statement->directive);
+        return true;
+    }
+    return condition_holds(walk, statement) && run_statements(walk, statement->block);
 }
 
 void ngx_run_script(struct walk *walk, const struct scope *scope)

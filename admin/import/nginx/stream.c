@@ -45,7 +45,7 @@ static json_t *read_common(struct walk *walk)
                    ngx_expand(walk, set, WORD(set, 2)));
     }
     if (allow != NULL && ngx_knows_client(walk, allow) &&
-        !ngx_put_address_rules(spec, ngx_address_rules(config, server))) {
+        !ngx_put_address_rules(config, spec, ngx_address_rules(config, server))) {
         NOTE(config, allow, "the server admits no client, so its port stays closed");
         return NULL;
     }

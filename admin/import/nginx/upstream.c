@@ -101,9 +101,16 @@ static bool read_server(struct config *config, json_t *spec, const struct nginx_
     return put_shared(config, spec, line);
 }
 
-static bool read_hash(struct config *config, json_t *spec, const struct nginx_directive *line)
+static bool read_hash(struct config *config, const struct scope *scope, json_t *spec, const struct nginx_directive *line)
 {
     const char *key = WORD(line, 1);
+    const struct nginx_directive *map = draft_find(scope->definitions, ngx_lower(config, key));
+    if (same(WORD(map, 0), "map")) {
+        key = WORD(map, 1);
+        NOTE(config, line,
+             "Skein hashes %s, so requests with the same %s can reach different servers", key,
+             WORD(line, 1));
+    }
     static const char *const named[][2] = {
         {"$http_", "Header"}, {"$cookie_", "Cookie"}, {"$arg_", "Query"}};
     json_t *hash = among(key, "$uri $request_uri")  ? json_pack("{ss}", "on", "Path")
@@ -130,7 +137,7 @@ static bool read_hash(struct config *config, json_t *spec, const struct nginx_di
     return true;
 }
 
-static bool read_upstream(struct config *config, json_t *spec,
+static bool read_upstream(struct config *config, const struct scope *scope, json_t *spec,
                           const struct nginx_directive *upstream)
 {
     bool valid = true;
@@ -141,7 +148,7 @@ static bool read_upstream(struct config *config, json_t *spec,
         if (same(name, "server")) {
             valid &= read_server(config, spec, line);
         } else if (same(name, "hash") && among(WORD(line, 2), " consistent")) {
-            valid &= read_hash(config, spec, line);
+            valid &= read_hash(config, scope, spec, line);
         } else if (method >= 0 && (line->words.count == 1 || same(WORD(line, 1), "two"))) {
             put(spec, "balance",
                 json_string((const char *[]){"LeastConn", "Source", "Random"}[method]));
@@ -219,7 +226,7 @@ const char *ngx_emit_backend(struct config *config, const struct scope *scope,
     if (upstream == NULL) {
         (void)add_endpoint(config, spec, at, target,
                            json_object_get(spec, "tls") != NULL ? "443" : "80");
-    } else if (!read_upstream(config, spec, upstream)) {
+    } else if (!read_upstream(config, scope, spec, upstream)) {
         return NULL;
     }
     if (!text_at_is(spec, "protocol", "Udp")) {

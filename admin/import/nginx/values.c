@@ -12,6 +12,7 @@ enum { PARTS_MAX = 256 };
 struct variable {
     const char *name;
     struct list value;
+    const struct variable *earlier;
 };
 
 const struct part *ngx_part(struct walk *walk, enum part_kind kind, const char *text)
@@ -44,20 +45,34 @@ static void append_part(struct walk *walk, struct list *value, const struct part
 void ngx_assign(struct walk *walk, const char *name, struct list value)
 {
     struct variable *variable = NEW(walk->config, struct variable);
-    *variable = (struct variable){name, value};
-    PUSH(walk->config, &walk->variables, variable);
+    *variable = (struct variable){name, value, walk->variables};
+    walk->variables = variable;
 }
 
-static struct list look_up(struct walk *walk, const struct nginx_directive *at, const char *name)
+static const struct variable *find_variable(struct walk *walk, const char *name)
 {
-    (void)draft_spend(&walk->config->draft, walk->variables.count);
-    for (size_t i = walk->variables.count; i > 0; i--) {
-        const struct variable *variable = walk->variables.items[i - 1];
-        if (strcasecmp(variable->name, name) == 0) {
-            return variable->value;
-        }
+    const struct variable *variable = walk->variables;
+    while (variable != NULL && strcasecmp(variable->name, name) != 0) {
+        (void)draft_spend(&walk->config->draft, 1);
+        variable = variable->earlier;
     }
-    return ngx_variable(walk, at, name);
+    return variable;
+}
+
+static bool is_deferred(struct list value)
+{
+    return value.count == 1 && ((const struct part *)value.items[0])->deferred != NULL;
+}
+
+bool ngx_is_deferred(struct walk *walk, const char *name)
+{
+    const struct variable *variable = find_variable(walk, name);
+    return variable != NULL && is_deferred(variable->value);
+}
+
+static void append_resolved(struct walk *walk, struct list *value, struct list more)
+{
+    ngx_append(walk, value, is_deferred(more) ? ngx_resolve(walk, more.items[0]) : more);
 }
 
 struct list ngx_expand(struct walk *walk, const struct nginx_directive *at, const char *text)
@@ -71,7 +86,8 @@ struct list ngx_expand(struct walk *walk, const struct nginx_directive *at, cons
             append_part(walk, &value,
                         ngx_part(walk, LITERAL, TEXT(config, "%.*s", (int)len, text)));
         } else if (text[1] >= '1' && text[1] <= '9') {
-            append_part(walk, &value, walk->groups[text[1] - '0']);
+            void *group = unconst(walk->groups[text[1] - '0']);
+            append_resolved(walk, &value, (struct list){&group, group != NULL});
             len = 2;
         } else if (rest != NULL && ngx_name_length(rest) == 0 && walk->uri.query.count == 0 &&
                    !walk->uri.query_dropped) {
@@ -84,7 +100,9 @@ struct list ngx_expand(struct walk *walk, const struct nginx_directive *at, cons
                 break;
             }
             name = TEXT(config, "%.*s", (int)len, name);
-            ngx_append(walk, &value, look_up(walk, at, name));
+            const struct variable *variable = find_variable(walk, name);
+            append_resolved(walk, &value,
+                            variable != NULL ? variable->value : ngx_variable(walk, at, name));
             continue;
         }
         text += len;

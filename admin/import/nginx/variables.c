@@ -5,7 +5,7 @@
 
 #include <stdlib.h>
 
-enum { DEPTH_MAX = 16 };
+enum { DEPTH_MAX = 16, JOINED_BYTES_MAX = 900 };
 
 static const char *const direct[][2] = {
     {"request_uri", "%{request.target}"},
@@ -64,14 +64,105 @@ static int longest_key_first(const void *left, const void *right)
            (int)strlen(WORD(*(const struct nginx_directive *const *)left, 0));
 }
 
-/* The entries of a map or geo block, by the order in which nginx tries them. */
+enum key_kind { EXACT_KEY, SUFFIX_KEY, PREFIX_KEY, REGEX_KEY, KEY_KINDS };
+
+/* One test of a map or geo block. With --name, it can stand for several entries with one result. */
+struct entry {
+    struct test test; /* without its subject; `at` has the result */
+    const char *keys; /* the alternatives of an expression for several entries, or NULL */
+    enum key_kind kind;
+    bool is_joined;
+};
+
 struct table {
-    struct list groups[4]; /* exact keys or networks; suffixes; prefixes; expressions */
+    struct list entries; /* in the order in which nginx tries them */
     const struct nginx_directive *otherwise;
     const struct nginx_directive *invalid;
     bool has_keys;
     bool is_volatile; /* otherwise a request keeps its first result */
 };
+
+static struct entry *new_entry(struct config *config, const struct table *table,
+                               const struct nginx_directive *line, enum key_kind kind)
+{
+    const char *key = WORD(line, 0);
+    struct entry *entry = NEW(config, struct entry);
+    struct test *test = &entry->test;
+    *test = (struct test){line, .comparison = kind == EXACT_KEY ? EQUALS : REGEX,
+                          .ignore_case = kind != REGEX_KEY || key[1] == '*',
+                          .not_empty = kind != EXACT_KEY,
+                          .family = kind == EXACT_KEY ? table : NULL};
+    if (kind == EXACT_KEY) {
+        test->text = key + (*key == '\\');
+    } else if (kind == SUFFIX_KEY) {
+        test->text =
+            TEXT(config, "%s%s$", *key == '.' ? "(?:^|\\.)" : ".", ngx_quote(config, key + 1));
+    } else if (kind == PREFIX_KEY) {
+        test->text = TEXT(config, "^%s.",
+                          ngx_quote(config, TEXT(config, "%.*s", (int)strcspn(key, "*"), key)));
+    } else {
+        test->text = key + 1 + test->ignore_case;
+    }
+    /* Options, names, quotations and references to groups would affect the other alternatives. */
+    bool can_join = kind != REGEX_KEY ||
+                    (!draft_is_listed(test->text, "*([?][!:=!]* *\\\\[0-9gkQ]*") &&
+                     !draft_is_listed(WORD(line, 1), "*$[1-9]* *${[1-9]*") &&
+                     ngx_pattern(config, test->text, test->ignore_case, false) != NULL);
+    entry->kind = kind;
+    entry->keys = kind == EXACT_KEY ? ngx_quote(config, test->text) : test->text;
+    entry->keys = can_join && IS_NAMED(config) ? entry->keys : NULL;
+    return entry;
+}
+
+/* Makes `entry` also stand for `next`, if both have the same result and the expression has room. */
+static bool join(struct config *config, struct entry *entry, const struct entry *next)
+{
+    if (entry == NULL || entry->keys == NULL || next->keys == NULL || entry->kind != next->kind ||
+        entry->test.ignore_case != next->test.ignore_case ||
+        !same(WORD(entry->test.at, 1), WORD(next->test.at, 1))) {
+        return false;
+    }
+    const char *keys = TEXT(config, "%s|%s", entry->keys, next->keys);
+    size_t len = strlen(keys);
+    for (const char *at = keys; (at = strchr(at, '$')) != NULL; at++) {
+        len++; /* it can become \Z */
+    }
+    if (len > JOINED_BYTES_MAX) {
+        return false;
+    }
+    entry->keys = keys;
+    entry->is_joined = true;
+    entry->test.comparison = REGEX;
+    entry->test.text = entry->kind == EXACT_KEY ? TEXT(config, "^(?:%s)\\z", keys) : keys;
+    return true;
+}
+
+static void add_entries(struct config *config, struct table *table, struct list lines,
+                        enum key_kind kind)
+{
+    json_t *latest = KEEP(config, json_object()); /* by result; exact keys have no order */
+    for (size_t i = 0; i < lines.count && config->draft.budget > 0; i++) {
+        struct entry *entry = new_entry(config, table, lines.items[i], kind);
+        const char *key = kind == EXACT_KEY ? WORD(entry->test.at, 1) : "";
+        if (!join(config, draft_find(latest, key), entry)) {
+            draft_map_set(latest, key, entry);
+            PUSH(config, &table->entries, entry);
+        }
+    }
+}
+
+static void add_networks(struct config *config, struct table *table,
+                         const struct nginx_directive *block, struct list lines)
+{
+    struct list sets = ngx_geo_sets(config, LAST_WORD(block), lines, WORD(table->otherwise, 1));
+    for (size_t i = 0; i < sets.count; i++) {
+        struct network_set *set = sets.items[i];
+        struct entry *entry = NEW(config, struct entry);
+        entry->test = (struct test){set->at, .text = TEXT(config, "%p", (void *)set),
+                                    .networks = set, .family = table};
+        PUSH(config, &table->entries, entry);
+    }
+}
 
 static const struct table *read_table(struct config *config, const struct scope *scope,
                                       const struct nginx_directive *block)
@@ -83,6 +174,7 @@ static const struct table *read_table(struct config *config, const struct scope 
     }
     table = NEW(config, struct table);
     draft_map_set(scope->definitions, key, table);
+    struct list lines[KEY_KINDS] = {0};
     bool is_geo = same(WORD(block, 0), "geo");
     bool hostnames = false;
     for (size_t i = 0; i < block->children.count; i++) {
@@ -98,44 +190,43 @@ static const struct table *read_table(struct config *config, const struct scope 
                    (is_geo && !ngx_any_network(text, &network))) {
             table->invalid = entry;
         } else {
-            size_t group = *text == '~'                                  ? 3
-                           : hostnames && (*text == '.' || *text == '*') ? 1
-                           : hostnames && strchr(text, '*') != NULL      ? 2
-                                                                         : 0;
-            PUSH(config, &table->groups[group], entry);
+            enum key_kind kind = *text == '~'                                  ? REGEX_KEY
+                                 : hostnames && (*text == '.' || *text == '*') ? SUFFIX_KEY
+                                 : hostnames && strchr(text, '*') != NULL      ? PREFIX_KEY
+                                                                               : EXACT_KEY;
+            PUSH(config, &lines[kind], entry);
             table->has_keys = true;
         }
     }
-    for (size_t i = is_geo ? 0 : 1; i < 3; i++) {
-        if (table->groups[i].count > 0) {
-            qsort((void *)table->groups[i].items, table->groups[i].count, sizeof(void *),
+    if (is_geo && IS_NAMED(config)) {
+        add_networks(config, table, block, lines[EXACT_KEY]);
+        return table;
+    }
+    for (enum key_kind kind = EXACT_KEY; kind < KEY_KINDS; kind++) {
+        if (lines[kind].count > 0 && (is_geo || kind == SUFFIX_KEY || kind == PREFIX_KEY)) {
+            qsort((void *)lines[kind].items, lines[kind].count, sizeof(void *),
                   is_geo ? narrowest_first : longest_key_first);
         }
+        add_entries(config, table, lines[kind], kind);
     }
     return table;
 }
 
-static bool entry_matches(struct walk *walk, struct test test, size_t group,
-                          const struct nginx_directive *entry)
+static bool entry_matches(struct walk *walk, const struct test *subject, const struct entry *entry)
 {
-    struct config *config = walk->config;
-    const char *key = WORD(entry, 0);
-    test.at = entry;
-    test.comparison = group == 0 ? EQUALS : REGEX;
-    test.ignore_case = group < 3 || key[1] == '*';
-    test.not_empty = group > 0;
-    if (group == 0) {
-        test.text = key + (*key == '\\');
-    } else if (group == 1) {
-        test.text =
-            TEXT(config, "%s%s$", *key == '.' ? "(?:^|\\.)" : ".", ngx_quote(config, key + 1));
-    } else if (group == 2) {
-        test.text = TEXT(config, "^%s.",
-                         ngx_quote(config, TEXT(config, "%.*s", (int)strcspn(key, "*"), key)));
-    } else {
-        test.text = key + 1 + test.ignore_case;
+    struct test test = entry->test;
+    test.subject = subject->subject;
+    test.value = subject->value;
+    test.is_constant = subject->is_constant;
+    const struct part *groups[GROUPS_MAX];
+    memcpy((void *)groups, (const void *)walk->groups, sizeof(groups));
+    bool holds = ngx_holds(walk, &test);
+    for (size_t i = 1; holds && entry->is_joined && i < GROUPS_MAX; i++) {
+        walk->groups[i] = entry->kind == REGEX_KEY
+                              ? ngx_part(walk, UNKNOWN, "a group of a map outside of its result")
+                              : groups[i];
     }
-    return ngx_holds(walk, &test);
+    return holds;
 }
 
 static struct list look_up_table(struct walk *walk, const struct nginx_directive *block)
@@ -153,12 +244,10 @@ static struct list look_up_table(struct walk *walk, const struct nginx_directive
         (void)ngx_knows_client(walk, block);
     }
     const struct nginx_directive *found = NULL;
-    for (size_t group = 0; group < ARRAY_LEN(table->groups); group++) {
-        struct list entries = table->groups[group];
-        for (size_t i = 0; i < entries.count && found == NULL && walk->config->draft.budget > 0;
-             i++) {
-            found = entry_matches(walk, test, group, entries.items[i]) ? entries.items[i] : NULL;
-        }
+    for (size_t i = 0; i < table->entries.count && found == NULL && walk->config->draft.budget > 0;
+         i++) {
+        const struct entry *entry = table->entries.items[i];
+        found = entry_matches(walk, &test, entry) ? entry->test.at : NULL;
     }
     found = found != NULL ? found : table->otherwise;
     return is_geo ? literal(walk, WORD(found, 1)) : ngx_expand(walk, found, WORD(found, 1));

@@ -133,7 +133,7 @@ struct scope *ngx_locate(struct walk *walk, const char *uri)
     }
     probe.uri = (struct uri){.known = TEXT(walk->config, "%.*s", (int)strcspn(uri, "?"), uri),
                              .whole = true};
-    probe.variables = (struct list){0};
+    probe.variables = NULL;
     (void)search(&probe, walk->server);
     walk->position = probe.position;
     return probe.scope;
@@ -182,6 +182,7 @@ static void enter_location(struct walk *walk)
     }
     bool is_internal = walk->jump != NULL || walk->uri.rewrites > 0;
     walk->jump = NULL;
+    walk->deferred = NULL;
     walk->changed = false;
     const struct scope *location = walk->scope;
     walk->at = location->directive;
@@ -230,12 +231,17 @@ static void try_proxy(struct walk *walk, const struct nginx_directive *pass)
 
 static void serve(struct walk *walk)
 {
-    const struct nginx_directive *pass = ngx_find_pass(walk->scope);
     if (!ngx_put_access(walk)) {
         walk->needs_nginx = NULL;
         ngx_respond(walk, ngx_setting(walk->scope, "allow"), 403, NULL);
         return;
     }
+    /* Version 0.3 left these requests to the remaining nginx. */
+    if (walk->needs_nginx == NULL &&
+        (IS_NAMED(walk->config) || walk->config->remainder.host == NULL)) {
+        walk->scope = ngx_skip_try_files(walk);
+    }
+    const struct nginx_directive *pass = ngx_find_pass(walk->scope);
     try_proxy(walk, pass);
     if (walk->needs_nginx != NULL) {
         ngx_delegate(walk);
@@ -275,7 +281,7 @@ void ngx_walk(struct walk *walk)
         open_rewrites +=
             cycles > 0 && walk->changed && !walk->uri.whole && strlen(walk->uri.known) <= 1;
         if (open_rewrites > OPEN_REWRITES_MAX) {
-            NOTE(walk->config, walk->at,
+            DIFFERS(walk->config, walk->at,
                  "a request gets 500 if more than %d such rewrites in a row apply to it; nginx "
                  "allows %d",
                  OPEN_REWRITES_MAX, CYCLES_MAX);

@@ -6,13 +6,17 @@
  * with the last such test failing, until no case is left. Earlier routes get higher priorities, so
  * no route needs a negated match. A walk must therefore make the same tests whenever it is
  * repeated.
+ *
+ * With --name, a test that decides only a header's value becomes the `when` of an edit instead of
+ * a case: see ngx_header_values. To that end, `set` and simple `if` blocks are deferred until their
+ * results are read.
  */
 #ifndef SKEIN_ADMIN_IMPORT_NGINX_WALK_H
 #define SKEIN_ADMIN_IMPORT_NGINX_WALK_H
 
 #include "admin/import/nginx/config.h"
 
-enum { GROUPS_MAX = 10 };
+enum { GROUPS_MAX = 10, EDITS_MAX = 64 };
 
 /* An entry of match.paths. */
 struct step {
@@ -39,9 +43,12 @@ struct part {
     const char *known; /* the text that it has for every request of this case, or NULL */
     const struct step *step;
     bool is_rooted; /* a group of a value that begins with a slash for every request */
+    struct list escaped;       /* UNKNOWN: the value that set_escape_uri has escaped */
+    struct deferred *deferred; /* UNKNOWN: the part is the variable `text` after this statement */
 };
 
-enum subject { ON_PATH, ON_VALUE, ON_CLIENT, ON_METHODS };
+/* ON_RAW_PATH holds if the path passes the tests so far also without being decoded. */
+enum subject { ON_PATH, ON_VALUE, ON_CLIENT, ON_METHODS, ON_RAW_PATH };
 
 struct test {
     const struct nginx_directive *at;
@@ -55,6 +62,8 @@ struct test {
     bool not_empty;    /* an empty subject fails */
     bool selects;      /* it decides whether a location, if or rewrite applies */
     bool negated;      /* that directive applies if the test fails */
+    struct network_set *networks; /* ON_CLIENT: if not NULL, `text` only identifies it */
+    const void *family;           /* if not NULL, at most one test with this pointer holds */
 };
 
 /* The current $uri and $args. */
@@ -68,6 +77,13 @@ struct uri {
 };
 
 struct trail;
+struct variable;
+
+/* The redirect that an error_page gives to the clients that auth_request refuses. */
+struct sign_in {
+    long status;
+    struct list url;
+};
 
 struct walk {
     struct config *config;
@@ -85,13 +101,19 @@ struct walk {
     const struct step *used_step; /* its groups are in the route */
     bool uses_value_groups;       /* the route has a %{match.I.N} */
     json_t *match;
-    struct cidr clients;
+    struct network_set *clients; /* NULL for all */
+    bool is_raw;                 /* the route matches and rewrites the path with its escapes */
+    bool is_trial;               /* a copy of the walk that only evaluates one value */
 
     /* The request */
     struct scope *server;
     struct scope *scope;
     struct uri uri;
-    struct list variables; /* struct variable, the latest last */
+    const struct variable *variables; /* the latest, which leads to the earlier ones */
+    struct deferred *deferred;        /* the same for the deferred if blocks of this location */
+    size_t deferred_count;
+    bool is_resolving;       /* a deferred statement runs */
+    struct sign_in *sign_in; /* if not NULL, it receives a redirect in place of the route */
     const struct part *groups[GROUPS_MAX];
     size_t depth;       /* of maps that refer to maps */
     bool changed;       /* the locations are searched again */
@@ -136,6 +158,22 @@ void ngx_set_problem(struct walk *walk, const struct nginx_directive *at, const 
 bool ngx_holds(struct walk *walk, const struct test *test);
 const struct step *ngx_add_step(struct walk *walk, const char *match, const char *prefix);
 
+typedef const char *evaluate_fn(struct walk *walk, const void *ctx);
+struct header_value {
+    const char *text;
+    json_t *when; /* NULL for all requests */
+};
+/*
+ * Returns a struct header_value for each result of `evaluate`. With `exclusive`, at most one
+ * applies to a request, and none is empty. Otherwise the last that applies counts, and the first
+ * has no condition. If that needs more than `room` values or a condition that `when` lacks, the
+ * tests become cases and there is one value.
+ */
+struct list ngx_header_values(struct walk *walk, evaluate_fn *evaluate, const void *ctx,
+                              bool exclusive, size_t room);
+/* Whether the result is not empty. Only the tests that lead to such a result become cases. */
+bool ngx_has_result(struct walk *walk, evaluate_fn *evaluate, const void *ctx);
+
 /* snippet.c: returns the result with which the test's directive applies, and adds that condition.
  */
 bool ngx_assume_in_snippet(struct walk *walk, const struct test *test);
@@ -154,6 +192,7 @@ struct list ngx_path_after(struct walk *walk, const char *prefix); /* the rest o
 void ngx_assign(struct walk *walk, const char *name, struct list value);
 bool ngx_is_value_group(const struct part *part); /* of an expression on another value than $uri */
 bool ngx_is_constant(struct list value);
+bool ngx_is_deferred(struct walk *walk, const char *name);
 
 /* variables.c */
 struct list ngx_variable(struct walk *walk, const struct nginx_directive *at, const char *name);
@@ -161,6 +200,10 @@ struct list ngx_variable(struct walk *walk, const struct nginx_directive *at, co
 struct test ngx_test_of(struct walk *walk, const struct nginx_directive *at, const char *text);
 
 bool ngx_has_valid_referer(struct walk *walk);
+
+#define NGINX_TWO_ADDRESSES                                                                        \
+    "two client addresses in one request (move set_real_ip_from and real_ip_header from the "      \
+    "location to its server)"
 
 /* networks.c: the first is called for the server, and again for the block that serves. */
 void ngx_apply_real_ip(struct walk *walk, const struct scope *scope);
@@ -176,6 +219,14 @@ void ngx_add_detour(struct walk *walk, const char *target);
 
 /* script.c: runs the rewrite module's directives of a block. */
 void ngx_run_script(struct walk *walk, const struct scope *scope);
+bool ngx_run_statement(struct walk *walk, const struct statement *statement); /* set or if */
+
+/* deferred.c: returns whether the statement runs only when its result is read. */
+bool ngx_defer(struct walk *walk, const struct statement *statement);
+struct list ngx_resolve(struct walk *walk, const struct part *part);
+/* Returns the blocks whose add_header directives may apply: walk.scope, and deferred if blocks. */
+struct list ngx_header_blocks(struct walk *walk);
+bool ngx_uses_headers_of(struct walk *walk, const struct scope *block);
 
 /* access.c: returns false if every client is refused. */
 bool ngx_put_access(struct walk *walk);
@@ -207,14 +258,19 @@ bool ngx_follow_error_page(struct walk *walk, long status);
 void ngx_put_error_pages(struct walk *walk, const struct nginx_directive *pass);
 /* Reports an error_page that would send the requests elsewhere that a password or limit refuses. */
 void ngx_check_refusals(struct walk *walk);
-void ngx_put_sign_in(struct walk *walk, json_t *forward);
+/* Returns false if the remaining nginx must ask the service, because of its error_page. */
+bool ngx_put_sign_in(struct walk *walk, json_t *forward);
 
 /* remainder.c */
 const struct nginx_directive *ngx_find_files(const struct scope *scope); /* what serves them */
+/* Returns the named location to which the try_files of walk.scope always leads, or walk.scope. */
+struct scope *ngx_skip_try_files(struct walk *walk);
 void ngx_find_needs(struct walk *walk, const struct nginx_directive *pass);
 bool ngx_guards_differ(const struct scope *target, const struct scope *source);
 /* Whether the remaining nginx can take over a request that has passed the access phase. */
 bool ngx_can_delegate(const struct walk *walk, const char *problem);
 void ngx_delegate(struct walk *walk);
+/* Hands the request to the remaining nginx in place of the walk's problem, if that is possible. */
+void ngx_delegate_rewrite(struct walk *walk, const struct nginx_directive *at);
 
 #endif

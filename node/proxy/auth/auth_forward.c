@@ -22,6 +22,7 @@ struct forward_auth_config {
     struct proxy_service service;
     char *sign_in;                     /* ends with "rd=" or the like; NULL: a 401 is relayed */
     struct template *sign_in_template; /* of sign_in, if that has variables */
+    bool has_parameter;                /* false: sign_in is the whole Location */
     struct h1_edits edits;
 };
 
@@ -45,7 +46,10 @@ static int compile(const struct filter_source *from, void **ret_config, struct e
         .method = spec->method,
         .timeout_ms = (uint32_t)duration_ms(spec->timeout, AUTH_SERVICE_TIMEOUT_MS),
     };
-    if (spec->sign_in != NULL) {
+    config->has_parameter = spec->sign_in_parameter == NULL || spec->sign_in_parameter[0] != '\0';
+    if (spec->sign_in != NULL && !config->has_parameter) {
+        config->sign_in = mem_strdup(spec->sign_in);
+    } else if (spec->sign_in != NULL) {
         config->sign_in =
             mem_printf("%s%c%s=", spec->sign_in, strchr(spec->sign_in, '?') != NULL ? '&' : '?',
                        spec->sign_in_parameter != NULL ? spec->sign_in_parameter : "rd");
@@ -203,24 +207,44 @@ static void copy_fields(const struct subrequest *from, const char *name, struct 
     }
 }
 
-static void add_sign_in(const struct filter *filter, const struct original_url *url)
+struct sign_in_source {
+    struct request_source request;
+    const struct subrequest *response;
+};
+
+/* Here, %{auth.header.NAME} is a header of the service's 401 response. */
+static struct template_value sign_in_value(void *ctx, const struct template_part *part)
+{
+    struct sign_in_source *source = ctx;
+    struct http_field field;
+    if (part->var != TEMPLATE_AUTH_HEADER) {
+        return request_value(&source->request, part);
+    }
+    return http_fields_find(http_fields_of(&source->response->fields), part->text, &field)
+               ? (struct template_value){field.value, field.value_len}
+               : (struct template_value){"", 0};
+}
+
+static void add_sign_in(const struct filter *filter, const struct subrequest *response,
+                        const struct original_url *url)
 {
     const struct forward_auth_config *config = filter->config;
     const char *sign_in = config->sign_in;
     struct buf *list = filter->added;
     size_t mark = http_fields_open(list, "Location");
     if (config->sign_in_template != NULL) {
-        struct request_source source = {.exchange = filter->exchange,
-                                        .request = filter->request,
-                                        .scratch = &filter->exchange->worker->head_out};
-        template_render(config->sign_in_template, request_value, &source, list);
+        struct sign_in_source source = {{.exchange = filter->exchange,
+                                         .request = filter->request,
+                                         .scratch = &filter->exchange->worker->head_out},
+                                        response};
+        template_render(config->sign_in_template, sign_in_value, &source, list);
     } else {
         (void)buf_puts(list, sign_in);
     }
     /* A target that starts with two slashes would name another host. */
     bool relative = sign_in[0] == '/' && strspn(url->target, "/\\") == 1;
     const char *back = relative ? url->target : url->whole;
-    url_put_encoded(list, back, strlen(back));
+    url_put_encoded(list, back, config->has_parameter ? strlen(back) : 0);
     http_fields_close(list, mark);
 }
 
@@ -238,7 +262,7 @@ static enum reason deny(const struct filter *filter, const struct subrequest *re
     bool redirects = may_redirect(filter);
     if (has_sign_in && redirects) {
         answer->status = 302;
-        add_sign_in(filter, url);
+        add_sign_in(filter, response, url);
         copy_fields(response, "Set-Cookie", filter->added);
         return auth_reject(filter, REASON_UNAUTHORIZED, cause);
     }
@@ -248,7 +272,7 @@ static enum reason deny(const struct filter *filter, const struct subrequest *re
     }
     if (has_sign_in && !filter->exchange->grpc) { /* a script may send its user there */
         http_fields_remove(filter->added, "Location", strlen("Location"), false);
-        add_sign_in(filter, url);
+        add_sign_in(filter, response, url);
     }
     if (response->body.len != 0 && !response->body.full) {
         answer->content_type =
