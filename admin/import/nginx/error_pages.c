@@ -272,8 +272,8 @@ bool ngx_put_sign_in(struct walk *walk, json_t *forward)
         put_redirect(walk, page, result.url, forward);
     }
     const char *change = status_change(page);
-    bool keeps_status = change == NULL || same(change, "401") ||
-                        (*change == '\0' && result.status == 401);
+    bool keeps_status =
+        result.status != 0 ? result.status == 401 : change == NULL || same(change, "401");
     const char *cause = walk->problem;
     if (cause == NULL && redirects && result.status != 302) {
         cause = "Skein redirects to the sign-in with the status 302";
