@@ -113,7 +113,7 @@ void import_finish(struct import *import)
     for (size_t i = 0; *needs != '\0' && i < json_array_size(import->objects); i++) {
         json_t *object = json_array_get(import->objects, i);
         if (text_at_is(object, "kind", "Route")) {
-            import_mark(object, "annotations", "skein.dev/needs-settings", needs + 1);
+            import_mark(object, "annotations", NEEDS_ANNOTATION, needs + 1);
             return;
         }
     }

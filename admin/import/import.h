@@ -13,10 +13,9 @@
 enum {
     IMPORT_BYTES_MAX = 32 << 20, /* of all input files together */
     IMPORT_NAME_SIZE = 64,       /* of a name from import_name, including the NUL */
+    IMPORT_COLUMNS = 116,        /* of the YAML of a named import */
     IMPORT_OWN_NAME_MAX = 32,    /* bytes of import.name */
 };
-
-#define IMPORT_LABEL "skein.dev/import"
 
 enum import_level {
     IMPORT_NOTE,  /* approximated or left out; routing and access rules are kept */

@@ -8,6 +8,7 @@
 #include "admin/import/draft.h"
 #include "admin/import/import.h"
 #include "proto/codec/json_path.h"
+#include "proto/managed.h"
 
 /* import.c: `map` is "labels" or "annotations". */
 void import_mark(json_t *document, const char *map, const char *key, const char *value);

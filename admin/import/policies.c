@@ -9,6 +9,7 @@
 
 #include "proto/codec/json.h"
 #include "proto/codec/json_path.h"
+#include "proto/codec/manifest.h"
 #include "proto/fault.h"
 #include "proto/route_policy.h"
 
@@ -17,8 +18,7 @@
 enum {
     POLICIES_MAX = 16,   /* for sites, and as many others; imports share the namespace's limit */
     SITE_ROUTES_MIN = 3, /* a Policy for fewer only adds lines */
-    POLICY_LINES = 9,
-    LINE_BYTES = 70,
+    POLICY_LINES = 6,    /* without its fields */
 };
 
 #define ACCESS_FIELDS "allowFrom denyFrom rateLimits clientAddress tls.clientAuth waf"
@@ -33,9 +33,9 @@ static const struct bundle {
     /* Header edits can use the response of the service, and are invalid without it. */
     {"access", "auth.forward", ACCESS_FIELDS " auth headers.request headers.response"},
     {"access", NULL, ACCESS_FIELDS},
-    {"request", NULL, "forwarded dropUnusualHeaders headers.request"},
+    {"request", NULL, "forwarded dropUnusualHeaders limits headers.request"},
     {"response", NULL, "headers.response cors compression errorPages"},
-    {"limits", NULL, "timeouts limits retries upgrades bufferChunkedRequests captures accessLog"},
+    {"timeouts", NULL, "timeouts retries upgrades bufferChunkedRequests captures accessLog"},
 };
 
 /* The routes that have equal values in one bundle. */
@@ -44,7 +44,7 @@ struct group {
     const char *value; /* of its label */
     json_t *fields;
     size_t count;
-    size_t lines;   /* that it saves, roughly */
+    size_t lines;   /* that it saves */
     json_t *policy; /* NULL if the routes keep the fields */
     bool is_used;
 };
@@ -99,12 +99,24 @@ static struct list join_groups(struct import *import, json_t *index, struct list
             draft_push(draft, all, group);
         }
         if (group != NULL && json_equal(group->fields, fields)) {
-            group->lines +=
-                group->count++ > 0 ? json_object_size(fields) + (strlen(text) / LINE_BYTES) : 0;
+            group->count++;
             draft_push(draft, &joined, group);
         }
     }
     return joined;
+}
+
+static size_t count_lines(const json_t *fields)
+{
+    struct buf text;
+    buf_init(&text, IMPORT_BYTES_MAX);
+    yaml_emit_compact(fields, IMPORT_COLUMNS, &text);
+    size_t lines = 0;
+    for (size_t i = 0; i < text.len; i++) {
+        lines += text.data[i] == '\n';
+    }
+    buf_deinit(&text);
+    return lines;
 }
 
 static int compare_savings(const void *a, const void *b)
@@ -137,6 +149,10 @@ static struct policy_list choose_policies(struct import *import, struct list gro
     struct draft *draft = import->draft;
     struct policy_list policies = {0};
     size_t counts[2] = {0};
+    for (size_t i = 0; i < groups.count; i++) {
+        struct group *group = groups.items[i];
+        group->lines = group->count > 1 ? (group->count - 1) * count_lines(group->fields) : 0;
+    }
     if (groups.count > 0) {
         qsort((void *)groups.items, groups.count, sizeof(void *), compare_savings);
     }

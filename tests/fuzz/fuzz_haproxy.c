@@ -20,9 +20,11 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     struct import import;
     import_init(&import, NULL, "default");
+    import.name = size % 3 == 0 ? NULL : "site";
     const struct haproxy_source source = {
         "haproxy.cfg", (const char *)data, size, {.read = read_file}};
     import_haproxy(&import, &source, 1);
+    import_finish(&import);
     ASSERT(json_array_size(import.objects) + json_object_size(import.notes) > 0);
     for (void *at = json_object_iter(import.notes); at != NULL;
          at = json_object_iter_next(import.notes, at)) {

@@ -89,12 +89,14 @@ static void run_import(const char *text, size_t len)
 {
     struct import import;
     import_init(&import, "apps.test", "default");
+    import.name = len % 2 == 0 ? NULL : "site";
     (void)import_detect(text, len);
     struct kube *kube = kube_new(&import);
     if (kube_read(kube, "objects.yaml", text, len)) {
         kube_translate(kube);
     }
     kube_free(kube);
+    import_finish(&import);
     for (void *at = json_object_iter(import.notes); at != NULL;
          at = json_object_iter_next(import.notes, at)) {
         ASSERT(strpbrk(json_object_iter_key(at), "\033\r\n") == NULL);

@@ -18,11 +18,14 @@ static void check_document(const json_t *document, const struct manifest_lines *
     struct err_info err;
     json_t *back = NULL;
     buf_init(&text, 16 << 20);
-    yaml_emit(document, &text);
-    ASSERT(!text.full);
-    ASSERT(yaml_parse_one(text.data, text.len, &back, NULL, &err) == RC_OK);
-    ASSERT(json_equal(document, back));
-    json_decref(back);
+    for (size_t columns = 0; columns <= 100; columns += 100) {
+        buf_reset(&text);
+        yaml_emit_compact(document, columns, &text);
+        ASSERT(!text.full);
+        ASSERT(yaml_parse_one(text.data, text.len, &back, NULL, &err) == RC_OK);
+        ASSERT(json_equal(document, back));
+        json_decref(back);
+    }
     buf_deinit(&text);
 
     struct faults faults;

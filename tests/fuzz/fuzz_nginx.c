@@ -57,9 +57,11 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     }
     struct import import;
     import_init(&import, NULL, "default");
+    import.name = size % 3 == 0 ? NULL : "site";
     import_nginx(&import, files.all, MIN(files.count, (size_t)SOURCES_MAX),
                  (struct nginx_remainder){size % 4 == 0 ? NULL : "files.test",
                                           size % 4 == 1 ? 0 : 8443, size % 4 == 3});
+    import_finish(&import);
     for (void *at = json_object_iter(import.notes); at != NULL;
          at = json_object_iter_next(import.notes, at)) {
         ASSERT(strpbrk(json_object_iter_key(at), "\033\r\n") == NULL);

@@ -13,6 +13,7 @@
 #include "node/base/mem.h"
 #include "node/base/user_text.h"
 #include "proto/codec/manifest.h"
+#include "proto/managed.h"
 #include "proto/validate/validate.h"
 
 #include <dirent.h>
@@ -405,9 +406,30 @@ static int read_folder(struct import_run *run, const char *path)
     return code;
 }
 
+/* Metadata that is too long for one line continues with the labels on a second one. */
+static void print_compact(struct cli *cli, const json_t *document)
+{
+    json_t *head = json_copy(unconst(document));
+    json_t *body = json_pack("{sO}", "spec", json_object_get(document, "spec"));
+    (void)json_object_del(head, "spec");
+    struct buf text;
+    buf_init(&text, CLI_TEXT_BYTES_MAX);
+    yaml_emit_compact(head, (size_t)2 * IMPORT_COLUMNS, &text);
+    const char *line = strstr(text.data, "\nmetadata: {");
+    const char *labels = line != NULL ? strstr(line, " labels: {") : NULL;
+    if (labels != NULL && strlen(line) > IMPORT_COLUMNS) {
+        fprintf(cli->out, "%.*s\n %s", (int)(labels - text.data), text.data, labels);
+        buf_reset(&text);
+    }
+    yaml_emit_compact(body, IMPORT_COLUMNS, &text);
+    cli_puts(cli, &text);
+    buf_deinit(&text);
+    json_decref(head);
+    json_decref(body);
+}
+
 static void print_yaml(struct cli *cli, const struct import *import)
 {
-    enum { COLUMNS = 116 };
     if (import->errors > 0) {
         fputs("# INCOMPLETE: the import had errors, so some requests are refused or not served.\n",
               cli->out);
@@ -421,12 +443,13 @@ static void print_yaml(struct cli *cli, const struct import *import)
     }
     for (size_t i = 0; i < json_array_size(import->objects); i++) {
         const json_t *document = json_array_get(import->objects, i);
-        fprintf(cli->out, "%s# %s\n", i > 0 ? "---\n" : "", import_source(import, document));
-        struct buf text;
-        buf_init(&text, CLI_TEXT_BYTES_MAX);
-        yaml_emit_compact(document, import->name != NULL ? COLUMNS : 0, &text);
-        cli_puts(cli, &text);
-        buf_deinit(&text);
+        if (import->name != NULL) {
+            fprintf(cli->out, "--- # %s\n", import_source(import, document));
+            print_compact(cli, document);
+        } else {
+            fprintf(cli->out, "%s# %s\n", i > 0 ? "---\n" : "", import_source(import, document));
+            cli_print(cli, document, OUTPUT_YAML);
+        }
     }
 }
 
