@@ -32,7 +32,7 @@ static bool run_subrequest(struct walk *walk, const struct nginx_directive *at, 
     walk->uri = (struct uri){.known = WORD(at, 1), .whole = true, .query_dropped = true};
     walk->spec = KEEP(walk->config, json_object());
     walk->needs_nginx = NULL;
-    walk->had_error = true;
+    walk->had_error = walk->is_subrequest = true;
     walk->deferred = NULL;
     walk->finished = walk->left_prefix = false;
     ngx_run_script(walk, walk->server);
@@ -63,6 +63,7 @@ static bool run_subrequest(struct walk *walk, const struct nginx_directive *at, 
     walk->at = outer.at;
     walk->needs_nginx = outer.needs_nginx;
     walk->had_error = outer.had_error;
+    walk->is_subrequest = false;
     walk->finished = outer.finished;
     walk->changed = outer.changed;
     walk->left_prefix = outer.left_prefix;

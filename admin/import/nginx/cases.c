@@ -437,20 +437,24 @@ static bool next_case(struct list *choices)
 }
 
 /* Whether a test fails for every request that passes the assumed ones. */
-static bool is_excluded(const struct test *test, struct list choices)
+static bool is_excluded(struct config *config, const struct test *test, struct list choices)
 {
-    for (size_t i = 0; i < choices.count; i++) {
+    bool found = false;
+    for (size_t i = 0; i < choices.count && !found; i++) {
         const struct choice *choice = choices.items[i];
-        const struct test *other = choice->verdict == ASSUMED ? choice->test : test;
-        if (other != test &&
-            ((test->family != NULL && test->family == other->family) ||
-             (test->subject == ON_VALUE && other->subject == ON_VALUE &&
-              test->comparison == EQUALS && other->comparison == EQUALS &&
-              same(test->value, other->value) && strcasecmp(test->text, other->text) != 0))) {
-            return true;
+        const struct test *other = choice->test;
+        if (choice->verdict != ASSUMED) {
+            continue;
+        }
+        found = test->family != NULL && test->family == other->family;
+        if (test->subject == ON_VALUE && other->subject == ON_VALUE && test->comparison == EQUALS &&
+            same(test->value, other->value)) {
+            found |= *test->text == '\0'
+                         ? compare(config, other, choice->pattern, "") == NO
+                         : other->comparison == EQUALS && strcasecmp(test->text, other->text) != 0;
         }
     }
-    return false;
+    return found;
 }
 
 /*
@@ -484,7 +488,7 @@ static struct list run_trials(struct walk *walk, evaluate_fn *evaluate, const vo
         for (size_t i = 0; i < trail.choices.count; i++) {
             const struct choice *choice = trail.choices.items[i];
             if (choice->test != NULL &&
-                (choice->verdict == ASSUMED || !is_excluded(choice->test, trail.choices))) {
+                (choice->verdict == ASSUMED || !is_excluded(config, choice->test, trail.choices))) {
                 PUSH(config, &outcome->choices,
                      memcpy(NEW(config, struct choice), choice, sizeof(*choice)));
             }

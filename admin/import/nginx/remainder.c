@@ -260,7 +260,7 @@ static bool has_same_guards(struct config *config, const struct scope *scope,
 
 void ngx_delegate_rewrite(struct walk *walk, const struct nginx_directive *at)
 {
-    if (!walk->had_error && ngx_can_delegate(walk, walk->problem) &&
+    if (!walk->is_subrequest && ngx_can_delegate(walk, walk->problem) &&
         strcasestr(WORD(at, 2), "ssl_") == NULL &&
         has_same_guards(walk->config, walk->server, walk->scope)) {
         NOTE(walk->config, at, "%s, so the remaining nginx serves these requests", walk->problem);

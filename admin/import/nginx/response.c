@@ -7,7 +7,7 @@
 #include <stdlib.h>
 #include <strings.h>
 
-enum { CLOSE_STATUS = 444 };
+enum { CLOSE_STATUS = 444, METHODS_MAX = 16 };
 
 /* The statuses to which add_header without `always`, and expires, apply. */
 static json_t *usual_statuses(void)
@@ -21,17 +21,42 @@ static bool is_usual_status(json_int_t status)
            (status >= 301 && status <= 304) || status == 307 || status == 308;
 }
 
+/* Adds the methods of an edit to the last edit of that name, if that differs only in those. */
+static bool join_methods(json_t *edits, const json_t *edit)
+{
+    json_t *last = NULL;
+    for (size_t i = 0; i < json_array_size(edits); i++) {
+        json_t *other = json_array_get(edits, i);
+        last = strcasecmp(text_at(other, "name"), text_at(edit, "name")) == 0 ? other : last;
+    }
+    json_t *known = unconst(value_at(last, "when.methods"));
+    json_t *added = unconst(value_at(edit, "when.methods"));
+    json_t *probe = json_deep_copy(edit);
+    put(json_object_get(probe, "when"), "methods", json_incref(known));
+    bool fits = added != NULL && known != NULL && json_equal(probe, last);
+    json_decref(probe);
+    for (size_t i = 0; i < json_array_size(known); i++) {
+        fits &= i + 1 < METHODS_MAX && !json_equal(json_array_get(known, i), json_array_get(added, 0));
+    }
+    return fits && json_array_extend(known, added) == 0;
+}
+
 /* `status` is that of a local response, or 0. */
 static void add_header(json_t *spec, const char *action, const char *name,
                        struct header_value value, bool always, json_int_t status)
 {
-    if (status == 0 || always || is_usual_status(status)) {
-        (void)json_array_append_new(
-            draft_array(draft_object(spec, "headers"), "response"),
-            json_pack("{ss ss ss* so* so* sO*}", "action", action, "name", name, "value",
-                      value.text, "always", always || status != 0 ? json_true() : NULL, "statuses",
-                      !always && status == 0 ? usual_statuses() : NULL, "when", value.when));
+    if (status != 0 && !always && !is_usual_status(status)) {
+        return;
     }
+    json_t *edits = draft_array(draft_object(spec, "headers"), "response");
+    json_t *edit =
+        json_pack("{ss ss ss* so* so* sO*}", "action", action, "name", name, "value", value.text,
+                  "always", always || status != 0 ? json_true() : NULL, "statuses",
+                  !always && status == 0 ? usual_statuses() : NULL, "when", value.when);
+    if (value.when == NULL || !join_methods(edits, edit)) {
+        (void)json_array_append(edits, edit);
+    }
+    json_decref(edit);
 }
 
 /* Whether a value has a variable that only describes how nginx handled the request. */
@@ -260,7 +285,9 @@ static bool begin_response(struct walk *walk, const struct nginx_directive *at)
     if (walk->needs_nginx == NULL) {
         return true;
     }
-    if (ngx_put_access(walk)) {
+    if (walk->is_subrequest) { /* the access phase would start it again */
+        PROBLEM(walk, at, "auth_request cannot reach a response that depends on a file");
+    } else if (ngx_put_access(walk)) {
         ngx_delegate(walk);
     } else {
         put(walk->spec, "respond", json_pack("{si}", "status", 403));

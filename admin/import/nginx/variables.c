@@ -104,31 +104,40 @@ static struct entry *new_entry(struct config *config, const struct table *table,
         test->text = key + 1 + test->ignore_case;
     }
     /* Options, names, quotations and references to groups would affect the other alternatives. */
-    bool can_join = kind != REGEX_KEY ||
-                    (!draft_is_listed(test->text, "*([?][!:=!]* *\\\\[0-9gkQ]*") &&
-                     !draft_is_listed(WORD(line, 1), "*$[1-9]* *${[1-9]*") &&
-                     ngx_pattern(config, test->text, test->ignore_case, false) != NULL);
+    bool can_join = *test->text != '\0' && !draft_is_listed(WORD(line, 1), "*$[1-9]* *${[1-9]*") &&
+                    (kind != REGEX_KEY ||
+                     (!draft_is_listed(test->text, "*([?][!:=!]* *\\\\[0-9gkQ]*") &&
+                      ngx_pattern(config, test->text, test->ignore_case, false) != NULL));
     entry->kind = kind;
     entry->keys = kind == EXACT_KEY ? ngx_quote(config, test->text) : test->text;
     entry->keys = can_join && IS_NAMED(config) ? entry->keys : NULL;
     return entry;
 }
 
+/* The test of an entry as an alternative of an expression that does not ignore case. */
+static const char *as_alternative(struct config *config, const struct entry *entry)
+{
+    const char *text =
+        entry->kind == EXACT_KEY ? TEXT(config, "^(?:%s)\\z", entry->keys) : entry->keys;
+    return entry->test.ignore_case ? TEXT(config, "(?i:%s)", text) : text;
+}
+
 /* Makes `entry` also stand for `next`, if both have the same result and the expression has room. */
 static bool join(struct config *config, struct entry *entry, const struct entry *next)
 {
-    if (entry == NULL || entry->keys == NULL || next->keys == NULL || entry->kind != next->kind ||
-        entry->test.ignore_case != next->test.ignore_case ||
+    if (entry == NULL || entry->keys == NULL || next->keys == NULL ||
         !same(WORD(entry->test.at, 1), WORD(next->test.at, 1))) {
         return false;
     }
-    const char *keys = TEXT(config, "%s|%s", entry->keys, next->keys);
-    size_t len = strlen(keys);
-    for (const char *at = keys; (at = strchr(at, '$')) != NULL; at++) {
-        len++; /* it can become \Z */
-    }
-    if (len > JOINED_BYTES_MAX) {
+    bool are_alike = entry->kind == next->kind && entry->test.ignore_case == next->test.ignore_case;
+    const char *keys = TEXT(config, "%s|%s", are_alike ? entry->keys : as_alternative(config, entry),
+                            are_alike ? next->keys : as_alternative(config, next));
+    if (strlen(draft_escape(&config->draft, keys, "$")) > JOINED_BYTES_MAX) { /* $ can become \Z */
         return false;
+    }
+    if (!are_alike) {
+        entry->kind = REGEX_KEY;
+        entry->test = (struct test){entry->test.at, .not_empty = true};
     }
     entry->keys = keys;
     entry->is_joined = true;
@@ -141,12 +150,14 @@ static void add_entries(struct config *config, struct table *table, struct list 
                         enum key_kind kind)
 {
     json_t *latest = KEEP(config, json_object()); /* by result; exact keys have no order */
+    struct list *entries = &table->entries;
     for (size_t i = 0; i < lines.count && config->draft.budget > 0; i++) {
         struct entry *entry = new_entry(config, table, lines.items[i], kind);
-        const char *key = kind == EXACT_KEY ? WORD(entry->test.at, 1) : "";
-        if (!join(config, draft_find(latest, key), entry)) {
-            draft_map_set(latest, key, entry);
-            PUSH(config, &table->entries, entry);
+        const char *result = WORD(entry->test.at, 1);
+        struct entry *last = entries->count > 0 ? entries->items[entries->count - 1] : NULL;
+        if (!join(config, kind == EXACT_KEY ? draft_find(latest, result) : last, entry)) {
+            draft_map_set(latest, result, entry);
+            PUSH(config, entries, entry);
         }
     }
 }

@@ -119,6 +119,7 @@ struct walk {
     bool changed;       /* the locations are searched again */
     bool left_prefix;   /* after a rewrite with break, the URI of proxy_pass is not used */
     bool had_error;     /* an error_page has redirected the request */
+    bool is_subrequest;
     bool reading_auth;  /* upstream variables refer to the subrequest */
     bool reading_cache; /* a problem only leaves the route without a cache */
     bool has_read_client;

@@ -214,6 +214,11 @@ def test_a_rewrite_to_a_value_of_the_request_stays_with_nginx():
     specs(server(text + "location /admin { allow 10.0.0.1; deny all; root www; }"), code=1, options=options)
 
 
+def test_a_test_of_a_file_before_the_return_of_a_subrequest_is_an_error():
+    text = server("auth_request /a; if (-f x) { break; } if ($uri = /a) { return 204; } root www;")
+    assert "depends on a file" in specs(text, code=1, options=("--files-from", "old.test"))[1]
+
+
 def test_the_hash_of_a_map_uses_its_subject():
     backends, notes = specs(server("location / { proxy_pass http://pool; }", """
         map $http_authorization $account { ~^Bearer.(?<name>[a-z]+) $name; }
@@ -254,7 +259,7 @@ TRUSTED = r"^https://(www|app)\.shop\.test$"
          if ($cors = yes) {{ {ALLOW} }} if ($request_method = OPTIONS) {{ {PREFLIGHT} }}""", ""),
     (f"""add_header Access-Control-Allow-Origin $cors always; add_header Vary Origin;
          if ($request_method = OPTIONS) {{ add_header Access-Control-Allow-Origin $cors; {PREFLIGHT} }}""",
-     "map $http_origin $cors { https://www.shop.test $http_origin; https://app.shop.test $http_origin; }")],
+     "map $http_origin $cors { https://www.shop.test $http_origin; ~^https://app.shop.test$ $http_origin; }")],
     ids=["joined", "flag", "map"])
 def test_cors_idioms_are_two_routes(site, text, before):
     text = server(f"location /api/ {{ {text} proxy_pass http://@a/; }}", before)
