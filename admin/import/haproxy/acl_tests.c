@@ -235,7 +235,8 @@ static bool read_host(const struct reader *reader, struct test *test, const char
         /* A delimiter follows the name whether or not it has a port. */
         bool insensitive = reader->method == DOMAIN && test->ignore_case && !has_port;
         test->spelling = insensitive ? NULL : test->spelling;
-        test->domain = insensitive ? draft_to_lower(trimmed(reader->config, pattern, "/?.:")) : NULL;
+        test->domain =
+            insensitive ? draft_to_lower(trimmed(reader->config, pattern, "/?.:")) : NULL;
         test->ignore_case |= test->spelling == NULL;
         return true;
     }

@@ -160,6 +160,7 @@ struct config {
     json_t *networks;     /* the index of networks.c */
     size_t paid_hosts;    /* those that have raised the budget */
     bool compact;         /* the output may have `when`, AddressLists and aliases */
+    bool one_table;       /* HTTP routes test the Host, so that hosts need no copies of rules */
     bool starts_again;    /* the walk has marked a line that splits */
     bool skip_verify;     /* ssl-server-verify none */
     bool listener_taken;  /* by an earlier file */

@@ -111,8 +111,9 @@ static enum verdict decide_host(const struct walk *walk, const struct test *test
     if (!http && walk->host != NULL && *walk->host == '\0') {
         return NO; /* the client has sent no server name */
     }
-    if (walk->host == NULL || (!is_concrete(walk) && test->comparison != EQUALS &&
-                               (http || !hap_is_subdomain_test(test)))) {
+    bool has_own_routes = test->comparison == EQUALS && !(http && walk->config->one_table);
+    if (walk->host == NULL ||
+        (!is_concrete(walk) && !has_own_routes && (http || !hap_is_subdomain_test(test)))) {
         return http ? UNDECIDED : UNSUPPORTED;
     }
     bool exact = test->spelling != NULL && (test->bound != UNBOUND || !ignores_spelling(walk));

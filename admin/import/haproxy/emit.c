@@ -26,7 +26,8 @@ static void collect_hosts(struct config *config, const struct section *section, 
         const struct rule *rule = section->rules.items[i];
         for (size_t j = 0; j < rule->tests.count; j++) {
             const struct test *test = rule->tests.items[j];
-            if (test->subject == HOST && test->comparison == EQUALS) {
+            if (test->subject == HOST && test->comparison == EQUALS &&
+                !(config->one_table && hap_is_http(section))) {
                 put(hosts, test->value, json_true());
             } else if (hap_is_subdomain_test(test) && !hap_is_http(section)) {
                 put(hosts, hap_printf(config, "**%s", test->value), json_true());
@@ -83,12 +84,15 @@ static const char *group_of(struct config *config, const struct section *fronten
         if (test->subject != HOST || test->negated) {
             continue;
         }
-        host = test->comparison == EQUALS ? test->value : host;
+        bool is_condition = config->one_table && hap_is_http(frontend);
+        host = test->comparison == EQUALS && !is_condition ? test->value : host;
         if (test->variable == NULL && (hap_is_http(frontend) || hap_is_subdomain_test(test))) {
             part = test->comparison < REGEX ? test->value : test->domain;
         }
     }
-    return host != NULL ? host : part != NULL && *part != '\0' ? hap_printf(config, "~%s", part) : "";
+    return host != NULL                    ? host
+           : part != NULL && *part != '\0' ? hap_printf(config, "~%s", part)
+                                           : "";
 }
 
 /* Compiles the backends of a frontend, and groups its rules. */
@@ -152,7 +156,8 @@ static struct list rules_of_host(struct config *config, const struct bind *bind,
         char *key = hap_printf(config, "~%s", rest);
         for (size_t len = strlen(rest); len > 0 && hap_spend(config, 4); key[len--] = '\0') {
             const struct list *group = hap_find(bind->groups, key);
-            add_group(config, &rules, group != NULL && strstr(host, key + 1) == rest ? group : NULL);
+            add_group(config, &rules,
+                      group != NULL && strstr(host, key + 1) == rest ? group : NULL);
         }
     }
     qsort((void *)rules.items, rules.count, sizeof(void *), by_order);
@@ -192,8 +197,7 @@ static struct derived derive(struct frontends *all, const struct bind *bind, con
     if (bind->entry.tls != NULL && derived.tls == NULL) {
         return close_handshakes(config, bind, host);
     }
-    derived.results =
-        hap_derive(config, &bind->entry, host, rules_of_host(config, bind, host));
+    derived.results = hap_derive(config, &bind->entry, host, rules_of_host(config, bind, host));
     for (size_t i = 0; i < derived.results.count && config->draft.budget > 0; i++) {
         const struct result *result = derived.results.items[i];
         const struct bind *target = loop_target(all, result);
@@ -269,7 +273,7 @@ void hap_emit_hosts(struct frontends *all, const struct list *binds)
             closed = true;
         }
         /* Version 0.3 gave each host its own routes. */
-        if ((config->import->name == NULL || same(host, "*")) && config->draft.budget > 0) {
+        if ((!config->compact || same(host, "*")) && config->draft.budget > 0) {
             route_tables_emit(config->import, by_host);
         }
     }

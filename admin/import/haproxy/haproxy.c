@@ -11,6 +11,9 @@
 
 enum { FILE_BYTES_MAX = 4 << 20 };
 
+/* A translation that exceeds the work limit starts again in the next form. */
+enum form { AS_IN_0_3, COMPACT, ONE_TABLE };
+
 /* HAProxy's buffer limits both the head of a request and its target. */
 static void read_limit(struct config *config, struct line *line)
 {
@@ -24,7 +27,9 @@ static void read_limit(struct config *config, struct line *line)
                   {"tune.http.maxhdr", "limits.headerCount", 128, 1024}};
     char *unit = NULL;
     long value = strtol(word(line, 1), &unit, 10);
-    value = MIN(MAX(value, 0L), 1L << 30) << (among(unit, "k K") ? 10 : among(unit, "m M") ? 20 : 0);
+    value = MIN(MAX(value, 0L), 1L << 30) << (among(unit, "k K")   ? 10
+                                              : among(unit, "m M") ? 20
+                                                                   : 0);
     for (size_t i = 0; i < ARRAY_LEN(limits); i++) {
         if (same(word(line, 0), limits[i].keyword) && value > limits[i].usual) {
             import_need_setting(config->import, limits[i].field, MIN(value, limits[i].most));
@@ -132,10 +137,14 @@ static bool parse_group(struct config *config, struct group *group, size_t avail
 
 /* Returns the number of files that the first configuration has. */
 static size_t import_group(struct import *import, const struct haproxy_source *sources,
-                           size_t count, bool compact)
+                           size_t count, enum form form)
 {
     struct group group = {.sources = sources};
-    struct config config = {.import = import, .file = sources->file, .inputs = sources->inputs, .compact = compact};
+    struct config config = {.import = import,
+                            .file = sources->file,
+                            .inputs = sources->inputs,
+                            .compact = form >= COMPACT,
+                            .one_table = form == ONE_TABLE};
     config.inputs.read = read_reference;
     config.inputs.ctx = &group;
     size_t bytes = 0;
@@ -157,7 +166,7 @@ static size_t import_group(struct import *import, const struct haproxy_source *s
     if (parse_group(&config, &group, count)) {
         translate(&config);
     }
-    if (config.draft.budget == 0 && !compact) { /* version 0.3 refused this file too */
+    if (config.draft.budget == 0 && form != ONE_TABLE) {
         import_truncate(import, before);
         import->errors = errors;
         json_decref(import->notes);
@@ -165,7 +174,7 @@ static size_t import_group(struct import *import, const struct haproxy_source *s
         import->notes = json_incref(notes);
         import->ids = json_incref(ids);
         draft_release(&config.draft);
-        return import_group(import, sources, count, true);
+        return import_group(import, sources, count, form + 1);
     }
     if (config.draft.budget == 0 || config.listener_taken) {
         import_note(import, IMPORT_ERROR, (struct import_place){config.file, 0},
@@ -181,6 +190,7 @@ static size_t import_group(struct import *import, const struct haproxy_source *s
 void import_haproxy(struct import *import, const struct haproxy_source *sources, size_t count)
 {
     for (size_t done = 0; done < count;) {
-        done += import_group(import, sources + done, count - done, import->name != NULL);
+        done += import_group(import, sources + done, count - done,
+                             import->name != NULL ? COMPACT : AS_IN_0_3);
     }
 }

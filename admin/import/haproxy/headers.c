@@ -229,7 +229,8 @@ void hap_absorb_response_tests(struct config *config, struct rule *rule)
                          hap_test(config, (struct test){.subject = ALWAYS, .negated = true}));
             }
         } else if (own && test->comparison != FOUND) {
-            if (rule->pattern == NULL || rule->has_alternatives || !add_lookahead(config, rule, *test)) {
+            if (rule->pattern == NULL || rule->has_alternatives ||
+                !add_lookahead(config, rule, *test)) {
                 hap_push(config, &rule->tests, tests.items[i]);
             }
         } else if (own && test->negated && among(action, "Set Add")) {
@@ -302,9 +303,9 @@ const char *hap_read_source(struct config *config, struct rule *rule, const stru
          rule->name);
     *any = (struct list){0};
     hap_push(config, any, tests);
-    rule->value =
-        hap_keep(config, json_pack("{sO ss ss}", "trustedProxies", hap_listed(config, trusted), "header", rule->name,
-                                   "select", same(call_arg(fetch, 1), "1") ? "First" : "Last"));
+    rule->value = hap_keep(
+        config, json_pack("{sO ss ss}", "trustedProxies", hap_listed(config, trusted), "header",
+                          rule->name, "select", same(call_arg(fetch, 1), "1") ? "First" : "Last"));
     return NULL;
 }
 

@@ -140,8 +140,8 @@ static const struct keyword keywords[] = {
      "the cluster stores the state of endpoints"},
     {"proxy", NULL, HARMLESS, BOTH, "maxconn rate-limit",
      "clients queue only at listen.maxConnections of a node"},
-    {"proxy", NULL, HARMLESS, BOTH | KEYWORD_RESPONDS, "errorloc errorloc302 errorloc303 http-error",
-     "see errorPages of a Route or of Settings"},
+    {"proxy", NULL, HARMLESS, BOTH | KEYWORD_RESPONDS,
+     "errorloc errorloc302 errorloc303 http-error", "see errorPages of a Route or of Settings"},
     {"proxy", NULL, ON_DEMAND, BOTH,
      "acl compression default-server default_backend disabled enabled errorfile errorfiles mode "
      "unique-id-header",

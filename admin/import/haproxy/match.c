@@ -46,8 +46,8 @@ static json_t *put_value_match(struct config *config, json_t *match, struct test
     const char *value = regex ? hap_pattern(config, &test) : test.value;
     bool is_template = test.subject >= COOKIE || test.spelling != NULL || by_line;
     return match_add_value(match, is_template ? "values" : "headers", name,
-                          types[regex ? REGEX : test.comparison], present ? NULL : value,
-                          test.ignore_case && !regex && !present);
+                           types[regex ? REGEX : test.comparison], present ? NULL : value,
+                           test.ignore_case && !regex && !present);
 }
 
 static bool is_literal(struct config *config, const struct test *test)

@@ -5,7 +5,8 @@
 
 enum { INLINE_MAX = 4, NAMED_INLINE_MAX = 2 };
 
-/* config.networks finds it by its test's value, by the address of its array and by its reference. */
+/* config.networks finds it by its test's value, by the address of its array and by its reference.
+ */
 struct address_list {
     const char *name;
     const struct line *line;

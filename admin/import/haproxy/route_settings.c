@@ -51,9 +51,13 @@ static json_t *page_of(struct frontends *all, struct line *line)
         const char *text = json_string_value(hap_file(config, line, word(line, 2)));
         json_t *page = text != NULL ? parse_page(config, line, text) : NULL;
         if (text == NULL) {
-            NOTE(config, line, "errorfile %s is left out: the file is not beside this file", word(line, 1));
+            NOTE(config, line, "errorfile %s is left out: the file is not beside this file",
+                 word(line, 1));
         } else if (page == NULL) {
-            DIFFERS(config, line, "errorfile %s is left out: the file is not a response with that status and up to 32 KiB of text", word(line, 1));
+            DIFFERS(config, line,
+                    "errorfile %s is left out: the file is not a response with that status and up "
+                    "to 32 KiB of text",
+                    word(line, 1));
         }
         put(all->error_files, key, page != NULL ? page : json_null());
     }
@@ -98,10 +102,11 @@ static void put_page(struct frontends *all, const struct section *frontend,
     }
     all->page_bytes += strlen(text_at(page, "body"));
     if (all->page_bytes > ALL_PAGES_BYTES_MAX) {
-        DIFFERS(all->config, line,
-             "the copies of error pages exceed %d MiB, so further routes have none; put them into "
-             "errorPages of Settings",
-             ALL_PAGES_BYTES_MAX >> 20);
+        DIFFERS(
+            all->config, line,
+            "the copies of error pages exceed %d MiB, so further routes have none; put them into "
+            "errorPages of Settings",
+            ALL_PAGES_BYTES_MAX >> 20);
         return;
     }
     (void)json_array_append(hap_array(spec, "errorPages"), page);

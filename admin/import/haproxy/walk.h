@@ -64,7 +64,8 @@ enum verdict hap_decide(const struct walk *walk, const struct state *state,
                         const struct test *test);
 
 /* when.c: the undecided tests of a header edit if they can be its `when`, or else none. */
-struct list hap_when_of(const struct walk *walk, const struct state *state, const struct rule *rule);
+struct list hap_when_of(const struct walk *walk, const struct state *state,
+                        const struct rule *rule);
 /* The view at the end of a case, whose assumptions may have decided a `when`. */
 struct view hap_final_view(const struct walk *walk, const struct state *state);
 

@@ -2,7 +2,7 @@
 
 With exit 0, the results must be equal but for the documented differences in tolerated(). With exit 1, no request that
 HAProxy keeps from the endpoints may reach one. A file that HAProxy refuses must not import with exit 0.
-SKEIN_SEED=7 or SKEIN_SEED=100-199 selects seeds, and SKEIN_LONG=1 runs many.
+SKEIN_SEED=7 or SKEIN_SEED=100-199 selects seeds, and SKEIN_LONG=1 runs many. Odd seeds are imported with --name.
 """
 
 import collections
@@ -18,7 +18,7 @@ import ssl
 import pytest
 
 from support.haproxy_grammar import BACKEND_COUNT, ROLES, Configuration
-from support.import_site import ImportSite
+from support.import_site import NAMED, ImportSite
 from support.ports import free_port
 from support.proxy_driver import Script
 from support.wait import Timeout, until
@@ -259,6 +259,7 @@ def test_an_import_behaves_as_haproxy_does_or_says_so(comparison, show):
     results, failures = collections.Counter(), []
     for seed in SEEDS:
         config = Configuration(seed)
+        comparison.site.options = NAMED if seed % 2 or os.environ.get("SKEIN_IMPORT_NAMED") else ()
         try:
             results[comparison.run(config, config.requests())] += 1
         except AssertionError as error:
