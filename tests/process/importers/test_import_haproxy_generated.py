@@ -145,6 +145,7 @@ class Router:
 class Comparison:
     def __init__(self, site):
         self.site = site
+        site.api.put("settings", "default", {"limits": {"uriBytes": 32768}})  # for tune.bufsize
         tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         tls.load_cert_chain(site.folder / "site.pem")
         names = [f"{number}{role}" for number in range(BACKEND_COUNT) for role in ROLES]
