@@ -226,6 +226,19 @@ static struct derived derive(struct frontends *all, const struct bind *bind, con
     return derived;
 }
 
+/* A route with aliases presents its certificate only for "*" and the names that this covers. */
+static bool can_have_aliases(struct config *config, const json_t *tls, const char *host)
+{
+    const char *certificate = text_at(tls, "certificate");
+    const struct list *names = hap_certificate_names(config, certificate);
+    const char *wildcard = hap_printf(config, "*%s", host + strcspn(host, "."));
+    bool is_covered = *certificate == '\0' || same(host, "*");
+    for (size_t i = 0; i < names->count && !is_covered; i++) {
+        is_covered = same(names->items[i], host) || same(names->items[i], wildcard);
+    }
+    return is_covered;
+}
+
 void hap_emit_hosts(struct frontends *all, const struct list *binds)
 {
     struct config *config = all->config;
@@ -259,6 +272,7 @@ void hap_emit_hosts(struct frontends *all, const struct list *binds)
             struct derived derived = derive(all, bind, host);
             struct route_table *table =
                 route_table_new(config->import, host, bind->entry.listener, derived.tls);
+            table->server = can_have_aliases(config, derived.tls, host) ? NULL : table;
             for (size_t j = 0; j < derived.results.count; j++) {
                 const struct result *result = derived.results.items[j];
                 line = result->line;

@@ -120,13 +120,12 @@ def test_a_route_that_is_not_pruned_keeps_the_protection_of_its_policy(site):
         return f"server {{ server_name a.test; {rules}" + "".join(
             f"location /{path} {{ proxy_pass http://@a/{path}; }}" for path in paths) + "}"
 
-    rules = "".join(f"allow 10.{index}.0.0/24;" for index in range(20)) + "deny all;"
-    first = manifest(site, "shop", text(rules, ["one", "two", "three"]))
-    assert first.count("10.19.0.0/24") == 1
+    first = manifest(site, "shop", text(f"allow {OFFICE}; deny all;", "abcdefghij"))
+    assert first.count(OFFICE) == 1
     apply(site, "shop", first)
-    second = manifest(site, "shop", text(f"allow {STRANGER};" + rules, ["one", "two"]))
+    second = manifest(site, "shop", text(f"allow {STRANGER}; deny all;", "abcdefghi"))
     assert site.node.ctl("apply", "--in-parts", "-f", "-", stdin=second).returncode == 0
-    assert [ask(site, "a.test", path, source=STRANGER) for path in ("/one", "/three")] == ["a", 403]
+    assert [ask(site, "a.test", path, source=STRANGER) for path in ("/a", "/j")] == ["a", 403]
 
 
 LOCATIONS = ["/", "/api", "/api/", "= /api", "= /api/", "/api/v1/", "/api-v1/", "/api.v1/", "/API/", "/api--exact/",
