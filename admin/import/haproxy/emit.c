@@ -26,7 +26,8 @@ static void collect_hosts(struct config *config, const struct section *section, 
         const struct rule *rule = section->rules.items[i];
         for (size_t j = 0; j < rule->tests.count; j++) {
             const struct test *test = rule->tests.items[j];
-            if (test->subject == HOST && test->comparison == EQUALS) {
+            if (test->subject == HOST && test->comparison == EQUALS &&
+                !(config->one_table && hap_is_http(section))) {
                 put(hosts, test->value, json_true());
             } else if (hap_is_subdomain_test(test) && !hap_is_http(section)) {
                 put(hosts, hap_printf(config, "**%s", test->value), json_true());
@@ -83,12 +84,15 @@ static const char *group_of(struct config *config, const struct section *fronten
         if (test->subject != HOST || test->negated) {
             continue;
         }
-        host = test->comparison == EQUALS ? test->value : host;
+        bool is_condition = config->one_table && hap_is_http(frontend);
+        host = test->comparison == EQUALS && !is_condition ? test->value : host;
         if (test->variable == NULL && (hap_is_http(frontend) || hap_is_subdomain_test(test))) {
             part = test->comparison < REGEX ? test->value : test->domain;
         }
     }
-    return host != NULL ? host : part != NULL && *part != '\0' ? hap_printf(config, "~%s", part) : "";
+    return host != NULL                    ? host
+           : part != NULL && *part != '\0' ? hap_printf(config, "~%s", part)
+                                           : "";
 }
 
 /* Compiles the backends of a frontend, and groups its rules. */
@@ -152,7 +156,8 @@ static struct list rules_of_host(struct config *config, const struct bind *bind,
         char *key = hap_printf(config, "~%s", rest);
         for (size_t len = strlen(rest); len > 0 && hap_spend(config, 4); key[len--] = '\0') {
             const struct list *group = hap_find(bind->groups, key);
-            add_group(config, &rules, group != NULL && strstr(host, key + 1) == rest ? group : NULL);
+            add_group(config, &rules,
+                      group != NULL && strstr(host, key + 1) == rest ? group : NULL);
         }
     }
     qsort((void *)rules.items, rules.count, sizeof(void *), by_order);
@@ -192,8 +197,7 @@ static struct derived derive(struct frontends *all, const struct bind *bind, con
     if (bind->entry.tls != NULL && derived.tls == NULL) {
         return close_handshakes(config, bind, host);
     }
-    derived.results =
-        hap_derive(config, &bind->entry, host, rules_of_host(config, bind, host));
+    derived.results = hap_derive(config, &bind->entry, host, rules_of_host(config, bind, host));
     for (size_t i = 0; i < derived.results.count && config->draft.budget > 0; i++) {
         const struct result *result = derived.results.items[i];
         const struct bind *target = loop_target(all, result);
@@ -220,6 +224,19 @@ static struct derived derive(struct frontends *all, const struct bind *bind, con
         return derive(all, &inner, host);
     }
     return derived;
+}
+
+/* A route with aliases presents its certificate only for "*" and the names that this covers. */
+static bool can_have_aliases(struct config *config, const json_t *tls, const char *host)
+{
+    const char *certificate = text_at(tls, "certificate");
+    const struct list *names = hap_certificate_names(config, certificate);
+    const char *wildcard = hap_printf(config, "*%s", host + strcspn(host, "."));
+    bool is_covered = *certificate == '\0' || same(host, "*");
+    for (size_t i = 0; i < names->count && !is_covered; i++) {
+        is_covered = same(names->items[i], host) || same(names->items[i], wildcard);
+    }
+    return is_covered;
 }
 
 void hap_emit_hosts(struct frontends *all, const struct list *binds)
@@ -255,6 +272,7 @@ void hap_emit_hosts(struct frontends *all, const struct list *binds)
             struct derived derived = derive(all, bind, host);
             struct route_table *table =
                 route_table_new(config->import, host, bind->entry.listener, derived.tls);
+            table->server = can_have_aliases(config, derived.tls, host) ? NULL : table;
             for (size_t j = 0; j < derived.results.count; j++) {
                 const struct result *result = derived.results.items[j];
                 line = result->line;
@@ -269,7 +287,7 @@ void hap_emit_hosts(struct frontends *all, const struct list *binds)
             closed = true;
         }
         /* Version 0.3 gave each host its own routes. */
-        if ((config->import->name == NULL || same(host, "*")) && config->draft.budget > 0) {
+        if ((!config->compact || same(host, "*")) && config->draft.budget > 0) {
             route_tables_emit(config->import, by_host);
         }
     }
