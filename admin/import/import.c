@@ -219,6 +219,19 @@ void import_set_source(struct import *import, const json_t *document, const char
     put(import->sources, address_key(document, key), json_string(source));
 }
 
+/* YAML also ends a comment at U+0085, U+2028 and U+2029, and refuses U+FFFE and U+FFFF. */
+static void clean_for_comment(char *text)
+{
+    utf8_clean(text);
+    for (size_t len = 0; *text != '\0'; text += len) {
+        len = utf8_char_len(text, strlen(text));
+        uint32_t code = utf8_decode(text, len);
+        if (utf8_is_control(code) || code == 0xfffe || code == 0xffff) {
+            memset(text, '?', len);
+        }
+    }
+}
+
 void import_validate(const json_t *document, struct faults *faults)
 {
     const struct kind *kind = NULL;
@@ -260,7 +273,7 @@ bool import_emit(struct import *import, struct import_place place, json_t *docum
         (void)json_array_append(import->objects, document);
         char *source = place.line > 0 ? mem_printf("%s:%zu", place.file, place.line)
                                       : mem_strdup(place.file != NULL ? place.file : "");
-        utf8_clean(source);
+        clean_for_comment(source);
         import_set_source(import, document, source);
         mem_free(source);
     }

@@ -167,7 +167,8 @@ struct import_check *import_check_new(struct write *write, bool adopts)
     const struct plan_requests *requests = &write->requests;
     const struct view *view = &write->call->admin->view;
     size_t first = 0;
-    while (first < requests->count && !is_imported(&requests->items[first])) {
+    while (first < requests->count && !is_imported(&requests->items[first]) &&
+           !(requests->deletes && is_listener(requests->items[first].kind))) {
         first++;
     }
     if (first == requests->count || requests->is_export) {
@@ -345,9 +346,18 @@ static bool check_owner(void *arg, const struct object *stored)
 {
     struct owner_check *state = arg;
     const struct plan_request *request = state->request;
-    const char *ours = import_of(request->message);
     const char *theirs = import_of(stored->message);
     state->exists = strcmp(stored->id, request->id) == 0;
+    if (request->message == NULL) {
+        if (state->exists && theirs != NULL && !state->check->is_part &&
+            import_check_keeps(state->check, request->kind, request->id)) {
+            problem_add(state->problem, request->label, plan_request_members(request),
+                        "routes outside this manifest use the Listener; remove it from the "
+                        "manifest, or delete those routes first");
+        }
+        return false;
+    }
+    const char *ours = import_of(request->message);
     bool is_ours = theirs == NULL ? ours == NULL || state->check->adopts
                                   : ours != NULL && strcmp(ours, theirs) == 0;
     if (!state->exists || is_ours ||
@@ -403,13 +413,14 @@ int import_check_finish(struct import_check *check, struct problem *problem, str
     (void)json_object_del(check->findings, "Settings");
     for (size_t i = 0; i < requests->count; i++) {
         const struct plan_request *request = &requests->items[i];
-        if (request->message == NULL || request->version != NULL) {
+        if (request->version != NULL) {
             continue;
         }
         struct owner_check state = {check, request, problem, false};
         view->ops->each_stored(view->ctx, request->kind, request->id, check_owner, &state);
         check->creates |= !state.exists && import_check_examines(request->kind);
-        const char *needs = annotation_of(request->message, NEEDS_ANNOTATION);
+        const char *needs =
+            request->message != NULL ? annotation_of(request->message, NEEDS_ANNOTATION) : NULL;
         json_t *missing = needs != NULL ? find_missing_setting(check, needs) : NULL;
         if (missing != NULL && import_of(request->message) != NULL) {
             problem_add(problem, "", NULL, "%s", text_of(missing));

@@ -9,7 +9,7 @@
 
 #include "admin/server/write.h"
 
-/* Returns NULL if the manifest has no imported object. */
+/* Returns NULL if the manifest has no imported object and deletes no Listener. */
 struct import_check *import_check_new(struct write *write, bool adopts);
 void import_check_free(struct import_check *check); /* accepts NULL */
 

@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from support.cluster import skeinctl
 from support.import_site import ImportSite
 from support.ports import free_port
 from support.real_proxies import NGINX, wait_for
@@ -151,6 +152,8 @@ def test_imports_share_a_listener_until_the_last_one_leaves(site):
     keys = "ssl_certificate site.pem; ssl_certificate_key site.pem;"
     secure = server("b.test", location("/") + keys, port, "ssl")
     assert 'the import "one" has a different object' in replace(site, secure, "two", code=1)
+    removal = json.dumps(manifest(site, server("a.test", location("/"), port), "one"))
+    assert "routes outside this manifest use the Listener" in site.node.ctl("delete", "-f", "-", stdin=removal).stderr
 
     replace(site, server("a.test", location("/")), "one")
     wait_for([port])
@@ -184,6 +187,14 @@ def test_limits_that_the_input_needs(site):
     apply(site, objects)
     response, _ = site.send(site.ports[0], headers={"Host": "a.test", "Cookie": "a=" + "b" * 60000})
     assert response.status == 200
+
+
+@pytest.mark.parametrize("options", [(), ("--name", "shop")])
+@pytest.mark.parametrize("character", "\n\r\x85\u2028\u2029\uffff")
+def test_a_file_name_stays_in_its_comment(site, character, options):
+    path = site.write(OPEN, f"a{character}kind: [.conf")
+    result = skeinctl("import", "-f", str(path), *options)
+    assert site.node.ctl("apply", "--dry-run", "-f", "-", stdin=result.stdout).returncode == 0
 
 
 def test_adopt_needs_prune(site):
