@@ -275,10 +275,11 @@ static void check_sign_in_variables(struct faults *faults, const Skein__ForwardA
     if (template_check(forward->sign_in, TEMPLATE_IN_REQUEST, &err) != RC_OK) {
         fault_field(faults, "signIn", "%s", err.text);
     } else if ((template_variables(forward->sign_in) & ~known) != 0) {
-        fault_field(faults, "signIn",
-                    "may have only the variables %%{scheme}, %%{host}, %%{method} and "
-                    "%%{request.header.NAME}, and %%{match.I.N}; with an empty signInParameter also "
-                    "%%{request.target}, %%{path}, %%{query} and %%{auth.header.NAME}");
+        fault_field(
+            faults, "signIn",
+            "may have only the variables %%{scheme}, %%{host}, %%{method} and "
+            "%%{request.header.NAME}, and %%{match.I.N}; with an empty signInParameter also "
+            "%%{request.target}, %%{path}, %%{query} and %%{auth.header.NAME}");
     }
     check_absent(faults, "signInParameter",
                  forward->sign_in_parameter != NULL &&

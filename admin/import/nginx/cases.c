@@ -36,7 +36,7 @@ struct leaf {
     struct result result;
     json_t *match; /* path, pathType and match */
     size_t assumed;
-    size_t shared; /* the assumptions that the previous leaf has too */
+    size_t shared;   /* the assumptions that the previous leaf has too */
     bool reads_path; /* its spec depends on how the path was matched */
     bool reads_values;
     const char *cache_key; /* routes have separate caches, so different keys need two routes */
@@ -159,7 +159,8 @@ static enum verdict deduce_client(const struct walk *walk, const struct test *te
         return NO;
     }
     if (set == NULL) {
-        set = ngx_network_set(config, json_pack("[o]", network_json(&network, false)), "", test->at);
+        set =
+            ngx_network_set(config, json_pack("[o]", network_json(&network, false)), "", test->at);
     }
     choice->clients = ngx_intersect(config, walk->clients, set);
     if (choice->clients->sorted.count == 0) {
@@ -221,7 +222,8 @@ static struct choice *choose(struct walk *walk, const struct test *test)
         choice->verdict = earlier->verdict == NO ? NO : YES;
     } else {
         put(trail->positions, choice->key, json_integer((json_int_t)trail->choices.count));
-        choice->test = walk->is_trial ? memcpy(NEW(config, struct test), test, sizeof(*test)) : NULL;
+        choice->test =
+            walk->is_trial ? memcpy(NEW(config, struct test), test, sizeof(*test)) : NULL;
     }
     return choice;
 }
@@ -241,7 +243,8 @@ static const struct part *value_group(struct walk *walk, const struct test *test
                                       const struct pattern *pattern, size_t number)
 {
     const json_t *values = json_object_get(walk->match, "values");
-    bool is_usable = !walk->is_trial && test->value != NULL && strstr(test->value, "%{path}") == NULL;
+    bool is_usable =
+        !walk->is_trial && test->value != NULL && strstr(test->value, "%{path}") == NULL;
     for (size_t i = 0; is_usable && i < json_array_size(values); i++) {
         const json_t *condition = json_array_get(values, i);
         const char *regex = text_at(condition, "value");

@@ -287,8 +287,8 @@ bool ngx_put_sign_in(struct walk *walk, json_t *forward)
     bool is_lost = redirects && walk->problem != NULL;
     walk->problem = NULL;
     if ((IS_NAMED(config) || is_lost) && ngx_can_delegate(walk, cause)) {
-        NOTE(config, page, "%s. The remaining nginx serves these requests, and must keep auth_request",
-             cause);
+        NOTE(config, page,
+             "%s. The remaining nginx serves these requests, and must keep auth_request", cause);
         walk->needs_nginx = page;
         PUSH(config, &walk->detours, target != NULL ? target : walk->scope);
         return false;
@@ -343,7 +343,8 @@ static void put_page(struct walk *walk, const struct nginx_directive *pass,
              "a request falls back if it reaches no endpoint, whether that gives 502 or 504");
         return;
     }
-    bool same_class = result / 100 == status / 100 && (result == status || (status >= 500 && !IS_NAMED(walk->config)));
+    bool same_class = result / 100 == status / 100 &&
+                      (result == status || (status >= 500 && !IS_NAMED(walk->config)));
     if (target == NULL || !same_class || draft_number(WORD(answer, 1)) / 100 == 3 ||
         (answer == NULL && ngx_find_pass(target) != NULL && *LAST_WORD(page) == '@')) {
         walk->needs_nginx = page;

@@ -52,8 +52,8 @@ json_t *nginx_rule_network(const struct nginx_directive *directive)
 /* A network comes directly before those that it contains. */
 static int compare_networks(const struct cidr *one, const struct cidr *other)
 {
-    int order = one->len != other->len ? one->len - other->len
-                                       : memcmp(one->addr, other->addr, one->len);
+    int order =
+        one->len != other->len ? one->len - other->len : memcmp(one->addr, other->addr, one->len);
     return order != 0 ? order : one->bits - other->bits;
 }
 

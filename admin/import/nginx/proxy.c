@@ -178,7 +178,9 @@ static const char *read_headers(struct walk *walk, struct destination to, json_t
         const struct nginx_directive *at = headers.items[i];
         const char *name = ngx_lower(config, WORD(at, 1));
         upgrade = same(name, "upgrade") && *upgrade_value(walk, at) != '\0' ? at : upgrade;
-        connection = same(name, "connection") ? upgrade_value(walk, at) : connection;
+        if (same(name, "connection")) { /* nginx sends every line that is not empty */
+            connection = TEXT(config, "%s %s", connection, upgrade_value(walk, at));
+        }
         if (among(name, "upgrade connection keep-alive proxy-connection") ||
             (among(name, "content-length transfer-encoding te trailer expect proxy") &&
              (*WORD(at, 2) == '\0' || *WORD(at, 2) == '$'))) {
@@ -513,7 +515,8 @@ void ngx_put_proxy(struct walk *walk, const struct nginx_directive *pass, json_t
                   "tunnel", upgrades ? server : NULL));
     struct list hidden = ngx_settings(scope, setting_name(walk, to, "hide_header"));
     for (size_t i = 0; i < hidden.count; i++) {
-        add_edit(draft_array(draft_object(spec, "headers"), "response"), WORD(hidden.items[i], 1), "", NULL);
+        add_edit(draft_array(draft_object(spec, "headers"), "response"), WORD(hidden.items[i], 1),
+                 "", NULL);
     }
     ngx_put_response_edits(walk, spec, false);
     if (same(to.module, "proxy")) {

@@ -258,16 +258,18 @@ static bool has_same_guards(struct config *config, const struct scope *scope,
     return same_guards;
 }
 
-void ngx_delegate_rewrite(struct walk *walk, const struct nginx_directive *at)
+bool ngx_delegate_rewrite(struct walk *walk, const struct nginx_directive *at, const char *cause)
 {
-    if (!walk->is_subrequest && ngx_can_delegate(walk, walk->problem) &&
-        strcasestr(WORD(at, 2), "ssl_") == NULL &&
-        has_same_guards(walk->config, walk->server, walk->scope)) {
-        NOTE(walk->config, at, "%s, so the remaining nginx serves these requests", walk->problem);
-        walk->problem = NULL;
-        walk->needs_nginx = at;
-        ngx_respond(walk, at, 500, NULL); /* with needs_nginx, this forwards the request */
+    if (walk->is_subrequest || !ngx_can_delegate(walk, cause) ||
+        strcasestr(WORD(at, 2), "ssl_") != NULL ||
+        !has_same_guards(walk->config, walk->server, walk->scope)) {
+        return false;
     }
+    NOTE(walk->config, at, "%s, so the remaining nginx serves these requests", cause);
+    walk->problem = NULL;
+    walk->needs_nginx = at;
+    ngx_respond(walk, at, 500, NULL); /* with needs_nginx, this forwards the request */
+    return true;
 }
 
 void ngx_delegate(struct walk *walk)
@@ -313,8 +315,9 @@ void ngx_delegate(struct walk *walk)
     put(spec, "to", json_pack("[{ss}]", "backend", backend));
     put(spec, "forwarded", json_string("Never"));
     json_t *edits = json_pack("[{ss ss}]", "name", "X-Forwarded-For", "value", "%{forwardedFor}");
-    /* On the same port, nginx knows the scheme, and its conditions need the client's header. */
-    if (walk->config->remainder.port != 0) {
+    /* With the same scheme, nginx knows it, and its conditions need the client's header. */
+    struct nginx_remainder remainder = walk->config->remainder;
+    if (remainder.port != 0 && (remainder.tls != walk->socket->tls || !IS_NAMED(walk->config))) {
         (void)json_array_append_new(
             edits, json_pack("{ss ss}", "name", "X-Forwarded-Proto", "value", "%{scheme}"));
     }

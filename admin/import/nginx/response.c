@@ -36,23 +36,25 @@ static bool join_methods(json_t *edits, const json_t *edit)
     bool fits = added != NULL && known != NULL && json_equal(probe, last);
     json_decref(probe);
     for (size_t i = 0; i < json_array_size(known); i++) {
-        fits &= i + 1 < METHODS_MAX && !json_equal(json_array_get(known, i), json_array_get(added, 0));
+        fits &=
+            i + 1 < METHODS_MAX && !json_equal(json_array_get(known, i), json_array_get(added, 0));
     }
     return fits && json_array_extend(known, added) == 0;
 }
 
-/* `status` is that of a local response, or 0. */
+/* `status` is that of a local response, or 0. `statuses` replaces the usual ones, or is NULL. */
 static void add_header(json_t *spec, const char *action, const char *name,
-                       struct header_value value, bool always, json_int_t status)
+                       struct header_value value, bool always, json_int_t status, json_t *statuses)
 {
     if (status != 0 && !always && !is_usual_status(status)) {
         return;
     }
     json_t *edits = draft_array(draft_object(spec, "headers"), "response");
-    json_t *edit =
-        json_pack("{ss ss ss* so* so* sO*}", "action", action, "name", name, "value", value.text,
-                  "always", always || status != 0 ? json_true() : NULL, "statuses",
-                  !always && status == 0 ? usual_statuses() : NULL, "when", value.when);
+    statuses =
+        statuses == NULL && !always && status == 0 ? usual_statuses() : json_incref(statuses);
+    json_t *edit = json_pack("{ss ss ss* so* so* sO*}", "action", action, "name", name, "value",
+                             value.text, "always", always || status != 0 ? json_true() : NULL,
+                             "statuses", statuses, "when", value.when);
     if (value.when == NULL || !join_methods(edits, edit)) {
         (void)json_array_append(edits, edit);
     }
@@ -119,8 +121,9 @@ static void put_expires(struct walk *walk, json_t *spec, json_int_t status)
     }
     NOTE(walk->config, at, "expires sets Cache-Control, and removes the Expires header");
     text = is_past ? "no-cache" : TEXT(walk->config, "max-age=%lld", ms / 1000);
-    add_header(spec, "Set", "Cache-Control", (struct header_value){text, NULL}, false, status);
-    add_header(spec, "Delete", "Expires", (struct header_value){0}, false, status);
+    add_header(spec, "Set", "Cache-Control", (struct header_value){text, NULL}, false, status,
+               NULL);
+    add_header(spec, "Delete", "Expires", (struct header_value){0}, false, status, NULL);
 }
 
 static void put_compression(struct walk *walk, json_t *spec)
@@ -210,6 +213,7 @@ struct added_header {
     const struct scope *block;
     const struct nginx_directive *at;
     const char *value;
+    json_t *statuses;
 };
 
 static const char *evaluate_header(struct walk *walk, const void *ctx)
@@ -230,7 +234,7 @@ static void put_header(struct walk *walk, json_t *spec, struct added_header head
         return;
     }
     const char *if_absent = value_if_absent(walk, at);
-    header.value = if_absent != NULL ? if_absent : WORD(at, 2);
+    header.value = if_absent != NULL ? if_absent : header.value;
     bool is_type = status != 0 && same(name, "content-type");
     bool is_hsts = same(name, "strict-transport-security");
     size_t needed = json_array_size(value_at(spec, "headers.response")) + later;
@@ -248,9 +252,50 @@ static void put_header(struct walk *walk, json_t *spec, struct added_header head
             put_hsts(walk, spec, at, value->text);
         } else {
             add_header(spec, if_absent != NULL ? "SetIfAbsent" : "Add", WORD(at, 1), *value,
-                       at->words.count == 4, status);
+                       at->words.count == 4, status, header.statuses);
         }
     }
+}
+
+/*
+ * Translates a header whose value is a map of $status with fixed results into one edit for each
+ * result. Returns false for another header.
+ */
+static bool put_header_by_status(struct walk *walk, json_t *spec, struct added_header header,
+                                 size_t later)
+{
+    struct config *config = walk->config;
+    const struct nginx_directive *map =
+        draft_find(walk->scope->definitions, ngx_lower(config, header.value));
+    if (!same(WORD(map, 0), "map") || !same(WORD(map, 1), "$status") ||
+        among(ngx_lower(config, WORD(header.at, 1)), "strict-transport-security content-type") ||
+        (!IS_NAMED(config) && !walk->finished && ngx_can_delegate(walk, "as in version 0.3"))) {
+        return false;
+    }
+    json_int_t local = integer_at(spec, "respond.status") + integer_at(spec, "redirect.status");
+    json_t *ranges = KEEP(config, json_object()); /* by result */
+    const char *current = "";
+    for (int status = 100, first = 0; status <= 600; status++) {
+        bool applies = status < 600 && (local == 0 || status == local) &&
+                       (header.at->words.count == 4 || is_usual_status(status));
+        const char *value = applies ? ngx_look_up(walk, map, TEXT(config, "%d", status)) : "";
+        if (value == NULL || strchr(value, '$') != NULL) {
+            return false;
+        }
+        if (!same(value, current) && *current != '\0') {
+            (void)json_array_append_new(draft_array(ranges, current),
+                                        first == status - 1
+                                            ? json_sprintf("%d", first)
+                                            : json_sprintf("%d-%d", first, status - 1));
+        }
+        first = same(value, current) ? first : status;
+        current = value;
+    }
+    json_object_foreach(ranges, header.value, header.statuses)
+    {
+        put_header(walk, spec, header, later + json_object_size(ranges));
+    }
+    return true;
 }
 
 void ngx_put_response_edits(struct walk *walk, json_t *spec, bool is_local)
@@ -269,7 +314,10 @@ void ngx_put_response_edits(struct walk *walk, json_t *spec, bool is_local)
         struct list headers = ngx_settings(blocks.items[i - 1], "add_header");
         for (size_t j = 0; j < headers.count && walk->config->draft.budget > 0; j++) {
             struct added_header header = {.block = blocks.items[i - 1], .at = headers.items[j]};
-            put_header(walk, spec, header, --later);
+            header.value = WORD(header.at, 2);
+            if (!put_header_by_status(walk, spec, header, --later)) {
+                put_header(walk, spec, header, later);
+            }
         }
     }
     if (!is_local && ngx_is_on(walk->scope, "gzip", false)) {

@@ -155,7 +155,7 @@ static bool rewrite(struct walk *walk, const struct nginx_directive *at)
     set_query(walk, &value, drops);
     set_path(walk, at, value);
     if (!had_problem && walk->problem != NULL) {
-        ngx_delegate_rewrite(walk, at);
+        (void)ngx_delegate_rewrite(walk, at, walk->problem);
         return false;
     }
     walk->changed = !same(flag, "break");

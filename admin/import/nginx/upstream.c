@@ -101,7 +101,8 @@ static bool read_server(struct config *config, json_t *spec, const struct nginx_
     return put_shared(config, spec, line);
 }
 
-static bool read_hash(struct config *config, const struct scope *scope, json_t *spec, const struct nginx_directive *line)
+static bool read_hash(struct config *config, const struct scope *scope, json_t *spec,
+                      const struct nginx_directive *line)
 {
     const char *key = WORD(line, 1);
     const struct nginx_directive *map = draft_find(scope->definitions, ngx_lower(config, key));

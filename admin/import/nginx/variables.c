@@ -88,10 +88,10 @@ static struct entry *new_entry(struct config *config, const struct table *table,
     const char *key = WORD(line, 0);
     struct entry *entry = NEW(config, struct entry);
     struct test *test = &entry->test;
-    *test = (struct test){line, .comparison = kind == EXACT_KEY ? EQUALS : REGEX,
-                          .ignore_case = kind != REGEX_KEY || key[1] == '*',
-                          .not_empty = kind != EXACT_KEY,
-                          .family = kind == EXACT_KEY ? table : NULL};
+    *test =
+        (struct test){line, .comparison = kind == EXACT_KEY ? EQUALS : REGEX,
+                      .ignore_case = kind != REGEX_KEY || key[1] == '*',
+                      .not_empty = kind != EXACT_KEY, .family = kind == EXACT_KEY ? table : NULL};
     if (kind == EXACT_KEY) {
         test->text = key + (*key == '\\');
     } else if (kind == SUFFIX_KEY) {
@@ -104,10 +104,10 @@ static struct entry *new_entry(struct config *config, const struct table *table,
         test->text = key + 1 + test->ignore_case;
     }
     /* Options, names, quotations and references to groups would affect the other alternatives. */
-    bool can_join = *test->text != '\0' && !draft_is_listed(WORD(line, 1), "*$[1-9]* *${[1-9]*") &&
-                    (kind != REGEX_KEY ||
-                     (!draft_is_listed(test->text, "*([?][!:=!]* *\\\\[0-9gkQ]*") &&
-                      ngx_pattern(config, test->text, test->ignore_case, false) != NULL));
+    bool can_join =
+        *test->text != '\0' && !draft_is_listed(WORD(line, 1), "*$[1-9]* *${[1-9]*") &&
+        (kind != REGEX_KEY || (!draft_is_listed(test->text, "*([?][!:=!]* *\\\\[0-9gkQ]*") &&
+                               ngx_pattern(config, test->text, test->ignore_case, false) != NULL));
     entry->kind = kind;
     entry->keys = kind == EXACT_KEY ? ngx_quote(config, test->text) : test->text;
     entry->keys = can_join && IS_NAMED(config) ? entry->keys : NULL;
@@ -130,8 +130,9 @@ static bool join(struct config *config, struct entry *entry, const struct entry 
         return false;
     }
     bool are_alike = entry->kind == next->kind && entry->test.ignore_case == next->test.ignore_case;
-    const char *keys = TEXT(config, "%s|%s", are_alike ? entry->keys : as_alternative(config, entry),
-                            are_alike ? next->keys : as_alternative(config, next));
+    const char *keys =
+        TEXT(config, "%s|%s", are_alike ? entry->keys : as_alternative(config, entry),
+             are_alike ? next->keys : as_alternative(config, next));
     if (strlen(draft_escape(&config->draft, keys, "$")) > JOINED_BYTES_MAX) { /* $ can become \Z */
         return false;
     }
@@ -262,6 +263,24 @@ static struct list look_up_table(struct walk *walk, const struct nginx_directive
     }
     found = found != NULL ? found : table->otherwise;
     return is_geo ? literal(walk, WORD(found, 1)) : ngx_expand(walk, found, WORD(found, 1));
+}
+
+const char *ngx_look_up(struct walk *walk, const struct nginx_directive *map, const char *subject)
+{
+    struct config *config = walk->config;
+    const struct table *table = read_table(config, walk->server, map);
+    for (size_t i = 0; i < table->entries.count && table->invalid == NULL; i++) {
+        const struct test *test = &((const struct entry *)table->entries.items[i])->test;
+        const struct pattern *pattern =
+            test->comparison == REGEX ? ngx_pattern(config, test->text, false, false) : NULL;
+        if (!draft_spend(&config->draft, 1) || (test->comparison == REGEX && pattern == NULL)) {
+            return NULL;
+        }
+        if (pattern != NULL ? ngx_matches(config, pattern, subject) : same(test->text, subject)) {
+            return WORD(test->at, 1);
+        }
+    }
+    return table->invalid == NULL ? WORD(table->otherwise, 1) : NULL;
 }
 
 static const char *with_hyphens(struct config *config, const char *name)

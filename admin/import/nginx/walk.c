@@ -277,14 +277,20 @@ void ngx_walk(struct walk *walk)
         ngx_run_script(walk, walk->server);
     }
     size_t open_rewrites = 0; /* those whose result can lead to any location */
+    size_t variable_rewrites = 0;
     for (size_t cycles = 0; !is_over(walk); cycles++) {
-        open_rewrites +=
-            cycles > 0 && walk->changed && !walk->uri.whole && strlen(walk->uri.known) <= 1;
+        bool is_variable = cycles > 0 && walk->changed && !walk->uri.whole;
+        open_rewrites += is_variable && strlen(walk->uri.known) <= 1;
+        variable_rewrites += is_variable;
+        if (is_variable && variable_rewrites >= OPEN_REWRITES_MAX && IS_NAMED(walk->config) &&
+            ngx_delegate_rewrite(walk, walk->at, "this rewrite can follow another one")) {
+            return;
+        }
         if (open_rewrites > OPEN_REWRITES_MAX) {
             DIFFERS(walk->config, walk->at,
-                 "a request gets 500 if more than %d such rewrites in a row apply to it; nginx "
-                 "allows %d",
-                 OPEN_REWRITES_MAX, CYCLES_MAX);
+                    "a request gets 500 if more than %d such rewrites in a row apply to it; nginx "
+                    "allows %d",
+                    OPEN_REWRITES_MAX, CYCLES_MAX);
         }
         if (cycles > CYCLES_MAX || open_rewrites > OPEN_REWRITES_MAX) {
             walk->had_error = true;

@@ -42,7 +42,7 @@ struct part {
     const char *text;
     const char *known; /* the text that it has for every request of this case, or NULL */
     const struct step *step;
-    bool is_rooted; /* a group of a value that begins with a slash for every request */
+    bool is_rooted;            /* a group of a value that begins with a slash for every request */
     struct list escaped;       /* UNKNOWN: the value that set_escape_uri has escaped */
     struct deferred *deferred; /* UNKNOWN: the part is the variable `text` after this statement */
 };
@@ -58,10 +58,10 @@ struct test {
     enum comparison comparison;
     const char *text; /* ON_CLIENT: a network; ON_METHODS reads the arguments of `at` */
     bool ignore_case;
-    bool exact_method; /* otherwise a method matches in any case */
-    bool not_empty;    /* an empty subject fails */
-    bool selects;      /* it decides whether a location, if or rewrite applies */
-    bool negated;      /* that directive applies if the test fails */
+    bool exact_method;            /* otherwise a method matches in any case */
+    bool not_empty;               /* an empty subject fails */
+    bool selects;                 /* it decides whether a location, if or rewrite applies */
+    bool negated;                 /* that directive applies if the test fails */
     struct network_set *networks; /* ON_CLIENT: if not NULL, `text` only identifies it */
     const void *family;           /* if not NULL, at most one test with this pointer holds */
 };
@@ -115,10 +115,10 @@ struct walk {
     bool is_resolving;       /* a deferred statement runs */
     struct sign_in *sign_in; /* if not NULL, it receives a redirect in place of the route */
     const struct part *groups[GROUPS_MAX];
-    size_t depth;       /* of maps that refer to maps */
-    bool changed;       /* the locations are searched again */
-    bool left_prefix;   /* after a rewrite with break, the URI of proxy_pass is not used */
-    bool had_error;     /* an error_page has redirected the request */
+    size_t depth;     /* of maps that refer to maps */
+    bool changed;     /* the locations are searched again */
+    bool left_prefix; /* after a rewrite with break, the URI of proxy_pass is not used */
+    bool had_error;   /* an error_page has redirected the request */
     bool is_subrequest;
     bool reading_auth;  /* upstream variables refer to the subrequest */
     bool reading_cache; /* a problem only leaves the route without a cache */
@@ -197,6 +197,8 @@ bool ngx_is_deferred(struct walk *walk, const char *name);
 
 /* variables.c */
 struct list ngx_variable(struct walk *walk, const struct nginx_directive *at, const char *name);
+/* Returns the unexpanded result of a map for a number, or NULL if the map is invalid. */
+const char *ngx_look_up(struct walk *walk, const struct nginx_directive *map, const char *subject);
 /* Returns a test that lacks only its comparison. */
 struct test ngx_test_of(struct walk *walk, const struct nginx_directive *at, const char *text);
 
@@ -271,7 +273,7 @@ bool ngx_guards_differ(const struct scope *target, const struct scope *source);
 /* Whether the remaining nginx can take over a request that has passed the access phase. */
 bool ngx_can_delegate(const struct walk *walk, const char *problem);
 void ngx_delegate(struct walk *walk);
-/* Hands the request to the remaining nginx in place of the walk's problem, if that is possible. */
-void ngx_delegate_rewrite(struct walk *walk, const struct nginx_directive *at);
+/* Hands a rewrite to the remaining nginx and clears the walk's problem, or returns false. */
+bool ngx_delegate_rewrite(struct walk *walk, const struct nginx_directive *at, const char *cause);
 
 #endif

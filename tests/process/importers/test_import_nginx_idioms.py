@@ -219,6 +219,32 @@ def test_a_test_of_a_file_before_the_return_of_a_subrequest_is_an_error():
     assert "depends on a file" in specs(text, code=1, options=("--files-from", "old.test"))[1]
 
 
+def test_repeated_rewrites_and_the_clients_scheme_stay_with_nginx():
+    text = server("location /x/ { rewrite ^/x/(.*) /$1 last; } location / { proxy_pass http://@a; }")
+    result = translate(bound(text, [8080]).replace("@a", "app"), *NAMED, "--files-from", "old.test:81")
+    assert result.returncode == 0 and "remaining-nginx" in result.stdout and "X-Forwarded-Proto" not in result.stdout
+
+
+@BOTH_MODES
+def test_an_empty_connection_line_does_not_undo_an_upgrade(site, options):
+    text = server("""location / { proxy_http_version 1.1; proxy_set_header Upgrade $http_upgrade;
+        proxy_set_header Connection upgrade; proxy_set_header Connection ""; proxy_pass http://@a; }""")
+    with site.both(text, 1, options) as outcome:
+        assert outcome(0, headers={"Host": "a.test", "Upgrade": "websocket", "Connection": "Upgrade"}) == "a"
+        assert site.origins["a"].requests[-1][2]["Upgrade"] == "websocket"
+
+
+@BOTH_MODES
+def test_a_header_that_depends_on_the_status(site, options):
+    text = server("""add_header X-Usual $kind; add_header X-Always $kind always;
+        location / { proxy_pass http://@b; } location /own { return 410; }""",
+                  "map $status $kind { 204 ''; 201 new; ~^4 failed; default fine; }")
+    site.origins["b"].status = lambda path: int(path[1:]) if path[1:].isdigit() else 200
+    with compared(site, text, options) as outcome:
+        expected = {"/200": "fine", "/201": "new", "/404": "failed", "/500": "fine", "/own": "failed"}
+        assert {path: outcome(path=path)[1]["x-always"] for path in expected} == expected
+
+
 def test_the_hash_of_a_map_uses_its_subject():
     backends, notes = specs(server("location / { proxy_pass http://pool; }", """
         map $http_authorization $account { ~^Bearer.(?<name>[a-z]+) $name; }
