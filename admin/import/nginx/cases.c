@@ -417,6 +417,7 @@ bool ngx_holds(struct walk *walk, const struct test *test)
         walk->is_raw = true;
     } else if (choice->verdict == ASSUMED && test->subject == ON_CLIENT) {
         walk->clients = choice->clients;
+        put(walk->match, "clients", json_null()); /* build_match knows the final set */
     } else if (choice->verdict == ASSUMED) {
         add_condition(walk->config, walk->match, test, choice->pattern);
     }

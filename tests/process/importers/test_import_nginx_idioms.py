@@ -300,7 +300,8 @@ def test_cors_idioms_are_two_routes(site, text, before):
 
 def test_a_geo_block_is_one_list_for_each_value(site):
     many = "".join(f"10.{n // 250}.{n % 250}.1 bad;" for n in range(5000))
-    text = server("""if ($kind = bad) { return 403; } location / { proxy_set_header X-Kind $kind; proxy_pass http://@a; }
+    text = server("""if ($kind = bad) { return 403; }
+        location / { proxy_set_header X-Kind $kind; proxy_pass http://@a; }
         location /staff { if ($office) { return 204; } return 404; }""", f"""
         geo $kind {{ default usual; {many} 127.0.1.0/24 bad; 127.0.1.0/28 usual; 127.0.1.4/31 friend; 127.0.1.5 bad; }}
         geo $office {{ 127.0.1.0/29 1; }}""")
