@@ -153,6 +153,17 @@ def test_forward_auth_relays_denials_and_redirects_to_sign_in(nodes, service):
         assert (response.status, response.headers["location"]) == (302, location + "%2Fx%3Fy%26z")
 
 
+def test_an_empty_sign_in_parameter_makes_sign_in_the_whole_location(nodes, service):
+    locations = {"portal": ("%{auth.header.Location}", "/portal"), "fixed": ("/start", "/start"),
+                 "target": ("/start?%{request.target}%{auth.header.X-None}", "/start?/x?y&z")}
+    apply(nodes, *(site(host, forward("/deny", signIn=url, signInParameter=""))
+                   for host, (url, _) in locations.items()))
+    service.responses["/deny"] = (401, [("Location", "/portal")], "no")
+    for host, (_, location) in locations.items():
+        response = send(nodes[1], host, path="/x?y&z")
+        assert (response.status, response.headers["location"]) == (302, location)
+
+
 def test_forward_auth_fails_closed(nodes, service):
     service.responses.update({"/broken": (500, [], ""), "/slow": None})
     shared = forward("/", namespace="shared")

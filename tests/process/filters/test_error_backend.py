@@ -222,6 +222,8 @@ def test_forward_auth_takes_a_method_and_variables_in_sign_in(site, name, serve)
     ({"auth": {"exempt": ["10.0.0.0/8"]}}, "spec.auth"),
     ({"auth": {"jwt": {"secret": KEY * 2, "cookie": "t"}, "exempt": ["10.0.0.0/8"]}}, "spec.auth.exempt"),
     ({"auth": {"forward": {"backend": "a", "method": "CONNECT"}}}, "spec.auth.forward.method"),
+    ({"auth": {"forward": {"backend": "a", "signIn": "%{auth.header.Location}"}}}, "spec.auth.forward.signIn"),
+    ({"auth": {"forward": {"backend": "a", "signIn": "%{path}", "signInParameter": ""}}}, "spec.auth.forward.signIn"),
     ({"auth": {"forward": {"backend": "a", "signIn": "/%{path}"}}}, "spec.auth.forward.signIn")])
 def test_invalid_fields_are_refused(site, spec, field):
     refusal = site.owner.ctl("apply", "-f", "-", stdin=documents(route("bad", "bad.test", "a", **spec)))
