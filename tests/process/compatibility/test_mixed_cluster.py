@@ -112,6 +112,15 @@ def test_a_route_with_waf_and_cache_does_not_reach_the_release_that_it_crashes(m
     assert [node.get("a.test").status for node in cluster] == [200, 503]
 
 
+@pytest.mark.old_release
+def test_a_sign_in_without_a_parameter_waits_for_the_older_node(make_cluster):
+    new, old = cluster = make_cluster(2)
+    old.program = releases.skeind_of(releases.THIRD)
+    cluster.start()
+    auth = {"forward": {"backend": "sso", "signIn": "/start", "signInParameter": ""}}
+    assert "requires Skein 0.4.0" in new.api.apply(route("a", "a.test", "web", auth=auth), expect=422).text
+
+
 @pytest.mark.long
 def test_in_place_downgrade_fails_safely(tmp_path, released):
     cluster = Cluster(tmp_path, 1)
