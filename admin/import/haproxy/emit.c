@@ -160,7 +160,9 @@ static struct list rules_of_host(struct config *config, const struct bind *bind,
                       group != NULL && strstr(host, key + 1) == rest ? group : NULL);
         }
     }
-    qsort((void *)rules.items, rules.count, sizeof(void *), by_order);
+    if (rules.count > 0) {
+        qsort((void *)rules.items, rules.count, sizeof(void *), by_order);
+    }
     return rules;
 }
 

@@ -20,8 +20,7 @@ struct buffer_state {
 static int compile(const struct filter_source *from, void **ret_config, struct err_info *err)
 {
     (void)err;
-    bool is_on = from->route->buffer_chunked_requests && from->route->n_to != 0;
-    *ret_config = is_on ? unconst(from->route) : NULL;
+    *ret_config = from->route->buffer_chunked_requests ? unconst(from->route) : NULL;
     return RC_OK;
 }
 
@@ -71,7 +70,8 @@ static enum reason on_request(struct filter *filter)
     if (state != NULL) {
         return exchange->spool != NULL ? REASON_NONE : after_memory(filter, state);
     }
-    if (request->head->framing != H1_BODY_CHUNKED || request->head->upgrade || exchange->grpc) {
+    if (request->head->framing != H1_BODY_CHUNKED || request->head->upgrade || exchange->grpc ||
+        exchange->policy->spec->n_to == 0) {
         return REASON_NONE;
     }
     FILTER_STEP(exchange, "the whole body is read first, and sent with a Content-Length");

@@ -59,7 +59,8 @@ def received(site, role, path):
 
 def begin(node, host, *lines, method="POST"):
     sock = socket.create_connection(("127.0.0.1", node.http_port), 30 * SLOW)
-    sock.sendall("\r\n".join([f"{method} / HTTP/1.1", f"Host: {host}", "Transfer-Encoding: chunked", *lines, "", ""]).encode())
+    head = [f"{method} / HTTP/1.1", f"Host: {host}", "Transfer-Encoding: chunked", *lines, "", ""]
+    sock.sendall("\r\n".join(head).encode())
     return sock
 
 
@@ -228,3 +229,15 @@ def test_a_failed_write_gets_503_and_a_drain_completes_an_upload(make_site, orig
     sock.sendall(chunk(b"end") + chunk(b""))
     assert status_of(sock) == 200 and digest(origin.last().body) == digest(content(LARGE, "g") + b"end")
     site.owner.check_end()
+
+
+def test_a_node_stops_cleanly_during_an_upload(make_site, origin):
+    site = make_site(size=1)
+    serve(site, "stopped", origin)
+    with begin(site.owner, "stopped") as sock:
+        sock.sendall(chunk(content(LARGE, "h")))
+        until(lambda: temporary_files(site.owner), "the upload is under way")
+        site.owner.terminate()
+        site.owner.cut_short()
+        site.owner.check_end()
+    assert not origin.requests

@@ -1,6 +1,7 @@
 """A named import of a haproxy.cfg has few routes, and still behaves as HAProxy does."""
 
 import json
+import re
 
 import pytest
 
@@ -13,8 +14,8 @@ SIX_HEADERS = """http-request set-header X-1 1 if { path_beg /api }
  http-request set-header X-4 %[path] if { path_end .css } || { cook(beta) yes } { method GET }
  http-request set-header X-5 1 if !{ path_reg ^/a.i } { req.fhdr(user-agent) -i -m sub mobile }
  http-after-response set-header X-Reply posted if { method POST }"""
-REQUESTS = ["/", "/api", "/%61pi", "POST /api|127.0.0.2", "/x|127.0.0.2|X-2: own", "/|X-3: 1", "/|X-3: 1|X-Keep: 1", "/a.css",
-            "/|Cookie: beta=yes", "PUT /|Cookie: beta=yes", "/|User-Agent: a Mobile", "/api|User-Agent: mobile"]
+REQUESTS = ["/", "/api", "/%61pi", "POST /api|127.0.0.2", "/x|127.0.0.2|X-2: own", "/|X-3: 1", "/|X-3: 1|X-Keep: 1",
+            "/a.css", "/|Cookie: beta=yes", "PUT /|Cookie: beta=yes", "/|User-Agent: a Mobile", "/api|User-Agent: mobile"]
 COMMON_RULES = """ stick-table type ip size 1k expire 1h store http_req_rate(1h)
  acl acme path_beg /.well-known/acme-challenge/
  http-request redirect scheme https code 301 if !{ ssl_fc } !acme
@@ -140,8 +141,7 @@ def test_another_status_or_body_is_an_error(site, lines, message):
 def test_larger_request_limits_become_required_settings(site):
     def needs(tuning):
         result = site.run_import(f"global\n {tuning}\n" + bound(frontends([("", {})]), [8080]), "-o", "json")
-        return {item for document in json.loads(result.stdout)
-                for item in document["metadata"].get("annotations", {}).get("skein.dev/needs-settings", "").split(",") if item}
+        return set(re.findall(r"limits\.\w+=\d+", result.stdout))
 
     assert needs("tune.bufsize 16384\n tune.http.maxhdr 101") == set()
     assert needs("tune.bufsize 64k\n tune.http.maxhdr 300") == {
