@@ -9,6 +9,8 @@
 
 #include <stdlib.h>
 
+#define SERVER_NAME "%[ssl_fc_sni]"
+
 enum { NAMED_HOSTS_MAX = 24, NAMED_RULES_MAX = 100 };
 /* Each host repeats the common rules, so it may take more work than its bytes in the file allow. */
 enum { HOST_WORK = 128 << 10, PAID_HOSTS_MAX = 10000 };
@@ -45,7 +47,7 @@ static void collect_server_names(struct config *config, const struct section *se
         const struct rule *rule = section->rules.items[i];
         for (size_t j = 0; j < rule->tests.count; j++) {
             const struct test *test = rule->tests.items[j];
-            if (test->comparison == EQUALS && same(test->name, "%[ssl_fc_sni]") &&
+            if (test->comparison == EQUALS && same(test->name, SERVER_NAME) &&
                 hap_matches(config, "(?:[a-z0-9]++(?:-++[a-z0-9]++)*+\\.)++[a-z]++", test->value) >
                     0) {
                 put(hosts, test->value, json_true());
@@ -74,13 +76,18 @@ static void prepare_backend(struct config *config, struct bind *bind, struct sec
 }
 
 /* The host that a rule requires, or "~" and a text that the host must contain, or "". */
-static const char *group_of(struct config *config, const struct section *frontend,
-                            const struct rule *rule)
+static const char *group_of(struct config *config, struct bind *bind, const struct rule *rule)
 {
+    const struct section *frontend = bind->entry.frontend;
     const char *host = NULL;
     const char *part = NULL;
     for (size_t i = 0; i < rule->tests.count; i++) {
         const struct test *test = rule->tests.items[i];
+        if (config->one_table && same(test->name, SERVER_NAME) && test->comparison < REGEX &&
+            !test->negated && test->variable == NULL) {
+            part = draft_to_lower(hap_printf(config, "%s", test->value));
+            bind->server_name_rule = rule;
+        }
         if (test->subject != HOST || test->negated) {
             continue;
         }
@@ -111,7 +118,7 @@ static void prepare(struct config *config, struct bind *bind, json_t *hosts)
         if (hap_is_peer_rule(bind, rule)) {
             continue;
         }
-        const char *key = host_changed ? "" : group_of(config, frontend, rule);
+        const char *key = host_changed ? "" : group_of(config, bind, rule);
         hap_push(config, hap_group(config, groups, key), rule);
         if (*key == '~') {
             hap_push(config, hap_group(config, groups, "~"), rule);
@@ -141,11 +148,30 @@ static void add_group(struct config *config, struct list *rules, const struct li
     }
 }
 
+/* A host that refuses other server names needs no copies of the rules for them. */
+static struct rule *require_server_name(struct config *config, const struct line *line,
+                                        const char *host)
+{
+    struct rule *rule = hap_new(config, sizeof(*rule));
+    *rule = (struct rule){
+        .line = unconst(line), .action = DENY, .value = hap_keep(config, hap_respond(421))};
+    struct test other = {.subject = VALUE, .name = SERVER_NAME, .value = host, .negated = true};
+    hap_push(config, &rule->tests, hap_test(config, other));
+    NOTE(config, line,
+         "a request for the name of a certificate gets 421 on a connection with another server "
+         "name");
+    return rule;
+}
+
 /* The rules that can apply to the host, found without trying those of the other hosts. */
 static struct list rules_of_host(struct config *config, const struct bind *bind, const char *host)
 {
     struct list rules = {0};
     const struct list *partial = hap_find(bind->groups, "~");
+    size_t first = bind->server_name_rule != NULL && bind->entry.tls != NULL && *host != '*';
+    if (first > 0) {
+        hap_push(config, &rules, require_server_name(config, bind->server_name_rule->line, host));
+    }
     add_group(config, &rules, hap_find(bind->groups, ""));
     add_group(config, &rules, hap_find(bind->groups, host));
     if (*host == '*' && hap_is_http(bind->entry.frontend)) {
@@ -161,7 +187,7 @@ static struct list rules_of_host(struct config *config, const struct bind *bind,
         }
     }
     if (rules.count > 0) {
-        qsort((void *)rules.items, rules.count, sizeof(void *), by_order);
+        qsort((void *)(rules.items + first), rules.count - first, sizeof(void *), by_order);
     }
     return rules;
 }

@@ -16,8 +16,9 @@ struct bind {
     json_t *peers;        /* allowPeers and denyPeers, or NULL */
     json_t *groups;       /* emit.c: the rules, by the host that they require */
     json_t *backends;     /* emit.c: name of a Backend to its section */
-    bool has_routes;      /* false for a TcpRoute */
-    bool before_set_src;  /* its connection rules test the peer, which set-src then replaces */
+    const struct rule *server_name_rule; /* emit.c: one that is grouped by ssl_fc_sni, or NULL */
+    bool has_routes;                     /* false for a TcpRoute */
+    bool before_set_src; /* its connection rules test the peer, which set-src then replaces */
     bool strict_sni;
     bool by_name; /* each server name needs its own routes */
     bool lacks_certificate;

@@ -5,6 +5,7 @@ import re
 
 import pytest
 
+from support import x509
 from support.import_haproxy import BACKENDS, HEAD, check, frontends, request
 from support.import_site import NAMED, ImportSite, bound
 
@@ -15,7 +16,8 @@ SIX_HEADERS = """http-request set-header X-1 1 if { path_beg /api }
  http-request set-header X-5 1 if !{ path_reg ^/a.i } { req.fhdr(user-agent) -i -m sub mobile }
  http-after-response set-header X-Reply posted if { method POST }"""
 REQUESTS = ["/", "/api", "/%61pi", "POST /api|127.0.0.2", "/x|127.0.0.2|X-2: own", "/|X-3: 1", "/|X-3: 1|X-Keep: 1",
-            "/a.css", "/|Cookie: beta=yes", "PUT /|Cookie: beta=yes", "/|User-Agent: a Mobile", "/api|User-Agent: mobile"]
+            "/a.css", "/|Cookie: beta=yes", "PUT /|Cookie: beta=yes", "/|User-Agent: a Mobile",
+            "/api|User-Agent: mobile"]
 COMMON_RULES = """ stick-table type ip size 1k expire 1h store http_req_rate(1h)
  acl acme path_beg /.well-known/acme-challenge/
  http-request redirect scheme https code 301 if !{ ssl_fc } !acme
@@ -121,6 +123,22 @@ def test_many_hosts_behave_as_in_haproxy(site):
             assert secure("/admin") == secure("/|User-Agent: a BadBot") == 403
             assert outcome(0, **request(f"/x|Host: {host}")) == f"https://{host}/x"
             assert outcome(0, **request(f"/.well-known/acme-challenge/x|Host: {host}")) == "c"
+
+
+def test_many_certificates_with_rules_on_the_server_name(site):
+    issuer = x509.issue("ca")
+    (site.folder / "certs").mkdir()
+    for i in range(60):
+        leaf = x509.issue(f"s{i}.test", issuer)
+        (site.folder / f"certs/s{i}.pem").write_text(leaf.chain + leaf.key_pem)
+    with site.imported(many_hosts(site, HOST_TESTS[-1:], 60, " bind :443 ssl crt certs\n")) as notes:
+        assert "gets 421" in notes and len(site.api.list("routes")) < 10 * 60
+
+        def ask(host, server_name):
+            return site.attempt(site.ports[1], secure=True, headers={"Host": host}, server_name=server_name)[:2]
+
+        assert [ask("s2.test", "s2.test"), ask("s59.test", "s59.test")] == [(200, "a"), (200, "b")]
+        assert ask("other.test", "s3.test") == (200, "b") and ask("s2.test", "s3.test") == (421, "")
 
 
 @pytest.mark.parametrize("lines, message", [
