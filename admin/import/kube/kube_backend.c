@@ -383,9 +383,8 @@ bool kube_service_prefers_zone(const json_t *service)
         mode != NULL ? mode : json_object_get(annotations, "service.kubernetes.io/topology-mode");
     const char *distribution = text_at(service, "spec.trafficDistribution");
     /* PreferSameNode falls back to the zone, which is as near as Skein can get. */
-    return text_is(text_of(mode), "Auto") || text_is(text_of(mode), "auto") ||
-           text_is(distribution, "PreferClose") || text_is(distribution, "PreferSameZone") ||
-           text_is(distribution, "PreferSameNode");
+    return among(text_of(mode), "Auto auto") ||
+           among(distribution, "PreferClose PreferSameZone PreferSameNode");
 }
 
 /* Kubernetes accepts any text as a zone, and an invalid one must not hold up the Backend. */
@@ -397,9 +396,7 @@ const char *kube_endpoint_zone(struct kube *kube, const json_t *endpoint)
 
 void kube_prefer_zone(struct kube *kube, const json_t *service, json_t *spec)
 {
-    const char *balance = text_at(spec, "balance");
-    bool binds =
-        text_is(balance, "Source") || text_is(balance, "Hash") || text_is(balance, "First");
+    bool binds = among(text_at(spec, "balance"), "Source Hash First");
     if (kube_service_prefers_zone(service) && !binds &&
         kube_nodes_support(kube, CAPABILITY_ZONES)) {
         kube_set(spec, "preferZone", json_true());

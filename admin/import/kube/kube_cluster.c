@@ -10,8 +10,7 @@
 
 bool kube_is_cluster_kind(const char *kind)
 {
-    return text_is(kind, "Settings") || text_is(kind, "Shard") ||
-           text_is(kind, "NamespaceLimits") || text_is(kind, "AddressList");
+    return among(kind, "Settings Shard NamespaceLimits AddressList");
 }
 
 static json_t *add_document(struct kube *kube, const char *kind, const char *namespace_,

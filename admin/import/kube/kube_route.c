@@ -185,14 +185,8 @@ static void emit_denial(struct source *source, const json_t *at, json_t *host, c
 /* cert-manager gives its solvers an allow list of all addresses. */
 static bool allows_everyone(const json_t *networks)
 {
-    bool ipv4 = false, ipv6 = false;
-    const json_t *network;
-    KUBE_EACH(network, networks)
-    {
-        ipv4 |= text_is(text_of(network), "0.0.0.0/0");
-        ipv6 |= text_is(text_of(network), "::/0");
-    }
-    return networks == NULL || (ipv4 && ipv6);
+    return networks == NULL ||
+           (kube_contains(networks, "0.0.0.0/0") && kube_contains(networks, "::/0"));
 }
 
 static bool tests_client_address(const json_t *spec)

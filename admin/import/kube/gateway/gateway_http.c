@@ -396,8 +396,7 @@ static json_t *add_backend_filters(struct source *source, const char *home, cons
                 if (ref_at == 0) {
                     add_filter(source, home, filter, spec);
                 }
-            } else if (text_is(type, "RequestRedirect") || text_is(type, "RequestMirror") ||
-                       text_is(type, "CORS")) {
+            } else if (among(type, "RequestRedirect RequestMirror CORS")) {
                 kube_report(source, KUBE_BLOCK, filter,
                             "all backendRefs of a rule must have the same %s filter", type);
             } else {

@@ -154,14 +154,10 @@ static void add_cors(struct source *source, json_t *route)
         kube_set_text(cors, "maxAge", "1d");
     }
     bool credentials = kube_flag(source, NGINX "cors-allow-credentials", true);
-    const json_t *origin;
-    KUBE_EACH(origin, value_at(cors, "allowOrigins"))
-    {
-        if (credentials && text_is(text_of(origin), "*")) {
-            kube_report(source, KUBE_NOTE, kube_annotation(source, NGINX "enable-cors"),
-                        "CORS credentials are left out: browsers refuse them with the origin *");
-            credentials = false;
-        }
+    if (credentials && kube_contains(value_at(cors, "allowOrigins"), "*")) {
+        kube_report(source, KUBE_NOTE, kube_annotation(source, NGINX "enable-cors"),
+                    "CORS credentials are left out: browsers refuse them with the origin *");
+        credentials = false;
     }
     kube_set(cors, "allowCredentials", json_boolean(credentials));
 }

@@ -20,16 +20,10 @@
 #define PRIVATE_NETWORKS                                                                           \
     "10.0.0.0/8,172.16.0.0/12,192.168.0.0/16,100.64.0.0/10,127.0.0.0/8,fc00::/7,::1"
 
-static const char *const keys[] = {"use-forwarded-headers", "enable-real-ip", "use-proxy-protocol",
-                                   "proxy-real-ip-cidr", "forwarded-for-header"};
-
 bool nginx_is_proxy_key(const char *key)
 {
-    size_t i = 0;
-    while (i < ARRAY_LEN(keys) && !text_is(key, keys[i])) {
-        i++;
-    }
-    return i < ARRAY_LEN(keys);
+    return among(key, "use-forwarded-headers enable-real-ip use-proxy-protocol proxy-real-ip-cidr "
+                      "forwarded-for-header");
 }
 
 /* Returns NULL if an entry is not a network. */

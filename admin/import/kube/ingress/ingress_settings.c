@@ -44,71 +44,34 @@ static const char harmless_keys[] =
 
 /* The first pattern that matches decides. */
 static const struct setting {
-    const char *pattern;
+    const char *patterns;
     enum setting_use use;
     bool guards;        /* it can hold an access rule */
     const char *advice; /* for a key that a Route cannot express */
 } known_settings[] = {
-    {"whitelist-source-range", INHERITED, true, NULL},
-    {"allowlist-source-range", INHERITED, true, NULL},
-    {"denylist-source-range", INHERITED, true, NULL},
-    {"global-auth-*", INHERITED, true, NULL},
-    {"ssl-redirect", INHERITED, false, NULL},
-    {"force-ssl-redirect", INHERITED, false, NULL},
-    {"proxy-body-size", INHERITED, false, NULL},
-    {"proxy-connect-timeout", INHERITED, false, NULL},
-    {"proxy-read-timeout", INHERITED, false, NULL},
-    {"proxy-send-timeout", INHERITED, false, NULL},
-    {"proxy-next-upstream*", INHERITED, false, NULL},
-    {"proxy-cookie-*", INHERITED, false, NULL},
-    {"proxy-redirect-*", INHERITED, false, NULL},
-    {"custom-http-errors", INHERITED, false, NULL},
-    {"disable-proxy-intercept-errors", INHERITED, false, NULL},
-    {"load-balance", INHERITED, false, NULL},
-    {"upstream-hash-by", INHERITED, false, NULL},
-    {"service-upstream", INHERITED, false, NULL},
-    {"enable-modsecurity", VALUE, true, NULL},
-    {"enable-owasp-modsecurity-crs", VALUE, false, NULL},
-    {"modsecurity-snippet", VALUE, false, NULL},
-    {"block-cidrs", VALUE, true, NULL},
-    {"block-user-agents", VALUE, true, NULL},
-    {"block-referers", VALUE, true, NULL},
-    {"no-auth-locations", VALUE, false, NULL},
-    {"no-tls-redirect-locations", VALUE, false, NULL},
-    {"http-redirect-code", VALUE, false, NULL},
-    {"limit-*-status-code", VALUE, false, NULL},
-    {"enable-underscores-in-headers", VALUE, false, NULL},
-    {"hsts*", VALUE, false, NULL},
-    {"proxy-set-headers", VALUE, false, NULL},
-    {"add-headers", VALUE, false, NULL},
-    {"hide-headers", VALUE, false, NULL},
-    {"global-allowed-response-headers", VALUE, false, NULL},
-    {"generate-request-id", VALUE, false, NULL},
-    {"proxy-add-original-uri-header", VALUE, false, NULL},
-    {"use-gzip", VALUE, false, NULL},
-    {"gzip-types", VALUE, false, NULL},
-    {"gzip-min-length", VALUE, false, NULL},
-    {"enable-brotli", VALUE, false, NULL},
-    {"disable-access-log", VALUE, false, NULL},
-    {"allow-snippet-annotations", VALUE, false, NULL},
-    {"allow-cross-namespace-resources", VALUE, false, NULL},
-    {"proxy-stream-timeout", VALUE, false, NULL},
-    {"proxy-stream-responses", VALUE, false, NULL},
-    {"compute-full-forwarded-for", VALUE, false, NULL},
-    {"use-forwarded-headers", VALUE, true, TRUST_ADVICE},
-    {"enable-real-ip", VALUE, true, TRUST_ADVICE},
+    {"whitelist-source-range allowlist-source-range denylist-source-range global-auth-*", INHERITED,
+     true, NULL},
+    {"ssl-redirect force-ssl-redirect proxy-body-size proxy-connect-timeout proxy-read-timeout "
+     "proxy-send-timeout proxy-next-upstream* proxy-cookie-* proxy-redirect-* custom-http-errors "
+     "disable-proxy-intercept-errors load-balance upstream-hash-by service-upstream",
+     INHERITED, false, NULL},
+    {"enable-modsecurity block-cidrs block-user-agents block-referers", VALUE, true, NULL},
+    {"enable-owasp-modsecurity-crs modsecurity-snippet no-auth-locations no-tls-redirect-locations "
+     "http-redirect-code limit-*-status-code enable-underscores-in-headers hsts* proxy-set-headers "
+     "add-headers hide-headers global-allowed-response-headers generate-request-id "
+     "proxy-add-original-uri-header use-gzip gzip-types gzip-min-length enable-brotli "
+     "disable-access-log allow-snippet-annotations allow-cross-namespace-resources "
+     "proxy-stream-timeout proxy-stream-responses compute-full-forwarded-for",
+     VALUE, false, NULL},
+    {"use-forwarded-headers enable-real-ip", VALUE, true, TRUST_ADVICE},
     {"proxy-real-ip-cidr", VALUE, false, TRUST_ADVICE},
     {"use-proxy-protocol", VALUE, true,
      "make the nodes accept the PROXY protocol with listen.proxyProtocol.trusted"},
     {"ssl-protocols", VALUE, false, "set the versions in Settings.tls of Skein"},
     {"ssl-ciphers", VALUE, false, "set the ciphers in Settings.tls of Skein"},
     {"ssl-reject-handshake", VALUE, false, "set Settings.tls.strictSni of Skein"},
-    {"http-snippet", SNIPPET, true, NULL},
-    {"server-snippet", SNIPPET, true, NULL},
-    {"location-snippet", SNIPPET, true, NULL},
-    {"http-snippet*", LOST_ACCESS, true, NULL},
-    {"server-snippet*", LOST_ACCESS, true, NULL},
-    {"location-snippet*", LOST_ACCESS, true, NULL},
+    {"http-snippet server-snippet location-snippet", SNIPPET, true, NULL},
+    {"http-snippet* server-snippet* location-snippet*", LOST_ACCESS, true, NULL},
     {"plugins", LOST_ACCESS, false, NULL},
     {"stream-snippet*", LOST_ROUTING, false, NULL},
     {"[0-9]*", LOST_ROUTING, false,
@@ -119,7 +82,7 @@ static const struct setting {
 static const struct setting *find_setting(const char *key)
 {
     size_t i = 0;
-    while (i + 1 < ARRAY_LEN(known_settings) && fnmatch(known_settings[i].pattern, key, 0) != 0) {
+    while (i + 1 < ARRAY_LEN(known_settings) && !draft_is_listed(key, known_settings[i].patterns)) {
         i++;
     }
     return &known_settings[i];

@@ -237,8 +237,8 @@ static bool read_header(struct source *source, const struct nginx_directive *lin
     if (line->has_block) {
         return false;
     }
-    if (draft_index(directive, "more_set_headers more_set_input_headers more_clear_headers "
-                               "more_clear_input_headers") >= 0) {
+    if (among(directive, "more_set_headers more_set_input_headers more_clear_headers "
+                         "more_clear_input_headers")) {
         return add_header_list(source, line, policy);
     }
     if (text_is(directive, "proxy_set_header") || text_is(directive, "grpc_set_header")) {
