@@ -311,6 +311,9 @@ void kube_emit_route(struct source *source, const json_t *at, json_t *host, json
 /* direction is "request" or "response". The value is literal text, or NULL for Delete. */
 void kube_add_header(json_t *spec, const char *direction, const char *action, const char *name,
                      const char *value);
+/* Appends an edit to the list at a path. The value is a template. It and action may be NULL. */
+void kube_add_edit(json_t *owner, const char *list, const char *action, const char *name,
+                   const char *value);
 /* Scales a weight from 0..largest to the range of Skein. A positive weight stays positive. */
 json_int_t kube_scale_weight(struct source *source, uint64_t weight, uint64_t largest);
 

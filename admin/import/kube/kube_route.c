@@ -254,6 +254,13 @@ void kube_emit_route(struct source *source, const json_t *at, json_t *host, json
     }
 }
 
+void kube_add_edit(json_t *owner, const char *list, const char *action, const char *name,
+                   const char *value)
+{
+    kube_append(owner, list,
+                json_pack("{ss* ss ss*}", "action", action, "name", name, "value", value));
+}
+
 void kube_add_header(json_t *spec, const char *direction, const char *action, const char *name,
                      const char *value)
 {
@@ -264,8 +271,7 @@ void kube_add_header(json_t *spec, const char *direction, const char *action, co
             escaped[len++] = '%';
         }
     }
-    kube_append(kube_child(spec, "headers"), direction,
-                json_pack("{ss ss ss*}", "action", action, "name", name, "value", escaped));
+    kube_add_edit(kube_child(spec, "headers"), direction, action, name, escaped);
     mem_free(escaped);
 }
 

@@ -135,9 +135,8 @@ static void add_headers(struct source *source, const char *direction, json_t *sp
             kube_report(source, text_is(direction, "request") ? KUBE_BLOCK : KUBE_CHANGED, value,
                         "the HAProxy expression in header %s cannot be translated", name);
         } else {
-            kube_append(kube_child(spec, "headers"), direction,
-                        json_pack("{ss ss ss*}", "action", text_at(header, "action.type"), "name",
-                                  name, "value", value != NULL ? template : NULL));
+            kube_add_edit(kube_child(spec, "headers"), direction, text_at(header, "action.type"),
+                          name, value != NULL ? template : NULL);
         }
         mem_free(template);
     }

@@ -41,9 +41,8 @@ static bool set_header(struct source *source, json_t *forward, const char *name,
         return set_host(forward, value);
     }
     nginx_remove_edits(value_at(forward, "requestHeaders"), name);
-    kube_append(forward, "requestHeaders",
-                json_pack("{ss* ss ss*}", "action", *value == '\0' ? "Delete" : NULL, "name", name,
-                          "value", text_or(value, NULL)));
+    kube_add_edit(forward, "requestHeaders", *value == '\0' ? "Delete" : NULL, name,
+                  text_or(value, NULL));
     return true;
 }
 
@@ -88,9 +87,7 @@ void ingress_add_auth_headers(struct source *source, json_t *forward)
     static const char *const headers[][2] = {{"X-Sent-From", "nginx-ingress-controller"},
                                              {"X-Original-URI", "$request_uri"},
                                              {"X-Scheme", "$scheme"}};
-    kube_append(forward, "requestHeaders",
-                json_pack("{ss ss ss}", "action", "SetIfAbsent", "name", "X-Request-ID", "value",
-                          "%{request.id}"));
+    kube_add_edit(forward, "requestHeaders", "SetIfAbsent", "X-Request-ID", "%{request.id}");
     for (size_t i = 0; i < ARRAY_LEN(headers); i++) {
         (void)set_header(source, forward, headers[i][0], headers[i][1]);
     }
@@ -154,9 +151,8 @@ static bool take_header(struct source *source, const struct nginx_directive *lin
     if (strstr(value, "%{auth.") == NULL) {
         return false;
     }
-    kube_append(route, to_client ? "headers.response" : "headers.request",
-                json_pack("{ss ss ss}", "action", to_client ? "Add" : "Set", "name",
-                          nginx_word(line, 1), "value", value));
+    kube_add_edit(route, to_client ? "headers.response" : "headers.request",
+                  to_client ? "Add" : "Set", nginx_word(line, 1), value);
     return true;
 }
 

@@ -53,12 +53,6 @@ void ingress_read_errors(struct source *source)
              json_boolean(kube_flag(source, NGINX "disable-proxy-intercept-errors", false)));
 }
 
-static void add_header(json_t *to, const char *action, const char *name, const char *value)
-{
-    kube_append(to, "requestHeaders",
-                json_pack("{ss* ss ss}", "action", action, "name", name, "value", value));
-}
-
 /* Names the Backend of a Service's first port, and tells it which Ingress has failed. */
 static json_t *new_reference(struct source *source, const json_t *host, const json_t *backend,
                              const struct service_ref *service, json_t *options)
@@ -70,11 +64,11 @@ static json_t *new_reference(struct source *source, const json_t *host, const js
     if (source->kube->live && !text_is(service->namespace_, home)) {
         kube_set_text(reference, "namespace", service->namespace_);
     }
-    add_header(reference, NULL, "X-Namespace", source->namespace_);
-    add_header(reference, NULL, "X-Ingress-Name", source->name);
-    add_header(reference, NULL, "X-Service-Name", failed.name);
-    add_header(reference, NULL, "X-Service-Port", failed.port);
-    add_header(reference, "SetIfAbsent", "X-Request-ID", "%{request.id}");
+    kube_add_edit(reference, "requestHeaders", NULL, "X-Namespace", source->namespace_);
+    kube_add_edit(reference, "requestHeaders", NULL, "X-Ingress-Name", source->name);
+    kube_add_edit(reference, "requestHeaders", NULL, "X-Service-Name", failed.name);
+    kube_add_edit(reference, "requestHeaders", NULL, "X-Service-Port", failed.port);
+    kube_add_edit(reference, "requestHeaders", "SetIfAbsent", "X-Request-ID", "%{request.id}");
     return reference;
 }
 
@@ -84,8 +78,8 @@ static void add_fallback(struct source *source, const json_t *host, const json_t
 {
     json_t *fallback =
         new_reference(source, host, backend, service, value_at(source->policy, "backend"));
-    add_header(fallback, NULL, "X-Code", "503");
-    add_header(fallback, NULL, "X-Format", "%{request.header.accept}");
+    kube_add_edit(fallback, "requestHeaders", NULL, "X-Code", "503");
+    kube_add_edit(fallback, "requestHeaders", NULL, "X-Format", "%{request.header.accept}");
     kube_set(fallback, "onConnectFailure", json_false());
     if (!text_is(text_at(fallback, "backend"),
                  text_at(json_array_get(value_at(spec, "to"), 0), "backend"))) {

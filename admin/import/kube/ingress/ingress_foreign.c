@@ -233,11 +233,9 @@ void ingress_read_foreign(struct source *source)
     json_t *route = kube_child(source->policy, "route");
     kube_set_text(route, "timeouts.server", profile->server_timeout);
     kube_set_text(route, "timeouts.tunnel", profile->tunnel_timeout);
-    kube_append(route, "headers.request",
-                json_pack("{ss ss}", "name", "X-Forwarded-Proto", "value", "%{scheme}"));
+    kube_add_edit(route, "headers.request", NULL, "X-Forwarded-Proto", "%{scheme}");
     if (profile->sets_real_ip) {
-        kube_append(route, "headers.request",
-                    json_pack("{ss ss}", "name", "X-Real-IP", "value", "%{client.address}"));
+        kube_add_edit(route, "headers.request", NULL, "X-Real-IP", "%{client.address}");
     }
     kube_set_text(source->policy, "backend.balance", "RoundRobin");
     kube_set(source->policy, "redirectStatus", json_integer(profile->redirect_status));

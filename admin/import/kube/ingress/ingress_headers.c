@@ -31,14 +31,12 @@ void nginx_add_template_headers(const struct source *source, json_t *route)
         const char *name = template_headers[i].name;
         if (!(appends && text_is(name, "X-Forwarded-For")) &&
             (generates || !text_is(name, "X-Request-ID"))) {
-            kube_append(route, "headers.request",
-                        json_pack("{ss* ss ss*}", "action", template_headers[i].action, "name",
-                                  name, "value", template_headers[i].value));
+            kube_add_edit(route, "headers.request", template_headers[i].action, name,
+                          template_headers[i].value);
         }
     }
     if (nginx_setting_is_on(source, "proxy-add-original-uri-header", false)) {
-        kube_append(route, "headers.request",
-                    json_pack("{ss ss}", "name", "X-Original-URI", "value", "%{request.target}"));
+        kube_add_edit(route, "headers.request", NULL, "X-Original-URI", "%{request.target}");
     }
 }
 

@@ -128,12 +128,10 @@ static void add_certificate_headers(json_t *parent, const char *list, bool with_
         {"ssl-client-issuer-dn", "%{cert.presented.issuer}"},
     };
     for (size_t i = 0; i < ARRAY_LEN(headers); i++) {
-        kube_append(parent, list,
-                    json_pack("{ss ss}", "name", headers[i][0], "value", headers[i][1]));
+        kube_add_edit(parent, list, NULL, headers[i][0], headers[i][1]);
     }
-    kube_append(parent, list,
-                json_pack("{ss ss ss*}", "action", with_pem ? "Set" : "Delete", "name",
-                          "ssl-client-cert", "value", with_pem ? "%{cert.presented.pem}" : NULL));
+    kube_add_edit(parent, list, with_pem ? "Set" : "Delete", "ssl-client-cert",
+                  with_pem ? "%{cert.presented.pem}" : NULL);
 }
 
 /* ---- proxy-ssl-* ---- */
@@ -284,8 +282,7 @@ void ingress_apply_mtls(struct source *source, json_t *host)
     }
     bool with_pem = json_is_true(value_at(of_host, "pem")) || json_is_true(value_at(own, "pem"));
     if (!with_pem) { /* only a header set from the certificate is also kept from subrequests */
-        kube_append(route, "headers.request",
-                    json_pack("{ss ss}", "name", "ssl-client-cert", "value", "%{cert.verify}"));
+        kube_add_edit(route, "headers.request", NULL, "ssl-client-cert", "%{cert.verify}");
     }
     add_certificate_headers(route, "headers.request", with_pem);
     if (value_at(route, "auth.forward") != NULL) {

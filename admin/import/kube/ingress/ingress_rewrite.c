@@ -99,7 +99,7 @@ json_t *nginx_target(const struct source *source, const char *url)
         kube_set(target, "replacePath", json_sprintf("%s%s", *path == '/' ? "" : "/", path));
     }
     if (!keeps_query) {
-        kube_append(target, "query", json_pack("{ss ss}", "action", "Delete", "name", "*"));
+        kube_add_edit(target, "query", "Delete", "*", NULL);
     }
     return add_query(source, query + (*query == '?'), target) ? target : NULL;
 }
