@@ -216,7 +216,7 @@ json_t *kube_adapt_route(struct source *source, const json_t *original)
     ingress_trim_local(spec);
     escape_dollars(value_at(spec, value_at(spec, "redirect") != NULL ? "redirect" : "rewrite"),
                    source, spec);
-    const json_t *fields = kube_keep(source->kube, kube_split(optional_fields, " "));
+    const json_t *fields = kube_words(source->kube, optional_fields, " ");
     for (size_t i = 0; i < json_array_size(fields); i++) {
         adapt_optional_field(source, text_of(json_array_get(fields, i)), spec);
     }

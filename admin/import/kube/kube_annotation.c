@@ -9,7 +9,7 @@
 
 const char *kube_annotation_text(const struct source *source, const char *name)
 {
-    return text_of(json_object_get(value_at(source->object, "metadata.annotations"), name));
+    return text_of(kube_annotation_of(source->object, name));
 }
 
 json_t *kube_annotation(struct source *source, const char *name)
@@ -19,7 +19,7 @@ json_t *kube_annotation(struct source *source, const char *name)
     }
     json_t *value = json_object_get(source->inherited, name);
     if (value == NULL) {
-        value = json_object_get(value_at(source->object, "metadata.annotations"), name);
+        value = kube_annotation_of(source->object, name);
     }
     (void)json_object_del(source->unread, name);
     if (value != NULL && !json_is_string(value)) {

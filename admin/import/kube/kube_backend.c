@@ -257,8 +257,7 @@ static const char *request_backend(struct source *source, const char *namespace_
     (void)json_object_update(fact, request);
     (void)kube_child(kube_child(fact, "sources"), source->id);
     if (!text_is(namespace_, service->namespace_)) {
-        (void)kube_child(graph_publish(kube->graph, kube_printf(kube, "guests %s", key)),
-                         namespace_);
+        (void)kube_child(kube_publish(kube, "guests %s", key), namespace_);
     }
     return name;
 }
@@ -427,9 +426,8 @@ void kube_retained_task(struct kube *kube, const char *key)
     const json_t *record = graph_value(kube->graph, key);
     const char *path = strchr(key, ' ') + 1, *backend = kube_printf(kube, "backend %s", path);
     if (value_at(record, "guests") != NULL) {
-        (void)json_object_update(
-            graph_publish(kube->graph, kube_printf(kube, "guests %s", backend)),
-            value_at(record, "guests"));
+        (void)json_object_update(kube_publish(kube, "guests %s", backend),
+                                 value_at(record, "guests"));
     }
     const json_t *requests = graph_facts(kube->graph, backend);
     if (json_object_size(requests) > (json_object_get(requests, key) != NULL ? 1U : 0U)) {

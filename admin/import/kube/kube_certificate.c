@@ -173,7 +173,7 @@ static const char *request_certificate(struct source *source, const char *namesp
     kube_set(fact, "client", use == USE_AS_CLIENT ? json_true() : NULL);
     (void)kube_child(kube_child(fact, "sources"), source->id);
     if (use == USE_BY_NAME) {
-        (void)graph_publish(kube->graph, kube_printf(kube, "selectable %s", key));
+        (void)kube_publish(kube, "selectable %s", key);
     }
     return name;
 }

@@ -39,7 +39,7 @@ void kube_address_list_task(struct kube *kube, const char *id)
 
 void kube_limits_task(struct kube *kube, const char *id)
 {
-    (void)graph_publish(kube->graph, kube_printf(kube, "namespace %s", strrchr(id, '/') + 1));
+    (void)kube_publish(kube, "namespace %s", strrchr(id, '/') + 1);
 }
 
 void kube_namespace_task(struct kube *kube, const char *key)

@@ -30,8 +30,7 @@ json_t *kube_join_host(struct source *source, const char *table, const char *nam
     kube_announce_claim(source, key);
     kube_set(fact, "blocked", source->blocked ? json_true() : NULL);
     if (*name == '*') {
-        (void)graph_publish(source->kube->graph,
-                            kube_printf(source->kube, "wildcards of %s", source->namespace_));
+        (void)kube_publish(source->kube, "wildcards of %s", source->namespace_);
     }
     return fact;
 }

@@ -108,10 +108,17 @@ static inline const char *text_or(const char *text, const char *fallback)
     return text != NULL && *text != '\0' ? text : fallback;
 }
 
+static inline json_t *kube_annotation_of(const json_t *object, const char *name)
+{
+    return json_object_get(value_at(object, "metadata.annotations"), name);
+}
+
 /* ---- kube_value.c ---- */
 
 json_t *kube_keep(struct kube *kube, json_t *value);
 const char *kube_printf(struct kube *kube, const char *fmt, ...) PRINTF_LIKE(2, 3);
+/* graph_publish with a formatted key. */
+#define kube_publish(kube, ...)      graph_publish((kube)->graph, kube_printf(kube, __VA_ARGS__))
 #define kube_prefix(kube, text, len) kube_printf(kube, "%.*s", (int)(len), text)
 const char *kube_lower(struct kube *kube, const char *text);
 #define kube_child draft_object /* an object, created if absent */
@@ -123,6 +130,9 @@ void kube_set_text(json_t *object, const char *path, const char *text); /* "" se
 void kube_copy(json_t *to, const json_t *from, const char *names);
 void kube_remove(json_t *object, const char *names);
 json_t *kube_split(const char *text, const char *separators); /* a new reference */
+/* The same as a kept value. kube_list splits at commas and white space. */
+#define kube_words(kube, text, separators) kube_keep(kube, kube_split(text, separators))
+#define kube_list(kube, text)              kube_words(kube, text, ", \t\r\n")
 bool kube_contains(const json_t *array, const char *text);
 uint64_t kube_hash(const json_t *value);
 /* A valid object name that depends only on the arguments. */
@@ -169,6 +179,8 @@ const char *kube_shard_domain(const struct source *source);
 /* Both validate a document and report its faults. kube_emit also outputs it. */
 bool kube_validate(struct source *source, json_t *document);
 bool kube_emit(struct source *source, const json_t *at, json_t *document);
+/* Validates the spec of an object in the source's namespace that is never emitted. */
+bool kube_try(struct source *source, const char *kind, const char *name, json_t *spec);
 json_t *kube_document(struct kube *kube, const char *kind, const char *namespace_, const char *name,
                       json_t *spec); /* spec is borrowed */
 

@@ -12,8 +12,7 @@ static void slice_task(struct kube *kube, const char *id)
     struct source slice = kube_source(kube, id);
     const json_t *service =
         json_object_get(value_at(slice.object, "metadata.labels"), "kubernetes.io/service-name");
-    (void)graph_publish(kube->graph,
-                        kube_printf(kube, "slices %s/%s", slice.namespace_, text_of(service)));
+    (void)kube_publish(kube, "slices %s/%s", slice.namespace_, text_of(service));
 }
 
 static void shard_task(struct kube *kube, UNUSED const char *id)
@@ -120,7 +119,7 @@ static bool has_status(const char *kind)
 static json_t *pick(struct kube *kube, const json_t *object, const char *paths)
 {
     json_t *copy = kube_keep(kube, json_object());
-    const json_t *list = kube_keep(kube, kube_split(paths, " "));
+    const json_t *list = kube_words(kube, paths, " ");
     const json_t *path;
     KUBE_EACH(path, list)
     {
@@ -268,8 +267,7 @@ void kube_model_reject(struct kube *kube, const char *group, const json_t *docum
     json_t *records = kube_keep(kube, json_object());
     (void)json_object_update(records, graph_value(kube->graph, key));
     if (reason != NULL) {
-        json_t *source =
-            json_object_get(value_at(document, "metadata.annotations"), SOURCE_ANNOTATION);
+        json_t *source = kube_annotation_of(document, SOURCE_ANNOTATION);
         (void)json_object_set_new(records, id,
                                   json_pack("{ss ss sO*}", "reason", reason, "message",
                                             text_or(message, reason), "source", source));
@@ -277,8 +275,7 @@ void kube_model_reject(struct kube *kube, const char *group, const json_t *docum
         (void)json_object_del(records, id);
     }
     graph_put(kube->graph, key, json_object_size(records) > 0 ? records : NULL);
-    const json_t *hash =
-        json_object_get(value_at(document, "metadata.annotations"), KUBE_POLICY_ANNOTATION);
+    const json_t *hash = kube_annotation_of(document, KUBE_POLICY_ANNOTATION);
     if (hash != NULL && kube_is_listed("Invalid " KUBE_UPGRADE_PENDING, text_or(reason, ""), "")) {
         key = kube_printf(kube, KUBE_POLICY_REFUSAL "//%s", text_of(hash));
         graph_put(kube->graph, key, json_object_get(records, id));

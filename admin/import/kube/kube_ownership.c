@@ -138,7 +138,7 @@ static bool admits(struct kube *kube, const struct claim *holder, const struct c
         return listener_admits(kube, holder, claim, same_host);
     }
     if (holder->share != NULL) {
-        const json_t *listed = kube_keep(kube, kube_split(holder->share, ", "));
+        const json_t *listed = kube_words(kube, holder->share, ", ");
         return kube_contains(listed, "*") || kube_contains(listed, claim->namespace_);
     }
     /* ingress-nginx merges Ingresses, which is no reason to merge an Ingress with a Gateway. */
@@ -256,10 +256,9 @@ void kube_announce_claim(const struct source *source, const char *key)
 {
     struct kube *kube = source->kube;
     if (kube->live && is_wildcard(key)) {
-        (void)graph_publish(kube->graph, kube_printf(kube, "domain %s", key));
+        (void)kube_publish(kube, "domain %s", key);
     } else if (kube->live && strstr(key, " /") != NULL && strchr(key, '.') != NULL) {
-        json_t *fact =
-            graph_publish(kube->graph, kube_printf(kube, "below %s", wider_key(kube, key)));
+        json_t *fact = kube_publish(kube, "below %s", wider_key(kube, key));
         kube_set_text(fact, "created", created_at(source));
         kube_append(fact, "hosts", json_string(host_of(key)));
     }
@@ -268,7 +267,7 @@ void kube_announce_claim(const struct source *source, const char *key)
 void kube_publish_owners(struct kube *kube, const char *key, json_t *owners, bool is_closed)
 {
     if (owners != NULL) {
-        json_t *fact = graph_publish(kube->graph, kube_printf(kube, "owners %s", key));
+        json_t *fact = kube_publish(kube, "owners %s", key);
         kube_set(fact, "claims", json_incref(owners));
         kube_set(fact, "closed", is_closed ? json_true() : NULL);
     }
@@ -321,7 +320,7 @@ void kube_claim_for_listener(const struct source *owner, const json_t *listener)
     const char *key = kube_host_key(kube, table, text_at(listener, "host"));
     kube_append(graph_publish(kube->graph, key), "listeners", claim_to_json(&claim));
     if (is_wildcard(key)) {
-        (void)graph_publish(kube->graph, kube_printf(kube, "domain %s", key));
+        (void)kube_publish(kube, "domain %s", key);
     }
 }
 
@@ -331,8 +330,7 @@ static void add_source(struct claims *claims, struct source *source, const char 
         .kind = source->kind,
         .namespace_ = source->namespace_,
         .created = created_at(source),
-        .share = json_string_value(
-            json_object_get(value_at(source->object, "metadata.annotations"), SHARE_ANNOTATION)),
+        .share = json_string_value(kube_annotation_of(source->object, SHARE_ANNOTATION)),
         .source = source,
         .is_incumbent = kube_is_incumbent(source->kube, key, source->namespace_),
         .is_edited = is_edited(source),

@@ -93,7 +93,7 @@ void kube_policy_task(struct kube *kube, const char *id)
     KUBE_EACH(ref, value_at(policy.object, "spec.targetRefs"))
     {
         const char *target = target_id(&policy, ref);
-        json_t *fact = graph_publish(kube->graph, kube_printf(kube, "policies of %s", target));
+        json_t *fact = kube_publish(kube, "policies of %s", target);
         kube_append(fact, "sections", json_string(section_of(ref)));
         kube_set_text(fact, "error", text_or(error, ""));
         if (!kube->live && kube_object(kube, target) == NULL) {

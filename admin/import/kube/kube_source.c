@@ -84,9 +84,8 @@ json_t *kube_merged_facts(struct kube *kube, const char *key)
 json_t *kube_status_fact(const struct source *source)
 {
     struct kube *kube = source->kube;
-    return kube->live && !source->quiet
-               ? graph_publish(kube->graph, kube_printf(kube, "status %s", source->id))
-               : kube_keep(kube, json_object());
+    return kube->live && !source->quiet ? kube_publish(kube, "status %s", source->id)
+                                        : kube_keep(kube, json_object());
 }
 
 json_t *kube_namespace_labels(const struct source *source)
@@ -157,6 +156,11 @@ bool kube_validate(struct source *source, json_t *document)
     return valid;
 }
 
+bool kube_try(struct source *source, const char *kind, const char *name, json_t *spec)
+{
+    return kube_validate(source, kube_document(source->kube, kind, source->namespace_, name, spec));
+}
+
 bool kube_emit(struct source *source, const json_t *at, json_t *document)
 {
     struct kube *kube = source->kube;
@@ -173,7 +177,7 @@ bool kube_emit(struct source *source, const json_t *at, json_t *document)
         return false;
     }
     if (*source->namespace_ != '\0') {
-        (void)graph_publish(kube->graph, kube_printf(kube, "namespace %s", source->namespace_));
+        (void)kube_publish(kube, "namespace %s", source->namespace_);
     }
     (void)json_array_append(kube->documents, document);
     return true;

@@ -96,7 +96,7 @@ void kube_set_conditions(const struct report *report, json_t *entry, const json_
     {
         (void)json_object_set(by_type, text_at(item, "type"), item);
     }
-    const json_t *ours = kube_keep(kube, kube_split(types, " "));
+    const json_t *ours = kube_words(kube, types, " ");
     const char *type;
     KUBE_EACH(item, ours)
     {

@@ -226,10 +226,8 @@ static bool index_object(struct source *source)
                               json_pack("{sO so sI}", "object", source->object, "file",
                                         json_string_nocheck(source->file), "order",
                                         (json_int_t)json_object_size(kube->objects)));
-    const json_t *annotations = value_at(source->object, "metadata.annotations");
-    if (text_is(
-            text_of(json_object_get(annotations, "ingressclass.kubernetes.io/is-default-class")),
-            "true")) {
+    if (text_is(kube_annotation_text(source, "ingressclass.kubernetes.io/is-default-class"),
+                "true")) {
         /* An Ingress without a class finds it under the empty name. */
         (void)json_object_set(kube->objects, "IngressClass//", json_object_get(kube->objects, id));
     }

@@ -97,8 +97,7 @@ static const char *protocol_kinds(struct source *owner, const json_t *given, jso
 
 static void add_kinds(struct source *owner, const json_t *given, json_t *listener)
 {
-    json_t *supported =
-        kube_keep(owner->kube, kube_split(protocol_kinds(owner, given, listener), " "));
+    json_t *supported = kube_words(owner->kube, protocol_kinds(owner, given, listener), " ");
     const json_t *wanted = value_at(given, "allowedRoutes.kinds");
     kube_set(listener, "kinds",
              json_array_size(wanted) > 0 ? json_array() : json_incref(supported));
@@ -354,7 +353,7 @@ void gateway_set_task(struct kube *kube, const char *id)
         check_for_import(&set, set_shape, draft_plan(&set, &gateway));
         return;
     }
-    json_t *plan = graph_publish(kube->graph, kube_printf(kube, "plan %s", id));
+    json_t *plan = kube_publish(kube, "plan %s", id);
     const char *message =
         kube_printf(kube, "allowedListeners of %s does not select this namespace", gateway.id);
     kube_set_text(plan, "gateway", gateway.id);

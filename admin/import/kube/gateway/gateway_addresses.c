@@ -76,7 +76,7 @@ static json_t *address_set(struct kube *kube, const json_t *list)
 static struct address_book open_book(const struct gateway_allotment *all)
 {
     struct kube *kube = all->kube;
-    const json_t *pool = kube_keep(kube, kube_split(text_or(kube->options.address_pool, ""), ","));
+    const json_t *pool = kube_words(kube, text_or(kube->options.address_pool, ""), ",");
     struct address_book book = {
         .all = all,
         .published = address_set(kube, graph_value(kube->graph, "addresses")),
@@ -164,7 +164,7 @@ static json_t *shown_addresses(const struct source *gateway)
 static json_t *former_addresses(const struct address_book *book, const struct source *gateway)
 {
     const json_t *recorded = json_object_get(book->all->before, gateway->id);
-    return recorded != NULL ? kube_keep(gateway->kube, kube_split(text_of(recorded), " "))
+    return recorded != NULL ? kube_words(gateway->kube, text_of(recorded), " ")
                             : shown_addresses(gateway);
 }
 

@@ -123,8 +123,7 @@ static void join(struct source *source, const struct parent *parent, const json_
     /* Several Gateways can share a table, and the Policies of all of them apply. */
     (void)json_object_set(kube_child(kube_child(joined, "listeners"), table), id, gateway);
     if (*host == '*' && gateway_is_http(source)) {
-        json_t *fact = graph_publish(
-            kube->graph, kube_printf(kube, "wildcard %s %s", text_at(binding, "id"), host));
+        json_t *fact = kube_publish(kube, "wildcard %s %s", text_at(binding, "id"), host);
         kube_set(fact, "blocked", source->blocked ? json_true() : NULL);
     }
 }
@@ -150,7 +149,7 @@ static enum attachment attach(struct source *source, const struct parent *parent
         const char *host = gateway_host(kube, text_of(json_array_get(hostnames, i)));
         if (gateway_covers(pattern, host) || gateway_covers(host, pattern)) {
             join(source, parent, listener, gateway_covers(pattern, host) ? host : pattern);
-            (void)graph_publish(kube->graph, kube_printf(kube, "attached %s/%s", parent->id, name));
+            (void)kube_publish(kube, "attached %s/%s", parent->id, name);
             result = ATTACHED;
             if (value_at(listener, "binding.secrets") != NULL) {
                 source->binding = value_at(listener, "binding"); /* for gateway_check_backend */

@@ -171,7 +171,7 @@ static struct ranked rank_rule(struct kube *kube, const json_t *rule, size_t ord
     } else if (value_at(spec, "pathType") != NULL) {
         ranked.base = PATH_RANKS - 1;
     } else {
-        const json_t *segments = kube_keep(kube, kube_split(path, "/"));
+        const json_t *segments = kube_words(kube, path, "/");
         ranked.base = MIN(json_array_size(segments), (size_t)PATH_RANKS - 3);
         ranked.path = kube_dump(kube, segments);
     }

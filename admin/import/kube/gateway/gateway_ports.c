@@ -296,7 +296,7 @@ static void reserve_host(const struct source *owner, const json_t *listener)
     }
     const char *key = kube_host_key(kube, table, host);
     (void)graph_publish(kube->graph, key);
-    json_t *reserved = graph_publish(kube->graph, kube_printf(kube, "reserved %s", key));
+    json_t *reserved = kube_publish(kube, "reserved %s", key);
     if (value_at(reserved, table) == NULL) {
         kube_set(reserved, table,
                  json_pack("{ss sO}", "gateway", owner->id, "binding",
@@ -348,8 +348,7 @@ void gateway_ports_task(struct kube *kube, const char *key)
             kube_claim_for_listener(owner, listener);
         }
         (void)json_object_del(owner->fact, "holdings");
-        (void)json_object_update(
-            graph_publish(kube->graph, kube_printf(kube, "plan %s", owner->id)), owner->fact);
+        (void)json_object_update(kube_publish(kube, "plan %s", owner->id), owner->fact);
     }
     mem_free(all.owners);
 }

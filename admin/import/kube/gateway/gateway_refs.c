@@ -21,9 +21,8 @@ void gateway_grant_task(struct kube *kube, const char *id)
     {
         const char *group = text_at_is(from, "kind", "Policy") ? "skein.dev" : GATEWAY_GROUP;
         if (value_at(from, "group") == NULL || text_at_is(from, "group", group)) {
-            (void)graph_publish(kube->graph,
-                                kube_printf(kube, "grants %s %s/%s", grant.namespace_,
-                                            text_at(from, "kind"), text_at(from, "namespace")));
+            (void)kube_publish(kube, "grants %s %s/%s", grant.namespace_, text_at(from, "kind"),
+                               text_at(from, "namespace"));
         }
     }
 }
@@ -115,8 +114,7 @@ static json_t *policy_tls(struct source *policy, const json_t *validation, const
         const char *field = text_is(text_at(name, "type"), "URI") ? "uri" : "hostname";
         kube_append(spec, "tls.subjectAltNames", json_string(text_at(name, field)));
     }
-    if (!kube_validate(policy,
-                       kube_document(kube, "Backend", policy->namespace_, "policy", spec))) {
+    if (!kube_try(policy, "Backend", "policy", spec)) {
         kube_fault(status, "Accepted", "Invalid", "hostname or subjectAltNames is invalid");
     }
     return value_at(spec, "tls");

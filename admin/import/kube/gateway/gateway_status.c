@@ -25,7 +25,7 @@ static const char supported_features[] =
 
 void gateway_class_status(const struct report *report, json_t *status)
 {
-    const json_t *names = kube_keep(report->source.kube, kube_split(supported_features, " "));
+    const json_t *names = kube_words(report->source.kube, supported_features, " ");
     for (size_t i = 0; i < json_array_size(names); i++) {
         kube_append(status, "supportedFeatures",
                     json_pack("{ss}", "name", text_of(json_array_get(names, i))));
@@ -224,7 +224,7 @@ void gateway_set_status(const struct report *report, json_t *status)
     }
     if (value_at(plan, "faults.Accepted") == NULL ||
         value_at(plan, "faults.Accepted.tolerated") != NULL) {
-        (void)graph_publish(kube->graph, kube_printf(kube, "sets of %s", text_at(plan, "gateway")));
+        (void)kube_publish(kube, "sets of %s", text_at(plan, "gateway"));
     }
     kube_set_conditions(report, status, report->old, plan, "Accepted Programmed");
 }

@@ -835,8 +835,7 @@ static void emit_refusals(struct source *source, json_t *host)
 
 void ingress_finish(struct source *source, json_t *host)
 {
-    const json_t *backend = value_at(source->object, "spec.defaultBackend");
-    backend = backend != NULL ? backend : value_at(source->object, "spec.backend");
+    const json_t *backend = ingress_default_backend(source);
     if (backend != NULL && !ingress_has_default_backend(source, text_at(host, "name"))) {
         kube_report(source, KUBE_NOTE, backend, "%s does not use the default backend for host %s",
                     kube_controller_name(source), text_at(host, "name"));

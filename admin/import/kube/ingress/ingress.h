@@ -23,6 +23,12 @@ static inline bool ingress_is_local(const json_t *spec)
     return value_at(spec, "redirect") != NULL || value_at(spec, "respond") != NULL;
 }
 
+static inline const json_t *ingress_default_backend(const struct source *source)
+{
+    const json_t *backend = value_at(source->object, "spec.defaultBackend");
+    return backend != NULL ? backend : value_at(source->object, "spec.backend");
+}
+
 static inline const char *ingress_path_text(const json_t *path)
 {
     return text_or(text_at(path, "path"), "/");

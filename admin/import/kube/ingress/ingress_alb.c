@@ -165,7 +165,7 @@ static void read_attribute(struct source *source, const json_t *at, const char *
 static void read_attributes(struct source *source, const char *name)
 {
     const json_t *value = kube_annotation(source, name);
-    const json_t *items = kube_keep(source->kube, kube_split(text_of(value), ", \t\r\n"));
+    const json_t *items = kube_list(source->kube, text_of(value));
     const json_t *item;
     KUBE_EACH(item, items)
     {

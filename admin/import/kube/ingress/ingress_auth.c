@@ -76,7 +76,7 @@ static const char *url_backend(struct source *source, const json_t *host, const 
         kube_report(source, KUBE_NOTE, url->at,
                     "unlike nginx, Skein verifies the certificate of %s", url->name);
     }
-    const json_t *labels = kube_keep(kube, kube_split(url->name, "."));
+    const json_t *labels = kube_words(kube, url->name, ".");
     const struct service_ref service = {.at = url->at,
                                         .name = text_of(json_array_get(labels, 0)),
                                         .namespace_ = text_of(json_array_get(labels, 1)),
@@ -257,7 +257,7 @@ static void add_sign_in(struct source *source, const json_t *host, const json_t 
     const char *query = "";
     /* The node returns the user to a path if signIn is one, and to the whole URL otherwise. */
     bool returns_to_path = strchr(base, '$') != NULL;
-    const json_t *items = kube_keep(kube, kube_split(text_of(value) + strlen(base), "?&"));
+    const json_t *items = kube_words(kube, text_of(value) + strlen(base), "?&");
     const json_t *item;
     KUBE_EACH(item, items)
     {
@@ -286,7 +286,7 @@ static void add_sign_in(struct source *source, const json_t *host, const json_t 
 static void add_response_headers(struct source *source, json_t *forward)
 {
     const json_t *value = kube_annotation(source, NGINX "auth-response-headers");
-    const json_t *names = kube_keep(source->kube, kube_split(text_of(value), ", \t\r\n"));
+    const json_t *names = kube_list(source->kube, text_of(value));
     json_t *name;
     KUBE_EACH(name, names)
     {

@@ -159,8 +159,7 @@ static bool take_header(struct source *source, const struct nginx_directive *lin
 /* auth-url must stay unread here: it denies the Ingress if it is not translated later. */
 static bool has_auth_url(const struct source *source)
 {
-    return json_object_get(value_at(source->object, "metadata.annotations"), NGINX "auth-url") !=
-               NULL ||
+    return kube_annotation_of(source->object, NGINX "auth-url") != NULL ||
            json_object_get(source->inherited, NGINX "auth-url") != NULL;
 }
 

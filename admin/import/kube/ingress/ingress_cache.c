@@ -97,8 +97,7 @@ static json_t *translate(struct source *source, struct nginx_cache *cache)
         text_is(text_at(source->policy, "backend.protocol"), "Http2")) {
         return NULL;
     }
-    const json_t *annotations = value_at(source->object, "metadata.annotations");
-    const char *buffering = text_or(text_of(json_object_get(annotations, NGINX "proxy-buffering")),
+    const char *buffering = text_or(kube_annotation_text(source, NGINX "proxy-buffering"),
                                     text_at(source->settings, "buffering"));
     const char *cause = strchr(zone, '$') != NULL ? "the name of the zone has a variable"
                         : !text_is(buffering, "on")

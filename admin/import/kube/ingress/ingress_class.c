@@ -74,7 +74,7 @@ static void add_listener(struct source *class_, json_t *plan, const char *protoc
 static void read_addresses(struct source *class_, json_t *plan)
 {
     const json_t *value = kube_annotation(class_, SKEIN "addresses");
-    json_t *addresses = kube_keep(class_->kube, kube_split(text_of(value), ", "));
+    json_t *addresses = kube_words(class_->kube, text_of(value), ", ");
     bool valid = json_array_size(addresses) > 0 && json_array_size(addresses) <= ADDRESSES_MAX;
     const json_t *address;
     KUBE_EACH(address, addresses)
@@ -127,8 +127,7 @@ void ingress_class_task(struct kube *kube, const char *id)
         (void)graph_publish(kube->graph, "default class");
     }
     class_.quiet = true; /* its Ingresses report its errors */
-    plan_class(&class_,
-               graph_publish(kube->graph, kube_printf(kube, "class plan %s", class_.name)));
+    plan_class(&class_, kube_publish(kube, "class plan %s", class_.name));
 }
 
 void ingress_check_class(struct source *source)

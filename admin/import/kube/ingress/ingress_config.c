@@ -188,8 +188,7 @@ static void read_for_class(struct kube *kube, json_t *candidates, const char *na
     }
     const char *id = *named != '\0' ? kube_printf(kube, "ConfigMap/%s", named)
                                     : find_installed(kube, candidates, name);
-    json_t *settings =
-        graph_publish(kube->graph, kube_printf(kube, NGINX_SETTINGS_KEY " %s", name));
+    json_t *settings = kube_publish(kube, NGINX_SETTINGS_KEY " %s", name);
     if (id == NULL || json_object_get(candidates, id) == NULL) {
         kube_set(settings, "problem",
                  json_sprintf("the ConfigMap of IngressClass %s is missing; name it in the class's "
@@ -237,7 +236,7 @@ void nginx_config_task(struct kube *kube, const char *key)
 
 const char *ingress_class_name(const struct source *source)
 {
-    return text_or(metadata_text(source->object, "annotations", "kubernetes.io/ingress.class"),
+    return text_or(kube_annotation_text(source, "kubernetes.io/ingress.class"),
                    text_at(source->object, "spec.ingressClassName"));
 }
 
@@ -272,7 +271,7 @@ static json_t *inherited_annotations(struct source *ingress, json_t *defaults)
         bool is_auth = strncmp(key, GLOBAL, strlen(GLOBAL)) == 0;
         const char *name =
             kube_printf(ingress->kube, NGINX "%s", key + (is_auth ? strlen(GLOBAL) : 0));
-        if (is_auth ? global_auth : *metadata_text(ingress->object, "annotations", name) == '\0') {
+        if (is_auth ? global_auth : *kube_annotation_text(ingress, name) == '\0') {
             (void)json_object_set(inherited, name, value);
         }
         if (is_auth && global_auth) { /* an auth-* annotation that nothing reads denies */
@@ -290,7 +289,7 @@ static void inherit_old_prefix(struct source *source)
     for (size_t i = 0; i < ARRAY_LEN(keys); i++) {
         const char *name = kube_printf(source->kube, NGINX "%s", keys[i]);
         json_t *value = kube_annotation(source, name + strlen("nginx."));
-        if (value != NULL && *metadata_text(source->object, "annotations", name) == '\0') {
+        if (value != NULL && *kube_annotation_text(source, name) == '\0') {
             (void)json_object_set(source->inherited, name, value);
         }
     }

@@ -8,7 +8,7 @@ enum { STATUSES_MAX = 64 };
 static json_t *read_statuses(struct source *source)
 {
     const json_t *value = kube_annotation(source, NGINX "custom-http-errors");
-    const json_t *items = kube_keep(source->kube, kube_split(text_of(value), ", \t\r\n"));
+    const json_t *items = kube_list(source->kube, text_of(value));
     bool seen[600] = {false};
     json_t *statuses = json_array();
     const json_t *item;

@@ -31,7 +31,7 @@ static bool is_listed(const struct source *source, const char *key, const json_t
         return strncmp(kube_printf(source->kube, "%s/", text), ACME_FOLDER "/",
                        strlen(ACME_FOLDER "/")) == 0;
     }
-    const json_t *prefixes = kube_keep(source->kube, kube_split(text_of(list), ", \t\r\n"));
+    const json_t *prefixes = kube_list(source->kube, text_of(list));
     const json_t *prefix;
     KUBE_EACH(prefix, prefixes)
     {

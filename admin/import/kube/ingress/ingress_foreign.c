@@ -43,7 +43,7 @@ static void redirect_if(struct source *source, bool condition)
 
 static json_t *annotation_list(struct source *source, const char *name)
 {
-    return kube_keep(source->kube, kube_split(text_of(kube_annotation(source, name)), ", \t\r\n"));
+    return kube_list(source->kube, text_of(kube_annotation(source, name)));
 }
 
 static void read_ssl_redirect(struct source *source, const char *name)

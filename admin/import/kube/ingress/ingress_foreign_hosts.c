@@ -89,9 +89,8 @@ static size_t traefik_length(const struct entry *entry)
 /* Kong prefers the route with more kinds of conditions, and then a host without a wildcard. */
 static int kong_weight(const struct entry *entry)
 {
-    const json_t *annotations = value_at(entry->source->object, "metadata.annotations");
-    int kinds =
-        (*entry->host != '\0') + (json_object_get(annotations, "konghq.com/methods") != NULL);
+    const json_t *methods = kube_annotation_of(entry->source->object, "konghq.com/methods");
+    int kinds = (*entry->host != '\0') + (methods != NULL);
     return 2 * kinds + (*entry->host != '\0' && *entry->host != '*');
 }
 

@@ -267,7 +267,7 @@ void nginx_add_custom_headers(struct source *source)
     json_t *headers =
         at != NULL ? nginx_header_map(source, "custom-headers", at, KUBE_BLOCK) : NULL;
     const char *allowed = nginx_setting(source, "global-allowed-response-headers");
-    const json_t *names = kube_keep(source->kube, kube_split(allowed, ", \t\r\n"));
+    const json_t *names = kube_list(source->kube, allowed);
     KUBE_EACH_MEMBER(name, value, headers)
     {
         struct nginx_edit edit = {.name = name, .value = text_of(value), .always = true};

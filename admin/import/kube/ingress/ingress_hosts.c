@@ -16,9 +16,7 @@ const json_t *ingress_all_rules(const struct source *source)
     const json_t *rules = value_at(source->object, "spec.rules");
     /* Other controllers also give their default backend the hosts that no rule has. */
     if (kube_is_foreign(source) && json_array_size(rules) > 0 &&
-        ingress_has_default_backend(source, "*") &&
-        (value_at(source->object, "spec.defaultBackend") != NULL ||
-         value_at(source->object, "spec.backend") != NULL)) {
+        ingress_has_default_backend(source, "*") && ingress_default_backend(source) != NULL) {
         json_t *all = kube_keep(source->kube, json_copy(unconst(rules)));
         (void)json_array_append_new(all, json_object());
         return all;
@@ -39,7 +37,7 @@ static json_t *join(struct source *source, const json_t *tls, const char *name)
 static json_t *own_aliases(struct source *source)
 {
     const json_t *value = kube_annotation(source, NGINX "server-alias");
-    const json_t *names = kube_keep(source->kube, kube_split(text_of(value), ", \t\r\n"));
+    const json_t *names = kube_list(source->kube, text_of(value));
     json_t *aliases = kube_keep(source->kube, json_object());
     const json_t *name;
     KUBE_EACH(name, names)
@@ -227,6 +225,5 @@ bool ingress_passes_tls(struct source *source)
 {
     return kube_flag(source, NGINX "ssl-passthrough", false) &&
            (ingress_has_root(source) || json_array_size(ingress_paths(source)) == 0 ||
-            value_at(source->object, "spec.defaultBackend") != NULL ||
-            value_at(source->object, "spec.backend") != NULL);
+            ingress_default_backend(source) != NULL);
 }

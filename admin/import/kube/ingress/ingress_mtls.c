@@ -61,8 +61,7 @@ static bool is_valid_client_auth(struct source *source, json_t *auth)
 {
     json_t *spec = json_pack("{ss s{si} s{ss sO}}", "host", "*", "respond", "status", 403, "tls",
                              "termination", "Edge", "clientAuth", auth);
-    return kube_validate(source, kube_document(source->kube, "Route", source->namespace_,
-                                               "auth-tls", kube_keep(source->kube, spec)));
+    return kube_try(source, "Route", "auth-tls", kube_keep(source->kube, spec));
 }
 
 static bool read_auth_tls(struct source *source)
@@ -139,7 +138,7 @@ static void add_certificate_headers(json_t *parent, const char *list, bool with_
 static void read_protocols(struct source *source, json_t *tls)
 {
     const json_t *value = kube_annotation(source, NGINX "proxy-ssl-protocols");
-    const json_t *versions = kube_keep(source->kube, kube_split(text_of(value), " "));
+    const json_t *versions = kube_words(source->kube, text_of(value), " ");
     const char *ciphers = annotation_text(source, NGINX "proxy-ssl-ciphers");
     bool has_newest = kube_contains(versions, "TLSv1.3");
     if (has_newest && json_array_size(versions) == 1) {

@@ -99,7 +99,7 @@ static void add_retry_condition(struct source *source, const json_t *at, const c
                              : text_is(word, "timeout") ? "ConnectFailure Timeout"
                              : is_status                ? "Status"
                                                         : "";
-    const json_t *list = kube_keep(source->kube, kube_split(conditions, " "));
+    const json_t *list = kube_words(source->kube, conditions, " ");
     json_t *condition;
     KUBE_EACH(condition, list)
     {
@@ -130,7 +130,7 @@ static void add_retries(struct source *source, json_t *route)
     }
     json_t *retries = kube_child(route, "retries");
     const json_t *words =
-        kube_keep(source->kube, kube_split(text_or(text_of(when), "error timeout"), " \t\r\n"));
+        kube_words(source->kube, text_or(text_of(when), "error timeout"), " \t\r\n");
     const json_t *word;
     KUBE_EACH(word, words)
     {

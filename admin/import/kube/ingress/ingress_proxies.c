@@ -30,7 +30,7 @@ bool nginx_is_proxy_key(const char *key)
 static json_t *read_networks(struct kube *kube, const char *text, bool *ret_has_everyone)
 {
     json_t *networks = kube_keep(kube, json_array());
-    const json_t *words = kube_keep(kube, kube_split(text, ", \t\r\n"));
+    const json_t *words = kube_list(kube, text);
     const json_t *word;
     KUBE_EACH(word, words)
     {
@@ -64,8 +64,7 @@ void nginx_read_proxies(struct source *map, json_t *settings)
         read_networks(kube, text_or(text_of(given), PRIVATE_NETWORKS), &has_everyone);
     json_t *client = json_pack("{sO* ss}", "trustedProxies", networks, "header", header);
     json_t *trial = json_pack("{ss s{} so}", "host", "*", "respond", "clientAddress", client);
-    if (!kube_validate(map, kube_document(kube, "Route", map->namespace_, "client-address",
-                                          kube_keep(kube, trial)))) {
+    if (!kube_try(map, "Route", "client-address", kube_keep(kube, trial))) {
         kube_set_text(proxies, "problem",
                       "proxy-real-ip-cidr or forwarded-for-header of the ConfigMap is invalid");
         kube_report(map, KUBE_ERROR, NULL, "%s", text_at(proxies, "problem"));

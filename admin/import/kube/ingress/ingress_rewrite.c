@@ -46,7 +46,7 @@ static const char *decode_parameter(struct kube *kube, const char *text)
 static bool add_query(const struct source *source, const char *query, json_t *target)
 {
     struct kube *kube = source->kube;
-    const json_t *items = kube_keep(kube, kube_split(query, "&"));
+    const json_t *items = kube_words(kube, query, "&");
     const json_t *item;
     KUBE_EACH(item, items)
     {
@@ -189,7 +189,7 @@ static void add_replacement(struct source *source, const json_t *at, const char 
 static void read_cookie_rule(struct source *source, const char *name, const char *field)
 {
     const json_t *value = kube_annotation(source, name);
-    const json_t *words = kube_keep(source->kube, kube_split(text_of(value), " \t\r\n\""));
+    const json_t *words = kube_words(source->kube, text_of(value), " \t\r\n\"");
     const char *to = text_of(json_array_get(words, 1));
     if (json_array_size(words) == 2) {
         /* A cookie without a Domain belongs to the requested host. */

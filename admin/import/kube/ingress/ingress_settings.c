@@ -152,7 +152,7 @@ static void add_refusal(struct source *map, const char *key, const char *header,
 static void read_refusals(struct source *map, const char *key, const char *header, json_t *settings)
 {
     struct kube *kube = map->kube;
-    const json_t *entries = kube_keep(kube, kube_split(nginx_setting(map, key), ","));
+    const json_t *entries = kube_words(kube, nginx_setting(map, key), ",");
     const char *joined = "";
     const json_t *entry;
     KUBE_EACH(entry, entries)
@@ -193,8 +193,7 @@ static void read_header_map(struct source *map, const char *key, bool in_request
 
 static void read_headers(struct source *map, json_t *settings)
 {
-    const json_t *names =
-        kube_keep(map->kube, kube_split(nginx_setting(map, "hide-headers"), ", "));
+    const json_t *names = kube_words(map->kube, nginx_setting(map, "hide-headers"), ", ");
     const json_t *name;
     KUBE_EACH(name, names)
     {
@@ -229,7 +228,7 @@ static void read_compression(struct source *map, json_t *settings)
     }
     json_t *trial = kube_keep(
         map->kube, json_pack("{ss s{} sO}", "host", "*", "respond", "compression", compression));
-    if (kube_validate(map, kube_document(map->kube, "Route", map->namespace_, "gzip", trial))) {
+    if (kube_try(map, "Route", "gzip", trial)) {
         kube_set(settings, "route.compression", json_incref(compression));
     }
 }

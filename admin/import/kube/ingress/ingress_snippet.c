@@ -316,8 +316,7 @@ static bool has_valid_conditions(struct source *source, const json_t *rule)
 {
     json_t *trial = kube_keep(source->kube, json_pack("{ss s{}}", "host", "*", "respond"));
     kube_copy(trial, rule, "path pathType pathForm match");
-    return kube_validate(source,
-                         kube_document(source->kube, "Route", source->namespace_, "rule", trial));
+    return kube_try(source, "Route", "rule", trial);
 }
 
 /* Returns what the walk makes of a directive, or NULL. */

@@ -33,7 +33,7 @@ static void publish_ports(struct kube *kube, const char *reference, bool is_udp)
             continue;
         }
         const char *id = kube_printf(kube, "%ld%s", port, is_udp ? "/udp" : "");
-        json_t *fact = graph_publish(kube->graph, kube_printf(kube, "stream %s", id));
+        json_t *fact = kube_publish(kube, "stream %s", id);
         kube_set_text(fact, "map", map.id);
         kube_set_text(fact, "key", key);
         kube_set_text(graph_publish(kube->graph, "class ports"), id,

@@ -172,7 +172,7 @@ void ingress_read_middlewares(struct source *source)
 {
     struct kube *kube = source->kube;
     const json_t *value = kube_annotation(source, MIDDLEWARES);
-    const json_t *names = kube_keep(kube, kube_split(text_of(value), ", \t\r\n"));
+    const json_t *names = kube_list(kube, text_of(value));
     json_t *seen = kube_keep(kube, json_object());
     const json_t *name;
     KUBE_EACH(name, names)
@@ -184,7 +184,7 @@ void ingress_read_middlewares(struct source *source)
             continue;
         }
         struct source object = kube_source(kube, id);
-        (void)graph_publish(kube->graph, kube_printf(kube, "users of %s", id));
+        (void)kube_publish(kube, "users of %s", id);
         if (!read_middleware(source, &object, seen)) {
             kube_report(source, KUBE_BLOCK, value,
                         MIDDLEWARES ": %s has a type, option or Secret that cannot be translated, "

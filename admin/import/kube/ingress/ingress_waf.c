@@ -97,7 +97,7 @@ void ingress_name_waf(struct source *source, const char *home, const json_t *at,
                     kube->live ? "--waf-service or --waf-backend of skein-kube" : "--waf-backend");
         return;
     }
-    const json_t *parts = kube_keep(kube, kube_split(reference, "/:"));
+    const json_t *parts = kube_words(kube, reference, "/:");
     const struct service_ref service = {.at = at,
                                         .namespace_ = text_of(json_array_get(parts, 0)),
                                         .name = text_of(json_array_get(parts, 1)),
