@@ -3,7 +3,6 @@
  */
 #include "admin/import/kube/kube_internal.h"
 
-#include "admin/import/kube/kube_model.h"
 #include "node/base/addr.h"
 #include "proto/validate/validate.h"
 
@@ -83,6 +82,13 @@ static void add_pod(struct kube *kube, json_t *pods, const char *host, const cha
     }
 }
 
+/* Kubernetes accepts any text as a zone, and an invalid one must not hold up the Backend. */
+static const char *endpoint_zone(struct kube *kube, const json_t *endpoint)
+{
+    const char *zone = text_at(endpoint, "zone");
+    return zone_is_valid(zone) && kube_nodes_support(kube, CAPABILITY_ZONES) ? zone : "";
+}
+
 static void add_slices(struct kube *kube, const struct service_ref *ref, const char *wanted,
                        json_t *pods)
 {
@@ -100,7 +106,7 @@ static void add_slices(struct kube *kube, const struct service_ref *ref, const c
         KUBE_EACH(endpoint, value_at(slice, "endpoints"))
         {
             add_pod(kube, pods, text_of(json_array_get(value_at(endpoint, "addresses"), 0)),
-                    text_at(port, "port"), pod_state(endpoint), kube_endpoint_zone(kube, endpoint));
+                    text_at(port, "port"), pod_state(endpoint), endpoint_zone(kube, endpoint));
         }
     }
 }
@@ -152,6 +158,16 @@ static bool selects_http2(const struct service_ref *ref, const json_t *port)
     return ref->app_protocol && (strstr(protocol, "h2c") != NULL || text_is(protocol, "grpc"));
 }
 
+/* Sets preferZone in a Backend's spec if the Service asks for it and the balance allows it. */
+static void prefer_zone(struct kube *kube, const json_t *service, json_t *spec)
+{
+    bool binds = among(text_at(spec, "balance"), "Source Hash First");
+    if (kube_service_prefers_zone(service) && !binds &&
+        kube_nodes_support(kube, CAPABILITY_ZONES)) {
+        kube_set(spec, "preferZone", json_true());
+    }
+}
+
 static void resolve(struct kube *kube, const struct service_ref *ref, const char *external_port,
                     json_t *spec)
 {
@@ -178,7 +194,7 @@ static void resolve(struct kube *kube, const struct service_ref *ref, const char
         add_slices(kube, ref, ref->port, pods);
     }
     add_endpoints(kube, pods, spec);
-    kube_prefer_zone(kube, service, spec);
+    prefer_zone(kube, service, spec);
 }
 
 static void add_cluster_name(struct source *source, const struct service_ref *ref, json_t *spec)
@@ -384,22 +400,6 @@ bool kube_service_prefers_zone(const json_t *service)
     /* PreferSameNode falls back to the zone, which is as near as Skein can get. */
     return among(text_of(mode), "Auto auto") ||
            among(distribution, "PreferClose PreferSameZone PreferSameNode");
-}
-
-/* Kubernetes accepts any text as a zone, and an invalid one must not hold up the Backend. */
-const char *kube_endpoint_zone(struct kube *kube, const json_t *endpoint)
-{
-    const char *zone = text_at(endpoint, "zone");
-    return zone_is_valid(zone) && kube_nodes_support(kube, CAPABILITY_ZONES) ? zone : "";
-}
-
-void kube_prefer_zone(struct kube *kube, const json_t *service, json_t *spec)
-{
-    bool binds = among(text_at(spec, "balance"), "Source Hash First");
-    if (kube_service_prefers_zone(service) && !binds &&
-        kube_nodes_support(kube, CAPABILITY_ZONES)) {
-        kube_set(spec, "preferZone", json_true());
-    }
 }
 
 /*

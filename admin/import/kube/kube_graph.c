@@ -6,6 +6,7 @@
 
 #include "node/base/hashtable.h"
 #include "proto/codec/json.h"
+#include "proto/codec/json_path.h"
 
 #include <utlist.h>
 
@@ -268,10 +269,7 @@ size_t graph_count(struct graph *graph, const char *key)
 
 json_t *graph_publish(struct graph *graph, const char *key)
 {
-    if (json_object_get(graph->facts, key) == NULL) {
-        (void)json_object_set_new(graph->facts, key, json_object());
-    }
-    return json_object_get(graph->facts, key);
+    return value_child(graph->facts, key);
 }
 
 json_t *graph_published(struct graph *graph)

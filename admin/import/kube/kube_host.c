@@ -3,7 +3,6 @@
  */
 #include "admin/import/kube/gateway/gateway.h"
 #include "admin/import/kube/ingress/ingress.h"
-#include "admin/import/kube/kube_internal.h"
 #include "node/base/mem.h"
 #include "proto/validate/validate.h"
 
@@ -132,8 +131,7 @@ static json_t *report_dropped(struct kube *kube, const char *id, const json_t *h
             (void)json_object_del(problems, message);
         }
     }
-    (void)json_object_del(fact, "served");
-    (void)json_object_del(fact, "routes");
+    kube_remove(fact, "served routes");
     kube_report_as(&source, "NotServed", KUBE_ERROR, NULL,
                    "not served on host %s, where the namespace has no valid route",
                    text_at(host, "name"));

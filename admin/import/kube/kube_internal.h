@@ -294,12 +294,6 @@ void kube_backend_task(struct kube *kube, const char *key);
 /* Reads spec.trafficDistribution and the topology-mode annotation. */
 bool kube_service_prefers_zone(const json_t *service);
 
-/* Returns the zone of an EndpointSlice's endpoint, or "". */
-const char *kube_endpoint_zone(struct kube *kube, const json_t *endpoint);
-
-/* Sets preferZone in a Backend's spec if the Service asks for it and the balance allows it. */
-void kube_prefer_zone(struct kube *kube, const json_t *service, json_t *spec);
-
 /* ---- kube_host.c ---- */
 
 /* The key of a host's node. table names a Listener; "http" and "https" give the same key. */

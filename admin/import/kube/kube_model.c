@@ -3,8 +3,6 @@
  */
 #include "admin/import/kube/gateway/gateway.h"
 
-#include "admin/import/kube/kube_internal.h"
-#include "admin/import/kube/kube_model.h"
 #include "node/base/mem.h"
 
 static void slice_task(struct kube *kube, const char *id)

@@ -1,7 +1,6 @@
 /*
  * The rule for which namespaces may use a host. The header states it.
  */
-#include "admin/import/kube/kube_internal.h"
 
 #include "admin/import/kube/gateway/gateway.h"
 #include "node/base/mem.h"

@@ -248,8 +248,7 @@ static void fit_fields(const struct source *source, const json_t *attachment, co
     }
     if (value_at(spec, "tls") == NULL &&
         (redirects || value_at(fields, "tls.clientAuth") == NULL)) {
-        (void)json_object_del(fields, "hsts");
-        (void)json_object_del(fields, "tls");
+        kube_remove(fields, "hsts tls");
     }
     const char *identity = kube_printf(kube, "%s %s", source->id, kube_dump(kube, attachment));
     json_t *limit;

@@ -3,7 +3,6 @@
  */
 #include "admin/import/kube/gateway/gateway.h"
 #include "admin/import/kube/ingress/ingress.h"
-#include "admin/import/kube/kube_internal.h"
 
 #include "node/base/mem.h"
 #include "proto/validate/validate.h"

@@ -11,8 +11,6 @@
  */
 #include "admin/import/kube/gateway/gateway.h"
 
-#include "admin/import/kube/kube_model.h"
-
 #include <stdlib.h>
 
 enum { EVENTS_MAX = 16, ANCESTORS_MAX = 16, PARENTS_MAX = 32 };

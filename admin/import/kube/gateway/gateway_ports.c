@@ -4,7 +4,6 @@
  */
 #include "admin/import/kube/gateway/gateway.h"
 
-#include "admin/import/kube/kube_internal.h"
 #include "node/base/mem.h"
 
 #include <stdlib.h>

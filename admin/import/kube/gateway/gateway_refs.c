@@ -3,7 +3,6 @@
  */
 #include "admin/import/kube/gateway/gateway.h"
 
-#include "admin/import/kube/kube_internal.h"
 #include "node/base/mem.h"
 
 enum { GATEWAY_WEIGHT_MAX = 1000000 };

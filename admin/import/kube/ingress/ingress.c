@@ -415,12 +415,10 @@ static json_t *new_spec(struct source *source, json_t *host, const json_t *path,
                                : NULL;
     kube_set(spec, "hsts", own_hsts != NULL ? own_hsts : json_incref(value_at(server, "hsts")));
     nginx_apply_edits(source, backend, server, spec);
-    if (!ingress_is_solver(source, path)) {
-        ingress_apply_cache(source, value_at(kube_tenant(source, host), "server"), spec);
-    }
     if (ingress_is_solver(source, path)) {
         ingress_open_solver(source, host, spec);
     } else {
+        ingress_apply_cache(source, value_at(kube_tenant(source, host), "server"), spec);
         ingress_apply_exemptions(source, path, spec);
     }
     ingress_apply_satisfy(source, spec);

@@ -31,7 +31,7 @@ static bool parse_url(struct kube *kube, const json_t *value, struct annotation_
 {
     const char *text = text_of(value);
     struct annotation_url url = {.at = value, .tls = fnmatch("https://?*", text, 0) == 0};
-    if (text[0] == 0 || (!url.tls && fnmatch("http://?*", text, 0) != 0)) {
+    if (!url.tls && fnmatch("http://?*", text, 0) != 0) {
         return false;
     }
     text += strlen(url.tls ? "https://" : "http://");
@@ -404,8 +404,7 @@ void ingress_apply_satisfy(const struct source *source, json_t *spec)
         return;
     }
     kube_set(spec, "auth.exempt", json_array_size(exempt) > 0 ? json_copy(exempt) : NULL);
-    (void)json_object_del(spec, "allowFrom");
-    (void)json_object_del(spec, "denyFrom");
+    kube_remove(spec, "allowFrom denyFrom");
     const char *blocked = nginx_setting(source, "block-cidrs"); /* no annotation overrides it */
     kube_set(spec, "denyFrom", *blocked != '\0' ? kube_networks(blocked, false) : NULL);
 }

@@ -10,11 +10,7 @@
 
 bool ingress_is_challenge(const json_t *path)
 {
-    const char *text = text_at(path, "path");
-    if (strncmp(text, ACME_FOLDER "/", strlen(ACME_FOLDER "/")) != 0) {
-        return false;
-    }
-    const char *token = text + strlen(ACME_FOLDER "/");
+    const char *token = text_or(after(text_at(path, "path"), ACME_FOLDER "/"), "");
     const char *end = token;
     while (isalnum((unsigned char)*end) || *end == '-' || *end == '_') {
         end++;

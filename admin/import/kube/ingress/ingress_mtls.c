@@ -6,8 +6,6 @@
  */
 #include "admin/import/kube/ingress/ingress.h"
 
-#include "admin/import/kube/kube_internal.h"
-
 enum { DEPTH_MAX = 100 };
 
 static const char *annotation_text(struct source *source, const char *name)

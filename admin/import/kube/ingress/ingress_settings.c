@@ -197,10 +197,8 @@ static void read_headers(struct source *map, json_t *settings)
     const json_t *name;
     KUBE_EACH(name, names)
     {
-        if (!nginx_add_edit(map, settings,
-                            (struct nginx_edit){.name = text_of(name), .value = ""})) {
-            kube_report(map, KUBE_ERROR, NULL, "hide-headers: %s cannot be removed", text_of(name));
-        }
+        (void)nginx_add_edit(map, settings,
+                             (struct nginx_edit){.name = text_of(name), .value = ""});
     }
     read_header_map(map, "proxy-set-headers", true, settings);
     read_header_map(map, "add-headers", false, settings);

@@ -6,8 +6,6 @@
  */
 #include "admin/import/kube/ingress/ingress.h"
 
-#include "admin/import/kube/kube_internal.h"
-
 static void set_first(json_t *positions, const char *name, size_t position)
 {
     if (json_object_get(positions, name) == NULL) {
